@@ -178,8 +178,8 @@ type Repair struct {
 	MaxRows int `yaml:"max_rows" shared:"yes"` // 0: never
 }
 
-// Repairs says that automatic rebuilds first try to repair single rows.
-func (c *Config) Repairs() bool {
+// RepairEnabled says that automatic rebuilds first try to repair single rows.
+func (c *Config) RepairEnabled() bool {
 	return c.Repair.MaxRows > 0 && slices.Contains(c.Rebuild.Methods, MethodAuto)
 }
 

@@ -104,7 +104,7 @@ rebuild: {deadlines: {start: 5m, stop: 1m}}
 	if problems != nil || more != nil {
 		t.Fatal(problems, more)
 	}
-	with, problems := dotted.With(map[string]string{"policy.budget.node_per_day": "1"})
+	with, problems := dotted.WithShared(map[string]string{"policy.budget.node_per_day": "1"})
 	if own := (Key{Path: "policy.budget.node_per_day", Value: "7", Line: 3}); problems != nil || !slices.Contains(with.LiveKeys(), own) {
 		t.Errorf("%v; no %+v in %+v", problems, own, with.LiveKeys())
 	}
@@ -298,7 +298,7 @@ func TestUnprotectedIsAWarning(t *testing.T) {
 	if problems != nil {
 		t.Fatal(problems)
 	}
-	if got := cfg.Unprotected(); len(got) != 2 || got[0].Path != "cluster.gossip_key_file" || got[1].Path != "cluster.tls" {
+	if got := cfg.SecurityProblems(); len(got) != 2 || got[0].Path != "cluster.gossip_key_file" || got[1].Path != "cluster.tls" {
 		t.Errorf("got %v", got)
 	}
 	cfg, _ = load(t, "cluster: {name: a, join: ['127.0.0.2:7373', '127.0.0.3:7373'], bind: 127.0.0.2}\ndonor: {os_user: root}\n")

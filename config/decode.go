@@ -26,7 +26,7 @@ func newDecoder(o *origin) *decoder {
 
 func (d *decoder) bad(n *yaml.Node, path, message, cure string) {
 	d.problems = append(d.problems, Problem{File: d.origin.file, Line: n.Line, Column: n.Column,
-		Path: path, Message: message, Cure: cure})
+		Path: path, Message: message, Hint: cure})
 }
 
 func (d *decoder) wrong(n *yaml.Node, path, want string) {

@@ -52,7 +52,7 @@ func TestEveryKeyHasAVariable(t *testing.T) {
 		t.Errorf("only %d variables", len(all))
 	}
 	got, want := fromEnvironment(t, environ...), fromEnvironment(t, "RESILVER_POLICY_MODE=heal", "RESILVER_MYSQL_SERVICE_KIND=systemd")
-	if got.DiffersBeyondLive(want) {
+	if got.NeedsRestart(want) {
 		t.Errorf("the defaults as variables give\n%+v, want\n%+v", got, want)
 	}
 }

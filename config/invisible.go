@@ -65,7 +65,7 @@ func (o origin) lines() []string {
 }
 
 func (o origin) invisibleProblem(path string, r rune, at position) Problem {
-	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Cure: invisibleCure}
+	return Problem{File: o.file, Line: at.line, Column: at.column, Path: stripInvisible(path), Message: describeInvisible(r), Hint: invisibleCure}
 }
 
 // invisibleInTree reports the first invisible character of each key and value below n.

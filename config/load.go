@@ -94,7 +94,7 @@ func (c *Config) parse(data []byte) (problems Problems, readable bool) {
 
 func (c *Config) syntaxProblem(err error) Problem {
 	p := Problem{File: c.origin.file, Line: 1, Column: 1, Message: "invalid YAML: " + err.Error(),
-		Cure: "check indentation, quotes and brackets on this line and above"}
+		Hint: "check indentation, quotes and brackets on this line and above"}
 	if e, is := errors.AsType[*yaml.LoadError](err); is {
 		p.Message = "invalid YAML: " + e.Message
 		if e.ContextMark.Line > 0 && e.ContextMark.Line < e.Mark.Line {
@@ -105,7 +105,7 @@ func (c *Config) syntaxProblem(err error) Problem {
 
 	lines := c.origin.lines()
 	if p.Line <= len(lines) && strings.HasPrefix(strings.TrimLeft(lines[p.Line-1], " "), "\t") {
-		p.Cure = "indent with spaces instead of tabs (U+0009)"
+		p.Hint = "indent with spaces instead of tabs (U+0009)"
 	}
 	return p
 }

@@ -20,8 +20,8 @@ const (
 
 // What becomes of a former primary that comes back and accepts writes.
 const (
-	FormerClose = "close" // it is closed to writers
-	FormerLeave = "leave" // it is only named
+	FormerPrimaryReadOnly = "close" // it is closed to writers
+	FormerPrimaryLeave    = "leave" // it is only named
 )
 
 // What becomes of a node whose source is gone, or that was the primary and is closed.
@@ -32,8 +32,8 @@ const (
 
 // What becomes of the primary when its mysqld was started closed to writers.
 const (
-	OpenAuto  = "auto"  // its sidecar opens it, once a majority has confirmed that it is the primary
-	OpenNever = "never" // only where resilver has switched to it
+	OpenPrimaryAuto  = "auto"  // its sidecar opens it, once a majority has confirmed that it is the primary
+	OpenPrimaryNever = "never" // only where resilver has switched to it
 )
 
 // What becomes of a primary that dies.
@@ -68,8 +68,8 @@ type Policy struct {
 	Errors map[string]string `yaml:"errors" shared:"yes"`
 }
 
-// Cures are the values of Policy.Errors, the mildest first.
-var Cures = []string{"wait", "restart-threads", "refetch", "rebuild"}
+// Remedies are the values of Policy.Errors, the mildest first.
+var Remedies = []string{"wait", "restart-threads", "refetch", "rebuild"}
 
 // Budget bounds the number of rebuilds.
 type Budget struct {
@@ -87,9 +87,9 @@ func defaultPolicy() Policy {
 		SystemicWindow: 10 * time.Minute,
 		Errant:         ErrantRefuse,
 		ErrantConfirm:  10 * time.Second,
-		FormerPrimary:  FormerLeave,
+		FormerPrimary:  FormerPrimaryLeave,
 		Follow:         FollowAuto,
-		OpenPrimary:    OpenNever,
+		OpenPrimary:    OpenPrimaryNever,
 		Failover:       FailoverNever,
 		FailoverAfter:  10 * time.Second,
 		Errors:         map[string]string{},
@@ -114,9 +114,9 @@ func (c *Config) checkPolicy(k *checker) {
 	k.oneOf("policy.errant", p.Errant, ErrantRefuse, ErrantArchive)
 	k.notNegative("policy.errant_confirm", p.ErrantConfirm)
 	k.atMost("policy.errant_confirm", p.ErrantConfirm, maxErrantConfirm)
-	k.oneOf("policy.former_primary", p.FormerPrimary, FormerClose, FormerLeave)
+	k.oneOf("policy.former_primary", p.FormerPrimary, FormerPrimaryReadOnly, FormerPrimaryLeave)
 	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
-	k.oneOf("policy.open_primary", p.OpenPrimary, OpenAuto, OpenNever)
+	k.oneOf("policy.open_primary", p.OpenPrimary, OpenPrimaryAuto, OpenPrimaryNever)
 	k.oneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
 	if p.FailoverAfter < leastFailoverAfter {
 		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
@@ -126,7 +126,7 @@ func (c *Config) checkPolicy(k *checker) {
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {
 			k.bad(path, fmt.Sprintf("%q is not an error number", errno), "use the number that `resilver plan` shows, such as 1032")
 		}
-		k.oneOf(path, cure, Cures...)
+		k.oneOf(path, cure, Remedies...)
 	}
 	if _, err := p.DrillSchedule(); err != nil {
 		k.bad("policy.drill", err.Error(), "use a five-field cron expression, such as CRON_TZ=Europe/Berlin 30 3 * * 0; the default time zone is UTC")

@@ -14,7 +14,7 @@ type Problem struct {
 	Column  int    `json:"column"`
 	Path    string `json:"path"` // such as policy.broken_for
 	Message string `json:"message"`
-	Cure    string `json:"cure"`
+	Hint    string `json:"cure"`
 }
 
 // String is FILE:LINE:COL: path: message; cure.
@@ -29,8 +29,8 @@ func (p Problem) String() string {
 		b.WriteString(p.Path + ": ")
 	}
 	b.WriteString(p.Message)
-	if p.Cure != "" {
-		b.WriteString("; " + p.Cure)
+	if p.Hint != "" {
+		b.WriteString("; " + p.Hint)
 	}
 	return b.String()
 }
@@ -101,8 +101,8 @@ func (c *Config) File() string { return c.origin.file }
 func (o origin) problem(path, message, cure string) Problem {
 	_, own := o.at[path]
 	if _, shared := o.shared[path]; shared && !own {
-		return Problem{Path: path, Message: message, Cure: cure}
+		return Problem{Path: path, Message: message, Hint: cure}
 	}
 	at := o.find(path)
-	return Problem{File: o.file, Line: at.line, Column: at.column, Path: path, Message: message, Cure: cure}
+	return Problem{File: o.file, Line: at.line, Column: at.column, Path: path, Message: message, Hint: cure}
 }

@@ -53,8 +53,8 @@ func (p *Policy) DrillSchedule() (cron.Schedule, error) {
 	return s, nil
 }
 
-// Night is a time between 1 and 5 by the machine's clock, another one for each node.
-func Night(node string) cron.Schedule {
+// NightlySchedule is a time between 1 and 5 by the machine's clock, another one for each node.
+func NightlySchedule(node string) cron.Schedule {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(node))
 	minute := h.Sum32() % (4 * 60)

@@ -55,7 +55,7 @@ func TestDrillSchedule(t *testing.T) {
 func TestNight(t *testing.T) {
 	times := map[string]bool{}
 	for _, node := range []string{"db1", "db2", "db3"} {
-		next := Night(node).Next(time.Date(2026, 7, 1, 12, 0, 0, 0, time.Local))
+		next := NightlySchedule(node).Next(time.Date(2026, 7, 1, 12, 0, 0, 0, time.Local))
 		if next.Day() != 2 || next.Hour() < 1 || next.Hour() > 4 {
 			t.Errorf("%s: %s", node, next)
 		}

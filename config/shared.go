@@ -14,17 +14,17 @@ import (
 // liveSections are those that a running sidecar takes in anew.
 var liveSections = []string{"policy", "donor", "verify", "repair", "scan"}
 
-// Shared says that one voice may set a key for all nodes, which its field allows by the tag
+// IsShared says that one voice may set a key for all nodes, which its field allows by the tag
 // shared: how long, how often, how much, which mode. Any node's key can be that voice, so a key
 // that names a user, a program, a path, a right or an address never has the tag.
-func Shared(path string) bool {
+func IsShared(path string) bool {
 	_, tag, ok := new(Config).find(path)
 	return ok && tag.Get("shared") == "yes"
 }
 
 // SetupPolicy is what `resilver setup` says of the policy. These lines are nobody's choice
 // for a node: a setting for all nodes counts before them, whatever mode the first names.
-const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerClose + "\n  open_primary: " + OpenAuto + "\n"
+const SetupPolicy = "policy:\n  mode: " + ModeObserve + " " + SetupComment + "\n  former_primary: " + FormerPrimaryReadOnly + "\n  open_primary: " + OpenPrimaryAuto + "\n"
 
 // SetupComment stands behind the mode there.
 const SetupComment = "# says what it would do; heal acts"
@@ -32,7 +32,7 @@ const SetupComment = "# says what it would do; heal acts"
 // bySetup says that a line of the file is one of SetupPolicy.
 func bySetup(path string, value *yaml.Node) bool {
 	return path == "policy.mode" && value.LineComment == SetupComment ||
-		(path == "policy.former_primary" && value.Value == FormerClose || path == "policy.open_primary" && value.Value == OpenAuto || path == "policy.failover") && value.LineComment == ""
+		(path == "policy.former_primary" && value.Value == FormerPrimaryReadOnly || path == "policy.open_primary" && value.Value == OpenPrimaryAuto || path == "policy.failover") && value.LineComment == ""
 }
 
 func (o *origin) setup(path string) {
@@ -135,11 +135,11 @@ func NormalizeShared(path, value string) (string, error) {
 	return value, nil
 }
 
-// With returns the configuration with settings for all nodes, by their paths. What the
+// WithShared returns the configuration with settings for all nodes, by their paths. What the
 // node's own file says counts before them. Those that it cannot have, or that are each node's
 // own, are left out, and named: who wrote them into the group's record may have
 // skipped CheckShared.
-func (c *Config) With(settings map[string]string) (*Config, Problems) {
+func (c *Config) WithShared(settings map[string]string) (*Config, Problems) {
 	all, found := c.with(settings)
 	if len(found) == 0 {
 		return all, nil
@@ -155,7 +155,7 @@ func (c *Config) With(settings map[string]string) (*Config, Problems) {
 			if why.Path != path {
 				why.Message = why.Path + ": " + why.Message
 			}
-			refused = append(refused, Problem{Path: path, Message: why.Message, Cure: why.Cure})
+			refused = append(refused, Problem{Path: path, Message: why.Message, Hint: why.Hint})
 		}
 	}
 	out, _ := c.with(fit)
@@ -182,10 +182,10 @@ func (c *Config) set(path, value string) Problems {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
 	into, _, ok := c.find(path)
 	if !ok {
-		return Problems{{Path: path, Message: "unknown key", Cure: "run `resilver config` to list the keys"}}
+		return Problems{{Path: path, Message: "unknown key", Hint: "run `resilver config` to list the keys"}}
 	}
-	if !Shared(path) {
-		return Problems{{Path: path, Message: "this is a per-node setting and cannot be set cluster-wide", Cure: "set it in each node's configuration file"}}
+	if !IsShared(path) {
+		return Problems{{Path: path, Message: "this is a per-node setting and cannot be set cluster-wide", Hint: "set it in each node's configuration file"}}
 	}
 	switch into.Interface().(type) {
 	case bool, int, []string, map[string]string:
@@ -216,8 +216,8 @@ func (c *Config) find(path string) (v reflect.Value, tag reflect.StructTag, ok b
 	return v, tag, !isSection(v)
 }
 
-// DiffersBeyondLive says that the two differ in more than their LiveKeys.
-func (c *Config) DiffersBeyondLive(other *Config) bool {
+// NeedsRestart says that the two differ in more than their LiveKeys.
+func (c *Config) NeedsRestart(other *Config) bool {
 	bare := func(c Config) Config {
 		c.Policy, c.Donor, c.Verify, c.Repair, c.Scan, c.origin = Policy{}, Donor{}, Verify{}, Repair{}, Scan{}, origin{}
 		return c

@@ -23,20 +23,20 @@ func read(t *testing.T, text string) *Config {
 // install has changed the mode in them.
 func TestOwnFileCountsBeforeSettingsForAll(t *testing.T) {
 	for name, c := range map[string]struct{ file, mode, former string }{
-		"nothing":              {"", ModeObserve, FormerLeave},
-		"by setup":             {SetupPolicy, ModeObserve, FormerLeave},
-		"by install":           {strings.Replace(SetupPolicy, "observe", "heal", 1), ModeObserve, FormerLeave},
-		"a choice of the mode": {"policy:\n  mode: heal\n", ModeHeal, FormerLeave},
-		"another comment":      {"policy:\n  mode: heal # ann\n  former_primary: close # ann\n", ModeHeal, FormerClose},
-		"in another section":   {"policy: {mode: heal, former_primary: leave}\n", ModeHeal, FormerLeave},
+		"nothing":              {"", ModeObserve, FormerPrimaryLeave},
+		"by setup":             {SetupPolicy, ModeObserve, FormerPrimaryLeave},
+		"by install":           {strings.Replace(SetupPolicy, "observe", "heal", 1), ModeObserve, FormerPrimaryLeave},
+		"a choice of the mode": {"policy:\n  mode: heal\n", ModeHeal, FormerPrimaryLeave},
+		"another comment":      {"policy:\n  mode: heal # ann\n  former_primary: close # ann\n", ModeHeal, FormerPrimaryReadOnly},
+		"in another section":   {"policy: {mode: heal, former_primary: leave}\n", ModeHeal, FormerPrimaryLeave},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := read(t, node+c.file)
-			got, refused := file.With(map[string]string{"policy.mode": ModeObserve, "policy.former_primary": FormerLeave, "policy.budget.node_per_day": "7"})
+			got, refused := file.WithShared(map[string]string{"policy.mode": ModeObserve, "policy.former_primary": FormerPrimaryLeave, "policy.budget.node_per_day": "7"})
 			if len(refused) > 0 || got.Policy.Mode != c.mode || got.Policy.FormerPrimary != c.former || got.Policy.Budget.NodePerDay != 7 {
 				t.Errorf("%+v, refused %v", got.Policy, refused)
 			}
-			if back, _ := got.With(nil); back.Policy.Mode != file.Policy.Mode || back.Policy.FormerPrimary != file.Policy.FormerPrimary || back.Policy.Budget != file.Policy.Budget {
+			if back, _ := got.WithShared(nil); back.Policy.Mode != file.Policy.Mode || back.Policy.FormerPrimary != file.Policy.FormerPrimary || back.Policy.Budget != file.Policy.Budget {
 				t.Errorf("taken back %+v, in the file %+v", back.Policy, file.Policy)
 			}
 		})
@@ -46,7 +46,7 @@ func TestOwnFileCountsBeforeSettingsForAll(t *testing.T) {
 // TestWhatDoesNotFitANodeIsLeftOut: and named, and the other settings hold.
 func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
 	file := read(t, node+"probe: {interval: 30s}\nlease: {critical_max: 3m}\nverify: {stall: 1m}\n")
-	got, refused := file.With(map[string]string{"policy.mode": ModeObserve, "policy.broken_for": "10s", "policy.cooldown": "1h"})
+	got, refused := file.WithShared(map[string]string{"policy.mode": ModeObserve, "policy.broken_for": "10s", "policy.cooldown": "1h"})
 	if got.Policy.Mode != ModeObserve || got.Policy.BrokenFor != time.Minute || got.Policy.Cooldown != time.Hour {
 		t.Errorf("%+v", got.Policy)
 	}
@@ -54,11 +54,11 @@ func TestWhatDoesNotFitANodeIsLeftOut(t *testing.T) {
 		t.Errorf("refused: %v", refused)
 	}
 	file = read(t, node+"lease: {critical_max: 3m}\nverify: {stall: 1m}\n")
-	if got, refused := file.With(map[string]string{"verify.stall": "2m"}); got.Verify.Stall != time.Minute || len(refused) > 0 {
+	if got, refused := file.WithShared(map[string]string{"verify.stall": "2m"}); got.Verify.Stall != time.Minute || len(refused) > 0 {
 		t.Errorf("%v, refused %v", got.Verify.Stall, refused)
 	}
 	file = read(t, node+"lease: {critical_max: 6m}\n")
-	if _, refused := file.With(map[string]string{"verify.stall": "10m"}); !strings.Contains(refused.Error(), "lease.critical_max: ") {
+	if _, refused := file.WithShared(map[string]string{"verify.stall": "10m"}); !strings.Contains(refused.Error(), "lease.critical_max: ") {
 		t.Errorf("refused: %v", refused)
 	}
 }
@@ -80,7 +80,7 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 			t.Errorf("%s may be {[}", k.Path)
 		}
 	}
-	got, refused := bare.With(settings)
+	got, refused := bare.WithShared(settings)
 	if len(refused) > 0 {
 		t.Fatal(refused)
 	}
@@ -100,11 +100,11 @@ func TestEveryKeyCanBeSetForAll(t *testing.T) {
 func TestLiveKeysNeedNoNewStart(t *testing.T) {
 	bare := read(t, node)
 	for _, text := range []string{"policy: {cooldown: 1h}", "donor: {max_lag: 1m}", "verify: {exclude: [shop.tmp]}", "repair: {max_rows: 1}", "scan: {every: 1h}"} {
-		if bare.DiffersBeyondLive(read(t, node+text)) {
+		if bare.NeedsRestart(read(t, node+text)) {
 			t.Errorf("%s needs a new start", text)
 		}
 	}
-	if !bare.DiffersBeyondLive(read(t, node+"log: {level: debug}")) {
+	if !bare.NeedsRestart(read(t, node+"log: {level: debug}")) {
 		t.Error("another level of the log needs none")
 	}
 }
@@ -131,7 +131,7 @@ func TestOtherKeysAreEachNodesOwn(t *testing.T) {
 		}
 	}
 	all := len(own)
-	own = slices.DeleteFunc(own, func(k Key) bool { return Shared(k.Path) })
+	own = slices.DeleteFunc(own, func(k Key) bool { return IsShared(k.Path) })
 	if shared, live := all-len(own), len(Default().LiveKeys()); shared != live-1 { // donor.os_user
 		t.Errorf("%d keys may be set for all, and %d can change while a sidecar runs: one that names a user, program, path, right or address gets no tag shared, but an exception here", shared, live)
 	}
@@ -140,10 +140,10 @@ func TestOtherKeysAreEachNodesOwn(t *testing.T) {
 	}
 	for _, text := range []string{node, node + "donor: {os_user: nobody}\n", node + "donor:\nmysql: {}\n"} {
 		file := read(t, text)
-		want, _ := file.With(map[string]string{"policy.mode": ModeObserve})
+		want, _ := file.WithShared(map[string]string{"policy.mode": ModeObserve})
 		for _, k := range own {
 			for _, value := range []string{k.Value, "mysql", "/bin/sh", "[/bin/sh]"} {
-				got, refused := file.With(map[string]string{k.Path: value, "policy.mode": ModeObserve})
+				got, refused := file.WithShared(map[string]string{k.Path: value, "policy.mode": ModeObserve})
 				if !reflect.DeepEqual(got, want) || len(refused) != 1 || refused[0].Path != k.Path || CheckShared(map[string]string{k.Path: value}) == nil {
 					t.Errorf("%s=%s: refused are %v", k.Path, value, refused)
 				}

@@ -13,9 +13,9 @@ import (
 	"resilver/config/quote"
 )
 
-// Unprotected returns what a daemon refuses to run with, and check-config only
+// SecurityProblems returns what a daemon refuses to run with, and check-config only
 // warns of: a cluster that others could join or listen to.
-func (c *Config) Unprotected() Problems {
+func (c *Config) SecurityProblems() Problems {
 	k := &checker{origin: c.origin}
 	if c.Cluster.GossipKeyFile == "" && !c.loopback() {
 		k.bad("cluster.gossip_key_file", "no gossip key is set and cluster.bind is not a loopback address, so any host could join",
@@ -30,7 +30,7 @@ func (c *Config) Unprotected() Problems {
 
 // Warnings returns what is allowed but hardly meant, Unprotected included.
 func (c *Config) Warnings() Problems {
-	k := &checker{origin: c.origin, found: c.Unprotected()}
+	k := &checker{origin: c.origin, found: c.SecurityProblems()}
 	if d, limit := c.Rebuild.Deadlines["stop"], c.Lease.CriticalMax; d > limit {
 		k.bad("rebuild.deadlines.stop", fmt.Sprintf("%s exceeds lease.critical_max (%s), so a hung shutdown opens the circuit breaker before this deadline expires", d, limit), "lower it, or raise lease.critical_max")
 	}

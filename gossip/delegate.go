@@ -27,7 +27,7 @@ func (d delegate) NodeMeta(limit int) []byte {
 
 // NotifyMsg takes a broadcast report and passes it on if it is news.
 func (d delegate) NotifyMsg(b []byte) {
-	var s said
+	var s reportMessage
 	if err := json.Unmarshal(b, &s); err != nil { // copies what it keeps
 		d.g.metrics.reports.WithLabelValues("malformed").Inc()
 		return
@@ -60,7 +60,7 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 	if len(b) == 0 {
 		return
 	}
-	var all []said
+	var all []reportMessage
 	if err := json.Unmarshal(b, &all); err != nil {
 		d.g.metrics.reports.WithLabelValues("malformed").Inc()
 		return

@@ -146,10 +146,10 @@ func (g *Gossip) Members() []Member {
 	return out
 }
 
-// Unheard are the configured nodes, as Join has them, that were never heard
+// NeverSeen are the configured nodes, as Join has them, that were never heard
 // since this one started. It waits for nothing: a name counts from when it was
 // looked up.
-func (g *Gossip) Unheard() []string {
+func (g *Gossip) NeverSeen() []string {
 	expected := g.Expected()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -201,7 +201,7 @@ func (g *Gossip) View() state.View {
 		n := state.NodeView{Report: state.Report{Node: m.Name}, Address: m.GossipAddress,
 			Alive: m.Alive || m.Name == g.opts.Name}
 		if !n.Alive {
-			n.Gone = state.StampOf(m.Since)
+			n.GoneSince = state.StampOf(m.Since)
 		}
 		v.Nodes[m.Name] = n
 	}
@@ -210,10 +210,10 @@ func (g *Gossip) View() state.View {
 			return
 		}
 		n := v.Nodes[rep.Node]
-		n.Report, n.Age, n.Heard = rep, age, true
+		n.Report, n.Age, n.HasReport = rep, age, true
 		v.Nodes[rep.Node] = n
 	})
-	return v.AfterSwitch()
+	return v.AfterRoleChange()
 }
 
 // Publish tells the others of this node (watchdog.Cluster). Node and Seq are
@@ -235,7 +235,7 @@ func (g *Gossip) broadcast(node string, msg []byte) {
 	g.queue.QueueBroadcast(&broadcast{node: node, msg: msg})
 }
 
-func (g *Gossip) takeReport(s said, now time.Time) verdict {
+func (g *Gossip) takeReport(s reportMessage, now time.Time) mergeResult {
 	v := g.reports.take(s, now)
 	switch v {
 	case fresh:

@@ -141,12 +141,12 @@ func TestThreeNodesShareReports(t *testing.T) {
 	if got := a.View().Nodes["db3"].Executed; got != "" {
 		t.Errorf("a GTID set of %d bytes arrived in a packet", len(got))
 	}
-	if v := a.View(); v.Self != "db1" || !v.Nodes["db1"].Alive || v.Nodes["db1"].Heard || v.Nodes["db1"].Address != addressIn(a) {
+	if v := a.View(); v.Self != "db1" || !v.Nodes["db1"].Alive || v.Nodes["db1"].HasReport || v.Nodes["db1"].Address != addressIn(a) {
 		t.Errorf("view of itself: %+v", v.Nodes["db1"])
 	}
 	nodes[1].Stop()
 	eventually(t, "the stopped node is seen dead", func() bool { return aliveNames(a) == "db1 db3" })
-	if n := a.View().Nodes["db2"]; n.Alive || !n.Heard || n.Gone.IsZero() || time.Since(n.Gone.Time) > time.Minute {
+	if n := a.View().Nodes["db2"]; n.Alive || !n.HasReport || n.GoneSince.IsZero() || time.Since(n.GoneSince.Time) > time.Minute {
 		t.Errorf("the dead node's last report is lost: %+v", n)
 	}
 }
@@ -205,7 +205,7 @@ func partitionThenRejoin(t *testing.T, cut time.Duration) {
 		t.Errorf("the report of the node cut off: alive %v, %s old", v.Alive, v.Age)
 	}
 	for name, v := range nodes[2].View().Nodes {
-		if gone := time.Since(v.Gone.Time); name != "db3" && (gone > cut || gone < cut-20*time.Second) {
+		if gone := time.Since(v.GoneSince.Time); name != "db3" && (gone > cut || gone < cut-20*time.Second) {
 			t.Errorf("the node cut off misses %s for %s of %s", name, gone, cut)
 		}
 	}
@@ -233,10 +233,10 @@ func TestUnheard(t *testing.T) {
 	o.Join = []string{addressIn(b), "127.0.0.1:1", "nowhere.invalid:7373"}
 	a := start(t, o)
 	never := o.Join[1:]
-	eventually(t, "db2 is heard, the others are not", func() bool { return slices.Equal(a.Unheard(), never) })
+	eventually(t, "db2 is heard, the others are not", func() bool { return slices.Equal(a.NeverSeen(), never) })
 	b.Stop()
 	eventually(t, "db2 is dead", func() bool { return aliveNames(a) == "db1" })
-	if got := a.Unheard(); !slices.Equal(got, never) {
+	if got := a.NeverSeen(); !slices.Equal(got, never) {
 		t.Errorf("never heard: %v, want %v", got, never)
 	}
 }
@@ -245,7 +245,7 @@ func TestUnheard(t *testing.T) {
 func TestRestartWithClockSetBack(t *testing.T) {
 	r := newReports("db1", 1200)
 	other := newReports("db2", 1200)
-	before := said{Life: r.life + int64(time.Hour), Origin: 1, Report: state.Report{Node: "db1", Seq: 900}}
+	before := reportMessage{Incarnation: r.life + int64(time.Hour), InstanceID: 1, Report: state.Report{Node: "db1", Seq: 900}}
 	other.take(before, time.Now())
 	if v := r.take(before, time.Now()); v != known {
 		t.Fatalf("its own earlier life is %v", v)
@@ -253,11 +253,11 @@ func TestRestartWithClockSetBack(t *testing.T) {
 	if _, err := r.publish(state.Report{Health: state.HealthHealthy}); err != nil {
 		t.Fatal(err)
 	}
-	if v := other.take(r.byNode["db1"].said, time.Now()); v != fresh {
+	if v := other.take(r.byNode["db1"].reportMessage, time.Now()); v != fresh {
 		t.Errorf("the report of the new life is %v", v)
 	}
 	// A second one that is ahead again is alive: it answered.
-	if v := r.take(said{Life: r.life + 1, Origin: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != twin {
+	if v := r.take(reportMessage{Incarnation: r.life + 1, InstanceID: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != twin {
 		t.Errorf("a living twin is %v", v)
 	}
 }
@@ -266,7 +266,7 @@ func TestRestartWithClockSetBack(t *testing.T) {
 func TestAgeTravels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newReports("a", 1200), newReports("b", 1200)
-		a.take(said{Life: 1, Report: state.Report{Node: "c", Seq: 1}}, time.Now())
+		a.take(reportMessage{Incarnation: 1, Report: state.Report{Node: "c", Seq: 1}}, time.Now())
 		time.Sleep(time.Minute)
 		all, err := a.all(time.Now())
 		if err != nil {

@@ -68,7 +68,7 @@ func (g *Gossip) changes(now time.Time) []KeyChange {
 
 // turnLoop keeps the keys in force those that the cluster has agreed on.
 func (g *Gossip) turnLoop(ctx context.Context, held *memberlist.Keyring) {
-	for retry.Wait(ctx, retry.Beat(turnEvery)) == nil {
+	for retry.Wait(ctx, retry.UntilNextTick(turnEvery)) == nil {
 		now := time.Now()
 		want := ring(g.opts.Keys, g.changes(now), now)
 		sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
@@ -103,9 +103,9 @@ func turn(held *memberlist.Keyring, want [][]byte) error {
 	return nil
 }
 
-// Understands says how many keys this node takes gossip by, and which of them it uses; none
+// KeyringStatus says how many keys this node takes gossip by, and which of them it uses; none
 // before Start, and in plain text.
-func (g *Gossip) Understands() (used []byte, all int) {
+func (g *Gossip) KeyringStatus() (used []byte, all int) {
 	g.life.Lock()
 	defer g.life.Unlock()
 	if g.life.keys == nil {

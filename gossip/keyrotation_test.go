@@ -53,8 +53,8 @@ func TestKeyTurns(t *testing.T) {
 			}
 		}
 		for _, g := range nodes[:2] {
-			if _, seen := g.View().Nodes["db3"]; seen || aliveNames(g) != "db1 db2" || len(g.Unheard()) != 0 || len(g.Expected()) != 2 {
-				t.Errorf("%s sees %s, misses %v, expects %v", g.opts.Name, aliveNames(g), g.Unheard(), g.Expected())
+			if _, seen := g.View().Nodes["db3"]; seen || aliveNames(g) != "db1 db2" || len(g.NeverSeen()) != 0 || len(g.Expected()) != 2 {
+				t.Errorf("%s sees %s, misses %v, expects %v", g.opts.Name, aliveNames(g), g.NeverSeen(), g.Expected())
 			}
 		}
 		if got := aliveNames(nodes[2]); got != "db3" {
@@ -109,7 +109,7 @@ func TestRemovedByName(t *testing.T) {
 	gone := []model.Removal{{Node: "db4", Address: g.Seed(address)}}
 	g.opts.Removed = func() []model.Removal { return gone }
 	g.seeds[seed] = nil
-	if missed := g.Unheard(); len(missed) != 0 {
+	if missed := g.NeverSeen(); len(missed) != 0 {
 		t.Errorf("%v are missed", missed)
 	}
 }

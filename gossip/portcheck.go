@@ -19,26 +19,26 @@ const (
 	reachPings = 3
 )
 
-// Reach tries the ways to the gossip port at address, host:port, as gossip uses
+// CheckPorts tries the ways to the gossip port at address, host:port, as gossip uses
 // them: a full exchange over TCP, and a packet that must be answered. Node is the
 // name of who is expected there, empty where that is not known.
-func (g *Gossip) Reach(ctx context.Context, node, address string) []model.Way {
-	tcp := model.Way{Port: model.PortGossip, Net: "tcp", Address: address}
-	udp := model.Way{Port: model.PortGossip, Net: "udp", Address: address}
+func (g *Gossip) CheckPorts(ctx context.Context, node, address string) []model.PortCheck {
+	tcp := model.PortCheck{Port: model.PortGossip, Net: "tcp", Address: address}
+	udp := model.PortCheck{Port: model.PortGossip, Net: "udp", Address: address}
 	exchanged, pinged := make(chan error, 1), make(chan error, 1)
 	if err := g.beside(func(list *memberlist.Memberlist) { exchanged <- exchange(ctx, list, address) },
 		func(list *memberlist.Memberlist) { pinged <- ping(ctx, list, node, address) }); err != nil {
 		tcp.Err, udp.Err = err.Error(), err.Error()
-		return []model.Way{tcp, udp}
+		return []model.PortCheck{tcp, udp}
 	}
 	err := within(ctx, exchanged)
-	if tcp.Open = err == nil || errors.As(err, new(connected)); err != nil {
+	if tcp.Connected = err == nil || errors.As(err, new(postConnectError)); err != nil {
 		tcp.Err = err.Error()
 	}
 	if err := within(ctx, pinged); err != nil {
 		udp.Err = err.Error()
 	}
-	return []model.Way{tcp, udp}
+	return []model.PortCheck{tcp, udp}
 }
 
 // beside runs what asks memberlist, which knows no context; Stop waits for it.
@@ -57,8 +57,8 @@ func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
 
 var errNoAnswer = errors.New("no response")
 
-// connected is what went wrong after a connection had come about.
-type connected struct{ error }
+// postConnectError is what went wrong after a connection had come about.
+type postConnectError struct{ error }
 
 // within waits for the outcome of a try.
 func within(ctx context.Context, done <-chan error) error {
@@ -86,7 +86,7 @@ func exchange(ctx context.Context, list *memberlist.Memberlist, address string) 
 		if strings.Contains(text, "dial ") {
 			return errors.New(text)
 		}
-		return connected{errors.New(text)}
+		return postConnectError{errors.New(text)}
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 func TestReach(t *testing.T) {
 	a, b := start(t, options("db1")), start(t, options("db2"))
 	for _, name := range []string{"db2", ""} {
-		for _, way := range a.Reach(t.Context(), name, addressIn(b)) {
+		for _, way := range a.CheckPorts(t.Context(), name, addressIn(b)) {
 			if way.Err != "" || way.Address != addressIn(b) {
 				t.Errorf("to %q: %+v", name, way)
 			}
@@ -21,20 +21,20 @@ func TestReach(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = l.Close()
-	for _, way := range a.Reach(t.Context(), "db3", l.Addr().String()) {
-		if way.Err == "" || way.Open {
+	for _, way := range a.CheckPorts(t.Context(), "db3", l.Addr().String()) {
+		if way.Err == "" || way.Connected {
 			t.Errorf("to nobody: %+v", way)
 		}
 	}
 	o := options("db4")
 	o.Cluster = "stock"
-	for _, way := range a.Reach(t.Context(), "db4", addressIn(start(t, o))) {
-		if way.Err == "" || way.Open != (way.Net == "tcp") {
+	for _, way := range a.CheckPorts(t.Context(), "db4", addressIn(start(t, o))) {
+		if way.Err == "" || way.Connected != (way.Net == "tcp") {
 			t.Errorf("to another cluster: %+v", way)
 		}
 	}
 	b.Stop()
-	if ways := b.Reach(t.Context(), "db1", addressIn(a)); len(ways) != 2 || ways[0].Err == "" || ways[1].Err == "" {
+	if ways := b.CheckPorts(t.Context(), "db1", addressIn(a)); len(ways) != 2 || ways[0].Err == "" || ways[1].Err == "" {
 		t.Errorf("of one that ended: %+v", ways)
 	}
 }

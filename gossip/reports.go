@@ -18,25 +18,25 @@ const (
 	forgetAfter = 24 * time.Hour
 )
 
-// said is one node's report on its way, with what orders it among others of
+// reportMessage is one node's report on its way, with what orders it among others of
 // the node: first the life of the sidecar, then the report's number in it.
-type said struct {
-	Life   int64        `json:"l"` // grows with each start of the node's sidecar
-	Origin uint64       `json:"o"` // drawn at each start: tells two sidecars of one name apart
-	AgeMS  int64        `json:"a"` // how old the report was when it was sent, in milliseconds
-	Report state.Report `json:"r"`
+type reportMessage struct {
+	Incarnation int64        `json:"l"` // grows with each start of the node's sidecar
+	InstanceID  uint64       `json:"o"` // drawn at each start: tells two sidecars of one name apart
+	AgeMS       int64        `json:"a"` // how old the report was when it was sent, in milliseconds
+	Report      state.Report `json:"r"`
 }
 
-func (s *said) newer(than *said) bool {
-	if s.Life != than.Life {
-		return s.Life > than.Life
+func (s *reportMessage) newer(than *reportMessage) bool {
+	if s.Incarnation != than.Incarnation {
+		return s.Incarnation > than.Incarnation
 	}
 	return s.Report.Seq > than.Report.Seq
 }
 
-// heard is a report that has arrived, and when it was made by the clock here.
-type heard struct {
-	said
+// receivedReport is a report that has arrived, and when it was made by the clock here.
+type receivedReport struct {
+	reportMessage
 	made time.Time
 }
 
@@ -50,7 +50,7 @@ type reports struct {
 	life   int64
 	seq    uint64
 	raised bool // the life has been raised over one of ours from before
-	byNode map[string]heard
+	byNode map[string]receivedReport
 	own    state.Report // this node's last report, nothing left out
 	told   state.Report // the last one that was broadcast, without number and time
 	toldAt time.Time
@@ -62,7 +62,7 @@ const repeatEvery = 2500 * time.Millisecond
 
 func newReports(self string, limit int) *reports {
 	return &reports{self: self, origin: rand.Uint64(), limit: limit, life: time.Now().UnixNano(),
-		byNode: map[string]heard{}}
+		byNode: map[string]receivedReport{}}
 }
 
 // publish takes this node's report and returns what to broadcast; nil where
@@ -77,12 +77,12 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 		rep.Time = state.StampOf(now)
 	}
 	r.own = rep
-	s, others := said{Life: r.life, Origin: r.origin}, false
+	s, others := reportMessage{Incarnation: r.life, InstanceID: r.origin}, false
 	for node, h := range r.byNode { // whose sidecars may have no words for its conditions
-		others = others || node != r.self && !h.Report.Worded()
+		others = others || node != r.self && !h.Report.SameTable()
 	}
 	var b []byte
-	for s.Report = range rep.Forms(others) {
+	for s.Report = range rep.Variants(others) {
 		var err error
 		if b, err = json.Marshal(s); err != nil {
 			return nil, fmt.Errorf("encode a report: %w", err)
@@ -91,7 +91,7 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 			break
 		}
 	}
-	r.byNode[r.self] = heard{said: s, made: now}
+	r.byNode[r.self] = receivedReport{reportMessage: s, made: now}
 	if len(b) > r.limit {
 		return nil, nil
 	}
@@ -101,7 +101,7 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 // repeats says that a report of this node tells nothing new so soon after the
 // last broadcast that it may be left out.
 func (r *reports) repeats(rep state.Report, now time.Time) bool {
-	rep.Node, rep.Seq, rep.Time, rep.Up, rep.Open = "", 0, state.Stamp{}, 0, 0 // which only go on
+	rep.Node, rep.Seq, rep.Time, rep.UptimeSeconds, rep.WritableSeconds = "", 0, state.Stamp{}, 0, 0 // which only go on
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Sub(r.toldAt) < repeatEvery && reflect.DeepEqual(rep, r.told) {
@@ -111,17 +111,17 @@ func (r *reports) repeats(rep state.Report, now time.Time) bool {
 	return false
 }
 
-// verdict on a report that arrived.
-type verdict int
+// mergeResult on a report that arrived.
+type mergeResult int
 
 const (
-	known verdict = iota // nothing new
-	fresh                // newer than what was known: to be passed on
-	twin                 // another living sidecar speaks in this node's name
+	known mergeResult = iota // nothing new
+	fresh                    // newer than what was known: to be passed on
+	twin                     // another living sidecar speaks in this node's name
 )
 
 // take judges a report that arrived.
-func (r *reports) take(s said, now time.Time) verdict {
+func (r *reports) take(s reportMessage, now time.Time) mergeResult {
 	if s.Report.Node == "" {
 		return known
 	}
@@ -132,21 +132,21 @@ func (r *reports) take(s said, now time.Time) verdict {
 		return r.takeOwn(s)
 	}
 	have, ok := r.byNode[s.Report.Node]
-	if ok && !s.newer(&have.said) || !ok && (len(r.byNode) >= maxReports || age >= forgetAfter) {
+	if ok && !s.newer(&have.reportMessage) || !ok && (len(r.byNode) >= maxReports || age >= forgetAfter) {
 		return known
 	}
-	r.byNode[s.Report.Node] = heard{said: s, made: now.Add(-age)}
+	r.byNode[s.Report.Node] = receivedReport{reportMessage: s, made: now.Add(-age)}
 	return fresh
 }
 
 // takeOwn meets a report in this node's own name. One of an earlier life,
 // started when the clock stood later, would outlive ours: the life is raised
 // above it, once. That silences the dead; who is still ahead after that lives.
-func (r *reports) takeOwn(s said) verdict {
-	if s.Origin == r.origin || s.Life < r.life {
+func (r *reports) takeOwn(s reportMessage) mergeResult {
+	if s.InstanceID == r.origin || s.Incarnation < r.life {
 		return known
 	}
-	r.life = s.Life + 1
+	r.life = s.Incarnation + 1
 	if r.raised {
 		return twin
 	}
@@ -155,13 +155,13 @@ func (r *reports) takeOwn(s said) verdict {
 }
 
 // relay is a report that arrived in a form to be passed on.
-func (s *said) relay() ([]byte, error) { return json.Marshal(s) }
+func (s *reportMessage) relay() ([]byte, error) { return json.Marshal(s) }
 
 // all are the reports known, with their present ages, for a full exchange.
 func (r *reports) all(now time.Time) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := make([]said, 0, len(r.byNode))
+	out := make([]reportMessage, 0, len(r.byNode))
 	for node, h := range r.byNode {
 		age := since(h.made, now)
 		if age >= forgetAfter {
@@ -169,7 +169,7 @@ func (r *reports) all(now time.Time) ([]byte, error) {
 			continue
 		}
 		h.AgeMS = age.Milliseconds()
-		out = append(out, h.said)
+		out = append(out, h.reportMessage)
 	}
 	return json.Marshal(out)
 }

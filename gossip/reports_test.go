@@ -43,9 +43,9 @@ func broken(message, executed string) state.Report {
 	obs := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, ServerUUID: "3e11fa47-71ca-11e1-9e33-c80aa9429562", Address: "10.0.0.2:3306", Executed: executed,
 		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, UUID: "3e11fa47-71ca-11e1-9e33-c80aa9429561", Receiver: state.ThreadStatus{Running: state.ThreadRunning},
 			Applier: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: message, GTID: "3e11fa47-71ca-11e1-9e33-c80aa9429561:1234"}}}}
-	s, m := state.Assess(state.Memory{}, state.Looks{Own: obs}, time.Now())
+	s, m := state.Assess(state.Memory{}, state.Inputs{Current: obs}, time.Now())
 	r := m.Report(s, nil, obs, obs, time.Now())
-	r.Log, r.Outlook = "binlog.000012@2026-01-02T02:04:09.005Z", []state.Condition{{ID: state.NotRebuilt, Object: "paused", Quoted: "paused by ann: " + message[:20], Way: "`resilver resume`"}}
+	r.Log, r.Outlook = "binlog.000012@2026-01-02T02:04:09.005Z", []state.Condition{{ID: state.RebuildBlocked, Object: "paused", Quoted: "paused by ann: " + message[:20], CustomHint: "`resilver resume`"}}
 	return r
 }
 
@@ -53,7 +53,7 @@ func broken(message, executed string) state.Report {
 func sent(t *testing.T, r *reports, rep state.Report) state.Report {
 	t.Helper()
 	b, err := r.publish(rep)
-	var s said
+	var s reportMessage
 	if err != nil || json.Unmarshal(b, &s) != nil {
 		t.Fatalf("%s, %v", b, err)
 	}
@@ -67,13 +67,13 @@ func TestAnyMessageFitsAPacket(t *testing.T) {
 	rep := broken(strings.Repeat("<&>", 130), strings.Repeat("v:1-5,", 500)+"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-7")
 	for range 2 {
 		got := sent(t, r, rep)
-		if said := got.Say(); said.Plain != rep.Say().Plain || said.Cure != "`resilver resume`" || !strings.HasSuffix(got.Newest, ":7") || !got.Told().Has(state.DuplicateKey) {
+		if said := got.Describe(); said.Plain != rep.Describe().Plain || said.Hint != "`resilver resume`" || !strings.HasSuffix(got.LastGTIDs, ":7") || !got.ReportedState().Has(state.DuplicateKey) {
 			t.Errorf("%+v", got)
 		}
-		if r.own.Say() != rep.Say() {
-			t.Errorf("its own node lacks it: %+v", r.own.Say())
+		if r.own.Describe() != rep.Describe() {
+			t.Errorf("its own node lacks it: %+v", r.own.Describe())
 		}
-		r.take(said{Report: state.Report{Node: "db1"}}, time.Now())
+		r.take(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
 	}
 }
 
@@ -85,13 +85,13 @@ func TestSentencesOnlyForWhoHasNoWords(t *testing.T) {
 		"Duplicate entry '7' for key 'orders.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY; the event's source log binlog.000012, end_log_pos 8664", "3e11fa47-71ca-11e1-9e33-c80aa9429561:1-1233")
 	same := rep
 	same.Node = "db3"
-	r.take(said{Report: same}, time.Now())
-	if got := sent(t, r, rep); got.Sentences != (state.Sentences{}) || !strings.Contains(got.Say().Detail, "Duplicate entry '7'") || got.Executed != rep.Executed {
+	r.take(reportMessage{Report: same}, time.Now())
+	if got := sent(t, r, rep); got.Description != (state.Description{}) || !strings.Contains(got.Describe().Detail, "Duplicate entry '7'") || got.Executed != rep.Executed {
 		t.Errorf("among its like: %+v", got)
 	}
-	earlier := state.Report{Node: "db1", Class: state.ClassStopped, Sentences: state.Sentences{Detail: "its words", Plain: "its", Cure: "its cure"}}
-	r.take(said{Report: earlier}, time.Now())
-	if got := sent(t, r, rep); !strings.Contains(got.Detail, "Duplicate entry '7'") || got.Plain != rep.Say().Plain || got.Cure != "`resilver resume`" || earlier.Say() != earlier.Sentences {
+	earlier := state.Report{Node: "db1", Class: state.ClassStopped, Description: state.Description{Detail: "its words", Plain: "its", Hint: "its cure"}}
+	r.take(reportMessage{Report: earlier}, time.Now())
+	if got := sent(t, r, rep); !strings.Contains(got.Detail, "Duplicate entry '7'") || got.Plain != rep.Describe().Plain || got.Hint != "`resilver resume`" || earlier.Describe() != earlier.Description {
 		t.Errorf("beside an earlier release: %+v", got)
 	}
 }
@@ -101,15 +101,15 @@ func TestManyConditionsFitAPacket(t *testing.T) {
 	r := newReports("db2", packet-headroom)
 	rep, long, since := broken(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())
 	rep.SQLAddress, rep.SourceAddress = long+":3306", long+":3306"
-	rep.Outlook[0].Way = strings.Repeat("a long way ", 30)
-	rep.Outlook = append(rep.Outlook, state.Condition{ID: state.UnappliedGoing, At: since, Span: 600})
-	for _, id := range []state.ID{state.ObjectsMissing, state.OwnTransactions, state.RowsDiffer, state.Filtered} {
+	rep.Outlook[0].CustomHint = strings.Repeat("a long way ", 30)
+	rep.Outlook = append(rep.Outlook, state.Condition{ID: state.UnappliedExpiring, At: since, Span: 600})
+	for _, id := range []state.ID{state.ObjectsMissing, state.ErrantTransactions, state.RowsDiffer, state.Filtered} {
 		rep.Conditions = append(rep.Conditions, state.Condition{ID: id, Since: since, Node: long, Quoted: long})
 	}
 	for range 2 {
-		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Say().Detail, "replication stopped at a duplicate key") {
+		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Describe().Detail, "replication stopped at a duplicate key") {
 			t.Errorf("%+v", got)
 		}
-		r.take(said{Report: state.Report{Node: "db1"}}, time.Now())
+		r.take(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
 	}
 }

@@ -35,7 +35,7 @@ func dial(t *testing.T, network string, g *Gossip) net.Conn {
 func reached(t *testing.T, from, to *Gossip) {
 	t.Helper()
 	eventually(t, "a member gets through", func() bool {
-		return !slices.ContainsFunc(from.Reach(t.Context(), to.opts.Name, addressIn(to)), func(w model.Way) bool { return w.Err != "" })
+		return !slices.ContainsFunc(from.CheckPorts(t.Context(), to.opts.Name, addressIn(to)), func(w model.PortCheck) bool { return w.Err != "" })
 	})
 }
 
@@ -64,10 +64,10 @@ func TestStrangersAreBounded(t *testing.T) {
 func TestLargestExchangeFits(t *testing.T) {
 	a, b := start(t, options("db1")), start(t, options("db2"))
 	for i := range maxReports - 1 {
-		a.reports.take(said{Report: state.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
+		a.reports.take(reportMessage{Report: state.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
 	}
 	eventually(t, "the reports", func() bool {
-		a.Reach(t.Context(), "db2", addressIn(b))
+		a.CheckPorts(t.Context(), "db2", addressIn(b))
 		return len(b.View().Nodes) >= maxReports
 	})
 }
@@ -104,7 +104,7 @@ func TestOwnWordsSentBack(t *testing.T) {
 			_ = conn.Close()
 		}
 	}()
-	if ways := a.Reach(t.Context(), "db9", impostor.Addr().String()); ways[0].Err == "" {
+	if ways := a.CheckPorts(t.Context(), "db9", impostor.Addr().String()); ways[0].Err == "" {
 		t.Errorf("an impostor is taken for a member: %+v", ways)
 	}
 	_ = a.life.list.SendBestEffort(&memberlist.Node{Addr: net.IPv4(127, 0, 0, 1), Port: ear.LocalAddr().(*net.UDPAddr).AddrPort().Port()}, []byte("z"))

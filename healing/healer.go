@@ -18,7 +18,7 @@ import (
 // Healer carries out one rebuild at a time.
 type Healer struct {
 	o      rebuild.Options
-	survey *preflight.Survey
+	survey *preflight.Checker
 
 	// tending is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
 	tending sync.Mutex
@@ -28,7 +28,7 @@ type Healer struct {
 	last    model.Record
 	waits   string        // the id of the rebuild whose copy does, by its label
 	well    time.Time     // since when replication runs beside that copy; zero: it does not
-	calm    calm          // for PruneNewest
+	calm    healthyPeriod // for PruneNewest
 	ended   chan struct{} // a rebuild has ended: Housekeep may look
 	wait    sync.WaitGroup
 	life    context.Context // ends with the process's will to go on
@@ -40,7 +40,7 @@ func New(o rebuild.Options) (*Healer, error) {
 	switch {
 	case o.Node == "" || o.StateDir == "" || o.Socket == "":
 		return nil, errors.New("healer: node, state directory and socket are needed")
-	case o.Leases == nil || o.Peers == nil || o.Cluster == nil || o.Server == nil || o.Machine == nil || o.Known == nil || o.Connect == nil || o.Accounts == nil || o.Service == nil || o.Tunnel == nil || o.Backup == nil:
+	case o.Leases == nil || o.Peers == nil || o.Cluster == nil || o.Server == nil || o.Machine == nil || o.LastSeenReader == nil || o.Connect == nil || o.Accounts == nil || o.Service == nil || o.Tunnel == nil || o.Backup == nil:
 		return nil, errors.New("healer: a required dependency is missing")
 	case len(o.Methods) == 0:
 		return nil, errors.New("healer: no clone method is configured")
@@ -52,16 +52,16 @@ func New(o rebuild.Options) (*Healer, error) {
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
 	}
-	if o.Stepped == nil {
-		o.Stepped = func(state.Step, time.Duration) {}
+	if o.OnStep == nil {
+		o.OnStep = func(state.Step, time.Duration) {}
 	}
-	if o.Copied == nil {
-		o.Copied = func(int64) {}
+	if o.OnBytesCopied == nil {
+		o.OnBytesCopied = func(int64) {}
 	}
-	if o.Ended == nil {
-		o.Ended = func(model.Record) {}
+	if o.OnFinished == nil {
+		o.OnFinished = func(model.Record) {}
 	}
-	h := &Healer{o: o, survey: &preflight.Survey{Options: o.Options}, ended: make(chan struct{}, 1)}
+	h := &Healer{o: o, survey: &preflight.Checker{Options: o.Options}, ended: make(chan struct{}, 1)}
 	h.life, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }
@@ -77,15 +77,15 @@ func (h *Healer) options() *rebuild.Options {
 
 // Begin takes the lease and starts the rebuild, or has the copy placed that the order is about;
 // it returns once the lease is granted.
-func (h *Healer) Begin(ctx context.Context, order watchdog.Order) (model.Record, error) {
-	if order.Decision.Copy != "" {
-		return h.takeUp(order.Decision.Copy, func(r *rebuild.Rebuild) error { return r.Place(ctx, order.Wish) })
+func (h *Healer) Begin(ctx context.Context, order watchdog.RebuildPlan) (model.Record, error) {
+	if order.Decision.PendingCopyID != "" {
+		return h.takeUp(order.Decision.PendingCopyID, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, order.RebuildRequest) })
 	}
 	r, err := rebuild.New(h.options(), h.survey, order)
 	if err != nil {
 		return model.Record{}, err
 	}
-	return h.start(r, func(r *rebuild.Rebuild) error { return r.Acquire(ctx) })
+	return h.start(r, func(r *rebuild.Rebuild) error { return r.AcquireLease(ctx) })
 }
 
 // start runs r, once it is ready.
@@ -98,7 +98,7 @@ func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (
 		h.unclaim(r)
 		return model.Record{}, err
 	}
-	rec := r.SoFar()
+	rec := r.CurrentRecord()
 	h.begin(r)
 	return rec, nil
 }
@@ -106,7 +106,7 @@ func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (
 // Resume takes up what an earlier process of this sidecar left. Nothing under
 // way is no error. It returns at once; the work goes on beside.
 func (h *Healer) Resume() error {
-	r, err := rebuild.Left(h.options(), h.survey)
+	r, err := rebuild.LoadInterrupted(h.options(), h.survey)
 	if err != nil {
 		return err
 	}
@@ -114,7 +114,7 @@ func (h *Healer) Resume() error {
 		_, err = h.start(r, func(*rebuild.Rebuild) error { return nil })
 		return err
 	}
-	if r, err = rebuild.Waiting(h.options(), h.survey); err != nil { // the live data are what they were without it
+	if r, err = rebuild.LoadPending(h.options(), h.survey); err != nil { // the live data are what they were without it
 		h.o.Logger.Warn("cannot use the pending clone; the next rebuild will move it aside", "error", err)
 	} else if r != nil {
 		h.mu.Lock()
@@ -132,12 +132,12 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.SoFar().ID, h.o.Node)}
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.o.Node)}
 	}
 	if h.waits != "" && h.waits != r.ID() {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, policy.WaitingWays)}
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, policy.PendingCopyHint)}
 	}
-	r.Bind(h.life)
+	r.BindContext(h.life)
 	h.running = r
 	return nil
 }
@@ -150,12 +150,12 @@ func (h *Healer) begin(r *rebuild.Rebuild) {
 		}
 		rec := r.Record()
 		h.mu.Lock()
-		if h.last, h.waits, h.well = rec, "", (time.Time{}); rec.CopyWaits {
+		if h.last, h.waits, h.well = rec, "", (time.Time{}); rec.CopyPending {
 			h.waits = rec.ID
 		}
 		h.mu.Unlock()
-		if !rec.CopyWaits {
-			h.o.Ended(rec)
+		if !rec.CopyPending {
+			h.o.OnFinished(rec)
 		}
 	})
 }
@@ -166,8 +166,8 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	if h.running == r {
 		h.running = nil
 	}
-	if !state.Drill(r.SoFar().Trigger) {
-		h.calm = calm{} // the day begins anew
+	if !state.IsDrill(r.CurrentRecord().Trigger) {
+		h.calm = healthyPeriod{} // the day begins anew
 	}
 	select {
 	case h.ended <- struct{}{}:
@@ -175,22 +175,22 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	}
 }
 
-// Gather asks what the guards of a rebuild must know.
-func (h *Healer) Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts {
-	return h.survey.Gather(ctx, v, w)
+// GatherFacts asks what the guards of a rebuild must know.
+func (h *Healer) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
+	return h.survey.GatherFacts(ctx, v, w)
 }
 
-// OnlyHere finds what this replica has and its primary lacks; see survey.Survey.
-func (h *Healer) OnlyHere(ctx context.Context, v state.View, known model.Strays) (model.Strays, error) {
-	return h.survey.OnlyHere(ctx, v, known)
+// FindErrant finds what this replica has and its primary lacks; see survey.Survey.
+func (h *Healer) FindErrant(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
+	return h.survey.FindErrant(ctx, v, known)
 }
 
 // Wiped is who removed this node's data, nil where there are data.
 func (h *Healer) Wiped() *model.Wiped { return h.o.Wiped() }
 
-// LeftClosed is the id of the rebuild that failed and left the server on this
+// LeftOfflineBy is the id of the rebuild that failed and left the server on this
 // datadir closed to clients; empty for none.
-func (h *Healer) LeftClosed(dir string) string { return h.o.LeftClosed(dir) }
+func (h *Healer) LeftOfflineBy(dir string) string { return h.o.LeftOfflineBy(dir) }
 
 // Cancel ends the rebuild under way at an operator's word, where it has not come to stop yet, or gives
 // up the copy that waits. It returns the rebuild's id; none is no error.
@@ -199,12 +199,12 @@ func (h *Healer) Cancel(by string) (string, error) {
 	r, waits := h.running, h.waits
 	h.mu.Unlock()
 	if r != nil {
-		return r.SoFar().ID, r.Cancel(by)
+		return r.CurrentRecord().ID, r.Cancel(by)
 	}
 	if waits == "" {
 		return "", nil
 	}
-	_, err := h.takeUp(waits, func(r *rebuild.Rebuild) error { return r.GiveUp(nil, by) })
+	_, err := h.takeUp(waits, func(r *rebuild.Rebuild) error { return r.Abandon(nil, by) })
 	return waits, err
 }
 
@@ -227,7 +227,7 @@ func (h *Healer) Running() *model.Record {
 	if r == nil {
 		return nil
 	}
-	rec := r.SoFar()
+	rec := r.CurrentRecord()
 	return &rec
 }
 
@@ -238,9 +238,9 @@ func (h *Healer) Last() model.Record {
 	return h.last
 }
 
-// Retire lets no rebuild begin any more, where none is under way; it says whether
+// StopIfIdle lets no rebuild begin any more, where none is under way; it says whether
 // that is so.
-func (h *Healer) Retire() bool {
+func (h *Healer) StopIfIdle() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.running != nil {
@@ -256,7 +256,7 @@ func (h *Healer) Retire() bool {
 func (h *Healer) Close(told bool) {
 	why := rebuild.ErrStopping
 	if told {
-		why = rebuild.ErrTold
+		why = rebuild.ErrShutdownRequested
 	}
 	h.stop(why)
 	h.wait.Wait()

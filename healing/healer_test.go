@@ -22,13 +22,13 @@ import (
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
 	h := &Healer{o: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
-	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Node: "db2"}}}
+	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(want string) {
 		t.Helper()
-		_, err := h.Begin(t.Context(), watchdog.Order{})
+		_, err := h.Begin(t.Context(), watchdog.RebuildPlan{})
 		var no *model.Refusal
 		if !errors.As(err, &no) || no.Guard != "lease" || !strings.Contains(no.Reason, want) {
 			t.Errorf("refused with %v, want %q", err, want)
@@ -39,7 +39,7 @@ func TestBeginBesideAnother(t *testing.T) {
 		t.Error("a refused rebuild is under way")
 	}
 	var err error
-	if h.running, err = rebuild.Left(&h.o, nil); err != nil {
+	if h.running, err = rebuild.LoadInterrupted(&h.o, nil); err != nil {
 		t.Fatal(err)
 	}
 	refused("rebuild r1 of db2 is in progress")
@@ -52,19 +52,19 @@ func TestRetireOrBegin(t *testing.T) {
 	for range 1000 {
 		h := &Healer{ended: make(chan struct{}, 1)}
 		h.life, h.stop = context.WithCancelCause(t.Context())
-		r, err := rebuild.New(&o, nil, watchdog.Order{})
+		r, err := rebuild.New(&o, nil, watchdog.RebuildPlan{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		began := make(chan error)
 		go func() { began <- h.claim(r) }()
-		retired := h.Retire()
+		retired := h.StopIfIdle()
 		switch err := <-began; {
 		case retired && !errors.Is(err, rebuild.ErrStopping), !retired && (err != nil || h.life.Err() != nil):
 			t.Fatalf("retired %v, and the rebuild: %v", retired, err)
 		}
 		h.unclaim(r)
-		if !h.Retire() {
+		if !h.StopIfIdle() {
 			t.Fatal("busy with nothing")
 		}
 	}
@@ -73,7 +73,7 @@ func TestRetireOrBegin(t *testing.T) {
 // lost is a lease that has ended.
 type lost struct{ model.Leases }
 
-func (lost) Conclude(context.Context, uint64, model.Record) error { return nil }
+func (lost) ReleaseByToken(context.Context, uint64, model.Record) error { return nil }
 
 // TestEndedRebuildIsOver: it is told with its outcome, and not shown as under way
 // any more.
@@ -81,9 +81,9 @@ func TestEndedRebuildIsOver(t *testing.T) {
 	var told model.Record
 	h := &Healer{ended: make(chan struct{}, 1), life: t.Context(), o: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
-		Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Ended: func(rec model.Record) { told = rec },
+		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { told = rec },
 	}}
-	j := journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
+	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
 	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}

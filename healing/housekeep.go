@@ -10,8 +10,8 @@ import (
 )
 
 // prune keeps the quarantine within its bounds.
-func prune(place datadir.Place, o *rebuild.Options) error {
-	gone, err := place.Prune(datadir.Limits{Now: time.Now(), Keep: o.Keep, MinFree: o.KeepFree})
+func prune(place datadir.StagingArea, o *rebuild.Options) error {
+	gone, err := place.Prune(datadir.Limits{Now: time.Now(), Retention: o.Retention, MinFree: o.KeepFree})
 	for _, k := range gone {
 		o.Logger.Info("old datadir pruned", "of", k.ID, "since", k.Since)
 	}
@@ -26,13 +26,13 @@ const openedEvery = 2 * time.Second
 
 // leaveOpened ends that once somebody has opened it: it may be the primary by its next start.
 func (h *Healer) leaveOpened(ctx context.Context) {
-	if r := h.o.Leases.State().Primary; r.Switching() || r.Leased() != nil { // these want it so
+	if r := h.o.Leases.State().Primary; r.ChangeInProgress() || r.CurrentLease() != nil { // these want it so
 		return
 	}
 	if obs := h.o.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
 		return
 	}
-	if err := h.o.StartAsConfigured(); err != nil {
+	if err := h.o.DisableReadOnlyStart(); err != nil {
 		h.o.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
 	}
 }
@@ -45,7 +45,7 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 	defer hourly.Stop()
 	for {
 		var closed <-chan time.Time
-		if h.o.StartsClosed() {
+		if h.o.ReadOnlyStartEnabled() {
 			closed = time.After(openedEvery)
 		}
 		select {
@@ -61,9 +61,9 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 		if !obs.Reachable || h.Progress() != nil {
 			continue
 		}
-		place, err := datadir.PlaceFor(obs.Datadir, h.o.StagingDir)
+		place, err := datadir.StagingAreaFor(obs.Datadir, h.o.StagingDir)
 		if err == nil {
-			err = errors.Join(prune(place, &h.o), place.PruneReplaced(time.Now().Add(-h.o.Keep)))
+			err = errors.Join(prune(place, &h.o), place.PruneReplacedRows(time.Now().Add(-h.o.Retention)))
 		}
 		if err != nil {
 			h.o.Logger.Warn("cannot prune old datadirs", "error", err)

@@ -18,10 +18,10 @@ import (
 // to prune, and nothing to complain of.
 func TestPruneWhereNothingWasRebuilt(t *testing.T) {
 	f := journaltest.New(t, state.StepStage, false)
-	f.Do(t, os.RemoveAll(filepath.Dir(f.J.Staged.Path)))
-	place, err := datadir.PlaceFor(f.J.Live.Path, "")
-	f.Do(t, err)
-	f.Do(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
+	f.Must(t, os.RemoveAll(filepath.Dir(f.J.Staged.Path)))
+	place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+	f.Must(t, err)
+	f.Must(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
 }
 
 // observed is a server that is as it says.
@@ -39,7 +39,7 @@ type recording struct {
 }
 
 func (r *recording) State() model.LeaseState {
-	return model.LeaseState{Primary: &state.PrimaryRecord{Switch: &state.Switch{Stage: r.stage}}}
+	return model.LeaseState{Primary: &state.PrimaryRecord{RoleChange: &state.RoleChange{Stage: r.stage}}}
 }
 
 // TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed
@@ -49,7 +49,7 @@ func TestOpenedServerStartsAsConfigured(t *testing.T) {
 	h.o.StateDir = t.TempDir()
 	group := &recording{}
 	h.o.Leases = group
-	if err := h.o.StartClosed(); err != nil {
+	if err := h.o.EnableReadOnlyStart(); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -58,10 +58,10 @@ func TestOpenedServerStartsAsConfigured(t *testing.T) {
 		closed bool
 	}{
 		{state.Observation{}, "", true}, {state.Observation{Reachable: true, ReadOnly: true}, "", true},
-		{state.Observation{Reachable: true}, state.StageClosing, true}, {state.Observation{Reachable: true}, state.StageDone, false},
+		{state.Observation{Reachable: true}, state.StageDemoting, true}, {state.Observation{Reachable: true}, state.StageDone, false},
 	} {
 		h.o.Server, group.stage = observed{obs: c.obs}, c.stage
-		if h.leaveOpened(t.Context()); h.o.StartsClosed() != c.closed {
+		if h.leaveOpened(t.Context()); h.o.ReadOnlyStartEnabled() != c.closed {
 			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Waiting is the id of the rebuild whose finished copy waits to be placed; empty for none.
-func (h *Healer) Waiting() string {
+// PendingCopyID is the id of the rebuild whose finished copy waits to be placed; empty for none.
+func (h *Healer) PendingCopyID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.running != nil {
@@ -27,7 +27,7 @@ func (h *Healer) Waiting() string {
 func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
 	h.mu.Lock() // so that no job has it meanwhile
 	defer h.mu.Unlock()
-	r, err := rebuild.Waiting(h.options(), h.survey)
+	r, err := rebuild.LoadPending(h.options(), h.survey)
 	if err == nil && r == nil && h.running == nil {
 		h.waits = ""
 	}
@@ -48,23 +48,23 @@ func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (model.Re
 	return h.start(r, ready)
 }
 
-// WeighCopy decides on the copy that waits, and changes nothing.
-func (h *Healer) WeighCopy(ctx context.Context, id string, w policy.Wish, is state.State) model.Decision {
+// EvaluatePendingCopy decides on the copy that waits, and changes nothing.
+func (h *Healer) EvaluatePendingCopy(ctx context.Context, id string, w policy.RebuildRequest, is state.State) model.Decision {
 	r, err := h.waiting(id)
 	if err != nil {
 		unknown := model.Guard{ID: "copy", Verdict: model.Unknown, Value: "unknown", Reason: err.Error()}
-		return model.Decision{Rung: state.RungRebuild, Weighed: true, Copy: id, Guards: []model.Guard{unknown}}
+		return model.Decision{Remedy: state.RemedyRebuild, FullyEvaluated: true, PendingCopyID: id, Guards: []model.Guard{unknown}}
 	}
-	return r.Weigh(ctx, w, is)
+	return r.EvaluatePending(ctx, w, is)
 }
 
 // wellFor is how long replication runs again before a copy is given up for that: after a restart it
 // does for a while, however broken it is.
 const wellFor = time.Minute
 
-// Tend looks after a copy that a decision does not let be placed: it goes where it is of no use any
+// MaintainPendingCopy looks after a copy that a decision does not let be placed: it goes where it is of no use any
 // more, and else the group is told that it waits.
-func (h *Healer) Tend(ctx context.Context, d model.Decision) error {
+func (h *Healer) MaintainPendingCopy(ctx context.Context, d model.Decision) error {
 	runs := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
 	h.mu.Lock()
 	switch {
@@ -73,18 +73,18 @@ func (h *Healer) Tend(ctx context.Context, d model.Decision) error {
 	case h.well.IsZero():
 		h.well = time.Now()
 	case time.Since(h.well) >= wellFor:
-		d.Useless = cmp.Or(d.Useless, &d.Guards[runs])
+		d.CopyInvalidatedBy = cmp.Or(d.CopyInvalidatedBy, &d.Guards[runs])
 	}
 	h.mu.Unlock()
 	h.tending.Lock()
 	defer h.tending.Unlock()
-	r, err := h.waiting(d.Copy)
+	r, err := h.waiting(d.PendingCopyID)
 	if err != nil {
 		return err
 	}
-	if d.Useless == nil {
-		return r.Tell(ctx)
+	if d.CopyInvalidatedBy == nil {
+		return r.ReportPending(ctx)
 	}
-	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.GiveUp(d.Useless, "") })
+	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.Abandon(d.CopyInvalidatedBy, "") })
 	return err
 }

@@ -18,12 +18,12 @@ const (
 	unseenFor = time.Minute
 )
 
-// calm is since when this node is healthy, by the process's own clock, which
+// healthyPeriod is since when this node is healthy, by the process's own clock, which
 // nobody puts forward.
-type calm struct{ since, seen time.Time }
+type healthyPeriod struct{ since, seen time.Time }
 
 // look returns for how long the node has been healthy at every look.
-func (c *calm) look(now time.Time, well bool) time.Duration {
+func (c *healthyPeriod) look(now time.Time, well bool) time.Duration {
 	if !well || now.Sub(c.seen) > unseenFor {
 		c.since = now
 	}
@@ -31,11 +31,11 @@ func (c *calm) look(now time.Time, well bool) time.Duration {
 	return now.Sub(c.since)
 }
 
-// PruneNewest gives up the newest old datadir, where that is wanted (Options.Well), once
+// PruneNewest gives up the newest old datadir, where that is wanted (Options.Healthy), once
 // this node has been healthy for a whole day since it was set aside. A restart of
 // the sidecar begins the day anew, and so does any rebuild or rollback.
 func (h *Healer) PruneNewest(ctx context.Context) error {
-	if h.o.Well == nil {
+	if h.o.Healthy == nil {
 		return nil
 	}
 	var asked time.Time
@@ -46,7 +46,7 @@ func (h *Healer) PruneNewest(ctx context.Context) error {
 		case <-time.After(lookPause):
 		}
 		h.mu.Lock()
-		healthy := h.calm.look(time.Now(), h.o.Well())
+		healthy := h.calm.look(time.Now(), h.o.Healthy())
 		h.mu.Unlock()
 		if healthy < healthyDay || time.Since(asked) < housekeepEvery {
 			continue
@@ -63,7 +63,7 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable")
 	}
-	place, err := datadir.PlaceFor(obs.Datadir, h.o.StagingDir)
+	place, err := datadir.StagingAreaFor(obs.Datadir, h.o.StagingDir)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 		return err
 	}
 	last := kept[0]
-	if last.Served != nil {
-		lacks, err := h.o.Server.GTIDSubtract(ctx, last.Served.Executed, obs.Executed)
+	if last.ServerState != nil {
+		lacks, err := h.o.Server.GTIDSubtract(ctx, last.ServerState.Executed, obs.Executed)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 
 // giveUp marks it while no rebuild or rollback can begin, nor one is left to be
 // finished: that could be on its way to this very datadir.
-func (h *Healer) giveUp(place datadir.Place, last datadir.Kept) error {
+func (h *Healer) giveUp(place datadir.StagingArea, last datadir.Quarantined) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.running != nil {
@@ -102,5 +102,5 @@ func (h *Healer) giveUp(place datadir.Place, last datadir.Kept) error {
 	if h.calm.since.IsZero() || time.Since(h.calm.since) < healthyDay {
 		return errors.New("a rebuild finished recently")
 	}
-	return place.GiveUp(last, time.Now(), healthyDay)
+	return place.MarkForDeletion(last, time.Now(), healthyDay)
 }

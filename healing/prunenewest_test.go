@@ -47,21 +47,21 @@ type aftermath struct {
 	server *live
 	well   atomic.Bool
 	old    datadir.Ref
-	place  datadir.Place
+	place  datadir.StagingArea
 	stop   context.CancelFunc
 }
 
 func healed(t *testing.T, only string) *aftermath {
 	half := journaltest.New(t, state.StepSwap, true)
-	place := half.Place(t)
+	place := half.StagingArea(t)
 	err := place.Prepare()
-	half.Do(t, err)
+	half.Must(t, err)
 	half.SwapUntil(t, "")
-	half.Do(t, journal.Remove(half.State))
+	half.Must(t, journal.Remove(half.State))
 	a := &aftermath{t: t, server: &live{dir: place.Live.Path}, place: place}
 	a.well.Store(true)
-	a.old, err = place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Executed: "a:1-7", Judged: true, Only: only}})
-	half.Do(t, err)
+	a.old, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), ServerState: &datadir.ServerState{Executed: "a:1-7", UniqueDataChecked: true, UniqueData: only}})
+	half.Must(t, err)
 	a.start(half.State)
 	return a
 }
@@ -72,8 +72,8 @@ func (a *aftermath) start(state string) {
 		a.stop()
 	}
 	a.h = &Healer{ended: make(chan struct{}, 1), o: rebuild.Options{
-		Options: preflight.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
-		Keep:    time.Hour, KeepFree: func(int64) int64 { return 1 << 62 }, Well: func() bool { return a.well.Load() },
+		Options:   preflight.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
+		Retention: time.Hour, KeepFree: func(int64) int64 { return 1 << 62 }, Healthy: func() bool { return a.well.Load() },
 	}}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.stop = cancel
@@ -94,7 +94,7 @@ func (a *aftermath) after(d time.Duration, there bool) {
 func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 	const hour = time.Hour
 	ended := func(a *aftermath, trigger string) {
-		r, err := rebuild.New(&a.h.o, nil, watchdog.Order{Trigger: trigger})
+		r, err := rebuild.New(&a.h.o, nil, watchdog.RebuildPlan{Trigger: trigger})
 		if err != nil {
 			a.t.Fatal(err)
 		}
@@ -155,7 +155,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		}},
 		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, state.TriggerDrill); a.after(2*hour, false) }},
 		"rebuild left to be finished": {"", func(a *aftermath) {
-			j := journal.Journal{Step: state.StepSwap, Label: journal.Label{Record: model.Record{ID: "r2"}}}
+			j := journal.Journal{Step: state.StepSwap, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r2"}}}
 			if err := j.Save(a.h.o.StateDir, time.Now()); err != nil {
 				a.t.Fatal(err)
 			}
@@ -185,7 +185,7 @@ func TestLastOldDatadirStaysByDefault(t *testing.T) {
 
 // TestBlindTimeDoesNotCount: a process that stood still knows nothing of it.
 func TestBlindTimeDoesNotCount(t *testing.T) {
-	var c calm
+	var c healthyPeriod
 	now := time.Now()
 	c.look(now, true)
 	if d := c.look(now.Add(20*time.Hour), true); d != 0 {

@@ -14,14 +14,14 @@ import (
 // end at the same guard in the very same state.
 func TestNoAdviceLeadsInACircle(t *testing.T) {
 	states := Refusals()
-	for _, trouble := range []state.Trouble{state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
+	for _, trouble := range []state.ProbeFailure{state.FailureHung, state.FailureDenied, state.FailureFull, state.FailureOther} {
 		states = append(states, Refusal{Name: "trouble: " + string(trouble), Spoil: func(in *policy.Input) { unseen(in, trouble) }})
 	}
 	for _, c := range states {
 		in := Broken()
 		c.Spoil(&in)
 		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
-			advice := g.Reason + "; " + g.Cure
+			advice := g.Reason + "; " + g.Hint
 			override := strings.Contains(advice, "--override "+g.ID)
 			if !override && !strings.Contains(advice, "`resilver rebuild`") {
 				continue
@@ -40,9 +40,9 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 }
 
 // unseen is a server that is not dead, and cannot be looked at.
-func unseen(in *policy.Input, trouble state.Trouble) {
-	in.Facts.Self = state.Observation{Err: "it says why", Trouble: trouble}
-	in.Facts.Down = &policy.Down{Dead: policy.Answer{Asked: true, Err: "it says why"}}
+func unseen(in *policy.Input, trouble state.ProbeFailure) {
+	in.Facts.Self = state.Observation{Err: "it says why", Failure: trouble}
+	in.Facts.Down = &policy.DownServer{Dead: policy.CheckResult{Checked: true, Err: "it says why"}}
 	in.State = Once(in.Facts.Self).State
 }
 
@@ -50,7 +50,7 @@ func unseen(in *policy.Input, trouble state.Trouble) {
 // cure names none, unless it may be dead.
 func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 	for name, o := range map[string]state.Observation{
-		"hung": {Trouble: state.TroubleHung}, "denied": {Trouble: state.TroubleDenied}, "full": {Trouble: state.TroubleFull}, "other": {Trouble: state.TroubleOther},
+		"hung": {Failure: state.FailureHung}, "denied": {Failure: state.FailureDenied}, "full": {Failure: state.FailureFull}, "other": {Failure: state.FailureOther},
 		"many sources": Seen(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
 		"group member": Seen(func(o *state.Observation) { o.GroupMember = true }),
 		"unsupported":  Seen(func(o *state.Observation) { o.Flavor = "drizzle" }),
@@ -59,7 +59,7 @@ func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 		in := Broken()
 		in.State = Once(o).State
 		in.Facts = nil
-		text, way := line(said(looping(in, policy.Decide(in, Now)))), in.State.Chief().CureOn(in.View.Self)
+		text, way := line(said(looping(in, policy.Decide(in, Now)))), in.State.MainCondition().HintOn(in.View.Self)
 		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {
 			t.Errorf("%s: %q", name, text)
 		}

@@ -59,27 +59,27 @@ func TestNewerServers(t *testing.T) {
 // has passed; the primary, which is never rebuilt, does not. After one that failed it begins
 // none by itself for a while.
 func TestWantsProof(t *testing.T) {
-	var proven model.Proven
+	var proven model.VerifiedSeries
 	leases := &pastAlone{}
-	l := &Loop{o: LoopOptions{Node: "db2", Policy: Fixed(policy.Policy{}), Proven: func() model.Proven { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
-	if l.WantsProof() {
+	l := &Loop{o: LoopOptions{Node: "db2", Policy: Fixed(policy.Policy{}), VerifiedSeries: func() model.VerifiedSeries { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
+	if l.NeedsDrill() {
 		t.Error("the primary wants a drill")
 	}
 	l.obs.Sources = []state.SourceStatus{{}}
-	if o := said(l); !l.WantsProof() || o.Cure != "run "+model.ProvesHow+" on "+l.o.Node || !strings.Contains(o.Plain, "MySQL 8.0") {
+	if o := said(l); !l.NeedsDrill() || o.Hint != "run "+model.DrillHint+" on "+l.o.Node || !strings.Contains(o.Plain, "MySQL 8.0") {
 		t.Errorf("it says %+v", o)
 	}
 	for ago, wants := range map[time.Duration]bool{time.Hour: false, 8 * 24 * time.Hour: true} {
 		leases.history = []model.Record{{Node: "db2", Trigger: state.TriggerDrill, Outcome: model.Failed, Ended: state.StampOf(time.Now().Add(-ago))}}
-		if l.WantsProof() != wants {
+		if l.NeedsDrill() != wants {
 			t.Errorf("%s after a drill that failed: wants one %t", ago, !wants)
 		}
 	}
 	l.lastSeen, l.state = l.obs, InState(state.RowMissing)
-	if o := said(l); !strings.Contains(o.Plain, "must be started manually") || !strings.Contains(o.Cure, "resilver rebuild") {
+	if o := said(l); !strings.Contains(o.Plain, "must be started manually") || !strings.Contains(o.Hint, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}
-	if proven = (model.Proven{"MySQL 8.0": "a"}); l.WantsProof() || said(l).Cure != "" {
+	if proven = (model.VerifiedSeries{"MySQL 8.0": "a"}); l.NeedsDrill() || said(l).Hint != "" {
 		t.Error("a drill has passed")
 	}
 }

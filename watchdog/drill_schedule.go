@@ -18,16 +18,16 @@ type Schedule interface {
 	Next(after time.Time) time.Time
 }
 
-// Drills begins a drill whenever one is due.
-type Drills struct {
+// DrillScheduler begins a drill whenever one is due.
+type DrillScheduler struct {
 	Schedule Schedule
 	By       string      // whose schedule it is, for the history
-	Wanted   func() bool // says whether it is still needed; nil: always
-	// Waits is how long one that cannot begin is tried again; 0: until the next is due.
-	Waits  time.Duration
-	Weigh  func(ctx context.Context, w policy.Wish) (model.Decision, Order)
-	Begin  func(ctx context.Context, o Order) (model.Record, error)
-	Logger *slog.Logger
+	Needed   func() bool // says whether it is still needed; nil: always
+	// RetryTimeout is how long one that cannot begin is tried again; 0: until the next is due.
+	RetryTimeout time.Duration
+	Evaluate     func(ctx context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan)
+	Begin        func(ctx context.Context, o RebuildPlan) (model.Record, error)
+	Logger       *slog.Logger
 }
 
 const (
@@ -40,7 +40,7 @@ const (
 
 // Run begins drills until ctx ends. One whose time passed while no sidecar ran
 // is not made up for.
-func (d Drills) Run(ctx context.Context) error {
+func (d DrillScheduler) Run(ctx context.Context) error {
 	for {
 		due := d.Schedule.Next(time.Now())
 		left := drillTick // the schedule may change, and so may the clock
@@ -54,10 +54,10 @@ func (d Drills) Run(ctx context.Context) error {
 			continue
 		}
 		next := d.Schedule.Next(due)
-		if d.Waits > 0 {
-			next = due.Add(d.Waits)
+		if d.RetryTimeout > 0 {
+			next = due.Add(d.RetryTimeout)
 		}
-		for said := ""; (d.Wanted == nil || d.Wanted()) && d.try(ctx, &said); {
+		for said := ""; (d.Needed == nil || d.Needed()) && d.try(ctx, &said); {
 			wait := drillPause + rand.N(drillPause/4)
 			if !next.IsZero() && !time.Now().Add(wait).Before(next) || !pause(ctx, wait) {
 				break
@@ -69,8 +69,8 @@ func (d Drills) Run(ctx context.Context) error {
 // try begins a drill, or says whether to try again: where a guard may pass in a
 // while. A node that is broken, or is no replica, is skipped this time. What it
 // waits for is logged once.
-func (d Drills) try(ctx context.Context, said *string) (again bool) {
-	decision, order := d.Weigh(ctx, policy.Wish{Drill: true})
+func (d DrillScheduler) try(ctx context.Context, said *string) (again bool) {
+	decision, order := d.Evaluate(ctx, policy.RebuildRequest{Drill: true})
 	failing := model.Failing(decision.Guards)
 	if decision.WouldAct {
 		order.Trigger, order.By = state.TriggerDrill, d.By

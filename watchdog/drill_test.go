@@ -38,19 +38,19 @@ func TestDrillsBySchedule(t *testing.T) {
 		var asked int
 		var failing []model.Guard
 		refuse, wanted := error(nil), true
-		d := Drills{
+		d := DrillScheduler{
 			Schedule: each(3 * time.Hour), Logger: slog.New(slog.DiscardHandler),
-			Wanted: func() bool { mu.Lock(); defer mu.Unlock(); return wanted },
-			Weigh: func(_ context.Context, w policy.Wish) (model.Decision, Order) {
+			Needed: func() bool { mu.Lock(); defer mu.Unlock(); return wanted },
+			Evaluate: func(_ context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan) {
 				mu.Lock()
 				defer mu.Unlock()
 				asked++
 				if !w.Drill || w.Manual {
 					t.Errorf("weighed for %+v", w)
 				}
-				return model.Decision{WouldAct: len(failing) == 0, Guards: failing}, Order{Wish: w}
+				return model.Decision{WouldAct: len(failing) == 0, Guards: failing}, RebuildPlan{RebuildRequest: w}
 			},
-			Begin: func(_ context.Context, o Order) (model.Record, error) {
+			Begin: func(_ context.Context, o RebuildPlan) (model.Record, error) {
 				mu.Lock()
 				defer mu.Unlock()
 				if o.Trigger != state.TriggerDrill || !o.Drill {
@@ -130,11 +130,11 @@ func TestDrillsBySchedule(t *testing.T) {
 func TestDrillWaitsNoLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked, wanted atomic.Int32
-		d := Drills{Schedule: each(3 * time.Hour), Waits: time.Hour, Logger: slog.New(slog.DiscardHandler),
-			Wanted: func() bool { return asked.Load() < wanted.Load() },
-			Weigh: func(context.Context, policy.Wish) (model.Decision, Order) {
+		d := DrillScheduler{Schedule: each(3 * time.Hour), RetryTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler),
+			Needed: func() bool { return asked.Load() < wanted.Load() },
+			Evaluate: func(context.Context, policy.RebuildRequest) (model.Decision, RebuildPlan) {
 				asked.Add(1)
-				return model.Decision{Guards: []model.Guard{{ID: "lease", Verdict: model.Fail}}}, Order{}
+				return model.Decision{Guards: []model.Guard{{ID: "lease", Verdict: model.Fail}}}, RebuildPlan{}
 			}}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)

@@ -23,102 +23,102 @@ type Prober interface {
 // Gatherer asks servers and disks what a rebuild's guards must know: package
 // healing/rebuild/preflight.
 type Gatherer interface {
-	Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts
+	GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts
 }
 
-// Order is a rebuild that was decided on.
-type Order struct {
-	Trigger  string // auto | manual | drill | backup | rollback
-	By       string
-	Cause    state.Cause
-	Decision model.Decision
-	Primary  string
-	Into     string // of a backup: the directory that it is left in
-	policy.Wish
+// RebuildPlan is a rebuild that was decided on.
+type RebuildPlan struct {
+	Trigger   string // auto | manual | drill | backup | rollback
+	By        string
+	Cause     state.Cause
+	Decision  model.Decision
+	Primary   string
+	BackupDir string // of a backup: the directory that it is left in
+	policy.RebuildRequest
 }
 
 // Healer carries out what was decided: package healing.
 type Healer interface {
 	// Begin takes the lease and starts the rebuild; it returns once the lease
 	// is granted, or with the reason why not: a *Refusal for a definite no.
-	Begin(ctx context.Context, o Order) (model.Record, error)
-	// Waiting is the id of the rebuild whose finished copy waits, empty for none. WeighCopy decides
-	// on that; Begin has it placed, and Tend looks after it where it cannot be.
-	Waiting() string
-	WeighCopy(ctx context.Context, id string, w policy.Wish, is state.State) model.Decision
-	Tend(ctx context.Context, d model.Decision) error
+	Begin(ctx context.Context, o RebuildPlan) (model.Record, error)
+	// PendingCopyID is the id of the rebuild whose finished copy waits, empty for none. EvaluatePendingCopy decides
+	// on that; Begin has it placed, and MaintainPendingCopy looks after it where it cannot be.
+	PendingCopyID() string
+	EvaluatePendingCopy(ctx context.Context, id string, w policy.RebuildRequest, is state.State) model.Decision
+	MaintainPendingCopy(ctx context.Context, d model.Decision) error
 	// Progress is the rebuild under way, nil for none.
 	Progress() *state.Progress
 	// Last is the last rebuild of this process; the zero Record before the first.
 	Last() model.Record
-	// LeftClosed is the id of the rebuild that failed and left the server on
+	// LeftOfflineBy is the id of the rebuild that failed and left the server on
 	// this datadir closed to clients; empty for none.
-	LeftClosed(datadir string) string
+	LeftOfflineBy(datadir string) string
 	// Wiped is who removed this node's data, nil where there are data.
 	Wiped() *model.Wiped
 }
 
 // LoopOptions is what the loop needs.
 type LoopOptions struct {
-	Node      string
-	Zone      string
-	MayDonate bool
-	Interval  time.Duration        // between probes
-	Timeout   time.Duration        // of one probe
-	Policy    func() policy.Policy // what holds now, as Limits
-	Limits    func() state.Limits
-	Prober    Prober
-	Cluster   model.Cluster
-	Leases    model.Leases
-	Gatherer  Gatherer
-	Healer    Healer
-	Curer     model.Curer
-	// Cured are the cures of an earlier process; KeepCures is called with all of them
+	Node       string
+	Zone       string
+	MayDonate  bool
+	Interval   time.Duration        // between probes
+	Timeout    time.Duration        // of one probe
+	Policy     func() policy.Policy // what holds now, as Limits
+	Limits     func() state.Limits
+	Prober     Prober
+	Cluster    model.Cluster
+	Leases     model.Leases
+	Gatherer   Gatherer
+	Healer     Healer
+	Remediator model.Remediator
+	// SavedRemedies are the cures of an earlier process; SaveRemedies is called with all of them
 	// whenever one was tried or ended, and must not wait for anything. It may be nil.
-	Cured     model.Cures
-	KeepCures func(model.Cures)
+	SavedRemedies model.RemedyHistory
+	SaveRemedies  func(model.RemedyHistory)
 	// Confirmed is the start of mysqld since which the group has confirmed who the primary
-	// is; KeepConfirmed is called with each later one, and may be nil.
+	// is; SaveConfirmed is called with each later one, and may be nil.
 	Confirmed     time.Time
-	KeepConfirmed func(time.Time)
-	// Proven is asked at first and after each rebuild what these have shown; it may be nil.
-	Proven func() model.Proven
-	// Remembered is the last observation of an earlier process in which the
+	SaveConfirmed func(time.Time)
+	// VerifiedSeries is asked at first and after each rebuild what these have shown; it may be nil.
+	VerifiedSeries func() model.VerifiedSeries
+	// SavedObservation is the last observation of an earlier process in which the
 	// server answered; Remember is called with each such one, and must not
 	// wait for anything.
-	Remembered state.Observation
-	// Began is when this machine was started, or the container that it is; zero: not known.
-	Began    time.Time
-	Remember func(state.Observation, state.Role)
-	Observed func(state.Observation, state.State, model.Decision) // for metrics; may be nil
-	// Doubts are what was found in this node's data; Log names its newest binary log. Both may
+	SavedObservation state.Observation
+	// BootTime is when this machine was started, or the container that it is; zero: not known.
+	BootTime        time.Time
+	SaveObservation func(state.Observation, state.Role)
+	OnObservation   func(state.Observation, state.State, model.Decision) // for metrics; may be nil
+	// DataConditions are what was found in this node's data; Log names its newest binary log. Both may
 	// be nil.
-	Doubts func() []state.Condition
-	Log    func() string
-	// Held says that this sidecar is at work on the server for a moment, so that a look says
-	// nothing: it repairs rows, or changes the role. Duties are the conditions of that role. Both
+	DataConditions func() []state.Condition
+	CurrentBinlog  func() string
+	// Busy says that this sidecar is at work on the server for a moment, so that a look says
+	// nothing: it repairs rows, or changes the role. RoleConditions are the conditions of that role. Both
 	// may be nil.
-	Held   func() bool
-	Duties func() []state.Condition
-	// Reopened is the start of mysqld after which this sidecar has opened it: that is no promotion,
+	Busy           func() bool
+	RoleConditions func() []state.Condition
+	// WritableRestoredFor is the start of mysqld after which this sidecar has opened it: that is no promotion,
 	// and stands for a start that is open. It may be nil.
-	Reopened func() time.Time
+	WritableRestoredFor func() time.Time
 	// Readiness is a primary's forecast of a failover (Report.Readiness); it may be nil.
 	Readiness func() *state.Readiness
-	// Purges is what a primary tells of its binary logs (Report.Purges); it may be nil.
-	Purges func() map[string]state.Stamp
-	// RowsProven is what a replica tells of its rows (Report.RowsProven); it may be nil.
-	RowsProven func() state.Stamp
+	// UpcomingPurges is what a primary tells of its binary logs (Report.UpcomingPurges); it may be nil.
+	UpcomingPurges func() map[string]state.Stamp
+	// RowsVerifiedAt is what a replica tells of its rows (Report.RowsVerifiedAt); it may be nil.
+	RowsVerifiedAt func() state.Stamp
 	// Dataless supplies Report.Dataless; it may be nil.
-	Dataless func() model.Dataless
+	Dataless func() model.DatalessGTIDs
 	// NoData says that there is no server's data here yet; it may be nil.
 	NoData func() bool
-	// First is what a container's first start does now, as state.Looks has it; it may be nil.
-	First func() state.Condition
-	// Close closes the server to writers, and ends the sessions of those who could write; it
+	// FirstStart is what a container's first start does now, as state.Inputs has it; it may be nil.
+	FirstStart func() state.Condition
+	// SetReadOnly closes the server to writers, and ends the sessions of those who could write; it
 	// is bounded. One that a statement has opened stays open, unless opened says that it was so
 	// before. It is called where a condition Closes.
-	Close func(ctx context.Context, opened bool) error
+	SetReadOnly func(ctx context.Context, opened bool) error
 	// SetReplicaReadOnly sets a writable replica read-only, if the recorded primary itself answers
 	// that it is writable and still agrees at the last moment. It reports whether it did, and may be nil.
 	SetReplicaReadOnly func(ctx context.Context, primary *state.PrimaryRecord, still func() bool) (bool, error)
@@ -133,7 +133,7 @@ type Loop struct {
 	now chan struct{} // has room for one: a pass is wanted before its time
 
 	mu            sync.Mutex
-	confirmations confirmations
+	confirmations primaryConfirmation
 	memory        state.Memory
 	obs           state.Observation
 	epoch         uint64 // of the primary's record before that
@@ -141,7 +141,7 @@ type Loop struct {
 	lastSeen      state.Observation // the last one in which the server answered,
 	lastState     state.State       // and what it was then
 	decision      model.Decision
-	proven        model.Proven
+	proven        model.VerifiedSeries
 	warned        string // of a series that is not proven, once given
 	seenEnd       state.Stamp
 	attempting    bool
@@ -149,10 +149,10 @@ type Loop struct {
 	givenUp       int    // rebuilds in a row that ended cancelled
 	laidAside     int    // times in a row that a copy was not placed
 	gaveUp        string // why the last of them did
-	cures         model.Cures
+	cures         model.RemedyHistory
 	purged        state.Stamp // when the primary's logs that this node needs are purged
 	waiting       time.Time   // since when a donor has to be waited for; zero: none has
-	former        former
+	former        formerPrimaryState
 	protecting    bool            // an attempt to set a writable replica read-only is under way
 	upstream      state.Condition // a fault whose cause is upstream, by all that servers say,
 	asked         time.Time       // and when they said so
@@ -165,18 +165,18 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 		return nil, errors.New("watchdog loop: no node name")
 	case o.Interval <= 0 || o.Timeout <= 0:
 		return nil, errors.New("watchdog loop: interval and timeout must be positive")
-	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Curer == nil || o.Logger == nil:
+	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Remediator == nil || o.Logger == nil:
 		return nil, errors.New("watchdog loop: a dependency is missing")
 	}
-	if o.Proven == nil {
-		o.Proven = func() model.Proven { return nil }
+	if o.VerifiedSeries == nil {
+		o.VerifiedSeries = func() model.VerifiedSeries { return nil }
 	}
-	remembered := o.Remembered
+	remembered := o.SavedObservation
 	remembered.StartedAt = time.Time{} // it may have been started anew since
-	l := &Loop{o: o, now: make(chan struct{}, 1), memory: state.MemoryOf(remembered), confirmations: confirmations{started: o.Confirmed}, lastSeen: remembered, proven: o.Proven(), cures: o.Cured, seq: uint64(time.Now().UnixMilli())}
-	l.state = state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotLookedAt})
+	l := &Loop{o: o, now: make(chan struct{}, 1), memory: state.RestoreMemory(remembered), confirmations: primaryConfirmation{started: o.Confirmed}, lastSeen: remembered, proven: o.VerifiedSeries(), cures: o.SavedRemedies, seq: uint64(time.Now().UnixMilli())}
+	l.state = state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotProbedYet})
 	if l.lastState = l.state; remembered.Reachable {
-		l.lastState = state.Shown(remembered)
+		l.lastState = state.FromObservation(remembered)
 	}
 	return l, nil
 }
@@ -196,8 +196,8 @@ func (l *Loop) Run(ctx context.Context) error {
 	}
 }
 
-// Look has the next pass begin at once: load balancers wait for it.
-func (l *Loop) Look() {
+// TriggerProbe has the next pass begin at once: load balancers wait for it.
+func (l *Loop) TriggerProbe() {
 	select {
 	case l.now <- struct{}{}:
 	default:
@@ -222,11 +222,11 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	l.closeFormer(ctx, attempts)
 	l.protectReplica(ctx, attempts)
 	d := l.decideCheaply(now)
-	if l.o.Observed != nil {
+	if l.o.OnObservation != nil {
 		l.mu.Lock()
 		obs, s, last := l.obs, l.state, l.decision
 		l.mu.Unlock()
-		l.o.Observed(obs, s, last)
+		l.o.OnObservation(obs, s, last)
 	}
 	if !l.due(d, now) {
 		return
@@ -234,7 +234,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 	attempts.Add(1)
 	go func() {
 		defer attempts.Done()
-		if d.Rung.Mild() {
+		if d.Remedy.Lightweight() {
 			l.cure(ctx, d)
 		} else {
 			l.attempt(ctx)
@@ -244,28 +244,28 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 
 func (l *Loop) noData() bool { return l.o.NoData != nil && l.o.NoData() }
 
-func (l *Loop) held() bool { return l.o.Held != nil && l.o.Held() }
+func (l *Loop) held() bool { return l.o.Busy != nil && l.o.Busy() }
 
 // looks is all that is known beside a look at the server, but for what the loop itself remembers.
-func (l *Loop) looks(obs state.Observation) state.Looks {
+func (l *Loop) looks(obs state.Observation) state.Inputs {
 	p := l.o.Policy()
-	in := state.Looks{Own: obs, View: l.o.Cluster.View(), Group: l.o.Leases.State().Group(l.o.Node), Booted: l.o.Began, Limits: l.o.Limits()}
-	in.Fresh, in.Follows, in.FollowsAfter = p.Fresh, p.Follow == config.FollowAuto && !p.Observes(), p.BrokenFor
-	if l.o.Doubts != nil {
-		in.Doubts = l.o.Doubts()
+	in := state.Inputs{Current: obs, View: l.o.Cluster.View(), Cluster: l.o.Leases.State().Group(l.o.Node), BootedAt: l.o.BootTime, Limits: l.o.Limits()}
+	in.MaxReportAge, in.AutoRepoint, in.RepointAfter = p.MaxReportAge, p.Follow == config.FollowAuto && !p.ObserveOnly(), p.BrokenFor
+	if l.o.DataConditions != nil {
+		in.DataConditions = l.o.DataConditions()
 	}
-	if l.o.Reopened != nil && state.SameStart(l.o.Reopened(), obs.StartedAt) {
-		in.Own.Opened = false
+	if l.o.WritableRestoredFor != nil && state.SameStart(l.o.WritableRestoredFor(), obs.StartedAt) {
+		in.Current.MadeWritable = false
 	}
-	if l.o.Duties != nil {
-		in.Duties = l.o.Duties()
+	if l.o.RoleConditions != nil {
+		in.RoleConditions = l.o.RoleConditions()
 	}
-	if l.o.First != nil {
-		in.First = l.o.First()
+	if l.o.FirstStart != nil {
+		in.FirstStart = l.o.FirstStart()
 	}
 	switch wiped := l.o.Healer.Wiped(); {
 	case obs.Reachable && obs.OfflineMode:
-		in.LeftClosed = l.o.Healer.LeftClosed(obs.Datadir)
+		in.LeftOfflineBy = l.o.Healer.LeftOfflineBy(obs.Datadir)
 	case obs.Reachable:
 	case l.noData():
 		in.Empty.ID = state.NoData
@@ -279,9 +279,9 @@ func (l *Loop) looks(obs state.Observation) state.Looks {
 func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now time.Time) {
 	last := l.o.Healer.Last()
 	ended := last.Outcome != "" && last.Ended != l.seenEnd // which is written here alone
-	var proven model.Proven
+	var proven model.VerifiedSeries
 	if ended {
-		proven = l.o.Proven()
+		proven = l.o.VerifiedSeries()
 	}
 	in := l.looks(obs)
 	l.mu.Lock()
@@ -290,13 +290,13 @@ func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now ti
 		l.proven = proven
 		l.after(last, now)
 	}
-	in.Last = l.lastSeen
+	in.LastReachable = l.lastSeen
 	before := l.state
 	l.state, l.memory = state.Assess(l.memory, in, now)
 	if obs.Source() != nil && l.state.Lag.Known {
 		obs.Sources[0].Lag = l.state.Lag
 	}
-	l.obs, l.purged = obs, model.PurgedAt(in.View, l.o.Node, in.Fresh)
+	l.obs, l.purged = obs, model.PurgedAt(in.View, l.o.Node, in.MaxReportAge)
 	if record != nil {
 		l.epoch = record.Epoch
 	}
@@ -310,13 +310,13 @@ func (l *Loop) assess(obs state.Observation, record *state.PrimaryRecord, now ti
 // logChange logs the present state where it is another.
 func (l *Loop) logChange(before state.State) {
 	s, level := l.state, slog.LevelInfo
-	if s.Chief().ID == before.Chief().ID && s.Fault().ID == before.Fault().ID {
+	if s.MainCondition().ID == before.MainCondition().ID && s.Fault().ID == before.Fault().ID {
 		return
 	}
 	if !s.Replicates() && !s.Has(state.NoData) && !s.Has(state.Starting) {
 		level = slog.LevelWarn
 	}
-	l.o.Logger.Log(context.Background(), level, "diagnosis", "class", s.Cause().Class, "reason", s.Cause().Reason, "detail", s.Say().Detail, "was", before.Cause().Class, "since", s.Since.String())
+	l.o.Logger.Log(context.Background(), level, "diagnosis", "class", s.Cause().Class, "reason", s.Cause().Reason, "detail", s.Describe().Detail, "was", before.Cause().Class, "since", s.Since.String())
 }
 
 // lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
@@ -325,7 +325,7 @@ func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
 	in := l.looks(obs)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	in.Last = l.lastSeen
+	in.LastReachable = l.lastSeen
 	s, _ := state.Assess(l.memory, in, time.Now())
 	return obs, s
 }
@@ -334,11 +334,11 @@ func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
 func (l *Loop) remember() {
 	obs := l.obs
 	l.lastSeen, l.lastState = obs, l.state
-	if what, _ := l.proven.Lacks(&obs); obs.Source() != nil && quote.News(&l.warned, what) && what != "" { // the primary is never rebuilt
-		l.o.Logger.Warn("no clone has been test-started on this node with this server version", "detail", what+": run "+model.ProvesHow+" on "+l.o.Node+" before a real rebuild is needed")
+	if what, _ := l.proven.UnverifiedReason(&obs); obs.Source() != nil && quote.News(&l.warned, what) && what != "" { // the primary is never rebuilt
+		l.o.Logger.Warn("no clone has been test-started on this node with this server version", "detail", what+": run "+model.DrillHint+" on "+l.o.Node+" before a real rebuild is needed")
 	}
-	if l.o.Remember != nil {
-		l.o.Remember(obs, l.state.Role)
+	if l.o.SaveObservation != nil {
+		l.o.SaveObservation(obs, l.state.Role)
 	}
 }
 
@@ -346,21 +346,21 @@ func (l *Loop) remember() {
 func (l *Loop) decideCheaply(now time.Time) model.Decision {
 	in := l.input()
 	d := policy.Decide(in, now)
-	if id := l.o.Healer.Waiting(); id != "" && !(d.Rung.Mild() && d.WouldAct) { // it has guards of its own
-		return model.Decision{Rung: state.RungRebuild, Copy: id}
+	if id := l.o.Healer.PendingCopyID(); id != "" && !(d.Remedy.Lightweight() && d.WouldAct) { // it has guards of its own
+		return model.Decision{Remedy: state.RemedyRebuild, PendingCopyID: id}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.decision.Copy != "" {
+	if l.decision.PendingCopyID != "" {
 		l.decision = d
 	}
-	if !d.Rung.Weighed() {
+	if !d.Remedy.NeedsPreflight() {
 		l.waiting = time.Time{}
 	}
 	// What was weighed with all facts says more, for as long as this look
 	// would not stop before asking for them.
-	if !l.attempting && (!d.Rung.Weighed() || !l.decision.Weighed || len(cheap(d.Guards)) > 0) {
-		if in.Upstream { // which the servers have named, and this look does not
+	if !l.attempting && (!d.Remedy.NeedsPreflight() || !l.decision.FullyEvaluated || len(cheap(d.Guards)) > 0) {
+		if in.UpstreamFault { // which the servers have named, and this look does not
 			d.Unlogged = l.decision.Unlogged
 		}
 		l.decision = d
@@ -374,11 +374,11 @@ func (l *Loop) input() policy.Input {
 	waited := !l.waiting.IsZero() && time.Since(l.waiting) > longestWait
 	upstream := s.Fault().Same(l.upstream) && time.Since(l.asked) < upstreamFor
 	l.mu.Unlock()
-	return policy.Input{Upstream: upstream, Wish: policy.Wish{Rejoin: s.Turn.Follows != ""}, Waited: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
+	return policy.Input{UpstreamFault: upstream, RebuildRequest: policy.RebuildRequest{Rejoin: s.Escalation.RepointTo != ""}, DonorWaitExpired: waited, Wiped: l.o.Healer.Wiped(), State: s, View: l.o.Cluster.View(), Lease: l.o.Leases.State(), Policy: l.o.Policy()}
 }
 
-// Seen is the present observation.
-func (l *Loop) Seen() state.Observation {
+// LastObservation is the present observation.
+func (l *Loop) LastObservation() state.Observation {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.obs

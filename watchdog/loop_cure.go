@@ -13,27 +13,27 @@ import (
 // cure tries the cure whose turn it is, where that needs no copy.
 func (l *Loop) cure(ctx context.Context, d model.Decision) {
 	s, view := l.State(), l.o.Cluster.View()
-	err := l.o.Curer.Cure(ctx, s, view.Nodes[state.SourceName(view, l.o.Node)].Node)
+	err := l.o.Remediator.ApplyRemedy(ctx, s, view.Nodes[state.SourceName(view, l.o.Node)].Node)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.attempting = false
-	if errors.Is(err, model.ErrNotYet) {
-		l.memory.Postponed(s.Fault().ID, now.Add(patience(s, now)))
-		l.o.Logger.Debug("recovery step postponed", "rung", d.Rung, "reason", err)
+	if errors.Is(err, model.ErrCausePersists) {
+		l.memory.Postpone(s.Fault().ID, now.Add(patience(s, now)))
+		l.o.Logger.Debug("recovery step postponed", "rung", d.Remedy, "reason", err)
 		return
 	}
 	cause := s.Cause()
-	l.memory.Tried(d.Rung, now)
-	l.cures = l.cures.WithAttempt(l.o.Node, d.Rung, cause, err, now)
+	l.memory.RecordAttempt(d.Remedy, now)
+	l.cures = l.cures.WithAttempt(l.o.Node, d.Remedy, cause, err, now)
 	l.keepCures()
-	l.o.Logger.Info("recovery step attempted", "rung", d.Rung, "class", cause.Class, "reason", cause.Reason, "error", err)
+	l.o.Logger.Info("recovery step attempted", "rung", d.Remedy, "class", cause.Class, "reason", cause.Reason, "error", err)
 }
 
 // patience is the pause before the next look for the cause of a fault. A login that is
 // refused may lock the account, so that it is tried more rarely.
 func patience(s state.State, now time.Time) time.Duration {
-	if !s.Fault().Is(state.OfLogin) {
+	if !s.Fault().Is(state.LoginFault) {
 		return firstPause
 	}
 	return max(time.Minute, min(now.Sub(s.Since.Time), longestPause))
@@ -48,13 +48,13 @@ func (l *Loop) settleCure(now time.Time) {
 }
 
 func (l *Loop) keepCures() {
-	if l.o.KeepCures != nil {
-		l.o.KeepCures(slices.Clone(l.cures))
+	if l.o.SaveRemedies != nil {
+		l.o.SaveRemedies(slices.Clone(l.cures))
 	}
 }
 
-// Cures are those of this node, newest first.
-func (l *Loop) Cures() model.Cures {
+// Remedies are those of this node, newest first.
+func (l *Loop) Remedies() model.RemedyHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.cures)

@@ -16,7 +16,7 @@ import (
 func (l *Loop) due(d model.Decision, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !d.Rung.Weighed() && !(d.Rung.Mild() && d.WouldAct) || l.attempting || !d.Rung.Mild() && now.Before(l.notBefore) || l.o.Healer.Progress() != nil {
+	if !d.Remedy.NeedsPreflight() && !(d.Remedy.Lightweight() && d.WouldAct) || l.attempting || !d.Remedy.Lightweight() && now.Before(l.notBefore) || l.o.Healer.Progress() != nil {
 		return false
 	}
 	if len(cheap(d.Guards)) > 0 {
@@ -33,12 +33,12 @@ func cheap(gs []model.Guard) []model.Guard {
 
 // attempt gathers the facts, decides again and, if every guard passes, heals.
 func (l *Loop) attempt(ctx context.Context) {
-	d, order := l.Weigh(ctx, policy.Wish{})
+	d, order := l.Evaluate(ctx, policy.RebuildRequest{})
 	begun := false
 	order.Trigger, order.By = state.TriggerAuto, "resilver"
-	if d.WouldAct && d.Rung == state.RungFollow {
+	if d.WouldAct && d.Remedy == state.RemedyRepoint {
 		if l.joinsStill(ctx) {
-			if err := l.Follow(ctx, order); err != nil {
+			if err := l.Repoint(ctx, order); err != nil {
 				l.o.Logger.Warn("could not repoint to the primary yet", "primary", order.Primary, "error", err)
 			}
 		}
@@ -50,8 +50,8 @@ func (l *Loop) attempt(ctx context.Context) {
 		} else {
 			l.o.Logger.Info("rebuild started", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
 		}
-	} else if d.Copy != "" {
-		if err := l.o.Healer.Tend(ctx, d); err != nil {
+	} else if d.PendingCopyID != "" {
+		if err := l.o.Healer.MaintainPendingCopy(ctx, d); err != nil {
 			l.o.Logger.Warn("could not process the waiting clone", "error", err)
 		}
 	}
@@ -64,7 +64,7 @@ func (l *Loop) attempt(ctx context.Context) {
 	if slices.ContainsFunc(model.Failing(d.Guards), func(g model.Guard) bool { return g.ID == "not-systemic" }) {
 		l.upstream, l.asked = l.state.Fault(), time.Now()
 	}
-	if begun || !slices.ContainsFunc(d.Donors, func(c model.Candidate) bool { return c.Wait }) {
+	if begun || !slices.ContainsFunc(d.Donors, func(c model.Candidate) bool { return c.TemporarilyIneligible }) {
 		l.waiting = time.Time{}
 	} else if l.waiting.IsZero() {
 		l.waiting = time.Now()
@@ -74,25 +74,25 @@ func (l *Loop) attempt(ctx context.Context) {
 	}
 }
 
-// Weigh asks all that a rebuild's guards must know and decides. The order is
+// Evaluate asks all that a rebuild's guards must know and decides. The order is
 // ready to be carried out where the decision would act.
-func (l *Loop) Weigh(ctx context.Context, w policy.Wish) (model.Decision, Order) {
-	if id := l.o.Healer.Waiting(); id != "" {
-		d := l.o.Healer.WeighCopy(ctx, id, w, l.State())
-		return d, Order{Decision: d, Wish: w}
+func (l *Loop) Evaluate(ctx context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan) {
+	if id := l.o.Healer.PendingCopyID(); id != "" {
+		d := l.o.Healer.EvaluatePendingCopy(ctx, id, w, l.State())
+		return d, RebuildPlan{Decision: d, RebuildRequest: w}
 	}
 	in := l.input()
-	if in.State.Turn.Follows != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
+	if in.State.Escalation.RepointTo != "" && !w.Rollback && !w.WipeFirst && !w.Provision {
 		w.Rejoin = true
 	}
-	if w.AvoidsCopy() && !w.Rows { // mostly nothing is copied
-		w.Rows = true
-		if d, order := l.Weigh(ctx, w); d.Rung == state.RungFollow || d.Rewinds {
+	if w.AvoidsCopy() && !w.RowsOnly { // mostly nothing is copied
+		w.RowsOnly = true
+		if d, order := l.Evaluate(ctx, w); d.Remedy == state.RemedyRepoint || d.Flashback {
 			return d, order
 		}
-		w.Rows = false
+		w.RowsOnly = false
 	}
-	facts := l.o.Gatherer.Gather(ctx, l.o.Cluster.View(), w)
+	facts := l.o.Gatherer.GatherFacts(ctx, l.o.Cluster.View(), w)
 	in = l.input()
 	if w.Manual && facts.Self.Reachable && in.State.Is(state.Dead) {
 		// mysqld has started since the last probe. With that probe's cause on record, the
@@ -101,12 +101,12 @@ func (l *Loop) Weigh(ctx context.Context, w policy.Wish) (model.Decision, Order)
 		_, in.State = l.lookAgain(probe)
 		cancel()
 	}
-	in.Facts, in.Wish = &facts, w
-	in.Policy = in.Policy.Archiving(w.Archive)
+	in.Facts, in.RebuildRequest = &facts, w
+	in.Policy = in.Policy.WithArchive(w.Archive)
 	in.Override = in.Overrides() // raft asks some of these guards again at the grant
 	d := policy.Decide(in, time.Now())
-	return d, Order{
-		Decision: d, Wish: in.Wish,
+	return d, RebuildPlan{
+		Decision: d, RebuildRequest: in.RebuildRequest,
 		Primary: in.LocalRole().Primary,
 		Cause:   in.State.Cause(),
 	}
@@ -117,15 +117,15 @@ func (l *Loop) Weigh(ctx context.Context, w policy.Wish) (model.Decision, Order)
 // not begun again at once, and later each time.
 func (l *Loop) after(last model.Record, now time.Time) {
 	l.seenEnd = last.Ended
-	if last.Drill() {
+	if last.IsDrill() {
 		return
 	}
-	if last.CopyWaits { // it is looked at soon, as it may have to go
+	if last.CopyPending { // it is looked at soon, as it may have to go
 		l.notBefore, l.laidAside = now.Add(min(firstPause<<l.laidAside, time.Minute)), min(l.laidAside+1, 10)
 		return
 	}
 	if l.laidAside = 0; last.Outcome == model.Healed {
-		l.memory.Rebuilt()
+		l.memory.RecordRebuild()
 	}
 	if last.Outcome != model.Cancelled && l.o.Healer.Wiped() == nil {
 		l.givenUp, l.gaveUp = 0, ""
@@ -140,7 +140,7 @@ func (l *Loop) after(last model.Record, now time.Time) {
 // much to be tried again at once.
 func pauseAfter(last model.Record, before int, cooldown time.Duration) time.Duration {
 	pause := min(firstPause<<before, longestPause)
-	dear := !last.Untouched || last.Bytes > 0 && last.DonorFault == "" // where it was the donor's fault, the next one gets its turn
+	dear := !last.NotAttempted || last.Bytes > 0 && last.DonorFault == "" // where it was the donor's fault, the next one gets its turn
 	if before > 0 && dear {
 		pause = max(pause, min(cooldown<<(before-1), model.MaxCooldown))
 	}

@@ -13,16 +13,16 @@ import (
 // observedOnly is a Gatherer that knows nothing but the local server.
 type observedOnly struct{ *formerLoop }
 
-func (g observedOnly) Gather(context.Context, state.View, policy.Wish) policy.Facts {
+func (g observedOnly) GatherFacts(context.Context, state.View, policy.RebuildRequest) policy.Facts {
 	return policy.Facts{Self: g.obs}
 }
-func (observedOnly) Waiting() string { return "" }
+func (observedOnly) PendingCopyID() string { return "" }
 
 // A manual rebuild is cancelled if its cause is a dead server and replication runs again.
 // So a server that was restarted just before the request must not be recorded as dead.
 func TestManualRebuildRightAfterRestart(t *testing.T) {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
-	down := state.Observation{At: Now, Trouble: state.TroubleDown}
+	down := state.Observation{At: Now, Failure: state.FailureDown}
 	restarted := state.Observation{
 		At: Now, Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db2", ReadOnly: true,
 		Sources: []state.SourceStatus{{UUID: "uuid-db1", Receiver: running, Applier: running}},
@@ -41,10 +41,10 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 		l.assess(down, nil, Now)
 
 		f.obs = c.server
-		_, order := l.Weigh(t.Context(), policy.Wish{Manual: true})
+		_, order := l.Evaluate(t.Context(), policy.RebuildRequest{Manual: true})
 
 		if order.Cause.State().Is(state.Dead) != c.wantDead {
-			t.Errorf("%s: the recorded cause is %s", name, order.Cause.Words())
+			t.Errorf("%s: the recorded cause is %s", name, order.Cause.Message())
 		}
 	}
 }

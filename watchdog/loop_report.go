@@ -10,18 +10,18 @@ import (
 // Report is what this node tells the others now.
 func (l *Loop) Report() state.Report {
 	progress, log := l.o.Healer.Progress(), ""
-	if l.o.Log != nil {
-		log = l.o.Log()
+	if l.o.CurrentBinlog != nil {
+		log = l.o.CurrentBinlog()
 	}
 	var purges map[string]state.Stamp
-	if l.o.Purges != nil {
-		purges = l.o.Purges()
+	if l.o.UpcomingPurges != nil {
+		purges = l.o.UpcomingPurges()
 	}
 	var proven state.Stamp
-	if l.o.RowsProven != nil {
-		proven = l.o.RowsProven()
+	if l.o.RowsVerifiedAt != nil {
+		proven = l.o.RowsVerifiedAt()
 	}
-	var dataless model.Dataless
+	var dataless model.DatalessGTIDs
 	if l.o.Dataless != nil {
 		dataless = l.o.Dataless()
 	}
@@ -32,7 +32,7 @@ func (l *Loop) Report() state.Report {
 	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
 	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
 	r.Log, r.Purges, r.NoData, r.Epoch = log, purges, noData && !r.Reachable, l.epoch
-	r.Dataless = state.NewestOf(dataless.GTIDs, r.ServerUUID)
+	r.Dataless = state.LastGTIDsOf(dataless.GTIDs, r.ServerUUID)
 	if l.o.Readiness != nil {
 		r.Readiness = l.o.Readiness()
 	}
@@ -40,7 +40,7 @@ func (l *Loop) Report() state.Report {
 		r.Outlook = l.outlook(time.Now())
 	}
 	if r.Channels == 1 {
-		r.RowsProven = proven
+		r.RowsVerifiedAt = proven
 	}
 	return r
 }
@@ -50,22 +50,22 @@ func (l *Loop) Report() state.Report {
 // is refused, says nothing of what clients find.
 func (l *Loop) Serving() state.Serving {
 	view, progress, group := l.o.Cluster.View(), l.o.Healer.Progress(), model.LeaseState{}
-	recorded := view.Primary.Names(view.Nodes[l.o.Node])
+	recorded := view.Primary.Matches(view.Nodes[l.o.Node])
 	if recorded {
 		group = l.o.Leases.State()
 	}
 	held := l.held()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := state.Serving{Node: l.o.Node, Now: time.Now(), Fresh: l.o.Policy().Fresh, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
-	if l.state.Is(state.Unanswered) && !l.state.Is(state.Dead) {
+	s := state.Serving{Node: l.o.Node, Now: time.Now(), MaxAge: l.o.Policy().MaxReportAge, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
+	if l.state.Is(state.Unresponsive) && !l.state.Is(state.Dead) {
 		s.Observation, s.State = l.lastSeen, l.lastState
 	}
 	if recorded {
 		s.State = s.State.With(l.outdated(view, group)...)
 	}
 	if recorded && held {
-		s.State = s.State.With(state.Condition{ID: state.InHand})
+		s.State = s.State.With(state.Condition{ID: state.ChangingReadOnly})
 	}
-	return s.Asked(l.obs.Trouble, progress)
+	return s.Refreshed(l.obs.Failure, progress)
 }

@@ -17,8 +17,8 @@ const (
 	closeLimit = time.Minute
 )
 
-// former is what the loop does about a server that was the primary before another.
-type former struct {
+// formerPrimaryState is what the loop does about a server that was the primary before another.
+type formerPrimaryState struct {
 	looks  int    // in a row that found it so
 	closes bool   // an attempt is under way
 	waits  string // why the last attempt did not close it
@@ -29,8 +29,8 @@ type former struct {
 // the loop; each look begins it anew where it did not succeed.
 func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	progress := l.o.Healer.Progress()
-	returned := l.State().Is(state.Closes) && (progress == nil || progress.Drill())
-	closes := l.o.Close != nil && l.o.Policy().FormerPrimary == config.FormerClose && !l.o.Policy().Observes()
+	returned := l.State().Is(state.NeedsReadOnly) && (progress == nil || progress.IsDrill())
+	closes := l.o.SetReadOnly != nil && l.o.Policy().FormerPrimary == config.FormerPrimaryReadOnly && !l.o.Policy().ObserveOnly()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !returned {
@@ -39,8 +39,8 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 	}
 	l.former.looks++
 	if !closes && l.former.looks == closeLooks {
-		said := l.state.SayOf(l.o.Node)
-		l.o.Logger.Warn("former primary is writable", "detail", said.Detail, "way_out", said.Cure)
+		said := l.state.DescribeNode(l.o.Node)
+		l.o.Logger.Warn("former primary is writable", "detail", said.Detail, "way_out", said.Hint)
 	}
 	if !closes || l.former.closes || l.former.looks < closeLooks {
 		return
@@ -63,19 +63,19 @@ func (l *Loop) closeFormer(ctx context.Context, attempts *sync.WaitGroup) {
 // closeNow looks once more, once this node's copy of the record is surely that of the
 // majority: one that was just started may still hold an older primary for the present one.
 func (l *Loop) closeNow(ctx context.Context) error {
-	if err := l.o.Leases.Confirm(ctx); err != nil {
+	if err := l.o.Leases.ReadBarrier(ctx); err != nil {
 		return fmt.Errorf("confirm the primary with the cluster: %w", err)
 	}
 	obs, s := l.lookAgain(ctx)
-	primary := s.Find(state.Closes).Node
+	primary := s.Find(state.NeedsReadOnly).Node
 	if primary == "" {
 		return nil
 	}
-	if err := l.o.Close(ctx, obs.Opened); err != nil {
+	if err := l.o.SetReadOnly(ctx, obs.MadeWritable); err != nil {
 		return err
 	}
 	l.mu.Lock()
-	l.memory.Closed(obs)
+	l.memory.RecordReadOnly(obs)
 	l.mu.Unlock()
 	l.o.Logger.Warn("set the former primary read-only after it became writable again", "primary", primary)
 	return nil

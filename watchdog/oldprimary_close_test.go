@@ -29,18 +29,18 @@ type formerLoop struct {
 
 func (f *formerLoop) Progress() *state.Progress                 { return f.copying }
 func (f *formerLoop) Last() model.Record                        { return model.Record{} }
-func (f *formerLoop) LeftClosed(string) string                  { return "" }
+func (f *formerLoop) LeftOfflineBy(string) string               { return "" }
 func (f *formerLoop) Wiped() *model.Wiped                       { return nil }
 func (f *formerLoop) State() model.LeaseState                   { return f.lease }
-func (f *formerLoop) Confirm(context.Context) error             { return f.confirm }
+func (f *formerLoop) ReadBarrier(context.Context) error         { return f.confirm }
 func (f *formerLoop) View() state.View                          { return f.view }
 func (f *formerLoop) Publish(state.Report)                      {}
 func (f *formerLoop) Observe(context.Context) state.Observation { return f.obs }
 
 func (f *formerLoop) loop(p policy.Policy) *Loop {
-	p.Fresh = Broken().Policy.Fresh
+	p.MaxReportAge = Broken().Policy.MaxReportAge
 	return &Loop{o: LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
-		Close: func(context.Context, bool) error { f.closed++; return f.close() }}}
+		SetReadOnly: func(context.Context, bool) error { f.closed++; return f.close() }}}
 }
 
 // look is one look of the loop, and the end of what it began.
@@ -59,17 +59,17 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		want int // closed so often in three looks
 	}{
 		"closed":           {func(*formerLoop, *policy.Policy) {}, 1},
-		"leave":            {func(_ *formerLoop, p *policy.Policy) { p.FormerPrimary = config.FormerLeave }, 0},
+		"leave":            {func(_ *formerLoop, p *policy.Policy) { p.FormerPrimary = config.FormerPrimaryLeave }, 0},
 		"observe":          {func(_ *formerLoop, p *policy.Policy) { p.Mode = config.ModeObserve }, 0},
 		"not confirmed":    {func(f *formerLoop, _ *policy.Policy) { f.confirm = model.ErrNoQuorum }, 0},
 		"it cannot be yet": {func(f *formerLoop, _ *policy.Policy) { f.close = func() error { return errors.New("locked") } }, 2},
 		"a rebuild has it": {func(f *formerLoop, _ *policy.Policy) { f.copying = &state.Progress{} }, 0},
-		"being promoted":   {func(f *formerLoop, _ *policy.Policy) { f.obs.Opened = true }, 0},
+		"being promoted":   {func(f *formerLoop, _ *policy.Policy) { f.obs.MadeWritable = true }, 0},
 	} {
 		f := &formerLoop{}
 		f.view, f.lease, f.obs = Returned()
 		f.close = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
-		p := policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}}
+		p := policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}}
 		c.but(f, &p)
 		l := f.loop(p)
 		if f.look(t, l); f.closed > 0 {
@@ -80,7 +80,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		if f.closed != c.want {
 			t.Errorf("%s: closed %d times, want %d", name, f.closed, c.want)
 		}
-		if says := d.Reason == state.FormerPrimary && d.Detail != "" && d.Cure != ""; says == f.obs.Opened {
+		if says := d.Reason == state.FormerPrimary && d.Detail != "" && d.Hint != ""; says == f.obs.MadeWritable {
 			t.Errorf("%s: it says %+v", name, d)
 		}
 	}
@@ -90,9 +90,9 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = Returned()
-	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
+	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
 	l.assess(f.obs, nil, Now)
-	f.obs.Opened = true
+	f.obs.MadeWritable = true
 	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
 		t.Errorf("closed %d times, %v", f.closed, err)
 	}
@@ -103,20 +103,20 @@ func TestPromotedRightAfterItWasClosed(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = Returned()
 	f.close = func() error { return nil }
-	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerClose}})
+	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
 	f.look(t, l)
 	f.look(t, l)
-	f.obs.Opened = true
+	f.obs.MadeWritable = true
 	f.look(t, l)
 	if r := l.Report(); f.closed != 1 || !r.Promoted {
 		t.Errorf("closed %d times, and it reports %+v", f.closed, r)
 	}
 }
 
-func (*formerLoop) Waiting() string { return "" }
+func (*formerLoop) PendingCopyID() string { return "" }
 
-func (*formerLoop) WeighCopy(context.Context, string, policy.Wish, state.State) model.Decision {
+func (*formerLoop) EvaluatePendingCopy(context.Context, string, policy.RebuildRequest, state.State) model.Decision {
 	return model.Decision{}
 }
 
-func (*formerLoop) Tend(context.Context, model.Decision) error { return nil }
+func (*formerLoop) MaintainPendingCopy(context.Context, model.Decision) error { return nil }

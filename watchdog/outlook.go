@@ -18,24 +18,24 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 	s := l.state
 	c := prospect(s, l.decision, l.o.Policy().BrokenFor, l.o.Node)
 	switch {
-	case l.decision.Copy != "" && !s.Is(state.Closes):
-		c = unless(model.Failing(l.decision.Guards), state.Condition{ID: state.CopyWaits}, state.Condition{ID: state.RebuiltSoon})
-	case c.ID == state.RebuiltSoon && l.gaveUp != "" && now.Before(l.notBefore):
-		c = state.Condition{ID: state.TriedAgain, At: state.StampOf(l.notBefore), Quoted: state.Short(l.gaveUp)}
-	case c.ID == state.FollowsAt && !l.decision.Weighed && s.Has(state.OwnTransactions) && l.o.Policy().Errant != config.ErrantArchive:
+	case l.decision.PendingCopyID != "" && !s.Is(state.NeedsReadOnly):
+		c = unless(model.Failing(l.decision.Guards), state.Condition{ID: state.SwapBlocked}, state.Condition{ID: state.RebuildImminent})
+	case c.ID == state.RebuildImminent && l.gaveUp != "" && now.Before(l.notBefore):
+		c = state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.OneLine(l.gaveUp)}
+	case c.ID == state.RepointScheduled && !l.decision.FullyEvaluated && s.Has(state.ErrantTransactions) && l.o.Policy().Errant != config.ErrantArchive:
 		// The check that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
-		c = state.Condition{ID: state.NotFollowing, Node: c.Node, Object: "errant", Way: policy.RejoinHint(l.o.Node, c.Node)}
+		c = state.Condition{ID: state.RejoinBlocked, Node: c.Node, Object: "errant", CustomHint: policy.RejoinHint(l.o.Node, c.Node)}
 	case c.ID != "":
-	case s.Is(state.Closes):
+	case s.Is(state.NeedsReadOnly):
 		c = l.closing()
-	case s.Chief().ID == "" && s.InTime():
-		c = l.unproven(state.NotProven, &l.obs)
-	case s.Chief().Is(state.Dead) && !s.HasHostFault() && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
-		c.ID = state.DownAlone
+	case s.MainCondition().ID == "" && s.CaughtUp():
+		c = l.unproven(state.DrillRequired, &l.obs)
+	case s.MainCondition().Is(state.Dead) && !s.HasHostFault() && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
+		c.ID = state.DownWithoutSource
 	}
 	var byWord state.Condition
-	if s.Turn.Rung == state.RungRebuild && c.Is(state.Passes) {
-		byWord = l.unproven(state.ByWordOnly, &l.lastSeen)
+	if s.Escalation.Remedy == state.RemedyRebuild && c.Is(state.Temporary) {
+		byWord = l.unproven(state.ManualRebuildOnly, &l.lastSeen)
 	}
 	logs := l.decision.Unlogged
 	if logs.ID == "" {
@@ -47,37 +47,37 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 // closing is what becomes of a former primary that accepts writes; without an id: nothing.
 func (l *Loop) closing() state.Condition {
 	switch p := l.o.Policy(); {
-	case p.FormerPrimary != config.FormerClose || p.Observes():
+	case p.FormerPrimary != config.FormerPrimaryReadOnly || p.ObserveOnly():
 		return state.Condition{}
 	case l.former.waits != "":
-		return state.Condition{ID: state.ClosingWaits, Quoted: state.Short(l.former.waits)}
+		return state.Condition{ID: state.ReadOnlyPending, Quoted: state.OneLine(l.former.waits)}
 	}
-	return state.Condition{ID: state.BeingClosed}
+	return state.Condition{ID: state.SettingReadOnly}
 }
 
 // prospect says when a node that is not well is cured, or what keeps it from that; without an id
 // where nothing is done by itself. The decision may be a pass older than the state.
 func prospect(s state.State, d model.Decision, brokenFor time.Duration, node string) state.Condition {
-	turn := s.Turn
+	turn := s.Escalation
 	primary := slices.ContainsFunc(d.Guards, func(g model.Guard) bool { return g.ID == "not-primary" && g.Verdict == model.Fail })
 	switch {
-	case turn.Rung == state.RungFollow && d.Rung.Weighed():
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotFollowing, Node: turn.Follows}, state.Condition{ID: state.FollowsAt, Node: turn.Follows, At: turn.Due})
-	case turn.Rung == state.RungFollow:
+	case turn.Remedy == state.RemedyRepoint && d.Remedy.NeedsPreflight():
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.RejoinBlocked, Node: turn.RepointTo}, state.Condition{ID: state.RepointScheduled, Node: turn.RepointTo, At: turn.Due})
+	case turn.Remedy == state.RemedyRepoint:
 		return state.Condition{ID: state.Undecided}
-	case s.Role == state.RolePrimary && s.Chief().ID == state.HalfRepaired:
+	case s.Role == state.RolePrimary && s.MainCondition().ID == state.RepairUnfinished:
 		return state.Condition{ID: state.RepairAtPrimary, Node: node}
-	case s.Replicates(), s.WasPrimary(), s.Has(state.NotLookedAt), s.Chief().ID == state.HistoryLost:
+	case s.Replicates(), s.WasPrimary(), s.Has(state.NotProbedYet), s.MainCondition().ID == state.HistoryLost:
 		return state.Condition{}
 	case primary, s.Role == state.RolePrimary && s.Has(state.NoSource):
 		return state.Condition{ID: atPrimary(s)}
-	case d.Rung == state.RungRebuild:
+	case d.Remedy == state.RemedyRebuild:
 		return rebuilt(s, d, brokenFor)
-	case d.Rung == state.RungRestart && turn.Rung == d.Rung:
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RestartedAt, At: turn.Due})
-	case d.Rung == state.RungRefetch && turn.Rung == d.Rung:
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.NotCured}, state.Condition{ID: state.RefetchedAt, At: turn.Due})
-	case turn.Rung == state.RungRebuild, turn.Rung.Mild():
+	case d.Remedy == state.RemedyRestart && turn.Remedy == d.Remedy:
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.RecoveryBlocked}, state.Condition{ID: state.RestartScheduled, At: turn.Due})
+	case d.Remedy == state.RemedyRefetch && turn.Remedy == d.Remedy:
+		return unless(model.Failing(d.Guards), state.Condition{ID: state.RecoveryBlocked}, state.Condition{ID: state.RefetchScheduled, At: turn.Due})
+	case turn.Remedy == state.RemedyRebuild, turn.Remedy.Lightweight():
 		return state.Condition{ID: state.Undecided}
 	}
 	return state.Condition{}
@@ -87,26 +87,26 @@ func prospect(s state.State, d model.Decision, brokenFor time.Duration, node str
 // another one stands for it.
 func atPrimary(s state.State) state.ID {
 	switch {
-	case s.HasHostFault(), s.Chief().Is(state.Unanswered) && !s.Is(state.Dead):
+	case s.HasHostFault(), s.MainCondition().Is(state.Unresponsive) && !s.Is(state.Dead):
 		return state.NeverRebuilt
 	case s.Has(state.NoSource) && s.Explained(): // resilver keeps it read-only, and that condition has the fix
 		return state.NeverRebuilt
 	case s.Has(state.NoSource):
-		return state.PrimaryClosed
+		return state.PrimaryReadOnly
 	}
-	return state.PrimaryAils
+	return state.PrimaryUnhealthy
 }
 
 // rebuilt says when a copy is made, or why not.
 func rebuilt(s state.State, d model.Decision, brokenFor time.Duration) state.Condition {
 	failing := cheap(d.Guards)
-	if d.Weighed {
+	if d.FullyEvaluated {
 		failing = model.Failing(d.Guards)
 	}
 	if len(failing) == 0 {
-		return state.Condition{ID: state.RebuiltSoon}
+		return state.Condition{ID: state.RebuildImminent}
 	}
-	return unless(failing, state.Condition{ID: state.NotRebuilt}, state.Condition{ID: state.RebuiltAt, At: state.StampOf(s.Since.Add(brokenFor))})
+	return unless(failing, state.Condition{ID: state.RebuildBlocked}, state.Condition{ID: state.RebuildScheduled, At: state.StampOf(s.Since.Add(brokenFor))})
 }
 
 // unless is what is due, unless a guard refuses that does not pass in any case: then it is the
@@ -117,6 +117,6 @@ func unless(failing []model.Guard, refusal, due state.Condition) state.Condition
 		return due
 	}
 	g := failing[0]
-	refusal.Object, refusal.Quoted, refusal.Way, refusal.N = g.ID, state.Short(g.Reason), g.Cure, len(failing)-1
+	refusal.Object, refusal.Quoted, refusal.CustomHint, refusal.N = g.ID, state.OneLine(g.Reason), g.Hint, len(failing)-1
 	return refusal
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // answers gives each Answer below v.
-func answers(v reflect.Value, a policy.Answer) {
+func answers(v reflect.Value, a policy.CheckResult) {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if !v.IsNil() {
@@ -24,7 +24,7 @@ func answers(v reflect.Value, a policy.Answer) {
 			answers(v.Index(i), a)
 		}
 	case reflect.Struct:
-		if v.Type() == reflect.TypeFor[policy.Answer]() {
+		if v.Type() == reflect.TypeFor[policy.CheckResult]() {
 			v.Set(reflect.ValueOf(a))
 			return
 		}
@@ -40,15 +40,15 @@ func answers(v reflect.Value, a policy.Answer) {
 // nothing that a server, a tool or an operator has said, whatever the fault is.
 func TestPlainQuotesNobody(t *testing.T) {
 	const message = "Duplicate entry 'bob -> `rm -rf /`' for key"
-	quotes := func(o state.Sentences) bool {
-		return strings.Contains(o.Plain+o.Cure, "bob") || strings.Contains(o.Cure, "rm -rf")
+	quotes := func(o state.Description) bool {
+		return strings.Contains(o.Plain+o.Hint, "bob") || strings.Contains(o.Hint, "rm -rf")
 	}
 	told := 0
 	look := func(what string, in policy.Input, obs state.Observation) {
 		t.Helper()
 		seen := Once(obs)
 		in.State = seen.State
-		for _, d := range []model.Decision{{}, policy.Decide(in, Now), {Rung: seen.State.Turn.Rung, Guards: []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: message}}}} {
+		for _, d := range []model.Decision{{}, policy.Decide(in, Now), {Remedy: seen.State.Escalation.Remedy, Guards: []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: message}}}} {
 			o := said(looping(in, d))
 			if strings.Contains(o.Detail, "bob") {
 				told++
@@ -57,13 +57,13 @@ func TestPlainQuotesNobody(t *testing.T) {
 				t.Errorf("%s: %+v", what, o)
 			}
 			for _, g := range model.Failing(d.Guards) {
-				if o := in.State.Say(unless([]model.Guard{g}, state.Condition{ID: state.NotRebuilt}, state.Condition{})); quotes(o) {
+				if o := in.State.Describe(unless([]model.Guard{g}, state.Condition{ID: state.RebuildBlocked}, state.Condition{})); quotes(o) {
 					t.Errorf("%s: guard %s: %+v", what, g.ID, o)
 				}
 			}
 		}
 	}
-	for _, e := range state.ErrorTexts() {
+	for _, e := range state.ErrorDocs() {
 		for _, flavor := range []string{"mysql", "mariadb"} {
 			in, obs := Broken(), ReplicaObservation()
 			obs.Flavor = flavor
@@ -74,10 +74,10 @@ func TestPlainQuotesNobody(t *testing.T) {
 			look(string(e.Reason), in, obs)
 		}
 	}
-	for _, trouble := range []state.Trouble{state.TroubleDown, state.TroubleHung, state.TroubleDenied, state.TroubleFull, state.TroubleOther} {
-		look(string(trouble), Broken(), state.Observation{Err: message, Trouble: trouble})
+	for _, trouble := range []state.ProbeFailure{state.FailureDown, state.FailureHung, state.FailureDenied, state.FailureFull, state.FailureOther} {
+		look(string(trouble), Broken(), state.Observation{Err: message, Failure: trouble})
 	}
-	for _, a := range []policy.Answer{{Asked: true, Text: message}, {Asked: true, Err: message}} {
+	for _, a := range []policy.CheckResult{{Checked: true, Problem: message}, {Checked: true, Err: message}} {
 		in := Broken()
 		answers(reflect.ValueOf(in.Facts).Elem(), a)
 		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, model.Breaker{Open: true, Reason: message}, []model.Pause{{By: message, Reason: message}}

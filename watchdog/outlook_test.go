@@ -13,7 +13,7 @@ import (
 )
 
 // line is what is said of a node, as a terminal shows it.
-func line(s state.Sentences) string { return strings.TrimSuffix(s.Detail+" -> "+s.Cure, " -> ") }
+func line(s state.Description) string { return strings.TrimSuffix(s.Detail+" -> "+s.Hint, " -> ") }
 
 // looping is a loop that has come to that decision.
 func looping(in policy.Input, d model.Decision) *Loop {
@@ -21,7 +21,7 @@ func looping(in policy.Input, d model.Decision) *Loop {
 }
 
 // said is what `status` says of a loop's node.
-func said(l *Loop) state.Sentences { return l.state.SayOf(l.o.Node, l.outlook(Now)...) }
+func said(l *Loop) state.Description { return l.state.DescribeNode(l.o.Node, l.outlook(Now)...) }
 
 // TestOutlook: `status` says in one line what is wrong with a node, why it is not being
 // rebuilt, and what ends that.
@@ -37,28 +37,28 @@ func TestOutlook(t *testing.T) {
 		{"nothing in the way", func(*policy.Input) {}, fault + "resilver is about to repair or rebuild it"},
 		{"healthy", func(in *policy.Input) { in.State = InState("") }, ""},
 		{"lagging", func(in *policy.Input) {
-			in.State = InState("").With(state.Condition{ID: state.Behind, Lag: 90, Limit: 30})
+			in.State = InState("").With(state.Condition{ID: state.Lagging, Lag: 90, Limit: 30})
 		}, "replication is 1m30s behind (limit 30s)"},
 		{"too early", func(in *policy.Input) { in.State.Since = state.StampOf(Now) }, fault + "unless it recovers, resilver will repair or rebuild it at " + state.StampOf(Now.Add(time.Minute)).String()},
 		{"too early, and a guard", func(in *policy.Input) {
 			in.State.Since, in.Lease.Breaker = state.StampOf(Now), model.Breaker{Open: true, Reason: "db3 failed"}
 		}, fault + "the rebuild is blocked by safety check breaker: …db3 failed -> find the cause in `resilver history`, then run `resilver ack`…"},
-		{"two guards", func(in *policy.Input) { in.Policy.Exclude, in.Facts.Free = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
+		{"two guards", func(in *policy.Input) { in.Policy.Exclude, in.Facts.FreeBytes = true, 0 }, "…(other failed checks: 1; see `resilver plan` on db2)"},
 		{"no copy cures it", func(in *policy.Input) { in.State = InState(state.ThreadsStopped) }, "both replication threads are stopped without an error -> run `START REPLICA` on db2"},
 		{"it recovers", func(in *policy.Input) { in.State = InState(state.Recovering) }, "replication is running again… -> no action is needed"},
 		{"a dead primary", func(in *policy.Input) {
 			in.View.Self = "db1"
 			dies(in, state.Observation{Reachable: true})
 		}, "mysqld is not responding: connection refused; resilver never rebuilds the primary -> fix mysqld on db1, or promote another node first"},
-		{"a primary that hangs", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoAnswer) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
+		{"a primary that hangs", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.ProbeTimedOut) }, "…never rebuilds the primary -> check the error log and `SHOW PROCESSLIST`…"},
 		{"a closed primary", func(in *policy.Input) { in.View.Self, in.State = "db1", InState(state.NoSource) }, "…resilver never rebuilds the primary -> run `resilver open` on db1…"},
 		{"a half-repaired primary", func(in *policy.Input) {
-			in.View.Self, in.State = "db1", InState(state.HalfRepaired)
+			in.View.Self, in.State = "db1", InState(state.RepairUnfinished)
 			in.State.Role = state.RolePrimary
 		}, "…then run `resilver accept db1`"},
 		{"a former primary, by an older record", func(in *policy.Input) {
 			in.View.Self, in.State = "db1", InState(state.FormerPrimary)
-			in.State.Turn = state.Turn{Rung: state.RungWait}
+			in.State.Escalation = state.Escalation{Remedy: state.RemedyWait}
 		}, "…not replicating -> run `resilver rejoin` on db1…"},
 		{"a dead former primary", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
@@ -67,7 +67,7 @@ func TestOutlook(t *testing.T) {
 		{"a dead replica", func(in *policy.Input) { dies(in, ReplicaObservation()) }, "…refused -> start mysqld on db2; if it does not start, run `resilver rebuild`…"},
 		{"no room", func(in *policy.Input) {
 			in.State = InState(state.Resource)
-			in.State.Turn = state.Turn{Rung: state.RungWait}
+			in.State.Escalation = state.Escalation{Remedy: state.RemedyWait}
 		}, "…-> free disk space or memory on db2"},
 	} {
 		in := Broken()
@@ -91,8 +91,8 @@ func TestOutlookOfWhatIsTriedAgain(t *testing.T) {
 		in := Broken()
 		in.State = InState(reason)
 		l := looping(in, policy.Decide(in, Now))
-		if got := said(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Cure, want) || (got.Cure == "") != (want == "") || l.Diagnosis().Cure != got.Cure {
-			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Cure, want)
+		if got := said(l); !strings.Contains(got.Detail, "resilver restarts replication") || !strings.HasPrefix(got.Hint, want) || (got.Hint == "") != (want == "") || l.Diagnosis().Hint != got.Hint {
+			t.Errorf("%s: %+v, and in a plan %q; want %q", reason, got, l.Diagnosis().Hint, want)
 		}
 	}
 }
@@ -105,7 +105,7 @@ func TestOutlookOfAnOlderDecision(t *testing.T) {
 		t.Error(got)
 	}
 	in.State = InState(state.Recovering)
-	if got := line(said(looping(in, model.Decision{Rung: state.RungRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
+	if got := line(said(looping(in, model.Decision{Remedy: state.RemedyRefetch}))); got != "replication is running again, but the recovery is not confirmed yet -> no action is needed" {
 		t.Error(got)
 	}
 }
@@ -125,7 +125,7 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		{1, true, 1 << 30, "", 10 * time.Minute},       // the network was cut again
 		{1, true, 1 << 30, "it died", 4 * time.Second}, // the next donor gets its turn
 	} {
-		if got := pauseAfter(model.Record{Untouched: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
+		if got := pauseAfter(model.Record{NotAttempted: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

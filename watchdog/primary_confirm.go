@@ -9,9 +9,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// confirmations is since which start of mysqld the group has said who the primary is.
+// primaryConfirmation is since which start of mysqld the group has said who the primary is.
 // A machine that was away may have missed that another one took its place.
-type confirmations struct {
+type primaryConfirmation struct {
 	started time.Time // the start of mysqld that was confirmed
 	once    bool      // the group has answered since this sidecar was started
 	asks    bool
@@ -33,9 +33,9 @@ func (l *Loop) confirm(ctx context.Context, attempts *sync.WaitGroup) {
 	attempts.Go(func() {
 		ctx, cancel := context.WithTimeout(ctx, confirmWithin)
 		defer cancel()
-		err := l.o.Leases.Confirm(ctx)
+		err := l.o.Leases.ReadBarrier(ctx)
 		if err == nil {
-			l.Confirmed(started)
+			l.MarkPrimaryConfirmed(started)
 		} else {
 			l.o.Logger.Debug("could not confirm the primary with the cluster", "error", err)
 		}
@@ -45,16 +45,16 @@ func (l *Loop) confirm(ctx context.Context, attempts *sync.WaitGroup) {
 	})
 }
 
-// Confirmed notes that the record of the primary holds for the mysqld that was started then, by
+// MarkPrimaryConfirmed notes that the record of the primary holds for the mysqld that was started then, by
 // the word of the group or of an operator; zero: it is not known when that was.
-func (l *Loop) Confirmed(started time.Time) {
+func (l *Loop) MarkPrimaryConfirmed(started time.Time) {
 	l.mu.Lock()
 	if l.confirmations.once = true; !started.IsZero() {
 		l.confirmations.started = started
 	}
 	l.mu.Unlock()
-	if l.o.KeepConfirmed != nil && !started.IsZero() {
-		l.o.KeepConfirmed(started)
+	if l.o.SaveConfirmed != nil && !started.IsZero() {
+		l.o.SaveConfirmed(started)
 	}
 }
 
@@ -81,7 +81,7 @@ func (l *Loop) outdated(v state.View, group model.LeaseState) []state.Condition 
 	case group.Refused != "":
 		return []state.Condition{{ID: state.Removed}}
 	case !l.confirmed():
-		return []state.Condition{{ID: state.Unconfirmed}}
+		return []state.Condition{{ID: state.PrimaryUnconfirmed}}
 	}
-	return l.memory.CameBack(v, l.obs.At, l.o.Policy().Fresh)
+	return l.memory.RestartConditions(v, l.obs.At, l.o.Policy().MaxReportAge)
 }

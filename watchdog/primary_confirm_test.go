@@ -28,7 +28,7 @@ func (f *formerLoop) answers(t *testing.T, l *Loop) string {
 	l.confirm(t.Context(), &attempts)
 	attempts.Wait()
 	s := l.Serving()
-	return s.NotPrimary()
+	return s.WhyNotPrimary()
 }
 
 // TestPrimaryIsConfirmedAfterAStart: of mysqld, not of the sidecar alone. A server that
@@ -47,11 +47,11 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Errorf("and mysqld is started: %q", no)
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
-		Gatherer: struct{ Gatherer }{}, Curer: struct{ model.Curer }{}, Confirmed: Now, Remembered: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
+		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, Confirmed: Now, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.obs = state.Observation{Trouble: state.TroubleFull}
+	f.obs = state.Observation{Failure: state.FailureFull}
 	if no := f.answers(t, again); !strings.Contains(no, "no quorum") {
 		t.Errorf("a full server, whose start nobody can tell: %q", no)
 	}
@@ -79,21 +79,21 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 		but  func(f *formerLoop)
 		want string
 	}{
-		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.Opened, l.o.Reopened = true, Fixed(f.obs.StartedAt) }, "db2"},
+		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.MadeWritable, l.o.WritableRestoredFor = true, Fixed(f.obs.StartedAt) }, "db2"},
 		"another was opened":             {func(*formerLoop) {}, "db2"},
-		"one had been open for long":     {func(f *formerLoop) { Change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e6 }) }, ""},
+		"one had been open for long":     {func(f *formerLoop) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
 		"none was":                       {func(f *formerLoop) { f.view = Agreed() }, ""},
 		"it never stopped":               {func(f *formerLoop) { f.obs.StartedAt = Now }, ""},
 		"it came back long ago":          {func(f *formerLoop) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
-		"a statement has opened it, too": {func(f *formerLoop) { f.obs.Opened = true }, ""},
+		"a statement has opened it, too": {func(f *formerLoop) { f.obs.MadeWritable = true }, ""},
 	} {
 		var f *formerLoop
 		f, l = primaryLoop()
 		f.answers(t, l)
-		l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDown}, nil, Now)
+		l.assess(state.Observation{At: time.Now(), Failure: state.FailureDown}, nil, Now)
 		f.obs.StartedAt = time.Now().Add(5 * time.Second)
 		Promote(f.view, "db2")
-		Change(f.view, "db2", func(n *state.NodeView) { n.Open = 1e-9 })
+		Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e-9 })
 		if c.but(f); !strings.Contains(f.answers(t, l), c.want) || c.want == "" && f.answers(t, l) != "" {
 			t.Errorf("%s: %q, want %q", name, f.answers(t, l), c.want)
 		}
@@ -104,15 +104,15 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 func TestPromotionOutlivesTheSidecar(t *testing.T) {
 	for _, closed := range []bool{true, false} {
 		f, old := primaryLoop()
-		f.lease.Former = []string{"uuid-db1"}
+		f.lease.FormerPrimaries = []string{"uuid-db1"}
 		Promote(f.view, "db2")
 		f.view.Primary = &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
 		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Limits: old.o.Limits,
-			Gatherer: struct{ Gatherer }{}, Curer: struct{ model.Curer }{}, Remembered: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
+			Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.obs.Opened = true
+		f.obs.MadeWritable = true
 		if l.assess(f.obs, nil, Now); l.Report().Promoted != closed {
 			t.Errorf("closed when it was last seen: %t, promoted: %t", closed, !closed)
 		}

@@ -11,17 +11,17 @@ import (
 // joinsStill looks once more: somebody may have stopped replication, or opened the server.
 func (l *Loop) joinsStill(ctx context.Context) bool {
 	_, s := l.lookAgain(ctx)
-	return s.Turn.Follows != ""
+	return s.Escalation.RepointTo != ""
 }
 
-// Follow has this node follow the primary, as was decided with all facts.
-func (l *Loop) Follow(ctx context.Context, o Order) error {
+// Repoint has this node follow the primary, as was decided with all facts.
+func (l *Loop) Repoint(ctx context.Context, o RebuildPlan) error {
 	cause := l.State().Cause() // the next look may find the server between two sources
-	err := l.o.Curer.Follow(ctx, o.Primary)
+	err := l.o.Remediator.ReplicateFrom(ctx, o.Primary)
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.cures = l.cures.WithAttempt(l.o.Node, state.RungFollow, cause, err, now)
+	l.cures = l.cures.WithAttempt(l.o.Node, state.RemedyRepoint, cause, err, now)
 	l.cures[0].Trigger, l.cures[0].By = o.Trigger, o.By
 	l.keepCures()
 	if err != nil {

@@ -25,7 +25,7 @@ func TestPurgesAreTold(t *testing.T) {
 		"late":         {state.StampOf(Now.Add(-time.Second)), state.ThreadsStopped, state.ThreadStopped, needs + "expire on the primary at " + state.StampOf(Now.Add(-time.Second)).String() + due},
 		"too late":     {state.StampOf(time.Unix(0, 0)), state.ThreadsStopped, state.ThreadStopped, needs + "have been purged on the primary, so it needs a full rebuild"},
 		"known by now": {state.StampOf(time.Unix(0, 0)), state.Purged, state.ThreadStopped, ""},
-		"it still receives": {at, state.Behind, state.ThreadRunning, "the binary logs of the transactions that it has not applied yet expire on the primary at " + at.String() +
+		"it still receives": {at, state.Lagging, state.ThreadRunning, "the binary logs of the transactions that it has not applied yet expire on the primary at " + at.String() +
 			", in 3h01m; after that, losing its relay logs means a full rebuild"},
 		"nothing": {state.Stamp{}, state.ThreadsStopped, state.ThreadStopped, ""},
 	} {
@@ -40,7 +40,7 @@ func TestPurgesAreTold(t *testing.T) {
 		if got := strings.Join(policy.Decide(in, Now).Warnings, "|"); got != c.want {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
-		l := &Loop{o: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purged: model.PurgedAt(in.View, "db2", in.Policy.Fresh)}
+		l := &Loop{o: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purged: model.PurgedAt(in.View, "db2", in.Policy.MaxReportAge)}
 		if got := said(l).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}

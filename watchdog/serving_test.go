@@ -28,17 +28,17 @@ func TestServing(t *testing.T) {
 		}
 		l := pairOf(node, func(nodes map[string]state.NodeView) {
 			if a.beside {
-				nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
+				nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
-		l.o.Doubts, l.o.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
+		l.o.DataConditions, l.o.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
 		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
 	replica := func(change func(*asked)) state.Serving { return serving("db2", change) }
 	primary := func(change func(*asked)) state.Serving { return serving("db1", change) }
 	step := func(trigger string, step state.Step, waits string) func(*asked) {
-		return func(s *asked) { s.Progress = &state.Progress{Trigger: trigger, Step: step, Waits: waits} }
+		return func(s *asked) { s.Progress = &state.Progress{Trigger: trigger, Step: step, WaitingFor: waits} }
 	}
 	away := func(since time.Duration) func(*asked) {
 		return func(s *asked) {
@@ -77,16 +77,16 @@ func TestServing(t *testing.T) {
 			s.Observation.Sources[0].Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 2003, Message: "error connecting to source"}
 		}), yes, "not the primary"},
 		"a receiver that somebody stopped":    {replica(func(s *asked) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }), "is not running", "not the primary"},
-		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.HalfRepaired}} }), "row repair unfinished", "not the primary"},
+		"rows that are being repaired":        {replica(func(s *asked) { s.Doubts = []state.Condition{{ID: state.RepairUnfinished}} }), "row repair unfinished", "not the primary"},
 		"copying":                             {replica(step(state.TriggerAuto, state.StepStage, "")), yes, "not the primary"},
-		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepRehearse, "")), "being swapped", "being swapped"},
+		"about to be exchanged":               {replica(step(state.TriggerAuto, state.StepTestStart, "")), "being swapped", "being swapped"},
 		"a finished copy that waits":          {replica(step(state.TriggerManual, state.StepStop, "no quorum")), yes, "not the primary"},
 		"the new server, not yet verified":    {replica(step(state.TriggerAuto, state.StepVerify, "")), "being swapped", "being swapped"},
 		"going back":                          {replica(step(state.TriggerRollback, state.StepPreflight, "")), "being swapped", "being swapped"},
 		"wiped first":                         {replica(step(state.TriggerManual, state.StepWipe, "")), "being swapped", "being swapped"},
-		"a drill, which never touches anyone": {replica(step(state.TriggerDrill, state.StepRehearse, "")), yes, "not the primary"},
+		"a drill, which never touches anyone": {replica(step(state.TriggerDrill, state.StepTestStart, "")), yes, "not the primary"},
 	} {
-		for what, is := range map[string][2]string{"replica": {c.s.NotReplica(c.s.MaxLag), c.replica}, "primary": {c.s.NotPrimary(), c.primary}} {
+		for what, is := range map[string][2]string{"replica": {c.s.WhyNotReplica(c.s.MaxLag), c.replica}, "primary": {c.s.WhyNotPrimary(), c.primary}} {
 			if got, want := is[0], is[1]; (got == "") != (want == "") || !strings.Contains(got, want) {
 				t.Errorf("%s as a %s: %q, want %q", name, what, got, want)
 			}
@@ -101,7 +101,7 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 	l.obs.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: "Duplicate entry 'alice' for key"}
 	l.assess(l.obs, nil, time.Now())
 	s := l.Serving()
-	if got := s.NotReplica(time.Minute); got != "replication is not running: divergent (duplicate-key)" {
+	if got := s.WhyNotReplica(time.Minute); got != "replication is not running: divergent (duplicate-key)" {
 		t.Error(got)
 	}
 }
@@ -109,14 +109,14 @@ func TestServingSaysNothingOfTheData(t *testing.T) {
 // pairOf is db1, the primary, with its replica db2, and the loop of one of them.
 func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 	nodes := map[string]state.NodeView{
-		"db1": {Alive: true, Heard: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306", ServerUUID: "one", Writable: true, Reachable: true}},
-		"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", SQLAddress: "db2:3306", ServerUUID: "two", Reachable: true, Channels: 1, SourceUUID: "one"}},
+		"db1": {Alive: true, HasReport: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306", ServerUUID: "one", Writable: true, Reachable: true}},
+		"db2": {Alive: true, HasReport: true, Report: state.Report{Node: "db2", SQLAddress: "db2:3306", ServerUUID: "two", Reachable: true, Channels: 1, SourceUUID: "one"}},
 	}
 	if change != nil {
 		change(nodes)
 	}
 	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
-	l := &Loop{o: LoopOptions{Node: node, Policy: Fixed(policy.Policy{Fresh: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
+	l := &Loop{o: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
 	l.obs = Seen(func(o *state.Observation) {
 		o.At = time.Now()
@@ -132,17 +132,17 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 // watchdog's own that is refused on all nodes at once, take no primary from its clients.
 func TestServingWithoutAnAnswer(t *testing.T) {
 	for name, c := range map[string]struct {
-		trouble          state.Trouble
+		trouble          state.ProbeFailure
 		since            time.Duration
 		primary, replica string
 	}{
-		"down":               {state.TroubleDown, time.Second, "is not responding", "is not responding"},
-		"slow":               {state.TroubleHung, time.Second, "", ""},
-		"hung":               {state.TroubleHung, 9 * time.Second, "not responded for 9s", "not responded for 9s"},
-		"denied":             {state.TroubleDenied, time.Second, "", ""},
-		"denied for an hour": {state.TroubleDenied, time.Hour, "", "its replication lag is unknown"},
-		"full":               {state.TroubleFull, time.Second, "", "clients cannot connect"},
-		"full for an hour":   {state.TroubleFull, time.Hour, "", "clients cannot connect"},
+		"down":               {state.FailureDown, time.Second, "is not responding", "is not responding"},
+		"slow":               {state.FailureHung, time.Second, "", ""},
+		"hung":               {state.FailureHung, 9 * time.Second, "not responded for 9s", "not responded for 9s"},
+		"denied":             {state.FailureDenied, time.Second, "", ""},
+		"denied for an hour": {state.FailureDenied, time.Hour, "", "its replication lag is unknown"},
+		"full":               {state.FailureFull, time.Second, "", "clients cannot connect"},
+		"full for an hour":   {state.FailureFull, time.Hour, "", "clients cannot connect"},
 	} {
 		ask := func(node string) state.Serving {
 			l := pairOf(node, func(nodes map[string]state.NodeView) {
@@ -151,11 +151,11 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 				nodes[node] = n
 			})
 			l.lastSeen.At = time.Now().Add(-c.since)
-			l.assess(state.Observation{At: time.Now(), Trouble: c.trouble}, nil, time.Now())
+			l.assess(state.Observation{At: time.Now(), Failure: c.trouble}, nil, time.Now())
 			return l.Serving()
 		}
 		primary, replica := ask("db1"), ask("db2")
-		for what, is := range map[string][2]string{"primary": {primary.NotPrimary(), c.primary}, "replica": {replica.NotReplica(time.Minute), c.replica}} {
+		for what, is := range map[string][2]string{"primary": {primary.WhyNotPrimary(), c.primary}, "replica": {replica.WhyNotReplica(time.Minute), c.replica}} {
 			if got, want := is[0], is[1]; (got == "") != (want == "") || !strings.Contains(got, want) {
 				t.Errorf("a %s that is %s: %q, want %q", what, name, got, want)
 			}
@@ -172,9 +172,9 @@ func TestServingAfterAFailoverUnseen(t *testing.T) {
 		replica.Writable, replica.Channels, replica.SourceUUID = true, 0, ""
 		nodes["db1"], nodes["db2"] = primary, replica
 	})
-	l.assess(state.Observation{At: time.Now(), Trouble: state.TroubleDenied}, nil, time.Now())
+	l.assess(state.Observation{At: time.Now(), Failure: state.FailureDenied}, nil, time.Now())
 	s := l.Serving()
-	if got := s.NotPrimary(); !strings.Contains(got, "several nodes are writable: db1, db2") {
+	if got := s.WhyNotPrimary(); !strings.Contains(got, "several nodes are writable: db1, db2") {
 		t.Error(got)
 	}
 }
@@ -187,10 +187,10 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 		clear  bool
 	}{
 		"it replicates":    {func(*state.NodeView, map[string]state.NodeView) {}, true},
-		"it was stopped":   {func(n *state.NodeView, _ map[string]state.NodeView) { n.Halted = true }, false},
+		"it was stopped":   {func(n *state.NodeView, _ map[string]state.NodeView) { n.BothStopped = true }, false},
 		"it has no source": {func(n *state.NodeView, _ map[string]state.NodeView) { n.Channels, n.SourceUUID = 0, "" }, false},
 		"another follows it": {func(_ *state.NodeView, nodes map[string]state.NodeView) {
-			nodes["db3"] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", Reachable: true, Channels: 1, SourceUUID: "two"}}
+			nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Channels: 1, SourceUUID: "two"}}
 		}, false},
 	} {
 		for _, node := range []string{"db1", "db2"} {
@@ -201,7 +201,7 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 				nodes["db2"] = n
 			}).Serving()
 			s.Observation.ReadOnly, s.Observation.SuperReadOnly = false, false
-			if got := s.NotPrimary(); (got == "") != (c.clear && node == "db1") {
+			if got := s.WhyNotPrimary(); (got == "") != (c.clear && node == "db1") {
 				t.Errorf("%s, %s: %q", name, node, got)
 			}
 		}
@@ -212,11 +212,11 @@ func TestServingBesideAWritableReplica(t *testing.T) {
 // promotion planner's question.
 func TestFlawedReplicaServesReads(t *testing.T) {
 	for found, flawed := range map[state.ID]bool{
-		state.RowsSurplus: false, state.RowsUnproven: false, state.OwnTransactions: false,
-		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.OtherHistory: true,
+		state.RowsExtra: false, state.RowsUnverified: false, state.ErrantTransactions: false,
+		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.DiscardedHistory: true,
 	} {
 		l := pairOf("db2", nil)
-		l.o.Doubts = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
+		l.o.DataConditions = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
 		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
 			obs.Sources = slices.Clone(obs.Sources)
@@ -224,10 +224,10 @@ func TestFlawedReplicaServesReads(t *testing.T) {
 			l.assess(obs, nil, obs.At)
 
 			s := l.Serving()
-			if got := s.NotReplica(time.Hour); got != "" {
+			if got := s.WhyNotReplica(time.Hour); got != "" {
 				t.Errorf("%s, receiver %s: clients are sent away: %s", found, receiver, got)
 			}
-			if flaw := s.Flaw(); (flaw != "") != flawed || strings.Contains(flaw, "secret") {
+			if flaw := s.DataDefect(); (flaw != "") != flawed || strings.Contains(flaw, "secret") {
 				t.Errorf("%s, receiver %s: it says %q of its data", found, receiver, flaw)
 			}
 		}

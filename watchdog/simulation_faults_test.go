@@ -183,20 +183,20 @@ func (n *simServer) follow(source *simServer) {
 }
 
 // mend does what healing/topology/replication does.
-func (n *simServer) mend(r state.Rung, primary string) {
+func (n *simServer) mend(r state.Remedy, primary string) {
 	s := n.sim
 	if n.isPrimary() || n.has(simStopped) || n.has(simDown) {
 		s.t.Errorf("%s: %s of %s, which is the primary (%t) or was stopped by an operator: %+v", s.now, r, n.name, n.isPrimary(), n.state)
 	}
 	away := n.has(simCut) || n.source.has(simCut) || n.source.has(simDown)
-	if n.receiver.Running != state.ThreadRunning && (away || n.has(simRefused)) || r == state.RungRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
-		n.memory.Postponed(n.state.Fault().ID, s.now.Add(patience(n.state, s.now)))
+	if n.receiver.Running != state.ThreadRunning && (away || n.has(simRefused)) || r == state.RemedyRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
+		n.memory.Postpone(n.state.Fault().ID, s.now.Add(patience(n.state, s.now)))
 		return
 	}
 	s.count[string(r)]++
 	s.changed = s.now
-	n.memory.Tried(r, s.now)
-	if r == state.RungRefetch {
+	n.memory.RecordAttempt(r, s.now)
+	if r == state.RemedyRefetch {
 		n.damaged = false
 	}
 	n.start()
@@ -211,7 +211,7 @@ func (n *simServer) rebuild() {
 	s.count["rebuilt"]++
 	s.changed = s.now
 	n.real, n.damaged, n.executed = "", false, s.written
-	n.memory.Rebuilt()
+	n.memory.RecordRebuild()
 	n.ill, n.free = time.Time{}, time.Time{}
 	n.causes[simStopped] = 0
 	n.stops++

@@ -19,7 +19,7 @@ func (s *simulation) agree() {
 	for _, n := range s.nodes {
 		members = append(members, n.name)
 	}
-	if next := state.NextPrimary(s.view(""), members, simPolicy.Fresh); next != nil {
+	if next := state.NextPrimary(s.view(""), members, simPolicy.MaxReportAge); next != nil {
 		if s.write(next); next.Node != s.primary.name {
 			s.t.Errorf("%s: the group takes %s for the primary, which is %s:%s", s.now, next.Node, s.primary.name, s.picture())
 		}
@@ -42,8 +42,8 @@ func (s *simulation) agree() {
 	case s.now.Sub(s.due) > 2*time.Second:
 		s.t.Errorf("%s: the group still takes %s for the primary, and %s was promoted:%s", s.now, s.record.Node, s.primary.name, s.picture())
 	}
-	if serving := s.view("").Which(func(name string, n state.NodeView) bool {
-		return n.Writable && state.RoleOf(s.view(name), name, simPolicy.Fresh).Role == state.RolePrimary
+	if serving := s.view("").NamesWhere(func(name string, n state.NodeView) bool {
+		return n.Writable && state.RoleOf(s.view(name), name, simPolicy.MaxReportAge).Role == state.RolePrimary
 	}); len(serving) > 1 {
 		s.t.Errorf("%s: writes go to %s", s.now, serving)
 	}
@@ -67,7 +67,7 @@ func (s *simulation) unproven() bool {
 func (s *simulation) picture() (out string) {
 	for _, name := range s.view("").Names() {
 		n := s.reports[name]
-		out += fmt.Sprintf("\n%s follows %q (halted %t), writable %t, opened %t, reachable %t, age %s", name, n.SourceAddress, n.Halted, n.Writable, n.Promoted, n.Reachable, n.Age)
+		out += fmt.Sprintf("\n%s follows %q (halted %t), writable %t, opened %t, reachable %t, age %s", name, n.SourceAddress, n.BothStopped, n.Writable, n.Promoted, n.Reachable, n.Age)
 	}
 	return out
 }
@@ -88,12 +88,12 @@ func (s *simulation) followed() bool {
 		}
 	}
 	old := s.reports[s.record.Node]
-	there := old.Writable || old.Unseen(simPolicy.Fresh)
+	there := old.Writable || old.ProbeInconclusive(simPolicy.MaxReportAge)
 	return seen(s.primary) && s.primary.opened && !s.rests() && followers > 0 && (left == 0 || !there)
 }
 
 // rests says that the primary looks like a replica that is looked after: its source is left
 // configured, and lives on, and no other server has come to follow it.
 func (s *simulation) rests() bool {
-	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").PrimaryServes(simPolicy.Fresh)
+	return s.record != nil && s.record.Node != s.primary.name && s.primary.source != nil && !s.reports[s.primary.name].Promoted && s.view("").PrimaryAvailable(simPolicy.MaxReportAge)
 }

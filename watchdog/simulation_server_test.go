@@ -181,13 +181,13 @@ func (n *simServer) apply() {
 func (n *simServer) observe() state.Observation {
 	switch {
 	case n.has(simDown):
-		return state.Observation{Trouble: state.TroubleDown, Err: "connection refused"}
+		return state.Observation{Failure: state.FailureDown, Err: "connection refused"}
 	case n.has(simHung):
-		return state.Observation{Trouble: state.TroubleHung, Err: "no answer"}
+		return state.Observation{Failure: state.FailureHung, Err: "no answer"}
 	}
 	o := state.Observation{
 		Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: "uuid-" + n.name, StartedAt: n.started, StartsReplica: !n.stopped,
-		ReadOnly: !n.open, SuperReadOnly: !n.open, Opened: n.opened, Executed: fmt.Sprintf("u:1-%d", n.executed),
+		ReadOnly: !n.open, SuperReadOnly: !n.open, MadeWritable: n.opened, Executed: fmt.Sprintf("u:1-%d", n.executed),
 	}
 	for _, other := range n.sim.nodes {
 		if other.source == n && !other.has(simDown) && other.receiver.Running == state.ThreadRunning {
@@ -202,7 +202,7 @@ func (n *simServer) observe() state.Observation {
 
 // report is what the others hear of it.
 func (n *simServer) report() state.NodeView {
-	v := state.NodeView{Alive: true, Heard: true}
+	v := state.NodeView{Alive: true, HasReport: true}
 	if n.has(simLate) {
 		v.Age = time.Minute
 	}

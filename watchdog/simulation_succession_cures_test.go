@@ -124,13 +124,13 @@ func (s *succession) sentences() (out []sentence) {
 		if !n.gone.IsZero() {
 			continue
 		}
-		if w := state.WritesOf(n.View(), n.State().Group(n.name), successionPolicy.Fresh); len(out) == 0 && w.Cure != "" {
-			out = append(out, sentence{w.Cure, strings.Fields(w.Reason)[0]})
+		if w := state.WritesOf(n.View(), n.State().Group(n.name), successionPolicy.MaxReportAge); len(out) == 0 && w.Hint != "" {
+			out = append(out, sentence{w.Hint, strings.Fields(w.Reason)[0]})
 		}
 	}
 	for _, n := range s.nodes {
-		if r := n.reports[n.name]; n.gone.IsZero() && r.Say().Cure != "" {
-			out = append(out, sentence{r.Say().Cure, n.name})
+		if r := n.reports[n.name]; n.gone.IsZero() && r.Describe().Hint != "" {
+			out = append(out, sentence{r.Describe().Hint, n.name})
 		}
 	}
 	return out
@@ -179,10 +179,10 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 	case strings.HasPrefix(command, "resilver accept --role-only"):
 		named := s.node(strings.Trim(words[3], ","))
 		v := s.view(s.nodes[0].name)
-		if named == nil || state.Appointable(v, named.name, successionPolicy.Fresh) != nil {
+		if named == nil || state.CheckAcceptable(v, named.name, successionPolicy.MaxReportAge) != nil {
 			return false, ""
 		}
-		s.appoint(&state.PrimaryRecord{Node: named.name, Server: named.id, By: "ann"}, v.Beside(named.name, successionPolicy.Fresh))
+		s.appoint(&state.PrimaryRecord{Node: named.name, Server: named.id, By: "ann"}, v.OtherWriterUUIDs(named.name, successionPolicy.MaxReportAge))
 	case command == "resilver rejoin":
 		return n.rejoin()
 	default:
@@ -193,12 +193,12 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 
 // rejoin is what its sidecar does for `resilver rejoin`.
 func (n *heirServer) rejoin() (did bool, instead string) {
-	d, order := n.loop.Weigh(n.t.Context(), policy.Wish{Manual: true, Rejoin: true, Archive: true})
+	d, order := n.loop.Evaluate(n.t.Context(), policy.RebuildRequest{Manual: true, Rejoin: true, Archive: true})
 	if !d.WouldAct {
-		return false, model.Failing(d.Guards)[0].Cure
+		return false, model.Failing(d.Guards)[0].Hint
 	}
-	if d.Rung == state.RungFollow {
-		return n.loop.Follow(n.t.Context(), order) == nil, ""
+	if d.Remedy == state.RemedyRepoint {
+		return n.loop.Repoint(n.t.Context(), order) == nil, ""
 	}
 	_, err := n.Begin(n.t.Context(), order)
 	return err == nil, ""

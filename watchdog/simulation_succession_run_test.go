@@ -169,7 +169,7 @@ func (s *succession) picture() (out string) {
 	out = fmt.Sprintf("\nrecord %+v, former %s", s.record, s.former)
 	for _, n := range s.nodes {
 		r := s.reports[n.name]
-		out += fmt.Sprintf("\n%s down %t open %t opened %t below %q runs %t ahead %t has %s\n    %s %s: %s -> %s", n.name, n.down, n.open, n.opened, n.source, n.runs, n.ahead, setText(n.set), r.Class, r.Reason, r.Say().Detail, r.Say().Cure)
+		out += fmt.Sprintf("\n%s down %t open %t opened %t below %q runs %t ahead %t has %s\n    %s %s: %s -> %s", n.name, n.down, n.open, n.opened, n.source, n.runs, n.ahead, setText(n.set), r.Class, r.Reason, r.Describe().Detail, r.Describe().Hint)
 	}
 	for _, c := range s.sentences() {
 		out += fmt.Sprintf("\n  says: %s", c.text)

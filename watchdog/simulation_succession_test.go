@@ -62,9 +62,9 @@ type heirServer struct {
 }
 
 var successionPolicy = policy.Policy{
-	Policy: config.Policy{BrokenFor: 3 * time.Second, SystemicWindow: time.Minute, FormerPrimary: config.FormerClose, Follow: config.FollowAuto,
+	Policy: config.Policy{BrokenFor: 3 * time.Second, SystemicWindow: time.Minute, FormerPrimary: config.FormerPrimaryReadOnly, Follow: config.FollowAuto,
 		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}, Cooldown: time.Second},
-	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: 5 * time.Second,
+	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, MaxReportAge: 5 * time.Second,
 }
 
 // newSuccession has db1 as the primary.
@@ -82,10 +82,10 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 }
 
 func (n *heirServer) sidecar() {
-	policy := successionPolicy.Archiving(n.archives)
-	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, Stable: 3 * time.Second}),
-		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Curer: n, Remembered: n.lastSeen, Began: n.began, Remember: func(o state.Observation, _ state.Role) { n.lastSeen = o },
-		Close: func(_ context.Context, opened bool) error {
+	policy := successionPolicy.WithArchive(n.archives)
+	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
+		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Remediator: n, SavedObservation: n.lastSeen, BootTime: n.began, SaveObservation: func(o state.Observation, _ state.Role) { n.lastSeen = o },
+		SetReadOnly: func(_ context.Context, opened bool) error {
 			if n.open = n.opened && !opened; n.open {
 				return errors.New("a statement has opened it")
 			}
@@ -115,7 +115,7 @@ func (s *succession) pass(ctx context.Context) {
 			}
 		}
 		v := s.view(leader)
-		if next := state.NextPrimary(v, members, successionPolicy.Fresh); next != nil && (v.Unheard(next, successionPolicy.Fresh) == "" || s.node(s.record.Node).down) {
+		if next := state.NextPrimary(v, members, successionPolicy.MaxReportAge); next != nil && (v.PrimaryAddressToProbe(next, successionPolicy.MaxReportAge) == "" || s.node(s.record.Node).down) {
 			s.replaces(next)
 			s.appoint(next, nil)
 		}
@@ -128,7 +128,7 @@ func (s *succession) pass(ctx context.Context) {
 		var attempts sync.WaitGroup
 		n.loop.pass(ctx, &attempts)
 		attempts.Wait()
-		if serving := n.loop.Serving(); serving.NotPrimary() == "" && !n.down && n.open {
+		if serving := n.loop.Serving(); serving.WhyNotPrimary() == "" && !n.down && n.open {
 			takes = append(takes, n.name)
 			n.write()
 			s.written[n.id] = n.set[n.id]
@@ -153,7 +153,7 @@ func (s *succession) replaces(next *state.PrimaryRecord) {
 	}
 	was := s.node(s.record.Node)
 	for _, n := range s.nodes {
-		if n.source == was.name && n.runs && !n.down && n.gone.IsZero() && !was.down && was.open && time.Since(was.started) > time.Minute+successionPolicy.Fresh {
+		if n.source == was.name && n.runs && !n.down && n.gone.IsZero() && !was.down && was.open && time.Since(was.started) > time.Minute+successionPolicy.MaxReportAge {
 			s.wrong = fmt.Sprintf("%s takes the place of %s, which serves, and which %s follows", next.Node, was.name, n.name)
 		}
 	}
@@ -221,10 +221,10 @@ func setText(set map[string]int) string {
 
 func (n *heirServer) Observe(context.Context) state.Observation {
 	if n.down {
-		return state.Observation{At: time.Now(), Trouble: state.TroubleDown, Err: "connection refused"}
+		return state.Observation{At: time.Now(), Failure: state.FailureDown, Err: "connection refused"}
 	}
 	o := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Address: n.name + ":3306", ServerUUID: n.id, StartedAt: n.started, StartsReplica: true,
-		ReadOnly: !n.open, SuperReadOnly: !n.open, Opened: n.open && n.opened, LogBin: true, Executed: setText(n.set)}
+		ReadOnly: !n.open, SuperReadOnly: !n.open, MadeWritable: n.open && n.opened, LogBin: true, Executed: setText(n.set)}
 	for _, other := range n.nodes {
 		if other.source == n.name && other.runs && !other.down {
 			o.Attached = append(o.Attached, other.id)
@@ -250,7 +250,7 @@ func (n *heirServer) Observe(context.Context) state.Observation {
 func (s *succession) view(self string) state.View {
 	v := state.View{Self: self, Nodes: maps.Clone(s.reports), Primary: s.record}
 	for name, n := range v.Nodes {
-		n.Age, n.Alive, n.Gone = time.Since(s.told[name]), s.node(name).gone.IsZero(), state.StampOf(s.node(name).gone)
+		n.Age, n.Alive, n.GoneSince = time.Since(s.told[name]), s.node(name).gone.IsZero(), state.StampOf(s.node(name).gone)
 		v.Nodes[name] = n
 	}
 	return v
@@ -259,33 +259,33 @@ func (s *succession) view(self string) state.View {
 func (n *heirServer) View() state.View { return n.view(n.name) }
 
 func (n *heirServer) Publish(r state.Report) {
-	n.reports[n.name], n.told[n.name] = state.NodeView{Report: r, Heard: true}, time.Now()
+	n.reports[n.name], n.told[n.name] = state.NodeView{Report: r, HasReport: true}, time.Now()
 }
 
 func (n *heirServer) State() model.LeaseState {
-	return model.LeaseState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, Former: n.former, History: n.history}
+	return model.LeaseState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, FormerPrimaries: n.former, History: n.history}
 }
 
-func (n *heirServer) Confirm(context.Context) error {
+func (n *heirServer) ReadBarrier(context.Context) error {
 	if !n.quorum() {
 		return model.ErrNoQuorum
 	}
 	return nil
 }
 
-// Gather: all is well but for what only this node has.
-func (n *heirServer) Gather(_ context.Context, v state.View, w policy.Wish) policy.Facts {
+// GatherFacts: all is well but for what only this node has.
+func (n *heirServer) GatherFacts(_ context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
 	f := *Broken().Facts
 	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), None, nil
-	f.Rejoin = policy.Rejoining{Lacks: None, Crash: None, Undo: None}
-	primary := n.node(policy.OwnRoleOf(v, w, successionPolicy).Primary)
+	f.Rejoin = policy.RejoinFacts{Purged: None, Crash: None, Undo: None}
+	primary := n.node(policy.LocalRoleOf(v, w, successionPolicy).Primary)
 	if primary == nil || primary.down {
-		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", policy.Answer{Err: "the primary does not answer"}
+		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", policy.CheckResult{Err: "the primary does not answer"}
 		return f
 	}
 	f.Primary = primary.answer()
 	if own := setText(n.own(primary)); own != "" {
-		f.Errant, f.Strays = policy.AnswerOf(own, nil), model.Strays{GTIDs: own, What: []string{"1 row of shop.orders"}}
+		f.Errant, f.ErrantTransactions = policy.CheckResultOf(own, nil), model.ErrantTransactions{GTIDs: own, Changes: []string{"1 row of shop.orders"}}
 	}
 	for _, other := range n.nodes {
 		if other != n && !other.down {
@@ -302,17 +302,17 @@ func (n *heirServer) answer() *model.PeerState {
 
 // What it does to its server.
 
-func (n *heirServer) Progress() *state.Progress { return nil }
-func (n *heirServer) Last() model.Record        { return n.ended }
-func (n *heirServer) LeftClosed(string) string  { return "" }
-func (n *heirServer) Wiped() *model.Wiped       { return nil }
+func (n *heirServer) Progress() *state.Progress   { return nil }
+func (n *heirServer) Last() model.Record          { return n.ended }
+func (n *heirServer) LeftOfflineBy(string) string { return "" }
+func (n *heirServer) Wiped() *model.Wiped         { return nil }
 
-func (n *heirServer) Cure(context.Context, state.State, string) error {
+func (n *heirServer) ApplyRemedy(context.Context, state.State, string) error {
 	n.runs = true
 	return nil
 }
 
-func (n *heirServer) Follow(_ context.Context, primary string) error {
+func (n *heirServer) ReplicateFrom(_ context.Context, primary string) error {
 	if source := n.node(primary); source.down || !source.open || n.open || len(n.own(source)) > 0 {
 		return fmt.Errorf("%s is not to be followed", primary)
 	}
@@ -321,7 +321,7 @@ func (n *heirServer) Follow(_ context.Context, primary string) error {
 }
 
 // Begin archives what only this node has, and has it follow the primary.
-func (n *heirServer) Begin(_ context.Context, o Order) (model.Record, error) {
+func (n *heirServer) Begin(_ context.Context, o RebuildPlan) (model.Record, error) {
 	primary := n.node(o.Primary)
 	if primary == nil || primary.down || n.open {
 		return model.Record{}, fmt.Errorf("%q does not answer, or this node accepts writes", o.Primary)
@@ -336,10 +336,10 @@ func (n *heirServer) Begin(_ context.Context, o Order) (model.Record, error) {
 	return n.ended, nil
 }
 
-func (*heirServer) Waiting() string { return "" }
+func (*heirServer) PendingCopyID() string { return "" }
 
-func (*heirServer) WeighCopy(context.Context, string, policy.Wish, state.State) model.Decision {
+func (*heirServer) EvaluatePendingCopy(context.Context, string, policy.RebuildRequest, state.State) model.Decision {
 	return model.Decision{}
 }
 
-func (*heirServer) Tend(context.Context, model.Decision) error { return nil }
+func (*heirServer) MaintainPendingCopy(context.Context, model.Decision) error { return nil }

@@ -67,7 +67,7 @@ func TestNothingIsRebuiltForNothing(t *testing.T) {
 		s.pass()
 	}
 	t.Logf("RESILVER_SEED=%d: %v", seed, s.count)
-	for _, want := range []string{"rebuilt", string(state.RungRestart), string(state.RungRefetch), "failover"} {
+	for _, want := range []string{"rebuilt", string(state.RemedyRestart), string(state.RemedyRefetch), "failover"} {
 		if s.count[want] < 20 {
 			t.Errorf("only %d times %s: the simulation shows little", s.count[want], want)
 		}
@@ -156,19 +156,19 @@ func (n *simServer) look() {
 	s := n.sim
 	n.looked = s.now
 	view := s.view(n.name)
-	ownRole := state.RoleOf(view, n.name, simPolicy.Fresh)
-	looks := state.Looks{Own: n.observe(), Last: n.lastSeen, View: view, Group: state.Group{Former: s.former}, Limits: state.Limits{Fresh: simPolicy.Fresh, MaxLag: 30 * time.Second, Stable: 10 * time.Second}}
+	ownRole := state.RoleOf(view, n.name, simPolicy.MaxReportAge)
+	looks := state.Inputs{Current: n.observe(), LastReachable: n.lastSeen, View: view, Cluster: state.ClusterRecord{FormerPrimaries: s.former}, Limits: state.Limits{MaxReportAge: simPolicy.MaxReportAge, MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}}
 	n.state, n.memory = state.Assess(n.memory, looks, s.now)
-	if r := n.state.Turn.Rung; r == state.RungNone || r == state.RungWait {
+	if r := n.state.Escalation.Remedy; r == state.RemedyNone || r == state.RemedyWait {
 		return
 	}
 	in := policy.Input{State: n.state, View: view, Lease: model.LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := policy.Decide(in, s.now)
 	n.refused = policy.IDsOf(model.Failing(d.Guards))
 	switch {
-	case d.Rung.Mild() && d.WouldAct:
-		n.mend(d.Rung, ownRole.Primary)
-	case d.Rung == state.RungRebuild && len(model.Failing(d.Guards)) == 0:
+	case d.Remedy.Lightweight() && d.WouldAct:
+		n.mend(d.Remedy, ownRole.Primary)
+	case d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0:
 		in.Facts = n.facts()
 		if d = policy.Decide(in, s.now); d.WouldAct {
 			n.rebuild()

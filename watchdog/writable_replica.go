@@ -41,11 +41,11 @@ func (l *Loop) leasedPrimaryOf(s state.State) *state.PrimaryRecord {
 	group, policy, progress := l.o.Leases.State(), l.o.Policy(), l.o.Healer.Progress()
 	r := group.Primary
 	switch {
-	case r.Leased() == nil, r.Switching(), r.Node == l.o.Node, !group.Quorum, !l.o.Cluster.View().PrimaryServes(policy.Fresh):
+	case r.CurrentLease() == nil, r.ChangeInProgress(), r.Node == l.o.Node, !group.Quorum, !l.o.Cluster.View().PrimaryAvailable(policy.MaxReportAge):
 		return nil
-	case policy.Observes(), group.PausedOn(l.o.Node), group.PausedOn(r.Node):
+	case policy.ObserveOnly(), group.PausedOn(l.o.Node), group.PausedOn(r.Node):
 		return nil
-	case l.held(), progress != nil && progress.Leaving():
+	case l.held(), progress != nil && progress.OutOfService():
 		return nil
 	}
 	return r
@@ -53,7 +53,7 @@ func (l *Loop) leasedPrimaryOf(s state.State) *state.PrimaryRecord {
 
 // protectNow confirms the record and the pauses with the quorum, and probes the server once more.
 func (l *Loop) protectNow(ctx context.Context) error {
-	if err := l.o.Leases.Confirm(ctx); err != nil {
+	if err := l.o.Leases.ReadBarrier(ctx); err != nil {
 		return err
 	}
 	r := l.leasedPrimaryOf(l.State())
@@ -67,7 +67,7 @@ func (l *Loop) protectNow(ctx context.Context) error {
 	})
 	if done {
 		l.o.Logger.Warn("set this replica read-only because it was writable while another node is the primary", "primary", r.Node)
-		l.Look()
+		l.TriggerProbe()
 	}
 	return err
 }

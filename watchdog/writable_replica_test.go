@@ -30,15 +30,15 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		}, true, false},
 		"no source": {func(f *formerLoop, _ *policy.Policy) { f.obs.Sources = nil }, false, false},
 		"a switchover": {func(f *formerLoop, _ *policy.Policy) {
-			f.lease.Primary.Switch = &state.Switch{Stage: state.StageClosing}
+			f.lease.Primary.RoleChange = &state.RoleChange{Stage: state.StageDemoting}
 		}, false, false},
 	} {
 		f := &formerLoop{}
 		f.view, f.lease, f.obs = Returned()
 		f.view.Primary = f.lease.Primary
-		f.lease.Primary.Lease = &state.WriteLease{After: 10 * time.Second}
+		f.lease.Primary.Lease = &state.WriteLease{FailoverAfter: 10 * time.Second}
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		f.obs.Opened, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.Server, Receiver: running, Applier: running}}
+		f.obs.MadeWritable, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.Server, Receiver: running, Applier: running}}
 		var p policy.Policy
 		c.but(f, &p)
 		l, set := f.loop(p), false
@@ -53,8 +53,8 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {
 			t.Errorf("%s: set read-only: %t, in state %+v", name, set, s)
 		}
-		for form := range l.Report().Forms(true) { // as an older release gets it
-			if form.Told().Has(state.WritableReplica) {
+		for form := range l.Report().Variants(true) { // as an older release gets it
+			if form.ReportedState().Has(state.WritableReplica) {
 				t.Errorf("%s: an older peer is sent a condition that it does not know", name)
 			}
 			break

@@ -28,7 +28,7 @@ const (
 
 // join brings this node into the group: by asking its leader where a live member
 // has a group, else by forming one with all nodes of the list.
-func (n *Node) join(ctx context.Context, inst *instance) {
+func (n *Node) join(ctx context.Context, inst *raftInstance) {
 	said := ""
 	var nextAll time.Time // gossip in plain text may show a member that has removed this node as alive
 	for pause := formTick; sleep(ctx, pause); {
@@ -56,17 +56,17 @@ func (n *Node) join(ctx context.Context, inst *instance) {
 }
 
 // memberNow says that this node's own copy of the configuration names it.
-func (i *instance) memberNow() bool {
+func (i *raftInstance) memberNow() bool {
 	id, _ := splitAddress(i.layer.address)
 	return slices.ContainsFunc(i.servers(), func(s raft.Server) bool { return s.ID == id })
 }
 
 // seek makes one try to join or to form, and says why it did not.
-func (n *Node) seek(ctx context.Context, inst *instance) error {
+func (n *Node) seek(ctx context.Context, inst *raftInstance) error {
 	members, before := n.opts.Members(), inst.touch
-	inst.touch = touch{}
+	inst.touch = reachability{}
 	self := n.status(inst)
-	answers := map[string]*status{n.opts.Name: self}
+	answers := map[string]*nodeStatus{n.opts.Name: self}
 	var silent []string
 	if !slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.Name != n.opts.Name }) {
 		n.askConfigured(ctx, members)
@@ -91,7 +91,7 @@ func (n *Node) seek(ctx context.Context, inst *instance) error {
 	}
 	means, missing := named(n.opts.Join, members, n.matches(ctx))
 	n.means.Store(&means)
-	self.Means = means
+	self.ResolvedJoin = means
 	switch {
 	case missing != nil:
 		return missing
@@ -103,7 +103,7 @@ func (n *Node) seek(ctx context.Context, inst *instance) error {
 		return err
 	}
 	if inst.touch = before; before.names != fmt.Sprint(config.Servers) {
-		inst.touch = touch{fmt.Sprint(config.Servers), time.Now()}
+		inst.touch = reachability{fmt.Sprint(config.Servers), time.Now()}
 	}
 	switch since := time.Since(inst.touch.since); {
 	case len(config.Servers) == 1 && since < aloneFor:
@@ -145,12 +145,12 @@ func (n *Node) askConfigured(ctx context.Context, members []Member) {
 
 // askIn asks the leader that a member names, or the member itself, for
 // membership.
-func (n *Node) askIn(ctx context.Context, s *status) error {
+func (n *Node) askIn(ctx context.Context, s *nodeStatus) error {
 	peer := s.Leader
 	if peer == "" {
 		peer = s.PeerAddress
 	}
-	r, err := n.ask(ctx, peer, question{Ask: askJoin, Join: &joiner{string(n.id), n.opts.PeerAddress}})
+	r, err := n.ask(ctx, peer, rpcRequest{Method: askJoin, Join: &joinRequest{string(n.id), n.opts.PeerAddress}})
 	switch {
 	case err != nil:
 		return err
@@ -196,8 +196,8 @@ func named(join []string, members []Member, matches func(entry, address string) 
 	return slices.Compact(names), nil
 }
 
-// touch is who was in touch, and since when nobody came or went.
-type touch struct {
+// reachability is who was in touch, and since when nobody came or went.
+type reachability struct {
 	names string
 	since time.Time
 }
@@ -206,7 +206,7 @@ type touch struct {
 // it, or why there is none: all live members are in it, each is empty, and each finds
 // everybody whom its own join list names. Agreed says that every list names all of them;
 // else there may be others, whom this node does not know yet.
-func formation(self string, answers map[string]*status) (config raft.Configuration, agreed bool, err error) {
+func formation(self string, answers map[string]*nodeStatus) (config raft.Configuration, agreed bool, err error) {
 	var none raft.Configuration
 	mine, names := answers[self], slices.Sorted(maps.Keys(answers))
 	agreed = true
@@ -217,12 +217,12 @@ func formation(self string, answers map[string]*status) (config raft.Configurati
 			return none, false, fmt.Errorf("%s belongs to cluster %s", name, s.Cluster)
 		case nameOf(raft.ServerID(s.RaftID)) != name:
 			return none, false, fmt.Errorf("%s identifies itself as %s", name, s.RaftID)
-		case s.Edition < lastRules: // which does not say whom it finds
+		case s.ProtocolVersion < lastRules: // which does not say whom it finds
 			return none, false, fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
-		case len(s.Means) == 0:
+		case len(s.ResolvedJoin) == 0:
 			return none, false, fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, s.Join)
 		}
-		agreed = agreed && slices.Equal(s.Means, names)
+		agreed = agreed && slices.Equal(s.ResolvedJoin, names)
 		id := raft.ServerID(s.RaftID)
 		config.Servers = append(config.Servers, raft.Server{ID: id, Address: addressOf(id, s.PeerAddress)})
 	}

@@ -35,7 +35,7 @@ const tickEvery = model.MaxSkew / 2
 // shift moves the ledger to a clock that is step ahead of its own and says now, both in
 // milliseconds, so that as much is left as before of all that runs out by time. It writes to
 // nothing that a copy of the ledger shares.
-func (s *ledger) shift(step, now int64) {
+func (s *clusterState) shift(step, now int64) {
 	if step == 0 {
 		return
 	}
@@ -49,14 +49,14 @@ func (s *ledger) shift(step, now int64) {
 }
 
 // retime changes the times from which budgets and cooldowns count.
-func (s *ledger) retime(to func(at int64) int64) {
+func (s *clusterState) retime(to func(at int64) int64) {
 	s.Charges, s.Nodes = slices.Clone(s.Charges), maps.Clone(s.Nodes)
 	for i, c := range s.Charges {
 		s.Charges[i].At = to(c.At)
 	}
 	for name, n := range s.Nodes {
-		if n.Ended != 0 {
-			n.Ended = to(n.Ended)
+		if n.LastEnded != 0 {
+			n.LastEnded = to(n.LastEnded)
 			s.Nodes[name] = n
 		}
 	}
@@ -64,7 +64,7 @@ func (s *ledger) retime(to func(at int64) int64) {
 
 // redate moves the records that lie in the future: donors and drills are left alone for a
 // while after them. The others say when something was, and stay.
-func (s *ledger) redate(step, now int64) {
+func (s *clusterState) redate(step, now int64) {
 	s.History = slices.Clone(s.History)
 	for i, r := range s.History {
 		if max(r.Started.UnixMilli(), r.Ended.UnixMilli()) > now {
@@ -81,13 +81,13 @@ func shifted(at state.Stamp, step int64) state.Stamp {
 }
 
 // timed says that a pause, a budget or a cooldown may still have to run out.
-func (s *ledger) timed() bool {
+func (s *clusterState) timed() bool {
 	last := int64(0)
 	for _, c := range s.Charges {
 		last = max(last, c.At)
 	}
 	for _, n := range s.Nodes {
-		last = max(last, n.Ended)
+		last = max(last, n.LastEnded)
 	}
 	return last > s.Clock-model.MaxCooldown.Milliseconds() ||
 		slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.UnixMilli() > s.Clock })
@@ -95,7 +95,7 @@ func (s *ledger) timed() bool {
 
 // step is how far a wall clock that says now is ahead of the group's time and of what this
 // node has itself seen pass since, in milliseconds; 0 where they agree.
-func (m *machine) step(now time.Time) int64 {
+func (m *stateMachine) step(now time.Time) int64 {
 	step := now.UnixMilli() - m.state.Clock - time.Since(m.clockAt).Milliseconds()
 	if m.doc.Index == 0 || max(step, -step) <= model.MaxSkew.Milliseconds() {
 		return 0
@@ -103,8 +103,8 @@ func (m *machine) step(now time.Time) int64 {
 	return step
 }
 
-// count is what time it is for a member, in milliseconds since 1970.
-type count struct {
+// clockReading is what time it is for a member, in milliseconds since 1970.
+type clockReading struct {
 	Wall int64 `json:"wall"`
 	// Group is the time of the last command and what has passed there since, after steps of
 	// Skew in all; absent where the member has not been running since then.
@@ -112,10 +112,10 @@ type count struct {
 	Skew  int64  `json:"skew"`
 }
 
-func (m *machine) count(now time.Time) *count {
+func (m *stateMachine) count(now time.Time) *clockReading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c := &count{Wall: now.UnixMilli()}
+	c := &clockReading{Wall: now.UnixMilli()}
 	if s := m.state; m.witnessed && m.doc.Index != 0 {
 		c.Group, c.Skew = new(s.Clock+time.Since(m.clockAt).Milliseconds()), s.Skew
 	}
@@ -125,7 +125,7 @@ func (m *machine) count(now time.Time) *count {
 // catchUp has a new leader learn what has passed while it was not running, which it would
 // else take for a step of its clock: from a member that was, or where none was, from the
 // earliest of their wall clocks.
-func (m *machine) catchUp(counts []*count) {
+func (m *stateMachine) catchUp(counts []*clockReading) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var walls, counted []int64
@@ -145,7 +145,7 @@ func (m *machine) catchUp(counts []*count) {
 }
 
 // tellTime is done by the leader, where no other command has done it.
-func (n *Node) tellTime(ctx context.Context, inst *instance) {
+func (n *Node) tellTime(ctx context.Context, inst *raftInstance) {
 	m := inst.machine
 	m.mu.Lock()
 	due := m.doc.Index != 0 && (m.step(inst.wall()) != 0 || time.Since(m.clockAt) >= tickEvery && m.state.timed())
@@ -156,4 +156,4 @@ func (n *Node) tellTime(ctx context.Context, inst *instance) {
 }
 
 // tick does nothing that not every command does.
-func (*ledger) tick(uint64, command) answer { return answer{Code: codeOK} }
+func (*clusterState) tick(uint64, command) commandResult { return commandResult{Code: codeOK} }

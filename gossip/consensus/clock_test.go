@@ -148,7 +148,7 @@ func TestInvariant10WrongClock(t *testing.T) {
 			for _, at := range three() {
 				s, now := g.node(at).State(), g.now(at)
 				var left []float64
-				for _, b := range s.Attempts.Bounds(model.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
+				for _, b := range s.Attempts.RateLimits(model.Budget{NodePerDay: 1, ClusterPerHour: 2, Cooldown: cools.Cooldown}, node, now) {
 					left = append(left, b.Until.Sub(now).Round(time.Minute).Minutes())
 				}
 				if !slices.Equal(left, []float64{24*60 - 2, 58, 1}) || s.Clock.After(now) || s.History[0].Ended.After(now) {
@@ -251,7 +251,7 @@ func TestWhoHasCountedKnowsBest(t *testing.T) {
 	m, now := newMachine(nil), time.Now()
 	m.state.Clock, m.doc.Index, m.clockAt = now.Add(-time.Hour).UnixMilli(), 1, now
 	wrong := now.Add(day)
-	m.catchUp([]*count{m.count(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
+	m.catchUp([]*clockReading{m.count(wrong), {Wall: wrong.UnixMilli(), Group: new(now.UnixMilli())}})
 	if step := time.Duration(m.step(wrong)) * time.Millisecond; m.step(now) != 0 || step.Round(time.Hour) != day {
 		t.Errorf("a clock that is a day ahead has stepped by %s", step)
 	}

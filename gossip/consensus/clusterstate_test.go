@@ -19,7 +19,7 @@ import (
 // world drives a document by commands, with a wall clock of its own.
 type world struct {
 	t     *testing.T
-	s     *ledger // as the document has it; what a test changes here counts
+	s     *clusterState // as the document has it; what a test changes here counts
 	index uint64
 	now   time.Time
 	req   int
@@ -32,11 +32,11 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-func (w *world) do(c command) answer {
+func (w *world) do(c command) commandResult {
 	c.V, c.At = commandVersion, w.now.UnixMilli()
-	if c.Req == "" {
+	if c.RequestID == "" {
 		w.req++
-		c.Req = fmt.Sprint("r", w.req)
+		c.RequestID = fmt.Sprint("r", w.req)
 	}
 	if w.index++; w.quick {
 		return w.s.apply(w.index, c)
@@ -49,10 +49,10 @@ func (w *world) do(c command) answer {
 }
 
 // written changes a ledger as a group does: one copy judges, another takes the write and reads it.
-func written(s *ledger, index uint64, c command) (answer, error) {
+func written(s *clusterState, index uint64, c command) (commandResult, error) {
 	keys, err := s.values()
 	if err != nil {
-		return answer{}, err
+		return commandResult{}, err
 	}
 	leader := document{Index: index - 1, Keys: keys}
 	w, a, err := leader.decide(c)
@@ -74,7 +74,7 @@ func logOf(index uint64, e any) *raft.Log {
 }
 
 // restored is a new copy that begins with a snapshot of this one.
-func restored(t *testing.T, m *machine) *machine {
+func restored(t *testing.T, m *stateMachine) *stateMachine {
 	t.Helper()
 	snap, err := m.Snapshot()
 	if err != nil {
@@ -83,7 +83,7 @@ func restored(t *testing.T, m *machine) *machine {
 	return machineOf(t, snap.(snapshot))
 }
 
-func machineOf(t *testing.T, snap []byte) *machine {
+func machineOf(t *testing.T, snap []byte) *stateMachine {
 	t.Helper()
 	m := newMachine(newRemembered(&removals{}))
 	if err := m.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
@@ -93,7 +93,7 @@ func machineOf(t *testing.T, snap []byte) *machine {
 }
 
 // machine is a copy with the world's document.
-func (w *world) machine() *machine {
+func (w *world) machine() *stateMachine {
 	w.t.Helper()
 	keys, err := w.s.values()
 	if err != nil {
@@ -104,15 +104,15 @@ func (w *world) machine() *machine {
 	return m
 }
 
-func request(id string) *model.Request {
-	return &model.Request{
+func request(id string) *model.LeaseRequest {
+	return &model.LeaseRequest{
 		ID: id, Donor: "db1", Trigger: "auto", Method: "clone",
 		Cause:  state.Cause{Class: state.ClassDivergent, Reason: "row-missing"},
 		Budget: model.Budget{NodePerDay: 100, ClusterPerHour: 100},
 	}
 }
 
-func (w *world) acquire(node string, req *model.Request) answer {
+func (w *world) acquire(node string, req *model.LeaseRequest) commandResult {
 	return w.do(command{Op: opAcquire, Node: node, TTL: 2 * time.Minute, Request: req})
 }
 
@@ -126,7 +126,7 @@ func (w *world) grant(node, id string) uint64 {
 	return a.Lease.Token
 }
 
-func (w *world) release(node string, token uint64, rec model.Record) answer {
+func (w *world) release(node string, token uint64, rec model.Record) commandResult {
 	return w.do(command{Op: opRelease, Node: node, Token: token, Record: &rec})
 }
 
@@ -140,14 +140,14 @@ func (w *world) rebuild(node, id string, critical bool, rec model.Record) {
 	w.want(codeOK, w.release(node, token, rec))
 }
 
-func (w *world) want(c code, a answer) {
+func (w *world) want(c resultCode, a commandResult) {
 	w.t.Helper()
 	if a.Code != c {
 		w.t.Fatalf("answer %+v, want %s", a, c)
 	}
 }
 
-func (w *world) wantGuard(guard string, a answer) {
+func (w *world) wantGuard(guard string, a commandResult) {
 	w.t.Helper()
 	if a.Code != codeRefused || a.Refusal.Guard != guard {
 		w.t.Fatalf("answer %+v, want refusal by %s", a, guard)
@@ -171,7 +171,7 @@ func TestGrantAndToken(t *testing.T) {
 
 func TestRepeatGetsFirstAnswer(t *testing.T) {
 	w := newWorld(t)
-	c := command{Op: opAcquire, Req: "same", Node: "db2", TTL: time.Minute, Request: request("a")}
+	c := command{Op: opAcquire, RequestID: "same", Node: "db2", TTL: time.Minute, Request: request("a")}
 	a := w.do(c)
 	w.want(codeOK, a)
 	w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.Healed}))
@@ -234,7 +234,7 @@ func TestCriticalNeverExpires(t *testing.T) {
 	}
 	// Its holder comes back after all: history learns the truth.
 	w.want(codeStale, w.release("db2", token, model.Record{Outcome: model.Healed, Bytes: 7}))
-	if r := w.s.History[0]; r.Outcome != model.Healed || r.Bytes != 7 || w.s.Nodes["db2"].Fails != 0 {
+	if r := w.s.History[0]; r.Outcome != model.Healed || r.Bytes != 7 || w.s.Nodes["db2"].ConsecutiveFailures != 0 {
 		t.Errorf("record %+v, node %+v", r, w.s.Nodes["db2"])
 	}
 }
@@ -257,7 +257,7 @@ func TestUnknownCommandsAreAnswered(t *testing.T) {
 	for _, data := range []string{"", "{", "[]", `{"v":2,"req":"x","op":"acquire"}`, `{"v":1,"req":"x","op":"nonsense"}`,
 		`{"v":1,"op":"renew"}`, `{"v":1,"req":"a","op":"acquire"}`, `{"v":1,"req":"b","op":"release"}`,
 		`{"v":1,"req":"c","op":"pause"}`, `{"v":1,"req":"d","op":"init-cluster"}`} {
-		a, ok := m.Apply(&raft.Log{Index: 1, Data: []byte(data)}).(answer)
+		a, ok := m.Apply(&raft.Log{Index: 1, Data: []byte(data)}).(commandResult)
 		if !ok || a.Code != codeInvalid {
 			t.Errorf("before the change-over, %s: %+v", data, a)
 		}
@@ -301,8 +301,8 @@ func TestBounds(t *testing.T) {
 		w.now = w.now.Add(time.Minute)
 		w.rebuild(fmt.Sprint("n", i%7), fmt.Sprint(i), true, model.Record{Outcome: model.Healed})
 	}
-	if len(w.s.History) != maxHistory || len(w.s.Seen) != maxSeen {
-		t.Errorf("history %d, seen %d", len(w.s.History), len(w.s.Seen))
+	if len(w.s.History) != maxHistory || len(w.s.RecentResults) != maxSeen {
+		t.Errorf("history %d, seen %d", len(w.s.History), len(w.s.RecentResults))
 	}
 	if w.s.History[0].ID != "199" {
 		t.Errorf("newest is %s", w.s.History[0].ID)
@@ -330,10 +330,10 @@ func TestRepairsOfRowsCostNothing(t *testing.T) {
 	w.rebuild("db2", "copy", true, model.Record{Outcome: model.Healed})
 	before, _ := json.Marshal(w.s.Attempts)
 	for i, outcome := range []model.Result{model.Passed, model.Cancelled} {
-		req := &model.Request{ID: fmt.Sprint(i), Donor: "db1", Trigger: state.TriggerScan, Budget: model.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
+		req := &model.LeaseRequest{ID: fmt.Sprint(i), Donor: "db1", Trigger: state.TriggerScan, Budget: model.Budget{NodePerDay: 1 << 30, ClusterPerHour: 1 << 30}}
 		a := w.acquire("db2", req)
 		w.want(codeOK, a)
-		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: outcome, Untouched: true}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: outcome, NotAttempted: true}))
 	}
 	if after, _ := json.Marshal(w.s.Attempts); !bytes.Equal(before, after) || w.s.Breaker.Open {
 		t.Errorf("%s, before %s", after, before)
@@ -354,7 +354,7 @@ func TestClockNeverGoesBack(t *testing.T) {
 // TestACopyThatWaitsIsChargedOnce: it is placed though the budget is used up by itself, also where its
 // lease had expired; history has one rebuild. One that is given up stays charged, and says why.
 func TestACopyThatWaitsIsChargedOnce(t *testing.T) {
-	waits := model.Record{Outcome: model.Cancelled, Untouched: true, CopyWaits: true, Steps: []model.StepTime{{Name: state.StepStage}}}
+	waits := model.Record{Outcome: model.Cancelled, NotAttempted: true, CopyPending: true, Steps: []model.StepTime{{Name: state.StepStage}}}
 	for _, ends := range []model.Result{model.Healed, model.Cancelled} {
 		w, req := newWorld(t), request("a")
 		req.Budget.NodePerDay = 1
@@ -368,7 +368,7 @@ func TestACopyThatWaitsIsChargedOnce(t *testing.T) {
 			w.want(codeOK, w.release("db2", token, waits))
 		}
 		w.release("db2", token, model.Record{Outcome: ends, Error: "why"})
-		if r := w.s.History[0]; len(w.s.History) != 1 || r.Outcome != ends || r.Error != "why" || r.CopyWaits || r.Started != began || len(w.s.Charges) != 1 {
+		if r := w.s.History[0]; len(w.s.History) != 1 || r.Outcome != ends || r.Error != "why" || r.CopyPending || r.Started != began || len(w.s.Charges) != 1 {
 			t.Errorf("history %+v, charges %+v", w.s.History, w.s.Charges)
 		}
 		w.wantGuard("lease", w.acquire("db2", req))

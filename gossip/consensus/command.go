@@ -43,27 +43,27 @@ const (
 // command is what the leader judges. Node is who asks, as the leader has authenticated it; At is
 // the leader's wall time.
 type command struct {
-	V       int            `json:"v"`
-	Req     string         `json:"req"` // a repeat gets the first answer
-	Op      op             `json:"op"`
-	At      int64          `json:"at"` // milliseconds since 1970
-	Node    string         `json:"node"`
-	ID      string         `json:"id,omitempty"` // rebuild id, or the cluster's id
-	Token   uint64         `json:"token,omitempty"`
-	Renewed uint64         `json:"renewed,omitempty"`
-	Edition int            `json:"edition,omitempty"`
-	TTL     time.Duration  `json:"ttl,omitempty"` // of a lease, or of a pause
-	Reason  string         `json:"reason,omitempty"`
-	Request *model.Request `json:"request,omitempty"`
-	Record  *model.Record  `json:"record,omitempty"`
-	Pause   *model.Pause   `json:"pause,omitempty"`
-	Removed []removal      `json:"removed,omitempty"`
-	Primary *primacy       `json:"primary,omitempty"`
-	Was     uint64         `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
+	V               int                 `json:"v"`
+	RequestID       string              `json:"req"` // a repeat gets the first answer
+	Op              op                  `json:"op"`
+	At              int64               `json:"at"` // milliseconds since 1970
+	Node            string              `json:"node"`
+	ID              string              `json:"id,omitempty"` // rebuild id, or the cluster's id
+	Token           uint64              `json:"token,omitempty"`
+	Renewed         uint64              `json:"renewed,omitempty"`
+	ProtocolVersion int                 `json:"edition,omitempty"`
+	TTL             time.Duration       `json:"ttl,omitempty"` // of a lease, or of a pause
+	Reason          string              `json:"reason,omitempty"`
+	Request         *model.LeaseRequest `json:"request,omitempty"`
+	Record          *model.Record       `json:"record,omitempty"`
+	Pause           *model.Pause        `json:"pause,omitempty"`
+	Removed         []removal           `json:"removed,omitempty"`
+	Primary         *primaryRecord      `json:"primary,omitempty"`
+	PrevVersion     uint64              `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
 	// Set are keys of the configuration for all nodes; null takes one back.
 	Set    map[string]*string `json:"set,omitempty"`
-	Config *shared            `json:"config,omitempty"`
-	// Missing is about the failover whose Switch.Begun is Was.
+	Config *clusterSettings   `json:"config,omitempty"`
+	// Missing is about the failover whose Switch.StartEpoch is Was.
 	Missing *state.Missing `json:"missing,omitempty"`
 
 	// What the leader adds, and no other node can say.
@@ -72,35 +72,35 @@ type command struct {
 	term  uint64
 }
 
-// code is the kind of an answer.
-type code string
+// resultCode is the kind of an answer.
+type resultCode string
 
 // The answers: done, a definite no by a guard, a token that is not in force,
 // and a command that the leader does not know.
 const (
-	codeOK      code = "ok"
-	codeRefused code = "refused"
-	codeStale   code = "stale"
-	codeInvalid code = "invalid"
+	codeOK      resultCode = "ok"
+	codeRefused resultCode = "refused"
+	codeStale   resultCode = "stale"
+	codeInvalid resultCode = "invalid"
 )
 
-// answer is what is said to a command, once its write is committed.
-type answer struct {
-	Code      code           `json:"code"`
-	ClusterID string         `json:"cluster_id,omitempty"`
-	Lease     *model.Holding `json:"lease,omitempty"`
-	Refusal   *model.Refusal `json:"refusal,omitempty"`
-	Reason    string         `json:"reason,omitempty"`
-	Index     uint64         `json:"index,omitempty"` // of the entry that gave this answer
+// commandResult is what is said to a command, once its write is committed.
+type commandResult struct {
+	Code      resultCode       `json:"code"`
+	ClusterID string           `json:"cluster_id,omitempty"`
+	Lease     *model.LeaseInfo `json:"lease,omitempty"`
+	Refusal   *model.Refusal   `json:"refusal,omitempty"`
+	Reason    string           `json:"reason,omitempty"`
+	Index     uint64           `json:"index,omitempty"` // of the entry that gave this answer
 	// Primary is the leader's record, where it was asked to confirm or to switch that. No copy keeps it.
-	Primary *primacy `json:"primary,omitempty"`
+	Primary *primaryRecord `json:"primary,omitempty"`
 }
 
-func refused(guard, reason string) answer {
-	return answer{Code: codeRefused, Refusal: &model.Refusal{Guard: guard, Reason: reason}}
+func refused(guard, reason string) commandResult {
+	return commandResult{Code: codeRefused, Refusal: &model.Refusal{Guard: guard, Reason: reason}}
 }
 
-func invalid(reason string) answer { return answer{Code: codeInvalid, Reason: reason} }
+func invalid(reason string) commandResult { return commandResult{Code: codeInvalid, Reason: reason} }
 
 // randomHex returns n random bytes in hex.
 func randomHex(n int) string {
@@ -119,23 +119,23 @@ const (
 // maxBody bounds a request and an answer, in bytes.
 const maxBody = 1 << 20
 
-type question struct {
-	Ask     string   `json:"ask"`
-	Cluster string   `json:"cluster"`
-	Edition int      `json:"edition,omitempty"` // of who asks; absent before the document
-	Command *command `json:"command,omitempty"`
-	Join    *joiner  `json:"join,omitempty"`
+type rpcRequest struct {
+	Method          string       `json:"ask"`
+	Cluster         string       `json:"cluster"`
+	ProtocolVersion int          `json:"edition,omitempty"` // of who asks; absent before the document
+	Command         *command     `json:"command,omitempty"`
+	Join            *joinRequest `json:"join,omitempty"`
 }
 
-// joiner is a node that wants to be a member.
-type joiner struct {
+// joinRequest is a node that wants to be a member.
+type joinRequest struct {
 	RaftID      string `json:"raft_id"`
 	PeerAddress string `json:"peer_address"`
 }
 
-type reply struct {
-	Answer *answer `json:"answer,omitempty"`
-	Status *status `json:"status,omitempty"`
+type rpcResponse struct {
+	Result *commandResult `json:"answer,omitempty"`
+	Status *nodeStatus    `json:"status,omitempty"`
 	// NotLeader says that nothing was done; Leader is then the peer address of
 	// the leader, as far as the node knows one.
 	NotLeader bool   `json:"not_leader,omitempty"`
@@ -145,24 +145,24 @@ type reply struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// status is what a node says of itself, to form a cluster and to lead it.
-type status struct {
+// nodeStatus is what a node says of itself, to form a cluster and to lead it.
+type nodeStatus struct {
 	Name        string   `json:"name"`
 	Cluster     string   `json:"cluster"`
 	ClusterID   string   `json:"cluster_id"`
 	RaftID      string   `json:"raft_id"`
 	PeerAddress string   `json:"peer_address"`
 	Join        []string `json:"join"` // sorted
-	// Means are the members that Join names, as this node finds them; absent until all of
+	// ResolvedJoin are the members that Join names, as this node finds them; absent until all of
 	// them are there.
-	Means     []string `json:"means,omitempty"`
-	Empty     bool     `json:"empty"`
-	Leader    string   `json:"leader"` // peer address
-	LastIndex uint64   `json:"last_index"`
-	Edition   int      `json:"edition,omitempty"`
-	records            // the primary and the settings as its copy has them
-	Count     *count   `json:"count,omitempty"`
+	ResolvedJoin    []string      `json:"means,omitempty"`
+	Empty           bool          `json:"empty"`
+	Leader          string        `json:"leader"` // peer address
+	LastIndex       uint64        `json:"last_index"`
+	ProtocolVersion int           `json:"edition,omitempty"`
+	records                       // the primary and the settings as its copy has them
+	Clock           *clockReading `json:"count,omitempty"`
 	// Where a majority is lost: how new its log is, and whether it forms a new group.
-	LastTerm uint64 `json:"last_term,omitempty"`
-	Founding bool   `json:"founding,omitempty"`
+	LastTerm   uint64 `json:"last_term,omitempty"`
+	Recovering bool   `json:"founding,omitempty"`
 }

@@ -59,7 +59,7 @@ func TestAckEndsAnOverdueLease(t *testing.T) {
 		}
 		g.start(holder)
 		g.until("back", func() bool { return g.node(holder).State().Quorum })
-		if err := g.node(holder).Conclude(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
+		if err := g.node(holder).ReleaseByToken(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Errorf("conclude: %v", err)
 		}
 		if s := g.node(g.leader()).State(); s.Breaker.Open || s.History[0].Outcome != model.Healed {

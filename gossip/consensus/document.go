@@ -23,15 +23,15 @@ type document struct {
 	Keys  values `json:"keys"`
 }
 
-// write sets keys, if the document is unchanged since Was; null takes a key away.
-type write struct {
-	Was uint64 `json:"was"`
-	Set values `json:"set"`
+// casWrite sets keys, if the document is unchanged since Was; null takes a key away.
+type casWrite struct {
+	PrevIndex uint64 `json:"was"`
+	Set       values `json:"set"`
 }
 
 // entry is a write as the log has it.
 type entry struct {
-	Write *write `json:"write"`
+	Write *casWrite `json:"write"`
 }
 
 // errGap is said of a copy that the others are ahead of at the same place in the log.
@@ -39,11 +39,11 @@ var errGap = errors.New("the local Raft log is missing part of the cluster state
 	"stop the affected sidecar, remove raft/ from its state_dir, and start it again")
 
 // take applies the write at that index of the log, and says whether it counts.
-func (d *document) take(index uint64, w *write) (bool, error) {
-	if w.Was > d.Index {
+func (d *document) take(index uint64, w *casWrite) (bool, error) {
+	if w.PrevIndex > d.Index {
 		return false, errGap
 	}
-	if w.Was < d.Index || d.Index == 0 {
+	if w.PrevIndex < d.Index || d.Index == 0 {
 		return false, nil
 	}
 	maps.Copy(d.Keys, w.Set)
@@ -56,14 +56,14 @@ func isNull(_ string, value json.RawMessage) bool { return string(value) == "nul
 
 // decide judges a command, and returns the write that carries it out. Of the keys that this
 // release knows it has those alone that the command changes.
-func (d *document) decide(c command) (*write, answer, error) {
+func (d *document) decide(c command) (*casWrite, commandResult, error) {
 	s, err := ledgerOf(d.Keys)
 	if err != nil {
-		return nil, answer{}, err
+		return nil, commandResult{}, err
 	}
 	before, err := s.values()
 	if err != nil {
-		return nil, answer{}, err
+		return nil, commandResult{}, err
 	}
 	for _, r := range c.known.Removed { // which may be of a log that was longer
 		s.Serial = max(s.Serial, r.Index)
@@ -72,7 +72,7 @@ func (d *document) decide(c command) (*write, answer, error) {
 	a := s.apply(s.Serial, c)
 	set, err := s.values()
 	if err != nil {
-		return nil, answer{}, err
+		return nil, commandResult{}, err
 	}
 	for key, was := range before {
 		if now, kept := set[key]; !kept {
@@ -81,7 +81,7 @@ func (d *document) decide(c command) (*write, answer, error) {
 			delete(set, key)
 		}
 	}
-	return &write{Was: d.Index, Set: set}, a, nil
+	return &casWrite{PrevIndex: d.Index, Set: set}, a, nil
 }
 
 // Each field of the ledger is a key. Of its two long lists each element is one, with a number
@@ -93,15 +93,15 @@ const (
 )
 
 // values is the ledger as the document has it.
-func (s *ledger) values() (values, error) {
+func (s *clusterState) values() (values, error) {
 	lists, rest, out := map[string]any{}, *s, values{}
 	for _, r := range s.History {
 		lists[fmt.Sprintf(numbered, recordKeys, r.Token)] = r
 	}
-	for _, a := range s.Seen {
+	for _, a := range s.RecentResults {
 		lists[fmt.Sprintf(numbered, answerKeys, a.Serial)] = a
 	}
-	rest.History, rest.Seen = nil, nil
+	rest.History, rest.RecentResults = nil, nil
 	if err := errors.Join(recode(rest, &out), recode(lists, &out)); err != nil {
 		return nil, fmt.Errorf("encode the cluster state: %w", err)
 	}
@@ -110,7 +110,7 @@ func (s *ledger) values() (values, error) {
 }
 
 // ledgerOf reads the keys that this release knows.
-func ledgerOf(keys values) (*ledger, error) {
+func ledgerOf(keys values) (*clusterState, error) {
 	s, rest := newLedger(), values{}
 	var errs []error
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
@@ -119,8 +119,8 @@ func ledgerOf(keys values) (*ledger, error) {
 			s.History = slices.Insert(s.History, 0, model.Record{})
 			errs = append(errs, json.Unmarshal(keys[key], &s.History[0]))
 		case strings.HasPrefix(key, answerKeys):
-			s.Seen = append(s.Seen, seen{})
-			errs = append(errs, json.Unmarshal(keys[key], &s.Seen[len(s.Seen)-1]))
+			s.RecentResults = append(s.RecentResults, cachedResult{})
+			errs = append(errs, json.Unmarshal(keys[key], &s.RecentResults[len(s.RecentResults)-1]))
 		default:
 			rest[key] = keys[key]
 		}
@@ -133,7 +133,7 @@ func ledgerOf(keys values) (*ledger, error) {
 
 // after is the ledger of the document's keys, after a write that was taken. Most writes leave
 // the history alone, which is most of what there is to read.
-func (s *ledger) after(w *write, keys values) (*ledger, error) {
+func (s *clusterState) after(w *casWrite, keys values) (*clusterState, error) {
 	for key := range w.Set {
 		if ofRecord(key, nil) {
 			return ledgerOf(keys)

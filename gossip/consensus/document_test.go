@@ -17,9 +17,9 @@ import (
 )
 
 // decided has the machine judge a command, and returns the write without applying it.
-func decided(t *testing.T, m *machine, c command) *write {
+func decided(t *testing.T, m *stateMachine, c command) *casWrite {
 	t.Helper()
-	c.V, c.Req = commandVersion, randomHex(4)
+	c.V, c.RequestID = commandVersion, randomHex(4)
 	w, _, err := m.doc.decide(c)
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestOnlyOneOfTwoVerdictsCounts(t *testing.T) {
 	m := newWorld(t).machine()
 	first := decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
 	second := decided(t, m, command{Op: opAcquire, Node: "db3", TTL: time.Minute, Request: request("b")})
-	for i, w := range []*write{first, second, first} {
+	for i, w := range []*casWrite{first, second, first} {
 		if taken := m.Apply(logOf(uint64(10+i), entry{w})); taken != (i == 0) {
 			t.Errorf("write %d is taken: %v", i, taken)
 		}
@@ -50,7 +50,7 @@ func TestWhatALaterReleaseWroteIsKept(t *testing.T) {
 		"switch": json.RawMessage(`{"to":"db2"}`), "accepted": json.RawMessage(`{"node":"db1","why":"later"}`),
 		fmt.Sprintf(numbered, recordKeys, 1): json.RawMessage(`{"id":"old","token":1,"outcome":"healed","placed":3}`),
 	}
-	m.Apply(logOf(10, entry{&write{Was: m.doc.Index, Set: later}}))
+	m.Apply(logOf(10, entry{&casWrite{PrevIndex: m.doc.Index, Set: later}}))
 	m = restored(t, m)
 	m.Apply(logOf(11, entry{decided(t, m, command{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})}))
 	m.Apply(logOf(12, entry{decided(t, m, command{Op: opRelease, Node: "db2", Token: m.state.LastToken, Record: &model.Record{Outcome: model.Healed}})}))
@@ -70,7 +70,7 @@ func TestAWriteIsAsSmallAsItsChange(t *testing.T) {
 	w := newWorld(t)
 	w.quick = true
 	for i := range maxHistory + 2 {
-		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, Untouched: true, Error: strings.Repeat("x", maxTextBytes)})
+		w.rebuild(fmt.Sprint("n", i), fmt.Sprint(i), false, model.Record{Outcome: model.Cancelled, NotAttempted: true, Error: strings.Repeat("x", maxTextBytes)})
 	}
 	token, m := w.grant("db2", "a"), w.machine()
 	whole := len(logOf(0, m.doc).Data)
@@ -166,13 +166,13 @@ func TestNextLeaderGivesTheFirstAnswer(t *testing.T) {
 	struck(t, func(t *testing.T, g *group, _ *atomic.Pointer[func()]) {
 		lead := g.leader()
 		asker := g.node(g.other(lead))
-		c := command{Op: opAcquire, Req: "once", TTL: time.Minute, Request: request("a")}
+		c := command{Op: opAcquire, RequestID: "once", TTL: time.Minute, Request: request("a")}
 		c.Request.Donor = lead
 		first, _, err := asker.submit(t.Context(), c)
 		if err != nil || first.Code != codeOK {
 			t.Fatal(first, err)
 		}
-		if err := asker.Conclude(t.Context(), first.Lease.Token, model.Record{Outcome: model.Healed}); err != nil {
+		if err := asker.ReleaseByToken(t.Context(), first.Lease.Token, model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
 		g.stop(lead)
@@ -210,14 +210,14 @@ func TestValueThatCannotBeRead(t *testing.T) {
 	w := newWorld(t)
 	token, m := w.grant("db2", "a"), w.machine()
 	lease := m.doc.Keys["lease"]
-	if taken := m.Apply(logOf(10, entry{&write{Was: m.doc.Index, Set: values{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
+	if taken := m.Apply(logOf(10, entry{&casWrite{PrevIndex: m.doc.Index, Set: values{"lease": json.RawMessage(`["db2","db3"]`)}}})); taken != true {
 		t.Fatal("not taken")
 	}
-	for _, m := range []*machine{m, restored(t, m)} {
+	for _, m := range []*stateMachine{m, restored(t, m)} {
 		if _, _, err := m.judge(command{Op: opTick}, time.Now); err == nil || !strings.Contains(err.Error(), "cannot read the cluster state and must be upgraded") || m.check("", "c1", token, "db2") == nil {
 			t.Errorf("it judges, or vouches for the token: %v", err)
 		}
-		m.Apply(logOf(11, entry{&write{Was: 10, Set: values{"lease": lease}}}))
+		m.Apply(logOf(11, entry{&casWrite{PrevIndex: 10, Set: values{"lease": lease}}}))
 		if err := m.check("", "c1", token, "db2"); err != nil || len(m.state.History) != 1 {
 			t.Errorf("once it can be read again: %v, %+v", err, m.state)
 		}

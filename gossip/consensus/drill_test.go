@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-func (w *world) drill(node, id string, trigger string) answer {
+func (w *world) drill(node, id string, trigger string) commandResult {
 	req := request(id)
 	req.Trigger = trigger
 	req.Budget = model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}

@@ -14,7 +14,7 @@ import (
 const maxFailovers = 16
 
 // addFailover records a finished failover. A loss that nobody has acknowledged is forgotten last.
-func (s *ledger) addFailover(done state.Switch) {
+func (s *clusterState) addFailover(done state.RoleChange) {
 	kept := slices.Clone(s.Failovers)
 	if len(kept) >= maxFailovers {
 		forget := len(kept) - 1
@@ -30,27 +30,27 @@ func (s *ledger) addFailover(done state.Switch) {
 
 // keepUnfinishedLoss records a failover that an operator or a second failover replaces after it has
 // chosen the new primary. What it left behind is lost all the same, unless the old primary is chosen.
-func (s *ledger) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
-	promoting := was.Stage() == state.StageOpening && was.FailedOver() != nil && was.Switch.GivenUp == ""
-	if !promoting || !was.FailedOver().NeedsAck() {
+func (s *clusterState) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
+	promoting := was.Stage() == state.StagePromoting && was.LastFailover() != nil && was.RoleChange.AbortReason == ""
+	if !promoting || !was.LastFailover().NeedsAck() {
 		return
 	}
-	continues := next.Switch != nil && next.Switch.Begun == was.Switch.Begun
-	if continues || next.Node == was.Switch.From {
+	continues := next.RoleChange != nil && next.RoleChange.StartEpoch == was.RoleChange.StartEpoch
+	if continues || next.Node == was.RoleChange.From {
 		return
 	}
 
-	unfinished := *was.Switch
+	unfinished := *was.RoleChange
 	unfinished.Position, unfinished.Events = "", nil
 	unfinished.Failover = new(*unfinished.Failover)
-	unfinished.Failover.Opened = s.stamp()
+	unfinished.Failover.WritableAt = s.stamp()
 	s.addFailover(unfinished)
 }
 
-// failover finds a finished failover by Switch.Begun; nil if it is not remembered.
-func (s *ledger) failover(begun uint64) *state.Switch {
+// failover finds a finished failover by Switch.StartEpoch; nil if it is not remembered.
+func (s *clusterState) failover(begun uint64) *state.RoleChange {
 	for i := range s.Failovers {
-		if s.Failovers[i].Begun == begun {
+		if s.Failovers[i].StartEpoch == begun {
 			return &s.Failovers[i]
 		}
 	}
@@ -58,39 +58,39 @@ func (s *ledger) failover(begun uint64) *state.Switch {
 }
 
 // countLoss records the former primary's count. A loss that has grown must be acknowledged again.
-func (s *ledger) countLoss(_ uint64, c command) answer {
-	done := s.failover(c.Was)
+func (s *clusterState) countLoss(_ uint64, c command) commandResult {
+	done := s.failover(c.PrevVersion)
 	if done == nil || c.Missing == nil || done.From != c.Node || done.Failover.Missing.Compared {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 
 	if c.Missing.Transactions > done.Failover.Missing.Transactions {
 		done.Failover.AckedBy = ""
 	}
 	done.Failover.Missing = *c.Missing
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // ackLoss acknowledges a loss, unless it has grown beyond what the operator's node knew.
-func (s *ledger) ackLoss(_ uint64, c command) answer {
-	done := s.failover(c.Was)
+func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
+	done := s.failover(c.PrevVersion)
 	if done == nil || c.Missing == nil || done.Failover.Missing.Transactions > c.Missing.Transactions {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 
 	done.Failover.AckedBy = cut(c.Reason)
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
-// CountLoss records how many of this node's transactions a failover left behind.
-func (n *Node) CountLoss(ctx context.Context, failover state.Switch, missing state.Missing) error {
-	c := command{Op: opCountLoss, Was: failover.Begun, Missing: &missing}
+// RecordDataLoss records how many of this node's transactions a failover left behind.
+func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, missing state.Missing) error {
+	c := command{Op: opCountLoss, PrevVersion: failover.StartEpoch, Missing: &missing}
 	return n.operate(ctx, "record the failover's missing transactions", c)
 }
 
-// AckLoss records that an operator has seen a failover's data loss.
-func (n *Node) AckLoss(ctx context.Context, failover state.Switch, by string) error {
-	c := command{Op: opAckLoss, Was: failover.Begun, Missing: &failover.Failover.Missing, Reason: by}
+// AckDataLoss records that an operator has seen a failover's data loss.
+func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
+	c := command{Op: opAckLoss, PrevVersion: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
 	err := n.operate(ctx, "acknowledge the data loss", c)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.

@@ -13,9 +13,9 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 		for _, step := range []struct {
 			by    string
 			stage state.Stage
-		}{{from, state.StageOpening}, {to, state.StageDone}} {
+		}{{from, state.StagePromoting}, {to, state.StageDone}} {
 			c := staged(step.by, w.s.Primary.Epoch, step.stage, to)
-			c.Primary.Switch = &state.Switch{Begun: begun, Stage: step.stage, From: from, To: to, Failover: &f}
+			c.Primary.RoleChange = &state.RoleChange{StartEpoch: begun, Stage: step.stage, From: from, To: to, Failover: &f}
 			w.want(codeOK, w.do(c))
 		}
 		return begun
@@ -27,7 +27,7 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 	needsAck := func(after string, want bool) {
 		t.Helper()
 		all := restored(t, w.machine()).view(w.now).Failovers
-		if oldest := all[len(all)-1]; len(all) > maxFailovers || oldest.Begun != lossy || oldest.Failover.NeedsAck() != want {
+		if oldest := all[len(all)-1]; len(all) > maxFailovers || oldest.StartEpoch != lossy || oldest.Failover.NeedsAck() != want {
 			t.Fatalf("after %s the oldest of %d is %+v", after, len(all), oldest.Failover)
 		}
 	}
@@ -39,16 +39,16 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	needsAck("many failovers and an ack of the breaker", true)
 
-	w.want(codeOK, w.do(command{Op: opAckLoss, Was: lossy, Missing: &known, Reason: "ann"}))
+	w.want(codeOK, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("its acknowledgement", false)
 
-	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db3", Was: lossy, Missing: &counted}))
-	w.want(codeOK, w.do(command{Op: opCountLoss, Node: "db1", Was: lossy, Missing: &counted}))
-	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db1", Was: lossy, Missing: &state.Missing{Exact: true}}))
-	w.want(codeStale, w.do(command{Op: opAckLoss, Was: lossy, Missing: &known, Reason: "ann"}))
+	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db3", PrevVersion: lossy, Missing: &counted}))
+	w.want(codeOK, w.do(command{Op: opCountLoss, Node: "db1", PrevVersion: lossy, Missing: &counted}))
+	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db1", PrevVersion: lossy, Missing: &state.Missing{Exact: true}}))
+	w.want(codeStale, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("a higher count", true)
 
-	w.want(codeOK, w.do(command{Op: opAckLoss, Was: lossy, Missing: &counted, Reason: "ann"}))
+	w.want(codeOK, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &counted, Reason: "ann"}))
 	needsAck("the second acknowledgement", false)
 }
 
@@ -56,8 +56,8 @@ func TestLossOfAnUnfinishedFailover(t *testing.T) {
 	for accepted, want := range map[string]int{"db1": 0, "db2": 1, "db3": 1} {
 		w := newWorld(t)
 		w.want(codeOK, w.do(found("db1", 0)))
-		c := staged("db1", w.s.Primary.Epoch, state.StageOpening, "db2")
-		c.Primary.Switch.From, c.Primary.Switch.Failover = "db1", &state.Failover{Lacks: "0-1-350"}
+		c := staged("db1", w.s.Primary.Epoch, state.StagePromoting, "db2")
+		c.Primary.RoleChange.From, c.Primary.RoleChange.Failover = "db1", &state.Failover{MissingGTIDs: "0-1-350"}
 		w.want(codeOK, w.do(c))
 
 		w.want(codeOK, w.do(found(accepted, w.s.Primary.Epoch)))

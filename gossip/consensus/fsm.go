@@ -17,17 +17,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-// machine is this node's copy of the document, which raft's log drives, and the ledger that is
+// stateMachine is this node's copy of the document, which raft's log drives, and the ledger that is
 // read from it. Besides it keeps what is this node's own: when it applied the last renewal, by its
 // own monotonic clock, and the configuration's index.
-type machine struct {
+type stateMachine struct {
 	mu          sync.Mutex
 	doc         document
-	state       *ledger
+	state       *clusterState
 	rules       int       // by which commands are judged before the change-over
 	unfit       error     // why state is not what the others have agreed on
 	fitUntil    time.Time // and since when
-	key         renewal
+	key         renewalID
 	heardAt     time.Time
 	clockAt     time.Time // when the state's Clock was last set here
 	witnessed   bool      // that was when the command was given, and not in a replay
@@ -36,20 +36,22 @@ type machine struct {
 	foundedAt   time.Time
 	configIndex uint64
 	index       uint64 // of the last entry applied since the start
-	*remembered
+	*recordCache
 }
 
-// renewal tells one renewal of one lease from every other.
-type renewal struct {
+// renewalID tells one renewal of one lease from every other.
+type renewalID struct {
 	token, renewed uint64
-	phase          model.Phase
+	phase          model.LeasePhase
 }
 
-func newMachine(m *remembered) *machine { return &machine{state: newLedger(), remembered: m} }
+func newMachine(m *recordCache) *stateMachine {
+	return &stateMachine{state: newLedger(), recordCache: m}
+}
 
 // Apply implements raft.FSM. It says whether a write counts, the same on every node, and never
 // fails on what it does not understand.
-func (m *machine) Apply(l *raft.Log) (result any) {
+func (m *stateMachine) Apply(l *raft.Log) (result any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clock := m.state.Clock
@@ -68,7 +70,7 @@ func (m *machine) Apply(l *raft.Log) (result any) {
 	return result
 }
 
-func (m *machine) take(index uint64, w *write) bool {
+func (m *stateMachine) take(index uint64, w *casWrite) bool {
 	if errors.Is(m.unfit, errGap) {
 		return false
 	}
@@ -85,7 +87,7 @@ func (m *machine) take(index uint64, w *write) bool {
 }
 
 // open goes on from a whole document.
-func (m *machine) open(d document) {
+func (m *stateMachine) open(d document) {
 	if m.doc = d; d.Keys == nil {
 		m.doc.Keys = values{}
 	}
@@ -96,7 +98,7 @@ func (m *machine) open(d document) {
 }
 
 // read puts a ledger in force. Where there is none the last one stays, for display alone.
-func (m *machine) read(s *ledger, err error) {
+func (m *stateMachine) read(s *clusterState, err error) {
 	if err == nil {
 		m.state = s
 	} else if m.unfit == nil {
@@ -106,7 +108,7 @@ func (m *machine) read(s *ledger, err error) {
 }
 
 // judge has the leader decide on a command by its copy, and returns the entry for the log.
-func (m *machine) judge(c command, wall func() time.Time) (data []byte, a answer, err error) {
+func (m *stateMachine) judge(c command, wall func() time.Time) (data []byte, a commandResult, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	now := wall()
@@ -122,7 +124,7 @@ func (m *machine) judge(c command, wall func() time.Time) (data []byte, a answer
 		a.Code = codeOK
 		e, err = m.entryBefore(c)
 	default:
-		var w *write
+		var w *casWrite
 		w, a, err = m.doc.decide(c)
 		e = entry{w}
 	}
@@ -133,36 +135,36 @@ func (m *machine) judge(c command, wall func() time.Time) (data []byte, a answer
 }
 
 // unfitSince says since when, and why, this copy is good for nothing but to follow the log.
-func (m *machine) unfitSince() (time.Time, error) {
+func (m *stateMachine) unfitSince() (time.Time, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.fitUntil, m.unfit
 }
 
 // applied is the index of the last entry that this copy has seen.
-func (m *machine) applied() uint64 {
+func (m *stateMachine) applied() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.index
 }
 
 // note remembers the records, and starts this node's own count for a renewal it has just applied.
-func (m *machine) note() {
+func (m *stateMachine) note() {
 	m.learn(m.state.records())
-	var key renewal
+	var key renewalID
 	if g := m.state.Lease; g != nil {
-		key = renewal{g.Token, g.Renewed, g.Phase}
+		key = renewalID{g.Token, g.Renewed, g.Phase}
 	}
 	if key != m.key {
 		m.key, m.heardAt = key, time.Now()
 	}
-	if m.state.Founded != m.founded {
-		m.founded, m.foundedAt = m.state.Founded, time.Now()
+	if m.state.RecoveredAt != m.founded {
+		m.founded, m.foundedAt = m.state.RecoveredAt, time.Now()
 	}
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
-func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
+func (m *stateMachine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.configIndex = index
@@ -170,14 +172,14 @@ func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 
 // lastConfig is the index of the newest configuration entry, 0 where none was
 // seen since the start: raft's own GetConfiguration does not tell it.
-func (m *machine) lastConfig() uint64 {
+func (m *stateMachine) lastConfig() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.configIndex
 }
 
 // Snapshot implements raft.FSM.
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
+func (m *stateMachine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if errors.Is(m.unfit, errGap) { // which only the log shows
@@ -192,7 +194,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 
 // Restore implements raft.FSM: the old state stays where the new one cannot
 // be read.
-func (m *machine) Restore(r io.ReadCloser) error {
+func (m *stateMachine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	b, err := io.ReadAll(r)
 	if err != nil {
@@ -207,9 +209,9 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if i.Document != nil {
 		m.open(*i.Document)
 	} else {
-		m.doc, m.state, m.rules, m.unfit = document{}, &i.ledger, i.Edition, nil
+		m.doc, m.state, m.rules, m.unfit = document{}, &i.clusterState, i.ProtocolVersion, nil
 	}
-	m.clockAt, m.witnessed, m.key, m.founded = time.Now(), false, renewal{}, 0
+	m.clockAt, m.witnessed, m.key, m.founded = time.Now(), false, renewalID{}, 0
 	m.note()
 	return nil
 }
@@ -230,7 +232,7 @@ func (s snapshot) Release() {}
 
 // leaseNow is the lease in force and how long ago this node applied its last
 // renewal; nil without one.
-func (m *machine) leaseNow() (*grant, time.Duration) {
+func (m *stateMachine) leaseNow() (*grant, time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.state.Lease == nil {
@@ -240,28 +242,28 @@ func (m *machine) leaseNow() (*grant, time.Duration) {
 }
 
 // keepsDocument says that this copy has come to the change-over.
-func (m *machine) keepsDocument() bool {
+func (m *stateMachine) keepsDocument() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.doc.Index != 0
 }
 
 // records are those of this copy.
-func (m *machine) records() records {
+func (m *stateMachine) records() records {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.records()
 }
 
 // clusterID is empty until the cluster has one.
-func (m *machine) clusterID() string {
+func (m *stateMachine) clusterID() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.state.ClusterID
 }
 
 // check answers by this node's copy; donor is empty where it may be any node.
-func (m *machine) check(donor, clusterID string, token uint64, holder string) error {
+func (m *stateMachine) check(donor, clusterID string, token uint64, holder string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.state
@@ -280,7 +282,7 @@ func (m *machine) check(donor, clusterID string, token uint64, holder string) er
 
 // view copies the state for display, by a clock that says now. Its lease has lapsed where this copy
 // has seen no renewal for the lease's whole time: true unless a leader says otherwise.
-func (m *machine) view(now time.Time) model.LeaseState {
+func (m *stateMachine) view(now time.Time) model.LeaseState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := *m.state
@@ -291,16 +293,16 @@ func (m *machine) view(now time.Time) model.LeaseState {
 		Attempts: model.Attempts{Charges: slices.Clone(s.Charges), Nodes: maps.Clone(s.Nodes)},
 	}
 	if p := m.primary.Load(); p != nil {
-		v.Primary, v.Former = new(p.PrimaryRecord), slices.Clone(p.Former)
+		v.Primary, v.FormerPrimaries = new(p.PrimaryRecord), slices.Clone(p.Former)
 	}
 	if s.Clock != 0 {
 		v.Clock = time.UnixMilli(s.Clock).UTC()
 	}
 	if s.Lease != nil {
-		v.Lease = new(s.Lease.Holding)
+		v.Lease = new(s.Lease.LeaseInfo)
 		span := expirySpan(s.Lease.TTL)
 		if s.Lease.Phase == model.PhaseCopying && time.Since(m.heardAt) > span {
-			v.Lapsed = state.StampOf(m.heardAt.Add(span))
+			v.ExpiredAt = state.StampOf(m.heardAt.Add(span))
 		}
 	}
 	for _, p := range s.Pauses {

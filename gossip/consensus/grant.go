@@ -15,7 +15,7 @@ const failuresInRow = 3
 // acquire grants the lease, or says which guard refuses it. A repeat by the
 // rebuild's id returns the same grant, renewed: its asker counts its deadline
 // anew.
-func (s *ledger) acquire(serial uint64, c command) answer {
+func (s *clusterState) acquire(serial uint64, c command) commandResult {
 	req := c.Request
 	if req == nil || req.ID == "" || c.Node == "" || c.TTL <= 0 {
 		return invalid("incomplete acquire")
@@ -25,11 +25,11 @@ func (s *ledger) acquire(serial uint64, c command) answer {
 		return s.granted()
 	}
 	if r := s.refusal(c.Node, req); r != nil {
-		return answer{Code: codeRefused, Refusal: r}
+		return commandResult{Code: codeRefused, Refusal: r}
 	}
 	token := max(serial, s.LastToken+1)
 	s.LastToken = token
-	s.Lease = &grant{Holding: model.Holding{
+	s.Lease = &grant{LeaseInfo: model.LeaseInfo{
 		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
 		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
 	}}
@@ -38,7 +38,7 @@ func (s *ledger) acquire(serial uint64, c command) answer {
 }
 
 // refusal is the first guard that says no, nil where none does.
-func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
+func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refusal {
 	no := func(guard, format string, args ...any) *model.Refusal {
 		return &model.Refusal{Guard: guard, Reason: fmt.Sprintf(format, args...)}
 	}
@@ -46,13 +46,13 @@ func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
 	switch {
 	case s.ClusterID == "":
 		return no("lease", "the cluster has no id yet")
-	case s.Founded != 0:
+	case s.RecoveredAt != 0:
 		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
 	case s.Lease != nil:
 		return no("lease", "held by %s for rebuild %s from %s, %s",
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
-	case s.Primary != nil && s.Primary.Switching():
-		return no("lease", "%s", s.Primary.Switch.Condition().Words())
+	case s.Primary != nil && s.Primary.ChangeInProgress():
+		return no("lease", "%s", s.Primary.RoleChange.Condition().Message())
 	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !again(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
 	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
@@ -64,10 +64,10 @@ func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
 	if req.Trigger == state.TriggerRollback {
 		return nil // it copies nothing, and only an operator asks for it
 	}
-	drill := state.Drill(req.Trigger)
+	drill := state.IsDrill(req.Trigger)
 	if !over("breaker") {
 		if !drill && s.sameAgain(node, req.Cause) {
-			with := req.Cause.Words()
+			with := req.Cause.Message()
 			if req.Cause.GTID != "" {
 				with += " at " + req.Cause.GTID
 			}
@@ -77,13 +77,13 @@ func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
 			return no("breaker", "open: %s", s.Breaker.Reason)
 		}
 	}
-	if drill || req.Joins || slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && r.CopyWaits }) {
+	if drill || req.Provisioning || slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && r.CopyPending }) {
 		return nil // it is not charged, or was when its copy was made
 	}
 	now := time.UnixMilli(s.Clock)
-	for _, b := range s.Bounds(req.Budget, node, now) {
-		if b.Full && !over(b.Guard) {
-			return no(b.Guard, "%s", b.Words(node))
+	for _, b := range s.RateLimits(req.Budget, node, now) {
+		if b.Exhausted && !over(b.Guard) {
+			return no(b.Guard, "%s", b.Message(node))
 		}
 	}
 	return nil
@@ -92,11 +92,11 @@ func (s *ledger) refusal(node string, req *model.Request) *model.Refusal {
 // again says that a rebuild of this id may begin once more: its grant was given
 // back before anything was done under it, or with a copy that waits.
 func again(r model.Record, node string) bool {
-	return r.Node == node && r.Outcome == model.Cancelled && r.Untouched
+	return r.Node == node && r.Outcome == model.Cancelled && r.NotAttempted
 }
 
 // pauseOf is the pause in force for the node.
-func (s *ledger) pauseOf(node string) *model.Pause {
+func (s *clusterState) pauseOf(node string) *model.Pause {
 	for i, p := range s.Pauses {
 		if (p.Node == "" || p.Node == node) && !ended(p, s.Clock) {
 			return &s.Pauses[i]
@@ -107,13 +107,13 @@ func (s *ledger) pauseOf(node string) *model.Pause {
 
 // sameAgain says that the node's last rebuild healed the very error, at the
 // very transaction, that it has again.
-func (s *ledger) sameAgain(node string, cause state.Cause) bool {
-	healed := s.Nodes[node].Healed
+func (s *clusterState) sameAgain(node string, cause state.Cause) bool {
+	healed := s.Nodes[node].HealedCause
 	return cause.GTID != "" && healed != nil && healed.Same(cause)
 }
 
 // open opens the breaker; the first reason stays.
-func (s *ledger) open(reason string) {
+func (s *clusterState) open(reason string) {
 	if s.Breaker.Open {
 		return
 	}
@@ -121,18 +121,18 @@ func (s *ledger) open(reason string) {
 }
 
 // begin charges the budgets, where it is an attempt at healing, and starts the record.
-func (s *ledger) begin(node string, req *model.Request) {
-	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Joins: req.Joins,
+func (s *clusterState) begin(node string, req *model.LeaseRequest) {
+	rec := model.Record{ID: req.ID, Node: node, Trigger: req.Trigger, By: cut(req.By), Cause: req.Cause, Provisioning: req.Provisioning,
 		Donor: req.Donor, Method: req.Method, Token: s.Lease.Token, Started: s.Lease.Since}
 	var before model.Record
 	if i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.ID == req.ID }); i >= 0 {
 		before, rec.Started = s.History[i], s.History[i].Started
 		s.History = slices.Delete(s.History, i, i+1)
 	}
-	if before.CopyWaits {
-		s.Move(before.Token, rec.Token)
+	if before.CopyPending {
+		s.MoveCharge(before.Token, rec.Token)
 	} else {
-		s.Charge(model.Charge{Token: rec.Token, Node: node, At: s.Clock}, rec.Attempt())
+		s.Charge(model.BudgetCharge{Token: rec.Token, Node: node, At: s.Clock}, rec.IsHealAttempt())
 	}
 	s.History = slices.Insert(s.History, 0, rec)
 	s.forget()
@@ -140,7 +140,7 @@ func (s *ledger) begin(node string, req *model.Request) {
 
 // forget drops the oldest records. Repairs of rows may be many, and push no rebuild out: what
 // became of those is asked for later.
-func (s *ledger) forget() {
+func (s *clusterState) forget() {
 	scans := 0
 	s.History = slices.DeleteFunc(s.History, func(r model.Record) bool {
 		if r.Trigger == state.TriggerScan {
@@ -155,25 +155,25 @@ func (s *ledger) forget() {
 
 // end closes the lease in force with what its holder, or the leader, says of
 // it.
-func (s *ledger) end(rec model.Record) {
+func (s *clusterState) end(rec model.Record) {
 	g := s.Lease
 	s.Lease = nil
 	rec = s.amend(g.Token, rec)
 	rec.Token = g.Token
-	s.GiveBack(rec)
-	s.Count(rec, s.Clock)
+	s.Refund(rec)
+	s.RecordOutcome(rec, s.Clock)
 }
 
 // amend completes rec by what the grant fixed, and puts it in the place of
 // the record that the grant began.
-func (s *ledger) amend(token uint64, rec model.Record) model.Record {
+func (s *clusterState) amend(token uint64, rec model.Record) model.Record {
 	i := slices.IndexFunc(s.History, func(r model.Record) bool { return r.Token == token })
 	if i < 0 {
 		return rec
 	}
 	old := s.History[i]
 	rec.ID, rec.Node, rec.Donor, rec.Token, rec.Started = old.ID, old.Node, old.Donor, old.Token, old.Started
-	rec.Trigger, rec.By, rec.Cause, rec.Joins = old.Trigger, old.By, old.Cause, old.Joins
+	rec.Trigger, rec.By, rec.Cause, rec.Provisioning = old.Trigger, old.By, old.Cause, old.Provisioning
 	if rec.Method == "" {
 		rec.Method = old.Method
 	}
@@ -182,7 +182,7 @@ func (s *ledger) amend(token uint64, rec model.Record) model.Record {
 	}
 	rec.Error = cut(rec.Error)
 	rec.Ended = s.stamp()
-	if !old.Ended.IsZero() && !old.CopyWaits {
+	if !old.Ended.IsZero() && !old.CopyPending {
 		rec.Ended = old.Ended
 	}
 	s.History[i] = rec

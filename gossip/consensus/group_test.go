@@ -200,8 +200,8 @@ func TestAttemptsAfterRestarts(t *testing.T) {
 				t.Error("a stopped node keeps a lease that is copying")
 			}
 			time.Sleep(c.after)
-			rec := model.Record{Outcome: model.Cancelled, Untouched: c.untouched, Error: "ended"}
-			if err := g.start("db2").Conclude(t.Context(), l.Token(), rec); err != nil {
+			rec := model.Record{Outcome: model.Cancelled, NotAttempted: c.untouched, Error: "ended"}
+			if err := g.start("db2").ReleaseByToken(t.Context(), l.Token(), rec); err != nil {
 				t.Fatal(err)
 			}
 			if !c.untouched {
@@ -230,7 +230,7 @@ func TestCriticalOutlivesItsSidecar(t *testing.T) {
 		if s := g.node(g.leader()).State(); s.Lease == nil {
 			t.Error("it has expired")
 		}
-		if err := g.start("db2").Conclude(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
+		if err := g.start("db2").ReleaseByToken(t.Context(), l.Token(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
 		if s := g.node(g.leader()).State(); s.Lease != nil || s.History[0].Outcome != model.Healed {
@@ -274,7 +274,7 @@ func TestPauseResumeBreakerAck(t *testing.T) {
 				t.Fatal(err)
 			}
 			l := g.mustAcquire("db2", "x"+n, "db1")
-			if err := l.Release(t.Context(), model.Record{Outcome: model.Cancelled, Untouched: true}); err != nil {
+			if err := l.Release(t.Context(), model.Record{Outcome: model.Cancelled, NotAttempted: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -337,7 +337,7 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 		defer done()
 		servers := inst.servers()
 		primary, recipient, third := nameOf(servers[0].ID), nameOf(servers[1].ID), nameOf(servers[2].ID)
-		group := model.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.Holding{Holder: recipient}}
+		group := model.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.LeaseInfo{Holder: recipient}}
 		for _, want := range [][]string{{primary, third, recipient}, {third, recipient}} {
 			var got []string
 			for _, s := range successors(servers, group) {

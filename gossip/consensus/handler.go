@@ -24,7 +24,7 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 	if len(body) > maxBody {
 		return nil, fmt.Errorf("lease request of %d bytes, at most %d", len(body), maxBody)
 	}
-	var q question
+	var q rpcRequest
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("read lease request: %w", err)
 	}
@@ -32,8 +32,8 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 		return nil, fmt.Errorf("lease request for cluster %q, expected %q", cut(q.Cluster), n.opts.Cluster)
 	}
 	// One that is kept out still hears of the primary: load balancers go by it there.
-	listens := q.Ask == askStatus || q.Command != nil && confirms(*q.Command)
-	if err := n.letIn(caller, q.Edition < documents); err != nil && !listens {
+	listens := q.Method == askStatus || q.Command != nil && confirms(*q.Command)
+	if err := n.letIn(caller, q.ProtocolVersion < documents); err != nil && !listens {
 		return nil, err
 	}
 	r, err := n.reply(ctx, caller, q)
@@ -43,98 +43,98 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 	return json.Marshal(r)
 }
 
-func (n *Node) reply(ctx context.Context, caller string, q question) (reply, error) {
+func (n *Node) reply(ctx context.Context, caller string, q rpcRequest) (rpcResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	inst, done := n.instance()
 	defer done()
 	switch {
-	case q.Ask == askCommand && q.Command != nil:
+	case q.Method == askCommand && q.Command != nil:
 		if !slices.Contains(fromMembers, q.Command.Op) || q.Command.Node != caller {
-			return reply{}, fmt.Errorf("lease request %q from %s not allowed", q.Command.Op, caller)
+			return rpcResponse{}, fmt.Errorf("lease request %q from %s not allowed", q.Command.Op, caller)
 		}
-	case q.Ask == askJoin && q.Join != nil:
+	case q.Method == askJoin && q.Join != nil:
 		if nameOf(raft.ServerID(q.Join.RaftID)) != caller {
-			return reply{}, fmt.Errorf("%s asks to join as %q", caller, cut(q.Join.RaftID))
+			return rpcResponse{}, fmt.Errorf("%s asks to join as %q", caller, cut(q.Join.RaftID))
 		}
-	case q.Ask != askStatus:
-		return reply{}, fmt.Errorf("unknown lease request %q", cut(q.Ask))
+	case q.Method != askStatus:
+		return rpcResponse{}, fmt.Errorf("unknown lease request %q", cut(q.Method))
 	}
 	if inst == nil {
-		return reply{Error: "Raft is not running on " + n.opts.Name, NotLeader: true}, nil
+		return rpcResponse{Error: "Raft is not running on " + n.opts.Name, NotLeader: true}, nil
 	}
-	if q.Ask == askStatus {
-		return reply{Status: n.status(inst)}, nil
+	if q.Method == askStatus {
+		return rpcResponse{Status: n.status(inst)}, nil
 	}
 	if inst.raft.State() != raft.Leader {
-		return reply{NotLeader: true, Leader: inst.leaderPeer()}, nil
+		return rpcResponse{NotLeader: true, Leader: inst.leaderPeer()}, nil
 	}
-	if q.Ask == askCommand && !inst.has(caller) {
-		return reply{Error: caller + " is not a cluster member"}, nil
+	if q.Method == askCommand && !inst.has(caller) {
+		return rpcResponse{Error: caller + " is not a cluster member"}, nil
 	}
-	if q.Ask == askJoin {
+	if q.Method == askJoin {
 		return n.admit(ctx, inst, *q.Join), nil
 	}
 	var at attempt
 	a, err := n.applyHere(ctx, inst, *q.Command, &at)
 	switch {
 	case errors.Is(err, raft.ErrNotLeader):
-		return reply{NotLeader: true, Leader: inst.leaderPeer()}, nil
+		return rpcResponse{NotLeader: true, Leader: inst.leaderPeer()}, nil
 	case errors.Is(err, errUnknownOutcome):
-		return reply{Unknown: err.Error()}, nil
+		return rpcResponse{Unknown: err.Error()}, nil
 	case err != nil:
-		return reply{Error: err.Error()}, nil
+		return rpcResponse{Error: err.Error()}, nil
 	}
-	return reply{Answer: &a}, nil
+	return rpcResponse{Result: &a}, nil
 }
 
 // status describes this node.
-func (n *Node) status(inst *instance) *status {
+func (n *Node) status(inst *raftInstance) *nodeStatus {
 	own := inst.machine.records()
 	own.Removed = n.removed.all()
 	var means []string
 	if m := n.means.Load(); m != nil {
 		means = *m
 	}
-	return &status{
-		Means: means, Count: inst.machine.count(inst.wall()),
+	return &nodeStatus{
+		ResolvedJoin: means, Clock: inst.machine.count(inst.wall()),
 		Name: n.opts.Name, Cluster: n.opts.Cluster, ClusterID: inst.machine.clusterID(),
 		RaftID: string(n.id), PeerAddress: n.opts.PeerAddress, Join: slices.Compact(slices.Sorted(slices.Values(n.opts.Join))),
-		Empty: inst.empty(), Leader: inst.leaderPeer(), LastIndex: inst.raft.LastIndex(), Edition: n.opts.edition,
-		records: own, LastTerm: inst.lastTerm(), Founding: n.founding.Load(),
+		Empty: inst.empty(), Leader: inst.leaderPeer(), LastIndex: inst.raft.LastIndex(), ProtocolVersion: n.opts.edition,
+		records: own, LastTerm: inst.lastTerm(), Recovering: n.founding.Load(),
 	}
 }
 
 // admit adds a node that asks for it, without a vote, if gossip knows exactly
 // that incarnation of it: of two nodes with one name only one gets in.
-func (n *Node) admit(ctx context.Context, inst *instance, j joiner) reply {
+func (n *Node) admit(ctx context.Context, inst *raftInstance, j joinRequest) rpcResponse {
 	known := slices.ContainsFunc(n.opts.Members(), func(m Member) bool {
 		return m.Alive && m.RaftID == j.RaftID && m.PeerAddress == j.PeerAddress
 	})
 	if !known {
-		return reply{Error: "gossip has not announced the node's Raft id yet"}
+		return rpcResponse{Error: "gossip has not announced the node's Raft id yet"}
 	}
 	id := raft.ServerID(j.RaftID)
 	servers := inst.servers()
 	if len(servers) == 0 {
-		return reply{Error: "the Raft cluster has no members yet"}
+		return rpcResponse{Error: "the Raft cluster has no members yet"}
 	}
 	if slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == id }) {
-		return reply{}
+		return rpcResponse{}
 	}
 	err := inst.change(ctx, func(prev uint64, d time.Duration) raft.IndexFuture {
 		return inst.raft.AddNonvoter(id, addressOf(id, j.PeerAddress), prev, d)
 	})
 	if err != nil {
-		return reply{Error: err.Error()}
+		return rpcResponse{Error: err.Error()}
 	}
 	n.log.Info("raft member added", "member", j.RaftID, "voter", false)
-	return reply{}
+	return rpcResponse{}
 }
 
 // change makes one change of the membership, relative to the newest
 // configuration that this node has applied.
-func (i *instance) change(ctx context.Context, do func(prev uint64, timeout time.Duration) raft.IndexFuture) error {
+func (i *raftInstance) change(ctx context.Context, do func(prev uint64, timeout time.Duration) raft.IndexFuture) error {
 	i.config.Lock()
 	defer i.config.Unlock()
 	if ctx.Err() != nil {

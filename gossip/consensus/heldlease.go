@@ -17,8 +17,8 @@ const noDeadline = time.Duration(math.MaxInt64)
 // that its lease is gone: Go's timers stand still while it sleeps.
 const watchTick = time.Second
 
-// held is a lease in this node's hand. It implements watchdog.Lease.
-type held struct {
+// heldLease is a lease in this node's hand. It implements watchdog.Lease.
+type heldLease struct {
 	node  *Node
 	id    string
 	token uint64
@@ -42,67 +42,67 @@ type held struct {
 	closed   bool
 }
 
-var _ model.Lease = (*held)(nil)
+var _ model.Lease = (*heldLease)(nil)
 
 // hold starts the watch over a granted lease. sent is when its request was
 // first sent.
-func (n *Node) hold(h model.Holding, group string, deadline time.Duration) *held {
+func (n *Node) hold(h model.LeaseInfo, group string, deadline time.Duration) *heldLease {
 	ctx, cancel := context.WithCancelCause(context.Background())
-	l := &held{
+	l := &heldLease{
 		node: n, id: h.ID, token: h.Token, group: group, ttl: h.TTL,
 		cancel: cancel, deadline: deadline,
 	}
-	l.ctx = &authority{ctx, l}
+	l.ctx = &leaseContext{ctx, l}
 	l.looping, l.stopLoops = context.WithCancel(l.ctx)
 	l.loops.Go(l.watch)
 	l.loops.Go(l.renew)
 	return l
 }
 
-// authority is the lease's context. Asked for its error it looks at the clock,
+// leaseContext is the lease's context. Asked for its error it looks at the clock,
 // because a timer may be late.
-type authority struct {
+type leaseContext struct {
 	context.Context
-	lease *held
+	lease *heldLease
 }
 
-func (a *authority) Err() error {
+func (a *leaseContext) Err() error {
 	a.lease.alive()
 	return a.Context.Err()
 }
 
-func (h *held) Token() uint64            { return h.token }
-func (h *held) ClusterID() string        { return h.group }
-func (h *held) Context() context.Context { return h.ctx }
+func (h *heldLease) Token() uint64            { return h.token }
+func (h *heldLease) ClusterID() string        { return h.group }
+func (h *heldLease) Context() context.Context { return h.ctx }
 
 // alive compares deadline and clock, and ends the authority where it is past.
-func (h *held) alive() bool {
+func (h *heldLease) alive() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.aliveLocked()
 }
 
 // usable says that the lease is alive, and its end has not begun.
-func (h *held) usable() bool {
+func (h *heldLease) usable() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.aliveLocked() && !h.ending
 }
 
-func (h *held) isEnding() bool {
+func (h *heldLease) isEnding() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.ending
 }
 
-func (h *held) aliveLocked() bool {
+func (h *heldLease) aliveLocked() bool {
 	if !h.lost && h.node.opts.clock() >= h.deadline {
 		h.loseLocked()
 	}
 	return !h.lost
 }
 
-func (h *held) loseLocked() {
+func (h *heldLease) loseLocked() {
 	if !h.lost {
 		h.lost = true
 		h.cancel(model.ErrLeaseLost)
@@ -110,7 +110,7 @@ func (h *held) loseLocked() {
 }
 
 // left is the time to the deadline.
-func (h *held) left() time.Duration {
+func (h *heldLease) left() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.deadline == noDeadline {
@@ -120,7 +120,7 @@ func (h *held) left() time.Duration {
 }
 
 // watch ends the authority at the deadline.
-func (h *held) watch() {
+func (h *heldLease) watch() {
 	for h.alive() && sleep(h.looping, max(0, min(watchTick, h.left()))) {
 	}
 }
@@ -128,7 +128,7 @@ func (h *held) watch() {
 // renew asks for more time at a quarter of the lease's, while it is copying,
 // and once at the start: with the entry that follows the grant the donor learns
 // that the grant was committed, for which it would else wait in stage.
-func (h *held) renew() {
+func (h *heldLease) renew() {
 	for {
 		h.mu.Lock()
 		skip := h.critical || h.ending
@@ -142,7 +142,7 @@ func (h *held) renew() {
 	}
 }
 
-func (h *held) renewOnce(ctx context.Context) {
+func (h *heldLease) renewOnce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, h.ttl/4)
 	defer cancel()
 	sent := h.node.opts.clock()
@@ -163,7 +163,7 @@ func (h *held) renewOnce(ctx context.Context) {
 }
 
 // EnterCritical implements watchdog.Lease.
-func (h *held) EnterCritical(ctx context.Context) error {
+func (h *heldLease) EnterCritical(ctx context.Context) error {
 	h.change.Lock()
 	defer h.change.Unlock()
 	if !h.alive() {
@@ -191,7 +191,7 @@ func (h *held) EnterCritical(ctx context.Context) error {
 }
 
 // within ends ctx also with the lease.
-func (h *held) within(ctx context.Context) (context.Context, context.CancelFunc) {
+func (h *heldLease) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(h.ctx, func() { cancel(model.ErrLeaseLost) })
 	return ctx, func() { stop(); cancel(nil) }
@@ -200,7 +200,7 @@ func (h *held) within(ctx context.Context) (context.Context, context.CancelFunc)
 // Release implements watchdog.Lease. nil also means that the lease had ended
 // before, by expiry or by an ack. The request id is the token's, so a repeat
 // after a restart is answered too.
-func (h *held) Release(ctx context.Context, rec model.Record) error {
+func (h *heldLease) Release(ctx context.Context, rec model.Record) error {
 	h.change.Lock()
 	defer h.change.Unlock()
 	h.mu.Lock()
@@ -225,10 +225,10 @@ func (h *held) Release(ctx context.Context, rec model.Record) error {
 // abandon is called when the node stops: a lease that is copying is lost, one
 // that is critical keeps its context, because what it protects must be
 // finished and no clock runs against it.
-func (h *held) abandon() { h.end(false) }
+func (h *heldLease) abandon() { h.end(false) }
 
 // end ends the loops, and the authority where it may end.
-func (h *held) end(released bool) {
+func (h *heldLease) end(released bool) {
 	h.mu.Lock()
 	if h.closed {
 		h.mu.Unlock()

@@ -32,7 +32,7 @@ func TestGrantNobodyHeardOf(t *testing.T) {
 		g.net.lose = nil
 		g.net.mu.Unlock()
 		g.until("given back", func() bool { return g.node(lead).State().Lease == nil })
-		if h := g.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.Untouched {
+		if h := g.node(lead).State().History[0]; h.Outcome != model.Cancelled || !h.NotAttempted {
 			t.Errorf("record %+v", h)
 		}
 		l := g.mustAcquire(holder, "a", lead) // the same rebuild may ask again

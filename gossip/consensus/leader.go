@@ -20,13 +20,13 @@ const (
 
 // lead does the leader's work while this node leads, after a barrier in each
 // term: only then its copy holds everything that was committed before.
-func (n *Node) lead(ctx context.Context, inst *instance) {
-	members := &roll{since: map[raft.ServerID]time.Time{}}
+func (n *Node) lead(ctx context.Context, inst *raftInstance) {
+	members := &memberLiveness{since: map[raft.ServerID]time.Time{}}
 	var nextRoll, nextSurvey time.Time
 	for {
 		var tick <-chan time.Time // none for a follower: raft says when it is to lead
 		if inst.raft.State() == raft.Leader {
-			tick = time.After(retry.Beat(leadTick))
+			tick = time.After(retry.UntilNextTick(leadTick))
 		}
 		select {
 		case <-ctx.Done():
@@ -65,7 +65,7 @@ func (n *Node) lead(ctx context.Context, inst *instance) {
 }
 
 // takeOffice passes the term's barrier, and gives a new cluster its id.
-func (n *Node) takeOffice(ctx context.Context, inst *instance, term uint64) bool {
+func (n *Node) takeOffice(ctx context.Context, inst *raftInstance, term uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, barrierTime)
 	defer cancel()
 	if err := inst.await(ctx, inst.raft.Barrier(enqueueTimeout)); err != nil {
@@ -93,7 +93,7 @@ func (n *Node) takeOffice(ctx context.Context, inst *instance, term uint64) bool
 // expireLease proposes the end of a lease whose last renewal this node itself
 // applied a full time to live ago, and opens the breaker over one that is
 // critical for too long. The ledger compares: a later renewal wins.
-func (n *Node) expireLease(ctx context.Context, inst *instance) {
+func (n *Node) expireLease(ctx context.Context, inst *raftInstance) {
 	g, age := inst.machine.leaseNow()
 	if g == nil {
 		return
@@ -116,8 +116,8 @@ func (n *Node) expireLease(ctx context.Context, inst *instance) {
 // one a term, this node still counts on the other to take over.
 const yieldPatience = 10 * time.Second
 
-// yielding is the last transfer that was tried.
-type yielding struct {
+// leadershipTransfer is the last transfer that was tried.
+type leadershipTransfer struct {
 	term uint64
 	at   time.Time
 }
@@ -162,12 +162,12 @@ func (n *Node) firstTransfer(term uint64) bool {
 	if n.yielded.term == term {
 		return false
 	}
-	n.yielded = yielding{term, time.Now()}
+	n.yielded = leadershipTransfer{term, time.Now()}
 	return true
 }
 
 // nextLeader is a healthy voter that has caught up by its own word.
-func (n *Node) nextLeader(ctx context.Context, inst *instance) (raft.Server, bool) {
+func (n *Node) nextLeader(ctx context.Context, inst *raftInstance) (raft.Server, bool) {
 	for _, s := range successors(inst.servers(), n.State()) {
 		if s.Suffrage != raft.Voter || s.ID == n.id {
 			continue
@@ -187,7 +187,7 @@ func successors(servers []raft.Server, group model.LeaseState) []raft.Server {
 	var first, last []raft.Server
 	for _, s := range servers {
 		switch name := nameOf(s.ID); {
-		case group.Primary.Leased() != nil && name == group.Primary.Node:
+		case group.Primary.CurrentLease() != nil && name == group.Primary.Node:
 		case group.Lease != nil && name == group.Lease.Holder:
 			last = append(last, s)
 		default:
@@ -198,7 +198,7 @@ func successors(servers []raft.Server, group model.LeaseState) []raft.Server {
 }
 
 // awaitLeader waits until another node leads.
-func (n *Node) awaitLeader(ctx context.Context, inst *instance) error {
+func (n *Node) awaitLeader(ctx context.Context, inst *raftInstance) error {
 	ctx, cancel := context.WithTimeout(ctx, yieldPatience)
 	defer cancel()
 	for {

@@ -27,7 +27,7 @@ const (
 // Acquire implements watchdog.Leases. It gives up after a third of the ttl,
 // because the deadline counts from its first sending. A lease that was granted
 // after it gave up is released in the background.
-func (n *Node) Acquire(ctx context.Context, req model.Request) (model.Lease, error) {
+func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease, error) {
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
@@ -39,7 +39,7 @@ func (n *Node) Acquire(ctx context.Context, req model.Request) (model.Lease, err
 	}
 	tryCtx, cancel := context.WithTimeout(ctx, n.opts.TTL/3)
 	defer cancel()
-	c := command{Op: opAcquire, Req: "acquire/" + randomHex(8), TTL: n.opts.TTL, Request: &req}
+	c := command{Op: opAcquire, RequestID: "acquire/" + randomHex(8), TTL: n.opts.TTL, Request: &req}
 	sent := n.opts.clock()
 	a, unsure, err := n.submit(tryCtx, c)
 	if err != nil {
@@ -65,7 +65,7 @@ func (n *Node) Acquire(ctx context.Context, req model.Request) (model.Lease, err
 // keep takes a lease into the list of those held, unless this node has begun
 // to give it back: then its end may be committed at any moment. A node that has
 // stopped holds nothing, which says nothing of the lease.
-func (n *Node) keep(l model.Holding, group string, deadline time.Duration) (model.Lease, error) {
+func (n *Node) keep(l model.LeaseInfo, group string, deadline time.Duration) (model.Lease, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped || !n.started {
@@ -83,7 +83,7 @@ func (n *Node) keep(l model.Holding, group string, deadline time.Duration) (mode
 	return h, nil
 }
 
-func (n *Node) holding(id string) *held {
+func (n *Node) holding(id string) *heldLease {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, h := range n.held {
@@ -94,7 +94,7 @@ func (n *Node) holding(id string) *held {
 	return nil
 }
 
-func (n *Node) forget(h *held) {
+func (n *Node) forget(h *heldLease) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.held[h.token] == h {
@@ -118,7 +118,7 @@ func (n *Node) giveBack(c command) {
 		if err != nil || a.Code != codeOK || a.Lease == nil || !n.spoil(a.Lease.Token) {
 			return
 		}
-		rec := model.Record{Outcome: model.Cancelled, Error: "the rebuild lease was not confirmed in time", Untouched: true}
+		rec := model.Record{Outcome: model.Cancelled, Error: "the rebuild lease was not confirmed in time", NotAttempted: true}
 		_, _, _ = n.release(ctx, a.Lease.Token, rec) // else it expires
 	})
 }
@@ -137,16 +137,16 @@ func (n *Node) spoil(token uint64) bool {
 	return true
 }
 
-func (n *Node) release(ctx context.Context, token uint64, rec model.Record) (answer, bool, error) {
-	c := command{Op: opRelease, Req: fmt.Sprintf("release/%d", token), Token: token, Record: fitRecord(rec)}
-	if rec.CopyWaits { // its end may be told by the same token
-		c.Req += "/waits"
+func (n *Node) release(ctx context.Context, token uint64, rec model.Record) (commandResult, bool, error) {
+	c := command{Op: opRelease, RequestID: fmt.Sprintf("release/%d", token), Token: token, Record: fitRecord(rec)}
+	if rec.CopyPending { // its end may be told by the same token
+		c.RequestID += "/waits"
 	}
 	return n.submit(ctx, c)
 }
 
-// Conclude implements watchdog.Leases.
-func (n *Node) Conclude(ctx context.Context, token uint64, rec model.Record) error {
+// ReleaseByToken implements watchdog.Leases.
+func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Record) error {
 	if _, _, err := n.release(ctx, token, rec); err != nil {
 		return fmt.Errorf("release lease: %w", err)
 	}
@@ -174,7 +174,7 @@ func (n *Node) check(donor, clusterID string, token uint64, holder string) error
 }
 
 // inTouch says that this node's copy follows a leader, or is the leader's.
-func (i *instance) inTouch() bool {
+func (i *raftInstance) inTouch() bool {
 	if i.raft.State() == raft.Leader {
 		return i.leads.Load() == i.raft.CurrentTerm()
 	}
@@ -183,7 +183,7 @@ func (i *instance) inTouch() bool {
 
 // heard is when this node last heard of a leader, or led; zero for never. After a
 // restart nothing is known of the time before it, which then counts as the last.
-func (i *instance) heard() time.Time {
+func (i *raftInstance) heard() time.Time {
 	last := i.raft.LastContact()
 	switch {
 	case i.raft.State() == raft.Leader && i.leads.Load() == i.raft.CurrentTerm():
@@ -203,7 +203,7 @@ func (n *Node) State() model.LeaseState {
 		last, heard := n.last, n.heard
 		n.mu.Unlock()
 		v := last.view(n.opts.wall())
-		v.Heard = state.StampOf(heard)
+		v.LeaderLastSeen = state.StampOf(heard)
 		return v
 	}
 	v := inst.machine.view(n.opts.wall())
@@ -215,19 +215,19 @@ func (n *Node) State() model.LeaseState {
 	v.IsLeader = inst.raft.State() == raft.Leader
 	v.Quorum = leader != "" && (!v.IsLeader || inst.leads.Load() == inst.raft.CurrentTerm())
 	if v.Quorum {
-		v.Lapsed = state.Stamp{} // what the leader has not ended is in force
+		v.ExpiredAt = state.Stamp{} // what the leader has not ended is in force
 	}
-	v.Heard = state.StampOf(inst.heard())
+	v.LeaderLastSeen = state.StampOf(inst.heard())
 	v.Applied = inst.raft.AppliedIndex()
 	if o := inst.outcast.Load(); o != nil { // its leader, or itself, leads nobody that counts
-		v.Refused, v.Heard, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
+		v.Refused, v.LeaderLastSeen, v.Leader, v.IsLeader, v.Quorum = o.why, state.StampOf(o.since), "", false, false
 	}
 	if since, why := inst.machine.unfitSince(); why != nil {
-		v.Unfit, v.Heard, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
+		v.InvalidReason, v.LeaderLastSeen, v.Leader, v.IsLeader, v.Quorum = why.Error(), state.StampOf(since), "", false, false
 	}
 	// Until a leader is heard this copy of the log may merely not have been read so far.
-	if v.Awaited, v.KeptOut = n.laggards.named(n.changedOver.Load()); !v.Quorum {
-		v.Awaited = nil
+	if v.AwaitingUpgrade, v.Downgraded = n.laggards.named(n.changedOver.Load()); !v.Quorum {
+		v.AwaitingUpgrade = nil
 	}
 	for _, s := range inst.servers() {
 		v.Members = append(v.Members, nameOf(s.ID))
@@ -288,7 +288,7 @@ func (n *Node) operate(ctx context.Context, action string, c command) error {
 		n.catchUp(ctx, a.Index)
 	}
 	if a.Code == codeStale {
-		return fmt.Errorf("%s: %w", action, model.ErrChanged)
+		return fmt.Errorf("%s: %w", action, model.ErrStateChanged)
 	}
 	return nil
 }

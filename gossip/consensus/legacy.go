@@ -41,39 +41,39 @@ const (
 // snapshot. It does not know what is agreed on since, and so must grant nothing.
 var standstill = model.Pause{By: "resilver", Reason: "the cluster uses a Raft log format that this release cannot read: upgrade resilver, and do not resume"}
 
-// earlierEntry is a command as the log has it. With Begin it is the change-over.
-type earlierEntry struct {
+// legacyEntry is a command as the log has it. With Begin it is the change-over.
+type legacyEntry struct {
 	command
-	Begin *begin `json:"begin,omitempty"`
+	Begin *migration `json:"begin,omitempty"`
 }
 
-// begin is the first document. Copies may have differed until then, so it has all keys. It
+// migration is the first document. Copies may have differed until then, so it has all keys. It
 // counts if it came into the log in the term in which it was made.
-type begin struct {
+type migration struct {
 	Term uint64 `json:"term"`
 	Keys values `json:"keys"`
 }
 
-// image is a snapshot, of any release.
-type image struct {
-	Version int `json:"version"`
-	Edition int `json:"edition,omitempty"`
-	ledger
+// snapshotData is a snapshot, of any release.
+type snapshotData struct {
+	Version         int `json:"version"`
+	ProtocolVersion int `json:"edition,omitempty"`
+	clusterState
 	Document *document `json:"document,omitempty"`
 }
 
 const imageVersion = 1
 
-func (m *machine) image() image {
+func (m *stateMachine) image() snapshotData {
 	if m.doc.Index == 0 {
-		return image{Version: imageVersion, Edition: m.rules, ledger: *m.state}
+		return snapshotData{Version: imageVersion, ProtocolVersion: m.rules, clusterState: *m.state}
 	}
-	return image{Version: imageVersion, ledger: ledger{Pauses: []model.Pause{standstill}}, Document: &m.doc}
+	return snapshotData{Version: imageVersion, clusterState: clusterState{Pauses: []model.Pause{standstill}}, Document: &m.doc}
 }
 
 // readImage refuses a snapshot that it does not understand.
-func readImage(b []byte) (*image, error) {
-	i := &image{ledger: *newLedger()}
+func readImage(b []byte) (*snapshotData, error) {
+	i := &snapshotData{clusterState: *newLedger()}
 	if err := json.Unmarshal(b, i); err != nil {
 		return nil, fmt.Errorf("read lease snapshot: %w", err)
 	}
@@ -85,18 +85,18 @@ func readImage(b []byte) (*image, error) {
 }
 
 // translate finds what earlier releases have kept in their sentences alone.
-func (s *ledger) translate() {
+func (s *clusterState) translate() {
 	for i, r := range s.History { // which has the rebuild under way, too
-		if w := (work{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
-			s.OpenFor = w
+		if w := (rebuildRef{r.Node, r.ID}); s.Breaker.Reason == w.overdue() {
+			s.BreakerOpenedFor = w
 		}
 		s.History[i].Expired = r.Expired || r.Outcome == model.Cancelled && r.Error == lost
 	}
 }
 
 // applyEarlier is Apply for what is no write. After the change-over a command counts no more.
-func (m *machine) applyEarlier(l *raft.Log) any {
-	var e earlierEntry
+func (m *stateMachine) applyEarlier(l *raft.Log) any {
+	var e legacyEntry
 	switch err := json.Unmarshal(l.Data, &e); {
 	case err != nil:
 		return invalid("unreadable command")
@@ -106,7 +106,7 @@ func (m *machine) applyEarlier(l *raft.Log) any {
 	case e.Begin != nil || m.doc.Index != 0:
 		return false
 	}
-	return m.state.once(l.Index, e.command, func() answer {
+	return m.state.once(l.Index, e.command, func() commandResult {
 		m.state.Clock = max(m.state.Clock, e.At) // the largest time stayed, also a wrong one
 		if m.rules < secondRules {
 			return m.byFirstRules(l.Index, e.command)
@@ -116,27 +116,27 @@ func (m *machine) applyEarlier(l *raft.Log) any {
 }
 
 // byLaterRules is where 04993f3 and 9dedbcf differ from today.
-func (m *machine) byLaterRules(index uint64, c command) answer {
+func (m *stateMachine) byLaterRules(index uint64, c command) commandResult {
 	s := m.state
 	switch {
 	case c.Op == opAdopt:
 		return s.adopt(index, c)
 	case c.Op == opAmend:
-		if c.Edition >= lastRules {
+		if c.ProtocolVersion >= lastRules {
 			s.recall(records{c.Removed, c.Primary, c.Config}, c.At)
 		}
-		m.rules = max(m.rules, c.Edition)
-		return answer{Code: codeOK}
+		m.rules = max(m.rules, c.ProtocolVersion)
+		return commandResult{Code: codeOK}
 	case m.lacks(c.Op):
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	case c.Op == opAcquire && c.Request != nil:
-		c.Request.Joins = c.Request.Joins && m.rules >= lastRules
+		c.Request.Provisioning = c.Request.Provisioning && m.rules >= lastRules
 	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
 		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.Pause.Node) })
 		c.TTL = 0
 	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
-			c.Was = s.Primary.place()
+			c.PrevVersion = s.Primary.place()
 		}
 	}
 	a := s.run(index, c)
@@ -147,15 +147,15 @@ func (m *machine) byLaterRules(index uint64, c command) answer {
 }
 
 // byFirstRules is where 6f51567 differs from those.
-func (m *machine) byFirstRules(index uint64, c command) answer {
+func (m *stateMachine) byFirstRules(index uint64, c command) commandResult {
 	s := m.state
 	if c.Op == opExpire {
 		return s.lapse(c, model.Record{Outcome: model.Failed, Error: "lost"})
 	}
-	charges, openFor, held := s.Charges, s.OpenFor, s.holds(c)
+	charges, openFor, held := s.Charges, s.BreakerOpenedFor, s.holds(c)
 	if c.Op == opRelease {
-		s.OpenFor = work{} // no end of a rebuild closed the breaker
-		defer func() { s.OpenFor = openFor }()
+		s.BreakerOpenedFor = rebuildRef{} // no end of a rebuild closed the breaker
+		defer func() { s.BreakerOpenedFor = openFor }()
 	}
 	a := m.byLaterRules(index, c)
 	switch {
@@ -169,40 +169,40 @@ func (m *machine) byFirstRules(index uint64, c command) answer {
 
 // adopt is asked by a sidecar that starts and finds a rebuild in its journal: it takes up a
 // critical lease, and releases one that was still copying.
-func (s *ledger) adopt(index uint64, c command) answer {
+func (s *clusterState) adopt(index uint64, c command) commandResult {
 	if !s.holds(c) || s.Lease.ID != c.ID {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	if s.Lease.Phase != model.PhaseCritical {
 		s.end(model.Record{Outcome: model.Cancelled, Error: "the sidecar was restarted"})
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	return s.renew(index, c)
 }
 
 // lacks says that the group goes by rules that have no such operation.
-func (m *machine) lacks(o op) bool {
+func (m *stateMachine) lacks(o op) bool {
 	return m.doc.Index == 0 && (o == opSwitch || m.rules < lastRules && (o == opPrimary || o == opConfigure))
 }
 
 // waitsFor is lacks for who does not hold the machine's lock.
-func (m *machine) waitsFor(o op) bool {
+func (m *stateMachine) waitsFor(o op) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lacks(o)
 }
 
 // entryBefore is what the leader writes for a command before the change-over.
-func (m *machine) entryBefore(c command) (earlierEntry, error) {
+func (m *stateMachine) entryBefore(c command) (legacyEntry, error) {
 	if c.Op != opChange {
-		return earlierEntry{command: c}, nil
+		return legacyEntry{command: c}, nil
 	}
 	s := newLedger()
 	if err := recode(m.state, s); err != nil {
-		return earlierEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
+		return legacyEntry{}, fmt.Errorf("upgrade the Raft log format: %w", err)
 	}
-	for i := range s.Seen {
-		s.Seen[i].Serial = uint64(i)
+	for i := range s.RecentResults {
+		s.RecentResults[i].Serial = uint64(i)
 	}
 	s.recall(c.known, c.At)
 	// Nobody is to wait for a clock that was once ahead.
@@ -210,7 +210,7 @@ func (m *machine) entryBefore(c command) (earlierEntry, error) {
 	s.redate(min(0, c.At-s.Clock), c.At)
 	s.Clock = c.At
 	keys, err := s.values()
-	return earlierEntry{command{V: c.V, Req: c.Req, Op: opPause, At: c.At, Node: c.Node, Pause: &standstill}, &begin{c.term, keys}}, err
+	return legacyEntry{command{V: c.V, RequestID: c.RequestID, Op: opPause, At: c.At, Node: c.Node, Pause: &standstill}, &migration{c.term, keys}}, err
 }
 
 // joined is a pause that also stands for the one that it replaces before the change-over.
@@ -232,14 +232,14 @@ func joined(p model.Pause, others []model.Pause) model.Pause {
 // changeOver is done by the leader, by what all members have just said. Where one cannot, it does
 // what a leader of 9dedbcf would: the group goes by its rules once all know them, and a new gossip
 // key is used unless one says that it does not.
-func (n *Node) changeOver(ctx context.Context, inst *instance, all map[raft.ServerID]said) {
+func (n *Node) changeOver(ctx context.Context, inst *raftInstance, all map[raft.ServerID]memberReply) {
 	if inst.machine.keepsDocument() {
 		return
 	}
 	least, silent := n.opts.edition, false
 	for _, is := range all {
 		if silent = silent || is.status == nil; is.status != nil {
-			least = min(least, is.status.Edition)
+			least = min(least, is.status.ProtocolVersion)
 		}
 	}
 	own, known := inst.machine.records(), n.known()
@@ -251,7 +251,7 @@ func (n *Node) changeOver(ctx context.Context, inst *instance, all map[raft.Serv
 			n.log.Info("upgraded the Raft log format; sidecars of older releases can no longer join")
 		}
 	case least >= lastRules && (first && !silent || !first && (behind || n.removed.keyWaits())):
-		n.propose(ctx, inst, command{Op: opAmend, Edition: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
+		n.propose(ctx, inst, command{Op: opAmend, ProtocolVersion: lastRules, Removed: known.Removed, Primary: known.Primary, Config: known.Config})
 	}
 }
 
@@ -263,27 +263,27 @@ func (r *removals) keyWaits() bool {
 // keptOutFor is how long a sidecar is named after it was last turned away.
 const keptOutFor = 30 * time.Second
 
-// laggards are the members of earlier releases, as far as this node knows.
-type laggards struct {
+// outdatedMembers are the members of earlier releases, as far as this node knows.
+type outdatedMembers struct {
 	mu      sync.Mutex
 	awaited []string             // before the change-over; those that do not answer, too
 	keptOut map[string]time.Time // after it
 }
 
 // await notes who keeps the group from changing over.
-func (l *laggards) await(all map[raft.ServerID]said) {
+func (l *outdatedMembers) await(all map[raft.ServerID]memberReply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.awaited = nil
 	for id, is := range all {
-		if is.status == nil || is.status.Edition < documents {
+		if is.status == nil || is.status.ProtocolVersion < documents {
 			l.awaited = append(l.awaited, nameOf(id))
 		}
 	}
 }
 
 // named are those that the group waits for, or those that it keeps out, sorted.
-func (l *laggards) named(changedOver bool) (awaited, keptOut []string) {
+func (l *outdatedMembers) named(changedOver bool) (awaited, keptOut []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !changedOver {
@@ -311,7 +311,7 @@ func (n *Node) letIn(node string, earlier bool) error {
 		n.log.Warn("rejected a sidecar that runs an older release; upgrade it", "member", node)
 	}
 	n.laggards.keptOut[node] = time.Now()
-	return errors.New(state.KeptOutText(node))
+	return errors.New(state.OutdatedSidecarMessage(node))
 }
 
 // notYet says why an operator's command has to wait for members of earlier releases.
@@ -322,5 +322,5 @@ func (n *Node) notYet(o op) error {
 	if inst == nil || len(awaited) == 0 || !inst.machine.waitsFor(o) {
 		return nil
 	}
-	return fmt.Errorf("not available yet: %s", state.AwaitedText(awaited))
+	return fmt.Errorf("not available yet: %s", state.UpgradePendingMessage(awaited))
 }

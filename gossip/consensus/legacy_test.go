@@ -27,7 +27,7 @@ var recordings = flag.String("lease.recorded", "testdata", "where the logs of th
 type recorded struct {
 	Index    uint64          `json:"index"`
 	Data     json.RawMessage `json:"data"`
-	Answer   answer          `json:"answer"`
+	Answer   commandResult   `json:"answer"`
 	Snapshot json.RawMessage `json:"snapshot"` // after it, now and then
 }
 
@@ -57,7 +57,7 @@ func TestLogsOfReleases(t *testing.T) {
 			for i, run := range recordedRuns(t, release) {
 				m := newMachine(newRemembered(&removals{}))
 				for _, e := range run {
-					a, _ := m.Apply(&raft.Log{Index: e.Index, Data: e.Data}).(answer)
+					a, _ := m.Apply(&raft.Log{Index: e.Index, Data: e.Data}).(commandResult)
 					if !reflect.DeepEqual(verdict(a), verdict(e.Answer)) {
 						t.Fatalf("run %d, %s: %+v, and then it was %+v", i, e.Data, verdict(a), verdict(e.Answer))
 					}
@@ -78,7 +78,7 @@ func TestLogsOfReleases(t *testing.T) {
 }
 
 // verdict is an answer without its words.
-func verdict(a answer) []any {
+func verdict(a commandResult) []any {
 	out := []any{a.Code, a.ClusterID}
 	if a.Lease != nil {
 		out = append(out, *a.Lease)
@@ -126,18 +126,18 @@ func lacking(got, want any, path string) string {
 	return ""
 }
 
-func changeKeepsAll(t *testing.T, m *machine, index uint64) {
+func changeKeepsAll(t *testing.T, m *stateMachine, index uint64) {
 	t.Helper()
 	before := *m.state
-	data, _, err := m.judge(command{V: commandVersion, Req: "change", Op: opChange, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
+	data, _, err := m.judge(command{V: commandVersion, RequestID: "change", Op: opChange, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	if m.Apply(&raft.Log{Index: index, Term: 8, Data: data}) != false || m.Apply(&raft.Log{Index: index + 1, Term: 7, Data: data}) != true {
 		t.Fatal("the change-over counts in another term, or not in its own")
 	}
-	for i := range before.Seen {
-		before.Seen[i].Serial = uint64(i)
+	for i := range before.RecentResults {
+		before.RecentResults[i].Serial = uint64(i)
 	}
 	before.recall(records{}, before.Clock)
 	if after := restored(t, m); differs(t, after.state, before) != "" || after.state.Breaker != before.Breaker || !after.changedOver.Load() {
@@ -150,7 +150,7 @@ func changeKeepsAll(t *testing.T, m *machine, index uint64) {
 func TestSentencesOfAnEarlierSnapshot(t *testing.T) {
 	s := machineOf(t, []byte(`{"version":1,"lease":{"token":9,"holder":"db2","id":"r2","overdue":true},"breaker":{"open":true,"reason":"db2 has not left its critical phase: rebuild r2"},
 		"history":[{"node":"db2","id":"r2"},{"outcome":"cancelled","error":"its lease expired: the node, or its network, was away"},{"outcome":"cancelled","error":"cancelled by ann"}]}`)).state
-	if s.OpenFor != s.Lease.work() || !s.History[1].Expired || s.History[2].Expired {
+	if s.BreakerOpenedFor != s.Lease.work() || !s.History[1].Expired || s.History[2].Expired {
 		t.Errorf("%+v", s)
 	}
 }
@@ -159,25 +159,25 @@ func TestSentencesOfAnEarlierSnapshot(t *testing.T) {
 // it grants nothing. What it writes all the same does not count.
 func TestEarlierReleaseStandsStill(t *testing.T) {
 	m := newMachine(newRemembered(&removals{}))
-	m.Apply(logOf(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"}))
+	m.Apply(logOf(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
 	byLog := restored(t, m)
-	data, _, err := m.judge(command{V: commandVersion, Req: "change", Op: opChange}, time.Now)
+	data, _, err := m.judge(command{V: commandVersion, RequestID: "change", Op: opChange}, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
 	m.Apply(&raft.Log{Index: 2, Data: data})
 	var asItReads command
-	var image image
+	var image snapshotData
 	if err := errors.Join(json.Unmarshal(data, &asItReads), recode(m.image(), &image)); err != nil {
 		t.Fatal(err)
 	}
 	byLog.Apply(logOf(2, asItReads))
 	image.Document = nil
 	bySnapshot := machineOf(t, logOf(0, image).Data)
-	bySnapshot.Apply(logOf(2, command{V: commandVersion, Req: "init", Op: opInit, ID: "c2"}))
-	acquire := logOf(3, command{V: commandVersion, Req: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
-	for _, earlier := range []*machine{byLog, bySnapshot} {
-		if a, _ := earlier.Apply(acquire).(answer); a.Refusal == nil || a.Refusal.Guard != "paused" {
+	bySnapshot.Apply(logOf(2, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c2"}))
+	acquire := logOf(3, command{V: commandVersion, RequestID: "a", Op: opAcquire, Node: "db2", TTL: time.Minute, Request: request("a")})
+	for _, earlier := range []*stateMachine{byLog, bySnapshot} {
+		if a, _ := earlier.Apply(acquire).(commandResult); a.Refusal == nil || a.Refusal.Guard != "paused" {
 			t.Errorf("%+v", a)
 		}
 	}
@@ -229,7 +229,7 @@ func TestChangeOverWithTheLastMember(t *testing.T) {
 		awaited := func(want ...string) {
 			t.Helper()
 			time.Sleep(time.Minute)
-			if s := g.node("db1").State(); !slices.Equal(s.Awaited, want) || g.copyOf("db1").keepsDocument() {
+			if s := g.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || g.copyOf("db1").keepsDocument() {
 				t.Fatalf("want %v awaited: %+v", want, s)
 			}
 		}
@@ -254,7 +254,7 @@ func TestChangeOverWithTheLastMember(t *testing.T) {
 		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
 			t.Fatal(err)
 		}
-		if next := g.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(g.node("db1").State().Awaited) > 0 {
+		if next := g.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(g.node("db1").State().AwaitingUpgrade) > 0 {
 			t.Errorf("token %d after %d; %+v", next.Token(), l.Token(), g.node("db1").State())
 		}
 	})
@@ -270,7 +270,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		g.update("db3", lastRules)
 		g.start("db2")
 		time.Sleep(time.Minute)
-		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.KeptOut, []string{"db3"}) {
+		if s := g.node("db2").State(); s.Quorum || !slices.Equal(s.Downgraded, []string{"db3"}) {
 			t.Fatalf("a leader is elected with its vote, or it is not named: %+v", s)
 		}
 		g.start("db1")
@@ -285,7 +285,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 			}
 		}
 		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		if err := errors.Join(g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").Confirm(t.Context())); err != nil {
+		if err := errors.Join(g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").ReadBarrier(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if s := g.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
@@ -294,13 +294,13 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 		if _, err := g.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("it asks for the lease: %v", err)
 		}
-		if s := g.node("db1").State(); !slices.Equal(s.KeptOut, []string{"db3"}) {
+		if s := g.node("db1").State(); !slices.Equal(s.Downgraded, []string{"db3"}) {
 			t.Errorf("db1: %+v", s)
 		}
 		g.update("db3", documents)
 		g.alike()
 		g.mustAcquireEventually("db3", "a", "db2")
-		g.until("it is named no more", func() bool { return len(g.node("db1").State().KeptOut) == 0 })
+		g.until("it is named no more", func() bool { return len(g.node("db1").State().Downgraded) == 0 })
 	})
 }
 
@@ -312,7 +312,7 @@ func TestCopyWithAGap(t *testing.T) {
 		g.changedOver()
 		lead := g.leader()
 		behind := g.other(lead)
-		forget := func() *machine {
+		forget := func() *stateMachine {
 			time.Sleep(10 * time.Second)
 			m := g.copyOf(behind)
 			m.mu.Lock()
@@ -325,7 +325,7 @@ func TestCopyWithAGap(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		if s := g.node(behind).State(); !strings.Contains(s.Unfit, "remove raft/") || s.Refused != "" || s.Quorum {
+		if s := g.node(behind).State(); !strings.Contains(s.InvalidReason, "remove raft/") || s.Refused != "" || s.Quorum {
 			t.Errorf("%+v", s)
 		}
 		if _, err := m.Snapshot(); err == nil || g.found(behind, lead) == nil {

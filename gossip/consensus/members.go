@@ -22,19 +22,19 @@ const (
 	caughtUp = 50
 )
 
-// move is one change of the membership.
-type move struct {
+// membershipChange is one change of the membership.
+type membershipChange struct {
 	kind    string // promote | remove | readdress
 	server  raft.Server
 	address raft.ServerAddress // readdress
 	check   raft.ServerID      // a member that must have caught up first, empty: none
 }
 
-// roll is what the leader remembers of the members' lives.
-type roll struct{ since map[raft.ServerID]time.Time }
+// memberLiveness is what the leader remembers of the members' lives.
+type memberLiveness struct{ since map[raft.ServerID]time.Time }
 
 // look notes who is alive since when.
-func (r *roll) look(members []Member, now time.Time) {
+func (r *memberLiveness) look(members []Member, now time.Time) {
 	alive := map[raft.ServerID]bool{}
 	for _, m := range members {
 		if id := raft.ServerID(m.RaftID); m.Alive && id != "" {
@@ -52,7 +52,7 @@ func (r *roll) look(members []Member, now time.Time) {
 }
 
 // steady says whether the member has been alive for long enough.
-func (r *roll) steady(id raft.ServerID, now time.Time) bool {
+func (r *memberLiveness) steady(id raft.ServerID, now time.Time) bool {
 	since, ok := r.since[id]
 	return ok && now.Sub(since) >= settled
 }
@@ -69,7 +69,7 @@ func wantVoters(members int) int {
 // plan says what to change next, nil where nothing. It never demotes, never
 // removes a dead voter except for its next incarnation, and never gives a vote
 // that a quorum of the living would not carry.
-func plan(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *move {
+func plan(self raft.ServerID, servers []raft.Server, members []Member, steady func(raft.ServerID) bool) *membershipChange {
 	lives := func(id raft.ServerID) bool {
 		return id == self || slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(id) })
 	}
@@ -104,24 +104,24 @@ func plan(self raft.ServerID, servers []raft.Server, members []Member, steady fu
 	}
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter && lives(s.ID) && steady(s.ID) && living+1 >= (voters+1)/2+1 {
-			return &move{kind: "promote", server: s, check: s.ID}
+			return &membershipChange{kind: "promote", server: s, check: s.ID}
 		}
 	}
 	return nil
 }
 
 // moved is a member that is reached under another address than the group has.
-func moved(s raft.Server, members []Member) *move {
+func moved(s raft.Server, members []Member) *membershipChange {
 	for _, m := range members {
 		if m.Alive && m.RaftID == string(s.ID) && m.PeerAddress != "" && addressOf(s.ID, m.PeerAddress) != s.Address {
-			return &move{kind: "readdress", server: s, address: addressOf(s.ID, m.PeerAddress)}
+			return &membershipChange{kind: "readdress", server: s, address: addressOf(s.ID, m.PeerAddress)}
 		}
 	}
 	return nil
 }
 
 // replaced is the former self of a member that has joined anew.
-func replaced(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *move {
+func replaced(s raft.Server, servers []raft.Server, members []Member, steady func(raft.ServerID) bool, voters, living int) *membershipChange {
 	for _, m := range members {
 		id := raft.ServerID(m.RaftID)
 		if !m.Alive || id == "" || id == s.ID || nameOf(id) != nameOf(s.ID) || !steady(id) {
@@ -133,13 +133,13 @@ func replaced(s raft.Server, servers []raft.Server, members []Member, steady fun
 		if s.Suffrage == raft.Voter && living < max(2, (voters-1)/2+1) {
 			continue
 		}
-		return &move{kind: "remove", server: s, check: id}
+		return &membershipChange{kind: "remove", server: s, check: id}
 	}
 	return nil
 }
 
 // keepMembers makes at most one change.
-func (n *Node) keepMembers(ctx context.Context, inst *instance, r *roll) {
+func (n *Node) keepMembers(ctx context.Context, inst *raftInstance, r *memberLiveness) {
 	members, now := n.opts.Members(), time.Now()
 	r.look(members, now)
 	m := plan(n.id, inst.servers(), members, func(id raft.ServerID) bool { return r.steady(id, now) })
@@ -168,14 +168,14 @@ func (n *Node) keepMembers(ctx context.Context, inst *instance, r *roll) {
 }
 
 // caughtUp asks a member itself how far it is.
-func (n *Node) caughtUp(ctx context.Context, inst *instance, id raft.ServerID) bool {
+func (n *Node) caughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
 	s := n.statusOf(ctx, id)
-	return s != nil && s.ClusterID == inst.machine.clusterID() && n.letIn(s.Name, s.Edition < documents) == nil &&
+	return s != nil && s.ClusterID == inst.machine.clusterID() && n.letIn(s.Name, s.ProtocolVersion < documents) == nil &&
 		s.LastIndex+caughtUp >= inst.raft.LastIndex()
 }
 
 // statusOf is what a member says of itself, nil where it does not answer.
-func (n *Node) statusOf(ctx context.Context, id raft.ServerID) *status {
+func (n *Node) statusOf(ctx context.Context, id raft.ServerID) *nodeStatus {
 	peer := n.resolveMember(id)
 	if peer == "" {
 		return nil
@@ -189,25 +189,25 @@ func (n *Node) statusOf(ctx context.Context, id raft.ServerID) *status {
 
 // statusAt is what the node at a peer address says of itself, nil where raft is not
 // running there. What it knows of the group this one knows then, too.
-func (n *Node) statusAt(ctx context.Context, peer string) (*status, error) {
+func (n *Node) statusAt(ctx context.Context, peer string) (*nodeStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
-	r, err := n.ask(ctx, peer, question{Ask: askStatus})
+	r, err := n.ask(ctx, peer, rpcRequest{Method: askStatus})
 	if r.Status != nil {
 		n.learn(r.Status.records)
 	}
 	return r.Status, err
 }
 
-// said is what a member answered.
-type said struct {
+// memberReply is what a member answered.
+type memberReply struct {
 	answers bool
-	status  *status // nil where raft is not running there
-	removed string  // why it lets this node in no more
+	status  *nodeStatus // nil where raft is not running there
+	removed string      // why it lets this node in no more
 }
 
-// outcast says that this node was removed, as members of a newer group tell it.
-type outcast struct {
+// removalNotice says that this node was removed, as members of a newer group tell it.
+type removalNotice struct {
 	why   string
 	by    raft.ServerID
 	since time.Time
@@ -215,11 +215,11 @@ type outcast struct {
 
 // survey asks other members at once how they are, all or the silent ones, and notes
 // whether they let this node in.
-func (n *Node) survey(ctx context.Context, inst *instance, silent bool) map[raft.ServerID]said {
+func (n *Node) survey(ctx context.Context, inst *raftInstance, silent bool) map[raft.ServerID]memberReply {
 	members := n.opts.Members()
 	var mu sync.Mutex
 	var asked sync.WaitGroup
-	out := map[raft.ServerID]said{}
+	out := map[raft.ServerID]memberReply{}
 	for _, s := range inst.servers() {
 		if s.ID == n.id || silent && slices.ContainsFunc(members, func(m Member) bool { return m.Alive && m.RaftID == string(s.ID) }) {
 			continue
@@ -236,7 +236,7 @@ func (n *Node) survey(ctx context.Context, inst *instance, silent bool) map[raft
 		inst.outcast.Store(nil)
 	}
 	for id, is := range out {
-		if is.removed != "" && inst.outcast.CompareAndSwap(nil, &outcast{is.removed, id, time.Now()}) {
+		if is.removed != "" && inst.outcast.CompareAndSwap(nil, &removalNotice{is.removed, id, time.Now()}) {
 			n.log.Warn("this node was removed from the cluster and no longer participates", "by", id, "reason", is.removed)
 		}
 	}
@@ -244,26 +244,26 @@ func (n *Node) survey(ctx context.Context, inst *instance, silent bool) map[raft
 }
 
 // hear asks one, at its last address where gossip has none.
-func (n *Node) hear(ctx context.Context, s raft.Server) said {
+func (n *Node) hear(ctx context.Context, s raft.Server) memberReply {
 	_, last := splitAddress(s.Address)
 	is, err := n.statusAt(ctx, cmp.Or(n.resolveMember(s.ID), last))
 	var no interface{ Answer() string }
 	switch {
 	case errors.As(err, &no) && errors.Is(err, model.ErrRemoved):
-		return said{answers: true, removed: no.Answer()}
+		return memberReply{answers: true, removed: no.Answer()}
 	case err != nil:
-		return said{answers: errors.As(err, &no)}
+		return memberReply{answers: errors.As(err, &no)}
 	case is != nil && is.RaftID != string(s.ID):
-		return said{answers: is.Name == nameOf(s.ID)}
+		return memberReply{answers: is.Name == nameOf(s.ID)}
 	}
-	return said{answers: true, status: is}
+	return memberReply{answers: true, status: is}
 }
 
 // askOthers is done by the leader, before it grants anything, and again after the time
 // that it returns. A majority that was given up for lost must not go on when it comes back:
 // the new group says so.
 // A leader of a release before 9dedbcf does not ask, and has to be kept from starting there.
-func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
+func (n *Node) askOthers(ctx context.Context, inst *raftInstance) time.Duration {
 	term := inst.leads.Load()
 	all := n.survey(ctx, inst, false)
 	if inst.outcast.Load() != nil {
@@ -272,10 +272,10 @@ func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 	if !n.majority(inst, all) {
 		return 0
 	}
-	counts := []*count{inst.machine.count(inst.wall())}
+	counts := []*clockReading{inst.machine.count(inst.wall())}
 	for _, is := range all {
-		if is.status != nil && is.status.Count != nil {
-			counts = append(counts, is.status.Count)
+		if is.status != nil && is.status.Clock != nil {
+			counts = append(counts, is.status.Clock)
 		}
 	}
 	if inst.asked.Load() != term {
@@ -292,7 +292,7 @@ func (n *Node) askOthers(ctx context.Context, inst *instance) time.Duration {
 }
 
 // majority says that most voters have answered, this one among them.
-func (n *Node) majority(inst *instance, all map[raft.ServerID]said) bool {
+func (n *Node) majority(inst *raftInstance, all map[raft.ServerID]memberReply) bool {
 	voters, heard := 0, 0
 	for _, s := range inst.servers() {
 		if s.Suffrage == raft.Voter {
@@ -306,7 +306,7 @@ func (n *Node) majority(inst *instance, all map[raft.ServerID]said) bool {
 }
 
 // mayPropose says whether this leader may have the command committed yet.
-func (i *instance) mayPropose(c command) error {
+func (i *raftInstance) mayPropose(c command) error {
 	if o := i.outcast.Load(); o != nil && c.Op != opRelease {
 		return errors.New(o.why)
 	}

@@ -18,10 +18,10 @@ type asked struct {
 // told is the answer as its asker got it: codeOK, codeRefused, codeStale, or
 // none, where it is not known whether the question was ever heard.
 type told struct {
-	code   code
+	code   resultCode
 	token  uint64 // of a grant
 	holder string // of a refusal: the rebuild that has the lease, and its phase
-	phase  model.Phase
+	phase  model.LeasePhase
 }
 
 func (a told) String() string {
@@ -41,7 +41,7 @@ func (a told) String() string {
 type right struct {
 	last  uint64 // the largest token that any node was told
 	id    string // the rebuild that has the lease, or had it while copying
-	phase model.Phase
+	phase model.LeasePhase
 }
 
 func (r right) String() string {

@@ -472,7 +472,7 @@ func (g *group) handOver(from, to string) {
 }
 
 // copyOf is a running node's copy of the log.
-func (g *group) copyOf(name string) *machine {
+func (g *group) copyOf(name string) *stateMachine {
 	n := g.node(name)
 	n.mu.Lock()
 	defer n.mu.Unlock()

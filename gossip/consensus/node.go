@@ -23,22 +23,22 @@ type Node struct {
 	inc  string
 	id   raft.ServerID
 
-	gate *gate
-	*remembered
+	gate *streamDispatcher
+	*recordCache
 	means   atomic.Pointer[[]string]        // whom the join list names, once all are there
 	gone    atomic.Pointer[[]model.Removal] // as raft had it last
 	refused atomic.Pointer[string]          // what the others say to a node that was removed
 
-	laggards laggards
+	laggards outdatedMembers
 	founding atomic.Bool // this node is about to form a new group
 
 	mu      sync.Mutex
-	inst    *instance // nil while raft is down
-	last    *machine  // of the last instance, for display while raft is down
-	heard   time.Time // when that one last heard of a leader
-	held    map[uint64]*held
+	inst    *raftInstance // nil while raft is down
+	last    *stateMachine // of the last instance, for display while raft is down
+	heard   time.Time     // when that one last heard of a leader
+	held    map[uint64]*heldLease
 	spoiled map[uint64]bool // grants that were given back unused
-	yielded yielding
+	yielded leadershipTransfer
 	started bool
 	stopped bool
 	life    context.Context // ends with Stop
@@ -70,9 +70,9 @@ func New(opts Options) (*Node, error) {
 	}
 	n := &Node{
 		opts: opts, log: opts.Logger, inc: inc, id: raftID(opts.Name, inc),
-		remembered: newRemembered(removed), held: map[uint64]*held{}, done: make(chan struct{}),
+		recordCache: newRemembered(removed), held: map[uint64]*heldLease{}, done: make(chan struct{}),
 	}
-	n.last, n.laggards.keptOut = newMachine(n.remembered), map[string]time.Time{}
+	n.last, n.laggards.keptOut = newMachine(n.recordCache), map[string]time.Time{}
 	if opts.Registerer != nil {
 		if err := n.register(opts.Registerer); err != nil {
 			return nil, fmt.Errorf("register lease metrics: %w", err)
@@ -122,7 +122,7 @@ func (n *Node) Stop(ctx context.Context) error {
 	first := !n.stopped
 	n.stopped = true
 	leases := n.held
-	n.held = map[uint64]*held{}
+	n.held = map[uint64]*heldLease{}
 	n.mu.Unlock()
 	if first {
 		for _, h := range leases {
@@ -146,7 +146,7 @@ func (n *Node) Stop(ctx context.Context) error {
 }
 
 // supervise runs the instance, and makes a new one when it fails.
-func (n *Node) supervise(ctx context.Context, inst *instance) {
+func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 	for {
 		n.serve(ctx, inst)
 		heard := inst.heard()
@@ -176,7 +176,7 @@ func (n *Node) supervise(ctx context.Context, inst *instance) {
 }
 
 // serve runs the loops of one instance until it fails or the node stops.
-func (n *Node) serve(ctx context.Context, inst *instance) {
+func (n *Node) serve(ctx context.Context, inst *raftInstance) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var loops sync.WaitGroup
@@ -194,7 +194,7 @@ func (n *Node) serve(ctx context.Context, inst *instance) {
 
 // reopen waits until the disk takes writes again, and starts raft on it; nil
 // when the node stops first.
-func (n *Node) reopen(ctx context.Context) *instance {
+func (n *Node) reopen(ctx context.Context) *raftInstance {
 	for {
 		if !sleep(ctx, diskRetry) {
 			return nil
@@ -213,7 +213,7 @@ func (n *Node) reopen(ctx context.Context) *instance {
 
 // instance is the present one with a claim on it that done gives back; nil
 // while raft is down.
-func (n *Node) instance() (inst *instance, done func()) {
+func (n *Node) instance() (inst *raftInstance, done func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.inst == nil || n.stopped {

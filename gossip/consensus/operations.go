@@ -11,25 +11,25 @@ import (
 )
 
 // operations are what a command can ask for; serial is its number.
-var operations = map[op]func(s *ledger, serial uint64, c command) answer{
-	opInit: (*ledger).init, opAcquire: (*ledger).acquire, opRenew: (*ledger).renew, opEnter: (*ledger).enter,
-	opRelease: (*ledger).release, opExpire: (*ledger).expire, opOverdue: (*ledger).overdue,
-	opPause: (*ledger).pause, opResume: (*ledger).resume, opAck: (*ledger).ack, opAccept: (*ledger).accept, opRemove: (*ledger).remove,
-	opPrimary: (*ledger).appoint, opSwitch: (*ledger).advance, opLose: (*ledger).lose, opConfigure: (*ledger).configure, opTick: (*ledger).tick,
-	opCountLoss: (*ledger).countLoss, opAckLoss: (*ledger).ackLoss,
+var operations = map[op]func(s *clusterState, serial uint64, c command) commandResult{
+	opInit: (*clusterState).init, opAcquire: (*clusterState).acquire, opRenew: (*clusterState).renew, opEnter: (*clusterState).enter,
+	opRelease: (*clusterState).release, opExpire: (*clusterState).expire, opOverdue: (*clusterState).overdue,
+	opPause: (*clusterState).pause, opResume: (*clusterState).resume, opAck: (*clusterState).ack, opAccept: (*clusterState).accept, opRemove: (*clusterState).remove,
+	opPrimary: (*clusterState).appoint, opSwitch: (*clusterState).advance, opLose: (*clusterState).lose, opConfigure: (*clusterState).configure, opTick: (*clusterState).tick,
+	opCountLoss: (*clusterState).countLoss, opAckLoss: (*clusterState).ackLoss,
 }
 
-func (s *ledger) renew(serial uint64, c command) answer {
+func (s *clusterState) renew(serial uint64, c command) commandResult {
 	if !s.holds(c) {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	s.Lease.Renewed = serial
 	return s.granted()
 }
 
-func (s *ledger) enter(serial uint64, c command) answer {
-	if !s.holds(c) || state.Drill(s.Lease.Trigger) { // a drill never gets that far
-		return answer{Code: codeStale}
+func (s *clusterState) enter(serial uint64, c command) commandResult {
+	if !s.holds(c) || state.IsDrill(s.Lease.Trigger) { // a drill never gets that far
+		return commandResult{Code: codeStale}
 	}
 	if s.Lease.Phase != model.PhaseCritical {
 		s.Lease.Phase, s.Lease.Renewed = model.PhaseCritical, serial
@@ -40,23 +40,23 @@ func (s *ledger) enter(serial uint64, c command) answer {
 // release ends the lease with its record. A late release, of a lease that
 // expired or that an ack ended, completes the record that was made of it,
 // and changes nothing else.
-func (s *ledger) release(_ uint64, c command) answer {
+func (s *clusterState) release(_ uint64, c command) commandResult {
 	if c.Record == nil {
 		return invalid("release without a record")
 	}
 	if !s.holds(c) {
 		s.complete(c)
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == model.PhaseCritical, s.Lease.Trigger
-	well := c.Record.Outcome == model.Healed || c.Record.Untouched // the old server is open again
-	if s.Lease.Overdue && well && s.OpenFor == s.Lease.work() {
-		s.Breaker, s.OpenFor = model.Breaker{}, work{}
+	well := c.Record.Outcome == model.Healed || c.Record.NotAttempted // the old server is open again
+	if s.Lease.Overdue && well && s.BreakerOpenedFor == s.Lease.work() {
+		s.Breaker, s.BreakerOpenedFor = model.Breaker{}, rebuildRef{}
 	}
 	s.end(*c.Record)
 	rec := c.Record
-	if state.Drill(trigger) {
-		return answer{Code: codeOK}
+	if state.IsDrill(trigger) {
+		return commandResult{Code: codeOK}
 	}
 	switch {
 	case trigger == state.TriggerRollback && rec.Outcome == model.RolledBack:
@@ -66,40 +66,40 @@ func (s *ledger) release(_ uint64, c command) answer {
 		s.open(fmt.Sprintf("the rollback of %s failed: %s", node, cut(rec.Error)))
 	case rec.Outcome == model.RolledBack:
 		s.open(fmt.Sprintf("the rebuild of %s was rolled back: %s", node, cut(rec.Error)))
-	case rec.Outcome == model.Failed && critical && !rec.Untouched:
+	case rec.Outcome == model.Failed && critical && !rec.NotAttempted:
 		s.open(fmt.Sprintf("%s is unhealthy after its rebuild: %s", node, cut(rec.Error)))
 	}
 	s.openAfterFailures(node)
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // complete has the holder of a lease that ended without it tell how its rebuild
 // went, and that of a copy which waited why it was given up.
-func (s *ledger) complete(c command) {
+func (s *clusterState) complete(c command) {
 	unheard := func(r model.Record) bool {
 		return r.Token == c.Token && r.Node == c.Node &&
-			(r.CopyWaits || len(r.Steps) == 0 && (r.Outcome == model.Failed || r.Expired))
+			(r.CopyPending || len(r.Steps) == 0 && (r.Outcome == model.Failed || r.Expired))
 	}
 	if c.Token == 0 || !slices.ContainsFunc(s.History, unheard) {
 		return
 	}
 	rec := s.amend(c.Token, *c.Record)
 	if rec.Outcome == model.Healed {
-		s.Count(rec, s.Clock)
+		s.RecordOutcome(rec, s.Clock)
 	}
-	s.GiveBack(rec)
+	s.Refund(rec)
 }
 
-func (s *ledger) openAfterFailures(node string) {
-	if n := s.Nodes[node].Fails; n >= failuresInRow && s.lastFailed(node) {
+func (s *clusterState) openAfterFailures(node string) {
+	if n := s.Nodes[node].ConsecutiveFailures; n >= failuresInRow && s.lastFailed(node) {
 		s.open(fmt.Sprintf("%d rebuilds of %s failed in a row", n, node))
 	}
 }
 
 // lastFailed says that the newest ended record of the node is a failure.
-func (s *ledger) lastFailed(node string) bool {
+func (s *clusterState) lastFailed(node string) bool {
 	for _, r := range s.History {
-		if r.Node == node && r.Outcome != "" && r.Attempt() {
+		if r.Node == node && r.Outcome != "" && r.IsHealAttempt() {
 			return r.Outcome == model.Failed || r.Outcome == model.RolledBack
 		}
 	}
@@ -111,45 +111,45 @@ const lost = "its lease expired: the node, or its network, was away"
 
 // expire ends a lease that was not renewed since the leader saw Renewed; without a token,
 // those that were granted before the group was formed anew.
-func (s *ledger) expire(_ uint64, c command) answer {
+func (s *clusterState) expire(_ uint64, c command) commandResult {
 	return s.lapse(c, model.Record{Outcome: model.Cancelled, Error: lost, Expired: true})
 }
 
-func (s *ledger) lapse(c command, rec model.Record) answer {
+func (s *clusterState) lapse(c command, rec model.Record) commandResult {
 	g := s.Lease
-	if c.Token == 0 && s.Founded != 0 && s.Founded == c.Renewed {
-		s.Founded = 0
-		return answer{Code: codeOK}
+	if c.Token == 0 && s.RecoveredAt != 0 && s.RecoveredAt == c.Renewed {
+		s.RecoveredAt = 0
+		return commandResult{Code: codeOK}
 	}
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != model.PhaseCopying {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	s.end(rec)
-	if !state.Drill(g.Trigger) {
+	if !state.IsDrill(g.Trigger) {
 		s.openAfterFailures(g.Holder)
 	}
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // overdue opens the breaker over a lease that is critical for too long. The
 // lease stays until an operator has looked at the node.
-func (s *ledger) overdue(_ uint64, c command) answer {
+func (s *clusterState) overdue(_ uint64, c command) commandResult {
 	g := s.Lease
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != model.PhaseCritical {
-		return answer{Code: codeStale}
+		return commandResult{Code: codeStale}
 	}
 	if g.Overdue = true; !s.Breaker.Open {
-		s.OpenFor = g.work()
+		s.BreakerOpenedFor = g.work()
 	}
 	s.open(g.work().overdue())
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
-func (w work) overdue() string {
+func (w rebuildRef) overdue() string {
 	return fmt.Sprintf("%s has not left its critical phase: rebuild %s", w.Node, w.ID)
 }
 
-func (s *ledger) pause(_ uint64, c command) answer {
+func (s *clusterState) pause(_ uint64, c command) commandResult {
 	if c.Pause == nil {
 		return invalid("pause request is empty")
 	}
@@ -166,7 +166,7 @@ func (s *ledger) pause(_ uint64, c command) answer {
 		return refused("paused", fmt.Sprintf("there are %d pauses already", len(s.Pauses)))
 	}
 	s.Pauses = append(s.Pauses, p)
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 func ended(p model.Pause, now int64) bool { return !p.Until.IsZero() && p.Until.UnixMilli() <= now }
@@ -182,31 +182,31 @@ func longestFirst(a, b model.Pause) int {
 	return cmp.Compare(end(b), end(a))
 }
 
-func (s *ledger) resume(_ uint64, c command) answer {
+func (s *clusterState) resume(_ uint64, c command) commandResult {
 	s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.ID) })
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // ack closes the breaker, forgets which errors came back, and ends a critical
 // lease that is overdue. One that is not overdue may have a living holder
 // between stop and verify: it stays.
-func (s *ledger) ack(_ uint64, c command) answer {
-	s.Breaker, s.OpenFor = model.Breaker{}, work{}
+func (s *clusterState) ack(_ uint64, c command) commandResult {
+	s.Breaker, s.BreakerOpenedFor = model.Breaker{}, rebuildRef{}
 	for name, l := range s.Nodes {
-		l.Healed = nil
+		l.HealedCause = nil
 		s.Nodes[name] = l
 	}
 	if g := s.Lease; g != nil && g.Phase == model.PhaseCritical && g.Overdue {
 		s.end(model.Record{Outcome: model.Failed, Error: "ended by the ack of " + cut(c.Reason)})
 	}
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // accept keeps the operator's decision whose data count.
-func (s *ledger) accept(_ uint64, c command) answer {
+func (s *clusterState) accept(_ uint64, c command) commandResult {
 	if c.ID == "" {
 		return invalid("accept without a node")
 	}
-	s.Accepted = &model.Accepted{Node: cut(c.ID), By: cut(c.Reason), At: s.stamp()}
-	return answer{Code: codeOK}
+	s.Accepted = &model.Acceptance{Node: cut(c.ID), By: cut(c.Reason), At: s.stamp()}
+	return commandResult{Code: codeOK}
 }

@@ -98,8 +98,8 @@ func (o *Options) check() error {
 const (
 	leastHeartbeat = 800 * time.Millisecond
 	leastBeats     = 5
-	// LeastTTL is the shortest lease that New takes with its own heartbeat.
-	LeastTTL = leastBeats * leastHeartbeat
+	// MinTTL is the shortest lease that New takes with its own heartbeat.
+	MinTTL = leastBeats * leastHeartbeat
 )
 
 func (o *Options) heartbeat() time.Duration {

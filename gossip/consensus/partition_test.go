@@ -22,7 +22,7 @@ func TestStateOfOneCutOff(t *testing.T) {
 		alone := g.other(lead, holder)
 		g.mustAcquire(holder, "a", lead)
 		time.Sleep(20 * time.Second)
-		if s := g.node(alone).State(); s.InForce() == nil || !s.Lapsed.IsZero() || !near(s.Heard, time.Now(), 2*time.Second) {
+		if s := g.node(alone).State(); s.ActiveLease() == nil || !s.ExpiredAt.IsZero() || !near(s.LeaderLastSeen, time.Now(), 2*time.Second) {
 			t.Errorf("in touch: %+v", s)
 		}
 		g.net.cut(alone, lead)
@@ -32,14 +32,14 @@ func TestStateOfOneCutOff(t *testing.T) {
 		for range 3 {
 			time.Sleep(20 * time.Second)
 			s := g.node(alone).State()
-			if s.Lease == nil || s.InForce() != nil || !near(s.Lapsed, cut.Add(6*time.Second), 2*time.Second) {
-				t.Errorf("the lease lapsed at %s, the cut was at %s: %+v", s.Lapsed, cut, s.Lease)
+			if s.Lease == nil || s.ActiveLease() != nil || !near(s.ExpiredAt, cut.Add(6*time.Second), 2*time.Second) {
+				t.Errorf("the lease lapsed at %s, the cut was at %s: %+v", s.ExpiredAt, cut, s.Lease)
 			}
-			if !near(s.Heard, cut, 2*time.Second) {
-				t.Errorf("a leader was heard of at %s, the cut was at %s", s.Heard, cut)
+			if !near(s.LeaderLastSeen, cut, 2*time.Second) {
+				t.Errorf("a leader was heard of at %s, the cut was at %s", s.LeaderLastSeen, cut)
 			}
 		}
-		if s := g.node(holder).State(); s.InForce() == nil {
+		if s := g.node(holder).State(); s.ActiveLease() == nil {
 			t.Errorf("the others lost the lease from sight: %+v", s)
 		}
 		g.stop(alone)
@@ -47,12 +47,12 @@ func TestStateOfOneCutOff(t *testing.T) {
 		g.start(alone)
 		began := time.Now()
 		time.Sleep(30 * time.Second)
-		if s := g.node(alone).State(); s.Quorum || !near(s.Heard, began, time.Second) {
+		if s := g.node(alone).State(); s.Quorum || !near(s.LeaderLastSeen, began, time.Second) {
 			t.Errorf("restarted at %s while it is cut off: %+v", began, s)
 		}
 		g.net.mend()
-		g.until("in touch again", func() bool { s := g.node(alone).State(); return s.Quorum && s.InForce() != nil })
-		if s := g.node(alone).State(); !near(s.Heard, time.Now(), 2*time.Second) {
+		g.until("in touch again", func() bool { s := g.node(alone).State(); return s.Quorum && s.ActiveLease() != nil })
+		if s := g.node(alone).State(); !near(s.LeaderLastSeen, time.Now(), 2*time.Second) {
 			t.Errorf("back in touch: %+v", s)
 		}
 	})
@@ -63,7 +63,7 @@ func TestNewClusterHeardOfNobody(t *testing.T) {
 	bare(t, three(), func(t *testing.T, g *group) {
 		g.start("db1")
 		time.Sleep(time.Minute)
-		if s := g.node("db1").State(); s.Quorum || !s.Heard.IsZero() {
+		if s := g.node("db1").State(); s.Quorum || !s.LeaderLastSeen.IsZero() {
 			t.Errorf("state %+v", s)
 		}
 	})

@@ -16,14 +16,14 @@ import (
 // maxFormer bounds how many servers are remembered that once were the primary.
 const maxFormer = 32
 
-// primacy is the group's record of its primary.
-type primacy struct {
+// primaryRecord is the group's record of its primary.
+type primaryRecord struct {
 	state.PrimaryRecord
 	Former []string `json:"former,omitempty"` // ids of the servers that were it before, the last one last
 }
 
 // place is 0 where there is no record.
-func (p *primacy) place() uint64 {
+func (p *primaryRecord) place() uint64 {
 	if p == nil {
 		return 0
 	}
@@ -31,21 +31,21 @@ func (p *primacy) place() uint64 {
 }
 
 // appoint records another primary. It counts only after the record that its asker saw.
-func (s *ledger) appoint(serial uint64, c command) answer {
+func (s *clusterState) appoint(serial uint64, c command) commandResult {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
 		return invalid("no primary specified")
 	}
-	if c.Was != s.Primary.place() {
-		return answer{Code: codeStale}
+	if c.PrevVersion != s.Primary.place() {
+		return commandResult{Code: codeStale}
 	}
 	next := c.Primary.PrimaryRecord
 	next.Node, next.Server, next.By, next.Since = cut(next.Node), cut(next.Server), cut(next.By), s.stamp()
-	next.Epoch = max(serial, c.Was+1) // which may be of a log that was longer, before a majority was lost
+	next.Epoch = max(serial, c.PrevVersion+1) // which may be of a log that was longer, before a majority was lost
 	var former []string
 	if was := s.Primary; was != nil {
 		if was.Node == next.Node && was.Server == next.Server {
-			if next.Since = was.Since; next.Switch == nil && !was.Switching() {
-				next.Switch = was.Switch
+			if next.Since = was.Since; next.RoleChange == nil && !was.ChangeInProgress() {
+				next.RoleChange = was.RoleChange
 			}
 			if c.Op == opPrimary {
 				next.Lease = was.Lease
@@ -58,39 +58,39 @@ func (s *ledger) appoint(serial uint64, c command) answer {
 	former = append(former, c.Primary.Former...)
 	former = slices.DeleteFunc(former, func(id string) bool { return id == next.Server })
 	former = former[max(0, len(former)-maxFormer):]
-	s.Primary = &primacy{PrimaryRecord: next, Former: former}
-	return answer{Code: codeOK}
+	s.Primary = &primaryRecord{PrimaryRecord: next, Former: former}
+	return commandResult{Code: codeOK}
 }
 
 // advance records the next stage of a switch, or other terms of the primary's lease. A switch begins
 // only while no node is rebuilt; a failover cannot wait for that, and passes that node over.
-func (s *ledger) advance(serial uint64, c command) answer {
+func (s *clusterState) advance(serial uint64, c command) commandResult {
 	if c.Primary == nil {
 		return invalid("no record")
 	}
 	was, next := s.Primary, &c.Primary.PrimaryRecord
 	switch {
-	case was == nil || c.Was != was.Epoch || was.Node != c.Node && !was.failsOverTo(next):
-		return answer{Code: codeStale}
-	case next.Stage() == state.StageClosing && (s.Lease != nil || s.Founded != 0):
+	case was == nil || c.PrevVersion != was.Epoch || was.Node != c.Node && !was.failsOverTo(next):
+		return commandResult{Code: codeStale}
+	case next.Stage() == state.StageDemoting && (s.Lease != nil || s.RecoveredAt != 0):
 		return refused("lease", "a rebuild may be in progress")
-	case next.Node != was.Node && s.Lease != nil && s.Lease.Holder == next.Node && !state.Drill(s.Lease.Trigger):
+	case next.Node != was.Node && s.Lease != nil && s.Lease.Holder == next.Node && !state.IsDrill(s.Lease.Trigger):
 		return refused("lease", next.Node+" is being rebuilt")
 	}
-	if next.Switch != nil {
-		next.Switch.By, next.Switch.GivenUp = cut(next.Switch.By), cut(next.Switch.GivenUp)
+	if next.RoleChange != nil {
+		next.RoleChange.By, next.RoleChange.AbortReason = cut(next.RoleChange.By), cut(next.RoleChange.AbortReason)
 	}
 	a := s.appoint(serial, c)
-	if a.Code == codeOK && was.Switching() && !next.Switching() && next.FailedOver() != nil && next.Switch.GivenUp == "" {
-		s.addFailover(*next.Switch)
+	if a.Code == codeOK && was.ChangeInProgress() && !next.ChangeInProgress() && next.LastFailover() != nil && next.RoleChange.AbortReason == "" {
+		s.addFailover(*next.RoleChange)
 	}
 	return a
 }
 
 // failsOverTo says that any node may write the next record: it ends the lease, or follows on that.
-func (p *primacy) failsOverTo(next *state.PrimaryRecord) bool {
-	ends := next.Stage() == state.StageEnding && next.Node == p.Node
-	return p.Lease != nil && (ends || p.Stage() == state.StageEnding && next.Stage() == state.StageOpening)
+func (p *primaryRecord) failsOverTo(next *state.PrimaryRecord) bool {
+	ends := next.Stage() == state.StageLeaseExpiring && next.Node == p.Node
+	return p.Lease != nil && (ends || p.Stage() == state.StageLeaseExpiring && next.Stage() == state.StagePromoting)
 }
 
 const (
@@ -113,12 +113,12 @@ func (n *Node) Primary() *state.PrimaryRecord {
 
 // keepRecords writes down what must outlive raft, and moves the record of the primary
 // while this node leads.
-func (n *Node) keepRecords(ctx context.Context, inst *instance) {
+func (n *Node) keepRecords(ctx context.Context, inst *raftInstance) {
 	n.save(inst.store)
 	for {
 		var tick <-chan time.Time
 		if n.opts.NextPrimary != nil && inst.leads.Load() != 0 {
-			tick = time.After(retry.Beat(primaryTick))
+			tick = time.After(retry.UntilNextTick(primaryTick))
 		}
 		select {
 		case <-ctx.Done():
@@ -134,7 +134,7 @@ func (n *Node) keepRecords(ctx context.Context, inst *instance) {
 // hearPrimary learns the record from the others while raft tells this node nothing: a full
 // disk, which ends raft here, is why many a primary is replaced.
 func (n *Node) hearPrimary(ctx context.Context) {
-	for sleep(ctx, retry.Beat(silentTick)) {
+	for sleep(ctx, retry.UntilNextTick(silentTick)) {
 		if n.State().Quorum {
 			continue
 		}
@@ -147,7 +147,7 @@ func (n *Node) hearPrimary(ctx context.Context) {
 }
 
 // movePrimary proposes another primary where the leader sees that it has changed.
-func (n *Node) movePrimary(ctx context.Context, inst *instance) {
+func (n *Node) movePrimary(ctx context.Context, inst *raftInstance) {
 	term := inst.leads.Load()
 	if term == 0 || inst.outcast.Load() != nil || inst.raft.State() != raft.Leader || inst.machine.waitsFor(opPrimary) {
 		return
@@ -160,36 +160,36 @@ func (n *Node) movePrimary(ctx context.Context, inst *instance) {
 	if next == nil {
 		return
 	}
-	c := command{Op: opPrimary, Was: was.place(), Primary: &primacy{PrimaryRecord: *next}}
+	c := command{Op: opPrimary, PrevVersion: was.place(), Primary: &primaryRecord{PrimaryRecord: *next}}
 	c.Primary.By = ""
 	if n.propose(ctx, inst, c) {
 		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.Server)
 	}
 }
 
-// Appoint implements watchdog.Leases.
-func (n *Node) Appoint(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error {
+// SetPrimary implements watchdog.Leases.
+func (n *Node) SetPrimary(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error {
 	if p.By == "" {
 		return errors.New("record the primary: no operator specified")
 	}
-	c := command{Op: opPrimary, Primary: &primacy{PrimaryRecord: p, Former: beside}}
+	c := command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: p, Former: beside}}
 	if was != nil {
-		c.Was = was.Epoch
+		c.PrevVersion = was.Epoch
 	}
 	return n.operate(ctx, "record the new primary "+p.Node, c)
 }
 
-// Advance has the group record the next stage of a switch, or another lease, if the record is of that epoch still;
-// else watchdog.ErrChanged. After either Primary is as a majority has it. After any other error it
+// UpdatePrimary has the group record the next stage of a switch, or another lease, if the record is of that epoch still;
+// else watchdog.ErrStateChanged. After either Primary is as a majority has it. After any other error it
 // may yet be recorded.
-func (n *Node) Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error {
-	return n.operate(ctx, "record the change of primary", command{Op: opSwitch, Was: was, Primary: &primacy{PrimaryRecord: next}})
+func (n *Node) UpdatePrimary(ctx context.Context, was uint64, next state.PrimaryRecord) error {
+	return n.operate(ctx, "record the change of primary", command{Op: opSwitch, PrevVersion: was, Primary: &primaryRecord{PrimaryRecord: next}})
 }
 
-// Confirm implements watchdog.Leases, by a command that changes nothing, which leaders of
+// ReadBarrier implements watchdog.Leases, by a command that changes nothing, which leaders of
 // every release know. The answer brings the record: to a member that was away for long raft
 // sends the log up to ten seconds late.
-func (n *Node) Confirm(ctx context.Context) error {
+func (n *Node) ReadBarrier(ctx context.Context) error {
 	for {
 		a, _, err := n.submit(ctx, command{Op: opRenew})
 		if err != nil {

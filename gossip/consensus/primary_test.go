@@ -19,7 +19,7 @@ import (
 // found is the command of a leader that saw the record was, and that another node is the
 // primary now.
 func found(node string, was uint64) command {
-	return command{Op: opPrimary, Was: was, Primary: &primacy{PrimaryRecord: state.PrimaryRecord{Node: node, Server: "id-" + node}}}
+	return command{Op: opPrimary, PrevVersion: was, Primary: &primaryRecord{PrimaryRecord: state.PrimaryRecord{Node: node, Server: "id-" + node}}}
 }
 
 // TestRecordOfThePrimary: it follows on the record that its proposer saw, an operator too.
@@ -30,14 +30,14 @@ func TestRecordOfThePrimary(t *testing.T) {
 	w.want(codeStale, w.do(found("db3", 0))) // of a leader that was deposed before the first record
 	w.want(codeOK, w.do(found("db2", first)))
 	w.want(codeStale, w.do(found("db3", first)))
-	w.want(codeInvalid, w.do(command{Op: opPrimary, Primary: &primacy{PrimaryRecord: state.PrimaryRecord{Node: "db3"}}}))
+	w.want(codeInvalid, w.do(command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: state.PrimaryRecord{Node: "db3"}}}))
 	if p := w.s.Primary; p.Node != "db2" || !p.Since.Equal(w.now) || !slices.Equal(p.Former, []string{"id-db1"}) {
 		t.Errorf("record %+v", p)
 	}
 	back := found("db1", 0)
 	back.Primary.By = "ann"
 	w.want(codeStale, w.do(back))
-	back.Was = w.s.Primary.Epoch
+	back.PrevVersion = w.s.Primary.Epoch
 	w.want(codeOK, w.do(back))
 	if p := w.s.Primary; p.Node != "db1" || p.By != "ann" || !slices.Equal(p.Former, []string{"id-db2"}) {
 		t.Errorf("record %+v", p)
@@ -60,7 +60,7 @@ func TestRecordOfThePrimary(t *testing.T) {
 // staged is a node's command for a stage of a switch from db1 to db2, in which a node is the primary.
 func staged(by string, was uint64, stage state.Stage, primary string) command {
 	c := found(primary, was)
-	c.Op, c.Node, c.Primary.Switch = opSwitch, by, &state.Switch{Stage: stage, From: "db1", To: "db2"}
+	c.Op, c.Node, c.Primary.RoleChange = opSwitch, by, &state.RoleChange{Stage: stage, From: "db1", To: "db2"}
 	return c
 }
 
@@ -70,20 +70,20 @@ func TestStagesOfASwitch(t *testing.T) {
 	w := newWorld(t)
 	w.want(codeOK, w.do(found("db1", 0)))
 	token := w.grant("db3", "r1")
-	w.wantGuard("lease", w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
-	w.want(codeOK, w.release("db3", token, model.Record{Outcome: model.Cancelled, Untouched: true}))
-	w.want(codeStale, w.do(staged("db2", w.s.Primary.Epoch, state.StageClosing, "db1")))
-	w.want(codeOK, w.do(staged("db1", w.s.Primary.Epoch, state.StageClosing, "db1")))
+	w.wantGuard("lease", w.do(staged("db1", w.s.Primary.Epoch, state.StageDemoting, "db1")))
+	w.want(codeOK, w.release("db3", token, model.Record{Outcome: model.Cancelled, NotAttempted: true}))
+	w.want(codeStale, w.do(staged("db2", w.s.Primary.Epoch, state.StageDemoting, "db1")))
+	w.want(codeOK, w.do(staged("db1", w.s.Primary.Epoch, state.StageDemoting, "db1")))
 	closing := w.s.Primary.Epoch
-	w.want(codeOK, w.do(staged("db1", closing, state.StageOpening, "db2")))
-	w.want(codeStale, w.do(staged("db1", closing, state.StageOpening, "db1")))
+	w.want(codeOK, w.do(staged("db1", closing, state.StagePromoting, "db2")))
+	w.want(codeStale, w.do(staged("db1", closing, state.StagePromoting, "db1")))
 	w.wantGuard("lease", w.drill("db3", "r2", state.TriggerDrill))
 	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageDone, "db2")))
 	w.want(codeOK, w.do(found("db2", w.s.Primary.Epoch)))
-	if p := w.s.Primary; !p.Switched() || !slices.Equal(p.Former, []string{"id-db1"}) {
+	if p := w.s.Primary; !p.PromotedByResilver() || !slices.Equal(p.Former, []string{"id-db1"}) {
 		t.Errorf("record %+v", p)
 	}
-	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageClosing, "db2")))
+	w.want(codeOK, w.do(staged("db2", w.s.Primary.Epoch, state.StageDemoting, "db2")))
 	w.want(codeOK, w.do(found("db2", w.s.Primary.Epoch))) // an operator's word ends one
 	w.want(codeOK, w.drill("db3", "r2", state.TriggerDrill))
 }
@@ -93,23 +93,23 @@ func TestStagesOfAFailover(t *testing.T) {
 	w := newWorld(t)
 	leased := func(by string, stage state.Stage, node string) command {
 		c := staged(by, w.s.Primary.Epoch, stage, node)
-		c.Primary.Lease, c.Primary.Switch.To, c.Primary.Switch.Failover = &state.WriteLease{After: time.Minute}, node, &state.Failover{}
+		c.Primary.Lease, c.Primary.RoleChange.To, c.Primary.RoleChange.Failover = &state.WriteLease{FailoverAfter: time.Minute}, node, &state.Failover{}
 		if stage == "" {
-			c.Primary.Switch = nil
+			c.Primary.RoleChange = nil
 		}
 		return c
 	}
 	w.want(codeOK, w.do(found("db1", 0)))
-	w.want(codeStale, w.do(leased("db2", state.StageEnding, "db1")))
+	w.want(codeStale, w.do(leased("db2", state.StageLeaseExpiring, "db1")))
 	w.want(codeStale, w.do(leased("db2", "", "db1")))
 	w.want(codeOK, w.do(leased("db1", "", "db1")))
 	w.want(codeOK, w.do(found("db1", w.s.Primary.Epoch))) // which leaves it the lease
-	w.want(codeStale, w.do(leased("db2", state.StageOpening, "db2")))
+	w.want(codeStale, w.do(leased("db2", state.StagePromoting, "db2")))
 	w.grant("db3", "r1")
-	w.want(codeOK, w.do(leased("db2", state.StageEnding, "db1")))
-	w.wantGuard("lease", w.do(leased("db2", state.StageOpening, "db3")))
-	back := leased("db1", state.StageOpening, "db1")
-	w.want(codeOK, w.do(leased("db3", state.StageOpening, "db2")))
+	w.want(codeOK, w.do(leased("db2", state.StageLeaseExpiring, "db1")))
+	w.wantGuard("lease", w.do(leased("db2", state.StagePromoting, "db3")))
+	back := leased("db1", state.StagePromoting, "db1")
+	w.want(codeOK, w.do(leased("db3", state.StagePromoting, "db2")))
 	w.want(codeStale, w.do(back))
 	w.want(codeStale, w.do(leased("db3", state.StageDone, "db2")))
 	w.want(codeOK, w.do(leased("db2", state.StageDone, "db2")))
@@ -143,9 +143,9 @@ func TestRecordThatWasOnlyHeardOf(t *testing.T) {
 	next := found("db3", first.Epoch)
 	next.known.Primary = &heard
 	w.want(codeStale, w.do(next))
-	next.Was, next.known.Primary = heard.Epoch, first
+	next.PrevVersion, next.known.Primary = heard.Epoch, first
 	w.want(codeOK, w.do(next))
-	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Epoch <= heard.Epoch || !slices.Equal(p.Former, []string{"id-db2"}) {
+	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Epoch <= heard.Epoch || !slices.Equal(p.FormerPrimaries, []string{"id-db2"}) {
 		t.Errorf("after the record of %d: %+v", heard.Epoch, w.s.Primary)
 	}
 }
@@ -214,11 +214,11 @@ func TestPrimaryIsKnownEverywhereAtOnce(t *testing.T) {
 		time.Sleep(time.Second) // until it is on disk
 		g.stopAll()
 		alone := g.start("db3")
-		if p := alone.Primary(); p == nil || p.Node != "db2" || !slices.Equal(alone.State().Former, []string{"id-db1"}) {
+		if p := alone.Primary(); p == nil || p.Node != "db2" || !slices.Equal(alone.State().FormerPrimaries, []string{"id-db1"}) {
 			t.Errorf("started alone it says %+v", p)
 		}
 		time.Sleep(time.Minute)
-		if who := alone.State().Awaited; len(who) > 0 {
+		if who := alone.State().AwaitingUpgrade; len(who) > 0 {
 			t.Errorf("started alone it waits for %v to know rules that all knew", who)
 		}
 	})
@@ -236,14 +236,14 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		g.formedBy(secondRules)
 		g.update("db1", documents)
 		g.update("db2", documents)
-		awaited := func() bool { return slices.Equal(g.node("db2").State().Awaited, []string{"db3"}) }
+		awaited := func() bool { return slices.Equal(g.node("db2").State().AwaitingUpgrade, []string{"db3"}) }
 		g.until("db3 is awaited", awaited)
 		g.stop("db3")
 		time.Sleep(time.Minute)
 		if !awaited() || g.node("db1").Primary() != nil {
-			t.Errorf("awaited %v, primary %v", g.node("db2").State().Awaited, g.node("db1").Primary())
+			t.Errorf("awaited %v, primary %v", g.node("db2").State().AwaitingUpgrade, g.node("db1").Primary())
 		}
-		err := g.node("db1").Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
+		err := g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
@@ -253,16 +253,16 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		g.update("db3", lastRules)
 		g.says("db1")
 		db1 := g.node("db1")
-		closing := staged("db1", 0, state.StageClosing, "db1").Primary.PrimaryRecord
-		if err := db1.Advance(t.Context(), db1.Primary().Epoch, closing); err == nil || !strings.Contains(err.Error(), "db3") {
+		closing := staged("db1", 0, state.StageDemoting, "db1").Primary.PrimaryRecord
+		if err := db1.UpdatePrimary(t.Context(), db1.Primary().Epoch, closing); err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("switched: %v", err)
 		}
 		g.update("db3", documents)
 		g.changedOver()
-		if who := g.node("db2").State().Awaited; len(who) != 0 {
+		if who := g.node("db2").State().AwaitingUpgrade; len(who) != 0 {
 			t.Errorf("still awaited: %v", who)
 		}
-		if err := db1.Advance(t.Context(), db1.Primary().Epoch, closing); err != nil || !db1.Primary().Switching() {
+		if err := db1.UpdatePrimary(t.Context(), db1.Primary().Epoch, closing); err != nil || !db1.Primary().ChangeInProgress() {
 			t.Errorf("not switched: %v", err)
 		}
 	})
@@ -274,13 +274,13 @@ func TestAppointAndConfirm(t *testing.T) {
 		g.changedOver()
 		lead := g.leader()
 		by := g.other(lead)
-		if err := g.node(by).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
+		if err := g.node(by).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.node(lead).Appoint(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, model.ErrChanged) {
+		if err := g.node(lead).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, model.ErrStateChanged) {
 			t.Errorf("by one who has not seen that: %v", err)
 		}
-		if err := g.node(g.other(lead, by)).Confirm(t.Context()); err != nil {
+		if err := g.node(g.other(lead, by)).ReadBarrier(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		g.says("db2")
@@ -291,7 +291,7 @@ func TestAppointAndConfirm(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := g.node(by).Confirm(ctx); err == nil {
+		if err := g.node(by).ReadBarrier(ctx); err == nil {
 			t.Error("confirmed without a majority")
 		}
 		if p := g.node(by).Primary(); p == nil || p.Node != "db2" {
@@ -311,7 +311,7 @@ func TestConfirmAfterAnAbsence(t *testing.T) {
 			time.Sleep(time.Minute)
 			g.start(away)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			err := g.node(away).Confirm(ctx)
+			err := g.node(away).ReadBarrier(ctx)
 			cancel()
 			if p := g.node(away).Primary(); err != nil || p == nil || p.Node != g.leader() {
 				t.Errorf("%v, and it says %+v", err, p)
@@ -329,7 +329,7 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 		next := g.other(old)
 		appoint := func(node, by string) {
 			t.Helper()
-			if err := g.node(by).Appoint(t.Context(), g.node(by).Primary(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
+			if err := g.node(by).SetPrimary(t.Context(), g.node(by).Primary(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -22,11 +22,11 @@ import (
 func TestMachineInvariants(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newLedger()
-		s.apply(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"})
+		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		index := uint64(1)
 		var past []command
-		first := map[string]answer{}
+		first := map[string]commandResult{}
 		budget := model.Budget{NodePerDay: 2, ClusterPerHour: 3, Cooldown: time.Minute}
 		for i := range rapid.IntRange(1, 120).Draw(t, "steps") {
 			index += uint64(rapid.IntRange(1, 3).Draw(t, "gap"))
@@ -45,20 +45,20 @@ func TestMachineInvariants(t *testing.T) {
 			}
 			last := s.LastToken
 			a := judged(t, s, index, c)
-			if old, ok := first[c.Req]; ok {
+			if old, ok := first[c.RequestID]; ok {
 				if !reflect.DeepEqual(a, old) {
-					t.Fatalf("repeat of %s got %+v, first %+v", c.Req, a, old)
+					t.Fatalf("repeat of %s got %+v, first %+v", c.RequestID, a, old)
 				}
 				continue
 			}
-			past, first[c.Req] = append(past, c), a
+			past, first[c.RequestID] = append(past, c), a
 			checkStep(t, s, c, a, held, before, last)
 		}
 	})
 }
 
 // judged applies a command. Now and then it holds that the way through the document leads to the same.
-func judged(t *rapid.T, s *ledger, index uint64, c command) answer {
+func judged(t *rapid.T, s *clusterState, index uint64, c command) commandResult {
 	if index%32 != 0 {
 		return s.apply(index, c)
 	}
@@ -71,7 +71,7 @@ func judged(t *rapid.T, s *ledger, index uint64, c command) answer {
 	return a
 }
 
-func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before grant, last uint64) {
+func checkStep(t *rapid.T, s *clusterState, c command, a commandResult, held bool, before grant, last uint64) {
 	if s.LastToken < last {
 		t.Fatalf("token went from %d to %d", last, s.LastToken)
 	}
@@ -94,8 +94,8 @@ func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before gra
 		return
 	}
 	if a.Code == codeOK && s.LastToken > last {
-		for _, b := range s.Bounds(c.Request.Budget, c.Node, time.UnixMilli(s.Clock)) {
-			if b.Used > b.Most {
+		for _, b := range s.RateLimits(c.Request.Budget, c.Node, time.UnixMilli(s.Clock)) {
+			if b.Used > b.Max {
 				t.Fatalf("granted over %+v", b)
 			}
 		}
@@ -106,12 +106,12 @@ func checkStep(t *rapid.T, s *ledger, c command, a answer, held bool, before gra
 }
 
 // drawCommand prefers commands that fit the present lease.
-func drawCommand(t *rapid.T, s *ledger, i int, budget model.Budget) command {
+func drawCommand(t *rapid.T, s *clusterState, i int, budget model.Budget) command {
 	nodes := []string{"db1", "db2", "db3"}
 	ops := []op{opAcquire, opAcquire, opAcquire, opRenew, opEnter, opRelease, opRelease,
 		opExpire, opOverdue, opPause, opResume, opAck, opAccept, "nonsense"}
 	c := command{
-		V: commandVersion, Req: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
+		V: commandVersion, RequestID: fmt.Sprint("r", i), Op: rapid.SampledFrom(ops).Draw(t, "op"),
 		Node: rapid.SampledFrom(nodes).Draw(t, "node"), TTL: time.Minute,
 	}
 	if g := s.Lease; g != nil && rapid.IntRange(0, 4).Draw(t, "fits") > 0 {
@@ -123,14 +123,14 @@ func drawCommand(t *rapid.T, s *ledger, i int, budget model.Budget) command {
 	outcomes := []model.Result{model.Healed, model.Healed, model.Failed, model.Cancelled, model.RolledBack, ""}
 	switch c.Op {
 	case opAcquire:
-		c.Request = &model.Request{ID: fmt.Sprint("b", i), Donor: rapid.SampledFrom(nodes).Draw(t, "donor"), Budget: budget}
+		c.Request = &model.LeaseRequest{ID: fmt.Sprint("b", i), Donor: rapid.SampledFrom(nodes).Draw(t, "donor"), Budget: budget}
 		if rapid.IntRange(0, 9).Draw(t, "override") == 0 {
 			c.Request.Override = []string{"budget-node", "budget-cluster", "cooldown", "breaker"}
 		}
 	case opRelease:
 		c.Record = &model.Record{
-			Outcome:   rapid.SampledFrom(outcomes).Draw(t, "outcome"),
-			Untouched: rapid.Bool().Draw(t, "untouched"),
+			Outcome:      rapid.SampledFrom(outcomes).Draw(t, "outcome"),
+			NotAttempted: rapid.Bool().Draw(t, "untouched"),
 		}
 	case opPause:
 		c.Pause = &model.Pause{By: "x", Until: state.StampOf(time.UnixMilli(s.Clock + 60_000))}
@@ -146,7 +146,7 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newMachine(newRemembered(&removals{}))
 		s := m.state
-		s.apply(1, command{V: commandVersion, Req: "init", Op: opInit, ID: "c1"})
+		s.apply(1, command{V: commandVersion, RequestID: "init", Op: opInit, ID: "c1"})
 		now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 		for i := range rapid.IntRange(1, 150).Draw(t, "steps") {
 			now = now.Add(time.Duration(rapid.IntRange(-60_000, 1_200_000).Draw(t, "ms")) * time.Millisecond)
@@ -158,7 +158,7 @@ func TestGuardsAndMachineAgree(t *testing.T) {
 			}
 			for _, node := range []string{"db1", "db2", "db3"} {
 				machine, guard := "", ""
-				if r := s.refusal(node, &model.Request{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
+				if r := s.refusal(node, &model.LeaseRequest{ID: "new", Donor: "db4", Budget: budget, Override: []string{"breaker"}}); r != nil {
 					machine = r.Guard
 				}
 				d := policy.Decide(policy.Input{View: state.View{Self: node}, Lease: m.view(now), Policy: policy.Policy{Policy: config.Policy{

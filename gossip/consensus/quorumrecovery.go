@@ -24,14 +24,14 @@ var foundingKey = []byte("resilver-founding")
 // tokenLeap is how far tokens go on beyond what the lost majority may have given out.
 const tokenLeap = 1 << 32
 
-type founding struct {
-	Req     string    `json:"req"`
-	Removed []removal `json:"removed"`
-	Formed  bool      `json:"formed"` // raft has the new configuration; the log lacks the removals
+type quorumRecovery struct {
+	RequestID string    `json:"req"`
+	Removed   []removal `json:"removed"`
+	Formed    bool      `json:"formed"` // raft has the new configuration; the log lacks the removals
 }
 
 // storedFounding is nil where there is nothing to do.
-func storedFounding(s raft.StableStore) (*founding, error) {
+func storedFounding(s raft.StableStore) (*quorumRecovery, error) {
 	b, err := s.Get(foundingKey)
 	if err != nil && !absent(err) {
 		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
@@ -39,14 +39,14 @@ func storedFounding(s raft.StableStore) (*founding, error) {
 	if len(b) == 0 {
 		return nil, nil
 	}
-	var f founding
+	var f quorumRecovery
 	if err := json.Unmarshal(b, &f); err != nil {
 		return nil, fmt.Errorf("read the quorum recovery record: %w", err)
 	}
 	return &f, nil
 }
 
-func (f *founding) save(s raft.StableStore) error {
+func (f *quorumRecovery) save(s raft.StableStore) error {
 	b, err := json.Marshal(f)
 	if err == nil {
 		err = s.Set(foundingKey, b)
@@ -59,7 +59,7 @@ func (f *founding) save(s raft.StableStore) error {
 
 // refound gives raft a configuration of this node alone, before it starts. Done twice it
 // does the same.
-func refound(c *raft.Config, i *instance, snaps raft.SnapshotStore) error {
+func refound(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore) error {
 	f, err := storedFounding(i.store)
 	if f == nil || f.Formed || err != nil {
 		return err
@@ -73,13 +73,13 @@ func refound(c *raft.Config, i *instance, snaps raft.SnapshotStore) error {
 }
 
 // finishFounding commits what a new group must know before it grants anything.
-func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
+func (n *Node) finishFounding(ctx context.Context, inst *raftInstance) error {
 	f, err := storedFounding(inst.store)
 	if f == nil || err != nil {
 		return err
 	}
 	for i, r := range f.Removed {
-		c := n.signed(command{Op: opLose, Req: fmt.Sprintf("%s/%d", f.Req, i), Removed: []removal{r}})
+		c := n.signed(command{Op: opLose, RequestID: fmt.Sprintf("%s/%d", f.RequestID, i), Removed: []removal{r}})
 		if _, err := inst.commit(ctx, c); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func (n *Node) finishFounding(ctx context.Context, inst *instance) error {
 
 // lose is remove for a node that was lost with a majority. That may have granted leases
 // which this copy never saw: none is granted until they have expired.
-func (s *ledger) lose(serial uint64, c command) answer {
+func (s *clusterState) lose(serial uint64, c command) commandResult {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
@@ -98,18 +98,18 @@ func (s *ledger) lose(serial uint64, c command) answer {
 	}
 	s.takeOff(serial, c)
 	s.LastToken = max(s.LastToken, serial) + tokenLeap
-	s.Founded = serial
-	return answer{Code: codeOK}
+	s.RecoveredAt = serial
+	return commandResult{Code: codeOK}
 }
 
-// Found forms a new group of this node, without those that are lost for good. Key is the
+// ForceNewCluster forms a new group of this node, without those that are lost for good. Key is the
 // gossip key from then on.
-func (n *Node) Found(ctx context.Context, lost []model.Removal, key string) error {
+func (n *Node) ForceNewCluster(ctx context.Context, lost []model.Removal, key string) error {
 	if !n.founding.CompareAndSwap(false, true) { // which the others are told
 		return errors.New("the cluster is already being re-formed")
 	}
 	defer n.founding.Store(false)
-	f := founding{Req: "found/" + randomHex(8)}
+	f := quorumRecovery{RequestID: "found/" + randomHex(8)}
 	for _, r := range lost {
 		f.Removed = append(f.Removed, removal{Removal: r})
 	}
@@ -128,7 +128,7 @@ func (n *Node) Found(ctx context.Context, lost []model.Removal, key string) erro
 	return fmt.Errorf("the cluster is still being re-formed; this continues in the background: %w", context.Cause(ctx))
 }
 
-func (n *Node) beginFounding(ctx context.Context, f *founding) error {
+func (n *Node) beginFounding(ctx context.Context, f *quorumRecovery) error {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil {
@@ -149,7 +149,7 @@ func (n *Node) beginFounding(ctx context.Context, f *founding) error {
 }
 
 // mayFound refuses wherever the old group could go on, or another survivor should do it.
-func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) error {
+func (n *Node) mayFound(ctx context.Context, inst *raftInstance, lost []string) error {
 	if _, why := inst.machine.unfitSince(); why != nil {
 		return why
 	}
@@ -185,13 +185,13 @@ func (n *Node) mayFound(ctx context.Context, inst *instance, lost []string) erro
 }
 
 // forbidsFounding says why another survivor keeps this one from forming a new group.
-func (s *status) forbidsFounding(own *status) error {
+func (s *nodeStatus) forbidsFounding(own *nodeStatus) error {
 	switch {
 	case s.Leader != "":
 		return fmt.Errorf("%s has a Raft leader: the remaining nodes join its cluster automatically", s.Name)
-	case s.Founding:
+	case s.Recovering:
 		return fmt.Errorf("%s is already re-forming the cluster: the remaining nodes join it automatically", s.Name)
-	case s.Edition < lastRules:
+	case s.ProtocolVersion < lastRules:
 		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", s.Name)
 	case s.LastTerm > own.LastTerm || s.LastTerm == own.LastTerm && s.LastIndex > own.LastIndex:
 		return fmt.Errorf("%[1]s has more recent cluster state: run the command on %[1]s", s.Name)
@@ -200,7 +200,7 @@ func (s *status) forbidsFounding(own *status) error {
 }
 
 // endFounding lets leases be granted again, once none of the old group can be in force.
-func (n *Node) endFounding(ctx context.Context, inst *instance) {
+func (n *Node) endFounding(ctx context.Context, inst *raftInstance) {
 	if index, age := inst.machine.foundedNow(); index != 0 && age > expirySpan(n.opts.TTL) {
 		n.propose(ctx, inst, command{Op: opExpire, Renewed: index})
 	}
@@ -208,8 +208,8 @@ func (n *Node) endFounding(ctx context.Context, inst *instance) {
 
 // foundedNow is the index at which the group was formed anew, while that keeps leases
 // from being granted, and how long ago this node has applied it.
-func (m *machine) foundedNow() (uint64, time.Duration) {
+func (m *stateMachine) foundedNow() (uint64, time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.Founded, time.Since(m.foundedAt)
+	return m.state.RecoveredAt, time.Since(m.foundedAt)
 }

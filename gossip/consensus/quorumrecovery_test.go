@@ -30,7 +30,7 @@ func (g *group) guarded() {
 	defer g.net.mu.Unlock()
 	g.net.refuse = func(from, to string) error {
 		if n := g.node(to); n != nil {
-			if err := n.Refuse(from, began); err != nil {
+			if err := n.CheckRevoked(from, began); err != nil {
 				return outcastError{err}
 			}
 		}
@@ -48,7 +48,7 @@ func lostNodes(names ...string) (out []model.Removal) {
 func (g *group) found(by string, names ...string) error {
 	ctx, cancel := context.WithTimeout(g.t.Context(), time.Minute)
 	defer cancel()
-	return g.node(by).Found(ctx, lostNodes(names...), "k2")
+	return g.node(by).ForceNewCluster(ctx, lostNodes(names...), "k2")
 }
 
 // inLostGroup runs a test with the two survivors, db1 and db2, of five nodes.
@@ -107,7 +107,7 @@ func TestLostMajorityThatReturns(t *testing.T) {
 				t.Errorf("%s of the lost majority has a lease, token %d", n, l.Token())
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-			if g.node(n).Confirm(ctx) == nil {
+			if g.node(n).ReadBarrier(ctx) == nil {
 				t.Errorf("%s of the lost majority has the primary confirmed", n)
 			}
 			cancel()
@@ -115,7 +115,7 @@ func TestLostMajorityThatReturns(t *testing.T) {
 		if !elected {
 			t.Error("they elect no leader: this proves nothing")
 		}
-		if gone := g.node(other).Gone(); len(gone) != 3 {
+		if gone := g.node(other).RemovedNodes(); len(gone) != 3 {
 			t.Errorf("removed: %v", gone)
 		}
 	})
@@ -186,7 +186,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f := founding{Req: "r", Removed: []removal{{Removal: model.Removal{Node: "db2"}}, {Removal: model.Removal{Node: "db3"}, Key: "k2"}}}
+				f := quorumRecovery{RequestID: "r", Removed: []removal{{Removal: model.Removal{Node: "db2"}}, {Removal: model.Removal{Node: "db3"}, Key: "k2"}}}
 				if err := errors.Join(f.save(s), s.Close()); err != nil {
 					t.Fatal(err)
 				}
@@ -204,7 +204,7 @@ func TestCrashWhileTheGroupIsFormed(t *testing.T) {
 				}
 				g.start("db1")
 				g.leader()
-				if gone := g.node("db1").Gone(); len(gone) != 2 {
+				if gone := g.node("db1").RemovedNodes(); len(gone) != 2 {
 					t.Errorf("removed: %v", gone)
 				}
 				inst, done := g.node("db1").instance()

@@ -23,14 +23,14 @@ const (
 // errUnknownOutcome marks an attempt whose command may have been committed.
 var errUnknownOutcome = errors.New("outcome unknown")
 
-// instance is one life of raft in this process. It ends with the node, or when
+// raftInstance is one life of raft in this process. It ends with the node, or when
 // its disk fails or raft is wedged; then another one is made.
-type instance struct {
+type raftInstance struct {
 	raft    *raft.Raft
 	trans   *raft.NetworkTransport
-	layer   *layer
+	layer   *streamLayer
 	store   *guardedStore
-	machine *machine
+	machine *stateMachine
 	wall    func() time.Time
 	judged  func()
 	turn    chan struct{} // has room for the command that is being judged and written
@@ -42,8 +42,8 @@ type instance struct {
 	leads atomic.Uint64
 	// asked is the term in which this node as leader has asked the others whether it may go on.
 	asked   atomic.Uint64
-	outcast atomic.Pointer[outcast]
-	touch   touch // of join alone
+	outcast atomic.Pointer[removalNotice]
+	touch   reachability // of join alone
 
 	failOnce sync.Once
 	failed   chan struct{} // closed when the instance must be replaced
@@ -54,7 +54,7 @@ type instance struct {
 }
 
 // newInstance opens the store and starts raft on it.
-func (n *Node) newInstance() (_ *instance, err error) {
+func (n *Node) newInstance() (_ *raftInstance, err error) {
 	o := &n.opts
 	if err := layBallast(o.StateDir); err != nil {
 		return nil, err
@@ -63,8 +63,8 @@ func (n *Node) newInstance() (_ *instance, err error) {
 	if err != nil {
 		return nil, err
 	}
-	i := &instance{
-		machine: newMachine(n.remembered), wall: o.wall, judged: o.judged, began: time.Now(),
+	i := &raftInstance{
+		machine: newMachine(n.recordCache), wall: o.wall, judged: o.judged, began: time.Now(),
 		turn: make(chan struct{}, 1), failed: make(chan struct{}), closing: make(chan struct{}),
 	}
 	i.store = &guardedStore{backend: back, dir: o.StateDir, fence: i.fail}
@@ -98,7 +98,7 @@ func (n *Node) newInstance() (_ *instance, err error) {
 // newRaft starts raft in a goroutine of its own, because the store ends the
 // goroutine whose write fails; it turns a panic over a log with holes into an
 // error.
-func newRaft(c *raft.Config, i *instance, snaps raft.SnapshotStore, dir string) (r *raft.Raft, err error) {
+func newRaft(c *raft.Config, i *raftInstance, snaps raft.SnapshotStore, dir string) (r *raft.Raft, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -123,7 +123,7 @@ func newRaft(c *raft.Config, i *instance, snaps raft.SnapshotStore, dir string) 
 
 // fail fences the instance: its connections close at once, and its owner
 // replaces it.
-func (i *instance) fail(err error) {
+func (i *raftInstance) fail(err error) {
 	i.failOnce.Do(func() {
 		i.reason = err
 		i.leads.Store(0)
@@ -135,7 +135,7 @@ func (i *instance) fail(err error) {
 }
 
 // abandon undoes a start that did not come to its end.
-func (i *instance) abandon() error {
+func (i *raftInstance) abandon() error {
 	var errs []error
 	if i.trans != nil {
 		errs = append(errs, i.trans.Close())
@@ -148,7 +148,7 @@ const lastAnswers = 100 * time.Millisecond
 
 // close takes raft down, in the order that never closes the store under it.
 // It waits for a disk that hangs.
-func (i *instance) close() error {
+func (i *raftInstance) close() error {
 	i.leads.Store(0)
 	close(i.closing)
 	i.calls.Wait() // no new ones come: the node has let go of the instance
@@ -166,31 +166,31 @@ func (i *instance) close() error {
 // commit judges a command here, and waits until its write is committed and applied, or its outcome
 // is unknown. One command at a time is judged, by all that was before it. Where something else
 // has come into the log meanwhile the write does not count, and the command is judged anew.
-func (i *instance) commit(ctx context.Context, c command) (answer, error) {
+func (i *raftInstance) commit(ctx context.Context, c command) (commandResult, error) {
 	select {
 	case i.turn <- struct{}{}:
 		defer func() { <-i.turn }()
 	case <-ctx.Done():
-		return answer{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
+		return commandResult{}, fmt.Errorf("wait for the previous command: %w", context.Cause(ctx))
 	}
 	for {
 		if c.term = i.raft.CurrentTerm(); i.leads.Load() != c.term || c.Op == opChange {
 			if err := i.await(ctx, i.raft.Barrier(enqueueTimeout)); err != nil {
-				return answer{}, err
+				return commandResult{}, err
 			}
 		}
 		data, a, err := i.machine.judge(c, i.wall)
 		if err != nil {
-			return answer{}, err
+			return commandResult{}, err
 		}
 		i.judged()
 		f := i.raft.Apply(data, enqueueTimeout)
 		if err := i.await(ctx, f); err != nil {
-			return answer{}, err
+			return commandResult{}, err
 		}
 		i.nudge()
 		switch result := f.Response().(type) {
-		case answer: // of every copy, before the change-over
+		case commandResult: // of every copy, before the change-over
 			a = result
 		case bool:
 			if !result {
@@ -205,13 +205,13 @@ func (i *instance) commit(ctx context.Context, c command) (answer, error) {
 // nudge lets the followers apply what was just committed: they learn of it with
 // the next entry, and this one does nothing else. Where it is lost, raft's commit
 // time-out tells them.
-func (i *instance) nudge() {
+func (i *raftInstance) nudge() {
 	i.calls.Go(func() { _ = i.raft.Barrier(enqueueTimeout) }) // close waits for the caller first
 }
 
 // await waits for a future of raft's, which by itself has no time-out and is
 // not always answered.
-func (i *instance) await(ctx context.Context, f raft.Future) error {
+func (i *raftInstance) await(ctx context.Context, f raft.Future) error {
 	done := make(chan error, 1)
 	i.awaited.Add(1)
 	go func() {
@@ -243,7 +243,7 @@ func classify(err error) error {
 }
 
 // servers is the group's membership as this node knows it.
-func (i *instance) servers() []raft.Server {
+func (i *raftInstance) servers() []raft.Server {
 	f := i.raft.GetConfiguration()
 	if f.Error() != nil {
 		return nil
@@ -252,13 +252,13 @@ func (i *instance) servers() []raft.Server {
 }
 
 // lastTerm is that of the last entry in the log.
-func (i *instance) lastTerm() uint64 {
+func (i *raftInstance) lastTerm() uint64 {
 	term, _ := strconv.ParseUint(i.raft.Stats()["last_log_term"], 10, 64)
 	return term
 }
 
 // names are those of the servers.
-func (i *instance) names() []string {
+func (i *raftInstance) names() []string {
 	var out []string
 	for _, s := range i.servers() {
 		out = append(out, nameOf(s.ID))
@@ -268,7 +268,7 @@ func (i *instance) names() []string {
 }
 
 // empty says that this node has never been a member of a group.
-func (i *instance) empty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
+func (i *raftInstance) empty() bool { return i.raft.LastIndex() == 0 && len(i.servers()) == 0 }
 
 // raftConfig is raft's, for a handful of nodes with a write every few seconds.
 func raftConfig(o *Options, id raft.ServerID, log *slog.Logger) *raft.Config {

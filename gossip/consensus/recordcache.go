@@ -10,32 +10,32 @@ import (
 // records are what a node must know also where it hears no leader.
 type records struct {
 	// Removed lets one that is about to join know the gossip key, too.
-	Removed []removal `json:"removed,omitempty"`
-	Primary *primacy  `json:"primary,omitempty"`
-	Config  *shared   `json:"config,omitempty"`
+	Removed []removal        `json:"removed,omitempty"`
+	Primary *primaryRecord   `json:"primary,omitempty"`
+	Config  *clusterSettings `json:"config,omitempty"`
 }
 
-// remembered are the newest of them that this node has had from its copy of the log, or from
+// recordCache are the newest of them that this node has had from its copy of the log, or from
 // another member. They are kept beside the log, which raft applies at a start only once it hears
 // of a leader, and not at all on a full disk.
-type remembered struct {
+type recordCache struct {
 	removed     *removals
-	primary     newest[primacy, *primacy]
-	config      newest[shared, *shared]
+	primary     latestRecord[primaryRecord, *primaryRecord]
+	config      latestRecord[clusterSettings, *clusterSettings]
 	changedOver atomic.Bool
 	// news has room for one. It is told of what is new, and when this node begins to lead.
 	news chan struct{}
 }
 
-func newRemembered(r *removals) *remembered {
-	return &remembered{removed: r, news: make(chan struct{}, 1)}
+func newRemembered(r *removals) *recordCache {
+	return &recordCache{removed: r, news: make(chan struct{}, 1)}
 }
 
-func (m *remembered) known() records {
+func (m *recordCache) known() records {
 	return records{m.removed.all(), m.primary.Load(), m.config.Load()}
 }
 
-func (m *remembered) learn(r records) {
+func (m *recordCache) learn(r records) {
 	m.removed.learn(r.Removed)
 	primary, config := m.primary.learn(r.Primary), m.config.learn(r.Config)
 	if primary || config {
@@ -43,7 +43,7 @@ func (m *remembered) learn(r records) {
 	}
 }
 
-func (m *remembered) wake() {
+func (m *recordCache) wake() {
 	select {
 	case m.news <- struct{}{}:
 	default:
@@ -58,7 +58,7 @@ var (
 )
 
 // save writes down what is not yet.
-func (m *remembered) save(s raft.StableStore) {
+func (m *recordCache) save(s raft.StableStore) {
 	keep(s, primaryKey, m.primary.Load())
 	keep(s, configKey, m.config.Load())
 	if m.changedOver.Load() && stored[bool](s, changedKey) == nil {
@@ -67,8 +67,8 @@ func (m *remembered) save(s raft.StableStore) {
 }
 
 // recall learns what was written down.
-func (m *remembered) recall(s raft.StableStore) {
-	m.learn(records{Primary: stored[primacy](s, primaryKey), Config: stored[shared](s, configKey)})
+func (m *recordCache) recall(s raft.StableStore) {
+	m.learn(records{Primary: stored[primaryRecord](s, primaryKey), Config: stored[clusterSettings](s, configKey)})
 	m.changedOver.CompareAndSwap(false, stored[bool](s, changedKey) != nil)
 }
 
@@ -78,11 +78,11 @@ type record[E any] interface {
 	place() uint64 // 0 of nil
 }
 
-// newest is the newest record that this node has seen. It outlives raft, and can be read
+// latestRecord is the newest record that this node has seen. It outlives raft, and can be read
 // under any lock.
-type newest[E any, P record[E]] struct{ atomic.Pointer[E] }
+type latestRecord[E any, P record[E]] struct{ atomic.Pointer[E] }
 
-func (n *newest[E, P]) learn(r *E) (isNew bool) {
+func (n *latestRecord[E, P]) learn(r *E) (isNew bool) {
 	for {
 		old := n.Load()
 		if P(r).place() <= P(old).place() {

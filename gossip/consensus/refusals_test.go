@@ -12,47 +12,47 @@ import (
 func TestRefusals(t *testing.T) {
 	day := 24 * time.Hour
 	healed := model.Record{Outcome: model.Healed}
-	failed := model.Record{Outcome: model.Failed, Untouched: true}
+	failed := model.Record{Outcome: model.Failed, NotAttempted: true}
 	for name, c := range map[string]struct {
 		before func(w *world)
-		change func(r *model.Request)
+		change func(r *model.LeaseRequest)
 		guard  string // empty: granted
 	}{
 		"plain":             {},
-		"donor is holder":   {change: func(r *model.Request) { r.Donor = "db2" }, guard: "donor"},
-		"no donor":          {change: func(r *model.Request) { r.Donor = "" }, guard: "donor"},
+		"donor is holder":   {change: func(r *model.LeaseRequest) { r.Donor = "db2" }, guard: "donor"},
+		"no donor":          {change: func(r *model.LeaseRequest) { r.Donor = "" }, guard: "donor"},
 		"cluster paused":    {before: func(w *world) { w.pause("", 0) }, guard: "paused"},
 		"node paused":       {before: func(w *world) { w.pause("db2", 0) }, guard: "paused"},
 		"other node paused": {before: func(w *world) { w.pause("db3", 0) }},
 		"pause is over":     {before: func(w *world) { w.pause("", time.Hour); w.now = w.now.Add(time.Hour) }},
 		"pause cannot be overridden": {before: func(w *world) { w.pause("", 0) }, guard: "paused",
-			change: func(r *model.Request) { r.Override = []string{"paused", "lease"} }},
+			change: func(r *model.LeaseRequest) { r.Override = []string{"paused", "lease"} }},
 		"resumed": {before: func(w *world) {
 			w.pause("", 0)
 			w.want(codeOK, w.do(command{Op: opResume}))
 		}},
 		"breaker": {before: func(w *world) { w.s.open("x") }, guard: "breaker"},
 		"breaker overridden": {before: func(w *world) { w.s.open("x") },
-			change: func(r *model.Request) { r.Override = []string{"breaker"} }},
+			change: func(r *model.LeaseRequest) { r.Override = []string{"breaker"} }},
 		"node budget": {before: func(w *world) { w.rebuild("db2", "1", true, healed) }, guard: "budget-node",
-			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1 }},
 		"node budget overridden": {before: func(w *world) { w.rebuild("db2", "1", true, healed) },
-			change: func(r *model.Request) { r.Budget.NodePerDay = 1; r.Override = []string{"budget-node"} }},
+			change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1; r.Override = []string{"budget-node"} }},
 		"budget of another node": {before: func(w *world) { w.rebuild("db3", "1", true, healed) },
-			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1 }},
 		"budget of yesterday": {before: func(w *world) { w.rebuild("db2", "1", true, healed); w.now = w.now.Add(day) },
-			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1 }},
 		"untouched gives back": {before: func(w *world) { w.rebuild("db2", "1", false, failed) },
-			change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
+			change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1 }},
 		"expiry keeps the charge": {before: func(w *world) {
 			w.want(codeOK, w.do(command{Op: opExpire, Token: w.grant("db2", "1"), Renewed: w.index}))
-		}, guard: "budget-node", change: func(r *model.Request) { r.Budget.NodePerDay = 1 }},
+		}, guard: "budget-node", change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 1 }},
 		"cluster budget": {before: func(w *world) { w.rebuild("db3", "1", true, healed) }, guard: "budget-cluster",
-			change: func(r *model.Request) { r.Budget.ClusterPerHour = 1 }},
+			change: func(r *model.LeaseRequest) { r.Budget.ClusterPerHour = 1 }},
 		"cluster budget an hour later": {
 			before: func(w *world) { w.rebuild("db3", "1", true, healed); w.now = w.now.Add(time.Hour) },
-			change: func(r *model.Request) { r.Budget.ClusterPerHour = 1 }},
-		"no budget at all": {guard: "budget-node", change: func(r *model.Request) { r.Budget.NodePerDay = 0 }},
+			change: func(r *model.LeaseRequest) { r.Budget.ClusterPerHour = 1 }},
+		"no budget at all": {guard: "budget-node", change: func(r *model.LeaseRequest) { r.Budget.NodePerDay = 0 }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -83,15 +83,15 @@ func (w *world) pause(node string, d time.Duration) {
 
 func TestCooldownDoubles(t *testing.T) {
 	w := newWorld(t)
-	ask := func(id string) answer {
+	ask := func(id string) commandResult {
 		r := request(id)
 		r.Budget.Cooldown = 10 * time.Minute
 		return w.acquire("db2", r)
 	}
-	end := func(a answer, o model.Result) {
+	end := func(a commandResult, o model.Result) {
 		t.Helper()
 		w.want(codeOK, a)
-		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: o, Untouched: true}))
+		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: o, NotAttempted: true}))
 	}
 	end(ask("1"), model.Healed)
 	w.now = w.now.Add(9 * time.Minute)
@@ -113,7 +113,7 @@ func TestCooldownDoubles(t *testing.T) {
 
 func TestInvariant10WhatOpensTheBreaker(t *testing.T) {
 	rec := func(o model.Result, untouched bool) model.Record {
-		return model.Record{Outcome: o, Untouched: untouched}
+		return model.Record{Outcome: o, NotAttempted: untouched}
 	}
 	for name, c := range map[string]struct {
 		do   func(w *world)
@@ -154,12 +154,12 @@ func TestInvariant10WhatOpensTheBreaker(t *testing.T) {
 
 func TestSameErrorAtSameTransaction(t *testing.T) {
 	w := newWorld(t)
-	ask := func(id, gtid string) answer {
+	ask := func(id, gtid string) commandResult {
 		r := request(id)
 		r.Cause.GTID = gtid
 		return w.acquire("db2", r)
 	}
-	heal := func(a answer) {
+	heal := func(a commandResult) {
 		t.Helper()
 		w.want(codeOK, a)
 		w.want(codeOK, w.release("db2", a.Lease.Token, model.Record{Outcome: model.Healed}))
@@ -192,12 +192,12 @@ func TestLostWithTheNetworkIsNotFailed(t *testing.T) {
 	for i := range failuresInRow + 1 {
 		w.expired("db2", fmt.Sprint(i))
 	}
-	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].Fails != 0 || r.Outcome != model.Cancelled || r.Error != lost {
+	if r := w.s.History[0]; w.s.Breaker.Open || w.s.Nodes["db2"].ConsecutiveFailures != 0 || r.Outcome != model.Cancelled || r.Error != lost {
 		t.Errorf("breaker %+v, node %+v, record %+v", w.s.Breaker, w.s.Nodes["db2"], r)
 	}
 	charged := len(w.s.Charges)
 	token := w.expired("db2", "copied")
-	w.want(codeStale, w.release("db2", token, model.Record{Outcome: model.Cancelled, Untouched: true, Error: "cut off"}))
+	w.want(codeStale, w.release("db2", token, model.Record{Outcome: model.Cancelled, NotAttempted: true, Error: "cut off"}))
 	if r := w.s.History[0]; len(w.s.Charges) != charged || r.Error != "cut off" {
 		t.Errorf("%d charges, want %d; record %+v", len(w.s.Charges), charged, r)
 	}
@@ -218,7 +218,7 @@ func TestOverdueButHealed(t *testing.T) {
 		open   bool
 	}{
 		"healed":                  {"", model.Record{Outcome: model.Healed}, false},
-		"given back":              {"", model.Record{Outcome: model.Cancelled, Untouched: true}, false},
+		"given back":              {"", model.Record{Outcome: model.Cancelled, NotAttempted: true}, false},
 		"failed":                  {"", model.Record{Outcome: model.Failed}, true},
 		"open for another reason": {"look at it", model.Record{Outcome: model.Healed}, true},
 	} {

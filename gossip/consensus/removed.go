@@ -61,7 +61,7 @@ func latest(known []removal, few int) []removal {
 }
 
 // remove takes a node's name off the group; the leader takes its raft server off.
-func (s *ledger) remove(serial uint64, c command) answer {
+func (s *clusterState) remove(serial uint64, c command) commandResult {
 	if len(c.Removed) != 1 {
 		return invalid("no node to remove")
 	}
@@ -70,11 +70,11 @@ func (s *ledger) remove(serial uint64, c command) answer {
 		return refused("lease", fmt.Sprintf("rebuild %s of %s (donor: %s) is in progress", l.ID, l.Holder, cmp.Or(l.Donor, "none")))
 	}
 	s.takeOff(serial, c)
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // takeOff notes the removal.
-func (s *ledger) takeOff(serial uint64, c command) {
+func (s *clusterState) takeOff(serial uint64, c command) {
 	r := c.Removed[0]
 	// By the leader's clock as it is now: s.Clock may be ahead, and certificates would not count until then.
 	r.Node, r.By, r.Address, r.At = cut(r.Node), cut(r.By), cut(r.Address), state.StampOf(time.UnixMilli(c.At))
@@ -132,9 +132,9 @@ func (r *removals) save() error {
 	return nil
 }
 
-// Refuse says why a node's certificate, issued at that time, is good for nothing here;
+// CheckRevoked says why a node's certificate, issued at that time, is good for nothing here;
 // nil where it was not removed since.
-func (n *Node) Refuse(node string, issued time.Time) error {
+func (n *Node) CheckRevoked(node string, issued time.Time) error {
 	for _, r := range latest(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
 			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one",
@@ -144,9 +144,9 @@ func (n *Node) Refuse(node string, issued time.Time) error {
 	return nil
 }
 
-// Member says that the group has a node of this name, or that gossip knows one, which
+// IsMember says that the group has a node of this name, or that gossip knows one, which
 // is about to join.
-func (n *Node) Member(node string) bool {
+func (n *Node) IsMember(node string) bool {
 	if slices.ContainsFunc(n.opts.Members(), func(m Member) bool { return m.Alive && m.Name == node }) {
 		return true
 	}
@@ -156,12 +156,12 @@ func (n *Node) Member(node string) bool {
 }
 
 // has says that the group has a server of this name.
-func (i *instance) has(node string) bool {
+func (i *raftInstance) has(node string) bool {
 	return slices.ContainsFunc(i.servers(), func(s raft.Server) bool { return nameOf(s.ID) == node })
 }
 
-// Removed are all removals that this node knows of, the oldest first.
-func (n *Node) Removed() []model.Removal {
+// Removals are all removals that this node knows of, the oldest first.
+func (n *Node) Removals() []model.Removal {
 	var out []model.Removal
 	for _, r := range latest(n.removed.all(), 0) {
 		out = append(out, r.Removal)
@@ -169,9 +169,9 @@ func (n *Node) Removed() []model.Removal {
 	return out
 }
 
-// Gone are the removed nodes that have not joined again since, the oldest first. While
+// RemovedNodes are the removed nodes that have not joined again since, the oldest first. While
 // raft is down, as on a full disk, that is as it was before.
-func (n *Node) Gone() []model.Removal {
+func (n *Node) RemovedNodes() []model.Removal {
 	known := latest(n.removed.all(), 0)
 	if len(known) == 0 {
 		return nil
@@ -231,7 +231,7 @@ func (n *Node) Remove(ctx context.Context, r model.Removal, key string) error {
 }
 
 // drop takes all incarnations of a node off the configuration; the leader does it.
-func (i *instance) drop(ctx context.Context, node string) error {
+func (i *raftInstance) drop(ctx context.Context, node string) error {
 	for _, s := range i.servers() {
 		if nameOf(s.ID) != node {
 			continue

@@ -21,8 +21,8 @@ func (g *group) knows(removed string) {
 	g.until(removed+" is out", func() bool {
 		return !slices.ContainsFunc(g.names, func(name string) bool {
 			n := g.node(name)
-			return n != nil && name != removed && (n.Refuse(removed, time.Now().Add(-time.Hour)) == nil ||
-				slices.Contains(n.State().Members, removed) || len(n.Gone()) != 1)
+			return n != nil && name != removed && (n.CheckRevoked(removed, time.Now().Add(-time.Hour)) == nil ||
+				slices.Contains(n.State().Members, removed) || len(n.RemovedNodes()) != 1)
 		})
 	})
 }
@@ -49,10 +49,10 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		time.Sleep(10 * time.Second) // until it is on disk
 		for _, name := range three() {
 			n := g.node(name)
-			if err := n.Refuse("db4", time.Now().Add(time.Second)); err != nil {
+			if err := n.CheckRevoked("db4", time.Now().Add(time.Second)); err != nil {
 				t.Errorf("%s refuses a new certificate: %v", name, err)
 			}
-			if err := n.Refuse("db3", time.Now().Add(-time.Hour)); err != nil {
+			if err := n.CheckRevoked("db3", time.Now().Add(-time.Hour)); err != nil {
 				t.Errorf("%s refuses another node: %v", name, err)
 			}
 			if keys := n.GossipKeys(); len(keys) != 1 || keys[0].Key != "k2" || time.Since(keys[0].From) > time.Minute {
@@ -65,7 +65,7 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := alone.Refuse("db4", time.Now().Add(-time.Hour)); !errors.Is(err, model.ErrRemoved) {
+		if err := alone.CheckRevoked("db4", time.Now().Add(-time.Hour)); !errors.Is(err, model.ErrRemoved) {
 			t.Errorf("after a restart it is let in: %v", err)
 		}
 		if err := alone.Stop(t.Context()); err != nil {
@@ -73,10 +73,12 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		}
 		g.start(by)
 		g.start("db4") // its certificate is for the port to judge, which is not here
-		g.until("it is a member again", func() bool { return slices.Contains(g.node(by).State().Members, "db4") && len(g.node(by).Gone()) == 0 })
+		g.until("it is a member again", func() bool {
+			return slices.Contains(g.node(by).State().Members, "db4") && len(g.node(by).RemovedNodes()) == 0
+		})
 		down := g.node(by)
 		g.stop(by)
-		if gone := down.Gone(); len(gone) != 0 {
+		if gone := down.RemovedNodes(); len(gone) != 0 {
 			t.Errorf("without raft %v are gone again", gone)
 		}
 	})
@@ -175,20 +177,20 @@ func TestClocksOfRemovals(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	s := newLedger()
 	for i, at := range []time.Time{now.AddDate(1, 0, 0), now} {
-		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, Req: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: model.Removal{Node: "db4"}}}})
+		a := s.apply(uint64(i+1), command{V: commandVersion, Op: opRemove, RequestID: at.String(), At: at.UnixMilli(), Removed: []removal{{Removal: model.Removal{Node: "db4"}}}})
 		if a.Code != codeOK {
 			t.Fatal(a)
 		}
 	}
-	n := &Node{remembered: newRemembered(&removals{})}
+	n := &Node{recordCache: newRemembered(&removals{})}
 	n.removed.learn(s.Removed)
-	if err := n.Refuse("db4", now.Add(time.Minute)); err != nil {
+	if err := n.CheckRevoked("db4", now.Add(time.Minute)); err != nil {
 		t.Errorf("a new certificate is refused: %v", err)
 	}
-	if err := n.Refuse("db4", now.Add(-time.Minute)); !errors.Is(err, model.ErrRemoved) {
+	if err := n.CheckRevoked("db4", now.Add(-time.Minute)); !errors.Is(err, model.ErrRemoved) {
 		t.Errorf("the old one counts: %v", err)
 	}
-	if got := n.Removed(); len(got) != 1 || !got[0].At.Equal(now) {
+	if got := n.Removals(); len(got) != 1 || !got[0].At.Equal(now) {
 		t.Errorf("removed: %v", got)
 	}
 }
@@ -198,12 +200,12 @@ func TestClocksOfRemovals(t *testing.T) {
 func TestKeysStayUntilReplaced(t *testing.T) {
 	s := newLedger()
 	change := func(index int, node string) {
-		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, Req: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: model.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
+		s.apply(uint64(index), command{V: commandVersion, Op: opRemove, RequestID: fmt.Sprint(index), At: int64(index), Removed: []removal{{Removal: model.Removal{Node: node}, Key: fmt.Sprint("k", index)}}})
 	}
 	change(1, "db4")
 	change(2, "")
 	change(3, "")
-	n := &Node{remembered: newRemembered(&removals{known: s.Removed})}
+	n := &Node{recordCache: newRemembered(&removals{known: s.Removed})}
 	if got := fmt.Sprint(n.GossipKeys()); !strings.Contains(got, "k1") || !strings.Contains(got, "k2") || !strings.Contains(got, "k3") {
 		t.Errorf("the keys are %s", got)
 	}

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-func (w *world) rollback(node, id string) answer {
-	return w.acquire(node, &model.Request{ID: id, Trigger: state.TriggerRollback, By: "ann",
+func (w *world) rollback(node, id string) commandResult {
+	return w.acquire(node, &model.LeaseRequest{ID: id, Trigger: state.TriggerRollback, By: "ann",
 		Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}})
 }
 
@@ -19,7 +19,7 @@ func (w *world) rollback(node, id string) answer {
 // ack, and then the fault that is back may be healed again.
 func TestRollbackLease(t *testing.T) {
 	w := newWorld(t)
-	w.wantGuard("donor", w.acquire("db2", &model.Request{ID: "none", Trigger: state.TriggerManual}))
+	w.wantGuard("donor", w.acquire("db2", &model.LeaseRequest{ID: "none", Trigger: state.TriggerManual}))
 	cause := state.Cause{Class: state.ClassDivergent, Reason: "row-missing", GTID: "u:7"}
 	req := request("r")
 	req.Cause = cause
@@ -42,7 +42,7 @@ func TestRollbackLease(t *testing.T) {
 			t.Fatalf("%d: breaker %+v after %+v", i, w.s.Breaker, w.s.History[0])
 		}
 	}
-	if now := w.s.Nodes["db2"]; len(w.s.Charges) != charges || now.Fails != log.Fails || now.Ended != log.Ended {
+	if now := w.s.Nodes["db2"]; len(w.s.Charges) != charges || now.ConsecutiveFailures != log.ConsecutiveFailures || now.LastEnded != log.LastEnded {
 		t.Errorf("charges %d, %d before; node %+v, it was %+v", len(w.s.Charges), charges, now, log)
 	}
 	w.wantGuard("breaker", w.acquire("db2", request("again")))

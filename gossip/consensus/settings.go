@@ -17,15 +17,15 @@ type Setting struct {
 	At    state.Stamp `json:"at"`
 }
 
-// shared are all of them. What they mean is not for this package.
-type shared struct {
+// clusterSettings are all of them. What they mean is not for this package.
+type clusterSettings struct {
 	Keys map[string]Setting `json:"keys"`
 	// Index is the number of the command that made them, by which they are told apart and ordered.
 	Index uint64 `json:"index"`
 }
 
 // place is 0 where nothing was ever set.
-func (c *shared) place() uint64 {
+func (c *clusterSettings) place() uint64 {
 	if c == nil {
 		return 0
 	}
@@ -36,11 +36,11 @@ func (c *shared) place() uint64 {
 const maxKeys = 256
 
 // configure sets some keys for all nodes, and takes others back.
-func (s *ledger) configure(serial uint64, c command) answer {
-	if c.Was != s.Config.place() {
-		return answer{Code: codeStale}
+func (s *clusterState) configure(serial uint64, c command) commandResult {
+	if c.PrevVersion != s.Config.place() {
+		return commandResult{Code: codeStale}
 	}
-	next := shared{Keys: map[string]Setting{}, Index: serial}
+	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}
 	if was := s.Config; was != nil {
 		maps.Copy(next.Keys, was.Keys)
 		next.Index = max(serial, was.Index+1) // see appoint
@@ -62,7 +62,7 @@ func (s *ledger) configure(serial uint64, c command) answer {
 		return invalid("there are too many settings")
 	}
 	s.Config = &next
-	return answer{Code: codeOK}
+	return commandResult{Code: codeOK}
 }
 
 // Settings are the keys that were set for all nodes, as far as this node knows. Their
@@ -81,8 +81,8 @@ func (n *Node) Configure(ctx context.Context, set map[string]*string, by string)
 	defer cancel()
 	for {
 		_, was := n.Settings()
-		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Was: was})
-		if _, now := n.Settings(); !errors.Is(err, model.ErrChanged) || now == was && !sleep(ctx, time.Second) {
+		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, PrevVersion: was})
+		if _, now := n.Settings(); !errors.Is(err, model.ErrStateChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}
 	}

@@ -22,24 +22,24 @@ func setTo(key, value string) map[string]*string {
 func TestSettingsOfTheGroup(t *testing.T) {
 	w := newWorld(t)
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
-		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", Was: w.s.Config.place()}))
+		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", PrevVersion: w.s.Config.place()}))
 	}
 	got := w.s.Config
 	if s := got.Keys["policy.mode"]; len(got.Keys) != 1 || s.Value != "observe" || s.By != "ann" || !s.At.Equal(w.now) {
 		t.Errorf("settings %+v", got)
 	}
-	w.want(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), Was: got.Index}))
+	w.want(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), PrevVersion: got.Index}))
 	w.now = w.now.Add(time.Hour)
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", Was: got.Index}))
+	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", PrevVersion: got.Index}))
 	if s := w.s.Config.Keys["policy.mode"]; s.By != "ann" {
 		t.Errorf("set anew to what it was: %+v", s)
 	}
 	got = w.s.Config
-	later := shared{Index: got.Index + 1000} // of a log that was longer, before a majority was lost
+	later := clusterSettings{Index: got.Index + 1000} // of a log that was longer, before a majority was lost
 	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: &later}}))
 	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: got}})) // late
-	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Was: got.Index}))
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Was: later.Index}))
+	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), PrevVersion: got.Index}))
+	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), PrevVersion: later.Index}))
 	if w.s.Config.Index <= later.Index || len(w.s.Config.Keys) != 1 {
 		t.Errorf("settings %+v, after those of %d", w.s.Config, later.Index)
 	}
@@ -85,14 +85,14 @@ func TestJoiningIsNoHealing(t *testing.T) {
 	w := newWorld(t)
 	for i := range 9 {
 		node := fmt.Sprint("db", 4+i)
-		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &model.Request{ID: node, Donor: "db1", Trigger: state.TriggerManual, Joins: true, Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
+		a := w.do(command{Op: opAcquire, Node: node, TTL: time.Minute, Request: &model.LeaseRequest{ID: node, Donor: "db1", Trigger: state.TriggerManual, Provisioning: true, Budget: model.Budget{NodePerDay: 1, ClusterPerHour: 1, Cooldown: time.Hour}}})
 		w.want(codeOK, a)
 		outcome := model.Healed
 		if i%2 > 0 {
 			outcome = model.Failed
 		}
 		w.want(codeOK, w.release(node, a.Lease.Token, model.Record{Outcome: outcome}))
-		if r := w.s.History[0]; !r.Joins || len(w.s.Charges) > 0 || w.s.Nodes[node].Ended != 0 || w.s.Breaker.Open {
+		if r := w.s.History[0]; !r.Provisioning || len(w.s.Charges) > 0 || w.s.Nodes[node].LastEnded != 0 || w.s.Breaker.Open {
 			t.Fatalf("%s: %+v, charges %v, %+v", node, r, w.s.Charges, w.s.Nodes[node])
 		}
 	}

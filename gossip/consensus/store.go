@@ -123,7 +123,7 @@ func (s *guardedStore) write(do func() error) error {
 	result := make(chan error, 1)
 	s.ops.Go(func() {
 		err := do()
-		if statedir.Full(err) && os.Remove(filepath.Join(s.dir, ballastFile)) == nil {
+		if statedir.IsDiskFull(err) && os.Remove(filepath.Join(s.dir, ballastFile)) == nil {
 			err = do() // in the space that the ballast had kept
 		}
 		result <- err
@@ -166,9 +166,9 @@ func layBallast(dir string) error {
 	return writeSynced(path, make([]byte, ballastBytes))
 }
 
-// BallastSpent says that raft in dir has needed the space that it kept for a full disk,
+// DiskReserveUsed says that raft in dir has needed the space that it kept for a full disk,
 // and has not got it back.
-func BallastSpent(dir string) bool {
+func DiskReserveUsed(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, ballastFile))
 	return errors.Is(err, os.ErrNotExist)
 }

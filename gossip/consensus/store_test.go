@@ -176,7 +176,7 @@ func ballastHelps(t *testing.T, full error) {
 			if dropped {
 				return nil
 			}
-			if !BallastSpent(filepath.Dir(path)) {
+			if !DiskReserveUsed(filepath.Dir(path)) {
 				return full
 			}
 			dropped = true

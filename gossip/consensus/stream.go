@@ -13,27 +13,27 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// gate owns the stream layer that was given to the node, and hands what it
+// streamDispatcher owns the stream layer that was given to the node, and hands what it
 // accepts to the layer of the raft instance that runs now. Between two
 // instances connections are refused.
-type gate struct {
+type streamDispatcher struct {
 	under raft.StreamLayer
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	current *layer
+	current *streamLayer
 	closed  bool
 	done    chan struct{}
 }
 
-func newGate(under raft.StreamLayer, log *slog.Logger) *gate {
-	g := &gate{under: under, log: log, done: make(chan struct{})}
+func newGate(under raft.StreamLayer, log *slog.Logger) *streamDispatcher {
+	g := &streamDispatcher{under: under, log: log, done: make(chan struct{})}
 	go g.run()
 	return g
 }
 
 // run accepts until the stream layer is closed.
-func (g *gate) run() {
+func (g *streamDispatcher) run() {
 	defer close(g.done)
 	for {
 		conn, err := g.under.Accept()
@@ -57,14 +57,14 @@ func (g *gate) run() {
 	}
 }
 
-func (g *gate) set(l *layer) {
+func (g *streamDispatcher) set(l *streamLayer) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.current = l
 }
 
 // Close closes the stream layer below and waits for the accept loop.
-func (g *gate) Close() error {
+func (g *streamDispatcher) Close() error {
 	g.mu.Lock()
 	g.closed = true
 	g.mu.Unlock()
@@ -73,9 +73,9 @@ func (g *gate) Close() error {
 	return err
 }
 
-// layer is the raft.StreamLayer of one raft instance. Closing it is the
+// streamLayer is the raft.StreamLayer of one raft instance. Closing it is the
 // fence: every connection is closed, and neither dial nor accept work again.
-type layer struct {
+type streamLayer struct {
 	self    raft.ServerID
 	address raft.ServerAddress
 	under   raft.StreamLayer
@@ -87,8 +87,8 @@ type layer struct {
 	cancel   context.CancelFunc
 }
 
-func (n *Node) newLayer() *layer {
-	l := &layer{
+func (n *Node) newLayer() *streamLayer {
+	l := &streamLayer{
 		self: n.id, address: addressOf(n.id, n.opts.PeerAddress), under: n.opts.Stream,
 		resolve: n.resolveMember, letIn: n.letIn, accepted: make(chan net.Conn),
 	}
@@ -97,7 +97,7 @@ func (n *Node) newLayer() *layer {
 }
 
 // offer hands over an accepted connection.
-func (l *layer) offer(conn net.Conn) bool {
+func (l *streamLayer) offer(conn net.Conn) bool {
 	select {
 	case l.accepted <- l.bind(conn, l.self):
 		return true
@@ -107,7 +107,7 @@ func (l *layer) offer(conn net.Conn) bool {
 }
 
 // bind has a connection end with the layer, and one with an earlier release at the change-over.
-func (l *layer) bind(conn net.Conn, want raft.ServerID) *boundConn {
+func (l *streamLayer) bind(conn net.Conn, want raft.ServerID) *boundConn {
 	c := &boundConn{Conn: conn, want: want, stop: context.AfterFunc(l.life, func() { _ = conn.Close() }), refusal: func() error { return nil }}
 	if other, ok := conn.(interface{ Earlier() (string, bool) }); ok {
 		c.refusal = func() error { return l.letIn(other.Earlier()) }
@@ -116,7 +116,7 @@ func (l *layer) bind(conn net.Conn, want raft.ServerID) *boundConn {
 }
 
 // Accept implements net.Listener.
-func (l *layer) Accept() (net.Conn, error) {
+func (l *streamLayer) Accept() (net.Conn, error) {
 	select {
 	case conn := <-l.accepted:
 		return conn, nil
@@ -127,12 +127,12 @@ func (l *layer) Accept() (net.Conn, error) {
 
 // Addr implements net.Listener: the address under which the group knows this
 // incarnation.
-func (l *layer) Addr() net.Addr { return streamAddr(l.address) }
+func (l *streamLayer) Addr() net.Addr { return streamAddr(l.address) }
 
 // Dial implements raft.StreamLayer. The first bytes name the incarnation that
 // is meant, and another one hangs up: a wiped node never answers for its
 // former self.
-func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+func (l *streamLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if l.life.Err() != nil {
 		return nil, net.ErrClosed
 	}
@@ -157,7 +157,7 @@ func (l *layer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Con
 }
 
 // Close implements net.Listener. It may be called more than once.
-func (l *layer) Close() error {
+func (l *streamLayer) Close() error {
 	l.cancel()
 	return nil
 }

@@ -39,7 +39,7 @@ type attempt struct {
 // until ctx ends, with the same request id, so that a try whose answer was
 // lost is answered by the next. The error is then watchdog.ErrNoQuorum; unsure
 // says whether the command may yet be committed.
-func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, err error) {
+func (n *Node) submit(ctx context.Context, c command) (a commandResult, unsure bool, err error) {
 	c = n.signed(c)
 	var at attempt
 	pause := retryMin
@@ -53,7 +53,7 @@ func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, er
 		}
 		at.unsure = at.unsure || errors.Is(err, errUnknownOutcome)
 		if !sleep(ctx, pause) {
-			return answer{}, at.unsure, fmt.Errorf("%w: %w", model.ErrNoQuorum, err)
+			return commandResult{}, at.unsure, fmt.Errorf("%w: %w", model.ErrNoQuorum, err)
 		}
 		pause = min(2*pause, retryMax)
 	}
@@ -61,12 +61,12 @@ func (n *Node) submit(ctx context.Context, c command) (a answer, unsure bool, er
 
 // signed is a command of this node's, with an id of its own where it has none.
 func (n *Node) signed(c command) command {
-	c.V, c.Node, c.Req = commandVersion, n.opts.Name, cmp.Or(c.Req, string(c.Op)+"/"+randomHex(8))
+	c.V, c.Node, c.RequestID = commandVersion, n.opts.Name, cmp.Or(c.RequestID, string(c.Op)+"/"+randomHex(8))
 	return c
 }
 
 // propose has a command of the leader's own committed; ok says that it was, and did something.
-func (n *Node) propose(ctx context.Context, inst *instance, c command) (ok bool) {
+func (n *Node) propose(ctx context.Context, inst *raftInstance, c command) (ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	a, err := inst.commit(ctx, n.signed(c))
@@ -78,7 +78,7 @@ func (n *Node) propose(ctx context.Context, inst *instance, c command) (ok bool)
 
 // try makes one attempt: here if this node leads, else at the leader it knows,
 // else at the next member that is alive.
-func (n *Node) try(ctx context.Context, c command, at *attempt) (answer, error) {
+func (n *Node) try(ctx context.Context, c command, at *attempt) (commandResult, error) {
 	inst, done := n.instance()
 	target := ""
 	if inst != nil {
@@ -97,31 +97,31 @@ func (n *Node) try(ctx context.Context, c command, at *attempt) (answer, error) 
 		target = n.nextMember(at)
 	}
 	if target == "" {
-		return answer{}, errors.New("no Raft leader known")
+		return commandResult{}, errors.New("no Raft leader known")
 	}
-	r, err := n.ask(ctx, target, question{Ask: askCommand, Command: &c})
+	r, err := n.ask(ctx, target, rpcRequest{Method: askCommand, Command: &c})
 	switch {
 	case err != nil:
 		at.hint = ""
-		return answer{}, fmt.Errorf("%w: %w", errUnknownOutcome, err)
-	case r.Answer != nil:
-		return *r.Answer, nil
+		return commandResult{}, fmt.Errorf("%w: %w", errUnknownOutcome, err)
+	case r.Result != nil:
+		return *r.Result, nil
 	case r.NotLeader:
 		at.hint = r.Leader
-		return answer{}, errNotLeader
+		return commandResult{}, errNotLeader
 	case r.Unknown != "":
-		return answer{}, fmt.Errorf("%w: %s", errUnknownOutcome, r.Unknown)
+		return commandResult{}, fmt.Errorf("%w: %s", errUnknownOutcome, r.Unknown)
 	}
-	return answer{}, fmt.Errorf("ask the Raft leader: %s", r.Error)
+	return commandResult{}, fmt.Errorf("ask the Raft leader: %s", r.Error)
 }
 
 // applyHere proposes as the leader, and has raft restarted where an unfinished
 // transfer of leadership blocks it for good.
-func (n *Node) applyHere(ctx context.Context, inst *instance, c command, at *attempt) (answer, error) {
+func (n *Node) applyHere(ctx context.Context, inst *raftInstance, c command, at *attempt) (commandResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if err := inst.mayPropose(c); err != nil {
-		return answer{}, err
+		return commandResult{}, err
 	}
 	a, err := inst.commit(ctx, c)
 	if err == nil && a.Code == codeOK && c.Op == opRemove {
@@ -143,7 +143,7 @@ func (n *Node) applyHere(ctx context.Context, inst *instance, c command, at *att
 }
 
 // leaderPeer is the host:port of the leader, empty where none is known.
-func (i *instance) leaderPeer() string {
+func (i *raftInstance) leaderPeer() string {
 	addr, _ := i.raft.LeaderWithID()
 	_, hostPort := splitAddress(addr)
 	return hostPort
@@ -165,13 +165,13 @@ func (n *Node) nextMember(at *attempt) string {
 }
 
 // ask puts one question to one node.
-func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) {
+func (n *Node) ask(ctx context.Context, peer string, q rpcRequest) (rpcResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	q.Cluster, q.Edition = n.opts.Cluster, n.opts.edition
+	q.Cluster, q.ProtocolVersion = n.opts.Cluster, n.opts.edition
 	body, err := json.Marshal(q)
 	if err != nil {
-		return reply{}, fmt.Errorf("encode request: %w", err)
+		return rpcResponse{}, fmt.Errorf("encode request: %w", err)
 	}
 	b, err := n.opts.Call(ctx, peer, body)
 	var said interface{ Answer() string }
@@ -181,14 +181,14 @@ func (n *Node) ask(ctx context.Context, peer string, q question) (reply, error) 
 		n.refused.Store(nil)
 	}
 	if err != nil {
-		return reply{}, fmt.Errorf("ask %s: %w", peer, err)
+		return rpcResponse{}, fmt.Errorf("ask %s: %w", peer, err)
 	}
-	var r reply
+	var r rpcResponse
 	if len(b) > maxBody {
-		return reply{}, fmt.Errorf("ask %s: response of %d bytes is too large", peer, len(b))
+		return rpcResponse{}, fmt.Errorf("ask %s: response of %d bytes is too large", peer, len(b))
 	}
 	if err := json.Unmarshal(b, &r); err != nil {
-		return reply{}, fmt.Errorf("read response from %s: %w", peer, err)
+		return rpcResponse{}, fmt.Errorf("read response from %s: %w", peer, err)
 	}
 	return r, nil
 }

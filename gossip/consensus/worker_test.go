@@ -40,7 +40,7 @@ func (w *worker) rebuild(ctx context.Context, n *Node, id string) {
 	sleep(ctx, w.upTo(8))
 	if w.group.net.intn(3) == 0 {
 		// Its machine sleeps: nothing is renewed, nor noticed before it wakes.
-		l.(*held).stopLoops()
+		l.(*heldLease).stopLoops()
 		sleep(ctx, w.upTo(15))
 	}
 	if w.group.net.intn(2) == 0 && w.enter(ctx, l, id) {
@@ -49,9 +49,9 @@ func (w *worker) rebuild(ctx context.Context, n *Node, id string) {
 	w.referee.ended(w.name)
 	if w.group.net.intn(4) == 0 {
 		// It dies without a word. Only its loops must end for the test.
-		l.(*held).end(true)
-		n.forget(l.(*held))
-		l = &held{token: l.Token()} // of no node: the journal's word
+		l.(*heldLease).end(true)
+		n.forget(l.(*heldLease))
+		l = &heldLease{token: l.Token()} // of no node: the journal's word
 		sleep(ctx, w.upTo(8))
 	}
 	w.finish(l, id)
@@ -94,7 +94,7 @@ func (w *worker) refused(no *model.Refusal) told {
 	if _, err := fmt.Sscanf(no.Reason, "held by %s for rebuild %s from %s %s", &node, &id, &donor, &phase); err != nil {
 		w.group.t.Errorf("%s is refused by %s: %s", w.name, no.Guard, no.Reason)
 	}
-	return told{code: codeRefused, holder: id, phase: model.Phase(phase)}
+	return told{code: codeRefused, holder: id, phase: model.LeasePhase(phase)}
 }
 
 // enter says whether the critical phase was entered. After any error it may
@@ -112,11 +112,11 @@ func (w *worker) release(n *Node, l model.Lease, id string) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	end := l.Release
-	if l.(*held).node != n {
-		end = func(ctx context.Context, rec model.Record) error { return n.Conclude(ctx, l.Token(), rec) }
+	if l.(*heldLease).node != n {
+		end = func(ctx context.Context, rec model.Record) error { return n.ReleaseByToken(ctx, l.Token(), rec) }
 	}
 	return w.history.note(asked{opRelease, id}, func() told {
-		if end(ctx, model.Record{Outcome: model.Cancelled, Untouched: true}) != nil {
+		if end(ctx, model.Record{Outcome: model.Cancelled, NotAttempted: true}) != nil {
 			return told{}
 		}
 		return told{code: codeOK}

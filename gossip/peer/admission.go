@@ -16,11 +16,11 @@ import (
 // Membership judges nodes whose certificates are good: a good one alone says only that
 // its node was once meant to be let in.
 type Membership interface {
-	// Refuse says why a certificate that was issued at that time counts no more; nil
+	// CheckRevoked says why a certificate that was issued at that time counts no more; nil
 	// where it does.
-	Refuse(node string, issued time.Time) error
-	// Member says whether the node belongs to the cluster.
-	Member(node string) bool
+	CheckRevoked(node string, issued time.Time) error
+	// IsMember says whether the node belongs to the cluster.
+	IsMember(node string) bool
 }
 
 // The paths for nodes that are no members yet, beside secretsPath: to join, and to learn before
@@ -30,27 +30,27 @@ const (
 	statePath = "/v1/state"
 )
 
-// AdmitBy lets others in, as far as s does; before it nobody is.
-func (p *Port) AdmitBy(s Membership) { p.membership.Store(&s) }
+// SetMembership lets others in, as far as s does; before it nobody is.
+func (p *Port) SetMembership(s Membership) { p.membership.Store(&s) }
 
-// bearer is who has shown a certificate.
-type bearer struct {
+// certHolder is who has shown a certificate.
+type certHolder struct {
 	node      string
 	issued    time.Time
 	authority string // the fingerprint of the one that vouches for it
 }
 
 // admit says why a node may not come in, or may only ask to join.
-func (p *Port) admit(who bearer, joins bool) error {
+func (p *Port) admit(who certHolder, joins bool) error {
 	membership := p.membership.Load()
 	if membership == nil {
 		return errNotReady
 	}
-	if err := (*membership).Refuse(who.node, who.issued); err != nil {
+	if err := (*membership).CheckRevoked(who.node, who.issued); err != nil {
 		return err
 	}
-	if !joins && !(*membership).Member(who.node) {
-		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, model.ErrNoMember)
+	if !joins && !(*membership).IsMember(who.node) {
+		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, model.ErrNotMember)
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (p *Port) admit(who bearer, joins bool) error {
 // members lets only members through to h, and others to their few questions.
 func (p *Port) members(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, _ := r.Context().Value(callerKey{}).(bearer)
+		who, _ := r.Context().Value(callerKey{}).(certHolder)
 		if err := p.admit(who, r.URL.Path == joinPath || r.URL.Path == statePath || r.URL.Path == secretsPath); err != nil {
 			w.Header().Set("Connection", "close") // the next may show a new certificate
 			p.api.refuse(w, r, err)
@@ -70,19 +70,19 @@ func (p *Port) members(h http.Handler) http.Handler {
 
 // met notes the certificate of a node, and refuses one that counts no more. The connection lasts
 // no longer than the trust in its authority.
-func (p *Port) met(conn *tls.Conn) (bearer, error) {
+func (p *Port) met(conn *tls.Conn) (certHolder, error) {
 	chain := conn.ConnectionState().PeerCertificates
 	cert := chain[0]
 	_, roots := p.id.current()
 	authority, untrusted := verifyChain(chain, roots, x509.ExtKeyUsageAny)
 	_, node, err := names(cert)
-	who := bearer{node, issued(cert), authority}
+	who := certHolder{node, issued(cert), authority}
 	wireOf(conn).other, wireOf(conn).own = who, p.id
 	if err := cmp.Or(untrusted, err); err != nil {
 		return who, err
 	}
 	if membership := p.membership.Load(); membership != nil {
-		if err := (*membership).Refuse(who.node, who.issued); err != nil {
+		if err := (*membership).CheckRevoked(who.node, who.issued); err != nil {
 			return who, err
 		}
 	}
@@ -92,12 +92,12 @@ func (p *Port) met(conn *tls.Conn) (bearer, error) {
 	return who, nil
 }
 
-// Reread puts changed certificates in force now, and not with the next connection.
-func (p *Port) Reread() { p.id.current() }
+// ReloadCertificates puts changed certificates in force now, and not with the next connection.
+func (p *Port) ReloadCertificates() { p.id.current() }
 
-// CertificateEnd is until when the certificate of a node is good: of one that answers
+// CertificateExpiry is until when the certificate of a node is good: of one that answers
 // as it is now, else as it was last seen; zero where it was not since this one started.
-func (p *Port) CertificateEnd(ctx context.Context, node string) time.Time {
+func (p *Port) CertificateExpiry(ctx context.Context, node string) time.Time {
 	if node == p.opts.Node {
 		pair, _ := p.id.current()
 		return pair.Leaf.NotAfter
@@ -112,14 +112,14 @@ func (p *Port) CertificateEnd(ctx context.Context, node string) time.Time {
 	return p.ends[node]
 }
 
-// Ending are those of these nodes whose certificates are known to end before a time. One that
+// ExpiringBefore are those of these nodes whose certificates are known to end before a time. One that
 // seems to is looked at again: a connection outlasts the certificate with which it began.
-func (p *Port) Ending(ctx context.Context, nodes []string, before time.Time) []string {
+func (p *Port) ExpiringBefore(ctx context.Context, nodes []string, before time.Time) []string {
 	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
 		p.mu.Lock()
 		seen := p.ends[node]
 		p.mu.Unlock()
 		lasts := node != p.opts.Node && (seen.IsZero() || seen.After(before))
-		return lasts || p.CertificateEnd(ctx, node).After(before)
+		return lasts || p.CertificateExpiry(ctx, node).After(before)
 	})
 }

@@ -32,10 +32,10 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	if _, err := guest.Client().State(ctx, "db1"); err != nil {
 		t.Errorf("a node that is being installed does not learn who is the primary: %v", err)
 	}
-	if _, err := guest.Client().Objects(ctx, "db1"); !errors.Is(err, model.ErrNoMember) {
+	if _, err := guest.Client().Objects(ctx, "db1"); !errors.Is(err, model.ErrNotMember) {
 		t.Errorf("a guest got an answer: %v", err)
 	}
-	if _, err := guest.Client().Account(ctx, "db1"); !errors.Is(err, model.ErrNoMember) {
+	if _, err := guest.Client().Account(ctx, "db1"); !errors.Is(err, model.ErrNotMember) {
 		t.Errorf("a guest is told a password: %v", err)
 	}
 	if got, err := guest.Client().Call(ctx, a.Address(), nil); err != nil || string(got) != "join" {
@@ -58,7 +58,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	c.mu.Lock()
 	c.removed["db4"] = time.Now().Add(time.Minute)
 	c.mu.Unlock()
-	old.AdmitBy(peertest.Everybody{}) // it does not believe it
+	old.SetMembership(peertest.Everybody{}) // it does not believe it
 	for _, path := range everyPath {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, model.ErrRemoved) {
@@ -87,7 +87,7 @@ func TestCertificateEnd(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, _ := c.port("db1"), c.port("db2")
 	for node, known := range map[string]bool{"db1": true, "db2": true, "db9": false} {
-		if end := a.CertificateEnd(within(t), node); end.IsZero() == known || known && time.Until(end) > time.Hour {
+		if end := a.CertificateExpiry(within(t), node); end.IsZero() == known || known && time.Until(end) > time.Hour {
 			t.Errorf("%s: %v", node, end)
 		}
 	}
@@ -97,10 +97,10 @@ func TestCertificateEnd(t *testing.T) {
 func TestEnding(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, _ := c.port("db1"), c.port("db2")
-	a.CertificateEnd(within(t), "db2")
+	a.CertificateExpiry(within(t), "db2")
 	ending := func(in time.Duration, want ...string) {
 		t.Helper()
-		if got := a.Ending(within(t), []string{"db1", "db2", "db9"}, time.Now().Add(in)); !slices.Equal(got, want) {
+		if got := a.ExpiringBefore(within(t), []string{"db1", "db2", "db9"}, time.Now().Add(in)); !slices.Equal(got, want) {
 			t.Errorf("within %s end %v, want %v", in, got, want)
 		}
 	}

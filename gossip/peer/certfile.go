@@ -22,7 +22,7 @@ func loadCA(dir, cluster string) (*tls.Certificate, error) {
 	case err == nil && (!ca.Leaf.IsCA || node != ""):
 		err = errors.New("found a node certificate instead of a CA certificate")
 	case err == nil && c != cluster:
-		err = &NameError{What: "cluster", Want: cluster, Seen: c}
+		err = &NameError{What: "cluster", Want: cluster, Got: c}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the CA in %s: %w", dir, err)

@@ -45,8 +45,8 @@ const (
 // RenewBefore is how long before its end a certificate should be renewed.
 const RenewBefore = 30 * 24 * time.Hour
 
-// Info is what one certificate says.
-type Info struct {
+// CertInfo is what one certificate says.
+type CertInfo struct {
 	Cluster     string
 	Node        string // empty: a CA
 	CA          bool
@@ -85,9 +85,9 @@ func InitCA(dir, cluster string) error {
 	return writeCA(dir, cluster, template, nil)
 }
 
-// InitCAOf makes the certificate authority that a seed of 32 bytes stands for: wherever that
+// InitCAFromSeed makes the certificate authority that a seed of 32 bytes stands for: wherever that
 // is done, it is the same one. Who has the seed can make certificates for any node.
-func InitCAOf(dir, cluster string, seed []byte) error {
+func InitCAFromSeed(dir, cluster string, seed []byte) error {
 	if err := CheckName("cluster", cluster); err != nil {
 		return err
 	}
@@ -107,8 +107,8 @@ func fingerprint(publicKey []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// AuthorityOf is the fingerprint of the authority that InitCAOf makes of a seed.
-func AuthorityOf(seed []byte) string {
+// CAFingerprint is the fingerprint of the authority that InitCAFromSeed makes of a seed.
+func CAFingerprint(seed []byte) string {
 	key, _ := x509.MarshalPKIXPublicKey(ed25519.NewKeyFromSeed(seed).Public()) // which knows this kind
 	return fingerprint(key)
 }
@@ -172,18 +172,18 @@ func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 	return pair.write(filepath.Join(outDir, node+".crt"), filepath.Join(outDir, node+".key"))
 }
 
-// Show reads the first certificate in a PEM file.
-func Show(file string) (Info, error) {
+// ReadCertInfo reads the first certificate in a PEM file.
+func ReadCertInfo(file string) (CertInfo, error) {
 	cert, err := readCert(file)
 	if err != nil {
-		return Info{}, err
+		return CertInfo{}, err
 	}
 	cluster, node, err := names(cert)
 	if err != nil {
-		return Info{}, fmt.Errorf("read %s: %w", file, err)
+		return CertInfo{}, fmt.Errorf("read %s: %w", file, err)
 	}
 	sum := sha256.Sum256(cert.Raw)
-	info := Info{Cluster: cluster, Node: node, CA: cert.IsCA, Hosts: append([]string{}, cert.DNSNames...),
+	info := CertInfo{Cluster: cluster, Node: node, CA: cert.IsCA, Hosts: append([]string{}, cert.DNSNames...),
 		Issued: issued(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
 		Serial: cert.SerialNumber.Text(16), Fingerprint: hex.EncodeToString(sum[:])}
 	for _, ip := range cert.IPAddresses {

@@ -24,15 +24,15 @@ func TestCertificates(t *testing.T) {
 			t.Errorf("%s: %v, %v", key, fi.Mode(), err)
 		}
 	}
-	info, err := Show(filepath.Join(out, "db_1.eu.crt"))
+	info, err := ReadCertInfo(filepath.Join(out, "db_1.eu.crt"))
 	if err != nil || info.Cluster != "orders" || info.Node != "db_1.eu" || info.CA ||
 		strings.Join(info.Hosts, " ") != "db1 10.0.0.1" || time.Until(info.NotAfter) > 24*time.Hour {
 		t.Errorf("%+v, %v", info, err)
 	}
-	if info, err := Show(filepath.Join(out, CACertFile)); err != nil || !info.CA || info.Cluster != "orders" || info.Node != "" {
+	if info, err := ReadCertInfo(filepath.Join(out, CACertFile)); err != nil || !info.CA || info.Cluster != "orders" || info.Node != "" {
 		t.Errorf("%+v, %v", info, err)
 	}
-	if _, err := Show(filepath.Join(ca, CAKeyFile)); err == nil {
+	if _, err := ReadCertInfo(filepath.Join(ca, CAKeyFile)); err == nil {
 		t.Error("a key is shown as a certificate")
 	}
 	// A second node's certificate goes beside the first.

@@ -16,17 +16,17 @@ func TestChecksums(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("a"), c.port("b")
 	ctx := within(t)
-	order := model.ChecksumOrder{ClusterID: "id", Token: 7, Rows: 5, Walks: []model.Walk{
-		{TableName: model.TableName{Schema: "s", Table: "t"}, After: model.Key{"1", "0x00"}, Single: true}}}
-	want := model.Checksums{Position: "u:1-7", Ended: 1, Chunks: []model.Chunk{{TableName: order.Walks[0].TableName, After: model.Key{"1", "0x00"}, Rows: 3, Sum: "12345678901234567890123", Shape: "x"}}}
+	order := model.ChecksumRequest{ClusterID: "id", Token: 7, MaxRows: 5, Ranges: []model.TableRange{
+		{TableName: model.TableName{Schema: "s", Table: "t"}, After: model.Key{"1", "0x00"}, SingleChunk: true}}}
+	want := model.Checksums{Position: "u:1-7", RangesDone: 1, Chunks: []model.Chunk{{TableName: order.Ranges[0].TableName, After: model.Key{"1", "0x00"}, Rows: 3, Sum: "12345678901234567890123", ColumnSignature: "x"}}}
 	h := refuse()
-	h.Checksums = func(_ context.Context, caller string, got model.ChecksumOrder) (model.Checksums, error) {
+	h.Checksums = func(_ context.Context, caller string, got model.ChecksumRequest) (model.Checksums, error) {
 		switch {
 		case got.Token != 7:
 			return model.Checksums{}, model.ErrTokenStale
 		case caller != "a" || !reflect.DeepEqual(got, order):
 			t.Errorf("%s asks %+v", caller, got)
-		case got.Rows == 0:
+		case got.MaxRows == 0:
 			return model.Checksums{}, nil
 		}
 		return want, nil
@@ -39,7 +39,7 @@ func TestChecksums(t *testing.T) {
 	if _, err := a.Client().Checksums(ctx, "b", order); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("a stale token: %v", err)
 	}
-	order.Token, order.Rows = 7, 0
+	order.Token, order.MaxRows = 7, 0
 	if _, err := a.Client().Checksums(ctx, "b", order); err == nil || !strings.Contains(err.Error(), "incomplete") {
 		t.Errorf("an answer without a position: %v", err)
 	}

@@ -88,7 +88,7 @@ func (c *Client) addressOf(node string) (string, error) {
 	if address := c.port.opts.Nodes()[node]; address != "" {
 		return address, nil
 	}
-	if gone := c.port.opts.Gone; gone != nil {
+	if gone := c.port.opts.DownSince; gone != nil {
 		if since := gone(node); !since.IsZero() {
 			return "", fmt.Errorf("%s has been unreachable by gossip since %s", node, since)
 		}

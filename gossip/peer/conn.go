@@ -12,7 +12,7 @@ import (
 // *tls.Conn to net/http, which would look for a handler of the ALPN protocol.
 type apiConn struct {
 	*tls.Conn
-	who bearer
+	who certHolder
 }
 
 // abort closes the socket beneath TLS at once.
@@ -23,7 +23,7 @@ func abort(c *tls.Conn) error { return c.NetConn().Close() }
 // stream at the other end, which may go on writing.
 type tunnelConn struct {
 	*tls.Conn
-	wire    *wire
+	wire    *batchingConn
 	head    *bufio.Reader
 	headMu  sync.Mutex
 	writeMu sync.Mutex
@@ -109,4 +109,4 @@ func (l *chanListener) Close() error {
 	return nil
 }
 
-func (l *chanListener) Addr() net.Addr { return advertised("peer") }
+func (l *chanListener) Addr() net.Addr { return advertisedAddr("peer") }

@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// problem is the body of an answer that is an error.
-type problem struct {
+// errorBody is the body of an answer that is an error.
+type errorBody struct {
 	Code  string `json:"code"`
 	Error string `json:"error"`
 }
@@ -23,14 +23,14 @@ var meanings = []struct {
 	{model.ErrTokenAhead, "token-ahead", http.StatusTooEarly},
 	{model.ErrTokenStale, "token-stale", http.StatusForbidden},
 	{model.ErrRemoved, "removed", http.StatusForbidden},
-	{model.ErrNoMember, "no-member", http.StatusForbidden},
+	{model.ErrNotMember, "no-member", http.StatusForbidden},
 	{model.ErrNoQuorum, "no-quorum", http.StatusServiceUnavailable},
-	{model.ErrChanged, "changed", http.StatusConflict},
+	{model.ErrStateChanged, "changed", http.StatusConflict},
 	{model.ErrNoDonor, "no-donor", http.StatusConflict},
-	{model.ErrTooSlow, "too-slow", http.StatusGatewayTimeout},
-	{model.ErrTooLarge, "too-large", http.StatusRequestEntityTooLarge},
-	{model.ErrOtherKey, "other-key", http.StatusConflict},
-	{model.ErrNoRows, "no-rows", http.StatusConflict},
+	{model.ErrChunkTimeout, "too-slow", http.StatusGatewayTimeout},
+	{model.ErrChunkTooLarge, "too-large", http.StatusRequestEntityTooLarge},
+	{model.ErrPrimaryKeyChanged, "other-key", http.StatusConflict},
+	{model.ErrRowsNotRepairable, "no-rows", http.StatusConflict},
 	{model.ErrNotPrimary, "not-primary", http.StatusConflict},
 	{errNotReady, "not-ready", http.StatusServiceUnavailable},
 	{errBadRequest, "bad-request", http.StatusBadRequest},
@@ -43,13 +43,13 @@ var (
 )
 
 // problemOf finds an error's status and wire form.
-func problemOf(err error) (int, problem) {
+func problemOf(err error) (int, errorBody) {
 	for _, m := range meanings {
 		if errors.Is(err, m.err) {
-			return m.status, problem{Code: m.code, Error: err.Error()}
+			return m.status, errorBody{Code: m.code, Error: err.Error()}
 		}
 	}
-	return http.StatusInternalServerError, problem{Code: "failed", Error: err.Error()}
+	return http.StatusInternalServerError, errorBody{Code: "failed", Error: err.Error()}
 }
 
 // RemoteError is another node's answer that something went wrong there. It
@@ -67,7 +67,7 @@ func (e *RemoteError) Error() string { return e.Node + " answered: " + e.Message
 func (e *RemoteError) Answer() string { return e.Message }
 func (e *RemoteError) Unwrap() error  { return e.err }
 
-func remoteError(node string, status int, p problem) *RemoteError {
+func remoteError(node string, status int, p errorBody) *RemoteError {
 	out := &RemoteError{Node: node, Status: status, Message: p.Error}
 	if out.Message == "" {
 		out.Message = http.StatusText(status)

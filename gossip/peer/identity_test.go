@@ -126,7 +126,7 @@ func TestNameMismatchRefused(t *testing.T) {
 	c.call("db3", b.Address())
 	c.call("db2", "127.0.0.1:1")
 	var wrong *NameError
-	if _, err := a.Client().State(within(t), "db3"); !errors.As(err, &wrong) || wrong.Seen != "db2" {
+	if _, err := a.Client().State(within(t), "db3"); !errors.As(err, &wrong) || wrong.Got != "db2" {
 		t.Errorf("state: %v", err)
 	}
 	if _, err := a.Client().Tunnel(within(t), "db3", "c", 1); !errors.As(err, &wrong) {
@@ -194,7 +194,7 @@ func TestCertificateReload(t *testing.T) {
 	if err := Issue(c.ca, next, "orders", "db2", nil, time.Hour); err != nil {
 		t.Fatal(err)
 	}
-	info, err := Show(filepath.Join(next, "db2.crt"))
+	info, err := ReadCertInfo(filepath.Join(next, "db2.crt"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func TestAuthorityGivenUp(t *testing.T) {
 		ways = append(ways, [2]net.Conn{near, far}, [2]net.Conn{far, near})
 	}
 	trust(kept, kept)
-	own.Reread()
+	own.ReloadCertificates()
 	for i, way := range ways {
 		_, err := way[0].Write([]byte{1})
 		if err == nil {

@@ -53,12 +53,12 @@ func names(cert *x509.Certificate) (cluster, node string, err error) {
 
 // NameError says that a certificate is good, but not that of the node wanted.
 type NameError struct {
-	What       string // cluster | node
-	Want, Seen string
+	What      string // cluster | node
+	Want, Got string
 }
 
 func (e *NameError) Error() string {
-	return fmt.Sprintf("certificate is for %s %q, expected %q", e.What, e.Seen, e.Want)
+	return fmt.Sprintf("certificate is for %s %q, expected %q", e.What, e.Got, e.Want)
 }
 
 // checkPeer verifies that a certificate belongs to the cluster and, where
@@ -69,11 +69,11 @@ func checkPeer(cert *x509.Certificate, cluster, node string) error {
 	case err != nil:
 		return err
 	case c != cluster:
-		return &NameError{What: "cluster", Want: cluster, Seen: c}
+		return &NameError{What: "cluster", Want: cluster, Got: c}
 	case n == "":
 		return errors.New("certificate names a cluster, but no node")
 	case node != "" && n != node:
-		return &NameError{What: "node", Want: node, Seen: n}
+		return &NameError{What: "node", Want: node, Got: n}
 	}
 	return nil
 }

@@ -11,9 +11,9 @@ import (
 func TestOrigin(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("a"), c.port("b")
-	want := model.Origin{GTID: "u:9", At: 1790000000123456}
+	want := model.TransactionOrigin{GTID: "u:9", At: 1790000000123456}
 	h := refuse()
-	h.Origin = func(_ context.Context, gtid string) (model.Origin, error) {
+	h.Origin = func(_ context.Context, gtid string) (model.TransactionOrigin, error) {
 		if gtid != "u:7" {
 			t.Errorf("asked for %s", gtid)
 		}

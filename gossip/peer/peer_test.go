@@ -55,7 +55,7 @@ func (c *cluster) issue(node string) {
 func (c *cluster) options(node string) Options {
 	return Options{Address: "127.0.0.1:0", Cluster: c.name, Node: node, Logger: slog.New(slog.DiscardHandler),
 		CAFile: filepath.Join(c.dir, CACertFile), CertFile: filepath.Join(c.dir, node+".crt"),
-		KeyFile: filepath.Join(c.dir, node+".key"), Nodes: c.known, Gone: died}
+		KeyFile: filepath.Join(c.dir, node+".key"), Nodes: c.known, DownSince: died}
 }
 
 // died is of db8 alone.
@@ -82,8 +82,8 @@ func (c *cluster) call(node, address string) {
 	c.nodes[node] = address
 }
 
-// Refuse and Member let everybody in who was not removed or is no guest.
-func (c *cluster) Refuse(node string, issued time.Time) error {
+// CheckRevoked and Member let everybody in who was not removed or is no guest.
+func (c *cluster) CheckRevoked(node string, issued time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if issued.Before(c.removed[node]) {
@@ -92,7 +92,7 @@ func (c *cluster) Refuse(node string, issued time.Time) error {
 	return nil
 }
 
-func (c *cluster) Member(node string) bool { return node != "guest" }
+func (c *cluster) IsMember(node string) bool { return node != "guest" }
 
 // port issues a certificate and opens the node's port.
 func (c *cluster) port(node string) *Port {
@@ -107,7 +107,7 @@ func (c *cluster) port(node string) *Port {
 			c.t.Errorf("close %s: %v", node, err)
 		}
 	})
-	p.AdmitBy(c)
+	p.SetMembership(c)
 	c.call(node, p.Address())
 	return p
 }
@@ -118,11 +118,11 @@ func refuse() Handlers {
 	return Handlers{
 		State:        func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
 		Objects:      func(context.Context) ([]string, error) { return nil, no },
-		Structure:    func(context.Context) (model.Structure, error) { return model.Structure{}, no },
+		Structure:    func(context.Context) (model.SchemaSnapshot, error) { return model.SchemaSnapshot{}, no },
 		GTIDSubtract: func(context.Context, string, string) (string, error) { return "", no },
-		GTIDBeyond:   func(context.Context, string, uint32, state.Observation) (string, error) { return "", no },
+		ErrantGTIDs:  func(context.Context, string, uint32, state.Observation) (string, error) { return "", no },
 		Lease:        func(context.Context, string, []byte) ([]byte, error) { return nil, no },
-		Checkup:      func(context.Context, string) (model.Checkup, error) { return model.Checkup{}, no },
+		PeerCheck:    func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, no },
 		Tunnel:       func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
 	}
 }
@@ -152,15 +152,15 @@ func TestAPI(t *testing.T) {
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.GTIDSubtract = func(_ context.Context, a, b string) (string, error) { return a + "-" + b, nil }
-	h.GTIDBeyond = func(_ context.Context, set string, id uint32, primary state.Observation) (string, error) {
+	h.ErrantGTIDs = func(_ context.Context, set string, id uint32, primary state.Observation) (string, error) {
 		return fmt.Sprint(set, id, primary.Executed, primary.Replicated, primary.ServerID), nil
 	}
 	h.Lease = func(_ context.Context, caller string, body []byte) ([]byte, error) {
 		return append([]byte(caller+":"), body...), nil
 	}
-	table := model.Definition{Kind: "index", Schema: "shop", Table: "orders", Name: "by_day"}
-	h.Structure = func(context.Context) (model.Structure, error) {
-		return model.Structure{Flavor: "mysql", ServerID: 7, Executed: "e", Defined: map[model.Definition]string{table: "1"}}, nil
+	table := model.SchemaObject{Kind: "index", Schema: "shop", Table: "orders", Name: "by_day"}
+	h.Structure = func(context.Context) (model.SchemaSnapshot, error) {
+		return model.SchemaSnapshot{Flavor: "mysql", ServerID: 7, Executed: "e", Hashes: map[model.SchemaObject]string{table: "1"}}, nil
 	}
 	handle(t, b, h)
 	s, err := a.Client().State(ctx, "db2")
@@ -171,7 +171,7 @@ func TestAPI(t *testing.T) {
 	if got, err := a.Client().Objects(ctx, "db2"); err != nil || len(got) != 1 || got[0] != "account root@%" {
 		t.Errorf("objects %v, %v", got, err)
 	}
-	if got, err := a.Client().Structure(ctx, "db2"); err != nil || got.ServerID != 7 || got.Defined[table] != "1" {
+	if got, err := a.Client().Structure(ctx, "db2"); err != nil || got.ServerID != 7 || got.Hashes[table] != "1" {
 		t.Errorf("structure %+v, %v", got, err)
 	}
 	// By this answer it is known that a node is of an older release.
@@ -183,7 +183,7 @@ func TestAPI(t *testing.T) {
 		t.Errorf("subtract: %d bytes, %v", len(got), err)
 	}
 	primary := state.Observation{Executed: "e", Replicated: "r", ServerID: 5}
-	if got, err := a.Client().GTIDBeyond(ctx, "db2", "s", 7, primary); err != nil || got != "s7er5" {
+	if got, err := a.Client().ErrantGTIDs(ctx, "db2", "s", 7, primary); err != nil || got != "s7er5" {
 		t.Errorf("beyond: %q, %v", got, err)
 	}
 	if got, err := a.Client().Call(ctx, b.Address(), []byte("\x00raw")); err != nil || string(got) != "db1:\x00raw" {

@@ -52,9 +52,9 @@ type Options struct {
 	// The client finds nodes by it, and every dialled address that it knows
 	// must show that node's certificate. It must not block.
 	Nodes func() map[string]string
-	// Gone is since when a node that was known is not alive, absent for one that
+	// DownSince is since when a node that was known is not alive, absent for one that
 	// never was; for errors alone, and may be nil.
-	Gone func(node string) state.Stamp
+	DownSince func(node string) state.Stamp
 	// Streaming is called when a tunnel or a backup's stream begins, at either
 	// end, and what it returns when that ends; may be nil.
 	Streaming func() (end func())
@@ -200,7 +200,7 @@ func (p *Port) acceptLoop() {
 func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
 	defer cancel()
-	conn := tls.Server(&wire{Conn: raw}, p.id.serverConfig())
+	conn := tls.Server(&batchingConn{Conn: raw}, p.id.serverConfig())
 	if err := conn.HandshakeContext(ctx); err != nil {
 		level := slog.LevelWarn
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil { // a port scan, a health check, one too many
@@ -253,7 +253,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 	if node == "" {
 		node = p.nodeAt(address)
 	}
-	conn := tls.Client(&wire{Conn: raw}, p.id.clientConfig(proto, node))
+	conn := tls.Client(&batchingConn{Conn: raw}, p.id.clientConfig(proto, node))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)

@@ -14,9 +14,9 @@ import (
 
 const checkupPath = "/v1/checkup"
 
-// Clock is how far the clock of the named node is ahead of this one's, to about a second.
+// ClockOffset is how far the clock of the named node is ahead of this one's, to about a second.
 // A node that is no member yet learns it, too: any answer has it.
-func (c *Client) Clock(ctx context.Context, node string) (ahead time.Duration, err error) {
+func (c *Client) ClockOffset(ctx context.Context, node string) (ahead time.Duration, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+node+"/", nil)
 	if err != nil {
 		return 0, err
@@ -33,18 +33,18 @@ func (c *Client) Clock(ctx context.Context, node string) (ahead time.Duration, e
 	return time.Until(at), nil
 }
 
-// Reach tries the way to the peer port of the named node at address, by a new
+// CheckPort tries the way to the peer port of the named node at address, by a new
 // connection: those that are kept say nothing of a firewall. Any answer will do.
-func (c *Client) Reach(ctx context.Context, node, address string) model.Way {
-	way := model.Way{Port: model.PortPeer, Net: "tcp", Address: address}
+func (c *Client) CheckPort(ctx context.Context, node, address string) model.PortCheck {
+	way := model.PortCheck{Port: model.PortPeer, Net: "tcp", Address: address}
 	conn, err := c.port.dial(ctx, protoPeer, address, node)
 	if err != nil {
 		var dialled *net.OpError
-		way.Open, way.Err = !errors.As(err, &dialled) || dialled.Op != "dial", err.Error()
+		way.Connected, way.Err = !errors.As(err, &dialled) || dialled.Op != "dial", err.Error()
 		return way
 	}
 	defer func() { _ = conn.Close() }()
-	way.Open = true
+	way.Connected = true
 	resp, err := askOnce(ctx, conn, http.MethodHead, node+"/")
 	if err != nil {
 		way.Err = err.Error()

@@ -19,21 +19,21 @@ func TestCheckup(t *testing.T) {
 	a, b := c.port("db1"), c.port("db2")
 	ctx := within(t)
 	h := refuse()
-	h.Checkup = func(_ context.Context, caller string) (model.Checkup, error) {
-		return model.Checkup{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
+	h.PeerCheck = func(_ context.Context, caller string) (model.PeerCheck, error) {
+		return model.PeerCheck{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
 	}
 	handle(t, b, h)
-	if got, err := a.Client().Checkup(ctx, "db2"); err != nil || got.Release != "asked by db1" {
+	if got, err := a.Client().PeerCheck(ctx, "db2"); err != nil || got.Release != "asked by db1" {
 		t.Errorf("checkup %+v, %v", got, err)
 	}
-	h.Checkup = func(context.Context, string) (model.Checkup, error) { return model.Checkup{}, errors.New("no") }
+	h.PeerCheck = func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, errors.New("no") }
 	handle(t, b, h)
-	if _, err := a.Client().Checkup(ctx, "db2"); err == nil || errors.Is(err, model.ErrOlder) {
+	if _, err := a.Client().PeerCheck(ctx, "db2"); err == nil || errors.Is(err, model.ErrOlderRelease) {
 		t.Errorf("one that fails: %v", err)
 	}
 	b.api.http.Handler = http.NotFoundHandler()
 	a.Client().byNode.CloseIdleConnections()
-	if _, err := a.Client().Checkup(ctx, "db2"); !errors.Is(err, model.ErrOlder) {
+	if _, err := a.Client().PeerCheck(ctx, "db2"); !errors.Is(err, model.ErrOlderRelease) {
 		t.Errorf("one of an older release: %v", err)
 	}
 }
@@ -43,10 +43,10 @@ func TestReach(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("db1"), c.port("db2")
 	ctx := within(t)
-	if way := a.Client().Reach(ctx, "db2", b.Address()); way.Err != "" || !way.Open || way.Address != b.Address() {
+	if way := a.Client().CheckPort(ctx, "db2", b.Address()); way.Err != "" || !way.Connected || way.Address != b.Address() {
 		t.Errorf("there: %+v", way)
 	}
-	if way := a.Client().Reach(ctx, "db3", b.Address()); way.Err == "" || !way.Open {
+	if way := a.Client().CheckPort(ctx, "db3", b.Address()); way.Err == "" || !way.Connected {
 		t.Errorf("another node answers: %+v", way)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -54,7 +54,7 @@ func TestReach(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = l.Close()
-	if way := a.Client().Reach(ctx, "db2", l.Addr().String()); way.Err == "" || way.Open {
+	if way := a.Client().CheckPort(ctx, "db2", l.Addr().String()); way.Err == "" || way.Connected {
 		t.Errorf("nobody listens: %+v", way)
 	}
 }

@@ -36,13 +36,13 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 
 // Addr is the address that the port advertises, as it stands in raft's
 // configuration: a name is kept as a name.
-func (l *RaftLayer) Addr() net.Addr { return advertised(l.port.advertise) }
+func (l *RaftLayer) Addr() net.Addr { return advertisedAddr(l.port.advertise) }
 
 // raftConn is a connection of raft's.
 type raftConn struct {
 	*tls.Conn
-	port    *Port  // where the other end has dialled
-	who     bearer // that is
+	port    *Port      // where the other end has dialled
+	who     certHolder // that is
 	earlier bool
 }
 
@@ -68,8 +68,8 @@ func (c *raftConn) Read(b []byte) (int, error) {
 // a peer that reads no more.
 func (c *raftConn) Close() error { return abort(c.Conn) }
 
-// advertised is a host:port that may hold a name.
-type advertised string
+// advertisedAddr is a host:port that may hold a name.
+type advertisedAddr string
 
-func (advertised) Network() string  { return "tcp" }
-func (a advertised) String() string { return string(a) }
+func (advertisedAddr) Network() string  { return "tcp" }
+func (a advertisedAddr) String() string { return string(a) }

@@ -15,15 +15,15 @@ const (
 	maxRecord = 5 + 16<<10 + 256
 )
 
-// wire is the connection beneath TLS, whose records hold 16 KiB at most. One
+// batchingConn is the connection beneath TLS, whose records hold 16 KiB at most. One
 // that carries a copy is widened: it reads many records at once, and the
 // records of one write leave together. Most of what the encryption of a copy
 // costs is system calls.
-type wire struct {
+type batchingConn struct {
 	net.Conn
 	in *bufio.Reader // nil until widened
 	// Once the handshake is over: who is at the other end, and who trusts it.
-	other bearer
+	other certHolder
 	own   *identity
 
 	mu     sync.Mutex
@@ -32,16 +32,16 @@ type wire struct {
 }
 
 // wireOf is the wire beneath a connection of this package.
-func wireOf(c *tls.Conn) *wire {
-	w, _ := c.NetConn().(*wire) // every connection of a Port has one
+func wireOf(c *tls.Conn) *batchingConn {
+	w, _ := c.NetConn().(*batchingConn) // every connection of a Port has one
 	return w
 }
 
 // widen is called before the connection carries a stream, by its only user.
-func (w *wire) widen() { w.in = bufio.NewReaderSize(w.Conn, wireBuffer) }
+func (w *batchingConn) widen() { w.in = bufio.NewReaderSize(w.Conn, wireBuffer) }
 
 // Read ends with the trust in the other end, also where it has waited since before that.
-func (w *wire) Read(b []byte) (n int, err error) {
+func (w *batchingConn) Read(b []byte) (n int, err error) {
 	if w.in != nil {
 		n, err = w.in.Read(b)
 	} else {
@@ -53,7 +53,7 @@ func (w *wire) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-func (w *wire) distrusted() error {
+func (w *batchingConn) distrusted() error {
 	if w.own == nil {
 		return nil
 	}
@@ -61,10 +61,10 @@ func (w *wire) distrusted() error {
 }
 
 // ready says that the next record is here as a whole. It belongs to the reader.
-func (w *wire) ready() bool { return w.in != nil && w.in.Buffered() >= maxRecord }
+func (w *batchingConn) ready() bool { return w.in != nil && w.in.Buffered() >= maxRecord }
 
 // Write keeps the records of a gather for its end.
-func (w *wire) Write(b []byte) (int, error) {
+func (w *batchingConn) Write(b []byte) (int, error) {
 	if no := w.distrusted(); no != nil {
 		return 0, no
 	}
@@ -79,7 +79,7 @@ func (w *wire) Write(b []byte) (int, error) {
 
 // gather sends what write writes in one piece. TLS numbers its records as it
 // writes them, and here they stay in that order.
-func (w *wire) gather(write func() (int, error)) (int, error) {
+func (w *batchingConn) gather(write func() (int, error)) (int, error) {
 	w.mu.Lock()
 	w.corked = true
 	w.mu.Unlock()
@@ -90,7 +90,7 @@ func (w *wire) gather(write func() (int, error)) (int, error) {
 	return n, err
 }
 
-func (w *wire) flush() error {
+func (w *batchingConn) flush() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.corked = false

@@ -22,7 +22,7 @@ func (c *counted) Write(b []byte) (int, error) { c.writes++; return c.Conn.Write
 func TestWireGathers(t *testing.T) {
 	a, b := net.Pipe()
 	from, to := &counted{Conn: a}, &counted{Conn: b}
-	sender, receiver := &wire{Conn: from}, &wire{Conn: to}
+	sender, receiver := &batchingConn{Conn: from}, &batchingConn{Conn: to}
 	receiver.widen()
 	sent := make([]byte, 5*maxRecord)
 	_, _ = rand.Read(sent)

@@ -21,8 +21,8 @@ const (
 	renewPath    = "/v1/renew"
 )
 
-// asking is what goes with all but the first.
-type asking struct {
+// roleChangeArgs is what goes with all but the first.
+type roleChangeArgs struct {
 	Next     string        `json:"next,omitempty"`
 	From     string        `json:"from,omitempty"`
 	Epoch    uint64        `json:"epoch,omitempty"`
@@ -30,44 +30,44 @@ type asking struct {
 	Within   time.Duration `json:"within,omitempty"`
 }
 
-// party is a node's sidecar over its port.
-type party struct {
+// remotePeer is a node's sidecar over its port.
+type remotePeer struct {
 	c    *Client
 	node string
 }
 
-// Party is the named node's sidecar, for a switch.
-func (c *Client) Party(node string) model.Party { return party{c, node} }
+// Peer is the named node's sidecar, for a switch.
+func (c *Client) Peer(node string) model.Peer { return remotePeer{c, node} }
 
-func (p party) Switch(ctx context.Context, o model.SwitchOrder) (model.Switched, error) {
-	return question[model.Switched]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
+func (p remotePeer) Switchover(ctx context.Context, o model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	return rpc[model.SwitchoverResult]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
 }
 
-func (p party) Standing(ctx context.Context, next string) (model.Standing, error) {
-	return question[model.Standing]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, asking{Next: next})
+func (p remotePeer) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {
+	return rpc[model.SwitchoverStatus]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, roleChangeArgs{Next: next})
 }
 
-func (p party) Await(ctx context.Context, position string, within time.Duration) error {
-	_, err := question[bool]{path: awaitPath, what: "to catch up", whole: func(has bool) bool { return has }}.ask(ctx, p.c, p.node, asking{Position: position, Within: within})
+func (p remotePeer) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
+	_, err := rpc[bool]{path: awaitPath, what: "to catch up", whole: func(has bool) bool { return has }}.ask(ctx, p.c, p.node, roleChangeArgs{Position: position, Within: within})
 	return err
 }
 
-func (p party) Move(ctx context.Context) (time.Duration, error) {
-	return question[time.Duration]{path: movePath, what: "to apply the change of primary"}.ask(ctx, p.c, p.node, asking{})
+func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
+	return rpc[time.Duration]{path: movePath, what: "to apply the change of primary"}.ask(ctx, p.c, p.node, roleChangeArgs{})
 }
 
-func (p party) Testify(ctx context.Context) (model.Testimony, error) {
-	return question[model.Testimony]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
+func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
+	return rpc[model.FailoverStatus]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
 }
 
-func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
-	_, err := question[bool]{path: fetchPath, what: "to fetch transactions from " + from}.ask(ctx, p.c, p.node, asking{Epoch: epoch, From: from})
+func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
+	_, err := rpc[bool]{path: fetchPath, what: "to fetch transactions from " + from}.ask(ctx, p.c, p.node, roleChangeArgs{Epoch: epoch, From: from})
 	return err
 }
 
 // Renew asks a node for the primary's lease. It goes by the address, as not every asker has gossip:
 // who agrees says his name.
-func (c *Client) Renew(ctx context.Context, node, address string, r model.Renewal) error {
+func (c *Client) Renew(ctx context.Context, node, address string, r model.LeaseRenewal) error {
 	body, err := json.Marshal(r)
 	if err == nil {
 		body, err = c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)

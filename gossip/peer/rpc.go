@@ -12,24 +12,26 @@ import (
 	"resilver/watchdog/state"
 )
 
-// answering makes the answer to one question: bytes as they are, all else as JSON.
-type answering func(ctx context.Context, h *Handlers, r *http.Request) (any, error)
+// rpcHandler makes the answer to one question: bytes as they are, all else as JSON.
+type rpcHandler func(ctx context.Context, h *Handlers, r *http.Request) (any, error)
 
 // routes are the questions that a node answers; streams are in tunnel.go.
-var routes = map[string]answering{
+var routes = map[string]rpcHandler{
 	"GET " + statePath:   func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.State(ctx, caller(r)) },
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
 	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
 	"GET /v1/config":     func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
 	"GET " + secretsPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Secrets(), nil },
-	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Checkup(ctx, caller(r)) },
+	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
+		return h.PeerCheck(ctx, caller(r))
+	},
 	"GET " + structurePath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		is, err := h.Structure(ctx)
 		return structureOf(is), err
 	},
 	"GET /v1/objects": func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		list, err := h.Objects(ctx)
-		return inventory{list}, err
+		return objectsResponse{list}, err
 	},
 	"POST /v1/lease": func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		body, err := io.ReadAll(r.Body)
@@ -38,42 +40,44 @@ var routes = map[string]answering{
 		}
 		return h.Lease(ctx, caller(r), body)
 	},
-	"POST /v1/gtid-subtract": reading(func(ctx context.Context, h *Handlers, caller string, q subtraction) (any, error) {
+	"POST /v1/gtid-subtract": reading(func(ctx context.Context, h *Handlers, caller string, q gtidSubtractRequest) (any, error) {
 		result, err := h.GTIDSubtract(ctx, q.A, q.B)
-		return computed{&result}, err
+		return gtidResponse{&result}, err
 	}),
-	"POST /v1/gtid-beyond": reading(func(ctx context.Context, h *Handlers, caller string, q comparison) (any, error) {
-		result, err := h.GTIDBeyond(ctx, q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
-		return computed{&result}, err
+	"POST /v1/gtid-beyond": reading(func(ctx context.Context, h *Handlers, caller string, q errantGTIDsRequest) (any, error) {
+		result, err := h.ErrantGTIDs(ctx, q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
+		return gtidResponse{&result}, err
 	}),
-	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q model.ChecksumOrder) (any, error) {
+	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q model.ChecksumRequest) (any, error) {
 		return h.Checksums(ctx, caller, q)
 	}),
-	"POST /v1/origin": reading(func(ctx context.Context, h *Handlers, caller string, q model.Origin) (any, error) {
+	"POST /v1/origin": reading(func(ctx context.Context, h *Handlers, caller string, q model.TransactionOrigin) (any, error) {
 		return h.Origin(ctx, q.GTID)
 	}),
-	"POST " + switchPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.SwitchOrder) (any, error) {
-		return h.Party.Switch(ctx, q)
+	"POST " + switchPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.SwitchoverRequest) (any, error) {
+		return h.Peer.Switchover(ctx, q)
 	}),
-	"POST " + standingPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
-		return h.Party.Standing(ctx, q.Next)
+	"POST " + standingPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
+		return h.Peer.SwitchoverStatus(ctx, q.Next)
 	}),
-	"POST " + awaitPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
-		return true, h.Party.Await(ctx, q.Position, q.Within)
+	"POST " + awaitPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
+		return true, h.Peer.WaitForPosition(ctx, q.Position, q.Within)
 	}),
-	"POST " + movePath:   func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Move(ctx) },
-	"GET " + testifyPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Party.Testify(ctx) },
-	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q asking) (any, error) {
-		return true, h.Party.Fetch(ctx, q.Epoch, q.From)
+	"POST " + movePath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Peer.Reconcile(ctx) },
+	"GET " + testifyPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.Peer.FailoverStatus(ctx)
+	},
+	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
+		return true, h.Peer.CatchUpFrom(ctx, q.Epoch, q.From)
 	}),
-	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q model.Renewal) (any, error) {
+	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q model.LeaseRenewal) (any, error) {
 		node, err := h.Renew(caller, q)
 		return []byte(node), err
 	}),
 }
 
 // reading is for questions that are asked in JSON.
-func reading[Q any](answer func(ctx context.Context, h *Handlers, caller string, q Q) (any, error)) answering {
+func reading[Q any](answer func(ctx context.Context, h *Handlers, caller string, q Q) (any, error)) rpcHandler {
 	return func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		var q Q
 		if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
@@ -83,8 +87,8 @@ func reading[Q any](answer func(ctx context.Context, h *Handlers, caller string,
 	}
 }
 
-// question is one that a node is asked, whose answer is an A.
-type question[A any] struct {
+// rpc is one that a node is asked, whose answer is an A.
+type rpc[A any] struct {
 	path string
 	what string // is asked, for errors
 	// whole says that an answer has what every one has; nil: there is no such thing.
@@ -92,8 +96,8 @@ type question[A any] struct {
 }
 
 // ask asks the named node; given is what goes with the question, nil for nothing. The error is
-// watchdog.ErrOlder where the node's sidecar does not know the question.
-func (q question[A]) ask(ctx context.Context, c *Client, node string, given any) (answer A, err error) {
+// watchdog.ErrOlderRelease where the node's sidecar does not know the question.
+func (q rpc[A]) ask(ctx context.Context, c *Client, node string, given any) (answer A, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if given != nil {
 		method = http.MethodPost
@@ -109,7 +113,7 @@ func (q question[A]) ask(ctx context.Context, c *Client, node string, given any)
 		err = errors.New("the response is incomplete")
 	}
 	if no, is := errors.AsType[*RemoteError](err); is && no.Status == http.StatusNotFound {
-		err = model.ErrOlder
+		err = model.ErrOlderRelease
 	}
 	if err != nil {
 		return *new(A), fmt.Errorf("ask %s %s: %w", node, q.what, err)
@@ -119,64 +123,64 @@ func (q question[A]) ask(ctx context.Context, c *Client, node string, given any)
 
 // State asks the named node to probe its mysqld now (watchdog.Peers).
 func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
-	return question[model.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
+	return rpc[model.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
 }
 
 // Account asks the named node by which account its server replicates. Neither the answer nor
 // an error of it may be logged.
-func (c *Client) Account(ctx context.Context, node string) (model.Account, error) {
-	return question[model.Account]{path: "/v1/account", what: "for its replication account"}.ask(ctx, c, node, nil)
+func (c *Client) Account(ctx context.Context, node string) (model.ReplicationAccount, error) {
+	return rpc[model.ReplicationAccount]{path: "/v1/account", what: "for its replication account"}.ask(ctx, c, node, nil)
 }
 
 // Config asks the named node for the keys that can be set for all nodes.
 func (c *Client) Config(ctx context.Context, node string) (model.Settings, error) {
-	return question[model.Settings]{path: "/v1/config", what: "for its configuration"}.ask(ctx, c, node, nil)
+	return rpc[model.Settings]{path: "/v1/config", what: "for its configuration"}.ask(ctx, c, node, nil)
 }
 
-// Checkup asks the named node how it sees the way back, and what its server is set to.
-func (c *Client) Checkup(ctx context.Context, node string) (model.Checkup, error) {
-	return question[model.Checkup]{checkupPath, "for its doctor checks",
-		func(a model.Checkup) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
+// PeerCheck asks the named node how it sees the way back, and what its server is set to.
+func (c *Client) PeerCheck(ctx context.Context, node string) (model.PeerCheck, error) {
+	return rpc[model.PeerCheck]{checkupPath, "for its doctor checks",
+		func(a model.PeerCheck) bool { return !a.Time.IsZero() }}.ask(ctx, c, node, nil)
 }
 
 // Login has the named node log in at this one's server as a replica of it would; nil where
 // there is no call for that.
-func (c *Client) Login(ctx context.Context, node string) (*model.Login, error) {
-	return question[*model.Login]{path: "/v1/login", what: "to test its replication login"}.ask(ctx, c, node, nil)
+func (c *Client) Login(ctx context.Context, node string) (*model.LoginResult, error) {
+	return rpc[*model.LoginResult]{path: "/v1/login", what: "to test its replication login"}.ask(ctx, c, node, nil)
 }
 
-// inventory is what was made by SQL.
-type inventory struct {
+// objectsResponse is what was made by SQL.
+type objectsResponse struct {
 	Objects []string `json:"objects"`
 }
 
 // Objects asks the named node for what was made by SQL there (watchdog.Peers).
 func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
-	out, err := question[inventory]{"/v1/objects", "for its objects",
-		func(a inventory) bool { return len(a.Objects) > 0 }}.ask(ctx, c, node, nil) // there is always one
+	out, err := rpc[objectsResponse]{"/v1/objects", "for its objects",
+		func(a objectsResponse) bool { return len(a.Objects) > 0 }}.ask(ctx, c, node, nil) // there is always one
 	return out.Objects, err
 }
 
 // Origin asks the named node when a transaction was made that is in its binary logs. Where
 // it is not, the answer is the first one there of the same server.
-func (c *Client) Origin(ctx context.Context, node, gtid string) (model.Origin, error) {
-	return question[model.Origin]{path: "/v1/origin", what: "when " + gtid + " was committed"}.ask(ctx, c, node, model.Origin{GTID: gtid})
+func (c *Client) Origin(ctx context.Context, node, gtid string) (model.TransactionOrigin, error) {
+	return rpc[model.TransactionOrigin]{path: "/v1/origin", what: "when " + gtid + " was committed"}.ask(ctx, c, node, model.TransactionOrigin{GTID: gtid})
 }
 
 // Checksums asks the named node for checksums of its tables, under the lease.
-func (c *Client) Checksums(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
-	return question[model.Checksums]{"/v1/checksums", "for checksums",
-		func(a model.Checksums) bool { return order.Tables || a.Position != "" }}.ask(ctx, c, node, order)
+func (c *Client) Checksums(ctx context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
+	return rpc[model.Checksums]{"/v1/checksums", "for checksums",
+		func(a model.Checksums) bool { return order.ListTables || a.Position != "" }}.ask(ctx, c, node, order)
 }
 
-// subtraction asks for a - b.
-type subtraction struct {
+// gtidSubtractRequest asks for a - b.
+type gtidSubtractRequest struct {
 	A string `json:"a,omitempty"`
 	B string `json:"b,omitempty"`
 }
 
-// comparison asks what of a set the primary does not have.
-type comparison struct {
+// errantGTIDsRequest asks what of a set the primary does not have.
+type errantGTIDsRequest struct {
 	Set        string `json:"set,omitempty"`
 	ServerID   uint32 `json:"server_id,omitempty"`
 	Executed   string `json:"executed,omitempty"`   // of the primary
@@ -184,14 +188,14 @@ type comparison struct {
 	PrimaryID  uint32 `json:"primary_id,omitempty"` // its server_id
 }
 
-// computed is the GTID set that answers these.
-type computed struct {
+// gtidResponse is the GTID set that answers these.
+type gtidResponse struct {
 	Result *string `json:"result"`
 }
 
 // compute asks for a GTID set. An answer without one is never taken for no difference.
 func (c *Client) compute(ctx context.Context, node, path, what string, given any) (string, error) {
-	out, err := question[computed]{path, what, func(a computed) bool { return a.Result != nil }}.ask(ctx, c, node, given)
+	out, err := rpc[gtidResponse]{path, what, func(a gtidResponse) bool { return a.Result != nil }}.ask(ctx, c, node, given)
 	if err != nil {
 		return "", err
 	}
@@ -200,11 +204,11 @@ func (c *Client) compute(ctx context.Context, node, path, what string, given any
 
 // GTIDSubtract asks the named node's server for a minus b (watchdog.Peers).
 func (c *Client) GTIDSubtract(ctx context.Context, node, a, b string) (string, error) {
-	return c.compute(ctx, node, "/v1/gtid-subtract", "to subtract GTID sets", subtraction{a, b})
+	return c.compute(ctx, node, "/v1/gtid-subtract", "to subtract GTID sets", gtidSubtractRequest{a, b})
 }
 
-// GTIDBeyond asks the named node's server for the errant rule (watchdog.Peers).
-func (c *Client) GTIDBeyond(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
+// ErrantGTIDs asks the named node's server for the errant rule (watchdog.Peers).
+func (c *Client) ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
 	return c.compute(ctx, node, "/v1/gtid-beyond", "to compare with the primary's GTID set",
-		comparison{Set: set, ServerID: id, Executed: primary.Logged(), Replicated: primary.Replicated, PrimaryID: primary.ServerID})
+		errantGTIDsRequest{Set: set, ServerID: id, Executed: primary.Logged(), Replicated: primary.Replicated, PrimaryID: primary.ServerID})
 }

@@ -21,41 +21,41 @@ func allowed(path string) (time.Duration, int64) {
 	return answerTimeout, maxAnswer
 }
 
-// structure is a watchdog.Structure on the wire.
-type structure struct {
-	Flavor        string    `json:"flavor"`
-	VersionNumber int       `json:"version_number"`
-	ServerID      uint32    `json:"server_id"`
-	Executed      string    `json:"executed"`
-	Logged        []string  `json:"logged,omitempty"`
-	Unlogged      []string  `json:"unlogged,omitempty"`
-	Defined       []defined `json:"defined"`
+// schemaResponse is a watchdog.Structure on the wire.
+type schemaResponse struct {
+	Flavor        string       `json:"flavor"`
+	VersionNumber int          `json:"version_number"`
+	ServerID      uint32       `json:"server_id"`
+	Executed      string       `json:"executed"`
+	Logged        []string     `json:"logged,omitempty"`
+	Unlogged      []string     `json:"unlogged,omitempty"`
+	Defined       []objectHash `json:"defined"`
 }
 
-type defined struct {
-	model.Definition
+type objectHash struct {
+	model.SchemaObject
 	Hash string `json:"h"`
 }
 
-func structureOf(is model.Structure) structure {
-	out := structure{is.Flavor, is.VersionNumber, is.ServerID, is.Executed, is.Logged, is.Unlogged, make([]defined, 0, len(is.Defined))}
-	for d, hash := range is.Defined {
-		out.Defined = append(out.Defined, defined{d, hash})
+func structureOf(is model.SchemaSnapshot) schemaResponse {
+	out := schemaResponse{is.Flavor, is.VersionNumber, is.ServerID, is.Executed, is.BinlogDoDB, is.BinlogIgnoreDB, make([]objectHash, 0, len(is.Hashes))}
+	for d, hash := range is.Hashes {
+		out.Defined = append(out.Defined, objectHash{d, hash})
 	}
 	return out
 }
 
 // Structure asks the named node how all that was made by SQL there is defined
 // (watchdog.Peers).
-func (c *Client) Structure(ctx context.Context, node string) (model.Structure, error) {
-	is, err := question[structure]{structurePath, "for its schema", func(a structure) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
+func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
+	is, err := rpc[schemaResponse]{structurePath, "for its schema", func(a schemaResponse) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
 	if err != nil {
-		return model.Structure{}, err
+		return model.SchemaSnapshot{}, err
 	}
-	out := model.Structure{Flavor: is.Flavor, VersionNumber: is.VersionNumber, ServerID: is.ServerID, Executed: is.Executed, Logged: is.Logged, Unlogged: is.Unlogged,
-		Defined: make(map[model.Definition]string, len(is.Defined))}
+	out := model.SchemaSnapshot{Flavor: is.Flavor, VersionNumber: is.VersionNumber, ServerID: is.ServerID, Executed: is.Executed, BinlogDoDB: is.Logged, BinlogIgnoreDB: is.Unlogged,
+		Hashes: make(map[model.SchemaObject]string, len(is.Defined))}
 	for _, d := range is.Defined {
-		out.Defined[d.Definition] = d.Hash
+		out.Hashes[d.SchemaObject] = d.Hash
 	}
 	return out, nil
 }

@@ -13,32 +13,32 @@ import (
 
 const secretsPath = "/v1/secrets"
 
-// Shown is what the sidecar at an address has shown of its secrets.
-type Shown struct {
+// SecretsResult is what the sidecar at an address has shown of its secrets.
+type SecretsResult struct {
 	// Node is whom its certificate names; empty where none of this cluster's name was shown.
 	Node string
-	// Authority is the fingerprint of the one that vouches for it. Empty: none that is trusted
+	// CAFingerprint is the fingerprint of the one that vouches for it. Empty: none that is trusted
 	// here does, and the name is a mere claim.
-	Authority string
-	// Says is nil where it refuses this node's certificate, or does not know the question.
-	Says *model.Secrets
+	CAFingerprint string
+	// Reported is nil where it refuses this node's certificate, or does not know the question.
+	Reported *model.Secrets
 }
 
 // Secrets asks whoever is at a peer address. That takes a new connection: its certificate says
 // which secret it uses now, also where it lets this node in no further.
-func (c *Client) Secrets(ctx context.Context, address string) Shown {
+func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
 		if cluster, node, _ := names(unknown.Cert); cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
-			return Shown{Node: node}
+			return SecretsResult{Node: node}
 		}
 	}
 	if err != nil {
-		return Shown{}
+		return SecretsResult{}
 	}
 	defer func() { _ = conn.Close() }()
 	other := wireOf(conn).other
-	shown := Shown{Node: other.node, Authority: other.authority}
+	shown := SecretsResult{Node: other.node, CAFingerprint: other.authority}
 	resp, err := askOnce(ctx, conn, http.MethodGet, other.node+secretsPath)
 	if err != nil {
 		return shown
@@ -46,7 +46,7 @@ func (c *Client) Secrets(ctx context.Context, address string) Shown {
 	defer func() { _ = resp.Body.Close() }()
 	var says model.Secrets
 	if resp.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&says) == nil && len(says.Valid) > 0 {
-		shown.Says = &says
+		shown.Reported = &says
 	}
 	return shown
 }

@@ -31,29 +31,29 @@ const (
 type Handlers struct {
 	State        func(ctx context.Context, caller string) (model.PeerState, error)
 	Objects      func(ctx context.Context) ([]string, error)
-	Structure    func(ctx context.Context) (model.Structure, error)
+	Structure    func(ctx context.Context) (model.SchemaSnapshot, error)
 	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
-	// GTIDBeyond is the errant rule, see watchdog.Peers; of primary only the
+	// ErrantGTIDs is the errant rule, see watchdog.Peers; of primary only the
 	// sets and the server_id are given.
-	GTIDBeyond func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	Lease      func(ctx context.Context, caller string, body []byte) ([]byte, error)
-	Checkup    func(ctx context.Context, caller string) (model.Checkup, error)
+	ErrantGTIDs func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	Lease       func(ctx context.Context, caller string, body []byte) ([]byte, error)
+	PeerCheck   func(ctx context.Context, caller string) (model.PeerCheck, error)
 	// Login tries the replication account at the caller's server; nil: there is no call for that.
-	Login func(ctx context.Context, caller string) (*model.Login, error)
+	Login func(ctx context.Context, caller string) (*model.LoginResult, error)
 	// Checksums reads this node's tables for the lease's holder.
-	Checksums func(ctx context.Context, caller string, order model.ChecksumOrder) (model.Checksums, error)
+	Checksums func(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error)
 	// Account is by which account this node's server replicates.
-	Account func(ctx context.Context) (model.Account, error)
+	Account func(ctx context.Context) (model.ReplicationAccount, error)
 	// Config are this node's keys that can be set for all.
 	Config func(ctx context.Context) (model.Settings, error)
 	// Secrets are those that this node's keys are made of; none outside containers.
 	Secrets func() model.Secrets
 	// Origin finds a transaction in this node's binary logs.
-	Origin func(ctx context.Context, gtid string) (model.Origin, error)
-	// Party does this node's part in a switch.
-	Party model.Party
+	Origin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
+	// Peer does this node's part in a switch.
+	Peer model.Peer
 	// Renew gives the primary more time, and this node's name.
-	Renew func(caller string, r model.Renewal) (node string, err error)
+	Renew func(caller string, r model.LeaseRenewal) (node string, err error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it
 	// returns is given the opened tunnel, and closes it; its context ends with
 	// the port, and its error is logged.
@@ -86,7 +86,7 @@ func newAPIServer(ctx context.Context, log *slog.Logger, streaming func() (end f
 	for route, answer := range routes {
 		mux.HandleFunc(route, s.bounded(answer))
 	}
-	for _, u := range []upgrading{tunnelling, backingUp} {
+	for _, u := range []streamKind{tunnelling, backingUp} {
 		mux.HandleFunc("GET "+u.path, func(w http.ResponseWriter, r *http.Request) { s.upgrade(w, r, u) })
 	}
 	s.http = &http.Server{
@@ -114,7 +114,7 @@ type callerKey struct{}
 
 // caller is the name in the certificate behind a request.
 func caller(r *http.Request) string {
-	who, _ := r.Context().Value(callerKey{}).(bearer)
+	who, _ := r.Context().Value(callerKey{}).(certHolder)
 	return who.node
 }
 
@@ -156,7 +156,7 @@ func (s *apiServer) leave() {
 
 // bounded runs a handler with a deadline and turns its answer, or its error,
 // into HTTP.
-func (s *apiServer) bounded(question answering) http.HandlerFunc {
+func (s *apiServer) bounded(question rpcHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.enter() {
 			s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))

@@ -26,7 +26,7 @@ func TestStreamingIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.AdmitBy(c)
+		p.SetMembership(c)
 		c.call(node, p.Address())
 		ports[node] = p
 	}

@@ -46,18 +46,18 @@ type BackupRequest struct {
 // maxParallel bounds what a request may ask for.
 const maxParallel = 1024
 
-// upgrading is one kind of byte stream beside the API.
-type upgrading struct {
+// streamKind is one kind of byte stream beside the API.
+type streamKind struct {
 	path, protocol string
 	admit          func(ctx context.Context, h *Handlers, r *http.Request, lease TunnelRequest) (Serve, error)
 }
 
-var tunnelling = upgrading{tunnelPath, tunnelProtocol,
+var tunnelling = streamKind{tunnelPath, tunnelProtocol,
 	func(ctx context.Context, h *Handlers, _ *http.Request, lease TunnelRequest) (Serve, error) {
 		return h.Tunnel(ctx, lease)
 	}}
 
-var backingUp = upgrading{backupPath, backupProtocol,
+var backingUp = streamKind{backupPath, backupProtocol,
 	func(ctx context.Context, h *Handlers, r *http.Request, lease TunnelRequest) (Serve, error) {
 		parallel, err := strconv.Atoi(r.Header.Get(headerParallel))
 		tool := r.Header.Get(headerTool)
@@ -68,7 +68,7 @@ var backingUp = upgrading{backupPath, backupProtocol,
 	}}
 
 // upgrade answers a request to upgrade: admitted first, then opened.
-func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u upgrading) {
+func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u streamKind) {
 	if !s.enter() {
 		s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 		return
@@ -95,7 +95,7 @@ func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u upgrading)
 	log.Info("stream closed", "error", serve(s.ctx, conn))
 }
 
-func (s *apiServer) admit(r *http.Request, u upgrading) (Serve, error) {
+func (s *apiServer) admit(r *http.Request, u streamKind) (Serve, error) {
 	handlers := s.handlers.Load()
 	if handlers == nil {
 		return nil, errNotReady
@@ -167,7 +167,7 @@ func leaseHeaders(clusterID string, token uint64) map[string]string {
 	return map[string]string{headerCluster: clusterID, headerToken: strconv.FormatUint(token, 10)}
 }
 
-func (c *Client) open(ctx context.Context, node string, u upgrading, headers map[string]string) (net.Conn, error) {
+func (c *Client) open(ctx context.Context, node string, u streamKind, headers map[string]string) (net.Conn, error) {
 	address, err := c.addressOf(node)
 	if err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (c *Client) open(ctx context.Context, node string, u upgrading, headers map
 }
 
 // ask asks for a stream and reads the answer; the connection has the deadline.
-func ask(conn net.Conn, head *bufio.Reader, node string, u upgrading, headers map[string]string) error {
+func ask(conn net.Conn, head *bufio.Reader, node string, u streamKind, headers map[string]string) error {
 	req, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+node+u.path, nil)
 	if err != nil {
 		return err
@@ -223,9 +223,9 @@ func ask(conn net.Conn, head *bufio.Reader, node string, u upgrading, headers ma
 
 // readProblem turns an answer that is an error into a *RemoteError.
 func readProblem(node string, resp *http.Response) error {
-	var p problem
+	var p errorBody
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&p); err != nil {
-		p = problem{}
+		p = errorBody{}
 	}
 	return remoteError(node, resp.StatusCode, p)
 }

@@ -23,15 +23,15 @@ const (
 type account struct {
 	seen        mysql.ReplicationAccount
 	hasPassword bool // as seen
-	own         pause
+	own         backoff
 
 	asked     time.Time
 	differing []string
-	others    pause
+	others    backoff
 }
 
 // look says whether the account in this server is as it is wanted.
-func (k *Keeper) look(ctx context.Context) (bool, error) {
+func (k *Reconciler) look(ctx context.Context) (bool, error) {
 	a := &k.work.account
 	now, err := k.o.Server.ReplicationAccount(ctx, k.o.User)
 	if err != nil {
@@ -43,7 +43,7 @@ func (k *Keeper) look(ctx context.Context) (bool, error) {
 			return false, err
 		}
 		a.seen, a.hasPassword = now, has
-		k.work.source = source{} // the source may answer otherwise now
+		k.work.source = sourcePasswordState{} // the source may answer otherwise now
 	}
 	return a.hasPassword && now.Replicates, nil
 }
@@ -61,22 +61,22 @@ func (a *account) fault() string {
 
 // keepAccount has the primary write the account where any node needs that, and says whether it
 // is right here afterwards.
-func (k *Keeper) keepAccount(ctx context.Context, right bool) (bool, error) {
-	var err error = waiting("waiting for the primary to update it")
+func (k *Reconciler) keepAccount(ctx context.Context, right bool) (bool, error) {
+	var err error = pendingError("waiting for the primary to update it")
 	if !right && k.o.Primary() {
 		right, err = k.mend(ctx)
 	}
 	if !right {
 		return false, fmt.Errorf("the account %s %s: %w", k.o.User, k.work.account.fault(), err)
 	}
-	k.work.account.own = pause{}
+	k.work.account.own = backoff{}
 	if !k.o.Primary() {
 		return true, nil
 	}
 	return true, k.mendOthers(ctx)
 }
 
-func (k *Keeper) mend(ctx context.Context) (right bool, err error) {
+func (k *Reconciler) mend(ctx context.Context) (right bool, err error) {
 	a := &k.work.account
 	if !a.own.over() {
 		return false, a.own.why
@@ -102,7 +102,7 @@ func (k *Keeper) mend(ctx context.Context) (right bool, err error) {
 	return right, err
 }
 
-func (k *Keeper) mendOthers(ctx context.Context) error {
+func (k *Reconciler) mendOthers(ctx context.Context) error {
 	a := &k.work.account
 	if time.Since(a.asked) < askPace {
 		return a.others.why
@@ -110,7 +110,7 @@ func (k *Keeper) mendOthers(ctx context.Context) error {
 	a.asked = time.Now()
 	differing := k.o.Differing(ctx)
 	if len(differing) == 0 || slices.ContainsFunc(differing, func(node string) bool { return !slices.Contains(a.differing, node) }) {
-		a.others = pause{}
+		a.others = backoff{}
 	}
 	if a.differing = differing; len(differing) == 0 || !a.others.over() {
 		return a.others.why
@@ -128,15 +128,15 @@ func (k *Keeper) mendOthers(ctx context.Context) error {
 	return nil
 }
 
-func (k *Keeper) mayWrite(ctx context.Context) error {
+func (k *Reconciler) mayWrite(ctx context.Context) error {
 	err := k.mayChange(ctx)
 	if err == nil && !k.o.Primary() { // that took a while
-		err = waiting("the server is no longer the primary")
+		err = pendingError("the server is no longer the primary")
 	}
 	return err
 }
 
-func (k *Keeper) write(ctx context.Context) error {
+func (k *Reconciler) write(ctx context.Context) error {
 	k.work.account.asked = time.Now() // the others need a moment for it
 	return k.o.Server.WriteReplicationAccount(ctx, k.o.User, k.work.want.Replication)
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // Passwords are those that are made of the cluster's secret; a zero one is not kept.
-type Passwords struct{ Own, Replication secret.Secret }
+type Passwords struct{ Sidecar, Replication secret.Secret }
 
 // Options say which accounts are kept, and who is asked before.
 type Options struct {
@@ -37,13 +37,13 @@ type Options struct {
 	Source   func(context.Context) (mysql.SourceConfig, error)
 	StateDir string
 	User     string // the replication account, at host '%'
-	// OwnFile has the password which the sidecar's account has in the server now, and is given
+	// SidecarPasswordFile has the password which the sidecar's account has in the server now, and is given
 	// at each start of it. It is empty where that account has none.
-	OwnFile string
-	// Wanted is cheap; what it returns changes when a secret is ended.
-	Wanted func() Passwords
-	// Agreed says that a majority has this node's secret. It is asked right before every change.
-	Agreed func(context.Context) bool
+	SidecarPasswordFile string
+	// Desired is cheap; what it returns changes when a secret is ended.
+	Desired func() Passwords
+	// SecretHasQuorum says that a majority has this node's secret. It is asked right before every change.
+	SecretHasQuorum func(context.Context) bool
 	// Primary says that this server is the primary, confirmed by a majority.
 	Primary func() bool
 	// Differing are the other nodes whose State has Differs. Only the primary asks.
@@ -61,12 +61,12 @@ type State struct {
 	Pending string
 }
 
-// Keeper keeps the accounts of one server.
-type Keeper struct {
+// Reconciler keeps the accounts of one server.
+type Reconciler struct {
 	o Options
 
 	// Of Run's loop alone.
-	work work
+	work rotationState
 	said string // the error that was logged last
 
 	mu    sync.Mutex
@@ -74,49 +74,49 @@ type Keeper struct {
 	of    *Passwords // those that state is about; nil before the first pass
 }
 
-// work is what passes remember, for as long as the same passwords are wanted.
-type work struct {
+// rotationState is what passes remember, for as long as the same passwords are wanted.
+type rotationState struct {
 	want    Passwords
 	account account
-	source  source
-	ending  ending
+	source  sourcePasswordState
+	ending  sessionCleanup
 }
 
 // New checks the options; it asks nobody.
-func New(o Options) (*Keeper, error) {
+func New(o Options) (*Reconciler, error) {
 	switch {
 	case o.Server == nil || o.Logger == nil:
 		return nil, errors.New("manage accounts: a server and a logger are required")
 	case o.StateDir == "":
 		return nil, errors.New("manage accounts: state_dir is required")
-	case o.Source == nil || o.Wanted == nil || o.Agreed == nil || o.Primary == nil || o.Differing == nil:
+	case o.Source == nil || o.Desired == nil || o.SecretHasQuorum == nil || o.Primary == nil || o.Differing == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
-	return &Keeper{o: o}, nil
+	return &Reconciler{o: o}, nil
 }
 
 // Run keeps them until ctx ends, and then returns nil.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *Reconciler) Run(ctx context.Context) error {
 	for {
 		pace := restPace
 		if k.pass(ctx).Pending != "" {
 			pace = busyPace
 		}
-		if retry.Wait(ctx, retry.Beat(pace)+afterLook) != nil {
+		if retry.Wait(ctx, retry.UntilNextTick(pace)+afterLook) != nil {
 			return nil
 		}
 	}
 }
 
-// waiting is why something is not done yet, where that is nothing to be logged.
-type waiting string
+// pendingError is why something is not done yet, where that is nothing to be logged.
+type pendingError string
 
-func (w waiting) Error() string { return string(w) }
+func (w pendingError) Error() string { return string(w) }
 
-func (k *Keeper) pass(ctx context.Context) State {
-	want := k.o.Wanted()
+func (k *Reconciler) pass(ctx context.Context) State {
+	want := k.o.Desired()
 	if want != k.work.want {
-		k.work = work{want: want}
+		k.work = rotationState{want: want}
 	}
 	var state State
 	var pending, failed []string
@@ -124,11 +124,11 @@ func (k *Keeper) pass(ctx context.Context) State {
 		if err == nil {
 			continue
 		}
-		if mysql.LacksRight(err) { // as a copy from a donor of an earlier release does
+		if mysql.IsPrivilegeError(err) { // as a copy from a donor of an earlier release does
 			err = fmt.Errorf("%w; restart the container, because the sidecar's account is granted its privileges when mysqld starts", err)
 		}
 		pending = append(pending, err.Error())
-		if _, waits := errors.AsType[waiting](err); !waits && !errors.Is(err, mysql.ErrDown) {
+		if _, waits := errors.AsType[pendingError](err); !waits && !errors.Is(err, mysql.ErrDown) {
 			failed = append(failed, err.Error())
 		}
 	}
@@ -143,7 +143,7 @@ func (k *Keeper) pass(ctx context.Context) State {
 }
 
 // keep does what can be done now, and returns why each of the rest is not.
-func (k *Keeper) keep(ctx context.Context, state *State) []error {
+func (k *Reconciler) keep(ctx context.Context, state *State) []error {
 	if k.work.want == (Passwords{}) {
 		return nil
 	}
@@ -152,7 +152,7 @@ func (k *Keeper) keep(ctx context.Context, state *State) []error {
 	}
 	sources, err := k.ready(ctx)
 	if err != nil {
-		k.work.source = source{} // it may come back with other data
+		k.work.source = sourcePasswordState{} // it may come back with other data
 		return []error{err}
 	}
 	if err := k.startStopped(ctx); err != nil {
@@ -172,50 +172,50 @@ func (k *Keeper) keep(ctx context.Context, state *State) []error {
 }
 
 // ready returns the server's sources, or why it is waited for.
-func (k *Keeper) ready(ctx context.Context) ([]state.SourceStatus, error) {
+func (k *Reconciler) ready(ctx context.Context) ([]state.SourceStatus, error) {
 	if err := k.noRebuild(); err != nil {
 		return nil, err
 	}
 	sources, err := k.o.Server.Sources(ctx)
 	if err != nil {
-		return nil, waiting("mysqld is unreachable: " + err.Error()) // which the probe logs
+		return nil, pendingError("mysqld is unreachable: " + err.Error()) // which the probe logs
 	}
 	if len(sources) > 0 || k.o.Primary() {
 		return sources, nil
 	}
 	executed, err := k.o.Server.Executed(ctx)
 	if err == nil && executed == "" {
-		err = waiting("the server is empty and will get its accounts when it is cloned")
+		err = pendingError("the server is empty and will get its accounts when it is cloned")
 	}
 	return nil, err
 }
 
-func (k *Keeper) noRebuild() error {
+func (k *Reconciler) noRebuild() error {
 	rebuild, err := journal.Load(k.o.StateDir)
 	if err == nil && rebuild != nil {
-		err = waiting("the node is being rebuilt")
+		err = pendingError("the node is being rebuilt")
 	}
 	return err
 }
 
 // mayChange is asked right before every change.
-func (k *Keeper) mayChange(ctx context.Context) error {
+func (k *Reconciler) mayChange(ctx context.Context) error {
 	switch {
-	case !k.o.Agreed(ctx):
-		return waiting("waiting for a quorum of nodes to confirm that they have the same cluster secret")
-	case k.o.Wanted() != k.work.want: // the majority's word was of another
-		return waiting("the cluster secret has just changed")
+	case !k.o.SecretHasQuorum(ctx):
+		return pendingError("waiting for a quorum of nodes to confirm that they have the same cluster secret")
+	case k.o.Desired() != k.work.want: // the majority's word was of another
+		return pendingError("the cluster secret has just changed")
 	}
 	return k.noRebuild()
 }
 
 // keepOwn changes the server first: until the file follows, Logins has both passwords.
-func (k *Keeper) keepOwn(ctx context.Context) error {
-	want := k.work.want.Own
+func (k *Reconciler) keepOwn(ctx context.Context) error {
+	want := k.work.want.Sidecar
 	if want.IsZero() {
 		return nil
 	}
-	if has, err := secret.FromFile(k.o.OwnFile); err == nil && has == want {
+	if has, err := secret.FromFile(k.o.SidecarPasswordFile); err == nil && has == want {
 		return nil
 	}
 	err := k.mayChange(ctx)
@@ -223,7 +223,7 @@ func (k *Keeper) keepOwn(ctx context.Context) error {
 		err = k.o.Server.SetOwnPassword(ctx, want)
 	}
 	if err == nil {
-		err = statedir.Save(k.o.OwnFile, []byte(want.Reveal()+"\n"))
+		err = statedir.Save(k.o.SidecarPasswordFile, []byte(want.Reveal()+"\n"))
 	}
 	if err != nil {
 		return fmt.Errorf("the password of the sidecar's account does not match the cluster secret: %w", err)
@@ -232,23 +232,23 @@ func (k *Keeper) keepOwn(ctx context.Context) error {
 	return nil
 }
 
-// Logins are the passwords of the sidecar's own account, to be tried in order: that of OwnFile,
+// CandidatePasswords are the passwords of the sidecar's own account, to be tried in order: that of SidecarPasswordFile,
 // and the wanted one where it is another. The server has that one first.
-func (k *Keeper) Logins() []secret.Secret {
+func (k *Reconciler) CandidatePasswords() []secret.Secret {
 	var logins []secret.Secret
-	has, err := secret.FromFile(k.o.OwnFile)
+	has, err := secret.FromFile(k.o.SidecarPasswordFile)
 	if err == nil {
 		logins = append(logins, has)
 	}
-	if want := k.o.Wanted().Own; !want.IsZero() && want != has {
+	if want := k.o.Desired().Sidecar; !want.IsZero() && want != has {
 		logins = append(logins, want)
 	}
 	return logins
 }
 
 // State may be asked at any time, and asks nobody.
-func (k *Keeper) State() State {
-	want := k.o.Wanted()
+func (k *Reconciler) State() State {
+	want := k.o.Desired()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.of == nil || *k.of != want {

@@ -15,9 +15,9 @@ import (
 // grace is how long replicas have to come back with a new password by themselves.
 const grace = 10 * time.Second
 
-// ending is how far the sessions are ended that may have logged in with an earlier password: a
+// sessionCleanup is how far the sessions are ended that may have logged in with an earlier password: a
 // node that was removed must not go on replicating over one.
-type ending struct {
+type sessionCleanup struct {
 	loaded bool
 	done   bool
 	since  time.Time // when the account was first seen with the wanted password
@@ -26,7 +26,7 @@ type ending struct {
 
 // endedPath has the digest of the password for which that was done last; an empty one while it is
 // under way, as the password before may be wanted again.
-func (k *Keeper) endedPath() string { return filepath.Join(k.o.StateDir, "sessions-ended.json") }
+func (k *Reconciler) endedPath() string { return filepath.Join(k.o.StateDir, "sessions-ended.json") }
 
 // digest gives nothing away: the password is as random as a key.
 func digest(password secret.Secret) string {
@@ -35,7 +35,7 @@ func digest(password secret.Secret) string {
 
 // load takes the password of the very first run for one that had none before it. A file that
 // cannot be read counts as that of another: a replica whose session is ended just logs in anew.
-func (e *ending) load(path string, want secret.Secret) error {
+func (e *sessionCleanup) load(path string, want secret.Secret) error {
 	if e.loaded || want.IsZero() {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (e *ending) load(path string, want secret.Secret) error {
 	return nil
 }
 
-func (k *Keeper) endSessions(ctx context.Context, accountRight bool) error {
+func (k *Reconciler) endSessions(ctx context.Context, accountRight bool) error {
 	e := &k.work.ending
 	if e.done {
 		return nil
@@ -66,7 +66,7 @@ func (k *Keeper) endSessions(ctx context.Context, accountRight bool) error {
 	return nil
 }
 
-func (k *Keeper) endOld(ctx context.Context, e *ending) error {
+func (k *Reconciler) endOld(ctx context.Context, e *sessionCleanup) error {
 	now, err := k.o.Server.SessionsOf(ctx, k.o.User)
 	if err != nil {
 		return err
@@ -80,12 +80,12 @@ func (k *Keeper) endOld(ctx context.Context, e *ending) error {
 	e.old = slices.DeleteFunc(e.old, func(id uint64) bool { return !slices.Contains(now, id) })
 	if len(e.old) > 0 {
 		if time.Since(e.since) < grace {
-			return waiting("waiting for replicas to reconnect with the new password")
+			return pendingError("waiting for replicas to reconnect with the new password")
 		}
 		if err := k.mayChange(ctx); err != nil {
 			return err
 		}
-		if err := k.o.Server.EndSessions(ctx, e.old); err != nil {
+		if err := k.o.Server.KillSessions(ctx, e.old); err != nil {
 			return err
 		}
 		k.o.Logger.Info("killed replication sessions that were opened before the password changed", "account", k.o.User, "sessions", len(e.old))

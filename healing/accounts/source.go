@@ -21,22 +21,22 @@ const (
 	longestSourcePause = 30 * time.Second
 )
 
-// source is what is known of the password that this replica has stored.
-type source struct {
+// sourcePasswordState is what is known of the password that this replica has stored.
+type sourcePasswordState struct {
 	// rightFor is the source for which the wanted one was seen stored. To read it takes several
 	// statements, and one that is changed to another shows by being refused.
 	rightFor string
 	failing  time.Time // since when the receiver has an error
-	pause    pause
+	pause    backoff
 }
 
 // keepSource gives a replica the wanted password. Its connection outlasts a change of the account,
 // so it goes on until the source is known to take the new one.
-func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, accountRight bool) error {
+func (k *Reconciler) keepSource(ctx context.Context, sources []state.SourceStatus, accountRight bool) error {
 	s := &k.work.source
 	i := slices.IndexFunc(sources, func(src state.SourceStatus) bool { return src.User == k.o.User })
-	if i < 0 || k.o.Primary() && sources[i].Halted() { // what a primary has left of its time as a replica
-		*s = source{}
+	if i < 0 || k.o.Primary() && sources[i].BothStopped() { // what a primary has left of its time as a replica
+		*s = sourcePasswordState{}
 		return nil
 	}
 	src := sources[i]
@@ -56,14 +56,14 @@ func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, a
 		receiver := state.SourceStatus{Receiver: src.Receiver}
 		switch {
 		case receiver.StoppedByOperator(time.Since(s.failing)):
-			err = waiting("an operator stopped the I/O thread")
+			err = pendingError("an operator stopped the I/O thread")
 		case !accountRight && !refused:
-			err = waiting("the password change has not replicated to it yet")
+			err = pendingError("the password change has not replicated to it yet")
 		case !s.pause.over():
 			err = s.pause.why
 		default:
 			err = k.store(ctx, c, src)
-			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, waiting("the correct password was set a moment ago")))
+			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, pendingError("the correct password was set a moment ago")))
 		}
 	}
 	if err != nil {
@@ -73,9 +73,9 @@ func (k *Keeper) keepSource(ctx context.Context, sources []state.SourceStatus, a
 	return nil
 }
 
-func (k *Keeper) store(ctx context.Context, c mysql.SourceConfig, src state.SourceStatus) error {
+func (k *Reconciler) store(ctx context.Context, c mysql.SourceConfig, src state.SourceStatus) error {
 	c.Password = k.work.want.Replication
-	if err := mysql.TryLogin(ctx, c); err != nil && !errors.Is(err, mysql.ErrUntried) {
+	if err := mysql.TryLogin(ctx, c); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
 		return err
 	}
 	if err := k.mayChange(ctx); err != nil {
@@ -91,10 +91,10 @@ func (k *Keeper) store(ctx context.Context, c mysql.SourceConfig, src state.Sour
 
 // stoppedPath is there while threads stand for a new password, and says whether the applier is
 // among those to be started again.
-func (k *Keeper) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
+func (k *Reconciler) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
 
 // startStopped starts what an earlier process has stopped: that would count as an operator's stop.
-func (k *Keeper) startStopped(ctx context.Context) error {
+func (k *Reconciler) startStopped(ctx context.Context) error {
 	var applier bool
 	there, err := statedir.Load(k.stoppedPath(), &applier)
 	if err == nil && !there {

@@ -23,27 +23,27 @@ import (
 // preflight asks every guard once more, now that the lease is held and the
 // donor reserved, and writes down what later steps must find unchanged.
 func (r *Rebuild) preflight(ctx context.Context) error {
-	if err := journal.KeepReserve(r.o.StateDir); err != nil {
+	if err := journal.ReserveSpace(r.o.StateDir); err != nil {
 		return err
 	}
-	r.survey.Forget()
-	err := r.ask(ctx, policy.UnderLease, allFacts)
+	r.survey.ResetCache()
+	err := r.ask(ctx, policy.AtPreflight, allFacts)
 	facts := r.facts
-	if err == nil && !r.j.Record.Drill() && !r.wanted() && facts.Down == nil && facts.Self.BothRun() {
-		err = endf(errCancelled, policy.RunsAgain)
+	if err == nil && !r.j.Record.IsDrill() && !r.wanted() && facts.Down == nil && facts.Self.BothThreadsRunning() {
+		err = endf(errCancelled, policy.ReasonReplicationResumed)
 	}
 	if err != nil {
 		return err
 	}
-	if r.place, err = datadir.PlaceFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
+	if r.place, err = datadir.StagingAreaFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
 		return err
 	}
 	err = r.note(func(j *journal.Journal) {
-		j.Live, j.Was, j.Staging = r.place.Live.Ref, r.place.Live, r.o.StagingDir
+		j.Live, j.DatadirInfo, j.StagingDir = r.place.Live.Ref, r.place.Live, r.o.StagingDir
 		j.UUID, j.Flavor, j.Primary = facts.Self.ServerUUID, facts.Self.Flavor, r.ownRole().Primary
-		j.Alone = j.Provision || j.Rejoin && len(facts.Self.Sources) == 0
+		j.NoSource = j.Provision || j.Rejoin && len(facts.Self.Sources) == 0
 	})
-	if err == nil && r.j.Rewind != nil {
+	if err == nil && r.j.Flashback != nil {
 		return r.howItRuns(ctx)
 	}
 	if err != nil || r.repairs { // which needs no more of all that
@@ -68,15 +68,15 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err := r.readExtensions(ctx, facts.Down != nil); err != nil {
 		return err
 	}
-	bare, err := swap.IsPlaceholder(service.HomeOf(r.place.Live.Path, r.j.Paths))
+	bare, err := swap.IsPlaceholder(service.DataHomeDir(r.place.Live.Path, r.j.Paths))
 	if err != nil {
 		return err
 	}
-	elsewhere, err := layout.Outside(r.place, r.j.Paths, layout.ChannelOf(facts.Self))
+	elsewhere, err := layout.ExternalDirs(r.place, r.j.Paths, layout.ChannelOf(facts.Self))
 	if err != nil {
 		return err
 	}
-	if err := r.note(func(j *journal.Journal) { j.Scattered = scatteredAt(facts, j.Record.Donor) }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.ExternalTablespaces = scatteredAt(facts, j.Record.Donor) }); err != nil {
 		return err
 	}
 	if err := r.comparable(ctx, r.j.Source); err != nil {
@@ -85,7 +85,7 @@ func (r *Rebuild) beforeCopy(ctx context.Context) error {
 	if err := r.lookFirst(ctx); err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.Outside, j.Bare = elsewhere, bare })
+	return r.note(func(j *journal.Journal) { j.ExternalDirs, j.Wiped = elsewhere, bare })
 }
 
 // nextSource notes what the replica is attached with: the primary and its account where it does not
@@ -107,25 +107,25 @@ func (r *Rebuild) nextSource(ctx context.Context, now mysql.SourceConfig) error 
 // howItRuns notes the server's paths, command line and source configuration; of a dead one it takes
 // what was kept.
 func (r *Rebuild) howItRuns(ctx context.Context) error {
-	var program service.Program
+	var program service.CommandLine
 	var paths map[string]string
 	var source mysql.SourceConfig
-	err := r.insist(ctx, policy.Patience, func() (err error) {
+	err := r.insist(ctx, policy.GuardRetryTimeout, func() (err error) {
 		paths, source, err = r.configured(ctx)
 		return err
 	})
 	if err == nil && r.facts.Down != nil {
-		last, _ := r.o.Last() // it was read a moment ago
-		program = last.Program
+		last, _ := r.o.LastSeen() // it was read a moment ago
+		program = last.CommandLine
 	} else if err == nil {
 		if r.process, err = r.o.Identify(ctx, r.facts.Self, paths["pid_file"], paths); err == nil {
-			program, err = r.process.Program()
+			program, err = r.process.CommandLine()
 		}
 	}
 	if err == nil {
 		err = r.note(func(j *journal.Journal) {
-			j.Paths, j.Program, j.PIDFile, j.Follows = paths, program, paths["pid_file"], source
-			j.Follows.Password = secret.Secret{} // as a later process reads it
+			j.Paths, j.CommandLine, j.PIDFile, j.OldSource = paths, program, paths["pid_file"], source
+			j.OldSource.Password = secret.Secret{} // as a later process reads it
 		})
 	}
 	if err != nil {
@@ -137,7 +137,7 @@ func (r *Rebuild) howItRuns(ctx context.Context) error {
 // configured are the server's paths and its source, unless it is to have none.
 func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, source mysql.SourceConfig, err error) {
 	if r.facts.Down != nil {
-		last, err := r.o.Last()
+		last, err := r.o.LastSeen()
 		if err != nil || last.Source == nil {
 			return nil, source, cmp.Or(err, mysql.ErrNotReplica)
 		}
@@ -148,7 +148,7 @@ func (r *Rebuild) configured(ctx context.Context) (paths map[string]string, sour
 	}
 	source, err = r.o.Server.SourceConfig(ctx)
 	switch {
-	case !r.j.Alone:
+	case !r.j.NoSource:
 	case err == nil:
 		err = errors.New("a replication source has been configured in the meantime")
 	case errors.Is(err, mysql.ErrNotReplica):
@@ -167,7 +167,7 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	}
 	var err error
 	if dead {
-		last, _ := r.o.Last() // it was read a moment ago
+		last, _ := r.o.LastSeen() // it was read a moment ago
 		r.extensions, err = last.KnownExtensions()
 	} else {
 		r.extensions, err = r.o.Server.Extensions(ctx)
@@ -177,18 +177,18 @@ func (r *Rebuild) readExtensions(ctx context.Context, dead bool) error {
 	}
 	r.log.Warn("cannot read this node's local entries in the mysql schema, such as plugins; the clone keeps the donor's", "error", err)
 	return r.note(func(j *journal.Journal) {
-		j.Record.Extensions = &model.Extensions{Foreign: "plugins: " + err.Error()}
+		j.Record.Extensions = &model.Extensions{Replaced: "plugins: " + err.Error()}
 	})
 }
 
 // keptExtensions is what the copy was given of it, for history.
-func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *model.Extensions {
+func (r *Rebuild) keptExtensions(out sandbox.TestStartResult) *model.Extensions {
 	if len(out.Kept) == 0 && len(out.Foreign) == 0 {
 		return r.j.Record.Extensions
 	}
 	own := &model.Extensions{Kept: out.Kept}
 	if len(out.Foreign) > 0 {
-		own.Foreign = strings.Join(out.Foreign, ", ") + ": could not apply the entries of " + r.o.Node + " to the clone"
+		own.Replaced = strings.Join(out.Foreign, ", ") + ": could not apply the entries of " + r.o.Node + " to the clone"
 		r.log.Warn("the clone keeps the donor's entries in some tables of the mysql schema", "tables", out.Foreign)
 	}
 	return own
@@ -198,7 +198,7 @@ func (r *Rebuild) keptExtensions(out sandbox.Rehearsed) *model.Extensions {
 func scatteredAt(facts policy.Facts, donor string) []string {
 	for _, d := range facts.Donors {
 		if d.Node == donor && d.State != nil {
-			return d.State.Contents.Scattered
+			return d.State.Contents.ExternalTablespaces
 		}
 	}
 	return nil
@@ -208,31 +208,31 @@ func scatteredAt(facts policy.Facts, donor string) []string {
 // that only the copy's need.
 func (r *Rebuild) scatter(ctx context.Context) error {
 	own, err := r.ownScattered(ctx)
-	if err != nil || len(own)+len(r.j.Scattered) == 0 {
+	if err != nil || len(own)+len(r.j.ExternalTablespaces) == 0 {
 		return err
 	}
-	if err := swap.MakeDirs(r.place, r.j.Scattered); err != nil {
+	if err := swap.MakeDirs(r.place, r.j.ExternalTablespaces); err != nil {
 		return err
 	}
-	all, err := swap.Scatter(r.place, r.j.Outside, own, r.j.Scattered)
+	all, err := swap.AddTablespaceDirs(r.place, r.j.ExternalDirs, own, r.j.ExternalTablespaces)
 	if err != nil {
 		return err
 	}
-	r.fitness.Scattered = len(r.j.Scattered) > 0
-	return r.note(func(j *journal.Journal) { j.Outside = all })
+	r.fitness.HasExternalTablespaces = len(r.j.ExternalTablespaces) > 0
+	return r.note(func(j *journal.Journal) { j.ExternalDirs = all })
 }
 
 // ownScattered are the live server's tablespaces, or those that a dead one had.
 func (r *Rebuild) ownScattered(ctx context.Context) (own []string, err error) {
 	if obs := r.o.Server.Observe(ctx); !obs.Reachable {
-		last, err := r.o.Last()
+		last, err := r.o.LastSeen()
 		if err != nil {
 			return nil, err
 		}
-		return last.KnownScattered()
+		return last.KnownExternalTablespaces()
 	}
-	err = r.insist(ctx, policy.Patience, func() error {
-		own, err = r.o.Server.Scattered(ctx)
+	err = r.insist(ctx, policy.GuardRetryTimeout, func() error {
+		own, err = r.o.Server.ExternalTablespaces(ctx)
 		return err
 	})
 	return own, err
@@ -245,22 +245,22 @@ func (r *Rebuild) claim(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	all, err := swap.Claim(r.j.Outside, own, r.j.Scattered)
+	all, err := swap.ClaimTablespaces(r.j.ExternalDirs, own, r.j.ExternalTablespaces)
 	if err != nil {
 		return endf(errCancelled, "%w", err)
 	}
-	return r.note(func(j *journal.Journal) { j.Outside = all })
+	return r.note(func(j *journal.Journal) { j.ExternalDirs = all })
 }
 
 // covers are what private servers find in the place of the directories of
 // tablespaces; a method that does not put them there itself wants none.
-func (r *Rebuild) covers() (out []sandbox.Cover) {
-	if r.j.Flavor != "mysql" || len(r.j.Scattered) == 0 {
+func (r *Rebuild) covers() (out []sandbox.BindMount) {
+	if r.j.Flavor != "mysql" || len(r.j.ExternalTablespaces) == 0 {
 		return nil
 	}
-	for _, p := range r.j.Outside {
-		if p.Scattered {
-			out = append(out, sandbox.Cover{Over: p.Dir.Path, From: p.Waiting("")})
+	for _, p := range r.j.ExternalDirs {
+		if p.HasTablespaces {
+			out = append(out, sandbox.BindMount{Target: p.Dir.Path, Source: p.IncomingDir("")})
 		}
 	}
 	return out
@@ -269,19 +269,19 @@ func (r *Rebuild) covers() (out []sandbox.Cover) {
 // placeScattered takes what the copy has at paths of its own for those of the
 // journal: found are what the rehearsed server named, and links those of a flat
 // copy.
-func (r *Rebuild) placeScattered(found []string, links []swap.Link) error {
-	for _, p := range r.j.Outside {
-		if p.Scattered && r.j.Flavor == "mysql" {
+func (r *Rebuild) placeScattered(found []string, links []swap.TablespaceLink) error {
+	for _, p := range r.j.ExternalDirs {
+		if p.HasTablespaces && r.j.Flavor == "mysql" {
 			if err := p.Adopt(found); err != nil {
 				return err
 			}
 		}
 	}
 	for _, l := range links {
-		if err := l.Follow(r.j.Outside, r.o.MinFree); err != nil {
+		if err := l.StageTarget(r.j.ExternalDirs, r.o.MinFree); err != nil {
 			return err
 		}
 		found = append(found, l.Target)
 	}
-	return r.note(func(j *journal.Journal) { j.Scattered = found })
+	return r.note(func(j *journal.Journal) { j.ExternalTablespaces = found })
 }

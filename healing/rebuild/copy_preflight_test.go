@@ -27,12 +27,12 @@ func TestKnownToServer(t *testing.T) {
 		"/ext/lab/t.ibd": true, "/ext/g.ibd": true, "/other/lab/t.ibd": true,
 		"/external/lab/t.ibd": false, "/lab/t.ibd": false, "/otherwise/t.ibd": false,
 	} {
-		err := layout.KnownToServer("mysql", paths, []string{path})
-		var place *datadir.PlaceError
+		err := layout.CheckTablespaceDirs("mysql", paths, []string{path})
+		var place *datadir.LayoutError
 		if known != (err == nil) || err != nil && (!errors.As(err, &place) || !strings.Contains(err.Error(), path)) {
 			t.Errorf("%s: %v", path, err)
 		}
-		if err := layout.KnownToServer("mariadb", nil, []string{path}); err != nil {
+		if err := layout.CheckTablespaceDirs("mariadb", nil, []string{path}); err != nil {
 			t.Errorf("MariaDB: %s: %v", path, err)
 		}
 	}
@@ -40,21 +40,21 @@ func TestKnownToServer(t *testing.T) {
 
 // newFar is a half of which the copy has one tablespace at a path of its own, as
 // a backup of MariaDB's has it, and a link to that path.
-func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
+func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	t.Helper()
-	h = journaltest.New(t, state.StepRehearse, false)
+	h = journaltest.New(t, state.StepTestStart, false)
 	ext = filepath.Join(filepath.Dir(h.J.Live.Path), "ext", "lab")
 	flat := filepath.Join(h.J.Staged.Path, "lab")
-	h.Do(t, os.MkdirAll(ext, 0o700), os.MkdirAll(flat, 0o700),
+	h.Must(t, os.MkdirAll(ext, 0o700), os.MkdirAll(flat, 0o700),
 		os.WriteFile(filepath.Join(ext, "far.ibd"), []byte("old"), 0o600),
 		os.WriteFile(filepath.Join(ext, "other.ibd"), []byte("foreign"), 0o600),
 		os.WriteFile(filepath.Join(flat, "far.ibd"), []byte("new"), 0o600),
 		os.WriteFile(filepath.Join(flat, "far.isl"), []byte(filepath.Join(ext, "far.ibd")), 0o600))
-	p, err := datadir.PlaceFor(h.J.Live.Path, "")
-	h.Do(t, err)
-	h.J.Scattered = []string{filepath.Join(ext, "far.ibd")}
-	h.J.Outside, err = swap.Scatter(p, nil, h.J.Scattered, h.J.Scattered)
-	h.Do(t, err, h.J.Outside[0].Prepare("r1"))
+	p, err := datadir.StagingAreaFor(h.J.Live.Path, "")
+	h.Must(t, err)
+	h.J.ExternalTablespaces = []string{filepath.Join(ext, "far.ibd")}
+	h.J.ExternalDirs, err = swap.AddTablespaceDirs(p, nil, h.J.ExternalTablespaces, h.J.ExternalTablespaces)
+	h.Must(t, err, h.J.ExternalDirs[0].Prepare("r1"))
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	h.J.Flavor = "mariadb"
 	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p}, ext
@@ -65,8 +65,8 @@ func newFar(t *testing.T) (h journaltest.Half, r *Rebuild, ext string) {
 func TestPlaceScattered(t *testing.T) {
 	h, r, ext := newFar(t)
 	links, err := swap.HideLinks(h.J.Staged)
-	h.Do(t, err, r.placeScattered(nil, links))
-	h.Do(t, datadir.Mark(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, err, r.placeScattered(nil, links))
+	h.Must(t, datadir.MarkNoStart(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
 		if text, err := os.ReadFile(filepath.Join(ext, name)); err != nil || string(text) != want {
 			t.Errorf("%s is %q, %v", name, text, err)
@@ -77,9 +77,9 @@ func TestPlaceScattered(t *testing.T) {
 	}
 
 	h, r, _ = newFar(t)
-	h.Do(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
+	h.Must(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
 	links, err = swap.HideLinks(h.J.Staged)
-	h.Do(t, err)
+	h.Must(t, err)
 	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)
 	}

@@ -35,7 +35,7 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		if r.only != "" && m.Name() != r.only {
 			continue
 		}
-		if fits, _ := m.Fit(ctx, r.fitness); !fits {
+		if fits, _ := m.Eligible(ctx, r.fitness); !fits {
 			continue
 		}
 		err := r.stageBy(ctx, m, space.reporting(r.copied))
@@ -82,11 +82,11 @@ func (r *Rebuild) stageBy(ctx context.Context, m method.Method, report func(done
 	if r.after, err = r.donorExecuted(ctx); err != nil { // the last that is asked of the donor
 		return &donorError{fmt.Errorf("cannot read the GTID set of %s: %w", r.j.Record.Donor, err), true}
 	}
-	donated := &journal.Donated{ServerID: r.donor.ServerID}
+	donated := &journal.DonorPosition{ServerID: r.donor.ServerID}
 	if copied.Replicated {
 		donated.Executed = r.after
 	}
-	return r.note(func(j *journal.Journal) { j.Staged, j.Donated, j.Record.Bytes = staged, donated, copied.Bytes })
+	return r.note(func(j *journal.Journal) { j.Staged, j.DonorPosition, j.Record.Bytes = staged, donated, copied.Bytes })
 }
 
 // dropStaged removes what a method that failed has left.
@@ -120,14 +120,14 @@ func methodNamed(all []method.Method, name string) (method.Method, error) {
 }
 
 // program is how private servers are run: like the live one, as the datadir's owner.
-func (r *Rebuild) program() sandbox.Program {
-	return sandbox.Program{Prefix: r.j.Program.Prefix, Args: r.j.Program.Args, UID: r.j.Was.UID, GID: r.j.Was.GID}
+func (r *Rebuild) program() sandbox.CommandLine {
+	return sandbox.CommandLine{Prefix: r.j.CommandLine.Prefix, Args: r.j.CommandLine.Args, UID: r.j.DatadirInfo.UID, GID: r.j.DatadirInfo.GID}
 }
 
 // job is the copy that the method is asked for.
 func (r *Rebuild) job() method.Job {
 	return method.Job{
-		ID: r.j.Record.ID, Area: r.place.Root, Staging: r.place.Path(datadir.NameNew), Program: r.program(), Paths: r.j.Paths, Covers: r.covers(),
+		ID: r.j.Record.ID, StagingArea: r.place.Root, Staging: r.place.Path(datadir.NameNew), CommandLine: r.program(), Paths: r.j.Paths, BindMounts: r.covers(),
 		Tunnel: func(ctx context.Context) (net.Conn, error) {
 			return opened(r.o.Tunnel(ctx, r.j.Record.Donor, r.j.ClusterID, r.j.Token))
 		},
@@ -166,7 +166,7 @@ func (r *Rebuild) blame(ctx context.Context, err error) error {
 	if _, is := errors.AsType[*donorError](err); is || aboutLease(err) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, preflight.AskDeadline)
+	ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
 	defer cancel()
 	there, silent := r.o.Peers.State(ctx, r.j.Record.Donor) // a tool's complaint does not tell
 	said, _ := errors.AsType[*transfer.DonorError](err)
@@ -178,13 +178,13 @@ func (r *Rebuild) blame(ctx context.Context, err error) error {
 		return &donorError{fmt.Errorf("%w: %w", silent, err), true}
 	case silent == nil && !obs.Reachable:
 		return &donorError{fmt.Errorf("its mysqld is unreachable: %s: %w", obs.Err, err), true}
-	case obs.NoRoomForCopy() != "":
-		return &donorError{fmt.Errorf("%s: %w", obs.NoRoomForCopy(), err), true}
-	case stalled && r.SoFar().Bytes < firstBytes: // to log in takes some
+	case obs.WhyNoCloneConnections() != "":
+		return &donorError{fmt.Errorf("%s: %w", obs.WhyNoCloneConnections(), err), true}
+	case stalled && r.CurrentRecord().Bytes < firstBytes: // to log in takes some
 		return &donorError{fmt.Errorf("it may be locked, for example by a backup: %w", err), true}
-	case refused != nil && (refused.Passes() || !refused.Here()):
-		return &donorError{err, refused.Passes()}
-	case stalled, streamStalled, said != nil && !said.Blameless && !method.Overtaken(said.Text):
+	case refused != nil && (refused.Transient() || !refused.RecipientAtFault()):
+		return &donorError{err, refused.Transient()}
+	case stalled, streamStalled, said != nil && !said.Blameless && !method.IsConcurrentDDL(said.Text):
 		return &donorError{err, false}
 	}
 	return err
@@ -227,7 +227,7 @@ func (r *Rebuild) otherMethod(ctx context.Context) bool {
 		return false
 	}
 	for _, m := range methodsFrom(r.o.Methods, r.j.Record.Method)[1:] {
-		if fits, _ := m.Fit(ctx, r.fitness); !fits {
+		if fits, _ := m.Eligible(ctx, r.fitness); !fits {
 			continue
 		}
 		if err := errors.Join(r.place.Discard(r.j.Staged), r.j.Swap().Abandon()); err != nil {
@@ -247,11 +247,11 @@ func (r *Rebuild) own(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	sum, _ := datadir.SumPreserved(r.j.Live, brought) // first: what changes in between counts as changed; Own says what cannot be read
-	if err := datadir.Own(ctx, r.j.Staged, r.place.Live, brought); err != nil {
+	sum, _ := datadir.ChecksumPreserved(r.j.Live, brought) // first: what changes in between counts as changed; Own says what cannot be read
+	if err := datadir.ApplyOwnership(ctx, r.j.Staged, r.place.Live, brought); err != nil {
 		return err
 	}
-	if err := r.note(func(j *journal.Journal) { j.Brought, j.BroughtSum = brought, sum }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.PreservedFiles, j.PreservedChecksum = brought, sum }); err != nil {
 		return err
 	}
 	if r.o.NewUUID {
@@ -271,7 +271,7 @@ func (r *Rebuild) owned() error {
 	if err != nil {
 		return err
 	}
-	was := r.j.Was
+	was := r.j.DatadirInfo
 	if now.UID != was.UID || now.GID != was.GID || now.Mode != was.Mode {
 		return fmt.Errorf("the datadir now has owner %d:%d and mode %o (was %d:%d and %o)", now.UID, now.GID, now.Mode, was.UID, was.GID, was.Mode)
 	}

@@ -55,13 +55,13 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 		{"a tool's complaint at a full donor", tool, full, true, model.Cancelled},
 		{"a tool's complaint while mysqld restarts", tool, down, true, model.Cancelled},
 		{"a tool's own complaint", tool, well, false, model.Cancelled},
-		{"a stream that breaks off as the sidecar restarts", transfer.ErrTorn, donorSays{err: errors.New("connection refused")}, true, model.Cancelled},
-		{"a stream that is damaged", transfer.ErrTorn, well, false, model.Failed},
+		{"a stream that breaks off as the sidecar restarts", transfer.ErrIncomplete, donorSays{err: errors.New("connection refused")}, true, model.Cancelled},
+		{"a stream that is damaged", transfer.ErrIncomplete, well, false, model.Failed},
 		{"a lease that is gone", stale, down, false, model.Failed},
 	} {
 		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 			r := &Rebuild{bytes: 300, o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
-				j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{Donor: "db3", Trigger: trigger}}}}
+				j: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{Donor: "db3", Trigger: trigger}}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
 			if err = r.blame(t.Context(), err); !errors.Is(err, c.err) {
 				t.Errorf("%s: %v", c.name, err)
@@ -71,7 +71,7 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 			if trigger == state.TriggerDrill && !c.passes {
 				ends = model.Failed
 			}
-			if rec := r.j.Record; rec.Outcome != ends || rec.DonorPasses != c.passes || c.passes && (!rec.Untouched || rec.DonorFault == "") {
+			if rec := r.j.Record; rec.Outcome != ends || rec.DonorFaultTransient != c.passes || c.passes && (!rec.NotAttempted || rec.DonorFault == "") {
 				t.Errorf("%s, %s: %+v", c.name, trigger, rec)
 			}
 		}

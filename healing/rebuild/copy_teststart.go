@@ -35,16 +35,16 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	out, err := r.rehearsed(ctx, sandbox.RehearseOptions{
-		Options: sandbox.Options{Program: r.program(), Paths: r.j.Paths, Area: r.place.Root, Covers: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
+	out, err := r.rehearsed(ctx, sandbox.TestStartOptions{
+		Options: sandbox.Options{CommandLine: r.program(), Paths: r.j.Paths, StagingArea: r.place.Root, BindMounts: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
 		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: r.after,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
-		AnyEngine: r.overridden("engines"), Whole: r.hasAll, ClosedByManager: r.managerCloses(ctx),
+		AnyEngine: r.overridden("engines"), CheckSchema: r.hasAll, ReadOnlyByManager: r.managerCloses(ctx),
 	})
 	if err != nil {
 		return err
 	}
-	if err := r.placeScattered(out.Scattered, links); err != nil {
+	if err := r.placeScattered(out.ExternalTablespaces, links); err != nil {
 		return err
 	}
 	if r.j.Record.Trigger != state.TriggerBackup { // which stays in one directory
@@ -56,33 +56,33 @@ func (r *Rebuild) rehearse(ctx context.Context) error {
 	if err := datadir.Sync(r.j.Staged.Path); err != nil {
 		return err
 	}
-	r.log.Info("clone passed the test-start", "gtids_restored", out.GTIDsSet, "events_disabled", out.Events)
+	r.log.Info("clone passed the test-start", "gtids_restored", out.GTIDsRestored, "events_disabled", out.Events)
 	own := r.keptExtensions(out)
 	if err := r.note(func(j *journal.Journal) {
 		j.Executed, j.Persisted, j.Record.Extensions = out.Executed, out.Persisted, own
 	}); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.reissues(r.j.Archived.GTIDs), r.reissues(r.j.Spared.GTIDs)); err != nil || r.j.Record.Drill() {
+	if err := cmp.Or(r.reissues(r.j.Archived.GTIDs), r.reissues(r.j.Dataless.GTIDs)); err != nil || r.j.Record.IsDrill() {
 		return err
 	}
 	if err := r.keepPassword(); err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.Rehearsed = state.StampOf(time.Now()) })
+	return r.note(func(j *journal.Journal) { j.TestStartedAt = state.StampOf(time.Now()) })
 }
 
 // rehearsed rehearses, and compares the copy in between, where it is to be. The
 // step's clock stands still for that: it ends when nothing goes on any more.
-func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error) {
+func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
 	if !r.compares() {
-		return r.o.Machine.Rehearse(ctx, o)
+		return r.o.Machine.TestStart(ctx, o)
 	}
 	id, back, err := r.as()
 	if err != nil {
-		return sandbox.Rehearsed{}, err
+		return sandbox.TestStartResult{}, err
 	}
-	o.Outward = id
+	o.ReplicaServerID = id
 	o.Compare = func(ctx context.Context, db *mysql.Server) error {
 		r.clock.pause()
 		defer r.clock.resume()
@@ -91,7 +91,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.RehearseOptions) (san
 		defer r.whileThereIsRoom(ctx, stop)() // it replicates, and keeps relay logs
 		return r.compare(ctx, db)
 	}
-	out, err := r.o.Machine.Rehearse(ctx, o)
+	out, err := r.o.Machine.TestStart(ctx, o)
 	if err != nil {
 		return out, err
 	}
@@ -101,7 +101,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.RehearseOptions) (san
 // donorExecuted asks the donor what it has executed, for a while: one hiccup
 // must not cost the copy.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
-	err = retry.Until(ctx, policy.Patience, time.Second, func() (bool, error) {
+	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
 		set, err = preflight.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
 		return err == nil, err
 	})
@@ -118,10 +118,10 @@ func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 func (r *Rebuild) lookFirst(ctx context.Context) error {
 	primary := r.ownRole().Primary
 	first, err := r.structure(ctx, primary)
-	if errors.Is(err, model.ErrOlder) {
+	if errors.Is(err, model.ErrOlderRelease) {
 		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
 		return r.note(func(j *journal.Journal) {
-			j.Record.Held = &model.Held{With: primary, Skipped: model.ErrOlder.Error()}
+			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Skipped: model.ErrOlderRelease.Error()}
 		})
 	}
 	if err != nil {
@@ -147,58 +147,60 @@ func (r *Rebuild) hasAll(ctx context.Context, db *mysql.Server) error {
 			return endf(errCancelled, "list the primary's tables: %w", err)
 		}
 	}
-	settled := r.first.Settled(later)
+	settled := r.first.Stable(later)
 	missing := settled.Missing(copied)
 	if len(missing) == 0 {
-		return r.note(func(j *journal.Journal) { j.Record.Held = &model.Held{With: primary, Objects: len(settled.Defined)} })
+		return r.note(func(j *journal.Journal) {
+			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(settled.Hashes)}
+		})
 	}
 	if err := r.donorShort(ctx, primary, later); err != nil {
 		return err
 	}
-	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", model.Few(missing))
+	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", model.AbbreviateList(missing))
 }
 
 // donorShort blames a donor that lacks something of the primary's.
-func (r *Rebuild) donorShort(ctx context.Context, primary string, first model.Structure) error {
+func (r *Rebuild) donorShort(ctx context.Context, primary string, first model.SchemaSnapshot) error {
 	donor := r.j.Record.Donor
 	if donor == primary {
 		return nil
 	}
-	l := schemadiff.Look{
-		Sets: r.sets(), Patience: policy.Patience + r.o.Policy().Donor.MaxLag,
-		Primary: func(ctx context.Context) (model.Structure, error) { return r.structure(ctx, primary) },
-		There:   func(ctx context.Context) (model.Structure, error) { return r.structure(ctx, donor) },
+	l := schemadiff.Comparison{
+		Sets: r.sets(), Timeout: policy.GuardRetryTimeout + r.o.Policy().Donor.MaxLag,
+		Primary:        func(ctx context.Context) (model.SchemaSnapshot, error) { return r.structure(ctx, primary) },
+		PrimaryObjects: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.structure(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
-			state, err := preflight.AskState(ctx, r.o.Peers, donor)
+			state, err := preflight.FetchPeerState(ctx, r.o.Peers, donor)
 			return state.Observation, err
 		},
 	}
 	missing, err := l.Missing(ctx, first)
 	switch {
-	case errors.Is(err, model.ErrOlder):
+	case errors.Is(err, model.ErrOlderRelease):
 		return nil // the copy itself tells
 	case err != nil:
 		return endf(errCancelled, "list the donor's tables: %w", err)
 	case len(missing) > 0:
-		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, model.Few(missing)), false}
+		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, model.AbbreviateList(missing)), false}
 	}
 	return nil
 }
 
 // sets counts GTID sets for this rebuild, also while its own server is dead.
-func (r *Rebuild) sets() gtids.Sets {
+func (r *Rebuild) sets() gtids.Arithmetic {
 	if r.facts.Down != nil {
-		return gtids.By(r.o.Peers, r.ownRole().Primary)
+		return gtids.ViaPeer(r.o.Peers, r.ownRole().Primary)
 	}
 	return r.o.Server
 }
 
 // structure asks a node for its structure, again where it was only slow.
-func (r *Rebuild) structure(ctx context.Context, node string) (out model.Structure, err error) {
-	err = retry.Until(ctx, policy.Patience, time.Second, func() (bool, error) {
+func (r *Rebuild) structure(ctx context.Context, node string) (out model.SchemaSnapshot, err error) {
+	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
 		out, err = r.o.Peers.Structure(ctx, node)
 		out = out.Without(r.o.PrimaryOnly)
-		return err == nil || errors.Is(err, model.ErrOlder), err
+		return err == nil || errors.Is(err, model.ErrOlderRelease), err
 	})
 	return out, err
 }
@@ -225,12 +227,12 @@ func (r *Rebuild) comparable(ctx context.Context, source mysql.SourceConfig) err
 	switch {
 	case len(source.Filters) > 0 || r.facts.Self.Source() != nil && r.facts.Self.Source().Filters != "":
 		err = errors.New("a replica with replication filters cannot be compared with the primary: set verify.checksum to off")
-	case r.j.Flavor == "mariadb" && len(r.j.Scattered) > 0:
+	case r.j.Flavor == "mariadb" && len(r.j.ExternalTablespaces) > 0:
 		err = errors.New("a clone with external tablespaces cannot replicate before the swap: set verify.checksum to off")
 	case r.password.IsZero():
 		err = errors.New("the replication password is unknown: set the account in mysql.replication")
 	default:
-		_, err = r.comparison(compare.Options{Patience: policy.Patience}).Tables(ctx)
+		_, err = r.comparison(compare.Options{Timeout: policy.GuardRetryTimeout}).Tables(ctx)
 	}
 	if err != nil {
 		return endf(errCancelled, "verify.checksum: %w", err)
@@ -278,25 +280,25 @@ func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
 		return err
 	}
 	source.Delay, source.AutoFailover = 0, false
-	if err := db.PrepareToFollow(ctx, source); err != nil {
+	if err := db.ConfigureSource(ctx, source); err != nil {
 		return err
 	}
-	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.j.Primary, Mode: r.o.Checksum, First: r.named, Replaces: !r.j.Record.Drill()}
+	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.j.Primary, Mode: r.o.Checksum, First: r.named, Replaces: !r.j.Record.IsDrill()}
 	if r.o.Checksum == ChecksumSample {
 		of.Sample = r.o.Sample
 	}
 	r.log.Info("checksum comparison started", "mode", of.Mode, "with", of.Primary)
 	began := time.Now()
 	out, err := r.o.CompareCopy(ctx, of)
-	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Compared = &out }))
+	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Checksum = &out }))
 	if _, is := errors.AsType[*scan.DiffersError](err); is {
 		return &donorError{fmt.Errorf("the clone from %s %w", r.j.Record.Donor, err), false}
 	}
-	if _, is := errors.AsType[*compare.UntoldError](err); is { // nothing is said against the data
+	if _, is := errors.AsType[*compare.InconclusiveError](err); is { // nothing is said against the data
 		return endf(errCancelled, "verify.checksum: %w", err)
 	}
 	if err == nil {
-		r.log.Info("clone verified by checksum", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.Omitted,
+		r.log.Info("clone verified by checksum", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.SkippedCount,
 			"seconds", time.Since(began).Seconds(), "position", out.Position)
 	}
 	return err

@@ -44,7 +44,7 @@ func (r *Rebuild) giveWay(ctx context.Context, giveUp context.CancelCauseFunc) {
 			return
 		case <-tick.C:
 		}
-		why := policy.GivesWay(r.o.Cluster.View(), r.o.Policy().Fresh)
+		why := policy.DrillBlocker(r.o.Cluster.View(), r.o.Policy().MaxReportAge)
 		switch {
 		case why == "":
 			since = time.Time{}
@@ -64,7 +64,7 @@ func (r *Rebuild) giveWay(ctx context.Context, giveUp context.CancelCauseFunc) {
 var personal = []string{"auto.cnf", "mysqld-auto.cnf*", "*.pem"}
 
 func (r *Rebuild) leave() []string {
-	out := slices.Concat(personal, r.o.Preserve, r.j.Brought)
+	out := slices.Concat(personal, r.o.Preserve, r.j.PreservedFiles)
 	out = slices.DeleteFunc(out, func(name string) bool { return strings.HasSuffix(name, "/") })
 	slices.Sort(out)
 	return slices.Compact(out)
@@ -75,10 +75,10 @@ func (r *Rebuild) leave() []string {
 // that has no place to be left. It is asked before anything is made, of what is
 // known of the donor's, and before the copy is kept, of the copy's.
 func (r *Rebuild) keepable() error {
-	if has := r.j.Scattered; len(has) > 0 {
-		return endf(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead", model.Few(has))
+	if has := r.j.ExternalTablespaces; len(has) > 0 {
+		return endf(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead", model.AbbreviateList(has))
 	}
-	if err := r.place.Apart(r.j.Into); err != nil {
+	if err := r.place.CheckBackupDir(r.j.BackupDir); err != nil {
 		return endf(errCancelled, "backup directory: %w", err)
 	}
 	return nil
@@ -90,9 +90,9 @@ func (r *Rebuild) keep(ctx context.Context) error {
 	if err := r.keepable(); err != nil {
 		return err
 	}
-	path, err := r.place.Keep(ctx, datadir.Keeping{
-		Into: r.j.Into, ID: r.j.Record.ID, Copy: r.j.Staged, Leave: r.leave(), MinFree: r.o.MinFree, Manifest: r.manifest,
-		At: r.o.Failpoint,
+	path, err := r.place.SaveBackup(ctx, datadir.BackupOptions{
+		Dir: r.j.BackupDir, ID: r.j.Record.ID, Copy: r.j.Staged, Exclude: r.leave(), MinFree: r.o.MinFree, Manifest: r.manifest,
+		Failpoint: r.o.Failpoint,
 	})
 	if err != nil {
 		return err
@@ -106,18 +106,18 @@ func (r *Rebuild) keep(ctx context.Context) error {
 // refuses now, as that of a file server that is gone, may do so for ever: it is
 // not insisted on, and the log says what is left.
 func (r *Rebuild) dropUnkept() {
-	if r.j.Into.Path == "" {
+	if r.j.BackupDir.Path == "" {
 		return
 	}
-	err := datadir.DropUnkept(r.j.Into, r.j.Record.ID)
+	err := datadir.RemovePartialBackup(r.j.BackupDir, r.j.Record.ID)
 	if err == nil {
 		return
 	}
 	what := "cannot remove the unfinished backup"
-	if errors.Is(err, datadir.ErrOther) || errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, datadir.ErrDirReplaced) || errors.Is(err, os.ErrNotExist) {
 		what = "the backup directory was replaced or removed"
 	}
-	r.log.Warn(what, "path", datadir.Unkept(r.j.Into, r.j.Record.ID), "error", err)
+	r.log.Warn(what, "path", datadir.PartialBackupPath(r.j.BackupDir, r.j.Record.ID), "error", err)
 }
 
 // Manifest says what a backup is: manifest.json, beside data/.

@@ -114,14 +114,14 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 	} {
 		f := journaltest.New(t, "", false)
 		into := filepath.Join(filepath.Dir(f.J.Live.Path), "backups")
-		f.Do(t, os.MkdirAll(filepath.Join(into, ".resilver-r1", "data"), 0o700))
+		f.Must(t, os.MkdirAll(filepath.Join(into, ".resilver-r1", "data"), 0o700))
 		ref, err := datadir.RefOf(into)
-		f.Do(t, err, spoil(into))
+		f.Must(t, err, spoil(into))
 		var told bytes.Buffer
-		place, err := datadir.PlaceFor(f.J.Live.Path, "")
-		f.Do(t, err)
+		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		f.Must(t, err)
 		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.NewTextHandler(&told, nil)), j: *f.J}
-		r.j.Into = ref
+		r.j.BackupDir = ref
 		if err := r.tidy(t.Context()); err != nil {
 			t.Errorf("%s: not tidied: %v", name, err)
 		}
@@ -137,19 +137,19 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 // at paths of their own are not in the copy, and in nobody's way.
 func TestBackupIsRefusedInTime(t *testing.T) {
 	f := journaltest.New(t, "", false)
-	at, err := datadir.PlaceFor(f.J.Live.Path, "")
-	f.Do(t, err)
+	at, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+	f.Must(t, err)
 	apart := datadir.Ref{Path: "/backups"}
-	own := []swap.Part{{Scattered: true}}
+	own := []swap.ManagedDir{{HasTablespaces: true}}
 	for name, c := range map[string]struct {
 		j    journal.Journal
 		want string
 	}{
-		"nothing odd":             {journal.Journal{Label: journal.Label{Order: journal.Order{Into: apart}}}, ""},
-		"this node's tablespaces": {journal.Journal{Label: journal.Label{Order: journal.Order{Into: apart}, Replaced: journal.Replaced{Outside: own}}}, ""},
-		"the donor's tablespaces": {journal.Journal{Label: journal.Label{Scattered: []string{"/else/db/t.ibd"}, Order: journal.Order{Into: apart}}}, "/else/db/t.ibd"},
-		"in the datadir":          {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
-		"in the staging area":     {journal.Journal{Label: journal.Label{Order: journal.Order{Into: datadir.Ref{Path: at.Root}}}}, " is inside "},
+		"nothing odd":             {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}}}, ""},
+		"this node's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}, OldServer: journal.OldServer{ExternalDirs: own}}}, ""},
+		"the donor's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{ExternalTablespaces: []string{"/else/db/t.ibd"}, Request: journal.Request{BackupDir: apart}}}, "/else/db/t.ibd"},
+		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
+		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Root}}}}, " is inside "},
 	} {
 		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
 		r.j.Record.Trigger = state.TriggerBackup
@@ -163,7 +163,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		if !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v", name, err)
 		}
-		f.Do(t, os.RemoveAll(at.Root))
+		f.Must(t, os.RemoveAll(at.Root))
 		if err := r.makeRoomForBackup(t.Context()); !errors.Is(err, errCancelled) {
 			t.Errorf("%s: %v", name, err)
 		}

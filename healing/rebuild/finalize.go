@@ -42,36 +42,36 @@ func (r *Rebuild) conclude(err error) {
 		rec.Outcome = outcomeOf(err)
 		cut := r.lostTouch(err)
 		if fault, is := errors.AsType[*donorError](err); is && !cut {
-			rec.DonorFault, rec.DonorPasses = fault.err.Error(), fault.passes
+			rec.DonorFault, rec.DonorFaultTransient = fault.err.Error(), fault.passes
 		}
-		if rec.DonorFault != "" && (!rec.Drill() || rec.DonorPasses) {
+		if rec.DonorFault != "" && (!rec.IsDrill() || rec.DonorFaultTransient) {
 			rec.Outcome = model.Cancelled // nothing was touched, and the next donor gets its turn at once
 		}
 		if cut {
 			rec.Outcome = model.Cancelled
 		}
 		switch {
-		case rec.Drill() && rec.Outcome == model.Healed:
+		case rec.IsDrill() && rec.Outcome == model.Healed:
 			rec.Outcome = model.Passed
-		case rec.Rollback():
+		case rec.IsRollback():
 			rec.Outcome = rollbackOutcome(rec.Outcome)
 		}
 		if err != nil {
 			rec.Error = err.Error()
-		} else if rec.Rollback() {
+		} else if rec.IsRollback() {
 			rec.Error = r.wentBack()
 		}
 		if cut {
 			rec.Error = "network partition: " + rec.Error
 		}
 		if w := r.o.Wiped(); w != nil && err != nil {
-			rec.Error += "; " + w.Condition().Words() + "; the next rebuild starts automatically if policy.mode is heal and the circuit breaker is closed; otherwise run `resilver rebuild` on " + rec.Node
+			rec.Error += "; " + w.Condition().Message() + "; the next rebuild starts automatically if policy.mode is heal and the circuit breaker is closed; otherwise run `resilver rebuild` on " + rec.Node
 		}
 		if rec.Outcome == model.Failed {
 			switch {
-			case j.Rewind != nil && j.Rewind.Undone:
+			case j.Flashback != nil && j.Flashback.Undone:
 				rec.Error += "; the errant transactions were archived and rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + rec.Node
-			case j.Rewind != nil && j.Rewind.Begun:
+			case j.Flashback != nil && j.Flashback.Begun:
 				rec.Error += "; the errant transactions were archived and may have been rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + rec.Node
 			case errors.Is(err, errTaken):
 				rec.Error += "; resilver left the server unchanged: if its state is intended, run `resilver ack` to allow rebuilds again"
@@ -86,10 +86,10 @@ func (r *Rebuild) conclude(err error) {
 		// A copy that was begun has cost something, and is charged, unless the system
 		// ended it; so is one whose sidecar died, or one that dies each time would never
 		// meet its budget.
-		rec.Untouched = rec.Outcome == model.Cancelled && !errors.Is(err, errDied) &&
-			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrTold) || j.Rewind != nil && !j.Rewind.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
-		if rec.CopyWaits = r.keeps(err); rec.CopyWaits {
-			rec.Untouched, rec.Error = true, "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on "+rec.Node+"): "+err.Error()
+		rec.NotAttempted = rec.Outcome == model.Cancelled && !errors.Is(err, errDied) &&
+			(cut || rec.DonorFault != "" || errors.Is(err, errChanged) || errors.Is(err, ErrShutdownRequested) || j.Flashback != nil && !j.Flashback.Begun || j.At("", state.StepPreflight, state.StepRepair, state.StepQuarantine))
+		if rec.CopyPending = r.keeps(err); rec.CopyPending {
+			rec.NotAttempted, rec.Error = true, "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on "+rec.Node+"): "+err.Error()
 			// These were about what was there then.
 			j.Override = slices.DeleteFunc(slices.Clone(j.Override), func(id string) bool { return id == "breaker" || id == "no-replicas-attached" })
 		}
@@ -97,7 +97,7 @@ func (r *Rebuild) conclude(err error) {
 	if note != nil {
 		r.log.Error("cannot write the journal", "error", note)
 	}
-	if rec := r.j.Record; rec.Drill() && rec.Outcome == model.Failed {
+	if rec := r.j.Record; rec.IsDrill() && rec.Outcome == model.Failed {
 		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.j.Step)
 	}
 	r.log.Info("rebuild ended", "trigger", r.j.Record.Trigger, "outcome", r.j.Record.Outcome, "error", r.j.Record.Error, "step", r.j.Step)
@@ -113,9 +113,9 @@ const (
 // keeps says that the copy outlasts a job that has ended so: it is finished, the old server serves,
 // and nothing says that it could never take that one's place. The mutex is held.
 func (r *Rebuild) keeps(err error) bool {
-	unmoved := r.j.At(state.StepRehearse) || r.j.At(state.StepStop) && !r.j.Done
-	return r.j.Finished() && unmoved && r.j.Record.Outcome == model.Cancelled && r.j.GivenUp == "" && r.j.Closings < mostClosings && r.j.Tries < mostTries &&
-		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.Full(err)
+	unmoved := r.j.At(state.StepTestStart) || r.j.At(state.StepStop) && !r.j.Done
+	return r.j.Finished() && unmoved && r.j.Record.Outcome == model.Cancelled && r.j.CancelledBy == "" && r.j.OfflineCount < mostClosings && r.j.SwapAttempts < mostTries &&
+		!errors.Is(err, errUseless) && !errors.Is(err, errChanged) && !statedir.IsDiskFull(err)
 }
 
 // lostTouch says that a copy came to nothing because its lease was lost, or because
@@ -172,7 +172,7 @@ func (r *Rebuild) settle() (done bool) {
 	// lease: it is tried once before the release, and for as long as it takes
 	// after it.
 	before := r.tidyOnce
-	if r.j.Record.Drill() {
+	if r.j.Record.IsDrill() {
 		before = r.quietOnce // a rebuild elsewhere must not wait for a whole copy to be removed
 	}
 	released := func(context.Context) error { r.o.Failpoint("settle.released"); return nil }
@@ -191,16 +191,16 @@ func (r *Rebuild) settle() (done bool) {
 		}
 	}
 	r.o.Failpoint("settle.end")
-	r.o.Stepped(state.StepSettle, time.Since(began))
+	r.o.OnStep(state.StepSettle, time.Since(began))
 	return true
 }
 
 // proves notes that a copy has worked here, on this series of servers.
 func (r *Rebuild) proves() {
 	rec := r.j.Record
-	done := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.Rollback()
-	if done && slices.ContainsFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepRehearse }) {
-		r.o.Prove(rec.ID)
+	done := (rec.Outcome == model.Passed || rec.Outcome == model.Healed) && !rec.IsRollback()
+	if done && slices.ContainsFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepTestStart }) {
+		r.o.MarkSeriesVerified(rec.ID)
 	}
 }
 
@@ -226,7 +226,7 @@ const settleAttempt = 20 * time.Second
 // release ends the lease with the record. One that has ended already,
 // because it expired or an operator said ack, is not needed any more.
 func (r *Rebuild) release(ctx context.Context) (err error) {
-	waits := r.j.Record.CopyWaits
+	waits := r.j.Record.CopyPending
 	if waits { // not for the group: who comes back to the copy tells it
 		var cancel func()
 		ctx, cancel = context.WithTimeout(ctx, tellPatience)
@@ -235,7 +235,7 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 	if r.lease != nil {
 		err = r.lease.Release(ctx, r.j.Record)
 	} else {
-		err = r.o.Leases.Conclude(ctx, r.j.Token, r.j.Record)
+		err = r.o.Leases.ReleaseByToken(ctx, r.j.Token, r.j.Record)
 	}
 	switch {
 	case err == nil, errors.Is(err, model.ErrLeaseLost), errors.Is(err, model.ErrTokenStale):
@@ -249,13 +249,13 @@ func (r *Rebuild) release(ctx context.Context) (err error) {
 
 // forget removes the journal, and what it kept apart; that of a copy which waits is its label.
 func (r *Rebuild) forget(context.Context) error {
-	if r.j.Record.CopyWaits {
+	if r.j.Record.CopyPending {
 		if err := r.note(func(*journal.Journal) {}); err != nil { // it may not have been written when the job ended
 			return err
 		}
-		return journal.Rest(r.o.StateDir)
+		return journal.Suspend(r.o.StateDir)
 	}
-	bare, err := mysqld.ForgetWiped(r.o.StateDir)
+	bare, err := mysqld.RemoveWipeMarker(r.o.StateDir)
 	if err == nil && !bare {
 		err = statedir.Remove(mysqld.PasswordPath(r.o.StateDir))
 	}
@@ -275,7 +275,7 @@ func (r *Rebuild) quiet() error {
 	if r.place.Root == "" {
 		return errors.Join(errs...)
 	}
-	n, err := sandbox.EndOrphans(r.place.Root)
+	n, err := sandbox.KillOrphans(r.place.Root)
 	if n > 0 || err != nil {
 		r.log.Warn("killed temporary mysqld processes left by an earlier sidecar", "count", n, "error", err)
 	}
@@ -290,7 +290,7 @@ func (r *Rebuild) tidy(context.Context) error {
 		return errors.Join(errs...)
 	}
 	if errs[0] == nil {
-		errs = append(errs, sandbox.Sweep(r.place.Root))
+		errs = append(errs, sandbox.CleanWorkDirs(r.place.Root))
 	}
 	r.dropUnkept()
 	if scratch, err := r.place.Find(datadir.NameScratch); err == nil {
@@ -299,12 +299,12 @@ func (r *Rebuild) tidy(context.Context) error {
 	switch done, err := r.j.Swap().Done(); {
 	case err != nil:
 		errs = append(errs, err)
-	case r.j.Record.CopyWaits:
+	case r.j.Record.CopyPending:
 	case !done:
 		errs = append(errs, r.dropCopy())
-	case r.j.Wiping() && r.j.Renames.Placed:
+	case r.j.Wiping() && r.j.Renames.Completed:
 		errs = append(errs, r.removeData())
-	case r.j.Bare:
+	case r.j.Wiped:
 		errs = append(errs, r.j.Swap().DropPlaceholder(r.place))
 	default:
 		errs = append(errs, r.keepOld())
@@ -315,11 +315,11 @@ func (r *Rebuild) tidy(context.Context) error {
 // dropCopy removes what there is of data that have not gone live.
 func (r *Rebuild) dropCopy() (err error) {
 	switch {
-	case r.j.Rewind != nil && r.j.Rewind.Begun:
+	case r.j.Flashback != nil && r.j.Flashback.Begun:
 		return nil // the archive has what the live datadir lacks from now on
-	case r.j.Rewind != nil, slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn):
+	case r.j.Flashback != nil, slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, r.j.EndedIn):
 		return r.dropArchive() // nothing else of this rebuild can be there; what is may be old data
-	case r.j.Old != "": // the old datadir is in quarantine, where it was
+	case r.j.RollbackID != "": // the old datadir is in quarantine, where it was
 	case r.j.Staged.Ino != 0:
 		err = r.place.Discard(r.j.Staged)
 	case r.j.EndedIn == state.StepStage, r.j.EndedIn == state.StepWipe: // made, and not in the journal yet
@@ -332,8 +332,8 @@ func (r *Rebuild) dropCopy() (err error) {
 
 // keepOld puts the old data into quarantine.
 func (r *Rebuild) keepOld() error {
-	if whole := swap.ByEntry(r.j.Outside); whole != nil && r.j.Old != "" {
-		shelf, err := datadir.RefOf(whole.Shelf(r.ID()))
+	if whole := swap.ByEntry(r.j.ExternalDirs); whole != nil && r.j.RollbackID != "" {
+		shelf, err := datadir.RefOf(whole.QuarantineDir(r.ID()))
 		if err == nil {
 			err = r.moveClosed(map[uint64]uint64{r.j.Live.Ino: shelf.Ino, r.j.Staged.Ino: r.j.Live.Ino})
 		}
@@ -341,27 +341,27 @@ func (r *Rebuild) keepOld() error {
 			return err
 		}
 	}
-	return r.j.Swap().Quarantine(r.place, r.j.Leaves)
+	return r.j.Swap().Quarantine(r.place, r.j.FinalState)
 }
 
 // keepClosed writes the note where there is something to note.
 func (r *Rebuild) keepClosed(context.Context) error {
 	if r.j.Record.Outcome != model.Failed || !slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, r.j.EndedIn) ||
-		r.j.Rewind != nil && r.j.Persisted == nil { // it was never closed
+		r.j.Flashback != nil && r.j.Persisted == nil { // it was never closed
 		return nil
 	}
 	persisted, offline, err := r.openAs()
 	if err != nil {
 		return err
 	}
-	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), mysqld.ClosedNote{
+	return statedir.Store(mysqld.OfflineMarkerPath(r.o.StateDir), mysqld.OfflineMarker{
 		Rebuild: r.j.Record.ID, Datadir: r.swapped(), OfflineMode: offline, Persisted: persisted,
 	})
 }
 
 // swapped is the directory that is the datadir after the swap.
 func (r *Rebuild) swapped() datadir.Ref {
-	if swap.ByEntry(r.j.Outside) != nil || r.j.Rewind != nil {
+	if swap.ByEntry(r.j.ExternalDirs) != nil || r.j.Flashback != nil {
 		return r.j.Live
 	}
 	return r.j.Staged.At(r.j.Live.Path)
@@ -370,29 +370,29 @@ func (r *Rebuild) swapped() datadir.Ref {
 // moveClosed has the note of an earlier rebuild that failed follow the data that it is about,
 // once: from one directory to another, by their inodes.
 func (r *Rebuild) moveClosed(to map[uint64]uint64) error {
-	var note mysqld.ClosedNote
-	_, err := statedir.Load(mysqld.ClosedNotePath(r.o.StateDir), &note)
+	var note mysqld.OfflineMarker
+	_, err := statedir.Load(mysqld.OfflineMarkerPath(r.o.StateDir), &note)
 	if err != nil || note.MovedBy == r.ID() || to[note.Datadir.Ino] == 0 {
 		return err
 	}
 	note.Datadir.Ino, note.MovedBy = to[note.Datadir.Ino], r.ID()
-	return statedir.Store(mysqld.ClosedNotePath(r.o.StateDir), note)
+	return statedir.Store(mysqld.OfflineMarkerPath(r.o.StateDir), note)
 }
 
 // startAsConfigured gives the next start back to the option files, unless a rebuild has left
 // a copy in service that was never verified. One that never found the datadir has closed nothing.
 func (r *Rebuild) startAsConfigured(context.Context) error {
-	if r.j.Live.Path == "" || r.o.LeftClosed(r.j.Live.Path) != "" {
+	if r.j.Live.Path == "" || r.o.LeftOfflineBy(r.j.Live.Path) != "" {
 		return nil
 	}
-	return r.o.StartAsConfigured()
+	return r.o.DisableReadOnlyStart()
 }
 
 // managerCloses says that mysqld's manager starts it closed to writers, whatever its option
 // files say. One that does not answer is not counted on.
 func (r *Rebuild) managerCloses(ctx context.Context) bool {
 	status, err := r.o.Service.Status(ctx)
-	return err == nil && status.Closes
+	return err == nil && status.SupportsReadOnlyStart
 }
 
 // openAs is how the new server is to be opened: what mysqld-auto.cnf said, and
@@ -400,8 +400,8 @@ func (r *Rebuild) managerCloses(ctx context.Context) bool {
 // now or in an earlier rebuild that failed. What an operator has opened since
 // then is open.
 func (r *Rebuild) openAs() (mysql.Persisted, bool, error) {
-	persisted, offline := r.j.Persisted, r.j.Closed != nil && r.j.Closed.OfflineMode
-	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Live)
+	persisted, offline := r.j.Persisted, r.j.PreviousAccess != nil && r.j.PreviousAccess.OfflineMode
+	note, err := mysqld.ReadOfflineMarker(r.o.StateDir, r.j.Live)
 	if err != nil || note == nil {
 		return persisted, offline, err
 	}

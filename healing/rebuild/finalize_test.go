@@ -24,9 +24,9 @@ import (
 )
 
 // remembered is all that is known of a server.
-type remembered struct{ is mysqld.Last }
+type remembered struct{ is mysqld.LastSeen }
 
-func (r remembered) Last() (mysqld.Last, error) { return r.is, nil }
+func (r remembered) LastSeen() (mysqld.LastSeen, error) { return r.is, nil }
 
 // lone is the view of a node that sees nobody.
 type lone struct{ model.Cluster }
@@ -36,7 +36,7 @@ func (lone) View() state.View { return state.View{Self: "db1"} }
 // unasked is a lease machine that knows nothing.
 type unasked struct{ model.Leases }
 
-func (unasked) Confirm(context.Context) error { return nil }
+func (unasked) ReadBarrier(context.Context) error { return nil }
 
 func (unasked) State() model.LeaseState { return model.LeaseState{} }
 
@@ -48,11 +48,11 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Disconnect() //nolint:errcheck // it never connected
-	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.Live{Server: server}, Known: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: mysqld.LiveServer{Server: server}, LastSeenReader: remembered{}}, Policy: anyPolicy}, Cluster: lone{}, Leases: unasked{}}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
-	err = (&Rebuild{o: o, survey: &preflight.Survey{Options: o.Options}}).ask(ctx, policy.UnderLease, allFacts)
+	err = (&Rebuild{o: o, survey: &preflight.Checker{Options: o.Options}}).ask(ctx, policy.AtPreflight, allFacts)
 	if err != by { //nolint:errorlint // this very error, and nothing around it
 		t.Errorf("ended with %v, want %v", err, by)
 	}
@@ -72,7 +72,7 @@ func TestWhatIsCharged(t *testing.T) {
 		{state.StepQuarantine, ErrStopping, true},
 		{state.StepRepair, errCancelled, true},
 		{state.StepStage, errCancelled, false},
-		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrTold), true},
+		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrShutdownRequested), true},
 		{state.StepStage, ErrStopping, false}, // for a fault of its own
 		{state.StepStage, endf(errCancelled, "%w", errChanged), true},
 		{state.StepPreflight, errDied, false},
@@ -80,8 +80,8 @@ func TestWhatIsCharged(t *testing.T) {
 	} {
 		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}
 		r.conclude(c.err)
-		if r.j.Record.Untouched != c.untouched {
-			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.j.Record.Untouched)
+		if r.j.Record.NotAttempted != c.untouched {
+			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.j.Record.NotAttempted)
 		}
 	}
 }
@@ -92,8 +92,8 @@ func TestSettleIsAStep(t *testing.T) {
 	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
-	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Ended: func(model.Record) {}, Stepped: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
+	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
+	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, OnFinished: func(model.Record) {}, OnStep: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
 		}
@@ -131,9 +131,9 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
 		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, model.Cancelled
-		place, err := datadir.PlaceFor(f.J.Live.Path, "")
-		f.Do(t, err)
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(model.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		f.Must(t, err)
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: context.Background(), lease: released, place: place, log: o.Logger, j: *f.J}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
@@ -158,12 +158,12 @@ var released = releasing{look: func() error { return nil }}
 // gone, also by a process that takes it up after the release.
 func TestDrillReleasesBeforeItTidies(t *testing.T) {
 	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
-		f := journaltest.New(t, state.StepRehearse, true)
+		f := journaltest.New(t, state.StepTestStart, true)
 		f.J.Record.Trigger, f.J.Record.Outcome = trigger, model.Cancelled
-		place, err := datadir.PlaceFor(f.J.Live.Path, "")
-		f.Do(t, err)
+		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		f.Must(t, err)
 		life, die := context.WithCancel(t.Context())
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, Ended: func(model.Record) {}, Stepped: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
 		r := &Rebuild{o: o, life: life, place: place, log: o.Logger, j: *f.J}
 		r.lease = releasing{look: func() error {
 			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
@@ -199,7 +199,7 @@ func TestOpenAs(t *testing.T) {
 	on := "ON"
 	closed := mysql.Persisted{"offline_mode": &on}
 	free := mysql.Persisted{"offline_mode": nil}
-	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, Label: journal.Label{Record: model.Record{ID: "r1", Outcome: model.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: journal.Placing{Closed: &mysql.Openness{}}}
+	failed := journal.Journal{Step: state.StepSettle, EndedIn: state.StepVerify, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}, Persisted: free, Staged: datadir.Ref{Path: "/d.resilver/new", Dev: 1, Ino: 3}, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{}}}
 	for name, test := range map[string]struct {
 		ino       uint64
 		persisted mysql.Persisted
@@ -218,7 +218,7 @@ func TestOpenAs(t *testing.T) {
 			if err := first.keepClosed(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			next := &Rebuild{o: first.o, j: journal.Journal{Label: journal.Label{Persisted: test.persisted, Replaced: journal.Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, Placing: journal.Placing{Closed: &mysql.Openness{OfflineMode: test.offline}}}}
+			next := &Rebuild{o: first.o, j: journal.Journal{CopyInfo: journal.CopyInfo{Persisted: test.persisted, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{OfflineMode: test.offline}}}}
 			persisted, offline, err := next.openAs()
 			if err != nil || offline != test.want || allOn(persisted) != test.want {
 				t.Errorf("persisted %v, offline %t, %v", persisted, offline, err)

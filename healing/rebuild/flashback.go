@@ -27,7 +27,7 @@ func (r *Rebuild) copies(why error) error {
 		return err
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Rewind, j.NewUUID, j.Archived, j.ArchivedAt, j.Spared = nil, "", archive.Manifest{}, "", journal.Spared{}
+		j.Flashback, j.NewUUID, j.Archived, j.ArchivedBinlog, j.Dataless = nil, "", archive.Manifest{}, "", journal.DatalessGTIDs{}
 	})
 }
 
@@ -37,30 +37,30 @@ func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	if err := r.place.Prepare(); err != nil {
 		return err
 	}
-	t, own := r.trailOf(r.facts.Self, *r.facts.Primary, r.o.Server), r.facts.Strays.GTIDs
+	t, own := r.trailOf(r.facts.Self, *r.facts.Primary, r.o.Server), r.facts.ErrantTransactions.GTIDs
 	undo, err := r.undo(ctx, t, own)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errCopies, err)
 	}
-	if r.facts.Errant.Text == "" { // without data
-		if err := r.leaveBehind(ctx, t, own, r.facts.Strays.What); err != nil {
+	if r.facts.Errant.Problem == "" { // without data
+		if err := r.leaveBehind(ctx, t, own, r.facts.ErrantTransactions.Changes); err != nil {
 			return endf(errCancelled, "safety check errant: %w", err)
 		}
 	} else if err := r.archive(ctx, t, own); err != nil {
 		return endf(errCancelled, "safety check errant: %w", err)
 	}
-	fork, err := r.o.Server.Before(ctx, r.facts.Self.Executed, own, undo.From)
+	fork, err := r.o.Server.GTIDsBeforeErrant(ctx, r.facts.Self.Executed, own, undo.From)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errCopies, err)
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Rewind.Own, j.Rewind.Had, j.Executed = own, r.facts.Self.Executed, fork
+		j.Flashback.ErrantGTIDs, j.Flashback.OriginalGTIDs, j.Executed = own, r.facts.Self.Executed, fork
 		j.Record.Method = model.MethodRewind
 	})
 }
 
 // undo reads what takes transactions back, all that there are of them.
-func (r *Rebuild) undo(ctx context.Context, t archive.Trail, own string) (archive.Undo, error) {
+func (r *Rebuild) undo(ctx context.Context, t archive.Finder, own string) (archive.Undo, error) {
 	found, err := t.Find(ctx, own, "")
 	if err != nil {
 		return archive.Undo{}, err
@@ -72,12 +72,12 @@ func (r *Rebuild) undo(ctx context.Context, t archive.Trail, own string) (archiv
 // GTIDs, and on MySQL its server_uuid, so that no number is given twice. Where it was begun it
 // is finished, whatever dies: until then the server replicates from nobody.
 func (r *Rebuild) rewind(ctx context.Context) error {
-	if !r.j.Rewind.Begun {
+	if !r.j.Flashback.Begun {
 		if err := r.mayRewind(ctx); err != nil {
 			return endf(errCancelled, "%w", err)
 		}
 	}
-	if !r.j.Rewind.Undone {
+	if !r.j.Flashback.Undone {
 		if err := r.undoRows(ctx); err != nil {
 			return err
 		}
@@ -99,20 +99,22 @@ func (r *Rebuild) mayRewind(ctx context.Context) error {
 		err = r.keepRunTime(ctx)
 	}
 	if err == nil { // what came in since must not go with its logs
-		err = r.ask(ctx, policy.Closed, fewFacts)
+		err = r.ask(ctx, policy.AfterOffline, fewFacts)
 	}
 	if err != nil {
 		return err
 	}
 	obs := r.o.Server.Observe(ctx)
-	if !obs.Reachable || obs.Executed != r.j.Rewind.Had {
+	if !obs.Reachable || obs.Executed != r.j.Flashback.OriginalGTIDs {
 		return fmt.Errorf("mysqld has executed more transactions since the check: %s%s", obs.Executed, obs.Err)
 	}
-	open, err := r.o.Server.Openness(ctx)
+	open, err := r.o.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.Rewind.Begun, j.Closed, j.Away = true, &open, state.StampOf(time.Now()) })
+	return r.note(func(j *journal.Journal) {
+		j.Flashback.Begun, j.PreviousAccess, j.OfflineSince = true, &open, state.StampOf(time.Now())
+	})
 }
 
 // undoRows changes the rows, all of them or none. Where an earlier process, or a connection that
@@ -122,14 +124,14 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.o.Failpoint("rewind.ready")
 	sent := r.left != ""
 	again := func(err error) bool {
-		return passes(err) || sent && !errors.Is(err, errTaken) && !errors.Is(err, mysql.ErrUnsure)
+		return passes(err) || sent && !errors.Is(err, errTaken) && !errors.Is(err, mysql.ErrUndoStateUnknown)
 	}
 	err := r.patiently(ctx, again, func(ctx context.Context) error {
 		switch obs := r.o.Server.Observe(ctx); {
-		case sent && obs.Writable() && obs.Opened:
+		case sent && obs.Writable() && obs.MadeWritable:
 			return fmt.Errorf("%w: it is writable", errTaken)
 		case sent && obs.Writable():
-			return errors.Join(r.o.Server.CloseToWriters(ctx, false), errStillOpen)
+			return errors.Join(r.o.Server.SetReadOnly(ctx, false), errStillOpen)
 		}
 		if err := r.o.Server.ResetSource(ctx); err != nil {
 			return err
@@ -138,32 +140,32 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		undo, err := r.undo(ctx, t, r.j.Rewind.Own)
+		undo, err := r.undo(ctx, t, r.j.Flashback.ErrantGTIDs)
 		if err == nil {
-			err = r.o.Server.Undo(ctx, undo.From.File, r.j.Rewind.Had, undo.Changes, sent)
-			sent = sent || passes(err) && !mysql.Answers(err) // else nothing has changed
+			err = r.o.Server.Undo(ctx, undo.From.File, r.j.Flashback.OriginalGTIDs, undo.Changes, sent)
+			sent = sent || passes(err) && !mysql.IsServerError(err) // else nothing has changed
 		}
 		return err
 	})
-	if err != nil && (!sent || errors.Is(err, mysql.ErrUnsure)) { // the archive stays all the same
+	if err != nil && (!sent || errors.Is(err, mysql.ErrUndoStateUnknown)) { // the archive stays all the same
 		return endf(errCancelled, "%w", err)
 	}
 	if err != nil {
 		return err
 	}
 	r.o.Failpoint("rewind.undone")
-	return r.note(func(j *journal.Journal) { j.Rewind.Undone = true })
+	return r.note(func(j *journal.Journal) { j.Flashback.Undone = true })
 }
 
 // trailNow is where this server's transactions are, also for a process that has not begun this.
-func (r *Rebuild) trailNow(ctx context.Context) (archive.Trail, error) {
+func (r *Rebuild) trailNow(ctx context.Context) (archive.Finder, error) {
 	obs := r.o.Server.Observe(ctx)
 	if !obs.Reachable {
-		return archive.Trail{}, fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
+		return archive.Finder{}, fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
 	}
 	paths, err := r.o.Server.Paths(ctx)
 	if err != nil {
-		return archive.Trail{}, err
+		return archive.Finder{}, err
 	}
 	primary, err := r.presentPrimary(ctx)
 	t := r.trailOf(obs, primary, r.o.Server)
@@ -178,13 +180,13 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 	if !obs.Reachable {
 		return fmt.Errorf("%w: %s", mysql.ErrDown, obs.Err)
 	}
-	if obs.Writable() && obs.Opened {
+	if obs.Writable() && obs.MadeWritable {
 		return r.promotedAmid(ctx, obs)
 	}
 	if obs.Writable() { // it was started again, as its option file says
-		return errors.Join(r.o.Server.CloseToWriters(ctx, false), errStillOpen)
+		return errors.Join(r.o.Server.SetReadOnly(ctx, false), errStillOpen)
 	}
-	more, err := r.o.Server.GTIDSubtract(ctx, obs.Executed, r.j.Rewind.Had)
+	more, err := r.o.Server.GTIDSubtract(ctx, obs.Executed, r.j.Flashback.OriginalGTIDs)
 	if err != nil {
 		return err
 	}
@@ -192,13 +194,13 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 		return endf(errCancelled, "new transactions were written on %s in the meantime: %s", r.o.Node, more)
 	}
 	if obs.Executed != r.j.Executed {
-		if err := r.o.Server.SetBack(ctx, obs.Executed, r.j.Executed); err != nil {
+		if err := r.o.Server.ResetGTIDExecuted(ctx, obs.Executed, r.j.Executed); err != nil {
 			return err
 		}
 		r.o.Failpoint("rewind.set-back")
 	}
 	if obs.Flavor == "mariadb" {
-		if err := r.o.ForgetOwn(); err != nil {
+		if err := r.o.ClearErrant(); err != nil {
 			return err
 		}
 	}
@@ -210,7 +212,7 @@ func (r *Rebuild) beginThere(ctx context.Context) error {
 
 // startAnew has the server read its new server_uuid. It comes up closed.
 func (r *Rebuild) startAnew(ctx context.Context, obs state.Observation) error {
-	err := r.o.Server.StartClosed(ctx, func(before mysql.Persisted) error {
+	err := r.o.Server.PersistOfflineLive(ctx, func(before mysql.Persisted) error {
 		if r.j.Persisted != nil { // an earlier try has closed it
 			return nil
 		}
@@ -231,7 +233,7 @@ func (r *Rebuild) startAnew(ctx context.Context, obs state.Observation) error {
 		return r.promotedAmid(ctx, obs)
 	}
 	r.o.Failpoint("rewind.ending")
-	if err := r.o.Service.End(ctx, process, service.Shutdown); err != nil {
+	if err := r.o.Service.Stop(ctx, process, service.Shutdown); err != nil {
 		return errors.Join(err, r.o.Service.Start(ctx))
 	}
 	r.o.Failpoint("rewind.ended")
@@ -248,7 +250,7 @@ func (r *Rebuild) promotedAmid(ctx context.Context, obs state.Observation) error
 	if r.j.Persisted == nil || obs.ServerUUID != r.j.UUID {
 		return err
 	}
-	if err := r.o.Server.OpenForClients(ctx, r.j.Persisted, obs.OfflineMode); err != nil {
+	if err := r.o.Server.BringOnline(ctx, r.j.Persisted, obs.OfflineMode); err != nil {
 		r.log.Debug("restored the client access settings for mysqld's next start", "error", err) // it says that the server is writable
 	}
 	return errors.Join(err, datadir.EditFile(r.j.Live, autoCnf, func([]byte) []byte { return autoText(r.j.UUID) }))
@@ -259,7 +261,7 @@ var errStillOpen = errors.New("mysqld has been writable since it started")
 
 // passes says of an error that the server, or its manager, does not answer now.
 func passes(err error) bool {
-	return errors.Is(err, mysql.ErrDown) || errors.Is(err, service.ErrUnreachable) || mysql.Passes(err) && !errors.Is(err, mysql.ErrPosition)
+	return errors.Is(err, mysql.ErrDown) || errors.Is(err, service.ErrUnreachable) || mysql.IsTransient(err) && !errors.Is(err, mysql.ErrPosition)
 }
 
 // patiently tries again what fails by such an error, for as long as the step may take.

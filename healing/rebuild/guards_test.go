@@ -24,7 +24,7 @@ import (
 // during the copy is left as it is; no secret is told.
 func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 	was := mysql.SourceConfig{Host: "db1", Port: 3306, User: "repl", Password: secret.New("hush")}
-	dead := policy.Facts{Down: &policy.Down{}}
+	dead := policy.Facts{Down: &policy.DownServer{}}
 	for name, c := range map[string]struct {
 		change  func(*mysql.SourceConfig)
 		trigger string
@@ -38,15 +38,15 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		now := was
 		now.Password = secret.Secret{} // as it is kept of a dead server
 		c.change(&now)
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{mysqld.Last{Source: &now}}}}}
-		r := &Rebuild{o: o, inHand: inHand{facts: dead}}
-		r.j.Record.Trigger, r.j.Follows, r.j.SamePassword = c.trigger, was, true
-		if got, err := r.changed(t.Context(), policy.BeforeClosing); err != nil || got != c.want {
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{mysqld.LastSeen{Source: &now}}}}}
+		r := &Rebuild{o: o, jobState: jobState{facts: dead}}
+		r.j.Record.Trigger, r.j.OldSource, r.j.SamePassword = c.trigger, was, true
+		if got, err := r.changed(t.Context(), policy.BeforeOffline); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{Known: remembered{}}}}, inHand: inHand{facts: dead}}
-	if _, err := r.changed(t.Context(), policy.BeforeClosing); !errors.Is(err, mysql.ErrNotReplica) {
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{}}}}, jobState: jobState{facts: dead}}
+	if _, err := r.changed(t.Context(), policy.BeforeOffline); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
 }
@@ -63,7 +63,7 @@ func (runes) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 
 func (runes) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
 
-func (l runes) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+func (l runes) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return l.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -109,7 +109,7 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r, primary := &Rebuild{o: &Options{}}, state.Observation{Executed: c.executed, Purged: c.purged}
-			r.j.Executed, r.j.Old, r.j.Archived.GTIDs, r.j.Spared.GTIDs, r.j.Donated = c.copied, c.old, c.archived, c.spared, &journal.Donated{Executed: c.donated}
+			r.j.Executed, r.j.RollbackID, r.j.Archived.GTIDs, r.j.Dataless.GTIDs, r.j.DonorPosition = c.copied, c.old, c.archived, c.spared, &journal.DonorPosition{Executed: c.donated}
 			got, err := r.lost(t.Context(), runes{}, c.own, 2, primary)
 			if got != "" {
 				got = only + got
@@ -129,7 +129,7 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 // ran is a server whose data lie in a directory.
 type ran string
 
-func (r ran) Last() (mysqld.Last, error) { return mysqld.Last{Datadir: string(r)}, nil }
+func (r ran) LastSeen() (mysqld.LastSeen, error) { return mysqld.LastSeen{Datadir: string(r)}, nil }
 
 // TestInvariant9StopKnowsWhatNumbersHide: the primary, and the copy, have written past what was
 // found here before, and have it not. Only once it is archived may the swap go on.
@@ -138,11 +138,11 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	last, _ := ran(dir).Last()
-	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.Data(): {GTIDs: "x", Executed: "a"}}); err != nil {
+	last, _ := ran(dir).LastSeen()
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Known: ran(dir)}}}, j: journal.Journal{Label: journal.Label{Executed: "abx"}}}
+	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, j: journal.Journal{CopyInfo: journal.CopyInfo{Executed: "abx"}}}
 	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
 	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
 		t.Errorf("before it is archived: %q, %v", lost, err)
@@ -163,7 +163,7 @@ type movedReplica struct {
 }
 
 func (m movedReplica) View() state.View {
-	n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
+	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
 	view := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db3": n}}
 	if m.leads {
 		view.Primary = &state.PrimaryRecord{Node: "db3", Server: "u3"}

@@ -36,8 +36,8 @@ var (
 		{state.StepQuarantine, 10 * time.Minute, (*Rebuild).makeRoomAndSave},
 		{state.StepStage, 0, (*Rebuild).stage},
 		{state.StepPrepare, time.Hour, (*Rebuild).prepare},
-		{state.StepOwn, 30 * time.Minute, (*Rebuild).own},
-		{state.StepRehearse, 30 * time.Minute, (*Rebuild).rehearse},
+		{state.StepChown, 30 * time.Minute, (*Rebuild).own},
+		{state.StepTestStart, 30 * time.Minute, (*Rebuild).rehearse},
 	}
 	// putInPlace goes forward, or back as a whole. It does not end with the process, but for
 	// verify: in each of the other steps the replica is away, and they are short.
@@ -58,12 +58,12 @@ func (r *Rebuild) jobs() (first, then job) {
 	switch rec := &r.j.Record; {
 	case rec.Trigger == state.TriggerBackup:
 		return append(makeCopy.with(state.StepQuarantine, (*Rebuild).makeRoomForBackup), step{state.StepKeep, 24 * time.Hour, (*Rebuild).keep}), nil
-	case rec.Drill():
+	case rec.IsDrill():
 		return makeCopy.with(state.StepQuarantine, (*Rebuild).makeRoom), nil // what the live server has stays where it is
-	case rec.Rollback(): // the old data have their own source
+	case rec.IsRollback(): // the old data have their own source
 		return makeCopy.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightBack),
 			putInPlace.before(state.StepAttach).with(state.StepStart, (*Rebuild).startOld)
-	case r.j.Rewind != nil:
+	case r.j.Flashback != nil:
 		return makeCopy.before(state.StepStage).with(state.StepQuarantine, (*Rebuild).archiveBeforeRewind), takeBack
 	case r.j.Wiping():
 		return makeCopy.insert(state.StepStage, step{state.StepWipe, 10 * time.Minute, (*Rebuild).wipe}), putInPlace
@@ -102,7 +102,7 @@ func (r *Rebuild) Run() (ended bool) {
 	var err error
 	if !r.tookUp {
 		if err = r.copying(); err == nil && r.j.Finished() { // the next job goes by the label alone, as after a wait
-			err, r.inHand = r.quiet(), inHand{}
+			err, r.jobState = r.quiet(), jobState{}
 		}
 	}
 	if _, then := r.jobs(); err == nil && then != nil && !r.repaired {
@@ -115,7 +115,7 @@ func (r *Rebuild) Run() (ended bool) {
 // could not prepare is followed by another method's.
 func (r *Rebuild) copying() error {
 	ctx := r.ctx
-	if r.j.Record.Drill() {
+	if r.j.Record.IsDrill() {
 		var end func()
 		ctx, end = r.givingWay(ctx)
 		defer end()
@@ -190,7 +190,7 @@ func (r *Rebuild) held(ctx context.Context, s step) error {
 		ctx, end = r.underLease(ctx)
 		defer end()
 	}
-	if slices.Contains([]state.Step{state.StepQuarantine, state.StepStage, state.StepPrepare, state.StepOwn, state.StepRehearse}, s.name) {
+	if slices.Contains([]state.Step{state.StepQuarantine, state.StepStage, state.StepPrepare, state.StepChown, state.StepTestStart}, s.name) {
 		var end func()
 		ctx, end = r.underPrimary(ctx)
 		defer end()
@@ -238,7 +238,7 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 		j.Done = err == nil
 		j.Record.Steps = append(j.Record.Steps, model.StepTime{Name: s.name, Seconds: took.Seconds()})
 	})
-	r.o.Stepped(s.name, took)
+	r.o.OnStep(s.name, took)
 	if err == nil {
 		err = note
 	}
@@ -249,9 +249,9 @@ func (r *Rebuild) step(ctx context.Context, s step) error {
 	return err
 }
 
-// clock is a step's deadline, which may stand still for a while: for what ends
+// pausableDeadline is a step's deadline, which may stand still for a while: for what ends
 // by a rule of progress of its own.
-type clock struct {
+type pausableDeadline struct {
 	timer  *time.Timer // nil: the step has no deadline
 	since  time.Time
 	left   time.Duration // when it began to run last
@@ -262,14 +262,14 @@ type clock struct {
 var errOverdue = errors.New("timed out after")
 
 // start returns a context that ends when the clock has run for so long.
-func (c *clock) start(ctx context.Context, limit time.Duration) (_ context.Context, end func()) {
+func (c *pausableDeadline) start(ctx context.Context, limit time.Duration) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	c.since, c.left = time.Now(), limit
 	c.timer = time.AfterFunc(limit, func() { cancel(fmt.Errorf("%w %s", errOverdue, limit)) })
 	return ctx, func() { c.timer.Stop(); c.timer = nil; cancel(nil) }
 }
 
-func (c *clock) pause() {
+func (c *pausableDeadline) pause() {
 	if c.paused++; c.paused > 1 || c.timer == nil {
 		return
 	}
@@ -278,7 +278,7 @@ func (c *clock) pause() {
 }
 
 // resume lets it run for what was left, once all have resumed it.
-func (c *clock) resume() {
+func (c *pausableDeadline) resume() {
 	if c.paused--; c.paused > 0 || c.timer == nil {
 		return
 	}
@@ -286,10 +286,10 @@ func (c *clock) resume() {
 	c.timer.Reset(max(c.left, 0))
 }
 
-// Left is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
+// LoadInterrupted is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
 // is thrown away, in stop the closing is undone unless the server had been ended with every check
 // passed, and from there on the rebuild goes forward.
-func Left(o *Options, s *preflight.Survey) (*Rebuild, error) {
+func LoadInterrupted(o *Options, s *preflight.Checker) (*Rebuild, error) {
 	j, err := journal.Load(o.StateDir)
 	if err != nil || j == nil {
 		return nil, err
@@ -297,13 +297,13 @@ func Left(o *Options, s *preflight.Survey) (*Rebuild, error) {
 	if j.Record.Node != o.Node {
 		return nil, fmt.Errorf("the journal in %s belongs to node %s, not %s: check whether state_dir came from another host", o.StateDir, j.Record.Node, o.Node)
 	}
-	if j.Renumber() {
+	if j.RefreshDeviceNumbers() {
 		if err := j.Save(o.StateDir, time.Now()); err != nil {
 			return nil, err
 		}
 	}
-	j.Manual = j.Manual || j.Record.Trigger == state.TriggerManual || j.Record.Rollback() // earlier releases did not note it
-	next := j.Next()
+	j.Manual = j.Manual || j.Record.Trigger == state.TriggerManual || j.Record.IsRollback() // earlier releases did not note it
+	next := j.RecoveryAction()
 	r := &Rebuild{o: o, survey: s, j: *j, left: next, bytes: j.Record.Bytes}
 	// Set before it is found: an operator would be told that it is given up.
 	r.past = next != journal.DropCopy && next != journal.AwaitCopy
@@ -313,12 +313,12 @@ func Left(o *Options, s *preflight.Survey) (*Rebuild, error) {
 func (r *Rebuild) resume() (ended bool) {
 	r.log.Info("rebuild resumed", "step", r.j.Step, "done", r.j.Done, "next", r.left)
 	switch {
-	case r.left == journal.Settle && r.j.Record.CopyWaits: // it stays as it is, wherever that may be by now
-		r.place, _ = r.j.Place()
+	case r.left == journal.Finalize && r.j.Record.CopyPending: // it stays as it is, wherever that may be by now
+		r.place, _ = r.j.StagingArea()
 		return r.settle()
 	case !r.findPlace():
 		return false
-	case r.left == journal.Settle:
+	case r.left == journal.Finalize:
 		return r.settle()
 	}
 	return r.finish(r.takeUp())
@@ -328,7 +328,7 @@ func (r *Rebuild) resume() (ended bool) {
 // is tried again, because the replica may be away.
 func (r *Rebuild) findPlace() bool {
 	for r.j.Live.Path != "" {
-		place, err := r.j.Place()
+		place, err := r.j.StagingArea()
 		if err == nil {
 			r.place = place
 			return true
@@ -353,7 +353,7 @@ func (r *Rebuild) takeUp() error {
 			r.letGoOn(r.life)
 		}
 		return died
-	case r.left == journal.GoBack:
+	case r.left == journal.Revert:
 		return r.back(errDied)
 	case r.left == journal.FinishSwap && !(r.j.At(state.StepSwap) && r.j.Done):
 		if err := r.lock(); err != nil { // a server runs on one of them, past every guard
@@ -380,7 +380,7 @@ func (r *Rebuild) insist(ctx context.Context, patience time.Duration, try func()
 	deadline := time.Now().Add(patience)
 	for {
 		err := try()
-		if !errors.Is(err, mysql.ErrHung) && !errors.Is(err, mysql.ErrDown) || time.Now().After(deadline) {
+		if !errors.Is(err, mysql.ErrStatementTimeout) && !errors.Is(err, mysql.ErrDown) || time.Now().After(deadline) {
 			return err
 		}
 		if end := r.pause(ctx, bootPause); end != nil {
@@ -447,5 +447,5 @@ func (r *Rebuild) goingDown() bool {
 	defer cancel()
 	_, err := r.o.Service.Status(ctx)
 	// A manager that is gone while this process ends, too, went down with it.
-	return errors.Is(err, service.ErrGoingDown) || err != nil && r.life.Err() != nil
+	return errors.Is(err, service.ErrHostShuttingDown) || err != nil && r.life.Err() != nil
 }

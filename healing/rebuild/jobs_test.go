@@ -29,10 +29,10 @@ import (
 // rehearsal stands still, and what was left of it holds for all that comes after.
 func TestClockOfAStepStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}}}
+		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
 			began := time.Now()
-			err := r.step(t.Context(), step{state.StepRehearse, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
+			err := r.step(t.Context(), step{state.StepTestStart, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
 				time.Sleep(20 * time.Minute)
 				r.clock.pause()
 				time.Sleep(compared)
@@ -77,7 +77,7 @@ func TestAhead(t *testing.T) {
 // an answer, and a server that stays away is given up.
 func TestInsist(t *testing.T) {
 	r := &Rebuild{life: t.Context()}
-	hung := fmt.Errorf("read paths: %w", mysql.ErrHung)
+	hung := fmt.Errorf("read paths: %w", mysql.ErrStatementTimeout)
 	other := errors.New("access denied")
 	for name, test := range map[string]struct {
 		answers  []error
@@ -86,7 +86,7 @@ func TestInsist(t *testing.T) {
 	}{
 		"slow once":      {[]error{hung, nil}, time.Minute, nil},
 		"away, then not": {[]error{mysql.ErrDown, hung, other, nil}, time.Minute, other},
-		"no patience":    {[]error{hung, nil}, -time.Second, mysql.ErrHung},
+		"no patience":    {[]error{hung, nil}, -time.Second, mysql.ErrStatementTimeout},
 	} {
 		asked := 0
 		err := r.insist(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
@@ -123,7 +123,7 @@ func (m *manager) says(err error) {
 // TestOutliving: what goes on after the process was told to end goes on until
 // the machine goes down, or mysqld's manager has gone, and no longer.
 func TestOutliving(t *testing.T) {
-	for name, ends := range map[string]error{"the machine": service.ErrGoingDown, "the manager": errors.New("no answer")} {
+	for name, ends := range map[string]error{"the machine": service.ErrHostShuttingDown, "the manager": errors.New("no answer")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &manager{err: ends}
@@ -180,7 +180,7 @@ type endless struct {
 
 func (m endless) Name() string { return m.name }
 
-func (m endless) Fit(context.Context, method.Facts) (bool, string) { return true, "" }
+func (m endless) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
 
 func (m endless) Stage(ctx context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
 	if err := os.Mkdir(job.Staging, 0o700); err != nil {
@@ -203,7 +203,7 @@ func (m endless) Stage(ctx context.Context, job method.Job, report func(done, to
 // step, with its cause; no other method is tried, what was copied goes, and the
 // live data are not touched. It is no failure, and nothing is charged.
 func TestLostLeaseStopsTheCopy(t *testing.T) {
-	place := journaltest.New(t, "", false).Place(t)
+	place := journaltest.New(t, "", false).StagingArea(t)
 	if err := os.RemoveAll(place.Path(datadir.NameNew)); err != nil {
 		t.Fatal(err)
 	}
@@ -212,11 +212,11 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }, Methods: []method.Method{
 		endless{name: "first", begun: func() { lose(model.ErrLeaseLost) }},
 		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
-	}}, Failpoint: func(string) {}, Stepped: func(state.Step, time.Duration) {}, Copied: func(int64) {}}
+	}}, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnBytesCopied: func(int64) {}}
 	r := &Rebuild{o: o, place: place}
 	r.j.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
-	r.j.Live, r.j.Was = place.Live.Ref, place.Live
-	r.Bind(t.Context())
+	r.j.Live, r.j.DatadirInfo = place.Live.Ref, place.Live
+	r.BindContext(t.Context())
 	r.hold(grant{ctx: ctx, with: &recorded})
 	err := r.steps(r.ctx, makeCopy.from(state.StepStage))
 	if !errors.Is(err, model.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
@@ -228,8 +228,8 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 	if !r.finish(err) {
 		t.Error("it is left to the next process")
 	}
-	if recorded.Outcome != model.Cancelled || !recorded.Untouched || recorded.DonorFault != "" || !strings.Contains(recorded.Error, model.ErrLeaseLost.Error()) {
-		t.Errorf("recorded %s, untouched %t: %s", recorded.Outcome, recorded.Untouched, recorded.Error)
+	if recorded.Outcome != model.Cancelled || !recorded.NotAttempted || recorded.DonorFault != "" || !strings.Contains(recorded.Error, model.ErrLeaseLost.Error()) {
+		t.Errorf("recorded %s, untouched %t: %s", recorded.Outcome, recorded.NotAttempted, recorded.Error)
 	}
 	if _, err := os.Stat(place.Path(datadir.NameNew)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("what was copied is left: %v", err)

@@ -25,16 +25,16 @@ func TestNewUUIDOnAMountPoint(t *testing.T) {
 	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, j: *h.J, log: slog.New(slog.DiscardHandler)}
 	name := filepath.Join(h.J.Staged.Path, "auto.cnf")
 	before := inodeOf(t, name)
-	h.Do(t, r.renew())
+	h.Must(t, r.renew())
 	if inodeOf(t, name) == before {
 		t.Fatal("auto.cnf was not replaced")
 	}
-	h.Do(t, r.renew()) // once more changes nothing
+	h.Must(t, r.renew()) // once more changes nothing
 	*h.J = r.j
 	h.Save(t)
-	h.Do(t, boot.Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	text, err := os.ReadFile(filepath.Join(h.J.Live.Path, "auto.cnf"))
-	h.Do(t, err)
+	h.Must(t, err)
 	if got := h.At(t, logs); got != "new data, new logs" || !strings.Contains(string(text), r.j.NewUUID) {
 		t.Errorf("%s, with %s", got, text)
 	}
@@ -54,18 +54,18 @@ func inodeOf(t *testing.T, path string) uint64 {
 func TestKeepOldOfAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	place, err := h.J.Place()
-	h.Do(t, err)
+	place, err := h.J.StagingArea()
+	h.Must(t, err)
 	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: place}
 	for range 2 {
-		h.Do(t, r.keepOld())
+		h.Must(t, r.keepOld())
 	}
 	if got := h.At(t, logs); got != "new data, new logs" {
 		t.Error(got)
 	}
 	kept, err := place.Quarantined()
-	h.Do(t, err)
-	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(place.Root, "old", "r1") || len(kept[0].Outside) != 1 {
+	h.Must(t, err)
+	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(place.Root, "old", "r1") || len(kept[0].ExternalDirs) != 1 {
 		t.Fatalf("quarantined: %+v", kept)
 	}
 	if text, err := os.ReadFile(filepath.Join(kept[0].Ref.Path, "which")); err != nil || string(text) != "old" {
@@ -82,17 +82,17 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 func TestClosedNoteFollowsItsData(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	at, err := h.J.Place()
-	h.Do(t, err, h.J.Swap().Quarantine(at, nil), statedir.Store(mysqld.ClosedNotePath(h.State), mysqld.ClosedNote{Rebuild: "r1", Datadir: h.J.Live}))
+	at, err := h.J.StagingArea()
+	h.Must(t, err, h.J.Swap().Quarantine(at, nil), statedir.Store(mysqld.OfflineMarkerPath(h.State), mysqld.OfflineMarker{Rebuild: "r1", Datadir: h.J.Live}))
 	for i, closed := range []string{"", "r1"} { // back, and forward again
 		kept, err := at.Quarantined()
-		h.Do(t, err)
-		h.J.Record.ID, h.J.Old, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.List{}
+		h.Must(t, err)
+		h.J.Record.ID, h.J.RollbackID, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.RenamePlan{}
 		h.SwapUntil(t, "")
 		r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: at}
 		for range 2 {
-			if h.Do(t, r.keepOld()); r.o.LeftClosed(h.J.Live.Path) != closed {
-				t.Errorf("the %s data were left closed by %q", h.Live(t), r.o.LeftClosed(h.J.Live.Path))
+			if h.Must(t, r.keepOld()); r.o.LeftOfflineBy(h.J.Live.Path) != closed {
+				t.Errorf("the %s data were left closed by %q", h.Live(t), r.o.LeftOfflineBy(h.J.Live.Path))
 			}
 		}
 	}

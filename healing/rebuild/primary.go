@@ -18,13 +18,13 @@ import (
 // ownRole is this node's role, and the primary that it is judged by. Between stop and
 // verify the node has none: then presentPrimary finds the primary.
 func (r *Rebuild) ownRole() state.RoleVerdict {
-	return policy.OwnRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
+	return policy.LocalRoleOf(r.o.Cluster.View(), r.wish(), r.o.Policy())
 }
 
 // leaders names the nodes that are the primary now, without the empty one that is to be
 // provisioned, which may accept writes.
 func (r *Rebuild) leaders(view state.View) []string {
-	return slices.DeleteFunc(view.Leaders(r.o.Policy().Fresh), func(name string) bool { return name == r.o.Node && r.j.Provision })
+	return slices.DeleteFunc(view.WritablePrimaries(r.o.Policy().MaxReportAge), func(name string) bool { return name == r.o.Node && r.j.Provision })
 }
 
 // newPrimary is the node that is the primary in the place of the one that the rebuild
@@ -76,7 +76,7 @@ func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	case len(others) == 0:
 		return model.PeerState{}, errors.New("no node reports itself writable")
 	}
-	state, err := preflight.AskState(ctx, r.o.Peers, others[0])
+	state, err := preflight.FetchPeerState(ctx, r.o.Peers, others[0])
 	if err == nil && !state.Observation.Writable() {
 		err = fmt.Errorf("%s is not writable", others[0])
 	}
@@ -107,24 +107,24 @@ func (r *Rebuild) presentPrimary(ctx context.Context) (model.PeerState, error) {
 
 // samePrimary asks the primary that preflight found, from here: gossip hears of it by way of others,
 // also where the way between the two is cut. The answer names another one, where the group has that.
-func (r *Rebuild) samePrimary(ctx context.Context) (model.PeerState, policy.Answer) {
+func (r *Rebuild) samePrimary(ctx context.Context) (model.PeerState, policy.CheckResult) {
 	if r.newPrimary() != "" {
-		ctx, cancel := context.WithTimeout(ctx, preflight.AskDeadline)
+		ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
 		defer cancel()
-		if err := r.o.Leases.Confirm(ctx); err != nil { // this node may have just been started, and know an earlier one
-			return model.PeerState{}, policy.AnswerOf("", err)
+		if err := r.o.Leases.ReadBarrier(ctx); err != nil { // this node may have just been started, and know an earlier one
+			return model.PeerState{}, policy.CheckResultOf("", err)
 		}
 	}
 	if err := r.primaryChanged(); err != nil {
-		return model.PeerState{}, policy.AnswerOf(err.Error(), nil)
+		return model.PeerState{}, policy.CheckResultOf(err.Error(), nil)
 	}
-	primary, err := preflight.AskState(ctx, r.o.Peers, r.j.Primary)
+	primary, err := preflight.FetchPeerState(ctx, r.o.Peers, r.j.Primary)
 	if err != nil {
 		err = fmt.Errorf("the primary %s is unreachable from %s: %w", r.j.Primary, r.o.Node, err)
 	} else if !primary.Observation.Writable() {
 		err = fmt.Errorf("the primary %s is not writable", r.j.Primary)
 	}
-	return primary, policy.AnswerOf("", err)
+	return primary, policy.CheckResultOf("", err)
 }
 
 // lookPace is how often a rebuild looks whether the others are there.
@@ -149,5 +149,5 @@ func (r *Rebuild) lookOut() (end func()) {
 // for a while afterwards, and connections break only then.
 func (r *Rebuild) cutLately() bool {
 	cut := r.cut.Load()
-	return cut != nil && time.Since(*cut) < policy.Patience
+	return cut != nil && time.Since(*cut) < policy.GuardRetryTimeout
 }

@@ -27,8 +27,8 @@ type trio struct {
 	moved     atomic.Bool // db3 is the primary now, and db1 is dead
 	back      atomic.Bool // and db1 is back, and accepts writes
 	record    atomic.Pointer[state.PrimaryRecord]
-	phase     model.Phase // of the lease in force
-	class     state.Class // of db3
+	phase     model.LeasePhase // of the lease in force
+	class     state.Class      // of db3
 	refuses   atomic.Pointer[model.Refusal]
 	grants    int
 	released  []model.Record
@@ -37,7 +37,7 @@ type trio struct {
 
 func (n *trio) View() state.View {
 	node := func(name string, alive, writable bool, class state.Class) state.NodeView {
-		return state.NodeView{Alive: alive, Heard: true, Report: state.Report{Node: name, Writable: writable, Class: class}}
+		return state.NodeView{Alive: alive, HasReport: true, Report: state.Report{Node: name, Writable: writable, Class: class}}
 	}
 	return state.View{Self: "db2", Primary: n.record.Load(), Nodes: map[string]state.NodeView{
 		"db1": node("db1", !n.cut.Load() && (!n.moved.Load() || n.back.Load()), true, state.ClassHealthy), "db2": node("db2", true, false, state.ClassDivergent), "db3": node("db3", !n.cut.Load() && !n.dead.Load(), n.moved.Load(), n.class),
@@ -45,7 +45,7 @@ func (n *trio) View() state.View {
 }
 
 func (n *trio) State() model.LeaseState {
-	return model.LeaseState{Quorum: !n.cut.Load(), Lease: &model.Holding{ID: "r1", Phase: n.phase}}
+	return model.LeaseState{Quorum: !n.cut.Load(), Lease: &model.LeaseInfo{ID: "r1", Phase: n.phase}}
 }
 
 // primary is asked by this node.
@@ -65,7 +65,7 @@ func (p primary) GTIDSubtract(_ context.Context, _, a, b string) (string, error)
 	return strings.TrimPrefix(a, b), nil
 }
 
-func (n *trio) Acquire(context.Context, model.Request) (model.Lease, error) {
+func (n *trio) Acquire(context.Context, model.LeaseRequest) (model.Lease, error) {
 	if n.cut.Load() {
 		return nil, model.ErrNoQuorum
 	}
@@ -107,12 +107,12 @@ func copied(t *testing.T, n *trio) *Rebuild {
 		Cluster: n, Leases: n}}
 	r.o.Peers, r.o.MinFree, r.place.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
 	r.j.Record, r.j.Primary = model.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
-	r.Bind(t.Context())
+	r.BindContext(t.Context())
 	must(t, r.acquire(t.Context()))
 	return r
 }
 
-func anyPolicy() policy.Policy { return policy.Policy{Fresh: time.Minute} }
+func anyPolicy() policy.Policy { return policy.Policy{MaxReportAge: time.Minute} }
 
 func recorded(node string) *state.PrimaryRecord { return &state.PrimaryRecord{Node: node} }
 

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// SoFar is the record as it stands.
-func (r *Rebuild) SoFar() model.Record {
+// CurrentRecord is the record as it stands.
+func (r *Rebuild) CurrentRecord() model.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	rec := r.j.Record
@@ -26,11 +26,11 @@ func (r *Rebuild) Progress() *state.Progress {
 	defer r.mu.Unlock()
 	p := &state.Progress{
 		ID: r.j.Record.ID, Trigger: r.j.Record.Trigger, Step: r.j.Step, Method: r.j.Record.Method, Donor: r.j.Record.Donor,
-		Bytes: r.bytes, BytesTotal: r.total, Waits: r.waits, Cure: r.cure,
+		Bytes: r.bytes, BytesTotal: r.total, WaitingFor: r.waits, Hint: r.cure,
 	}
 	if r.j.Step == state.StepStage {
 		if still := r.rate.still(time.Now()); still >= meterWindow {
-			p.Waits, p.Cure = fmt.Sprintf("no data received from %s for %s", p.Donor, still.Round(time.Second)), ""
+			p.WaitingFor, p.Hint = fmt.Sprintf("no data received from %s for %s", p.Donor, still.Round(time.Second)), ""
 		}
 		p.Rate = r.rate.perSecond(time.Now())
 		if left := r.total - r.bytes; p.Rate > 0 && left >= 0 && r.bytes >= firstBytes {
@@ -45,19 +45,19 @@ func (r *Rebuild) Progress() *state.Progress {
 func (r *Rebuild) copied(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.o.Copied(max(0, done-r.bytes)) // a method that begins anew counts from where it stands
+	r.o.OnBytesCopied(max(0, done-r.bytes)) // a method that begins anew counts from where it stands
 	r.bytes, r.total = done, max(total, done)
 	r.rate.add(time.Now(), done)
 }
 
-// meter measures a rate over the last few seconds.
-type meter struct {
-	samples []sample
+// rateMeter measures a rate over the last few seconds.
+type rateMeter struct {
+	samples []rateSample
 	done    int64
 	moved   time.Time // when done was first that much
 }
 
-type sample struct {
+type rateSample struct {
 	at   time.Time
 	done int64
 }
@@ -67,18 +67,18 @@ const (
 	firstBytes  = 1 << 20 // from which on a rate says something of the rest
 )
 
-func (m *meter) add(now time.Time, done int64) {
+func (m *rateMeter) add(now time.Time, done int64) {
 	if m.moved.IsZero() || done != m.done {
 		m.moved, m.done = now, done
 	}
-	m.samples = append(m.samples, sample{now, done})
+	m.samples = append(m.samples, rateSample{now, done})
 	for len(m.samples) > 2 && now.Sub(m.samples[0].at) > meterWindow {
 		m.samples = m.samples[1:]
 	}
 }
 
 // still is for how long nothing has been copied.
-func (m *meter) still(now time.Time) time.Duration {
+func (m *rateMeter) still(now time.Time) time.Duration {
 	if m.moved.IsZero() {
 		return 0
 	}
@@ -86,7 +86,7 @@ func (m *meter) still(now time.Time) time.Duration {
 }
 
 // perSecond is the rate in bytes per second, 0 where it is not known yet.
-func (m *meter) perSecond(now time.Time) float64 {
+func (m *rateMeter) perSecond(now time.Time) float64 {
 	if len(m.samples) < 2 {
 		return 0
 	}

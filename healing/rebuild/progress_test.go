@@ -9,7 +9,7 @@ import (
 // of a second method once, too.
 func TestCopiedCountsAsItGoes(t *testing.T) {
 	var sum int64
-	r := Rebuild{o: &Options{Copied: func(n int64) { sum += n }}}
+	r := Rebuild{o: &Options{OnBytesCopied: func(n int64) { sum += n }}}
 	for _, step := range []struct{ done, want int64 }{{10, 10}, {30, 30}, {30, 30}, {0, 30}, {5, 35}, {4, 35}} {
 		if r.copied(step.done, 100); sum != step.want {
 			t.Errorf("after %d bytes: counted %d, want %d", step.done, sum, step.want)
@@ -18,7 +18,7 @@ func TestCopiedCountsAsItGoes(t *testing.T) {
 }
 
 func TestMeter(t *testing.T) {
-	var m meter
+	var m rateMeter
 	start := time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 	if r := m.perSecond(start); r != 0 {
 		t.Errorf("nothing measured: %f", r)

@@ -23,7 +23,7 @@ func (g *gossiped) Publish(state.Report) {}
 // besideEmpty is db2, empty and writable, beside a primary and its replica.
 func besideEmpty() state.View {
 	node := func(name, address string, writable bool, source string) state.NodeView {
-		n := state.NodeView{Alive: true, Heard: true}
+		n := state.NodeView{Alive: true, HasReport: true}
 		n.Report = state.Report{Node: name, Reachable: true, Writable: writable, SQLAddress: address, ServerUUID: "uuid-" + name, SourceAddress: source}
 		if source != "" {
 			n.Channels = 1
@@ -68,12 +68,12 @@ func TestEmptyNodeInStop(t *testing.T) {
 		o := &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
 		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
 		r := &Rebuild{o: o}
-		r.j.Order, r.j.Primary = journal.Order{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
-		in, none := r.input(nil), policy.AnswerOf("", nil)
-		in.Recheck = &policy.Recheck{Primary: "db1", Copy: none, Changed: none, Unfit: none, Lost: none}
-		_, in.Recheck.Replaced = r.samePrimary(t.Context())
-		failing := model.Failing(policy.Ask(policy.Closed, in, time.Now()))
-		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (policy.Voiding(failing) != nil) != c.final) {
+		r.j.Request, r.j.Primary = journal.Request{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
+		in, none := r.input(nil), policy.CheckResultOf("", nil)
+		in.Recheck = &policy.Recheck{Primary: "db1", Copy: none, Changed: none, Incompatible: none, LostTransactions: none}
+		_, in.Recheck.PrimaryChanged = r.samePrimary(t.Context())
+		failing := model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, time.Now()))
+		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (policy.InvalidatingGuard(failing) != nil) != c.final) {
 			t.Errorf("%s: %v, want %q", name, failing, c.want)
 		}
 		if r.overridden("no-replicas-attached") {
@@ -85,11 +85,11 @@ func TestEmptyNodeInStop(t *testing.T) {
 // TestProvisionIsAPersonsAlone: whatever else begins a rebuild cannot provision,
 // and nobody provisions and wipes.
 func TestProvisionIsAPersonsAlone(t *testing.T) {
-	for _, o := range []watchdog.Order{
-		{Trigger: state.TriggerAuto, Wish: policy.Wish{Provision: true}},
-		{Trigger: state.TriggerDrill, Wish: policy.Wish{Provision: true}},
-		{Trigger: state.TriggerRollback, Wish: policy.Wish{Provision: true}},
-		{Trigger: state.TriggerManual, Wish: policy.Wish{Provision: true, WipeFirst: true}},
+	for _, o := range []watchdog.RebuildPlan{
+		{Trigger: state.TriggerAuto, RebuildRequest: policy.RebuildRequest{Provision: true}},
+		{Trigger: state.TriggerDrill, RebuildRequest: policy.RebuildRequest{Provision: true}},
+		{Trigger: state.TriggerRollback, RebuildRequest: policy.RebuildRequest{Provision: true}},
+		{Trigger: state.TriggerManual, RebuildRequest: policy.RebuildRequest{Provision: true, WipeFirst: true}},
 	} {
 		if _, err := New(&Options{}, nil, o); err == nil {
 			t.Errorf("%s: %v", o.Trigger, err)
@@ -99,7 +99,7 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 
 // TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
 func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
-	r := &Rebuild{o: &Options{}, j: journal.Journal{Label: journal.Label{Record: model.Record{Trigger: state.TriggerManual}, Order: journal.Order{Provision: true}}}}
+	r := &Rebuild{o: &Options{}, j: journal.Journal{CopyInfo: journal.CopyInfo{Record: model.Record{Trigger: state.TriggerManual}, Request: journal.Request{Provision: true}}}}
 	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
 		t.Errorf("%v, %v", r.extensions, err)
 	}

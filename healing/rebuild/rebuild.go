@@ -31,20 +31,20 @@ import (
 // Rebuild is one entry in history, for as long as its jobs follow each other.
 type Rebuild struct {
 	o      *Options
-	survey *preflight.Survey
-	life   context.Context // ends with the process's will to go on
-	left   journal.Next    // what an earlier process has left to do; empty: this one began it
+	survey *preflight.Checker
+	life   context.Context        // ends with the process's will to go on
+	left   journal.RecoveryAction // what an earlier process has left to do; empty: this one began it
 
 	lease  model.Lease     // nil until it is granted
 	ctx    context.Context // of what can be given up: ends with an operator's cancel, or the process
 	cancel context.CancelCauseFunc
 	log    *slog.Logger
-	clock  clock                     // of the step's deadline
+	clock  pausableDeadline          // of the step's deadline
 	cut    atomic.Pointer[time.Time] // when the cluster was last out of reach; nil: never
 
-	place datadir.Place
+	place datadir.StagingArea
 	// What a job has in hand. What the next one needs is in the journal.
-	inHand
+	jobState
 
 	mu    sync.Mutex
 	waits string // what for; empty: it gets on
@@ -53,11 +53,11 @@ type Rebuild struct {
 	j     journal.Journal
 	bytes int64
 	total int64
-	rate  meter
+	rate  rateMeter
 }
 
-// inHand is what the steps of one job hand on in memory.
-type inHand struct {
+// jobState is what the steps of one job hand on in memory.
+type jobState struct {
 	facts    policy.Facts  // that the guards went by last
 	password secret.Secret // for the source
 	process  *service.Process
@@ -66,48 +66,48 @@ type inHand struct {
 	from, only string // the donor and the method that were asked for
 	// repairs says that single rows are repaired first, and repaired that this was enough.
 	repairs, repaired bool
-	already           bool              // see watchdog.Decision
-	extensions        mysql.Extensions  // what schema mysql says of this node alone
-	fitness           method.Facts      // of this server, for the methods
-	staged            method.Copy       // with what was reported of it
-	donor             state.Observation // before the copy,
-	after             string            // and what it had executed after it
-	first             *model.Structure  // what the primary held before the copy; nil: it was not told
+	already           bool                  // see watchdog.Decision
+	extensions        mysql.Extensions      // what schema mysql says of this node alone
+	fitness           method.Facts          // of this server, for the methods
+	staged            method.Copy           // with what was reported of it
+	donor             state.Observation     // before the copy,
+	after             string                // and what it had executed after it
+	first             *model.SchemaSnapshot // what the primary held before the copy; nil: it was not told
 
 	// While data are put in place.
-	needless bool           // see watchdog.Recheck
-	tookUp   bool           // the copy has waited
-	closed   mysqld.Closed  // the live server
-	locks    swap.Locks     // on the old and the new data
-	trail    archive.Trail  // of the live server, as it was last looked at
-	leaves   datadir.Served // what it was then
-	replica  string         // after a rollback: what its replication does
+	needless bool                // see watchdog.Recheck
+	tookUp   bool                // the copy has waited
+	closed   mysqld.WriteBlock   // the live server
+	locks    swap.Locks          // on the old and the new data
+	trail    archive.Finder      // of the live server, as it was last looked at
+	leaves   datadir.ServerState // what it was then
+	replica  string              // after a rollback: what its replication does
 }
 
 // New is what an order asks for.
-func New(o *Options, s *preflight.Survey, order watchdog.Order) (*Rebuild, error) {
+func New(o *Options, s *preflight.Checker, order watchdog.RebuildPlan) (*Rebuild, error) {
 	if (order.WipeFirst || order.Provision) && order.Trigger != state.TriggerManual || order.WipeFirst && order.Provision {
 		return nil, errors.New("wipe-first and provision require a manual rebuild and cannot be combined")
 	}
-	r := &Rebuild{o: o, survey: s, inHand: inHand{from: order.From, only: order.Method, repairs: order.Decision.Repairs}}
+	r := &Rebuild{o: o, survey: s, jobState: jobState{from: order.From, only: order.Method, repairs: order.Decision.RepairRows}}
 	r.j.Record = model.Record{
 		ID: model.NewID(time.Now()), Node: o.Node, Trigger: order.Trigger, By: order.By, Cause: order.Cause,
 		Donor: order.Decision.Donor, Method: order.Decision.Method, Guards: order.Decision.Guards,
 	}
-	if why := order.Decision.Copies; why != "" {
-		r.j.Record.Repaired = &model.Repaired{Tables: []string{}, GaveUp: why}
+	if why := order.Decision.CopyReason; why != "" {
+		r.j.Record.Repaired = &model.RepairSummary{Tables: []string{}, FallbackReason: why}
 	}
-	r.j.Order = journal.Order{Manual: order.Manual, Override: order.Override, WipeFirst: order.WipeFirst, Provision: order.Provision, Rejoin: order.Rejoin, Archives: order.Archive}
-	if order.Decision.Rewinds {
-		r.j.Rewind = &journal.Rewind{}
+	r.j.Request = journal.Request{Manual: order.Manual, Override: order.Override, WipeFirst: order.WipeFirst, Provision: order.Provision, Rejoin: order.Rejoin, ArchiveErrant: order.Archive}
+	if order.Decision.Flashback {
+		r.j.Flashback = &journal.Flashback{}
 	}
 	r.j.Primary = order.Primary
-	if order.Into != "" {
-		into, err := datadir.RefOf(order.Into)
+	if order.BackupDir != "" {
+		into, err := datadir.RefOf(order.BackupDir)
 		if err != nil {
 			return nil, fmt.Errorf("inspect the backup directory: %w", err)
 		}
-		r.j.Into = into
+		r.j.BackupDir = into
 	}
 	return r, nil
 }
@@ -118,15 +118,15 @@ func (r *Rebuild) Record() model.Record { return r.j.Record }
 // ID is the name of the rebuild.
 func (r *Rebuild) ID() string { return r.j.Record.ID }
 
-// Bind ties the rebuild to the process's will to go on.
-func (r *Rebuild) Bind(life context.Context) {
+// BindContext ties the rebuild to the process's will to go on.
+func (r *Rebuild) BindContext(life context.Context) {
 	r.life = life
 	r.log = r.o.Logger.With("rebuild", r.ID())
 	r.ctx, r.cancel = context.WithCancelCause(life)
 }
 
-// Acquire takes the lease.
-func (r *Rebuild) Acquire(ctx context.Context) error {
+// AcquireLease takes the lease.
+func (r *Rebuild) AcquireLease(ctx context.Context) error {
 	if left, err := journal.Load(r.o.StateDir); err != nil || left != nil {
 		return errors.Join(err, &model.Refusal{Guard: "lease", Reason: "an earlier rebuild of " + r.o.Node + " has not finished: see its journal in state_dir"})
 	}
@@ -135,9 +135,9 @@ func (r *Rebuild) Acquire(ctx context.Context) error {
 
 func (r *Rebuild) acquire(ctx context.Context) error {
 	rec := r.j.Record
-	lease, err := r.o.Leases.Acquire(ctx, model.Request{
+	lease, err := r.o.Leases.Acquire(ctx, model.LeaseRequest{
 		ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Trigger: rec.Trigger, By: rec.By, Cause: rec.Cause,
-		Budget: r.o.Policy().Limits(), Joins: r.j.Provision, Override: r.j.Override,
+		Budget: r.o.Policy().Limits(), Provisioning: r.j.Provision, Override: r.j.Override,
 	})
 	if err != nil {
 		return fmt.Errorf("acquire the rebuild lease: %w", err)
@@ -171,13 +171,13 @@ func (r *Rebuild) Cancel(by string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case r.j.Record.CopyWaits:
+	case r.j.Record.CopyPending:
 		return &model.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is between two phases: retry in a moment", r.j.Record.ID)}
 	case r.past:
 		return &model.Refusal{Guard: "step", Reason: fmt.Sprintf("rebuild %s is in step %s and can no longer be cancelled: it will finish or roll back automatically", r.j.Record.ID, r.j.Step)}
 	}
 	r.cancel(fmt.Errorf("%w by %s", errCancelled, by))
-	if r.j.GivenUp = by; !r.j.Finished() || r.j.Record.Outcome != "" {
+	if r.j.CancelledBy = by; !r.j.Finished() || r.j.Record.Outcome != "" {
 		return nil
 	}
 	return r.j.Save(r.o.StateDir, time.Now()) // else the next process would go on with it
@@ -188,7 +188,7 @@ func (r *Rebuild) Cancel(by string) error {
 func (r *Rebuild) commit() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.j.Record.Drill() {
+	if r.j.Record.IsDrill() {
 		return errNeverLive
 	}
 	if err := context.Cause(r.ctx); err != nil {
@@ -219,9 +219,9 @@ type Options struct {
 	// Backup opens the stream of a backup that the donor makes, under the token.
 	Backup func(ctx context.Context, donor, clusterID string, token uint64, tool string, parallel int) (net.Conn, error)
 	// CompareCopy is that of the scanner; needed unless Checksum is off.
-	CompareCopy func(ctx context.Context, of scan.Copy) (model.Compared, error)
+	CompareCopy func(ctx context.Context, of scan.Copy) (model.ChecksumSummary, error)
 	// Checksums asks a node for checksums of its tables, or for rows.
-	Checksums func(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error)
+	Checksums func(ctx context.Context, node string, order model.ChecksumRequest) (model.Checksums, error)
 
 	Shutdown     bool                         // end the old server cleanly rather than kill it
 	NewUUID      bool                         // the rebuilt server gets another server_uuid
@@ -234,22 +234,22 @@ type Options struct {
 	Sample       time.Duration                // how long ChecksumSample looks into other tables than that of the fault
 	MaxLag       time.Duration                // a comparison waits while a replica is further behind
 	MaxRows      int                          // that may be repaired in place of a copy; 0: none
-	// KeepRows writes down the rows that comparisons have found here alone, nil for none;
+	// SaveExtraRows writes down the rows that comparisons have found here alone, nil for none;
 	// answers says whether the server does, and room whether there is some for so many bytes. It
 	// may be nil.
-	KeepRows func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.OnlyHere, error)
+	SaveExtraRows func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.ExtraRows, error)
 	// Refresh brings a copy of these up to date with the configuration, for each rebuild
 	// that begins; nil: they stay.
 	Refresh func(*Options)
 	// For package healing, after a rebuild.
-	Keep     time.Duration           // old datadirs are kept so long,
-	KeepFree func(total int64) int64 // and only with so many bytes free on a file system of that size
-	Well     func() bool             // this node is healthy now; nil: the newest old datadir always stays
+	Retention time.Duration           // old datadirs are kept so long,
+	KeepFree  func(total int64) int64 // and only with so many bytes free on a file system of that size
+	Healthy   func() bool             // this node is healthy now; nil: the newest old datadir always stays
 
-	Failpoint func(point string)              // for crash tests; nil: none
-	Stepped   func(state.Step, time.Duration) // for metrics
-	Copied    func(n int64)                   // for metrics: n bytes more of a copy
-	Ended     func(model.Record)              // for metrics
+	Failpoint     func(point string)              // for crash tests; nil: none
+	OnStep        func(state.Step, time.Duration) // for metrics
+	OnBytesCopied func(n int64)                   // for metrics: n bytes more of a copy
+	OnFinished    func(model.Record)              // for metrics
 }
 
 // Ends of a rebuild to branch on.
@@ -269,9 +269,9 @@ var (
 	// ErrStopping is the end of the process: what is past stop waits in the
 	// journal for the next one.
 	ErrStopping = errors.New("the sidecar is stopping")
-	// ErrTold is ErrStopping of a process that was told to end, as for a package or with
+	// ErrShutdownRequested is ErrStopping of a process that was told to end, as for a package or with
 	// the machine: what it gives up for that is no attempt.
-	ErrTold = fmt.Errorf("%w on request", ErrStopping)
+	ErrShutdownRequested = fmt.Errorf("%w on request", ErrStopping)
 	// errDied is the end of a copy whose sidecar went away under it.
 	errDied = errors.New("the sidecar exited during the operation")
 	// errForward is an old server that would not come up, and the one before it
@@ -287,12 +287,12 @@ var (
 	errChanged = errors.New("the cluster has changed")
 )
 
-// ended is why a rebuild has come to an outcome, which its record says beside that.
-type ended struct{ outcome, why error }
+// outcomeError is why a rebuild has come to an outcome, which its record says beside that.
+type outcomeError struct{ outcome, why error }
 
 func endf(outcome error, format string, args ...any) error {
-	return ended{outcome, fmt.Errorf(format, args...)}
+	return outcomeError{outcome, fmt.Errorf(format, args...)}
 }
 
-func (e ended) Error() string   { return e.why.Error() }
-func (e ended) Unwrap() []error { return []error{e.outcome, e.why} }
+func (e outcomeError) Error() string   { return e.why.Error() }
+func (e outcomeError) Unwrap() []error { return []error{e.outcome, e.why} }

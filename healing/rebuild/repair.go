@@ -24,10 +24,10 @@ const repairFor = 10 * time.Minute
 // not in time, a copy follows under the same lease.
 func (r *Rebuild) repair(ctx context.Context) error {
 	one := repair.New(repair.Options{
-		Rebuild: r.ID(), Since: r.j.Record.Cause.Since, Place: r.place, Channel: layout.ChannelOf(r.facts.Self), Server: r.o.Server,
+		Rebuild: r.ID(), Since: r.j.Record.Cause.Since, StagingArea: r.place, Channel: layout.ChannelOf(r.facts.Self), Server: r.o.Server,
 		Compare: r.comparison,
-		MaxRows: r.o.MaxRows, Stall: r.o.VerifyStall, Serve: r.serveRepaired, Failpoint: r.o.Failpoint, Logger: r.log,
-		Only: r.onlyAlready(),
+		MaxRows: r.o.MaxRows, StallTimeout: r.o.VerifyStall, ResumeReplication: r.serveRepaired, Failpoint: r.o.Failpoint, Logger: r.log,
+		MayFix: r.onlyAlready(),
 	})
 	began, limit := time.Now(), cmp.Or(r.o.Deadlines[state.StepRepair], repairFor)
 	led, left := r.underPrimary(ctx)
@@ -42,11 +42,11 @@ func (r *Rebuild) repair(ctx context.Context) error {
 		r.letGoOn(context.WithoutCancel(ctx))
 		err = r.brokenOff(context.Cause(limited), err)
 	}
-	done, bytes := one.Done()
+	done, bytes := one.Progress()
 	done.From = r.j.Primary
 	copies := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
 	if copies {
-		done.GaveUp = fmt.Sprintf("%.1000s", err)
+		done.FallbackReason = fmt.Sprintf("%.1000s", err)
 	}
 	note := r.note(func(j *journal.Journal) {
 		j.Record.Repaired = &done
@@ -57,7 +57,7 @@ func (r *Rebuild) repair(ctx context.Context) error {
 	switch {
 	case copies:
 		r.log.Warn("row repair failed; falling back to a rebuild", "reason", err)
-		return errors.Join(note, r.mayCopy(ctx, done.GaveUp))
+		return errors.Join(note, r.mayCopy(ctx, done.FallbackReason))
 	case err == nil:
 		r.repaired = note == nil
 		r.log.Info("rows repaired", "removed", done.Removed, "added", done.Added, "seconds", time.Since(began).Seconds())
@@ -94,11 +94,11 @@ func (r *Rebuild) letGoOn(ctx context.Context) {
 // mayCopy asks all guards once more, those for what a copy takes among them.
 func (r *Rebuild) mayCopy(ctx context.Context, why string) error {
 	r.repairs = false
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*policy.Patience) // the step's time may be over
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*policy.GuardRetryTimeout) // the step's time may be over
 	defer cancel()
 	ctx, end := r.underPrimary(ctx)
 	defer end()
-	err := r.ask(ctx, policy.UnderLease, allFacts)
+	err := r.ask(ctx, policy.AtPreflight, allFacts)
 	if err == nil {
 		err = r.beforeCopy(ctx)
 	}
@@ -144,12 +144,12 @@ func (r *Rebuild) onlyAlready() func(context.Context) error {
 // comparison is with the primary, which is asked under the lease.
 func (r *Rebuild) comparison(o compare.Options) *compare.Comparison {
 	o.Primary, o.Exclude, o.MaxLag, o.Logger = r.j.Primary, r.o.Exclude, r.o.MaxLag, r.log
-	o.Ask = func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error) {
+	o.QueryPrimary = func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 		order.ClusterID, order.Token = r.j.ClusterID, r.j.Token
 		return r.o.Checksums(ctx, r.j.Primary, order)
 	}
 	if o.Lags == nil {
-		o.Lags = func() map[string]float64 { return r.o.Cluster.View().Lags(r.o.Node, r.o.Policy().Fresh) }
+		o.Lags = func() map[string]float64 { return r.o.Cluster.View().Lags(r.o.Node, r.o.Policy().MaxReportAge) }
 	}
 	return compare.New(o)
 }

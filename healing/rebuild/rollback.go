@@ -24,10 +24,10 @@ import (
 // preflightBack asks the guards under the lease, and writes down which datadir
 // is exchanged for which.
 func (r *Rebuild) preflightBack(ctx context.Context) error {
-	if err := journal.KeepReserve(r.o.StateDir); err != nil {
+	if err := journal.ReserveSpace(r.o.StateDir); err != nil {
 		return err
 	}
-	err := r.ask(ctx, policy.UnderLease, allFacts)
+	err := r.ask(ctx, policy.AtPreflight, allFacts)
 	if err == nil {
 		err = r.howItRuns(ctx)
 	}
@@ -35,7 +35,7 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 		return err
 	}
 	facts := r.facts
-	if r.place, err = datadir.PlaceFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
+	if r.place, err = datadir.StagingAreaFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
 		return err
 	}
 	if err := r.spareFound(ctx, facts, r.o.Server); err != nil {
@@ -45,18 +45,18 @@ func (r *Rebuild) preflightBack(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	kept, swap, err := preflight.WayTo(r.place, r.j.Paths, facts.Self, own)
-	if err == nil && kept.ID != facts.Aside.ID {
-		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Aside.ID)
+	kept, swap, err := preflight.PlanRollback(r.place, r.j.Paths, facts.Self, own)
+	if err == nil && kept.ID != facts.Quarantined.ID {
+		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Quarantined.ID)
 	}
 	if err != nil {
 		return endf(errCancelled, "safety check old-datadir: %w", err)
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Was, j.Outside, j.Scattered = r.place.Live.Ref, r.place.Live, swap.Parts, swap.Tablespaces
-		j.Old, j.Staged, j.Then, j.Executed = kept.ID, kept.Ref, kept.Served, kept.Served.Executed
-		j.Staging, j.UUID, j.Flavor = r.o.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
-		j.Primary = state.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().Fresh).Primary
+		j.Live, j.DatadirInfo, j.ExternalDirs, j.ExternalTablespaces = r.place.Live.Ref, r.place.Live, swap.Dirs, swap.Tablespaces
+		j.RollbackID, j.Staged, j.RollbackState, j.Executed = kept.ID, kept.Ref, kept.ServerState, kept.ServerState.Executed
+		j.StagingDir, j.UUID, j.Flavor = r.o.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
+		j.Primary = state.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().MaxReportAge).Primary
 	})
 }
 
@@ -75,7 +75,7 @@ func (r *Rebuild) startOld(ctx context.Context) error {
 		}
 		open, err := r.openOldAs()
 		if err == nil {
-			err = r.o.Server.Reopen(ctx, open)
+			err = r.o.Server.RestoreAccess(ctx, open)
 		}
 		if err != nil {
 			return err
@@ -85,7 +85,7 @@ func (r *Rebuild) startOld(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.note((*journal.Journal).Served); err != nil {
+	if err := r.note((*journal.Journal).EndDowntime); err != nil {
 		return err
 	}
 	r.replica = r.settled(ctx)
@@ -94,9 +94,9 @@ func (r *Rebuild) startOld(ctx context.Context) error {
 
 // openOldAs is how open the server was that is away now, but for one that a
 // failed rebuild had left closed to clients: that one stays so.
-func (r *Rebuild) openOldAs() (mysql.Openness, error) {
-	open := *r.j.Closed
-	note, err := mysqld.ReadClosedNote(r.o.StateDir, r.j.Staged.At(r.j.Live.Path))
+func (r *Rebuild) openOldAs() (mysql.AccessState, error) {
+	open := *r.j.PreviousAccess
+	note, err := mysqld.ReadOfflineMarker(r.o.StateDir, r.j.Staged.At(r.j.Live.Path))
 	if note != nil {
 		open.OfflineMode = true
 	}
@@ -108,10 +108,10 @@ func (r *Rebuild) asItWas(ctx context.Context) error {
 	switch {
 	case !obs.Reachable:
 		return fmt.Errorf("the old server is unreachable: %s", obs.Err)
-	case obs.ServerUUID != r.j.Then.UUID:
-		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.j.Then.UUID)
+	case obs.ServerUUID != r.j.RollbackState.UUID:
+		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.j.RollbackState.UUID)
 	}
-	lacks, err := r.o.Server.GTIDSubtract(ctx, r.j.Then.Executed, obs.Executed)
+	lacks, err := r.o.Server.GTIDSubtract(ctx, r.j.RollbackState.Executed, obs.Executed)
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", lacks)
 	}
@@ -138,7 +138,7 @@ func (r *Rebuild) settled(ctx context.Context) string {
 
 // wentBack is what history says of a rollback that was done.
 func (r *Rebuild) wentBack() string {
-	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.j.Old, r.j.Record.ID)
+	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.j.RollbackID, r.j.Record.ID)
 	if r.replica != "" {
 		said += "; " + r.replica
 	}
@@ -156,7 +156,7 @@ func rollbackOutcome(of model.Result) model.Result {
 // strangerSource says that a server replicates from a source that this rebuild
 // did not give it. An old one starts with the source that it had.
 func (r *Rebuild) strangerSource(obs state.Observation) error {
-	if r.j.Old != "" {
+	if r.j.RollbackID != "" {
 		return nil
 	}
 	for _, src := range obs.Sources {

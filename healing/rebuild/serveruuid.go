@@ -13,7 +13,7 @@ import (
 
 // reissues holds what was archived against the rehearsed copy.
 func (r *Rebuild) reissues(set string) error {
-	if err := archive.Reissued(set, r.j.Executed, r.facts.Self); err != nil {
+	if err := archive.CheckGTIDReuse(set, r.j.Executed, r.facts.Self); err != nil {
 		return endf(errCancelled, "safety check errant: %w", err)
 	}
 	return nil
@@ -21,17 +21,17 @@ func (r *Rebuild) reissues(set string) error {
 
 // identityAfter gives the rebuilt server another server_uuid where its own
 // numbers would be given twice; MariaDB has none, and it is refused.
-func (r *Rebuild) identityAfter(set string, t archive.Trail) error {
+func (r *Rebuild) identityAfter(set string, t archive.Finder) error {
 	copied := r.j.Executed
 	if copied == "" {
 		copied = t.Primary.Executed
 	}
-	again, err := mysql.Reissuable(set, copied, t.Self)
+	again, err := mysql.ReusableGTIDs(set, copied, t.Self)
 	if err != nil || again == "" {
 		return err
 	}
 	if t.Self.Flavor == "mariadb" {
-		return archive.Reissued(set, copied, t.Self)
+		return archive.CheckGTIDReuse(set, copied, t.Self)
 	}
 	return r.renew()
 }

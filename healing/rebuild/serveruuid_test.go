@@ -41,7 +41,7 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 // transactions are under the one that it would keep, and not before.
 func TestTrapR39NewIdentity(t *testing.T) {
 	r, file := staged(t, "mysql")
-	self := archive.Trail{Self: state.Observation{Flavor: "mysql", ServerUUID: ownUUID}}
+	self := archive.Finder{Self: state.Observation{Flavor: "mysql", ServerUUID: ownUUID}}
 	if err := r.identityAfter("7583e806-e72e-11f1-8eee-02fc00000001:8", self); err != nil || r.j.RebuiltUUID() != ownUUID {
 		t.Fatalf("a foreign transaction: server_uuid %s, %v", r.j.RebuiltUUID(), err)
 	}
@@ -74,7 +74,7 @@ func TestTrapR39NewIdentity(t *testing.T) {
 func TestTrapR39MariaDB(t *testing.T) {
 	r, file := staged(t, "mariadb")
 	r.facts.Self = state.Observation{Flavor: "mariadb", ServerID: 2}
-	self := archive.Trail{Self: r.facts.Self, Primary: state.Observation{Executed: "0-1-10"}}
+	self := archive.Finder{Self: r.facts.Self, Primary: state.Observation{Executed: "0-1-10"}}
 	if err := r.identityAfter("0-2-10", self); err != nil {
 		t.Error(err)
 	}

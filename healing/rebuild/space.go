@@ -28,27 +28,27 @@ const (
 // errNoRoom is a file system with less than must stay free.
 var errNoRoom = errors.New("not enough disk space")
 
-// spaceLeft gives a copy up before it fills the file systems that the live
+// spaceMonitor gives a copy up before it fills the file systems that the live
 // server, and maybe raft and the journal, need. What a receiver here writes it
 // counts; a private server that clones writes by itself, and is watched.
-type spaceLeft struct {
+type spaceMonitor struct {
 	dirs   []string
 	keep   func(total int64) int64
 	free   func(dir string) (free, total uint64, err error)
 	giveUp context.CancelCauseFunc
 }
 
-func (r *Rebuild) spaceLeft(giveUp context.CancelCauseFunc) *spaceLeft {
+func (r *Rebuild) spaceLeft(giveUp context.CancelCauseFunc) *spaceMonitor {
 	dirs := []string{r.place.Root}
 	for _, c := range r.covers() {
-		dirs = append(dirs, c.Over)
+		dirs = append(dirs, c.Target)
 	}
-	return &spaceLeft{dirs: dirs, keep: r.o.MinFree, free: datadir.Free, giveUp: giveUp}
+	return &spaceMonitor{dirs: dirs, keep: r.o.MinFree, free: datadir.Free, giveUp: giveUp}
 }
 
 // watch looks the more often the less is left: what could be written until the
 // next look is still there.
-func (s *spaceLeft) watch(ctx context.Context) {
+func (s *spaceMonitor) watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		spare, err := s.spare()
 		if err != nil {
@@ -76,7 +76,7 @@ func pauseFor(spare int64) time.Duration {
 }
 
 // reporting looks after so many bytes, too, while the receiver waits.
-func (s *spaceLeft) reporting(report func(done, total int64)) func(done, total int64) {
+func (s *spaceMonitor) reporting(report func(done, total int64)) func(done, total int64) {
 	looked := int64(0)
 	return func(done, total int64) {
 		report(done, total)
@@ -92,7 +92,7 @@ func (s *spaceLeft) reporting(report func(done, total int64)) func(done, total i
 
 // spare is how much may still be written, on the file system with the least.
 // Where nothing has to stay free the disk itself is the limit.
-func (s *spaceLeft) spare() (int64, error) {
+func (s *spaceMonitor) spare() (int64, error) {
 	least := int64(fastest * spacePause / time.Second)
 	for _, dir := range s.dirs {
 		free, total, err := s.free(dir)

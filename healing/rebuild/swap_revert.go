@@ -31,9 +31,9 @@ func (r *Rebuild) back(why error) error {
 	switch {
 	case r.j.At(state.StepStop, state.StepWipe):
 		outcome = errCancelled
-	case r.j.Bare:
+	case r.j.Wiped:
 		outcome = errBare
-	case r.j.Old != "":
+	case r.j.RollbackID != "":
 		outcome = errForward
 	}
 	life, end := r.outliving()
@@ -43,8 +43,8 @@ func (r *Rebuild) back(why error) error {
 		err := r.backOnce(ctx)
 		if err == nil {
 			err = r.note(func(j *journal.Journal) {
-				if !j.Bare {
-					j.Served()
+				if !j.Wiped {
+					j.EndDowntime()
 				}
 			})
 		}
@@ -57,7 +57,7 @@ func (r *Rebuild) back(why error) error {
 			return why
 		}
 		if err == nil && (errors.Is(outcome, errCancelled) || errors.Is(outcome, errRolledBack)) {
-			return ended{outcome, why}
+			return outcomeError{outcome, why}
 		}
 		if err == nil {
 			return fmt.Errorf("%w: %w", outcome, why)
@@ -74,7 +74,7 @@ func (r *Rebuild) back(why error) error {
 
 // backOnce goes all the way; each part finds out by itself what is left to do.
 func (r *Rebuild) backOnce(ctx context.Context) error {
-	if err := r.note(func(j *journal.Journal) { j.Back = true }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Reverting = true }); err != nil {
 		return err
 	}
 	if r.closed != nil {
@@ -89,38 +89,38 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 		err = r.endNew(ctx)
 	}
 	if err == nil {
-		err = r.swapping().Back()
+		err = r.swapping().Revert()
 	}
 	if err == nil {
-		err = r.locks.ReleaseIn(r.j.Swap().Home())
+		err = r.locks.ReleaseIn(r.j.Swap().DataHomeDir())
 	}
 	if err != nil {
 		return err
 	}
-	if r.j.Bare {
-		return datadir.Mark(r.j.Live.Path, "the datadir has no data") // and nothing is started
+	if r.j.Wiped {
+		return datadir.MarkNoStart(r.j.Live.Path, "the datadir has no data") // and nothing is started
 	}
-	marked, _, err := datadir.Marked(r.j.Live.Path)
+	marked, _, err := datadir.MarkedNoStart(r.j.Live.Path)
 	if err != nil {
 		return err
 	}
-	if err := datadir.Unmark(r.j.Live.Path); err != nil {
+	if err := datadir.UnmarkNoStart(r.j.Live.Path); err != nil {
 		return err
 	}
 	if r.j.Dead {
 		return r.releaseDead(ctx)
 	}
-	if !moved && r.j.Closed == nil {
+	if !moved && r.j.PreviousAccess == nil {
 		r.startRefused(ctx, marked || r.left != "")
 		return nil // what was not closed need not be opened, nor waited for
 	}
 	if err := r.oldAnswers(ctx); err != nil {
 		return err
 	}
-	if r.j.Closed == nil {
+	if r.j.PreviousAccess == nil {
 		return nil
 	}
-	if err := r.o.Server.Reopen(ctx, *r.j.Closed); err != nil {
+	if err := r.o.Server.RestoreAccess(ctx, *r.j.PreviousAccess); err != nil {
 		return err
 	}
 	r.closeAsBefore(ctx)
@@ -133,12 +133,12 @@ func (r *Rebuild) backOnce(ctx context.Context) error {
 // Where its manager cannot start it closed, it takes writes from its start until this is done.
 func (r *Rebuild) closeAsBefore(ctx context.Context) {
 	const precision = 2 * time.Second // of what a server says of its start
-	was, now := r.j.Closed, r.o.Server.Observe(ctx)
+	was, now := r.j.PreviousAccess, r.o.Server.Observe(ctx)
 	opener := was.ReadOnly && !now.ReadOnly || was.SuperReadOnly && !now.SuperReadOnly
-	if !now.Reachable || !opener || now.StartedAt.Before(r.j.Away.Add(-precision)) {
+	if !now.Reachable || !opener || now.StartedAt.Before(r.j.OfflineSince.Add(-precision)) {
 		return
 	}
-	if err := r.o.Server.CloseToWriters(ctx, false); err != nil {
+	if err := r.o.Server.SetReadOnly(ctx, false); err != nil {
 		r.log.Warn("cannot restore the old server's read-only settings; it may accept writes that it rejected before", "error", err)
 	}
 }
@@ -149,16 +149,16 @@ func (r *Rebuild) closeAsBefore(ctx context.Context) {
 // resilver's account is none that resilver has closed. Where the manager cannot
 // tell who stopped it, it must have run when the guard was put on.
 func (r *Rebuild) startRefused(ctx context.Context, ran bool) {
-	if !r.o.TellsWork() && !ran {
+	if !r.o.DetectsOperator() && !ran {
 		return
 	}
 	status, err := r.o.Service.Status(ctx)
-	if err == nil && status.Running && !status.Held {
+	if err == nil && status.Running && !status.StartInhibited {
 		return
 	}
 	why := ""
 	if err == nil {
-		why, err = r.o.AtWork(ctx)
+		why, err = r.o.OperatorActivity(ctx)
 	}
 	if err == nil && why == "" {
 		err = r.o.Service.Start(ctx)
@@ -175,7 +175,7 @@ func (r *Rebuild) endNew(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.o.Service.Hold(ctx); err != nil {
+	if err := r.o.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
 	p, err := r.newProcess(ctx)
@@ -184,7 +184,7 @@ func (r *Rebuild) endNew(ctx context.Context) error {
 	}
 	if p != nil {
 		defer p.Close()
-		if err := r.o.Service.End(ctx, p, service.Kill); err != nil {
+		if err := r.o.Service.Stop(ctx, p, service.Kill); err != nil {
 			return err
 		}
 	}
@@ -195,7 +195,7 @@ func (r *Rebuild) endNew(ctx context.Context) error {
 // boot has no socket yet: then the lock on its data must be held by the very
 // process that the manager started.
 func (r *Rebuild) newProcess(ctx context.Context) (*service.Process, error) {
-	p, err := r.o.Machine.Find(ctx, service.Identify{Datadir: r.j.Live.Path, Home: r.j.Swap().Home(), Socket: r.o.Socket, PIDFile: r.j.PIDFile})
+	p, err := r.o.Machine.Find(ctx, service.ProcessLocator{Datadir: r.j.Live.Path, Home: r.j.Swap().DataHomeDir(), Socket: r.o.Socket, PIDFile: r.j.PIDFile})
 	if err == nil {
 		return p, nil
 	}
@@ -208,7 +208,7 @@ func (r *Rebuild) newProcess(ctx context.Context) (*service.Process, error) {
 	case status.PID == 0:
 		return nil, err
 	}
-	return r.o.Machine.Booting(status.PID, r.j.Live.Path, r.j.Swap().Home())
+	return r.o.Machine.FindBooting(status.PID, r.j.Live.Path, r.j.Swap().DataHomeDir())
 }
 
 // ours says that the new server is still as this rebuild started it: closed

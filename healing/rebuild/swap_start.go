@@ -29,11 +29,11 @@ import (
 // looks at no context, and has no deadline: the way back is the same renames
 // again, on the same disk, so that giving up in the middle keeps the replica
 // away for longer. Only an error leads back.
-func (r *Rebuild) swap(context.Context) error { return r.swapping().Forward() }
+func (r *Rebuild) swap(context.Context) error { return r.swapping().Apply() }
 
 // swapping is the swap to be done, with its failpoints.
 func (r *Rebuild) swapping() *swap.Swap {
-	return r.j.Swapping(r.note, func(point string) {
+	return r.j.JournaledSwap(r.note, func(point string) {
 		if r.j.Wiping() {
 			r.o.Failpoint("wipe.moving")
 		} else {
@@ -46,16 +46,16 @@ func (r *Rebuild) swapping() *swap.Swap {
 func (r *Rebuild) roomForRenames() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.j.MakeRoom(r.o.StateDir)
+	return r.j.GrowReserve(r.o.StateDir)
 }
 
 // placeOutside takes out of the rehearsed copy, which is flat, what belongs elsewhere.
 func (r *Rebuild) placeOutside() (err error) {
-	if dir, index := layout.LogsElsewhere(r.place, r.j.Paths); dir != "" {
+	if dir, index := layout.ExternalBinlogDir(r.place, r.j.Paths); dir != "" {
 		err = moveIndexed(r.j.Staged, index, dir)
 	}
-	for i := 0; err == nil && i < len(r.j.Outside); i++ {
-		err = r.j.Outside[i].Take(r.j.Staged, r.o.MinFree)
+	for i := 0; err == nil && i < len(r.j.ExternalDirs); i++ {
+		err = r.j.ExternalDirs[i].StageFrom(r.j.Staged, r.o.MinFree)
 	}
 	return err
 }
@@ -80,7 +80,7 @@ func moveIndexed(flat datadir.Ref, index, dir string) error {
 // for the old one again. A manager that is away itself is waited for: the way
 // back needs it no less.
 func (r *Rebuild) start(ctx context.Context) error {
-	if err := errors.Join(datadir.Unmark(r.j.Live.Path), r.locks.ReleaseIn(r.j.Swap().Home())); err != nil {
+	if err := errors.Join(datadir.UnmarkNoStart(r.j.Live.Path), r.locks.ReleaseIn(r.j.Swap().DataHomeDir())); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -110,7 +110,7 @@ func (r *Rebuild) inItsWords(err error, began time.Time) error {
 	ctx, cancel := context.WithTimeout(r.life, 5*time.Second)
 	defer cancel()
 	late := errors.Is(err, errOverdue)
-	if said := r.o.LastWords(ctx, r.j.Live.Path, r.j.Paths["log_error"], began, !late); said != "" {
+	if said := r.o.StartupErrors(ctx, r.j.Live.Path, r.j.Paths["log_error"], began, !late); said != "" {
 		return fmt.Errorf("%w; mysqld logged: %s", err, said)
 	}
 	if late {
@@ -137,7 +137,7 @@ func (r *Rebuild) answers(ctx context.Context) error {
 				err = r.o.Service.Start(ctx)
 			}
 		}
-		if deaths := max(died, status.Deaths); deaths >= quickDeaths {
+		if deaths := max(died, status.Crashes); deaths >= quickDeaths {
 			return fmt.Errorf("%s crashed %d times: %s", r.j.Incoming(), deaths, status.LastExit)
 		}
 		if err != nil {
@@ -175,10 +175,10 @@ func (r *Rebuild) attach(ctx context.Context) error {
 				return err
 			}
 			if err = r.setAgain(ctx); err == nil {
-				err = r.o.Server.CoverGTIDs(ctx, primary.Coverable()) // they must not be replicated, and may be purged
+				err = r.o.Server.InjectEmptyTransactions(ctx, primary.SkippableGTIDs()) // they must not be replicated, and may be purged
 			}
 			if err == nil {
-				err = r.o.Server.Attach(ctx, source.Patient(obs.Flavor))
+				err = r.o.Server.Attach(ctx, source.WithLongRetry(obs.Flavor))
 			}
 			if err == nil {
 				if err := datadir.SyncFiles(r.j.Live.Path, replicationFiles); err != nil {
@@ -187,7 +187,7 @@ func (r *Rebuild) attach(ctx context.Context) error {
 				return nil
 			}
 		}
-		if obs.Reachable && !errors.Is(err, mysql.ErrDown) && !errors.Is(err, mysql.ErrHung) {
+		if obs.Reachable && !errors.Is(err, mysql.ErrDown) && !errors.Is(err, mysql.ErrStatementTimeout) {
 			return err
 		}
 		if retry.Wait(ctx, bootPause) != nil {
@@ -242,29 +242,29 @@ func (r *Rebuild) keptPassword() (secret.Secret, error) {
 // keepRunTime notes what statements have set on the live server. Nothing depends
 // on it: where it cannot be read, log and history say so.
 func (r *Rebuild) keepRunTime(ctx context.Context) error {
-	if r.j.Record.Rollback() {
+	if r.j.Record.IsRollback() {
 		return nil // the data of another server, with settings of their own
 	}
-	set, err := r.o.Server.SetAtRunTime(ctx)
+	set, err := r.o.Server.RuntimeSettings(ctx)
 	if err != nil {
 		r.log.Warn("cannot read the variables set at runtime; their values will be lost", "error", err)
-		return r.note(func(j *journal.Journal) { j.Record.Lost = []string{"unknown"} })
+		return r.note(func(j *journal.Journal) { j.Record.LostSettings = []string{"unknown"} })
 	}
-	return r.note(func(j *journal.Journal) { j.RunTime = set })
+	return r.note(func(j *journal.Journal) { j.RuntimeSettings = set })
 }
 
 // setAgain gives the new server what was set for replication, before it begins;
 // semi-sync counts from the first connection to the source. History names the rest.
 func (r *Rebuild) setAgain(ctx context.Context) error {
-	if len(r.j.RunTime) == 0 {
+	if len(r.j.RuntimeSettings) == 0 {
 		return nil
 	}
-	lost, err := r.o.Server.SetAgain(ctx, r.j.RunTime)
+	lost, err := r.o.Server.RestoreSettings(ctx, r.j.RuntimeSettings)
 	if err != nil {
 		return err
 	}
 	if len(lost) > 0 {
 		r.log.Warn("variables set at runtime were lost because they are in no option file", "variables", lost)
 	}
-	return r.note(func(j *journal.Journal) { j.Record.Lost = lost })
+	return r.note(func(j *journal.Journal) { j.Record.LostSettings = lost })
 }

@@ -34,8 +34,8 @@ func (r *Rebuild) stop(ctx context.Context) error {
 	if err := r.closeAndLook(ctx); err != nil {
 		return err
 	}
-	r.leaves.Judged, r.leaves.Only = true, r.existsOnlyThere()
-	if err := r.note(func(j *journal.Journal) { j.Leaves = &r.leaves }); err != nil {
+	r.leaves.UniqueDataChecked, r.leaves.UniqueData = true, r.existsOnlyThere()
+	if err := r.note(func(j *journal.Journal) { j.FinalState = &r.leaves }); err != nil {
 		return err
 	}
 	// Every check has passed.
@@ -53,7 +53,7 @@ func (r *Rebuild) ready(ctx context.Context) error {
 	defer lost()
 	ctx, end := r.underPrimary(ctx)
 	defer end()
-	err := r.beforeClosing(ctx, policy.BeforeClosing)
+	err := r.beforeClosing(ctx, policy.BeforeOffline)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, settleAttempt)
 		defer cancel()
@@ -70,7 +70,7 @@ func (r *Rebuild) ready(ctx context.Context) error {
 
 // beforeClosing asks the guards once more, and finds the process anew: mysqld may have been restarted
 // during the copy, or have died.
-func (r *Rebuild) beforeClosing(ctx context.Context, at policy.Moment) error {
+func (r *Rebuild) beforeClosing(ctx context.Context, at policy.GuardStage) error {
 	err := r.ask(ctx, at, allFacts)
 	dead := r.facts.Down != nil
 	if err == nil && !dead && r.replaces() { // so that no log is read with the server closed
@@ -95,7 +95,7 @@ func (r *Rebuild) beforeClosing(ctx context.Context, at policy.Moment) error {
 // change until then.
 func (r *Rebuild) closeAndLook(ctx context.Context) error {
 	// The last look at who is attached: offline_mode drops the replicas.
-	if err := r.ask(ctx, policy.BeforeClosing, fewFacts); err != nil {
+	if err := r.ask(ctx, policy.BeforeOffline, fewFacts); err != nil {
 		return err
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closing")
@@ -104,7 +104,7 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 	}
 	r.o.Failpoint(string(r.j.Step) + ".closed")
 	// A tablespace that a wipe has missed would be in the way of the copy.
-	if r.j.Wiping() || slices.ContainsFunc(r.j.Outside, func(o swap.Part) bool { return o.Scattered }) {
+	if r.j.Wiping() || slices.ContainsFunc(r.j.ExternalDirs, func(o swap.ManagedDir) bool { return o.HasTablespaces }) {
 		if err := r.claim(ctx); err != nil {
 			return err
 		}
@@ -118,10 +118,10 @@ func (r *Rebuild) closeAndLook(ctx context.Context) error {
 // close shuts the live server to writers and clients; the start guard is on
 // before anything else, and the journal knows how open it was.
 func (r *Rebuild) close(ctx context.Context) error {
-	if err := datadir.Mark(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
+	if err := datadir.MarkNoStart(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
 		return err
 	}
-	before, err := r.o.Server.Openness(ctx)
+	before, err := r.o.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
@@ -129,11 +129,11 @@ func (r *Rebuild) close(ctx context.Context) error {
 		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errChanged)
 	}
 	if err := r.note(func(j *journal.Journal) {
-		j.Closed, j.Away, j.Closings = &before, state.StampOf(time.Now()), j.Closings+1
+		j.PreviousAccess, j.OfflineSince, j.OfflineCount = &before, state.StampOf(time.Now()), j.OfflineCount+1
 	}); err != nil {
 		return err
 	}
-	if err := r.o.StartClosed(); err != nil { // the copy, and the old server on the way back
+	if err := r.o.EnableReadOnlyStart(); err != nil { // the copy, and the old server on the way back
 		return err
 	}
 	r.closed, err = r.o.Server.CloseToClients(ctx, before)
@@ -148,12 +148,12 @@ func (r *Rebuild) end(ctx context.Context) error {
 	if r.o.Shutdown && !r.j.Wiping() {
 		how = service.Shutdown
 	}
-	err := r.o.Service.End(ctx, r.process, how)
+	err := r.o.Service.Stop(ctx, r.process, how)
 	if err != nil && !errors.Is(err, service.ErrOtherProcess) {
 		r.log.Warn("mysqld has not stopped; killing it", "error", err)
 		kill, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
-		err = r.o.Service.End(kill, r.process, service.Kill)
+		err = r.o.Service.Stop(kill, r.process, service.Kill)
 	}
 	if err != nil {
 		return err
@@ -172,28 +172,28 @@ func (r *Rebuild) lock() (err error) {
 // to end; it is held down, locked, and what it holds is read from
 // its files. One that answers again, and any difference, leads back.
 func (r *Rebuild) stopDead(ctx context.Context) error {
-	if err := r.note(func(j *journal.Journal) { j.Dead, j.Closings = true, j.Closings+1 }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Dead, j.OfflineCount = true, j.OfflineCount+1 }); err != nil {
 		return err
 	}
-	if err := r.o.Service.Hold(ctx); err != nil {
+	if err := r.o.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
-	if err := r.o.StartClosed(); err != nil {
+	if err := r.o.EnableReadOnlyStart(); err != nil {
 		return err
 	}
-	if err := datadir.Mark(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
+	if err := datadir.MarkNoStart(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
 		return err
 	}
 	r.o.Failpoint("stop.held")
-	last, err := r.o.Last()
+	last, err := r.o.LastSeen()
 	if err == nil {
-		err = r.o.AwaitDeath(ctx, &last, mysqld.DeathPatience)
+		err = r.o.AwaitExit(ctx, &last, mysqld.ExitTimeout)
 	}
 	if err != nil {
 		return err
 	}
 	// Once more, for how open it was: it may have answered until it was held.
-	if last, err = r.o.Last(); err != nil {
+	if last, err = r.o.LastSeen(); err != nil {
 		return err
 	}
 	if err := r.lock(); err != nil {
@@ -204,8 +204,8 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 		return err
 	}
 	// When it went away is not known; how open it was is.
-	was := mysql.Openness{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
-	if err := r.note(func(j *journal.Journal) { j.Closed = &was }); err != nil {
+	was := mysql.AccessState{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
+	if err := r.note(func(j *journal.Journal) { j.PreviousAccess = &was }); err != nil {
 		return err
 	}
 	r.o.Failpoint("stop.ending")
@@ -221,7 +221,7 @@ func (r *Rebuild) releaseDead(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("return control of mysqld to the service manager: %w", err)
-	case started != nil && status.Held:
+	case started != nil && status.StartInhibited:
 		return started
 	case started != nil:
 		r.log.Warn("mysqld still fails to start, as it did before the rebuild", "error", started)

@@ -18,8 +18,8 @@ import (
 // nothing may live on what it fetches.
 const fetchingStalls = 10
 
-// advance is how a new replica gets on.
-type advance struct {
+// catchUpProgress is how a new replica gets on.
+type catchUpProgress struct {
 	stall             time.Duration
 	executed, fetched string // as last seen while both threads ran
 	moves             int    // of executed, without a break
@@ -28,7 +28,7 @@ type advance struct {
 
 // look takes in an observation. What is fetched counts as well, because a long
 // transaction is applied while more comes in, but not without end.
-func (a *advance) look(obs state.Observation, now time.Time) {
+func (a *catchUpProgress) look(obs state.Observation, now time.Time) {
 	if both, _ := runs(obs); !both {
 		a.executed, a.moves = "", 0
 		return
@@ -44,13 +44,13 @@ func (a *advance) look(obs state.Observation, now time.Time) {
 }
 
 // wait is for a source that is out of reach: nothing is expected of the replica then.
-func (a *advance) wait(now time.Time) { a.applied, a.at = now, now }
+func (a *catchUpProgress) wait(now time.Time) { a.applied, a.at = now, now }
 
 // leaveOut is for a time that was spent on the way to the source: a receiver that is
 // had connect anew may first hang for as long as a replica may stall.
-func (a *advance) leaveOut(d time.Duration) { a.applied, a.at = a.applied.Add(d), a.at.Add(d) }
+func (a *catchUpProgress) leaveOut(d time.Duration) { a.applied, a.at = a.applied.Add(d), a.at.Add(d) }
 
-func (a *advance) stalled(now time.Time) bool { return now.Sub(a.at) > a.stall }
+func (a *catchUpProgress) stalled(now time.Time) bool { return now.Sub(a.at) > a.stall }
 
 // runs says whether both threads run, and else in words what they do.
 func runs(obs state.Observation) (bool, string) {
@@ -77,15 +77,15 @@ func (r *Rebuild) verify(ctx context.Context) error {
 		if err := r.identity(ctx); err != nil {
 			return err
 		}
-		return r.o.Server.OpenForClients(ctx, persisted, offline)
+		return r.o.Server.BringOnline(ctx, persisted, offline)
 	})
 	if err != nil {
 		return err
 	}
-	if err := statedir.Remove(mysqld.ClosedNotePath(r.o.StateDir)); err != nil {
+	if err := statedir.Remove(mysqld.OfflineMarkerPath(r.o.StateDir)); err != nil {
 		return err
 	}
-	return r.note((*journal.Journal).Served)
+	return r.note((*journal.Journal).EndDowntime)
 }
 
 // provingMoves is how often the set must have grown while both threads ran:
@@ -105,7 +105,7 @@ func (r *Rebuild) replicates(ctx context.Context) error {
 	target := primary.Observation.Executed
 	began := time.Now()
 	catchesUp := func(since time.Time) bool { return r.j.At(state.StepRepair) && time.Since(since) < repairedFor }
-	seen, way := advance{stall: r.o.VerifyStall, applied: time.Now(), at: time.Now()}, newLink(r.cutLately())
+	seen, way := catchUpProgress{stall: r.o.VerifyStall, applied: time.Now(), at: time.Now()}, newLink(r.cutLately())
 	defer r.waitFor("", "")
 	for {
 		obs := r.o.Server.Observe(ctx)
@@ -161,16 +161,16 @@ func (r *Rebuild) identity(ctx context.Context) error {
 		return err
 	}
 	patience := max(r.o.Policy().ErrantConfirm, time.Second)
-	own := &gtids.Claim{Set: obs.Executed, ID: obs.ServerID}
-	gtids.Beyond(ctx, r.o.Server, []*gtids.Claim{own}, primary.Observation, patience, r.primaryInTime)
-	if own.Err == nil && own.Diff != "" {
-		return fmt.Errorf("the new server has errant transactions: %s", own.Diff)
+	own := &gtids.ErrantCheck{Set: obs.Executed, ServerID: obs.ServerID}
+	gtids.FindErrant(ctx, r.o.Server, []*gtids.ErrantCheck{own}, primary.Observation, patience, r.primaryInTime)
+	if own.Err == nil && own.Errant != "" {
+		return fmt.Errorf("the new server has errant transactions: %s", own.Errant)
 	}
 	return own.Err
 }
 
-// link is the way from the new server to its source, while that is verified.
-type link struct {
+// sourceConnection is the way from the new server to its source, while that is verified.
+type sourceConnection struct {
 	looked time.Time
 	cut    bool
 	anew   time.Time     // when its receiver was last had connect anew, or began to
@@ -185,13 +185,13 @@ const (
 	anewPaceMax = 80 * time.Second
 )
 
-func newLink(cut bool) *link {
-	return &link{looked: time.Now(), cut: cut, anew: time.Now(), pace: anewPace}
+func newLink(cut bool) *sourceConnection {
+	return &sourceConnection{looked: time.Now(), cut: cut, anew: time.Now(), pace: anewPace}
 }
 
 // cutOff says that the primary is out of reach. Once it is back, the receiver is had
 // connect anew: it may have given up, or hang in a connection that is dead.
-func (r *Rebuild) cutOff(ctx context.Context, l *link, obs state.Observation) bool {
+func (r *Rebuild) cutOff(ctx context.Context, l *sourceConnection, obs state.Observation) bool {
 	if time.Since(l.looked) < lookPace {
 		return l.cut
 	}

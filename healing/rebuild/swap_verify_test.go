@@ -14,7 +14,7 @@ import (
 // TestVerifyWaitsForTheSource: no time counts in which the source is out of reach.
 func TestVerifyWaitsForTheSource(t *testing.T) {
 	begin := time.Now()
-	a := advance{stall: time.Minute, applied: begin, at: begin}
+	a := catchUpProgress{stall: time.Minute, applied: begin, at: begin}
 	for i := range 600 {
 		a.wait(begin.Add(time.Duration(i) * time.Second))
 	}
@@ -43,7 +43,7 @@ func TestVerifyEnds(t *testing.T) {
 		"threads fail time and again": {always, never, func(i int) bool { return i%3 > 0 }, (fetchingStalls + 1) * stall},
 	} {
 		begin := time.Now()
-		a := advance{stall: stall, applied: begin, at: begin}
+		a := catchUpProgress{stall: stall, applied: begin, at: begin}
 		fetched, executed, end := 0, 1, time.Duration(0)
 		for i := 0; i < 720 && end == 0; i++ {
 			now := begin.Add(time.Duration(i) * pace)

@@ -40,7 +40,7 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
-	if err := r.swapping().Forward(); err != nil {
+	if err := r.swapping().Apply(); err != nil {
 		return err
 	}
 	r.o.Failpoint("wipe.exchanged")
@@ -56,7 +56,7 @@ func (r *Rebuild) beforeWipe(ctx context.Context) error {
 		err = r.note(func(j *journal.Journal) { j.Executed = donor })
 	}
 	if err == nil {
-		err = r.beforeClosing(ctx, policy.UnderLease|policy.BeforeClosing)
+		err = r.beforeClosing(ctx, policy.AtPreflight|policy.BeforeOffline)
 	}
 	if err == nil && r.facts.Down != nil {
 		err = endf(errCancelled, "safety check wipe-first: mysqld became unreachable")
@@ -85,7 +85,7 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 	source := r.j.Source
 	source.Password = r.password
 	err := r.o.Server.TryLogin(ctx, source)
-	if errors.Is(err, mysql.ErrUntried) && r.j.SamePassword && !r.j.Rejoin {
+	if errors.Is(err, mysql.ErrLoginUntested) && r.j.SamePassword && !r.j.Rejoin {
 		if err = r.o.Server.Reconnect(ctx); err == nil {
 			err = mysql.ReceiverLogin(ctx, r.o.Server.Observe)
 		}
@@ -99,9 +99,9 @@ func (r *Rebuild) loggedIn(ctx context.Context) error {
 // makePlaceholder makes what will stand in the datadir's place, and writes down all
 // that must outlive the data.
 func (r *Rebuild) makePlaceholder(ctx context.Context) error {
-	last, err := r.o.Known.Last()
+	last, err := r.o.LastSeenReader.LastSeen()
 	if err == nil {
-		err = last.Enough()
+		err = last.CheckComplete()
 	}
 	if err == nil && last.Source == nil {
 		err = errors.New("its replication settings have not been saved")
@@ -113,11 +113,11 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	if err != nil {
 		return endf(errCancelled, "safety check wipe-first: %w", err)
 	}
-	placeholder, err := swap.Placeholder(r.place, r.j.Outside, r.wipedBy().Condition().Words(), belongings)
+	placeholder, err := swap.Placeholder(r.place, r.j.ExternalDirs, r.wipedBy().Condition().Message(), belongings)
 	if err != nil {
 		return err
 	}
-	if err := r.note(func(j *journal.Journal) { j.Staged, j.Leaves = placeholder, &r.leaves }); err != nil {
+	if err := r.note(func(j *journal.Journal) { j.Staged, j.FinalState = placeholder, &r.leaves }); err != nil {
 		return err
 	}
 	return r.noteWiped(last)
@@ -146,7 +146,7 @@ func (r *Rebuild) admitted(ctx context.Context) error {
 // removeData removes the old data, once the placeholder is in their place. It is finished by any
 // process that finds it half done.
 func (r *Rebuild) removeData() error {
-	if r.j.Bare {
+	if r.j.Wiped {
 		return nil
 	}
 	// Unless the journal on disk says "placed", the next process goes back to what is left of them.
@@ -163,17 +163,17 @@ func (r *Rebuild) removeData() error {
 		return err
 	}
 	live := r.swapped()
-	reason := func([]byte) []byte { return []byte(r.wipedBy().Condition().Words() + "\n") }
+	reason := func([]byte) []byte { return []byte(r.wipedBy().Condition().Message() + "\n") }
 	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // that of a mount point has stayed
 		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
 	r.place.Live.Ref = live
-	parts, err := swap.Claim(r.j.Outside, nil, nil) // it has no tablespaces any more
+	parts, err := swap.ClaimTablespaces(r.j.ExternalDirs, nil, nil) // it has no tablespaces any more
 	if err != nil {
 		return err
 	}
 	return r.note(func(j *journal.Journal) {
-		j.Live, j.Bare, j.Outside, j.Staged, j.Renames, j.Closings = live, true, parts, datadir.Ref{}, swap.List{}, 0
+		j.Live, j.Wiped, j.ExternalDirs, j.Staged, j.Renames, j.OfflineCount = live, true, parts, datadir.Ref{}, swap.RenamePlan{}, 0
 	})
 }
 
@@ -183,7 +183,7 @@ func (r *Rebuild) unwipe(why error) error {
 	r.mu.Lock()
 	r.past = true // a process that ends now leaves it to its journal
 	r.mu.Unlock()
-	if r.j.Next() == journal.AwaitCopy {
+	if r.j.RecoveryAction() == journal.AwaitCopy {
 		return errors.Join(why, r.removeData()) // settle tries again
 	}
 	r.boundBack()
@@ -195,7 +195,7 @@ func (r *Rebuild) unwipe(why error) error {
 // would be renewed all the time: no node could be rebuilt, and no operator told.
 // A lease that is lost is no hindrance: what is closed is opened without one.
 func (r *Rebuild) boundBack() {
-	if r.lease == nil || r.j.Closed == nil {
+	if r.lease == nil || r.j.PreviousAccess == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.life), settleAttempt)
@@ -206,7 +206,7 @@ func (r *Rebuild) boundBack() {
 }
 
 // noteWiped writes down, before the wipe, what of the server must outlive it.
-func (r *Rebuild) noteWiped(last mysqld.Last) error {
+func (r *Rebuild) noteWiped(last mysqld.LastSeen) error {
 	_, offline, err := r.openAs()
 	if err != nil {
 		return err
@@ -218,11 +218,11 @@ func (r *Rebuild) noteWiped(last mysqld.Last) error {
 		src := &last.Observation.Sources[i]
 		src.Retrieved, src.Applier.GTID = "", ""
 	}
-	last.Datadir, last.Inode, last.Scattered = r.j.Live.Path, r.swapped().Ino, []string{}
-	note := mysqld.WipedNote{Wiped: *r.wipedBy(), Placeholder: r.swapped(), Last: last}
-	return statedir.Store(mysqld.WipedPath(r.o.StateDir), note)
+	last.Datadir, last.Inode, last.ExternalTablespaces = r.j.Live.Path, r.swapped().Ino, []string{}
+	note := mysqld.WipeMarker{Wiped: *r.wipedBy(), Placeholder: r.swapped(), LastSeen: last}
+	return statedir.Store(mysqld.WipeMarkerPath(r.o.StateDir), note)
 }
 
 func (r *Rebuild) wipedBy() *model.Wiped {
-	return &model.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.Away}
+	return &model.Wiped{Rebuild: r.j.Record.ID, By: r.j.Record.By, Since: r.j.OfflineSince}
 }

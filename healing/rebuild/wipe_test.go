@@ -41,22 +41,22 @@ func newWipeCase(t *testing.T) *wipeCase {
 	for _, name := range []string{"ibdata1", "auto.cnf", "t.ibd"} {
 		must(t, os.WriteFile(filepath.Join(live, name), []byte(name), 0o640))
 	}
-	place, err := datadir.PlaceFor(live, "")
+	place, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
 	must(t, place.Prepare())
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
 	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
-	r.j = journal.Journal{Step: state.StepWipe, Label: journal.Label{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Order: journal.Order{WipeFirst: true}, Replaced: journal.Replaced{Live: place.Live.Ref, Was: place.Live}}, Placing: journal.Placing{Away: state.StampOf(time.Now())}}
+	r.j = journal.Journal{Step: state.StepWipe, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Request: journal.Request{WipeFirst: true}, OldServer: journal.OldServer{Live: place.Live.Ref, DatadirInfo: place.Live}}, SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())}}
 	return &wipeCase{r, stateDir, "t.ibd"}
 }
 
 // placeholder brings it to where the old data may go.
 func (c *wipeCase) placeholder(t *testing.T) {
 	t.Helper()
-	placeholder, err := swap.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Words(), c.r.o.Preserve)
+	placeholder, err := swap.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Message(), c.r.o.Preserve)
 	must(t, err)
 	must(t, c.r.note(func(j *journal.Journal) { j.Staged = placeholder }))
-	last := mysqld.Last{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
+	last := mysqld.LastSeen{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
 	must(t, c.r.noteWiped(last))
 }
 
@@ -65,7 +65,7 @@ func (c *wipeCase) again(t *testing.T) {
 	t.Helper()
 	j, err := journal.Load(c.state)
 	must(t, err)
-	place, err := j.Place()
+	place, err := j.StagingArea()
 	must(t, err)
 	c.r = &Rebuild{o: c.r.o, life: c.r.life, j: *j, place: place, log: c.r.log}
 }
@@ -80,7 +80,7 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 	wiped := func(want bool) {
 		t.Helper()
 		c.again(t)
-		if next := c.r.j.Next(); (next == journal.AwaitCopy) != want || (c.r.o.Wiped() != nil) != want {
+		if next := c.r.j.RecoveryAction(); (next == journal.AwaitCopy) != want || (c.r.o.Wiped() != nil) != want {
 			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.r.o.Wiped(), want)
 		}
 		if boot.StartGuard(c.state, "") == nil {
@@ -91,7 +91,7 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 	c.placeholder(t)
 	wiped(false)
 	placeholder := c.r.j.Staged
-	must(t, c.r.swapping().Forward())
+	must(t, c.r.swapping().Apply())
 	wiped(true)
 	if _, err := os.Stat(filepath.Join(placeholder.Path, c.data)); err != nil {
 		t.Fatal(err)
@@ -102,8 +102,8 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 			t.Fatal("the old data are left")
 		}
 	}
-	if !c.r.j.Bare || !c.r.place.Live.Same(placeholder) {
-		t.Errorf("bare %t, live %s", c.r.j.Bare, c.r.place.Live.Ref)
+	if !c.r.j.Wiped || !c.r.place.Live.Same(placeholder) {
+		t.Errorf("bare %t, live %s", c.r.j.Wiped, c.r.place.Live.Ref)
 	}
 	must(t, journal.Remove(c.state))
 	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.j.Live.Path+`"}`), 0o600))
@@ -122,8 +122,8 @@ func TestBootInAWipe(t *testing.T) {
 	for _, placed := range []bool{false, true} {
 		c := newWipeCase(t)
 		c.placeholder(t)
-		must(t, c.r.swapping().Forward())
-		must(t, c.r.note(func(j *journal.Journal) { j.Renames.Placed = placed }))
+		must(t, c.r.swapping().Apply())
+		must(t, c.r.note(func(j *journal.Journal) { j.Renames.Completed = placed }))
 		must(t, boot.Finish(c.state, c.r.log))
 		if err := boot.StartGuard(c.state, ""); (err != nil) != placed || exists(filepath.Join(c.r.j.Live.Path, c.data)) == placed {
 			t.Errorf("placed %t: the start guard says %v", placed, err)
@@ -136,7 +136,7 @@ func TestBootInAWipe(t *testing.T) {
 func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
 	c := newWipeCase(t)
 	c.placeholder(t)
-	must(t, c.r.swapping().Forward())
+	must(t, c.r.swapping().Apply())
 	c.r.o.StateDir = filepath.Join(c.state, "gone")
 	if err := c.r.removeData(); err == nil || !exists(filepath.Join(c.r.j.Staged.Path, c.data)) {
 		t.Errorf("removed: %v", err)
@@ -147,11 +147,11 @@ func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
 // becomes of the copy.
 func TestRowsOutliveAWipe(t *testing.T) {
 	c := newWipeCase(t)
-	rows, err := c.r.place.OnlyHere("r1")
+	rows, err := c.r.place.CreateExtraRows("r1")
 	must(t, err)
 	must(t, rows.Close())
 	c.placeholder(t)
-	must(t, c.r.swapping().Forward())
+	must(t, c.r.swapping().Apply())
 	must(t, c.r.removeData())
 	c.r.j.EndedIn = state.StepStage
 	if must(t, c.r.tidy(t.Context())); !exists(rows.Name()) {
@@ -169,22 +169,22 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 	if c.r.o.Wiped() != nil {
 		t.Fatal("it is wiped before the exchange")
 	}
-	must(t, c.r.swapping().Forward())
+	must(t, c.r.swapping().Apply())
 	w := c.r.o.Wiped()
 	if w == nil || w.By != "ann (uid 7)" || w.Rebuild != "r1" || w.Since.IsZero() {
 		t.Fatalf("wiped: %+v", w)
 	}
-	last, err := c.r.o.Last()
+	last, err := c.r.o.LastSeen()
 	must(t, err)
-	if o := last.Observation; !last.Bare || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.j.Staged.Ino {
+	if o := last.Observation; !last.Wiped || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.j.Staged.Ino {
 		t.Errorf("last: %+v", last)
 	}
 	must(t, c.r.removeData())
 	must(t, c.r.forget(t.Context()))
-	if !exists(mysqld.PasswordPath(c.state)) || !exists(mysqld.WipedPath(c.state)) {
+	if !exists(mysqld.PasswordPath(c.state)) || !exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("what the next rebuild needs is gone")
 	}
-	b, err := os.ReadFile(mysqld.WipedPath(c.state))
+	b, err := os.ReadFile(mysqld.WipeMarkerPath(c.state))
 	must(t, err)
 	if strings.Contains(string(b), "hunter2") {
 		t.Error("the password stands in the note")
@@ -195,12 +195,12 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 	if c.r.o.Wiped() != nil {
 		t.Error("another directory is taken for the placeholder")
 	}
-	if must(t, c.r.forget(t.Context())); !exists(mysqld.WipedPath(c.state)) {
+	if must(t, c.r.forget(t.Context())); !exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("an empty directory, as where a volume is not mounted, is taken for data")
 	}
 	must(t, os.WriteFile(filepath.Join(c.r.j.Live.Path, "ibdata1"), nil, 0o640))
 	must(t, c.r.forget(t.Context()))
-	if exists(mysqld.PasswordPath(c.state)) || exists(mysqld.WipedPath(c.state)) {
+	if exists(mysqld.PasswordPath(c.state)) || exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("what was kept for the next rebuild is left")
 	}
 }
@@ -209,7 +209,7 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 // placeholder by its contents, whatever the journal says of it.
 func TestOnlyAPlaceholderIsDropped(t *testing.T) {
 	c := newWipeCase(t)
-	must(t, c.r.note(func(j *journal.Journal) { j.Bare, j.Staged.Path = true, c.r.place.Path(datadir.NameNew) }))
+	must(t, c.r.note(func(j *journal.Journal) { j.Wiped, j.Staged.Path = true, c.r.place.Path(datadir.NameNew) }))
 	old := c.r.place.Path(datadir.NameNew)
 	must(t, os.Rename(c.r.j.Live.Path, old))
 	must(t, os.Mkdir(c.r.j.Live.Path, 0o750))
@@ -234,12 +234,12 @@ func TestWipeIsAStepOfItsOwn(t *testing.T) {
 	if got := names(r); slices.Index(got, state.StepWipe)+1 != slices.Index(got, state.StepStage) || len(got) != len(plain)+1 {
 		t.Errorf("steps %v", got)
 	}
-	r.j.Bare = true
+	r.j.Wiped = true
 	if got := names(r); !slices.Equal(got, plain) {
 		t.Errorf("steps %v", got)
 	}
 	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill, state.TriggerBackup, state.TriggerRollback} {
-		if _, err := New(&Options{}, nil, watchdog.Order{Trigger: trigger, Wish: policy.Wish{WipeFirst: true}}); err == nil {
+		if _, err := New(&Options{}, nil, watchdog.RebuildPlan{Trigger: trigger, RebuildRequest: policy.RebuildRequest{WipeFirst: true}}); err == nil {
 			t.Errorf("%s may wipe", trigger)
 		}
 	}

@@ -51,7 +51,7 @@ func TestServeEndsWithARequestUnderWay(t *testing.T) {
 	time.AfterFunc(200*time.Millisecond, func() { close(d.block) })
 	stop()
 	if err := <-ended; err != nil {
-		var u *Unreachable
+		var u *UnreachableError
 		if !errors.As(err, &u) {
 			t.Errorf("status: %v", err)
 		}

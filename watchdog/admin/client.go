@@ -16,15 +16,15 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// Unreachable means that no daemon answers at the socket.
-type Unreachable struct {
+// UnreachableError means that no daemon answers at the socket.
+type UnreachableError struct {
 	Socket string
 	Err    error
 }
 
-func (e *Unreachable) Unwrap() error { return e.Err }
+func (e *UnreachableError) Unwrap() error { return e.Err }
 
-func (e *Unreachable) Error() string {
+func (e *UnreachableError) Error() string {
 	cure := "is `resilver run` running?"
 	switch {
 	case errors.Is(e.Err, fs.ErrNotExist):
@@ -46,7 +46,7 @@ type Client struct{ socket string }
 func Dial(socket string) (*Client, error) {
 	c, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(context.Background(), "unix", socket)
 	if err != nil {
-		return nil, &Unreachable{Socket: socket, Err: err}
+		return nil, &UnreachableError{Socket: socket, Err: err}
 	}
 	_ = c.Close()
 	return &Client{socket: socket}, nil
@@ -77,39 +77,39 @@ func (c *Client) History(ctx context.Context) ([]model.Record, error) {
 }
 
 // Rebuild asks for a rebuild of the node, and returns with the grant.
-func (c *Client) Rebuild(ctx context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (c *Client) Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.begin(ctx, "rebuild", r)
 }
 
 // Rejoin has the node follow the primary again; the answer has no ID where nothing had to be
 // rebuilt for that.
-func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (c *Client) Rejoin(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.begin(ctx, "rejoin", r)
 }
 
 // Drill asks for a drill, and returns with the grant.
-func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (c *Client) Drill(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.begin(ctx, "drill", r)
 }
 
 // Backup asks for a backup, and returns with the grant.
-func (c *Client) Backup(ctx context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (c *Client) Backup(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.begin(ctx, "backup", r)
 }
 
 // Rollback asks for the way back to the datadir that the last rebuild set
 // aside, and returns with the grant.
-func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (c *Client) Rollback(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.begin(ctx, "rollback", r)
 }
 
-func (c *Client) begin(ctx context.Context, route string, r RebuildRequest) (out RebuildAnswer, err error) {
+func (c *Client) begin(ctx context.Context, route string, r RebuildRequest) (out RebuildResponse, err error) {
 	err = c.post(ctx, route, r, &out)
 	return out, err
 }
 
 // Cancel ends the node's rebuild.
-func (c *Client) Cancel(ctx context.Context) (out CancelAnswer, err error) {
+func (c *Client) Cancel(ctx context.Context) (out CancelResponse, err error) {
 	err = c.post(ctx, "cancel", struct{}{}, &out)
 	return out, err
 }
@@ -125,13 +125,13 @@ func (c *Client) Resume(ctx context.Context, r ResumeRequest) error {
 }
 
 // AckDataLoss acknowledges every failover that lost data, or may have.
-func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossAnswer, err error) {
+func (c *Client) AckDataLoss(ctx context.Context) (out AckDataLossResponse, err error) {
 	err = c.post(ctx, "ack/data-loss", struct{}{}, &out)
 	return out, err
 }
 
 // Ack closes the breaker, and ends a critical lease whose holder will not finish.
-func (c *Client) Ack(ctx context.Context) (out AckAnswer, err error) {
+func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 	err = c.post(ctx, "ack", struct{}{}, &out)
 	return out, err
 }
@@ -141,17 +141,19 @@ func (c *Client) Accept(ctx context.Context, r AcceptRequest) error {
 	return c.post(ctx, "accept", r, nil)
 }
 
-// Switch makes another node the primary; its plan is open to those who may only look.
-func (c *Client) Switch(ctx context.Context, o model.SwitchOrder) (out model.Switched, err error) {
-	if o.Plan {
-		return get[model.Switched](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
+// Switchover makes another node the primary; its plan is open to those who may only look.
+func (c *Client) Switchover(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
+	if o.DryRun {
+		return get[model.SwitchoverResult](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
 	}
 	err = c.post(ctx, "switch", o, &out)
 	return out, err
 }
 
-// Open opens the node's server as the primary.
-func (c *Client) Open(ctx context.Context, r OpenRequest) error { return c.post(ctx, "open", r, nil) }
+// SetWritable opens the node's server as the primary.
+func (c *Client) SetWritable(ctx context.Context, r SetWritableRequest) error {
+	return c.post(ctx, "open", r, nil)
+}
 
 func get[T any](ctx context.Context, c *Client, route string) (T, error) {
 	var out T
@@ -184,7 +186,7 @@ func (c *Client) do(ctx context.Context, method, route string, in any) (json.Raw
 	case ctx.Err() != nil && err != nil:
 		return nil, fmt.Errorf("ask the sidecar for %s: %w", route, context.Cause(ctx))
 	case err != nil:
-		return nil, &Unreachable{Socket: c.socket, Err: err}
+		return nil, &UnreachableError{Socket: c.socket, Err: err}
 	case status == http.StatusOK:
 		return raw, nil
 	}

@@ -18,7 +18,7 @@ type Daemon interface {
 	Status(ctx context.Context) (Status, error)
 	// Plan says what would be done now; with a wish, whether the guards would let
 	// such a rollback or rebuild begin.
-	Plan(ctx context.Context, w PlanWish) (Plan, error)
+	Plan(ctx context.Context, w PlanRequest) (Plan, error)
 	// History returns the outcomes, newest first.
 	History(ctx context.Context) ([]model.Record, error)
 	// Events returns what happened from a time on, the oldest first.
@@ -30,41 +30,41 @@ type Daemon interface {
 	Doctor(ctx context.Context) (Doctor, error)
 	// Rebuild returns when the lease is granted, or a guard refused. It is a
 	// drill, a backup or a rollback where the request's Trigger says so.
-	Rebuild(ctx context.Context, r RebuildRequest) (RebuildAnswer, error)
+	Rebuild(ctx context.Context, r RebuildRequest) (RebuildResponse, error)
 	// Cancel ends this node's rebuild, before its stop.
-	Cancel(ctx context.Context, by string) (CancelAnswer, error)
+	Cancel(ctx context.Context, by string) (CancelResponse, error)
 	Pause(ctx context.Context, p model.Pause) error
 	// Resume ends the pause of the node, or of the cluster where node is empty.
 	Resume(ctx context.Context, node, by string) error
-	Ack(ctx context.Context, by string) (AckAnswer, error)
+	Ack(ctx context.Context, by string) (AckResponse, error)
 	// AckDataLoss acknowledges every failover that lost data, or may have.
-	AckDataLoss(ctx context.Context, by string) (AckDataLossAnswer, error)
+	AckDataLoss(ctx context.Context, by string) (AckDataLossResponse, error)
 	// Accept says that the node is the primary, and its data count where it lacks what
 	// the primary once had: the others are rebuilt.
 	Accept(ctx context.Context, r AcceptRequest, by string) error
-	// Switch makes another node the primary, or says whether it would; Open opens this one as that.
-	Switch(ctx context.Context, o model.SwitchOrder, by string) (model.Switched, error)
-	Open(ctx context.Context, r OpenRequest, by string) error
+	// Switchover makes another node the primary, or says whether it would; SetWritable opens this one as that.
+	Switchover(ctx context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error)
+	SetWritable(ctx context.Context, r SetWritableRequest, by string) error
 	// Nodes are the sidecars, and until when their certificates are good.
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error
-	GossipKey(ctx context.Context, r KeyRequest, by string) (KeyAnswer, error)
-	// Secrets are those that the nodes of a cluster of containers have, and EndSecret ends all
+	GossipKey(ctx context.Context, r KeyRequest, by string) (KeyResponse, error)
+	// Secrets are those that the nodes of a cluster of containers have, and RevokeOldSecrets ends all
 	// but the newest.
 	Secrets(ctx context.Context) (Secrets, error)
-	EndSecret(ctx context.Context, r EndSecretRequest, by string) (Secrets, error)
+	RevokeOldSecrets(ctx context.Context, r RevokeSecretsRequest, by string) (Secrets, error)
 	// Config is what each node says of the keys that can be set for all, and Configure
 	// sets some.
 	Config(ctx context.Context) (Config, error)
 	Configure(ctx context.Context, r ConfigRequest, by string) (Config, error)
 	// Scan is how far this node's rows were compared with the primary's, and BeginScan has
 	// tables compared now.
-	Scan(ctx context.Context) (model.Scan, error)
-	BeginScan(ctx context.Context, r ScanRequest, by string) (model.Scan, error)
+	Scan(ctx context.Context) (model.ScanStatus, error)
+	BeginScan(ctx context.Context, r ScanRequest, by string) (model.ScanStatus, error)
 }
 
-// PlanWish is what the operator considers; the zero PlanWish is an automatic rebuild.
-type PlanWish struct {
+// PlanRequest is what the operator considers; the zero PlanRequest is an automatic rebuild.
+type PlanRequest struct {
 	Rollback  bool
 	WipeFirst bool
 	Provision bool
@@ -87,25 +87,25 @@ type RebuildRequest struct {
 	Trigger string `json:"-"` // manual | drill | backup | rollback
 }
 
-// RebuildAnswer is the grant.
-type RebuildAnswer struct {
-	ID     string `json:"id"`
-	Donor  string `json:"donor" tell:"always"`
-	Method string `json:"method" tell:"always"`
-	Token  uint64 `json:"token"`
-	Waited bool   `json:"waited,omitempty"` // nothing is copied: a copy that has is put in place
+// RebuildResponse is the grant.
+type RebuildResponse struct {
+	ID              string `json:"id"`
+	Donor           string `json:"donor" tell:"always"`
+	Method          string `json:"method" tell:"always"`
+	Token           uint64 `json:"token"`
+	UsesPendingCopy bool   `json:"waited,omitempty"` // nothing is copied: a copy that has is put in place
 }
 
-// CancelAnswer says what was cancelled.
-type CancelAnswer struct {
-	UnderWay *bool  `json:"under_way"`        // false: there was nothing to cancel; nil: an older daemon does not say
-	ID       string `json:"id" tell:"always"` // of the rebuild
+// CancelResponse says what was cancelled.
+type CancelResponse struct {
+	InProgress *bool  `json:"under_way"`        // false: there was nothing to cancel; nil: an older daemon does not say
+	ID         string `json:"id" tell:"always"` // of the rebuild
 }
 
-// AckAnswer says what an ack ended.
-type AckAnswer struct {
-	Breaker *model.Breaker `json:"breaker"` // as it was before; nil: an older daemon does not say
-	Lease   *model.Holding `json:"lease"`   // that was in its critical phase for too long; null: none was
+// AckResponse says what an ack ended.
+type AckResponse struct {
+	Breaker *model.Breaker   `json:"breaker"` // as it was before; nil: an older daemon does not say
+	Lease   *model.LeaseInfo `json:"lease"`   // that was in its critical phase for too long; null: none was
 }
 
 // PauseRequest stops new rebuilds.
@@ -122,8 +122,8 @@ type AcceptRequest struct {
 	RoleOnly bool   `json:"role_only,omitempty"` // the first alone
 }
 
-// OpenRequest opens the primary to writers.
-type OpenRequest struct {
+// SetWritableRequest opens the primary to writers.
+type SetWritableRequest struct {
 	NoMajority bool `json:"no_majority"` // the operator's word stands in for that of the group
 }
 
@@ -134,8 +134,8 @@ type ResumeRequest struct {
 
 // AckOf says what an ack ended, by what raft held before and after it. A critical
 // lease that its holder ended in that moment has another outcome.
-func AckOf(before, after model.LeaseState) AckAnswer {
-	a := AckAnswer{Breaker: new(before.Breaker)}
+func AckOf(before, after model.LeaseState) AckResponse {
+	a := AckResponse{Breaker: new(before.Breaker)}
 	l := before.Lease
 	if l != nil && l.Phase == model.PhaseCritical && slices.ContainsFunc(after.History, func(r model.Record) bool {
 		return r.Token == l.Token && r.Outcome == model.Failed

@@ -20,7 +20,7 @@ type Finding struct {
 	Verdict model.Verdict `json:"verdict"`            // pass | warn | fail
 	Node    string        `json:"node" tell:"always"` // the other one that it is about; null: this one, or the cluster
 	Text    string        `json:"text"`
-	Cure    string        `json:"cure" tell:"always"` // what ends it; null: nothing has to
+	Hint    string        `json:"cure" tell:"always"` // what ends it; null: nothing has to
 }
 
 // Warn is of what does not keep a node from being healed, but will be missed.

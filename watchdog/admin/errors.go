@@ -72,10 +72,10 @@ func errorOf(err error) *Error {
 		return known
 	case errors.As(err, &refusal):
 		return &Error{Code: CodeRefused, Message: refusal.Error(), Guards: []model.Guard{
-			{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason, Cure: policy.CureOf(refusal.Guard)}}}
+			{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason, Hint: policy.GuardHint(refusal.Guard)}}}
 	case errors.Is(err, model.ErrNoQuorum):
 		return &Error{Code: CodeNoQuorum, Message: err.Error() + "; " + findsQuorum, Guards: []model.Guard{
-			{ID: "lease", Verdict: model.Unknown, Want: "a Raft leader", Reason: err.Error(), Cure: policy.CureOf("lease")}}}
+			{ID: "lease", Verdict: model.Unknown, Want: "a Raft leader", Reason: err.Error(), Hint: policy.GuardHint("lease")}}}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: CodeTimeout, Message: err.Error()}
 	}

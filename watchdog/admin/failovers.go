@@ -18,13 +18,13 @@ type RecentFailover struct {
 	To                   string      `json:"to" tell:"all"`
 	Time                 state.Stamp `json:"time"` // when To became writable
 	WriteDowntimeSeconds float64     `json:"write_downtime_seconds"`
-	model.FailedOver
+	model.FailoverSummary
 	NeedsAck bool   `json:"needs_ack"`
 	Fix      string `json:"fix" tell:"always,all"`
 }
 
-// AckDataLossAnswer lists the failovers whose data loss was acknowledged.
-type AckDataLossAnswer struct {
+// AckDataLossResponse lists the failovers whose data loss was acknowledged.
+type AckDataLossResponse struct {
 	Failovers []model.Record `json:"failovers" tell:"always"`
 }
 
@@ -32,7 +32,7 @@ type AckDataLossAnswer struct {
 func recentFailovers(group model.LeaseState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range group.Failovers {
-		recent := i == 0 && now.Sub(s.Failover.Opened.Time) < recentFor
+		recent := i == 0 && now.Sub(s.Failover.WritableAt.Time) < recentFor
 		if !recent && !s.Failover.NeedsAck() {
 			continue
 		}
@@ -43,7 +43,7 @@ func recentFailovers(group model.LeaseState, now time.Time) []RecentFailover {
 			To:                   s.To,
 			Time:                 record.Ended,
 			WriteDowntimeSeconds: *record.OutageSeconds,
-			FailedOver:           *record.Failover,
+			FailoverSummary:      *record.Failover,
 			NeedsAck:             s.Failover.NeedsAck(),
 		}
 		if shown.NeedsAck {
@@ -55,18 +55,18 @@ func recentFailovers(group model.LeaseState, now time.Time) []RecentFailover {
 }
 
 // recoveryStep is the next step towards getting a failover's missing transactions back.
-func recoveryStep(s state.Switch, history []model.Record) string {
+func recoveryStep(s state.RoleChange, history []model.Record) string {
 	const checkApplication = "check the application's last writes before the failover"
 
 	// Only the first rebuild after the failover can have archived them.
 	for _, r := range slices.Backward(history) {
-		if r.Node != s.From || r.Started.Before(s.Failover.Died.Time) {
+		if r.Node != s.From || r.Started.Before(s.Failover.LastAliveAt.Time) {
 			continue
 		}
 		if r.Archive != nil {
 			return fmt.Sprintf("review the archived transactions in %s on %s, and replay them on the primary", r.Archive.Path, s.From)
 		}
-		if r.Rebuilds() && r.Outcome == model.Healed {
+		if r.ReplacesData() && r.Outcome == model.Healed {
 			return checkApplication
 		}
 	}

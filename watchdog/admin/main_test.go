@@ -37,7 +37,7 @@ func callAs(socket string) {
 
 func verdict(err error) string {
 	var e *Error
-	var u *Unreachable
+	var u *UnreachableError
 	switch {
 	case err == nil:
 		return "ok"

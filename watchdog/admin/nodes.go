@@ -20,10 +20,10 @@ type Member struct {
 	Alive   bool        `json:"alive"`
 	Since   state.Stamp `json:"since"`  // it is alive, or is not, as far as this node has seen it
 	Joined  bool        `json:"joined"` // it is one of the group that grants the lease
-	Votes   bool        `json:"votes"`  // and counts for its majority
+	Voter   bool        `json:"votes"`  // and counts for its majority
 	Release string      `json:"release" tell:"always"`
-	// CertificateEnds is null for one that was not met since this node's sidecar started.
-	CertificateEnds state.Stamp `json:"certificate_ends"`
+	// CertificateExpiry is null for one that was not met since this node's sidecar started.
+	CertificateExpiry state.Stamp `json:"certificate_ends"`
 }
 
 // RemoveRequest takes a node out of the cluster.
@@ -41,8 +41,8 @@ type KeyRequest struct {
 	New bool `json:"new"` // have the cluster change to another one first
 }
 
-// KeyAnswer is where the gossip key is.
-type KeyAnswer struct {
+// KeyResponse is where the gossip key is.
+type KeyResponse struct {
 	File string `json:"file"` // a key file, for the sidecar's user alone
 }
 
@@ -55,7 +55,7 @@ func (c *Client) RemoveNode(ctx context.Context, r RemoveRequest) error {
 }
 
 // GossipKey returns which file has the gossip key in force.
-func (c *Client) GossipKey(ctx context.Context, r KeyRequest) (out KeyAnswer, err error) {
+func (c *Client) GossipKey(ctx context.Context, r KeyRequest) (out KeyResponse, err error) {
 	err = c.post(ctx, "node/key", r, &out)
 	return out, err
 }

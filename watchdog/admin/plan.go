@@ -9,17 +9,17 @@ import (
 type Plan struct {
 	Node      string            `json:"node"`
 	Diagnosis state.Diagnosis   `json:"diagnosis"`
-	Rung      state.Rung        `json:"rung" tell:"always"`
+	Remedy    state.Remedy      `json:"rung" tell:"always"`
 	WouldAct  bool              `json:"would_act"`
 	Guards    []model.Guard     `json:"guards" tell:"always"`
 	Donors    []model.Candidate `json:"donors" tell:"always"`
 	Method    string            `json:"method" tell:"always"`
-	// Repairs says that single rows are repaired first, and maybe nothing is copied.
-	Repairs bool `json:"repairs"`
-	// Rewinds says that nothing is copied: what only this node has is archived and taken back.
-	Rewinds  bool     `json:"rewinds"`
-	Estimate Estimate `json:"estimate"`
-	Warnings []string `json:"warnings" tell:"always"`
+	// RepairRows says that single rows are repaired first, and maybe nothing is copied.
+	RepairRows bool `json:"repairs"`
+	// Flashback says that nothing is copied: what only this node has is archived and taken back.
+	Flashback bool     `json:"rewinds"`
+	Estimate  Estimate `json:"estimate"`
+	Warnings  []string `json:"warnings" tell:"always"`
 }
 
 // Estimate is what a rebuild is expected to take; nil is unknown. The copy goes by the cluster's
@@ -34,7 +34,7 @@ type Estimate struct {
 func PlanOf(node string, diag state.Diagnosis, d model.Decision, e Estimate) Plan {
 	return Plan{
 		Node: node, Diagnosis: diag,
-		Rung: d.Rung, WouldAct: d.WouldAct, Guards: d.Guards, Donors: d.Donors,
-		Method: d.Method, Repairs: d.Repairs, Rewinds: d.Rewinds, Estimate: e, Warnings: d.Warnings,
+		Remedy: d.Remedy, WouldAct: d.WouldAct, Guards: d.Guards, Donors: d.Donors,
+		Method: d.Method, RepairRows: d.RepairRows, Flashback: d.Flashback, Estimate: e, Warnings: d.Warnings,
 	}
 }

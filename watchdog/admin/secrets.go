@@ -10,17 +10,17 @@ type Secrets struct {
 
 // NodeSecrets are those of one node.
 type NodeSecrets struct {
-	Name  string `json:"name"`
-	There bool   `json:"there"`              // its sidecar has shown a certificate just now
-	Uses  string `json:"uses" tell:"always"` // null: it is away, or uses one that is not valid here
+	Name      string `json:"name"`
+	Reachable bool   `json:"there"`              // its sidecar has shown a certificate just now
+	Active    string `json:"uses" tell:"always"` // null: it is away, or uses one that is not valid here
 	// Valid are those that it is known to accept, the oldest first.
 	Valid []string `json:"valid" tell:"always"`
 	// Pending is what is still made of an ended one there.
 	Pending []string `json:"pending" tell:"always"`
 }
 
-// EndSecretRequest ends all secrets but the newest.
-type EndSecretRequest struct {
+// RevokeSecretsRequest ends all secrets but the newest.
+type RevokeSecretsRequest struct {
 	Force bool `json:"force"` // whoever is shut out by it
 }
 
@@ -29,8 +29,8 @@ func (c *Client) Secrets(ctx context.Context) (Secrets, error) {
 	return get[Secrets](ctx, c, "secret")
 }
 
-// EndSecret returns once the old secrets are ended at the node that is asked; the others follow.
-func (c *Client) EndSecret(ctx context.Context, r EndSecretRequest) (out Secrets, err error) {
+// RevokeOldSecrets returns once the old secrets are ended at the node that is asked; the others follow.
+func (c *Client) RevokeOldSecrets(ctx context.Context, r RevokeSecretsRequest) (out Secrets, err error) {
 	err = c.post(ctx, "secret/end", r, &out)
 	return out, err
 }

@@ -109,7 +109,7 @@ func (s *Server) routes() http.Handler {
 	look("/v1/status", func(r *http.Request, _ string) (any, error) { return d.Status(r.Context()) })
 	weigh("/v1/plan", func(r *http.Request, _ string) (any, error) {
 		q := r.URL.Query()
-		wish := PlanWish{Rollback: q.Has("rollback"), WipeFirst: q.Has("wipe_first"), Provision: q.Has("provision"), Rejoin: q.Has("rejoin")}
+		wish := PlanRequest{Rollback: q.Has("rollback"), WipeFirst: q.Has("wipe_first"), Provision: q.Has("provision"), Rejoin: q.Has("rejoin")}
 		if wish.Rollback && wish.WipeFirst || wish.Provision && (wish.Rollback || wish.WipeFirst) {
 			return nil, Usage("--rollback, --wipe-first and --provision cannot be combined")
 		}
@@ -139,15 +139,15 @@ func (s *Server) routes() http.Handler {
 	act("/v1/accept", memberRoute, change(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
-		return d.Switch(r.Context(), model.SwitchOrder{To: q.Get("to"), Override: q["override"], Plan: true}, by)
+		return d.Switchover(r.Context(), model.SwitchoverRequest{To: q.Get("to"), Override: q["override"], DryRun: true}, by)
 	})
-	act("/v1/switch", weighRoute, answering(d.Switch))
-	act("/v1/open", memberRoute, change(d.Open))
+	act("/v1/switch", weighRoute, answering(d.Switchover))
+	act("/v1/open", memberRoute, change(d.SetWritable))
 	look("/v1/nodes", func(r *http.Request, _ string) (any, error) { return d.Nodes(r.Context()) })
 	act("/v1/node/remove", memberRoute, change(d.RemoveNode))
 	act("/v1/node/key", memberRoute, answering(d.GossipKey))
 	look("/v1/secret", func(r *http.Request, _ string) (any, error) { return d.Secrets(r.Context()) })
-	act("/v1/secret/end", memberRoute, answering(d.EndSecret))
+	act("/v1/secret/end", memberRoute, answering(d.RevokeOldSecrets))
 	look("/v1/config", func(r *http.Request, _ string) (any, error) { return d.Config(r.Context()) })
 	act("/v1/config", memberRoute, answering(d.Configure))
 	look("/v1/scan", func(r *http.Request, _ string) (any, error) { return d.Scan(r.Context()) })
@@ -171,12 +171,14 @@ func (s *Server) events(r *http.Request, _ string) (any, error) {
 	return append([]model.Event{}, happened...), err
 }
 
-// done is the answer of a change that has nothing to tell.
-type done struct{}
+// emptyResponse is the answer of a change that has nothing to tell.
+type emptyResponse struct{}
 
 // change is the handler of such a change, given the request's body.
 func change[T any](do func(ctx context.Context, req T, by string) error) handler {
-	return answering(func(ctx context.Context, req T, by string) (done, error) { return done{}, do(ctx, req, by) })
+	return answering(func(ctx context.Context, req T, by string) (emptyResponse, error) {
+		return emptyResponse{}, do(ctx, req, by)
+	})
 }
 
 // answering is the handler of a change with an answer, given the request's body.
@@ -333,5 +335,5 @@ func answer(w http.ResponseWriter, value any, err error) {
 		e := errorOf(err)
 		status, value = e.httpStatus(), e
 	}
-	unixhttp.WriteJSON(w, status, Wire(value))
+	unixhttp.WriteJSON(w, status, OperatorJSON(value))
 }

@@ -27,7 +27,7 @@ type daemon struct {
 	plan    Plan
 	history []model.Record
 	lease   model.LeaseState
-	answer  RebuildAnswer
+	answer  RebuildResponse
 	err     error
 	events  []model.Event
 	boom    bool
@@ -58,7 +58,7 @@ func (d *daemon) Status(ctx context.Context) (Status, error) {
 	}
 	return d.status, d.note("status")
 }
-func (d *daemon) Plan(ctx context.Context, w PlanWish) (Plan, error) {
+func (d *daemon) Plan(ctx context.Context, w PlanRequest) (Plan, error) {
 	deadline, _ := ctx.Deadline()
 	d.given = time.Until(deadline)
 	if w.Rollback {
@@ -79,11 +79,11 @@ func (d *daemon) Primary(context.Context) (Primary, error) {
 func (d *daemon) Doctor(context.Context) (Doctor, error) {
 	return Doctor{Node: "db2", OK: true}, d.note("doctor")
 }
-func (d *daemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildAnswer, error) {
+func (d *daemon) Rebuild(_ context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return d.answer, d.note("rebuild %+v", r)
 }
-func (d *daemon) Cancel(_ context.Context, by string) (CancelAnswer, error) {
-	return CancelAnswer{UnderWay: new(true), ID: "r1"}, d.note("cancel by %s", by)
+func (d *daemon) Cancel(_ context.Context, by string) (CancelResponse, error) {
+	return CancelResponse{InProgress: new(true), ID: "r1"}, d.note("cancel by %s", by)
 }
 func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 	return d.note("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
@@ -91,11 +91,11 @@ func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 func (d *daemon) Resume(_ context.Context, node, by string) error {
 	return d.note("resume %q by %s", node, by)
 }
-func (d *daemon) Ack(_ context.Context, by string) (AckAnswer, error) {
+func (d *daemon) Ack(_ context.Context, by string) (AckResponse, error) {
 	return AckOf(d.lease, d.lease), d.note("ack by %s", by)
 }
-func (d *daemon) AckDataLoss(_ context.Context, by string) (AckDataLossAnswer, error) {
-	return AckDataLossAnswer{}, d.note("ack of data loss by %s", by)
+func (d *daemon) AckDataLoss(_ context.Context, by string) (AckDataLossResponse, error) {
+	return AckDataLossResponse{}, d.note("ack of data loss by %s", by)
 }
 func (d *daemon) Nodes(context.Context) (Nodes, error) { return d.nodes, nil }
 
@@ -103,22 +103,24 @@ func (d *daemon) RemoveNode(_ context.Context, r RemoveRequest, by string) error
 	return d.note("remove %s force %v by %s", r.Node, r.Force, by)
 }
 
-func (d *daemon) GossipKey(_ context.Context, r KeyRequest, by string) (KeyAnswer, error) {
-	return KeyAnswer{}, d.note("key new %v by %s", r.New, by)
+func (d *daemon) GossipKey(_ context.Context, r KeyRequest, by string) (KeyResponse, error) {
+	return KeyResponse{}, d.note("key new %v by %s", r.New, by)
 }
 
 func (d *daemon) Secrets(context.Context) (Secrets, error) { return Secrets{}, nil }
 
-func (d *daemon) EndSecret(_ context.Context, r EndSecretRequest, by string) (Secrets, error) {
+func (d *daemon) RevokeOldSecrets(_ context.Context, r RevokeSecretsRequest, by string) (Secrets, error) {
 	return Secrets{}, d.note("end secret %v by %s", r.Force, by)
 }
 
 func (d *daemon) Config(context.Context) (Config, error) { return Config{Node: "db2"}, nil }
 
-func (d *daemon) Scan(context.Context) (model.Scan, error) { return model.Scan{}, d.note("scan") }
+func (d *daemon) Scan(context.Context) (model.ScanStatus, error) {
+	return model.ScanStatus{}, d.note("scan")
+}
 
-func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.Scan, error) {
-	return model.Scan{}, d.note("scan %v %t by %s", r.Tables, r.RemoveSurplus, by)
+func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.ScanStatus, error) {
+	return model.ScanStatus{}, d.note("scan %v %t by %s", r.Tables, r.RemoveExtra, by)
 }
 
 func (d *daemon) Configure(_ context.Context, r ConfigRequest, by string) (Config, error) {
@@ -129,11 +131,11 @@ func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) error {
 	return d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
 }
 
-func (d *daemon) Switch(_ context.Context, o model.SwitchOrder, by string) (model.Switched, error) {
-	return model.Switched{}, d.note("switch to %s plan %v override %v by %s", o.To, o.Plan, o.Override, by)
+func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
+	return model.SwitchoverResult{}, d.note("switch to %s plan %v override %v by %s", o.To, o.DryRun, o.Override, by)
 }
 
-func (d *daemon) Open(_ context.Context, r OpenRequest, by string) error {
+func (d *daemon) SetWritable(_ context.Context, r SetWritableRequest, by string) error {
 	return d.note("open without a majority %v by %s", r.NoMajority, by)
 }
 
@@ -193,7 +195,7 @@ func client(t *testing.T, socket string) *Client {
 }
 
 func TestRequestsReachTheDaemon(t *testing.T) {
-	d := &daemon{answer: RebuildAnswer{ID: "r1", Donor: "db2", Method: "clone", Token: 7}}
+	d := &daemon{answer: RebuildResponse{ID: "r1", Donor: "db2", Method: "clone", Token: 7}}
 	socket := filepath.Join(tempDir(t), "s")
 	run(t, Options{Socket: socket, Daemon: d})
 	c, ctx, me := client(t, socket), t.Context(), caller{uid: uint32(os.Geteuid()), known: true}.name()
@@ -220,12 +222,12 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 		"cancel by " + me:                       func() error { _, err := c.Cancel(ctx); return err },
 		"ack of data loss by " + me:             func() error { _, err := c.AckDataLoss(ctx); return err },
 		"ack by " + me:                          func() error { _, err := c.Ack(ctx); return err },
-		"open without a majority true by " + me: func() error { return c.Open(ctx, OpenRequest{NoMajority: true}) },
+		"open without a majority true by " + me: func() error { return c.SetWritable(ctx, SetWritableRequest{NoMajority: true}) },
 		"switch to db&2 plan true override [series] by " + me: func() error {
-			_, err := c.Switch(ctx, model.SwitchOrder{To: "db&2", Plan: true, Override: []string{"series"}})
+			_, err := c.Switchover(ctx, model.SwitchoverRequest{To: "db&2", DryRun: true, Override: []string{"series"}})
 			return err
 		},
-		"switch to db2 plan false override [] by " + me: func() error { _, err := c.Switch(ctx, model.SwitchOrder{To: "db2"}); return err },
+		"switch to db2 plan false override [] by " + me: func() error { _, err := c.Switchover(ctx, model.SwitchoverRequest{To: "db2"}); return err },
 		"remove db4 force true by " + me:                func() error { return c.RemoveNode(ctx, RemoveRequest{Node: "db4", Force: true}) },
 		"configure 2 by " + me: func() error {
 			_, err := c.Configure(ctx, ConfigRequest{Set: map[string]*string{"policy.cooldown": nil, "policy.mode": new("heal")}})
@@ -236,7 +238,7 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 			return err
 		},
 		"end secret true by " + me: func() error {
-			_, err := c.EndSecret(ctx, EndSecretRequest{Force: true})
+			_, err := c.RevokeOldSecrets(ctx, RevokeSecretsRequest{Force: true})
 			return err
 		},
 		"accept db1 role only false by " + me: func() error { return c.Accept(ctx, AcceptRequest{Node: "db1"}) },

@@ -33,7 +33,7 @@ func TestSocketRightsAndEnd(t *testing.T) {
 		t.Errorf("the socket is left: %v", err)
 	}
 	_, err := Dial(socket)
-	var u *Unreachable
+	var u *UnreachableError
 	if !errors.As(err, &u) || !strings.Contains(err.Error(), "start the resilver service (`resilver run`)") {
 		t.Errorf("dial: %v", err)
 	}
@@ -51,7 +51,7 @@ func TestStaleSocketIsReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Dial(socket)
-	var u *Unreachable
+	var u *UnreachableError
 	if !errors.As(err, &u) || !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("dial a stale socket: %v", err)
 	}

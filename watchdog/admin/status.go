@@ -14,36 +14,36 @@ import (
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
-	Cluster string         `json:"cluster" tell:"all"`
-	Node    string         `json:"node" tell:"all"` // the one that answers
-	Time    state.Stamp    `json:"time"`
-	Leader  string         `json:"leader" tell:"always,all"` // raft's
-	Nodes   []NodeStatus   `json:"nodes" tell:"always,all"`
-	Lease   *model.Holding `json:"lease" tell:"all"`
+	Cluster string           `json:"cluster" tell:"all"`
+	Node    string           `json:"node" tell:"all"` // the one that answers
+	Time    state.Stamp      `json:"time"`
+	Leader  string           `json:"leader" tell:"always,all"` // raft's
+	Nodes   []NodeStatus     `json:"nodes" tell:"always,all"`
+	Lease   *model.LeaseInfo `json:"lease" tell:"all"`
 	// Paused is the pause that matters most here: the cluster's, this node's,
 	// another's. Pauses are all of them.
 	Paused  *model.Pause  `json:"paused" tell:"all"`
 	Pauses  []model.Pause `json:"pauses" tell:"always,all"`
 	Breaker model.Breaker `json:"breaker" tell:"all"`
 	Quorum  bool          `json:"quorum"` // without it nothing can be rebuilt
-	// Unheard are the gossip addresses of nodes that were not heard since this sidecar started;
+	// NeverSeen are the gossip addresses of nodes that were not heard since this sidecar started;
 	// until the cluster has formed, those of cluster.join.
-	Unheard []string `json:"unheard" tell:"always,all"`
-	// CutOffSince is since when no leader, or no other node, answers this one; null
-	// while it is in touch. Reached and Unreached are the others then.
-	CutOffSince state.Stamp `json:"cut_off_since"`
-	Reached     []string    `json:"reached" tell:"always,all"`
-	Unreached   []string    `json:"unreached" tell:"always,all"`
+	NeverSeen []string `json:"unheard" tell:"always,all"`
+	// IsolatedSince is since when no leader, or no other node, answers this one; null
+	// while it is in touch. Reachable and Unreachable are the others then.
+	IsolatedSince state.Stamp `json:"cut_off_since"`
+	Reachable     []string    `json:"reached" tell:"always,all"`
+	Unreachable   []string    `json:"unreached" tell:"always,all"`
 	// LeaseUnknownSince is when the last lease that was heard of must have expired,
 	// where no leader says what came after it.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 	// Refused is why the others let this node in no more, as after its removal, or why its log is of
 	// no use; null while they do.
 	Refused string `json:"refused" tell:"always"`
-	// Awaited are the nodes whose sidecars do not know the rules of this release yet.
-	Awaited []string `json:"awaited" tell:"always"`
-	// KeptOut are those that have gone back to an earlier release, and take no part in the group.
-	KeptOut []string `json:"kept_out" tell:"always"`
+	// AwaitingUpgrade are the nodes whose sidecars do not know the rules of this release yet.
+	AwaitingUpgrade []string `json:"awaited" tell:"always"`
+	// Downgraded are those that have gone back to an earlier release, and take no part in the group.
+	Downgraded []string `json:"kept_out" tell:"always"`
 	// Writes is where load balancers send writes; null where an older sidecar answers.
 	Writes *state.Writes `json:"writes" tell:"all"`
 	// FailoverSeconds is after how long a silent primary is failed over; null: it is not.
@@ -72,7 +72,7 @@ type NodeStatus struct {
 	Reason  state.ID     `json:"reason" tell:"always,all"`
 	// Sentences say in one line what its Conditions and its Outlook are. Of a node of an earlier
 	// release they may be all that is told.
-	state.Sentences
+	state.Description
 	Conditions   []state.Condition `json:"conditions" tell:"always,all"` // the gravest first
 	Outlook      []state.Condition `json:"outlook" tell:"always,all"`    // what becomes of it; its cure comes first
 	LagSeconds   *float64          `json:"lag_seconds"`                  // how old its data are; null: not known
@@ -81,10 +81,10 @@ type NodeStatus struct {
 	DonorState   DonorState        `json:"donor_state" tell:"all"`
 	Rebuild      *state.Progress   `json:"rebuild" tell:"all"`
 	Drill        *DrillStatus      `json:"drill" tell:"all"` // the last that passed or failed
-	// RowsProven is since when all rows of a replica are known to be the primary's, but for those of
+	// RowsVerifiedAt is since when all rows of a replica are known to be the primary's, but for those of
 	// tables that are left out; null: they are not.
-	RowsProven state.Stamp `json:"rows_proven"`
-	Rows       *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
+	RowsVerifiedAt state.Stamp `json:"rows_proven"`
+	Rows           *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
 }
 
 // DonorState says whether a node is being copied from.
@@ -98,10 +98,10 @@ const (
 
 // RowsStatus is what of a replica's rows is compared with the primary's.
 type RowsStatus struct {
-	Oldest  string          `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
-	Overdue bool            `json:"overdue"`
-	LeftOut []model.LeftOut `json:"left_out" tell:"always"` // are not compared: the first ten
-	Omitted int             `json:"omitted"`                // how many these are in all
+	Oldest       string               `json:"oldest" tell:"always"` // the table that was compared longest ago, or never
+	Overdue      bool                 `json:"overdue"`
+	Skipped      []model.SkippedTable `json:"left_out" tell:"always"` // are not compared: the first ten
+	SkippedCount int                  `json:"omitted"`                // how many these are in all
 }
 
 // DrillStatus is how a node's last drill or backup ended.
@@ -111,25 +111,25 @@ type DrillStatus struct {
 	Outcome model.Result `json:"outcome" tell:"all"`
 	Ended   state.Stamp  `json:"ended"`
 	Error   string       `json:"error" tell:"always,history"`
-	Cure    string       `json:"cure" tell:"always,all"` // where more is told of one that failed
+	Hint    string       `json:"cure" tell:"always,all"` // where more is told of one that failed
 }
 
 // StatusOf puts what raft holds on the wire; Nodes are added by the caller.
 func StatusOf(cluster, node string, now state.Stamp, l model.LeaseState) Status {
 	return Status{
-		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.InForce(),
-		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.Lapsed,
-		Awaited: l.Awaited, KeptOut: l.KeptOut, RecentFailovers: recentFailovers(l, now.Time),
+		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.ActiveLease(),
+		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
+		AwaitingUpgrade: l.AwaitingUpgrade, Downgraded: l.Downgraded, RecentFailovers: recentFailovers(l, now.Time),
 	}
 }
 
 // NodeOf puts a node's report on the wire. Lease is the one in force, which
 // alone says who is being copied from.
-func NodeOf(n state.NodeView, role state.Role, lease *model.Holding) NodeStatus {
+func NodeOf(n state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatus {
 	s := NodeStatus{
-		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Sentences: n.Say(), Conditions: n.Conditions, Outlook: n.Outlook,
+		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Description: n.Describe(), Conditions: n.Conditions, Outlook: n.Outlook,
 		LagSeconds: n.LagSeconds, GTIDExecuted: n.Executed, Version: n.Version,
-		DonorState: DonorNone, Rebuild: n.Progress, RowsProven: n.RowsProven,
+		DonorState: DonorNone, Rebuild: n.Progress, RowsVerifiedAt: n.RowsVerifiedAt,
 	}
 	if lease != nil && lease.Donor == n.Node {
 		s.DonorState = DonorBackuping
@@ -148,17 +148,17 @@ func DrillOf(history []model.Record, node string) *DrillStatus {
 	}
 	d := &DrillStatus{ID: r.ID, Trigger: r.Trigger, Outcome: r.Outcome, Ended: r.Ended, Error: r.Error}
 	if r.Outcome == model.Failed {
-		d.Cure = r.WayOn()
+		d.Hint = r.NextAction()
 	}
 	return d
 }
 
 // RowsOf puts on the wire what of this node's rows is compared, nil where nothing is.
-func RowsOf(is model.Scan) *RowsStatus {
-	if is.Off != "" {
+func RowsOf(is model.ScanStatus) *RowsStatus {
+	if is.DisabledReason != "" {
 		return nil
 	}
-	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, LeftOut: is.LeftOut[:min(len(is.LeftOut), 10)], Omitted: len(is.LeftOut)}
+	return &RowsStatus{Oldest: is.Oldest, Overdue: is.Overdue, Skipped: is.Skipped[:min(len(is.Skipped), 10)], SkippedCount: len(is.Skipped)}
 }
 
 func pausedOf(pauses []model.Pause, node string) *model.Pause {
@@ -181,24 +181,24 @@ type Primary struct {
 
 // Lease is what this node's copy of the group's document says.
 type Lease struct {
-	ClusterID string         `json:"cluster_id" tell:"always"`
-	Quorum    bool           `json:"quorum"`
-	Leader    string         `json:"leader" tell:"always"`
-	Lease     *model.Holding `json:"lease"`
-	Pauses    []model.Pause  `json:"pauses" tell:"always"`
-	Breaker   model.Breaker  `json:"breaker"`
-	LastToken uint64         `json:"last_token"`
-	Voters    []string       `json:"voters" tell:"always"`
-	Applied   uint64         `json:"applied"`
+	ClusterID string           `json:"cluster_id" tell:"always"`
+	Quorum    bool             `json:"quorum"`
+	Leader    string           `json:"leader" tell:"always"`
+	Lease     *model.LeaseInfo `json:"lease"`
+	Pauses    []model.Pause    `json:"pauses" tell:"always"`
+	Breaker   model.Breaker    `json:"breaker"`
+	LastToken uint64           `json:"last_token"`
+	Voters    []string         `json:"voters" tell:"always"`
+	Applied   uint64           `json:"applied"`
 	// LeaseUnknownSince is as in Status.
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 }
 
 func leaseStateOf(l model.LeaseState) Lease {
 	return Lease{
-		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.InForce(),
+		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.ActiveLease(),
 		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,
-		Voters: l.Voters, Applied: l.Applied, LeaseUnknownSince: l.Lapsed,
+		Voters: l.Voters, Applied: l.Applied, LeaseUnknownSince: l.ExpiredAt,
 	}
 }
 

@@ -98,9 +98,9 @@ func (s *Status) problems() []string {
 		problem := n.problem()
 		add(problem != "", n.Name+" "+problem)
 	}
-	add(len(s.Unheard) > 0, "no contact with "+strings.Join(s.Unheard, ", "))
-	add(s.Quorum && !s.CutOffSince.IsZero(), s.Node+" is isolated")
-	add(len(s.KeptOut) > 0, "the sidecar on "+strings.Join(s.KeptOut, ", ")+" is too old")
+	add(len(s.NeverSeen) > 0, "no contact with "+strings.Join(s.NeverSeen, ", "))
+	add(s.Quorum && !s.IsolatedSince.IsZero(), s.Node+" is isolated")
+	add(len(s.Downgraded) > 0, "the sidecar on "+strings.Join(s.Downgraded, ", ")+" is too old")
 	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
 	add(s.Breaker.Open, "the circuit breaker is open")
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())
@@ -128,7 +128,7 @@ func (n *NodeStatus) problem() string {
 		return "is being rebuilt"
 	case n.Health == state.HealthCatchingUp:
 		return "is catching up"
-	case is.Has(state.NoReport):
+	case is.Has(state.SidecarUnreachable):
 		return "is unreachable"
 	case is.Has(state.Starting), is.Has(state.NoData):
 		return "is starting"
@@ -140,7 +140,7 @@ func (n *NodeStatus) problem() string {
 		return "is waiting for semi-sync"
 	case n.Reason == state.Recovering:
 		return "is recovering"
-	case is.Has(state.Standstill), is.Is(state.OfThread):
+	case is.Has(state.NotReplicating), is.Is(state.ThreadFault):
 		return "is not replicating"
 	case n.Health == state.HealthLagging:
 		return "is lagging"
@@ -148,7 +148,7 @@ func (n *NodeStatus) problem() string {
 		return fmt.Sprintf("is unhealthy (%s)", cmp.Or(string(n.Reason), "state unknown"))
 	case is.Has(state.Offline):
 		return "is in offline_mode"
-	case is.Has(state.Crowded):
+	case is.Has(state.ConnectionsExhausted):
 		return "has too many connections"
 	case n.Reason != "", n.Detail != "":
 		return "has a warning"

@@ -22,7 +22,7 @@ func TestVerdict(t *testing.T) {
 		"no quorum":                {func(s *Status) { s.Quorum = false }, ClusterDegraded},
 		"db2 is unhealthy":         {func(s *Status) { s.Nodes[1].Health = state.HealthUnknown }, ClusterDegraded},
 		"db2 has a warning":        {func(s *Status) { s.Nodes[1].Reason = state.RowsDiffer }, ClusterDegraded},
-		"no contact with db3":      {func(s *Status) { s.Unheard = []string{"db3:7373"} }, ClusterDegraded},
+		"no contact with db3":      {func(s *Status) { s.NeverSeen = []string{"db3:7373"} }, ClusterDegraded},
 		"failover is not ready":    {func(s *Status) { s.Failover = &state.Readiness{} }, ClusterDegraded},
 		"circuit breaker":          {func(s *Status) { s.Breaker.Open = true }, ClusterDegraded},
 		"paused":                   {func(s *Status) { s.Pauses = []model.Pause{{}} }, ClusterDegraded},
@@ -46,10 +46,10 @@ func TestVerdict(t *testing.T) {
 
 func TestRecentFailovers(t *testing.T) {
 	then := state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
-	group := model.LeaseState{Failovers: []state.Switch{
-		{From: "db3", Failover: &state.Failover{Opened: then, Lossless: true}},
-		{From: "db2", Failover: &state.Failover{Opened: then, AckedBy: "ann"}},
-		{From: "db1", Failover: &state.Failover{Opened: then}},
+	group := model.LeaseState{Failovers: []state.RoleChange{
+		{From: "db3", Failover: &state.Failover{WritableAt: then, Lossless: true}},
+		{From: "db2", Failover: &state.Failover{WritableAt: then, AckedBy: "ann"}},
+		{From: "db1", Failover: &state.Failover{WritableAt: then}},
 	}}
 
 	for age, want := range map[time.Duration]string{time.Hour: "db3 db1", 100 * recentFor: "db1"} {

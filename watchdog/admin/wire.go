@@ -24,11 +24,11 @@ import (
 //
 // A type that has Words or a Cure, which quote nobody, is written with these.
 
-// Wire is a value as operators are told it.
-func Wire(value any) json.Marshaler { return wire{value: reflect.ValueOf(value)} }
+// OperatorJSON is a value as operators are told it.
+func OperatorJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value)} }
 
-// Open is a value as it is told to whoever has not proven who he is.
-func Open(value any) json.Marshaler { return wire{value: reflect.ValueOf(value), open: true} }
+// PublicJSON is a value as it is told to whoever has not proven who he is.
+func PublicJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value), open: true} }
 
 // elsewhere is where the rest is told, in the place of what is left out.
 var elsewhere = map[string]string{
@@ -37,13 +37,13 @@ var elsewhere = map[string]string{
 	"record":  "see `resilver history ID`",
 }
 
-type wire struct {
+type jsonView struct {
 	value reflect.Value
 	open  bool
 }
 
 // MarshalJSON implements json.Marshaler.
-func (w wire) MarshalJSON() ([]byte, error) {
+func (w jsonView) MarshalJSON() ([]byte, error) {
 	if !w.value.IsValid() {
 		return encode(nil)
 	}
@@ -52,13 +52,13 @@ func (w wire) MarshalJSON() ([]byte, error) {
 	default:
 		switch {
 		case v.Kind() == reflect.Pointer, v.Kind() == reflect.Interface:
-			return wire{v.Elem(), w.open}.MarshalJSON()
+			return jsonView{v.Elem(), w.open}.MarshalJSON()
 		case v.Kind() == reflect.Struct:
 			return w.object()
 		case v.Kind() == reflect.Slice && !v.IsNil():
-			list := make([]wire, v.Len())
+			list := make([]jsonView, v.Len())
 			for i := range list {
-				list[i] = wire{v.Index(i), w.open}
+				list[i] = jsonView{v.Index(i), w.open}
 			}
 			return encode(list)
 		}
@@ -66,25 +66,25 @@ func (w wire) MarshalJSON() ([]byte, error) {
 	return encode(w.value.Interface())
 }
 
-// member is one of a JSON object.
-type member struct {
+// jsonField is one of a JSON object.
+type jsonField struct {
 	name  string
 	value any
 }
 
 // object writes a struct, its fields in their order.
-func (w wire) object() ([]byte, error) {
-	var members []member
+func (w jsonView) object() ([]byte, error) {
+	var members []jsonField
 	for _, f := range reflect.VisibleFields(w.value.Type()) {
 		if m, written := w.field(f); written {
 			members = append(members, m)
 		}
 	}
-	if is, has := w.value.Interface().(interface{ Words() string }); has {
-		members = append(members, member{"words", orNull(is.Words())})
+	if is, has := w.value.Interface().(interface{ Message() string }); has {
+		members = append(members, jsonField{"words", orNull(is.Message())})
 	}
-	if is, has := w.value.Interface().(interface{ Cure() string }); has {
-		members = append(members, member{"cure", orNull(is.Cure())})
+	if is, has := w.value.Interface().(interface{ Hint() string }); has {
+		members = append(members, jsonField{"cure", orNull(is.Hint())})
 	}
 	var parts [][]byte
 	for _, m := range members {
@@ -98,17 +98,17 @@ func (w wire) object() ([]byte, error) {
 }
 
 // field is one of a struct by its tags.
-func (w wire) field(f reflect.StructField) (_ member, written bool) {
+func (w jsonView) field(f reflect.StructField) (_ jsonField, written bool) {
 	name, omits, _ := strings.Cut(f.Tag.Get("json"), ",")
 	tell := strings.Split(f.Tag.Get("tell"), ",")
 	v, err := w.value.FieldByIndexErr(f.Index)
 	if err != nil || f.Anonymous || !f.IsExported() || name == "-" || tell[0] == "-" {
-		return member{}, false
+		return jsonField{}, false
 	}
 	if w.open {
 		v = w.shown(v, tell)
 	}
-	m := member{cmp.Or(name, f.Name), wire{v, w.open}}
+	m := jsonField{cmp.Or(name, f.Name), jsonView{v, w.open}}
 	empty := v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
 	switch always := slices.Contains(tell, "always"); {
 	case !empty:
@@ -123,7 +123,7 @@ func (w wire) field(f reflect.StructField) (_ member, written bool) {
 }
 
 // shown is what everybody is told of a field.
-func (w wire) shown(v reflect.Value, tell []string) reflect.Value {
+func (w jsonView) shown(v reflect.Value, tell []string) reflect.Value {
 	switch v.Interface().(type) {
 	case bool, int, int64, uint64, float64, *float64, state.Seconds, state.Stamp:
 		return v

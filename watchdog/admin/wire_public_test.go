@@ -62,7 +62,7 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 	for argument := range strings.FieldsSeq("By Channel GTID ID Node Object Path Source Step Thread Way") {
 		conditions += " Nodes.Conditions." + argument + " Nodes.Outlook." + argument
 	}
-	if got, want := shown(t, Open(s)), slices.Sorted(strings.FieldsSeq(conditions+`
+	if got, want := shown(t, PublicJSON(s)), slices.Sorted(strings.FieldsSeq(conditions+`
 		Cluster Failover.Candidates Failover.Fix Failover.Reason Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
 		Nodes.Address Nodes.Cure Nodes.DonorState Nodes.Drill.Cure Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
 		Nodes.GTIDExecuted Nodes.Health Nodes.Name Nodes.Plain Nodes.Reason
@@ -76,7 +76,7 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 	}
 	var r model.Record
 	name(reflect.ValueOf(&r).Elem(), "")
-	if got, want := shown(t, Open([]model.Record{r})), strings.Fields(`
+	if got, want := shown(t, PublicJSON([]model.Record{r})), strings.Fields(`
 		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
 		Failover.AckedBy Failover.DataLoss Failover.Death Failover.From Failover.Kept Failover.Lacks
 		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
@@ -87,19 +87,19 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 
 // TestWhatIsLeftOutIsToldOf: with where it is told, and not where there is nothing.
 func TestWhatIsLeftOutIsToldOf(t *testing.T) {
-	said := state.Sentences{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Cure: "mend it"}
+	said := state.Description{Detail: "applier error 1062: Duplicate entry 'bob' for key 'a'", Plain: "applier error 1062", Hint: "mend it"}
 	for _, c := range []struct {
-		said state.Sentences
+		said state.Description
 		want string
 	}{
 		{said, "applier error 1062; " + elsewhere["status"]},
-		{state.Sentences{Detail: said.Detail + " -> `rm -rf /`"}, elsewhere["status"]}, // of a sidecar of the last release
-		{state.Sentences{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
-		{state.Sentences{}, ""},
+		{state.Description{Detail: said.Detail + " -> `rm -rf /`"}, elsewhere["status"]}, // of a sidecar of the last release
+		{state.Description{Detail: "it is rebuilt in a moment", Plain: "it is rebuilt in a moment"}, "it is rebuilt in a moment"},
+		{state.Description{}, ""},
 	} {
-		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: c.said}}, state.RoleReplica, nil)
-		if got := opened(t, n); got.Detail != c.want || got.Cure != c.said.Cure {
-			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Cure)
+		n := NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: c.said}}, state.RoleReplica, nil)
+		if got := opened(t, n); got.Detail != c.want || got.Hint != c.said.Hint {
+			t.Errorf("%+v is shown as %q, %q", c.said, got.Detail, got.Hint)
 		}
 	}
 	if r := opened(t, model.Record{ID: "r1"}); r.Error != "" || r.DonorFault != "" {
@@ -110,7 +110,7 @@ func TestWhatIsLeftOutIsToldOf(t *testing.T) {
 // opened is a value as everybody reads it.
 func opened[T any](t *testing.T, value T) (read T) {
 	t.Helper()
-	if out, err := json.Marshal(Open(value)); err != nil || json.Unmarshal(out, &read) != nil {
+	if out, err := json.Marshal(PublicJSON(value)); err != nil || json.Unmarshal(out, &read) != nil {
 		t.Fatalf("%s: %v", out, err)
 	}
 	return read
@@ -121,8 +121,8 @@ func TestConditionsComeWithTheirWords(t *testing.T) {
 	c := state.Condition{ID: state.DuplicateKey, Thread: "applier", Errno: 1062, Quoted: "Duplicate entry 'bob'"}
 	const words = `"words":"replication stopped at a duplicate key: SQL thread error 1062","cure":"` + "run `resilver rebuild`"
 	for want, told := range map[string]json.Marshaler{
-		`{"id":"duplicate-key","thread":"applier","errno":1062,"quoted":"Duplicate entry 'bob'",` + words: Wire(c),
-		`{"id":"duplicate-key","thread":"applier","errno":1062,` + words:                                  Open(c),
+		`{"id":"duplicate-key","thread":"applier","errno":1062,"quoted":"Duplicate entry 'bob'",` + words: OperatorJSON(c),
+		`{"id":"duplicate-key","thread":"applier","errno":1062,` + words:                                  PublicJSON(c),
 	} {
 		if got, err := json.Marshal(told); err != nil || !strings.HasPrefix(string(got), want) {
 			t.Errorf("%s, %v; want %s", got, err, want)

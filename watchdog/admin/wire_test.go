@@ -18,13 +18,13 @@ func ptr[T any](v T) *T { return &v }
 
 // The shapes that scripts rely on: fields may be added, never renamed.
 func TestShapes(t *testing.T) {
-	holding := &model.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
-	full := StatusOf("orders", "db2", stamp(9), model.LeaseState{Leader: "db1", Quorum: true, Lease: holding, Awaited: []string{"db1"}, KeptOut: []string{"db3"},
+	holding := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
+	full := StatusOf("orders", "db2", stamp(9), model.LeaseState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
 		Pauses: []model.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
-	full.Unheard = []string{"10.0.0.4:7373"}
+	full.NeverSeen = []string{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
 		NodeOf(state.NodeView{Address: "db2:7373", Report: state.Report{Node: "db2", SQLAddress: "db2:3306",
-			Health: state.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsProven: stamp(3),
+			Health: state.HealthRebuilding, Reason: "row-missing", LagSeconds: ptr(1.5), Version: "9.7.4", Executed: "u:1-5", RowsVerifiedAt: stamp(3),
 			Progress: &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepStage, Method: "clone", Donor: "db3", Bytes: 5, BytesTotal: 10, Rate: 2}}},
 			state.RoleReplica, holding),
 		NodeOf(state.NodeView{Report: state.Report{Node: "db3"}}, state.RoleUnknown, holding))
@@ -32,7 +32,7 @@ func TestShapes(t *testing.T) {
 		{ID: "d3", Node: "db2", Trigger: "drill"}, {ID: "d2", Node: "db3", Trigger: "drill", Outcome: model.Passed},
 		{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed}, {ID: "d1", Node: "db2", Trigger: "backup", Outcome: model.Failed, Ended: stamp(2), Error: "e"},
 	}, "db2")
-	full.Nodes[0].Rows = RowsOf(model.Scan{Oldest: "shop.orders", LeftOut: []model.LeftOut{{Table: "shop.log", Reason: "r"}}})
+	full.Nodes[0].Rows = RowsOf(model.ScanStatus{Oldest: "shop.orders", Skipped: []model.SkippedTable{{Table: "shop.log", Reason: "r"}}})
 	for name, test := range map[string]struct {
 		daemon *daemon
 		route  string
@@ -54,9 +54,9 @@ func TestShapes(t *testing.T) {
 		"empty plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassHealthy}, model.Decision{}, Estimate{})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"healthy","reason":null,"detail":null,"cure":null,"since":null,"ladder":null},"rung":null,"would_act":false,"guards":[],"donors":[],"method":null,"repairs":false,"rewinds":false,"estimate":{"bytes":null,"copy_seconds":null,"outage_seconds":null},"warnings":[]}`},
 		"plan": {&daemon{plan: PlanOf("db1", state.Diagnosis{Class: state.ClassPurged, Reason: "purged", Detail: "d", Since: stamp(1)},
-			model.Decision{Rung: state.RungRebuild, WouldAct: true, Method: "clone",
+			model.Decision{Remedy: state.RemedyRebuild, WouldAct: true, Method: "clone",
 				Guards: []model.Guard{{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "r", Overridable: true}},
-				Donors: []model.Candidate{{Name: "db2", Score: 0.5, Fit: true}}},
+				Donors: []model.Candidate{{Name: "db2", Score: 0.5, Eligible: true}}},
 			Estimate{Bytes: ptr(int64(7)), CopySeconds: ptr(1.5)})}, "plan",
 			`{"node":"db1","diagnosis":{"class":"purged","reason":"purged","detail":"d","cure":null,"since":"2026-01-02T02:04:01.005Z","ladder":null},"rung":"rebuild","would_act":true,` +
 				`"guards":[{"id":"mode","verdict":"pass","value":"heal","want":"heal","reason":"r","overridable":true,"cure":""}],` +
@@ -74,7 +74,7 @@ func TestShapes(t *testing.T) {
 				`{"id":"r0","node":"db3","trigger":"manual","by":"ann","cause":{"class":null,"reason":null,"gtid":null,"since":null,"words":null},"donor":null,"method":null,"token":0,` +
 				`"started":null,"ended":null,"outcome":null,"error":null,"bytes":0,"outage_seconds":null,"steps":[],"guards":[],"backup":null,"archive":null,"only_here":null,"compared":null,"held":null,"repaired":null,"lost":[],"own":null,"failover":null,"donor_fault":null,"untouched":false,"copy_waits":false}]`},
 		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
-		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Votes: true, Release: "v2", CertificateEnds: stamp(2)}, {Name: "db2"}},
+		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Voter: true, Release: "v2", CertificateExpiry: stamp(2)}, {Name: "db2"}},
 			Removed: []model.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
 			`{"nodes":[{"name":"db1","address":"db1:7374","alive":true,"since":"2026-01-02T02:04:01.005Z","joined":true,"votes":true,"release":"v2","certificate_ends":"2026-01-02T02:04:02.005Z"},` +
 				`{"name":"db2","address":null,"alive":false,"since":null,"joined":false,"votes":false,"release":null,"certificate_ends":null}],` +
@@ -109,7 +109,7 @@ func TestHistoryComesBack(t *testing.T) {
 
 // TestLapsedLeaseIsNotShown: one that must have expired is held by nobody.
 func TestLapsedLeaseIsNotShown(t *testing.T) {
-	l := model.LeaseState{Lease: &model.Holding{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, Lapsed: stamp(3)}
+	l := model.LeaseState{Lease: &model.LeaseInfo{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, ExpiredAt: stamp(3)}
 	if s := StatusOf("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
@@ -120,8 +120,8 @@ func TestLapsedLeaseIsNotShown(t *testing.T) {
 
 func TestAckOf(t *testing.T) {
 	open := model.Breaker{Open: true, Reason: "db2 has not left its critical phase", Since: stamp(5)}
-	held := func(p model.Phase) *model.Holding {
-		return &model.Holding{Token: 9, Holder: "db2", ID: "r1", Phase: p, Since: stamp(1)}
+	held := func(p model.LeasePhase) *model.LeaseInfo {
+		return &model.LeaseInfo{Token: 9, Holder: "db2", ID: "r1", Phase: p, Since: stamp(1)}
 	}
 	ended := func(o model.Result) []model.Record { return []model.Record{{Token: 9, Outcome: o}} }
 	for name, test := range map[string]struct {

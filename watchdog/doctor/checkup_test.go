@@ -26,12 +26,12 @@ var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 // answered is a node that answers within 100 ms, its clock ahead by so much.
 func answered(node, id string, ahead time.Duration) Peer {
 	host := "10.0.0." + id
-	ways := func(host string) []model.Way {
-		return []model.Way{{Port: "peer", Net: "tcp", Address: host + ":7374", Open: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
+	ways := func(host string) []model.PortCheck {
+		return []model.PortCheck{{Port: "peer", Net: "tcp", Address: host + ":7374", Connected: true}, {Port: "gossip", Net: "udp", Address: host + ":7373"}}
 	}
-	return Peer{Node: node, Alive: true, Ways: ways(host), Asked: began, Answered: began.Add(100 * time.Millisecond),
-		Said: &model.Checkup{Asked: state.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: state.StampOf(began.Add(ahead + 50*time.Millisecond)),
-			Ways: ways("10.0.0.2"), Settings: map[string]string{"server_id": id, "sql_mode": "A,B"}}}
+	return Peer{Node: node, Alive: true, PortChecks: ways(host), SentAt: began, ReceivedAt: began.Add(100 * time.Millisecond),
+		Response: &model.PeerCheck{ReceivedAt: state.StampOf(began.Add(ahead + 50*time.Millisecond)), Time: state.StampOf(began.Add(ahead + 50*time.Millisecond)),
+			PortChecks: ways("10.0.0.2"), Settings: map[string]string{"server_id": id, "sql_mode": "A,B"}}}
 }
 
 // found are the findings that are not fine, such as "fail ports db3".
@@ -50,7 +50,7 @@ func guard(id string, v model.Verdict, reason string) model.Guard {
 }
 
 func TestJudge(t *testing.T) {
-	down := state.Observation{Err: "connect to /s: server is down: dial unix /s: connect: no such file or directory", Trouble: state.TroubleDown}
+	down := state.Observation{Err: "connect to /s: server is down: dial unix /s: connect: no such file or directory", Failure: state.FailureDown}
 	for name, c := range map[string]struct {
 		but        func(*Facts)
 		want       []string
@@ -61,27 +61,29 @@ func TestJudge(t *testing.T) {
 		"a right, on a replica of MySQL": {func(f *Facts) { f.Grants, f.Settings["super_read_only"] = []string{"GRANT X ON *.* TO 'r'"}, "ON" }, []string{"fail rights"}, "",
 			"root user on db2: SET GLOBAL super_read_only=OFF; SET sql_log_bin=0; GRANT X ON *.* TO 'r'; SET GLOBAL super_read_only=ON;"},
 		"and what follows": {func(f *Facts) {
-			f.Grants, f.Lacks = []string{"GRANT X ON *.* TO 'r'"}, []string{"not known: account may not do this"}
+			f.Grants, f.MissingForDonor = []string{"GRANT X ON *.* TO 'r'"}, []string{"not known: account may not do this"}
 			f.Guards = append(f.Guards, guard("source-account", model.Unknown, "account may not do this"))
 		}, []string{"fail rights"}, "", ""},
-		"a right to repair rows": {func(f *Facts) { f.Repairs = []string{"GRANT INSERT ON *.* TO 'r'"} }, []string{"warn repair"}, "full rebuild: the sidecar's account lacks INSERT on *.*", "repair.max_rows"},
-		"a right to compare rows": {func(f *Facts) { f.Compares = []string{"GRANT SELECT ON *.* TO 'r'"} }, []string{"warn scan"}, "cannot compare the replicas' rows with the primary's: the sidecar's account lacks SELECT on *.*",
+		"a right to repair rows": {func(f *Facts) { f.RepairGrants = []string{"GRANT INSERT ON *.* TO 'r'"} }, []string{"warn repair"}, "full rebuild: the sidecar's account lacks INSERT on *.*", "repair.max_rows"},
+		"a right to compare rows": {func(f *Facts) { f.ChecksumGrants = []string{"GRANT SELECT ON *.* TO 'r'"} }, []string{"warn scan"}, "cannot compare the replicas' rows with the primary's: the sidecar's account lacks SELECT on *.*",
 			"root user on db2: SET sql_log_bin=0; GRANT SELECT ON *.* TO 'r'; or set `scan.every: 0s`"},
 		"both": {func(f *Facts) {
-			f.Repairs, f.Compares = []string{"GRANT SELECT, INSERT ON *.* TO 'r'"}, []string{"GRANT SELECT ON *.* TO 'r'"}
+			f.RepairGrants, f.ChecksumGrants = []string{"GRANT SELECT, INSERT ON *.* TO 'r'"}, []string{"GRANT SELECT ON *.* TO 'r'"}
 		}, []string{"warn repair"}, "full rebuild, and scans cannot compare the replicas' rows", "GRANT SELECT, INSERT"},
 		"no server": {func(f *Facts) {
 			f.Server = down
 			f.Guards = append(f.Guards, guard("server", model.Fail, "down"), guard("service", model.Fail, "stopped"), guard("errant", model.Unknown, "not asked"))
 		}, []string{"fail server"}, "is not responding at /s: no such file or directory", "start mysqld"},
-		"no account": {func(f *Facts) { f.Server = state.Observation{Trouble: state.TroubleDenied, Err: "1698"} }, []string{"fail server"}, "the sidecar cannot log in", "resilver grants"},
+		"no account": {func(f *Facts) { f.Server = state.Observation{Failure: state.FailureDenied, Err: "1698"} }, []string{"fail server"}, "the sidecar cannot log in", "resilver grants"},
 		"a server that is refused": {func(f *Facts) {
-			f.Server = state.Observation{Trouble: state.TroubleVersion, Err: "this server is not supported: 8.0.30: before 8.0.37 CLONE is choosy: upgrade it"}
+			f.Server = state.Observation{Failure: state.FailureUnsupported, Err: "this server is not supported: 8.0.30: before 8.0.37 CLONE is choosy: upgrade it"}
 		}, []string{"fail server"}, "8.0.30: before 8.0.37 CLONE is choosy: upgrade it", "upgrade mysqld on db2"},
-		"a plugin": {func(f *Facts) { f.Lacks = []string{"the clone plugin is not active: plugin_load_add=mysql_clone.so"} }, []string{"warn copied-from"}, "plugin_load_add", "option file"},
+		"a plugin": {func(f *Facts) {
+			f.MissingForDonor = []string{"the clone plugin is not active: plugin_load_add=mysql_clone.so"}
+		}, []string{"warn copied-from"}, "plugin_load_add", "option file"},
 		"observes": {func(f *Facts) { f.Observe = true }, []string{"warn mode"}, "policy.mode is observe", "resilver mode heal"},
 		"unit": {func(f *Facts) {
-			f.Unit = []Lack{{"it has no start guard", "install the drop-in"}}
+			f.UnitProblems = []Problem{{"it has no start guard", "install the drop-in"}}
 			f.Guards = append(f.Guards, guard("service", model.Fail, "x"))
 		}, []string{"fail unit"}, "no start guard", "install the drop-in"},
 		"socket": {func(f *Facts) { f.Sockets = []string{"mariadb.socket"} }, []string{"warn socket"}, "mariadb.socket", "FlushPending=yes"},
@@ -91,9 +93,9 @@ func TestJudge(t *testing.T) {
 		"broken":    {func(f *Facts) { f.State = f.State.With(state.Condition{ID: state.RowMissing}) }, []string{"warn replication"}, "missing row (row-missing)", "resilver plan"},
 		"too large": {func(f *Facts) { f.Bytes, f.MaxBytes = 2, 1 }, []string{"fail size"}, "policy.max_bytes", "resilver rebuild"},
 		"never drilled, and broken": {func(f *Facts) {
-			f.Unproven, f.Waits, f.State = "rebuilds are untested on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})
+			f.UnverifiedReason, f.NeedsDrill, f.State = "rebuilds are untested on MySQL 8.0", true, f.State.With(state.Condition{ID: state.RowMissing})
 		}, []string{"fail series", "warn replication"}, "will not rebuild db2 automatically", "resilver rebuild"},
-		"never drilled": {func(f *Facts) { f.Unproven = "rebuilds are untested on MySQL 8.0" }, []string{"warn series"}, "rebuilds are untested on MySQL 8.0", "resilver drill"},
+		"never drilled": {func(f *Facts) { f.UnverifiedReason = "rebuilds are untested on MySQL 8.0" }, []string{"warn series"}, "rebuilds are untested on MySQL 8.0", "resilver drill"},
 		"a guard":       {func(f *Facts) { f.Guards = append(f.Guards, guard("staging-place", model.Fail, "two mounts")) }, []string{"fail staging-place"}, "two mounts", "on db2, change the reported option or mount"},
 		"a measure":     {func(f *Facts) { f.Guards = append(f.Guards, guard("keep-serving", model.Fail, "too few")) }, []string{"fail keep-serving"}, "too few (seen; required: wanted)", "heal the other nodes"},
 		"lease held":    {func(f *Facts) { f.Guards = append(f.Guards, guard("lease", model.Fail, "held by db3")) }, []string{"warn lease"}, "held by db3", "wait for the other rebuild"},
@@ -107,16 +109,18 @@ func TestJudge(t *testing.T) {
 				guard("primary-alive", model.Unknown, "no answer"), guard("errant", model.Unknown, "db1 was not asked"), guard("disk-space", model.Fail, "full")}
 		}, []string{"fail role-known", "fail disk-space"}, "could not be checked: db1 is silent", "unreachable sidecar"},
 		"the primary": {func(f *Facts) { f.Role.Role, f.Guards = state.RolePrimary, nil }, nil, "", ""},
-		"the primary closes": {func(f *Facts) { f.Role.Role, f.Guards, f.Closes = state.RolePrimary, nil, []string{"/etc/my.cnf:4"} }, []string{"warn next-start"},
+		"the primary closes": {func(f *Facts) {
+			f.Role.Role, f.Guards, f.ReadOnlySources = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}
+		}, []string{"warn next-start"},
 			"no node will accept writes: read_only is set in /etc/my.cnf:4", "policy.open_primary=auto"},
 		"the primary is opened": {func(f *Facts) {
-			f.Role.Role, f.Guards, f.Closes, f.Reopens = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}, true
+			f.Role.Role, f.Guards, f.ReadOnlySources, f.AutoSetWritable = state.RolePrimary, nil, []string{"/etc/my.cnf:4"}, true
 		}, nil, "", ""},
-		"the primary starts open": {func(f *Facts) { f.Role.Role, f.Guards, f.Opens = state.RolePrimary, nil, true }, []string{"warn next-start"},
+		"the primary starts open": {func(f *Facts) { f.Role.Role, f.Guards, f.StartsWritable = state.RolePrimary, nil, true }, []string{"warn next-start"},
 			"even if another node is the primary by then", "policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role; then add super_read_only=ON"},
 		"a replica that writes": {func(f *Facts) { f.Server.ReadOnly = false }, []string{"warn read-only"},
 			"db2 is writable", "SET GLOBAL super_read_only=ON"},
-		"a replica that opens": {func(f *Facts) { f.Opens = true }, []string{"warn next-start"}, "after its next restart", "super_read_only=ON"},
+		"a replica that opens": {func(f *Facts) { f.StartsWritable = true }, []string{"warn next-start"}, "after its next restart", "super_read_only=ON"},
 		"perhaps the primary": {func(f *Facts) {
 			f.Server.ReadOnly = false
 			f.Role.Role, f.Guards = state.RoleUnknown, []model.Guard{guard("starts-read-only", model.Fail, "no option file says read_only=ON")}
@@ -127,7 +131,7 @@ func TestJudge(t *testing.T) {
 	} {
 		facts := well()
 		c.but(&facts)
-		f := Judge(facts)
+		f := Evaluate(facts)
 		got := found(f)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
@@ -136,8 +140,8 @@ func TestJudge(t *testing.T) {
 		if ok := len(got) == 0 || !strings.HasPrefix(got[0], "fail"); f.OK() != ok {
 			t.Errorf("%s: ok is %t", name, f.OK())
 		}
-		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Cure, c.cure) {
-			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Cure)
+		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Hint, c.cure) {
+			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Hint)
 		}
 		curable(t, name, f)
 	}
@@ -147,7 +151,7 @@ func TestJudge(t *testing.T) {
 func curable(t *testing.T, name string, f Findings) {
 	t.Helper()
 	for _, one := range f {
-		if (one.Cure == "") != (one.Verdict == model.Pass) || strings.Contains(one.Cure, "](") || one.Text == "" && one.Verdict != model.Pass {
+		if (one.Hint == "") != (one.Verdict == model.Pass) || strings.Contains(one.Hint, "](") || one.Text == "" && one.Verdict != model.Pass {
 			t.Errorf("%s: %+v", name, one)
 		}
 	}
@@ -155,44 +159,47 @@ func curable(t *testing.T, name string, f Findings) {
 
 func TestPeers(t *testing.T) {
 	closed := func(p *Peer, err string, open bool) {
-		p.Ways[0].Err, p.Ways[0].Open = err, open
+		p.PortChecks[0].Err, p.PortChecks[0].Connected = err, open
 	}
 	for name, c := range map[string]struct {
 		but        func(*Peer)
 		want       []string
 		text, cure string
 	}{
-		"older":          {func(p *Peer) { p.Said, p.Older = nil, true }, []string{"warn release db3"}, "runs an older resilver release, so", "upgrade resilver on db3"},
-		"no answer":      {func(p *Peer) { p.Said, p.Err = nil, "busy" }, []string{"warn ports db3"}, "did not respond: busy", "journalctl -u resilver"},
+		"older":          {func(p *Peer) { p.Response, p.OlderRelease = nil, true }, []string{"warn release db3"}, "runs an older resilver release, so", "upgrade resilver on db3"},
+		"no answer":      {func(p *Peer) { p.Response, p.Err = nil, "busy" }, []string{"warn ports db3"}, "did not respond: busy", "journalctl -u resilver"},
 		"firewall there": {func(p *Peer) { closed(p, "dial tcp 10.0.0.3:7374: i/o timeout", false) }, []string{"fail ports db3"}, "db2 cannot reach the peer port of db3, tcp 10.0.0.3:7374: no response", "allow connections from db2 to port 7374/tcp on db3"},
 		"firewall back": {func(p *Peer) {
-			p.Said.Ways[0].Err, p.Said.Ways[0].Open = "dial tcp 10.0.0.2:7374: connect: no route to host", false
+			p.Response.PortChecks[0].Err, p.Response.PortChecks[0].Connected = "dial tcp 10.0.0.2:7374: connect: no route to host", false
 		}, []string{"fail ports db3"}, "db3 cannot reach the peer port of db2, tcp 10.0.0.2:7374: no route to host", "7374/tcp on db2"},
-		"another CA":       {func(p *Peer) { closed(p, "TLS handshake with 10.0.0.3:7374: x509: unknown authority", true) }, []string{"fail ports db3"}, "x509", "certificates"},
-		"udp alone":        {func(p *Peer) { p.Ways[1].Err = "no answer" }, []string{"warn ports db3"}, "gossip port of db3, udp 10.0.0.3:7373: no answer", "7373/udp"},
-		"clock ahead":      {func(p *Peer) { *p = answered("db3", "3", 3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s ahead of that of db2", "timedatectl"},
-		"clock behind":     {func(p *Peer) { *p = answered("db3", "3", -3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s behind that of db2", "timedatectl"},
-		"clock near":       {func(p *Peer) { *p = answered("db3", "3", 1900*time.Millisecond) }, nil, "", ""},
-		"a slow way":       {func(p *Peer) { p.Answered = p.Answered.Add(5 * time.Second) }, nil, "", ""},
-		"options unknown":  {func(p *Peer) { p.Said.Err = "down" }, []string{"warn options db3"}, "could not read the mysqld options of db3: down", "resilver doctor"},
-		"dead":             {func(p *Peer) { p.Alive, p.Said = false, nil; closed(p, "dial tcp: connect: connection refused", false) }, []string{"warn peers db3"}, "sidecar on db3 is unreachable: connection refused", "start resilver on db3"},
-		"dead, but no why": {func(p *Peer) { p.Alive, p.Said = false, nil }, []string{"warn peers db3"}, "unreachable", "systemctl status resilver"},
+		"another CA":      {func(p *Peer) { closed(p, "TLS handshake with 10.0.0.3:7374: x509: unknown authority", true) }, []string{"fail ports db3"}, "x509", "certificates"},
+		"udp alone":       {func(p *Peer) { p.PortChecks[1].Err = "no answer" }, []string{"warn ports db3"}, "gossip port of db3, udp 10.0.0.3:7373: no answer", "7373/udp"},
+		"clock ahead":     {func(p *Peer) { *p = answered("db3", "3", 3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s ahead of that of db2", "timedatectl"},
+		"clock behind":    {func(p *Peer) { *p = answered("db3", "3", -3*time.Second) }, []string{"warn clock db3"}, "db3 is 3s behind that of db2", "timedatectl"},
+		"clock near":      {func(p *Peer) { *p = answered("db3", "3", 1900*time.Millisecond) }, nil, "", ""},
+		"a slow way":      {func(p *Peer) { p.ReceivedAt = p.ReceivedAt.Add(5 * time.Second) }, nil, "", ""},
+		"options unknown": {func(p *Peer) { p.Response.Err = "down" }, []string{"warn options db3"}, "could not read the mysqld options of db3: down", "resilver doctor"},
+		"dead": {func(p *Peer) {
+			p.Alive, p.Response = false, nil
+			closed(p, "dial tcp: connect: connection refused", false)
+		}, []string{"warn peers db3"}, "sidecar on db3 is unreachable: connection refused", "start resilver on db3"},
+		"dead, but no why": {func(p *Peer) { p.Alive, p.Response = false, nil }, []string{"warn peers db3"}, "unreachable", "systemctl status resilver"},
 		"never heard": {func(p *Peer) {
-			*p = Peer{Ways: []model.Way{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Open: true}}}
+			*p = Peer{PortChecks: []model.PortCheck{{Port: "gossip", Net: "tcp", Address: "10.0.0.3:7373", Err: "EOF", Connected: true}}}
 		}, []string{"warn peers"}, "no sidecar has ever responded at 10.0.0.3:7373", "gossip_key_file"},
 	} {
 		facts := well()
 		c.but(&facts.Peers[1])
-		f := Judge(facts)
+		f := Evaluate(facts)
 		if got := found(f); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 			continue
 		}
-		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Cure, c.cure) {
-			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Cure)
+		if first := f.Sorted()[0]; !strings.Contains(first.Text, c.text) || !strings.Contains(first.Hint, c.cure) {
+			t.Errorf("%s: it says %q -> %q", name, first.Text, first.Hint)
 		}
 		curable(t, name, f)
-		if facts.Quorum = false; name == "dead" && !slices.Contains(found(Judge(facts)), "fail peers db3") {
+		if facts.Quorum = false; name == "dead" && !slices.Contains(found(Evaluate(facts)), "fail peers db3") {
 			t.Error("a silent node is no failure without a quorum")
 		}
 	}
@@ -213,7 +220,7 @@ func TestReported(t *testing.T) {
 	for _, name := range SettingNames() {
 		all[name] = "x"
 	}
-	got := Reported(all)
+	got := ReportedVariables(all)
 	for _, name := range []string{"server_id", "server_uuid", "time_zone", "system_time_zone", "innodb_data_file_path", "version"} {
 		if got[name] != "" {
 			t.Errorf("it tells %s", name)

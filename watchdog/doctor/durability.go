@@ -15,8 +15,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Live is the current state of one node's server.
-type Live struct {
+// LiveState is the current state of one node's server.
+type LiveState struct {
 	SemiSync   state.SemiSync
 	Privileged []string // see watchdog.Duties
 	Grantees   []string
@@ -149,11 +149,11 @@ func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map
 			fix = "on every node, " + loadPlugins + "; " + fix
 		}
 		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received", fix)
-	case is.Lapsed:
+	case is.FellBackToAsync:
 		f.Warn(id, "semi-sync has timed out on the primary "+primary+", which now replicates asynchronously. A failover can lose acknowledged writes",
 			"semi-sync resumes when a semi-sync replica has caught up. If `resilver status` shows no fault: "+connect)
-	case is.Clients < is.Wants:
-		f.Warn(id, fmt.Sprintf("the primary %s has %d connected semi-sync replicas and needs %d. Commits block until the semi-sync timeout, and are unprotected after it", primary, is.Clients, is.Wants),
+	case is.Clients < is.RequiredAcks:
+		f.Warn(id, fmt.Sprintf("the primary %s has %d connected semi-sync replicas and needs %d. Commits block until the semi-sync timeout, and are unprotected after it", primary, is.Clients, is.RequiredAcks),
 			"if `resilver status` shows no fault: "+connect)
 	}
 }

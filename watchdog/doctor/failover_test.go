@@ -12,11 +12,11 @@ import (
 
 func TestFailover(t *testing.T) {
 	leased := func(timeout string) Failover {
-		l := &state.WriteLease{After: 10 * time.Second}
+		l := &state.WriteLease{FailoverAfter: 10 * time.Second}
 		if timeout != "" {
 			l.SemiSync = map[string]string{"timeout": timeout}
 		}
-		return Failover{Auto: true, StandsBy: true, Lease: l}
+		return Failover{Auto: true, StandbyRunning: true, Lease: l}
 	}
 	marks := []string{"account orchestrator"}
 	for _, c := range []struct {
@@ -25,9 +25,9 @@ func TestFailover(t *testing.T) {
 		says    string
 	}{
 		{Failover{}, model.Pass, "never"},
-		{Failover{Marks: marks}, model.Pass, "account orchestrator"},
-		{Failover{Auto: true, StandsBy: true, Marks: marks}, admin.Warn, "account orchestrator"},
-		{Failover{Auto: true, StandsBy: true}, admin.Warn, "has not acquired the primary lease"},
+		{Failover{OtherTools: marks}, model.Pass, "account orchestrator"},
+		{Failover{Auto: true, StandbyRunning: true, OtherTools: marks}, admin.Warn, "account orchestrator"},
+		{Failover{Auto: true, StandbyRunning: true}, admin.Warn, "has not acquired the primary lease"},
 		{Failover{Auto: true}, admin.Warn, "no fence process is running on db2"},
 		{leased(""), model.Pass, "without semi-sync"},
 		{leased("7000"), admin.Warn, "may lose acknowledged writes"},

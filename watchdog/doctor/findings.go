@@ -14,7 +14,7 @@ import (
 type Findings []admin.Finding
 
 func (f *Findings) add(id string, v model.Verdict, node, text, cure string) {
-	*f = append(*f, admin.Finding{ID: id, Verdict: v, Node: node, Text: text, Cure: cure})
+	*f = append(*f, admin.Finding{ID: id, Verdict: v, Node: node, Text: text, Hint: cure})
 }
 
 // Pass notes what is fine.

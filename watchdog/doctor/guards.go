@@ -32,7 +32,7 @@ func (f *Findings) guards(node string, all []model.Guard, skip ...string) {
 		case g.Verdict == model.Unknown && cause >= 0 && !slices.Contains([]string{all[cause].ID, "server", "lease"}, g.ID):
 		case policy.ClearsAutomatically(g), slices.Contains(decided, g.ID):
 			said[g.Reason] = true
-			f.Warn(g.ID, g.Reason, cmp.Or(g.Cure, cureOf(g.ID, node)))
+			f.Warn(g.ID, g.Reason, cmp.Or(g.Hint, cureOf(g.ID, node)))
 		default:
 			said[g.Reason] = true
 			text := g.Reason
@@ -41,7 +41,7 @@ func (f *Findings) guards(node string, all []model.Guard, skip ...string) {
 			} else if slices.Contains(measured, g.ID) {
 				text += " (" + g.Value + "; required: " + g.Want + ")"
 			}
-			cure := cmp.Or(here[g.ID], g.Cure, cureOf(g.ID, node))
+			cure := cmp.Or(here[g.ID], g.Hint, cureOf(g.ID, node))
 			if g.ID == "lease" {
 				cure = noQuorum
 			}
@@ -60,7 +60,7 @@ var here = map[string]string{
 const noQuorum = "start the unreachable sidecars to restore quorum (a majority of all nodes); if most hosts are permanently lost, see `resilver node remove --help`"
 
 // cureOf is what ends a guard's refusal, or more.
-func cureOf(id, node string) string { return cmp.Or(here[id], policy.CureOn(id, node)) }
+func cureOf(id, node string) string { return cmp.Or(here[id], policy.GuardHintForNode(id, node)) }
 
 // size is the one limit that an operator's rebuild passes by.
 func (f *Findings) size(node string, bytes, limit int64) {

@@ -11,32 +11,32 @@ import (
 
 const idLogins = "replication-account"
 
-// tried is a login of one node at the server of another.
-type tried struct {
-	model.Login
+// loginAttempt is a login of one node at the server of another.
+type loginAttempt struct {
+	model.LoginResult
 	from, at string
 }
 
 // logins is whether the nodes could follow each other after a failover: this one each of the
 // others, and they this one. A server is named once, however many it turns away.
 func (f *Findings) logins(facts Facts) {
-	var all []tried
+	var all []loginAttempt
 	for _, p := range facts.Peers {
 		if p.Login != nil {
-			all = append(all, tried{*p.Login, facts.Node, p.Node})
+			all = append(all, loginAttempt{*p.Login, facts.Node, p.Node})
 		}
 		if p.LoginHere != nil {
-			all = append(all, tried{*p.LoginHere, p.Node, facts.Node})
+			all = append(all, loginAttempt{*p.LoginHere, p.Node, facts.Node})
 		}
 	}
 	var in, bad []string
-	var untried []tried
+	var untried []loginAttempt
 	for _, t := range all {
 		switch t.Outcome {
-		case model.LoginIn:
+		case model.LoginOK:
 			in = append(in, t.at)
-		case model.LoginRefused, model.LoginUnreached:
-			alike := slices.DeleteFunc(slices.Clone(all), func(o tried) bool { return o.at != t.at || o.Outcome != t.Outcome })
+		case model.LoginRefused, model.LoginUnreachable:
+			alike := slices.DeleteFunc(slices.Clone(all), func(o loginAttempt) bool { return o.at != t.at || o.Outcome != t.Outcome })
 			if bad = append(bad, t.at); alike[0] == t {
 				f.turnedAway(alike)
 			}
@@ -52,29 +52,29 @@ func (f *Findings) logins(facts Facts) {
 }
 
 // turnedAway is a server at which these logins have come to the same end.
-func (f *Findings) turnedAway(logins []tried) {
+func (f *Findings) turnedAway(logins []loginAttempt) {
 	var from []string
 	for _, t := range logins {
 		from = append(from, t.from)
 	}
 	t := logins[0]
 	after := fmt.Sprintf("%s could not replicate from %s after a failover", list(from), t.at)
-	if t.Outcome == model.LoginUnreached {
-		f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because its mysqld is unreachable: %s", after, t.Why),
+	if t.Outcome == model.LoginUnreachable {
+		f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because its mysqld is unreachable: %s", after, t.Reason),
 			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", list(from), t.at))
 		return
 	}
 	// An ALTER USER alone would stop the applier of a replica that lacks the account.
-	f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because it refuses the account %s: %s", after, t.User, t.Why),
+	f.add(idLogins, admin.Warn, t.at, fmt.Sprintf("%s, because it refuses the account %s: %s", after, t.User, t.Reason),
 		"recreate the account on the primary for the hosts of all nodes (the change replicates): "+
 			"CREATE USER IF NOT EXISTS …; ALTER USER … IDENTIFIED BY … ACCOUNT UNLOCK; GRANT REPLICATION SLAVE ON *.* TO …")
 }
 
 // untried is no warning: a sound cluster has such logins, and nothing would end it.
-func (f *Findings) untried(logins []tried) {
+func (f *Findings) untried(logins []loginAttempt) {
 	var said []string
 	for _, t := range logins {
-		said = append(said, fmt.Sprintf("from %s to %s (%s)", t.from, t.at, t.Why))
+		said = append(said, fmt.Sprintf("from %s to %s (%s)", t.from, t.at, t.Reason))
 	}
 	if len(said) > 0 {
 		f.Pass(idLogins, "the replication login could not be tested %s", strings.Join(said, ", "))

@@ -22,35 +22,35 @@ type Facts struct {
 	Server  state.Observation
 	State   state.State
 	// Grants are the statements that give the sidecar's account what it lacks.
-	Grants    []string
-	Repairs   []string // those without which single rows are not repaired
-	Compares  []string // those without which rows are not compared with the primary's
-	Alone     bool     // mysqld listens where no other machine reaches it
-	GrantsErr string
-	Lacks     []string      // what keeps others from copying this server
-	Unit      []Lack        // what mysqld's unit lacks
-	Sockets   []string      // units that start a dead server for ever
-	Closes    []string      // what has the server come up read-only the next time
-	Opens     bool          // nothing does
-	Reopens   bool          // its sidecar opens it then, while it is the primary
-	Guards    []model.Guard // of a rebuild; none of the primary
-	Unproven  string        // that no copy was rehearsed here on this series of servers
-	Waits     bool          // for that, before a copy heals this node by itself
-	Bytes     int64         // of the copy
-	MaxBytes  int64         // policy.max_bytes; 0: no limit
-	Failover  Failover
-	Live      map[string]Live // by node, of those that answered
-	Peers     []Peer
-	Ignored   []Ignored
-	Files     []admin.NodeConfig // of all nodes, where something is ignored
-	Settings  map[string]string  // of this node's server; nil: not known
+	Grants           []string
+	RepairGrants     []string // those without which single rows are not repaired
+	ChecksumGrants   []string // those without which rows are not compared with the primary's
+	LocalOnly        bool     // mysqld listens where no other machine reaches it
+	GrantsErr        string
+	MissingForDonor  []string      // what keeps others from copying this server
+	UnitProblems     []Problem     // what mysqld's unit lacks
+	Sockets          []string      // units that start a dead server for ever
+	ReadOnlySources  []string      // what has the server come up read-only the next time
+	StartsWritable   bool          // nothing does
+	AutoSetWritable  bool          // its sidecar opens it then, while it is the primary
+	Guards           []model.Guard // of a rebuild; none of the primary
+	UnverifiedReason string        // that no copy was rehearsed here on this series of servers
+	NeedsDrill       bool          // for that, before a copy heals this node by itself
+	Bytes            int64         // of the copy
+	MaxBytes         int64         // policy.max_bytes; 0: no limit
+	Failover         Failover
+	Live             map[string]LiveState // by node, of those that answered
+	Peers            []Peer
+	Ignored          []IgnoredSetting
+	Files            []admin.NodeConfig // of all nodes, where something is ignored
+	Settings         map[string]string  // of this node's server; nil: not known
 }
 
-// Lack is what is amiss, and what ends that where it is known.
-type Lack struct{ What, Cure string }
+// Problem is what is amiss, and what ends that where it is known.
+type Problem struct{ Message, Hint string }
 
-// Judge says what the facts mean for the node.
-func Judge(facts Facts) Findings {
+// Evaluate says what the facts mean for the node.
+func Evaluate(facts Facts) Findings {
 	var f Findings
 	f.server(facts)
 	f.unit(facts)
@@ -72,8 +72,8 @@ func Judge(facts Facts) Findings {
 	}
 	for _, p := range facts.Peers {
 		f.peer(facts.Node, p, facts.Quorum)
-		if p.Said != nil && p.Said.Err == "" {
-			settings[p.Node] = p.Said.Settings
+		if p.Response != nil && p.Response.Err == "" {
+			settings[p.Node] = p.Response.Settings
 		}
 	}
 	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
@@ -90,13 +90,13 @@ func Judge(facts Facts) Findings {
 func (f *Findings) nextStart(facts Facts) {
 	const opens = "run `resilver config set policy.open_primary=auto`, so that resilver makes the primary writable once a quorum confirms its role"
 	switch {
-	case len(facts.Closes) > 0 && facts.Reopens:
+	case len(facts.ReadOnlySources) > 0 && facts.AutoSetWritable:
 		f.Pass("next-start", "%s starts read-only, and resilver makes it writable once a quorum confirms that it is the primary", facts.Node)
-	case len(facts.Closes) > 0:
-		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+list(facts.Closes), opens)
-	case facts.Opens:
+	case len(facts.ReadOnlySources) > 0:
+		f.Warn("next-start", "after its next restart, the primary "+facts.Node+" will stay read-only and no node will accept writes: read_only is set in "+list(facts.ReadOnlySources), opens)
+	case facts.StartsWritable:
 		cure := "add " + closing(facts) + "=ON to the option file on " + facts.Node + " and all other nodes"
-		if !facts.Reopens {
+		if !facts.AutoSetWritable {
 			cure = opens + "; then " + cure
 		}
 		f.Warn("next-start", "after its next restart, "+facts.Node+" will be writable immediately, even if another node is the primary by then (split brain)", cure)
@@ -117,8 +117,8 @@ func (f *Findings) server(facts Facts) {
 	case len(facts.Grants) > 0: // perhaps why it seems not to answer
 		f.Fail("rights", "the sidecar's account lacks "+lacked(facts.Grants)+"; some checks cannot run until this is granted", "run as the database root user on "+facts.Node+": "+grant(facts, facts.Grants)+";")
 	case !s.Reachable:
-		fix := cmp.Or(facts.State.MachineWay(facts.Node), s.Trouble.WayOut(facts.Node))
-		f.Fail("server", facts.unanswered().Say().Detail, fix)
+		fix := cmp.Or(facts.State.HostFaultHint(facts.Node), s.Failure.Hint(facts.Node))
+		f.Fail("server", facts.unanswered().Describe().Detail, fix)
 	case facts.GrantsErr != "":
 		f.Fail("rights", "could not read the privileges of the sidecar's account: "+facts.GrantsErr, "compare them with the output of `resilver grants` on "+facts.Node)
 	default:
@@ -129,18 +129,18 @@ func (f *Findings) server(facts Facts) {
 		return
 	}
 	f.Pass("server", "mysqld %s is responding", facts.Server.Version)
-	if facts.Alone {
+	if facts.LocalOnly {
 		f.Warn("bind-address", "mysqld listens only on "+facts.Server.Address+", so no replica could connect after a failover to "+facts.Node,
 			"on "+facts.Node+", set bind_address in the option file and restart mysqld")
 	}
-	for _, lack := range facts.Lacks {
+	for _, lack := range facts.MissingForDonor {
 		if len(facts.Grants) == 0 { // else it may only not be known, for a right that was named already
 			f.Warn("copied-from", facts.Node+" cannot be a donor: "+lack, "on "+facts.Node+", "+readiesDonor(facts.Server.Flavor))
 		}
 	}
-	if against := facts.State.Against(state.Give); len(against) > 0 && against[0].Is(state.OfData) {
-		f.Warn("copied-from", facts.Node+" is not used as a donor: "+facts.State.Says(against[0]), cmp.Or(against[0].CureOn(facts.Node), "run `resilver status` for details"))
-	} else if len(facts.Lacks) == 0 {
+	if against := facts.State.Blockers(state.Donate); len(against) > 0 && against[0].Is(state.DataFault) {
+		f.Warn("copied-from", facts.Node+" is not used as a donor: "+facts.State.MessageFor(against[0]), cmp.Or(against[0].HintOn(facts.Node), "run `resilver status` for details"))
+	} else if len(facts.MissingForDonor) == 0 {
 		f.Pass("copied-from", "%s can be a donor for other nodes", facts.Node)
 	}
 }
@@ -148,10 +148,10 @@ func (f *Findings) server(facts Facts) {
 // unanswered is the state of a server that has not answered just now; what its machine tells only
 // the last pass knows.
 func (facts *Facts) unanswered() state.State {
-	if facts.State.Is(state.OfMachine) {
+	if facts.State.Is(state.HostFault) {
 		return facts.State
 	}
-	s := state.Shown(facts.Server)
+	s := state.FromObservation(facts.Server)
 	s.Conditions[0].Path, s.Conditions[0].Quoted = facts.Socket, lastWords(facts.Server.Err)
 	return s
 }
@@ -160,15 +160,15 @@ func (facts *Facts) unanswered() state.State {
 func (f *Findings) rows(facts Facts) {
 	const compared = "scans cannot compare the replicas' rows with the primary's"
 	switch {
-	case len(facts.Repairs) > 0:
+	case len(facts.RepairGrants) > 0:
 		what, other := "row repair is unavailable, so a single missing row causes a full rebuild", "; or set `repair.max_rows: 0`"
-		if len(facts.Compares) > 0 {
+		if len(facts.ChecksumGrants) > 0 {
 			what, other = what+", and "+compared, ""
 		}
-		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.Repairs), "run as the database root user on "+facts.Node+": "+grant(facts, facts.Repairs)+other)
-	case len(facts.Compares) > 0:
-		f.Warn("scan", compared+": the sidecar's account lacks "+lacked(facts.Compares),
-			"run as the database root user on "+facts.Node+": "+grant(facts, facts.Compares)+"; or set `scan.every: 0s`")
+		f.Warn("repair", what+": the sidecar's account lacks "+lacked(facts.RepairGrants), "run as the database root user on "+facts.Node+": "+grant(facts, facts.RepairGrants)+other)
+	case len(facts.ChecksumGrants) > 0:
+		f.Warn("scan", compared+": the sidecar's account lacks "+lacked(facts.ChecksumGrants),
+			"run as the database root user on "+facts.Node+": "+grant(facts, facts.ChecksumGrants)+"; or set `scan.every: 0s`")
 	}
 }
 
@@ -203,8 +203,8 @@ func readiesDonor(flavor string) string {
 
 // unit is whether mysqld's manager is fit for a rebuild.
 func (f *Findings) unit(facts Facts) {
-	for _, lack := range facts.Unit {
-		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.What, cmp.Or(lack.Cure, cureOf("service", facts.Node)))
+	for _, lack := range facts.UnitProblems {
+		f.Fail("unit", "mysqld's systemd unit does not allow a rebuild: "+lack.Message, cmp.Or(lack.Hint, cureOf("service", facts.Node)))
 	}
 	for _, socket := range facts.Sockets {
 		f.Warn("socket", fmt.Sprintf("if mysqld fails to start, %s would restart it endlessly, and mysqld would appear to hang", socket),
@@ -216,18 +216,18 @@ func (f *Findings) unit(facts Facts) {
 func (f *Findings) replica(facts Facts) {
 	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass }) {
 		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
-	} else if way := facts.State.MachineWay(facts.Node); facts.Server.Reachable && way != "" {
-		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Say().Detail, way)
+	} else if way := facts.State.HostFaultHint(facts.Node); facts.Server.Reachable && way != "" {
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Describe().Detail, way)
 	} else if facts.Server.Reachable && !facts.State.Replicates() {
-		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Says(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
+		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.MessageFor(facts.State.Fault()), "run `resilver plan` on "+facts.Node+" to see what resilver will do and what it is waiting for")
 	}
 	f.writable(facts)
 	switch {
-	case facts.Unproven == "" || !facts.Server.Reachable:
-	case facts.Waits && facts.State.Is(state.NeedsCopy):
-		f.Fail("series", facts.Unproven+": resilver will not rebuild "+facts.Node+" automatically", "run `resilver rebuild --follow` on "+facts.Node+"; once that succeeds, later rebuilds are automatic")
+	case facts.UnverifiedReason == "" || !facts.Server.Reachable:
+	case facts.NeedsDrill && facts.State.Is(state.NeedsCopy):
+		f.Fail("series", facts.UnverifiedReason+": resilver will not rebuild "+facts.Node+" automatically", "run `resilver rebuild --follow` on "+facts.Node+"; once that succeeds, later rebuilds are automatic")
 	default:
-		f.Warn("series", facts.Unproven+": no clone has been test-started on "+facts.Node, "run "+model.ProvesHow+" on "+facts.Node)
+		f.Warn("series", facts.UnverifiedReason+": no clone has been test-started on "+facts.Node, "run "+model.DrillHint+" on "+facts.Node)
 	}
 	skip := []string{"mode", "fixable-by-rebuild", "broken-long-enough"}
 	if !facts.Server.Reachable {
@@ -236,7 +236,7 @@ func (f *Findings) replica(facts Facts) {
 	if facts.Server.Writable() && len(facts.Server.Sources) == 0 {
 		skip = append(skip, "starts-read-only") // it may be the primary, which that would close
 	}
-	if len(facts.Unit) > 0 {
+	if len(facts.UnitProblems) > 0 {
 		skip = append(skip, "service")
 	}
 	for _, g := range facts.Guards {
@@ -258,7 +258,7 @@ func (f *Findings) writable(facts Facts) {
 		f.Warn("read-only", "the replica "+facts.Node+" is writable", "run on "+facts.Node+": SET GLOBAL "+option+"=ON")
 	}
 	said := mariadb && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "starts-read-only" && g.Verdict == model.Fail })
-	if facts.Opens && !said {
+	if facts.StartsWritable && !said {
 		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
 	}
 }

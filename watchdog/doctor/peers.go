@@ -15,44 +15,44 @@ import (
 
 // Peer is what was learnt of another node by asking it.
 type Peer struct {
-	Node  string         // empty: an address of cluster.join that was never heard
-	Alive bool           // by gossip
-	Ways  []model.Way    // to it
-	Older bool           // its sidecar does not know the question
-	Err   string         // why it gave no answer
-	Said  *model.Checkup // nil: no answer
+	Node         string            // empty: an address of cluster.join that was never heard
+	Alive        bool              // by gossip
+	PortChecks   []model.PortCheck // to it
+	OlderRelease bool              // its sidecar does not know the question
+	Err          string            // why it gave no answer
+	Response     *model.PeerCheck  // nil: no answer
 	// Login is this node's at its server, LoginHere its own at this node's; nil: there was no call for one.
-	Login, LoginHere *model.Login
-	// Asked and Answered are by this node's clock.
-	Asked, Answered time.Time
+	Login, LoginHere *model.LoginResult
+	// SentAt and ReceivedAt are by this node's clock.
+	SentAt, ReceivedAt time.Time
 }
 
 // maxSkew is how far clocks may be apart.
 const maxSkew = 2 * time.Second
 
 func (f *Findings) peer(self string, p Peer, quorum bool) {
-	closed := !slices.ContainsFunc(p.Ways, func(w model.Way) bool { return w.Err == "" || w.Open })
-	if p.Node == "" || !p.Alive || closed && p.Said == nil {
+	closed := !slices.ContainsFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err == "" || w.Connected })
+	if p.Node == "" || !p.Alive || closed && p.Response == nil {
 		f.silent(self, p, quorum)
 		return
 	}
-	ways := f.ways(self, p.Node, p.Node, p.Ways)
+	ways := f.ways(self, p.Node, p.Node, p.PortChecks)
 	switch {
-	case p.Older:
+	case p.OlderRelease:
 		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
 			"upgrade resilver on "+p.Node+" and restart its sidecar")
 		return
-	case p.Said == nil:
+	case p.Response == nil:
 		if ways {
 			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not respond: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))
 		}
 		return
 	}
-	if back := f.ways(p.Node, self, p.Node, p.Said.Ways); back && ways {
-		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.Ways)), "")
+	if back := f.ways(p.Node, self, p.Node, p.Response.PortChecks); back && ways {
+		f.add("ports", model.Pass, p.Node, fmt.Sprintf("%s and %s reach each other on %s", self, p.Node, ports(p.PortChecks)), "")
 	}
-	if p.Said.Err != "" {
-		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Said.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
+	if p.Response.Err != "" {
+		f.add("options", admin.Warn, p.Node, fmt.Sprintf("could not read the mysqld options of %s: %s", p.Node, p.Response.Err), fmt.Sprintf("run `resilver doctor` on %s", p.Node))
 	}
 	ahead, unsure := skew(p)
 	if off := ahead.Abs() - unsure; off > maxSkew {
@@ -70,14 +70,14 @@ func (f *Findings) peer(self string, p Peer, quorum bool) {
 // skew is how far the other's clock is ahead, and how wrong that may be: half of
 // the time that the messages were on their way.
 func skew(p Peer) (ahead, unsure time.Duration) {
-	travelled := p.Answered.Sub(p.Asked) - p.Said.Time.Sub(p.Said.Asked.Time)
+	travelled := p.ReceivedAt.Sub(p.SentAt) - p.Response.Time.Sub(p.Response.ReceivedAt.Time)
 	half := max(0, travelled/2)
-	return p.Said.Time.Add(half).Sub(p.Answered), half
+	return p.Response.Time.Add(half).Sub(p.ReceivedAt), half
 }
 
 // ways notes the ports that are closed on the way from one node to another, and
 // says whether none is.
-func (f *Findings) ways(from, to, about string, ways []model.Way) bool {
+func (f *Findings) ways(from, to, about string, ways []model.PortCheck) bool {
 	fine := true
 	for _, w := range ways {
 		if w.Err == "" {
@@ -94,7 +94,7 @@ func (f *Findings) ways(from, to, about string, ways []model.Way) bool {
 }
 
 // why is the end of an error, which says what happened.
-func why(w model.Way) string {
+func why(w model.PortCheck) string {
 	for _, timeout := range []string{"i/o timeout", "deadline exceeded", "timed out"} {
 		if strings.Contains(w.Err, timeout) {
 			return "no response"
@@ -112,14 +112,14 @@ func lastWords(err string) string {
 }
 
 // opens is what to do about a way that is closed.
-func opens(w model.Way, from, to string) string {
+func opens(w model.PortCheck, from, to string) string {
 	_, port, _ := net.SplitHostPort(w.Address)
 	switch {
 	case strings.Contains(w.Err, "refused"):
 		return fmt.Sprintf("nothing is listening on that port; start resilver on %s, and check cluster.bind, cluster.advertise and cluster.%s_port", to, w.Port)
-	case w.Open && w.Port == model.PortPeer:
+	case w.Connected && w.Port == model.PortPeer:
 		return "run `resilver certs show` on " + from + " and " + to + ", and check that the same CA issued both certificates"
-	case w.Open:
+	case w.Connected:
 		return "use the same cluster.name and the same key in cluster.gossip_key_file on " + from + " and " + to
 	}
 	return fmt.Sprintf("allow connections from %s to port %s/%s on %s in the host and network firewalls", from, port, w.Net, to)
@@ -130,13 +130,13 @@ func (f *Findings) silent(self string, p Peer, quorum bool) {
 	who := "the sidecar on " + p.Node + " is unreachable"
 	there := p.Node
 	if p.Node == "" {
-		there = p.Ways[0].Address
+		there = p.PortChecks[0].Address
 		who = "no sidecar has ever responded at " + there + ", which is in cluster.join"
 	}
 	cure := fmt.Sprintf("see `systemctl status resilver` on %s", there)
-	if i := slices.IndexFunc(p.Ways, func(w model.Way) bool { return w.Err != "" }); i >= 0 {
-		who += ": " + why(p.Ways[i])
-		cure = opens(p.Ways[i], self, there)
+	if i := slices.IndexFunc(p.PortChecks, func(w model.PortCheck) bool { return w.Err != "" }); i >= 0 {
+		who += ": " + why(p.PortChecks[i])
+		cure = opens(p.PortChecks[i], self, there)
 	}
 	cure += fmt.Sprintf("; if that host is permanently gone, run `resilver node remove %s`", quote.Shell(cmp.Or(p.Node, "NODE")))
 	verdict := admin.Warn
@@ -147,7 +147,7 @@ func (f *Findings) silent(self string, p Peer, quorum bool) {
 }
 
 // ports are the ways that work, such as tcp 7374, tcp 7373 and udp 7373.
-func ports(ways []model.Way) string {
+func ports(ways []model.PortCheck) string {
 	var out []string
 	for _, w := range ways {
 		_, port, _ := net.SplitHostPort(w.Address)

@@ -51,8 +51,8 @@ var told = []string{"binlog_row_image", "binlog_row_metadata", "default_storage_
 // kept are those that are compared, and may say whose server it is.
 var kept = []string{"time_zone", "version", "innodb_data_file_path"}
 
-// Reported are the variables of a server that a report has: none tells a name or a place.
-func Reported(all map[string]string) map[string]string {
+// ReportedVariables are the variables of a server that a report has: none tells a name or a place.
+func ReportedVariables(all map[string]string) map[string]string {
 	out := map[string]string{}
 	for _, s := range settings {
 		if value, has := all[s.name]; has && !slices.Contains(kept, s.name) {
@@ -158,15 +158,15 @@ func own(value string, all []string) string {
 	return cmp.Or(strings.Join(out, ","), "none")
 }
 
-// Ignored is a setting of the sidecars for all nodes that does not hold on this one.
-type Ignored struct {
+// IgnoredSetting is a setting of the sidecars for all nodes that does not hold on this one.
+type IgnoredSetting struct {
 	Path, Value, By string
-	Why             string
-	Own             bool // each node's own file alone can say it
+	Reason          string
+	LocalOnly       bool // each node's own file alone can say it
 }
 
 // ignored names it. A key that an earlier release let be set so has its line for each file.
-func (f *Findings) ignored(k Ignored, facts Facts) {
+func (f *Findings) ignored(k IgnoredSetting, facts Facts) {
 	cure := fmt.Sprintf("run `resilver config unset %s`", quote.Shell(k.Path))
 	section, key, _ := strings.Cut(k.Path, ".")
 	listed := slices.ContainsFunc(facts.Files, func(n admin.NodeConfig) bool { return n.Name == facts.Node && n.Key(k.Path).Path != "" })
@@ -177,11 +177,11 @@ func (f *Findings) ignored(k Ignored, facts Facts) {
 		}
 	}
 	switch {
-	case !k.Own:
+	case !k.LocalOnly:
 		cure = "set another value, or " + cure
 	case listed && len(files) > 0:
 		cure = fmt.Sprintf("to keep the setting, add the line %s: %s under %s: in %s, and reload the sidecars; then %s",
 			key, quote.YAML(k.Value), section, list(files), cure)
 	}
-	f.Warn("for-all-nodes", fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", k.By, k.Path, k.Value, facts.Node, k.Why), cure)
+	f.Warn("for-all-nodes", fmt.Sprintf("%s set %s=%s for all nodes, but %s ignores it: %s", k.By, k.Path, k.Value, facts.Node, k.Reason), cure)
 }

@@ -24,7 +24,7 @@ const (
 
 // StateDir is whether the sidecar can write down what it does; spent says that raft has
 // used up the ballast that it keeps for a full disk.
-func (f *Findings) StateDir(r statedir.Room, spent bool) {
+func (f *Findings) StateDir(r statedir.DiskStatus, spent bool) {
 	const id = "state-dir"
 	where := "state_dir " + r.Path
 	room := fmt.Sprintf("free %s on that file system or enlarge it (see `df -h %s`); do not delete anything in state_dir", size.Text(plenty), quote.Shell(r.Path))

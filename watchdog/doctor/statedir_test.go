@@ -16,11 +16,11 @@ import (
 )
 
 // stateDirSays is the one finding as a line: verdict, text and cure.
-func stateDirSays(t *testing.T, r statedir.Room, spent bool, want ...string) {
+func stateDirSays(t *testing.T, r statedir.DiskStatus, spent bool, want ...string) {
 	t.Helper()
 	var f Findings
 	f.StateDir(r, spent)
-	said := string(f[0].Verdict) + ": " + f[0].Text + " -> " + f[0].Cure
+	said := string(f[0].Verdict) + ": " + f[0].Text + " -> " + f[0].Hint
 	for _, part := range want {
 		if len(f) != 1 || !strings.Contains(said, part) {
 			t.Errorf("of %+v no %q in %q", r, part, said)
@@ -33,21 +33,21 @@ func TestStateDir(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	failed := func(err error) error { return &fs.PathError{Op: "write", Path: "/s/x", Err: err} }
 	for _, c := range []struct {
-		room  statedir.Room
+		room  statedir.DiskStatus
 		spent bool
 		want  []string
 	}{
-		{statedir.Room{Free: 100 * mib, Size: 100 * gib, Inodes: 1000, FreeInodes: 100}, false, []string{"pass:"}},
-		{statedir.Room{Free: 20 * mib, Size: 32 * mib}, false, []string{"pass:"}},
-		{statedir.Room{}, false, []string{"pass:"}}, // it counts nothing
-		{statedir.Room{Free: 63 * mib, Size: 100 * gib}, false, []string{"warn:", "nearly full: 63.0 MiB"}},
-		{statedir.Room{Size: 100 * gib}, false, []string{"warn:", "nearly full"}}, // root still writes
-		{statedir.Room{Free: 20 * mib, Size: 32 * mib}, true, []string{"warn:", "is used up", "free 64.0 MiB"}},
-		{statedir.Room{Err: failed(syscall.ENOSPC), Size: gib, Inodes: 1000}, true, []string{"fail:", "is full"}}, // XFS has no inodes then
-		{statedir.Room{Err: failed(syscall.EDQUOT), Free: gib, Size: gib}, false, []string{"fail:", "quota", "repquota"}},
-		{statedir.Room{Err: failed(syscall.EIO)}, false, []string{"fail:", "input/output error", "dmesg"}},
-		{statedir.Room{Err: failed(syscall.ENOENT)}, false, []string{"fail:", "does not exist"}},
-		{statedir.Room{Err: os.ErrDeadlineExceeded}, false, []string{"fail:", "is not responding"}},
+		{statedir.DiskStatus{Free: 100 * mib, Size: 100 * gib, Inodes: 1000, FreeInodes: 100}, false, []string{"pass:"}},
+		{statedir.DiskStatus{Free: 20 * mib, Size: 32 * mib}, false, []string{"pass:"}},
+		{statedir.DiskStatus{}, false, []string{"pass:"}}, // it counts nothing
+		{statedir.DiskStatus{Free: 63 * mib, Size: 100 * gib}, false, []string{"warn:", "nearly full: 63.0 MiB"}},
+		{statedir.DiskStatus{Size: 100 * gib}, false, []string{"warn:", "nearly full"}}, // root still writes
+		{statedir.DiskStatus{Free: 20 * mib, Size: 32 * mib}, true, []string{"warn:", "is used up", "free 64.0 MiB"}},
+		{statedir.DiskStatus{Err: failed(syscall.ENOSPC), Size: gib, Inodes: 1000}, true, []string{"fail:", "is full"}}, // XFS has no inodes then
+		{statedir.DiskStatus{Err: failed(syscall.EDQUOT), Free: gib, Size: gib}, false, []string{"fail:", "quota", "repquota"}},
+		{statedir.DiskStatus{Err: failed(syscall.EIO)}, false, []string{"fail:", "input/output error", "dmesg"}},
+		{statedir.DiskStatus{Err: failed(syscall.ENOENT)}, false, []string{"fail:", "does not exist"}},
+		{statedir.DiskStatus{Err: os.ErrDeadlineExceeded}, false, []string{"fail:", "is not responding"}},
 	} {
 		stateDirSays(t, c.room, c.spent, c.want...)
 	}
@@ -77,7 +77,7 @@ func TestStateDirOnASmallDisk(t *testing.T) {
 	t.Cleanup(func() { must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	says := func(want ...string) {
 		t.Helper()
-		stateDirSays(t, statedir.Try(dir), false, want...)
+		stateDirSays(t, statedir.ProbeWrite(dir), false, want...)
 		if left, _ := filepath.Glob(filepath.Join(dir, ".*")); len(left) > 0 {
 			t.Errorf("%v is left", left)
 		}

@@ -39,15 +39,15 @@ func failedOver(r model.Record) []model.Event {
 		by = ", requested by " + r.By
 	}
 	return []model.Event{
-		{Time: r.Started, Node: f.From, Kind: model.EventPrimary, Text: "the primary failed: " + f.Death, ID: r.ID},
+		{Time: r.Started, Node: f.From, Kind: model.EventPrimary, Text: "the primary failed: " + f.CauseMessage, ID: r.ID},
 		{Time: r.Ended, Node: r.Node, Kind: model.EventPrimary, ID: r.ID,
-			Text: fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s", f.From, by, state.Took(r.Ended.Sub(r.Started.Time)), f.Kept)},
+			Text: fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s", f.From, by, state.FormatDuration(r.Ended.Sub(r.Started.Time)), f.DataLossMessage)},
 	}
 }
 
 // what is the record's kind in a word.
 func what(r model.Record) string {
-	if r.Drill() || r.Rollback() {
+	if r.IsDrill() || r.IsRollback() {
 		return r.Trigger
 	}
 	if r.Trigger == state.TriggerScan {
@@ -57,16 +57,16 @@ func what(r model.Record) string {
 }
 
 func begin(r model.Record) model.Event {
-	if cure := state.Rung(r.Method).Words(); cure != "" {
+	if cure := state.Remedy(r.Method).Message(); cure != "" {
 		return event(r, r.Started, cure+" because of "+string(r.Cause.Reason))
 	}
 	if r.Trigger == state.TriggerScan {
 		return event(r, r.Started, fmt.Sprintf("rows differ from the primary's: row repair from %s started (token %d)", r.Donor, r.Token))
 	}
 	text, by := what(r)+" started", r.Trigger
-	if r.Joins {
+	if r.Provisioning {
 		text = "provisioning started"
-	} else if r.Cause.Reason != "" && r.Rebuilds() && !r.Rollback() {
+	} else if r.Cause.Reason != "" && r.ReplacesData() && !r.IsRollback() {
 		text += " for " + string(r.Cause.Reason)
 	}
 	switch {
@@ -83,16 +83,16 @@ func begin(r model.Record) model.Event {
 
 // end has no text where a cure has helped: the node is healthy again then.
 func end(r model.Record) model.Event {
-	if cure := state.Rung(r.Method).Words(); cure != "" {
+	if cure := state.Remedy(r.Method).Message(); cure != "" {
 		if r.Outcome == model.Healed {
 			return model.Event{}
 		}
 		return event(r, r.Ended, colons("recovery action did not help", cure, short(r.Error)))
 	}
-	in := state.Took(r.Ended.Sub(r.Started.Time))
+	in := state.FormatDuration(r.Ended.Sub(r.Started.Time))
 	away := ""
 	if r.OutageSeconds != nil {
-		away = ", downtime " + state.Took(time.Duration(*r.OutageSeconds*float64(time.Second)))
+		away = ", downtime " + state.FormatDuration(time.Duration(*r.OutageSeconds*float64(time.Second)))
 	}
 	var text string
 	switch {
@@ -101,7 +101,7 @@ func end(r model.Record) model.Event {
 		if r.Repaired != nil {
 			text += ": " + r.Repaired.String()
 		}
-	case r.Outcome == model.Healed && r.Joins:
+	case r.Outcome == model.Healed && r.Provisioning:
 		text = "is a replica now, after " + in
 	case r.Outcome == model.Healed:
 		text = "healed in " + in + away
@@ -111,17 +111,17 @@ func end(r model.Record) model.Event {
 		if r.Method == model.MethodRewind {
 			text += ": errant transactions were archived and rolled back in place"
 		}
-	case r.CopyWaits:
+	case r.CopyPending:
 		text = short(r.Error)
 	case r.Outcome == model.Passed && r.Backup != "":
 		text = "backup made in " + in + ", kept in " + r.Backup
 	case r.Outcome == model.Passed:
 		text = r.Trigger + " passed in " + in
-	case r.Rollback() && r.Outcome == model.RolledBack:
+	case r.IsRollback() && r.Outcome == model.RolledBack:
 		text = "restored its old datadir in " + in + away
 	default:
 		e := event(r, r.Ended, fmt.Sprintf("%s %s after %s%s: %s", what(r), r.Outcome, in, away, short(cmp.Or(r.Error, "no reason was given"))))
-		e.Cure = r.WayOn()
+		e.Hint = r.NextAction()
 		return e
 	}
 	return event(r, r.Ended, text)
@@ -132,4 +132,4 @@ func event(r model.Record, at state.Stamp, text string) model.Event {
 }
 
 // short is what an event has of an error.
-func short(text string) string { return state.Gist(text, 280) }
+func short(text string) string { return state.Abbreviate(text, 280) }

@@ -34,13 +34,13 @@ func TestMerge(t *testing.T) {
 		rebuild(func(r *model.Record) { r.Started, r.Ended, r.Outcome = at(900), state.Stamp{}, "" }),
 		rebuild(func(r *model.Record) {
 			r.Started, r.Ended, r.Trigger, r.Method, r.Donor, r.OutageSeconds = at(870), at(871), state.TriggerScan, model.MethodRepair, "db1", nil
-			r.Repaired = &model.Repaired{Tables: []string{"shop.orders"}, From: "db1", Removed: 1, Added: 2}
+			r.Repaired = &model.RepairSummary{Tables: []string{"shop.orders"}, From: "db1", Removed: 1, Added: 2}
 		}),
 		rebuild(func(r *model.Record) {
-			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(state.RungRefetch), "", model.Failed, "no room"
+			r.Started, r.Ended, r.Node, r.Method, r.Donor, r.Outcome, r.Error = at(850), at(853), "db3", string(state.RemedyRefetch), "", model.Failed, "no room"
 		}),
 		rebuild(func(r *model.Record) {
-			r.Started, r.Ended, r.Node, r.Method, r.Donor = at(800), at(803), "db3", string(state.RungRestart), ""
+			r.Started, r.Ended, r.Node, r.Method, r.Donor = at(800), at(803), "db3", string(state.RemedyRestart), ""
 		}),
 		rebuild(func(r *model.Record) {
 			r.Started, r.Ended, r.Outcome, r.OutageSeconds, r.Trigger, r.By = at(600), at(700), model.Failed, nil, state.TriggerManual, "ann"
@@ -76,7 +76,7 @@ func TestMerge(t *testing.T) {
 	for from, want := range map[int][]string{0: want, 88: want[3:], 901: nil} {
 		var got []string
 		for _, e := range Merge(noted, history, at(from).Time) {
-			got = append(got, fmt.Sprintf("%.0f %s %s", e.Time.Sub(begin0).Seconds(), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Cure, " -> ")))
+			got = append(got, fmt.Sprintf("%.0f %s %s", e.Time.Sub(begin0).Seconds(), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Hint, " -> ")))
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("from %d got\n%s\nwant\n%s", from, strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -91,7 +91,7 @@ func TestOtherThanCopiesThatHeal(t *testing.T) {
 	if got := begin(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
 		t.Error(got)
 	}
-	r.Method, r.Joins = "clone", true
+	r.Method, r.Provisioning = "clone", true
 	if got := begin(r).Text + "; " + end(r).Text; got != "provisioning started: from db3 by clone, token 52 (by ann); is a replica now, after 8s" {
 		t.Error(got)
 	}
@@ -100,7 +100,7 @@ func TestOtherThanCopiesThatHeal(t *testing.T) {
 func TestTook(t *testing.T) {
 	for d, want := range map[time.Duration]string{-time.Second: "0s", 0: "0s", 1250 * time.Millisecond: "1.2s", 5 * time.Second: "5s", 48*time.Second + 400*time.Millisecond: "48s",
 		59*time.Second + 900*time.Millisecond: "1m", 10 * time.Minute: "10m", 192 * time.Second: "3m12s", time.Hour: "1h", 125 * time.Minute: "2h05m", 50 * time.Hour: "50h"} {
-		if got := state.Took(d); got != want {
+		if got := state.FormatDuration(d); got != want {
 			t.Errorf("%s: %s, want %s", d, got, want)
 		}
 	}

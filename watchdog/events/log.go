@@ -27,15 +27,15 @@ const (
 type Options struct {
 	StateDir string
 	Node     string        // this one
-	Pace     time.Duration // between looks
-	Look     func() Seen
+	Interval time.Duration // between looks
+	Observe  func() Snapshot
 	Logger   *slog.Logger
 }
 
 // Log watches for changes and keeps them in the state directory.
 type Log struct {
 	o     Options
-	known Known // of Run alone
+	known ReportedState // of Run alone
 
 	mu      sync.Mutex
 	file    file
@@ -46,7 +46,7 @@ type Log struct {
 
 // New makes a Log that notes nothing until it runs.
 func New(o Options) (*Log, error) {
-	if o.StateDir == "" || o.Node == "" || o.Pace <= 0 || o.Look == nil || o.Logger == nil {
+	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.Observe == nil || o.Logger == nil {
 		return nil, errors.New("events: an option is missing")
 	}
 	return &Log{o: o, file: file{path: filepath.Join(o.StateDir, "events.log"), log: o.Logger}}, nil
@@ -55,9 +55,9 @@ func New(o Options) (*Log, error) {
 // Run notes changes until ctx ends. A disk that takes nothing is no error.
 func (l *Log) Run(ctx context.Context) error {
 	l.note(l.resume(time.Now()), time.Now())
-	for retry.Wait(ctx, retry.Beat(l.o.Pace)) == nil {
+	for retry.Wait(ctx, retry.UntilNextTick(l.o.Interval)) == nil {
 		now := time.Now()
-		l.note(l.known.Compare(l.o.Look(), now), now)
+		l.note(l.known.Compare(l.o.Observe(), now), now)
 	}
 	l.touch(time.Now())
 	return nil
@@ -70,9 +70,9 @@ func (l *Log) resume(now time.Time) []model.Event {
 	there, err := statedir.Load(l.knownPath(), &l.known)
 	if err != nil {
 		l.o.Logger.Warn("cannot read the event log's saved state; every node will be reported again", "error", err)
-		l.known = Known{}
+		l.known = ReportedState{}
 	}
-	maps.DeleteFunc(l.known.Nodes, func(_ string, t *Track) bool { return t == nil })
+	maps.DeleteFunc(l.known.Nodes, func(_ string, t *Tracker) bool { return t == nil })
 	info, err := os.Stat(l.knownPath())
 	if !there || err != nil {
 		return nil

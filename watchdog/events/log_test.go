@@ -19,10 +19,10 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // newLog notes what seen says; what it logs goes into said.
-func newLog(t *testing.T, dir string, seen func() Seen) (l *Log, said *bytes.Buffer) {
+func newLog(t *testing.T, dir string, seen func() Snapshot) (l *Log, said *bytes.Buffer) {
 	t.Helper()
 	said = &bytes.Buffer{}
-	l, err := New(Options{StateDir: dir, Node: "db1", Pace: time.Second / 2, Look: seen, Logger: slog.New(slog.NewTextHandler(said, nil))})
+	l, err := New(Options{StateDir: dir, Node: "db1", Interval: time.Second / 2, Observe: seen, Logger: slog.New(slog.NewTextHandler(said, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

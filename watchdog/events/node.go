@@ -19,15 +19,15 @@ const (
 )
 
 // node tells what has become of a node.
-func (t *Track) node(name string, s Seen, now time.Time) (e model.Event, tell bool) {
+func (t *Tracker) node(name string, s Snapshot, now time.Time) (e model.Event, tell bool) {
 	n := s.View.Nodes[name]
-	f, hold := fact{is: silent}, holdsSilent
+	f, hold := observedState{is: silent}, holdsSilent
 	switch {
-	case n.Fresh(s.Fresh):
+	case n.Fresh(s.MaxReportAge):
 		if passing(&n) {
 			return e, false
 		}
-		if f, hold = factOf(&n), holds; f.is == healthy && state.ID(f.reason).Is(state.Differs) {
+		if f, hold = factOf(&n), holds; f.is == healthy && state.ID(f.reason).Is(state.ChecksumMismatch) {
 			hold = holdsRows
 		}
 	case name == s.View.Self:
@@ -37,12 +37,12 @@ func (t *Track) node(name string, s Seen, now time.Time) (e model.Event, tell bo
 	if !tell {
 		return e, false
 	}
-	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Cure: c.now.said().Cure, ID: c.healedBy(name, s.Lease.History)}, true
+	return model.Event{Time: state.StampOf(c.at), Node: name, Kind: model.EventHealth, Text: c.text(), Hint: c.now.said().Hint, ID: c.healedBy(name, s.Lease.History)}, true
 }
 
 // healedBy is the rebuild after which a node is healthy again; empty for none.
 func (c *change) healedBy(node string, history []model.Record) string {
-	if c.now.is != healthy || c.now.reason != "" || c.was.Is == "" || c.was.Is == silent {
+	if c.now.is != healthy || c.now.reason != "" || c.was.State == "" || c.was.State == silent {
 		return ""
 	}
 	i := slices.IndexFunc(history, func(r model.Record) bool {
@@ -58,17 +58,17 @@ func (c *change) healedBy(node string, history []model.Record) string {
 // tells, or which ends by itself.
 func passing(n *state.NodeView) bool {
 	return slices.Contains([]state.Health{state.HealthRebuilding, state.HealthCatchingUp, ""}, n.Health) ||
-		slices.Contains([]state.ID{state.Recovering, state.NotObserved}, n.Reason) ||
+		slices.Contains([]state.ID{state.Recovering, state.ProbeFailed}, n.Reason) ||
 		n.Health == state.HealthUnknown && n.Reason == ""
 }
 
 // maxQuoted bounds what an event quotes, in bytes.
 const maxQuoted = 200
 
-func factOf(n *state.NodeView) fact {
-	f := fact{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
-	if n.Sentences != (state.Sentences{}) { // an earlier release that passes it on drops the conditions
-		if n.Cure != "" {
+func factOf(n *state.NodeView) observedState {
+	f := observedState{is: string(n.Health), reason: string(n.Reason), report: &n.Report}
+	if n.Description != (state.Description{}) { // an earlier release that passes it on drops the conditions
+		if n.Hint != "" {
 			f.outline = "cure"
 		}
 		return f
@@ -78,52 +78,52 @@ func factOf(n *state.NodeView) fact {
 		f.is, f.reason = starting, ""
 		return f
 	}
-	for _, c := range is.Spoken() {
-		f.outline += outline(c.ID + " ")
+	for _, c := range is.Displayed() {
+		f.outline += conditionIDs(c.ID + " ")
 	}
 	for _, c := range n.Outlook {
-		f.outline += outline(string(c.ID) + ":" + c.Object + " ")
+		f.outline += conditionIDs(string(c.ID) + ":" + c.Object + " ")
 	}
 	return f
 }
 
 // said is what its report says.
-func (f *fact) said() state.Sentences {
+func (f *observedState) said() state.Description {
 	if f.report == nil {
-		return state.Sentences{}
+		return state.Description{}
 	}
-	brief := f.report.Brief(maxQuoted)
-	brief.Detail = state.Gist(brief.Detail, 2*maxQuoted)
-	said := brief.Say()
+	brief := f.report.Abbreviated(maxQuoted)
+	brief.Detail = state.Abbreviate(brief.Detail, 2*maxQuoted)
+	said := brief.Describe()
 	if said.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil { // of an older release
-		said.Detail = state.Condition{ID: state.Behind, Lag: state.Seconds(*brief.LagSeconds)}.Words()
+		said.Detail = state.Condition{ID: state.Lagging, Lag: state.Seconds(*brief.LagSeconds)}.Message()
 	}
 	return said
 }
 
 func (c *change) text() string {
-	since := state.Took(c.at.Sub(c.was.Since.Time))
+	since := state.FormatDuration(c.at.Sub(c.was.Since.Time))
 	words, well := c.words(), c.now.is == healthy && c.now.reason == "" && c.now.said().Detail == ""
 	switch {
 	case c.now.is == unsteady:
 		return "is flapping: " + c.often()
 	case c.now.is == silent:
-		return state.Condition{ID: state.NoReport}.Words()
+		return state.Condition{ID: state.SidecarUnreachable}.Message()
 	case c.another:
 		return words
-	case c.was.Is == "":
+	case c.was.State == "":
 		return "first seen: " + words
-	case c.was.Is == silent:
+	case c.was.State == silent:
 		return "reachable again after " + since + ": " + words
-	case c.was.Is == unsteady:
-		return words + ", and stable for " + state.Took(calm)
-	case well && c.was.Is == healthy && state.ID(c.was.Reason).Is(state.Differs):
+	case c.was.State == unsteady:
+		return words + ", and stable for " + state.FormatDuration(calm)
+	case well && c.was.State == healthy && state.ID(c.was.Reason).Is(state.ChecksumMismatch):
 		return "its rows match the primary's again, after " + since
-	case well && c.was.Is == starting:
+	case well && c.was.State == starting:
 		return "healthy, after " + since
 	case well:
 		return "healthy again, after " + since
-	case c.was.Is == c.now.is && c.was.Reason == c.now.reason:
+	case c.was.State == c.now.is && c.was.Reason == c.now.reason:
 		return "still " + words
 	default:
 		return words
@@ -132,7 +132,7 @@ func (c *change) text() string {
 
 // often says how restless something is, and when more is told of it.
 func (c *change) often() string {
-	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.Took(c.in), c.latest, state.Took(calm))
+	return fmt.Sprintf("%d state changes in %s, now %s; further changes are not reported until it has been stable for %s", c.changes, state.FormatDuration(c.in), c.latest, state.FormatDuration(calm))
 }
 
 // words are the state and why.
@@ -141,11 +141,11 @@ func (c *change) words() string {
 	switch {
 	case detail == "" && f.reason == "":
 		return f.is
-	case f.is == healthy && (f.reason == "" || state.ID(f.reason).Is(state.Differs) && detail != ""): // which says the same in plain words
+	case f.is == healthy && (f.reason == "" || state.ID(f.reason).Is(state.ChecksumMismatch) && detail != ""): // which says the same in plain words
 		return "healthy, but " + detail
 	case f.is == healthy:
 		return colons("healthy, but "+f.reason, detail)
-	case f.reason == string(state.Behind):
+	case f.reason == string(state.Lagging):
 		return colons(f.is, detail)
 	}
 	return colons(f.is, f.reason, detail)

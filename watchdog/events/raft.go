@@ -11,7 +11,7 @@ import (
 
 // raft tells what operators and the lease machine have decided. A copy of the machine
 // that is older than what was told last, as right after a start, says nothing new.
-func (k *Known) raft(l model.LeaseState, now time.Time) []model.Event {
+func (k *ReportedState) raft(l model.LeaseState, now time.Time) []model.Event {
 	if l.ClusterID != k.Cluster && l.ClusterID != "" && l.Quorum { // another group, or the first
 		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, model.Breaker{}, nil, nil
 	}
@@ -27,26 +27,26 @@ func (k *Known) raft(l model.LeaseState, now time.Time) []model.Event {
 	return out
 }
 
-func (k *Known) breaker(b model.Breaker, now time.Time) []model.Event {
+func (k *ReportedState) breaker(b model.Breaker, now time.Time) []model.Event {
 	e := model.Event{Kind: model.EventBreaker}
 	switch was := k.Breaker; {
 	case b.Open && (!was.Open || !b.Since.Equal(was.Since.Time)):
-		e.Time, e.Text, e.Cure = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), policy.CureOf("breaker")
+		e.Time, e.Text, e.Hint = b.Since, "circuit breaker opened, rebuilds are suspended: "+short(b.Reason), policy.GuardHint("breaker")
 	case was.Open && !b.Open:
-		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.Took(now.Sub(was.Since.Time))
+		e.Time, e.Text = state.StampOf(now), "circuit breaker closed by `resilver ack`, after "+state.FormatDuration(now.Sub(was.Since.Time))
 	default:
 		return nil
 	}
 	return []model.Event{e}
 }
 
-func (k *Known) pauses(ps []model.Pause, now time.Time) (out []model.Event) {
+func (k *ReportedState) pauses(ps []model.Pause, now time.Time) (out []model.Event) {
 	for _, p := range ps {
 		if slices.ContainsFunc(k.Pauses, func(was model.Pause) bool { return samePause(was, p) }) {
 			continue
 		}
 		out = append(out, model.Event{Time: state.StampOf(now), Node: p.Node, Kind: model.EventPause,
-			Text: "paused by " + p.By + ": " + p.Reason, Cure: p.Cure()})
+			Text: "paused by " + p.By + ": " + p.Reason, Hint: p.Hint()})
 	}
 	for _, was := range k.Pauses {
 		over := !was.Until.IsZero() && !now.Before(was.Until.Time)

@@ -16,11 +16,11 @@ import (
 var begin0 = time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC)
 
 // cluster is db1, the primary, with db2 and db3, as db1 sees them.
-func cluster() Seen {
-	s := Seen{Fresh: 8 * time.Second, View: state.View{Self: "db1", Nodes: map[string]state.NodeView{}},
-		Lease: model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, Heard: state.StampOf(begin0)}}
+func cluster() Snapshot {
+	s := Snapshot{MaxReportAge: 8 * time.Second, View: state.View{Self: "db1", Nodes: map[string]state.NodeView{}},
+		Lease: model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, LeaderLastSeen: state.StampOf(begin0)}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Health: state.HealthHealthy,
+		n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, Health: state.HealthHealthy,
 			ServerUUID: name, SQLAddress: name + ":3306", Reachable: true, Writable: name == "db1"}}
 		if name != "db1" {
 			n.Channels, n.SourceUUID = 1, "db1"
@@ -31,7 +31,7 @@ func cluster() Seen {
 }
 
 // change alters one node.
-func (s *Seen) change(name string, how func(*state.NodeView)) {
+func (s *Snapshot) change(name string, how func(*state.NodeView)) {
 	n := s.View.Nodes[name]
 	how(&n)
 	s.View.Nodes[name] = n
@@ -39,15 +39,15 @@ func (s *Seen) change(name string, how func(*state.NodeView)) {
 
 // night is a cluster that is looked at twice a second.
 type night struct {
-	Known
-	Seen
+	ReportedState
+	Snapshot
 	now  time.Time
 	told []model.Event
 }
 
 func (n *night) pass(d time.Duration) {
 	for end := n.now.Add(d); n.now.Before(end); n.now = n.now.Add(time.Second / 2) {
-		n.told = append(n.told, n.Compare(n.Seen, n.now)...)
+		n.told = append(n.told, n.Compare(n.Snapshot, n.now)...)
 	}
 }
 
@@ -55,14 +55,14 @@ func (n *night) pass(d time.Duration) {
 func (n *night) lines() []string {
 	var out []string
 	for _, e := range n.told {
-		out = append(out, strings.TrimSpace(fmt.Sprintf("%s %s %s", e.Time.Sub(begin0), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Cure, " -> "))))
+		out = append(out, strings.TrimSpace(fmt.Sprintf("%s %s %s", e.Time.Sub(begin0), e.Node, strings.TrimSuffix(e.Text+" -> "+e.Hint, " -> "))))
 	}
 	n.told = nil
 	return out
 }
 
 func settled() *night {
-	n := &night{Seen: cluster(), now: begin0}
+	n := &night{Snapshot: cluster(), now: begin0}
 	n.pass(time.Minute)
 	return n
 }
@@ -82,7 +82,7 @@ func health(h state.Health, reason state.ID, detail string) func(*state.NodeView
 func ailing(is state.Condition, outlook ...state.Condition) func(*state.NodeView) {
 	return func(n *state.NodeView) {
 		r := new(state.Memory).Report(state.State{}.With(is), nil, state.Observation{}, state.Observation{}, begin0)
-		n.Health, n.Reason, n.Conditions, n.Edition, n.Outlook = r.Health, r.Reason, r.Conditions, r.Edition, outlook
+		n.Health, n.Reason, n.Conditions, n.TableChecksum, n.Outlook = r.Health, r.Reason, r.Conditions, r.TableChecksum, outlook
 	}
 }
 
@@ -106,7 +106,7 @@ func TestCompare(t *testing.T) {
 		"broken and well again": {[]func(*night){db2(health(broken, "row-missing", "not rebuilt: paused: by ann")), db2(health("healthy", "", ""))},
 			[]string{"1m0s db2 broken: row-missing: not rebuilt: paused: by ann", "2m0s db2 healthy again, after 1m"}},
 		"what went wrong, and what becomes of it": {[]func(*night){db2(ailing(state.Condition{ID: state.RowMissing, Thread: "applier", Errno: 1032,
-			Quoted: "Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"}, state.Condition{ID: state.RebuiltSoon}))},
+			Quoted: "Worker 1 failed executing transaction 'a:1' at source log b.1, end_log_pos 2; Can't find record, Error_code: 1032; handler error HA_ERR"}, state.Condition{ID: state.RebuildImminent}))},
 			[]string{"1m0s db2 broken: row-missing: replication stopped at a missing row: SQL thread error 1032: Can't find record; resilver is about to repair or rebuild it"}},
 		"over at once": {[]func(*night){func(n *night) {
 			n.change("db2", health(broken, "connecting", ""))
@@ -116,14 +116,14 @@ func TestCompare(t *testing.T) {
 		"a text that ticks": {[]func(*night){db2(health(broken, "purged", "waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z")),
 			db2(health(broken, "purged", "waits for 58s, 900 KiB to go, at 2026-12-20T02:03:44.120Z"))},
 			[]string{"1m0s db2 broken: purged: waits for 3m12s, 81.1 MiB to go, at 2026-12-20T02:03:04.120Z"}},
-		"an earlier release is refused": {[]func(*night){db2(health(broken, "purged", "it is rebuilt")), db2(func(n *state.NodeView) { n.Detail, n.Cure = "not rebuilt: paused", "resume" })},
+		"an earlier release is refused": {[]func(*night){db2(health(broken, "purged", "it is rebuilt")), db2(func(n *state.NodeView) { n.Detail, n.Hint = "not rebuilt: paused", "resume" })},
 			[]string{"1m0s db2 broken: purged: it is rebuilt", "2m0s db2 still broken: purged: not rebuilt: paused -> resume"}},
-		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Behind, Lag: 75})), db2(ailing(state.Condition{ID: state.Behind, Lag: 95}))}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
-		"another guard": {[]func(*night){db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "donor", Way: "this"})), db2(ailing(purged, state.Condition{ID: state.NotRebuilt, Object: "paused", Way: "that"}))},
+		"arguments that tick": {[]func(*night){db2(ailing(state.Condition{ID: state.Lagging, Lag: 75})), db2(ailing(state.Condition{ID: state.Lagging, Lag: 95}))}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
+		"another guard": {[]func(*night){db2(ailing(purged, state.Condition{ID: state.RebuildBlocked, Object: "donor", CustomHint: "this"})), db2(ailing(purged, state.Condition{ID: state.RebuildBlocked, Object: "paused", CustomHint: "that"}))},
 			[]string{"1m0s db2 broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check donor -> this", "2m0s db2 still broken: purged: its source has purged binary logs that it needs; the rebuild is blocked by safety check paused -> that"}},
 		"a rebuild is told by the history": {[]func(*night){db2(health(state.HealthRebuilding, "row-missing", "")), db2(health(state.HealthCatchingUp, "lag", "")), db2(health("healthy", "", ""))}, nil},
 		"behind": {[]func(*night){db2(func(n *state.NodeView) {
-			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Behind, new(75.0)
+			n.Health, n.Reason, n.LagSeconds = state.HealthLagging, state.Lagging, new(75.0)
 		}),
 			db2(func(n *state.NodeView) { n.LagSeconds = new(95.0) })}, []string{"1m0s db2 lagging: replication is 1m15s behind"}},
 		"a late report": {[]func(*night){func(n *night) {
@@ -144,7 +144,7 @@ func TestCompare(t *testing.T) {
 			l.Breaker = model.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
 		}),
 			lease(func(l *model.LeaseState) { l.Breaker = model.Breaker{} })},
-			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + policy.CureOf("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
+			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + policy.GuardHint("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
 		"paused for a while": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{pause} }), func(*night) {}, lease(func(l *model.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
 		"the shorter of two pauses": {[]func(*night){lease(func(l *model.LeaseState) {
@@ -154,7 +154,7 @@ func TestCompare(t *testing.T) {
 		"resumed": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *model.LeaseState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> run `resilver resume` on any node", "2m0s  resumed: the pause by ann was lifted"}},
 		"accepted": {[]func(*night){lease(func(l *model.LeaseState) {
-			l.Accepted = &model.Accepted{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
+			l.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
 		})}, []string{"1m0s db1 declared the source of truth by ann: diverged nodes will be rebuilt"}},
 		"no quorum": {[]func(*night){lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = false, []model.Pause{pause} }), lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = true, nil })},
 			[]string{"1m0s db1 isolated since 2026-12-20T02:00:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db2, db3",
@@ -190,7 +190,7 @@ func TestHealedIsToldByTheHistory(t *testing.T) {
 
 // TestFirstStartIsNoFault: a new container's server is not down, nor well again afterwards.
 func TestFirstStartIsNoFault(t *testing.T) {
-	n := &night{Seen: cluster(), now: begin0}
+	n := &night{Snapshot: cluster(), now: begin0}
 	for _, id := range []state.ID{state.NoData, state.Starting} {
 		n.change("db2", func(v *state.NodeView) {
 			ailing(state.Condition{ID: state.ServerDown})(v)
@@ -256,7 +256,7 @@ func TestFailoverIsOneChange(t *testing.T) {
 	primary := "db1"
 	for _, next := range []string{"db2", "db3", "db1", "db2", "db3"} {
 		n.change(primary, func(v *state.NodeView) { v.Age = 12 * time.Second })
-		if who, _ := primaryOf(n.Seen); who != nobody {
+		if who, _ := primaryOf(n.Snapshot); who != nobody {
 			t.Fatalf("%s is the primary during the failover", who)
 		}
 		n.pass(10 * time.Second)
@@ -324,22 +324,22 @@ func TestRestart(t *testing.T) {
 	n.change("db2", health(state.HealthBroken, "purged", "not rebuilt: breaker"))
 	n.pass(time.Minute)
 	n.lines()
-	b, err := json.Marshal(&n.Known)
+	b, err := json.Marshal(&n.ReportedState)
 	if err != nil {
 		t.Fatal(err)
 	}
-	next := &night{Seen: n.Seen, now: n.now.Add(time.Hour)}
-	if err := json.Unmarshal(b, &next.Known); err != nil {
+	next := &night{Snapshot: n.Snapshot, now: n.now.Add(time.Hour)}
+	if err := json.Unmarshal(b, &next.ReportedState); err != nil {
 		t.Fatal(err)
 	}
 	for name := range next.View.Nodes {
-		next.change(name, func(n *state.NodeView) { n.Heard = false })
+		next.change(name, func(n *state.NodeView) { n.HasReport = false })
 	}
 	next.Lease.Breaker, next.Lease.Applied = model.Breaker{}, 3
 	next.pass(5 * time.Second)
-	next.Seen = n.Seen
+	next.Snapshot = n.Snapshot
 	for name := range next.View.Nodes {
-		next.change(name, func(n *state.NodeView) { n.Heard = true })
+		next.change(name, func(n *state.NodeView) { n.HasReport = true })
 	}
 	next.pass(time.Minute)
 	if got := next.lines(); got != nil {
@@ -354,7 +354,7 @@ func TestRestart(t *testing.T) {
 
 // TestRestarts: a sidecar that dies again and again does not fill the story.
 func TestRestarts(t *testing.T) {
-	var k Known
+	var k ReportedState
 	var got []string
 	for i := range 1000 {
 		for _, e := range k.Restarted("db1", 5*time.Second, begin0.Add(time.Duration(i)*3*time.Second)) {
@@ -370,6 +370,6 @@ func BenchmarkCompare(b *testing.B) {
 	n := settled()
 	for b.Loop() {
 		n.now = n.now.Add(time.Second)
-		n.Compare(n.Seen, n.now)
+		n.Compare(n.Snapshot, n.now)
 	}
 }

@@ -23,31 +23,31 @@ const tooMany = 8
 // unsteady stands for the state of what changes too often.
 const unsteady = "unsteady"
 
-// fact is the state of one thing.
-type fact struct {
+// observedState is the state of one thing.
+type observedState struct {
 	is      string // one word, or a node's name
 	reason  string
-	outline outline
+	outline conditionIDs
 	report  *state.Report // of a node
 	// interim marks a state on the way between two others, such as "no primary" in a failover.
 	// Passing through it counts as one change, not two.
 	interim bool
 }
 
-// outline are the ids of the conditions that are told of a node: that their arguments change is no
+// conditionIDs are the ids of the conditions that are told of a node: that their arguments change is no
 // change.
-type outline string
+type conditionIDs string
 
-func (f *fact) state() string { return colons(f.is, f.reason) }
+func (f *observedState) state() string { return colons(f.is, f.reason) }
 
-// Track is what was last told of one thing, and what it has been since.
-type Track struct {
-	Is     string      `json:"is"`
-	Reason string      `json:"reason,omitempty"`
-	Detail outline     `json:"detail,omitempty"`
-	Since  state.Stamp `json:"since"`
+// Tracker is what was last told of one thing, and what it has been since.
+type Tracker struct {
+	State  string       `json:"is"`
+	Reason string       `json:"reason,omitempty"`
+	Detail conditionIDs `json:"detail,omitempty"`
+	Since  state.Stamp  `json:"since"`
 
-	seen     fact // at the last look
+	seen     observedState // at the last look
 	began    time.Time
 	turned   time.Time // when it last became what it is, the detail included
 	restless time.Time // since when there was no calm
@@ -57,8 +57,8 @@ type Track struct {
 
 // change is what is to be told of a Track.
 type change struct {
-	was     Track
-	now     fact
+	was     Tracker
+	now     observedState
 	at      time.Time
 	another bool          // it is unsteady, but was not told to be this
 	latest  string        // state of something unsteady
@@ -68,23 +68,23 @@ type change struct {
 
 // look takes what is seen now, and says what of it is news. A state must have lasted
 // for as long as hold.
-func (t *Track) look(now time.Time, f fact, hold time.Duration) (c change, tell bool) {
+func (t *Tracker) look(now time.Time, f observedState, hold time.Duration) (c change, tell bool) {
 	t.take(now, f)
 	c = change{was: *t, now: f, changes: t.changes, in: now.Sub(t.restless)}
-	same := f.is == t.Is && f.reason == t.Reason
+	same := f.is == t.State && f.reason == t.Reason
 	switch lasts := now.Sub(t.turned); {
-	case t.Is == unsteady && lasts >= calm:
+	case t.State == unsteady && lasts >= calm:
 		c.at = now
-	case t.Is == unsteady && t.changes > 0 && now.Sub(t.Since.Time) >= reminder, t.Is != unsteady && t.changes >= tooMany:
-		c.at, c.now, c.latest = now, fact{is: unsteady}, f.state()
+	case t.State == unsteady && t.changes > 0 && now.Sub(t.Since.Time) >= reminder, t.State != unsteady && t.changes >= tooMany:
+		c.at, c.now, c.latest = now, observedState{is: unsteady}, f.state()
 		t.tell(now, unsteady, "", "")
 		t.told = append(t.told, f.state())
 		return c, true
-	case t.Is == unsteady && now.Sub(t.began) >= hold && !slices.Contains(t.told, f.state()):
+	case t.State == unsteady && now.Sub(t.began) >= hold && !slices.Contains(t.told, f.state()):
 		c.at, c.another = t.began, true
 		t.told = append(t.told, f.state())
 		return c, true
-	case t.Is == unsteady, same && f.outline == t.Detail:
+	case t.State == unsteady, same && f.outline == t.Detail:
 		return c, false
 	case same:
 		c.at = t.turned
@@ -104,7 +104,7 @@ func (t *Track) look(now time.Time, f fact, hold time.Duration) (c change, tell 
 }
 
 // take notes what is seen now.
-func (t *Track) take(now time.Time, f fact) {
+func (t *Tracker) take(now time.Time, f observedState) {
 	if now.Sub(t.turned) >= calm {
 		t.changes, t.told = 0, nil
 	}
@@ -123,6 +123,6 @@ func (t *Track) take(now time.Time, f fact) {
 	t.seen = f
 }
 
-func (t *Track) tell(at time.Time, is, reason string, detail outline) {
-	t.Is, t.Reason, t.Detail, t.Since = is, reason, detail, state.StampOf(at)
+func (t *Tracker) tell(at time.Time, is, reason string, detail conditionIDs) {
+	t.State, t.Reason, t.Detail, t.Since = is, reason, detail, state.StampOf(at)
 }

@@ -1,8 +1,8 @@
 package model
 
-// Account is the one by which a server replicates. Members alone are told of it, over the
+// ReplicationAccount is the one by which a server replicates. Members alone are told of it, over the
 // authenticated port.
-type Account struct {
+type ReplicationAccount struct {
 	User     string `json:"user"`
 	Password string `json:"password"` //nolint:gosec // this is where it is told
 	// TLS is that of its connection, or of the last one that it had; nil where nothing is

@@ -6,17 +6,17 @@ import (
 	"strings"
 )
 
-// ErrTooSlow means that a chunk was not read in time: ask for a smaller one.
-var ErrTooSlow = errors.New("timed out reading a chunk")
+// ErrChunkTimeout means that a chunk was not read in time: ask for a smaller one.
+var ErrChunkTimeout = errors.New("timed out reading a chunk")
 
-// ErrTooLarge means that one answer does not hold the rows of a chunk: ask for fewer.
-var ErrTooLarge = errors.New("the rows are too large for one response")
+// ErrChunkTooLarge means that one answer does not hold the rows of a chunk: ask for fewer.
+var ErrChunkTooLarge = errors.New("the rows are too large for one response")
 
-// ErrOtherKey means that a table has no such range: it was altered since.
-var ErrOtherKey = errors.New("the table's primary key has changed")
+// ErrPrimaryKeyChanged means that a table has no such range: it was altered since.
+var ErrPrimaryKeyChanged = errors.New("the table's primary key has changed")
 
-// ErrNoRows means that the rows of a table cannot be told or written one by one.
-var ErrNoRows = errors.New("rows cannot be repaired")
+// ErrRowsNotRepairable means that the rows of a table cannot be told or written one by one.
+var ErrRowsNotRepairable = errors.New("rows cannot be repaired")
 
 // ErrNotPrimary means that a node was asked as the primary, and accepts no writes.
 var ErrNotPrimary = errors.New("the queried node is not the primary")
@@ -29,15 +29,15 @@ type TableName struct {
 
 func (t TableName) String() string { return t.Schema + "." + t.Table }
 
-// Traced is a table whose rows are found again after it was renamed, exchanged with a partition,
+// TrackedTable is a table whose rows are found again after it was renamed, exchanged with a partition,
 // or rebuilt.
-type Traced struct {
+type TrackedTable struct {
 	TableName
 	// IDs are InnoDB's, of the table or its partitions: they stay with the rows. None: an older
 	// release has noted the table.
 	IDs []uint64 `json:"ids,omitempty"`
-	// Newest is the highest id of all tables at that time. What is rebuilt gets a higher one.
-	Newest uint64 `json:"newest,omitempty"`
+	// MaxTableID is the highest id of all tables at that time. What is rebuilt gets a higher one.
+	MaxTableID uint64 `json:"newest,omitempty"`
 }
 
 // Key is a value of a table's primary key, or of its first columns, as the
@@ -45,14 +45,14 @@ type Traced struct {
 // strings as 0x and the hexadecimal digits of their bytes.
 type Key []string
 
-// Walk is a way through a table's rows in the order of the primary key, chunk
+// TableRange is a way through a table's rows in the order of the primary key, chunk
 // by chunk.
-type Walk struct {
+type TableRange struct {
 	TableName
-	After  Key  `json:"after"`  // begin after this key; nil: at the first row
-	Single bool `json:"single"` // all of it in one chunk
-	Upto   Key  `json:"upto"`   // end with this key; nil: with the last row
-	Random bool `json:"random"` // one chunk that begins somewhere
+	After       Key  `json:"after"`  // begin after this key; nil: at the first row
+	SingleChunk bool `json:"single"` // all of it in one chunk
+	Upto        Key  `json:"upto"`   // end with this key; nil: with the last row
+	Random      bool `json:"random"` // one chunk that begins somewhere
 }
 
 // Chunk is a range of a table's rows and what they come to.
@@ -65,23 +65,23 @@ type Chunk struct {
 	Rows int64  `json:"rows"`
 	Sum  string `json:"sum"`
 	Hash string `json:"hash,omitempty"`
-	// Shape stands for the columns that went into it, and the key.
-	Shape string `json:"shape"`
+	// ColumnSignature stands for the columns that went into it, and the key.
+	ColumnSignature string `json:"shape"`
 	// Data are the rows themselves, where they were asked for.
 	Data []Row `json:"data,omitempty"`
 }
 
 // HashCRC is a function for Chunk.Hash, a fast one. With it go keys of all kinds that have an
-// order, and MySQL's generated ones, shown or not. HashBefore is the same function by its name
+// order, and MySQL's generated ones, shown or not. HashLegacy is the same function by its name
 // in the release before, which knows fewer of these; without a name it is a slow one.
 const (
 	HashCRC    = "crc32 2"
-	HashBefore = "crc32"
+	HashLegacy = "crc32"
 )
 
-// ManyRows is Chunk.Rows of a range that has so many more rows than the primary's that they
+// TooManyRows is Chunk.Rows of a range that has so many more rows than the primary's that they
 // were not read in time.
-const ManyRows = -2
+const TooManyRows = -2
 
 // Size is about how many bytes its rows have on their way.
 func (c *Chunk) Size() (n int) {
@@ -112,30 +112,30 @@ func (r Row) String() string {
 	return b.String()
 }
 
-// Same says that two chunks of the same range hold the same.
-func (c Chunk) Same(o Chunk) bool {
-	return c.Rows == o.Rows && c.Sum == o.Sum && c.Hash == o.Hash && c.Shape == o.Shape
+// Equal says that two chunks of the same range hold the same.
+func (c Chunk) Equal(o Chunk) bool {
+	return c.Rows == o.Rows && c.Sum == o.Sum && c.Hash == o.Hash && c.ColumnSignature == o.ColumnSignature
 }
 
-// ChecksumOrder asks a node, under the lease, for chunks as of one position.
-type ChecksumOrder struct {
-	ClusterID string `json:"cluster_id"`
-	Token     uint64 `json:"token"`
-	Tables    bool   `json:"tables"` // only which tables there are
-	Walks     []Walk `json:"walks"`  // in order, as far as time allows
-	Rows      int    `json:"rows"`   // in a chunk, at most; 0: as the node sees fit
-	Data      bool   `json:"data"`   // with the rows themselves
-	Hash      string `json:"hash,omitempty"`
-	// Age says that sums will do which were read for another node, in the last so many seconds.
-	Age float64 `json:"age,omitempty"`
-	// Primary has a node refuse that accepts no writes: who asks may not have heard yet that
+// ChecksumRequest asks a node, under the lease, for chunks as of one position.
+type ChecksumRequest struct {
+	ClusterID  string       `json:"cluster_id"`
+	Token      uint64       `json:"token"`
+	ListTables bool         `json:"tables"` // only which tables there are
+	Ranges     []TableRange `json:"walks"`  // in order, as far as time allows
+	MaxRows    int          `json:"rows"`   // in a chunk, at most; 0: as the node sees fit
+	WithRows   bool         `json:"data"`   // with the rows themselves
+	Hash       string       `json:"hash,omitempty"`
+	// MaxAgeSeconds says that sums will do which were read for another node, in the last so many seconds.
+	MaxAgeSeconds float64 `json:"age,omitempty"`
+	// RequirePrimary has a node refuse that accepts no writes: who asks may not have heard yet that
 	// another one is the primary.
-	Primary bool `json:"primary,omitempty"`
-	// Later says that the position may be a later one than the chunks are as of: to know that
+	RequirePrimary bool `json:"primary,omitempty"`
+	// AllowLaterPosition says that the position may be a later one than the chunks are as of: to know that
 	// exactly costs a server more than to read them.
-	Later bool `json:"later,omitempty"`
-	// Span is for how many seconds chunks are begun; 0: as the node sees fit.
-	Span float64 `json:"span,omitempty"`
+	AllowLaterPosition bool `json:"later,omitempty"`
+	// MaxSeconds is for how many seconds chunks are begun; 0: as the node sees fit.
+	MaxSeconds float64 `json:"span,omitempty"`
 }
 
 // Checksums is the answer.
@@ -146,11 +146,11 @@ type Checksums struct {
 	// release does not say.
 	Seconds float64 `json:"seconds,omitempty"`
 	Bytes   int64   `json:"bytes,omitempty"`
-	// Ended counts the walks that are through, from the first on.
-	Ended int `json:"ended"`
-	// Tables are those that can be compared, and LeftOut those that cannot.
-	Tables  []TableSize `json:"tables"`
-	LeftOut []LeftOut   `json:"left_out"`
+	// RangesDone counts the walks that are through, from the first on.
+	RangesDone int `json:"ended"`
+	// Tables are those that can be compared, and Skipped those that cannot.
+	Tables  []TableSize    `json:"tables"`
+	Skipped []SkippedTable `json:"left_out"`
 }
 
 // TableSize is a table and about how much it holds.
@@ -159,33 +159,33 @@ type TableSize struct {
 	Bytes int64 `json:"bytes"`
 }
 
-// LeftOut is a table that was not compared.
-type LeftOut struct {
+// SkippedTable is a table that was not compared.
+type SkippedTable struct {
 	Table  string `json:"table"`
 	Reason string `json:"reason"`
 }
 
-// Compared is what of a copy was compared with the primary, as history keeps
+// ChecksumSummary is what of a copy was compared with the primary, as history keeps
 // it.
-type Compared struct {
-	Mode     string    `json:"mode" tell:"all"` // sample | full
-	With     string    `json:"with" tell:"all"` // the primary's node
-	Tables   int       `json:"tables"`
-	Chunks   int       `json:"chunks"`
-	Rows     int64     `json:"rows"`
-	Position string    `json:"position" tell:"all"` // of the last comparison
-	LeftOut  []LeftOut `json:"left_out"`            // the first ten
-	Omitted  int       `json:"omitted"`             // how many were left out in all
+type ChecksumSummary struct {
+	Mode         string         `json:"mode" tell:"all"` // sample | full
+	Primary      string         `json:"with" tell:"all"` // the primary's node
+	Tables       int            `json:"tables"`
+	Chunks       int            `json:"chunks"`
+	Rows         int64          `json:"rows"`
+	Position     string         `json:"position" tell:"all"` // of the last comparison
+	Skipped      []SkippedTable `json:"left_out"`            // the first ten
+	SkippedCount int            `json:"omitted"`             // how many were left out in all
 }
 
-// Omit notes a table that is not compared.
-func (c *Compared) Omit(o LeftOut) {
-	c.Omitted++
-	if len(c.LeftOut) < 10 {
-		c.LeftOut = append(c.LeftOut, o)
+// Skip notes a table that is not compared.
+func (c *ChecksumSummary) Skip(o SkippedTable) {
+	c.SkippedCount++
+	if len(c.Skipped) < 10 {
+		c.Skipped = append(c.Skipped, o)
 	}
 }
 
-func (c *Compared) String() string {
-	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped", c.Rows, c.Chunks, c.Tables, c.With, c.Mode, c.Omitted)
+func (c *ChecksumSummary) String() string {
+	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped", c.Rows, c.Chunks, c.Tables, c.Primary, c.Mode, c.SkippedCount)
 }

@@ -9,20 +9,20 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Cures are the cures of this node that needed no copy, newest first, as history has
+// RemedyHistory are the cures of this node that needed no copy, newest first, as history has
 // them. The newest may still be open.
-type Cures []Record
+type RemedyHistory []Record
 
 // maxCures bounds what is kept.
 const maxCures = 20
 
 // WithAttempt notes a try. Tries of one rung against one fault are one record.
-func (c Cures) WithAttempt(node string, r state.Rung, cause state.Cause, err error, now time.Time) Cures {
+func (c RemedyHistory) WithAttempt(node string, r state.Remedy, cause state.Cause, err error, now time.Time) RemedyHistory {
 	if len(c) == 0 || c[0].Outcome != "" || c[0].Method != string(r) {
 		c = slices.Insert(c.ended(Failed, "", now), 0, Record{
 			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: state.TriggerAuto, By: "resilver",
 			Cause:  cause,
-			Method: string(r), Started: state.StampOf(now), Untouched: true,
+			Method: string(r), Started: state.StampOf(now), NotAttempted: true,
 		})
 	}
 	if c[0].Error = ""; err != nil {
@@ -32,7 +32,7 @@ func (c Cures) WithAttempt(node string, r state.Rung, cause state.Cause, err err
 }
 
 // ended closes the newest record, where it is open.
-func (c Cures) ended(r Result, why string, now time.Time) Cures {
+func (c RemedyHistory) ended(r Result, why string, now time.Time) RemedyHistory {
 	if len(c) == 0 || c[0].Outcome != "" {
 		return c
 	}
@@ -46,28 +46,28 @@ func (c Cures) ended(r Result, why string, now time.Time) Cures {
 
 // WithOutcome says what came of the last cure: replication is well again, or something
 // else is wrong, or is tried.
-func (c Cures) WithOutcome(s state.State, now time.Time) Cures {
+func (c RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
 	switch {
 	case len(c) == 0 || c[0].Outcome != "":
 		return c
 	case s.Replicates():
 		return c.ended(Healed, "", now)
-	case c[0].Method == string(state.RungFollow) && now.Sub(c[0].Started.Time) < RepointRetryDelay: // it was seen while its source was changed
+	case c[0].Method == string(state.RemedyRepoint) && now.Sub(c[0].Started.Time) < RepointRetryDelay: // it was seen while its source was changed
 		return c
-	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Turn.Rung) == c[0].Method:
+	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Escalation.Remedy) == c[0].Method:
 		return c
 	}
-	return c.ended(Failed, state.Short(s.Say().Detail), now)
+	return c.ended(Failed, state.OneLine(s.Describe().Detail), now)
 }
 
-// Curer carries out cures that need no copy: package healing/topology/replication.
-type Curer interface {
-	// Cure tries the rung whose turn it is in a state of this node, which replicates from the node
-	// source. ErrNotYet: its cause is still there, so that nothing was tried.
-	Cure(ctx context.Context, s state.State, source string) error
-	// Follow has this node follow the primary, where nothing stands in the way of that.
-	Follow(ctx context.Context, primary string) error
+// Remediator carries out cures that need no copy: package healing/topology/replication.
+type Remediator interface {
+	// ApplyRemedy tries the rung whose turn it is in a state of this node, which replicates from the node
+	// source. ErrCausePersists: its cause is still there, so that nothing was tried.
+	ApplyRemedy(ctx context.Context, s state.State, source string) error
+	// ReplicateFrom has this node follow the primary, where nothing stands in the way of that.
+	ReplicateFrom(ctx context.Context, primary string) error
 }
 
-// ErrNotYet means that the cause of a fault is still there.
-var ErrNotYet = errors.New("the cause of the fault persists")
+// ErrCausePersists means that the cause of a fault is still there.
+var ErrCausePersists = errors.New("the cause of the fault persists")

@@ -18,19 +18,19 @@ const (
 	aloneMax    = 3 * time.Second
 )
 
-// CutOff is what a node knows of the others while it is out of touch with its group.
-type CutOff struct {
-	Since     state.Stamp
-	Leader    bool     // raft still knows a leader
-	Reached   []string // the others that gossip reaches
-	Unreached []string
-	Refused   string // why the others do not answer, where they say it, or why it cannot follow them
+// Isolation is what a node knows of the others while it is out of touch with its group.
+type Isolation struct {
+	Since       state.Stamp
+	LeaderKnown bool     // raft still knows a leader
+	Reachable   []string // the others that gossip reaches
+	Unreachable []string
+	Refused     string // why the others do not answer, where they say it, or why it cannot follow them
 }
 
-// CutOffOf says since when no leader answers this node, or none of the others does;
+// IsolationOf says since when no leader answers this node, or none of the others does;
 // nil while it is in touch, and in a new cluster that never had a leader.
-func CutOffOf(v state.View, l LeaseState, now time.Time) *CutOff {
-	c := &CutOff{Leader: l.Quorum, Refused: cmp.Or(l.Refused, l.Unfit)}
+func IsolationOf(v state.View, l LeaseState, now time.Time) *Isolation {
+	c := &Isolation{LeaderKnown: l.Quorum, Refused: cmp.Or(l.Refused, l.InvalidReason)}
 	var gone state.Stamp // when the last of the others went
 	others := slices.Concat(slices.Collect(maps.Keys(v.Nodes)), l.Voters)
 	slices.Sort(others)
@@ -39,20 +39,20 @@ func CutOffOf(v state.View, l LeaseState, now time.Time) *CutOff {
 		switch {
 		case name == v.Self:
 		case n.Alive:
-			c.Reached = append(c.Reached, name)
+			c.Reachable = append(c.Reachable, name)
 		default:
-			c.Unreached = append(c.Unreached, name)
-			if n.Gone.After(gone.Time) {
-				gone = n.Gone
+			c.Unreachable = append(c.Unreachable, name)
+			if n.GoneSince.After(gone.Time) {
+				gone = n.GoneSince
 			}
 		}
 	}
 	patience := electionMax
-	switch alone := len(c.Reached) == 0 && len(c.Unreached) > 0; {
+	switch alone := len(c.Reachable) == 0 && len(c.Unreachable) > 0; {
 	case alone:
-		patience, c.Since = aloneMax, earlier(l.Heard, gone)
+		patience, c.Since = aloneMax, earlier(l.LeaderLastSeen, gone)
 	case !l.Quorum:
-		c.Since = l.Heard
+		c.Since = l.LeaderLastSeen
 	}
 	if c.Since.IsZero() || now.Sub(c.Since.Time) < patience {
 		return nil
@@ -68,20 +68,20 @@ func earlier(a, b state.Stamp) state.Stamp {
 	return a
 }
 
-func (c *CutOff) String() string {
+func (c *Isolation) String() string {
 	who := "no Raft leader is reachable"
-	if c.Leader {
+	if c.LeaderKnown {
 		who = "no other sidecar is reachable"
 	}
 	if c.Refused != "" {
 		return "isolated since " + c.Since.String() + ": " + c.Refused
 	}
 	var ways []string
-	if len(c.Reached) > 0 {
-		ways = append(ways, "reachable: "+strings.Join(c.Reached, ", "))
+	if len(c.Reachable) > 0 {
+		ways = append(ways, "reachable: "+strings.Join(c.Reachable, ", "))
 	}
-	if len(c.Unreached) > 0 {
-		ways = append(ways, "unreachable: "+strings.Join(c.Unreached, ", "))
+	if len(c.Unreachable) > 0 {
+		ways = append(ways, "unreachable: "+strings.Join(c.Unreachable, ", "))
 	}
 	return "isolated since " + c.Since.String() + ": " + who + "; rebuilds are blocked; " + strings.Join(ways, ", ")
 }

@@ -7,24 +7,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Proven are the series of servers, such as MySQL 8.0, on which a copy was rehearsed on
+// VerifiedSeries are the series of servers, such as MySQL 8.0, on which a copy was rehearsed on
 // this node, each with the id of the drill or rebuild.
-type Proven map[string]string
+type VerifiedSeries map[string]string
 
-// Lacks says that no copy was ever rehearsed here on the server's series, where the tests
+// UnverifiedReason says that no copy was ever rehearsed here on the server's series, where the tests
 // of this release do not run on that; empty where neither is so. Waits: nobody's data are
 // touched by themselves before that.
-func (p Proven) Lacks(o *state.Observation) (what string, waits bool) {
+func (p VerifiedSeries) UnverifiedReason(o *state.Observation) (what string, waits bool) {
 	name := series.Name(o.Flavor, o.VersionNumber)
-	known, takenFor := series.Of(o.Flavor, o.VersionNumber)
-	if o.Flavor == "" || p[name] != "" || known == series.Run {
+	known, takenFor := series.SupportOf(o.Flavor, o.VersionNumber)
+	if o.Flavor == "" || p[name] != "" || known == series.Tested {
 		return "", false
 	}
 	if takenFor != 0 {
 		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", o.Version, series.Number(takenFor)), false
 	}
-	return "rebuilds are untested on " + name, known == series.New
+	return "rebuilds are untested on " + name, known == series.Unverified
 }
 
-// ProvesHow ends that.
-const ProvesHow = "`resilver drill --follow`"
+// DrillHint ends that.
+const DrillHint = "`resilver drill --follow`"

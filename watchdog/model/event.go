@@ -24,6 +24,6 @@ type Event struct {
 	Node string      `json:"node,omitempty" tell:"always"` // empty: the whole cluster
 	Kind EventKind   `json:"kind"`
 	Text string      `json:"text"`                         // for people, in one line
-	Cure string      `json:"cure,omitempty" tell:"always"` // what ends it, commands between backquotes
+	Hint string      `json:"cure,omitempty" tell:"always"` // what ends it, commands between backquotes
 	ID   string      `json:"id,omitempty" tell:"always"`   // of the rebuild that it is about
 }

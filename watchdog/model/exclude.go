@@ -26,6 +26,6 @@ func matches(pattern, name string) bool {
 }
 
 // Exclusion says of a table that a pattern of verify.exclude has it left out.
-func (t TableName) Exclusion(pattern string) LeftOut {
-	return LeftOut{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
+func (t TableName) Exclusion(pattern string) SkippedTable {
+	return SkippedTable{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
 }

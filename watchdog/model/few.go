@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Few names a few of many things, in order and each once.
-func Few(names []string) string {
+// AbbreviateList names a few of many things, in order and each once.
+func AbbreviateList(names []string) string {
 	const most = 5
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if more := len(names) - most; more > 0 {

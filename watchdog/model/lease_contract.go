@@ -11,13 +11,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Phase of a lease. A critical lease does not expire.
-type Phase string
+// LeasePhase of a lease. A critical lease does not expire.
+type LeasePhase string
 
 // The phases.
 const (
-	PhaseCopying  Phase = "copying"
-	PhaseCritical Phase = "critical"
+	PhaseCopying  LeasePhase = "copying"
+	PhaseCritical LeasePhase = "critical"
 )
 
 // Errors of the lease to branch on.
@@ -30,15 +30,15 @@ var (
 	ErrTokenAhead = errors.New("the lease token has not reached this node yet")
 	// ErrTokenStale means that the token is not the one of the lease in force.
 	ErrTokenStale = errors.New("the token does not belong to the current rebuild lease")
-	// ErrChanged means that what a command was to follow on is not on record, and nothing was done.
-	ErrChanged = errors.New("the cluster state has just changed: try again in a moment")
+	// ErrStateChanged means that what a command was to follow on is not on record, and nothing was done.
+	ErrStateChanged = errors.New("the cluster state has just changed: try again in a moment")
 	// ErrNoDonor means that a node gives no such copy, and will not until somebody
 	// changes something there.
 	ErrNoDonor = errors.New("the node cannot be the donor for this clone")
 	// ErrRemoved means that an operator has taken the node out of the cluster.
 	ErrRemoved = errors.New("was removed from the cluster")
-	// ErrNoMember means that a node has not joined the cluster.
-	ErrNoMember = errors.New("is not a member of the cluster")
+	// ErrNotMember means that a node has not joined the cluster.
+	ErrNotMember = errors.New("is not a member of the cluster")
 )
 
 // Refusal is the leader's definite no, with the guard it belongs to:
@@ -60,27 +60,27 @@ type Budget struct {
 	Cooldown       time.Duration `json:"cooldown"` // after a rebuild of this node; doubles with each failure
 }
 
-// Request asks for the lease. Repeating it with the same ID returns the same grant.
-type Request struct {
-	ID       string      `json:"id"` // the rebuild's id
-	Donor    string      `json:"donor"`
-	Method   string      `json:"method"`
-	Trigger  string      `json:"trigger"`
-	By       string      `json:"by"`
-	Cause    state.Cause `json:"cause"`
-	Budget   Budget      `json:"budget"`
-	Joins    bool        `json:"joins,omitempty"`    // see Record
-	Override []string    `json:"override,omitempty"` // by the operator: budget-node, budget-cluster, cooldown, breaker
+// LeaseRequest asks for the lease. Repeating it with the same ID returns the same grant.
+type LeaseRequest struct {
+	ID           string      `json:"id"` // the rebuild's id
+	Donor        string      `json:"donor"`
+	Method       string      `json:"method"`
+	Trigger      string      `json:"trigger"`
+	By           string      `json:"by"`
+	Cause        state.Cause `json:"cause"`
+	Budget       Budget      `json:"budget"`
+	Provisioning bool        `json:"joins,omitempty"`    // see Record
+	Override     []string    `json:"override,omitempty"` // by the operator: budget-node, budget-cluster, cooldown, breaker
 }
 
-// Holding is the lease as raft holds it.
-type Holding struct {
+// LeaseInfo is the lease as raft holds it.
+type LeaseInfo struct {
 	Token   uint64        `json:"token"`
 	Holder  string        `json:"holder" tell:"all"`
 	Donor   string        `json:"donor" tell:"always,all"`
 	ID      string        `json:"id" tell:"all"`
 	Trigger string        `json:"trigger" tell:"always,all"`
-	Phase   Phase         `json:"phase" tell:"all"`
+	Phase   LeasePhase    `json:"phase" tell:"all"`
 	Renewed uint64        `json:"renewed" tell:"-"` // number of the last acquire, renew or phase change
 	TTL     time.Duration `json:"ttl" tell:"-"`
 	Since   state.Stamp   `json:"since"`
@@ -98,8 +98,8 @@ type Pause struct {
 // apart: most operators are root.
 func (p *Pause) Same(o Pause) bool { return p.Node == o.Node && p.By == o.By && p.Reason == o.Reason }
 
-// Cure is what ends the pause.
-func (p Pause) Cure() string {
+// Hint is what ends the pause.
+func (p Pause) Hint() string {
 	cure := "run `resilver resume` on any node"
 	if p.Node != "" {
 		cure = "run `resilver resume --node " + quote.Shell(p.Node) + "` on any node"
@@ -117,8 +117,8 @@ type Breaker struct {
 	Since  state.Stamp `json:"since"`
 }
 
-// Cure is what closes the breaker; empty where it is closed.
-func (b Breaker) Cure() string {
+// Hint is what closes the breaker; empty where it is closed.
+func (b Breaker) Hint() string {
 	if !b.Open {
 		return ""
 	}
@@ -132,43 +132,43 @@ const MaxSkew = time.Minute
 // for deciding whether to ask. Authority comes from the answer alone. Pauses and
 // attempts are by this node's clock, however wrong that or the leader's is.
 type LeaseState struct {
-	ClusterID string
-	Quorum    bool   // a leader is known
-	Leader    string // node name, empty: none known
-	IsLeader  bool
-	Refused   string      // why the others let this node in no more; empty: they do
-	Unfit     string      // why this node's copy is not what the others have agreed on; empty: it is
-	Heard     state.Stamp // when a leader was last heard of, by this node's clock; absent: never
-	Lease     *Holding
-	// Lapsed is when Lease must have expired, by this node's own count, where no
+	ClusterID      string
+	Quorum         bool   // a leader is known
+	Leader         string // node name, empty: none known
+	IsLeader       bool
+	Refused        string      // why the others let this node in no more; empty: they do
+	InvalidReason  string      // why this node's copy is not what the others have agreed on; empty: it is
+	LeaderLastSeen state.Stamp // when a leader was last heard of, by this node's clock; absent: never
+	Lease          *LeaseInfo
+	// ExpiredAt is when Lease must have expired, by this node's own count, where no
 	// leader is known that could say so; else absent.
-	Lapsed   state.Stamp
-	Pauses   []Pause // the one that ends last first
-	Breaker  Breaker
-	History  []Record  // newest first, bounded
-	Attempts Attempts  // what counts of it, and of what was before
-	Accepted *Accepted // the last decision after a Loss, nil for none
+	ExpiredAt state.Stamp
+	Pauses    []Pause // the one that ends last first
+	Breaker   Breaker
+	History   []Record    // newest first, bounded
+	Attempts  Attempts    // what counts of it, and of what was before
+	Accepted  *Acceptance // the last decision after a Loss, nil for none
 	// Primary is the server that the group holds for the primary, nil before it has one;
-	// Former are the ids of all servers that were that before.
-	Primary *state.PrimaryRecord
-	Former  []string
+	// FormerPrimaries are the ids of all servers that were that before.
+	Primary         *state.PrimaryRecord
+	FormerPrimaries []string
 	// Failovers are the last ones that were made, the newest first.
-	Failovers []state.Switch
-	// Awaited are the members that keep the group from going by the rules of this release;
-	// KeptOut those that have gone back to an earlier one since it does.
-	Awaited   []string
-	KeptOut   []string
-	LastToken uint64
-	Clock     time.Time // the group's time, as of its last command
-	Voters    []string
-	Members   []string // the voters among them
-	Applied   uint64
+	Failovers []state.RoleChange
+	// AwaitingUpgrade are the members that keep the group from going by the rules of this release;
+	// Downgraded those that have gone back to an earlier one since it does.
+	AwaitingUpgrade []string
+	Downgraded      []string
+	LastToken       uint64
+	Clock           time.Time // the group's time, as of its last command
+	Voters          []string
+	Members         []string // the voters among them
+	Applied         uint64
 }
 
-// InForce is the lease as far as it can be known here: nil where there is none, or
+// ActiveLease is the lease as far as it can be known here: nil where there is none, or
 // where it must have expired.
-func (s LeaseState) InForce() *Holding {
-	if !s.Lapsed.IsZero() {
+func (s LeaseState) ActiveLease() *LeaseInfo {
+	if !s.ExpiredAt.IsZero() {
 		return nil
 	}
 	return s.Lease
@@ -193,10 +193,10 @@ type Leases interface {
 	State() LeaseState
 	// Acquire returns a *Refusal for a definite no, ErrNoQuorum where nothing
 	// is known.
-	Acquire(ctx context.Context, req Request) (Lease, error)
-	// Conclude releases a lease that this node took before its sidecar was restarted, by
+	Acquire(ctx context.Context, req LeaseRequest) (Lease, error)
+	// ReleaseByToken releases a lease that this node took before its sidecar was restarted, by
 	// the token in its journal. One that has ended since is told what became of its rebuild.
-	Conclude(ctx context.Context, token uint64, rec Record) error
+	ReleaseByToken(ctx context.Context, token uint64, rec Record) error
 	// Check answers a donor: is this token the lease in force, held by holder
 	// for this node as its donor? ErrTokenAhead, ErrTokenStale or nil.
 	Check(clusterID string, token uint64, holder string) error
@@ -209,24 +209,24 @@ type Leases interface {
 	Ack(ctx context.Context, by string) error
 	// Accept says that the node's data count, after a Loss.
 	Accept(ctx context.Context, node, by string) error
-	// Appoint has the group hold a server for the primary, and not those of the ids beside it,
-	// which accept writes, too, if was is its record still; else ErrChanged.
-	Appoint(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error
-	// Confirm returns nil once this node's copy holds all that the group had agreed on
+	// SetPrimary has the group hold a server for the primary, and not those of the ids beside it,
+	// which accept writes, too, if was is its record still; else ErrStateChanged.
+	SetPrimary(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error
+	// ReadBarrier returns nil once this node's copy holds all that the group had agreed on
 	// when it was asked.
-	Confirm(ctx context.Context) error
+	ReadBarrier(ctx context.Context) error
 }
 
 // Group is what of it says what a node is.
-func (l LeaseState) Group(node string) state.Group {
-	own := func(r Record) bool { return r.Node == node && r.Rebuilds() }
-	g := state.Group{Quorum: l.Quorum, Primary: l.Primary, Former: l.Former}
-	g.CameHome = slices.ContainsFunc(l.History, func(r Record) bool {
+func (l LeaseState) Group(node string) state.ClusterRecord {
+	own := func(r Record) bool { return r.Node == node && r.ReplacesData() }
+	g := state.ClusterRecord{Quorum: l.Quorum, Primary: l.Primary, FormerPrimaries: l.FormerPrimaries}
+	g.Rejoined = slices.ContainsFunc(l.History, func(r Record) bool {
 		return own(r) && r.Outcome == Healed && r.Cause.State().WasPrimary()
 	})
 	if i := slices.IndexFunc(l.History, own); i >= 0 {
 		last := l.History[i]
-		g.HalfRewound = last.Method == MethodRewind && last.Outcome != Healed && last.Outcome != ""
+		g.RewindUnfinished = last.Method == MethodRewind && last.Outcome != Healed && last.Outcome != ""
 	}
 	return g
 }

@@ -13,25 +13,25 @@ type PeerState struct {
 	Observation state.Observation `json:"observation"`
 	Diagnosis   state.Diagnosis   `json:"diagnosis"`
 	Contents    Contents          `json:"contents"`
-	Cures       Cures             `json:"cures,omitempty"`
-	Dataless    Dataless          `json:"dataless,omitzero"`
+	Remedies    RemedyHistory     `json:"cures,omitempty"`
+	Dataless    DatalessGTIDs     `json:"dataless,omitzero"`
 }
 
 // State is that of the node with that name, for one who takes that node for the primary.
 func (p *PeerState) State(name, primary string) state.State {
-	return state.Asked(p.Report, p.Diagnosis, &p.Observation, name, primary)
+	return state.FromPeer(p.Report, p.Diagnosis, &p.Observation, name, primary)
 }
 
 // Contents is what a server holds that bears on how it can be copied.
 type Contents struct {
-	Bytes     int64    `json:"bytes"`     // data and indexes; 0: unknown
-	Encrypted []string `json:"encrypted"` // encrypted tablespaces
-	Scattered []string `json:"scattered"` // tablespaces and tables at paths of their own
-	Engines   []string `json:"engines"`   // user tables of other engines than InnoDB, as schema.table (engine)
-	Lacks     []string `json:"lacks"`     // what it lacks to be cloned, one line each
-	Err       string   `json:"err"`       // why it is not known
-	// Memory are the user tables of engine MEMORY; nil: its sidecar is of an older release.
-	Memory []TableName `json:"memory"`
+	Bytes               int64    `json:"bytes"`     // data and indexes; 0: unknown
+	Encrypted           []string `json:"encrypted"` // encrypted tablespaces
+	ExternalTablespaces []string `json:"scattered"` // tablespaces and tables at paths of their own
+	Engines             []string `json:"engines"`   // user tables of other engines than InnoDB, as schema.table (engine)
+	MissingForClone     []string `json:"lacks"`     // what it lacks to be cloned, one line each
+	Err                 string   `json:"err"`       // why it is not known
+	// MemoryTables are the user tables of engine MEMORY; nil: its sidecar is of an older release.
+	MemoryTables []TableName `json:"memory"`
 }
 
 // Cluster is the gossip around this node.
@@ -47,12 +47,12 @@ type Peers interface {
 	// Objects asks the named node for the names of all that was made by SQL on its
 	// server.
 	Objects(ctx context.Context, node string) ([]string, error)
-	// Structure asks the named node how all of that is defined; ErrOlder where its
+	// Structure asks the named node how all of that is defined; ErrOlderRelease where its
 	// sidecar cannot say.
-	Structure(ctx context.Context, node string) (Structure, error)
+	Structure(ctx context.Context, node string) (SchemaSnapshot, error)
 	// GTIDSubtract asks the named node's server for a minus b.
 	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
-	// GTIDBeyond asks the named node's server what of set, held by the server
+	// ErrantGTIDs asks the named node's server what of set, held by the server
 	// with that id, is not in what primary has.
-	GTIDBeyond(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
+	ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // RevokeReadOnlyBypass returns the statements after which read_only applies to new sessions of the
-// grantees in Duties.Grantees.
+// grantees in PrimarySettings.Grantees.
 func RevokeReadOnlyBypass(grantees []string) string {
 	var statements []string
 	for _, grantee := range slices.Compact(slices.Sorted(slices.Values(grantees))) {

@@ -30,8 +30,8 @@ func NewID(now time.Time) string {
 	return now.UTC().Format("20060102-150405") + "-" + rand.Text()[:6]
 }
 
-// WayOn says where more is told of a rebuild that came to nothing.
-func (r *Record) WayOn() string {
+// NextAction says where more is told of a rebuild that came to nothing.
+func (r *Record) NextAction() string {
 	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
 }
 
@@ -57,26 +57,26 @@ type Archive struct {
 // components, foreign servers. A copy brings the donor's.
 type Extensions struct {
 	Kept []string `json:"kept"` // as it was before the copy
-	// Foreign is what the donor's stands in place of, and why; empty for nothing.
-	Foreign string `json:"foreign"`
+	// Replaced is what the donor's stands in place of, and why; empty for nothing.
+	Replaced string `json:"foreign"`
 }
 
-// OnlyHere are rows that the primary did not have, and that a copy has taken the place of.
-type OnlyHere struct {
+// ExtraRows are rows that the primary did not have, and that a copy has taken the place of.
+type ExtraRows struct {
 	Rows   int      `json:"rows"`
 	Tables []string `json:"tables"`          // the first of them
 	File   string   `json:"file" tell:"all"` // gives them to the primary, where it is run there; nothing prunes it
-	// Unread is why some stand in the old datadir alone; empty: none do.
-	Unread string `json:"unread" tell:"history"`
+	// UnsavedReason is why some stand in the old datadir alone; empty: none do.
+	UnsavedReason string `json:"unread" tell:"history"`
 }
 
-func (o *OnlyHere) String() string {
+func (o *ExtraRows) String() string {
 	var parts []string
 	if o.Rows > 0 {
-		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, saved in %s", Rows(o.Rows), Few(o.Tables), o.File))
+		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, saved in %s", FormatRowCount(o.Rows), AbbreviateList(o.Tables), o.File))
 	}
-	if o.Unread != "" {
-		parts = append(parts, "some rows may exist only in the old datadir: "+o.Unread)
+	if o.UnsavedReason != "" {
+		parts = append(parts, "some rows may exist only in the old datadir: "+o.UnsavedReason)
 	}
 	return strings.Join(parts, "; ")
 }
@@ -100,45 +100,45 @@ type Record struct {
 	OutageSeconds *float64    `json:"outage_seconds"` // for which its clients were shut out
 	Steps         []StepTime  `json:"steps" tell:"always,all"`
 	Guards        []Guard     `json:"guards" tell:"always,all"`
-	// Joins says that an empty server was made a replica, which is no attempt at healing.
-	Joins bool `json:"joins,omitempty"`
+	// Provisioning says that an empty server was made a replica, which is no attempt at healing.
+	Provisioning bool `json:"joins,omitempty"`
 	// Expired says that its lease has, and its holder has not told since how it went.
 	Expired bool `json:"expired,omitempty" tell:"-"`
 	// Backup is the directory that a backup was left in.
 	Backup string `json:"backup,omitempty" tell:"always,all"`
 	// Archive is what existed only on the node, nil where nothing did.
 	Archive *Archive `json:"archive,omitempty" tell:"always,all"`
-	// OnlyHere are the rows that comparisons had found on this replica alone, nil for none.
-	OnlyHere *OnlyHere `json:"only_here,omitempty" tell:"always,all"`
-	// Compared is what of the copy was held against the primary, nil where
+	// ExtraRows are the rows that comparisons had found on this replica alone, nil for none.
+	ExtraRows *ExtraRows `json:"only_here,omitempty" tell:"always,all"`
+	// Checksum is what of the copy was held against the primary, nil where
 	// nothing was.
-	Compared *Compared `json:"compared,omitempty" tell:"always,all"`
-	// Held is what of the copy's structure was held against the primary's, nil
+	Checksum *ChecksumSummary `json:"compared,omitempty" tell:"always,all"`
+	// SchemaCheck is what of the copy's structure was held against the primary's, nil
 	// where it did not come to that.
-	Held *Held `json:"held,omitempty" tell:"always,all"`
+	SchemaCheck *SchemaCheck `json:"held,omitempty" tell:"always,all"`
 	// Repaired is what was repaired instead of a copy, or before one; nil where nothing
 	// was tried.
-	Repaired *Repaired `json:"repaired,omitempty" tell:"always,all"`
-	// Lost names what statements had set on the old server, and the new one does
+	Repaired *RepairSummary `json:"repaired,omitempty" tell:"always,all"`
+	// LostSettings names what statements had set on the old server, and the new one does
 	// not have: no file keeps it. Where that could not be read it is "not known".
-	Lost []string `json:"lost,omitempty" tell:"always"`
+	LostSettings []string `json:"lost,omitempty" tell:"always"`
 	// Extensions is what the node has kept of its schema mysql, nil where it had nothing
 	// of its own there.
 	Extensions *Extensions `json:"own,omitempty" tell:"always"`
 	// Failover is what became of the primary whose place the node took, nil in all other records.
-	Failover *FailedOver `json:"failover,omitempty" tell:"always,all"`
+	Failover *FailoverSummary `json:"failover,omitempty" tell:"always,all"`
 	// DonorFault is why the copy came to nothing by its donor, which is left
 	// alone for a while.
 	DonorFault string `json:"donor_fault,omitempty" tell:"always,history"`
-	// DonorPasses says that this passes by itself, such as a restart: the while is a
+	// DonorFaultTransient says that this passes by itself, such as a restart: the while is a
 	// short one.
-	DonorPasses bool `json:"donor_passes,omitempty" tell:"-"`
-	// Untouched says that this was no attempt: given up before stage, for its donor's
+	DonorFaultTransient bool `json:"donor_passes,omitempty" tell:"-"`
+	// NotAttempted says that this was no attempt: given up before stage, for its donor's
 	// fault, for the network, or because its sidecar was told to end. Its charge on the
 	// budgets is given back. Of a sidecar that died it is never said.
-	Untouched bool `json:"untouched"`
-	// CopyWaits says that its copy is finished, and lies on its node until it can be put in place.
+	NotAttempted bool `json:"untouched"`
+	// CopyPending says that its copy is finished, and lies on its node until it can be put in place.
 	// The same rebuild goes on then, on the charge that it has. It is Cancelled and Untouched
 	// meanwhile, by which a leader of an earlier release lets it go on, too.
-	CopyWaits bool `json:"copy_waits"`
+	CopyPending bool `json:"copy_waits"`
 }

@@ -9,23 +9,23 @@ import (
 	"resilver/watchdog/state"
 )
 
-// LogNeed is one look at what a replica that is not well needs of the primary's
+// BinlogNeed is one look at what a replica that is not well needs of the primary's
 // binary logs.
-type LogNeed struct {
-	At    time.Time
-	Until time.Time     // when the log that it must go on in is purged; zero: nothing threatens it
-	Kept  time.Duration // how long the primary keeps a log
-	Lag   state.Lag     // unknown: it stands still
+type BinlogNeed struct {
+	At        time.Time
+	PurgeAt   time.Time     // when the log that it must go on in is purged; zero: nothing threatens it
+	Retention time.Duration // how long the primary keeps a log
+	Lag       state.Lag     // unknown: it stands still
 }
 
-// LostAt is when a replica will no longer find what it lacks in the primary's logs,
+// PurgeDeadline is when a replica will no longer find what it lacks in the primary's logs,
 // judged by the last look at it and an earlier one; zero while that need not be
 // told: there is more than a day left, or half of what the primary keeps. One that
 // stands still loses a second each second, one that is slow as much as its lag grows.
-func LostAt(first, last LogNeed) time.Time {
-	left := last.Until.Sub(last.At)
-	if last.Until.IsZero() || left <= 0 {
-		return last.Until
+func PurgeDeadline(first, last BinlogNeed) time.Time {
+	left := last.PurgeAt.Sub(last.At)
+	if last.PurgeAt.IsZero() || left <= 0 {
+		return last.PurgeAt
 	}
 	loses := 1.0
 	if last.Lag.Known {
@@ -35,7 +35,7 @@ func LostAt(first, last LogNeed) time.Time {
 		}
 		loses = min(1, float64(last.Lag.Behind-first.Lag.Behind)/float64(passed))
 	}
-	if told := min(24*time.Hour, last.Kept/2); float64(left) >= float64(told)*loses {
+	if told := min(24*time.Hour, last.Retention/2); float64(left) >= float64(told)*loses {
 		return time.Time{}
 	}
 	return last.At.Add(time.Duration(float64(left) / loses))
@@ -44,8 +44,8 @@ func LostAt(first, last LogNeed) time.Time {
 // mostPurges is how many nodes a report names: it must fit into a packet.
 const mostPurges = 6
 
-// Soonest are those of at that come first, as a report tells them; nil for none.
-func Soonest(at map[string]time.Time) map[string]state.Stamp {
+// EarliestPurges are those of at that come first, as a report tells them; nil for none.
+func EarliestPurges(at map[string]time.Time) map[string]state.Stamp {
 	var out map[string]state.Stamp
 	nodes := slices.SortedFunc(maps.Keys(at), func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), cmp.Compare(a, b)) })
 	for _, node := range nodes[:min(len(nodes), mostPurges)] {

@@ -13,11 +13,11 @@ func TestSoonestPurges(t *testing.T) {
 	for i := range 20 {
 		all[fmt.Sprintf("db%d", i)] = now.Add(time.Duration(20-i) * time.Hour)
 	}
-	got := Soonest(all)
+	got := EarliestPurges(all)
 	if len(got) != mostPurges || got["db19"].IsZero() || !got["db1"].IsZero() {
 		t.Errorf("%v", got)
 	}
-	if got := Soonest(nil); got != nil {
+	if got := EarliestPurges(nil); got != nil {
 		t.Errorf("of none: %v", got)
 	}
 }

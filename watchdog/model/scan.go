@@ -15,20 +15,20 @@ func (r *Record) Result() Result {
 	return r.Outcome
 }
 
-// Rebuilds says that the record is of a rebuild or a rollback: what becomes of a node's data
+// ReplacesData says that the record is of a rebuild or a rollback: what becomes of a node's data
 // then is not told by a drill, nor by rows that were repaired.
-func (r *Record) Rebuilds() bool {
-	return !r.Drill() && r.Trigger != state.TriggerScan && r.Failover == nil
+func (r *Record) ReplacesData() bool {
+	return !r.IsDrill() && r.Trigger != state.TriggerScan && r.Failover == nil
 }
 
-// Scan is how far all rows of a replica were compared with the primary's.
-type Scan struct {
-	// Off is why no rows are compared here at all; empty: they are.
-	Off string `json:"off"`
-	// Proven is when the comparison began by which each table was found equal, the earliest
+// ScanStatus is how far all rows of a replica were compared with the primary's.
+type ScanStatus struct {
+	// DisabledReason is why no rows are compared here at all; empty: they are.
+	DisabledReason string `json:"off"`
+	// VerifiedAt is when the comparison began by which each table was found equal, the earliest
 	// of them: Oldest. Absent: some table was not compared yet.
-	Proven state.Stamp `json:"proven"`
-	Oldest string      `json:"oldest"`
+	VerifiedAt state.Stamp `json:"proven"`
+	Oldest     string      `json:"oldest"`
 	// Overdue says that Oldest was not compared for longer than scan.every.
 	Overdue bool `json:"overdue"`
 	// Tables can be compared, Todo of them are to be, now; Bytes are what those hold, about,
@@ -37,54 +37,54 @@ type Scan struct {
 	Todo   int   `json:"todo"`
 	Bytes  int64 `json:"bytes"`
 	Done   int64 `json:"done"`
-	// Table is the one that is being compared, and Waits why it does not go on now.
-	Table string `json:"table"`
-	Waits string `json:"waits"`
-	// Asked are those that an operator waits for.
-	Asked int `json:"asked"`
-	// LeftOut are tables that are not compared: they cannot be, or verify.exclude names them.
-	LeftOut []LeftOut     `json:"left_out"`
-	Differ  []TableDiffer `json:"differ"`
+	// Table is the one that is being compared, and WaitReason why it does not go on now.
+	Table      string `json:"table"`
+	WaitReason string `json:"waits"`
+	// Requested are those that an operator waits for.
+	Requested int `json:"asked"`
+	// Skipped are tables that are not compared: they cannot be, or verify.exclude names them.
+	Skipped []SkippedTable `json:"left_out"`
+	Diffs   []TableDiff    `json:"differ"`
 	// Failed are tables that could be compared, and were not the last time.
-	Failed []LeftOut `json:"failed"`
+	Failed []SkippedTable `json:"failed"`
 	// Repaired are tables whose rows were repaired a moment ago, with how they differed.
-	Repaired []TableDiffer `json:"repaired"`
+	Repaired []TableDiff `json:"repaired"`
 }
 
-// TableDiffer is a table whose rows are not the primary's.
-type TableDiffer struct {
+// TableDiff is a table whose rows are not the primary's.
+type TableDiff struct {
 	TableName
-	RowsDiffer
+	RowDiff
 	Since state.Stamp `json:"since"`
-	// Also are other replicas that differ from the primary in the same rows.
-	Also []string `json:"also"`
-	Why  string   `json:"why"`  // they are not repaired by themselves; empty: they are about to be
-	Cure string   `json:"cure"` // what ends that
-	File string   `json:"file"` // has the rows of both
+	// AlsoOn are other replicas that differ from the primary in the same rows.
+	AlsoOn []string `json:"also"`
+	Reason string   `json:"why"`  // they are not repaired by themselves; empty: they are about to be
+	Hint   string   `json:"cure"` // what ends that
+	File   string   `json:"file"` // has the rows of both
 }
 
-// RowsDiffer is how rows of a replica differ from the primary's.
-type RowsDiffer struct {
-	Missing int   `json:"missing"` // here
-	Other   int   `json:"other"`   // with other values here
-	Surplus int   `json:"surplus"` // that only the replica has
-	More    bool  `json:"more"`    // than were counted
-	Unread  int   `json:"-"`       // of these, which stand in no file
-	Keys    []Key `json:"-"`       // of the first two,
-	Rows    []Row `json:"-"`       // and these as the primary has them
+// RowDiff is how rows of a replica differ from the primary's.
+type RowDiff struct {
+	Missing   int   `json:"missing"` // here
+	Changed   int   `json:"other"`   // with other values here
+	Extra     int   `json:"surplus"` // that only the replica has
+	Truncated bool  `json:"more"`    // than were counted
+	Unsaved   int   `json:"-"`       // of these, which stand in no file
+	Keys      []Key `json:"-"`       // of the first two,
+	Rows      []Row `json:"-"`       // and these as the primary has them
 }
 
-func (r RowsDiffer) String() string {
+func (r RowDiff) String() string {
 	var parts []string
 	for _, p := range []struct {
 		n    int
 		what string
-	}{{r.Missing, "missing"}, {r.Other, "with different values"}, {r.Surplus, "extra"}} {
+	}{{r.Missing, "missing"}, {r.Changed, "with different values"}, {r.Extra, "extra"}} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.what))
 		}
 	}
-	if r.More {
+	if r.Truncated {
 		parts = append(parts, "more not counted")
 	}
 	if len(parts) == 0 {
@@ -93,17 +93,17 @@ func (r RowsDiffer) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// And adds two counts up, without the rows and their keys.
-func (r RowsDiffer) And(o RowsDiffer) RowsDiffer {
-	return RowsDiffer{Missing: r.Missing + o.Missing, Other: r.Other + o.Other, Surplus: r.Surplus + o.Surplus, Unread: r.Unread + o.Unread, More: r.More || o.More}
+// Add adds two counts up, without the rows and their keys.
+func (r RowDiff) Add(o RowDiff) RowDiff {
+	return RowDiff{Missing: r.Missing + o.Missing, Changed: r.Changed + o.Changed, Extra: r.Extra + o.Extra, Unsaved: r.Unsaved + o.Unsaved, Truncated: r.Truncated || o.Truncated}
 }
 
 // Any says that rows differ.
-func (r RowsDiffer) Any() bool { return r.count() > 0 || r.More }
+func (r RowDiff) Any() bool { return r.count() > 0 || r.Truncated }
 
-// Over says that these are more rows than most.
-func (r RowsDiffer) Over(most int) bool { return r.count() > most || r.More }
+// Exceeds says that these are more rows than most.
+func (r RowDiff) Exceeds(most int) bool { return r.count() > most || r.Truncated }
 
-func (r RowsDiffer) count() int { return r.Missing + r.Other + r.Surplus }
+func (r RowDiff) count() int { return r.Missing + r.Changed + r.Extra }
 
-func (t *TableDiffer) String() string { return t.TableName.String() + ": " + t.RowsDiffer.String() }
+func (t *TableDiff) String() string { return t.TableName.String() + ": " + t.RowDiff.String() }

@@ -27,10 +27,10 @@ type Settings struct {
 	File    string    `json:"file"`
 	Keys    []Setting `json:"keys"`
 	Version uint64    `json:"version"` // of what was set for all nodes
-	// Waits is why a node that was told to heal does not yet; empty: it does, or was not.
-	Waits string `json:"waits,omitempty"`
-	// Examining says that its first examination has not ended yet.
-	Examining bool `json:"examining,omitempty"`
+	// ObserveReason is why a node that was told to heal does not yet; empty: it does, or was not.
+	ObserveReason string `json:"waits,omitempty"`
+	// Checking says that its first examination has not ended yet.
+	Checking bool `json:"examining,omitempty"`
 }
 
 // Key is one of them; the zero Setting where this node's release does not know it.

@@ -6,15 +6,17 @@ import (
 	"testing"
 )
 
-func def(kind, schema, table, name string) Definition { return Definition{kind, schema, table, name} }
+func def(kind, schema, table, name string) SchemaObject {
+	return SchemaObject{kind, schema, table, name}
+}
 
 func TestMissingOfAStructure(t *testing.T) {
-	shop := map[Definition]string{
+	shop := map[SchemaObject]string{
 		def("schema", "shop", "", ""): "", def("table", "shop", "", "orders"): "1", def("index", "shop", "orders", "PRIMARY"): "2",
 		def("index", "shop", "orders", "by_day"): "3", def("trigger", "shop", "orders", "t"): "4", def("procedure", "shop", "", "p"): "5",
 	}
-	without := func(names ...string) map[Definition]string {
-		out := map[Definition]string{}
+	without := func(names ...string) map[SchemaObject]string {
+		out := map[SchemaObject]string{}
 		for d, hash := range shop {
 			if !slices.Contains(names, d.String()) {
 				out[d] = hash
@@ -29,7 +31,7 @@ func TestMissingOfAStructure(t *testing.T) {
 	more[def("index", "shop", "orders", "for_reports")] = "7"
 	cases := []struct {
 		name    string
-		there   map[Definition]string
+		there   map[SchemaObject]string
 		version int
 		want    []string
 	}{
@@ -38,23 +40,23 @@ func TestMissingOfAStructure(t *testing.T) {
 		{"an index", without("index shop.orders.by_day"), 90704, []string{"index shop.orders.by_day is missing"}},
 		{"a routine", without("procedure shop.p"), 90704, []string{"procedure shop.p is missing"}},
 		{"a table says it for its indexes", without("table shop.orders", "index shop.orders.PRIMARY", "index shop.orders.by_day", "trigger shop.t"), 90704, []string{"table shop.orders is missing"}},
-		{"a schema says it for all", map[Definition]string{}, 90704, []string{"schema shop is missing"}},
+		{"a schema says it for all", map[SchemaObject]string{}, 90704, []string{"schema shop is missing"}},
 		{"other columns", changed, 90704, []string{"table shop.orders has a different definition"}},
 		{"other columns by another series", changed, 80408, nil},
 	}
 	for _, c := range cases {
-		primary := Structure{Flavor: "mysql", VersionNumber: 90705, Defined: shop}
-		if got := primary.Missing(Structure{Flavor: "mysql", VersionNumber: c.version, Defined: c.there}); !slices.Equal(got, c.want) {
+		primary := SchemaSnapshot{Flavor: "mysql", VersionNumber: 90705, Hashes: shop}
+		if got := primary.Missing(SchemaSnapshot{Flavor: "mysql", VersionNumber: c.version, Hashes: c.there}); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
 func TestOnlyWhatThePrimaryLeftAloneCounts(t *testing.T) {
-	first := Structure{Defined: map[Definition]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "1", def("table", "a", "", "dropped"): "1"}}
-	later := Structure{Defined: map[Definition]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "2", def("table", "a", "", "made"): "1"}}
-	both := first.Settled(later)
-	if got, want := both.Missing(Structure{}), []string{"table a.kept is missing"}; !slices.Equal(got, want) {
+	first := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "1", def("table", "a", "", "dropped"): "1"}}
+	later := SchemaSnapshot{Hashes: map[SchemaObject]string{def("table", "a", "", "kept"): "1", def("table", "a", "", "altered"): "2", def("table", "a", "", "made"): "1"}}
+	both := first.Stable(later)
+	if got, want := both.Missing(SchemaSnapshot{}), []string{"table a.kept is missing"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
@@ -62,19 +64,19 @@ func TestOnlyWhatThePrimaryLeftAloneCounts(t *testing.T) {
 // What the primary has for itself alone, by its own settings or on purpose, is no
 // replica's lack.
 func TestPrimaryOnlyIsNotMissing(t *testing.T) {
-	is := Structure{Defined: map[Definition]string{
+	is := SchemaSnapshot{Hashes: map[SchemaObject]string{
 		def("schema", "shop", "", ""): "", def("schema", "percona", "", ""): "", def("table", "shop", "", "scratch"): "1",
 		def("index", "shop", "scratch", "PRIMARY"): "1", def("table", "shop", "", "orders"): "1",
 	}}
-	there := Structure{Defined: map[Definition]string{def("schema", "shop", "", ""): ""}}
+	there := SchemaSnapshot{Hashes: map[SchemaObject]string{def("schema", "shop", "", ""): ""}}
 	lacks := "schema percona is missing, table shop.orders is missing, table shop.scratch is missing"
-	settled := func(logged, unlogged []string) Structure {
+	settled := func(logged, unlogged []string) SchemaSnapshot {
 		s := is
-		s.Logged, s.Unlogged = logged, unlogged
+		s.BinlogDoDB, s.BinlogIgnoreDB = logged, unlogged
 		return s
 	}
 	for name, c := range map[string]struct {
-		is   Structure
+		is   SchemaSnapshot
 		want string
 	}{
 		"all counts":      {is, lacks},
@@ -92,17 +94,17 @@ func TestPrimaryOnlyIsNotMissing(t *testing.T) {
 // TestForeignKeysWithoutAName: MariaDB 12.1 calls them otherwise, so they count by their table
 // and what they refer to.
 func TestForeignKeysWithoutAName(t *testing.T) {
-	of := func(version int, keys string) Structure {
-		s := Structure{Flavor: "mariadb", VersionNumber: version, Defined: map[Definition]string{}}
+	of := func(version int, keys string) SchemaSnapshot {
+		s := SchemaSnapshot{Flavor: "mariadb", VersionNumber: version, Hashes: map[SchemaObject]string{}}
 		for key := range strings.FieldsSeq(keys) {
 			part := strings.Split(key, ":")
-			s.Defined[def("constraint", "s", part[0], part[1])] = part[2]
+			s.Hashes[def("constraint", "s", part[0], part[1])] = part[2]
 		}
 		return s
 	}
 	older := of(110809, "t:t_ibfk_1:a t:t_ibfk_2:b t:named:c")
 	for name, c := range map[string]struct {
-		primary, replica Structure
+		primary, replica SchemaSnapshot
 		missing          string
 	}{
 		"a newer replica":      {older, of(120302, "t:1:a t:2:b t:named:c"), ""},

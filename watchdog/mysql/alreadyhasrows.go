@@ -16,8 +16,8 @@ import (
 // are gone. JSON is not held against the log, which has it in a form of its own.
 func (s *Server) AlreadyHasRows(ctx context.Context) (bool, error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
-		r := restoring{ss: ss}
-		if err := r.read(ctx, 0); errors.Is(err, ErrNotOfRows) {
+		r := restoreTx{ss: ss}
+		if err := r.read(ctx, 0); errors.Is(err, ErrNotRowError) {
 			return false, nil
 		} else if err != nil || len(r.foreign) > 0 || r.stopped.cut {
 			return false, err

@@ -57,9 +57,9 @@ func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
 	})
 }
 
-// Follow is Attach for the live server, which goes on from all that it has executed: where it
+// ReplicateFrom is Attach for the live server, which goes on from all that it has executed: where it
 // has written itself, MariaDB's gtid_slave_pos is old. It must be closed.
-func (s *Server) Follow(ctx context.Context, c SourceConfig) error {
+func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
 	return s.inTurn(ctx, c, func(ss *session, c SourceConfig) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
@@ -98,40 +98,40 @@ func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 	return ss.setFilters(ctx, c.Channel, c.Filters)
 }
 
-// options are the settings of a statement that configures a source. Values
+// changeSourceOptions are the settings of a statement that configures a source. Values
 // are placeholders, which the driver quotes on this side: a server cannot
 // prepare these statements.
-type options struct {
+type changeSourceOptions struct {
 	set  []string
 	args []any
 }
 
-func (o *options) add(option string, value any) {
+func (o *changeSourceOptions) add(option string, value any) {
 	o.set, o.args = append(o.set, option+" = ?"), append(o.args, value)
 }
 
 // text leaves out what is empty.
-func (o *options) text(option, value string) {
+func (o *changeSourceOptions) text(option, value string) {
 	if value != "" {
 		o.add(option, value)
 	}
 }
 
-func (o *options) word(option, value string) { o.set = append(o.set, option+" = "+value) }
+func (o *changeSourceOptions) word(option, value string) { o.set = append(o.set, option+" = "+value) }
 
-func (o *options) flag(option string, on bool) {
+func (o *changeSourceOptions) flag(option string, on bool) {
 	o.word(option, map[bool]string{true: "1", false: "0"}[on])
 }
 
 // seconds writes a decimal as the server keeps it.
-func (o *options) seconds(option, value string) {
+func (o *changeSourceOptions) seconds(option, value string) {
 	if f, err := strconv.ParseFloat(value, 64); err == nil {
 		o.word(option, strconv.FormatFloat(f, 'f', 3, 64))
 	}
 }
 
 func (d mySQL) changeSource(c SourceConfig) (string, []any, error) {
-	var o options
+	var o changeSourceOptions
 	o.add("SOURCE_HOST", c.Host)
 	o.add("SOURCE_PORT", c.Port)
 	o.add("SOURCE_USER", c.User)

@@ -15,10 +15,10 @@ const (
 	errNoEvent = 1220
 )
 
-// ClosedLog is rowlog.Closed for an encrypted binary log of MySQL's, by its name. The server is
+// BinlogClosedCleanly is rowlog.ClosedCleanly for an encrypted binary log of MySQL's, by its name. The server is
 // asked for an event at the few positions at which one that closes a log can begin, because
 // reading up to there may take minutes. A log to which it has no key is an error.
-func (s *Server) ClosedLog(ctx context.Context, log string) (bool, error) {
+func (s *Server) BinlogClosedCleanly(ctx context.Context, log string) (bool, error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
 		const what = "read the end of a binary log"
 		logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
@@ -36,7 +36,7 @@ func (s *Server) ClosedLog(ctx context.Context, log string) (bool, error) {
 		if _, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? LIMIT 1", log); err != nil {
 			return false, err
 		}
-		for _, length := range slices.Concat(rowlog.EndLengths(log, true), rowlog.EndLengths(log, false)) {
+		for _, length := range slices.Concat(rowlog.FinalEventLengths(log, true), rowlog.FinalEventLengths(log, false)) {
 			events, err := ss.query(ctx, what, "SHOW BINLOG EVENTS IN ? FROM ? LIMIT 1", log, end-length)
 			if err != nil && errno(err) != errNoEvent {
 				return false, err

@@ -50,9 +50,9 @@ func TestClosedEncryptedLogs(t *testing.T) {
 				if err := rowlog.Origins(path, func(rowlog.Origin) bool { return true }); !errors.Is(err, rowlog.ErrEncrypted) {
 					t.Errorf("%s is not encrypted: %v", path, err)
 				}
-				closed, err := rowlog.Closed(path)
+				closed, err := rowlog.ClosedCleanly(path)
 				if !n.maria && errors.Is(err, rowlog.ErrEncrypted) {
-					closed, err = n.own.ClosedLog(t.Context(), filepath.Base(path))
+					closed, err = n.own.BinlogClosedCleanly(t.Context(), filepath.Base(path))
 				}
 				if err != nil || closed != want {
 					t.Errorf("%s: closed %t, %v", path, closed, err)

@@ -15,10 +15,10 @@ const lasting = 5 * time.Second
 // Blocker is a session that would keep the server from being closed, or whose
 // backup would be cut off with the server.
 type Blocker struct {
-	ID      uint64        // 0: it is one of several, which Session names
-	Session string        // its number and account, for people
-	Doing   string        // the kind of statement or lock, and nothing of its text
-	Age     time.Duration // of a lock: at least
+	ID       uint64        // 0: it is one of several, which Session names
+	Session  string        // its number and account, for people
+	Activity string        `json:"Doing"` // the kind of statement or lock, and nothing of its text
+	Age      time.Duration // of a lock: at least
 
 	lock  string // by which a lock is known again; empty: it only runs a statement
 	stays bool   // closing does not end it, or it is a backup
@@ -29,7 +29,7 @@ func (h Blocker) String() string {
 	if h.lock != "" {
 		more = " or more"
 	}
-	return fmt.Sprintf("%s: %s, for %s%s", h.Session, h.Doing, h.Age.Round(time.Second), more)
+	return fmt.Sprintf("%s: %s, for %s%s", h.Session, h.Activity, h.Age.Round(time.Second), more)
 }
 
 // Blockers are the sessions that have been in the way of CloseToClients for
@@ -38,7 +38,7 @@ func (h Blocker) String() string {
 // scheduler are never among them. What this server does not show, or not to
 // this account, is left out: that would last.
 func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
-	w := watch{s: s}
+	w := blockerTracker{s: s}
 	for began := time.Now(); ; {
 		list, err := w.look(ctx)
 		if w.blind(err) {
@@ -64,14 +64,14 @@ func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
 	}
 }
 
-// watch is one look after the other.
-type watch struct {
+// blockerTracker is one look after the other.
+type blockerTracker struct {
 	s     *Server
 	since map[string]time.Time // locks, by when they were first seen
 }
 
 // look lists all that is in the way, with a session of its own.
-func (w *watch) look(ctx context.Context) ([]Blocker, error) {
+func (w *blockerTracker) look(ctx context.Context) ([]Blocker, error) {
 	now := time.Now()
 	list, err := in(ctx, w.s, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
 	seen := map[string]time.Time{}
@@ -86,7 +86,7 @@ func (w *watch) look(ctx context.Context) ([]Blocker, error) {
 }
 
 // blind says that the server refused the question itself.
-func (w *watch) blind(err error) bool {
+func (w *blockerTracker) blind(err error) bool {
 	if errno(err) == 0 && !errors.Is(err, ErrDenied) || errors.Is(err, ErrDown) {
 		return false
 	}
@@ -94,7 +94,7 @@ func (w *watch) blind(err error) bool {
 	return true
 }
 
-func (w *watch) pause(ctx context.Context, d time.Duration) error {
+func (w *blockerTracker) pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return w.s.classify(context.Cause(ctx))
@@ -141,13 +141,13 @@ func (mySQL) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
 		sleeps := r.text("command") == "Sleep"
 		switch {
 		case r.yes("backup"):
-			h.Doing, h.lock, h.stays = "a backup lock", strconv.FormatUint(h.ID, 10), true
+			h.Activity, h.lock, h.stays = "a backup lock", strconv.FormatUint(h.ID, 10), true
 		case r.yes("locks"):
-			h.Doing, h.lock = "locked tables", strconv.FormatUint(h.ID, 10)
+			h.Activity, h.lock = "locked tables", strconv.FormatUint(h.ID, 10)
 		case sleeps: // in a transaction: its tables are not open
 			continue
 		default:
-			h.Doing = "a statement (" + cmp.Or(r.text("kind"), r.text("command")) + ")"
+			h.Activity = "a statement (" + cmp.Or(r.text("kind"), r.text("command")) + ")"
 		}
 		out = append(out, h)
 	}

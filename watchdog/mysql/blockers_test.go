@@ -111,7 +111,7 @@ func blockers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, h := range list {
-		if want[h.ID] != h.Doing || strings.Contains(h.String(), "hush") {
+		if want[h.ID] != h.Activity || strings.Contains(h.String(), "hush") {
 			t.Errorf("%s; wanted %q", h, want[h.ID])
 		}
 		delete(want, h.ID)
@@ -137,12 +137,12 @@ func TestCloseToClientsGivesUpBeforeTheLock(t *testing.T) {
 	n := lab.replica
 	id, ended := n.begun(t, n.root, "SELECT SLEEP(20) FROM t.a LIMIT 1")
 	n.aged(t)
-	before, err := n.own.Openness(t.Context())
+	before, err := n.own.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	c, err := n.own.CloseToClients(t.Context(), before)
+	c, err := n.own.TakeOffline(t.Context(), before)
 	if err == nil {
 		_ = c.Undo(t.Context())
 	}
@@ -173,7 +173,7 @@ func TestLateStatementsAreEnded(t *testing.T) {
 		list, err := in(ctx, n.own, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
 		return err == nil && len(list) == 2
 	})
-	c := &Closed{server: n.own, lock: lock}
+	c := &OfflineLock{server: n.own, lock: lock}
 	began := time.Now()
 	if err := c.flushPast(ctx); err != nil {
 		t.Error(err)

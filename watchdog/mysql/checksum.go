@@ -30,8 +30,8 @@ var errNoTable = errors.New("no such table")
 // with about how many bytes each holds, and those that cannot. Needs SELECT and
 // REFERENCES on *.*.
 // Views, sequences and schema mysql, with its accounts, are in neither list: their rows are never compared.
-func (s *Server) ComparableTables(ctx context.Context) (tables []model.TableSize, out []model.LeftOut, err error) {
-	rows, err := in(ctx, s, func(ss *session) (answer, error) {
+func (s *Server) ComparableTables(ctx context.Context) (tables []model.TableSize, out []model.SkippedTable, err error) {
+	rows, err := in(ctx, s, func(ss *session) (resultSet, error) {
 		if err := ss.mayCompare(ctx); err != nil {
 			return nil, err
 		}
@@ -47,9 +47,9 @@ func (s *Server) ComparableTables(ctx context.Context) (tables []model.TableSize
 		t := model.TableSize{TableName: model.TableName{Schema: r.text("db"), Table: r.text("name")}, Bytes: int64(r.int("bytes"))}
 		switch kind, engine := r.text("type"), r.text("engine"); {
 		case kind != "BASE TABLE":
-			out = append(out, model.LeftOut{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
+			out = append(out, model.SkippedTable{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
 		case engine != "InnoDB":
-			out = append(out, model.LeftOut{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
+			out = append(out, model.SkippedTable{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
 		default:
 			tables = append(tables, t)
 		}
@@ -80,8 +80,8 @@ func (ss *session) mayCompare(ctx context.Context) error {
 // is taken may be in it and not yet in the set (2 batches of 40 under 150
 // commits a second, 9.7.4): a difference counts only when it is found again
 // and again. Where the very first chunk takes too long the error is
-// watchdog.ErrTooSlow.
-func (s *Server) Checksums(ctx context.Context, order model.ChecksumOrder) (out model.Checksums, err error) {
+// watchdog.ErrChunkTimeout.
+func (s *Server) Checksums(ctx context.Context, order model.ChecksumRequest) (out model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return out, err
@@ -90,12 +90,12 @@ func (s *Server) Checksums(ctx context.Context, order model.ChecksumOrder) (out 
 	if err := ss.mayCompare(ctx); err != nil {
 		return out, err
 	}
-	if order.Primary {
+	if order.RequirePrimary {
 		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
 			return out, errors.Join(model.ErrNotPrimary, err)
 		}
 	}
-	if order.Later {
+	if order.AllowLaterPosition {
 		if err = ss.beginSnapshot(ctx); err == nil {
 			out.Position, err = ss.version.reached(ctx, ss)
 		}
@@ -108,17 +108,17 @@ func (s *Server) Checksums(ctx context.Context, order model.ChecksumOrder) (out 
 	began := time.Now()
 	defer func() { out.Seconds = time.Since(began).Seconds() }()
 	span := walkFor
-	if order.Span > 0 {
-		span = min(span, time.Duration(order.Span*float64(time.Second)))
+	if order.MaxSeconds > 0 {
+		span = min(span, time.Duration(order.MaxSeconds*float64(time.Second)))
 	}
 	until := began.Add(span)
 	hash := order.Hash
-	if hash != model.HashCRC && hash != model.HashBefore { // it is of a later release, which knows the first one
+	if hash != model.HashCRC && hash != model.HashLegacy { // it is of a later release, which knows the first one
 		hash = ""
 	}
-	var l *layout
-	for i, w := range order.Walks {
-		if order.Data && sizeOf(out.Chunks) > dataEnough {
+	var l *tableLayout
+	for i, w := range order.Ranges {
+		if order.WithRows && sizeOf(out.Chunks) > dataEnough {
 			return out, nil
 		}
 		through := false
@@ -134,7 +134,7 @@ func (s *Server) Checksums(ctx context.Context, order model.ChecksumOrder) (out 
 		if err != nil || !through {
 			return out, err
 		}
-		out.Ended = i + 1
+		out.RangesDone = i + 1
 	}
 	return out, nil
 }
@@ -144,27 +144,27 @@ func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) =
 
 // walk goes on along one table until its end or until, and says whether it is
 // through.
-func (ss *session) walk(ctx context.Context, l *layout, w model.Walk, order model.ChecksumOrder, until time.Time, out *model.Checksums) (through bool, err error) {
-	if order.Data {
+func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, until time.Time, out *model.Checksums) (through bool, err error) {
+	if order.WithRows {
 		if err := l.writable(); err != nil {
-			return false, fmt.Errorf("%w: %w", model.ErrNoRows, err)
+			return false, fmt.Errorf("%w: %w", model.ErrRowsNotRepairable, err)
 		}
 	}
-	if order.Rows > 0 {
-		l.rows = min(l.rows, order.Rows)
+	if order.MaxRows > 0 {
+		l.rows = min(l.rows, order.MaxRows)
 	}
 	if len(l.key) == 0 {
 		if w.After != nil || w.Upto != nil {
-			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrOtherKey)
+			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrPrimaryKeyChanged)
 		}
 		large, err := ss.largerThan(ctx, l, wholeBytes)
 		if err == nil && large {
-			out.LeftOut = append(out.LeftOut, model.LeftOut{Table: w.String(), Reason: noKey})
+			out.Skipped = append(out.Skipped, model.SkippedTable{Table: w.String(), Reason: noKey})
 		}
 		if err != nil || large {
 			return err == nil, err
 		}
-		w.Single = true
+		w.SingleChunk = true
 	}
 	after := w.After
 	if w.Random {
@@ -177,7 +177,7 @@ func (ss *session) walk(ctx context.Context, l *layout, w model.Walk, order mode
 			return false, nil
 		}
 		var upto model.Key
-		if !w.Single {
+		if !w.SingleChunk {
 			if upto, err = ss.nth(ctx, l, after, w.Upto); err != nil {
 				return false, err
 			}
@@ -187,7 +187,7 @@ func (ss *session) walk(ctx context.Context, l *layout, w model.Walk, order mode
 			upto = w.Upto
 		}
 		c, err := ss.sum(ctx, chunkLimit, l, after, upto)
-		if err == nil && order.Data {
+		if err == nil && order.WithRows {
 			c.Data, err = ss.data(ctx, chunkLimit, l, after, upto)
 		}
 		if err != nil {
@@ -201,7 +201,7 @@ func (ss *session) walk(ctx context.Context, l *layout, w model.Walk, order mode
 	}
 }
 
-func (ss *session) largerThan(ctx context.Context, l *layout, bytes int64) (bool, error) {
+func (ss *session) largerThan(ctx context.Context, l *tableLayout, bytes int64) (bool, error) {
 	r, err := ss.one(ctx, "read the size of a table",
 		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", l.Schema, l.Table)
 	if err != nil {
@@ -212,7 +212,7 @@ func (ss *session) largerThan(ctx context.Context, l *layout, bytes int64) (bool
 
 // nth is the key of the last row of the chunk after a key, nil where there are
 // not so many rows until the last one.
-func (ss *session) nth(ctx context.Context, l *layout, after, last model.Key) (model.Key, error) {
+func (ss *session) nth(ctx context.Context, l *tableLayout, after, last model.Key) (model.Key, error) {
 	from, err := l.where(after, last)
 	if err != nil {
 		return nil, err
@@ -227,8 +227,8 @@ func (ss *session) nth(ctx context.Context, l *layout, after, last model.Key) (m
 
 // sum reads one chunk. A sum of hashes is one of rows in any order, and two
 // changes of the same kind do not cancel each other as they would in an XOR.
-func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, after, upto model.Key) (model.Chunk, error) {
-	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, Shape: l.shape, Hash: l.hash}
+func (ss *session) sum(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) (model.Chunk, error) {
+	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, ColumnSignature: l.shape, Hash: l.hash}
 	from, err := l.where(after, upto)
 	if err != nil {
 		return c, err
@@ -244,7 +244,7 @@ func (ss *session) sum(ctx context.Context, limit time.Duration, l *layout, afte
 // somewhere is a key, or the first part of one, to begin a random chunk after:
 // of numbers any between the first and the last; of other keys that of one of
 // the first rows or of the last ones. Nil: the beginning.
-func (ss *session) somewhere(ctx context.Context, l *layout) (model.Key, error) {
+func (ss *session) somewhere(ctx context.Context, l *tableLayout) (model.Key, error) {
 	if len(l.key) == 0 {
 		return nil, nil
 	}
@@ -275,7 +275,7 @@ func integerPart(text string) string {
 }
 
 // end begins at the first rows or, as often, at the last.
-func (ss *session) end(ctx context.Context, l *layout) (model.Key, error) {
+func (ss *session) end(ctx context.Context, l *tableLayout) (model.Key, error) {
 	if rand.IntN(2) == 0 { //nolint:gosec // a sample, no secret
 		return nil, nil
 	}

@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Sums reads the same chunks in a copy, or in a replica.
-func (s *Server) Sums(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+// ChecksumChunks reads the same chunks in a copy, or in a replica.
+func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func (s *Server) Sums(ctx context.Context, chunks []model.Chunk) ([]model.Chunk,
 		return nil, err
 	}
 	var out []model.Chunk
-	var l *layout
+	var l *tableLayout
 	for _, c := range chunks {
 		if l == nil || l.TableName != c.TableName || l.hash != c.Hash {
 			if l, err = ss.layoutOf(ctx, c.TableName, c.Hash); err != nil && !missing(err) {
@@ -31,8 +31,8 @@ func (s *Server) Sums(ctx context.Context, chunks []model.Chunk) ([]model.Chunk,
 		own := model.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
 		switch {
 		case l == nil: // no such table
-		case l.shape != c.Shape:
-			own.Rows, own.Shape = 0, l.shape // another table altogether, and perhaps without that key
+		case l.shape != c.ColumnSignature:
+			own.Rows, own.ColumnSignature = 0, l.shape // another table altogether, and perhaps without that key
 		default:
 			if own, err = ss.ownSum(ctx, l, c); err != nil {
 				return nil, err
@@ -48,14 +48,14 @@ const manyRows = 100_000
 
 // ownSum is the sum of the same range here. At the ends of a table a replica may have whatever
 // was ever deleted at the primary alone: an archive.
-func (ss *session) ownSum(ctx context.Context, l *layout, c model.Chunk) (model.Chunk, error) {
+func (ss *session) ownSum(ctx context.Context, l *tableLayout, c model.Chunk) (model.Chunk, error) {
 	if len(l.key) > 0 && (c.After == nil || c.Upto == nil) {
 		n, err := ss.countTo(ctx, l, c, int(c.Rows)+manyRows)
 		if err != nil {
 			return c, err
 		}
 		if n == int(c.Rows)+manyRows {
-			c.Rows, c.Sum = model.ManyRows, ""
+			c.Rows, c.Sum = model.TooManyRows, ""
 			return c, nil
 		}
 	}
@@ -63,7 +63,7 @@ func (ss *session) ownSum(ctx context.Context, l *layout, c model.Chunk) (model.
 }
 
 // countTo counts the rows of a range, up to most.
-func (ss *session) countTo(ctx context.Context, l *layout, c model.Chunk, most int) (int, error) {
+func (ss *session) countTo(ctx context.Context, l *tableLayout, c model.Chunk, most int) (int, error) {
 	from, err := l.where(c.After, c.Upto)
 	if err != nil {
 		return 0, err

@@ -89,8 +89,8 @@ func randomChunks(t *testing.T, source, private *Server) {
 			walks[i].Random = true
 		}
 		batch := askAll(t, source, walks, 5)
-		if batch.Ended != len(walks) || len(batch.Chunks) != len(walks) {
-			t.Fatalf("%d chunks of %d walks, %d through", len(batch.Chunks), len(walks), batch.Ended)
+		if batch.RangesDone != len(walks) || len(batch.Chunks) != len(walks) {
+			t.Fatalf("%d chunks of %d walks, %d through", len(batch.Chunks), len(walks), batch.RangesDone)
 		}
 		if differ := differing(t, private, batch); len(differ) > 0 {
 			t.Fatalf("%+v", differ)
@@ -107,15 +107,15 @@ func randomChunks(t *testing.T, source, private *Server) {
 // refusedKeys: what comes from another node is no part of a statement.
 func refusedKeys(t *testing.T, s *Server) {
 	for table, key := range map[string]string{"ints": "1 OR 1=1", "texts": "0x6b' OR 1", "times": "2020-01-01' OR '1", "bytes": "0x0"} {
-		w := model.Walk{TableName: model.TableName{Schema: "cmp", Table: table}, After: model.Key{key}}
-		if _, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
+		w := model.TableRange{TableName: model.TableName{Schema: "cmp", Table: table}, After: model.Key{key}}
+		if _, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{w}}); err == nil || !strings.Contains(err.Error(), "is not a valid value for column") {
 			t.Errorf("%s after %q: %v", table, key, err)
 		}
 	}
 	for _, schema := range []string{"mysql", "MYSQL", "cmp` AS x -- "} {
-		own := model.Walk{TableName: model.TableName{Schema: schema, Table: "user"}}
+		own := model.TableRange{TableName: model.TableName{Schema: schema, Table: "user"}}
 		// MariaDB refuses the last name by itself (ER_WRONG_DB_NAME).
-		if batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{own}}); err != nil && errno(err) != 1102 || len(batch.Chunks) > 0 {
+		if batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{own}}); err != nil && errno(err) != 1102 || len(batch.Chunks) > 0 {
 			t.Errorf("%s: %+v, %v", schema, batch.Chunks, err)
 		}
 	}
@@ -127,7 +127,7 @@ func exchanged(t *testing.T, p *pair, s *Server) {
 	t.Helper()
 	p.source.must(t, "CREATE TABLE cmp.swap (id INT PRIMARY KEY, s CHAR(4) CHARACTER SET latin1 NOT NULL)", "INSERT INTO cmp.swap VALUES (106, 'open'), (11798, 'done')")
 	sum := func() string {
-		batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Hash: model.HashCRC, Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "swap"}}}})
+		batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Hash: model.HashCRC, Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "swap"}}}})
 		if err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
 			t.Fatalf("%+v, %v", batch, err)
 		}

@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// layout is what of a table its checksum is made from.
-type layout struct {
+// tableLayout is what of a table its checksum is made from.
+type tableLayout struct {
 	model.TableName
 	hash    string   // the function's name, and what goes with it
 	hashed  string   // an expression: the hash of a row
@@ -38,7 +38,7 @@ const noKey = "larger than 64 MiB, with no primary key usable for chunking"
 
 // layoutAfter is layoutOf for ranges of tables, one after the other: of the same table it
 // is not read again, which takes MariaDB longer than a small range.
-func (ss *session) layoutAfter(ctx context.Context, last *layout, t model.TableName, hash string) (*layout, error) {
+func (ss *session) layoutAfter(ctx context.Context, last *tableLayout, t model.TableName, hash string) (*tableLayout, error) {
 	if last != nil && last.TableName == t && last.hash == hash {
 		return last, nil
 	}
@@ -61,7 +61,7 @@ func (ss *session) showKeys(ctx context.Context, hash string) error {
 // layoutOf reads a table's columns, as who asks by a hash knows them. It names the table in each part of the join: without,
 // MariaDB opens all that there are. A table that is not there is an error of
 // the server's number 1146, as a statement would get.
-func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string) (*layout, error) {
+func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string) (*tableLayout, error) {
 	if err := ss.showKeys(ctx, hash); err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string)
 	if len(rows) == 0 {
 		return nil, errNoTable
 	}
-	l := &layout{TableName: t, hash: hash, rows: defaultRows}
+	l := &tableLayout{TableName: t, hash: hash, rows: defaultRows}
 	var slow, fast, shape []string
 	places, usable := map[int]column{}, true
 	for _, r := range rows {
@@ -117,9 +117,9 @@ func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string)
 // bound is the condition that a row lies beyond a key: behind it with ">",
 // before it with "<", itself included with "<=". The first comparison alone
 // says it again for the optimizer, which finds no range in the rest.
-func (l *layout) bound(sign string, key model.Key) (string, error) {
+func (l *tableLayout) bound(sign string, key model.Key) (string, error) {
 	if len(key) == 0 || len(key) > len(l.key) {
-		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), model.ErrOtherKey)
+		return "", fmt.Errorf("a key of %s has up to %d columns, not %d: %w", l.TableName, len(l.key), len(key), model.ErrPrimaryKeyChanged)
 	}
 	strict := sign[:1]
 	var any []string
@@ -127,7 +127,7 @@ func (l *layout) bound(sign string, key model.Key) (string, error) {
 	for i, value := range key {
 		v, err := l.key[i].literal(value)
 		if err != nil {
-			return "", fmt.Errorf("%s: %w: %w", l.TableName, model.ErrOtherKey, err)
+			return "", fmt.Errorf("%s: %w: %w", l.TableName, model.ErrPrimaryKeyChanged, err)
 		}
 		k := l.key[i]
 		if i == 0 {
@@ -147,7 +147,7 @@ func (l *layout) bound(sign string, key model.Key) (string, error) {
 }
 
 // where is the condition of a range of keys, and the index that it goes by.
-func (l *layout) where(after, upto model.Key) (string, error) {
+func (l *tableLayout) where(after, upto model.Key) (string, error) {
 	var all []string
 	for _, b := range []struct {
 		sign string
@@ -169,7 +169,7 @@ func (l *layout) where(after, upto model.Key) (string, error) {
 	return out, nil
 }
 
-func (l *layout) from() string {
+func (l *tableLayout) from() string {
 	out := " FROM " + quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
 	if len(l.key) > 0 {
 		out += " FORCE INDEX (PRIMARY)"
@@ -178,7 +178,7 @@ func (l *layout) from() string {
 }
 
 // list joins the key's columns, each as of says.
-func (l *layout) list(of func(i int, k column) string) string {
+func (l *tableLayout) list(of func(i int, k column) string) string {
 	out := make([]string, 0, len(l.key))
 	for i, k := range l.key {
 		out = append(out, of(i, k))
@@ -186,17 +186,17 @@ func (l *layout) list(of func(i int, k column) string) string {
 	return strings.Join(out, ", ")
 }
 
-func (l *layout) ascending() string {
+func (l *tableLayout) ascending() string {
 	return l.list(func(_ int, k column) string { return quote.Identifier(k.name) })
 }
 
 // keys selects the key's columns as k0, k1 and so on.
-func (l *layout) keys() string {
+func (l *tableLayout) keys() string {
 	return l.list(func(i int, k column) string { return fmt.Sprintf("%s AS k%d", k.reads(), i) })
 }
 
 // keyOf reads what keys selected.
-func (l *layout) keyOf(r *row) (model.Key, error) {
+func (l *tableLayout) keyOf(r *row) (model.Key, error) {
 	key := make(model.Key, 0, len(l.key))
 	for i, k := range l.key {
 		key = append(key, r.text(fmt.Sprintf("k%d", i)))

@@ -57,10 +57,10 @@ func fillCompared(t *testing.T, p *pair) {
 }
 
 // everywhere are walks through all of them.
-func everywhere() []model.Walk {
-	var out []model.Walk
+func everywhere() []model.TableRange {
+	var out []model.TableRange
 	for name := range compared {
-		out = append(out, model.Walk{TableName: model.TableName{Schema: "cmp", Table: name}})
+		out = append(out, model.TableRange{TableName: model.TableName{Schema: "cmp", Table: name}})
 	}
 	return out
 }
@@ -76,8 +76,8 @@ func checksums(t *testing.T, p *pair) {
 	for i := range rounds {
 		writes.goOn(t)
 		batch := ask(t, source, everywhere(), 7)
-		if (batch.Ended == 0 || len(batch.Chunks) < 5) && !ranOutOfTime(batch) {
-			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.Ended, len(compared), len(batch.Chunks))
+		if (batch.RangesDone == 0 || len(batch.Chunks) < 5) && !ranOutOfTime(batch) {
+			t.Fatalf("round %d: %d of %d walks, %d chunks", i, batch.RangesDone, len(compared), len(batch.Chunks))
 		}
 		if batch.Position == before {
 			t.Fatalf("round %d: nothing was written since %s", i, before)
@@ -98,8 +98,8 @@ func checksums(t *testing.T, p *pair) {
 	}
 	writes.stop()
 	t.Logf("%d rounds under %d transactions; %d times something was asked again", rounds, writes.done.Load(), again)
-	for _, hash := range []string{"", model.HashBefore} {
-		older, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: everywhere(), Hash: hash})
+	for _, hash := range []string{"", model.HashLegacy} {
+		older, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: everywhere(), Hash: hash})
 		if differ := differing(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
 			t.Errorf("as a node of an older release asks, by %q: %+v, %v", hash, differ, err)
 		}
@@ -161,13 +161,13 @@ func comparePair(t *testing.T, p *pair) (source, private *Server) {
 	source = open(t, own)
 	own.Socket = n.socket
 	private = open(t, own)
-	if err := p.source.own.FollowTo(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotPrivate) {
+	if err := p.source.own.ReplicateUntil(t.Context(), "", "0-1-1", time.Second); !errors.Is(err, ErrNotSandbox) {
 		t.Errorf("a server on the network was to follow: %v", err)
 	}
-	if _, err := p.source.own.Checksums(t.Context(), model.ChecksumOrder{}); !errors.Is(err, ErrDenied) {
+	if _, err := p.source.own.Checksums(t.Context(), model.ChecksumRequest{}); !errors.Is(err, ErrDenied) {
 		t.Errorf("an account without SELECT compares: %v", err)
 	}
-	if err := private.PrepareToFollow(t.Context(), config); err != nil {
+	if err := private.ConfigureSource(t.Context(), config); err != nil {
 		t.Fatal(err)
 	}
 	plantedAt = n
@@ -182,10 +182,10 @@ func silences(t *testing.T, p *pair, source, private *Server) {
 	position := ask(t, source, nil, 0).Position
 	done := make(chan error, 1)
 	freeze(t, plantedAt, func() {
-		if err := impatient.FollowTo(t.Context(), "", position, 500*time.Millisecond); !errors.Is(err, ErrStalled) {
+		if err := impatient.ReplicateUntil(t.Context(), "", position, 500*time.Millisecond); !errors.Is(err, ErrStalled) {
 			t.Errorf("it does not answer at all: %v", err)
 		}
-		go func() { done <- impatient.FollowTo(t.Context(), "", position, 30*time.Second) }()
+		go func() { done <- impatient.ReplicateUntil(t.Context(), "", position, 30*time.Second) }()
 		select {
 		case err := <-done:
 			t.Errorf("it gave up: %v", err)
@@ -197,7 +197,7 @@ func silences(t *testing.T, p *pair, source, private *Server) {
 		t.Errorf("after a silence: %v", err)
 	}
 	p.source.must(t, "INSERT INTO cmp.keyless VALUES (99, 'z')")
-	f := following{s: private, position: ask(t, source, nil, 0).Position}
+	f := catchUp{s: private, position: ask(t, source, nil, 0).Position}
 	defer f.leave()
 	var err error
 	if f.ss, err = private.session(t.Context()); err != nil {
@@ -208,7 +208,7 @@ func silences(t *testing.T, p *pair, source, private *Server) {
 			t.Errorf("sent twice: %v", err)
 		}
 	}
-	if err := private.FollowTo(t.Context(), "", f.position, 30*time.Second); err != nil {
+	if err := private.ReplicateUntil(t.Context(), "", f.position, 30*time.Second); err != nil {
 		t.Error(err)
 	}
 }
@@ -301,9 +301,9 @@ func (w *writers) change(ctx context.Context, on *sql.DB, changes []string) erro
 	return nil
 }
 
-func ask(t *testing.T, s *Server, walks []model.Walk, rows int) model.Checksums {
+func ask(t *testing.T, s *Server, walks []model.TableRange, rows int) model.Checksums {
 	t.Helper()
-	batch, err := s.Checksums(t.Context(), model.ChecksumOrder{Walks: walks, Rows: rows, Hash: model.HashCRC})
+	batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: walks, MaxRows: rows, Hash: model.HashCRC})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -314,7 +314,7 @@ func ask(t *testing.T, s *Server, walks []model.Walk, rows int) model.Checksums 
 func ranOutOfTime(batch model.Checksums) bool { return batch.Seconds >= walkFor.Seconds() }
 
 // askAll continues in further snapshots until all walks have ended. Nothing may be written meanwhile.
-func askAll(t *testing.T, s *Server, walks []model.Walk, rows int) (all model.Checksums) {
+func askAll(t *testing.T, s *Server, walks []model.TableRange, rows int) (all model.Checksums) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for left := slices.Clone(walks); len(left) > 0; {
@@ -324,9 +324,9 @@ func askAll(t *testing.T, s *Server, walks []model.Walk, rows int) (all model.Ch
 		batch := ask(t, s, left, rows)
 		all.Position = batch.Position
 		all.Chunks = append(all.Chunks, batch.Chunks...)
-		all.Ended += batch.Ended
+		all.RangesDone += batch.RangesDone
 
-		if left = left[batch.Ended:]; len(left) == 0 {
+		if left = left[batch.RangesDone:]; len(left) == 0 {
 			break
 		}
 		if !ranOutOfTime(batch) {
@@ -343,26 +343,26 @@ func askAll(t *testing.T, s *Server, walks []model.Walk, rows int) (all model.Ch
 // that are not the same there.
 func differing(t *testing.T, private *Server, batch model.Checksums) []model.Chunk {
 	t.Helper()
-	if err := private.FollowTo(t.Context(), "", batch.Position, 30*time.Second); err != nil {
+	if err := private.ReplicateUntil(t.Context(), "", batch.Position, 30*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	own, err := private.Sums(t.Context(), batch.Chunks)
+	own, err := private.ChecksumChunks(t.Context(), batch.Chunks)
 	if err != nil || len(own) != len(batch.Chunks) {
 		t.Fatal(len(own), err)
 	}
 	var out []model.Chunk
 	for i, c := range batch.Chunks {
-		if !c.Same(own[i]) {
+		if !c.Equal(own[i]) {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-func exactly(chunks []model.Chunk) []model.Walk {
-	var out []model.Walk
+func exactly(chunks []model.Chunk) []model.TableRange {
+	var out []model.TableRange
 	for _, c := range chunks {
-		out = append(out, model.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true})
+		out = append(out, model.TableRange{TableName: c.TableName, After: c.After, Upto: c.Upto, SingleChunk: true})
 	}
 	return out
 }

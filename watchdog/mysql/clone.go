@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// CloneOrder is what a scratch server is told to copy.
-type CloneOrder struct {
+// CloneRequest is what a scratch server is told to copy.
+type CloneRequest struct {
 	Host string // the relay's address, on this machine
 	Port int
 	User string // the donor's account for clones; it has no password
@@ -21,7 +21,7 @@ type CloneOrder struct {
 // statement is killed, and Clone returns about two seconds later; what was
 // copied so far stays in the directory. The inner stream is not encrypted:
 // the line it takes must be.
-func (s *Server) Clone(ctx context.Context, o CloneOrder) error {
+func (s *Server) Clone(ctx context.Context, o CloneRequest) error {
 	if o.Host == "" || o.Port <= 0 || o.User == "" || !filepath.IsAbs(o.Dir) {
 		return errors.New("clone: host, port, user and an absolute directory are required")
 	}

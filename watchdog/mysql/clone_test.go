@@ -56,7 +56,7 @@ func TestCopyRehearsedAndAttached(t *testing.T) {
 	events(t)
 	empty := scratch(t, "scratch")
 	copied := rootNode(t, "copy", 4)
-	order := CloneOrder{Host: "127.0.0.1", Port: relay(t, lab.source.socket), User: "resilver_clone", Dir: copied.datadir}
+	order := CloneRequest{Host: "127.0.0.1", Port: relay(t, lab.source.socket), User: "resilver_clone", Dir: copied.datadir}
 	if err := empty.own.Clone(ctx, order); err != nil {
 		t.Fatal(err)
 	}
@@ -69,10 +69,10 @@ func TestCopyRehearsedAndAttached(t *testing.T) {
 	before := rehearse(t, copied)
 	startClosed(t, copied)
 	open := attachCopy(t, copied)
-	if err := open.OpenForClients(ctx, before, false); err != nil {
+	if err := open.BringOnline(ctx, before, false); err != nil {
 		t.Fatal(err)
 	}
-	if now, err := open.Openness(ctx); err != nil || !now.SuperReadOnly || now.OfflineMode {
+	if now, err := open.AccessState(ctx); err != nil || !now.SuperReadOnly || now.OfflineMode {
 		t.Errorf("opened: %+v, %v", now, err)
 	}
 	got := copied.value(t, `SELECT GROUP_CONCAT(CONCAT(VARIABLE_NAME, '=', VARIABLE_VALUE) ORDER BY 1) FROM performance_schema.persisted_variables`)
@@ -131,7 +131,7 @@ func rehearse(t *testing.T, n *node) Persisted {
 	if now := n.value(t, describeEvents); now != described {
 		t.Errorf("the events were\n%s and are\n%s", described, now)
 	}
-	before, err := s.PersistClosed(ctx)
+	before, err := s.PersistOffline(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -187,7 +187,7 @@ func attachCopy(t *testing.T, n *node) *Server {
 	lab.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs := s.Observe(ctx)
-	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
+	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	want, err := lab.source.own.Executed(ctx)
@@ -216,7 +216,7 @@ func TestCloneEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- empty.own.Clone(ctx, CloneOrder{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port, User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")})
+		ended <- empty.own.Clone(ctx, CloneRequest{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port, User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")})
 	}()
 	defer func() { _ = (<-accepted).Close() }()
 	until(t, "the clone to begin", func() bool {
@@ -283,7 +283,7 @@ func TestPathsAndProtection(t *testing.T) {
 		t.Errorf("set at run time: %+v, %v", p, err)
 	}
 	for _, want := range []bool{true, false} {
-		if got := (Protection{On: want, Source: "GLOBAL", Path: "/etc/mysql/my.cnf"}).ByOptionFile(); got != want {
+		if got := (ReadOnlySetting{On: want, Source: "GLOBAL", Path: "/etc/mysql/my.cnf"}).ByOptionFile(); got != want {
 			t.Errorf("by an option file that says %v: %v", want, got)
 		}
 	}

@@ -18,25 +18,25 @@ import (
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// line is a connection to the server that ends with Disconnect, whatever runs
+// socketConn is a connection to the server that ends with Disconnect, whatever runs
 // over it. A context given to each statement would do the same, but wake the
 // driver and database/sql for every one: three times as much as a probe of an
 // idle cluster costs otherwise.
-type line struct {
+type socketConn struct {
 	*net.UnixConn
 	untie    func() bool
 	listener int // the process that listened when it was made; 0: not to be seen from here
 	ended    atomic.Bool
 }
 
-func (l *line) Close() error {
+func (l *socketConn) Close() error {
 	l.ended.Store(true)
 	l.untie()
 	return l.UnixConn.Close()
 }
 
 // dial connects to the socket for as long as the Server lives.
-func (s *Server) dial(ctx context.Context) (*line, error) {
+func (s *Server) dial(ctx context.Context) (*socketConn, error) {
 	if s.o.MayConnect != nil {
 		if err := s.o.MayConnect(ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrDown, err)
@@ -48,12 +48,12 @@ func (s *Server) dial(ctx context.Context) (*line, error) {
 		return nil, err
 	}
 	socket := conn.(*net.UnixConn) // a dialler of unix sockets makes no other
-	l := &line{UnixConn: socket, untie: context.AfterFunc(s.life, func() { _ = socket.Close() })}
+	l := &socketConn{UnixConn: socket, untie: context.AfterFunc(s.life, func() { _ = socket.Close() })}
 	if peer, err := unixhttp.Peer(socket); err == nil {
 		l.listener = int(peer.Pid)
 	}
-	if s.o.Knows != nil {
-		if err := s.o.Knows(l.listener); err != nil {
+	if s.o.VerifyPID != nil {
+		if err := s.o.VerifyPID(l.listener); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
 	}
@@ -84,7 +84,7 @@ func (c connector) Connect(ctx context.Context) (conn driver.Conn, err error) {
 }
 
 func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Conn, error) {
-	var l *line
+	var l *socketConn
 	conf := c.conf.Clone()
 	conf.Passwd = password.Reveal()
 	conf.DialFunc = func(ctx context.Context, _, _ string) (_ net.Conn, err error) {
@@ -106,24 +106,24 @@ func (c connector) logIn(ctx context.Context, password secret.Secret) (driver.Co
 	}
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
-	maps.DeleteFunc(c.s.identified, func(_ any, known identified) bool { return known.line.ended.Load() })
-	c.s.identified[conn] = identified{line: l}
+	maps.DeleteFunc(c.s.identified, func(_ any, known connIdentity) bool { return known.line.ended.Load() })
+	c.s.identified[conn] = connIdentity{line: l}
 	return conn, nil
 }
 
-// identified is what never changes in the life of a connection.
-type identified struct {
-	line    *line
+// connIdentity is what never changes in the life of a connection.
+type connIdentity struct {
+	line    *socketConn
 	id      uint64 // CONNECTION_ID(); 0: not asked yet
 	version version
 }
 
-// Listener is the process that listens on the server's socket, as one that
+// ListenerPID is the process that listens on the server's socket, as one that
 // answers now. The kernel knows it of each connection (SO_PEERCRED, unix(7)); one
 // made only to ask for it, and given up before a login, is a line in the server's
 // error log, and is for a server that answers no session. It is 0 where that process
 // cannot be seen from here.
-func (s *Server) Listener(ctx context.Context) (int, error) {
+func (s *Server) ListenerPID(ctx context.Context) (int, error) {
 	pid, err := in(ctx, s, func(ss *session) (int, error) {
 		_, err := ss.query(ctx, "ping mysqld", "SELECT 1")
 		return ss.line.listener, err
@@ -140,10 +140,10 @@ func (s *Server) Listener(ctx context.Context) (int, error) {
 
 // identify asks a connection which one it is, and of what server: once, for as
 // long as it lives.
-func (s *Server) identify(ctx context.Context, conn *sql.Conn) (identified, error) {
+func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, error) {
 	var key any // the driver's own connection, by address
 	if err := conn.Raw(func(c any) error { key = c; return nil }); err != nil {
-		return identified{}, err
+		return connIdentity{}, err
 	}
 	s.mu.Lock()
 	known := s.identified[key]
@@ -154,15 +154,15 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (identified, erro
 	var text, comment string
 	row := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID(), VERSION(), @@version_comment")
 	if err := row.Scan(&known.id, &text, &comment); err != nil {
-		return identified{}, err
+		return connIdentity{}, err
 	}
 	var err error
 	if known.version, err = parseVersion(text, comment); err != nil {
-		return identified{}, err
+		return connIdentity{}, err
 	}
 	if series.Has(known.version.flavor, known.version.number, series.Variable, logEngine) {
 		if err := refuseLogsIn(ctx, conn, logEngine); err != nil {
-			return identified{}, err
+			return connIdentity{}, err
 		}
 	}
 	s.mu.Lock()

@@ -47,8 +47,8 @@ func TestGrantedAtOnce(t *testing.T) {
 	lab.replica.locally(t, "CREATE USER late@localhost IDENTIFIED WITH auth_socket AS 'root'", "GRANT SESSION_VARIABLES_ADMIN ON *.* TO late@localhost")
 	defer lab.replica.locally(t, "DROP USER late@localhost")
 	s := open(t, Options{Socket: lab.replica.socket, User: "late"})
-	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDenied {
-		t.Fatalf("without rights: %q %s", obs.Trouble, obs.Err)
+	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDenied {
+		t.Fatalf("without rights: %q %s", obs.Failure, obs.Err)
 	}
 	lab.replica.locally(t, "GRANT REPLICATION CLIENT, REPLICATION SLAVE ON *.* TO late@localhost", "GRANT SELECT ON performance_schema.* TO late@localhost")
 	if obs := s.Observe(t.Context()); !obs.Reachable {

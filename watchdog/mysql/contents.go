@@ -11,8 +11,8 @@ import (
 
 // Contents is what of a server's data and set-up matters to a copy of it.
 type Contents struct {
-	Encrypted []string // encrypted tablespaces, at most ten, and encrypting log settings
-	Scattered []string // see Server.Scattered
+	Encrypted           []string // encrypted tablespaces, at most ten, and encrypting log settings
+	ExternalTablespaces []string `json:"Scattered"` // see Server.ExternalTablespaces
 	// Engines are the tables that a copy of this flavour brings over empty or
 	// not at all, as db.table (engine), at most ten: on MySQL those of any
 	// engine but InnoDB, on MariaDB those of engines that mariadb-backup passes
@@ -36,14 +36,14 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10"); err != nil {
 			return c, err
 		}
-		c.Scattered, err = ss.scattered(ctx)
+		c.ExternalTablespaces, err = ss.scattered(ctx)
 		return c, err
 	})
 }
 
-// InMemory lists the user tables of engine MEMORY, which are empty after a restart;
+// MemoryTables lists the user tables of engine MEMORY, which are empty after a restart;
 // never nil. Needs REFERENCES on *.*, as Contents does.
-func (s *Server) InMemory(ctx context.Context) ([]model.TableName, error) {
+func (s *Server) MemoryTables(ctx context.Context) ([]model.TableName, error) {
 	const what = "list tables of engine MEMORY"
 	return in(ctx, s, func(ss *session) ([]model.TableName, error) {
 		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
@@ -75,11 +75,11 @@ func (ss *session) names(ctx context.Context, what, text string) ([]string, erro
 	return out, rows.err()
 }
 
-// Scattered lists tablespaces and tables whose files lie at absolute paths of
+// ExternalTablespaces lists tablespaces and tables whose files lie at absolute paths of
 // their own: neither in the datadir, nor in the directory for all of their
 // kind, as undo and the system tablespace may have one. A copy would put them,
 // or look for them, at the very same paths. Needs PROCESS.
-func (s *Server) Scattered(ctx context.Context) ([]string, error) {
+func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
 	return in(ctx, s, func(ss *session) ([]string, error) { return ss.scattered(ctx) })
 }
 

@@ -13,7 +13,7 @@ import (
 // order of steps above all, is the same for both. A method gets the session
 // that it is to speak in; none keeps anything.
 type dialect interface {
-	words() *words
+	words() *sqlSyntax
 	logStatus() string // asks for the end of the binary log
 	// observers read all that an observation holds beside the version, one after
 	// the other; observeSources is one of them.
@@ -41,7 +41,7 @@ type dialect interface {
 	reaches(ctx context.Context, ss *session, set, past string) (bool, error)
 	// before is what a server that has executed a set had executed before its own
 	// transactions, the first of which its logs have at a place.
-	before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error)
+	before(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error)
 	// wholeSet refuses a text that is not a whole set of this flavour.
 	wholeSet(set string) error
 	// setExecuted makes set the executed set of a private server, logs and all,
@@ -49,16 +49,16 @@ type dialect interface {
 	setExecuted(ctx context.Context, ss *session, set string) (string, error)
 
 	// openness is all but whether a receiver runs.
-	openness(ctx context.Context, ss *session) (Openness, error)
+	openness(ctx context.Context, ss *session) (AccessState, error)
 	// shut keeps writers and clients out, as far as variables and kills can.
-	shut(ctx context.Context, ss *session, before Openness) error
-	shuts(now Openness) bool
+	shut(ctx context.Context, ss *session, before AccessState) error
+	shuts(now AccessState) bool
 	// blockers are all sessions that the global read lock would wait for now, and
 	// backups; takeLock is the last step of closing.
 	blockers(ctx context.Context, ss *session) ([]Blocker, error)
-	takeLock(ctx context.Context, c *Closed) error
+	takeLock(ctx context.Context, c *OfflineLock) error
 	// reopening are the statements that open what before had open.
-	reopening(before Openness) []statement
+	reopening(before AccessState) []statement
 
 	// startsReadOnly is the obstacle to a next start that is read-only.
 	startsReadOnly(ctx context.Context, ss *session) (string, error)
@@ -82,7 +82,7 @@ type dialect interface {
 	// failed tells the transaction at which the applier has stopped from others, gtid
 	// being what the observation says; including is the position with a list of them,
 	// where all before them is applied.
-	failed(ctx context.Context, ss *session, gtid string, f *failure) error
+	failed(ctx context.Context, ss *session, gtid string, f *applierFailure) error
 	// setFilter sets one filter of a stopped channel; an empty rule removes it.
 	setFilter(channel string, f Filter) (statement, error)
 
@@ -96,8 +96,8 @@ type dialect interface {
 // observer reads a part of an observation.
 type observer func(ctx context.Context, ss *session, obs *state.Observation) error
 
-// words are the statements, and parts of them, that differ in their words only.
-type words struct {
+// sqlSyntax are the statements, and parts of them, that differ in their words only.
+type sqlSyntax struct {
 	stopReceiver, startReceiver string
 	stopReplica, startReplica   string // of all channels
 	startChannel                string // of one, a placeholder

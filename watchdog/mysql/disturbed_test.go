@@ -25,11 +25,11 @@ func repairDisturbed(t *testing.T, p *pair) {
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.d (id INT PRIMARY KEY, v INT)", "INSERT INTO cmp.d VALUES (1, 1), (2, 1), (3, 1)")
 	p.healthy(t)
 	p.behind(t, "UPDATE cmp.d SET v = 0")
-	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: table}}, Data: true})
+	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: table}}, WithRows: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := replica.ApplyTo(t.Context(), "", batch.Position, 20*time.Second); err != nil {
+	if err := replica.ApplyUntil(t.Context(), "", batch.Position, 20*time.Second); err != nil {
 		t.Fatal(err)
 	}
 
@@ -44,7 +44,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 		}
 	}
 	go func() {
-		_, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, func(Mended, string) error { return nil })
+		_, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, func(RepairCounts, string) error { return nil })
 		ended <- err
 	}()
 	until(t, "rows to be waited for", func() bool {
@@ -70,7 +70,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { ended <- replica.ApplyTo(t.Context(), "", position, 30*time.Second) }()
+	go func() { ended <- replica.ApplyUntil(t.Context(), "", position, 30*time.Second) }()
 	until(t, "the applier to wait", func() bool {
 		goesOn()
 		time.Sleep(150 * time.Millisecond) // asked more often, InnoDB answers with what it said before
@@ -88,7 +88,7 @@ func repairDisturbed(t *testing.T, p *pair) {
 		t.Fatal(err)
 	}
 	p.healthy(t)
-	runs := following{s: replica, position: batch.Position, live: true, sent: true} // and somebody has started it since
+	runs := catchUp{s: replica, position: batch.Position, live: true, sent: true} // and somebody has started it since
 	if err := runs.run(t.Context(), 5*time.Second); !errors.Is(err, ErrPosition) {
 		t.Errorf("it is past the position, and runs: %v", err)
 	}

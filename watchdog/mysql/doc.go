@@ -34,6 +34,6 @@
 // each of its sessions runs with sql_log_bin=0.
 //
 // Every statement has a deadline. One that does not end by then is reported
-// as ErrHung and killed in the server; until it has really ended it keeps its
+// as ErrStatementTimeout and killed in the server; until it has really ended it keeps its
 // place among the few sessions, so that a hanging server is never stormed.
 package mysql

@@ -11,17 +11,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-// coverLimit bounds each statement of CoverGTIDs. An empty transaction does not wait for the global
+// coverLimit bounds each statement of InjectEmptyTransactions. An empty transaction does not wait for the global
 // read lock, but it does for a stalled disk, or for an applier that owns the same GTID.
 const coverLimit = 2 * time.Second
 
-// ErrNoAcknowledger means that a commit would wait for a semi-sync acknowledgement.
-var ErrNoAcknowledger = errors.New("a commit would wait for a semi-sync acknowledgement")
+// ErrNoSemiSyncReplica means that a commit would wait for a semi-sync acknowledgement.
+var ErrNoSemiSyncReplica = errors.New("a commit would wait for a semi-sync acknowledgement")
 
-// CoverGTIDs commits an empty transaction under each GTID of the set that the server lacks, so that
+// InjectEmptyTransactions commits an empty transaction under each GTID of the set that the server lacks, so that
 // it never requests or applies the original. The caller must know that the originals change no data.
 // It works under super_read_only, and does nothing on MariaDB.
-func (s *Server) CoverGTIDs(ctx context.Context, set string) error {
+func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error {
 	if oneLine(set) == "" {
 		return nil
 	}
@@ -66,11 +66,11 @@ func (ss *session) mustCommitPromptly(ctx context.Context) error {
 	if err := (mySQL{}).observeStatus(ctx, ss, &obs); err != nil {
 		return err
 	}
-	if semi := obs.SemiSync; semi.On && !semi.Lapsed && semi.Clients < max(semi.Wants, 1) {
+	if semi := obs.SemiSync; semi.On && !semi.FellBackToAsync && semi.Clients < max(semi.RequiredAcks, 1) {
 		if ss.mustBeReplica(ctx) != nil {
-			return fmt.Errorf("cover GTIDs: %w", ErrNoAcknowledger)
+			return fmt.Errorf("cover GTIDs: %w", ErrNoSemiSyncReplica)
 		}
-		return ss.set(ctx, Setting{semi.SourceSwitch, "OFF"})
+		return ss.set(ctx, Setting{semi.SourceVariable, "OFF"})
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func TestCoverGTIDs(t *testing.T) {
 	}
 	// The source covers them last, so that the other tests find no errant GTIDs.
 	for _, n := range []*node{lab.replica, lab.replica, lab.source} {
-		if err := n.own.CoverGTIDs(t.Context(), set); err != nil {
+		if err := n.own.InjectEmptyTransactions(t.Context(), set); err != nil {
 			t.Fatal(err)
 		}
 		obs := n.own.Observe(t.Context())
@@ -32,7 +32,7 @@ func TestCoverGTIDs(t *testing.T) {
 	if obs := healthy(t); !obs.SuperReadOnly {
 		t.Error("the replica is not super_read_only")
 	}
-	if err := lab.replica.own.CoverGTIDs(t.Context(), uuid); err == nil {
+	if err := lab.replica.own.InjectEmptyTransactions(t.Context(), uuid); err == nil {
 		t.Error("a truncated set was accepted")
 	}
 }
@@ -51,7 +51,7 @@ func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
 	}
 
 	began := time.Now()
-	err = lab.replica.own.CoverGTIDs(t.Context(), gtid)
+	err = lab.replica.own.InjectEmptyTransactions(t.Context(), gtid)
 	took := time.Since(began)
 	t.Logf("under the lock: %v after %s", err, took)
 	if took > coverLimit+time.Second {
@@ -62,7 +62,7 @@ func TestCoverGTIDsDoesNotWaitForABackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, n := range []*node{lab.replica, lab.source} {
-		if err := n.own.CoverGTIDs(t.Context(), gtid); err != nil {
+		if err := n.own.InjectEmptyTransactions(t.Context(), gtid); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -23,24 +23,24 @@ import (
 var (
 	// ErrDown means that no server listens, or that the connection broke.
 	ErrDown = errors.New("server is down")
-	// ErrHung means that a statement did not end by its deadline. What it was
+	// ErrStatementTimeout means that a statement did not end by its deadline. What it was
 	// to change may or may not have changed.
-	ErrHung = errors.New("statement timed out")
+	ErrStatementTimeout = errors.New("statement timed out")
 	// ErrDenied means that the account may not log in, or may not do this.
 	ErrDenied = errors.New("access denied")
-	// ErrFull means that the server is up and has no connection left.
-	ErrFull = errors.New("server has reached its connection limit")
+	// ErrTooManyConnections means that the server is up and has no connection left.
+	ErrTooManyConnections = errors.New("server has reached its connection limit")
 	// ErrVersion means a server that is not supported, for its version or a setting.
 	ErrVersion = errors.New("this server is not supported")
 	// ErrNotReplica means that the server has no source configuration.
 	ErrNotReplica = errors.New("no replication source is configured")
 	// ErrSourceInFile means a MySQL 8.0 with master_info_repository=FILE; see SourceInFile.
 	ErrSourceInFile = errors.New("mysqld stores its replication settings in a file, which resilver cannot read")
-	// ErrManySources means more than one replication channel.
-	ErrManySources = errors.New("more than one replication source is configured")
-	// ErrNotPrivate means that a method meant for private servers met one
+	// ErrMultiSource means more than one replication channel.
+	ErrMultiSource = errors.New("more than one replication source is configured")
+	// ErrNotSandbox means that a method meant for private servers met one
 	// that listens on the network.
-	ErrNotPrivate = errors.New("not a temporary mysqld: it listens on the network")
+	ErrNotSandbox = errors.New("not a temporary mysqld: it listens on the network")
 )
 
 // deniedErrnos are the server's refusals of an account: 1044, 1045, 1142,
@@ -56,12 +56,12 @@ func (s *Server) classify(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, ErrHung), errors.Is(err, ErrDown), errors.Is(err, ErrDenied), errors.Is(err, ErrFull):
+	case errors.Is(err, ErrStatementTimeout), errors.Is(err, ErrDown), errors.Is(err, ErrDenied), errors.Is(err, ErrTooManyConnections):
 		return err
 	case slices.Contains(deniedErrnos, number):
 		return fmt.Errorf("%w: %w", ErrDenied, s.scrub(err))
 	case number == 1040: // ER_CON_COUNT_ERROR
-		return fmt.Errorf("%w: %w", ErrFull, s.scrub(err))
+		return fmt.Errorf("%w: %w", ErrTooManyConnections, s.scrub(err))
 	case number == 1053: // ER_SERVER_SHUTDOWN
 		return fmt.Errorf("%w: %w", ErrDown, s.scrub(err))
 	case number != 0:
@@ -69,7 +69,7 @@ func (s *Server) classify(err error) error {
 	case s.life.Err() != nil:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return ErrHung
+		return ErrStatementTimeout
 	case errors.Is(err, context.Canceled):
 		return err
 	case errors.As(err, &op):
@@ -77,7 +77,7 @@ func (s *Server) classify(err error) error {
 			return fmt.Errorf("%w: %w", ErrDenied, err)
 		}
 		if errors.Is(err, syscall.EAGAIN) { // the socket's queue is full: the server accepts no connection
-			return fmt.Errorf("%w: %w", ErrHung, err)
+			return fmt.Errorf("%w: %w", ErrStatementTimeout, err)
 		}
 		return fmt.Errorf("%w: %w", ErrDown, err)
 	case errors.Is(err, mysql.ErrInvalidConn), errors.Is(err, driver.ErrBadConn), errors.Is(err, sql.ErrConnDone),
@@ -104,22 +104,22 @@ func errno(err error) uint16 {
 }
 
 // troubleOf puts a failed observation into one of the watchdog's words.
-func troubleOf(err error) state.Trouble {
+func troubleOf(err error) state.ProbeFailure {
 	switch {
 	case err == nil:
-		return state.TroubleNone
+		return state.FailureNone
 	case errors.Is(err, ErrDown):
-		return state.TroubleDown
-	case errors.Is(err, ErrHung):
-		return state.TroubleHung
+		return state.FailureDown
+	case errors.Is(err, ErrStatementTimeout):
+		return state.FailureHung
 	case errors.Is(err, ErrDenied):
-		return state.TroubleDenied
-	case errors.Is(err, ErrFull):
-		return state.TroubleFull
+		return state.FailureDenied
+	case errors.Is(err, ErrTooManyConnections):
+		return state.FailureFull
 	case errors.Is(err, ErrVersion):
-		return state.TroubleVersion
+		return state.FailureUnsupported
 	}
-	return state.TroubleOther
+	return state.FailureOther
 }
 
 // scrub takes all passwords of the Server's own account out of an error.

@@ -100,16 +100,16 @@ func (ss *session) alterEvent(ctx context.Context, r *row, status string, privat
 	return errors.Join(ss.exec(ctx, closeLimit, what, asked.text("text")), asked.err())
 }
 
-func (ss *session) enabledEvents(ctx context.Context) (answer, error) { return ss.events(ctx, true) }
+func (ss *session) enabledEvents(ctx context.Context) (resultSet, error) { return ss.events(ctx, true) }
 
 // events are those that are enabled, or the others.
-func (ss *session) events(ctx context.Context, enabled bool) (answer, error) {
+func (ss *session) events(ctx context.Context, enabled bool) (resultSet, error) {
 	return ss.query(ctx, "list events", ss.version.words().events, enabled)
 }
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
-func (ss *session) eventDuties(ctx context.Context, d *model.Duties) error {
+func (ss *session) eventDuties(ctx context.Context, d *model.PrimarySettings) error {
 	if ss.version.flavor == flavorMySQL { // whose list would be empty
 		if err := ss.mustHold(ctx, "EVENT"); err != nil {
 			return fmt.Errorf("list events: %w", err)
@@ -117,7 +117,7 @@ func (ss *session) eventDuties(ctx context.Context, d *model.Duties) error {
 	} else if lacks, err := ss.lacking(ctx, []grant{eventGrant}); err != nil {
 		return err
 	} else if len(lacks) > 0 {
-		d.Grant = lacks[0]
+		d.MissingGrant = lacks[0]
 	}
 	rows, err := ss.enabledEvents(ctx)
 	for _, r := range rows {
@@ -160,9 +160,9 @@ func (s *Server) StartScheduler(ctx context.Context) error {
 	})
 }
 
-// RunEvents enables these events on this server alone, or leaves them to a source. It must accept
+// SetEventsEnabled enables these events on this server alone, or leaves them to a source. It must accept
 // writes. One that is gone is passed over.
-func (s *Server) RunEvents(ctx context.Context, events []state.Event, run bool) error {
+func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error {
 	if len(events) == 0 {
 		return nil
 	}

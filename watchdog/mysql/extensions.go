@@ -53,8 +53,8 @@ func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 	})
 }
 
-// Lasting is what of it may be kept in a file: foreign servers have passwords.
-func (o Extensions) Lasting() Extensions {
+// WithoutSecrets is what of it may be kept in a file: foreign servers have passwords.
+func (o Extensions) WithoutSecrets() Extensions {
 	out := maps.Clone(o)
 	delete(out, ownServers)
 	return out
@@ -83,9 +83,9 @@ func (o Extensions) Script() string {
 	return b.String()
 }
 
-// Loads are the options by which a server that does not have these rows yet
+// PluginLoadOptions are the options by which a server that does not have these rows yet
 // loads the same plugins: its option files may set their variables.
-func (o Extensions) Loads() []string {
+func (o Extensions) PluginLoadOptions() []string {
 	var out []string
 	for _, r := range o[ownPlugins] {
 		out = append(out, "--plugin-load-add="+r["name"]+"="+r["dl"])
@@ -96,9 +96,9 @@ func (o Extensions) Loads() []string {
 // kinds are what the rows of a table are, and the column that names each.
 var kinds = map[string][2]string{ownPlugins: {"plugin", "name"}, ownComponents: {"component", "component_urn"}, ownFunctions: {"function", "name"}, ownServers: {"foreign server", "Server_name"}, ownFailover: {"failover source", "Host"}}
 
-// In holds it against what a copy says now: kept are the rows of the tables that
+// Compare holds it against what a copy says now: kept are the rows of the tables that
 // say the same, in words, and foreign the other tables. Functions may be more.
-func (o Extensions) In(now Extensions) (kept, foreign []string) {
+func (o Extensions) Compare(now Extensions) (kept, foreign []string) {
 	for _, table := range slices.Sorted(maps.Keys(o)) {
 		was, is := said(o[table]), said(now[table])
 		if table == ownFunctions {

@@ -29,7 +29,7 @@ func unlogged(t *testing.T, n *node, list map[string]bool) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, foreign := own.In(now); alone != (before == after) || alone != (len(foreign) == 1) {
+		if _, foreign := own.Compare(now); alone != (before == after) || alone != (len(foreign) == 1) {
 			t.Errorf("%s: executed %s, then %s; changed %v; want this server alone %v", statement, before, after, foreign, alone)
 		}
 	}

@@ -44,14 +44,14 @@ func TestScattered(t *testing.T) {
 	}
 	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE TABLESPACE near ADD DATAFILE 'near.ibd'",
 		"CREATE UNDO TABLESPACE more ADD DATAFILE 'more.ibu'")
-	if got, err := n.own.Scattered(t.Context()); err != nil || len(got) > 0 {
+	if got, err := n.own.ExternalTablespaces(t.Context()); err != nil || len(got) > 0 {
 		t.Fatalf("a server with undo and system tablespace elsewhere: %v, %v", got, err)
 	}
 	n.must(t, "CREATE TABLE t.far (id INT PRIMARY KEY) DATA DIRECTORY='"+far+"'", "CREATE TABLESPACE wide ADD DATAFILE '"+far+"/wide.ibd'",
 		"CREATE UNDO TABLESPACE most ADD DATAFILE '"+far+"/most.ibu'", "CREATE TABLE t.p (id INT PRIMARY KEY) PARTITION BY RANGE (id) "+
 			"(PARTITION p0 VALUES LESS THAN (9) DATA DIRECTORY='"+far+"', PARTITION p1 VALUES LESS THAN MAXVALUE)")
 	want := []string{far + "/most.ibu", far + "/t/far.ibd", far + "/t/p#p#p0.ibd", far + "/wide.ibd"}
-	got, err := n.own.Scattered(t.Context())
+	got, err := n.own.ExternalTablespaces(t.Context())
 	slices.Sort(got)
 	if err != nil || !slices.Equal(got, want) {
 		t.Fatalf("%v, %v, want %v", got, err, want)
@@ -68,7 +68,7 @@ func TestScattered(t *testing.T) {
 	}
 	n.must(t, grants...)
 	empty := scratch(t, "meets")
-	order := CloneOrder{Host: "127.0.0.1", Port: relay(t, n.socket), User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")}
+	order := CloneRequest{Host: "127.0.0.1", Port: relay(t, n.socket), User: "resilver_clone", Dir: filepath.Join(empty.dir, "new")}
 	if err := empty.own.Clone(t.Context(), order); err == nil {
 		t.Error("a clone does not mind the live files at the path")
 	} else {

@@ -13,9 +13,9 @@ import (
 // onlyAtOnce is how many rows are read at a time of those that may be here alone.
 const onlyAtOnce = 1000
 
-// OnlyHere hands write the rows of ranges whose keys the primary's answer does not have, as
+// DumpExtraRows hands write the rows of ranges whose keys the primary's answer does not have, as
 // statements that give them to it, a few at a time. Nothing is changed.
-func (s *Server) OnlyHere(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error {
+func (s *Server) DumpExtraRows(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -24,12 +24,12 @@ func (s *Server) OnlyHere(ctx context.Context, there []model.Chunk, write func(r
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return err
 	}
-	var l *layout
+	var l *tableLayout
 	for _, c := range there {
 		if l, err = ss.layoutAfter(ctx, l, c.TableName, c.Hash); err != nil {
 			return err
 		}
-		if l.shape != c.Shape {
+		if l.shape != c.ColumnSignature {
 			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
 		if err := ss.onlyIn(ctx, l, c, write); err != nil {
@@ -59,7 +59,7 @@ func (s *Server) LastKey(ctx context.Context, t model.TableName) (model.Key, err
 }
 
 // onlyIn goes along a range by the replica's own keys.
-func (ss *session) onlyIn(ctx context.Context, l *layout, c model.Chunk, write func(int, string) error) error {
+func (ss *session) onlyIn(ctx context.Context, l *tableLayout, c model.Chunk, write func(int, string) error) error {
 	there := map[string]bool{}
 	for _, row := range c.Data {
 		there[fmt.Sprintf("%q", l.keyFrom(row))] = true
@@ -75,7 +75,7 @@ func (ss *session) onlyIn(ctx context.Context, l *layout, c model.Chunk, write f
 			upto = c.Upto
 		}
 		rows, err := ss.data(ctx, copyLimit, l, after, upto)
-		if errors.Is(err, model.ErrTooLarge) && paged.rows > 1 {
+		if errors.Is(err, model.ErrChunkTooLarge) && paged.rows > 1 {
 			paged.rows, last = (paged.rows+9)/10, false
 			continue
 		}

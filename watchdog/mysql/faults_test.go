@@ -131,7 +131,7 @@ func (p *pair) diagnosed(t *testing.T, class state.Class, reason state.ID) state
 	var m state.Memory
 	deadline := time.Now().Add(30 * time.Second)
 	for {
-		in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
+		in := state.Inputs{Current: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: time.Minute}}
 		s, m = state.Assess(m, in, time.Now())
 		d := state.Diagnose("db2", s, nil)
 		if d.Class == class && d.Reason == reason {
@@ -265,8 +265,8 @@ func TestSourceDown(t *testing.T) {
 	if d := diagnosed(t, state.ClassTransient, state.SourceUnreachable); d.Thread != "receiver" {
 		t.Errorf("%+v", d)
 	}
-	if obs := lab.source.own.Observe(t.Context()); obs.Trouble != state.TroubleDown {
-		t.Errorf("the source itself: %q, %s", obs.Trouble, obs.Err)
+	if obs := lab.source.own.Observe(t.Context()); obs.Failure != state.FailureDown {
+		t.Errorf("the source itself: %q, %s", obs.Failure, obs.Err)
 	}
 	until(t, "the receiver to give up", func() bool {
 		obs := lab.replica.own.Observe(t.Context())
@@ -318,7 +318,7 @@ func TestMoreGTIDsThanTheSource(t *testing.T) {
 	ahead := fmt.Sprintf("SET GTID_NEXT='%s:%d'", lab.source.value(t, "SELECT @@server_uuid"), time.Now().UnixNano())
 	lab.replica.must(t, "STOP REPLICA", "SET GLOBAL super_read_only=OFF", ahead, "BEGIN", "COMMIT",
 		"SET GTID_NEXT=AUTOMATIC", "SET GLOBAL super_read_only=ON", "START REPLICA")
-	if d := diagnosed(t, state.ClassUnknown, state.Ahead); d.Errno != 13114 {
+	if d := diagnosed(t, state.ClassUnknown, state.AheadOfSource); d.Errno != 13114 {
 		t.Errorf("%+v", d)
 	}
 	lab.source.must(t, ahead, "BEGIN", "COMMIT", "SET GTID_NEXT=AUTOMATIC")
@@ -345,8 +345,8 @@ func TestObserveOfAFrozenServer(t *testing.T) {
 			start := time.Now()
 			obs := s.Observe(ctx)
 			cancel()
-			if obs.Reachable || obs.Trouble != state.TroubleHung {
-				t.Errorf("trouble %q: %s", obs.Trouble, obs.Err)
+			if obs.Reachable || obs.Failure != state.FailureHung {
+				t.Errorf("trouble %q: %s", obs.Failure, obs.Err)
 			}
 			if took := time.Since(start); took > time.Second {
 				t.Errorf("took %s", took)

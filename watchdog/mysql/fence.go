@@ -53,9 +53,9 @@ const fenceLockLimit = 400 * time.Millisecond
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
 		err := s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, fenceLockLimit, true) })
-		if errors.Is(err, ErrHung) && ctx.Err() == nil {
+		if errors.Is(err, ErrStatementTimeout) && ctx.Err() == nil {
 			err = s.with(ctx, func(ss *session) error { return ss.endBlockingClients(ctx, fenceLockLimit) })
-			if err == nil || errors.Is(err, ErrHung) {
+			if err == nil || errors.Is(err, ErrStatementTimeout) {
 				continue
 			}
 		}
@@ -99,8 +99,8 @@ func (ss *session) awaitsLock(ctx context.Context, id uint64) (bool, error) {
 	return len(rows) > 0, err
 }
 
-// Greets says that the server speaks to a new connection, as it does beside a lock or a full disk.
-func (s *Server) Greets(ctx context.Context) bool {
+// ProbeSocket says that the server speaks to a new connection, as it does beside a lock or a full disk.
+func (s *Server) ProbeSocket(ctx context.Context) bool {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", s.o.Socket)
 	if err != nil {
 		return false

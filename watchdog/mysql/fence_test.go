@@ -63,11 +63,11 @@ func TestMariaDBWithWaitingCommits(t *testing.T) {
 			t.Fatalf("Observe: %+v", obs)
 		}
 	}
-	if _, err := n.own.Duties(ctx); err != nil {
+	if _, err := n.own.PrimarySettings(ctx); err != nil {
 		t.Errorf("Duties: %v", err)
 	}
 	_, shutdown := n.own.PrepareShutdown(ctx)
-	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.own.CloseToWriters(ctx, true), "PrepareShutdown": shutdown} {
+	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.own.SetReadOnly(ctx, true), "PrepareShutdown": shutdown} {
 		if !errors.Is(err, ErrCommitsWait) {
 			t.Errorf("%s: %v", name, err)
 		}

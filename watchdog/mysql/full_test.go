@@ -18,7 +18,7 @@ func TestFull(t *testing.T) {
 func TestMariaDBFull(t *testing.T) { mariaPair(t).full(t) }
 
 func (p *pair) full(t *testing.T) {
-	if obs := p.healthy(t); obs.Full() || obs.NoRoomForCopy() != "" {
+	if obs := p.healthy(t); obs.AtMaxConnections() || obs.WhyNoCloneConnections() != "" {
 		t.Error("full before it is")
 	}
 	n := p.replica
@@ -46,12 +46,12 @@ func (p *pair) full(t *testing.T) {
 		}
 		in = append(in, c)
 	}
-	if obs := n.own.Observe(t.Context()); !obs.Reachable || !obs.Full() || obs.NoRoomForCopy() == "" {
-		t.Errorf("from within: reachable %t, full %t: %s", obs.Reachable, obs.Full(), obs.Err)
+	if obs := n.own.Observe(t.Context()); !obs.Reachable || !obs.AtMaxConnections() || obs.WhyNoCloneConnections() == "" {
+		t.Errorf("from within: reachable %t, full %t: %s", obs.Reachable, obs.AtMaxConnections(), obs.Err)
 	}
 	late := open(t, Options{Socket: n.socket, User: "root"})
 	obs := late.Observe(t.Context())
-	if obs.Trouble != state.TroubleFull {
-		t.Errorf("from without: %q, %s", obs.Trouble, obs.Err)
+	if obs.Failure != state.FailureFull {
+		t.Errorf("from without: %q, %s", obs.Failure, obs.Err)
 	}
 }

@@ -35,8 +35,8 @@ type GrantsOptions struct {
 	Checksum bool
 	// Repair adds the rights to give single rows of a replica back.
 	Repair bool
-	// Keep adds the rights to keep the replication account, and its own password.
-	Keep bool
+	// ManageAccounts adds the rights to keep the replication account, and its own password.
+	ManageAccounts bool
 }
 
 // ErrNoPassword is an account that would have none.
@@ -86,7 +86,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 	if o.Repair && o.Account == AccountSidecar {
 		rights = append(rights, repairGrants[o.Flavor])
 	}
-	if o.Keep && o.Account == AccountSidecar {
+	if o.ManageAccounts && o.Account == AccountSidecar {
 		rights = append(slices.Clone(rights), keepGrants[o.Flavor])
 	}
 	rights = ofSeries(rights, o.Flavor, o.Version)

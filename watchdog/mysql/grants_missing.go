@@ -8,10 +8,10 @@ import (
 	"resilver/config/quote"
 )
 
-// MissingRights are the statements that give the sidecar's own account what it
+// MissingPrivileges are the statements that give the sidecar's own account what it
 // lacks of Grants, one for each place that rights are given on; checksum is that
 // of GrantsOptions. What a partial revoke takes away is missing, too.
-func (s *Server) MissingRights(ctx context.Context, checksum, repair bool) ([]string, error) {
+func (s *Server) MissingPrivileges(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return in(ctx, s, func(ss *session) ([]string, error) {
 		want := sidecarGrants
 		if ss.version.flavor == flavorMariaDB {

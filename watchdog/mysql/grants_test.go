@@ -30,7 +30,7 @@ var firstChores = []chore{
 	{"size", func(ctx context.Context, s *Server) error { _, err := s.DataBytes(ctx); return err }},
 	{"donor", func(ctx context.Context, s *Server) error { _, err := s.MissingForDonor(ctx, "x"); return err }},
 	{"retention", func(ctx context.Context, s *Server) error {
-		_, _, err := s.KeepsUntil(ctx, "")
+		_, _, err := s.BinlogPurgeTime(ctx, "")
 		_, also := in(ctx, s, func(ss *session) (string, error) {
 			logs, err := ss.query(ctx, "list binary logs", "SHOW BINARY LOGS")
 			if err != nil {
@@ -58,12 +58,12 @@ var firstChores = []chore{
 	}},
 }
 
-func closeNow(ctx context.Context, s *Server) (*Closed, error) {
-	before, err := s.Openness(ctx)
+func closeNow(ctx context.Context, s *Server) (*OfflineLock, error) {
+	before, err := s.AccessState(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.CloseToClients(ctx, before)
+	c, err := s.TakeOffline(ctx, before)
 	if errors.Is(err, ErrDown) { // thrown out by its own offline_mode
 		err = fmt.Errorf("%w: %w", ErrDenied, err)
 	}
@@ -77,10 +77,10 @@ func openAgain(ctx context.Context, s *Server, p Persisted) error {
 		return err
 	}
 	c.Release()
-	return s.OpenForClients(ctx, p, false)
+	return s.BringOnline(ctx, p, false)
 }
 
-var lastChore = chore{"read-only off", func(ctx context.Context, s *Server) error { return s.Reopen(ctx, Openness{}) }}
+var lastChore = chore{"read-only off", func(ctx context.Context, s *Server) error { return s.RestoreAccess(ctx, AccessState{}) }}
 
 var mysqlChores = []chore{
 	{"contents", func(ctx context.Context, s *Server) error { _, err := s.Contents(ctx); return err }},
@@ -109,7 +109,7 @@ var mysqlChores = []chore{
 		return s.with(ctx, func(ss *session) error { return ss.endClients(ctx) })
 	}},
 	{"persist", func(ctx context.Context, s *Server) error {
-		p, err := s.PersistClosed(ctx)
+		p, err := s.PersistOffline(ctx)
 		if err != nil {
 			return err
 		}
@@ -118,8 +118,8 @@ var mysqlChores = []chore{
 }
 
 // protection is what StartsReadOnly asks where nothing else closes the server.
-func protection(ctx context.Context, s *Server) (Protection, error) {
-	return in(ctx, s, func(ss *session) (Protection, error) { return ss.protection(ctx) })
+func protection(ctx context.Context, s *Server) (ReadOnlySetting, error) {
+	return in(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.protection(ctx) })
 }
 
 // stopReplica stops by the account of s, as Attach does.

@@ -17,9 +17,9 @@ func (s *Server) GTIDSubtract(ctx context.Context, a, b string) (string, error) 
 	return s.count(ctx, "subtract gtid sets", a, b, dialect.subtract)
 }
 
-// GTIDGone is what a server has lost of a set that it once had. A domain that
+// LostGTIDs is what a server has lost of a set that it once had. A domain that
 // MariaDB has tidied away (DELETE_DOMAIN_ID) is not lost, while there are others.
-func (s *Server) GTIDGone(ctx context.Context, was, now string) (string, error) {
+func (s *Server) LostGTIDs(ctx context.Context, was, now string) (string, error) {
 	return s.count(ctx, "compare a gtid set with its earlier value", was, now, dialect.gone)
 }
 
@@ -71,13 +71,13 @@ func (ss *session) sets(what, a, b string) (string, string, error) {
 	return a, b, nil
 }
 
-// GTIDBeyond is the errant rule: what of set, held by the server with that
+// ErrantGTIDs is the errant rule: what of set, held by the server with that
 // server_id, is not in what primary has, including its commits that wait for
 // an acknowledgement. On MySQL it is GTIDSubtract. On
 // MariaDB a primary that was itself set up from a copy has nothing of servers
 // that wrote only before that, other than the position it started from; see
 // gtids.beyond.
-func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error) {
+func (s *Server) ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error) {
 	const what = "compare with the primary's gtid set"
 	return s.count(ctx, what, set, primary.Logged(), func(d dialect, ctx context.Context, ss *session, set, known string) (string, error) {
 		if err := d.wholeSet(primary.Replicated); err != nil {
@@ -88,12 +88,12 @@ func (s *Server) GTIDBeyond(ctx context.Context, set string, id uint32, primary 
 	})
 }
 
-// GTIDPast is the set of a copy that was taken at position from a server with
+// GTIDSetAt is the set of a copy that was taken at position from a server with
 // that history (its executed set, read after the copy). MySQL's backups report
 // all of it, and position is returned as it is. MariaDB's report only the last
 // transaction of each domain; restoring no more would leave the rebuilt server
 // without a word of those that other servers wrote before.
-func (s *Server) GTIDPast(ctx context.Context, position, history string) (string, error) {
+func (s *Server) GTIDSetAt(ctx context.Context, position, history string) (string, error) {
 	return s.count(ctx, "extend the gtid position of a clone", position, history, dialect.past)
 }
 
@@ -138,7 +138,7 @@ func (ss *session) mustBePrivate(ctx context.Context) error {
 		return err
 	}
 	if !r.yes("answer") {
-		return ErrNotPrivate
+		return ErrNotSandbox
 	}
 	return nil
 }

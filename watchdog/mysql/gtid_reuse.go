@@ -9,17 +9,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Reissuable is what of set, transactions that a copy lacks, the server could
+// ReusableGTIDs is what of set, transactions that a copy lacks, the server could
 // number other transactions by, once it has that copy and writes under the
 // identity that it has now.
 //
 // MySQL numbers them by server_uuid, so it is all that is under this one: it
 // must get another. MariaDB numbers on from the largest of a domain, so it is
 // its own that are larger than any that the copy has in their domain.
-func Reissuable(set, copied string, self state.Observation) (string, error) {
+func ReusableGTIDs(set, copied string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
-		return two(set, copied, func(a, b gtids) gtids {
-			out := gtids{}
+		return two(set, copied, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
+			out := mariaDBGTIDSet{}
 			for w, n := range a {
 				if until, _ := b.until(w.domain); w.server == self.ServerID && n > until {
 					out[w] = n
@@ -41,10 +41,10 @@ func Reissuable(set, copied string, self state.Observation) (string, error) {
 	return strings.Join(out, ","), nil
 }
 
-// WayPast says how a MariaDB primary comes to have numbered as far as a set that is
+// AdvanceSequenceHint says how a MariaDB primary comes to have numbered as far as a set that is
 // Reissuable. In its own domain a number that is set by hand could be given twice, so there
 // it has to write on; in any other it never would.
-func WayPast(set string, primary state.Observation) (string, error) {
+func AdvanceSequenceHint(set string, primary state.Observation) (string, error) {
 	own, err := parseGTIDs(set)
 	if err != nil {
 		return "", err
@@ -55,7 +55,7 @@ func WayPast(set string, primary state.Observation) (string, error) {
 	}
 	var ways []string
 	waits := ""
-	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b writer) int { return int(a.domain) - int(b.domain) }) {
+	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b domainServer) int { return int(a.domain) - int(b.domain) }) {
 		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
 		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && until > 0 {
 			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", own[w]-until, w.domain, loggedNothing)

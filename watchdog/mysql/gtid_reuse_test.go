@@ -25,12 +25,12 @@ func TestReissuable(t *testing.T) {
 		"in a domain that no copy has": {mariadb, "7-2-1", "0-1-9", "7-2-1"},
 		"the larger of two in the way": {mariadb, "0-2-10,7-2-3", "0-1-10,7-1-2", "7-2-3"},
 	} {
-		if got, err := Reissuable(c.set, c.copied, c.self); err != nil || got != c.want {
+		if got, err := ReusableGTIDs(c.set, c.copied, c.self); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
 	for _, self := range []state.Observation{mysql, mariadb} {
-		if got, err := Reissuable(own+":", "0-1-", self); err == nil {
+		if got, err := ReusableGTIDs(own+":", "0-1-", self); err == nil {
 			t.Errorf("half a set: %q", got)
 		}
 	}
@@ -49,7 +49,7 @@ func TestWayPast(t *testing.T) {
 		"just promoted":         {"0-2-12", "0-3-9", "", "clears automatically", "gtid_seq_no"},
 		"which never was there": {"99-2-2", "0-1-9", "", "gtid_seq_no=2;", "clears"},
 	} {
-		got, err := WayPast(c.set, state.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
+		got, err := AdvanceSequenceHint(c.set, state.Observation{ServerID: 1, Executed: c.executed, Domain: c.domain})
 		if err != nil || !strings.Contains(got, c.says) || strings.Contains(got, c.never) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}

@@ -115,8 +115,8 @@ func (s *Server) Variables(ctx context.Context, names ...string) (map[string]str
 	})
 }
 
-// MayAdminister says why this account cannot make others.
-func (s *Server) MayAdminister(ctx context.Context) error {
+// CheckAdminPrivileges says why this account cannot make others.
+func (s *Server) CheckAdminPrivileges(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error { return ss.mustHold(ctx, "CREATE USER") })
 }
 

@@ -24,11 +24,11 @@ import (
 
 // What comes of a login at a source.
 var (
-	// ErrRefused means that a source refuses an account as it is now.
-	ErrRefused = errors.New("the source refuses the account")
-	// ErrUntried means that nothing speaks against a login, and that only the server
+	// ErrLoginRefused means that a source refuses an account as it is now.
+	ErrLoginRefused = errors.New("the source refuses the account")
+	// ErrLoginUntested means that nothing speaks against a login, and that only the server
 	// itself can try it: see ReceiverLogin.
-	ErrUntried = errors.New("only mysqld itself can test this login")
+	ErrLoginUntested = errors.New("only mysqld itself can test this login")
 )
 
 // loginLimit bounds one attempt to log in, all in all.
@@ -43,10 +43,10 @@ var refusals = []uint16{1045, 1129, 1130, 1698, 1820, 1862, 3118, 3159, 3955, 41
 
 // TryLogin logs in at the source that c names as a replica attached with c
 // would, over TCP and with its TLS options, and asks whether the account has
-// REPLICATION SLAVE. It returns nil if so, and ErrRefused with the source's
+// REPLICATION SLAVE. It returns nil if so, and ErrLoginRefused with the source's
 // words if the account or its password is definitely refused.
 //
-// ErrUntried is for what only the server's own client can do: another network,
+// ErrLoginUntested is for what only the server's own client can do: another network,
 // ciphers, revocation lists, a file that is not to be read here, a certificate that
 // only Go's TLS may object to, a plugin such as PARSEC, or a password that would have
 // to be encrypted with a key of the answering host (sha256_password without TLS;
@@ -58,12 +58,12 @@ func TryLogin(ctx context.Context, c SourceConfig) error {
 	_, err := login(ctx, c, false, mayReplicate)
 	switch deadline, _ := ctx.Deadline(); {
 	case slices.Contains(refusals, errno(err)):
-		err = fmt.Errorf("%w: %w", ErrRefused, err)
-	case err == nil, errors.Is(err, ErrRefused), OutOfReach(err), errors.Is(err, context.Canceled):
+		err = fmt.Errorf("%w: %w", ErrLoginRefused, err)
+	case err == nil, errors.Is(err, ErrLoginRefused), IsUnreachable(err), errors.Is(err, context.Canceled):
 	case time.Now().After(deadline): // of which the driver may say that the connection is invalid
 		err = fmt.Errorf("%w: %w", context.DeadlineExceeded, err)
 	default:
-		err = fmt.Errorf("%w: %w", ErrUntried, err)
+		err = fmt.Errorf("%w: %w", ErrLoginUntested, err)
 	}
 	if err != nil {
 		return fmt.Errorf("log in to %s as %s: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), c.User, scrub(err, c.Password))
@@ -75,28 +75,28 @@ func TryLogin(ctx context.Context, c SourceConfig) error {
 // room (1040, 1203, 1226), is shutting down (1053) or in offline_mode (3032).
 var passing = []uint16{1040, 1053, 1203, 1226, 3032}
 
-// OutOfReach says of an error of TryLogin that nothing answers there, or not now: no
+// IsUnreachable says of an error of TryLogin that nothing answers there, or not now: no
 // replica would get through either.
-func OutOfReach(err error) bool {
+func IsUnreachable(err error) bool {
 	op, dialled := errors.AsType[*net.OpError](err)
 	dialled = dialled && op.Op != "remote error" && op.Op != "local error" // alerts of TLS, which are answers
 	_, named := errors.AsType[*net.DNSError](err)
 	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(passing, errno(err))
 }
 
-// Answers says of an error that the server itself has given it, and so is there.
-func Answers(err error) bool {
-	return err == nil || errno(err) != 0 || errors.Is(err, ErrRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
+// IsServerError says of an error that the server itself has given it, and so is there.
+func IsServerError(err error) bool {
+	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
-// Knock asks the server at host:port for any answer: nil where it gives one.
-func Knock(ctx context.Context, address string) error {
+// ProbeTCP asks the server at host:port for any answer: nil where it gives one.
+func ProbeTCP(ctx context.Context, address string) error {
 	host, port, err := net.SplitHostPort(address)
 	number, wrong := strconv.Atoi(port)
 	if err = cmp.Or(err, wrong); err != nil {
 		return err
 	}
-	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); Answers(err) {
+	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); IsServerError(err) {
 		return nil
 	}
 	return err
@@ -111,7 +111,7 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	offers, err := login(ctx, c, true, mayReplicate)
-	if Answers(err) {
+	if IsServerError(err) {
 		return offers, nil
 	}
 	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))
@@ -142,10 +142,10 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 		return false, err
 	}
 	conf.AllowFallbackToPlaintext = plaintext
-	var plain *keyless
-	var below *unverified
+	var plain *noPublicKeyConn
+	var below *unverifiedTLSConn
 	if c.TLS && c.TLSVerify && c.TLSCA == "" {
-		below, conf.TLS = &unverified{conf: conf.TLS, plaintext: plaintext}, nil
+		below, conf.TLS = &unverifiedTLSConn{conf: conf.TLS, plaintext: plaintext}, nil
 	}
 	dialer := net.Dialer{FallbackDelay: -1} // addresses in their order, as the server tries them
 	if c.Bind != "" {
@@ -166,7 +166,7 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 		case c.TLS && !plaintext, c.GetSourcePublicKey && c.PublicKeyPath == "":
 			return conn, nil // the server prefers a key of its own to the source's; that file is not read here
 		}
-		plain = &keyless{Conn: conn}
+		plain = &noPublicKeyConn{Conn: conn}
 		return plain, nil
 	}
 	connector, err := mysql.NewConnector(conf)
@@ -180,7 +180,7 @@ func login(ctx context.Context, c SourceConfig, plaintext bool, ask func(context
 		case plain == nil || !plain.held:
 			return overTLS, err
 		case plain.wanted && !overTLS && c.PublicKeyPath == "":
-			return false, fmt.Errorf("%w: the password is wrong, or caching_sha2_password requires TLS or GET_SOURCE_PUBLIC_KEY", ErrRefused)
+			return false, fmt.Errorf("%w: the password is wrong, or caching_sha2_password requires TLS or GET_SOURCE_PUBLIC_KEY", ErrLoginRefused)
 		}
 		return overTLS, errKeyless
 	}
@@ -224,7 +224,7 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		}
 	}
 	if c.TLSCA != "" {
-		pem, err := safefile.ReadSetting(c.TLSCA)
+		pem, err := safefile.ReadConfigFile(c.TLSCA)
 		if err != nil {
 			return nil, err
 		}
@@ -235,8 +235,8 @@ func (c SourceConfig) tls() (*tls.Config, error) {
 		conf.VerifyConnection = func(s tls.ConnectionState) error { return verifyChain(s, conf.RootCAs) }
 	}
 	if c.TLSCert != "" {
-		cert, noCert := safefile.ReadSetting(c.TLSCert)
-		key, noKey := safefile.ReadSetting(c.TLSKey)
+		cert, noCert := safefile.ReadConfigFile(c.TLSCert)
+		key, noKey := safefile.ReadConfigFile(c.TLSKey)
 		if err := cmp.Or(noCert, noKey); err != nil {
 			return nil, err
 		}
@@ -293,5 +293,5 @@ func judgeGrants(grants []string) error {
 	if len(grants) == 0 {
 		return errors.New("read grants: the server returned none")
 	}
-	return fmt.Errorf("%w: it lacks REPLICATION SLAVE ON *.*", ErrRefused)
+	return fmt.Errorf("%w: it lacks REPLICATION SLAVE ON *.*", ErrLoginRefused)
 }

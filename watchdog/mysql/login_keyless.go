@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// keyless is a connection without TLS of a replica that takes no public key
+// noPublicKeyConn is a connection without TLS of a replica that takes no public key
 // from its source. The driver would ask for one, and send the password encrypted
 // with whatever key it gets, by caching_sha2_password and by
 // sha256_password, named in the greeting or afterwards (its auth.go). A
@@ -18,7 +18,7 @@ import (
 // greeting that names sha256_password, a payload of 1 (that plugin's request
 // for a key) or of 2 (the other's). None of them is sent, nor anything else
 // that is not known to be a hash.
-type keyless struct {
+type noPublicKeyConn struct {
 	net.Conn
 	greeted bool // the greeting was answered
 	in      bool // the login is over, or TLS protects it: everything passes
@@ -37,7 +37,7 @@ const clientSSL = 1 << 11
 var hashes = []int{0, 20, 32, 64}
 
 // Write takes whole packets, as the driver writes them.
-func (k *keyless) Write(b []byte) (int, error) {
+func (k *noPublicKeyConn) Write(b []byte) (int, error) {
 	switch {
 	case k.in:
 	case !k.greeted && len(b) >= 8 && binary.LittleEndian.Uint32(b[4:])&clientSSL != 0:

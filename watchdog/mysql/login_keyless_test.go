@@ -209,7 +209,7 @@ func TestKeylessHoldsBack(t *testing.T) {
 	near, far := net.Pipe()
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	defer func() { _ = near.Close() }()
-	k := &keyless{Conn: near}
+	k := &noPublicKeyConn{Conn: near}
 	sent := func(payload string) bool {
 		_, err := k.Write([]byte("\x00\x00\x00\x01" + payload))
 		if err != nil && !errors.Is(err, errKeyless) {
@@ -220,7 +220,7 @@ func TestKeylessHoldsBack(t *testing.T) {
 	if sent("repl\x00\x01\x01sha256_password\x00") {
 		t.Error("an answer to the greeting that asks for a key")
 	}
-	if k = (&keyless{Conn: near}); !sent("repl\x00\x00caching_sha2_password\x00") || !sent("") || !sent(strings.Repeat("h", 32)) {
+	if k = (&noPublicKeyConn{Conn: near}); !sent("repl\x00\x00caching_sha2_password\x00") || !sent("") || !sent(strings.Repeat("h", 32)) {
 		t.Error("hashes are held back")
 	}
 	for _, payload := range []string{"\x01", "\x02", "secret\x00", strings.Repeat("k", 128), strings.Repeat("k", 256)} {

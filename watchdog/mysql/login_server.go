@@ -25,7 +25,7 @@ const (
 
 // ReceiverLogin waits for what comes of the login of a receiver that was started just now: it
 // is how a server tries what TryLogin cannot. It returns nil where the source lets it in,
-// whether or not that has the logs it asks for, and ErrRefused where not. Any other error
+// whether or not that has the logs it asks for, and ErrLoginRefused where not. Any other error
 // means that nothing was learnt.
 func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Observation) error {
 	ctx, cancel := context.WithTimeout(ctx, receiverLimit)
@@ -44,12 +44,12 @@ func ReceiverLogin(ctx context.Context, observe func(context.Context) state.Obse
 			return errors.New("cannot read the I/O thread's status: " + obs.Err)
 		}
 		runs := src.Receiver.Running == state.ThreadRunning
-		switch refusal := state.Refused(obs); {
+		switch refusal := state.LoginError(obs); {
 		case runs && ran:
 			return nil
 		case runs:
 		case refusal != "":
-			return fmt.Errorf("%w: %s", ErrRefused, refusal)
+			return fmt.Errorf("%w: %s", ErrLoginRefused, refusal)
 		case src.Receiver.Errno == logsRefusedMariaDB || src.Receiver.Errno == logsRefusedMySQL:
 			return nil
 		case src.Receiver.Errno != 0:
@@ -74,11 +74,11 @@ func (s *Server) inTurn(ctx context.Context, c SourceConfig, attach func(*sessio
 		return s.with(ctx, func(ss *session) error { return attach(ss, with) })
 	}
 	first := Login{c.User, c.Password}
-	if len(c.Spare) == 0 {
+	if len(c.FallbackLogins) == 0 {
 		return by(first)
 	}
-	for _, login := range append([]Login{first}, c.Spare...) {
-		if err := by(login); err != nil || !errors.Is(ReceiverLogin(ctx, s.Observe), ErrRefused) {
+	for _, login := range append([]Login{first}, c.FallbackLogins...) {
+		if err := by(login); err != nil || !errors.Is(ReceiverLogin(ctx, s.Observe), ErrLoginRefused) {
 			return err
 		}
 	}

@@ -27,7 +27,7 @@ func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
 	t.Helper()
 	err := TryLogin(t.Context(), c)
 	t.Logf("%s: %v", name, err)
-	refused := errors.Is(err, ErrRefused)
+	refused := errors.Is(err, ErrLoginRefused)
 	switch says {
 	case "":
 		if err != nil {
@@ -38,7 +38,7 @@ func (p *pair) login(t *testing.T, name string, c SourceConfig, says string) {
 			t.Errorf("%s: nothing can be known: %v", name, err)
 		}
 	case "server":
-		if !errors.Is(err, ErrUntried) || OutOfReach(err) {
+		if !errors.Is(err, ErrLoginUntested) || IsUnreachable(err) {
 			t.Errorf("%s: only the server can try it: %v", name, err)
 		}
 	default:
@@ -58,7 +58,7 @@ func TestTryLogin(t *testing.T) {
 	defer lab.source.must(t, "DROP USER cold@'%'")
 	c := SourceConfig{Host: "127.0.0.1", Port: lab.source.port, User: "cold", Password: pw("cold-pw")}
 	for i := range 12 { // a third of the unknown accounts is asked for sha256_password
-		if err := TryLogin(t.Context(), SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}); !errors.Is(err, ErrRefused) {
+		if err := TryLogin(t.Context(), SourceConfig{Host: c.Host, Port: c.Port, User: fmt.Sprint("nobody", i)}); !errors.Is(err, ErrLoginRefused) {
 			t.Errorf("nobody, as at a knock: %v", err)
 		}
 	}
@@ -156,7 +156,7 @@ func (p *pair) tryLogin(t *testing.T, expired string) {
 func (p *pair) inTurn(t *testing.T, good SourceConfig) {
 	s, ctx := p.replica.own, t.Context()
 	c := good
-	c.User, c.Spare = "nobody", []Login{{"repl", pw("another one")}}
+	c.User, c.FallbackLogins = "nobody", []Login{{"repl", pw("another one")}}
 	attached := func(user string, want error) {
 		t.Helper()
 		if err := s.Attach(ctx, c); err != nil {
@@ -166,8 +166,8 @@ func (p *pair) inTurn(t *testing.T, good SourceConfig) {
 			t.Errorf("attached as %s: %v; want %s: %v", sourceOf(t, s).User, err, user, want)
 		}
 	}
-	attached("nobody", ErrRefused)
-	c.Spare = append(c.Spare, Login{good.User, good.Password}, Login{"later", pw("x")})
+	attached("nobody", ErrLoginRefused)
+	c.FallbackLogins = append(c.FallbackLogins, Login{good.User, good.Password}, Login{"later", pw("x")})
 	attached("repl", nil)
 }
 
@@ -181,7 +181,7 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	silent := c
 	silent.Port = port
 	began := time.Now()
-	if err := TryLogin(t.Context(), silent); !OutOfReach(err) || errors.Is(err, ErrUntried) {
+	if err := TryLogin(t.Context(), silent); !IsUnreachable(err) || errors.Is(err, ErrLoginUntested) {
 		t.Errorf("accepts and is silent: %v", err)
 	}
 	if took := time.Since(began); took > 2*loginLimit {
@@ -190,7 +190,7 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := TryLogin(t.Context(), silent); !OutOfReach(err) || errors.Is(err, ErrUntried) {
+	if err := TryLogin(t.Context(), silent); !IsUnreachable(err) || errors.Is(err, ErrLoginUntested) {
 		t.Errorf("no server listens: %v", err)
 	}
 	for name, change := range map[string]func(*SourceConfig){
@@ -209,7 +209,7 @@ func (p *pair) unreachable(t *testing.T, c SourceConfig) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := TryLogin(ctx, c); err == nil || errors.Is(err, ErrRefused) {
+	if err := TryLogin(ctx, c); err == nil || errors.Is(err, ErrLoginRefused) {
 		t.Errorf("ended: %v", err)
 	}
 }

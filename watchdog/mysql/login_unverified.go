@@ -11,14 +11,14 @@ import (
 	"github.com/go-sql-driver/mysql"
 )
 
-// unverified is TLS to a source whose certificate only the server can verify: MariaDB does
+// unverifiedTLSConn is TLS to a source whose certificate only the server can verify: MariaDB does
 // from 11.4 on without a CA, by the password, and until then sends nothing but hashes. The
 // driver sends the password itself to whoever asks for it over TLS. So TLS is begun here,
 // unknown to the driver, and keyless above sees and holds back what it writes.
 //
 // The request for TLS is one packet more than the driver counts: until the login is over,
 // numbers of packets are one higher on the wire.
-type unverified struct {
+type unverifiedTLSConn struct {
 	net.Conn
 	conf      *tls.Config
 	plaintext bool // will do where the source offers no TLS
@@ -39,7 +39,7 @@ const (
 	largestLogin   = 16 << 10 // of a packet before the login is over
 )
 
-func (u *unverified) Read(b []byte) (int, error) {
+func (u *unverifiedTLSConn) Read(b []byte) (int, error) {
 	if len(u.rest) == 0 {
 		if u.in {
 			return u.Conn.Read(b)
@@ -60,7 +60,7 @@ func (u *unverified) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func (u *unverified) packet() ([]byte, error) {
+func (u *unverifiedTLSConn) packet() ([]byte, error) {
 	packet := make([]byte, headerSize)
 	if _, err := io.ReadFull(u.Conn, packet); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func capabilities(greeting []byte) uint16 {
 }
 
 // Write takes whole packets, as the driver writes them.
-func (u *unverified) Write(b []byte) (int, error) {
+func (u *unverifiedTLSConn) Write(b []byte) (int, error) {
 	offers := u.offered&clientSSL != 0
 	if u.in = u.in || b[3] == 0 || !offers && u.plaintext; u.in { // a command begins with number 0
 		return u.Conn.Write(b)

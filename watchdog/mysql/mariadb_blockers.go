@@ -30,9 +30,9 @@ func (mariaDB) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
 	if len(names) > 5 {
 		h.Session += ", …"
 	}
-	h.Doing, err = ss.backupLock(ctx)
+	h.Activity, err = ss.backupLock(ctx)
 	h.lock, h.stays = "backup", true
-	if err = errors.Join(err, rows.err()); err != nil || h.Doing == "" {
+	if err = errors.Join(err, rows.err()); err != nil || h.Activity == "" {
 		return nil, err
 	}
 	return []Blocker{h}, nil

@@ -24,7 +24,7 @@ func TestMariaDBBlockers(t *testing.T) {
 			n.begun(t, n.root, c.statements...)
 			began := time.Now()
 			list, err := n.own.Blockers(t.Context())
-			if err != nil || (len(list) > 0) != (c.want != "") || len(list) > 0 && list[0].Doing != c.want {
+			if err != nil || (len(list) > 0) != (c.want != "") || len(list) > 0 && list[0].Activity != c.want {
 				t.Errorf("%v, %v", list, err)
 			}
 			if took := time.Since(began); c.want == "" && took > time.Second {

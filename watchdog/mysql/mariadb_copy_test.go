@@ -87,10 +87,10 @@ func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
 	p.source.must(t, fmt.Sprintf("INSERT INTO t.a VALUES (%d,'after the copy')", id))
 	until(t, "the copy to replicate", func() bool { return n.value(t, fmt.Sprintf("SELECT COUNT(*) FROM t.a WHERE id=%d", id)) == "1" })
 	obs, primary := s.Observe(t.Context()), p.source.own.Observe(t.Context())
-	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
+	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	if rest, err := s.GTIDBeyond(t.Context(), obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {
+	if rest, err := s.ErrantGTIDs(t.Context(), obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {
 		t.Errorf("the copy has %s, the source %s: beyond it %s, %v", obs.Executed, primary.Executed, rest, err)
 	}
 	if !strings.HasPrefix(obs.Sources[0].UUID, "server-id:1") {
@@ -140,7 +140,7 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 	if got, err := s.Executed(ctx); err != nil || got != position {
 		t.Errorf("booted with %s, wanted %s, %v", got, position, err)
 	}
-	want, err := s.GTIDPast(ctx, position, history)
+	want, err := s.GTIDSetAt(ctx, position, history)
 	if err != nil || want != history {
 		t.Errorf("past %s, wanted %s, %v", want, history, err)
 	}
@@ -168,13 +168,13 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 	if got := n.value(t, "SELECT GROUP_CONCAT(STATUS ORDER BY EVENT_NAME) FROM information_schema.EVENTS"); got != "SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,SLAVESIDE_DISABLED,DISABLED" {
 		t.Errorf("events: %s", got)
 	}
-	if before, err := s.PersistClosed(ctx); err != nil || len(before) != 0 {
+	if before, err := s.PersistOffline(ctx); err != nil || len(before) != 0 {
 		t.Errorf("persisted: %v, %v", before, err)
 	}
 	if why, err := s.StartsReadOnly(ctx); err != nil || why != "" {
 		t.Errorf("starts read-only: %q, %v", why, err)
 	}
-	if err := s.Clone(ctx, CloneOrder{Host: "127.0.0.1", Port: 1, User: "x", Dir: "/nowhere"}); !errors.Is(err, ErrVersion) {
+	if err := s.Clone(ctx, CloneRequest{Host: "127.0.0.1", Port: 1, User: "x", Dir: "/nowhere"}); !errors.Is(err, ErrVersion) {
 		t.Errorf("cloned: %v", err)
 	}
 	if got, err := s.Executed(ctx); err != nil || got != want {
@@ -244,7 +244,7 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 	if err := p.replica.own.SetGTIDExecuted(ctx, " \n"); err == nil {
 		t.Error("an empty set was restored")
 	}
-	if _, err := p.replica.own.DisableEvents(ctx); !errors.Is(err, ErrNotPrivate) {
+	if _, err := p.replica.own.DisableEvents(ctx); !errors.Is(err, ErrNotSandbox) {
 		t.Error(err)
 	}
 	// A stray write shows, after the next replicated one too, when the
@@ -253,7 +253,7 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 	p.source.must(t, "INSERT INTO t.a VALUES (7001,'x'),(7002,'x')", "INSERT INTO t.a VALUES (7003,'x')")
 	obs := p.healthy(t)
 	primary := p.source.own.Observe(ctx)
-	rest, err := p.replica.own.GTIDBeyond(ctx, obs.Executed, obs.ServerID, primary)
+	rest, err := p.replica.own.ErrantGTIDs(ctx, obs.Executed, obs.ServerID, primary)
 	if err != nil || !strings.HasPrefix(rest, "0-2-") || strings.Contains(rest, ",") {
 		t.Errorf("beyond the primary: %q, %v", rest, err)
 	}

@@ -74,7 +74,7 @@ func TestMariaDBDomainTidiedAway(t *testing.T) {
 	}
 	errant := func(set string) string {
 		t.Helper()
-		rest, err := p.replica.own.GTIDBeyond(ctx, set, replica.ServerID, source)
+		rest, err := p.replica.own.ErrantGTIDs(ctx, set, replica.ServerID, source)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -59,8 +59,8 @@ func TestMariaDBSourceDown(t *testing.T) {
 	if src := sourceOf(t, p.replica.own); src.UUID != "server-id:1" {
 		t.Errorf("%+v", src)
 	}
-	if obs := p.source.own.Observe(t.Context()); obs.Trouble != state.TroubleDown {
-		t.Errorf("the source itself: %q, %s", obs.Trouble, obs.Err)
+	if obs := p.source.own.Observe(t.Context()); obs.Failure != state.FailureDown {
+		t.Errorf("the source itself: %q, %s", obs.Failure, obs.Err)
 	}
 	if err := p.source.start(); err != nil {
 		t.Fatal(err)
@@ -120,7 +120,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	p.healthy(t)
 	pos := p.replica.value(t, "SELECT @@gtid_slave_pos")
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos='0-1-4000000'", "START SLAVE")
-	if d := p.diagnosed(t, state.ClassUnknown, state.Ahead); d.Errno != 1236 {
+	if d := p.diagnosed(t, state.ClassUnknown, state.AheadOfSource); d.Errno != 1236 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET GLOBAL gtid_slave_pos="+quote.Literal(pos), "START SLAVE")
@@ -128,7 +128,7 @@ func TestMariaDBMoreGTIDsThanTheSource(t *testing.T) {
 	before := p.healthy(t).Executed
 	p.replica.must(t, "INSERT INTO t.a VALUES (7100,'stray')")
 	p.source.must(t, "INSERT INTO t.a VALUES (7101,'x')")
-	if d := p.diagnosed(t, state.ClassErrant, state.Errant); d.Errno != 1950 || d.Thread != "applier" {
+	if d := p.diagnosed(t, state.ClassErrant, state.StoppedByErrant); d.Errno != 1950 || d.Thread != "applier" {
 		t.Errorf("%+v", d)
 	}
 	p.forget(t, "7100", before)
@@ -164,8 +164,8 @@ func TestMariaDBObserveOfAFrozenServer(t *testing.T) {
 	p.healthy(t)
 	s := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword), Timeout: 300 * time.Millisecond})
 	freeze(t, p.replica, func() {
-		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != state.TroubleHung {
-			t.Errorf("trouble %q: %s", obs.Trouble, obs.Err)
+		if obs := s.Observe(t.Context()); obs.Reachable || obs.Failure != state.FailureHung {
+			t.Errorf("trouble %q: %s", obs.Failure, obs.Err)
 		}
 	})
 	until(t, "the thawed server to answer", func() bool { obs := s.Observe(t.Context()); return obs.Reachable })

@@ -148,11 +148,11 @@ func TestMariaDBMayHold(t *testing.T) {
 		t.Errorf("%d bytes, then %d, %v", small, large, err)
 	}
 	far := ownedDir(t, filepath.Join(n.dir, "far"))
-	if len(c.Scattered) != 0 {
-		t.Errorf("scattered %v", c.Scattered)
+	if len(c.ExternalTablespaces) != 0 {
+		t.Errorf("scattered %v", c.ExternalTablespaces)
 	}
 	n.must(t, "CREATE TABLE t.far (id INT) DATA DIRECTORY='"+far+"'", "CREATE TABLE t.fara (id INT) ENGINE=Aria DATA DIRECTORY='"+far+"'")
-	if got, err := s.Scattered(ctx); err != nil || !slices.Equal(got, []string{far + "/t/far.ibd", "t.fara"}) {
+	if got, err := s.ExternalTablespaces(ctx); err != nil || !slices.Equal(got, []string{far + "/t/far.ibd", "t.fara"}) {
 		t.Errorf("scattered %v, %v", got, err)
 	}
 	// An account that cannot see the tables must not find that there are none.

@@ -9,7 +9,7 @@ import (
 )
 
 // two reads two sets and gives them to count.
-func two(a, b string, count func(a, b gtids) gtids) (string, error) {
+func two(a, b string, count func(a, b mariaDBGTIDSet) mariaDBGTIDSet) (string, error) {
 	left, err := parseGTIDs(a)
 	if err != nil {
 		return "", err
@@ -27,22 +27,22 @@ func (mariaDB) wholeSet(set string) error {
 }
 
 func (mariaDB) subtract(_ context.Context, _ *session, a, b string) (string, error) {
-	return two(a, b, gtids.minus)
+	return two(a, b, mariaDBGTIDSet.minus)
 }
 
 func (mariaDB) unite(_ context.Context, _ *session, a, b string) (string, error) {
-	return two(a, b, gtids.plus)
+	return two(a, b, mariaDBGTIDSet.plus)
 }
 
 func (mariaDB) subset(_ context.Context, _ *session, a, b string) (bool, error) {
-	rest, err := two(a, b, gtids.minus)
+	rest, err := two(a, b, mariaDBGTIDSet.minus)
 	return rest == "", err
 }
 
 func (mariaDB) gone(_ context.Context, _ *session, was, now string) (string, error) {
-	return two(was, now, func(a, b gtids) gtids {
+	return two(was, now, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
 		lost := a.minus(b)
-		maps.DeleteFunc(lost, func(w writer, _ uint64) bool {
+		maps.DeleteFunc(lost, func(w domainServer, _ uint64) bool {
 			_, there := b.until(w.domain)
 			return !there && len(b) > 0
 		})
@@ -51,7 +51,7 @@ func (mariaDB) gone(_ context.Context, _ *session, was, now string) (string, err
 }
 
 func (mariaDB) past(_ context.Context, _ *session, position, history string) (string, error) {
-	return two(position, history, gtids.past)
+	return two(position, history, mariaDBGTIDSet.past)
 }
 
 func (mariaDB) beyond(_ context.Context, _ *session, set string, id uint32, primary state.Observation) (string, error) {
@@ -59,13 +59,13 @@ func (mariaDB) beyond(_ context.Context, _ *session, set string, id uint32, prim
 	if err != nil {
 		return "", err
 	}
-	return two(set, primary.Executed, func(a, b gtids) gtids {
+	return two(set, primary.Executed, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
 		return a.beyond(id, b, replicated).untidied(id, primary.ServerID, b)
 	})
 }
 
 // set is the column as a set of MariaDB's, empty where it is none.
-func (r *row) set(name string) gtids {
+func (r *row) set(name string) mariaDBGTIDSet {
 	g, err := parseGTIDs(r.text(name))
 	if err != nil {
 		r.fail(fmt.Errorf("column %s: %w", name, err))
@@ -86,14 +86,14 @@ func (mariaDB) executed(ctx context.Context, ss *session) (string, error) {
 // purged is the position at the head of the oldest binary log, and what was
 // replicated and never logged here. The oldest log may still begin with domains
 // that were tidied away since (DELETE_DOMAIN_ID); no replica needs them (tried).
-func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gtids, logs bool) (string, error) {
+func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated mariaDBGTIDSet, logs bool) (string, error) {
 	purged := replicated.minus(logged)
 	if logs {
 		head, err := d.head(ctx, ss)
 		if err != nil {
 			return "", err
 		}
-		maps.DeleteFunc(head, func(w writer, _ uint64) bool {
+		maps.DeleteFunc(head, func(w domainServer, _ uint64) bool {
 			_, here := logged.until(w.domain)
 			_, came := replicated.until(w.domain)
 			return !here && !came
@@ -106,7 +106,7 @@ func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gti
 // head is the position before the oldest binary log, which BINLOG_GTID_POS selects for an empty name.
 // SHOW BINARY LOGS would hang behind commits that wait for a semi-sync ACK. The query is repeated
 // because the log may be purged while the server opens it.
-func (mariaDB) head(ctx context.Context, ss *session) (gtids, error) {
+func (mariaDB) head(ctx context.Context, ss *session) (mariaDBGTIDSet, error) {
 	const what = "read the position before the first binary log"
 	for range 3 {
 		r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS('', 4) AS pos")

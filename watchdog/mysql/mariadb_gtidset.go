@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// writer is one server in one replication domain of MariaDB.
-type writer struct{ domain, server uint32 }
+// domainServer is one server in one replication domain of MariaDB.
+type domainServer struct{ domain, server uint32 }
 
-// gtids is a MariaDB GTID set: of each writer all transactions up to a
+// mariaDBGTIDSet is a MariaDB GTID set: of each writer all transactions up to a
 // sequence number. Written out it is one domain-server-number for each writer,
 // by domain and server. The server itself has no such text: the set of a
 // server is its gtid_binlog_state, which knows each writer, together with
@@ -22,12 +22,12 @@ type writer struct{ domain, server uint32 }
 // A number stands for all before it of the same writer, and for nothing of
 // another: numbers are unique within a domain only while a single server writes
 // there, which is what is to be found out.
-type gtids map[writer]uint64
+type mariaDBGTIDSet map[domainServer]uint64
 
 // parseGTIDs reads a list of domain-server-number; of one writer the largest
 // number counts. Anything else than a whole list is refused.
-func parseGTIDs(text string) (gtids, error) {
-	g := gtids{}
+func parseGTIDs(text string) (mariaDBGTIDSet, error) {
+	g := mariaDBGTIDSet{}
 	if text = oneLine(text); text == "" {
 		return g, nil
 	}
@@ -41,32 +41,32 @@ func parseGTIDs(text string) (gtids, error) {
 	return g, nil
 }
 
-func parseGTID(text string) (writer, uint64, bool) {
+func parseGTID(text string) (domainServer, uint64, bool) {
 	parts := strings.Split(text, "-")
 	if len(parts) != 3 {
-		return writer{}, 0, false
+		return domainServer{}, 0, false
 	}
 	domain, err1 := strconv.ParseUint(parts[0], 10, 32)
 	server, err2 := strconv.ParseUint(parts[1], 10, 32)
 	n, err3 := strconv.ParseUint(parts[2], 10, 64)
-	return writer{uint32(domain), uint32(server)}, n, err1 == nil && err2 == nil && err3 == nil
+	return domainServer{uint32(domain), uint32(server)}, n, err1 == nil && err2 == nil && err3 == nil
 }
 
-func (g gtids) String() string {
-	return g.text(func(a, b writer) int {
+func (g mariaDBGTIDSet) String() string {
+	return g.text(func(a, b domainServer) int {
 		return cmp.Or(cmp.Compare(a.domain, b.domain), cmp.Compare(a.server, b.server))
 	})
 }
 
 // state is the set as gtid_binlog_state wants it: the last of a domain is the
 // one that the next transaction is numbered after.
-func (g gtids) state() string {
-	return g.text(func(a, b writer) int {
+func (g mariaDBGTIDSet) state() string {
+	return g.text(func(a, b domainServer) int {
 		return cmp.Or(cmp.Compare(a.domain, b.domain), cmp.Compare(g[a], g[b]), cmp.Compare(a.server, b.server))
 	})
 }
 
-func (g gtids) text(order func(a, b writer) int) string {
+func (g mariaDBGTIDSet) text(order func(a, b domainServer) int) string {
 	parts := make([]string, 0, len(g))
 	for _, w := range slices.SortedFunc(maps.Keys(g), order) {
 		parts = append(parts, fmt.Sprintf("%d-%d-%d", w.domain, w.server, g[w]))
@@ -75,9 +75,9 @@ func (g gtids) text(order func(a, b writer) int) string {
 }
 
 // position is the last transaction of each domain, as a replica starts from it.
-func (g gtids) position() gtids {
-	out := gtids{}
-	last := map[uint32]writer{}
+func (g mariaDBGTIDSet) position() mariaDBGTIDSet {
+	out := mariaDBGTIDSet{}
+	last := map[uint32]domainServer{}
 	for w, n := range g {
 		at, ok := last[w.domain]
 		if !ok || n > g[at] || n == g[at] && w.server > at.server {
@@ -91,7 +91,7 @@ func (g gtids) position() gtids {
 }
 
 // at says that each transaction of a position is the last of its writer here.
-func (g gtids) at(position gtids) bool {
+func (g mariaDBGTIDSet) at(position mariaDBGTIDSet) bool {
 	for w, n := range position {
 		if g[w] != n {
 			return false
@@ -101,7 +101,7 @@ func (g gtids) at(position gtids) bool {
 }
 
 // until is the largest number of a domain.
-func (g gtids) until(domain uint32) (n uint64, known bool) {
+func (g mariaDBGTIDSet) until(domain uint32) (n uint64, known bool) {
 	for w, m := range g {
 		if w.domain == domain {
 			n, known = max(n, m), true
@@ -112,8 +112,8 @@ func (g gtids) until(domain uint32) (n uint64, known bool) {
 
 // minus is what of g is not in other. A writer of which only a part is missing
 // is there with its last number.
-func (g gtids) minus(other gtids) gtids {
-	out := gtids{}
+func (g mariaDBGTIDSet) minus(other mariaDBGTIDSet) mariaDBGTIDSet {
+	out := mariaDBGTIDSet{}
 	for w, n := range g {
 		if have, ok := other[w]; !ok || n > have {
 			out[w] = n
@@ -122,8 +122,8 @@ func (g gtids) minus(other gtids) gtids {
 	return out
 }
 
-func (g gtids) plus(other gtids) gtids {
-	out := gtids{}
+func (g mariaDBGTIDSet) plus(other mariaDBGTIDSet) mariaDBGTIDSet {
+	out := mariaDBGTIDSet{}
 	maps.Copy(out, g)
 	for w, n := range other {
 		out[w] = max(out[w], n)
@@ -141,9 +141,9 @@ func (g gtids) plus(other gtids) gtids {
 // history. Not so the server's own transactions: it is its own that a stray
 // write leaves, and a primary that does not know them proves nothing. A domain
 // that the primary never replicated is errant in any case.
-func (g gtids) beyond(id uint32, known, replicated gtids) gtids {
+func (g mariaDBGTIDSet) beyond(id uint32, known, replicated mariaDBGTIDSet) mariaDBGTIDSet {
 	out := g.minus(known)
-	maps.DeleteFunc(out, func(w writer, n uint64) bool {
+	maps.DeleteFunc(out, func(w domainServer, n uint64) bool {
 		_, writes := known[w]
 		until, has := replicated.until(w.domain)
 		return !writes && w.server != id && has && n <= until
@@ -157,7 +157,7 @@ func (g gtids) beyond(id uint32, known, replicated gtids) gtids {
 // this server wrote there, or a former primary, stays errant. So does all of it
 // while the primary lacks anything else of its own: then it lost its last
 // moments. An id of 0 is a primary that is not known.
-func (g gtids) untidied(id, primary uint32, known gtids) gtids {
+func (g mariaDBGTIDSet) untidied(id, primary uint32, known mariaDBGTIDSet) mariaDBGTIDSet {
 	if primary == 0 || primary == id || len(known) == 0 {
 		return g
 	}
@@ -177,7 +177,7 @@ func (g gtids) untidied(id, primary uint32, known gtids) gtids {
 
 // past is what history has up to a position: of writers that the position
 // does not name, all that is not after it in its domain.
-func (g gtids) past(history gtids) gtids {
+func (g mariaDBGTIDSet) past(history mariaDBGTIDSet) mariaDBGTIDSet {
 	out := maps.Clone(g)
 	for w, n := range history {
 		until, has := g.until(w.domain)

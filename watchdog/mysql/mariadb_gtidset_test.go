@@ -11,23 +11,23 @@ import (
 )
 
 // anySet draws from few writers and small numbers, so that sets meet.
-var anySet = rapid.Custom(func(t *rapid.T) gtids {
-	g := gtids{}
+var anySet = rapid.Custom(func(t *rapid.T) mariaDBGTIDSet {
+	g := mariaDBGTIDSet{}
 	for range rapid.IntRange(0, 8).Draw(t, "entries") {
-		w := writer{rapid.Uint32Range(0, 2).Draw(t, "domain"), rapid.Uint32Range(1, 3).Draw(t, "server")}
+		w := domainServer{rapid.Uint32Range(0, 2).Draw(t, "domain"), rapid.Uint32Range(1, 3).Draw(t, "server")}
 		g[w] = rapid.Uint64Range(1, 6).Draw(t, "n")
 	}
 	return g
 })
 
 // has is the meaning of a set: is this one transaction in it?
-func (g gtids) has(w writer, n uint64) bool { return n <= g[w] }
+func (g mariaDBGTIDSet) has(w domainServer, n uint64) bool { return n <= g[w] }
 
-func everyTransaction(do func(w writer, n uint64)) {
+func everyTransaction(do func(w domainServer, n uint64)) {
 	for domain := range uint32(3) {
 		for server := range uint32(4) {
 			for n := uint64(1); n <= 7; n++ {
-				do(writer{domain, server}, n)
+				do(domainServer{domain, server}, n)
 			}
 		}
 	}
@@ -38,7 +38,7 @@ func TestMariaDBSetsAreSets(t *testing.T) {
 		a, b := anySet.Draw(t, "a"), anySet.Draw(t, "b")
 		union, rest := a.plus(b), a.minus(b)
 		subset := len(rest) == 0
-		everyTransaction(func(w writer, n uint64) {
+		everyTransaction(func(w domainServer, n uint64) {
 			if union.has(w, n) != (a.has(w, n) || b.has(w, n)) {
 				t.Fatalf("union: %v %d", w, n)
 			}
@@ -102,15 +102,15 @@ func TestMariaDBPositionAndPast(t *testing.T) {
 // and what two nodes know of it that followed from different points on: whole,
 // or only since a copy that told them no more than a position.
 type cluster struct {
-	primary, node        gtids
-	replicated           gtids
+	primary, node        mariaDBGTIDSet
+	replicated           mariaDBGTIDSet
 	primaryID, nodeID    uint32
 	nodeApplied, rebuilt uint64
 }
 
 var anyCluster = rapid.Custom(func(t *rapid.T) cluster {
 	const servers = 4
-	c := cluster{primary: gtids{}, node: gtids{}, replicated: gtids{}, primaryID: 1, nodeID: rapid.Uint32Range(2, servers).Draw(t, "node")}
+	c := cluster{primary: mariaDBGTIDSet{}, node: mariaDBGTIDSet{}, replicated: mariaDBGTIDSet{}, primaryID: 1, nodeID: rapid.Uint32Range(2, servers).Draw(t, "node")}
 	terms := rapid.SliceOfN(rapid.Uint32Range(1, servers), 0, 5).Draw(t, "terms")
 	var order []uint32 // order[n-1] wrote transaction n
 	for _, writes := range append(terms, c.primaryID) {
@@ -125,9 +125,9 @@ var anyCluster = rapid.Custom(func(t *rapid.T) cluster {
 	}
 	c.rebuilt = rapid.Uint64Range(0, before).Draw(t, "primary rebuilt at")
 	c.nodeApplied = rapid.Uint64Range(1, last).Draw(t, "node applied")
-	note := func(g gtids, from, to uint64) {
+	note := func(g mariaDBGTIDSet, from, to uint64) {
 		for n := max(from, 1); n <= to; n++ {
-			g[writer{0, order[n-1]}] = n
+			g[domainServer{0, order[n-1]}] = n
 		}
 	}
 	note(c.primary, c.rebuilt, last)
@@ -151,14 +151,14 @@ func TestMariaDBErrantRule(t *testing.T) {
 		if c.rebuilt <= 1 && len(beyond) != 0 {
 			t.Fatalf("%s is errant, but the primary knows the whole history %s", beyond, c.primary)
 		}
-		stray := writer{0, c.nodeID}
+		stray := domainServer{0, c.nodeID}
 		if rapid.Bool().Draw(t, "other domain") {
 			stray.domain = 7
 		}
 		n := c.primary[stray] + 1 + rapid.Uint64Range(0, 3).Draw(t, "ahead")
-		dirty := c.node.plus(gtids{stray: n})
+		dirty := c.node.plus(mariaDBGTIDSet{stray: n})
 		if got := dirty.beyond(c.nodeID, c.primary, c.replicated); got[stray] < n {
-			t.Fatalf("%s is not errant in %s against %s from %s: %s", gtids{stray: n}, dirty, c.primary, c.replicated, got)
+			t.Fatalf("%s is not errant in %s against %s from %s: %s", mariaDBGTIDSet{stray: n}, dirty, c.primary, c.replicated, got)
 		}
 	})
 }
@@ -225,7 +225,7 @@ func TestMariaDBGTIDTexts(t *testing.T) {
 			t.Errorf("%q was taken for a set", bad)
 		}
 	}
-	if got := (gtids{{0, 1}: 90, {0, 2}: 80, {1, 1}: 3}).state(); got != "0-2-80,0-1-90,1-1-3" {
+	if got := (mariaDBGTIDSet{{0, 1}: 90, {0, 2}: 80, {1, 1}: 3}).state(); got != "0-2-80,0-1-90,1-1-3" {
 		t.Errorf("state: %s", got)
 	}
 	if got, err := (mariaDB{}).past(t.Context(), nil, "0-2-80", "0-1-50,0-2-95,0-4-99,3-1-1"); err != nil || got != "0-1-50,0-2-80" {

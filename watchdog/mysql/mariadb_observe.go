@@ -57,12 +57,12 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")
-	obs.Opened, obs.Shut = r.yes("by_statement") && !obs.ReadOnly, r.yes("by_statement") && obs.ReadOnly
+	obs.MadeWritable, obs.MadeReadOnly = r.yes("by_statement") && !obs.ReadOnly, r.yes("by_statement") && obs.ReadOnly
 	// One acknowledgement is all that a source here ever waits for.
 	on := r.yes("semi_sync")
-	obs.SemiSync = state.SemiSync{On: on, Lapsed: on && !r.yes("waits"), Clients: r.int("clients"), Wants: 1, Waiting: r.int("waiting"), Through: r.int("through"),
+	obs.SemiSync = state.SemiSync{On: on, FellBackToAsync: on && !r.yes("waits"), Clients: r.int("clients"), RequiredAcks: 1, Waiting: r.int("waiting"), Acknowledged: r.int("through"),
 		Replica: r.yes("acknowledges"), SkipsWait: !r.yes("waits_alone"), ReplicaEnabled: r.yes("replica_side"),
-		SourceSwitch: "rpl_semi_sync_master_enabled", ReplicaSwitch: "rpl_semi_sync_slave_enabled"}
+		SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"}
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
 	logged, replicated := r.set("state"), r.set("pos")
 	if r.null("uptime") {
@@ -110,18 +110,18 @@ func connected(src *state.SourceStatus, log string) bool {
 	return src.Receiver.Running == state.ThreadRunning
 }
 
-// provenSource remembers which server answered at a source's address. MariaDB
+// verifiedSource remembers which server answered at a source's address. MariaDB
 // goes on showing the server_id of the last source that it was connected to
 // after it was told to use another (tried on 10.11), so that the number counts
 // only once the receiver has been connected since.
-type provenSource struct {
+type verifiedSource struct {
 	mu     sync.Mutex
 	source string // connection and address
 	id     int    // server_id
 }
 
 // identity is that of the source, empty where that is not proven.
-func (p *provenSource) identity(source string, id int, connected bool) string {
+func (p *verifiedSource) identity(source string, id int, connected bool) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if connected {
@@ -136,14 +136,14 @@ func (p *provenSource) identity(source string, id int, connected bool) string {
 // next is the transaction that the applier stands at, which MariaDB does not
 // name: the one after what it has applied, where only one domain has more and
 // the same server wrote on. Empty where that is not so.
-func next(applied, received gtids) string {
+func next(applied, received mariaDBGTIDSet) string {
 	ahead := received.minus(applied)
 	if len(ahead) != 1 {
 		return ""
 	}
 	for w := range ahead {
 		if n, ok := applied[w]; ok {
-			return gtids{w: n + 1}.String()
+			return mariaDBGTIDSet{w: n + 1}.String()
 		}
 	}
 	return ""

@@ -38,13 +38,13 @@ func TestMariaDBObserve(t *testing.T) {
 	if !primary.Writable() || len(primary.Sources) != 0 || len(primary.Attached) != 1 || primary.Attached[0] != obs.ServerUUID {
 		t.Errorf("primary: %+v", primary)
 	}
-	if src.UUID != primary.ServerUUID || primary.SemiSync.On || primary.SemiSync.Wants != 1 || primary.Replicated != "" {
+	if src.UUID != primary.ServerUUID || primary.SemiSync.On || primary.SemiSync.RequiredAcks != 1 || primary.Replicated != "" {
 		t.Errorf("source uuid %s, semi-sync %+v", src.UUID, primary.SemiSync)
 	}
 	if n, err := p.source.own.DataBytes(t.Context()); err != nil || n < 10<<20 {
 		t.Errorf("data: %d bytes, %v", n, err)
 	}
-	if d := state.Shown(obs).Cause(); d.Class != state.ClassHealthy {
+	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
 	p.replica.own.Observe(t.Context()) // in a session that has begun
@@ -70,8 +70,8 @@ func TestMariaDBSemiSync(t *testing.T) {
 	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=ON")
 	p.replica.must(t, "SET GLOBAL rpl_semi_sync_slave_enabled=ON", "STOP SLAVE IO_THREAD", "START SLAVE IO_THREAD")
 	until(t, "the replica to acknowledge", func() bool {
-		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, Wants: 1,
-			SourceSwitch: "rpl_semi_sync_master_enabled", ReplicaSwitch: "rpl_semi_sync_slave_enabled"} &&
+		return p.source.own.Observe(t.Context()).SemiSync == state.SemiSync{On: true, Clients: 1, RequiredAcks: 1,
+			SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"} &&
 			p.replica.own.Observe(t.Context()).SemiSync.Replica
 	})
 	p.replica.must(t, "STOP SLAVE IO_THREAD", "SET GLOBAL rpl_semi_sync_slave_enabled=ON") // as a receiver that failed
@@ -79,7 +79,7 @@ func TestMariaDBSemiSync(t *testing.T) {
 		t.Error("a replica whose receiver is stopped acknowledges")
 	}
 	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_timeout=100", "INSERT INTO t.a VALUES (4711, 'alone')")
-	if s := p.source.own.Observe(t.Context()).SemiSync; !s.On || !s.Lapsed {
+	if s := p.source.own.Observe(t.Context()).SemiSync; !s.On || !s.FellBackToAsync {
 		t.Errorf("the source goes on alone, and says %+v", s)
 	}
 	p.source.must(t, "SET GLOBAL rpl_semi_sync_master_enabled=OFF", "SET GLOBAL rpl_semi_sync_master_timeout=DEFAULT")
@@ -105,7 +105,7 @@ func TestMariaDBNamesItsSourceOnlyWhereProven(t *testing.T) {
 	}
 	// Nor does an error of the last source, which is still shown too.
 	p.replica.must(t, "STOP SLAVE", mariaSource(p.source), "SET GLOBAL gtid_slave_pos='0-1-5000000'", "START SLAVE")
-	p.diagnosed(t, state.ClassUnknown, state.Ahead)
+	p.diagnosed(t, state.ClassUnknown, state.AheadOfSource)
 	refused := open(t, Options{Socket: p.replica.socket, User: "resilver", Password: pw(ownPassword)})
 	if src := sourceOf(t, refused); src.UUID != "server-id:1" {
 		t.Errorf("refused by it: %q", src.UUID)
@@ -154,14 +154,14 @@ func TestMariaDBObserveWithoutPrivileges(t *testing.T) {
 	p.healthy(t)
 	for i, right := range all {
 		s := open(t, Options{Socket: p.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
-		if obs := s.Observe(t.Context()); obs.Reachable || obs.Trouble != state.TroubleDenied || !strings.Contains(obs.Err, right) {
-			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Trouble, obs.Err)
+		if obs := s.Observe(t.Context()); obs.Reachable || obs.Failure != state.FailureDenied || !strings.Contains(obs.Err, right) {
+			t.Errorf("without %s: reachable %v, trouble %q, %s", right, obs.Reachable, obs.Failure, obs.Err)
 		}
 	}
 	p.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: p.replica.socket, User: "nobody", Password: pw("hidden-secret")})
-	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
-		t.Errorf("no account: %q, %s", obs.Trouble, obs.Err)
+	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {
+		t.Errorf("no account: %q, %s", obs.Failure, obs.Err)
 	}
 	p.healthy(t)
 }

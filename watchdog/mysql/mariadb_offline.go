@@ -5,18 +5,18 @@ import (
 	"errors"
 )
 
-func (mariaDB) openness(ctx context.Context, ss *session) (Openness, error) {
+func (mariaDB) openness(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.one(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err != nil {
-		return Openness{}, err
+		return AccessState{}, err
 	}
-	return Openness{ReadOnly: r.readOnly("read_only"), SuperReadOnly: r.readOnly("read_only")}, r.err()
+	return AccessState{ReadOnly: r.readOnly("read_only"), SuperReadOnly: r.readOnly("read_only")}, r.err()
 }
 
 // shut turns read_only on and ends the sessions of clients: there is no
 // offline_mode to do either. A value that is there already is not set again,
 // because the server would no longer know that its option file says so.
-func (d mariaDB) shut(ctx context.Context, ss *session, before Openness) error {
+func (d mariaDB) shut(ctx context.Context, ss *session, before AccessState) error {
 	if !before.ReadOnly {
 		if err := ss.exec(ctx, closeLimit, "set read_only", "SET GLOBAL read_only = ON"); err != nil {
 			return err
@@ -32,9 +32,9 @@ func (d mariaDB) shut(ctx context.Context, ss *session, before Openness) error {
 	return ss.endClients(ctx)
 }
 
-func (mariaDB) shuts(now Openness) bool { return now.ReadOnly }
+func (mariaDB) shuts(now AccessState) bool { return now.ReadOnly }
 
-func (mariaDB) reopening(before Openness) []statement {
+func (mariaDB) reopening(before AccessState) []statement {
 	if before.ReadOnly {
 		return nil
 	}

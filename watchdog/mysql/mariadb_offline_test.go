@@ -73,26 +73,26 @@ func TestMariaDBCloseToClientsHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer discard(conn)
-	before, err := s.Openness(t.Context())
+	before, err := s.AccessState(t.Context())
 	if err != nil || before.ReadOnly {
 		t.Fatal(before, err)
 	}
 	p.closeInVain(t, conn, before)
-	before, err = s.Openness(t.Context())
+	before, err = s.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := s.CloseToClients(t.Context(), before)
+	c, err := s.TakeOffline(t.Context(), before)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if now, err := s.Openness(t.Context()); err != nil || !now.ReadOnly {
+	if now, err := s.AccessState(t.Context()); err != nil || !now.ReadOnly {
 		t.Errorf("%+v, %v", now, err)
 	}
 	if err := c.Undo(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if now, err := s.Openness(t.Context()); err != nil || now.ReadOnly {
+	if now, err := s.AccessState(t.Context()); err != nil || now.ReadOnly {
 		t.Errorf("%+v, %v", now, err)
 	}
 	p.replica.locally(t, "REVOKE LOCK TABLES, SELECT ON t.* FROM resilver@localhost")
@@ -135,21 +135,21 @@ func TestMariaDBStartsReadOnly(t *testing.T) {
 // its option file says read_only, or the next rebuild would be refused.
 func mariaStaysKnown(t *testing.T, n *node) {
 	ctx := t.Context()
-	before, err := n.own.Openness(ctx)
+	before, err := n.own.AccessState(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := n.own.CloseToClients(ctx, before)
+	c, err := n.own.TakeOffline(ctx, before)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Undo(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.OpenForClients(ctx, Persisted{}, false); err != nil {
+	if err := n.own.BringOnline(ctx, Persisted{}, false); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.own.OpenForClients(ctx, Persisted{"read_only": nil}, false); err == nil {
+	if err := n.own.BringOnline(ctx, Persisted{"read_only": nil}, false); err == nil {
 		t.Error("what MariaDB cannot persist was taken for restored")
 	}
 	p, err := protection(ctx, n.own)

@@ -72,7 +72,7 @@ func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
 // changeSource is always by gtid_slave_pos: current_pos, which a server may
 // have been told to use, also counts transactions of its own.
 func (d mariaDB) changeSource(c SourceConfig) (string, []any, error) {
-	var o options
+	var o changeSourceOptions
 	o.add("MASTER_HOST", c.Host)
 	o.add("MASTER_PORT", c.Port)
 	o.add("MASTER_USER", c.User)

@@ -61,7 +61,7 @@ func TestMariaDBSourceConfigAndAttach(t *testing.T) {
 			t.Errorf("without a source: %v", err)
 		}
 		obs := s.Observe(ctx)
-		if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
+		if d := state.FromObservation(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
 			t.Errorf("without a source: %+v", d)
 		}
 		if err := s.ResetSource(ctx); err != nil {
@@ -122,7 +122,7 @@ func TestMariaDBAttachRefusesAndNeverShowsThePassword(t *testing.T) {
 	p.healthy(t)
 	// More than one connection is nothing that could be set up again.
 	p.replica.must(t, "CHANGE MASTER 'second' TO MASTER_HOST='127.0.0.1', MASTER_PORT=1, MASTER_USER='x'")
-	if _, err := s.SourceConfig(ctx); !errors.Is(err, ErrManySources) {
+	if _, err := s.SourceConfig(ctx); !errors.Is(err, ErrMultiSource) {
 		t.Errorf("two sources: %v", err)
 	}
 	if obs := s.Observe(ctx); len(obs.Sources) != 2 {

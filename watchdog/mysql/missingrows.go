@@ -8,27 +8,27 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Fill adds the last row of each range as the primary has it, where this replica lacks it,
+// InsertMissingRows adds the last row of each range as the primary has it, where this replica lacks it,
 // in one transaction that is in no binary log. A range that does not end with a row there
 // is an error: then the primary has it no more.
-func (s *Server) Fill(ctx context.Context, want []model.Chunk, record func(rows Mended, text string) error) (Mended, error) {
+func (s *Server) InsertMissingRows(ctx context.Context, want []model.Chunk, record func(rows RepairCounts, text string) error) (RepairCounts, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		return Mended{}, err
+		return RepairCounts{}, err
 	}
 	defer ss.drop()
-	m := mending{ss: ss}
+	m := repairTx{ss: ss}
 	if err = m.last(ctx, want); err == nil {
 		err = m.keep(record)
 	}
 	if err == nil {
 		err = ss.unlogged(ctx, nil, func(ctx context.Context) error { return m.all(ctx, m.add) })
 	}
-	return m.Mended, named("add rows", err)
+	return m.RepairCounts, named("add rows", err)
 }
 
 // last takes in the rows that are to be added.
-func (m *mending) last(ctx context.Context, want []model.Chunk) error {
+func (m *repairTx) last(ctx context.Context, want []model.Chunk) error {
 	for _, c := range want {
 		l, err := m.ss.layoutOf(ctx, c.TableName, c.Hash)
 		if err != nil {
@@ -37,10 +37,10 @@ func (m *mending) last(ctx context.Context, want []model.Chunk) error {
 		if err := m.ss.mustTakeSQL(ctx, l); err != nil {
 			return err
 		}
-		if l.shape != c.Shape || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
+		if l.shape != c.ColumnSignature || len(c.Data) == 0 || !slices.Equal(l.keyFrom(c.Data[len(c.Data)-1]), c.Upto) {
 			return fmt.Errorf("a partially logged row of %s no longer exists on the primary", c.TableName)
 		}
-		ch := change{layout: l, chunk: c, new: c.Data[len(c.Data)-1:]}
+		ch := rangeDiff{tableLayout: l, chunk: c, new: c.Data[len(c.Data)-1:]}
 		if err := l.faithful(ch.new); err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func (m *mending) last(ctx context.Context, want []model.Chunk) error {
 }
 
 // keyFrom is a row's key, nil where that is not whole.
-func (l *layout) keyFrom(row model.Row) (key model.Key) {
+func (l *tableLayout) keyFrom(row model.Row) (key model.Key) {
 	for _, k := range l.key {
 		i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == k.name })
 		if i < 0 || i >= len(row) || row[i] == nil {

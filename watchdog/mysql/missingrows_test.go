@@ -28,16 +28,16 @@ func partOfRow(t *testing.T, p *pair) {
 	for _, gone := range []bool{false, true} {
 		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		kept := ""
-		keep := func(_ Mended, text string) error { kept += text; return nil }
-		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(Mended{}, text) })
-		if err != nil || len(done.Wanted) != 1 || done.Added > 0 || done.Removed > 0 {
+		keep := func(_ RepairCounts, text string) error { kept += text; return nil }
+		done, err := replica.RestoreRows(t.Context(), 0, func(_ RestoredRows, text string) error { return keep(RepairCounts{}, text) })
+		if err != nil || len(done.Missing) != 1 || done.Added > 0 || done.Removed > 0 {
 			t.Fatalf("%+v, %v", done, err)
 		}
-		batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: done.Wanted, Data: true})
+		batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: done.Missing, WithRows: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = replica.Fill(t.Context(), batch.Chunks, keep)
+		_, err = replica.InsertMissingRows(t.Context(), batch.Chunks, keep)
 		if gone {
 			if err == nil || !strings.Contains(err.Error(), "no longer exists on the primary") {
 				t.Errorf("of a row that was removed since: %v", err)
@@ -65,12 +65,12 @@ func TestMariaDBFillByWord(t *testing.T) {
 	p.source.must(t, "SET SESSION binlog_row_image = MINIMAL", "UPDATE cmp.t SET a = 6 WHERE i <> '::1'", "SET SESSION binlog_row_image = FULL")
 	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil })
-	if err != nil || len(done.Wanted) != 1 {
+	if err != nil || len(done.Missing) != 1 {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: done.Wanted, Data: true, Hash: model.HashCRC})
+	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: done.Missing, WithRows: true, Hash: model.HashCRC})
 	if err == nil {
-		_, err = replica.Fill(t.Context(), batch.Chunks, func(Mended, string) error { return nil })
+		_, err = replica.InsertMissingRows(t.Context(), batch.Chunks, func(RepairCounts, string) error { return nil })
 	}
 	if err == nil {
 		err = replica.StartApplier(t.Context())

@@ -7,14 +7,14 @@ type mySQL struct{ number int }
 
 // say is the first of the statements that the server's series knows.
 func (d mySQL) say(statements ...string) string {
-	return series.Say(flavorMySQL, d.number, statements...)
+	return series.FirstSupported(flavorMySQL, d.number, statements...)
 }
 
-func (mySQL) words() *words { return &mysqlWords }
+func (mySQL) words() *sqlSyntax { return &mysqlWords }
 
 func (d mySQL) logStatus() string { return d.say("SHOW BINARY LOG STATUS", "SHOW MASTER STATUS") }
 
-var mysqlWords = words{
+var mysqlWords = sqlSyntax{
 	stuckCommit: `SELECT PROCESSLIST_ID AS id, PROCESSLIST_USER AS user, PROCESSLIST_TIME AS seconds FROM performance_schema.threads
 		WHERE PROCESSLIST_STATE LIKE 'Waiting for semi-sync ACK%' AND PROCESSLIST_TIME >= ? ORDER BY PROCESSLIST_TIME DESC LIMIT 1`,
 	setAtRunTime: `SELECT i.VARIABLE_NAME AS name, g.VARIABLE_VALUE AS value FROM performance_schema.variables_info i

@@ -22,7 +22,7 @@ func TestMariaDBOfTheFuture(t *testing.T) {
 		t.Fatal(err)
 	}
 	obs := n.own.Observe(t.Context())
-	if newer, _ := (model.Proven{}).Lacks(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
+	if newer, _ := (model.VerifiedSeries{}).UnverifiedReason(&obs); !obs.Reachable || obs.VersionNumber != 130001 || !strings.Contains(newer, "newer") || !obs.ReadOnly {
 		t.Fatalf("%s: %+v", obs.Err, obs)
 	}
 	mariaStaysKnown(t, n)
@@ -39,7 +39,7 @@ func TestLogsInAnEngine(t *testing.T) {
 	if err := refuseLogsIn(t.Context(), conn, logEngine); err != nil {
 		t.Errorf("a classical one: %v", err)
 	}
-	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || troubleOf(err) != state.TroubleVersion {
+	if err := refuseLogsIn(t.Context(), conn, "default_storage_engine"); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "stored in InnoDB") || troubleOf(err) != state.FailureUnsupported {
 		t.Errorf("kept stored in InnoDB: %v", err)
 	}
 	if !series.Has(flavorMariaDB, 120302, series.Variable, logEngine) || series.Has(flavorMariaDB, 110809, series.Variable, logEngine) {
@@ -73,7 +73,7 @@ func TestRetryCountOfAConnection(t *testing.T) {
 			status.cells[column] = sql.NullString{String: shown, Valid: true}
 		}
 		c, err := mariadbConnection(status)
-		if c = c.Patient(flavorMariaDB); err != nil || c.RetryCount != want {
+		if c = c.WithLongRetry(flavorMariaDB); err != nil || c.RetryCount != want {
 			t.Errorf("%q is taken for %d: %v", shown, c.RetryCount, err)
 		}
 		for version, knows := range map[int]bool{110809: false, 120001: true} {

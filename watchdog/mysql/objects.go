@@ -118,8 +118,8 @@ func defined(flavor string, o Object, text string) string {
 	return out
 }
 
-// ToMake are objects in an order in which they can be made.
-func ToMake(objects []Object) []Object {
+// InCreationOrder are objects in an order in which they can be made.
+func InCreationOrder(objects []Object) []Object {
 	order := []string{"account", "schema", "sequence", "table", "function", "procedure", "view"}
 	rank := func(o Object) int {
 		if i := slices.Index(order, o.Kind); i >= 0 {

@@ -19,7 +19,7 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
 	if err != nil {
-		return state.Observation{At: obs.At, Err: strings.Join(strings.Fields(err.Error()), " "), Trouble: troubleOf(err)}
+		return state.Observation{At: obs.At, Err: strings.Join(strings.Fields(err.Error()), " "), Failure: troubleOf(err)}
 	}
 	obs.Reachable = true
 	return obs
@@ -60,7 +60,7 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
 	obs.Address = address(r)
 	obs.ReadOnly, obs.SuperReadOnly = r.yes("read_only"), r.yes("super_read_only")
-	obs.Opened, obs.Shut = r.yes("by_statement") && !obs.ReadOnly && !obs.SuperReadOnly, r.yes("by_statement") && obs.ReadOnly
+	obs.MadeWritable, obs.MadeReadOnly = r.yes("by_statement") && !obs.ReadOnly && !obs.SuperReadOnly, r.yes("by_statement") && obs.ReadOnly
 	obs.OfflineMode, obs.StartsReplica = r.yes("offline_mode"), !r.yes("skips")
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.Executed, obs.Purged = r.gtids("gtid_executed"), r.gtids("gtid_purged")
@@ -124,20 +124,20 @@ func (mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observat
 	number := func(name string) int { n, _ := strconv.Atoi(values[name]); return n }
 	obs.Connections, obs.MaxConnections = number("threads_connected"), number("most")
 	obs.SemiSync = state.SemiSync{
-		On:      isYes(values["rpl_semi_sync_source_enabled"]),
-		Lapsed:  isYes(values["rpl_semi_sync_source_enabled"]) && !isYes(values["rpl_semi_sync_source_status"]),
-		Clients: number("rpl_semi_sync_source_clients"),
-		Waiting: number("rpl_semi_sync_source_wait_sessions"),
-		Through: number("rpl_semi_sync_source_yes_tx"),
-		Wants:   number("rpl_semi_sync_source_wait_for_replica_count"),
-		Replica: isYes(values["rpl_semi_sync_replica_status"]),
+		On:              isYes(values["rpl_semi_sync_source_enabled"]),
+		FellBackToAsync: isYes(values["rpl_semi_sync_source_enabled"]) && !isYes(values["rpl_semi_sync_source_status"]),
+		Clients:         number("rpl_semi_sync_source_clients"),
+		Waiting:         number("rpl_semi_sync_source_wait_sessions"),
+		Acknowledged:    number("rpl_semi_sync_source_yes_tx"),
+		RequiredAcks:    number("rpl_semi_sync_source_wait_for_replica_count"),
+		Replica:         isYes(values["rpl_semi_sync_replica_status"]),
 
-		SkipsWait:      values[sourceSide+"wait_no_replica"] == "OFF",
-		SourceSwitch:   names[sourceSide+"enabled"],
-		ReplicaSwitch:  names[replicaSide+"enabled"],
-		ReplicaEnabled: isYes(values[replicaSide+"enabled"]),
+		SkipsWait:       values[sourceSide+"wait_no_replica"] == "OFF",
+		SourceVariable:  names[sourceSide+"enabled"],
+		ReplicaVariable: names[replicaSide+"enabled"],
+		ReplicaEnabled:  isYes(values[replicaSide+"enabled"]),
 	}
-	if src := obs.Source(); obs.StartsReplica && src != nil && src.Halted() {
+	if src := obs.Source(); obs.StartsReplica && src != nil && src.BothStopped() {
 		hands, err := ss.query(ctx, "check whether replication was stopped manually", `SHOW GLOBAL STATUS
 			WHERE Variable_name IN ('Com_replica_stop', 'Com_change_replication_source') AND Value <> '0'`)
 		if err != nil {

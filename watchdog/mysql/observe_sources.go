@@ -14,7 +14,7 @@ import (
 var statusNames = strings.NewReplacer("Master", "Source", "Slave", "Replica", "Connection_name", "Channel_Name")
 
 // status reads the status of all channels.
-func (ss *session) status(ctx context.Context) (answer, error) {
+func (ss *session) status(ctx context.Context) (resultSet, error) {
 	rows, err := ss.query(ctx, "read replica status", ss.version.words().status)
 	for _, r := range rows {
 		for name, cell := range r.cells {
@@ -86,8 +86,8 @@ func filterLine(r *row, more ...string) string {
 	return strings.Join(set, "; ")
 }
 
-// detail is one error as the performance schema words it.
-type detail struct {
+// errorDetail is one error as the performance schema words it.
+type errorDetail struct {
 	place, channel, message, applying string
 	errno                             int
 	at                                time.Time
@@ -105,16 +105,16 @@ func (ss *session) explain(ctx context.Context, sources []state.SourceStatus) er
 	if err != nil {
 		return err
 	}
-	var details []detail
+	var details []errorDetail
 	for _, r := range rows {
-		details = append(details, detail{place: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
+		details = append(details, errorDetail{place: r.text("place"), channel: r.text("channel"), errno: r.int("errno"),
 			message: r.text("message"), applying: r.text("applying"), at: r.stamp("at")})
 	}
 	if rows.err() != nil {
 		return rows.err()
 	}
 	// Of several workers the first to fail is the cause.
-	slices.SortStableFunc(details, func(a, b detail) int { return a.at.Compare(b.at) })
+	slices.SortStableFunc(details, func(a, b errorDetail) int { return a.at.Compare(b.at) })
 	for i := range sources {
 		src := &sources[i]
 		refine(&src.Receiver, "receiver", src.Channel, details)
@@ -134,7 +134,7 @@ const (
 	interrupted      = 13121
 )
 
-func refine(t *state.ThreadStatus, place, channel string, details []detail) {
+func refine(t *state.ThreadStatus, place, channel string, details []errorDetail) {
 	for _, d := range details {
 		follows := (t.Errno == stoppedByAnother || t.Errno == interrupted) && d.errno != 0
 		if t.Errno == 0 || d.place != place || d.channel != channel || d.errno == stoppedByAnother || (d.errno != t.Errno && !follows) {

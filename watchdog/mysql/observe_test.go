@@ -81,25 +81,25 @@ func TestObserveWithoutPrivileges(t *testing.T) {
 	for i, want := range []string{"sql_log_bin|SYSTEM_VARIABLES_ADMIN", "REPLICATION CLIENT", "REPLICATION SLAVE"} {
 		s := open(t, Options{Socket: lab.replica.socket, User: fmt.Sprintf("poor%d", i), Password: pw("x")})
 		obs := s.Observe(t.Context())
-		if obs.Reachable || obs.Trouble != state.TroubleDenied {
-			t.Errorf("without %s: reachable %v, trouble %q, %s", all[i], obs.Reachable, obs.Trouble, obs.Err)
+		if obs.Reachable || obs.Failure != state.FailureDenied {
+			t.Errorf("without %s: reachable %v, trouble %q, %s", all[i], obs.Reachable, obs.Failure, obs.Err)
 		}
 		if !strings.Contains(obs.Err, strings.Split(want, "|")[len(strings.Split(want, "|"))-1]) {
 			t.Errorf("without %s: %s", all[i], obs.Err)
 		}
-		if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown {
+		if d := state.FromObservation(obs).Cause(); d.Class != state.ClassUnknown {
 			t.Errorf("without %s: class %s", all[i], d.Class)
 		}
 	}
 	lab.source.must(t, "DROP USER poor0@localhost, poor1@localhost, poor2@localhost")
 	s := open(t, Options{Socket: lab.replica.socket, User: "nobody", Password: pw("hidden-secret")})
 	obs := s.Observe(t.Context())
-	if obs.Trouble != state.TroubleDenied || strings.Contains(obs.Err, "hidden-secret") {
-		t.Errorf("no account: %q, %s", obs.Trouble, obs.Err)
+	if obs.Failure != state.FailureDenied || strings.Contains(obs.Err, "hidden-secret") {
+		t.Errorf("no account: %q, %s", obs.Failure, obs.Err)
 	}
 	s = open(t, Options{Socket: lab.dir + "/none.sock", User: "resilver"})
-	if obs := s.Observe(t.Context()); obs.Trouble != state.TroubleDown {
-		t.Errorf("no server: %q, %s", obs.Trouble, obs.Err)
+	if obs := s.Observe(t.Context()); obs.Failure != state.FailureDown {
+		t.Errorf("no server: %q, %s", obs.Failure, obs.Err)
 	}
 }
 

@@ -7,29 +7,29 @@ import (
 	"time"
 )
 
-// Openness is how open a server is to writers, clients and its source: what
+// AccessState is how open a server is to writers, clients and its source: what
 // CloseToClients changes, and Reopen restores.
-type Openness struct {
+type AccessState struct {
 	ReadOnly        bool `json:"read_only"`
 	SuperReadOnly   bool `json:"super_read_only"`
 	OfflineMode     bool `json:"offline_mode"`
 	ReceiverRunning bool `json:"receiver_running"`
 }
 
-// Openness reads how open the server is. Read it, and write it down, before
+// AccessState reads how open the server is. Read it, and write it down, before
 // CloseToClients: a process that dies in between leaves a closed server.
-func (s *Server) Openness(ctx context.Context) (Openness, error) {
-	return in(ctx, s, func(ss *session) (Openness, error) { return ss.openness(ctx) })
+func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
+	return in(ctx, s, func(ss *session) (AccessState, error) { return ss.openness(ctx) })
 }
 
-func (ss *session) openness(ctx context.Context) (Openness, error) {
+func (ss *session) openness(ctx context.Context) (AccessState, error) {
 	o, err := ss.version.openness(ctx, ss)
 	if err != nil {
-		return Openness{}, err
+		return AccessState{}, err
 	}
 	rows, err := ss.status(ctx)
 	if err != nil {
-		return Openness{}, err
+		return AccessState{}, err
 	}
 	for _, r := range rows { // connecting is running: it was started and will be again
 		o.ReceiverRunning = o.ReceiverRunning || r.text("Replica_IO_Running") != "No"
@@ -37,16 +37,16 @@ func (ss *session) openness(ctx context.Context) (Openness, error) {
 	return o, rows.err()
 }
 
-func (mySQL) openness(ctx context.Context, ss *session) (Openness, error) {
+func (mySQL) openness(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.one(ctx, "read read_only and offline_mode", `SELECT @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.super_read_only AS super_read_only, @@GLOBAL.offline_mode AS offline_mode`)
 	if err != nil {
-		return Openness{}, err
+		return AccessState{}, err
 	}
-	return Openness{ReadOnly: r.yes("read_only"), SuperReadOnly: r.yes("super_read_only"), OfflineMode: r.yes("offline_mode")}, r.err()
+	return AccessState{ReadOnly: r.yes("read_only"), SuperReadOnly: r.yes("super_read_only"), OfflineMode: r.yes("offline_mode")}, r.err()
 }
 
-// Closed is a server that no client can write to: its receiver is stopped,
+// OfflineLock is a server that no client can write to: its receiver is stopped,
 // super_read_only and offline_mode are on, and a session of its own holds the
 // global read lock, behind which the write even of a promoter with every
 // privilege waits. It ends with Undo, with Release, or with the server.
@@ -54,15 +54,15 @@ func (mySQL) openness(ctx context.Context, ss *session) (Openness, error) {
 // MariaDB has neither of the two variables. There read_only is on, and the
 // sessions of clients were ended; new ones may come, and read. The lock keeps
 // writers out, also those with READ_ONLY ADMIN.
-type Closed struct {
+type OfflineLock struct {
 	server *Server
 	lock   *session
-	before Openness
+	before AccessState
 }
 
-// CloseToClients closes the server. Every statement has its deadline; if one
+// TakeOffline closes the server. Every statement has its deadline; if one
 // fails or hangs, everything is undone again and the error says which.
-func (s *Server) CloseToClients(ctx context.Context, before Openness) (*Closed, error) {
+func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The session that stays must have the rights of now: offline_mode ends
 	// those that began before CONNECTION_ADMIN was granted.
 	s.renew()
@@ -70,7 +70,7 @@ func (s *Server) CloseToClients(ctx context.Context, before Openness) (*Closed, 
 	if err != nil {
 		return nil, err
 	}
-	c := &Closed{server: s, lock: lock, before: before}
+	c := &OfflineLock{server: s, lock: lock, before: before}
 	if err := c.close(ctx); err != nil {
 		// The caller's context may be the reason; undoing has deadlines of its own.
 		return nil, errors.Join(err, c.Undo(context.WithoutCancel(ctx)))
@@ -78,7 +78,7 @@ func (s *Server) CloseToClients(ctx context.Context, before Openness) (*Closed, 
 	return c, nil
 }
 
-func (c *Closed) close(ctx context.Context) error {
+func (c *OfflineLock) close(ctx context.Context) error {
 	d := c.lock.version
 	if err := c.lock.run(ctx, closeLimit,
 		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
@@ -99,7 +99,7 @@ func (c *Closed) close(ctx context.Context) error {
 
 // shut goes by what read_only says at that very moment, where it was on before: a
 // server that was promoted since then stays as open as it is.
-func (mySQL) shut(ctx context.Context, ss *session, before Openness) error {
+func (mySQL) shut(ctx context.Context, ss *session, before AccessState) error {
 	super := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
 	if !before.ReadOnly {
 		super = "SET GLOBAL super_read_only = ON"
@@ -109,11 +109,11 @@ func (mySQL) shut(ctx context.Context, ss *session, before Openness) error {
 		statement{what: "set offline_mode", text: "SET GLOBAL offline_mode = @@GLOBAL.offline_mode OR @@GLOBAL.super_read_only"})
 }
 
-func (mySQL) shuts(now Openness) bool { return now.SuperReadOnly && now.OfflineMode }
+func (mySQL) shuts(now AccessState) bool { return now.SuperReadOnly && now.OfflineMode }
 
 // Check says whether the server is still closed: the lock's session lives and
 // every variable is as it was set.
-func (c *Closed) Check(ctx context.Context) error {
+func (c *OfflineLock) Check(ctx context.Context) error {
 	now, err := c.lock.openness(ctx)
 	if err != nil {
 		return fmt.Errorf("check that mysqld is still offline: %w", err)
@@ -125,20 +125,20 @@ func (c *Closed) Check(ctx context.Context) error {
 }
 
 // Undo gives the lock back and opens the server as far as it was open before.
-func (c *Closed) Undo(ctx context.Context) error {
+func (c *OfflineLock) Undo(ctx context.Context) error {
 	c.Release()
-	return c.server.Reopen(ctx, c.before)
+	return c.server.RestoreAccess(ctx, c.before)
 }
 
 // Release ends the session that holds the lock, and changes nothing else.
-func (c *Closed) Release() { c.lock.drop() }
+func (c *OfflineLock) Release() { c.lock.drop() }
 
-// Reopen makes the server as open as before says, in the reverse order of
+// RestoreAccess makes the server as open as before says, in the reverse order of
 // closing; what fails does not keep the rest from being tried. It never closes
 // anything: what was opened in the meantime stays open, and the receiver of a
 // server that was made writable, or has no source any more, is left alone. That
 // server has been promoted.
-func (s *Server) Reopen(ctx context.Context, before Openness) error {
+func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*closeLimit)
 	defer cancel()
 	var list []statement
@@ -159,7 +159,7 @@ func (s *Server) Reopen(ctx context.Context, before Openness) error {
 	return errors.Join(append(errs, err)...)
 }
 
-func (mySQL) reopening(before Openness) []statement {
+func (mySQL) reopening(before AccessState) []statement {
 	var list []statement
 	open := func(was bool, what, text string) {
 		if !was {
@@ -189,7 +189,7 @@ func (s *Server) leads(ctx context.Context) (bool, error) {
 func (s *Server) retry(ctx context.Context, act func(*session) error) error {
 	for {
 		err := s.with(ctx, act)
-		if err == nil || !errors.Is(err, ErrHung) {
+		if err == nil || !errors.Is(err, ErrStatementTimeout) {
 			return err
 		}
 		select {

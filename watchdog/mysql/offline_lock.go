@@ -11,19 +11,19 @@ import (
 // ended.
 const quickly = 300 * time.Millisecond
 
-func (c *Closed) flush(ctx context.Context) error {
+func (c *OfflineLock) flush(ctx context.Context) error {
 	return c.lock.exec(ctx, closeLimit, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
 // takeLock: here a lock that is given up has kept nobody waiting but writers.
-func (mariaDB) takeLock(ctx context.Context, c *Closed) error { return c.flush(ctx) }
+func (mariaDB) takeLock(ctx context.Context, c *OfflineLock) error { return c.flush(ctx) }
 
 // takeLock asks for the lock only once nothing is left from before the server was
 // closed. A FLUSH TABLES that is given up leaves all who want a table waiting
 // ("Waiting for table flush") until the last one who had it open has ended, and
 // nothing but that end helps them. So what has begun since then is ended where
 // the lock is not had quickly: the whole server is about to be.
-func (mySQL) takeLock(ctx context.Context, c *Closed) error {
+func (mySQL) takeLock(ctx context.Context, c *OfflineLock) error {
 	if err := c.nobodyLeft(ctx); err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (mySQL) takeLock(ctx context.Context, c *Closed) error {
 }
 
 // flushPast takes the lock, and ends what would keep it from that.
-func (c *Closed) flushPast(ctx context.Context) error {
+func (c *OfflineLock) flushPast(ctx context.Context) error {
 	done := make(chan error, 1)
 	go func() { done <- c.flush(ctx) }()
 	for {
@@ -49,8 +49,8 @@ func (c *Closed) flushPast(ctx context.Context) error {
 
 // nobodyLeft waits a little for those whom offline_mode has ended, and for short
 // statements of those whom it leaves alone; it gives up at once where one lasts.
-func (c *Closed) nobodyLeft(ctx context.Context) error {
-	w := watch{s: c.server}
+func (c *OfflineLock) nobodyLeft(ctx context.Context) error {
+	w := blockerTracker{s: c.server}
 	for began := time.Now(); ; {
 		list, err := w.look(ctx)
 		if w.blind(err) {
@@ -79,7 +79,7 @@ func (c *Closed) nobodyLeft(ctx context.Context) error {
 }
 
 // endLate ends what stands between the global read lock and this server.
-func (c *Closed) endLate(ctx context.Context) {
+func (c *OfflineLock) endLate(ctx context.Context) {
 	log := c.server.o.Logger
 	err := c.server.with(ctx, func(ss *session) error {
 		list, err := ss.version.blockers(ctx, ss)
@@ -88,7 +88,7 @@ func (c *Closed) endLate(ctx context.Context) {
 			if h.lock != "" {
 				kill = "KILL CONNECTION ?" // no statement holds it
 			}
-			log.Info("killing a statement or session that started while mysqld was being taken offline", "session", h.Session, "doing", h.Doing)
+			log.Info("killing a statement or session that started while mysqld was being taken offline", "session", h.Session, "doing", h.Activity)
 			if e := ss.exec(ctx, closeLimit, "kill a blocking statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
 				err = errors.Join(err, e)
 			}

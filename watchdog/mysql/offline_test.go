@@ -39,7 +39,7 @@ func (p *pair) closeAndUndo(t *testing.T, look func()) {
 	if err := c.Undo(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if after, err := s.Openness(ctx); err != nil || after != before {
+	if after, err := s.AccessState(ctx); err != nil || after != before {
 		t.Errorf("%+v, wanted %+v, %v", after, before, err)
 	}
 	p.healthy(t)
@@ -74,7 +74,7 @@ func (p *pair) promotedWhileClosed(t *testing.T) {
 	if err := <-promoter; err != nil {
 		t.Errorf("the promoter's write: %v", err)
 	}
-	if after, err := s.Openness(ctx); err != nil || after != (Openness{}) {
+	if after, err := s.AccessState(ctx); err != nil || after != (AccessState{}) {
 		t.Errorf("%+v, %v; wanted it open and its receiver left alone", after, err)
 	}
 	p.replica.locally(t, "DELETE FROM t.a WHERE id=3000")
@@ -92,29 +92,29 @@ func TestPromotedBeforeClosing(t *testing.T) {
 func (p *pair) promotedBeforeClosing(t *testing.T) {
 	p.healthy(t)
 	s, ctx := p.replica.own, t.Context()
-	before, err := s.Openness(ctx)
+	before, err := s.AccessState(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.replica.must(t, "SET GLOBAL read_only=OFF")
-	if _, err := s.CloseToClients(ctx, before); err == nil {
+	if _, err := s.TakeOffline(ctx, before); err == nil {
 		t.Error("it was closed")
 	}
-	if err := s.OpenForClients(ctx, Persisted{}, false); err == nil {
+	if err := s.BringOnline(ctx, Persisted{}, false); err == nil {
 		t.Error("it was taken for a replica")
 	}
-	if after, err := s.Openness(ctx); err != nil || after != (Openness{}) {
+	if after, err := s.AccessState(ctx); err != nil || after != (AccessState{}) {
 		t.Errorf("%+v, %v; wanted it open and its receiver left alone", after, err)
 	}
 }
 
-func (p *pair) closed(t *testing.T) (Openness, *Closed) {
+func (p *pair) closed(t *testing.T) (AccessState, *OfflineLock) {
 	t.Helper()
-	before, err := p.replica.own.Openness(t.Context())
+	before, err := p.replica.own.AccessState(t.Context())
 	if err != nil || !before.ReadOnly || !before.SuperReadOnly && !p.replica.maria || before.OfflineMode || !before.ReceiverRunning {
 		t.Fatalf("%+v, %v", before, err)
 	}
-	c, err := p.replica.own.CloseToClients(t.Context(), before)
+	c, err := p.replica.own.TakeOffline(t.Context(), before)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,7 +162,7 @@ func TestCloseToClientsHangs(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			before, err := s.Openness(t.Context())
+			before, err := s.AccessState(t.Context())
 			if err != nil || before.ReadOnly {
 				t.Fatal(before, err)
 			}
@@ -179,13 +179,13 @@ func TestCloseToClientsHangs(t *testing.T) {
 }
 
 // closeInVain closes a server that conn holds up, and lets that go.
-func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before Openness) {
+func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before AccessState) {
 	t.Helper()
 	s := p.replica.own
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	start := time.Now()
-	if c, err := s.CloseToClients(ctx, before); !errors.Is(err, ErrHung) {
+	if c, err := s.TakeOffline(ctx, before); !errors.Is(err, ErrStatementTimeout) {
 		if err == nil {
 			_ = c.Undo(t.Context())
 		}
@@ -195,7 +195,7 @@ func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before Openness) {
 		t.Errorf("took %s", took)
 	}
 	discard(conn)
-	after, err := s.Openness(t.Context())
+	after, err := s.AccessState(t.Context())
 	want := before
 	want.ReceiverRunning = after.ReceiverRunning // left alone where the server is writable
 	if err != nil || after != want {
@@ -208,21 +208,21 @@ func (p *pair) closeInVain(t *testing.T, conn *sql.Conn, before Openness) {
 func TestCloseToClientsOfAFrozenServer(t *testing.T) {
 	healthy(t)
 	s := lab.replica.own
-	before, err := s.Openness(t.Context())
+	before, err := s.AccessState(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	freeze(t, lab.replica, func() {
-		if _, err := s.CloseToClients(ctx, before); !errors.Is(err, ErrHung) {
+		if _, err := s.TakeOffline(ctx, before); !errors.Is(err, ErrStatementTimeout) {
 			t.Errorf("error: %v", err)
 		}
 	})
-	if err := s.Reopen(t.Context(), before); err != nil {
+	if err := s.RestoreAccess(t.Context(), before); err != nil {
 		t.Error(err)
 	}
-	after, err := s.Openness(t.Context())
+	after, err := s.AccessState(t.Context())
 	if err != nil || after != before {
 		t.Errorf("%+v, wanted %+v, %v", after, before, err)
 	}

@@ -62,8 +62,8 @@ func (n *node) opened(t *testing.T, when string, writable, opened bool) {
 	t.Helper()
 	var obs state.Observation
 	until(t, "an answer", func() bool { obs = n.own.Observe(t.Context()); return obs.Reachable })
-	if obs.Writable() != writable || obs.Opened != opened {
-		t.Errorf("%s: writable %t, opened %t", when, obs.Writable(), obs.Opened)
+	if obs.Writable() != writable || obs.MadeWritable != opened {
+		t.Errorf("%s: writable %t, opened %t", when, obs.Writable(), obs.MadeWritable)
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 	"resilver/config/secret"
 )
 
-// Identified gives an account its password in a statement that may get into the binary log.
+// IdentifiedClause gives an account its password in a statement that may get into the binary log.
 // MySQL writes a hash there by itself; MariaDB writes what it is told.
-func Identified(flavor string, password secret.Secret) string {
+func IdentifiedClause(flavor string, password secret.Secret) string {
 	if flavor != flavorMariaDB {
 		return " IDENTIFIED BY " + quote.Literal(password.Reveal())
 	}
@@ -28,16 +28,16 @@ func nativeHash(password secret.Secret) string {
 
 func anyHost(user string) string { return quote.Literal(user) + "@'%'" }
 
-// MakeAccount are the statements that make user@'%', or give it this password.
-func MakeAccount(flavor, user string, password secret.Secret) []string {
-	who := anyHost(user) + Identified(flavor, password)
+// CreateAccountSQL are the statements that make user@'%', or give it this password.
+func CreateAccountSQL(flavor, user string, password secret.Secret) []string {
+	who := anyHost(user) + IdentifiedClause(flavor, password)
 	return []string{"CREATE USER IF NOT EXISTS " + who, "ALTER USER " + who}
 }
 
-// MakeReplicationAccount are those, and the right to replicate. A second password goes, a
+// CreateReplicationAccountSQL are those, and the right to replicate. A second password goes, a
 // lock stays as it is.
-func MakeReplicationAccount(flavor, user string, password secret.Secret) []string {
-	out := MakeAccount(flavor, user, password)
+func CreateReplicationAccountSQL(flavor, user string, password secret.Secret) []string {
+	out := CreateAccountSQL(flavor, user, password)
 	if flavor != flavorMariaDB {
 		out = append(out, "ALTER USER "+anyHost(user)+" DISCARD OLD PASSWORD")
 	}
@@ -110,7 +110,7 @@ func (s *Server) HasPassword(ctx context.Context, a ReplicationAccount, password
 	return false, named("log in as "+a.User, scrub(s.classify(err), password))
 }
 
-// WriteReplicationAccount runs MakeReplicationAccount through the binary log. It refuses a server
+// WriteReplicationAccount runs CreateReplicationAccountSQL through the binary log. It refuses a server
 // that is closed to writers, which would let this account write all the same on MariaDB.
 func (s *Server) WriteReplicationAccount(ctx context.Context, user string, password secret.Secret) error {
 	ss, err := s.session(ctx)
@@ -121,7 +121,7 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 	if err := ss.exec(ctx, closeLimit, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
 		return err
 	}
-	for _, text := range MakeReplicationAccount(ss.version.flavor, user, password) {
+	for _, text := range CreateReplicationAccountSQL(ss.version.flavor, user, password) {
 		switch err := ss.mustBeReplica(ctx); {
 		case err == nil:
 			return errors.New("write the account " + user + ": the server is read-only")
@@ -138,7 +138,7 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 // SetOwnPassword changes that of the Server's own account, in this server alone.
 func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
 	return s.with(ctx, func(ss *session) error {
-		text := "ALTER USER " + quote.Literal(s.o.User) + "@'localhost'" + Identified(ss.version.flavor, password)
+		text := "ALTER USER " + quote.Literal(s.o.User) + "@'localhost'" + IdentifiedClause(ss.version.flavor, password)
 		return scrub(ss.identifies(ctx, "change the password of the sidecar's account", text), password)
 	})
 }
@@ -177,8 +177,8 @@ func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) 
 	})
 }
 
-// EndSessions kills them; one that has gone by itself is fine.
-func (s *Server) EndSessions(ctx context.Context, ids []uint64) error {
+// KillSessions kills them; one that has gone by itself is fine.
+func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
 	const noSuchThread = 1094
 	return s.with(ctx, func(ss *session) error {
 		for _, id := range ids {
@@ -190,5 +190,5 @@ func (s *Server) EndSessions(ctx context.Context, ids []uint64) error {
 	})
 }
 
-// LacksRight says that a statement was refused for a right that the Server's account has not.
-func LacksRight(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }
+// IsPrivilegeError says that a statement was refused for a right that the Server's account has not.
+func IsPrivilegeError(err error) bool { return slices.Contains([]uint16{1044, 1227, 1410}, errno(err)) }

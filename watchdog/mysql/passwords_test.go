@@ -30,7 +30,7 @@ func TestHasPassword(t *testing.T) {
 			}
 		}
 		check("missing", false)
-		n.locally(t, MakeReplicationAccount(flavor, "kept", password)...)
+		n.locally(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
 		check("made", true)
 		if !n.maria {
 			n.must(t, "SET GLOBAL offline_mode = ON")
@@ -41,7 +41,7 @@ func TestHasPassword(t *testing.T) {
 		check("locked", true)
 		n.locally(t, "ALTER USER kept ACCOUNT UNLOCK", "ALTER USER kept PASSWORD EXPIRE")
 		check("expired", false)
-		n.locally(t, MakeReplicationAccount(flavor, "kept", password)...)
+		n.locally(t, CreateReplicationAccountSQL(flavor, "kept", password)...)
 		check("made again", true)
 		n.locally(t, "DROP USER kept")
 		if err := n.own.WriteReplicationAccount(t.Context(), "kept", password); err == nil || errno(err) != 0 {

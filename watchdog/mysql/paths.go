@@ -10,7 +10,7 @@ import (
 // Paths returns every global variable that names a place on disk, as the
 // server writes it: those known to, and any other whose value has an absolute
 // path in it. Relative ones are relative to datadir. What a server without
-// such options does not say is filled in, see FillPaths.
+// such options does not say is filled in, see FillDefaultPaths.
 func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 	return in(ctx, s, func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
@@ -24,19 +24,19 @@ func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 				out[name] = value
 			}
 		}
-		FillPaths(out)
+		FillDefaultPaths(out)
 		return out, rows.err()
 	})
 }
 
-// FillPaths names the files that a server has by default, where its variables
+// FillDefaultPaths names the files that a server has by default, where its variables
 // do not. (Tried on MySQL 9.7.4, MariaDB 10.11.18 and 11.8.9.)
 //   - MariaDB without relay_log says nothing of its relay logs: they lie in the
 //     datadir, named after the pid file as far as its first dot.
 //   - MySQL shows a relative pid_file as it was given.
 //
 // MariaDB does not tell a relay_log_index that is set without relay_log: it is taken to be the usual one.
-func FillPaths(paths map[string]string) {
+func FillDefaultPaths(paths map[string]string) {
 	datadir, pidFile := paths["datadir"], paths["pid_file"]
 	if base, known := paths["relay_log_basename"]; known && base == "" && pidFile != "" {
 		name, _, _ := strings.Cut(filepath.Base(pidFile), ".")

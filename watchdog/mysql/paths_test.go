@@ -27,7 +27,7 @@ func TestFillPaths(t *testing.T) {
 		},
 		"never read": {nil, nil},
 	} {
-		if FillPaths(c.says); !maps.Equal(c.says, c.is) {
+		if FillDefaultPaths(c.says); !maps.Equal(c.says, c.is) {
 			t.Errorf("%s: %v, wanted %v", name, c.says, c.is)
 		}
 	}

@@ -12,23 +12,23 @@ import (
 var closedVariables = []string{"super_read_only", "read_only", "offline_mode"}
 
 // Persisted is what mysqld-auto.cnf said of the closing variables before
-// PersistClosed: nil where it said nothing.
+// PersistOffline: nil where it said nothing.
 type Persisted map[string]*string
 
-// PersistClosed makes a private server's mysqld-auto.cnf start the server
+// PersistOffline makes a private server's mysqld-auto.cnf start the server
 // closed the next time, and returns what it said before. Other settings in
 // the file are kept, also by a server that was started with
 // --persisted-globals-load=OFF (tried on 9.7: it reads the file all the same).
 // MariaDB has no such file, and nothing is done: there only the option files
 // can close a server that starts; see StartsReadOnly.
-func (s *Server) PersistClosed(ctx context.Context) (Persisted, error) {
+func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	return inPrivate(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistClosed(ctx, ss, func(Persisted) error { return nil })
 	})
 }
 
-// StartClosed is PersistClosed for the live server, once note has what the file said before.
-func (s *Server) StartClosed(ctx context.Context, note func(before Persisted) error) error {
+// PersistOfflineLive is PersistOffline for the live server, once note has what the file said before.
+func (s *Server) PersistOfflineLive(ctx context.Context, note func(before Persisted) error) error {
 	return s.with(ctx, func(ss *session) error {
 		_, err := ss.version.persistClosed(ctx, ss, note)
 		return err
@@ -102,11 +102,11 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	})
 }
 
-// OpenForClients lets clients in again and puts mysqld-auto.cnf back to what
-// it said before PersistClosed. super_read_only is on afterwards, whatever was
+// BringOnline lets clients in again and puts mysqld-auto.cnf back to what
+// it said before PersistOffline. super_read_only is on afterwards, whatever was
 // persisted; wasOffline leaves offline_mode as it is. On MariaDB there is nothing
 // to open. A server that was made writable is an error, and stays so.
-func (s *Server) OpenForClients(ctx context.Context, before Persisted, wasOffline bool) error {
+func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
 	return s.with(ctx, func(ss *session) error { return ss.version.openForClients(ctx, ss, before, wasOffline) })
 }
 
@@ -146,9 +146,9 @@ func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, 
 	return nil
 }
 
-// Protection is where the server has its super_read_only from; on MariaDB its
+// ReadOnlySetting is where the server has its super_read_only from; on MariaDB its
 // read_only.
-type Protection struct {
+type ReadOnlySetting struct {
 	On     bool   // now
 	Source string // COMPILED, GLOBAL, EXPLICIT, COMMAND_LINE, PERSISTED, DYNAMIC …; CONFIG, COMMAND-LINE, SQL … on MariaDB
 	Path   string // the option file, where one says it
@@ -157,7 +157,7 @@ type Protection struct {
 // ByOptionFile says that the server's next start will be read-only too, by an
 // option file or its command line. A value set at run time hides what the
 // files say, so it does not count.
-func (p Protection) ByOptionFile() bool {
+func (p ReadOnlySetting) ByOptionFile() bool {
 	switch p.Source {
 	case "GLOBAL", "SERVER", "EXPLICIT", "EXTRA", "USER", "COMMAND_LINE", // MySQL
 		"CONFIG", "COMMAND-LINE": // MariaDB
@@ -166,18 +166,18 @@ func (p Protection) ByOptionFile() bool {
 	return false
 }
 
-func (ss *session) protection(ctx context.Context) (Protection, error) {
+func (ss *session) protection(ctx context.Context) (ReadOnlySetting, error) {
 	r, err := ss.one(ctx, "read the origin of read_only", ss.version.words().protection)
 	if err != nil {
-		return Protection{}, err
+		return ReadOnlySetting{}, err
 	}
-	return Protection{On: r.readOnly("value"), Source: r.text("source"), Path: r.text("path")}, r.err()
+	return ReadOnlySetting{On: r.readOnly("value"), Source: r.text("source"), Path: r.text("path")}, r.err()
 }
 
 // StartsReadOnly says in one line what keeps this server, or a copy that takes
 // its place, from coming up closed to writers the next time; empty where
 // nothing does. MySQL is closed by its option files or by mysqld-auto.cnf
-// (PersistClosed), so it is enough that it reads that file. MariaDB is closed
+// (PersistOffline), so it is enough that it reads that file. MariaDB is closed
 // by its option files alone. Where a statement has set the variable, the server does
 // not tell what they say: ask them before this counts.
 func (s *Server) StartsReadOnly(ctx context.Context) (string, error) {

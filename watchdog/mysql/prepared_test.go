@@ -49,7 +49,7 @@ func (p *pair) preparedGone(t *testing.T) {
 	p.healthy(t)
 	p.replica.locally(t, "XA ROLLBACK 'gone'")
 	p.source.must(t, "XA COMMIT 'gone'")
-	if d := p.diagnosed(t, state.ClassDivergent, state.OtherOutcome); d.Errno != 1397 {
+	if d := p.diagnosed(t, state.ClassDivergent, state.ResultMismatch); d.Errno != 1397 {
 		t.Errorf("%+v", d)
 	}
 	p.replica.leaves(t, prepare...)

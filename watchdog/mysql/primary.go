@@ -13,9 +13,9 @@ import (
 
 // This file has a server become the primary, and cease to be.
 
-// Duties reads what the server does as the primary, or could.
-func (s *Server) Duties(ctx context.Context) (model.Duties, error) {
-	return in(ctx, s, func(ss *session) (d model.Duties, err error) {
+// PrimarySettings reads what the server does as the primary, or could.
+func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
+	return in(ctx, s, func(ss *session) (d model.PrimarySettings, err error) {
 		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
 			return d, err
 		}
@@ -36,10 +36,10 @@ func (ss *session) position(ctx context.Context) (string, error) {
 	return ss.version.executed(ctx, ss)
 }
 
-// Await returns once the server has executed a position of another one, and names what it lacks
+// WaitForPosition returns once the server has executed a position of another one, and names what it lacks
 // where that takes longer than within. It looks, as the servers' own functions that wait count only
 // what came by replication on MariaDB.
-func (s *Server) Await(ctx context.Context, position string, within time.Duration) error {
+func (s *Server) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
 	return s.with(ctx, func(ss *session) error {
 		for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, followPause/5) {
 			executed, err := ss.version.executed(ctx, ss)
@@ -62,13 +62,13 @@ func (s *Server) Await(ctx context.Context, position string, within time.Duratio
 	})
 }
 
-// resigned is a primary that Resign has closed.
-type resigned struct{ ss *session }
+// demotedPrimary is a primary that Resign has closed.
+type demotedPrimary struct{ ss *session }
 
-// Resign closes the primary to writers, and ends the sessions of its clients, who then look for the
+// Demote closes the primary to writers, and ends the sessions of its clients, who then look for the
 // next one. It ends no statement for that: where one is in the way for more than a moment it fails,
 // and the server may be closed or not.
-func (s *Server) Resign(ctx context.Context) (model.Resigned, error) {
+func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
@@ -85,9 +85,9 @@ func (s *Server) Resign(ctx context.Context) (model.Resigned, error) {
 		err = ss.endClients(ctx)
 	}
 	if err == nil {
-		return resigned{ss}, nil
+		return demotedPrimary{ss}, nil
 	}
-	if ss.drop(); errors.Is(err, ErrHung) {
+	if ss.drop(); errors.Is(err, ErrStatementTimeout) {
 		err = fmt.Errorf("%w%s", err, s.longest(ctx))
 	}
 	return nil, err
@@ -95,7 +95,7 @@ func (s *Server) Resign(ctx context.Context) (model.Resigned, error) {
 
 // longest names the client whose statement has run longest, as an end to a sentence.
 func (s *Server) longest(ctx context.Context) string {
-	rows, _ := in(ctx, s, func(ss *session) (answer, error) { // the failure is told in any case
+	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the failure is told in any case
 		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
 	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
@@ -105,7 +105,7 @@ func (s *Server) longest(ctx context.Context) string {
 	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
 }
 
-func (r resigned) Position(ctx context.Context) (string, error) {
+func (r demotedPrimary) Position(ctx context.Context) (string, error) {
 	now, err := r.ss.version.openness(ctx, r.ss)
 	if err == nil && !now.SuperReadOnly {
 		err = errors.New("the server was made writable again outside resilver")
@@ -117,7 +117,7 @@ func (r resigned) Position(ctx context.Context) (string, error) {
 }
 
 // Release first ends who has come since: the lock may be all that holds their statements back.
-func (r resigned) Release(ctx context.Context) {
+func (r demotedPrimary) Release(ctx context.Context) {
 	if err := r.ss.endClients(ctx); err != nil {
 		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
 	}
@@ -136,10 +136,10 @@ func (s *Server) StopReplica(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
 }
 
-// OpenToWriters ends read_only, and super_read_only with it. Where semiSync is given, as Duties has
+// SetWritable ends read_only, and super_read_only with it. Where semiSync is given, as Duties has
 // it, the source's side is turned on before; in one session, which a restart would end, and after
 // may has agreed, whose word is then for no later start.
-func (s *Server) OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error {
+func (s *Server) SetWritable(ctx context.Context, semiSync map[string]string, may func() error) error {
 	return s.with(ctx, func(ss *session) error {
 		if semiSync != nil {
 			if err := ss.awaitAcknowledgements(ctx, semiSync); err != nil {
@@ -159,8 +159,8 @@ var (
 	toolSchemas  = []string{"orchestrator", "_pseudo_gtid_", "replication_manager_schema"}
 )
 
-// ToolMarks are signs that another tool may promote servers here: accounts that are connected, and schemas.
-func (s *Server) ToolMarks(ctx context.Context) ([]string, error) {
+// DetectFailoverTools are signs that another tool may promote servers here: accounts that are connected, and schemas.
+func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 	return in(ctx, s, func(ss *session) (marks []string, err error) {
 		look := func(what, query string, names []string) error {
 			rows, err := ss.query(ctx, "look for failover tools", query)

@@ -25,20 +25,20 @@ func TestMariaDBResigns(t *testing.T) {
 		"CREATE EVENT t.off ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1")
 	const events = "SELECT GROUP_CONCAT(name, ' ', definer, ' ', status, ' ', character_set_client, ' ', @@gtid_binlog_pos ORDER BY name) FROM mysql.event"
 	before := n.value(t, events)
-	duties, err := n.own.Duties(ctx)
-	if err != nil || duties.Grant != "" || !slices.Equal(duties.Events, []state.Event{{Schema: "t", Name: "of_app"}, {Schema: "t", Name: "of_role"}}) {
+	duties, err := n.own.PrimarySettings(ctx)
+	if err != nil || duties.MissingGrant != "" || !slices.Equal(duties.Events, []state.Event{{Schema: "t", Name: "of_app"}, {Schema: "t", Name: "of_role"}}) {
 		t.Fatalf("%+v, %v", duties, err)
 	}
-	check(n.own.RunEvents(ctx, duties.Events, false))
-	if now, err := n.own.Duties(ctx); err != nil || len(now.Events) > 0 {
+	check(n.own.SetEventsEnabled(ctx, duties.Events, false))
+	if now, err := n.own.PrimarySettings(ctx); err != nil || len(now.Events) > 0 {
 		t.Errorf("%+v, %v", now, err)
 	}
-	check(n.own.RunEvents(ctx, duties.Events, true))
+	check(n.own.SetEventsEnabled(ctx, duties.Events, true))
 	if after := n.value(t, events); after != before {
 		t.Errorf("they were %s, and are %s", before, after)
 	}
 
-	closed, err := n.own.Resign(ctx)
+	closed, err := n.own.Demote(ctx)
 	check(err)
 	position, err := closed.Position(ctx)
 	check(err)
@@ -52,11 +52,11 @@ func TestMariaDBResigns(t *testing.T) {
 	if err := <-wrote; err == nil {
 		t.Error("a row was acknowledged")
 	}
-	if now, err := n.own.Position(ctx); now != position || err != nil || !n.own.Observe(ctx).Shut {
+	if now, err := n.own.Position(ctx); now != position || err != nil || !n.own.Observe(ctx).MadeReadOnly {
 		t.Errorf("it was at %s, and is at %s, %v", position, now, err)
 	}
-	check(n.own.Await(ctx, position, time.Second))
-	if n.own.Await(ctx, "0-8-1000", 0) == nil {
+	check(n.own.WaitForPosition(ctx, position, time.Second))
+	if n.own.WaitForPosition(ctx, "0-8-1000", 0) == nil {
 		t.Error("it has what nobody wrote")
 	}
 }

@@ -35,7 +35,7 @@ const roleBypassers = `WITH RECURSIVE
 	WHERE ` + bypassesReadOnly
 
 // readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
-func (ss *session) readOnlyBypassers(ctx context.Context, d *model.Duties) error {
+func (ss *session) readOnlyBypassers(ctx context.Context, d *model.PrimarySettings) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
 		for _, r := range rows {

@@ -43,7 +43,7 @@ func (n *node) quiet(t *testing.T, o Options, offersTLS bool) {
 			if obs := s.Observe(t.Context()); !obs.Reachable {
 				t.Fatal(obs.Err)
 			}
-			if pid, err := s.Listener(t.Context()); err != nil || strconv.Itoa(pid) != strings.TrimSpace(string(number)) {
+			if pid, err := s.ListenerPID(t.Context()); err != nil || strconv.Itoa(pid) != strings.TrimSpace(string(number)) {
 				t.Fatalf("process %d listens, %v, want %s", pid, err, number)
 			}
 		}

@@ -14,13 +14,13 @@ const patient = 2 * time.Second
 // errOpened is a server that is left open.
 var errOpened = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
 
-// CloseToWriters turns read_only on, on MySQL super_read_only as well, and ends the
+// SetReadOnly turns read_only on, on MySQL super_read_only as well, and ends the
 // sessions of clients, so that those who wrote here look for the primary. A server that a
 // statement has opened stays open, as somebody is promoting it, unless it is known to have been
 // opened before.
-func (s *Server) CloseToWriters(ctx context.Context, opened bool) error {
+func (s *Server) SetReadOnly(ctx context.Context, opened bool) error {
 	err := s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, patient, opened) })
-	if !errors.Is(err, ErrHung) {
+	if !errors.Is(err, ErrStatementTimeout) {
 		return err
 	}
 	// A client's statement or lock is in the way, and its session ends in any case.

@@ -38,7 +38,7 @@ func (n *node) closesToWriters(t *testing.T, variable string) {
 			}
 		}
 	}
-	if err := n.own.CloseToWriters(ctx, false); err != nil {
+	if err := n.own.SetReadOnly(ctx, false); err != nil {
 		t.Fatal(err)
 	}
 	if got := n.value(t, "SELECT @@GLOBAL.read_only + @@GLOBAL."+variable); got != "2" {
@@ -47,11 +47,11 @@ func (n *node) closesToWriters(t *testing.T, variable string) {
 	if left := n.value(t, "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER = 'app'"); left != "0" {
 		t.Errorf("%s clients go on", left)
 	}
-	if err := n.own.CloseToWriters(ctx, false); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
+	if err := n.own.SetReadOnly(ctx, false); err != nil || n.value(t, "SELECT @@GLOBAL.read_only") != "1" {
 		t.Errorf("closed again, it is open: %v", err)
 	}
 	n.must(t, "SET GLOBAL read_only=OFF")
-	if err := n.own.CloseToWriters(ctx, false); !errors.Is(err, errOpened) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
+	if err := n.own.SetReadOnly(ctx, false); !errors.Is(err, errOpened) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
 		t.Errorf("a server that is promoted was closed: %v", err)
 	}
 }

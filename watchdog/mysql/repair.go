@@ -9,40 +9,40 @@ import (
 	"resilver/watchdog/model"
 )
 
-// ErrNotEqual means that rows were written as they should be, and are not the same
+// ErrRowsStillDiffer means that rows were written as they should be, and are not the same
 // afterwards. Nothing was changed.
-var ErrNotEqual = errors.New("the rows would still differ after the repair")
+var ErrRowsStillDiffer = errors.New("the rows would still differ after the repair")
 
-// Mended says how many rows were changed.
-type Mended struct {
+// RepairCounts says how many rows were changed.
+type RepairCounts struct {
 	Removed int `json:"removed"`
 	Added   int `json:"added"`
 }
 
-// Surplus says what becomes of rows that only the replica has.
-type Surplus bool
+// ExtraRowPolicy says what becomes of rows that only the replica has.
+type ExtraRowPolicy bool
 
 // What becomes of them: they stay, unless somebody has asked for more.
 const (
-	KeepSurplus   Surplus = false
-	RemoveSurplus Surplus = true
+	KeepExtra   ExtraRowPolicy = false
+	RemoveExtra ExtraRowPolicy = true
 )
 
-// ErrInTheWay means that a row which only the replica has, and keeps, has the same value in a
+// ErrExtraRowConflict means that a row which only the replica has, and keeps, has the same value in a
 // unique key as one that it lacks. Ranges without such a row were repaired.
-var ErrInTheWay = errors.New("an extra row on the replica conflicts on a unique key")
+var ErrExtraRowConflict = errors.New("an extra row on the replica conflicts on a unique key")
 
-// Mend gives ranges of a replica, which stands at a position, the rows that the primary has
+// RepairRows gives ranges of a replica, which stands at a position, the rows that the primary has
 // there, in one transaction that is in no binary log. It first hands record what it will
 // remove and add, as statements. read_only stays on. Where rows of other ranges are in the
 // way nothing is added yet, and these ranges are to be asked for once more.
-func (s *Server) Mend(ctx context.Context, position string, want []model.Chunk, surplus Surplus, record func(rows Mended, text string) error) (Mended, error) {
+func (s *Server) RepairRows(ctx context.Context, position string, want []model.Chunk, surplus ExtraRowPolicy, record func(rows RepairCounts, text string) error) (RepairCounts, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
-		return Mended{}, err
+		return RepairCounts{}, err
 	}
 	defer ss.drop() // with its settings, and what it has not committed
-	m := mending{ss: ss, position: position, want: want, surplus: surplus}
+	m := repairTx{ss: ss, position: position, want: want, surplus: surplus}
 	err = m.compare(ctx)
 	if err == nil && m.Removed+m.Added > 0 {
 		err = m.keep(record)
@@ -51,27 +51,27 @@ func (s *Server) Mend(ctx context.Context, position string, want []model.Chunk, 
 		err = m.write(ctx)
 	}
 	if err == nil && m.inTheWay != nil {
-		err = fmt.Errorf("%w: %w", ErrInTheWay, m.inTheWay)
+		err = fmt.Errorf("%w: %w", ErrExtraRowConflict, m.inTheWay)
 	}
-	return m.Mended, named("repair rows", err)
+	return m.RepairCounts, named("repair rows", err)
 }
 
-// Hold says how the rows of each range differ from the primary's, with both as statements.
+// DiffRows says how the rows of each range differ from the primary's, with both as statements.
 // Nothing is changed.
-func (s *Server) Hold(ctx context.Context, want []model.Chunk) (rows []model.RowsDiffer, text string, err error) {
+func (s *Server) DiffRows(ctx context.Context, want []model.Chunk) (rows []model.RowDiff, text string, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return rows, "", err
 	}
 	defer ss.drop()
-	m := mending{ss: ss, want: want, surplus: KeepSurplus, looks: true}
+	m := repairTx{ss: ss, want: want, surplus: KeepExtra, looks: true}
 	if err := m.compare(ctx); err != nil {
 		return rows, "", named("compare rows", err)
 	}
-	rows = make([]model.RowsDiffer, len(m.changes))
+	rows = make([]model.RowDiff, len(m.changes))
 	for i := range m.changes {
 		ch := &m.changes[i]
-		rows[i] = model.RowsDiffer{Missing: len(ch.new) - len(ch.gone), Other: len(ch.gone), Surplus: len(ch.only) + ch.more, Unread: ch.more, Rows: ch.new}
+		rows[i] = model.RowDiff{Missing: len(ch.new) - len(ch.gone), Changed: len(ch.gone), Extra: len(ch.only) + ch.more, Unsaved: ch.more, Rows: ch.new}
 		for _, row := range ch.new {
 			rows[i].Keys = append(rows[i].Keys, ch.keyFrom(row))
 		}
@@ -80,46 +80,46 @@ func (s *Server) Hold(ctx context.Context, want []model.Chunk) (rows []model.Row
 	return rows, text, err
 }
 
-// mending is one transaction of Mend.
-type mending struct {
-	Mended
+// repairTx is one transaction of Mend.
+type repairTx struct {
+	RepairCounts
 	ss       *session
 	position string
 	want     []model.Chunk
-	surplus  Surplus
+	surplus  ExtraRowPolicy
 	looks    bool // and changes nothing
 	inTheWay error
-	changes  []change
+	changes  []rangeDiff
 }
 
-// change is what one range lacks, and has too much.
-type change struct {
-	*layout
+// rangeDiff is what one range lacks, and has too much.
+type rangeDiff struct {
+	*tableLayout
 	chunk     model.Chunk
 	gone, new []model.Row
 	only      []model.Row // that stay here, and the primary does not have
 	more      int         // of these, which were not read
 }
 
-func (m *mending) compare(ctx context.Context) error {
+func (m *repairTx) compare(ctx context.Context) error {
 	if err := m.ss.beginSnapshot(ctx); err != nil {
 		return err
 	}
-	var l *layout
+	var l *tableLayout
 	for _, c := range m.want {
 		var err error
 		if l, err = m.ss.layoutAfter(ctx, l, c.TableName, c.Hash); err != nil {
 			return err
 		}
-		if l.shape != c.Shape {
+		if l.shape != c.ColumnSignature {
 			return fmt.Errorf("%s has different columns on the primary", c.TableName)
 		}
 		own, more, err := m.own(ctx, l, c)
 		if err != nil {
 			return err
 		}
-		ch := change{layout: l, chunk: c, more: more, gone: without(own, c.Data), new: without(c.Data, own)}
-		if m.surplus == KeepSurplus {
+		ch := rangeDiff{tableLayout: l, chunk: c, more: more, gone: without(own, c.Data), new: without(c.Data, own)}
+		if m.surplus == KeepExtra {
 			ch.keepSurplus()
 		}
 		if err := m.writable(ctx, &ch); err != nil {
@@ -139,9 +139,9 @@ const (
 )
 
 // own are the replica's rows of a range, and how many more it has.
-func (m *mending) own(ctx context.Context, l *layout, c model.Chunk) (rows []model.Row, more int, err error) {
+func (m *repairTx) own(ctx context.Context, l *tableLayout, c model.Chunk) (rows []model.Row, more int, err error) {
 	n := 0
-	if m.surplus == KeepSurplus && len(l.key) > 0 && len(c.Data) <= manyKeys {
+	if m.surplus == KeepExtra && len(l.key) > 0 && len(c.Data) <= manyKeys {
 		if n, err = m.ss.countTo(ctx, l, c, len(c.Data)+manyRows); err != nil {
 			return nil, 0, err
 		}
@@ -163,18 +163,18 @@ func (m *mending) own(ctx context.Context, l *layout, c model.Chunk) (rows []mod
 }
 
 // writable refuses what a statement would not write as it is.
-func (m *mending) writable(ctx context.Context, ch *change) error {
+func (m *repairTx) writable(ctx context.Context, ch *rangeDiff) error {
 	if m.looks || len(ch.gone)+len(ch.new) == 0 {
 		return nil
 	}
 	if err := ch.faithful(ch.new); err != nil {
 		return err
 	}
-	return m.ss.mustTakeSQL(ctx, ch.layout)
+	return m.ss.mustTakeSQL(ctx, ch.tableLayout)
 }
 
 // keepSurplus leaves those alone whose keys the primary does not have.
-func (ch *change) keepSurplus() {
+func (ch *rangeDiff) keepSurplus() {
 	there := map[string]bool{}
 	for _, r := range ch.new {
 		there[fmt.Sprintf("%q", ch.keyFrom(r))] = true
@@ -204,10 +204,10 @@ func without(a, b []model.Row) (out []model.Row) {
 	return out
 }
 
-func (m *mending) keep(record func(rows Mended, text string) error) error {
+func (m *repairTx) keep(record func(rows RepairCounts, text string) error) error {
 	text, err := m.text()
 	if err != nil {
 		return err
 	}
-	return record(m.Mended, text)
+	return record(m.RepairCounts, text)
 }

@@ -9,16 +9,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// MayRepair says in words why this account cannot repair rows here, or not those at which
+// RepairBlocker says in words why this account cannot repair rows here, or not those at which
 // the applier has stopped; empty: it can, as far as is known.
-func (s *Server) MayRepair(ctx context.Context) (string, error) {
+func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) {
 		if why, err := ss.mayNotWrite(ctx); why != "" || err != nil {
 			return why, err
 		}
-		r := restoring{ss: ss}
+		r := restoreTx{ss: ss}
 		err := r.read(ctx, 0)
-		if err == nil || errors.Is(err, ErrRuns) || errors.Is(err, ErrHung) || errors.Is(err, ErrDown) {
+		if err == nil || errors.Is(err, ErrApplierRunning) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, ErrDown) {
 			return "", nil
 		}
 		return err.Error(), nil
@@ -71,7 +71,7 @@ func (ss *session) hinders(ctx context.Context, t model.TableName) (string, erro
 
 // mustTakeSQL refuses a table whose rows cannot be removed or written by SQL as they are
 // meant: something else would change, or an index depends on the time zone of who writes.
-func (ss *session) mustTakeSQL(ctx context.Context, l *layout) error {
+func (ss *session) mustTakeSQL(ctx context.Context, l *tableLayout) error {
 	if why, err := ss.sqlChangesMore(ctx, l.TableName); why != "" || err != nil {
 		return errors.Join(err, asError(why))
 	}
@@ -81,9 +81,9 @@ func (ss *session) mustTakeSQL(ctx context.Context, l *layout) error {
 	return nil
 }
 
-// CloseForRoot gives a server the super_read_only back that it had, after what has ended it
+// RestoreSuperReadOnly gives a server the super_read_only back that it had, after what has ended it
 // for a moment died.
-func (s *Server) CloseForRoot(ctx context.Context) error {
+func (s *Server) RestoreSuperReadOnly(ctx context.Context) error {
 	return s.retry(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {
 			return nil

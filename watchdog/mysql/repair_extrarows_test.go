@@ -23,26 +23,26 @@ func TestMendKeepsSurplus(t *testing.T) {
 		p.source.must(t, "SET gtid_next = '"+id+":1'", "BEGIN", "COMMIT", "SET gtid_next = 'AUTOMATIC'")
 	}()
 	p.behind(t, "DELETE FROM cmp.u WHERE id IN (1, 4)", "UPDATE cmp.u SET u = 0 WHERE id = 2", "INSERT INTO cmp.u VALUES (9, 10)")
-	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
+	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ranges, text, err := replica.Hold(t.Context(), batch.Chunks)
-	var held model.RowsDiffer
+	ranges, text, err := replica.DiffRows(t.Context(), batch.Chunks)
+	var held model.RowDiff
 	for _, r := range ranges {
-		held.Missing, held.Other, held.Surplus, held.Keys = held.Missing+r.Missing, held.Other+r.Other, held.Surplus+r.Surplus, append(held.Keys, r.Keys...)
+		held.Missing, held.Changed, held.Extra, held.Keys = held.Missing+r.Missing, held.Changed+r.Changed, held.Extra+r.Extra, append(held.Keys, r.Keys...)
 	}
-	if err != nil || held.Missing != 2 || held.Other != 1 || held.Surplus != 1 || len(held.Keys) != 3 || text == "" {
+	if err != nil || held.Missing != 2 || held.Changed != 1 || held.Extra != 1 || len(held.Keys) != 3 || text == "" {
 		t.Errorf("%+v, %s, %v", held, text, err)
 	}
-	nothing := func(Mended, string) error { return nil }
-	if done, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, KeepSurplus, nothing); !errors.Is(err, ErrInTheWay) || done != (Mended{Removed: 1, Added: 2}) {
+	nothing := func(RepairCounts, string) error { return nil }
+	if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, KeepExtra, nothing); !errors.Is(err, ErrExtraRowConflict) || done != (RepairCounts{Removed: 1, Added: 2}) {
 		t.Errorf("%+v, %v", done, err)
 	}
 	if have := p.replica.value(t, "SELECT GROUP_CONCAT(id, ':', u ORDER BY id) FROM cmp.u"); have != "2:20,3:30,4:40,9:10" {
 		t.Errorf("the replica has %s", have)
 	}
-	if done, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, nothing); err != nil || done.Removed != 1 {
+	if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err != nil || done.Removed != 1 {
 		t.Errorf("%+v, %v", done, err)
 	}
 }

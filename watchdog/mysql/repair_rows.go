@@ -8,22 +8,22 @@ import (
 	"resilver/watchdog/model"
 )
 
-// MendedHead begins a file of what Mend hands to record. Its settings are those with which the rows
+// RepairLogHeader begins a file of what Mend hands to record. Its settings are those with which the rows
 // were read.
-const MendedHead = `-- Row repair log. The statements hold the rows that resilver removed from this replica.
+const RepairLogHeader = `-- Row repair log. The statements hold the rows that resilver removed from this replica.
 -- Comments marked "now" hold the primary's rows that it wrote. To restore a removed row, run
 -- the SET below and the row's statement on the primary. On the replica, it would make the data
 -- differ again. REPLACE also deletes other rows that have the same value in a unique key.
 ` + readWith
 
-// OnlyHereHead begins a file of what OnlyHere returns.
-const OnlyHereHead = `-- Extra rows: before it was rebuilt, this replica had these rows and the primary did not.
+// ExtraRowsHeader begins a file of what OnlyHere returns.
+const ExtraRowsHeader = `-- Extra rows: before it was rebuilt, this replica had these rows and the primary did not.
 -- To restore them on all nodes, run this file on the primary. Review it first: it may
 -- include rows that were deleted on the primary after replication broke.
 ` + readWith
 
-// DifferHead begins a file of what Hold returns.
-const DifferHead = `-- Rows that differ between this replica and the primary. resilver has changed nothing.
+// RowDiffHeader begins a file of what Hold returns.
+const RowDiffHeader = `-- Rows that differ between this replica and the primary. resilver has changed nothing.
 -- The statements hold rows that the primary lacks: run this file on the primary to restore them.
 -- Rows with different values are comments: "here" is the replica's version, "now" the primary's.
 -- To keep the replica's version, run the statement marked "here" on the primary.
@@ -33,7 +33,7 @@ const readWith = `SET NAMES utf8mb4, time_zone = '+00:00', sql_mode = 'NO_AUTO_V
 `
 
 // text are statements that bring the old rows back, and the new ones beside them.
-func (m *mending) text() (string, error) {
+func (m *repairTx) text() (string, error) {
 	var b strings.Builder
 	for _, ch := range m.changes {
 		for _, row := range ch.only {
@@ -64,15 +64,17 @@ func (m *mending) text() (string, error) {
 
 // gives is a statement that gives the primary a row, and takes none away there for what is
 // unique in it. Logged as a statement, it changes nothing where the row is already.
-func (l *layout) gives(row model.Row) (string, error) {
+func (l *tableLayout) gives(row model.Row) (string, error) {
 	values, err := l.values(row)
 	key := quote.Identifier(l.key[0].name)
 	return quote.Statement("INSERT INTO " + l.name() + " (" + l.names() + ") VALUES " + values + " ON DUPLICATE KEY UPDATE " + key + " = " + key), err
 }
 
-func (l *layout) name() string { return quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table) }
+func (l *tableLayout) name() string {
+	return quote.Identifier(l.Schema) + "." + quote.Identifier(l.Table)
+}
 
-func (l *layout) names() string {
+func (l *tableLayout) names() string {
 	out := make([]string, 0, len(l.columns))
 	for _, c := range l.columns {
 		out = append(out, quote.Identifier(c.name))
@@ -81,7 +83,7 @@ func (l *layout) names() string {
 }
 
 // faithful refuses rows that a statement cannot have as they are.
-func (l *layout) faithful(rows []model.Row) error {
+func (l *tableLayout) faithful(rows []model.Row) error {
 	for _, row := range rows {
 		for i, v := range row {
 			if v != nil && i < len(l.columns) && l.columns[i].kind == jsonValue && strings.HasPrefix(*v, beyondText) {
@@ -93,7 +95,7 @@ func (l *layout) faithful(rows []model.Row) error {
 }
 
 // values is a row in a statement.
-func (l *layout) values(row model.Row) (string, error) {
+func (l *tableLayout) values(row model.Row) (string, error) {
 	if len(row) != len(l.columns) {
 		return "", fmt.Errorf("a row of %s has %d columns, not %d", l.TableName, len(row), len(l.columns))
 	}
@@ -112,10 +114,10 @@ func (l *layout) values(row model.Row) (string, error) {
 }
 
 // is is the condition for exactly that row, by its key.
-func (l *layout) is(row model.Row) (string, error) { return l.at(l.keyFrom(row)) }
+func (l *tableLayout) is(row model.Row) (string, error) { return l.at(l.keyFrom(row)) }
 
 // at is the condition for the row of a key.
-func (l *layout) at(key model.Key) (string, error) {
+func (l *tableLayout) at(key model.Key) (string, error) {
 	if len(key) != len(l.key) {
 		return "", fmt.Errorf("a row of %s has an incomplete key", l.TableName)
 	}

@@ -75,14 +75,14 @@ func mendsHardValues(t *testing.T, p *pair, flavor string) {
 			continue
 		}
 		p.behind(t, "DELETE FROM "+name)
-		walk := model.Walk{TableName: model.TableName{Schema: "cmp", Table: strings.TrimPrefix(name, "cmp.")}}
-		batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{walk}, Data: true})
+		walk := model.TableRange{TableName: model.TableName{Schema: "cmp", Table: strings.TrimPrefix(name, "cmp.")}}
+		batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{walk}, WithRows: true})
 		if err != nil {
 			t.Errorf("%s: %v", hard[i].definition, err)
 			continue
 		}
 		text := ""
-		if _, err = replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, func(_ Mended, s string) error { text = s; return nil }); err != nil {
+		if _, err = replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, func(_ RepairCounts, s string) error { text = s; return nil }); err != nil {
 			t.Errorf("%s: %v\n%s", hard[i].definition, err, text)
 			continue
 		}
@@ -101,17 +101,17 @@ func TestMendRefusesJSON(t *testing.T) {
 	for i, v := range untextual {
 		p.source.must(t, "DELETE FROM cmp.doc", fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
 		p.healthy(t)
-		order := model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "doc"}}}, Data: true}
+		order := model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "doc"}}}, WithRows: true}
 		batch, err := source.Checksums(t.Context(), order)
 		if err != nil {
 			t.Fatal(err)
 		}
-		nothing := func(Mended, string) error { return nil }
-		if done, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, nothing); err != nil || done != (Mended{}) {
+		nothing := func(RepairCounts, string) error { return nil }
+		if done, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err != nil || done != (RepairCounts{}) {
 			t.Errorf("%s is there: %+v, %v", v, done, err)
 		}
 		p.behind(t, "DELETE FROM cmp.doc")
-		if _, err := replica.Mend(t.Context(), batch.Position, batch.Chunks, RemoveSurplus, nothing); err == nil {
+		if _, err := replica.RepairRows(t.Context(), batch.Position, batch.Chunks, RemoveExtra, nothing); err == nil {
 			t.Errorf("%s was written as a text", v)
 		}
 		p.behind(t, fmt.Sprintf("INSERT INTO cmp.doc VALUES (%d, %s)", i, v))
@@ -127,13 +127,13 @@ func TestMendInTurns(t *testing.T) {
 	p.source.must(t, "CREATE DATABASE cmp", "CREATE TABLE cmp.u (id INT PRIMARY KEY, u INT UNIQUE)", "INSERT INTO cmp.u VALUES (1, 10), (2, 20)")
 	p.healthy(t)
 	p.behind(t, "UPDATE cmp.u SET u = 0 WHERE id = 1", "UPDATE cmp.u SET u = 10 WHERE id = 2", "UPDATE cmp.u SET u = 20 WHERE id = 1")
-	batch, err := source.Checksums(t.Context(), model.ChecksumOrder{Walks: []model.Walk{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, Data: true, Rows: 1})
+	batch, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "u"}}}, WithRows: true, MaxRows: 1})
 	if err != nil || len(batch.Chunks) < 2 {
 		t.Fatal(batch, err)
 	}
-	for i, want := range []Mended{{Removed: 1}, {Removed: 1, Added: 1}, {Added: 1}} {
+	for i, want := range []RepairCounts{{Removed: 1}, {Removed: 1, Added: 1}, {Added: 1}} {
 		chunk := batch.Chunks[i%2 : i%2+1]
-		if done, err := replica.Mend(t.Context(), batch.Position, chunk, RemoveSurplus, func(Mended, string) error { return nil }); err != nil || done != want {
+		if done, err := replica.RepairRows(t.Context(), batch.Position, chunk, RemoveExtra, func(RepairCounts, string) error { return nil }); err != nil || done != want {
 			t.Errorf("range %d: %+v, want %+v; %v", i%2, done, want, err)
 		}
 	}

@@ -17,9 +17,9 @@ var mendSettings = []statement{
 	{what: "configure the session for row repair", text: "SET SESSION sql_log_bin = 0, foreign_key_checks = 0, innodb_lock_wait_timeout = 10, lock_wait_timeout = 10, sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"},
 }
 
-func (m *mending) write(ctx context.Context) error {
+func (m *repairTx) write(ctx context.Context) error {
 	replace := m.replace
-	if m.surplus == KeepSurplus {
+	if m.surplus == KeepExtra {
 		replace = m.fitting
 	}
 	return m.ss.unlogged(ctx, nil, func(ctx context.Context) error {
@@ -64,7 +64,7 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 
 // stillAtPosition is asked once all rows are locked: until then somebody may have started
 // replication, or promoted this server, and have written newer ones.
-func (m *mending) stillAtPosition(ctx context.Context) error {
+func (m *repairTx) stillAtPosition(ctx context.Context) error {
 	if err := m.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (m *mending) stillAtPosition(ctx context.Context) error {
 
 // replace removes and adds. Where a row of another range still holds what is unique in one
 // to be added, it only removes: once all ranges have, nothing is in the way.
-func (m *mending) replace(ctx context.Context) error {
+func (m *repairTx) replace(ctx context.Context) error {
 	const savepoint = "removed"
 	if err := m.all(ctx, m.remove); err != nil {
 		return err
@@ -98,7 +98,7 @@ func (m *mending) replace(ctx context.Context) error {
 
 // fitting replaces all ranges but for those in whose way a row stands that the replica keeps:
 // they stay as they are.
-func (m *mending) fitting(ctx context.Context) error {
+func (m *repairTx) fitting(ctx context.Context) error {
 	for {
 		fits, err := m.tryAll(ctx)
 		if err != nil {
@@ -110,7 +110,7 @@ func (m *mending) fitting(ctx context.Context) error {
 		if err := m.ss.exec(ctx, copyLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT untouched"); err != nil {
 			return err
 		}
-		m.changes, m.Mended = fits, Mended{}
+		m.changes, m.RepairCounts = fits, RepairCounts{}
 		for i := range fits {
 			m.Removed, m.Added = m.Removed+len(fits[i].gone), m.Added+len(fits[i].new)
 		}
@@ -118,7 +118,7 @@ func (m *mending) fitting(ctx context.Context) error {
 }
 
 // tryAll replaces all ranges, and returns those whose rows could be added.
-func (m *mending) tryAll(ctx context.Context) (fits []change, err error) {
+func (m *repairTx) tryAll(ctx context.Context) (fits []rangeDiff, err error) {
 	if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT untouched"); err != nil {
 		return nil, err
 	}
@@ -143,7 +143,7 @@ func (m *mending) tryAll(ctx context.Context) (fits []change, err error) {
 	return fits, nil
 }
 
-func (m *mending) all(ctx context.Context, do func(context.Context, change) error) error {
+func (m *repairTx) all(ctx context.Context, do func(context.Context, rangeDiff) error) error {
 	for _, ch := range m.changes {
 		if err := do(ctx, ch); err != nil {
 			return err
@@ -152,32 +152,32 @@ func (m *mending) all(ctx context.Context, do func(context.Context, change) erro
 	return nil
 }
 
-func (m *mending) remove(ctx context.Context, ch change) error {
+func (m *repairTx) remove(ctx context.Context, ch rangeDiff) error {
 	return m.each(ctx, "remove rows of "+ch.String(), "DELETE FROM "+ch.name()+" WHERE ", " OR ", ch.gone, ch.is)
 }
 
-func (m *mending) add(ctx context.Context, ch change) error {
+func (m *repairTx) add(ctx context.Context, ch rangeDiff) error {
 	return m.each(ctx, "add rows to "+ch.String(), "INSERT INTO "+ch.name()+" ("+ch.names()+") VALUES ", ", ", ch.new, ch.values)
 }
 
 // equal holds what the range has now against what the primary had.
-func (m *mending) equal(ctx context.Context, ch change) error {
+func (m *repairTx) equal(ctx context.Context, ch rangeDiff) error {
 	if surplus := len(ch.only) + ch.more; surplus > 0 {
-		own, more, err := m.own(ctx, ch.layout, ch.chunk)
+		own, more, err := m.own(ctx, ch.tableLayout, ch.chunk)
 		if err == nil && (len(without(ch.chunk.Data, own)) > 0 || len(own)+more != len(ch.chunk.Data)+surplus) {
-			err = fmt.Errorf("%w: %s", ErrNotEqual, ch.TableName)
+			err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
 		}
 		return err
 	}
-	own, err := m.ss.sum(ctx, copyLimit, ch.layout, ch.chunk.After, ch.chunk.Upto)
-	if err == nil && !own.Same(ch.chunk) {
-		err = fmt.Errorf("%w: %s", ErrNotEqual, ch.TableName)
+	own, err := m.ss.sum(ctx, copyLimit, ch.tableLayout, ch.chunk.After, ch.chunk.Upto)
+	if err == nil && !own.Equal(ch.chunk) {
+		err = fmt.Errorf("%w: %s", ErrRowsStillDiffer, ch.TableName)
 	}
 	return err
 }
 
 // each writes rows, as many with one statement as fit.
-func (m *mending) each(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
+func (m *repairTx) each(ctx context.Context, what, begin, between string, rows []model.Row, of func(model.Row) (string, error)) error {
 	text := ""
 	for i, row := range rows {
 		part, err := of(row)

@@ -16,37 +16,37 @@ import (
 // taken so long: a single transaction takes a few milliseconds.
 const followPause = 50 * time.Millisecond
 
-// PrepareToFollow configures a private server to replicate as c says, and starts
+// ConfigureSource configures a private server to replicate as c says, and starts
 // nothing.
-func (s *Server) PrepareToFollow(ctx context.Context, c SourceConfig) error {
+func (s *Server) ConfigureSource(ctx context.Context, c SourceConfig) error {
 	_, err := inPrivate(ctx, s, "replicate to a position", func(ss *session) (struct{}, error) { return struct{}{}, ss.configure(ctx, c) })
 	return err
 }
 
-// FollowTo has a private server replicate exactly to a position of its source,
+// ReplicateUntil has a private server replicate exactly to a position of its source,
 // a set that it has executed a part of, and returns once it stands there. It
 // gives up after stall without progress, with ErrStalled; a server that does not
 // answer for a while makes none, and is asked again. An error of the applier is
 // an *ApplierError.
-func (s *Server) FollowTo(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := following{s: s, channel: channel, position: position}
+func (s *Server) ReplicateUntil(ctx context.Context, channel, position string, stall time.Duration) error {
+	f := catchUp{s: s, channel: channel, position: position}
 	return f.run(ctx, stall)
 }
 
-// ApplyTo is FollowTo for a live replica, whose applier it stops first: that stands
+// ApplyUntil is ReplicateUntil for a live replica, whose applier it stops first: that stands
 // there afterwards, or somewhere else with ErrPosition.
-func (s *Server) ApplyTo(ctx context.Context, channel, position string, stall time.Duration) error {
-	f := following{s: s, channel: channel, position: position, live: true}
+func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error {
+	f := catchUp{s: s, channel: channel, position: position, live: true}
 	return f.run(ctx, stall)
 }
 
-func (f *following) run(ctx context.Context, stall time.Duration) error {
+func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 	defer f.leave()
 	last, at, pause := "", time.Now(), followPause/25
 	for {
 		there, seen, err := f.look(ctx)
 		switch {
-		case errors.Is(err, ErrHung), errors.Is(err, ErrDown):
+		case errors.Is(err, ErrStatementTimeout), errors.Is(err, ErrDown):
 			f.leave()
 			f.sent = f.sent && !(f.live && errors.Is(err, ErrDown)) // it starts without a position to stop at
 			seen = err.Error()
@@ -69,8 +69,8 @@ func (f *following) run(ctx context.Context, stall time.Duration) error {
 	}
 }
 
-// following is a server on its way to a position.
-type following struct {
+// catchUp is a server on its way to a position.
+type catchUp struct {
 	s                 *Server
 	channel, position string
 	live              bool
@@ -80,7 +80,7 @@ type following struct {
 
 // look says whether the server stands at its position, and where it was seen
 // otherwise. It is sent there first.
-func (f *following) look(ctx context.Context) (there bool, seen string, err error) {
+func (f *catchUp) look(ctx context.Context) (there bool, seen string, err error) {
 	if f.ss == nil {
 		if f.ss, err = f.s.session(ctx); err != nil {
 			return false, "", err
@@ -110,7 +110,7 @@ func (f *following) look(ctx context.Context) (there bool, seen string, err erro
 
 // send starts the threads, where the server does not stand there already. To start a
 // private server's twice does nothing.
-func (f *following) send(ctx context.Context) (there bool, err error) {
+func (f *catchUp) send(ctx context.Context) (there bool, err error) {
 	d := f.ss.version
 	if f.live {
 		err = f.halt(ctx)
@@ -135,7 +135,7 @@ func (f *following) send(ctx context.Context) (there bool, err error) {
 }
 
 // halt stops a live replica, where it is still one.
-func (f *following) halt(ctx context.Context) error {
+func (f *catchUp) halt(ctx context.Context) error {
 	if err := f.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (ss *session) mustBeReplica(ctx context.Context) error {
 }
 
 // leave lets go of the session. One that is lost is closed elsewhere.
-func (f *following) leave() {
+func (f *catchUp) leave() {
 	if f.ss != nil {
 		f.ss.close()
 	}

@@ -14,13 +14,13 @@ import (
 type RestoredRows struct {
 	GTID   string            `json:"gtid"`   // of the transaction at which it had stopped
 	Tables []model.TableName `json:"tables"` // whose rows that one, and those looked into with it, change
-	Mended
-	// Doubtful are ranges that end with a row which was removed for what is unique in another,
+	RepairCounts
+	// Displaced are ranges that end with a row which was removed for what is unique in another,
 	// and which the primary may have with another value.
-	Doubtful []model.Walk `json:"doubtful"`
-	// Wanted are ranges of one row each that is missing, and that the log does not have in
+	Displaced []model.TableRange `json:"doubtful"`
+	// Missing are ranges of one row each that is missing, and that the log does not have in
 	// full: Fill takes them as the primary has them.
-	Wanted []model.Walk `json:"wanted"`
+	Missing []model.TableRange `json:"wanted"`
 }
 
 // RestoreRows brings the rows of a live replica into the state that the transaction expects at
@@ -36,7 +36,7 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 	}
 	defer ss.drop()                  // with its settings, and what it has not committed
 	for all := false; ; all = true { // keys that take long to look through are left out at first
-		r := restoring{ss: ss, record: record, all: all}
+		r := restoreTx{ss: ss, record: record, all: all}
 		if err = r.read(ctx, ahead); err == nil {
 			err = r.write(ctx)
 		}
@@ -46,19 +46,19 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 	}
 }
 
-// restoring is one transaction of RestoreRows.
-type restoring struct {
+// restoreTx is one transaction of RestoreRows.
+type restoreTx struct {
 	RestoredRows
 	ss      *session
 	record  func(RestoredRows, string) error
-	stopped failure
+	stopped applierFailure
 	states  []*rowState // of the tables, in the order of their names
 	foreign []string    // why rows of others are left alone
 	all     bool        // rows in the way are looked for by all keys; see inTheWay
 }
 
 // read finds out what rows the transactions expect.
-func (r *restoring) read(ctx context.Context, ahead int) (err error) {
+func (r *restoreTx) read(ctx context.Context, ahead int) (err error) {
 	if r.stopped, err = r.ss.failure(ctx); err != nil {
 		return err
 	}
@@ -96,10 +96,10 @@ func (r *restoring) read(ctx context.Context, ahead int) (err error) {
 		return r.read(ctx, 0)
 	}
 	if len(r.states) == 0 && len(r.foreign) > 0 {
-		return errors.New(model.Few(r.foreign))
+		return errors.New(model.AbbreviateList(r.foreign))
 	}
 	if len(r.states) == 0 {
-		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotOfRows)
+		return fmt.Errorf("%w: the relay log has no row events for the transaction", ErrNotRowError)
 	}
 	return nil
 }
@@ -109,8 +109,8 @@ func tableOf(c rowlog.Change) model.TableName {
 }
 
 // write locks the rows, and changes them where the applier still stands there.
-func (r *restoring) write(ctx context.Context) error {
-	format, err := rowlog.Format(r.stopped.from.File)
+func (r *restoreTx) write(ctx context.Context) error {
+	format, err := rowlog.FormatDescription(r.stopped.from.File)
 	if err != nil {
 		return err
 	}
@@ -135,8 +135,8 @@ func (ss *session) writingRows(format string) []statement {
 }
 
 // change has every table's rows as they are expected.
-func (r *restoring) change(ctx context.Context) error {
-	m, others := mending{ss: r.ss}, [][]model.Key(nil)
+func (r *restoreTx) change(ctx context.Context) error {
+	m, others := repairTx{ss: r.ss}, [][]model.Key(nil)
 	for _, st := range r.states {
 		gone, doubtful, err := st.inTheWay(ctx, r.ss, r.all)
 		if err != nil {
@@ -144,15 +144,15 @@ func (r *restoring) change(ctx context.Context) error {
 		}
 		others = append(others, doubtful)
 		if len(gone) > 0 {
-			if err := r.ss.mustTakeSQL(ctx, st.layout); err != nil {
+			if err := r.ss.mustTakeSQL(ctx, st.tableLayout); err != nil {
 				return err
 			}
-			m.changes, m.Removed = append(m.changes, change{layout: st.layout, gone: gone}), m.Removed+len(gone)
+			m.changes, m.Removed = append(m.changes, rangeDiff{tableLayout: st.tableLayout, gone: gone}), m.Removed+len(gone)
 		}
 	}
 	if m.Removed > 0 {
 		r.Removed = m.Removed
-		if err := m.keep(func(_ Mended, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
+		if err := m.keep(func(_ RepairCounts, text string) error { return r.record(r.RestoredRows, text) }); err != nil {
 			return err
 		}
 		if err := m.all(ctx, m.remove); err != nil {
@@ -165,14 +165,14 @@ func (r *restoring) change(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.Doubtful = append(r.Doubtful, walk)
+			r.Displaced = append(r.Displaced, walk)
 		}
 	}
 	return r.insert(ctx)
 }
 
 // insert writes the rows that are missing, as the applier would.
-func (r *restoring) insert(ctx context.Context) error {
+func (r *restoreTx) insert(ctx context.Context) error {
 	var whole []rowlog.Change
 	for _, st := range r.states {
 		missing, err := st.missing(ctx, r.ss)
@@ -192,7 +192,7 @@ func (r *restoring) insert(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.Wanted = append(r.Wanted, walk)
+			r.Missing = append(r.Missing, walk)
 		}
 	}
 	r.Added = len(whole)

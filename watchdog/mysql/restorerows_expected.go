@@ -16,10 +16,10 @@ import (
 // row before it is changed was there, and a value that a row is given was not. Values are
 // conditions here, which only the server can compare.
 type rowState struct {
-	*layout
-	all     []place // every column, in the order of the logs
+	*tableLayout
+	all     []columnInfo // every column, in the order of the logs
 	unique  []uniqueKey
-	there   []expected
+	there   []expectedRow
 	changes []rowlog.Change
 	absent  map[int][]string // by unique key
 	named   map[string]bool  // values that an image has named
@@ -27,7 +27,7 @@ type rowState struct {
 	silent  bool             // and the log does not have all of that
 }
 
-type place struct {
+type columnInfo struct {
 	column
 	definition string // its type
 	unsigned   bool
@@ -43,8 +43,8 @@ type uniqueKey struct {
 	hashed  bool  // MariaDB's of long values, with a hidden column behind all others
 }
 
-// expected is a row that was there.
-type expected struct {
+// expectedRow is a row that was there.
+type expectedRow struct {
 	image     *rowlog.Image
 	keys      []string // a condition for each unique key; empty: it has a NULL, or the log does not tell
 	condition string   // all of them together
@@ -59,7 +59,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 	if err != nil {
 		return nil, err
 	}
-	st := &rowState{layout: l, absent: map[int][]string{}, named: map[string]bool{}}
+	st := &rowState{tableLayout: l, absent: map[int][]string{}, named: map[string]bool{}}
 	columns, err := ss.query(ctx, "read the columns of a table", `SELECT COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COALESCE(CHARACTER_SET_NAME, '') AS charset,
 		COLUMN_TYPE AS type, COLUMN_TYPE LIKE '%unsigned%' AS is_unsigned, COALESCE(GENERATION_EXPRESSION, '') <> '' AS made, CASE DATA_TYPE WHEN 'binary' THEN CHARACTER_OCTET_LENGTH WHEN 'inet4' THEN 4 WHEN 'inet6' THEN 16 WHEN 'uuid' THEN 16 ELSE 0 END AS octets
 		FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? ORDER BY ORDINAL_POSITION`, t.Schema, t.Table)
@@ -67,7 +67,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 		return nil, err
 	}
 	for _, r := range columns {
-		st.all = append(st.all, place{columnOf(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")), r.text("type"), r.yes("is_unsigned"), r.int("octets"), r.yes("made")})
+		st.all = append(st.all, columnInfo{columnOf(r.text("name"), r.text("kind"), r.text("type"), r.text("charset")), r.text("type"), r.yes("is_unsigned"), r.int("octets"), r.yes("made")})
 	}
 	keys, err := ss.query(ctx, "read the unique keys of a table", `SELECT INDEX_NAME AS name, COALESCE(COLUMN_NAME, '') AS part_of, COALESCE(SUB_PART, 0) AS part, INDEX_TYPE = 'HASH' AS hashed
 		FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND NON_UNIQUE = 0
@@ -80,7 +80,7 @@ func (ss *session) stateOf(ctx context.Context, t model.TableName) (*rowState, e
 		if len(st.unique) == 0 || st.unique[len(st.unique)-1].name != name {
 			st.unique = append(st.unique, uniqueKey{name: name, hashed: r.yes("hashed")})
 		}
-		at := slices.IndexFunc(st.all, func(p place) bool { return p.name == r.text("part_of") })
+		at := slices.IndexFunc(st.all, func(p columnInfo) bool { return p.name == r.text("part_of") })
 		if at < 0 {
 			return nil, fmt.Errorf("%s has a unique key %s on an expression", t, name)
 		}
@@ -143,7 +143,7 @@ func (st *rowState) take(c rowlog.Change) error {
 }
 
 // expect writes the values of an image as conditions.
-func (st *rowState) expect(image *rowlog.Image) (e expected, err error) {
+func (st *rowState) expect(image *rowlog.Image) (e expectedRow, err error) {
 	hidden := 0
 	for _, k := range st.unique {
 		if k.hashed {
@@ -194,7 +194,7 @@ func (st *rowState) expect(image *rowlog.Image) (e expected, err error) {
 
 // begins is a condition for values that begin like a literal, as LEFT has it. By the pattern the
 // server finds them in an index of just that.
-func (p place) begins(literal string, length int) string {
+func (p columnInfo) begins(literal string, length int) string {
 	name, part := quote.Identifier(p.name), fmt.Sprintf("LEFT(%s, %d)", literal, length)
 	char := func(c rune) string { // of the column's character set, or a byte
 		if p.charset == "" {
@@ -211,10 +211,10 @@ func (p place) begins(literal string, length int) string {
 
 // full says that the log has all of a row that is not made from the rest.
 func (st *rowState) full(image *rowlog.Image) bool {
-	return !slices.ContainsFunc(image.Lacks(), func(n int) bool { return n < len(st.all) && !st.all[n].made })
+	return !slices.ContainsFunc(image.MissingColumns(), func(n int) bool { return n < len(st.all) && !st.all[n].made })
 }
 
 // padded is a BINARY in full: logs leave the zeros at its end out.
-func (p place) padded(text string) string {
+func (p columnInfo) padded(text string) string {
 	return text + strings.Repeat("00", max(0, p.octets-(len(text)-2)/2))
 }

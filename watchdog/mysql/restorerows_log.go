@@ -12,12 +12,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// failure is where an applier has stopped at a row.
-type failure struct {
+// applierFailure is where an applier has stopped at a row.
+type applierFailure struct {
 	errno         int
 	gtid, channel string
 	executed      string
-	from          rowlog.Place           // at or before that transaction
+	from          rowlog.Position        // at or before that transaction
 	first         func(gtid string) bool // it is that one
 	done          func(gtid string) bool // workers have been faster, and have applied it already
 	// any: the server does not say which of the transactions not applied yet has failed, so that
@@ -32,19 +32,19 @@ const duplicate = 1062 // ER_DUP_ENTRY
 // rowErrors are ER_KEY_NOT_FOUND and ER_DUP_ENTRY.
 var rowErrors = []int{1032, duplicate}
 
-// ErrNotOfRows means that an applier has stopped at something else, or not at all.
-var ErrNotOfRows = errors.New("the SQL thread did not stop on a missing or duplicate row")
+// ErrNotRowError means that an applier has stopped at something else, or not at all.
+var ErrNotRowError = errors.New("the SQL thread did not stop on a missing or duplicate row")
 
-// Passes says of an error that another try may well go: somebody has started replication, or
+// IsTransient says of an error that another try may well go: somebody has started replication, or
 // holds a lock, or an event is to be over first.
-func Passes(err error) bool {
-	return errors.Is(err, ErrPosition) || errors.Is(err, ErrHung) || errors.Is(err, errEvent) || slices.Contains([]uint16{1205, 1213}, uint16(errno(err))) //nolint:gosec // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
+func IsTransient(err error) bool {
+	return errors.Is(err, ErrPosition) || errors.Is(err, ErrStatementTimeout) || errors.Is(err, errEvent) || slices.Contains([]uint16{1205, 1213}, uint16(errno(err))) //nolint:gosec // ER_LOCK_WAIT_TIMEOUT, ER_LOCK_DEADLOCK
 }
 
-// ErrRuns is an applier that somebody has started again, or that has no error.
-var ErrRuns = fmt.Errorf("%w: it is running", ErrNotOfRows)
+// ErrApplierRunning is an applier that somebody has started again, or that has no error.
+var ErrApplierRunning = fmt.Errorf("%w: it is running", ErrNotRowError)
 
-func (ss *session) failure(ctx context.Context) (f failure, err error) {
+func (ss *session) failure(ctx context.Context) (f applierFailure, err error) {
 	var obs state.Observation
 	if err := ss.version.observeSources(ctx, ss, &obs); err != nil {
 		return f, err
@@ -54,14 +54,14 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 		return f, err
 	}
 	if len(obs.Sources) != 1 || len(rows) != 1 {
-		return f, fmt.Errorf("%w: %d channels", ErrNotOfRows, len(rows))
+		return f, fmt.Errorf("%w: %d channels", ErrNotRowError, len(rows))
 	}
 	src := obs.Sources[0]
 	if src.Applier.Running != state.ThreadStopped || src.Applier.Errno == 0 {
-		return f, ErrRuns
+		return f, ErrApplierRunning
 	}
 	if !slices.Contains(rowErrors, src.Applier.Errno) {
-		return f, fmt.Errorf("%w: error %d", ErrNotOfRows, src.Applier.Errno)
+		return f, fmt.Errorf("%w: error %d", ErrNotRowError, src.Applier.Errno)
 	}
 	paths, err := ss.one(ctx, "read the relay log location", "SELECT @@GLOBAL.datadir AS datadir, COALESCE(@@GLOBAL.relay_log_basename, '') AS base")
 	if err != nil {
@@ -71,7 +71,7 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 	if !filepath.IsAbs(dir) {
 		dir = filepath.Join(paths.text("datadir"), dir)
 	}
-	f = failure{errno: src.Applier.Errno, channel: src.Channel, version: ss.version, from: rowlog.Place{File: filepath.Join(dir, rows[0].text("Relay_Log_File")), At: int64(rows[0].int("Relay_Log_Pos"))}}
+	f = applierFailure{errno: src.Applier.Errno, channel: src.Channel, version: ss.version, from: rowlog.Position{File: filepath.Join(dir, rows[0].text("Relay_Log_File")), Offset: int64(rows[0].int("Relay_Log_Pos"))}}
 	if err := errors.Join(rows.err(), paths.err()); err != nil {
 		return f, err
 	}
@@ -82,17 +82,17 @@ func (ss *session) failure(ctx context.Context) (f failure, err error) {
 }
 
 // failed: the server names the transaction.
-func (mySQL) failed(_ context.Context, _ *session, gtid string, f *failure) error {
+func (mySQL) failed(_ context.Context, _ *session, gtid string, f *applierFailure) error {
 	if gtid == "" {
 		return errors.New("the server does not report which transaction failed")
 	}
 	f.first = func(g string) bool { return g == gtid }
-	f.done = func(g string) bool { return state.Holds(f.executed, g) }
+	f.done = func(g string) bool { return state.ContainsGTID(f.executed, g) }
 	return nil
 }
 
 // failed: it is the first one that is not applied.
-func (mariaDB) failed(ctx context.Context, ss *session, _ string, f *failure) error {
+func (mariaDB) failed(ctx context.Context, ss *session, _ string, f *applierFailure) error {
 	r, err := ss.one(ctx, "read gtid_slave_pos", "SELECT @@GLOBAL.gtid_slave_pos AS answer")
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ var errNotLogged = errors.New("the relay logs do not contain the complete transa
 
 // changes are those of the failed transaction, and, as far as so many bytes reach, of those
 // behind it that are to be applied yet, up to one that does more than change rows.
-func (f *failure) changes(ahead int) (out []rowlog.Change, err error) {
+func (f *applierFailure) changes(ahead int) (out []rowlog.Change, err error) {
 	tables := map[model.TableName]bool{}
 	err = rowlog.Read(f.from, func(t *rowlog.Transaction) (more bool, err error) {
 		if f.gtid == "" {
@@ -124,15 +124,15 @@ func (f *failure) changes(ahead int) (out []rowlog.Change, err error) {
 			for _, c := range t.Changes {
 				tables[tableOf(c)] = true
 			}
-			out, f.cut = t.Changes, t.Cut != ""
-			return (t.Cut == "" || f.any) && ahead > 0, nil
+			out, f.cut = t.Changes, t.TruncatedReason != ""
+			return (t.TruncatedReason == "" || f.any) && ahead > 0, nil
 		}
 		switch {
 		case t.GTID == "": // it may be applied already
 			return false, nil
 		case f.done(t.GTID):
 			return true, nil
-		case t.Cut != "", !t.Whole():
+		case t.TruncatedReason != "", !t.HasFullImages():
 			return false, nil
 		}
 		for _, c := range t.Changes {
@@ -150,7 +150,7 @@ func (f *failure) changes(ahead int) (out []rowlog.Change, err error) {
 }
 
 // still says that nobody has started replication since, or made this server the primary.
-func (f *failure) still(ctx context.Context, ss *session) error {
+func (f *applierFailure) still(ctx context.Context, ss *session) error {
 	if err := ss.mustBeReplica(ctx); err != nil {
 		return err
 	}

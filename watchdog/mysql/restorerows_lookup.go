@@ -15,7 +15,7 @@ const atOnce = 200
 
 // missing are the rows that were at the primary, and are not here with the same unique
 // values.
-func (st *rowState) missing(ctx context.Context, ss *session) (out []expected, err error) {
+func (st *rowState) missing(ctx context.Context, ss *session) (out []expectedRow, err error) {
 	for from := 0; from < len(st.there); from += atOnce {
 		some := st.there[from:min(from+atOnce, len(st.there))]
 		parts := make([]string, 0, len(some))
@@ -87,7 +87,7 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 			if len(locked) == 0 {
 				continue
 			}
-			rows, err := ss.rowsOf(ctx, copyLimit, st.layout, from)
+			rows, err := ss.rowsOf(ctx, copyLimit, st.tableLayout, from)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -112,7 +112,7 @@ func (st *rowState) inTheWay(ctx context.Context, ss *session, all bool) (out []
 }
 
 // exactly names the rows of some keys, and none without any.
-func (st *rowState) exactly(keys answer) (from string, err error) {
+func (st *rowState) exactly(keys resultSet) (from string, err error) {
 	all := []string{"FALSE"}
 	for _, r := range keys {
 		key, err := st.keyOf(r)
@@ -151,8 +151,8 @@ func (st *rowState) keyIn(ctx context.Context, ss *session, image *rowlog.Image)
 }
 
 // alone is the range that ends with a key, and holds none of the other rows here.
-func (st *rowState) alone(ctx context.Context, ss *session, key model.Key) (model.Walk, error) {
-	walk := model.Walk{TableName: st.TableName, Single: true, Upto: key}
+func (st *rowState) alone(ctx context.Context, ss *session, key model.Key) (model.TableRange, error) {
+	walk := model.TableRange{TableName: st.TableName, SingleChunk: true, Upto: key}
 	before, err := st.bound("<", key)
 	if err != nil {
 		return walk, err

@@ -25,7 +25,7 @@ func TestRestoreBesideTagged(t *testing.T) {
 	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	p.replica.must(t, "SET SESSION sql_log_bin = 1", "SET GLOBAL super_read_only = OFF", "SET gtid_next = '"+p.source.value(t, "SELECT @@GLOBAL.server_uuid")+":abc:1'",
 		"BEGIN", insert, "COMMIT", "SET gtid_next = 'AUTOMATIC'", "SET GLOBAL super_read_only = ON") // as a faster worker does
-	if done, kept := p.restored(t, replica); done != (Mended{Added: 1}) {
+	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}
 	p.same(t, "cmp")

@@ -124,7 +124,7 @@ func restores(t *testing.T, p *pair, flavor string) {
 }
 
 // restored has the replica get over all that it stops at.
-func (p *pair) restored(t *testing.T, replica *Server) (all Mended, kept string) {
+func (p *pair) restored(t *testing.T, replica *Server) (all RepairCounts, kept string) {
 	t.Helper()
 	want, err := p.source.own.Executed(t.Context())
 	if err != nil {

@@ -101,7 +101,7 @@ func TestRestoreGeneratedKey(t *testing.T) {
 	p.healthy(t)
 	p.behind(t, "DELETE FROM cmp.t WHERE my_row_id = 1")
 	p.source.must(t, "UPDATE cmp.t SET v = 3 WHERE v = 1")
-	if done, kept := p.restored(t, replica); done != (Mended{Added: 1}) {
+	if done, kept := p.restored(t, replica); done != (RepairCounts{Added: 1}) {
 		t.Errorf("%+v\n%s", done, kept)
 	}
 	p.same(t, "cmp")

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// KeepsUntil says when this server will purge the binary log in which a replica
+// BinlogPurgeTime says when this server will purge the binary log in which a replica
 // with that executed set must go on reading, and for how long it keeps a log. The
 // zero time: no log that the replica needs is ever purged by itself, or not yet,
 // since the newest one never is. The beginning of 1970: it is gone already.
 //
 // The time is the earliest: a server purges when it begins a new log, and keeps
 // what a connected replica reads.
-func (s *Server) KeepsUntil(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
+func (s *Server) BinlogPurgeTime(ctx context.Context, executed string) (until time.Time, kept time.Duration, err error) {
 	err = s.with(ctx, func(ss *session) error {
 		until, kept, err = ss.keepsUntil(ctx, oneLine(executed))
 		return named("determine binary log retention", err)
@@ -56,7 +56,7 @@ func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.
 
 // firstNeeded is the place of the log that holds the first transaction that is not
 // in executed: the last one before which there is none.
-func (ss *session) firstNeeded(ctx context.Context, logs answer, executed string) (int, error) {
+func (ss *session) firstNeeded(ctx context.Context, logs resultSet, executed string) (int, error) {
 	var failed error
 	next := sort.Search(len(logs)-1, func(i int) bool {
 		if failed != nil {
@@ -73,29 +73,29 @@ func (ss *session) firstNeeded(ctx context.Context, logs answer, executed string
 	return next, failed
 }
 
-// purging are a server's rules for removing logs by itself; zero: no such rule.
-type purging struct {
+// purgePolicy are a server's rules for removing logs by itself; zero: no such rule.
+type purgePolicy struct {
 	base  string        // path of all logs, without their numbers
 	age   time.Duration // since a log was last written to
 	bytes uint64        // of all logs together
 }
 
-func (p purging) any() bool { return p.age > 0 || p.bytes > 0 }
+func (p purgePolicy) any() bool { return p.age > 0 || p.bytes > 0 }
 
 // purging asks for variables of which no version has all. (MySQL reference 9.7;
 // MariaDB 10.11 and 11.8 by their --help: there days are the same rule as seconds.)
-func (ss *session) purging(ctx context.Context) (purging, error) {
+func (ss *session) purging(ctx context.Context) (purgePolicy, error) {
 	rows, err := ss.query(ctx, "read the binary log retention settings", `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin_basename',
 		'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge', 'max_binlog_total_size',
 		'binlog_space_limit', 'slave_connections_needed_for_purge')`)
 	if err != nil {
-		return purging{}, err
+		return purgePolicy{}, err
 	}
 	is := map[string]string{}
 	for _, r := range rows {
 		is[r.text("Variable_name")] = r.text("Value")
 	}
-	p := purging{base: is["log_bin_basename"]}
+	p := purgePolicy{base: is["log_bin_basename"]}
 	if auto, there := is["binlog_expire_logs_auto_purge"]; there && !isYes(auto) {
 		return p, rows.err()
 	}
@@ -119,7 +119,7 @@ func (ss *session) purging(ctx context.Context) (purging, error) {
 }
 
 // purges says when the log at that place, which is not the newest, is removed.
-func (p purging) purges(logs answer, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
+func (p purgePolicy) purges(logs resultSet, place int, now time.Time) (until time.Time, kept time.Duration, err error) {
 	written := func(place int) (time.Time, error) {
 		info, err := os.Stat(filepath.Join(filepath.Dir(p.base), filepath.Base(logs[place].text("Log_name"))))
 		if err != nil {

@@ -57,21 +57,21 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 		}
 	}
 	for i, want := range []time.Time{now.Add(20 * time.Minute), now.Add(30 * time.Minute), now.Add(40 * time.Minute), {}, {}} {
-		got, kept, err := n.own.KeepsUntil(t.Context(), sets[i])
+		got, kept, err := n.own.BinlogPurgeTime(t.Context(), sets[i])
 		if err != nil || !got.Equal(want) || !want.IsZero() && kept != time.Hour {
 			t.Errorf("with %d of four: until %s of %s, %v; want %s", i, got, kept, err, want)
 		}
 	}
 	n.must(t, "PURGE BINARY LOGS TO '"+filepath.Base(logs[1])+"'")
 	for i, want := range []time.Time{time.Unix(0, 0), now.Add(30 * time.Minute)} {
-		if got, _, err := n.own.KeepsUntil(t.Context(), sets[i]); err != nil || !got.Equal(want) {
+		if got, _, err := n.own.BinlogPurgeTime(t.Context(), sets[i]); err != nil || !got.Equal(want) {
 			t.Errorf("after a purge, with %d of four: until %s, %v; want %s", i, got, err, want)
 		}
 	}
 	n.must(t, "SET GLOBAL binlog_expire_logs_seconds=0")
 	neverPurges(t, n, sets[1], "without an age")
 	n.must(t, "SET GLOBAL binlog_expire_logs_seconds=3600")
-	if _, _, err := n.own.KeepsUntil(t.Context(), "half a set:"); err == nil {
+	if _, _, err := n.own.BinlogPurgeTime(t.Context(), "half a set:"); err == nil {
 		t.Error("half a set was taken")
 	}
 	return sets[1]
@@ -80,7 +80,7 @@ func keepsUntil(t *testing.T, n *node, position string) string {
 // neverPurges: nothing threatens a replica with that set.
 func neverPurges(t *testing.T, n *node, set, when string) {
 	t.Helper()
-	got, _, err := n.own.KeepsUntil(t.Context(), set)
+	got, _, err := n.own.BinlogPurgeTime(t.Context(), set)
 	if err != nil || !got.IsZero() {
 		t.Errorf("%s: until %s, %v", when, got, err)
 	}

@@ -18,7 +18,7 @@ const (
 )
 
 // writable says why the rows of a table cannot be carried over.
-func (l *layout) writable() error {
+func (l *tableLayout) writable() error {
 	if len(l.key) == 0 {
 		return fmt.Errorf("%s has no primary key usable for chunking", l.TableName)
 	}
@@ -31,7 +31,7 @@ func (l *layout) writable() error {
 }
 
 // data reads the rows of a range.
-func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, after, upto model.Key) ([]model.Row, error) {
+func (ss *session) data(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) ([]model.Row, error) {
 	if err := l.writable(); err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (ss *session) data(ctx context.Context, limit time.Duration, l *layout, aft
 }
 
 // rowsOf reads the rows of a table that from names.
-func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, from string) ([]model.Row, error) {
+func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *tableLayout, from string) ([]model.Row, error) {
 	var reads, lengths []string
 	for i, c := range l.columns {
 		reads = append(reads, fmt.Sprintf("%s AS c%d", c.reads(), i))
@@ -55,7 +55,7 @@ func (ss *session) rowsOf(ctx context.Context, limit time.Duration, l *layout, f
 		return nil, err
 	}
 	if n := size[0].int("size"); 2*n > dataMost || size.err() != nil { // as digits they take twice the room
-		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrTooLarge, n)
+		return nil, fmt.Errorf("%s: %w: %d bytes", what, model.ErrChunkTooLarge, n)
 	}
 	rows, err := ss.within(ctx, limit, what, "SELECT "+strings.Join(reads, ", ")+from+" ORDER BY "+l.ascending())
 	if err != nil {

@@ -19,10 +19,10 @@ type row struct {
 	bad   error
 }
 
-// answer is all rows that a statement yielded.
-type answer []*row
+// resultSet is all rows that a statement yielded.
+type resultSet []*row
 
-func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any) (answer, error) {
+func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any) (resultSet, error) {
 	rows, err := conn.QueryContext(ctx, text, args...)
 	if err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any
 	for i := range cells {
 		into[i] = &cells[i]
 	}
-	var out answer
+	var out resultSet
 	for rows.Next() {
 		if err := rows.Scan(into...); err != nil {
 			return nil, err
@@ -117,7 +117,7 @@ func (r *row) stamp(name string) time.Time {
 func (r *row) err() error { return named(r.what, r.bad) }
 
 // err is what was wrong with the columns read so far, of the first such row.
-func (a answer) err() error {
+func (a resultSet) err() error {
 	for _, r := range a {
 		if r.bad != nil {
 			return r.err()

@@ -17,10 +17,10 @@ const structureLimit = 100 * time.Second
 // defined. Needs the rights of Objects. It takes long where there are many
 // tables.
 // Not read, and so never compared: how views are defined, partitions, table options, and accounts.
-func (s *Server) Structure(ctx context.Context) (model.Structure, error) {
+func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 	const what = "read the schema definitions"
-	return in(ctx, s, func(ss *session) (model.Structure, error) {
-		out := model.Structure{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Defined: map[model.Definition]string{}}
+	return in(ctx, s, func(ss *session) (model.SchemaSnapshot, error) {
+		out := model.SchemaSnapshot{Flavor: ss.version.flavor, VersionNumber: ss.version.number, Hashes: map[model.SchemaObject]string{}}
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return out, err
 		}
@@ -34,15 +34,15 @@ func (s *Server) Structure(ctx context.Context) (model.Structure, error) {
 			return out, err
 		}
 		for _, r := range columns {
-			out.Defined[model.Definition{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
+			out.Hashes[model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
 		}
 		for _, r := range rows {
-			d := model.Definition{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
-			out.Defined[d] = r.text("hash")
+			d := model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
+			out.Hashes[d] = r.text("hash")
 		}
-		for d := range out.Defined { // columns do not say whose they are
+		for d := range out.Hashes { // columns do not say whose they are
 			if d.Kind == "view" || d.Kind == "sequence" {
-				delete(out.Defined, model.Definition{Kind: "table", Schema: d.Schema, Name: d.Name})
+				delete(out.Hashes, model.SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Name})
 			}
 		}
 		id, err := ss.one(ctx, what, "SELECT @@GLOBAL.server_id AS id")
@@ -55,7 +55,7 @@ func (s *Server) Structure(ctx context.Context) (model.Structure, error) {
 			return out, err
 		}
 		for _, r := range status { // none without a binary log
-			out.Logged, out.Unlogged = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
+			out.BinlogDoDB, out.BinlogIgnoreDB = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
 		}
 		out.Executed, err = ss.version.executed(ctx, ss)
 		return out, errors.Join(err, columns.err(), rows.err(), id.err(), status.err())

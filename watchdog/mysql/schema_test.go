@@ -14,7 +14,7 @@ func structured(t *testing.T, n *node) {
 	t.Helper()
 	n.must(t, `CREATE TABLE shop.orders (id INT PRIMARY KEY AUTO_INCREMENT, day DATE, note VARCHAR(20) DEFAULT 'x', parent INT, half INT AS (parent / 2) VIRTUAL,
 		KEY by_day (day, note(5)), CONSTRAINT up FOREIGN KEY (parent) REFERENCES shop.orders (id), CONSTRAINT few CHECK (parent < 9)) ENGINE=InnoDB`)
-	read := func() model.Structure {
+	read := func() model.SchemaSnapshot {
 		s, err := n.own.Structure(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func structured(t *testing.T, n *node) {
 		if strings.HasPrefix(m.key, "account") {
 			continue
 		}
-		if !slices.ContainsFunc(keysOf(is), func(d model.Definition) bool {
+		if !slices.ContainsFunc(keysOf(is), func(d model.SchemaObject) bool {
 			return d.String() == m.key || d.Kind == "trigger" && m.key == "trigger "+d.Schema+"."+d.Name
 		}) {
 			t.Errorf("%s is not in the structure", m.key)
@@ -80,8 +80,8 @@ func structured(t *testing.T, n *node) {
 	}
 }
 
-func keysOf(s model.Structure) (out []model.Definition) {
-	for d := range s.Defined {
+func keysOf(s model.SchemaSnapshot) (out []model.SchemaObject) {
+	for d := range s.Hashes {
 		out = append(out, d)
 	}
 	return out

@@ -45,10 +45,10 @@ func (v semiSync) set(ctx context.Context, ss *session, name, value string) (cha
 	return true, ss.set(ctx, Setting{is.Name, value})
 }
 
-func (ss *session) semiSyncDuties(ctx context.Context, d *model.Duties) error {
+func (ss *session) semiSyncDuties(ctx context.Context, d *model.PrimarySettings) error {
 	v, err := ss.semiSync(ctx)
-	d.Awaits, d.Acknowledges = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
-	if d.Acknowledging = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
+	d.HasSemiSyncSource, d.HasSemiSyncReplica = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
+	if d.SemiSyncReplicaEnabled = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
 		return err
 	}
 	d.SemiSync = map[string]string{}
@@ -121,9 +121,9 @@ func (ss *session) awaitAcknowledgements(ctx context.Context, settings map[strin
 	return err
 }
 
-// Acknowledge turns the source's side of a closed server off, for which its applier would wait, and
+// EnableSemiSyncReplica turns the source's side of a closed server off, for which its applier would wait, and
 // the replica's on, which counts from the receiver's next start: anew says that it was off.
-func (s *Server) Acknowledge(ctx context.Context) (anew bool, err error) {
+func (s *Server) EnableSemiSyncReplica(ctx context.Context) (anew bool, err error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
 		v, err := ss.semiSync(ctx)
 		if err == nil { // else clients whose commits wait would be told that a replica has them

@@ -38,10 +38,10 @@ type Options struct {
 	// MayConnect is asked before each connection; an error is a server that is
 	// down, and to be left so. It may be nil.
 	MayConnect func(context.Context) error
-	// Knows is told which process listens, 0 where it cannot be seen from here, before
+	// VerifyPID is told which process listens, 0 where it cannot be seen from here, before
 	// anything is sent to it; an error keeps the login to us. It may be nil.
-	Knows  func(pid int) error
-	Logger *slog.Logger
+	VerifyPID func(pid int) error
+	Logger    *slog.Logger
 }
 
 // Server is one mysqld. It may be used by several goroutines at once.
@@ -54,12 +54,12 @@ type Server struct {
 	end  context.CancelFunc
 	late sync.WaitGroup // statements under way, given up or not
 
-	proven provenSource // which server the source is, on MariaDB
+	proven verifiedSource // which server the source is, on MariaDB
 
 	mu         sync.Mutex
 	opening    int // attempts at a session under way
 	gone       bool
-	identified map[any]identified // by the driver's connection, those that are open
+	identified map[any]connIdentity // by the driver's connection, those that are open
 }
 
 // Open prepares a Server. It does not connect: each method does when called,
@@ -75,7 +75,7 @@ func Open(o Options) (*Server, error) {
 	case o.Logger == nil:
 		return nil, errors.New("open server: no logger")
 	}
-	s := &Server{o: o, identified: map[any]identified{}}
+	s := &Server{o: o, identified: map[any]connIdentity{}}
 	connector := connector{s, driverConfig(o)}
 	s.db, s.kills = sql.OpenDB(connector), sql.OpenDB(connector)
 	s.db.SetMaxOpenConns(maxSessions)
@@ -126,7 +126,7 @@ func (s *Server) begin(session bool) error {
 	case s.gone:
 		return fmt.Errorf("%w: disconnected", ErrDown)
 	case session && s.opening >= maxSessions:
-		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrHung)
+		return fmt.Errorf("%w: earlier connection attempts are still hanging", ErrStatementTimeout)
 	case session:
 		s.opening++
 	}

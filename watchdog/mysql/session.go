@@ -16,7 +16,7 @@ const killGrace = 3 * time.Second
 type session struct {
 	s    *Server
 	conn *sql.Conn
-	identified
+	connIdentity
 	// lost: a statement did not end; the connection must not be used again,
 	// and the goroutine that waits for that statement closes it.
 	lost bool
@@ -77,7 +77,7 @@ func (s *Server) connect() (*session, error) {
 		discard(conn)
 		return nil, fmt.Errorf("read the server version: %w", s.classify(err))
 	}
-	return &session{s: s, conn: conn, identified: known}, nil
+	return &session{s: s, conn: conn, connIdentity: known}, nil
 }
 
 // close gives the connection back for others to use.
@@ -104,15 +104,15 @@ func discard(conn *sql.Conn) {
 
 // query reads all rows of a statement that changes nothing, within the
 // server's ordinary timeout. A statement that hangs is given up at once.
-func (ss *session) query(ctx context.Context, what, text string, args ...any) (answer, error) {
+func (ss *session) query(ctx context.Context, what, text string, args ...any) (resultSet, error) {
 	return ss.queryWithin(ctx, ss.s.o.Timeout, what, text, args...)
 }
 
 // queryWithin is query for an answer that takes the server long to find.
-func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, text string, args ...any) (answer, error) {
+func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, text string, args ...any) (resultSet, error) {
 	// Written by the statement, which may end after it was given up: read
 	// only where do says that it has ended.
-	var rows answer
+	var rows resultSet
 	err := ss.do(ctx, limit, 0, what, func(ctx context.Context) error {
 		var err error
 		rows, err = readRows(ctx, ss.conn, what, text, args)
@@ -153,7 +153,7 @@ func (ss *session) exec(ctx context.Context, limit time.Duration, what, text str
 // the caller has gone on, or is undoing.
 func (ss *session) do(ctx context.Context, limit, grace time.Duration, what string, run func(context.Context) error) error {
 	if ss.lost {
-		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrHung)
+		return fmt.Errorf("%s: %w: an earlier statement in this session is still running", what, ErrStatementTimeout)
 	}
 	if limit > 0 {
 		var cancel context.CancelFunc

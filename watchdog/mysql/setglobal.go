@@ -14,8 +14,8 @@ type Setting struct {
 	Value string `json:"value"`
 }
 
-// SetAtRunTime lists what statements have set globally, and no file keeps.
-func (s *Server) SetAtRunTime(ctx context.Context) ([]Setting, error) {
+// RuntimeSettings lists what statements have set globally, and no file keeps.
+func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
 	return in(ctx, s, func(ss *session) ([]Setting, error) {
 		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.words().setAtRunTime)
 		if err != nil {
@@ -46,10 +46,10 @@ var (
 	integer     = regexp.MustCompile(`^-?[0-9]+$`)
 )
 
-// SetAgain sets those of the settings that are for replication, while no thread
+// RestoreSettings sets those of the settings that are for replication, while no thread
 // runs, and returns what is lost: the names of the others that now have another
 // value, and of those that the server does not take.
-func (s *Server) SetAgain(ctx context.Context, settings []Setting) (lost []string, err error) {
+func (s *Server) RestoreSettings(ctx context.Context, settings []Setting) (lost []string, err error) {
 	return in(ctx, s, func(ss *session) ([]string, error) {
 		var lost []string
 		for _, one := range settings {

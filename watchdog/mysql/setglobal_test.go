@@ -21,12 +21,12 @@ func TestSetAgain(t *testing.T) {
 	} {
 		n, ctx := c.node(t), t.Context()
 		n.must(t, "STOP REPLICA", "SET GLOBAL "+c.set.Name+" = "+c.set.Value, "SET GLOBAL long_query_time = 7", "SET GLOBAL slave_exec_mode = IDEMPOTENT", "SET GLOBAL max_connections = @@GLOBAL.max_connections")
-		set, err := n.own.SetAtRunTime(ctx)
+		set, err := n.own.RuntimeSettings(ctx)
 		if err != nil || !slices.Contains(set, c.set) || slices.ContainsFunc(set, func(s Setting) bool { return s.Name == "read_only" }) {
 			t.Fatalf("%s: %v, %v", name, set, err)
 		}
 		n.must(t, "SET GLOBAL "+c.set.Name+" = DEFAULT", "SET GLOBAL long_query_time = DEFAULT", "SET GLOBAL slave_exec_mode = STRICT") // as after a restart
-		lost, err := n.own.SetAgain(ctx, append(set, Setting{"rpl_semi_sync_of_no_plugin", "ON"}))
+		lost, err := n.own.RestoreSettings(ctx, append(set, Setting{"rpl_semi_sync_of_no_plugin", "ON"}))
 		all := len(lost)
 		lost = slices.DeleteFunc(lost, func(name string) bool { return strings.HasSuffix(name, "_exec_mode") })
 		if all == len(lost) {

@@ -50,11 +50,11 @@ func TestRepairOpensToNoEvent(t *testing.T) {
 		p.behind(t, "CREATE DEFINER = "+c.definer+" EVENT cmp.own ON SCHEDULE "+c.schedule+" DO DELETE FROM cmp.t", "DELETE FROM cmp.t")
 		p.source.must(t, "UPDATE cmp.t SET v = v + 1")
 		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
-		if why, err := replica.MayRepair(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
+		if why, err := replica.RepairBlocker(t.Context()); err != nil || (why == "") != c.may || !c.may && !strings.Contains(why, "event cmp.own") {
 			t.Errorf("%s: %q, %v", name, why, err)
 		}
 		if !c.may {
-			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || Passes(err) {
+			if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil || IsTransient(err) {
 				t.Errorf("%s: %+v, %v", name, done, err)
 			}
 			p.replica.must(t, "SET GLOBAL event_scheduler = OFF") // as the reason says
@@ -101,10 +101,10 @@ func TestRepairWaitsForEvents(t *testing.T) {
 			return ss.exec(ctx, copyLimit, "take long", "DO SLEEP(60)")
 		})
 	})
-	if left := time.Until(due); !Passes(err) || left < 3*time.Second || p.replica.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
+	if left := time.Until(due); !IsTransient(err) || left < 3*time.Second || p.replica.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
 		t.Errorf("%s before the event: %v", left, err)
 	}
-	if why, err := replica.MayRepair(t.Context()); why != "" || err != nil {
+	if why, err := replica.RepairBlocker(t.Context()); why != "" || err != nil {
 		t.Errorf("%q, %v", why, err)
 	}
 	p.restored(t, replica)

@@ -63,8 +63,8 @@ func lostRowsRunNoTriggers(t *testing.T, p *pair) {
 		p.source.must(t, "UPDATE cmp.t SET v = 2")
 		p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 		p.apply(t, how)
-		repair, err := replica.MayRepair(t.Context())
-		undo, err2 := replica.MayUndo(t.Context(), []Changed{{TableName: model.TableName{Schema: "cmp", Table: "t"}}})
+		repair, err := replica.RepairBlocker(t.Context())
+		undo, err2 := replica.UndoBlocker(t.Context(), []ChangedTable{{TableName: model.TableName{Schema: "cmp", Table: "t"}}})
 		if err := errors.Join(err, err2); err != nil || (repair == "") != how.may || repair != undo || !how.may && !strings.Contains(repair, how.setting) {
 			t.Errorf("%+v: %q, %q, %v", how, repair, undo, err)
 		}
@@ -125,7 +125,7 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) { made = append(made, tx.Changes...); return true, nil }); err != nil || len(made) != 4 {
 		t.Fatal(len(made), err)
 	}
-	format, err := rowlog.Format(at.File)
+	format, err := rowlog.FormatDescription(at.File)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -167,12 +167,12 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 }
 
 // endOfLog is where the source will write its next transaction.
-func (p *pair) endOfLog(t *testing.T) (at rowlog.Place) {
+func (p *pair) endOfLog(t *testing.T) (at rowlog.Position) {
 	t.Helper()
 	if err := p.source.own.with(t.Context(), func(ss *session) error {
 		r, err := ss.one(t.Context(), "read the end of the log", ss.version.logStatus())
 		if err == nil {
-			at = rowlog.Place{File: r.text("File"), At: int64(r.int("Position"))}
+			at = rowlog.Position{File: r.text("File"), Offset: int64(r.int("Position"))}
 		}
 		return err
 	}); err != nil {
@@ -192,7 +192,7 @@ func TestMariaDBHistoryStays(t *testing.T) {
 	p.behind(t, "INSERT INTO cmp.t VALUES (1, 1)")
 	p.source.must(t, "INSERT INTO cmp.t VALUES (1, 2)")
 	p.diagnosed(t, state.ClassDivergent, state.DuplicateKey)
-	if why, err := replica.MayRepair(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
+	if why, err := replica.RepairBlocker(t.Context()); err != nil || !strings.Contains(why, "system-versioned") {
 		t.Errorf("%q, %v", why, err)
 	}
 	if done, err := replica.RestoreRows(t.Context(), 0, func(RestoredRows, string) error { return nil }); err == nil {

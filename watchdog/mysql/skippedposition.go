@@ -74,7 +74,7 @@ func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosi
 
 // logIsAhead says that the binary log has a GTID past the position, or in a domain that the position
 // lacks. With gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
-func logIsAhead(logged, position gtids) bool {
+func logIsAhead(logged, position mariaDBGTIDSet) bool {
 	for w, n := range logged {
 		if reached, _ := position.until(w.domain); reached < n {
 			return true

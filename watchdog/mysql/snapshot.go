@@ -122,13 +122,13 @@ func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error
 // within runs a statement of a snapshot and lets go of the table's metadata
 // lock, which it would otherwise keep until the snapshot ends, with every ALTER
 // TABLE and all that comes after one waiting for it.
-func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (answer, error) {
+func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
 	if err := ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT chunk"); err != nil {
 		return nil, err
 	}
 	rows, err := ss.queryWithin(ctx, limit, what, text)
-	if errors.Is(err, ErrHung) {
-		err = fmt.Errorf("%w: %w", model.ErrTooSlow, err)
+	if errors.Is(err, ErrStatementTimeout) {
+		err = fmt.Errorf("%w: %w", model.ErrChunkTimeout, err)
 	}
 	if err != nil {
 		return nil, err

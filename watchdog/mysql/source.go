@@ -25,9 +25,9 @@ type SourceConfig struct {
 	User         string        `json:"user"`
 	Password     secret.Secret `json:"-"`
 	AutoPosition bool          `json:"auto_position"`
-	// Spare are accounts that Attach and Follow have the server try in turn where the
+	// FallbackLogins are accounts that Attach and Follow have the server try in turn where the
 	// source refuses this one. They are stored nowhere.
-	Spare []Login `json:"-"`
+	FallbackLogins []Login `json:"-"`
 
 	ConnectRetry     int    `json:"connect_retry"` // seconds
 	RetryCount       int    `json:"retry_count"`
@@ -68,9 +68,9 @@ func (c SourceConfig) Address() string {
 	return (&state.SourceStatus{Host: c.Host, Port: c.Port}).Address()
 }
 
-// Patient is c with attempts for twelve hours where nobody has chosen their number for
+// WithLongRetry is c with attempts for twelve hours where nobody has chosen their number for
 // a server of that flavour.
-func (c SourceConfig) Patient(flavor string) SourceConfig {
+func (c SourceConfig) WithLongRetry(flavor string) SourceConfig {
 	if flavor == flavorMySQL && c.RetryCount == defaultRetries {
 		c.RetryCount = max(defaultRetries, int(retriesLast/time.Second)/max(c.ConnectRetry, 1))
 	}
@@ -84,7 +84,7 @@ func (c SourceConfig) Changes(was SourceConfig) []string {
 	now, before := reflect.ValueOf(c), reflect.ValueOf(was)
 	for _, field := range reflect.VisibleFields(now.Type()) {
 		is, old := now.FieldByIndex(field.Index).Interface(), before.FieldByIndex(field.Index).Interface()
-		if field.Anonymous || field.Name == "Spare" || reflect.DeepEqual(is, old) {
+		if field.Anonymous || field.Name == "FallbackLogins" || reflect.DeepEqual(is, old) {
 			continue
 		}
 		if field.Type == reflect.TypeFor[secret.Secret]() {
@@ -182,14 +182,14 @@ func (ss *session) applierConfig(ctx context.Context, channel string) (*row, err
 }
 
 // onlySource is the one source that a server has.
-func onlySource(rows answer, err error) (*row, error) {
+func onlySource(rows resultSet, err error) (*row, error) {
 	switch {
 	case err != nil:
 		return nil, err
 	case len(rows) == 0:
 		return nil, fmt.Errorf("read source configuration: %w", ErrNotReplica)
 	case len(rows) > 1:
-		return nil, fmt.Errorf("read source configuration: %w", ErrManySources)
+		return nil, fmt.Errorf("read source configuration: %w", ErrMultiSource)
 	}
 	return rows[0], nil
 }

@@ -36,7 +36,7 @@ func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
 	case len(all) == 0:
 		return state.SourceStatus{}, ErrNotReplica
 	case len(all) > 1:
-		return state.SourceStatus{}, ErrManySources
+		return state.SourceStatus{}, ErrMultiSource
 	default:
 		return all[0], nil
 	}
@@ -100,7 +100,7 @@ func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies b
 	}
 	if ss.version.flavor != flavorMariaDB {
 		now, err := ss.source(ctx)
-		if err == nil && now.Halted() {
+		if err == nil && now.BothStopped() {
 			err = ss.mayDropRelayLogs(ctx, c, 0)
 		}
 		if err != nil {

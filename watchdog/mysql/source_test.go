@@ -67,7 +67,7 @@ func TestSourceConfigAndAttach(t *testing.T) {
 		t.Errorf("without a source: %v", err)
 	}
 	obs := s.Observe(ctx)
-	if d := state.Shown(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
+	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassUnknown || d.Reason != state.NoSource {
 		t.Errorf("without a source: %+v", d)
 	}
 	if err := s.ResetSource(ctx); err != nil {

@@ -111,8 +111,8 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := mending{}
-	for _, o := range ToMake(all) {
+	m := repairTx{}
+	for _, o := range InCreationOrder(all) {
 		if !slices.Contains(schemas, o.Schema) && o.Schema != `w\x` {
 			continue
 		}
@@ -127,13 +127,13 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 		if o.Kind != "table" {
 			continue
 		}
-		ch, err := in(t.Context(), n.own, func(ss *session) (c change, err error) {
+		ch, err := in(t.Context(), n.own, func(ss *session) (c rangeDiff, err error) {
 			defer ss.drop()
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return c, err
 			}
-			if c.layout, err = ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
-				c.gone, err = ss.data(t.Context(), copyLimit, c.layout, nil, nil)
+			if c.tableLayout, err = ss.layoutOf(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
+				c.gone, err = ss.data(t.Context(), copyLimit, c.tableLayout, nil, nil)
 			}
 			return c, err
 		})
@@ -146,7 +146,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 	if rows, err = m.text(); err != nil {
 		t.Fatal(err)
 	}
-	return objects, MendedHead + rows, byHand
+	return objects, RepairLogHeader + rows, byHand
 }
 
 // everything is what the server has, a line for each object and row.

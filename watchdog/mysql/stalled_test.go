@@ -71,7 +71,7 @@ func TestStalled(t *testing.T) {
 	testtier.Integration(t)
 	for name, c := range map[string]struct {
 		pair  *pair
-		words *words
+		words *sqlSyntax
 		turn  string
 	}{
 		"MySQL":   {&lab.pair, &mysqlWords, "CHANGE REPLICATION SOURCE TO SOURCE_PORT=%d"},
@@ -93,10 +93,10 @@ func TestStalled(t *testing.T) {
 			var d state.Diagnosis
 			look := func(after time.Duration) {
 				primary := p.source.own.Observe(t.Context())
-				in := state.Looks{Own: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, Stable: time.Second},
+				in := state.Inputs{Current: p.replica.own.Observe(t.Context()), Limits: state.Limits{MaxLag: 10 * time.Second, StableAfter: time.Second},
 					View: state.View{Self: "db2", Nodes: map[string]state.NodeView{
-						"db1": {Alive: true, Heard: true, Report: state.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
-						"db2": {Alive: true, Heard: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
+						"db1": {Alive: true, HasReport: true, Report: state.Report{Node: "db1", ServerUUID: primary.ServerUUID, Executed: primary.Executed, Reachable: true, Writable: true}},
+						"db2": {Alive: true, HasReport: true, Report: state.Report{Node: "db2", Channels: 1, SourceUUID: primary.ServerUUID}},
 					}}}
 				s, m = state.Assess(m, in, time.Now().Add(after))
 				d = state.Diagnose("db2", s, nil)
@@ -108,7 +108,7 @@ func TestStalled(t *testing.T) {
 			if d.Class != state.ClassHealthy {
 				t.Errorf("at once: %s, %s", d.Class, d.Detail)
 			}
-			if look(31 * time.Second); d.Reason != state.Stalled || s.Turn.Cures[0] != state.RungRestart {
+			if look(31 * time.Second); d.Reason != state.Stalled || s.Escalation.Remedies[0] != state.RemedyRestart {
 				t.Fatalf("after half a minute: %s/%s, %s", d.Class, d.Reason, d.Detail)
 			}
 			if err := p.replica.own.RestartReplica(t.Context()); err != nil {

@@ -70,7 +70,7 @@ func (ss *session) commitsFlow(ctx context.Context) error {
 // queryBinlog runs a statement that takes the binary log's mutex, such as SHOW BINARY LOGS. MariaDB
 // holds that mutex while commits queue behind one that waits for an ACK. The statement then cannot be
 // killed and would occupy one of the few sessions, so it is not sent while commits are stalled.
-func (ss *session) queryBinlog(ctx context.Context, what, text string) (answer, error) {
+func (ss *session) queryBinlog(ctx context.Context, what, text string) (resultSet, error) {
 	if ss.version.flavor == flavorMariaDB {
 		if err := ss.commitsFlow(ctx); err != nil {
 			return nil, named(what, err)

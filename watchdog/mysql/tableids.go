@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Trace says how the rows of tables are found again later, under whatever name.
-func (s *Server) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
-	return in(ctx, s, func(ss *session) ([]model.Traced, error) {
+// TrackTables says how the rows of tables are found again later, under whatever name.
+func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
+	return in(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
 		ids, err := ss.tableIDs(ctx, 0)
 		if err != nil {
 			return nil, err
@@ -24,9 +24,9 @@ func (s *Server) Trace(ctx context.Context, tables []model.TableName) ([]model.T
 			}
 			newest = ids[i].id
 		}
-		out := make([]model.Traced, len(tables))
+		out := make([]model.TrackedTable, len(tables))
 		for i, t := range tables {
-			out[i] = model.Traced{TableName: t, Newest: newest}
+			out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
 			for _, is := range ids {
 				if !is.building && is.name == fileName(t) {
 					out[i].IDs = append(out[i].IDs, is.id)
@@ -37,10 +37,10 @@ func (s *Server) Trace(ctx context.Context, tables []model.TableName) ([]model.T
 	})
 }
 
-// Find says which tables have the rows now that others had. Where some are not found any more,
+// FindTrackedTables says which tables have the rows now that others had. Where some are not found any more,
 // because their table was rebuilt, partitioned otherwise or dropped, they may be in one of that
 // name, or in any made since, which are newer.
-func (s *Server) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
+func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
 	err = s.with(ctx, func(ss *session) error {
 		rows, err := ss.queryWithin(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
 			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`)
@@ -54,7 +54,7 @@ func (s *Server) Find(ctx context.Context, traced []model.Traced) (found, newer 
 		}
 		from := uint64(1) << 63
 		for _, t := range traced {
-			from = slices.Min(append([]uint64{from, t.Newest + 1}, t.IDs...))
+			from = slices.Min(append([]uint64{from, t.MaxTableID + 1}, t.IDs...))
 		}
 		ids, err := ss.tableIDs(ctx, from)
 		if err != nil {
@@ -75,7 +75,7 @@ func (s *Server) Find(ctx context.Context, traced []model.Traced) (found, newer 
 				continue
 			}
 			for _, is := range ids {
-				if is.id > t.Newest {
+				if is.id > t.MaxTableID {
 					newer = append(newer, named[is.name]...)
 				}
 			}

@@ -34,7 +34,7 @@ func traces(t *testing.T, p *pair) {
 		p.source.must(t, "DROP DATABASE IF EXISTS cmp", "DROP DATABASE IF EXISTS `cmp-ä`", "CREATE DATABASE cmp", "CREATE DATABASE `cmp-ä`",
 			"CREATE TABLE cmp.o (id INT PRIMARY KEY)", "CREATE TABLE cmp.oo (id INT PRIMARY KEY)",
 			"CREATE TABLE cmp.parts (id INT PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION p0 VALUES LESS THAN (10), PARTITION p1 VALUES LESS THAN (20))")
-		traced, err := server.Trace(t.Context(), []model.TableName{{Schema: "cmp", Table: "o"}})
+		traced, err := server.TrackTables(t.Context(), []model.TableName{{Schema: "cmp", Table: "o"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +43,7 @@ func traces(t *testing.T, p *pair) {
 				p.source.must(t, text)
 			}
 		}
-		found, newer, err := server.Find(t.Context(), traced)
+		found, newer, err := server.FindTrackedTables(t.Context(), traced)
 		var names []string
 		for _, n := range append(found, newer...) {
 			names = append(names, n.String())
@@ -53,12 +53,12 @@ func traces(t *testing.T, p *pair) {
 		}
 	}
 	parts := model.TableName{Schema: "cmp", Table: "parts"}
-	traced, err := server.Trace(t.Context(), []model.TableName{parts})
+	traced, err := server.TrackTables(t.Context(), []model.TableName{parts})
 	if err != nil || len(traced[0].IDs) != 2 {
 		t.Fatalf("%+v, %v", traced, err)
 	}
 	p.source.must(t, "CREATE TABLE cmp.new (id INT PRIMARY KEY)", "ALTER TABLE cmp.parts EXCHANGE PARTITION p1 WITH TABLE cmp.oo")
-	if found, _, err := server.Find(t.Context(), traced); err != nil || !slices.Equal(found, []model.TableName{{Schema: "cmp", Table: "oo"}, parts}) {
+	if found, _, err := server.FindTrackedTables(t.Context(), traced); err != nil || !slices.Equal(found, []model.TableName{{Schema: "cmp", Table: "oo"}, parts}) {
 		t.Errorf("%v, %v", found, err)
 	}
 	whileBuilt(t, p, server)
@@ -75,9 +75,9 @@ func whileBuilt(t *testing.T, p *pair, server *Server) {
 		_, err := p.source.root.ExecContext(t.Context(), "ALTER TABLE cmp.big ADD COLUMN w CHAR(200) NOT NULL DEFAULT 'x', ADD KEY (w, v), ADD KEY (v, w), FORCE, ALGORITHM = INPLACE, LOCK = NONE")
 		done <- err
 	}()
-	var all []model.Traced
+	var all []model.TrackedTable
 	for ended := false; !ended; {
-		traced, err := server.Trace(t.Context(), []model.TableName{{Schema: "cmp", Table: "big"}})
+		traced, err := server.TrackTables(t.Context(), []model.TableName{{Schema: "cmp", Table: "big"}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,7 +91,7 @@ func whileBuilt(t *testing.T, p *pair, server *Server) {
 		}
 	}
 	for i, traced := range all {
-		if found, newer, err := server.Find(t.Context(), []model.Traced{traced}); err != nil || !slices.Contains(append(found, newer...), traced.TableName) {
+		if found, newer, err := server.FindTrackedTables(t.Context(), []model.TrackedTable{traced}); err != nil || !slices.Contains(append(found, newer...), traced.TableName) {
 			t.Fatalf("look %d of %d: %+v is not found: %v, %v, %v", i+1, len(all), traced, found, newer, err)
 		}
 	}

@@ -98,7 +98,7 @@ func (s *Server) again(ctx context.Context, threads string, between func(context
 			return err
 		}
 		// A STOP that stops nothing would count as an operator's; see Observation.StartsReplica.
-		if slices.ContainsFunc(rows, func(r *row) bool { src := sourceStatus(r); return !src.Halted() }) {
+		if slices.ContainsFunc(rows, func(r *row) bool { src := sourceStatus(r); return !src.BothStopped() }) {
 			if err := ss.exec(ctx, stopLimit, "stop replica", words.stopReplica+threads); err != nil {
 				return err
 			}
@@ -111,9 +111,9 @@ func (s *Server) again(ctx context.Context, threads string, between func(context
 	})
 }
 
-// Forgives is the setting by which this server's applier skips what it cannot
+// SkipErrorsSetting is the setting by which this server's applier skips what it cannot
 // apply, empty where there is none. Its data may lack rows then, without an error.
-func (s *Server) Forgives(ctx context.Context) (string, error) {
+func (s *Server) SkipErrorsSetting(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) {
 		rows, err := ss.query(ctx, "read which errors the SQL thread ignores", `SHOW GLOBAL VARIABLES WHERE
 			Variable_name IN ('replica_skip_errors', 'slave_skip_errors') AND Value NOT IN ('', 'OFF') OR

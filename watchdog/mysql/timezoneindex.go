@@ -20,7 +20,7 @@ var (
 // wrote the row, such as the DATE() of a TIMESTAMP. A row that is written in another zone
 // is not found by it, and one that is removed leaves its entry there: the index is corrupt
 // (MySQL 9.7.4, MariaDB 10.11).
-func (ss *session) zoned(ctx context.Context, l *layout) (bool, error) {
+func (ss *session) zoned(ctx context.Context, l *tableLayout) (bool, error) {
 	r, err := ss.one(ctx, "read the definition of a table", "SHOW CREATE TABLE "+l.name())
 	if err != nil {
 		return false, err

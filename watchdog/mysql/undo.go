@@ -11,32 +11,32 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// Changed is a table whose rows were changed, and what a log has of that.
-type Changed struct {
+// ChangedTable is a table whose rows were changed, and what a log has of that.
+type ChangedTable struct {
 	model.TableName
-	Lacks    []int // columns that some of the rows there do not have
-	Cascades bool  // what foreign keys have changed with them is there, too
+	MissingColumns []int // columns that some of the rows there do not have
+	Cascades       bool  // what foreign keys have changed with them is there, too
 }
 
 // Add takes one of the changes in.
-func (t *Changed) Add(c rowlog.Change) {
+func (t *ChangedTable) Add(c rowlog.Change) {
 	t.Cascades = t.Cascades && c.Table().Cascades
 	for _, i := range []*rowlog.Image{c.Before, c.After} {
 		if i == nil {
 			continue
 		}
-		for _, n := range i.Lacks() {
-			if !slices.Contains(t.Lacks, n) {
-				t.Lacks = append(t.Lacks, n)
+		for _, n := range i.MissingColumns() {
+			if !slices.Contains(t.MissingColumns, n) {
+				t.MissingColumns = append(t.MissingColumns, n)
 			}
 		}
 	}
 }
 
-// MayUndo says in words why changes of these tables' rows cannot be taken back by what a log
+// UndoBlocker says in words why changes of these tables' rows cannot be taken back by what a log
 // has of them; empty: they can. Foreign keys may have changed rows of schemas that
 // binlog_ignore_db, or binlog_do_db, keeps out of it.
-func (s *Server) MayUndo(ctx context.Context, tables []Changed) (string, error) {
+func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) {
 		if len(tables) == 0 {
 			return "", nil
@@ -76,8 +76,8 @@ func (s *Server) MayUndo(ctx context.Context, tables []Changed) (string, error) 
 
 // lacks says that a log does not have a column that is not made from others. MariaDB leaves those
 // out, and hidden ones, which come last.
-func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
-	if len(t.Lacks) == 0 {
+func (ss *session) lacks(ctx context.Context, t ChangedTable) (bool, error) {
+	if len(t.MissingColumns) == 0 {
 		return false, nil
 	}
 	if err := ss.showKeys(ctx, model.HashCRC); err != nil {
@@ -88,14 +88,14 @@ func (ss *session) lacks(ctx context.Context, t Changed) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return slices.ContainsFunc(t.Lacks, func(n int) bool { return n < len(rows) && !rows[n].yes("made") }), rows.err()
+	return slices.ContainsFunc(t.MissingColumns, func(n int) bool { return n < len(rows) && !rows[n].yes("made") }), rows.err()
 }
 
 // errOnlyTried ends a transaction that is not to last.
 var errOnlyTried = errors.New("dry run")
 
-// ErrUnsure means that it cannot be told whether changes were taken back already.
-var ErrUnsure = errors.New("cannot tell whether the changes were already rolled back")
+// ErrUndoStateUnknown means that it cannot be told whether changes were taken back already.
+var ErrUndoStateUnknown = errors.New("cannot tell whether the changes were already rolled back")
 
 // Undo takes changes back that this server has made, the last first, in one transaction that
 // is in no binary log; log is one of its files. The server is closed, and has executed just
@@ -109,7 +109,7 @@ func (s *Server) Undo(ctx context.Context, log, executed string, changes []rowlo
 			return err
 		}
 	}
-	format, err := rowlog.Format(log)
+	format, err := rowlog.FormatDescription(log)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (s *Server) tellsRows(ctx context.Context, changes []rowlog.Change) error {
 			n, err := ss.scalar(ctx, "read the primary key of a table", `SELECT COUNT(*) AS answer FROM information_schema.STATISTICS
 				WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ? AND INDEX_NAME = 'PRIMARY'`, t.Schema, t.Table)
 			if err == nil && n == "0" {
-				err = fmt.Errorf("%w: %s has no primary key", ErrUnsure, t)
+				err = fmt.Errorf("%w: %s has no primary key", ErrUndoStateUnknown, t)
 			}
 			if err != nil {
 				return err
@@ -184,20 +184,20 @@ func (ss *session) mustFollowNobody(ctx context.Context, executed string) error 
 	return err
 }
 
-// Before is what a server that has executed a set had executed before its own transactions,
+// GTIDsBeforeErrant is what a server that has executed a set had executed before its own transactions,
 // the first of which its logs have at a place.
-func (s *Server) Before(ctx context.Context, executed, own string, at rowlog.Place) (string, error) {
+func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, own string, at rowlog.Position) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) { return ss.version.before(ctx, ss, executed, own, at) })
 }
 
-func (d mySQL) before(ctx context.Context, ss *session, executed, own string, _ rowlog.Place) (string, error) {
+func (d mySQL) before(ctx context.Context, ss *session, executed, own string, _ rowlog.Position) (string, error) {
 	return d.subtract(ctx, ss, executed, own)
 }
 
 // before: the server knows what comes before a place in each domain. Of who wrote its own
 // nothing else is left.
-func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at rowlog.Place) (string, error) {
-	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.At)
+func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error) {
+	r, err := ss.one(ctx, "read the position before the errant transactions", "SELECT BINLOG_GTID_POS(?, ?) AS pos", filepath.Base(at.File), at.Offset)
 	if err != nil {
 		return "", err
 	}
@@ -205,7 +205,7 @@ func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at
 	if r.null("pos") || r.err() != nil {
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
-	return two(executed, own, func(all, mine gtids) gtids {
+	return two(executed, own, func(all, mine mariaDBGTIDSet) mariaDBGTIDSet {
 		for w := range mine {
 			delete(all, w)
 		}
@@ -213,8 +213,8 @@ func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at
 	})
 }
 
-// SetBack makes a set all that this closed server has executed. Its binary logs go.
-func (s *Server) SetBack(ctx context.Context, executed, set string) error {
+// ResetGTIDExecuted makes a set all that this closed server has executed. Its binary logs go.
+func (s *Server) ResetGTIDExecuted(ctx context.Context, executed, set string) error {
 	return s.with(ctx, func(ss *session) error {
 		if err := ss.mustFollowNobody(ctx, executed); err != nil {
 			return err

@@ -64,11 +64,11 @@ func (n *node) undoes(t *testing.T) {
 			(SELECT GROUP_CONCAT(CONCAT_WS(',', id, IFNULL(c, '-'), IFNULL(p, '-')) ORDER BY id) FROM t.g))`)
 	}
 	was, log, set := rows(), "", ""
-	at := rowlog.Place{}
+	at := rowlog.Position{}
 	if err := n.own.with(ctx, func(ss *session) error {
 		r, err := ss.one(ctx, "read the end of the log", ss.version.logStatus())
 		if err == nil {
-			log, at.At = r.text("File"), int64(r.int("Position"))
+			log, at.Offset = r.text("File"), int64(r.int("Position"))
 			set, err = ss.version.executed(ctx, ss)
 		}
 		return err
@@ -87,8 +87,8 @@ func (n *node) undoes(t *testing.T) {
 	n.must(t, "SET GLOBAL read_only = ON")
 	var made []rowlog.Change
 	if err := rowlog.Read(at, func(tx *rowlog.Transaction) (bool, error) {
-		if tx.Cut != "" || tx.Prepared {
-			t.Errorf("%s: %s", tx.GTID, tx.Cut)
+		if tx.TruncatedReason != "" || tx.Prepared {
+			t.Errorf("%s: %s", tx.GTID, tx.TruncatedReason)
 		}
 		for _, c := range tx.Changes {
 			if c.Table().Cascades != logged {
@@ -100,17 +100,17 @@ func (n *node) undoes(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	inLog := Changed{TableName: model.TableName{Schema: "t", Table: "made"}}
+	inLog := ChangedTable{TableName: model.TableName{Schema: "t", Table: "made"}}
 	for _, c := range made {
 		if c.Table().Name == inLog.Table {
 			inLog.Add(c)
 		}
 	}
-	if why, err := n.own.MayUndo(ctx, []Changed{inLog}); why != "" || err != nil {
+	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); why != "" || err != nil {
 		t.Errorf("%+v: %s, %v", inLog, why, err)
 	}
-	inLog.Lacks = append(inLog.Lacks, 1)
-	if why, err := n.own.MayUndo(ctx, []Changed{inLog}); !strings.Contains(why, "binlog_row_image") || err != nil {
+	inLog.MissingColumns = append(inLog.MissingColumns, 1)
+	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "binlog_row_image") || err != nil {
 		t.Errorf("%+v: %s, %v", inLog, why, err)
 	}
 	executed, err := n.own.Executed(ctx)
@@ -123,7 +123,7 @@ func (n *node) undoes(t *testing.T) {
 	for again := range 2 {
 		some := made
 		if again > 0 { // rows without a key could be those of others by now
-			if err := n.own.Undo(ctx, at.File, executed, made, true); !errors.Is(err, ErrUnsure) {
+			if err := n.own.Undo(ctx, at.File, executed, made, true); !errors.Is(err, ErrUndoStateUnknown) {
 				t.Errorf("rows that cannot be told apart are taken back again: %v", err)
 			}
 			some = slices.DeleteFunc(slices.Clone(made), func(c rowlog.Change) bool { return c.Table().Name == "keyless" })
@@ -139,11 +139,11 @@ func (n *node) undoes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, err := n.own.Before(ctx, executed, own, at)
+	before, err := n.own.GTIDsBeforeErrant(ctx, executed, own, at)
 	if err != nil || before != set {
 		t.Fatalf("before its own it had %s, %v; want %s", before, err, set)
 	}
-	if err := n.own.SetBack(ctx, executed, before); err != nil {
+	if err := n.own.ResetGTIDExecuted(ctx, executed, before); err != nil {
 		t.Fatal(err)
 	}
 	if now, err := n.own.Executed(ctx); err != nil || now != set {
@@ -162,8 +162,8 @@ func (n *node) undoes(t *testing.T) {
 			t.Fatalf("%s: %v", s, err)
 		}
 	}
-	inLog.Lacks = nil
-	if why, err := n.own.MayUndo(ctx, []Changed{inLog}); !strings.Contains(why, "XA RECOVER") || err != nil {
+	inLog.MissingColumns = nil
+	if why, err := n.own.UndoBlocker(ctx, []ChangedTable{inLog}); !strings.Contains(why, "XA RECOVER") || err != nil {
 		t.Errorf("a prepared transaction holds rows: %q, %v", why, err)
 	}
 	if _, err := holder.ExecContext(ctx, "XA ROLLBACK 'held'"); err != nil {
@@ -176,7 +176,7 @@ func (n *node) undoes(t *testing.T) {
 		silent, want string // where cascades are in no log, and where they are
 	}{{"a", "", ""}, {"keyless", "", ""}, {"g", "", ""}, {"c", "foreign key", ""}, {"p", "foreign key", ""}, {"far", "foreign key", "foreign key"}, {"m", "not an InnoDB table", "not an InnoDB table"}} {
 		for cascades, want := range map[bool]string{false: c.silent, true: c.want} {
-			why, err := n.own.MayUndo(ctx, []Changed{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
+			why, err := n.own.UndoBlocker(ctx, []ChangedTable{{TableName: model.TableName{Schema: "t", Table: c.table}, Cascades: cascades}})
 			if err != nil || (why == "") != (want == "") || !strings.Contains(why, want) {
 				t.Errorf("%s, logged %t: %q, %v", c.table, cascades, why, err)
 			}
@@ -207,7 +207,7 @@ func TestClosedLogs(t *testing.T) {
 			t.Fatal(engine, logs, err)
 		}
 		for i, path := range logs {
-			closed, err := rowlog.Closed(path)
+			closed, err := rowlog.ClosedCleanly(path)
 			if open := i >= len(logs)-2; err != nil || closed == open { // when it was killed, and now
 				t.Errorf("%s, %s of %d: closed %t, %v", engine, path, len(logs), closed, err)
 			}

@@ -50,7 +50,7 @@ func parseVersion(text, comment string) (version, error) {
 		}
 		v.number = v.number*100 + n
 	}
-	if why := series.Refusal(v.flavor, v.number); why != "" {
+	if why := series.UnsupportedReason(v.flavor, v.number); why != "" {
 		return v, fmt.Errorf("%w: %s: %s", ErrVersion, text, why)
 	}
 	v.dialect = dialectOf(v.flavor, v.number)

@@ -11,7 +11,7 @@ import (
 // TestWhoHasLeftIsNotAttached: the server lists db3 for some time after it was moved to
 // another source.
 func TestWhoHasLeftIsNotAttached(t *testing.T) {
-	fresh := Broken().Policy.Fresh
+	fresh := Broken().Policy.MaxReportAge
 	for name, c := range map[string]struct {
 		but  func(v state.View, obs *state.Observation)
 		want []string
@@ -35,20 +35,20 @@ func TestWhoHasLeftIsNotAttached(t *testing.T) {
 			Change(v, "db3", func(n *state.NodeView) { n.SourceUUID = "" })
 		}, []string{"db3"}},
 		"stopped": {func(v state.View, _ *state.Observation) {
-			Change(v, "db3", func(n *state.NodeView) { n.Halted = true })
+			Change(v, "db3", func(n *state.NodeView) { n.BothStopped = true })
 		}, []string{"db3"}},
 		"a server of no known node":  {func(_ state.View, obs *state.Observation) { obs.Attached = []string{"uuid-x"} }, []string{"a server with uuid uuid-x"}},
 		"this server's id not known": {func(_ state.View, obs *state.Observation) { obs.ServerUUID = "" }, []string{"db3"}},
 	} {
 		v, obs := Cluster(), state.Observation{ServerUUID: "uuid-db2", Attached: []string{"uuid-db3"}}
 		c.but(v, &obs)
-		if got := state.StillAttached(v, obs, fresh); !slices.Equal(got, c.want) {
+		if got := state.ConnectedReplicas(v, obs, fresh); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 	v := Change(Cluster(), "db3", func(n *state.NodeView) { n.Channels = 0 })
 	v.Primary = &state.PrimaryRecord{Node: "db3", Server: "uuid-db3"}
-	if got := state.StillAttached(v, state.Observation{ServerUUID: "uuid-db2", Attached: []string{"uuid-db3"}}, fresh); len(got) > 0 {
+	if got := state.ConnectedReplicas(v, state.Observation{ServerUUID: "uuid-db2", Attached: []string{"uuid-db3"}}, fresh); len(got) > 0 {
 		t.Errorf("the primary is attached to its former source: %q", got)
 	}
 }
@@ -68,11 +68,11 @@ func TestLeftFor(t *testing.T) {
 	} {
 		obs := ReplicaObservation()
 		c.but(&obs)
-		if got := obs.LeftFor("uuid-db2"); got != c.want {
+		if got := obs.ConnectedToOtherThan("uuid-db2"); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}
-	if obs := ReplicaObservation(); obs.LeftFor("") {
+	if obs := ReplicaObservation(); obs.ConnectedToOtherThan("") {
 		t.Error("it has left a server of which nothing is known")
 	}
 }

@@ -15,19 +15,19 @@ import (
 func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
 	const held = "session 81 (root@localhost): a statement (SELECT), for 40s"
 	for name, c := range map[string]struct {
-		found   policy.Closable
+		found   policy.OfflineBlockers
 		drill   bool
 		verdict model.Verdict // empty: not asked
 		cure    string
 	}{
-		"nothing":        {found: policy.Closable{Answer: None}, verdict: model.Pass},
+		"nothing":        {found: policy.OfflineBlockers{CheckResult: None}, verdict: model.Pass},
 		"not asked":      {verdict: model.Unknown, cure: "KILL"},
-		"known session":  {found: policy.Closable{Answer: policy.AnswerOf(held, nil), Kill: []uint64{81, 90}}, verdict: model.Fail, cure: "`KILL 81`, `KILL 90` on db2"},
-		"one of several": {found: policy.Closable{Answer: policy.AnswerOf(held, nil)}, verdict: model.Fail, cure: "do not kill sessions by guessing"},
-		"drill":          {found: policy.Closable{Answer: policy.AnswerOf(held, nil)}, drill: true},
+		"known session":  {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil), SessionIDs: []uint64{81, 90}}, verdict: model.Fail, cure: "`KILL 81`, `KILL 90` on db2"},
+		"one of several": {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, verdict: model.Fail, cure: "do not kill sessions by guessing"},
+		"drill":          {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, drill: true},
 	} {
 		in := Broken()
-		in.Facts.Closable, in.Drill = c.found, c.drill
+		in.Facts.OfflineBlockers, in.Drill = c.found, c.drill
 		d := policy.Decide(in, Now)
 		i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "closable" })
 		if i < 0 {
@@ -37,11 +37,11 @@ func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
 			continue
 		}
 		g := d.Guards[i]
-		if g.Verdict != c.verdict || !strings.Contains(g.Cure, c.cure) || c.verdict == model.Fail && (g.Reason != held || d.WouldAct) {
+		if g.Verdict != c.verdict || !strings.Contains(g.Hint, c.cure) || c.verdict == model.Fail && (g.Reason != held || d.WouldAct) {
 			t.Errorf("%s: would act %t, %+v", name, d.WouldAct, g)
 		}
 	}
-	if policy.SpecOf("closable").CheckedAt&policy.BeforeClosing == 0 {
+	if policy.SpecOf("closable").CheckedAt&policy.BeforeOffline == 0 {
 		t.Error("it is not asked again when the copy is ready")
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 func TestCutOff(t *testing.T) {
 	ago := func(d time.Duration) state.Stamp { return state.StampOf(Now.Add(-d)) }
-	gone := func(d time.Duration) state.NodeView { return state.NodeView{Gone: ago(d)} }
+	gone := func(d time.Duration) state.NodeView { return state.NodeView{GoneSince: ago(d)} }
 	alive := state.NodeView{Alive: true}
 	voters := []string{"db1", "db2", "db3"}
 	for _, test := range []struct {
@@ -22,30 +22,30 @@ func TestCutOff(t *testing.T) {
 		lease    model.LeaseState
 		want     string
 	}{
-		{"in touch", alive, alive, model.LeaseState{Quorum: true, Heard: ago(0)}, ""},
-		{"in touch with one", gone(time.Hour), alive, model.LeaseState{Quorum: true, Heard: ago(0)}, ""},
-		{"an election", alive, alive, model.LeaseState{Heard: ago(14 * time.Second)}, ""},
-		{"an election after the leader died", gone(8 * time.Second), alive, model.LeaseState{Heard: ago(14 * time.Second)}, ""},
+		{"in touch", alive, alive, model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"in touch with one", gone(time.Hour), alive, model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"an election", alive, alive, model.LeaseState{LeaderLastSeen: ago(14 * time.Second)}, ""},
+		{"an election after the leader died", gone(8 * time.Second), alive, model.LeaseState{LeaderLastSeen: ago(14 * time.Second)}, ""},
 		{"never a leader", alive, alive, model.LeaseState{}, ""},
-		{"a minority", gone(50 * time.Second), alive, model.LeaseState{Heard: ago(time.Minute)},
+		{"a minority", gone(50 * time.Second), alive, model.LeaseState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1"},
-		{"nobody agrees", alive, alive, model.LeaseState{Heard: ago(time.Minute)},
+		{"nobody agrees", alive, alive, model.LeaseState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db1, db3"},
-		{"alone", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{Heard: ago(10 * time.Second)},
+		{"alone", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{LeaderLastSeen: ago(10 * time.Second)},
 			"isolated since 2026-03-01T02:59:50.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{Quorum: true, Heard: ago(0)},
+		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)},
 			"isolated since 2026-03-01T02:59:56.000Z: no other sidecar is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"the others are restarted", gone(5 * time.Second), gone(time.Second), model.LeaseState{Quorum: true, Heard: ago(0)}, ""},
-		{"alone since its start", state.NodeView{}, state.NodeView{}, model.LeaseState{Heard: ago(time.Minute), Voters: voters},
+		{"the others are restarted", gone(5 * time.Second), gone(time.Second), model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"alone since its start", state.NodeView{}, state.NodeView{}, model.LeaseState{LeaderLastSeen: ago(time.Minute), Voters: voters},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"just started", state.NodeView{}, state.NodeView{}, model.LeaseState{Heard: ago(time.Second), Voters: voters}, ""},
+		{"just started", state.NodeView{}, state.NodeView{}, model.LeaseState{LeaderLastSeen: ago(time.Second), Voters: voters}, ""},
 	} {
 		v := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db2": alive}}
 		if test.lease.Voters == nil { // else gossip has never heard of them
 			v.Nodes["db1"], v.Nodes["db3"] = test.db1, test.db3
 		}
 		got := ""
-		if c := model.CutOffOf(v, test.lease, Now); c != nil {
+		if c := model.IsolationOf(v, test.lease, Now); c != nil {
 			got = c.String()
 		}
 		if got != test.want {
@@ -53,7 +53,7 @@ func TestCutOff(t *testing.T) {
 		}
 	}
 	empty := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": alive}}
-	if c := model.CutOffOf(empty, model.LeaseState{}, Now); c != nil {
+	if c := model.IsolationOf(empty, model.LeaseState{}, Now); c != nil {
 		t.Errorf("the only node of a new cluster: %v", c)
 	}
 }
@@ -62,9 +62,9 @@ func TestCutOff(t *testing.T) {
 // quorum", and a lease that must have expired lets nothing begin there.
 func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	in := Broken()
-	in.Lease.Quorum, in.Lease.Heard = false, state.StampOf(Now.Add(-time.Minute))
-	in.Lease.Lease = &model.Holding{ID: "other", Holder: "db4", Donor: "db3", Phase: model.PhaseCopying}
-	in.Lease.Lapsed = state.StampOf(Now.Add(-time.Second))
+	in.Lease.Quorum, in.Lease.LeaderLastSeen = false, state.StampOf(Now.Add(-time.Minute))
+	in.Lease.Lease = &model.LeaseInfo{ID: "other", Holder: "db4", Donor: "db3", Phase: model.PhaseCopying}
+	in.Lease.ExpiredAt = state.StampOf(Now.Add(-time.Second))
 	Change(in.View, "db1", func(n *state.NodeView) { n.Alive = false })
 	d := policy.Decide(in, Now)
 	for _, g := range model.Failing(d.Guards) {
@@ -78,7 +78,7 @@ func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 	if d.WouldAct || !strings.Contains(policy.IDsOf(model.Failing(d.Guards)), "lease ") {
 		t.Errorf("it would act: %v, failing %s", d.WouldAct, policy.IDsOf(model.Failing(d.Guards)))
 	}
-	in.Lease.Heard = state.StampOf(Now.Add(-5 * time.Second))
+	in.Lease.LeaderLastSeen = state.StampOf(Now.Add(-5 * time.Second))
 	for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
 		if g.ID == "lease" && g.Reason != model.ErrNoQuorum.Error() {
 			t.Errorf("during an election the guard says %+v", g)

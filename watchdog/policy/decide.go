@@ -20,23 +20,23 @@ type Input struct {
 	Wiped  *model.Wiped // nil: there are data here
 	// Recheck is how things stand by what a rebuild has found; nil before its preflight has ended.
 	Recheck *Recheck
-	Wish
-	// Holding is the id of this node's own rebuild: its lease is no obstacle
+	RebuildRequest
+	// OwnRebuildID is the id of this node's own rebuild: its lease is no obstacle
 	// to it, nor is the charge that the grant made.
-	Holding string
-	// Underway says that this rebuild is past its preflight, in which the server
+	OwnRebuildID string
+	// PastPreflight says that this rebuild is past its preflight, in which the server
 	// answered: if it has died since, the copy is still wanted.
-	Underway bool
-	// Waited says that a replica was waited for as a donor for long enough: the
+	PastPreflight bool
+	// DonorWaitExpired says that a replica was waited for as a donor for long enough: the
 	// primary need not be spared any more.
-	Waited bool
-	// Upstream says that the servers were asked about this very fault a moment ago, and that its
+	DonorWaitExpired bool
+	// UpstreamFault says that the servers were asked about this very fault a moment ago, and that its
 	// cause is upstream.
-	Upstream bool
+	UpstreamFault bool
 }
 
-// Wish is what an operator asks for; the zero Wish is an automatic rebuild.
-type Wish struct {
+// RebuildRequest is what an operator asks for; the zero RebuildRequest is an automatic rebuild.
+type RebuildRequest struct {
 	// Manual is a rebuild that an operator asked for: the guards that stand in
 	// for the operator (mode, broken-long-enough, fixable-by-rebuild, size) pass.
 	Manual   bool
@@ -53,8 +53,8 @@ type Wish struct {
 	Rejoin bool
 	// Archive says that what only this node has is archived, whatever the policy is.
 	Archive bool
-	// Rows says that nothing is to be copied: what only a copy takes is not asked.
-	Rows     bool
+	// RowsOnly says that nothing is to be copied: what only a copy takes is not asked.
+	RowsOnly bool
 	From     string // the donor
 	Method   string
 	Override []string // ids of overridable guards that may fail
@@ -77,31 +77,31 @@ func (in Input) method() string {
 func Decide(in Input, now time.Time) model.Decision {
 	// Nobody is BACKUPING for a lease that has expired. Guard lease refuses all the
 	// same: no leader is known then.
-	in.Lease.Lease = in.Lease.InForce()
+	in.Lease.Lease = in.Lease.ActiveLease()
 	if in.Rollback {
 		return decideRollback(in, now)
 	}
 	ownRole := in.LocalRole()
-	d := model.Decision{Rung: rungFor(in)}
+	d := model.Decision{Remedy: rungFor(in)}
 	d.Donors = judgeDonors(in, ownRole, now)
-	if len(d.Donors) > 0 && d.Donors[0].Fit {
+	if len(d.Donors) > 0 && d.Donors[0].Eligible {
 		d.Donor = d.Donors[0].Name
 	}
 	if in.Facts != nil {
-		d.Method, d.Bytes, d.Weighed, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
-		d.Unlogged, d.Own = in.unloggedAt(ownRole.Primary), in.Facts.own()
-		d.Already = in.already() && len(systemic(in, now)) > 0
-		if d.Repairs, d.Copies = in.repairs(); d.Copies != "" {
-			d.Warnings = append(d.Warnings, "a full rebuild is needed because row repair is not possible: "+d.Copies)
+		d.Method, d.Bytes, d.FullyEvaluated, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
+		d.Unlogged, d.HasErrant = in.unloggedAt(ownRole.Primary), in.Facts.own()
+		d.AlreadyHasRows = in.already() && len(systemic(in, now)) > 0
+		if d.RepairRows, d.CopyReason = in.repairs(); d.CopyReason != "" {
+			d.Warnings = append(d.Warnings, "a full rebuild is needed because row repair is not possible: "+d.CopyReason)
 		}
 		var why string
-		if d.Rewinds, why = in.rewinds(); why != "" {
+		if d.Flashback, why = in.rewinds(); why != "" {
 			d.Warnings = append(d.Warnings, "a full rebuild is needed: "+why)
 		}
 	}
 	g := guards{in: in, now: now, ownRole: ownRole}
-	if (d.Rung.Mild() || d.Rung == state.RungFollow) && ownRole.Role != state.RolePrimary {
-		if g.mild(); d.Rung == state.RungFollow {
+	if (d.Remedy.Lightweight() || d.Remedy == state.RemedyRepoint) && ownRole.Role != state.RolePrimary {
+		if g.mild(); d.Remedy == state.RemedyRepoint {
 			g.follows()
 		}
 		d.Guards, d.Donors, d.Donor = g.out, nil, ""
@@ -133,9 +133,9 @@ func Decide(in Input, now time.Time) model.Decision {
 	g.provisions()
 	d.Guards = overridden(g.out, in.Overrides())
 	switch { // no lease is without a donor
-	case d.Repairs:
+	case d.RepairRows:
 		d.Guards, d.Donor = spared(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
-	case d.Rewinds:
+	case d.Flashback:
 		but := []string{"service", "source-account"}
 		if in.Facts.Self.Flavor == "mysql" { // which is started anew
 			but = append(but, "server-id")
@@ -145,18 +145,18 @@ func Decide(in Input, now time.Time) model.Decision {
 		}
 		d.Guards, d.Donor = spared(d.Guards, "without a clone", but...), cmp.Or(d.Donor, ownRole.Primary)
 	}
-	d.WouldAct = d.Rung == state.RungRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
+	d.WouldAct = d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
 	return d
 }
 
-func rungFor(in Input) state.Rung {
+func rungFor(in Input) state.Remedy {
 	switch {
-	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Turn.Rung == state.RungFollow):
+	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
 		return in.wayBack()
 	case in.Manual || in.Drill || in.Wiped != nil:
-		return state.RungRebuild
+		return state.RemedyRebuild
 	}
-	return in.State.Turn.Rung
+	return in.State.Escalation.Remedy
 }
 
 // overridden lets the overridable guards of ids pass; the reason keeps what they
@@ -165,7 +165,7 @@ func overridden(gs []model.Guard, ids []string) []model.Guard {
 	for i := range gs {
 		g := &gs[i]
 		if g.Verdict != model.Pass && g.Overridable && slices.Contains(ids, g.ID) {
-			g.Verdict, g.Cure = model.Pass, ""
+			g.Verdict, g.Hint = model.Pass, ""
 			g.Reason = "overridden by the operator: " + g.Reason
 		}
 	}
@@ -174,7 +174,7 @@ func overridden(gs []model.Guard, ids []string) []model.Guard {
 
 // asksFirst says that the servers may know more of a fault that several replicas have.
 func (in Input) asksFirst() bool {
-	return in.Facts == nil && !in.Upstream && (in.State.Chief().Is(state.OfRows) || in.unlogged())
+	return in.Facts == nil && !in.UpstreamFault && (in.State.MainCondition().Is(state.RowFault) || in.unlogged())
 }
 
 // already says that the primary has come to what this replica had all the time: whoever brings
@@ -200,7 +200,7 @@ func systemic(in Input, now time.Time) []string {
 	}
 	near := func(node string, t state.Stamp) bool {
 		apart := t.Sub(mine)
-		if n := in.View.Nodes[node]; n.Fresh(in.Policy.Fresh) && !n.Time.IsZero() {
+		if n := in.View.Nodes[node]; n.Fresh(in.Policy.MaxReportAge) && !n.Time.IsZero() {
 			// Its clock is not this one's, and may have been right when it noted t.
 			if ahead := n.Time.Add(n.Age).Sub(now); ahead.Abs() > model.MaxSkew {
 				apart = min(apart.Abs(), (apart - ahead).Abs())
@@ -216,8 +216,8 @@ func systemic(in Input, now time.Time) []string {
 	}
 	primary := in.LocalRole().Primary
 	for name, n := range in.View.Nodes {
-		if n.Heard {
-			alike(name, in.View.StateOf(name, primary, in.Policy.Fresh))
+		if n.HasReport {
+			alike(name, in.View.StateOf(name, primary, in.Policy.MaxReportAge))
 		}
 	}
 	if in.Facts != nil { // what they answer themselves is newer than gossip
@@ -242,14 +242,16 @@ func systemic(in Input, now time.Time) []string {
 	return out
 }
 
-func (in Input) LocalRole() state.RoleVerdict { return OwnRoleOf(in.View, in.Wish, in.Policy) }
+func (in Input) LocalRole() state.RoleVerdict {
+	return LocalRoleOf(in.View, in.RebuildRequest, in.Policy)
+}
 
-// OwnRoleOf is this node's role and primary. An empty node that is to be
+// LocalRoleOf is this node's role and primary. An empty node that is to be
 // provisioned has no role yet, and the primary is the one that it will follow.
-func OwnRoleOf(v state.View, w Wish, p Policy) state.RoleVerdict {
-	s := state.RoleOf(v, v.Self, p.Fresh)
+func LocalRoleOf(v state.View, w RebuildRequest, p Policy) state.RoleVerdict {
+	s := state.RoleOf(v, v.Self, p.MaxReportAge)
 	if w.Rejoin {
-		return v.Joining(s, p.Fresh)
+		return v.RoleForRejoin(s, p.MaxReportAge)
 	}
 	if !w.Provision {
 		return s

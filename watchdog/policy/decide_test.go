@@ -14,8 +14,8 @@ import (
 
 func TestDecideActsOnACurableFault(t *testing.T) {
 	d := policy.Decide(Broken(), Now)
-	if !d.WouldAct || d.Rung != state.RungRebuild || d.Donor != "db3" || d.Method != "clone" {
-		t.Fatalf("would act %t, rung %q, donor %q, method %q; failing: %+v", d.WouldAct, d.Rung, d.Donor, d.Method, model.Failing(d.Guards))
+	if !d.WouldAct || d.Remedy != state.RemedyRebuild || d.Donor != "db3" || d.Method != "clone" {
+		t.Fatalf("would act %t, rung %q, donor %q, method %q; failing: %+v", d.WouldAct, d.Remedy, d.Donor, d.Method, model.Failing(d.Guards))
 	}
 }
 
@@ -59,7 +59,7 @@ func TestInvariant1PrimaryIsNeverOverridden(t *testing.T) {
 			Change(in.View, "db1", func(n *state.NodeView) { n.Writable = false })
 		},
 		"unknown": func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Alive = false }) },
-		"disk":    func(in *policy.Input) { in.Facts.Free = 0 },
+		"disk":    func(in *policy.Input) { in.Facts.FreeBytes = 0 },
 		"itself":  func(in *policy.Input) { in.From = "db2" },
 	}
 	for name, spoil := range spoils {
@@ -92,7 +92,7 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 	}
 	for name, lost := range map[string]func(*state.NodeView){
 		"drained":                 func(n *state.NodeView) { n.Offline = true },
-		"ill":                     func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Behind },
+		"ill":                     func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Lagging },
 		"down":                    func(n *state.NodeView) { n.Reachable = false },
 		"rebuilt":                 func(n *state.NodeView) { n.Progress = &state.Progress{ID: "other"} },
 		"open beside the primary": func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" },
@@ -155,14 +155,14 @@ func TestDonors(t *testing.T) {
 			in.Facts.Donors[1].State.Contents.Engines, in.Override = []string{"a.t (MyISAM)"}, []string{"engines"}
 		}, "db3", ""},
 		{"empty", func(in *policy.Input) { in.Facts.Donors[1].State.Observation.Executed = "" }, "db1", "empty"},
-		{"errant", func(in *policy.Input) { in.Facts.Donors[1].Errant.Text = "u:1" }, "db1", "has errant transactions: u:1"},
+		{"errant", func(in *policy.Input) { in.Facts.Donors[1].Errant.Problem = "u:1" }, "db1", "has errant transactions: u:1"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Donors[1].Errant.Err = "no answer" }, "db1", "cannot tell"},
-		{"stale", func(in *policy.Input) { in.Facts.Donors[1].Missing.Text = "u:9" }, "", "lacks"},
+		{"stale", func(in *policy.Input) { in.Facts.Donors[1].Missing.Problem = "u:9" }, "", "lacks"},
 		{"no clone plugin", func(in *policy.Input) {
-			in.Facts.Donors[1].State.Contents.Lacks = []string{"the clone plugin is not active"}
+			in.Facts.Donors[1].State.Contents.MissingForClone = []string{"the clone plugin is not active"}
 		}, "db1", "clone plugin"},
 		{"offline", func(in *policy.Input) { in.Facts.Donors[1].State.Observation.OfflineMode = true }, "db1", "offline"},
-		{"lacks what is purged", func(in *policy.Input) { in.Facts.Donors[1].Purged.Text = "u:1" }, "db1", "purged"},
+		{"lacks what is purged", func(in *policy.Input) { in.Facts.Donors[1].Purged.Problem = "u:1" }, "db1", "purged"},
 		{"other version", func(in *policy.Input) { in.Facts.Donors[1].State.Observation.VersionNumber = 80400 }, "db1", "runs"},
 		{"failed with it last time", func(in *policy.Input) {
 			in.Policy.Donor.Primary = config.PrimaryAllowed
@@ -192,7 +192,7 @@ func TestDonors(t *testing.T) {
 		{"no answer", func(in *policy.Input) { in.Facts.Donors[1] = policy.DonorFacts{Node: "db3", Err: "timeout"} }, "db1", "did not respond"},
 		{"primary never", func(in *policy.Input) {
 			in.Policy.Donor.Primary = config.PrimaryNever
-			in.Facts.Donors[1].Errant.Text = "u:1"
+			in.Facts.Donors[1].Errant.Problem = "u:1"
 		}, "", "has errant transactions: u:1"},
 		{"primary allowed but a replica is better", func(in *policy.Input) { in.Policy.Donor.Primary = config.PrimaryAllowed }, "db3", ""},
 		{"the same zone before less lag", func(in *policy.Input) {
@@ -227,7 +227,7 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 		spoil         func(*policy.Input)
 	}{
 		{"a replica", "", func(*policy.Input) {}},
-		{"too early", "broken-long-enough ", func(in *policy.Input) { in.State.Turn.Due = state.StampOf(Now.Add(time.Second)) }},
+		{"too early", "broken-long-enough ", func(in *policy.Input) { in.State.Escalation.Due = state.StampOf(Now.Add(time.Second)) }},
 		{"observe", "mode ", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }},
 		{"paused", "paused ", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann"}} }},
 		{"the primary is silent", "role-known not-primary ", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Minute }) }},
@@ -237,8 +237,8 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 		in.State = InState(state.LockWait)
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
-		if got := policy.IDsOf(model.Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Rung != state.RungRestart {
-			t.Errorf("%s: %s refused by %q, would act %t", c.name, d.Rung, got, d.WouldAct)
+		if got := policy.IDsOf(model.Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Remedy != state.RemedyRestart {
+			t.Errorf("%s: %s refused by %q, would act %t", c.name, d.Remedy, got, d.WouldAct)
 		}
 	}
 }
@@ -311,7 +311,7 @@ func TestNoRecordMakesAPrimaryFit(t *testing.T) {
 			if got := state.RoleOf(v, "db2", time.Minute); got.Role == state.RoleReplica {
 				t.Errorf("recorded %s: db2 is %+v", recordedNode, got)
 			}
-			Change(v, "db2", func(n *state.NodeView) { n.Channels, n.SourceUUID, n.Halted = 1, "uuid-db1", true })
+			Change(v, "db2", func(n *state.NodeView) { n.Channels, n.SourceUUID, n.BothStopped = 1, "uuid-db1", true })
 			if got := state.RoleOf(v, "db2", time.Minute); got.Role == state.RoleReplica {
 				t.Errorf("recorded %s, its source left configured: db2 is %+v", recordedNode, got)
 			}

@@ -16,7 +16,7 @@ func TestNoWordIsSaidTwice(t *testing.T) {
 		"stopped":                 {Class: state.ClassStopped},
 		"divergent (row-missing)": {Class: state.ClassDivergent, Reason: "row-missing"},
 	} {
-		if got := d.Words(); got != want {
+		if got := d.Message(); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // rebuild and no other fits.
 func judgeDonors(in Input, ownRole state.RoleVerdict, now time.Time) []model.Candidate {
 	out := judgeAll(in, ownRole, now, true)
-	if in.Manual && !slices.ContainsFunc(out, func(c model.Candidate) bool { return c.Fit }) {
+	if in.Manual && !slices.ContainsFunc(out, func(c model.Candidate) bool { return c.Eligible }) {
 		out = judgeAll(in, ownRole, now, false)
 	}
 	return out
@@ -36,7 +36,7 @@ func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) [
 		if name == in.View.Self || (in.From != "" && name != in.From) {
 			continue
 		}
-		w := weighing{in: in, now: now, primary: ownRole.Primary}
+		w := donorEvaluation{in: in, now: now, primary: ownRole.Primary}
 		if faults && in.From != name {
 			w.earlier(name)
 		}
@@ -44,8 +44,8 @@ func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) [
 	}
 	demotePrimary(in, out, ownRole.Primary)
 	sort.SliceStable(out, func(i, j int) bool {
-		if out[i].Fit != out[j].Fit {
-			return out[i].Fit
+		if out[i].Eligible != out[j].Eligible {
+			return out[i].Eligible
 		}
 		return out[i].Score > out[j].Score
 	})
@@ -57,7 +57,7 @@ func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) [
 func demotePrimary(in Input, cs []model.Candidate, primary string) {
 	replica := ""
 	for _, c := range cs {
-		if c.Name != primary && (c.Fit || c.Wait && !in.Waited) {
+		if c.Name != primary && (c.Eligible || c.TemporarilyIneligible && !in.DonorWaitExpired) {
 			replica = c.Name
 		}
 	}
@@ -67,10 +67,10 @@ func demotePrimary(in Input, cs []model.Candidate, primary string) {
 		}
 		switch {
 		case in.Policy.Donor.Primary == config.PrimaryNever:
-			cs[i].Fit, cs[i].Wait = false, false
+			cs[i].Eligible, cs[i].TemporarilyIneligible = false, false
 			cs[i].Reasons = append(cs[i].Reasons, "is the primary (donor.primary: never)")
 		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
-			cs[i].Fit = false
+			cs[i].Eligible = false
 			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
 		}
 	}
@@ -104,9 +104,9 @@ func leftAlone(history []model.Record, donor string) (until time.Time, why strin
 			continue
 		case r.Outcome == model.Healed || r.Outcome == model.Passed:
 			until, why, inRow = time.Time{}, "", 0
-		case r.DonorPasses && r.Bytes >= begunBytes: // the copy itself may be what ends its server
+		case r.DonorFaultTransient && r.Bytes >= begunBytes: // the copy itself may be what ends its server
 			alone = time.Minute
-		case r.DonorPasses:
+		case r.DonorFaultTransient:
 			alone, longest = time.Minute, 10*time.Minute
 		}
 		if r.DonorFault == "" {
@@ -125,7 +125,7 @@ func leftAlone(history []model.Record, donor string) (until time.Time, why strin
 // failed nor one that passed since.
 func failedLast(in Input, donor string) bool {
 	for _, r := range in.Lease.History {
-		if r.Node == in.View.Self && !r.Ended.IsZero() && model.Copies(r.Trigger) && r.Trigger != state.TriggerScan {
+		if r.Node == in.View.Self && !r.Ended.IsZero() && model.IsRebuildTrigger(r.Trigger) && r.Trigger != state.TriggerScan {
 			return r.Donor == donor && r.Outcome == model.Failed
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 	faulty := func(ago time.Duration) model.Record {
-		return model.Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: model.Cancelled, DonorFault: "the copy stalled", Untouched: true, Ended: state.StampOf(Now.Add(-ago))}
+		return model.Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: model.Cancelled, DonorFault: "the copy stalled", NotAttempted: true, Ended: state.StampOf(Now.Add(-ago))}
 	}
 	good := faulty(time.Hour)
 	good.DonorFault, good.Outcome, good.Node = "", model.Passed, "db4"
@@ -51,7 +51,7 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 			t.Errorf("%s: donor %q, want %q; failing %+v", c.name, d.Donor, c.want, model.Failing(d.Guards))
 		}
 		for _, donor := range d.Donors {
-			if donor.Name == "db3" && !donor.Fit && !strings.Contains(strings.Join(donor.Reasons, " "), "not used as a donor until 2026-03-01T") {
+			if donor.Name == "db3" && !donor.Eligible && !strings.Contains(strings.Join(donor.Reasons, " "), "not used as a donor until 2026-03-01T") {
 				t.Errorf("%s: reasons %q", c.name, donor.Reasons)
 			}
 		}
@@ -61,7 +61,7 @@ func TestDonorAtFaultIsLeftAlone(t *testing.T) {
 // TestNoDonorThatIsKeptOut: it would refuse each copy, and never be at fault.
 func TestNoDonorThatIsKeptOut(t *testing.T) {
 	in := Broken()
-	in.Lease.KeptOut = []string{"db3"}
+	in.Lease.Downgraded = []string{"db3"}
 	if d := policy.Decide(in, Now); !d.WouldAct || d.Donor != "db1" {
 		t.Errorf("donor %q of %+v", d.Donor, d.Donors)
 	}

@@ -18,7 +18,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 	db3 := func(in *policy.Input) *model.PeerState { return in.Facts.Donors[1].State }
 	away := func(ago time.Duration) func(*policy.Input) {
 		return func(in *policy.Input) {
-			db3(in).Observation = state.Observation{At: Now, Err: "connection refused", Trouble: state.TroubleDown}
+			db3(in).Observation = state.Observation{At: Now, Err: "connection refused", Failure: state.FailureDown}
 			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassUnreachable, Since: state.StampOf(Now.Add(-ago))}
 		}
 	}
@@ -32,7 +32,7 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		return func(in *policy.Input) {
 			for range times {
 				in.Lease.History = append(in.Lease.History, model.Record{ID: "r", Node: "db2", Donor: "db3", Trigger: state.TriggerAuto, Outcome: model.Cancelled,
-					DonorFault: "it restarts", DonorPasses: true, Untouched: true, Ended: state.StampOf(Now.Add(-ago))})
+					DonorFault: "it restarts", DonorFaultTransient: true, NotAttempted: true, Ended: state.StampOf(Now.Add(-ago))})
 			}
 		}
 	}
@@ -59,13 +59,13 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		{"down for long", away(2 * time.Minute), "db1", "connection refused"},
 		{"hangs for long", func(in *policy.Input) {
 			away(2 * time.Minute)(in)
-			db3(in).Diagnosis.Class, db3(in).Diagnosis.Reason = state.ClassUnknown, state.NoAnswer
+			db3(in).Diagnosis.Class, db3(in).Diagnosis.Reason = state.ClassUnknown, state.ProbeTimedOut
 		}, "db1", "connection refused"},
 		{"at fault before it restarted", func(in *policy.Input) {
 			fault(2*time.Minute, 1)(in)
 			fault(10*time.Minute, 1)(in)
 			older := &in.Lease.History[len(in.Lease.History)-1]
-			older.DonorFault, older.DonorPasses = "its copy differs", false
+			older.DonorFault, older.DonorFaultTransient = "its copy differs", false
 		}, "db1", "its copy differs"},
 		{"stalled", func(in *policy.Input) {
 			db3(in).Diagnosis = state.Diagnosis{Class: state.ClassTransient, Reason: state.Stalled}
@@ -92,10 +92,10 @@ func TestDonorThatIsWaitedFor(t *testing.T) {
 		if d.Donor != c.donor || d.WouldAct != (c.donor != "") {
 			t.Errorf("%s: donor %q, want %q: %+v", c.name, d.Donor, c.donor, d.Donors)
 		}
-		if failing := model.Failing(d.Guards); c.donor == "" && (!strings.Contains(failing[0].Reason, c.why) || !strings.HasPrefix(failing[0].Cure, "wait for a donor")) {
+		if failing := model.Failing(d.Guards); c.donor == "" && (!strings.Contains(failing[0].Reason, c.why) || !strings.HasPrefix(failing[0].Hint, "wait for a donor")) {
 			t.Errorf("%s: refused by %+v", c.name, failing[0])
 		}
-		in.Waited = true
+		in.DonorWaitExpired = true
 		if d := policy.Decide(in, Now); !d.WouldAct || c.donor == "" && d.Donor != "db1" {
 			t.Errorf("%s, waited for long enough: donor %q: %+v", c.name, d.Donor, d.Donors)
 		}

@@ -8,15 +8,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// GivesWay is why no drill may begin or go on: this node is the primary or does
+// DrillBlocker is why no drill may begin or go on: this node is the primary or does
 // not replicate, or another node needs the lease for a rebuild. Empty where none
 // of that is so.
-func GivesWay(v state.View, fresh time.Duration) string {
+func DrillBlocker(v state.View, fresh time.Duration) string {
 	if s := state.RoleOf(v, v.Self, fresh); s.Role == state.RolePrimary {
 		return v.Self + " is the primary: " + s.Why
 	}
 	self := v.Nodes[v.Self]
-	if s := self.Told(); !s.Replicates() {
+	if s := self.ReportedState(); !s.Replicates() {
 		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", v.Self, cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
 	return needsLease(v)
@@ -35,6 +35,6 @@ func needsLease(v state.View) string {
 
 // drill replaces the guards about the fault.
 func (g *guards) drill() {
-	why := GivesWay(g.in.View, g.in.Policy.Fresh)
+	why := DrillBlocker(g.in.View, g.in.Policy.MaxReportAge)
 	g.add("drill", why == "", orText(why), why)
 }

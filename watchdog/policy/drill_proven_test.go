@@ -40,15 +40,15 @@ func TestOnlyADrillProves(t *testing.T) {
 	}{
 		"never drilled":           {old, false, "rebuilds are untested on MySQL 8.0"},
 		"an operator's":           {by(func(in *policy.Input) { in.Manual = true }), true, "rebuilds are untested on MySQL 8.0"},
-		"drilled":                 {by(func(in *policy.Input) { in.Facts.Proven = model.Proven{"MySQL 8.0": "x"} }), true, ""},
-		"drilled on another":      {by(func(in *policy.Input) { in.Facts.Proven = model.Proven{"MySQL 8.4": "x"} }), false, "rebuilds are untested"},
+		"drilled":                 {by(func(in *policy.Input) { in.Facts.VerifiedSeries = model.VerifiedSeries{"MySQL 8.0": "x"} }), true, ""},
+		"drilled on another":      {by(func(in *policy.Input) { in.Facts.VerifiedSeries = model.VerifiedSeries{"MySQL 8.4": "x"} }), false, "rebuilds are untested"},
 		"let in by older release": {server(80406, "8.4.6"), true, "rebuilds are untested on MySQL 8.4"},
 		"what the tests run on":   {server(90704, "9.7.4"), true, ""},
 	} {
 		d := policy.Decide(c.in, Now)
 		i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "versions" })
 		if g := d.Guards[i]; d.WouldAct != c.acts || (c.says == "") == strings.Contains(g.Value, "untested") || !strings.Contains(g.Value, c.says) ||
-			(g.Verdict == model.Pass) != c.acts || !c.acts && !strings.Contains(g.Cure, "resilver rebuild") {
+			(g.Verdict == model.Pass) != c.acts || !c.acts && !strings.Contains(g.Hint, "resilver rebuild") {
 			t.Errorf("%s: acts %t, %+v", name, d.WouldAct, g)
 		}
 	}

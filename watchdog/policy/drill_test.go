@@ -47,7 +47,7 @@ func TestDrillGuards(t *testing.T) {
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"held", func(in *policy.Input) {
-			in.Lease.Lease = &model.Holding{ID: "other", Holder: "db4", Donor: "db5", Trigger: state.TriggerDrill}
+			in.Lease.Lease = &model.LeaseInfo{ID: "other", Holder: "db4", Donor: "db5", Trigger: state.TriggerDrill}
 		}, "lease"},
 		{"primary", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Writable, n.Channels = true, 0 })
@@ -57,7 +57,7 @@ func TestDrillGuards(t *testing.T) {
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, ""},
 		{"acknowledging", func(in *policy.Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, RequiredAcks: 1}
 		}, ""},
 		{"this node is broken", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Class = state.ClassCredential })
@@ -72,20 +72,22 @@ func TestDrillGuards(t *testing.T) {
 			in.Policy.Donor.Primary = config.PrimaryAllowed
 		}, "drill"},
 		{"one that is gone does not", func(in *policy.Input) {
-			in.View.Nodes["db4"] = state.NodeView{Report: state.Report{Node: "db4", Class: state.ClassDivergent}, Heard: true}
+			in.View.Nodes["db4"] = state.NodeView{Report: state.Report{Node: "db4", Class: state.ClassDivergent}, HasReport: true}
 		}, ""},
 		{"budgets", func(in *policy.Input) {
 			in.Policy.Budget, in.Policy.Cooldown = config.Budget{NodePerDay: 1, ClusterPerHour: 1}, time.Hour
 			in.Lease.Attempts = AttemptsOf(model.Record{Node: "db2", Started: state.StampOf(Now.Add(-2 * time.Minute)), Ended: state.StampOf(Now.Add(-time.Minute)), Outcome: model.Failed})
 		}, ""},
 		{"too large", func(in *policy.Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},
-		{"the donor is a moment behind", func(in *policy.Input) { in.Facts.Donors[1].Missing = policy.Answer{Asked: true, Text: "uuid-db1:100"} }, ""},
+		{"the donor is a moment behind", func(in *policy.Input) {
+			in.Facts.Donors[1].Missing = policy.CheckResult{Checked: true, Problem: "uuid-db1:100"}
+		}, ""},
 		{"the donor is errant", func(in *policy.Input) {
 			in.Facts.Donors = in.Facts.Donors[1:]
-			in.Facts.Donors[0].Errant = policy.Answer{Asked: true, Text: "uuid-db3:1"}
+			in.Facts.Donors[0].Errant = policy.CheckResult{Checked: true, Problem: "uuid-db3:1"}
 		}, "donor"},
-		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
-		{"no room", func(in *policy.Input) { in.Facts.Free = 1 }, "disk-space"},
+		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"} }, "errant"},
+		{"no room", func(in *policy.Input) { in.Facts.FreeBytes = 1 }, "disk-space"},
 		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
 		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive donor"},
 	} {

@@ -11,10 +11,10 @@ import (
 // errant are the transactions that only this node has, with what they do where
 // that is known; empty for none.
 func (f *Facts) errant() string {
-	if s := f.Strays; s.GTIDs != "" && s.Err == "" && (f.Errant.Text == s.GTIDs || f.Errant.Text == "" && s.Spared()) {
+	if s := f.ErrantTransactions; s.GTIDs != "" && s.Err == "" && (f.Errant.Problem == s.GTIDs || f.Errant.Problem == "" && s.Discardable()) {
 		return s.Describe()
 	}
-	return f.Errant.Text
+	return f.Errant.Problem
 }
 
 // onlyHere: guard errant where nothing is archived. Transactions without data
@@ -22,7 +22,7 @@ func (f *Facts) errant() string {
 func (g *guards) onlyHere() {
 	f := g.in.Facts
 	guard := g.answer("errant", f.Errant)
-	if guard.Verdict == model.Unknown || f.Strays.GTIDs == "" {
+	if guard.Verdict == model.Unknown || f.ErrantTransactions.GTIDs == "" {
 		return
 	}
 	if guard.Verdict == model.Pass {
@@ -31,15 +31,15 @@ func (g *guards) onlyHere() {
 	}
 	guard.Reason = g.node() + " has errant transactions: " + f.errant()
 	switch {
-	case f.Strays.Err != "":
-		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + f.Strays.Err
-	case f.Strays.Waits != "" && f.Strays.Harmless: // data would be refused all the same
-		guard.Reason += "; " + f.Strays.Waits
-		guard.Cure = cmp.Or(f.Strays.WayOut, guard.Cure)
+	case f.ErrantTransactions.Err != "":
+		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + f.ErrantTransactions.Err
+	case f.ErrantTransactions.BlockReason != "" && f.ErrantTransactions.Harmless: // data would be refused all the same
+		guard.Reason += "; " + f.ErrantTransactions.BlockReason
+		guard.Hint = cmp.Or(f.ErrantTransactions.Hint, guard.Hint)
 	case g.in.Rejoin:
-		guard.Cure = RejoinHint(g.node(), g.ownRole.Primary)
+		guard.Hint = RejoinHint(g.node(), g.ownRole.Primary)
 	case g.in.Rollback:
-		guard.Cure = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
+		guard.Hint = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
 	}
 }
 
@@ -51,8 +51,8 @@ func (g *guards) curable() bool {
 	if g.in.Rejoin {
 		return true
 	}
-	if s.Fault().ID != state.Errant || f == nil || f.Errant.Open() != "" {
-		return s.Turn.Rung == state.RungRebuild
+	if s.Fault().ID != state.StoppedByErrant || f == nil || f.Errant.UnknownReason() != "" {
+		return s.Escalation.Remedy == state.RemedyRebuild
 	}
 	return f.errant() != ""
 }

@@ -14,13 +14,13 @@ import (
 // FirstStart is what becomes of a node whose server has no data at all yet, or data that are not
 // known to be the cluster's.
 type FirstStart struct {
-	As  state.Role `json:"as"`                   // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
-	Why string     `json:"reason" tell:"always"` // what the role rests on, or what is waited for
+	Role   state.Role `json:"as"`                   // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
+	Reason string     `json:"reason" tell:"always"` // what the role rests on, or what is waited for
 }
 
-// DataArrived is why a server does not start that has got data while it waited for some: nobody
+// ReasonDataAppeared is why a server does not start that has got data while it waited for some: nobody
 // but their user knows when they are complete.
-const DataArrived = "files appeared in its datadir while it was waiting; restart its container once they are complete"
+const ReasonDataAppeared = "files appeared in its datadir while it was waiting; restart its container once they are complete"
 
 // ByFirstStart has asked for the copy by which a new container becomes a replica. Its trigger is
 // an operator's, as its guards are.
@@ -31,7 +31,7 @@ const ByFirstStart = "its container's first start"
 // there and say that they have none either. Unheard are those of the list that are not. The
 // first of them by name makes the data; all others wait for them.
 func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time.Duration) FirstStart {
-	leaders := slices.DeleteFunc(v.Leaders(fresh), func(name string) bool { return name == v.Self })
+	leaders := slices.DeleteFunc(v.WritablePrimaries(fresh), func(name string) bool { return name == v.Self })
 	if len(leaders) == 1 {
 		return FirstStart{state.RoleReplica, leaders[0] + " is the primary"}
 	}
@@ -39,9 +39,9 @@ func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time
 		return FirstStart{state.RoleUnknown, fmt.Sprintf(format, args...)}
 	}
 	lacks := func(name string) bool { n := v.Nodes[name]; return n.Fresh(fresh) && n.NoData }
-	starts := func(name string) bool { n := v.Nodes[name]; return n.Told().Has(state.Starting) }
+	starts := func(name string) bool { n := v.Nodes[name]; return n.ReportedState().Has(state.Starting) }
 	silent := silentOf(v, l, fresh)
-	switch has := v.Which(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
+	switch has := v.NamesWhere(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
 	case len(leaders) > 1:
 		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(leaders, ", "))
 	case v.Primary != nil && len(has)+len(silent) == 0:
@@ -70,9 +70,9 @@ func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time
 // They become the cluster's only where no other node may have such, too: whose server runs has
 // none, as it would wait like this one. Which of several are wanted only a person knows.
 func AdoptionOf(v state.View, l model.LeaseState, unheard []string, fresh time.Duration) FirstStart {
-	leaders := slices.DeleteFunc(v.Leaders(fresh), func(name string) bool { return name == v.Self })
+	leaders := slices.DeleteFunc(v.WritablePrimaries(fresh), func(name string) bool { return name == v.Self })
 	silent := silentOf(v, l, fresh)
-	rivals := v.Which(func(name string, n state.NodeView) bool {
+	rivals := v.NamesWhere(func(name string, n state.NodeView) bool {
 		return name != v.Self && n.Fresh(fresh) && !n.NoData && !n.Reachable
 	})
 	switch {
@@ -101,7 +101,7 @@ const noGroup = "the sidecars are forming the Raft cluster, which takes a few se
 // silentOf are the nodes that say nothing now, those among them that were never heard but are
 // members of the group.
 func silentOf(v state.View, l model.LeaseState, fresh time.Duration) []string {
-	silent := v.Which(func(_ string, n state.NodeView) bool { return !n.Fresh(fresh) })
+	silent := v.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(fresh) })
 	for _, member := range l.Members {
 		if _, known := v.Nodes[member]; !known {
 			silent = append(silent, member)

@@ -14,14 +14,14 @@ import (
 func newCluster() (state.View, model.LeaseState) {
 	v := state.View{Self: "db1", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, NoData: true}}
+		v.Nodes[name] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, NoData: true}}
 	}
 	return v, model.LeaseState{Quorum: true, Members: []string{"db1", "db2", "db3"}}
 }
 
 // TestFirstDataAreMadeOnce tries to have a second set of data made.
 func TestFirstDataAreMadeOnce(t *testing.T) {
-	fresh := Broken().Policy.Fresh
+	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string
 		but  func(v *state.View, l *model.LeaseState, unheard *[]string)
@@ -73,7 +73,7 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 		v, l := newCluster()
 		var unheard []string
 		c.but(&v, &l, &unheard)
-		if got := policy.FirstStartOf(v, l, unheard, fresh); got.As != c.want || !strings.Contains(got.Why, c.why) {
+		if got := policy.FirstStartOf(v, l, unheard, fresh); got.Role != c.want || !strings.Contains(got.Reason, c.why) {
 			t.Errorf("%s: %+v, want %s, %q", c.name, got, c.want, c.why)
 		}
 	}
@@ -82,7 +82,7 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 // TestOneNodeAloneBringsData: data from before there was a cluster become its own only where no
 // other node may have such. An image with data in it gives them to the volumes of all.
 func TestOneNodeAloneBringsData(t *testing.T) {
-	fresh := Broken().Policy.Fresh
+	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string
 		but  func(v *state.View, l *model.LeaseState, unheard *[]string)
@@ -126,7 +126,7 @@ func TestOneNodeAloneBringsData(t *testing.T) {
 		Change(v, "db1", func(n *state.NodeView) { n.NoData = false })
 		var unheard []string
 		c.but(&v, &l, &unheard)
-		if got := policy.AdoptionOf(v, l, unheard, fresh); got.As != c.want || !strings.Contains(got.Why, c.why) {
+		if got := policy.AdoptionOf(v, l, unheard, fresh); got.Role != c.want || !strings.Contains(got.Reason, c.why) {
 			t.Errorf("%s: %+v, want %s, %q", c.name, got, c.want, c.why)
 		}
 	}

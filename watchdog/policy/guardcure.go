@@ -8,13 +8,13 @@ import (
 	"resilver/watchdog/model"
 )
 
-// CureOf says what ends a guard's refusal, in words for a terminal: those of the
+// GuardHint says what ends a guard's refusal, in words for a terminal: those of the
 // manual, with the names of its pages in the place of links, and the override
 // where there is one.
-func CureOf(id string) string { return CureOn(id, model.AffectedNode) }
+func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
-// CureOn is CureOf with the name of the node, because the advice is also shown on other hosts.
-func CureOn(id, node string) string {
+// GuardHintForNode is GuardHint with the name of the node, because the advice is also shown on other hosts.
+func GuardHintForNode(id, node string) string {
 	row := SpecOf(id)
 	cure := unlinked(row.Hint)
 	if row.Overridable && !row.SkippedIfManual {

@@ -22,7 +22,7 @@ func TestLinksBecomeNamesOfPages(t *testing.T) {
 func TestNoRefusalWithoutAWayOut(t *testing.T) {
 	way := regexp.MustCompile("`[^`]+`|^wait|resilver never")
 	for _, id := range policy.GuardIDs() {
-		if cure := policy.CureOf(id); !way.MatchString(cure) || strings.Contains(cure, "](") {
+		if cure := policy.GuardHint(id); !way.MatchString(cure) || strings.Contains(cure, "](") {
 			t.Errorf("%s: %q", id, cure)
 		}
 	}
@@ -30,8 +30,8 @@ func TestNoRefusalWithoutAWayOut(t *testing.T) {
 		in := Broken()
 		c.Spoil(&in)
 		for _, g := range policy.Decide(in, Now).Guards {
-			if (g.Verdict == model.Pass) != (g.Cure == "") || g.Verdict != model.Pass && (!way.MatchString(g.Cure) || g.Reason == "") {
-				t.Errorf("%s: guard %s %ss for %q and names as the way out: %q", c.Name, g.ID, g.Verdict, g.Reason, g.Cure)
+			if (g.Verdict == model.Pass) != (g.Hint == "") || g.Verdict != model.Pass && (!way.MatchString(g.Hint) || g.Reason == "") {
+				t.Errorf("%s: guard %s %ss for %q and names as the way out: %q", c.Name, g.ID, g.Verdict, g.Reason, g.Hint)
 			}
 		}
 	}
@@ -45,8 +45,8 @@ func TestRefusalsNameTheNode(t *testing.T) {
 		c.Spoil(&in)
 
 		for _, g := range model.Failing(policy.Decide(in, Now).Guards) {
-			if vague.MatchString(g.Reason) || vague.MatchString(g.Cure) {
-				t.Errorf("%s: guard %s: reason %q, fix %q", c.Name, g.ID, g.Reason, g.Cure)
+			if vague.MatchString(g.Reason) || vague.MatchString(g.Hint) {
+				t.Errorf("%s: guard %s: reason %q, fix %q", c.Name, g.ID, g.Reason, g.Hint)
 			}
 		}
 	}

@@ -41,18 +41,18 @@ func (g *guards) put(id string, v model.Verdict, value, reason string) *model.Gu
 	row := SpecOf(id)
 	cure := ""
 	if v != model.Pass {
-		cure = CureOn(id, g.node())
+		cure = GuardHintForNode(id, g.node())
 	}
 	g.out = append(g.out, model.Guard{id, v, value, row.Want, reason, row.Overridable, cure})
 	return &g.out[len(g.out)-1]
 }
 
 // answer turns an Answer into a guard: its text is the obstacle.
-func (g *guards) answer(id string, a Answer) *model.Guard {
-	if why := a.Open(); why != "" {
+func (g *guards) answer(id string, a CheckResult) *model.Guard {
+	if why := a.UnknownReason(); why != "" {
 		return g.unknown(id, why)
 	}
-	return g.add(id, a.Text == "", orText(a.Text), a.Text)
+	return g.add(id, a.Problem == "", orText(a.Problem), a.Problem)
 }
 
 // settings: what configuration and operators say of rebuilds.
@@ -64,15 +64,15 @@ func (g *guards) settings() {
 
 func (g *guards) mode() {
 	mode := "heal"
-	if g.in.Policy.Observes() {
+	if g.in.Policy.ObserveOnly() {
 		mode = "observe"
 	}
 	why := "policy.mode is observe, so automatic healing is off"
-	if w := g.in.Policy.Waits; w != "" {
+	if w := g.in.Policy.ObserveReason; w != "" {
 		why = "heal mode was requested, but takes effect on " + g.node() + " only once `resilver doctor` passes: " + w
 	}
-	if guard := g.add("mode", !g.in.Policy.Observes() || g.in.Manual, mode, why); guard.Verdict == model.Fail && g.in.Policy.Waits != "" {
-		guard.Cure = "on " + g.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
+	if guard := g.add("mode", !g.in.Policy.ObserveOnly() || g.in.Manual, mode, why); guard.Verdict == model.Fail && g.in.Policy.ObserveReason != "" {
+		guard.Hint = "on " + g.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
 }
 
@@ -82,11 +82,11 @@ func (g *guards) mild() {
 	g.mode()
 	g.paused()
 	g.known()
-	d, since := g.in.State.Turn, g.in.State.Since
+	d, since := g.in.State.Escalation, g.in.State.Since
 	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may be transient")
 	wait.Want = "until " + d.Due.String()
 	if wait.Verdict != model.Pass {
-		wait.Cure = model.WaitHint(d.Due)
+		wait.Hint = model.WaitHint(d.Due)
 	}
 }
 
@@ -94,16 +94,16 @@ func (g *guards) mild() {
 func (g *guards) known() {
 	s := g.ownRole
 	if now := g.in.Recheck; now != nil && now.Self.Writable() { // which gossip may not have yet
-		g.add("not-primary", false, "writable", g.node()+" is writable and may have been promoted").Cure = "if it was not promoted, set `read_only` on " + g.node()
+		g.add("not-primary", false, "writable", g.node()+" is writable and may have been promoted").Hint = "if it was not promoted, set `read_only` on " + g.node()
 		return
 	}
 	if s.Role == state.RoleUnknown {
-		way, self := CureOn("role-known", g.node()), g.in.View.Nodes[g.in.View.Self]
-		if fresh := g.in.Policy.Fresh; self.Writable && g.in.View.PrimaryServes(fresh) && !g.in.View.Primary.Names(self) {
-			way = g.in.View.ClosingBeside(self, fresh)
+		way, self := GuardHintForNode("role-known", g.node()), g.in.View.Nodes[g.in.View.Self]
+		if fresh := g.in.Policy.MaxReportAge; self.Writable && g.in.View.PrimaryAvailable(fresh) && !g.in.View.Primary.Matches(self) {
+			way = g.in.View.SecondWriterHint(self, fresh)
 		}
-		g.unknown("role-known", s.Why).Cure = way
-		g.unknown("not-primary", s.Why).Cure = way
+		g.unknown("role-known", s.Why).Hint = way
+		g.unknown("not-primary", s.Why).Hint = way
 		return
 	}
 	g.pass("role-known", string(s.Role))
@@ -119,7 +119,7 @@ func (g *guards) paused() {
 	}
 	p := g.in.Lease.Pauses[i]
 	pause := fmt.Sprintf("paused by %s: %s", p.By, p.Reason)
-	g.add(id, false, pause, pause).Cure = p.Cure()
+	g.add(id, false, pause, pause).Hint = p.Hint()
 }
 
 func (g *guards) role() {
@@ -133,15 +133,15 @@ func (g *guards) role() {
 		return
 	}
 	if n, is := g.in.View.Nodes[attached[0]]; is && n.Alive { // these follow the primary first
-		guard.Cure = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], g.ownRole.Primary)
+		guard.Hint = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], g.ownRole.Primary)
 	}
 }
 
 // attached names who replicates from this node, by what either side says.
 func (g *guards) attached() []string {
-	out := state.Followers(g.in.View, g.in.View.Self)
+	out := state.ReplicasOf(g.in.View, g.in.View.Self)
 	if g.in.Facts != nil {
-		out = append(out, state.StillAttached(g.in.View, g.in.Facts.Self, g.in.Policy.Fresh)...)
+		out = append(out, state.ConnectedReplicas(g.in.View, g.in.Facts.Self, g.in.Policy.MaxReportAge)...)
 	}
 	if now := g.in.Recheck; now != nil && len(out) == 0 { // by their own answers
 		out = append(out, now.Self.Attached...)
@@ -153,45 +153,45 @@ func (g *guards) attached() []string {
 func (g *guards) fault() {
 	s, down := g.in.State, g.in.Facts != nil && g.in.Facts.Down != nil
 	class := cmp.Or(string(s.Cause().Class), "not diagnosed yet")
-	why := "a rebuild would not fix this: " + cmp.Or(s.Cause().Words(), class)
-	if s.Fault().ID == state.Errant {
+	why := "a rebuild would not fix this: " + cmp.Or(s.Cause().Message(), class)
+	if s.Fault().ID == state.StoppedByErrant {
 		why = noneErrant
 	}
 	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
-	way := s.MachineWay(g.node())
+	way := s.HostFaultHint(g.node())
 	if !lost && (down || s.Is(state.Dead)) && way == "" {
 		why = "resilver does not rebuild automatically while mysqld is down; run `resilver rebuild` on " + g.node()
 	}
-	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.Underway) || g.in.Manual || g.in.Wiped != nil, class, why)
+	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.PastPreflight) || g.in.Manual || g.in.Wiped != nil, class, why)
 	if lost && fixable.Verdict != model.Pass {
-		fixable.Cure = g.in.Facts.Self.Trouble.WayOut(g.node())
+		fixable.Hint = g.in.Facts.Self.Failure.Hint(g.node())
 	}
 	if way != "" && fixable.Verdict != model.Pass {
-		fixable.Cure = way
+		fixable.Hint = way
 	}
-	if f := g.in.Facts; f != nil && fixable.Verdict == model.Pass && f.Milder != (Answer{}) && !g.in.Manual && !g.in.Underway {
-		g.milder(fixable, f.Milder)
+	if f := g.in.Facts; f != nil && fixable.Verdict == model.Pass && f.AlternativeFix != (CheckResult{}) && !g.in.Manual && !g.in.PastPreflight {
+		g.milder(fixable, f.AlternativeFix)
 	}
 	lasted := time.Duration(0)
-	if !s.Since.IsZero() && s.Turn.Rung != state.RungNone {
+	if !s.Since.IsZero() && s.Escalation.Remedy != state.RemedyNone {
 		lasted = g.now.Sub(s.Since.Time)
 	}
 	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may be transient")
 	long.Want = seconds(g.in.Policy.BrokenFor)
 	if long.Verdict != model.Pass {
-		long.Cure = model.WaitHint(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
+		long.Hint = model.WaitHint(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
 	}
 	others := systemic(g.in, g.now)
 	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas also diverged, so the cause is upstream: "+strings.Join(others, ", "))
 }
 
 // milder: a copy that would be for nothing is not made.
-func (g *guards) milder(fixable *model.Guard, a Answer) {
+func (g *guards) milder(fixable *model.Guard, a CheckResult) {
 	switch {
-	case a.Open() != "":
-		fixable.Verdict, fixable.Reason, fixable.Cure = model.Unknown, a.Open(), CureOn(fixable.ID, g.node())
-	case a.Text != "":
-		fixable.Verdict, fixable.Reason, fixable.Cure = model.Fail, a.Text, CureOn(fixable.ID, g.node())
+	case a.UnknownReason() != "":
+		fixable.Verdict, fixable.Reason, fixable.Hint = model.Unknown, a.UnknownReason(), GuardHintForNode(fixable.ID, g.node())
+	case a.Problem != "":
+		fixable.Verdict, fixable.Reason, fixable.Hint = model.Fail, a.Problem, GuardHintForNode(fixable.ID, g.node())
 	}
 }
 
@@ -207,14 +207,14 @@ func (g *guards) server() {
 	switch d := f.Down; {
 	case d == nil:
 		g.pass(id, "responding")
-	case d.Dead.Open() != "":
-		g.unknown(id, d.words()+": "+d.Dead.Open()).Cure = cmp.Or(g.in.State.MachineWay(g.node()), f.Self.Trouble.WayOut(g.node()))
+	case d.Dead.UnknownReason() != "":
+		g.unknown(id, d.words()+": "+d.Dead.UnknownReason()).Hint = cmp.Or(g.in.State.HostFaultHint(g.node()), f.Self.Failure.Hint(g.node()))
 		return
-	case d.Untold && !g.in.Manual && g.in.Wiped == nil:
+	case d.StopCauseUnknown && !g.in.Manual && g.in.Wiped == nil:
 		g.add(id, false, d.words(), d.words()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+g.node())
 	default:
-		if dead := g.add(id, d.Dead.Text == "", d.words(), d.words()+": "+d.Dead.Text); dead.Verdict != model.Pass {
-			dead.Cure = cmp.Or(g.in.State.MachineWay(g.node()), state.TroubleDown.WayOut(g.node()))
+		if dead := g.add(id, d.Dead.Problem == "", d.words(), d.words()+": "+d.Dead.Problem); dead.Verdict != model.Pass {
+			dead.Hint = cmp.Or(g.in.State.HostFaultHint(g.node()), state.FailureDown.Hint(g.node()))
 		}
 		seen = ", as last seen"
 	}
@@ -242,7 +242,7 @@ func (g *guards) channels(seen string) {
 }
 
 // words say since when the server is down.
-func (d *Down) words() string {
+func (d *DownServer) words() string {
 	if d.Since.IsZero() {
 		return "mysqld is not responding"
 	}
@@ -263,23 +263,23 @@ func (g *guards) lease() {
 	l := g.in.Lease
 	if !l.Quorum {
 		why := model.ErrNoQuorum.Error()
-		if c := model.CutOffOf(g.in.View, l, g.now); c != nil {
+		if c := model.IsolationOf(g.in.View, l, g.now); c != nil {
 			why = c.String()
 		}
 		g.unknown("lease", why)
 	} else {
-		held, free := "free", l.Lease == nil || l.Lease.ID == g.in.Holding
+		held, free := "free", l.Lease == nil || l.Lease.ID == g.in.OwnRebuildID
 		if !free {
 			held = fmt.Sprintf("rebuild lease held by %s since %s", l.Lease.Holder, l.Lease.Since)
-			if state.Drill(l.Lease.Trigger) {
+			if state.IsDrill(l.Lease.Trigger) {
 				held += ", for a " + l.Lease.Trigger
 			}
 		}
-		if l.Primary.Switching() {
-			held, free = l.Primary.Switch.Condition().Words(), false
+		if l.Primary.ChangeInProgress() {
+			held, free = l.Primary.RoleChange.Condition().Message(), false
 		}
 		if guard := g.add("lease", free, held, held); guard.Verdict != model.Pass {
-			guard.Cure = "wait: this clears automatically when that operation finishes"
+			guard.Hint = "wait: this clears automatically when that operation finishes"
 		}
 	}
 }
@@ -292,8 +292,8 @@ func (g *guards) keepServing() {
 
 // serving names the other nodes that are healthy and in service.
 func (g *guards) serving() []string {
-	return g.in.View.Which(func(name string, _ state.NodeView) bool {
-		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.Fresh).May(state.Count) == state.Yes
+	return g.in.View.NamesWhere(func(name string, _ state.NodeView) bool {
+		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.MaxReportAge).May(state.CountAsServing) == state.Yes
 	})
 }
 

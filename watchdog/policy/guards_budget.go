@@ -26,20 +26,20 @@ func (g *guards) budgets() {
 	if l.Clock.After(now) {
 		now = l.Clock // by which the group's leader counts
 	}
-	if i := slices.IndexFunc(l.History, func(r model.Record) bool { return r.ID == g.in.Holding }); i >= 0 {
+	if i := slices.IndexFunc(l.History, func(r model.Record) bool { return r.ID == g.in.OwnRebuildID }); i >= 0 {
 		attempts = attempts.Without(l.History[i].Token)
 	}
-	for _, b := range attempts.Bounds(g.in.Policy.Limits(), self, now) {
+	for _, b := range attempts.RateLimits(g.in.Policy.Limits(), self, now) {
 		value := fmt.Sprint(b.Used)
 		if b.Guard == "cooldown" {
 			value = orText(b.Until.String())
 		}
-		rule := g.add(b.Guard, !b.Full, value, b.Words(self))
+		rule := g.add(b.Guard, !b.Exhausted, value, b.Message(self))
 		switch b.Guard {
 		case "budget-node":
-			rule.Want = fmt.Sprintf("fewer than %d per day", b.Most)
+			rule.Want = fmt.Sprintf("fewer than %d per day", b.Max)
 		case "budget-cluster":
-			rule.Want = fmt.Sprintf("fewer than %d per hour", b.Most)
+			rule.Want = fmt.Sprintf("fewer than %d per hour", b.Max)
 		}
 		setWaitHint(rule, b.Until, self)
 	}
@@ -48,6 +48,6 @@ func (g *guards) budgets() {
 // setWaitHint says when the refusal of an overridable guard passes by itself.
 func setWaitHint(g *model.Guard, at state.Stamp, node string) {
 	if g.Verdict != model.Pass && !at.IsZero() {
-		g.Cure = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", model.WaitHint(at), g.ID, node)
+		g.Hint = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", model.WaitHint(at), g.ID, node)
 	}
 }

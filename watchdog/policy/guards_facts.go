@@ -15,22 +15,22 @@ func (g *guards) donors(cs []model.Candidate) {
 	g.retention(cs)
 	var why, waits []string
 	for _, c := range cs {
-		if c.Fit {
+		if c.Eligible {
 			g.pass("donor", c.Name)
 			g.pass("donor-not-backuping", c.Name)
 			return
 		}
 		why = append(why, c.Name+": "+strings.Join(c.Reasons, "; "))
-		if c.Wait {
+		if c.TemporarilyIneligible {
 			waits = append(waits, c.Name+": "+strings.Join(c.Reasons, "; "))
 		}
 	}
-	if wrong := WrongDonor(g.in.View, g.in.From); wrong != "" {
+	if wrong := InvalidDonorReason(g.in.View, g.in.From); wrong != "" {
 		why = append(why, wrong)
 	}
 	donor := g.add("donor", false, "none", orText(strings.Join(why, " | ")))
 	if len(waits) > 0 {
-		donor.Cure = "wait for a donor to become eligible, or choose one with `resilver rebuild --from NODE` on " + g.node()
+		donor.Hint = "wait for a donor to become eligible, or choose one with `resilver rebuild --from NODE` on " + g.node()
 	}
 	g.add("donor-not-backuping", len(waits) == 0, orNone(waits), strings.Join(waits, " | "))
 }
@@ -41,15 +41,15 @@ func (g *guards) retention(cs []model.Candidate) {
 	if g.in.Facts == nil {
 		return
 	}
-	worst := Answer{Err: "no donor candidate responded"}
+	worst := CheckResult{Err: "no donor candidate responded"}
 	for _, f := range g.in.Facts.Donors {
-		if len(cs) > 0 && cs[0].Fit && f.Node == cs[0].Name {
+		if len(cs) > 0 && cs[0].Eligible && f.Node == cs[0].Name {
 			worst = f.Purged
 			break
 		}
-		if f.Purged.Open() == "" {
+		if f.Purged.UnknownReason() == "" {
 			worst = f.Purged
-			if worst.Text == "" && g.in.Policy.Donor.Primary != config.PrimaryNever {
+			if worst.Problem == "" && g.in.Policy.Donor.Primary != config.PrimaryNever {
 				break // one has it, and guard donor says why it cannot give it
 			}
 		}
@@ -57,9 +57,9 @@ func (g *guards) retention(cs []model.Candidate) {
 	g.answer("retention", worst)
 }
 
-// WrongDonor says why the donor that the operator chose can never be one,
+// InvalidDonorReason says why the donor that the operator chose can never be one,
 // whatever its state; empty where it can, or where none was chosen.
-func WrongDonor(v state.View, from string) string {
+func InvalidDonorReason(v state.View, from string) string {
 	_, known := v.Nodes[from]
 	switch {
 	case from == "":
@@ -84,9 +84,9 @@ func (g *guards) facts() {
 		g.local()
 	}
 	g.answer("staging-place", f.Staging)
-	g.answer("starts-read-only", f.Closed)
-	if guard := g.answer("encryption", f.Encrypted); guard.Verdict == model.Fail && f.Rejoin.Crash.Text != "" && f.Errant.Text == "" && f.Rejoin.Lacks.Text == "" {
-		guard.Cure = withNode(withoutCopy, g.node())
+	g.answer("starts-read-only", f.StartsReadOnly)
+	if guard := g.answer("encryption", f.Encrypted); guard.Verdict == model.Fail && f.Rejoin.Crash.Problem != "" && f.Errant.Problem == "" && f.Rejoin.Purged.Problem == "" {
+		guard.Hint = withNode(withoutCopy, g.node())
 	}
 	g.answer("engines", f.Engines)
 	g.answer("service", f.Service)
@@ -106,9 +106,9 @@ func (g *guards) primaryAlive() {
 	switch f := g.in.Facts; {
 	case f.PrimaryErr != "":
 		g.unknown(id, f.PrimaryErr)
-	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.HalfRepaired) && !g.in.Drill: // what it lacks may be nowhere but here
+	case f.Primary != nil && f.Primary.State(g.ownRole.Primary, g.ownRole.Primary).Has(state.RepairUnfinished) && !g.in.Drill: // what it lacks may be nowhere but here
 		c := state.Condition{ID: state.RepairAtPrimary, Node: g.ownRole.Primary, Quoted: f.Primary.Diagnosis.Detail}
-		g.put(id, model.Fail, string(state.HalfRepaired), c.Detail()).Cure = c.CureOn(g.ownRole.Primary)
+		g.put(id, model.Fail, string(state.RepairUnfinished), c.Detail()).Hint = c.HintOn(g.ownRole.Primary)
 	case f.Primary != nil:
 		o := f.Primary.Observation
 		g.add(id, o.Writable(), fmt.Sprintf("reachable %t, writable %t", o.Reachable, o.Writable()), "the primary's sidecar reports that it is not writable")
@@ -123,27 +123,27 @@ func (g *guards) errant() {
 	const id = "errant"
 	f := g.in.Facts
 	set := f.errant()
-	if g.in.State.Chief().ID == state.OtherHistory && f.Errant.Open() == "" {
+	if g.in.State.MainCondition().ID == state.DiscardedHistory && f.Errant.UnknownReason() == "" {
 		g.pass(id, orText(set)+", discarded by an operator")
 		return
 	}
-	if g.in.State.Has(state.Ahead) && !g.in.Manual && f.Errant.Text != "" && !state.WrittenBy(f.Errant.Text, f.Self.ServerUUID) {
+	if g.in.State.Has(state.AheadOfSource) && !g.in.Manual && f.Errant.Problem != "" && !state.AllWrittenBy(f.Errant.Problem, f.Self.ServerUUID) {
 		g.add(id, false, set, g.node()+" has replicated transactions that its source lacks, so the source may have lost them: "+set).
-			Cure = fmt.Sprintf("run `resilver rejoin` on %[1]s to archive them and replicate from %[2]s without them, or promote %[1]s", g.node(), g.ownRole.Primary)
+			Hint = fmt.Sprintf("run `resilver rejoin` on %[1]s to archive them and replicate from %[2]s without them, or promote %[1]s", g.node(), g.ownRole.Primary)
 		return
 	}
-	if !g.in.Policy.Archives() || f.Errant.Open() != "" || f.Errant.Text == "" {
+	if !g.in.Policy.ArchivesErrant() || f.Errant.UnknownReason() != "" || f.Errant.Problem == "" {
 		g.onlyHere()
 		return
 	}
 	const orArchive = "no errant transactions, or all can be archived"
-	if why := f.Archive.Open(); why != "" {
+	if why := f.Archive.UnknownReason(); why != "" {
 		g.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", set, why)).Want = orArchive
 		return
 	}
-	guard := g.add(id, f.Archive.Text == "", set+", to be archived", fmt.Sprintf("%s cannot be archived: %s", set, f.Archive.Text))
-	if guard.Want = orArchive; guard.Verdict != model.Pass && f.Strays.WayOut != "" {
-		guard.Cure = f.Strays.WayOut
+	guard := g.add(id, f.Archive.Problem == "", set+", to be archived", fmt.Sprintf("%s cannot be archived: %s", set, f.Archive.Problem))
+	if guard.Want = orArchive; guard.Verdict != model.Pass && f.ErrantTransactions.Hint != "" {
+		guard.Hint = f.ErrantTransactions.Hint
 	}
 }
 
@@ -153,10 +153,10 @@ func (g *guards) errant() {
 func (g *guards) local() {
 	const id = "local-objects"
 	f := g.in.Facts
-	switch l := f.Local; {
+	switch l := f.LocalObjects; {
 	case f.Down != nil:
 		g.pass(id, "unknown because mysqld is down; any local objects stay in the old datadir")
-	case !l.Asked || l.Err != "":
+	case !l.Checked || l.Err != "":
 		g.unknown(id, orText(l.Err))
 	default:
 		g.pass(id, firstOf(l.Objects))
@@ -167,7 +167,7 @@ func (g *guards) local() {
 // method, that one. On a series that is new here a drill comes first.
 func (g *guards) versions() {
 	var why []string
-	for m, reason := range g.in.Facts.MethodWhy {
+	for m, reason := range g.in.Facts.MethodReasons {
 		if g.in.Method == "" || g.in.Method == m {
 			why = append(why, m+": "+reason)
 		}
@@ -177,14 +177,14 @@ func (g *guards) versions() {
 		why = append(why, "not in rebuild.methods")
 	}
 	value := orText(g.in.method())
-	if unproven, _ := g.in.Facts.Proven.Lacks(&g.in.Facts.Self); unproven != "" {
+	if unproven, _ := g.in.Facts.VerifiedSeries.UnverifiedReason(&g.in.Facts.Self); unproven != "" {
 		value += "; " + unproven
 	}
 	if unproven := g.in.wantsProof(); unproven != "" {
 		guard := g.add("versions", false, value, unproven+": no drill has passed on "+g.node())
-		guard.Cure = "run " + model.ProvesHow + " on " + g.node()
+		guard.Hint = "run " + model.DrillHint + " on " + g.node()
 		if g.in.State.Is(state.NeedsCopy) { // a drill wants a replica that replicates
-			guard.Cure = "run `resilver rebuild --follow` on " + g.node() + "; once that succeeds, later rebuilds are automatic"
+			guard.Hint = "run `resilver rebuild --follow` on " + g.node() + "; once that succeeds, later rebuilds are automatic"
 		}
 		return
 	}

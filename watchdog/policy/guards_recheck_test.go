@@ -17,7 +17,7 @@ import (
 // rechecked has all as a rebuild found it.
 func rechecked(in policy.Input) policy.Input {
 	self := in.Facts.Self
-	in.Recheck = &policy.Recheck{Self: self, UUID: self.ServerUUID, Primary: "db1", Copy: None, Changed: None, Replaced: None, Unfit: None, Lost: None}
+	in.Recheck = &policy.Recheck{Self: self, UUID: self.ServerUUID, Primary: "db1", Copy: None, Changed: None, PrimaryChanged: None, Incompatible: None, LostTransactions: None}
 	if src := self.Source(); src != nil {
 		stands := *src
 		stands.Applier.Running = state.ThreadStopped
@@ -29,7 +29,7 @@ func rechecked(in policy.Input) policy.Input {
 // TestWhatIsAskedAgain: each change refuses by its guard, with the server open and closed, with all
 // facts and with few; and only what no time mends costs the copy.
 func TestWhatIsAskedAgain(t *testing.T) {
-	silent := policy.AnswerOf("", errors.New("i/o timeout"))
+	silent := policy.CheckResultOf("", errors.New("i/o timeout"))
 	for name, c := range map[string]struct {
 		change func(*policy.Recheck)
 		guard  string
@@ -40,29 +40,29 @@ func TestWhatIsAskedAgain(t *testing.T) {
 		"promoted":           {func(r *policy.Recheck) { r.Self.Sources = nil }, "same-server", true},
 		"another source":     {func(r *policy.Recheck) { r.Self.Sources[0].Host = "elsewhere" }, "same-server", true},
 		"it had no source":   {func(r *policy.Recheck) { r.Source = "" }, "same-server", true},
-		"other options":      {func(r *policy.Recheck) { r.Changed = policy.AnswerOf("user", nil) }, "same-server", true},
+		"other options":      {func(r *policy.Recheck) { r.Changed = policy.CheckResultOf("user", nil) }, "same-server", true},
 		"options not known":  {func(r *policy.Recheck) { r.Changed = silent }, "same-server", false},
-		"never asked":        {func(r *policy.Recheck) { r.Changed = policy.Answer{} }, "same-server", false},
-		"it does not answer": {func(r *policy.Recheck) { r.Silent = errors.New("hung") }, "server", false},
+		"never asked":        {func(r *policy.Recheck) { r.Changed = policy.CheckResult{} }, "same-server", false},
+		"it does not answer": {func(r *policy.Recheck) { r.ObserveErr = errors.New("hung") }, "server", false},
 		"it came up open":    {func(r *policy.Recheck) { r.Self.ReadOnly, r.Self.SuperReadOnly = false, false }, "not-primary", false},
 		"a replica":          {func(r *policy.Recheck) { r.Self.Attached = []string{"u9"} }, "no-replicas-attached", false},
 		"it runs again":      {func(r *policy.Recheck) { r.Self.Sources[0].Applier.Running = state.ThreadRunning }, "still-broken", false},
-		"stopped by hand":    {func(r *policy.Recheck) { r.Needless = true }, "still-broken", false},
-		"and is wanted":      {func(r *policy.Recheck) { r.Self.Sources[0].Applier.Running, r.Wanted = state.ThreadRunning, true }, "", false},
-		"another primary":    {func(r *policy.Recheck) { r.Replaced = policy.AnswerOf("db3", nil) }, "same-primary", true},
-		"a silent primary":   {func(r *policy.Recheck) { r.Replaced = silent }, "same-primary", false},
+		"stopped by hand":    {func(r *policy.Recheck) { r.Unnecessary = true }, "still-broken", false},
+		"and is wanted":      {func(r *policy.Recheck) { r.Self.Sources[0].Applier.Running, r.Forced = state.ThreadRunning, true }, "", false},
+		"another primary":    {func(r *policy.Recheck) { r.PrimaryChanged = policy.CheckResultOf("db3", nil) }, "same-primary", true},
+		"a silent primary":   {func(r *policy.Recheck) { r.PrimaryChanged = silent }, "same-primary", false},
 		"gossip has another": {func(r *policy.Recheck) { r.Primary = "db3" }, "same-primary", false},
-		"logs are purged":    {func(r *policy.Recheck) { r.Unfit = policy.AnswerOf("purged", nil) }, "copy-fits", true},
-		"sets not known":     {func(r *policy.Recheck) { r.Unfit = silent }, "copy-fits", false},
+		"logs are purged":    {func(r *policy.Recheck) { r.Incompatible = policy.CheckResultOf("purged", nil) }, "copy-fits", true},
+		"sets not known":     {func(r *policy.Recheck) { r.Incompatible = silent }, "copy-fits", false},
 	} {
-		for _, at := range []policy.Moment{policy.BeforeClosing, policy.Closed, policy.Waited | policy.BeforeClosing} {
+		for _, at := range []policy.GuardStage{policy.BeforeOffline, policy.AfterOffline, policy.AtResume | policy.BeforeOffline} {
 			for _, few := range []bool{true, false} {
 				in := rechecked(Broken())
 				if c.change(in.Recheck); few {
 					in.Facts = nil
 				}
-				failing := model.Failing(policy.Ask(at, in, Now))
-				if strings.TrimSpace(policy.IDsOf(failing)) != c.guard || (policy.Voiding(failing) != nil) != c.voids {
+				failing := model.Failing(policy.EvaluateGuards(at, in, Now))
+				if strings.TrimSpace(policy.IDsOf(failing)) != c.guard || (policy.InvalidatingGuard(failing) != nil) != c.voids {
 					t.Errorf("%s, asked %s: %+v", name, at, failing)
 				}
 			}
@@ -75,28 +75,28 @@ func TestWhatIsAskedAgain(t *testing.T) {
 func TestWhenAGuardIsAsked(t *testing.T) {
 	in := rechecked(Broken())
 	in.Policy.Mode, in.Lease.Pauses, in.Lease.Breaker.Open = config.ModeObserve, []model.Pause{{By: "root"}}, true
-	in.Lease.Attempts.Nodes = map[string]model.NodeAttempts{"db2": {Ended: Now.UnixMilli()}}
-	in.Facts.Self.Sources[0].Delay, in.Facts.Free, in.Facts.Donors = time.Hour, 0, nil
-	in.Recheck.Lost = policy.AnswerOf("x:1", nil)
-	for at, want := range map[policy.Moment][]string{
-		policy.UnderLease:                    {"mode", "paused", "breaker", "cooldown", "not-delayed", "retention", "donor", "disk-space"},
-		policy.BeforeClosing:                 {"mode", "not-delayed"},
-		policy.Waited | policy.BeforeClosing: {"mode", "paused", "breaker", "not-delayed"},
-		policy.Closed:                        {"nothing-lost"},
+	in.Lease.Attempts.Nodes = map[string]model.NodeAttempts{"db2": {LastEnded: Now.UnixMilli()}}
+	in.Facts.Self.Sources[0].Delay, in.Facts.FreeBytes, in.Facts.Donors = time.Hour, 0, nil
+	in.Recheck.LostTransactions = policy.CheckResultOf("x:1", nil)
+	for at, want := range map[policy.GuardStage][]string{
+		policy.AtPreflight:                     {"mode", "paused", "breaker", "cooldown", "not-delayed", "retention", "donor", "disk-space"},
+		policy.BeforeOffline:                   {"mode", "not-delayed"},
+		policy.AtResume | policy.BeforeOffline: {"mode", "paused", "breaker", "not-delayed"},
+		policy.AfterOffline:                    {"nothing-lost"},
 	} {
-		if got := strings.Fields(policy.IDsOf(model.Failing(policy.Ask(at, in, Now)))); !slices.Equal(got, want) {
+		if got := strings.Fields(policy.IDsOf(model.Failing(policy.EvaluateGuards(at, in, Now)))); !slices.Equal(got, want) {
 			t.Errorf("asked %s: %v refuse, want %v", at, got, want)
 		}
 	}
 	followed, full := rechecked(provisioning()), rechecked(wiping())
 	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, policy.Overridable()
-	full.Facts.Need = 1 << 50
-	if got := policy.IDsOf(model.Failing(append(policy.Ask(policy.BeforeClosing, followed, Now), policy.Ask(policy.Closed, full, Now)...))); got != "provision wipe-first " {
+	full.Facts.RequiredBytes = 1 << 50
+	if got := policy.IDsOf(model.Failing(append(policy.EvaluateGuards(policy.BeforeOffline, followed, Now), policy.EvaluateGuards(policy.AfterOffline, full, Now)...))); got != "provision wipe-first " {
 		t.Errorf("an empty server that is followed, and a wipe without room: %s", got)
 	}
 	for id, in := range map[string]policy.Input{"provision": rechecked(provisioning()), "wipe-first": rechecked(wiping())} {
-		in.Facts.Errant = policy.AnswerOf("x:1", nil)
-		if got := policy.IDsOf(model.Failing(policy.Ask(policy.Closed, in, Now))); !strings.Contains(got, id) {
+		in.Facts.Errant = policy.CheckResultOf("x:1", nil)
+		if got := policy.IDsOf(model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, Now))); !strings.Contains(got, id) {
 			t.Errorf("guard %s is not asked of the closed server: %s", id, got)
 		}
 	}

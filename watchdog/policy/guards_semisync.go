@@ -17,11 +17,11 @@ func (g *guards) semiSync() {
 	switch {
 	case !s.On:
 		value = "off on the primary"
-	case s.Lapsed:
+	case s.FellBackToAsync:
 		value = "the primary has fallen back to asynchronous replication"
 	case !g.in.Facts.Self.SemiSync.Replica:
 		value = g.node() + " is not an active semi-sync replica"
-	case left >= s.Wants:
+	case left >= s.RequiredAcks:
 		value = fmt.Sprintf("%d other semi-sync replicas", left)
 	}
 	if value != "" {
@@ -29,5 +29,5 @@ func (g *guards) semiSync() {
 		return
 	}
 	guard := g.add(id, false, fmt.Sprintf("%d other semi-sync replicas", left), "without "+g.node()+", commits on the primary would block until the semi-sync timeout")
-	guard.Want = fmt.Sprintf("at least %d", s.Wants)
+	guard.Want = fmt.Sprintf("at least %d", s.RequiredAcks)
 }

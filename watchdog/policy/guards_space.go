@@ -9,16 +9,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// OldData is a directory of data that a rebuild has set aside, and what it
+// OldDatadir is a directory of data that a rebuild has set aside, and what it
 // takes of the file system that lacks room.
-type OldData struct {
-	Path  string
-	Since time.Time
-	Bytes int64
-	More  bool // it takes more than Bytes: it was not measured to its end
-	// Sole is why it may be the only place of some data, empty where nothing
+type OldDatadir struct {
+	Path           string
+	Since          time.Time
+	Bytes          int64
+	SizeIncomplete bool // it takes more than Bytes: it was not measured to its end
+	// UniqueDataReason is why it may be the only place of some data, empty where nothing
 	// speaks for that.
-	Sole string
+	UniqueDataReason string
 }
 
 // space: the copy has room beside the live data. Where it has not, old data that
@@ -30,53 +30,53 @@ func (g *guards) space() {
 		g.unknown(id, f.SpaceErr)
 		return
 	}
-	room := f.room(g.in.Wish)
-	value := size.Text(f.Free) + " free" + f.SpaceAt
-	if room != f.Free {
+	room := f.room(g.in.RebuildRequest)
+	value := size.Text(f.FreeBytes) + " free" + f.SpaceAt
+	if room != f.FreeBytes {
 		value = size.Text(room) + " free after wiping the datadir"
 	}
-	why := "not enough free space on " + g.node() + " for a clone next to the datadir: " + size.Text(f.Need-room) + " more is needed"
-	for _, old := range few(f.Kept) {
+	why := "not enough free space on " + g.node() + " for a clone next to the datadir: " + size.Text(f.RequiredBytes-room) + " more is needed"
+	for _, old := range few(f.OldDatadirs) {
 		why += "; " + old.words(g.now)
 	}
-	guard := g.add(id, room >= f.Need, value, why)
-	guard.Want = "at least " + size.Text(f.Need)
-	if guard.Verdict == model.Fail && enough(f.Kept, f.Need-room) {
-		guard.Cure = cureOfKept(f.Kept, g.node())
+	guard := g.add(id, room >= f.RequiredBytes, value, why)
+	guard.Want = "at least " + size.Text(f.RequiredBytes)
+	if guard.Verdict == model.Fail && enough(f.OldDatadirs, f.RequiredBytes-room) {
+		guard.Hint = cureOfKept(f.OldDatadirs, g.node())
 	}
 }
 
 // enough says that these old data, once they are removed, may leave what is wanted:
 // else nobody is told to remove them.
-func enough(kept []OldData, wanted int64) bool {
+func enough(kept []OldDatadir, wanted int64) bool {
 	more := false
 	for _, old := range few(kept) {
 		wanted -= old.Bytes
-		more = more || old.More
+		more = more || old.SizeIncomplete
 	}
 	return wanted <= 0 || more
 }
 
-func (o OldData) words(now time.Time) string {
+func (o OldDatadir) words(now time.Time) string {
 	takes := size.Text(o.Bytes)
-	if o.More {
+	if o.SizeIncomplete {
 		takes = "more than " + takes
 	}
 	words := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, ageText(now.Sub(o.Since)), takes)
-	if o.Sole != "" {
-		words += " and may hold the only copy of some data: " + o.Sole
+	if o.UniqueDataReason != "" {
+		words += " and may hold the only copy of some data: " + o.UniqueDataReason
 	}
 	return words
 }
 
 // cureOfKept names what removes the old data that are in the way, now and the
 // next time.
-func cureOfKept(kept []OldData, node string) string {
+func cureOfKept(kept []OldDatadir, node string) string {
 	var paths []string
 	sole := ""
 	for _, old := range few(kept) {
 		paths = append(paths, old.Path)
-		if old.Sole != "" {
+		if old.UniqueDataReason != "" {
 			sole += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
 		}
 	}
@@ -85,7 +85,7 @@ func cureOfKept(kept []OldData, node string) string {
 }
 
 // few are the first of many: a line must stay one.
-func few(kept []OldData) []OldData { return kept[:min(len(kept), 3)] }
+func few(kept []OldDatadir) []OldDatadir { return kept[:min(len(kept), 3)] }
 
 // ageText is an age in the largest unit that says something.
 func ageText(d time.Duration) string {

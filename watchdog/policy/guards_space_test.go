@@ -14,10 +14,10 @@ import (
 // it are named with size and age, and what removes them; all in units.
 func TestOldDataInTheWayAreNamed(t *testing.T) {
 	in := Broken()
-	in.Facts.Free, in.Facts.Need = 100<<30, 135<<30
-	in.Facts.Kept = []policy.OldData{
+	in.Facts.FreeBytes, in.Facts.RequiredBytes = 100<<30, 135<<30
+	in.Facts.OldDatadirs = []policy.OldDatadir{
 		{Path: "/var/lib/mysql.resilver/old/r2", Since: Now.Add(-3 * 24 * time.Hour), Bytes: 101 << 30},
-		{Path: "/var/lib/mysql.resilver/old/r1", Since: Now.Add(-5 * time.Hour), Bytes: 2 << 30, More: true, Sole: "objects made there alone: table a.b"},
+		{Path: "/var/lib/mysql.resilver/old/r1", Since: Now.Add(-5 * time.Hour), Bytes: 2 << 30, SizeIncomplete: true, UniqueDataReason: "objects made there alone: table a.b"},
 	}
 	space := func() model.Guard {
 		for _, g := range policy.Decide(in, Now).Guards {
@@ -32,7 +32,7 @@ func TestOldDataInTheWayAreNamed(t *testing.T) {
 	for text, wants := range map[string][]string{
 		g.Value: {"100.0 GiB free"}, g.Want: {"at least 135.0 GiB"},
 		g.Reason: {"35.0 GiB more is needed", "/old/r2, kept for 3 days, uses 101.0 GiB", "/old/r1, kept for 5 hours, uses more than 2.0 GiB and may hold the only copy of some data: objects made there alone: table a.b"},
-		g.Cure: {"`rm -rf /var/lib/mysql.resilver/old/r2 /var/lib/mysql.resilver/old/r1`", "/old/r1 may hold the only copy of some data",
+		g.Hint: {"`rm -rf /var/lib/mysql.resilver/old/r2 /var/lib/mysql.resilver/old/r1`", "/old/r1 may hold the only copy of some data",
 			"quarantine.keep_last: false"},
 	} {
 		for _, want := range wants {
@@ -41,22 +41,22 @@ func TestOldDataInTheWayAreNamed(t *testing.T) {
 			}
 		}
 	}
-	in.Facts.Kept[0].Path, in.Facts.Kept[0].Sole = "/srv/my sql.resilver/old/r2", "transactions"
+	in.Facts.OldDatadirs[0].Path, in.Facts.OldDatadirs[0].UniqueDataReason = "/srv/my sql.resilver/old/r2", "transactions"
 	for _, want := range []string{"`rm -rf '/srv/my sql.resilver/old/r2' /var/", "/old/r2' may hold the only copy", "/old/r1 may hold the only copy"} {
-		if g := space(); !strings.Contains(g.Cure, want) {
-			t.Errorf("%q lacks %q", g.Cure, want)
+		if g := space(); !strings.Contains(g.Hint, want) {
+			t.Errorf("%q lacks %q", g.Hint, want)
 		}
 	}
-	in.Facts.Need, in.Facts.Kept[1].More = 400<<30, false
-	if g := space(); g.Cure != policy.CureOn("disk-space", "db2") || !strings.Contains(g.Reason, "/old/r2") {
+	in.Facts.RequiredBytes, in.Facts.OldDatadirs[1].SizeIncomplete = 400<<30, false
+	if g := space(); g.Hint != policy.GuardHintForNode("disk-space", "db2") || !strings.Contains(g.Reason, "/old/r2") {
 		t.Errorf("old data that are not enough: %+v", g)
 	}
-	in.Facts.Kept = nil
-	if g := space(); g.Verdict != model.Fail || g.Cure != policy.CureOn("disk-space", "db2") || strings.Contains(g.Reason, ";") {
+	in.Facts.OldDatadirs = nil
+	if g := space(); g.Verdict != model.Fail || g.Hint != policy.GuardHintForNode("disk-space", "db2") || strings.Contains(g.Reason, ";") {
 		t.Errorf("without old data: %+v", g)
 	}
-	in.Facts.Free = in.Facts.Need
-	if g := space(); g.Verdict != model.Pass || g.Reason != "" || g.Cure != "" {
+	in.Facts.FreeBytes = in.Facts.RequiredBytes
+	if g := space(); g.Verdict != model.Pass || g.Reason != "" || g.Hint != "" {
 		t.Errorf("with room: %+v", g)
 	}
 }

@@ -37,7 +37,7 @@ func TestGuardTableIsComplete(t *testing.T) {
 			t.Errorf("guard %s is in a plan, and its row does not say so", id)
 		}
 	}
-	for _, g := range policy.Ask(policy.BeforeClosing|policy.Closed, rechecked(Broken()), Now) {
+	for _, g := range policy.EvaluateGuards(policy.BeforeOffline|policy.AfterOffline, rechecked(Broken()), Now) {
 		weighed[g.ID] = true
 	}
 	for _, r := range policy.GuardTable {

@@ -14,23 +14,23 @@ import (
 // A replica that has what the primary lost is neither rebuilt nor a donor, until
 // an operator has decided.
 func TestLostHistoryWaitsForAnOperator(t *testing.T) {
-	loss := model.Loss{Primary: "db1", What: "db1's binary logs were reset", Since: state.StampOf(Now.Add(-time.Hour))}
-	in, said := Broken(), Once(ReplicaObservation(), *loss.Doubt("db1"))
+	loss := model.HistoryLoss{Primary: "db1", Description: "db1's binary logs were reset", Since: state.StampOf(Now.Add(-time.Hour))}
+	in, said := Broken(), Once(ReplicaObservation(), *loss.DataCondition("db1"))
 	in.State = said.State
-	if d := policy.Decide(in, Now); d.WouldAct || d.Rung != state.RungWait || !strings.Contains(said.Cure, "`resilver accept db1`") {
-		t.Errorf("undecided: rung %s, would act %t, %q", d.Rung, d.WouldAct, said.Detail)
+	if d := policy.Decide(in, Now); d.WouldAct || d.Remedy != state.RemedyWait || !strings.Contains(said.Hint, "`resilver accept db1`") {
+		t.Errorf("undecided: rung %s, would act %t, %q", d.Remedy, d.WouldAct, said.Detail)
 	}
-	if d := loss.Doubt(""); !strings.Contains(d.Cure(), "`resilver accept db1`") {
-		t.Errorf("while no primary is known: %q", d.Cure())
+	if d := loss.DataCondition(""); !strings.Contains(d.Hint(), "`resilver accept db1`") {
+		t.Errorf("while no primary is known: %q", d.Hint())
 	}
-	accepted := model.Accepted{Node: "db1", By: "ann", At: state.StampOf(Now)}
-	loss.Settled = accepted.String()
-	said = Once(ReplicaObservation(), *loss.Doubt("db1"))
+	accepted := model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(Now)}
+	loss.Resolution = accepted.String()
+	said = Once(ReplicaObservation(), *loss.DataCondition("db1"))
 	in.State = said.State
-	in.Facts.Errant.Text = "uuid-db1:500-510"
+	in.Facts.Errant.Problem = "uuid-db1:500-510"
 	in.Facts.Donors[1].State.Diagnosis = said.Diagnosis // db3 is in the same state
 	Change(in.View, "db3", func(n *state.NodeView) {
-		n.Class, n.Reason, n.Since = state.ClassDivergent, state.OtherHistory, loss.Since
+		n.Class, n.Reason, n.Since = state.ClassDivergent, state.DiscardedHistory, loss.Since
 	})
 	if d := policy.Decide(in, Now); !d.WouldAct || d.Donor != "db1" {
 		t.Errorf("accepted: would act %t from %q; failing %+v", d.WouldAct, d.Donor, model.Failing(d.Guards))

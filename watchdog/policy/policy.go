@@ -11,21 +11,21 @@ import (
 // config/config.go have them, and what else a decision needs of this node. All times are wall time.
 type Policy struct {
 	config.Policy
-	Donor   config.Donor
-	Waits   string        // why a node that was told to heal only observes, until that is mended
-	Exclude bool          // this node is never rebuilt (node.rebuild: false)
-	Repairs bool          // single rows may be repaired in place of a copy
-	Fresh   time.Duration // how old a report may be and still count
+	Donor         config.Donor
+	ObserveReason string        // why a node that was told to heal only observes, until that is mended
+	Exclude       bool          // this node is never rebuilt (node.rebuild: false)
+	RepairRows    bool          // single rows may be repaired in place of a copy
+	MaxReportAge  time.Duration // how old a report may be and still count
 }
 
-// Observes says that it is only said what would be done.
-func (p Policy) Observes() bool { return p.Mode == config.ModeObserve || p.Waits != "" }
+// ObserveOnly says that it is only said what would be done.
+func (p Policy) ObserveOnly() bool { return p.Mode == config.ModeObserve || p.ObserveReason != "" }
 
-// Archives says that transactions which only this node has are archived, not refused.
-func (p Policy) Archives() bool { return p.Errant == config.ErrantArchive }
+// ArchivesErrant says that transactions which only this node has are archived, not refused.
+func (p Policy) ArchivesErrant() bool { return p.Errant == config.ErrantArchive }
 
-// Archiving is the policy of one who has asked for that, if he has, whatever the key says.
-func (p Policy) Archiving(asked bool) Policy {
+// WithArchive is the policy of one who has asked for that, if he has, whatever the key says.
+func (p Policy) WithArchive(asked bool) Policy {
 	if asked {
 		p.Errant = config.ErrantArchive
 	}

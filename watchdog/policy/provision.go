@@ -8,11 +8,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Provision are the facts for a rebuild that makes a replica of an empty node.
-type Provision struct {
+// ProvisionFacts are the facts for a rebuild that makes a replica of an empty node.
+type ProvisionFacts struct {
 	// UserObjects is all on this server that neither its initialisation nor
 	// `resilver grants` made.
-	UserObjects Answer
+	UserObjects CheckResult
 }
 
 // provisions guards the one kind of rebuild whose server is no replica. It
@@ -42,7 +42,7 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback || g.in.WipeFirst:
 		return "--provision requires a manual rebuild and cannot be combined with --wipe-first", true
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` on " + g.node() + " without --provision", true
+		return g.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + g.node() + " without --provision", true
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld is not responding, so resilver cannot check that it is empty", true
 	case len(f.Self.Sources) > 0:
@@ -53,8 +53,8 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 		return g.ownRole.Why, false
 	}
 	return obstacle(
-		topic{"the server is not empty", f.Provision.UserObjects},
-		topic{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + g.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", f.Errant})
+		namedCheck{"the server is not empty", f.Provision.UserObjects},
+		namedCheck{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + g.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", f.Errant})
 }
 
 // primaryBeside is the one node that an empty one may follow, or why there is
@@ -64,7 +64,7 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 // however old.
 func primaryBeside(v state.View, p Policy) (primary, why string) {
 	self, ok := v.Nodes[v.Self]
-	if !ok || !self.Fresh(p.Fresh) {
+	if !ok || !self.Fresh(p.MaxReportAge) {
 		return "", "no recent status report from " + v.Self
 	}
 	if self.Channels > 0 {
@@ -76,9 +76,9 @@ func primaryBeside(v state.View, p Policy) (primary, why string) {
 		switch {
 		case name == v.Self:
 			continue
-		case n.Heard && n.ServerUUID != "" && n.ServerUUID == self.ServerUUID:
+		case n.HasReport && n.ServerUUID != "" && n.ServerUUID == self.ServerUUID:
 			return "", fmt.Sprintf("%s has the same server_uuid, %s; give each server a unique one (on MariaDB a unique server_id, also in the option file)", name, n.ServerUUID)
-		case n.Heard && n.Channels > 0 && (n.SourceUUID != "" && n.SourceUUID == self.ServerUUID || n.SourceAddress != "" && n.SourceAddress == self.SQLAddress):
+		case n.HasReport && n.Channels > 0 && (n.SourceUUID != "" && n.SourceUUID == self.ServerUUID || n.SourceAddress != "" && n.SourceAddress == self.SQLAddress):
 			return "", name + " is configured to replicate from " + v.Self
 		}
 		rest.Nodes[name] = n
@@ -90,7 +90,7 @@ func primaryBeside(v state.View, p Policy) (primary, why string) {
 func onlyPrimary(rest state.View, p Policy) (primary, why string) {
 	var found, doubts []string
 	for _, name := range rest.Names() {
-		if s := state.RoleOf(rest, name, p.Fresh); s.Role == state.RolePrimary {
+		if s := state.RoleOf(rest, name, p.MaxReportAge); s.Role == state.RolePrimary {
 			found = append(found, name)
 		} else {
 			doubts = append(doubts, name+": "+s.Why)
@@ -112,8 +112,8 @@ func onlyPrimary(rest state.View, p Policy) (primary, why string) {
 // established says that the primary is certain: a live node follows it, or all
 // nodes are alive and none follows another (a new cluster).
 func established(rest state.View, primary state.NodeView, p Policy) bool {
-	present := func(name string) bool { n := rest.Nodes[name]; return n.Fresh(p.Fresh) }
-	if slices.ContainsFunc(state.Followers(rest, primary.Node), present) {
+	present := func(name string) bool { n := rest.Nodes[name]; return n.Fresh(p.MaxReportAge) }
+	if slices.ContainsFunc(state.ReplicasOf(rest, primary.Node), present) {
 		return true
 	}
 	return !slices.ContainsFunc(rest.Names(), func(name string) bool {

@@ -19,11 +19,11 @@ func provisioning() policy.Input {
 	in := Broken()
 	in.State = InState("")
 	in.Manual, in.Provision = true, true
-	in.Facts.Provision = policy.Provision{UserObjects: None}
+	in.Facts.Provision = policy.ProvisionFacts{UserObjects: None}
 	self := &in.Facts.Self
 	self.Executed, self.Sources, self.ServerUUID = "", nil, "uuid-db2"
 	self.ReadOnly, self.SuperReadOnly = false, false
-	in.Facts.Errant, in.Facts.Local = None, policy.Local{}
+	in.Facts.Errant, in.Facts.LocalObjects = None, policy.LocalObjects{}
 	Change(in.View, "db2", func(n *state.NodeView) {
 		n.Channels, n.SourceAddress, n.SourceUUID, n.Writable = 0, "", "", true
 		n.Health, n.Class, n.Reason = state.HealthHealthy, state.ClassHealthy, ""
@@ -34,7 +34,7 @@ func provisioning() policy.Input {
 // Each case spoils one thing; exactly the named guards must fail, with every
 // override that there is given, and without; words are of the guard's reason.
 func TestProvisionGuard(t *testing.T) {
-	text := func(s string) policy.Answer { return policy.Answer{Asked: true, Text: s} }
+	text := func(s string) policy.CheckResult { return policy.CheckResult{Checked: true, Problem: s} }
 	old := func(n *state.NodeView) { n.Age = time.Hour }
 	alone := func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" }
 	writable := func(n *state.NodeView) { alone(n); n.Writable = true }
@@ -52,7 +52,7 @@ func TestProvisionGuard(t *testing.T) {
 		{"wiping first", func(in *policy.Input) { in.WipeFirst = true }, "provision wipe-first", "requires a manual rebuild"},
 		{"wiped", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "provision", "without --provision"},
 		{"dead", Dead, "provision", "is not responding"},
-		{"down, and unknown", func(in *policy.Input) { Dead(in); in.Facts.Down.Dead = policy.Answer{} }, "provision server", "is not responding"},
+		{"down, and unknown", func(in *policy.Input) { Dead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "provision server", "is not responding"},
 
 		{"a replica", func(in *policy.Input) { in.Facts.Self.Sources = ReplicaObservation().Sources }, "provision", "db2 replicates from 10.0.0.1:3306"},
 		{"a replica of many", func(in *policy.Input) {
@@ -75,10 +75,10 @@ func TestProvisionGuard(t *testing.T) {
 		{"same server_uuid as another", func(in *policy.Input) { Change(in.View, "db3", func(n *state.NodeView) { n.ServerUUID = "uuid-db2" }) }, "provision", "db3 has the same server_uuid, uuid-db2"},
 
 		{"not empty", func(in *policy.Input) { in.Facts.Provision.UserObjects = text("table shop.orders (InnoDB)") }, "provision", "shop.orders"},
-		{"perhaps not empty", func(in *policy.Input) { in.Facts.Provision.UserObjects = policy.Answer{Err: "no answer"} }, "provision", "no answer"},
-		{"never asked", func(in *policy.Input) { in.Facts.Provision = policy.Provision{} }, "provision", "not checked"},
+		{"perhaps not empty", func(in *policy.Input) { in.Facts.Provision.UserObjects = policy.CheckResult{Err: "no answer"} }, "provision", "no answer"},
+		{"never asked", func(in *policy.Input) { in.Facts.Provision = policy.ProvisionFacts{} }, "provision", "not checked"},
 		{"errant", func(in *policy.Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
-		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Err: "no answer"} }, "provision", "no answer"},
+		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "provision", "no answer"},
 		{"errant, that could be archived", func(in *policy.Input) {
 			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, text("uuid-db2:1")
 		}, "provision", "uuid-db2:1"},
@@ -123,8 +123,8 @@ func TestProvisionGuard(t *testing.T) {
 		{"the primary is not writable by its own word", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive", ""},
 		{"no donor", func(in *policy.Input) { in.Facts.Donors = nil }, "donor retention", ""},
 		{"no account", func(in *policy.Input) { in.Facts.Account = text("set mysql.replication") }, "source-account", ""},
-		{"no room", func(in *policy.Input) { in.Facts.Free = 0 }, "disk-space", ""},
-		{"comes up open", func(in *policy.Input) { in.Facts.Closed = text("run with --no-defaults") }, "starts-read-only", ""},
+		{"no room", func(in *policy.Input) { in.Facts.FreeBytes = 0 }, "disk-space", ""},
+		{"comes up open", func(in *policy.Input) { in.Facts.StartsReadOnly = text("run with --no-defaults") }, "starts-read-only", ""},
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused", ""},
 	} {
 		in := provisioning()
@@ -159,7 +159,7 @@ func TestProvisionGuard(t *testing.T) {
 func TestEmptyIsLeftAlone(t *testing.T) {
 	for _, manual := range []bool{false, true} {
 		in := provisioning()
-		in.Manual, in.Provision, in.Facts.Local = manual, false, policy.Local{Asked: true}
+		in.Manual, in.Provision, in.Facts.LocalObjects = manual, false, policy.LocalObjects{Checked: true}
 		in.Override = policy.GuardIDs()
 		if d := policy.Decide(in, Now); d.WouldAct {
 			t.Errorf("by an operator %t: it would act: %+v", manual, d.Guards)

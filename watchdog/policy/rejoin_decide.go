@@ -8,50 +8,52 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Rejoining are the facts of a node that is to follow the primary.
-type Rejoining struct {
-	Lacks Answer // what it lacks, and the primary has purged
-	Crash Answer // why its tables may not be what it has executed
-	Undo  Answer // why its own transactions cannot be taken back; asked where it has some
+// RejoinFacts are the facts of a node that is to follow the primary.
+type RejoinFacts struct {
+	Purged CheckResult // what it lacks, and the primary has purged
+	Crash  CheckResult // why its tables may not be what it has executed
+	Undo   CheckResult // why its own transactions cannot be taken back; asked where it has some
 }
 
 // AvoidsCopy says that a copy is made only where nothing less does.
-func (w Wish) AvoidsCopy() bool { return w.Rejoin && (!w.Manual || w.Archive) }
+func (w RebuildRequest) AvoidsCopy() bool { return w.Rejoin && (!w.Manual || w.Archive) }
 
 // own says that this node has transactions that the primary lacks, with data or without.
-func (f *Facts) own() bool { return f.Errant.Text != "" || f.Strays.GTIDs != "" }
+func (f *Facts) own() bool { return f.Errant.Problem != "" || f.ErrantTransactions.GTIDs != "" }
 
 // wayBack is how this node comes to follow the primary: it simply does, or it is rebuilt.
-func (in Input) wayBack() state.Rung {
-	if f := in.Facts; f != nil && f.Errant.Open() == "" && (f.own() || f.Rejoin.Lacks.Text != "" || f.Rejoin.Crash.Text != "") {
-		return state.RungRebuild
+func (in Input) wayBack() state.Remedy {
+	if f := in.Facts; f != nil && f.Errant.UnknownReason() == "" && (f.own() || f.Rejoin.Purged.Problem != "" || f.Rejoin.Crash.Problem != "") {
+		return state.RemedyRebuild
 	}
-	return state.RungFollow
+	return state.RemedyRepoint
 }
 
 // rewinds says whether the rebuild copies nothing, but takes back what only this node has, and
 // if not, why.
 func (in Input) rewinds() (yes bool, whyNot string) {
 	f := in.Facts
-	if f == nil || !in.AvoidsCopy() || f.Errant.Open() != "" {
+	if f == nil || !in.AvoidsCopy() || f.Errant.UnknownReason() != "" {
 		return false, ""
 	}
 	j := f.Rejoin
-	switch last := slices.IndexFunc(in.Lease.History, func(r model.Record) bool { return r.Node == in.View.Self && r.ID != in.Holding && r.Rebuilds() }); {
-	case j.Lacks.Text != "":
-		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.LocalRole().Primary, in.View.Self, j.Lacks.Text)
-	case j.Crash.Text != "":
-		return false, j.Crash.Text
+	switch last := slices.IndexFunc(in.Lease.History, func(r model.Record) bool {
+		return r.Node == in.View.Self && r.ID != in.OwnRebuildID && r.ReplacesData()
+	}); {
+	case j.Purged.Problem != "":
+		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.LocalRole().Primary, in.View.Self, j.Purged.Problem)
+	case j.Crash.Problem != "":
+		return false, j.Crash.Problem
 	case !f.own():
 		return false, ""
-	case j.Crash.Open() != "":
-		return false, j.Crash.Open()
-	case j.Undo.Open() != "":
-		return false, j.Undo.Open()
-	case j.Undo.Text != "":
-		return false, "the errant transactions cannot be rolled back: " + j.Undo.Text
-	case last >= 0 && in.Lease.History[last].Method == model.MethodRewind && in.Lease.History[last].Outcome != model.Healed && !in.Lease.History[last].Untouched:
-		return false, "an earlier rollback of the errant transactions failed: " + state.Short(in.Lease.History[last].Error)
+	case j.Crash.UnknownReason() != "":
+		return false, j.Crash.UnknownReason()
+	case j.Undo.UnknownReason() != "":
+		return false, j.Undo.UnknownReason()
+	case j.Undo.Problem != "":
+		return false, "the errant transactions cannot be rolled back: " + j.Undo.Problem
+	case last >= 0 && in.Lease.History[last].Method == model.MethodRewind && in.Lease.History[last].Outcome != model.Healed && !in.Lease.History[last].NotAttempted:
+		return false, "an earlier rollback of the errant transactions failed: " + state.OneLine(in.Lease.History[last].Error)
 	}
 	return true, ""
 }
@@ -66,14 +68,14 @@ func (g *guards) follows() {
 		return
 	}
 	g.primaryAlive()
-	for _, a := range []Answer{f.Errant, f.Rejoin.Lacks, f.Rejoin.Crash} {
-		if open := a.Open(); open != "" {
+	for _, a := range []CheckResult{f.Errant, f.Rejoin.Purged, f.Rejoin.Crash} {
+		if open := a.UnknownReason(); open != "" {
 			switch guard := g.unknown("errant", open); a {
-			case f.Rejoin.Lacks:
-				guard.Cure = "run `resilver rebuild` on " + g.node() + " for a full rebuild"
+			case f.Rejoin.Purged:
+				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild"
 			case f.Errant:
 			default:
-				guard.Cure = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(withoutCopy, g.node())
+				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(withoutCopy, g.node())
 			}
 			break
 		}

@@ -23,87 +23,91 @@ func homecoming() (state.View, model.LeaseState, state.Observation) {
 // TestTheMildestWayBack: a copy is made only where nothing less helps, and what only the node
 // has is touched only where somebody wants it archived.
 func TestTheMildestWayBack(t *testing.T) {
-	some := policy.Answer{Asked: true, Text: "uuid-db1:101-103"}
+	some := policy.CheckResult{Checked: true, Problem: "uuid-db1:101-103"}
 	for name, c := range map[string]struct {
 		but     func(*policy.Input)
-		rung    state.Rung
+		rung    state.Remedy
 		rewinds bool
 		refused string // the guards
 	}{
-		"nothing of its own":       {func(*policy.Input) {}, state.RungFollow, false, ""},
-		"too early":                {func(in *policy.Input) { in.State.Turn.Due = state.StampOf(Now.Add(time.Minute)) }, state.RungFollow, false, "broken-long-enough"},
-		"paused":                   {func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "eve"}} }, state.RungFollow, false, "paused"},
-		"observe":                  {func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, state.RungFollow, false, "mode"},
-		"it accepts writes":        {func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = true }) }, state.RungFollow, false, "role-known not-primary"},
-		"no account":               {func(in *policy.Input) { in.Facts.Account = policy.Answer{Asked: true, Text: "none"} }, state.RungFollow, false, "source-account"},
-		"not known":                {func(in *policy.Input) { in.Facts.Errant = policy.Answer{Err: "no answer"} }, state.RungFollow, false, "errant"},
-		"logs are gone":            {func(in *policy.Input) { in.Facts.Rejoin.Lacks = some }, state.RungRebuild, false, ""},
-		"it may have lost commits": {func(in *policy.Input) { in.Facts.Rejoin.Crash = policy.Answer{Asked: true, Text: "sync_binlog=0"} }, state.RungRebuild, false, ""},
-		"a crash is not known":     {func(in *policy.Input) { in.Facts.Rejoin.Crash = policy.Answer{Err: "encrypted"} }, state.RungFollow, false, "errant"},
+		"nothing of its own": {func(*policy.Input) {}, state.RemedyRepoint, false, ""},
+		"too early":          {func(in *policy.Input) { in.State.Escalation.Due = state.StampOf(Now.Add(time.Minute)) }, state.RemedyRepoint, false, "broken-long-enough"},
+		"paused":             {func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "eve"}} }, state.RemedyRepoint, false, "paused"},
+		"observe":            {func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, state.RemedyRepoint, false, "mode"},
+		"it accepts writes":  {func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Writable = true }) }, state.RemedyRepoint, false, "role-known not-primary"},
+		"no account":         {func(in *policy.Input) { in.Facts.Account = policy.CheckResult{Checked: true, Problem: "none"} }, state.RemedyRepoint, false, "source-account"},
+		"not known":          {func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, state.RemedyRepoint, false, "errant"},
+		"logs are gone":      {func(in *policy.Input) { in.Facts.Rejoin.Purged = some }, state.RemedyRebuild, false, ""},
+		"it may have lost commits": {func(in *policy.Input) {
+			in.Facts.Rejoin.Crash = policy.CheckResult{Checked: true, Problem: "sync_binlog=0"}
+		}, state.RemedyRebuild, false, ""},
+		"a crash is not known": {func(in *policy.Input) { in.Facts.Rejoin.Crash = policy.CheckResult{Err: "encrypted"} }, state.RemedyRepoint, false, "errant"},
 		"nor with transactions of its own": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Crash = some, config.ErrantArchive, policy.Answer{Err: "encrypted"}
-		}, state.RungRebuild, false, ""},
-		"transactions of its own": {func(in *policy.Input) { in.Facts.Errant = some }, state.RungRebuild, true, "errant"},
-		"they are archived":       {func(in *policy.Input) { in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive }, state.RungRebuild, true, ""},
+			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Crash = some, config.ErrantArchive, policy.CheckResult{Err: "encrypted"}
+		}, state.RemedyRebuild, false, ""},
+		"transactions of its own": {func(in *policy.Input) { in.Facts.Errant = some }, state.RemedyRebuild, true, "errant"},
+		"they are archived":       {func(in *policy.Input) { in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive }, state.RemedyRebuild, true, ""},
 		"they are archived, on a series that no drill has proven": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Facts.Self.Flavor, in.Facts.Self.VersionNumber = "mysql", 80042
-		}, state.RungRebuild, true, "versions"},
+		}, state.RemedyRebuild, true, "versions"},
 		"by an operator": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.State.Turn.Due = some, config.ErrantArchive, true, true, state.StampOf(Now.Add(time.Minute))
-		}, state.RungRebuild, true, ""},
-		"an operator wants a copy": {func(in *policy.Input) { in.Manual = true }, state.RungRebuild, false, ""},
+			in.Facts.Errant, in.Policy.Errant, in.Manual, in.Archive, in.State.Escalation.Due = some, config.ErrantArchive, true, true, state.StampOf(Now.Add(time.Minute))
+		}, state.RemedyRebuild, true, ""},
+		"an operator wants a copy": {func(in *policy.Input) { in.Manual = true }, state.RemedyRebuild, false, ""},
 		"they cannot be taken back": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Undo = some, config.ErrantArchive, policy.Answer{Asked: true, Text: "a statement"}
-		}, state.RungRebuild, false, ""},
+			in.Facts.Errant, in.Policy.Errant, in.Facts.Rejoin.Undo = some, config.ErrantArchive, policy.CheckResult{Checked: true, Problem: "a statement"}
+		}, state.RemedyRebuild, false, ""},
 		"they were not taken back": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodRewind, Outcome: model.Cancelled, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
-		}, state.RungRebuild, false, ""},
+		}, state.RemedyRebuild, false, ""},
 		"that was only given up": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
-			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodRewind, Outcome: model.Cancelled, Untouched: true, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
-		}, state.RungRebuild, true, ""},
+			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodRewind, Outcome: model.Cancelled, NotAttempted: true, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
+		}, state.RemedyRebuild, true, ""},
 		"what the source may have lost": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.State = policy.Answer{Asked: true, Text: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, in.State.With(state.Condition{ID: state.Ahead})
-		}, state.RungRebuild, true, "errant"},
+			in.Facts.Errant, in.Policy.Errant, in.State = policy.CheckResult{Checked: true, Problem: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, in.State.With(state.Condition{ID: state.AheadOfSource})
+		}, state.RemedyRebuild, true, "errant"},
 		"only its own, ahead of its source": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.State = some, config.ErrantArchive, in.State.With(state.Condition{ID: state.Ahead})
-		}, state.RungRebuild, true, ""},
-		"only without data": {func(in *policy.Input) { in.Facts.Strays = model.Strays{GTIDs: "uuid-db1:101", Harmless: true} }, state.RungRebuild, true, ""},
+			in.Facts.Errant, in.Policy.Errant, in.State = some, config.ErrantArchive, in.State.With(state.Condition{ID: state.AheadOfSource})
+		}, state.RemedyRebuild, true, ""},
+		"only without data": {func(in *policy.Input) {
+			in.Facts.ErrantTransactions = model.ErrantTransactions{GTIDs: "uuid-db1:101", Harmless: true}
+		}, state.RemedyRebuild, true, ""},
 		"no room, and none needed": {func(in *policy.Input) {
-			in.Facts.Errant, in.Policy.Errant, in.Facts.Free = some, config.ErrantArchive, 0
-		}, state.RungRebuild, true, ""},
-		"no room for a copy": {func(in *policy.Input) { in.Facts.Rejoin.Lacks, in.Facts.Free = some, 0 }, state.RungRebuild, false, "disk-space"},
+			in.Facts.Errant, in.Policy.Errant, in.Facts.FreeBytes = some, config.ErrantArchive, 0
+		}, state.RemedyRebuild, true, ""},
+		"no room for a copy": {func(in *policy.Input) { in.Facts.Rejoin.Purged, in.Facts.FreeBytes = some, 0 }, state.RemedyRebuild, false, "disk-space"},
 		"restarted as the primary's twin": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.Facts.Self.Flavor = some, config.ErrantArchive, "mysql"
-			in.Facts.Primary.Observation.ServerID, in.Facts.NextID = 77, policy.NextID{ID: 77, By: policy.ByOptionFiles}
-		}, state.RungRebuild, true, "server-id"},
+			in.Facts.Primary.Observation.ServerID, in.Facts.NextServerID = 77, policy.NextServerID{ID: 77, Source: policy.ByOptionFiles}
+		}, state.RemedyRebuild, true, "server-id"},
 		"replicas follow it": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
 			AttachTo(in.View, "db3", "db1")
-		}, state.RungRebuild, true, "no-replicas-attached"},
+		}, state.RemedyRebuild, true, "no-replicas-attached"},
 	} {
 		in := Broken()
 		var obs state.Observation
 		in.View, in.Lease, obs = homecoming()
 		obs.Version, obs.VersionNumber = "9.7.4", 90704
 		in.Facts.Self, in.Facts.Archive, in.Rejoin = obs, None, true
-		in.Facts.Rejoin = policy.Rejoining{Lacks: None, Crash: None, Undo: None}
+		in.Facts.Rejoin = policy.RejoinFacts{Purged: None, Crash: None, Undo: None}
 		in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
 		in.Policy.Follow = config.FollowAuto
 		in.State = leftFor(2*time.Minute, in.View, in.Lease, obs, true)
 		c.but(&in)
 		d := policy.Decide(in, Now)
-		if refused := strings.TrimSpace(policy.IDsOf(model.Failing(d.Guards))); d.Rung != c.rung || d.Rewinds != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
-			t.Errorf("%s: %s, rewinds %t, acts %t, refused by %q", name, d.Rung, d.Rewinds, d.WouldAct, refused)
+		if refused := strings.TrimSpace(policy.IDsOf(model.Failing(d.Guards))); d.Remedy != c.rung || d.Flashback != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
+			t.Errorf("%s: %s, rewinds %t, acts %t, refused by %q", name, d.Remedy, d.Flashback, d.WouldAct, refused)
 		}
-		if own := in.Facts != nil && in.Facts.Errant.Text+in.Facts.Strays.GTIDs != ""; d.Own != own { // by which a replica of the primary may rejoin
-			t.Errorf("%s: transactions of its own: %t", name, d.Own)
+		if own := in.Facts != nil && in.Facts.Errant.Problem+in.Facts.ErrantTransactions.GTIDs != ""; d.HasErrant != own { // by which a replica of the primary may rejoin
+			t.Errorf("%s: transactions of its own: %t", name, d.HasErrant)
 		}
 		for _, g := range model.Failing(d.Guards) {
-			if g.ID == "not-primary" && !strings.Contains(g.Cure, "`SET GLOBAL read_only=ON`") {
-				t.Errorf("%s: what ends it is %q", name, g.Cure)
+			if g.ID == "not-primary" && !strings.Contains(g.Hint, "`SET GLOBAL read_only=ON`") {
+				t.Errorf("%s: what ends it is %q", name, g.Hint)
 			}
 		}
 	}
@@ -111,7 +115,7 @@ func TestTheMildestWayBack(t *testing.T) {
 
 // leftFor is the state of a server that has been seen so for a while.
 func leftFor(lasted time.Duration, v state.View, l model.LeaseState, obs state.Observation, follows bool) state.State {
-	in := state.Looks{Own: obs, View: v, Group: l.Group(v.Self), Limits: state.Limits{Fresh: Broken().Policy.Fresh, Follows: follows, FollowsAfter: time.Minute}}
+	in := state.Inputs{Current: obs, View: v, Cluster: l.Group(v.Self), Limits: state.Limits{MaxReportAge: Broken().Policy.MaxReportAge, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := state.Assess(state.Memory{}, in, Now.Add(-lasted))
 	s, _ := state.Assess(m, in, Now)
 	return s
@@ -131,7 +135,7 @@ func TestWhatHistorySaysOfANode(t *testing.T) {
 		"another node":            {[]model.Record{{Node: "db2", Method: model.MethodRewind, Outcome: model.Failed}, {Node: "db2", Outcome: model.Healed, Cause: former}}, false, false},
 		"healed of another fault": {[]model.Record{{Node: "db1", Outcome: model.Healed, Cause: InState(state.Purged).Cause()}}, false, false},
 	} {
-		if g := (model.LeaseState{History: c.history}).Group("db1"); g.CameHome != c.home || g.HalfRewound != c.half {
+		if g := (model.LeaseState{History: c.history}).Group("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
 			t.Errorf("%s: %+v", name, g)
 		}
 	}

@@ -11,22 +11,22 @@ import (
 // rows why not. An operator who asks for a rebuild gets a copy.
 func (in Input) repairs() (yes bool, whyNot string) {
 	f := in.Facts
-	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.Chief().Is(state.OfRows) || !f.Repair.Asked {
+	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.MainCondition().Is(state.RowFault) || !f.Repair.Checked {
 		return false, ""
 	}
 	source := f.Self.Source()
 	switch {
-	case f.Repair.Open() != "":
-		return false, f.Repair.Open()
-	case f.Repair.Text != "":
-		return false, f.Repair.Text
-	case source == nil || f.Primary == nil || f.Errant.Open() != "": // guards refuse
+	case f.Repair.UnknownReason() != "":
+		return false, f.Repair.UnknownReason()
+	case f.Repair.Problem != "":
+		return false, f.Repair.Problem
+	case source == nil || f.Primary == nil || f.Errant.UnknownReason() != "": // guards refuse
 		return false, ""
 	case !source.AutoPosition:
 		return false, "the replica does not use GTID auto-positioning"
 	case source.Delay > 0 || source.Filters != "":
 		return false, "the replica is delayed or has replication filters"
-	case f.Errant.Text != "":
+	case f.Errant.Problem != "":
 		return false, "the replica has errant transactions"
 	}
 	return true, ""
@@ -38,7 +38,7 @@ func (in Input) repairs() (yes bool, whyNot string) {
 func spared(gs []model.Guard, why string, but ...string) []model.Guard {
 	for i := range gs {
 		if g := &gs[i]; g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy && !slices.Contains(but, g.ID) {
-			g.Verdict, g.Cure = model.Pass, ""
+			g.Verdict, g.Hint = model.Pass, ""
 			g.Reason = "not needed " + why + ": " + g.Reason
 		}
 	}

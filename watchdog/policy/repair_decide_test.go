@@ -20,34 +20,34 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 		why    string
 	}{
 		"a row is missing":                   {func(*policy.Input) {}, true, ""},
-		"an older release has left rows out": {func(in *policy.Input) { in.State = InState(state.HalfRepaired) }, false, ""},
+		"an older release has left rows out": {func(in *policy.Input) { in.State = InState(state.RepairUnfinished) }, false, ""},
 		"a table is missing":                 {func(in *policy.Input) { in.State = InState(state.TableMissing) }, false, ""},
 		"an operator asks":                   {func(in *policy.Input) { in.Manual = true }, false, ""},
-		"never asked":                        {func(in *policy.Input) { in.Facts.Repair = policy.Answer{} }, false, ""},
-		"an old account":                     {func(in *policy.Input) { in.Facts.Repair.Text = "it lacks INSERT" }, false, "it lacks INSERT"},
+		"never asked":                        {func(in *policy.Input) { in.Facts.Repair = policy.CheckResult{} }, false, ""},
+		"an old account":                     {func(in *policy.Input) { in.Facts.Repair.Problem = "it lacks INSERT" }, false, "it lacks INSERT"},
 		"not known":                          {func(in *policy.Input) { in.Facts.Repair.Err = "no answer" }, false, "no answer"},
 		"by positions":                       {func(in *policy.Input) { in.Facts.Self.Sources[0].AutoPosition = false }, false, "GTID auto-positioning"},
 		"statements":                         {func(in *policy.Input) { in.Facts.Primary.Observation.LogFormat = "MIXED" }, true, ""},
-		"transactions of its own":            {func(in *policy.Input) { in.Facts.Errant.Text = "u:1" }, false, "errant transactions"},
+		"transactions of its own":            {func(in *policy.Input) { in.Facts.Errant.Problem = "u:1" }, false, "errant transactions"},
 		"such without data": {func(in *policy.Input) {
-			in.Facts.Strays = model.Strays{GTIDs: "u:1", What: []string{"FLUSH"}, Harmless: true}
+			in.Facts.ErrantTransactions = model.ErrantTransactions{GTIDs: "u:1", Changes: []string{"FLUSH"}, Harmless: true}
 		}, true, ""},
 		"a delay": {func(in *policy.Input) { in.Facts.Self.Sources[0].Delay = 1 }, false, "delayed"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := Broken()
-			in.Facts.Repair, in.Facts.Need = None, in.Facts.Free+1
+			in.Facts.Repair, in.Facts.RequiredBytes = None, in.Facts.FreeBytes+1
 			in.Facts.Self.Sources[0].AutoPosition = true
 			in.Facts.Primary.Observation.LogFormat = "ROW"
-			in.Facts.Engines = policy.Answer{Asked: true, Text: "s.memory"}
+			in.Facts.Engines = policy.CheckResult{Checked: true, Problem: "s.memory"}
 			for i := range in.Facts.Donors {
 				in.Facts.Donors[i].Err = "connection refused"
 			}
 			c.change(&in)
 			d := policy.Decide(in, Now)
 			warned := slices.ContainsFunc(d.Warnings, func(w string) bool { return c.why != "" && strings.Contains(w, c.why) })
-			if d.Repairs != c.yes || (d.Copies != "") != (c.why != "") || warned != (c.why != "") {
-				t.Errorf("repairs: %t, warnings: %q", d.Repairs, d.Warnings)
+			if d.RepairRows != c.yes || (d.CopyReason != "") != (c.why != "") || warned != (c.why != "") {
+				t.Errorf("repairs: %t, warnings: %q", d.RepairRows, d.Warnings)
 			}
 			if c.yes && d.Donor == "" {
 				t.Error("no lease is granted without a donor")

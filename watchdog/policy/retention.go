@@ -9,9 +9,9 @@ import (
 // PurgeWarning is what follows from that for a node in this state, with this source; it has no id
 // where it has come to it already.
 func PurgeWarning(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) state.Condition {
-	going, gone := state.LogsGoing, state.LogsGone
+	going, gone := state.BinlogsExpiring, state.BinlogsPurged
 	if src != nil && src.Receiver.Running == state.ThreadRunning {
-		going, gone = state.UnappliedGoing, state.UnappliedGone
+		going, gone = state.UnappliedExpiring, state.UnappliedPurged
 	}
 	switch left := at.Sub(now); {
 	case at.IsZero() || s.Purged():

@@ -31,24 +31,24 @@ func TestLostAt(t *testing.T) {
 		"runs since a moment":          {3 * time.Hour, month, still, time.Hour, 0},
 		"purged any moment":            {-time.Minute, month, time.Hour, 50 * time.Minute, -time.Minute},
 	} {
-		first := model.LogNeed{At: Now.Add(-10 * time.Minute), Until: Now.Add(c.left), Kept: c.kept}
-		last := model.LogNeed{At: Now, Until: Now.Add(c.left), Kept: c.kept}
+		first := model.BinlogNeed{At: Now.Add(-10 * time.Minute), PurgeAt: Now.Add(c.left), Retention: c.kept}
+		last := model.BinlogNeed{At: Now, PurgeAt: Now.Add(c.left), Retention: c.kept}
 		if c.before != still {
 			first.Lag = lag(c.before)
 		}
 		if c.lag != still {
 			last.Lag = lag(c.lag)
 		}
-		got := model.LostAt(first, last)
+		got := model.PurgeDeadline(first, last)
 		if want := Now.Add(c.want); c.want == 0 && !got.IsZero() || c.want != 0 && got.Sub(want).Abs() > time.Second {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
 	}
-	one := model.LogNeed{At: Now, Until: Now.Add(time.Hour), Kept: month, Lag: lag(time.Hour)}
-	if got := model.LostAt(one, one); !got.IsZero() {
+	one := model.BinlogNeed{At: Now, PurgeAt: Now.Add(time.Hour), Retention: month, Lag: lag(time.Hour)}
+	if got := model.PurgeDeadline(one, one); !got.IsZero() {
 		t.Errorf("a rate by one look: %s", got)
 	}
-	if got := model.LostAt(one, model.LogNeed{At: Now}); !got.IsZero() {
+	if got := model.PurgeDeadline(one, model.BinlogNeed{At: Now}); !got.IsZero() {
 		t.Errorf("nothing threatens it: %s", got)
 	}
 }

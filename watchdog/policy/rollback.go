@@ -9,24 +9,24 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Aside is the quarantined datadir that a rollback would go back to.
-type Aside struct {
+// QuarantinedDatadir is the quarantined datadir that a rollback would go back to.
+type QuarantinedDatadir struct {
 	ID    string // of the rebuild that set it aside
 	Since state.Stamp
-	// Fit is why it cannot be used again.
-	Fit Answer
+	// Usable is why it cannot be used again.
+	Usable CheckResult
 	// Purged is what the primary has purged of what it lacks; Behind is all
 	// that it lacks; Own is what it has and the primary lacks.
-	Purged Answer
+	Purged CheckResult
 	Behind string
-	Own    string
+	Errant string
 }
 
 // decideRollback judges a rollback. It copies nothing and is never automatic, so
 // budgets, cooldown, breaker and the fault do not matter. All that the present
 // server has must reach the old one by replication.
 func decideRollback(in Input, now time.Time) model.Decision {
-	g := guards{in: in, now: now, ownRole: state.RoleOf(in.View, in.View.Self, in.Policy.Fresh)}
+	g := guards{in: in, now: now, ownRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
 	g.settings()
 	g.role()
 	g.lease()
@@ -38,7 +38,7 @@ func decideRollback(in Input, now time.Time) model.Decision {
 			g.rollback()
 		}
 	}
-	d := model.Decision{Rung: state.RungRollback, Weighed: in.Facts != nil, Guards: overridden(g.out, in.Override)}
+	d := model.Decision{Remedy: state.RemedyRollback, FullyEvaluated: in.Facts != nil, Guards: overridden(g.out, in.Override)}
 	d.WouldAct = in.Facts != nil && len(model.Failing(d.Guards)) == 0
 	return d
 }
@@ -54,7 +54,7 @@ func (g *guards) rollback() {
 	g.aside()
 	g.retained()
 	g.answer("service", f.Service)
-	if f.Aside.ID != "" { // else guard old-datadir says why there is none to come up
+	if f.Quarantined.ID != "" { // else guard old-datadir says why there is none to come up
 		g.serverID()
 	}
 	g.semiSync()
@@ -62,27 +62,27 @@ func (g *guards) rollback() {
 
 // retained: a rollback has no donor that could have what the primary has purged.
 func (g *guards) retained() {
-	guard := g.answer("retention", g.in.Facts.Aside.Purged)
+	guard := g.answer("retention", g.in.Facts.Quarantined.Purged)
 	guard.Want = "the primary still has the binary logs that the old datadir needs"
 	switch guard.Verdict {
 	case model.Fail:
 		guard.Reason = "the primary has purged transactions that the old datadir lacks: " + guard.Reason
-		guard.Cure = "run `resilver rebuild` on " + g.node() + " instead; this old datadir can no longer catch up"
+		guard.Hint = "run `resilver rebuild` on " + g.node() + " instead; this old datadir can no longer catch up"
 	case model.Unknown:
-		guard.Cure = "fix the problem reported by this check or by old-datadir, then retry `resilver rollback` on " + g.node()
+		guard.Hint = "fix the problem reported by this check or by old-datadir, then retry `resilver rollback` on " + g.node()
 	}
 }
 
 func (g *guards) aside() {
 	const id = "old-datadir"
-	a := g.in.Facts.Aside
-	if a.Fit.Open() != "" || a.Fit.Text != "" {
-		g.answer(id, a.Fit)
+	a := g.in.Facts.Quarantined
+	if a.Usable.UnknownReason() != "" || a.Usable.Problem != "" {
+		g.answer(id, a.Usable)
 		return
 	}
 	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", a.ID, a.Since, orText(a.Behind))
-	if a.Own != "" {
-		value += "; it has errant transactions: " + a.Own
+	if a.Errant != "" {
+		value += "; it has errant transactions: " + a.Errant
 	}
 	g.pass(id, value)
 }
@@ -91,8 +91,8 @@ func (g *guards) aside() {
 // replication, and go out of service.
 func (g *guards) localLost() {
 	const id, want = "local-objects", "none"
-	l := g.in.Facts.Local
-	if !l.Asked || l.Err != "" {
+	l := g.in.Facts.LocalObjects
+	if !l.Checked || l.Err != "" {
 		g.unknown(id, orText(l.Err)).Want = want
 		return
 	}

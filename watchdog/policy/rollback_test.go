@@ -17,7 +17,7 @@ import (
 func returning() policy.Input {
 	in := Broken()
 	in.Manual, in.Rollback = true, true
-	in.Facts.Aside = policy.Aside{ID: "r1", Since: state.StampOf(Now), Fit: None, Purged: None, Behind: "uuid-db1:101"}
+	in.Facts.Quarantined = policy.QuarantinedDatadir{ID: "r1", Since: state.StampOf(Now), Usable: None, Purged: None, Behind: "uuid-db1:101"}
 	return in
 }
 
@@ -32,36 +32,40 @@ func TestRollbackGuards(t *testing.T) {
 		{"healthy", func(in *policy.Input) { in.State = InState("") }, ""},
 		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, ""},
 		{"budgets", func(in *policy.Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
-		{"no donor, no room", func(in *policy.Input) { in.Facts.Donors, in.Facts.Free = nil, 0 }, ""},
-		{"it has what the primary lacks", func(in *policy.Input) { in.Facts.Aside.Own = "uuid-db2:1" }, ""},
+		{"no donor, no room", func(in *policy.Input) { in.Facts.Donors, in.Facts.FreeBytes = nil, 0 }, ""},
+		{"it has what the primary lacks", func(in *policy.Input) { in.Facts.Quarantined.Errant = "uuid-db2:1" }, ""},
 		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, ""},
 		{"excluded", func(in *policy.Input) { in.Policy.Exclude = true }, "node-excluded"},
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
 		{"no quorum", func(in *policy.Input) { in.Lease.Quorum = false }, "lease"},
-		{"held", func(in *policy.Input) { in.Lease.Lease = &model.Holding{ID: "other", Holder: "db3", Donor: "db1"} }, "lease"},
-		{"BACKUPING", func(in *policy.Input) { in.Lease.Lease = &model.Holding{ID: "other", Holder: "db3", Donor: "db2"} }, "lease"},
+		{"held", func(in *policy.Input) { in.Lease.Lease = &model.LeaseInfo{ID: "other", Holder: "db3", Donor: "db1"} }, "lease"},
+		{"BACKUPING", func(in *policy.Input) { in.Lease.Lease = &model.LeaseInfo{ID: "other", Holder: "db3", Donor: "db2"} }, "lease"},
 		{"no report", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "no-replicas-attached"},
 		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
-		{"down", func(in *policy.Input) { in.Facts.Down = &policy.Down{Dead: None} }, "server"},
+		{"down", func(in *policy.Input) { in.Facts.Down = &policy.DownServer{Dead: None} }, "server"},
 		{"two sources", func(in *policy.Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
 		{"group", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
 		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
-		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"} }, "errant"},
+		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"} }, "errant"},
 		{"errant, that could be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, policy.Answer{Asked: true, Text: "uuid-db2:1"}
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
 		}, "errant"},
-		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Err: "no answer"} }, "errant"},
-		{"objects", func(in *policy.Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "local-objects"},
-		{"objects unknown", func(in *policy.Input) { in.Facts.Local = policy.Local{} }, "local-objects"},
-		{"nothing aside", func(in *policy.Input) { in.Facts.Aside.Fit = policy.Answer{Asked: true, Text: "none"} }, "old-datadir"},
-		{"not looked for", func(in *policy.Input) { in.Facts.Aside = policy.Aside{} }, "old-datadir retention"},
-		{"purged", func(in *policy.Input) { in.Facts.Aside.Purged = policy.Answer{Asked: true, Text: "uuid-db1:5"} }, "retention"},
-		{"purged unknown", func(in *policy.Input) { in.Facts.Aside.Purged = policy.Answer{Err: "no answer"} }, "retention"},
-		{"service", func(in *policy.Input) { in.Facts.Service = policy.Answer{Asked: true, Text: "masked"} }, "service"},
+		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "errant"},
+		{"objects", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table a.b"} }, "local-objects"},
+		{"objects unknown", func(in *policy.Input) { in.Facts.LocalObjects = policy.LocalObjects{} }, "local-objects"},
+		{"nothing aside", func(in *policy.Input) {
+			in.Facts.Quarantined.Usable = policy.CheckResult{Checked: true, Problem: "none"}
+		}, "old-datadir"},
+		{"not looked for", func(in *policy.Input) { in.Facts.Quarantined = policy.QuarantinedDatadir{} }, "old-datadir retention"},
+		{"purged", func(in *policy.Input) {
+			in.Facts.Quarantined.Purged = policy.CheckResult{Checked: true, Problem: "uuid-db1:5"}
+		}, "retention"},
+		{"purged unknown", func(in *policy.Input) { in.Facts.Quarantined.Purged = policy.CheckResult{Err: "no answer"} }, "retention"},
+		{"service", func(in *policy.Input) { in.Facts.Service = policy.CheckResult{Checked: true, Problem: "masked"} }, "service"},
 		{"acknowledging", func(in *policy.Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, RequiredAcks: 1}
 		}, "semi-sync"},
 	} {
 		in := returning()
@@ -91,9 +95,9 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 	}
 	in = returning()
 	in.Override = policy.GuardIDs()
-	in.Facts.Errant = policy.Answer{Asked: true, Text: "uuid-db2:1"}
-	in.Facts.Aside.Purged = policy.Answer{Asked: true, Text: "uuid-db1:5"}
-	in.Facts.Local.Objects = []string{"table a.b"}
+	in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
+	in.Facts.Quarantined.Purged = policy.CheckResult{Checked: true, Problem: "uuid-db1:5"}
+	in.Facts.LocalObjects.Objects = []string{"table a.b"}
 	if got := policy.IDsOf(model.Failing(policy.Decide(in, Now).Guards)); got != "errant retention " {
 		t.Errorf("failing with every override: %s", got)
 	}
@@ -101,10 +105,10 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 
 // TestRollbackHasNoDonor: so no refusal advises another one.
 func TestRollbackHasNoDonor(t *testing.T) {
-	for _, purged := range []policy.Answer{policy.AnswerOf("uuid-db1:5", nil), {Err: "no answer"}} {
+	for _, purged := range []policy.CheckResult{policy.CheckResultOf("uuid-db1:5", nil), {Err: "no answer"}} {
 		in := returning()
-		in.Facts.Aside.Purged = purged
-		if failing := model.Failing(policy.Decide(in, Now).Guards); len(failing) != 1 || strings.Contains(failing[0].Cure, "donor") || !strings.Contains(failing[0].Cure, "`resilver r") {
+		in.Facts.Quarantined.Purged = purged
+		if failing := model.Failing(policy.Decide(in, Now).Guards); len(failing) != 1 || strings.Contains(failing[0].Hint, "donor") || !strings.Contains(failing[0].Hint, "`resilver r") {
 			t.Errorf("%+v", failing)
 		}
 	}

@@ -2,22 +2,22 @@ package policy
 
 import "fmt"
 
-// NextID is the server_id with which this node's server comes up the next time.
-type NextID struct {
+// NextServerID is the server_id with which this node's server comes up the next time.
+type NextServerID struct {
 	ID uint32
-	// By is what gives it, and has to be changed for another one.
-	By  GivenBy
-	Err string // why it is not known; the zero NextID was never asked
+	// Source is what gives it, and has to be changed for another one.
+	Source OptionSource
+	Err    string // why it is not known; the zero NextServerID was never asked
 }
 
-// GivenBy is a place that a server has an option from.
-type GivenBy string
+// OptionSource is a place that a server has an option from.
+type OptionSource string
 
 // Each of these counts over those before it.
 const (
-	ByOptionFiles GivenBy = "its option files" // also where they say nothing
-	ByCommandLine GivenBy = "its command line"
-	ByPersisted   GivenBy = "mysqld-auto.cnf"
+	ByOptionFiles OptionSource = "its option files" // also where they say nothing
+	ByCommandLine OptionSource = "its command line"
+	ByPersisted   OptionSource = "mysqld-auto.cnf"
 )
 
 // serverID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
@@ -25,9 +25,9 @@ const (
 func (g *guards) serverID() {
 	const name = "server-id"
 	f := g.in.Facts
-	next, now := f.NextID, f.Self.ServerID
-	if next.By == "" {
-		g.unknown(name, Answer{Err: next.Err}.Open())
+	next, now := f.NextServerID, f.Self.ServerID
+	if next.Source == "" {
+		g.unknown(name, CheckResult{Err: next.Err}.UnknownReason())
 		return
 	}
 	why := ""
@@ -39,7 +39,7 @@ func (g *guards) serverID() {
 	case next.ID != now && f.Self.Flavor == "mariadb":
 		why = fmt.Sprintf("but its current server_id is %d", now)
 	}
-	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.By, g.node(), next.ID, why))
+	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.Source, g.node(), next.ID, why))
 	if why == "" {
 		return
 	}
@@ -49,25 +49,25 @@ func (g *guards) serverID() {
 		id = "N"
 	}
 	switch {
-	case next.By == ByPersisted && g.in.Rollback:
-		guard.Cure = "that server_id is persisted in the old datadir; run `resilver rebuild` on " + g.node() + " to clone from a donor instead"
+	case next.Source == ByPersisted && g.in.Rollback:
+		guard.Hint = "that server_id is persisted in the old datadir; run `resilver rebuild` on " + g.node() + " to clone from a donor instead"
 		return
-	case next.By == ByPersisted && f.Down != nil:
-		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
-	case next.By == ByPersisted:
-		guard.Cure = "on " + g.node() + ", run `SET PERSIST server_id=" + id + "`"
-	case next.By == ByCommandLine:
-		guard.Cure = "on " + g.node() + ", add `--server_id=" + id + "` to mysqld's command line and restart it"
+	case next.Source == ByPersisted && f.Down != nil:
+		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
+	case next.Source == ByPersisted:
+		guard.Hint = "on " + g.node() + ", run `SET PERSIST server_id=" + id + "`"
+	case next.Source == ByCommandLine:
+		guard.Hint = "on " + g.node() + ", add `--server_id=" + id + "` to mysqld's command line and restart it"
 	case free || f.Down != nil:
-		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
+		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
 	default:
-		guard.Cure = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
+		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
 	}
 	if !free {
-		guard.Cure += "; choose an N that no other server uses"
+		guard.Hint += "; choose an N that no other server uses"
 	}
 	if next.ID != 0 && g.hasID(next.ID) == "" && f.Down == nil {
-		guard.Cure += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
+		guard.Hint += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
 	}
 }
 

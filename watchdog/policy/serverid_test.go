@@ -16,31 +16,31 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 	for name, c := range map[string]struct {
 		flavor     string
 		now        uint32
-		next       policy.NextID
+		next       policy.NextServerID
 		says, cure string // empty: it passes
 	}{
-		"it stays":             {"mariadb", 2, policy.NextID{ID: 2, By: policy.ByOptionFiles}, "", ""},
-		"set by a statement":   {"mariadb", 12, policy.NextID{ID: 2, By: policy.ByOptionFiles}, "server_id 2, but its current server_id is 12", "`server_id=12` to the option file"},
-		"on the command line":  {"mariadb", 12, policy.NextID{ID: 2, By: policy.ByCommandLine}, "according to its command line", "`--server_id=12`"},
-		"MySQL, a free one":    {"mysql", 12, policy.NextID{ID: 2, By: policy.ByOptionFiles}, "", ""},
-		"the primary's":        {"mysql", 12, policy.NextID{ID: 1, By: policy.ByOptionFiles}, "already used by the primary", "`server_id=12` to the option file"},
-		"another replica's":    {"mysql", 2, policy.NextID{ID: 3, By: policy.ByPersisted}, "already used by db3", "`SET PERSIST server_id=2`"},
-		"taken now, and later": {"mariadb", 3, policy.NextID{ID: 3, By: policy.ByOptionFiles}, "already used by db3", "`SET GLOBAL server_id=N`"},
-		"MySQL, shared so far": {"mysql", 3, policy.NextID{ID: 3, By: policy.ByOptionFiles}, "", ""},
-		"none":                 {"mysql", 2, policy.NextID{By: policy.ByOptionFiles}, "disables replication", "`server_id=2`"},
-		"not known":            {"mysql", 2, policy.NextID{Err: "no answer"}, "no answer", "option file"},
-		"not asked":            {"mysql", 2, policy.NextID{}, "not checked", "option file"},
+		"it stays":             {"mariadb", 2, policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, "", ""},
+		"set by a statement":   {"mariadb", 12, policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, "server_id 2, but its current server_id is 12", "`server_id=12` to the option file"},
+		"on the command line":  {"mariadb", 12, policy.NextServerID{ID: 2, Source: policy.ByCommandLine}, "according to its command line", "`--server_id=12`"},
+		"MySQL, a free one":    {"mysql", 12, policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, "", ""},
+		"the primary's":        {"mysql", 12, policy.NextServerID{ID: 1, Source: policy.ByOptionFiles}, "already used by the primary", "`server_id=12` to the option file"},
+		"another replica's":    {"mysql", 2, policy.NextServerID{ID: 3, Source: policy.ByPersisted}, "already used by db3", "`SET PERSIST server_id=2`"},
+		"taken now, and later": {"mariadb", 3, policy.NextServerID{ID: 3, Source: policy.ByOptionFiles}, "already used by db3", "`SET GLOBAL server_id=N`"},
+		"MySQL, shared so far": {"mysql", 3, policy.NextServerID{ID: 3, Source: policy.ByOptionFiles}, "", ""},
+		"none":                 {"mysql", 2, policy.NextServerID{Source: policy.ByOptionFiles}, "disables replication", "`server_id=2`"},
+		"not known":            {"mysql", 2, policy.NextServerID{Err: "no answer"}, "no answer", "option file"},
+		"not asked":            {"mysql", 2, policy.NextServerID{}, "not checked", "option file"},
 	} {
 		for _, in := range []policy.Input{Broken(), returning()} {
 			f := in.Facts
-			f.Self.Flavor, f.Self.ServerID, f.NextID = c.flavor, c.now, c.next
+			f.Self.Flavor, f.Self.ServerID, f.NextServerID = c.flavor, c.now, c.next
 			f.Primary.Observation.ServerID, f.Donors[1].State.Observation.ServerID = 1, 3
-			if in.Rollback && c.next.By == policy.ByPersisted {
+			if in.Rollback && c.next.Source == policy.ByPersisted {
 				c.cure = "`resilver rebuild`" // no statement reaches the old datadir
 			}
 			guards := policy.Decide(in, Now).Guards
 			g := guards[slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "server-id" })]
-			if (g.Verdict == model.Pass) != (c.says == "") || !strings.Contains(g.Reason, c.says) || !strings.Contains(g.Cure, c.cure) {
+			if (g.Verdict == model.Pass) != (c.says == "") || !strings.Contains(g.Reason, c.says) || !strings.Contains(g.Hint, c.cure) {
 				t.Errorf("%s, rollback %t: %+v", name, in.Rollback, g)
 			}
 		}

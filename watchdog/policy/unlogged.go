@@ -11,14 +11,14 @@ import (
 // next write to these tables. A copy cures each, and only an operator knows whether it should:
 // the dump may have taken the place of tables that only the replicas still have.
 func (in Input) unlogged() bool {
-	at := model.PurgedAt(in.View, in.View.Self, in.Policy.Fresh)
+	at := model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge)
 	return !at.IsZero() && at.Unix() <= 0
 }
 
 // unloggedAt is that cause; it has no id where it is none, or the node's own diagnosis.
 func (in Input) unloggedAt(primary string) state.Condition {
-	if in.Facts == nil || in.Facts.Unlogged.Text == "" || in.State.Purged() {
+	if in.Facts == nil || in.Facts.Unlogged.Problem == "" || in.State.Purged() {
 		return state.Condition{}
 	}
-	return state.Condition{ID: state.Unlogged, Node: primary, Quoted: in.Facts.Unlogged.Text}
+	return state.Condition{ID: state.Unlogged, Node: primary, Quoted: in.Facts.Unlogged.Problem}
 }

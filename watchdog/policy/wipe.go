@@ -9,11 +9,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Wipe is what only a rebuild that wipes first must know.
-type Wipe struct {
-	Bytes  int64  // that the live data take on the datadir's file system
-	Layout Answer // why removing them would take too much with them
-	Login  Answer // why its login at the source did not succeed
+// WipeFacts is what only a rebuild that wipes first must know.
+type WipeFacts struct {
+	Bytes  int64       // that the live data take on the datadir's file system
+	Layout CheckResult // why removing them would take too much with them
+	Login  CheckResult // why its login at the source did not succeed
 }
 
 // Overrides are the overridden guards; on a wiped node also those that protect data
@@ -43,7 +43,7 @@ func (g *guards) wipesFirst(cs []model.Candidate) {
 		return
 	}
 	healthy, not := g.reliedOn()
-	donor := slices.IndexFunc(cs, func(c model.Candidate) bool { return c.Fit })
+	donor := slices.IndexFunc(cs, func(c model.Candidate) bool { return c.Eligible })
 	why := ""
 	switch {
 	case len(healthy) < 2:
@@ -66,12 +66,12 @@ func (g *guards) unwipeable(f *Facts) string {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback:
 		return "--wipe-first requires a manual rebuild"
 	case g.in.Wiped != nil:
-		return g.in.Wiped.Condition().Words() + "; run `resilver rebuild` on " + g.node() + " without --wipe-first"
+		return g.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + g.node() + " without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld is not responding, so resilver cannot check for data that exists only on " + g.node()
 	case g.ownRole.Role != state.RoleReplica:
 		return g.node() + " is not confirmed to be a replica: " + g.ownRole.Why
-	case g.in.Recheck != nil && (f.SpaceErr != "" || f.room(g.in.Wish) < f.Need): // guard disk-space is not asked of a closed server
+	case g.in.Recheck != nil && (f.SpaceErr != "" || f.room(g.in.RebuildRequest) < f.RequiredBytes): // guard disk-space is not asked of a closed server
 		return "there would not be enough space for the clone"
 	case f.Self.Writable():
 		return g.node() + " is writable"
@@ -79,10 +79,10 @@ func (g *guards) unwipeable(f *Facts) string {
 		return "other servers replicate from " + g.node() + ": " + strings.Join(attached, ", ")
 	}
 	why, _ := obstacle(
-		topic{"errant transactions that would be lost", f.Errant},
-		topic{"objects that exist only on " + g.node() + " and would be lost", Answer{Asked: f.Local.Asked, Err: f.Local.Err, Text: strings.Join(f.Local.Objects, ", ")}},
-		topic{"datadir layout", f.Wipe.Layout},
-		topic{"replication login", f.Wipe.Login})
+		namedCheck{"errant transactions that would be lost", f.Errant},
+		namedCheck{"objects that exist only on " + g.node() + " and would be lost", CheckResult{Checked: f.LocalObjects.Checked, Err: f.LocalObjects.Err, Problem: strings.Join(f.LocalObjects.Objects, ", ")}},
+		namedCheck{"datadir layout", f.Wipe.Layout},
+		namedCheck{"replication login", f.Wipe.Login})
 	return why
 }
 
@@ -92,7 +92,7 @@ func (g *guards) reliedOn() (healthy, not []string) {
 	for _, d := range g.in.Facts.Donors {
 		why := "did not respond: " + orText(d.Err)
 		if d.State != nil && d.Err == "" { // it must have all of the primary's now
-			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(state.Rely | state.Count)
+			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(state.HoldOnlyCopy | state.CountAsServing)
 		}
 		switch {
 		case d.Node == g.in.View.Self:
@@ -107,9 +107,9 @@ func (g *guards) reliedOn() (healthy, not []string) {
 
 // room is what will be free for the copy: with the live data's bytes, where they
 // are removed first.
-func (f *Facts) room(w Wish) int64 {
+func (f *Facts) room(w RebuildRequest) int64 {
 	if w.WipeFirst && f.SpaceAt == "" {
-		return f.Free + f.Wipe.Bytes
+		return f.FreeBytes + f.Wipe.Bytes
 	}
-	return f.Free
+	return f.FreeBytes
 }

@@ -17,8 +17,8 @@ import (
 func wiping() policy.Input {
 	in := Broken()
 	in.Manual, in.WipeFirst = true, true
-	in.Facts.Free, in.Facts.Need = 5, 10
-	in.Facts.Wipe = policy.Wipe{Bytes: 8, Layout: None, Login: None}
+	in.Facts.FreeBytes, in.Facts.RequiredBytes = 5, 10
+	in.Facts.Wipe = policy.WipeFacts{Bytes: 8, Layout: None, Login: None}
 	for i := range in.Facts.Donors {
 		in.Facts.Donors[i].State.Diagnosis.Class = state.ClassHealthy
 	}
@@ -28,7 +28,7 @@ func wiping() policy.Input {
 // Each case spoils one thing; exactly the named guards must fail, with every
 // override that there is given, and without.
 func TestWipeFirstGuard(t *testing.T) {
-	text := func(s string) policy.Answer { return policy.Answer{Asked: true, Text: s} }
+	text := func(s string) policy.CheckResult { return policy.CheckResult{Checked: true, Problem: s} }
 	for _, c := range []struct {
 		name  string
 		spoil func(*policy.Input)
@@ -40,7 +40,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"a drill's", func(in *policy.Input) { in.Drill = true }, "wipe-first drill"},
 		{"wiped already", func(in *policy.Input) { in.Wiped = &model.Wiped{Rebuild: "r1"} }, "wipe-first"},
 		{"dead", Dead, "wipe-first"},
-		{"down, and unknown", func(in *policy.Input) { Dead(in); in.Facts.Down.Dead = policy.Answer{} }, "wipe-first server"},
+		{"down, and unknown", func(in *policy.Input) { Dead(in); in.Facts.Down.Dead = policy.CheckResult{} }, "wipe-first server"},
 		{"no role", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "wipe-first role-known not-primary"},
 		{"writable", func(in *policy.Input) { in.Facts.Self.ReadOnly, in.Facts.Self.SuperReadOnly = false, false }, "wipe-first"},
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "wipe-first"},
@@ -48,17 +48,17 @@ func TestWipeFirstGuard(t *testing.T) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", "10.0.0.2:3306" })
 		}, "wipe-first"},
 		{"errant", func(in *policy.Input) { in.Facts.Errant = text("uuid-db2:1") }, "wipe-first errant"},
-		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.Answer{Err: "no answer"} }, "wipe-first errant"},
+		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "wipe-first errant"},
 		{"errant, that could be archived", func(in *policy.Input) {
 			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, text("uuid-db2:1")
 		}, "wipe-first"},
-		{"objects", func(in *policy.Input) { in.Facts.Local.Objects = []string{"table a.b"} }, "wipe-first"},
-		{"objects unknown", func(in *policy.Input) { in.Facts.Local = policy.Local{Asked: true, Err: "no answer"} }, "wipe-first"},
-		{"objects never asked", func(in *policy.Input) { in.Facts.Local = policy.Local{} }, "wipe-first"},
+		{"objects", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table a.b"} }, "wipe-first"},
+		{"objects unknown", func(in *policy.Input) { in.Facts.LocalObjects = policy.LocalObjects{Checked: true, Err: "no answer"} }, "wipe-first"},
+		{"objects never asked", func(in *policy.Input) { in.Facts.LocalObjects = policy.LocalObjects{} }, "wipe-first"},
 		{"state_dir in it", func(in *policy.Input) { in.Facts.Wipe.Layout = text("state_dir is inside the datadir") }, "wipe-first"},
-		{"layout unknown", func(in *policy.Input) { in.Facts.Wipe.Layout = policy.Answer{} }, "wipe-first"},
+		{"layout unknown", func(in *policy.Input) { in.Facts.Wipe.Layout = policy.CheckResult{} }, "wipe-first"},
 		{"login refused", func(in *policy.Input) { in.Facts.Wipe.Login = text("Access denied") }, "wipe-first"},
-		{"login not judged", func(in *policy.Input) { in.Facts.Wipe.Login = policy.Answer{Err: "out of reach"} }, "wipe-first"},
+		{"login not judged", func(in *policy.Input) { in.Facts.Wipe.Login = policy.CheckResult{Err: "out of reach"} }, "wipe-first"},
 		{"the other replica is broken", func(in *policy.Input) { in.Facts.Donors[1].State.Diagnosis.Class = state.ClassDivergent }, "wipe-first"},
 		{"the other replica is offline", func(in *policy.Input) { in.Facts.Donors[1].State.Observation.OfflineMode = true }, "wipe-first"},
 		{"the other replica does not answer", func(in *policy.Input) { in.Facts.Donors[1] = policy.DonorFacts{Node: "db3", Err: "no answer"} }, "wipe-first"},
@@ -105,16 +105,16 @@ func TestWipeFirstByTheHealthOfStatus(t *testing.T) {
 	}{
 		{"whole", func(*model.PeerState) {}, ""},
 		{"it lacks a table", func(s *model.PeerState) {
-			s.Diagnosis.Reason, s.Contents.Lacks = state.ObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
+			s.Diagnosis.Reason, s.Contents.MissingForClone = state.ObjectsMissing, []string{"it does not have all that db1 has: table shop.orders"}
 		}, "db3: it lacks tables"},
 		{"rows differ", func(s *model.PeerState) { s.Diagnosis.Reason = state.RowsDiffer }, "db3: its rows differ from the primary's (rows-differ)"},
-		{"rows are compared", func(s *model.PeerState) { s.Diagnosis.Reason = state.RowsUnproven }, "db3: its tables are still being compared"},
+		{"rows are compared", func(s *model.PeerState) { s.Diagnosis.Reason = state.RowsUnverified }, "db3: its tables are still being compared"},
 		{"it follows another server", func(s *model.PeerState) { s.Diagnosis.Reason = state.OtherSource }, "db3: it replicates from another server"},
 		{"a reason of a later release", func(s *model.PeerState) { s.Diagnosis.Reason = "brand-new" }, "does not know (brand-new)"},
 		{"another history", func(s *model.PeerState) {
-			s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.OtherHistory
+			s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassDivergent, state.DiscardedHistory
 		}, "discarded"},
-		{"behind", func(s *model.PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Behind }, "db3: replication is too far behind"},
+		{"behind", func(s *model.PeerState) { s.Diagnosis.Class, s.Diagnosis.Reason = state.ClassLagging, state.Lagging }, "db3: replication is too far behind"},
 		{"filtered", func(s *model.PeerState) {
 			s.Observation.Sources = []state.SourceStatus{s.Observation.Sources[0]}
 			s.Observation.Sources[0].Filters = "replicate-do-db=a"
@@ -149,10 +149,10 @@ func TestWipedIsRebuilt(t *testing.T) {
 		{"budgets", func(in *policy.Input) { in.Policy.Budget, in.Policy.Cooldown = config.Budget{}, 0 }, ""},
 		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"the other replica is broken, too", func(in *policy.Input) { in.Policy.KeepServing = 3 }, ""},
-		{"its manager cannot tell", func(in *policy.Input) { in.Facts.Down.Untold = true }, ""},
+		{"its manager cannot tell", func(in *policy.Input) { in.Facts.Down.StopCauseUnknown = true }, ""},
 		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
 		{"paused", func(in *policy.Input) { in.Lease.Pauses = []model.Pause{{By: "ann", Reason: "upgrade"}} }, "paused"},
-		{"no room", func(in *policy.Input) { in.Facts.Free = 0 }, "disk-space"},
+		{"no room", func(in *policy.Input) { in.Facts.FreeBytes = 0 }, "disk-space"},
 		{"no role", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
 		{"no donor", func(in *policy.Input) { in.Facts.Donors = nil }, "donor retention"},
 	} {
@@ -165,7 +165,7 @@ func TestWipedIsRebuilt(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
-			t.Errorf("%s: failing %v, want %v; would act %t, rung %s", c.name, got, want, d.WouldAct, d.Rung)
+			t.Errorf("%s: failing %v, want %v; would act %t, rung %s", c.name, got, want, d.WouldAct, d.Remedy)
 		}
 	}
 }

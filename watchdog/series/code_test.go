@@ -26,7 +26,7 @@ var sql = regexp.MustCompile(`^[\s(]*(SELECT|SHOW|SET|CREATE|ALTER|DROP|GRANT|RE
 type code struct {
 	at, text string
 	flavors  []string // whose dialect it is in
-	chosen   bool     // one of several that series.Say chooses from
+	chosen   bool     // one of several that series.FirstSupported chooses from
 }
 
 // TestCode holds the SQL in the code against the table: whatever is asked of a server,
@@ -70,7 +70,7 @@ func (c *code) lacks(flavor string, names []string) map[string][]int {
 func TestTheLabAndTests(t *testing.T) {
 	found, chosen := 0, map[ast.Node]bool{}
 	hold := func(at, text string, _ ast.Decl, n ast.Node) {
-		if call, ok := n.(*ast.CallExpr); ok && calls(call, "Say") {
+		if call, ok := n.(*ast.CallExpr); ok && calls(call, "FirstSupported") {
 			chooses(t, call, chosen)
 		}
 		if chosen[n] || !sql.MatchString(text) || series.Has("mysql", slices.Max(series.Versions("mysql")), series.Privilege, text) { // one that is looked for
@@ -197,7 +197,7 @@ func chooses(t *testing.T, call *ast.CallExpr, chosen map[ast.Node]bool) {
 		}
 	}
 	for _, version := range series.Versions("mysql") {
-		if len(among) > 0 && series.Say("mysql", version, among...) == "" {
+		if len(among) > 0 && series.FirstSupported("mysql", version, among...) == "" {
 			t.Errorf("%d knows none of %q", version, among)
 		}
 	}

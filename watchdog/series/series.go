@@ -18,36 +18,36 @@ var Flavors = []string{mysql, mariadb}
 
 var names = map[string]string{mysql: "MySQL", mariadb: "MariaDB"}
 
-// Known is how it is known that a series works.
-type Known int
+// SupportLevel is how it is known that a series works.
+type SupportLevel int
 
 // In the order of trust.
 const (
-	Run  Known = iota // the tests run on it
-	Read              // its manuals were read, and earlier releases have healed it
-	// New was read about, too, and at most tried by hand: a node's own drill must
+	Tested   SupportLevel = iota // the tests run on it
+	Reviewed                     // its manuals were read, and earlier releases have healed it
+	// Unverified was read about, too, and at most tried by hand: a node's own drill must
 	// show that a copy works before its data are touched.
-	New
+	Unverified
 )
 
-type known struct {
+type seriesInfo struct {
 	flavor      string
 	first, last int
-	how         Known
+	how         SupportLevel
 }
 
 // supported are the series that are let in, in their order; first and last are versions,
 // 8.0.37 is 80037. After the last of a flavour come those that are not known yet.
-var supported = []known{
-	{mysql, 80037, 80099, New},
-	{mysql, 80400, 80499, Read},
-	{mysql, 90000, 90699, Read},
-	{mysql, 90700, 90799, Run},
-	{mariadb, 100600, 101099, Read},
-	{mariadb, 101100, 101199, Run},
-	{mariadb, 110000, 110799, Read},
-	{mariadb, 110800, 110899, Run},
-	{mariadb, 120000, 120399, Read},
+var supported = []seriesInfo{
+	{mysql, 80037, 80099, Unverified},
+	{mysql, 80400, 80499, Reviewed},
+	{mysql, 90000, 90699, Reviewed},
+	{mysql, 90700, 90799, Tested},
+	{mariadb, 100600, 101099, Reviewed},
+	{mariadb, 101100, 101199, Tested},
+	{mariadb, 110000, 110799, Reviewed},
+	{mariadb, 110800, 110899, Tested},
+	{mariadb, 120000, 120399, Reviewed},
 }
 
 // Versions has the first and the last version of each supported range of a flavour, in
@@ -64,21 +64,21 @@ func Versions(flavor string) []int {
 
 // Supported says that a version is of a series that is known.
 func Supported(flavor string, version int) bool {
-	return slices.ContainsFunc(supported, func(s known) bool { return s.flavor == flavor && version >= s.first && version <= s.last })
+	return slices.ContainsFunc(supported, func(s seriesInfo) bool { return s.flavor == flavor && version >= s.first && version <= s.last })
 }
 
-// Of is how a version is known, and what it is taken for where it is newer than all
+// SupportOf is how a version is known, and what it is taken for where it is newer than all
 // known series: 9.7 is 907, 0 where it is none.
-func Of(flavor string, version int) (how Known, takenFor int) {
+func SupportOf(flavor string, version int) (how SupportLevel, takenFor int) {
 	for _, s := range supported {
 		if s.flavor == flavor && version >= s.first && version <= s.last {
 			return s.how, 0
 		}
 	}
 	if newest := slices.Max(append(Versions(flavor), 0)); version > newest {
-		return Read, newest / 100
+		return Reviewed, newest / 100
 	}
-	return New, 0 // it is not supported
+	return Unverified, 0 // it is not supported
 }
 
 // Engine is what people call a flavour.
@@ -92,8 +92,8 @@ func Name(flavor string, version int) string {
 // Number writes 907 as 9.7.
 func Number(series int) string { return fmt.Sprintf("%d.%d", series/100, series%100) }
 
-// Refusal is why a version is not supported; empty where it is.
-func Refusal(flavor string, version int) string {
+// UnsupportedReason is why a version is not supported; empty where it is.
+func UnsupportedReason(flavor string, version int) string {
 	versions := Versions(flavor)
 	switch {
 	case len(versions) == 0:

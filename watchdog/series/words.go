@@ -26,7 +26,7 @@ var text string
 
 // words has who knows a word, by its kind and its text in lower case. Columns are of
 // a kind that is their table's name.
-var words = func() map[string]map[string][]span {
+var words = func() map[string]map[string][]versionRange {
 	all, err := parse(text)
 	if err != nil {
 		panic(err) // a test reads it
@@ -37,11 +37,11 @@ var words = func() map[string]map[string][]span {
 // Has says that the servers of a version know a word. What the table does not have, no
 // server has.
 func Has(flavor string, version int, kind, word string) bool {
-	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s span) bool { return s.holds(flavor, version) })
+	return slices.ContainsFunc(words[kind][strings.ToLower(word)], func(s versionRange) bool { return s.holds(flavor, version) })
 }
 
-// Words are those of a kind that the servers of a version know.
-func Words(flavor string, version int, kind string) []string {
+// Keywords are those of a kind that the servers of a version know.
+func Keywords(flavor string, version int, kind string) []string {
 	var out []string
 	for word := range words[kind] {
 		if Has(flavor, version, kind, word) {
@@ -58,8 +58,8 @@ func Tables() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(words)), func(kind string) bool { return !strings.Contains(kind, ".") })
 }
 
-// Say is the first of the statements that the servers of a version know; empty for none.
-func Say(flavor string, version int, statements ...string) string {
+// FirstSupported is the first of the statements that the servers of a version know; empty for none.
+func FirstSupported(flavor string, version int, statements ...string) string {
 	for _, s := range statements {
 		if Has(flavor, version, Statement, s) {
 			return s
@@ -68,22 +68,22 @@ func Say(flavor string, version int, statements ...string) string {
 	return ""
 }
 
-// span are series of one flavour: from the first on, to the last; 0: no end.
-type span struct {
+// versionRange are series of one flavour: from the first on, to the last; 0: no end.
+type versionRange struct {
 	flavor      string
 	first, last int // 8.0 is 800
 }
 
-func (s span) holds(flavor string, version int) bool {
+func (s versionRange) holds(flavor string, version int) bool {
 	of := version / 100
 	return s.flavor == flavor && of >= s.first && (s.last == 0 || of <= s.last)
 }
 
 // parse reads the table: a line [WHO] says whose the lines below it are, each
 // KIND: WORD, WORD.
-func parse(text string) (map[string]map[string][]span, error) {
-	out := map[string]map[string][]span{}
-	var whose []span
+func parse(text string) (map[string]map[string][]versionRange, error) {
+	out := map[string]map[string][]versionRange{}
+	var whose []versionRange
 	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		who, is := strings.CutPrefix(line, "[")
@@ -101,7 +101,7 @@ func parse(text string) (map[string]map[string][]span, error) {
 			return nil, fmt.Errorf("line %d is neither [WHO] nor KIND: WORDS: %q", i+1, line)
 		}
 		if kind = strings.ToLower(kind); out[kind] == nil {
-			out[kind] = map[string][]span{}
+			out[kind] = map[string][]versionRange{}
 		}
 		for word := range strings.SplitSeq(list, ", ") {
 			word = strings.ToLower(word)
@@ -112,11 +112,11 @@ func parse(text string) (map[string]map[string][]span, error) {
 }
 
 // parseSpans reads "mysql 8.0 to 8.3, mariadb 10.11 on", and "mysql" for all series.
-func parseSpans(text string) ([]span, error) {
-	var out []span
+func parseSpans(text string) ([]versionRange, error) {
+	var out []versionRange
 	for part := range strings.SplitSeq(text, ", ") {
 		fields := strings.Fields(part)
-		s := span{flavor: fields[0]}
+		s := versionRange{flavor: fields[0]}
 		var err error
 		switch {
 		case len(fields) == 1:

@@ -59,7 +59,7 @@ func TestAssessMariaDB(t *testing.T) {
 		{"foreign key's parent missing", onQuery(1005, `Can't create table `+"`t`.`q`"+` (errno: 150 "Foreign key constraint is incorrectly formed")`), ClassDivergent, SchemaMismatch},
 		{"another failure to create", onQuery(1005, `Can't create table `+"`t`.`q`"+` (errno: 135 "No more room in record file")`), ClassUnknown, Unrecognised},
 		{"lock wait", onQuery(1205, "Lock wait timeout exceeded; try restarting transaction"), ClassTransient, LockWait},
-		{"strict mode after a stray write", onApplier(1950, "An attempt was made to binlog GTID 0-1-8 which would create an out-of-order sequence number with existing GTID 0-2-8, and gtid strict mode is enabled"), ClassErrant, Errant},
+		{"strict mode after a stray write", onApplier(1950, "An attempt was made to binlog GTID 0-1-8 which would create an out-of-order sequence number with existing GTID 0-2-8, and gtid strict mode is enabled"), ClassErrant, StoppedByErrant},
 		{"page corrupt", onQuery(1877, "Table `t`.`a` is corrupted. Please drop the table and recreate."), ClassDivergent, TableCorrupt},
 		{"number without its text", onApplier(1032, "something"), ClassDivergent, RowMissing},
 		{"MySQL's number", onApplier(13146, "Column 2 of table 't.b' cannot be converted from type 'x' to type 'y'"), ClassUnknown, Unrecognised},
@@ -78,14 +78,14 @@ func TestAssessMariaDB(t *testing.T) {
 
 		// §3: the source's logs: all 1236 but what its file breaks.
 		{"purged", mariaDump("Could not find GTID state requested by slave in any binlog files. Probably the slave state is too old and required binlog files have been purged."), ClassPurged, Purged},
-		{"ahead of the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog"), ClassUnknown, Ahead},
-		{"diverged from the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog. Since the master's binlog contains GTIDs with higher sequence numbers, it probably means that the slave has diverged due to executing extra erroneous transactions"), ClassUnknown, Ahead},
-		{"in a hole of the source", mariaDump("The binlog on the master is missing the GTID 0-1-7 requested by the slave (even though a subsequent sequence number does exist), and GTID strict mode is enabled"), ClassUnknown, Ahead},
-		{"logs reset", mariaDump("could not find next log; the first event '.' at 4, the last event read from 'b.000001' at 9"), ClassUnknown, Ahead},
-		{"header garbled", mariaDump("Could not read GTID list event while looking for GTID position in binlog"), ClassPurged, SourceDamaged},
-		{"truncated", mariaDump("binlog truncated in the middle of event; consider out of disk space on master; the first event '.' at 4"), ClassPurged, SourceDamaged},
-		{"bad magic", mariaDump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MariaDB"), ClassPurged, SourceDamaged},
-		{"bytes flipped", onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master"), ClassRelayLog, EventDamaged},
+		{"ahead of the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog"), ClassUnknown, AheadOfSource},
+		{"diverged from the source", mariaDump("Error: connecting slave requested to start from GTID 0-2-10, which is not in the master's binlog. Since the master's binlog contains GTIDs with higher sequence numbers, it probably means that the slave has diverged due to executing extra erroneous transactions"), ClassUnknown, AheadOfSource},
+		{"in a hole of the source", mariaDump("The binlog on the master is missing the GTID 0-1-7 requested by the slave (even though a subsequent sequence number does exist), and GTID strict mode is enabled"), ClassUnknown, AheadOfSource},
+		{"logs reset", mariaDump("could not find next log; the first event '.' at 4, the last event read from 'b.000001' at 9"), ClassUnknown, AheadOfSource},
+		{"header garbled", mariaDump("Could not read GTID list event while looking for GTID position in binlog"), ClassPurged, SourceBinlogCorrupt},
+		{"truncated", mariaDump("binlog truncated in the middle of event; consider out of disk space on master; the first event '.' at 4"), ClassPurged, SourceBinlogCorrupt},
+		{"bad magic", mariaDump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MariaDB"), ClassPurged, SourceBinlogCorrupt},
+		{"bytes flipped", onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master"), ClassRelayLog, EventCorrupt},
 		{"no binary log", mariaDump("Binary log is not open"), ClassConfiguration, Configuration},
 		{"another last word", mariaDump("something new"), ClassUnknown, Unrecognised},
 
@@ -103,7 +103,7 @@ func TestAssessMariaDB(t *testing.T) {
 		{"files taken away while it runs", func(o *Observation) {
 			onReceiver(ThreadStopped, 1595, "Relay log write failure: could not queue event from master")(o)
 			onQuery(1146, "Table 't.a' doesn't exist")(o)
-		}, ClassRelayLog, EventDamaged},
+		}, ClassRelayLog, EventCorrupt},
 		{"unreadable file", onQuery(1030, `Got error 13 "Permission denied" from storage engine InnoDB`), ClassConfiguration, Ownership},
 		{"divergent while the source is down", func(o *Observation) {
 			mariaConnecting(2003, "")(o)

@@ -27,7 +27,7 @@ type assessed struct {
 	Lag   Lag
 }
 
-func assess(m Memory, in Looks, at time.Time) (assessed, Memory) {
+func assess(m Memory, in Inputs, at time.Time) (assessed, Memory) {
 	s, m := Assess(m, in, at)
 	return assessed{Diagnose("db2", s, nil), s, s.Lag}, m
 }
@@ -35,15 +35,15 @@ func assess(m Memory, in Looks, at time.Time) (assessed, Memory) {
 // diagnose assesses a server of which nothing else is known than that of the primary, if anything.
 func diagnose(m Memory, obs Observation, p PrimaryFacts, at time.Time, limits Limits) (assessed, Memory) {
 	v := View{Self: "db9", Nodes: map[string]NodeView{}}
-	add := func(r Report) { v.Nodes[r.Node] = NodeView{Report: r, Alive: true, Heard: true} }
+	add := func(r Report) { v.Nodes[r.Node] = NodeView{Report: r, Alive: true, HasReport: true} }
 	if p.Node != "" {
-		add(Report{Node: p.Node, ServerUUID: p.Server, Newest: p.Newest, Reachable: true, Writable: true})
-		add(Report{Node: v.Self, Channels: 1, SourceUUID: cmp.Or(p.Through, p.Server)})
+		add(Report{Node: p.Node, ServerUUID: p.Server, LastGTIDs: p.LastGTIDs, Reachable: true, Writable: true})
+		add(Report{Node: v.Self, Channels: 1, SourceUUID: cmp.Or(p.Intermediate, p.Server)})
 	}
-	if p.Through != "" {
-		add(Report{Node: p.Through, ServerUUID: p.Through, Channels: 1, SourceUUID: p.Server, LagSeconds: p.SourceLag.Seconds()})
+	if p.Intermediate != "" {
+		add(Report{Node: p.Intermediate, ServerUUID: p.Intermediate, Channels: 1, SourceUUID: p.Server, LagSeconds: p.SourceLag.Seconds()})
 	}
-	return assess(m, Looks{Own: obs, View: v, Limits: limits}, at)
+	return assess(m, Inputs{Current: obs, View: v, Limits: limits}, at)
 }
 
 func onReceiver(running Thread, errno int, message string) func(*Observation) {
@@ -62,7 +62,7 @@ func onApplier(errno int, message string) func(*Observation) {
 
 func executed(set string) func(*Observation) { return func(o *Observation) { o.Executed = set } }
 
-func down(o *Observation) { *o = Observation{Trouble: TroubleDown, Err: "connection refused"} }
+func down(o *Observation) { *o = Observation{Failure: FailureDown, Err: "connection refused"} }
 
 // worker is how MySQL words a worker's error.
 func worker(text string) string {
@@ -91,18 +91,18 @@ func TestAssessOneObservation(t *testing.T) {
 		{"healthy", none, ClassHealthy, ""},
 		{"a primary", func(o *Observation) { o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false }, ClassHealthy, ""},
 		{"read-only without a source", func(o *Observation) { o.Sources = nil }, ClassUnknown, NoSource},
-		{"two sources", func(o *Observation) { o.Sources = append(o.Sources, o.Sources[0]) }, ClassUnknown, ManySources},
+		{"two sources", func(o *Observation) { o.Sources = append(o.Sources, o.Sources[0]) }, ClassUnknown, MultiSource},
 		{"group member", func(o *Observation) { o.GroupMember = true }, ClassUnknown, GroupMember},
 		{"another flavour", func(o *Observation) { o.Flavor = "other" }, ClassUnknown, Unsupported},
-		{"lag", func(o *Observation) { o.Sources[0].Lag.Behind = time.Minute }, ClassLagging, Behind},
+		{"lag", func(o *Observation) { o.Sources[0].Lag.Behind = time.Minute }, ClassLagging, Lagging},
 		{"lag within the delay", func(o *Observation) { o.Sources[0].Lag.Behind, o.Sources[0].Delay = time.Hour, time.Hour }, ClassHealthy, ""},
 
 		// §0, §10: what the watchdog itself could not see.
 		{"down", down, ClassUnreachable, ServerDown},
-		{"hung", func(o *Observation) { *o = Observation{Trouble: TroubleHung} }, ClassUnknown, NoAnswer},
-		{"own account refused", func(o *Observation) { *o = Observation{Trouble: TroubleDenied} }, ClassUnknown, OwnAccount},
-		{"full", func(o *Observation) { *o = Observation{Trouble: TroubleFull} }, ClassUnknown, ServerFull},
-		{"other trouble", func(o *Observation) { *o = Observation{Trouble: TroubleOther} }, ClassUnknown, NotObserved},
+		{"hung", func(o *Observation) { *o = Observation{Failure: FailureHung} }, ClassUnknown, ProbeTimedOut},
+		{"own account refused", func(o *Observation) { *o = Observation{Failure: FailureDenied} }, ClassUnknown, SidecarLoginFailed},
+		{"full", func(o *Observation) { *o = Observation{Failure: FailureFull} }, ClassUnknown, ServerFull},
+		{"other trouble", func(o *Observation) { *o = Observation{Failure: FailureOther} }, ClassUnknown, ProbeFailed},
 
 		// §1: applier faults.
 		{"row missing, DELETE", onApplier(1032, worker("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND")), ClassDivergent, RowMissing},
@@ -148,12 +148,12 @@ func TestAssessOneObservation(t *testing.T) {
 
 		// §3: the source's logs.
 		{"purged", onReceiver(ThreadStopped, 13114, dump("Cannot replicate because the source purged required binary logs. Replicate the missing transactions from elsewhere")), ClassPurged, Purged},
-		{"more GTIDs than the source", onReceiver(ThreadStopped, 13114, dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the the last binary log file was truncated or lost")), ClassUnknown, Ahead},
-		{"logs reset", onReceiver(ThreadStopped, 13114, dump("could not find next log; the first event '' at 4, the last event read from 'b.000001' at 9")), ClassUnknown, Ahead},
-		{"log file gone", onReceiver(ThreadStopped, 13114, dump("Could not open log file")), ClassPurged, SourceDamaged},
-		{"bytes flipped", onReceiver(ThreadStopped, 13122, "Relay log write failure: could not queue event from source"), ClassRelayLog, EventDamaged},
-		{"truncated", onReceiver(ThreadStopped, 13114, dump("binlog truncated in the middle of event; consider out of disk space on source; the first event '' at 4")), ClassPurged, SourceDamaged},
-		{"bad magic", onReceiver(ThreadStopped, 13114, dump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MySQL")), ClassPurged, SourceDamaged},
+		{"more GTIDs than the source", onReceiver(ThreadStopped, 13114, dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID. This may indicate that the the last binary log file was truncated or lost")), ClassUnknown, AheadOfSource},
+		{"logs reset", onReceiver(ThreadStopped, 13114, dump("could not find next log; the first event '' at 4, the last event read from 'b.000001' at 9")), ClassUnknown, AheadOfSource},
+		{"log file gone", onReceiver(ThreadStopped, 13114, dump("Could not open log file")), ClassPurged, SourceBinlogCorrupt},
+		{"bytes flipped", onReceiver(ThreadStopped, 13122, "Relay log write failure: could not queue event from source"), ClassRelayLog, EventCorrupt},
+		{"truncated", onReceiver(ThreadStopped, 13114, dump("binlog truncated in the middle of event; consider out of disk space on source; the first event '' at 4")), ClassPurged, SourceBinlogCorrupt},
+		{"bad magic", onReceiver(ThreadStopped, 13114, dump("Binlog has bad magic number;  It's not a binary log file that can be used by this version of MySQL")), ClassPurged, SourceBinlogCorrupt},
 		{"anonymous", onReceiver(ThreadStopped, 13114, dump("Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file b.1, position 4.; ")), ClassConfiguration, Configuration},
 		{"gtid_mode off", onReceiver(ThreadStopped, 13117, "The replication receiver thread cannot start because the source has GTID_MODE = OFF and this server has GTID_MODE = ON."), ClassConfiguration, Configuration},
 		{"no binary log", onReceiver(ThreadStopped, 13114, dump("Binary log is not open")), ClassConfiguration, Configuration},
@@ -197,7 +197,7 @@ func TestAssessOneObservation(t *testing.T) {
 		{"divergent and ahead of the source", func(o *Observation) {
 			onReceiver(ThreadStopped, 13114, dump("Replica has more GTIDs than the source has"))(o)
 			onApplier(1062, worker("Duplicate entry"))(o)
-		}, ClassUnknown, Ahead},
+		}, ClassUnknown, AheadOfSource},
 		{"divergent from a damaged source", func(o *Observation) {
 			onReceiver(ThreadStopped, 13114, dump("Could not open log file"))(o)
 			onApplier(1032, worker("Error_code: 1032"))(o)
@@ -205,7 +205,7 @@ func TestAssessOneObservation(t *testing.T) {
 		{"killed behind a broken event", func(o *Observation) {
 			onReceiver(ThreadStopped, 13122, "could not queue event from source")(o)
 			onApplier(1756, "")(o)
-		}, ClassRelayLog, EventDamaged},
+		}, ClassRelayLog, EventCorrupt},
 		{"purged on a full disk", func(o *Observation) {
 			onReceiver(ThreadStopped, 13114, dump("purged required binary logs"))(o)
 			onApplier(1114, worker("The table 'a' is full"))(o)
@@ -219,7 +219,7 @@ func TestAssessOneObservation(t *testing.T) {
 			if d.Since != StampOf(clock(0)) || strings.Contains(d.Detail, "\n") || (d.Detail == "" && d.Class != ClassUnknown) {
 				t.Errorf("since %s, detail %q", d.Since, d.Detail)
 			}
-			if d.Class.Curable() && (d.State.Fault().Errno == 0 || d.State.Fault().Quoted == "") {
+			if d.Class.NeedsRebuild() && (d.State.Fault().Errno == 0 || d.State.Fault().Quoted == "") {
 				t.Errorf("curable without evidence: %+v", d.Evidence)
 			}
 			if !slices.Contains(Classes(), d.Class) {
@@ -244,10 +244,10 @@ type scene struct {
 }
 
 func TestAssessOverTime(t *testing.T) {
-	cfg := Limits{MaxLag: 30 * time.Second, Stable: 10 * time.Second}
+	cfg := Limits{MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}
 	diverged := onApplier(1062, worker("Duplicate entry '1'"))
 	sourceDown := onReceiver(ThreadConnecting, 2003, "")
-	hung := Observation{Trouble: TroubleHung}
+	hung := Observation{Failure: FailureHung}
 	for name, story := range map[string][]scene{
 		"a restart of the threads does not begin the fault anew": {
 			{0, seen(), "", ClassHealthy, "", 0},
@@ -299,13 +299,13 @@ func TestAssessOverTime(t *testing.T) {
 			{0, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
 			{1, seen(down), "", ClassUnreachable, ServerDown, 1},
 			{2, seen(), "", ClassUnknown, Recovering, 0},
-			{11, hung, "", ClassUnknown, NoAnswer, 2},
+			{11, hung, "", ClassUnknown, ProbeTimedOut, 2},
 			{13, seen(), "", ClassUnknown, Recovering, 0},
 			{14, seen(diverged), "", ClassDivergent, DuplicateKey, 0},
 		},
 		"one hang makes no fault of a healthy replica": {
 			{0, seen(), "", ClassHealthy, "", 0},
-			{1, hung, "", ClassUnknown, NoAnswer, 1},
+			{1, hung, "", ClassUnknown, ProbeTimedOut, 1},
 			{2, seen(), "", ClassHealthy, "", 2},
 		},
 		"silence is not health: the primary goes on and this one does not": {
@@ -333,7 +333,7 @@ func TestAssessOverTime(t *testing.T) {
 			var m Memory
 			for _, s := range story {
 				var d assessed
-				d, m = diagnose(m, s.seen, PrimaryFacts{Node: "db1", Server: "u", Newest: NewestOf(s.primary, "u")}, clock(s.at), cfg)
+				d, m = diagnose(m, s.seen, PrimaryFacts{Node: "db1", Server: "u", LastGTIDs: LastGTIDsOf(s.primary, "u")}, clock(s.at), cfg)
 				if d.Class != s.class || d.Reason != s.reason || d.Since != StampOf(clock(s.since)) {
 					t.Errorf("second %d: %s/%s since %s, wanted %s/%s since second %d", s.at, d.Class, d.Reason, d.Since, s.class, s.reason, s.since)
 				}
@@ -370,11 +370,11 @@ func TestRefused(t *testing.T) {
 			Receiver: ThreadStatus{Running: c.at, Errno: c.errno, Message: c.message},
 			Applier:  ThreadStatus{Running: ThreadStopped, Errno: 1032, Message: "Error_code: 1032"},
 		}}}
-		if got := Refused(obs); (got != "") != c.refused {
+		if got := LoginError(obs); (got != "") != c.refused {
 			t.Errorf("%s: %q", c.name, got)
 		}
 	}
-	if Refused(Observation{}) != "" {
+	if LoginError(Observation{}) != "" {
 		t.Error("no source, and refused")
 	}
 }

@@ -23,9 +23,9 @@ func TestAReplicaThatWasForgotten(t *testing.T) {
 	} {
 		v := agreed()
 		c.happens(v)
-		d, _ := assess(Memory{}, Looks{Own: replicaObservation(), View: v, Group: Group{Quorum: true}, Limits: Limits{Fresh: time.Minute}}, now)
-		if d.Detail != cmp.Or(c.want, "both replication threads are running") || c.want != "" && !strings.Contains(d.Cure, "`resilver rejoin` on db2 to archive any errant transactions and replicate from db1") {
-			t.Errorf("%s: %q -> %q", name, d.Detail, d.Cure)
+		d, _ := assess(Memory{}, Inputs{Current: replicaObservation(), View: v, Cluster: ClusterRecord{Quorum: true}, Limits: Limits{MaxReportAge: time.Minute}}, now)
+		if d.Detail != cmp.Or(c.want, "both replication threads are running") || c.want != "" && !strings.Contains(d.Hint, "`resilver rejoin` on db2 to archive any errant transactions and replicate from db1") {
+			t.Errorf("%s: %q -> %q", name, d.Detail, d.Hint)
 		}
 	}
 }

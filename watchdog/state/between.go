@@ -10,22 +10,22 @@ import (
 // of these conditions: nothing is done then.
 
 // station finds the condition of this node's server, if it has one.
-func (m *Memory) station(in *Looks, role Role, now time.Time) []Condition {
-	v, obs := in.View, &in.Own
+func (m *Memory) station(in *Inputs, role Role, now time.Time) []Condition {
+	v, obs := in.View, &in.Current
 	var c Condition
 	switch {
-	case !obs.Reachable, obs.GroupMember, !in.Group.Quorum:
+	case !obs.Reachable, obs.GroupMember, !in.Cluster.Quorum:
 		return nil
 	case obs.Writable():
-		c = v.open(in.Group, obs, m.promotion.overtaken(in.Group), in.Fresh)
+		c = v.open(in.Cluster, obs, m.promotion.overtaken(in.Cluster), in.MaxReportAge)
 	default:
-		c = v.shut(in.Group, obs, m.stranded, now.Sub(m.replication.fault.Time), in.Fresh)
+		c = v.shut(in.Cluster, obs, m.stranded, now.Sub(m.replication.fault.Time), in.MaxReportAge)
 	}
 	if c.ID == "" {
-		c = v.astray(obs, in.Fresh)
+		c = v.astray(obs, in.MaxReportAge)
 	}
 	if c.ID == "" && obs.Writable() && role != RolePrimary && v.Primary != nil {
-		c = Condition{ID: v.opened(v.Nodes[v.Self], in.Fresh), Node: v.Primary.Node}
+		c = Condition{ID: v.opened(v.Nodes[v.Self], in.MaxReportAge), Node: v.Primary.Node}
 	}
 	if c.ID == "" {
 		return nil
@@ -36,9 +36,9 @@ func (m *Memory) station(in *Looks, role Role, now time.Time) []Condition {
 // writableReplica finds a server that has a source and accepts writes, although the record names
 // another node. It leaves out a server that is about to be recorded as the primary, and a former
 // primary, which has its own condition.
-func (in *Looks) writableReplica(s State) []Condition {
-	r, obs := in.View.Primary, &in.Own
-	if r == nil || r.Node == in.View.Self || r.Switching() || !obs.Writable() || len(obs.Sources) == 0 || obs.GroupMember || s.Has(Heir) || s.Is(Closes) {
+func (in *Inputs) writableReplica(s State) []Condition {
+	r, obs := in.View.Primary, &in.Current
+	if r == nil || r.Node == in.View.Self || r.ChangeInProgress() || !obs.Writable() || len(obs.Sources) == 0 || obs.GroupMember || s.Has(ExternallyPromoted) || s.Is(NeedsReadOnly) {
 		return nil
 	}
 	return []Condition{Condition{ID: WritableReplica, Node: r.Node}.at(obs)}
@@ -46,7 +46,7 @@ func (in *Looks) writableReplica(s State) []Condition {
 
 // astray is the condition of a server that somebody may have left so on purpose.
 func (v View) astray(obs *Observation, fresh time.Duration) Condition {
-	if !v.PrimaryServes(fresh) || v.Primary.Node == v.Self {
+	if !v.PrimaryAvailable(fresh) || v.Primary.Node == v.Self {
 		return Condition{}
 	}
 	s := Condition{Node: v.Primary.Node}
@@ -54,9 +54,9 @@ func (v View) astray(obs *Observation, fresh time.Duration) Condition {
 		if len(obs.Sources) == 0 && !obs.Writable() && obs.Executed != "" { // an empty one is to be provisioned
 			s.ID = Unattached
 		}
-	} else if v.Primary.Switch != nil && obs.Source().UUID == v.Primary.Server { // its report is of the look before
+	} else if v.Primary.RoleChange != nil && obs.Source().UUID == v.Primary.Server { // its report is of the look before
 		return Condition{}
-	} else if head, known := v.headOf(v.Nodes[v.Self]); known && !v.Primary.Names(head) {
+	} else if head, known := v.headOf(v.Nodes[v.Self]); known && !v.Primary.Matches(head) {
 		s.ID, s.Source = OtherSource, head.Node
 	}
 	return s
@@ -80,12 +80,12 @@ func (v View) headOf(n NodeView) (NodeView, bool) {
 // whether anybody follows that yet says nothing, as its replicas may be off, or still follow this
 // one. A server that a statement has opened is being promoted, whatever it was before, unless it is
 // overtaken.
-func (v View) open(l Group, obs *Observation, overtaken bool, fresh time.Duration) Condition {
-	if obs.Opened && !overtaken || !succeeded(v, l, obs) {
+func (v View) open(l ClusterRecord, obs *Observation, overtaken bool, fresh time.Duration) Condition {
+	if obs.MadeWritable && !overtaken || !succeeded(v, l, obs) {
 		return Condition{}
 	}
 	if src := obs.Source(); src != nil && src.UUID != l.Primary.Server { // else its option file is still a primary's
-		if head, known := v.headOf(v.Nodes[v.Self]); !known || !l.Primary.Names(head) {
+		if head, known := v.headOf(v.Nodes[v.Self]); !known || !l.Primary.Matches(head) {
 			return Condition{}
 		}
 	} else if len(obs.Sources) > 1 {
@@ -95,28 +95,28 @@ func (v View) open(l Group, obs *Observation, overtaken bool, fresh time.Duratio
 	if primary.ServerUUID != l.Primary.Server || !v.leads(primary, fresh) {
 		return Condition{}
 	}
-	if obs.Opened {
-		return Condition{ID: Overtaken, Node: primary.Node}.at(obs)
+	if obs.MadeWritable {
+		return Condition{ID: SupersededWritable, Node: primary.Node}.at(obs)
 	}
-	return Condition{ID: Returned, Node: primary.Node}.at(obs)
+	return Condition{ID: RestartedWritable, Node: primary.Node}.at(obs)
 }
 
 // succeeded says that the group holds another node for the primary, and this node's server for one
 // that was it before.
-func succeeded(v View, l Group, obs *Observation) bool {
+func succeeded(v View, l ClusterRecord, obs *Observation) bool {
 	return l.Primary != nil && l.Primary.Node != v.Self && l.Primary.Server != "" && l.Primary.Server != obs.ServerUUID &&
-		obs.ServerUUID != "" && (slices.Contains(l.Former, obs.ServerUUID) || l.CameHome)
+		obs.ServerUUID != "" && (slices.Contains(l.FormerPrimaries, obs.ServerUUID) || l.Rejoined)
 }
 
 // shut is the condition of a server that accepts no writes. A chain of replicas that works is
 // somebody's plan, and replication that an operator has stopped stays so.
-func (v View) shut(l Group, obs *Observation, left stranded, lasted time.Duration, fresh time.Duration) Condition {
-	if len(obs.Sources) > 1 || !v.PrimaryServes(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+func (v View) shut(l ClusterRecord, obs *Observation, left stranded, lasted time.Duration, fresh time.Duration) Condition {
+	if len(obs.Sources) > 1 || !v.PrimaryAvailable(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
 		return Condition{}
 	}
 	src := obs.Source()
 	if src == nil {
-		if slices.Contains(l.Former, obs.ServerUUID) || l.HalfRewound {
+		if slices.Contains(l.FormerPrimaries, obs.ServerUUID) || l.RewindUnfinished {
 			return Condition{ID: FormerPrimary, Node: v.Primary.Node}
 		}
 		return Condition{}
@@ -130,10 +130,10 @@ func (v View) shut(l Group, obs *Observation, left stranded, lasted time.Duratio
 
 // below is the condition of a replica by its source, from which it may get nothing more: that is
 // another primary's replica, or the primary, or only out of reach where it has none.
-func (v View) below(l Group, src *SourceStatus, left stranded, fresh time.Duration) Condition {
+func (v View) below(l ClusterRecord, src *SourceStatus, left stranded, fresh time.Duration) Condition {
 	source, known := sourceOf(v, v.Nodes[v.Self])
 	receives := src.Receiver.Running == ThreadRunning
-	former := slices.Contains(l.Former, src.UUID)
+	former := slices.Contains(l.FormerPrimaries, src.UUID)
 	s := Condition{Node: v.Primary.Node, Source: source.Node}
 	switch {
 	case src.detached():
@@ -141,16 +141,16 @@ func (v View) below(l Group, src *SourceStatus, left stranded, fresh time.Durati
 	case !src.AutoPosition:
 	case !known:
 		if former && !receives {
-			s.ID, s.Source = Forgotten, src.Address()
+			s.ID, s.Source = SourceRemoved, src.Address()
 		}
-	case v.Primary.Names(source):
-		if !receives && threadFault(source.Flavor, receiver, &src.Receiver).ID == Ahead {
+	case v.Primary.Matches(source):
+		if !receives && threadFault(source.Flavor, receiver, &src.Receiver).ID == AheadOfSource {
 			s.ID = AheadOfPrimary
 		}
-	case !receives && (!source.Fresh(fresh) && !source.Alive || source.Fresh(fresh) && source.Told().Is(Dead)):
+	case !receives && (!source.Fresh(fresh) && !source.Alive || source.Fresh(fresh) && source.ReportedState().Is(Dead)):
 		s.ID = Orphaned
 	case former && source.readOnlyWithoutSource(fresh), source.Node == left.below:
-		s.ID = BelowClosed
+		s.ID = SourceDemoted
 	}
 	return s
 }
@@ -158,21 +158,21 @@ func (v View) below(l Group, src *SourceStatus, left stranded, fresh time.Durati
 // opened says of any node whether a statement has opened it, and if so whether that made it the
 // next primary, by what the reports say.
 func (v View) opened(n NodeView, fresh time.Duration) ID {
-	if v.Primary.Names(n) || !v.promoted(n, fresh) {
+	if v.Primary.Matches(n) || !v.promoted(n, fresh) {
 		return ""
 	}
 	was, followed := v.Nodes[v.Primary.Node], len(v.followersNow(n, fresh)) > 0
 	gone := v.goneFor(was, fresh)
-	beside := n.Open > 0 && n.ago(n.Open) > gone+heirAfter // it may lack all that was written since
+	beside := n.WritableSeconds > 0 && n.ago(n.WritableSeconds) > gone+heirAfter // it may lack all that was written since
 	takes := followed || !beside && (v.alone(n, fresh) || n.Channels == 0 && gone >= heirAfter && !v.feeds(was, fresh))
-	if v.PrimaryServes(fresh) { // its replicas may have found it again before the others heard of n
-		came := v.Nodes[v.Self].Time.Add(-was.ago(was.Up)) // before the record, if an operator has named it since
+	if v.PrimaryAvailable(fresh) { // its replicas may have found it again before the others heard of n
+		came := v.Nodes[v.Self].Time.Add(-was.ago(was.UptimeSeconds)) // before the record, if an operator has named it since
 		takes = followed && len(v.followersNow(was, fresh)) == 0 || n.Channels == 0 && n.inAbsenceOf(was) && !v.Primary.Since.After(came)
 	}
 	if takes {
-		return Heir
+		return ExternallyPromoted
 	}
-	return Rival
+	return SecondWriter
 }
 
 // detached says that a failover tool has taken a replica off its source: orchestrator writes

@@ -9,14 +9,14 @@ const fresh = 8 * time.Second
 
 // returned is db1, the primary until a statement opened db2, which db3 follows by now. It
 // was started again, and accepts writes.
-func returned() (View, Group, Observation) {
+func returned() (View, ClusterRecord, Observation) {
 	v := cluster()
 	change(v, "db2", func(n *NodeView) {
 		n.Channels, n.SourceUUID, n.SourceAddress, n.Writable, n.Promoted = 0, "", "", true, true
 	})
 	change(v, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", v.Nodes["db2"].SQLAddress })
 	v.Self, v.Primary = "db1", &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
-	return v, Group{Quorum: true, Primary: v.Primary, Former: []string{"uuid-db0", "uuid-db1"}},
+	return v, ClusterRecord{Quorum: true, Primary: v.Primary, FormerPrimaries: []string{"uuid-db0", "uuid-db1"}},
 		Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
 
@@ -37,7 +37,7 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 	for name, happens := range map[string]func(*NodeView){
 		"nobody follows the other yet": func(n *NodeView) { n.SourceUUID = "uuid-db1" },
 		"its only replica is off":      func(n *NodeView) { n.Alive = false },
-		"its only replica was stopped": func(n *NodeView) { n.Halted = true },
+		"its only replica was stopped": func(n *NodeView) { n.BothStopped = true },
 	} {
 		v, l, obs := returned()
 		if change(v, "db3", happens); closesFor(v, l, obs, Memory{}) != "db2" {
@@ -45,47 +45,51 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 		}
 	}
 	v, l, obs = returned()
-	if obs.Opened = true; closesFor(v, l, obs, Memory{promotion: promotion{beside: true}}) != "db2" {
+	if obs.MadeWritable = true; closesFor(v, l, obs, Memory{promotion: promotion{beside: true}}) != "db2" {
 		t.Error("a statement had opened it before another took its place, and it stays open")
 	}
-	for name, but := range map[string]func(v View, l *Group, obs *Observation){
-		"the recorded primary itself": func(v View, l *Group, _ *Observation) {
+	for name, but := range map[string]func(v View, l *ClusterRecord, obs *Observation){
+		"the recorded primary itself": func(v View, l *ClusterRecord, _ *Observation) {
 			l.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1"}
 		},
-		"the recorded server under another node's name": func(v View, l *Group, _ *Observation) { l.Primary.Server = "uuid-db1" },
-		"the recorded node, with a server of another id": func(v View, l *Group, obs *Observation) {
+		"the recorded server under another node's name": func(v View, l *ClusterRecord, _ *Observation) { l.Primary.Server = "uuid-db1" },
+		"the recorded node, with a server of another id": func(v View, l *ClusterRecord, obs *Observation) {
 			l.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-other"}
 		},
-		"a node that is being promoted": func(_ View, _ *Group, obs *Observation) { obs.Opened = true },
-		"no leader":                     func(_ View, l *Group, _ *Observation) { l.Quorum = false },
-		"no record":                     func(_ View, l *Group, _ *Observation) { l.Primary = nil },
-		"a record of a node that is unknown": func(_ View, l *Group, _ *Observation) {
+		"a node that is being promoted": func(_ View, _ *ClusterRecord, obs *Observation) { obs.MadeWritable = true },
+		"no leader":                     func(_ View, l *ClusterRecord, _ *Observation) { l.Quorum = false },
+		"no record":                     func(_ View, l *ClusterRecord, _ *Observation) { l.Primary = nil },
+		"a record of a node that is unknown": func(_ View, l *ClusterRecord, _ *Observation) {
 			l.Primary = &PrimaryRecord{Node: "db9", Server: "uuid-db9"}
 		},
-		"a record without a server": func(_ View, l *Group, _ *Observation) { l.Primary.Server = "" },
-		"a dead primary":            func(v View, _ *Group, _ *Observation) { change(v, "db2", func(n *NodeView) { n.Alive = false }) },
-		"an old report of it":       func(v View, _ *Group, _ *Observation) { change(v, "db2", func(n *NodeView) { n.Age = fresh * 2 }) },
-		"its mysqld is dead": func(v View, _ *Group, _ *Observation) {
+		"a record without a server": func(_ View, l *ClusterRecord, _ *Observation) { l.Primary.Server = "" },
+		"a dead primary": func(v View, _ *ClusterRecord, _ *Observation) {
+			change(v, "db2", func(n *NodeView) { n.Alive = false })
+		},
+		"an old report of it": func(v View, _ *ClusterRecord, _ *Observation) {
+			change(v, "db2", func(n *NodeView) { n.Age = fresh * 2 })
+		},
+		"its mysqld is dead": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.Reachable = false })
 		},
-		"a read-only primary": func(v View, _ *Group, _ *Observation) {
+		"a read-only primary": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.Writable = false })
 		},
-		"another server there": func(v View, _ *Group, _ *Observation) {
+		"another server there": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.ServerUUID = "uuid-new" })
 		},
-		"a server of no known id there": func(v View, _ *Group, _ *Observation) {
+		"a server of no known id there": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.ServerUUID = "" })
 		},
-		"a primary that replicates": func(v View, _ *Group, _ *Observation) {
+		"a primary that replicates": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.Channels, n.SourceUUID = 1, "uuid-db3" })
 		},
-		"a server that never was the primary":                func(_ View, l *Group, _ *Observation) { l.Former = []string{"uuid-db0"} },
-		"a server without an id":                             func(_ View, l *Group, obs *Observation) { obs.ServerUUID, l.Former = "", []string{""} },
-		"a replica of another server that can be written to": func(_ View, _ *Group, obs *Observation) { obs.Sources = []SourceStatus{{UUID: "uuid-db3"}} },
-		"one that is closed":                                 func(_ View, _ *Group, obs *Observation) { obs.ReadOnly = true },
-		"one that does not answer":                           func(_ View, _ *Group, obs *Observation) { obs.Reachable = false },
-		"a member of a group":                                func(_ View, _ *Group, obs *Observation) { obs.GroupMember = true },
+		"a server that never was the primary":                func(_ View, l *ClusterRecord, _ *Observation) { l.FormerPrimaries = []string{"uuid-db0"} },
+		"a server without an id":                             func(_ View, l *ClusterRecord, obs *Observation) { obs.ServerUUID, l.FormerPrimaries = "", []string{""} },
+		"a replica of another server that can be written to": func(_ View, _ *ClusterRecord, obs *Observation) { obs.Sources = []SourceStatus{{UUID: "uuid-db3"}} },
+		"one that is closed":                                 func(_ View, _ *ClusterRecord, obs *Observation) { obs.ReadOnly = true },
+		"one that does not answer":                           func(_ View, _ *ClusterRecord, obs *Observation) { obs.Reachable = false },
+		"a member of a group":                                func(_ View, _ *ClusterRecord, obs *Observation) { obs.GroupMember = true },
 	} {
 		v, l, obs := returned()
 		but(v, &l, &obs)
@@ -96,46 +100,48 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 }
 
 // closesFor names the primary beside which a server is to be closed, empty where it is not.
-func closesFor(v View, l Group, obs Observation, m Memory) string {
-	s, _ := Assess(m, Looks{Own: obs, View: v, Group: l, Limits: Limits{Fresh: fresh}}, now)
-	return s.Find(Closes).Node
+func closesFor(v View, l ClusterRecord, obs Observation, m Memory) string {
+	s, _ := Assess(m, Inputs{Current: obs, View: v, Cluster: l, Limits: Limits{MaxReportAge: fresh}}, now)
+	return s.Find(NeedsReadOnly).Node
 }
 
 // TestWhoFollowsThePrimary tries to have the wrong server follow, and to leave one behind.
 func TestWhoFollowsThePrimary(t *testing.T) {
-	below := func(name string, running Thread, errno int) func(View, *Group, *Observation) {
-		return func(v View, _ *Group, obs *Observation) {
+	below := func(name string, running Thread, errno int) func(View, *ClusterRecord, *Observation) {
+		return func(v View, _ *ClusterRecord, obs *Observation) {
 			attachTo(v, "db1", name)
 			obs.Sources = []SourceStatus{{Host: "10.0.0.9", Port: 3306, UUID: "uuid-" + name, AutoPosition: true,
 				Receiver: ThreadStatus{Running: running, Errno: errno}, Applier: ThreadStatus{Running: ThreadRunning}}}
 		}
 	}
-	and := func(all ...func(View, *Group, *Observation)) func(View, *Group, *Observation) {
-		return func(v View, l *Group, obs *Observation) {
+	and := func(all ...func(View, *ClusterRecord, *Observation)) func(View, *ClusterRecord, *Observation) {
+		return func(v View, l *ClusterRecord, obs *Observation) {
 			for _, do := range all {
 				do(v, l, obs)
 			}
 		}
 	}
-	node := func(name string, f func(*NodeView)) func(View, *Group, *Observation) {
-		return func(v View, _ *Group, _ *Observation) { change(v, name, f) }
+	node := func(name string, f func(*NodeView)) func(View, *ClusterRecord, *Observation) {
+		return func(v View, _ *ClusterRecord, _ *Observation) { change(v, name, f) }
 	}
-	server := func(f func(*Observation)) func(View, *Group, *Observation) {
-		return func(_ View, _ *Group, obs *Observation) { f(obs) }
+	server := func(f func(*Observation)) func(View, *ClusterRecord, *Observation) {
+		return func(_ View, _ *ClusterRecord, obs *Observation) { f(obs) }
 	}
 	dead := node("db3", func(n *NodeView) { n.Alive, n.Age = false, time.Hour })
-	former := func(_ View, l *Group, _ *Observation) { l.Former = append(l.Former, "uuid-db3") }
+	former := func(_ View, l *ClusterRecord, _ *Observation) {
+		l.FormerPrimaries = append(l.FormerPrimaries, "uuid-db3")
+	}
 	closed := node("db3", func(n *NodeView) { n.Channels, n.SourceUUID, n.SourceAddress = 0, "", "" })
 	for name, c := range map[string]struct {
-		but     func(View, *Group, *Observation)
+		but     func(View, *ClusterRecord, *Observation)
 		follows bool
 	}{
-		"a former primary that is closed":                         {func(View, *Group, *Observation) {}, true},
+		"a former primary that is closed":                         {func(View, *ClusterRecord, *Observation) {}, true},
 		"one that accepts writes":                                 {server(func(o *Observation) { o.ReadOnly, o.SuperReadOnly = false, false }), false},
 		"one that does not answer":                                {server(func(o *Observation) { o.Reachable = false }), false},
 		"a member of a group":                                     {server(func(o *Observation) { o.GroupMember = true }), false},
-		"a closed server that never was the primary":              {func(_ View, l *Group, _ *Observation) { l.Former = nil }, false},
-		"without a majority":                                      {func(_ View, l *Group, _ *Observation) { l.Quorum = false }, false},
+		"a closed server that never was the primary":              {func(_ View, l *ClusterRecord, _ *Observation) { l.FormerPrimaries = nil }, false},
+		"without a majority":                                      {func(_ View, l *ClusterRecord, _ *Observation) { l.Quorum = false }, false},
 		"the primary is dead":                                     {node("db2", func(n *NodeView) { n.Alive = false }), false},
 		"the primary is being closed":                             {node("db2", func(n *NodeView) { n.Writable = false }), false},
 		"below a dead server":                                     {and(below("db3", ThreadConnecting, 2003), dead), true},
@@ -149,24 +155,26 @@ func TestWhoFollowsThePrimary(t *testing.T) {
 		"below a former primary that is closed":                   {and(below("db3", ThreadRunning, 0), former, closed), true},
 		"below a former primary that accepts writes":              {and(below("db3", ThreadRunning, 0), former, closed, node("db3", func(n *NodeView) { n.Writable = true })), false},
 		"below a former primary that follows another":             {and(below("db3", ThreadRunning, 0), former), false},
-		"below a former primary that is no node any more":         {and(below("db9", ThreadConnecting, 2003), func(_ View, l *Group, _ *Observation) { l.Former = append(l.Former, "uuid-db9") }), true},
-		"below a server of another cluster":                       {below("db9", ThreadConnecting, 2003), false},
-		"below the primary":                                       {below("db2", ThreadConnecting, 2003), false},
+		"below a former primary that is no node any more": {and(below("db9", ThreadConnecting, 2003), func(_ View, l *ClusterRecord, _ *Observation) {
+			l.FormerPrimaries = append(l.FormerPrimaries, "uuid-db9")
+		}), true},
+		"below a server of another cluster": {below("db9", ThreadConnecting, 2003), false},
+		"below the primary":                 {below("db2", ThreadConnecting, 2003), false},
 		"below the primary, with transactions of its own": {and(below("db2", ThreadStopped, 13114), server(func(o *Observation) {
 			o.Sources[0].Receiver.Message = "Replica has more GTIDs than the source has, using the source's SERVER_UUID."
 		})), true},
 		"taken off its source by a failover tool": {and(below("db9", ThreadStopped, 0), server(func(o *Observation) { o.Sources[0].Host, o.Sources[0].Applier.Running = "//10.0.0.9", ThreadStopped })), true},
 		"two sources": {server(func(o *Observation) { o.Sources = make([]SourceStatus, 2) }), false},
-		"what only it had was taken back, and no more": {func(_ View, l *Group, _ *Observation) {
-			l.Former, l.HalfRewound = nil, true
+		"what only it had was taken back, and no more": {func(_ View, l *ClusterRecord, _ *Observation) {
+			l.FormerPrimaries, l.RewindUnfinished = nil, true
 		}, true},
-		"it had rejoined, and an operator has detached it": {func(_ View, l *Group, _ *Observation) {
-			l.Former, l.CameHome = nil, true
+		"it had rejoined, and an operator has detached it": {func(_ View, l *ClusterRecord, _ *Observation) {
+			l.FormerPrimaries, l.Rejoined = nil, true
 		}, false},
 	} {
 		v, l, obs := homecoming()
 		c.but(v, &l, &obs)
-		if got := leftFor(time.Minute, v, l, obs, true).Turn.Follows; (got == "db2") != c.follows || got != "" && got != "db2" {
+		if got := leftFor(time.Minute, v, l, obs, true).Escalation.RepointTo; (got == "db2") != c.follows || got != "" && got != "db2" {
 			t.Errorf("%s: it follows %q", name, got)
 		}
 	}
@@ -175,18 +183,18 @@ func TestWhoFollowsThePrimary(t *testing.T) {
 // TestReplicasBelowGoFirst: else they would be left in a chain behind a former primary.
 func TestReplicasBelowGoFirst(t *testing.T) {
 	v, l, obs := homecoming()
-	alone := leftFor(0, v, l, obs, true).Turn
+	alone := leftFor(0, v, l, obs, true).Escalation
 	attachTo(v, "db3", "db1")
-	if d := leftFor(0, v, l, obs, true).Turn; !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
+	if d := leftFor(0, v, l, obs, true).Escalation; !d.Due.After(alone.Due.Time) || alone.Due != StampOf(now.Add(time.Minute)) {
 		t.Errorf("alone at %s, with a replica at %s", alone.Due, d.Due)
 	}
-	if d := leftFor(0, v, l, obs, false).Turn; d.Rung != RungWait || d.Follows != "db2" {
+	if d := leftFor(0, v, l, obs, false).Escalation; d.Remedy != RemedyWait || d.RepointTo != "db2" {
 		t.Errorf("the policy is never: %+v", d)
 	}
 }
 
 // homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
-func homecoming() (View, Group, Observation) {
+func homecoming() (View, ClusterRecord, Observation) {
 	v, l, obs := returned()
 	obs.ReadOnly, obs.SuperReadOnly, obs.Executed = true, true, "uuid-db1:1-100"
 	change(v, "db1", func(n *NodeView) { n.Writable = false })
@@ -194,8 +202,8 @@ func homecoming() (View, Group, Observation) {
 }
 
 // leftFor is the state of a server that has been seen so for a while.
-func leftFor(lasted time.Duration, v View, l Group, obs Observation, follows bool) State {
-	in := Looks{Own: obs, View: v, Group: l, Limits: Limits{Fresh: fresh, Follows: follows, FollowsAfter: time.Minute}}
+func leftFor(lasted time.Duration, v View, l ClusterRecord, obs Observation, follows bool) State {
+	in := Inputs{Current: obs, View: v, Cluster: l, Limits: Limits{MaxReportAge: fresh, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := Assess(Memory{}, in, now.Add(-lasted))
 	s, _ := Assess(m, in, now)
 	return s

@@ -11,7 +11,7 @@ var now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 func cluster() View {
 	v := View{Self: "db2", Nodes: map[string]NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
-		n := NodeView{Alive: true, Heard: true}
+		n := NodeView{Alive: true, HasReport: true}
 		n.Report = Report{
 			Node: name, Health: HealthHealthy, Class: ClassHealthy, Reachable: true, MayDonate: true,
 			SQLAddress: fmt.Sprintf("10.0.0.%d:3306", i+1), ServerUUID: "uuid-" + name, Flavor: "mysql", Version: "9.7.4",

@@ -22,28 +22,28 @@ func fitFor(s State) string {
 // TestWhatAConditionForbids: each by itself, and by each use.
 func TestWhatAConditionForbids(t *testing.T) {
 	for id, want := range map[ID]string{
-		SourceLeft:           "read write count give rely lead prefer",
-		Behind:               "read write give rely lead prefer",
+		LeftoverSource:       "read write count give rely lead prefer",
+		Lagging:              "read write give rely lead prefer",
 		NoProgress:           "read write give lead prefer",
 		Recovering:           "read write give lead prefer",
-		RowsSurplus:          "read write count rely lead prefer",
-		OwnTransactions:      "read write count give lead prefer",
-		RowsAlike:            "read write count lead prefer",
-		RowsUnproven:         "read write count lead prefer",
+		RowsExtra:            "read write count rely lead prefer",
+		ErrantTransactions:   "read write count give lead prefer",
+		RowsDifferOnSeveral:  "read write count lead prefer",
+		RowsUnverified:       "read write count lead prefer",
 		RowsDiffer:           "read write count lead",
 		ObjectsMissing:       "read write lead",
 		Filtered:             "read write count lead",
 		Delayed:              "read write count rely lead",
 		HistoryLost:          "read write prefer",
-		OtherHistory:         "read write prefer",
-		HalfRepaired:         "write prefer",
+		DiscardedHistory:     "read write prefer",
+		RepairUnfinished:     "write prefer",
 		OtherSource:          "read write count give prefer",
-		Rival:                "read write prefer",
-		Returned:             "read prefer",
+		SecondWriter:         "read write prefer",
+		RestartedWritable:    "read prefer",
 		SourceUnreachable:    "read write lead prefer",
 		AccessDenied:         "read write lead",
-		Standstill:           "write prefer",
-		NoAnswer:             "read write lead",
+		NotReplicating:       "write prefer",
+		ProbeTimedOut:        "read write lead",
 		Rebuilding:           "read write rely prefer",
 		Drilling:             "read write count rely lead prefer",
 		Offline:              "",
@@ -82,16 +82,16 @@ func TestRowsAreWhole(t *testing.T) {
 		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != same && r.reason != unsaid && r.reason.reason() != r.reason {
 			t.Errorf("%s is offered as %s (%s)", r.id, r.class, r.reason)
 		}
-		if r.id.Is(NeedsCopy) != r.class.Curable() || r.id.Is(OfLogin) != (r.class == ClassCredential) || r.id.Is(Dead) && r.class != ClassUnreachable {
+		if r.id.Is(NeedsCopy) != r.class.NeedsRebuild() || r.id.Is(LoginFault) != (r.class == ClassCredential) || r.id.Is(Dead) && r.class != ClassUnreachable {
 			t.Errorf("%s is %s, and its traits say otherwise", r.id, r.class)
 		}
-		if i := slices.Index(r.cures, RungRebuild); i >= 0 && i != len(r.cures)-1 {
+		if i := slices.Index(r.cures, RemedyRebuild); i >= 0 && i != len(r.cures)-1 {
 			t.Errorf("%s: a copy is the last cure: %v", r.id, r.cures)
 		}
-		if !r.id.Is(OfThread) {
+		if !r.id.Is(ThreadFault) {
 			continue
 		}
-		if copies := slices.Contains(r.cures, RungRebuild); copies != (r.class.Curable() || r.class == ClassRelayLog) || r.way == "" {
+		if copies := slices.Contains(r.cures, RemedyRebuild); copies != (r.class.NeedsRebuild() || r.class == ClassRelayLog) || r.way == "" {
 			t.Errorf("%s is %s; a copy may cure it: %t, else %q", r.id, r.class, copies, r.way)
 		}
 		if r.forbids&unfed != unfed {

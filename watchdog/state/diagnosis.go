@@ -28,8 +28,8 @@ const (
 	ClassUnknown       Class = "unknown"
 )
 
-// Curable says that the class is cured by a rebuild, and mostly by nothing milder.
-func (c Class) Curable() bool {
+// NeedsRebuild says that the class is cured by a rebuild, and mostly by nothing milder.
+func (c Class) NeedsRebuild() bool {
 	return c == ClassDivergent || c == ClassPurged || c == ClassErrant
 }
 
@@ -85,15 +85,15 @@ func (s State) Health() Health {
 
 // Cause is what a record keeps of the state.
 func (s State) Cause() Cause {
-	c := Cause{Class: s.class(), Reason: s.Chief().ID.reason(), Since: s.Since}
-	if !s.deciding().Is(OfData | between) {
-		c.GTID = s.Find(OfThread).GTID
+	c := Cause{Class: s.class(), Reason: s.MainCondition().ID.reason(), Since: s.Since}
+	if !s.deciding().Is(DataFault | between) {
+		c.GTID = s.Find(ThreadFault).GTID
 	}
 	return c
 }
 
-// Words are its class, and its reason where that says more: "divergent (row-missing)", "purged".
-func (c Cause) Words() string {
+// Message are its class, and its reason where that says more: "divergent (row-missing)", "purged".
+func (c Cause) Message() string {
 	if c.Reason == "" || string(c.Reason) == string(c.Class) {
 		return string(c.Class)
 	}
@@ -121,11 +121,11 @@ type Diagnosis struct {
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason" tell:"always"`
 	Detail string `json:"detail" tell:"always"` // it may quote the server
-	Cure   string `json:"cure" tell:"always"`   // what ends it where nothing is done by itself
+	Hint   string `json:"cure" tell:"always"`   // what ends it where nothing is done by itself
 	Since  Stamp  `json:"since"`
-	// Ladder is what is tried against the fault, in which order.
-	Ladder   string `json:"ladder" tell:"always"`
-	Evidence struct {
+	// Escalation is what is tried against the fault, in which order.
+	Escalation string `json:"ladder" tell:"always"`
+	Evidence   struct {
 		GTID string `json:"gtid"`
 	} `json:"evidence" tell:"-"`
 }
@@ -136,28 +136,28 @@ func Diagnose(node string, s State, outlook []Condition) Diagnosis {
 		outlook = []Condition{{ID: Undecided}}
 	}
 	c := s.Cause()
-	d := Diagnosis{Class: c.Class, Reason: c.Reason, Detail: s.Say().Detail, Cure: s.SayOf(node, outlook...).Cure, Since: s.Since, Ladder: s.Turn.Ladder()}
+	d := Diagnosis{Class: c.Class, Reason: c.Reason, Detail: s.Describe().Detail, Hint: s.DescribeNode(node, outlook...).Hint, Since: s.Since, Escalation: s.Escalation.Summary()}
 	switch d.Evidence.GTID = c.GTID; {
-	case d.Detail != "" || !s.InTime():
+	case d.Detail != "" || !s.CaughtUp():
 	case s.sourced:
-		d.Detail = Condition{ID: Follows}.Words()
+		d.Detail = Condition{ID: HealthyReplica}.Message()
 	default:
-		d.Detail = Condition{ID: Leads}.Words()
+		d.Detail = Condition{ID: HealthyPrimary}.Message()
 	}
 	return d
 }
 
-// Text is what the manual says of a condition.
-type Text struct {
+// ConditionDoc is what the manual says of a condition.
+type ConditionDoc struct {
 	ID, Reason ID // the reason is empty where it gives none
 	Class      Class
-	Cures      []Rung
+	Remedies   []Remedy
 }
 
-// Texts are the manual's rows, the graver the later.
-func Texts() (out []Text) {
+// ConditionDocs are the manual's rows, the graver the later.
+func ConditionDocs() (out []ConditionDoc) {
 	for _, r := range table {
-		out = append(out, Text{r.id, r.id.reason(), r.class, r.cures})
+		out = append(out, ConditionDoc{r.id, r.id.reason(), r.class, r.cures})
 	}
 	return out
 }

@@ -3,11 +3,11 @@ package state
 // receiverErrors are what the receiver itself says: of the source's account, of the
 // way to the source, and of what came from there.
 var receiverErrors = []errorRow{
-	{receiver, mysql, 13122, "", EventDamaged, observed, "an event arrived corrupt, mostly from a corrupt log file"},
-	{receiver, mariadb, 1595, "", EventDamaged, observed, "an event arrived corrupt, or the relay log cannot be written"},
-	{receiver, mysql, 13115, "", EventDamaged, listed, "an event arrived corrupt"},
-	{receiver, either, 1743, "", EventDamaged, listed, "an event arrived corrupt"},
-	{receiver, mariadb, 1952, "", Ahead, listed, "the source was replaced by a server with different transactions"},
+	{receiver, mysql, 13122, "", EventCorrupt, observed, "an event arrived corrupt, mostly from a corrupt log file"},
+	{receiver, mariadb, 1595, "", EventCorrupt, observed, "an event arrived corrupt, or the relay log cannot be written"},
+	{receiver, mysql, 13115, "", EventCorrupt, listed, "an event arrived corrupt"},
+	{receiver, either, 1743, "", EventCorrupt, listed, "an event arrived corrupt"},
+	{receiver, mariadb, 1952, "", AheadOfSource, listed, "the source was replaced by a server with different transactions"},
 	{receiver, mysql, 13123, "", RelayLog, listed, "the source connection metadata cannot be read"},
 	{receiver, either, 1871, "", RelayLog, listed, "the source connection metadata cannot be read"},
 	{receiver, either, 1872, "", RelayLog, listed, "the relay log metadata cannot be read"},

@@ -87,7 +87,7 @@ func recognise(engine string, at place, errno int, message string) ID {
 	if row := rowOfError(engine, at, errno, message); row != nil {
 		reason = row.reason
 	}
-	if !reason.Is(OfFiles) {
+	if !reason.Is(FileFault) {
 		return reason // the message quotes statements, and with them the users' words
 	}
 	switch {
@@ -102,8 +102,8 @@ func recognise(engine string, at place, errno int, message string) ID {
 // namedTable is a table in an error's message, which every language quotes alike.
 var namedTable = regexp.MustCompile(`'([^' .]+\.[^' ]+)'`)
 
-// TableOf is the table that an error names, as schema.table; empty for none.
-func TableOf(message string) string {
+// TableInError is the table that an error names, as schema.table; empty for none.
+func TableInError(message string) string {
 	if m := namedTable.FindStringSubmatch(message); m != nil {
 		return m[1]
 	}
@@ -114,28 +114,28 @@ func TableOf(message string) string {
 // opposed to a row event or a definition. No language changes that part.
 var changesRows = regexp.MustCompile(`(?is) on query\. Default database: '.*?'\. Query: '\s*(?:/\*.*?\*/\s*)*(?:insert|replace|update|delete|load)\b`)
 
-// ByStatement says that an applier stands at a statement that changes rows: only such
+// IsDMLStatementError says that an applier stands at a statement that changes rows: only such
 // ones name temporary tables.
-func ByStatement(message string) bool { return changesRows.MatchString(message) }
+func IsDMLStatementError(message string) bool { return changesRows.MatchString(message) }
 
-// ErrorText is what the manual says of an error number.
-type ErrorText struct {
-	Errno    int
-	Thread   string // receiver | applier
-	Engine   string // empty: both
-	Text     string // what the message holds, where the number alone does not tell
-	When     string
-	Reason   ID
-	Observed bool // brought about on a real server
+// ErrorDoc is what the manual says of an error number.
+type ErrorDoc struct {
+	Errno       int
+	Thread      string // receiver | applier
+	Engine      string // empty: both
+	Text        string // what the message holds, where the number alone does not tell
+	Description string
+	Reason      ID
+	Observed    bool // brought about on a real server
 }
 
-// ErrorTexts are the manual's rows, by number.
-func ErrorTexts() []ErrorText {
-	var out []ErrorText
+// ErrorDocs are the manual's rows, by number.
+func ErrorDocs() []ErrorDoc {
+	var out []ErrorDoc
 	for _, r := range errorTable() {
-		out = append(out, ErrorText{r.errno, string(r.at), r.engine, r.text, r.when, r.reason, r.seen})
+		out = append(out, ErrorDoc{r.errno, string(r.at), r.engine, r.text, r.when, r.reason, r.seen})
 	}
-	slices.SortStableFunc(out, func(a, b ErrorText) int {
+	slices.SortStableFunc(out, func(a, b ErrorDoc) int {
 		return cmp.Or(cmp.Compare(a.Errno, b.Errno), strings.Compare(a.Thread, b.Thread), strings.Compare(a.Engine, b.Engine))
 	})
 	return out

@@ -15,7 +15,7 @@ func TestErrorTable(t *testing.T) {
 			t.Errorf("%d at the %s, %q, is there twice", r.errno, r.at, r.text)
 		}
 		lines[key] = true
-		if !r.reason.Is(OfThread) || r.when == "" {
+		if !r.reason.Is(ThreadFault) || r.when == "" {
 			t.Errorf("%d at the %s: reason %q, %q", r.errno, r.at, r.reason, r.when)
 		}
 	}
@@ -25,9 +25,9 @@ func TestErrorTable(t *testing.T) {
 // node's copy cures it; what it lacks itself, as memory or a key, a copy does not.
 func TestDamagedLogsAreCopied(t *testing.T) {
 	for text, want := range map[string]ID{
-		"bogus data in log event": SourceDamaged, "event read from binlog did not pass crc check": SourceDamaged,
-		"I/O error reading log event": SourceDamaged, "I/O error reading the header from the binary log": SourceDamaged,
-		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source": SourceDamaged,
+		"bogus data in log event": SourceBinlogCorrupt, "event read from binlog did not pass crc check": SourceBinlogCorrupt,
+		"I/O error reading log event": SourceBinlogCorrupt, "I/O error reading the header from the binary log": SourceBinlogCorrupt,
+		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source": SourceBinlogCorrupt,
 		"Could not find first log file name in binary log index file":                        Purged,
 		"memory allocation failed reading log event":                                         Interrupted,
 	} {

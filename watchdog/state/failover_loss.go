@@ -26,7 +26,7 @@ func (f *Failover) DataLoss() DataLoss {
 	switch {
 	case f.Lossless:
 		return LossNone
-	case f.Missing.Transactions > 0, f.Lacks != "":
+	case f.Missing.Transactions > 0, f.MissingGTIDs != "":
 		return LossConfirmed
 	case f.Missing.Exact:
 		return LossNone
@@ -40,7 +40,7 @@ func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedB
 // CountMissing compares the returned former primary with its successor at the time of the promotion.
 // durable says that no crash can have cost it transactions. ok is false if its data is not what it
 // had when it failed, as after a restore.
-func (s *Switch) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
+func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
 	f := s.Failover
 	if f.PromotedAt == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
 		return missing, false
@@ -57,8 +57,8 @@ func (s *Switch) CountMissing(former Observation, durable bool) (missing Missing
 	return Missing{Transactions: max(count, f.Missing.Transactions), Compared: true, Exact: intact}, true
 }
 
-// Kept says what became of the last transactions of the former primary.
-func (f *Failover) Kept(former string) string {
+// DataLossMessage says what became of the last transactions of the former primary.
+func (f *Failover) DataLossMessage(former string) string {
 	if f.Lossless {
 		return f.losslessText(former)
 	}
@@ -75,7 +75,7 @@ func (f *Failover) Kept(former string) string {
 	case f.DataLoss() == LossPossible:
 		return fmt.Sprintf("POSSIBLE DATA LOSS: the last transactions on %s may not have reached the new primary; %s", former, unknown)
 	case f.Missing.Transactions == 0: // recorded by an older release
-		return fmt.Sprintf("DATA LOSS: transactions committed on %s did not reach the new primary (GTIDs: at least %s)", former, f.Lacks)
+		return fmt.Sprintf("DATA LOSS: transactions committed on %s did not reach the new primary (GTIDs: at least %s)", former, f.MissingGTIDs)
 	case f.Missing.Exact:
 		return fmt.Sprintf("DATA LOSS: %s committed on %s did not reach the new primary", count, former)
 	}
@@ -90,7 +90,7 @@ func (f *Failover) losslessText(former string) string {
 
 	// The other nodes cannot know what was done on an unreachable host.
 	nothingMissing := f.Missing.Exact && f.Missing.Transactions == 0
-	if f.Cause == NoReport && !nothingMissing {
+	if f.Cause == SidecarUnreachable && !nothingMissing {
 		text += ". This assumes that nobody ran SHUTDOWN or KILL on " + former + " while it was partitioned"
 	}
 	return text

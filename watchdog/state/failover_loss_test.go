@@ -47,19 +47,19 @@ func TestLossAfterTheFormerPrimaryReturns(t *testing.T) {
 	} {
 		f := &c.failover
 		f.PromotedAt = "0-1-100"
-		s := Switch{FromServer: "server-id:1", Failover: f}
+		s := RoleChange{FromServer: "server-id:1", Failover: f}
 		if missing, ok := s.CountMissing(Observation{ServerUUID: s.FromServer, Executed: c.executed}, !c.unsafeCrash); ok {
 			f.Missing = missing
 		}
 
-		if f.DataLoss() != c.want || f.NeedsAck() != (c.want != LossNone) || !strings.Contains(f.Kept("db1"), c.says) {
-			t.Errorf("%s: data loss is %q, want %q: %s", name, f.DataLoss(), c.want, f.Kept("db1"))
+		if f.DataLoss() != c.want || f.NeedsAck() != (c.want != LossNone) || !strings.Contains(f.DataLossMessage("db1"), c.says) {
+			t.Errorf("%s: data loss is %q, want %q: %s", name, f.DataLoss(), c.want, f.DataLossMessage("db1"))
 		}
 	}
 }
 
 func TestNoCountWithoutEvidence(t *testing.T) {
-	for name, s := range map[string]Switch{
+	for name, s := range map[string]RoleChange{
 		"recorded by an older release": {FromServer: "a", Failover: &Failover{}},
 		"another server":               {FromServer: "b", Failover: &Failover{PromotedAt: "a:1-5"}},
 	} {

@@ -2,7 +2,7 @@ package state
 
 import "time"
 
-// stableAfterConnecting is Limits.Stable for a fault in which the receiver did nothing
+// stableAfterConnecting is Limits.StableAfter for a fault in which the receiver did nothing
 // worse than connect to its source: it is connected, and there was nothing else.
 const stableAfterConnecting = 3 * time.Second
 
@@ -15,7 +15,7 @@ const provingMoves = 2
 //
 // A fault is one as long as it lasts: threads that run for a moment after START, a server that
 // restarts, or an error that alternates with another do not begin it anew. It is over when
-// transactions are proven to be applied again, or when both threads have run for Limits.Stable,
+// transactions are proven to be applied again, or when both threads have run for Limits.StableAfter,
 // or for 3 s where the receiver had only to connect; until then it is recovering.
 type faultMemory struct {
 	class     Class     // of the last look, and
@@ -24,7 +24,7 @@ type faultMemory struct {
 	curable   Stamp     // when, within the fault, a rebuild was first called for
 	failed    bool      // within the fault, a thread failed or was stopped: the receiver was not only on its way to its source
 	stoppedAt stopPoint // at what the applier stands in the fault
-	tries     Tries     // what was tried against it
+	tries     Attempts  // what was tried against it
 	executed  string
 
 	clean      Stamp // since when both threads run again, within a fault
@@ -38,19 +38,19 @@ type faultMemory struct {
 // assess is the state of a server and its replication, by a look and those before it.
 func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limits, now time.Time) State {
 	moved := m.follow(obs, primary, now)
-	s := Shown(*obs)
-	if obs.Source() != nil && s.InTime() {
+	s := FromObservation(*obs)
+	if obs.Source() != nil && s.CaughtUp() {
 		s = s.With(m.lagging(obs, primary, now, limits.MaxLag)...)
 	}
-	switch fault := s.Find(OfThread); {
+	switch fault := s.Find(ThreadFault); {
 	case fault.ID != "":
 		m.enter(fault, obs, now)
-		s = s.With(m.setCure(s, fault, obs, limits.Errors, now)...)
+		s = s.With(m.setCure(s, fault, obs, limits.ErrorRemedies, now)...)
 	case !s.Replicates(): // not seen: an open fault stays open, and nothing is proven
 		m.clean, m.cleanMoves = Stamp{}, 0
 	case obs.Writable() && len(obs.Sources) == 0: // it has taken the place of the source that it had lost
 		m.end()
-	case m.proving(moved, now, limits.Stable):
+	case m.proving(moved, now, limits.StableAfter):
 		s = s.With(Condition{ID: Recovering})
 	}
 	if class := s.class(); m.class != class {
@@ -63,9 +63,9 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 // dated says since when. A fault that a rebuild cures counts from when it was first seen as
 // such: an hour without a source must not make the first second of divergence an old one.
 func (m *faultMemory) dated(s State, now time.Time) State {
-	fault := s.Find(OfThread)
-	rung, _ := m.tries.climb(s.deciding().ID.Cures(), m.fault.Time)
-	curable := s.Fault().Is(NeedsCopy) || rung == RungRebuild
+	fault := s.Find(ThreadFault)
+	rung, _ := m.tries.climb(s.deciding().ID.Remedies(), m.fault.Time)
+	curable := s.Fault().Is(NeedsCopy) || rung == RemedyRebuild
 	if curable && m.curable.IsZero() {
 		m.curable = StampOf(now)
 	}
@@ -79,7 +79,7 @@ func (m *faultMemory) dated(s State, now time.Time) State {
 	}
 	for i, c := range s.Conditions {
 		switch {
-		case c.Is(OfThread) && c.ID != fault.ID: // of the other thread
+		case c.Is(ThreadFault) && c.ID != fault.ID: // of the other thread
 			if !c.Is(NeedsCopy) {
 				s.Conditions[i].Since = m.fault
 			}
@@ -141,7 +141,7 @@ func (m *faultMemory) proving(moved bool, now time.Time, stable time.Duration) b
 
 func (m *faultMemory) end() {
 	m.fault, m.curable, m.clean, m.failed = Stamp{}, Stamp{}, Stamp{}, false
-	m.cleanMoves, m.stoppedAt, m.tries = 0, stopPoint{}, Tries{}
+	m.cleanMoves, m.stoppedAt, m.tries = 0, stopPoint{}, Attempts{}
 }
 
 // stopPoint is where an applier has stopped in a fault, so that one that was mended is told
@@ -170,5 +170,5 @@ func (s stopPoint) passed(now stopPoint, obs *Observation) bool {
 	case obs.Flavor == mariadb:
 		return s.executed != now.executed
 	}
-	return Holds(obs.Executed, s.at)
+	return ContainsGTID(obs.Executed, s.at)
 }

@@ -49,8 +49,8 @@ func spans(set string) iter.Seq[span] {
 	}
 }
 
-// Holds says that a set has one transaction; never one without a name.
-func Holds(set, gtid string) bool {
+// ContainsGTID says that a set has one transaction; never one without a name.
+func ContainsGTID(set, gtid string) bool {
 	for range spans(gtid) {
 		return len(lackedBy(set, gtid)) == 0
 	}
@@ -83,24 +83,24 @@ func reaches(now, was string) bool {
 	return true
 }
 
-// NewestOf are the last transactions in a set that a server has written itself, of each tag or
+// LastGTIDsOf are the last transactions in a set that a server has written itself, of each tag or
 // domain, joined by commas. Who has them has what that server had.
-func NewestOf(set, server string) string {
+func LastGTIDsOf(set, server string) string {
 	return lastOf(set, func(source string) bool { return isOf(source, server) })
 }
 
-// LostOwn says why a server cannot get the transactions that it lacks by replication; empty if it
+// WhyCannotCatchUp says why a server cannot get the transactions that it lacks by replication; empty if it
 // can. A replica skips events with its own server_id, so a former primary would silently stay
 // without those that it had written itself and lost in a crash.
-func LostOwn(lacks string, server Observation) string {
-	if newest := NewestOf(lacks, server.ServerUUID); newest != "" {
+func WhyCannotCatchUp(lacks string, server Observation) string {
+	if newest := LastGTIDsOf(lacks, server.ServerUUID); newest != "" {
 		return "it has lost transactions that it wrote itself, up to " + newest + ", and replication would skip them"
 	}
 	return ""
 }
 
-// WrittenBy says that a server has written all of some transactions itself.
-func WrittenBy(set, server string) bool {
+// AllWrittenBy says that a server has written all of some transactions itself.
+func AllWrittenBy(set, server string) bool {
 	for s := range spans(set) {
 		if !isOf(s.source, server) {
 			return false
@@ -113,7 +113,7 @@ func WrittenBy(set, server string) bool {
 func WrittenOn(set, server string) string {
 	var parts []string
 	for part := range strings.SplitSeq(set, ",") {
-		if part = strings.TrimSpace(part); part != "" && WrittenBy(part, server) {
+		if part = strings.TrimSpace(part); part != "" && AllWrittenBy(part, server) {
 			parts = append(parts, part)
 		}
 	}

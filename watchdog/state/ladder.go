@@ -18,35 +18,35 @@ const (
 	longestCure  = 2 * time.Minute
 )
 
-// Tries are the cures that were tried against the present fault.
-type Tries struct {
+// Attempts are the cures that were tried against the present fault.
+type Attempts struct {
 	Restart, Refetch int
 	Last             Stamp
-	// Until then nobody looks again whether the cause of this fault is gone. Another
+	// PostponedUntil then nobody looks again whether the cause of this fault is gone. Another
 	// one does not wait for that.
-	Until Stamp
-	Fault ID
+	PostponedUntil Stamp
+	PostponedFault ID
 }
 
 // of is how often a cure was tried, and how often it is before the next one.
-func (t Tries) of(r Rung) (times, limit int) {
+func (t Attempts) of(r Remedy) (times, limit int) {
 	switch r {
-	case RungRestart:
+	case RemedyRestart:
 		return t.Restart, restartTries
-	case RungRefetch:
+	case RemedyRefetch:
 		return t.Refetch, refetchTries
 	}
 	return 0, 1
 }
 
 // climb is the mildest of the cures that is not used up, and when it is due.
-func (t Tries) climb(cures []Rung, since time.Time) (Rung, Stamp) {
+func (t Attempts) climb(cures []Remedy, since time.Time) (Remedy, Stamp) {
 	for i, r := range cures {
 		times, limit := t.of(r)
 		if times >= limit && i < len(cures)-1 {
 			continue
 		}
-		if !r.Mild() {
+		if !r.Lightweight() {
 			return r, Stamp{}
 		}
 		from := since
@@ -55,126 +55,126 @@ func (t Tries) climb(cures []Rung, since time.Time) (Rung, Stamp) {
 		}
 		return r, StampOf(from.Add(min(firstCure<<min(times, 10), longestCure)))
 	}
-	return RungWait, Stamp{}
+	return RemedyWait, Stamp{}
 }
 
 // due is when a mild cure of a fault is tried that has its turn at a time.
-func (t Tries) due(fault ID, turn Stamp) Stamp {
-	if t.Fault == fault && !turn.IsZero() && t.Until.After(turn.Time) {
-		return t.Until
+func (t Attempts) due(fault ID, turn Stamp) Stamp {
+	if t.PostponedFault == fault && !turn.IsZero() && t.PostponedUntil.After(turn.Time) {
+		return t.PostponedUntil
 	}
 	return turn
 }
 
 // afterStall is when a receiver that was started anew is started again, each time twice as
 // late: a single event of a large row shows only once all of it is there.
-func (t Tries) afterStall(turn Stamp) Stamp {
+func (t Attempts) afterStall(turn Stamp) Stamp {
 	if n := t.Restart + t.Refetch; n > 0 {
 		return StampOf(t.Last.Add(stallAfter << min(n, 7)))
 	}
 	return turn
 }
 
-// Turn is where a node stands on the ladder.
-type Turn struct {
-	// Cures are what may end the fault without an operator, mildest first, Tries how
-	// often each was tried. Rung is the one whose turn it is, Due when it is tried.
-	Cures []Rung
-	Tries Tries
-	Rung  Rung
-	Due   Stamp
-	// Follows is the primary, where the server is to follow it and does not, by itself or not.
-	Follows string
+// Escalation is where a node stands on the ladder.
+type Escalation struct {
+	// Remedies are what may end the fault without an operator, mildest first, Attempts how
+	// often each was tried. Remedy is the one whose turn it is, Due when it is tried.
+	Remedies []Remedy
+	Attempts Attempts
+	Remedy   Remedy
+	Due      Stamp
+	// RepointTo is the primary, where the server is to follow it and does not, by itself or not.
+	RepointTo string
 }
 
 // deciding is the condition that says what is done; one without an id where nothing is to do.
 func (s State) deciding() Condition {
 	return s.first(func(c Condition) bool {
-		return (c.ID.isFault() || c.ID.Cures() != nil || c.Is(holds)) && !s.spares(c)
+		return (c.ID.isFault() || c.ID.Remedies() != nil || c.Is(holds)) && !s.spares(c)
 	})
 }
 
 // setCures are the conditions that the values of policy.errors lead to.
-var setCures = map[Rung]ID{RungWait: SetToWait, RungRestart: SetToRestart, RungRefetch: SetToRefetch, RungRebuild: SetToRebuild}
+var setCures = map[Remedy]ID{RemedyWait: PolicyWait, RemedyRestart: PolicyRestart, RemedyRefetch: PolicyRefetch, RemedyRebuild: PolicyRebuild}
 
 // setCure finds what an operator has said of the cure of a fault: by policy.errors, or by
 // stopping a thread, which is then not started.
-func (m *faultMemory) setCure(s State, fault Condition, obs *Observation, errors map[int]Rung, now time.Time) (is []Condition) {
+func (m *faultMemory) setCure(s State, fault Condition, obs *Observation, errors map[int]Remedy, now time.Time) (is []Condition) {
 	// These two are read from the text of whatever number.
 	if id := setCures[errors[fault.Errno]]; id != "" && fault.Errno != 0 && fault.ID != Ownership && fault.ID != Resource {
 		is = append(is, Condition{ID: id, Errno: fault.Errno})
 	}
-	cures := s.With(is...).deciding().ID.Cures()
-	if len(cures) > 0 && cures[0].Mild() && !obs.NeverStarted() && obs.Source().StoppedByOperator(now.Sub(m.fault.Time)) {
-		is = append(is, Condition{ID: HeldByHand})
+	cures := s.With(is...).deciding().ID.Remedies()
+	if len(cures) > 0 && cures[0].Lightweight() && !obs.NeverStarted() && obs.Source().StoppedByOperator(now.Sub(m.fault.Time)) {
+		is = append(is, Condition{ID: StoppedByOperator})
 	}
 	return is
 }
 
 // turn finds the cure whose turn it is, and since when it is called for.
-func (m *faultMemory) turn(s State, in *Looks) State {
+func (m *faultMemory) turn(s State, in *Inputs) State {
 	c := s.deciding()
-	cures := c.ID.Cures()
+	cures := c.ID.Remedies()
 	switch {
-	case s.InTime() && cures == nil:
-		s.Turn = Turn{Rung: RungNone}
-	case c.Is(OfData):
-		s.Since, s.Turn.Cures = c.Since, cures
-		s.Turn.Rung, _ = Tries{}.climb(cures, c.Since.Time)
-	case c.Is(between) && !in.Follows:
-		s.Since, s.Turn = c.Since, Turn{Rung: RungWait, Follows: c.Node}
+	case s.CaughtUp() && cures == nil:
+		s.Escalation = Escalation{Remedy: RemedyNone}
+	case c.Is(DataFault):
+		s.Since, s.Escalation.Remedies = c.Since, cures
+		s.Escalation.Remedy, _ = Attempts{}.climb(cures, c.Since.Time)
+	case c.Is(between) && !in.AutoRepoint:
+		s.Since, s.Escalation = c.Since, Escalation{Remedy: RemedyWait, RepointTo: c.Node}
 	case c.Is(between):
-		wait := in.FollowsAfter
-		if len(Followers(in.View, in.View.Self)) > 0 { // these go first, or they would be left in a chain
+		wait := in.RepointAfter
+		if len(ReplicasOf(in.View, in.View.Self)) > 0 { // these go first, or they would be left in a chain
 			wait *= 2
 		}
-		s.Since, s.Turn = c.Since, Turn{Cures: cures, Rung: RungFollow, Due: StampOf(c.Since.Add(wait)), Follows: c.Node}
+		s.Since, s.Escalation = c.Since, Escalation{Remedies: cures, Remedy: RemedyRepoint, Due: StampOf(c.Since.Add(wait)), RepointTo: c.Node}
 	default:
 		rung, due := m.tries.climb(cures, m.fault.Time)
 		if due = m.tries.due(s.Fault().ID, due); s.Fault().ID == Stalled {
 			due = m.tries.afterStall(due)
 		}
-		s.Turn = Turn{Cures: cures, Tries: m.tries, Rung: rung, Due: due}
+		s.Escalation = Escalation{Remedies: cures, Attempts: m.tries, Remedy: rung, Due: due}
 	}
 	return s
 }
 
-// Tried notes that a cure has just been tried.
-func (m *Memory) Tried(r Rung, now time.Time) {
+// RecordAttempt notes that a cure has just been tried.
+func (m *Memory) RecordAttempt(r Remedy, now time.Time) {
 	switch r {
-	case RungRestart:
+	case RemedyRestart:
 		m.replication.tries.Restart++
-	case RungRefetch:
+	case RemedyRefetch:
 		m.replication.tries.Refetch++
 	}
 	m.replication.tries.Last = StampOf(now)
 }
 
-// Postponed notes that the cause of a fault was still there.
-func (m *Memory) Postponed(fault ID, until time.Time) {
-	m.replication.tries.Fault, m.replication.tries.Until = fault, StampOf(until)
+// Postpone notes that the cause of a fault was still there.
+func (m *Memory) Postpone(fault ID, until time.Time) {
+	m.replication.tries.PostponedFault, m.replication.tries.PostponedUntil = fault, StampOf(until)
 }
 
-// Ladder says in words what is tried against a fault, in which order; empty where
+// Summary says in words what is tried against a fault, in which order; empty where
 // nothing is.
-func (d Turn) Ladder() (text string) {
-	for i, r := range d.Cures {
+func (d Escalation) Summary() (text string) {
+	for i, r := range d.Remedies {
 		if i > 0 {
 			text += ", then "
 		}
 		text += string(r)
-		if times, _ := d.Tries.of(r); times > 0 {
+		if times, _ := d.Attempts.of(r); times > 0 {
 			text += fmt.Sprintf(" (tried %d times)", times)
 		}
 	}
 	return text
 }
 
-// Mild says that a rung needs no copy, and so neither lease nor donor.
-func (r Rung) Mild() bool { return slices.Contains([]Rung{RungRestart, RungRefetch}, r) }
+// Lightweight says that a rung needs no copy, and so neither lease nor donor.
+func (r Remedy) Lightweight() bool { return slices.Contains([]Remedy{RemedyRestart, RemedyRefetch}, r) }
 
-// Weighed says that servers are asked before a rung is climbed.
-func (r Rung) Weighed() bool { return r == RungRebuild || r == RungFollow }
+// NeedsPreflight says that servers are asked before a rung is climbed.
+func (r Remedy) NeedsPreflight() bool { return r == RemedyRebuild || r == RemedyRepoint }
 
 // StoppedByOperator says, of a fault that has lasted for so long, that one of the
 // threads has stopped without having had to: without an error, or with attempts left
@@ -207,19 +207,19 @@ func attemptsLeft(message string, lasted time.Duration) bool {
 	return false
 }
 
-// Rung is one step of the healing ladder.
-type Rung string
+// Remedy is one step of the healing ladder.
+type Remedy string
 
 // The rungs, from the mildest cure.
 const (
-	RungNone    Rung = ""
-	RungWait    Rung = "wait"            // an operator's work, or passes by itself
-	RungRestart Rung = "restart-threads" // start replication again
-	RungRefetch Rung = "refetch"         // have the relay logs sent anew
-	RungFollow  Rung = "follow"          // have it follow the primary, where its source is gone
-	RungRebuild Rung = "rebuild"
-	// RungRollback is not on the ladder: only an operator asks for it.
-	RungRollback Rung = "rollback"
+	RemedyNone    Remedy = ""
+	RemedyWait    Remedy = "wait"            // an operator's work, or passes by itself
+	RemedyRestart Remedy = "restart-threads" // start replication again
+	RemedyRefetch Remedy = "refetch"         // have the relay logs sent anew
+	RemedyRepoint Remedy = "follow"          // have it follow the primary, where its source is gone
+	RemedyRebuild Remedy = "rebuild"
+	// RemedyRollback is not on the ladder: only an operator asks for it.
+	RemedyRollback Remedy = "rollback"
 )
 
 // What the rungs do that need no copy.
@@ -228,7 +228,7 @@ const (
 	refetching = "resilver refetches the relay logs"
 )
 
-// Words say what a rung does that needs no copy; empty for all others.
-func (r Rung) Words() string {
-	return map[Rung]string{RungRestart: restarting, RungRefetch: refetching, RungFollow: "resilver repoints it to the primary"}[r]
+// Message say what a rung does that needs no copy; empty for all others.
+func (r Remedy) Message() string {
+	return map[Remedy]string{RemedyRestart: restarting, RemedyRefetch: refetching, RemedyRepoint: "resilver repoints it to the primary"}[r]
 }

@@ -17,7 +17,7 @@ func TestCures(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func(*Observation)
-		errors map[int]Rung
+		errors map[int]Remedy
 		want   string
 	}{
 		{"healthy", func(*Observation) {}, nil, "[] "},
@@ -31,13 +31,13 @@ func TestCures(t *testing.T) {
 		{"given up, then stopped", func(o *Observation) { gaveUp(o); onApplier(0, "")(o) }, nil, "[] wait"},
 		{"stopped", func(o *Observation) { onReceiver(ThreadStopped, 0, "")(o); onApplier(0, "")(o) }, nil, "[] wait"},
 		{"stopped, MariaDB", onMariaDB(func(o *Observation) { mariaConnecting(2003, "")(o); o.Sources[0].Receiver.Running = ThreadStopped }), nil, "[] wait"},
-		{"data, an operator waits", onApplier(1062, ""), map[int]Rung{1062: RungWait}, "[wait] wait"},
+		{"data, an operator waits", onApplier(1062, ""), map[int]Remedy{1062: RemedyWait}, "[wait] wait"},
 		{"unknown number", onApplier(4711, ""), nil, "[] wait"},
-		{"unknown number, an operator knows it", onApplier(4711, ""), map[int]Rung{4711: RungRebuild}, "[rebuild] rebuild"},
-		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Rung{4711: RungRebuild}, "[restart-threads] restart-threads"},
+		{"unknown number, an operator knows it", onApplier(4711, ""), map[int]Remedy{4711: RemedyRebuild}, "[rebuild] rebuild"},
+		{"a full disk, whatever the number", onApplier(4711, "No space left on device"), map[int]Remedy{4711: RemedyRebuild}, "[restart-threads] restart-threads"},
 	} {
-		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{Errors: c.errors})
-		if got := fmt.Sprint(d.State.Turn.Cures, " ", d.State.Turn.Rung); got != c.want {
+		d, _ := diagnose(Memory{}, seen(c.change), PrimaryFacts{}, clock(0), Limits{ErrorRemedies: c.errors})
+		if got := fmt.Sprint(d.State.Escalation.Remedies, " ", d.State.Escalation.Remedy); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
@@ -53,11 +53,11 @@ func TestClimb(t *testing.T) {
 		d, after := diagnose(m, broken, PrimaryFacts{}, clock(second), Limits{})
 		m = after
 		switch {
-		case d.State.Turn.Rung == RungRebuild:
+		case d.State.Escalation.Remedy == RemedyRebuild:
 			story = append(story, fmt.Sprintf("%d: rebuild, since %d", second, d.Since.Second()+60*(d.Since.Minute()-4)))
-		case !clock(second).Before(d.State.Turn.Due.Time):
-			story = append(story, fmt.Sprintf("%d: %s", second, d.State.Turn.Rung))
-			m.Tried(d.State.Turn.Rung, clock(second))
+		case !clock(second).Before(d.State.Escalation.Due.Time):
+			story = append(story, fmt.Sprintf("%d: %s", second, d.State.Escalation.Remedy))
+			m.RecordAttempt(d.State.Escalation.Remedy, clock(second))
 			continue
 		default:
 			continue
@@ -91,12 +91,12 @@ func TestMendedFaultsBeginAnew(t *testing.T) {
 		{"MariaDB, the same", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 5", "0-1-10"), false},
 		{"MariaDB, mended", maria("end_log_pos 5", "0-1-10"), maria("end_log_pos 9", "0-1-11"), true},
 	} {
-		first, m := diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), Limits{Stable: time.Minute})
+		first, m := diagnose(Memory{}, c.first, PrimaryFacts{}, clock(0), Limits{StableAfter: time.Minute})
 		if !first.Since.Equal(clock(0)) {
 			t.Errorf("%s: begins at %s", c.name, first.Since)
 		}
-		_, m = diagnose(m, seen(), PrimaryFacts{}, clock(10), Limits{Stable: time.Minute})
-		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{Stable: time.Minute})
+		_, m = diagnose(m, seen(), PrimaryFacts{}, clock(10), Limits{StableAfter: time.Minute})
+		d, _ := diagnose(m, c.second, PrimaryFacts{}, clock(11), Limits{StableAfter: time.Minute})
 		if anew := d.Since.Equal(clock(11)); anew != c.anew {
 			t.Errorf("%s: since %s", c.name, d.Since)
 		}
@@ -109,12 +109,12 @@ func TestNotStarted(t *testing.T) {
 	for starts, reason := range map[bool]ID{true: NotStarted, false: ThreadsStopped} {
 		obs := seen(onReceiver(ThreadStopped, 0, ""), onApplier(0, ""), func(o *Observation) { o.StartsReplica = starts })
 		d, m := diagnose(Memory{}, obs, PrimaryFacts{}, clock(0), Limits{})
-		if d.Reason != reason || d.State.Turn.Rung.Mild() != starts {
-			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.State.Turn.Rung)
+		if d.Reason != reason || d.State.Escalation.Remedy.Lightweight() != starts {
+			t.Errorf("starts: %t: %s %s", starts, d.Reason, d.State.Escalation.Remedy)
 		}
 		obs.Sources[0].Applier.Errno = 13124 // START says why
-		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.State.Turn.Rung.Mild() != starts {
-			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.State.Turn.Rung)
+		if d, _ = diagnose(m, obs, PrimaryFacts{}, clock(1), Limits{}); d.State.Escalation.Remedy.Lightweight() != starts {
+			t.Errorf("starts: %t, and damaged relay logs: %s %s", starts, d.Reason, d.State.Escalation.Remedy)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestNotStarted(t *testing.T) {
 func TestPostponed(t *testing.T) {
 	refused := seen(onReceiver(ThreadStopped, 1045, "This was attempt 10/10, with a delay of 60 seconds between attempts. Message: Access denied"))
 	d, m := diagnose(Memory{}, refused, PrimaryFacts{}, clock(0), Limits{})
-	m.Postponed(d.Reason, clock(600))
+	m.Postpone(d.Reason, clock(600))
 	for _, c := range []struct {
 		name string
 		seen Observation
@@ -133,11 +133,11 @@ func TestPostponed(t *testing.T) {
 		{"the same", refused, 600},
 		{"a lock", seen(onApplier(1205, "")), 5},
 	} {
-		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.State.Turn.Due.Equal(clock(c.due)) {
-			t.Errorf("%s: due %s, want second %d", c.name, d.State.Turn.Due, c.due)
+		if d, _ := diagnose(m, c.seen, PrimaryFacts{}, clock(10), Limits{}); !d.State.Escalation.Due.Equal(clock(c.due)) {
+			t.Errorf("%s: due %s, want second %d", c.name, d.State.Escalation.Due, c.due)
 		}
 	}
-	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.State.Turn.Rung != RungRebuild || !d.State.Turn.Due.IsZero() {
-		t.Errorf("a copy is due %s, rung %s", d.State.Turn.Due, d.State.Turn.Rung)
+	if d, _ := diagnose(m, seen(onApplier(1062, "")), PrimaryFacts{}, clock(10), Limits{}); d.State.Escalation.Remedy != RemedyRebuild || !d.State.Escalation.Due.IsZero() {
+		t.Errorf("a copy is due %s, rung %s", d.State.Escalation.Due, d.State.Escalation.Remedy)
 	}
 }

@@ -9,13 +9,13 @@ import (
 // PrimaryFacts is what is known of the primary: its own report, some seconds
 // old. Empty where there is none.
 type PrimaryFacts struct {
-	Node   string
-	Server string // its server_uuid
-	Newest string // see NewestOf
-	// Through is the source that a replica of a replica has, and SourceLag how far that is
+	Node      string
+	Server    string // its server_uuid
+	LastGTIDs string // see LastGTIDsOf
+	// Intermediate is the source that a replica of a replica has, and SourceLag how far that is
 	// behind itself.
-	Through   string
-	SourceLag Lag
+	Intermediate string
+	SourceLag    Lag
 }
 
 // primaryFacts is what the reports say of where the primary stands, and of the way to it.
@@ -24,9 +24,9 @@ func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
 	if !ok || !n.Reachable || n.Node == v.Self {
 		return PrimaryFacts{}
 	}
-	p := PrimaryFacts{Node: n.Node, Server: n.ServerUUID, Newest: cmp.Or(n.Newest, NewestOf(n.Executed, n.ServerUUID))}
+	p := PrimaryFacts{Node: n.Node, Server: n.ServerUUID, LastGTIDs: cmp.Or(n.LastGTIDs, LastGTIDsOf(n.Executed, n.ServerUUID))}
 	if source := SourceName(v, v.Self); source != n.Node {
-		p.Through = source
+		p.Intermediate = source
 		if lag := v.Nodes[source].LagSeconds; lag != nil {
 			p.SourceLag = Lag{Behind: time.Duration(*lag * float64(time.Second)), Known: true}
 		}
@@ -62,7 +62,7 @@ func (b behind) follow(obs *Observation, p PrimaryFacts, now time.Time) behind {
 	if src == nil {
 		return behind{}
 	}
-	if p.Newest != "" {
+	if p.LastGTIDs != "" {
 		b = b.sees(p, src.AutoPosition, now)
 	}
 	for len(b.lacks) > 0 && obs.hasAll(b.lacks[0].newest) {
@@ -86,15 +86,15 @@ func (b behind) sees(p PrimaryFacts, byGTID bool, now time.Time) behind {
 	switch {
 	case b.server == "":
 		if b.server = p.Server; !byGTID {
-			b.taken = p.Newest
+			b.taken = p.LastGTIDs
 		}
 		at = now.Add(-b.before)
-	case p.Server != b.server || !reaches(p.Newest, b.newest):
+	case p.Server != b.server || !reaches(p.LastGTIDs, b.newest):
 		b = behind{server: p.Server}
 	}
-	b.newest = p.Newest
-	if p.Newest != b.taken && b.due(now) {
-		b.taken, b.lacks = p.Newest, append(slices.Clip(b.lacks), sight{p.Newest, at})
+	b.newest = p.LastGTIDs
+	if p.LastGTIDs != b.taken && b.due(now) {
+		b.taken, b.lacks = p.LastGTIDs, append(slices.Clip(b.lacks), sight{p.LastGTIDs, at})
 	}
 	return b
 }
@@ -143,10 +143,10 @@ func (f flow) follow(obs *Observation, moved bool, now time.Time) flow {
 // stall, nor is a source that lacks it itself. Connecting anew alone does not end one.
 func (m *faultMemory) stalls(obs *Observation, p PrimaryFacts, now time.Time) bool {
 	lag := m.behind.lag(now)
-	if p.Through != "" {
+	if p.Intermediate != "" {
 		lag -= p.SourceLag.Behind
 	}
-	if lag <= 0 || p.Through != "" && !p.SourceLag.Known || obs.pending() {
+	if lag <= 0 || p.Intermediate != "" && !p.SourceLag.Known || obs.pending() {
 		m.stalled = false
 		return false
 	}
@@ -168,7 +168,7 @@ func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 func (m *faultMemory) lagging(obs *Observation, p PrimaryFacts, now time.Time, most time.Duration) []Condition {
 	limit, lag := most+obs.Source().Delay, m.lag(obs, p, now).Behind
 	still := min(now.Sub(m.flow.applied), lag)
-	c := Condition{ID: Behind, Lag: SecondsOf(lag), Limit: SecondsOf(limit)}
+	c := Condition{ID: Lagging, Lag: SecondsOf(lag), Limit: SecondsOf(limit)}
 	switch {
 	case most <= 0:
 		return nil
@@ -176,10 +176,10 @@ func (m *faultMemory) lagging(obs *Observation, p PrimaryFacts, now time.Time, m
 		c = Condition{ID: Stalled, Thread: receiver, Span: SecondsOf(min(now.Sub(m.flow.received), m.behind.lag(now)))}
 	case lag <= limit:
 		return nil
-	case p.Through != "" && !p.SourceLag.Known:
-		c.ID, c.Source = SourceStands, p.Through
+	case p.Intermediate != "" && !p.SourceLag.Known:
+		c.ID, c.Source = SourceNotReplicating, p.Intermediate
 	case p.SourceLag.Behind > limit:
-		c.Source, c.Span = p.Through, SecondsOf(p.SourceLag.Behind)
+		c.Source, c.Span = p.Intermediate, SecondsOf(p.SourceLag.Behind)
 	case still > limit && obs.pending():
 		c.ID, c.Span = NoProgress, SecondsOf(still)
 	}

@@ -19,7 +19,7 @@ type moment struct {
 }
 
 func (l moment) facts() PrimaryFacts {
-	return PrimaryFacts{Node: "db1", Server: "u", Newest: fmt.Sprintf("u:%d", l.primary)}
+	return PrimaryFacts{Node: "db1", Server: "u", LastGTIDs: fmt.Sprintf("u:%d", l.primary)}
 }
 
 func having(n int) func(*Observation) {
@@ -51,14 +51,14 @@ func TestBehind(t *testing.T) {
 		"a replica that keeps up": {
 			{0, seen(having(10)), 11, ClassHealthy, "", 0}, {1, seen(having(11)), 12, ClassHealthy, "", 0}, {2, seen(having(12)), 13, ClassHealthy, "", 0}},
 		"one that follows at a distance": {
-			{0, seen(having(10)), 20, ClassHealthy, "", 0}, {20, seen(having(11)), 40, ClassLagging, Behind, 20},
-			{40, seen(having(20)), 60, ClassLagging, Behind, 20}, {60, seen(having(60)), 60, ClassHealthy, "", 0}},
+			{0, seen(having(10)), 20, ClassHealthy, "", 0}, {20, seen(having(11)), 40, ClassLagging, Lagging, 20},
+			{40, seen(having(20)), 60, ClassLagging, Lagging, 20}, {60, seen(having(60)), 60, ClassHealthy, "", 0}},
 		"the sidecar starts when it has happened": {
-			{0, seen(), 300, ClassHealthy, "", 0}, {29, seen(), 300, ClassLagging, Behind, 29}, {30, seen(), 300, ClassTransient, Stalled, 30}},
+			{0, seen(), 300, ClassHealthy, "", 0}, {29, seen(), 300, ClassLagging, Lagging, 29}, {30, seen(), 300, ClassTransient, Stalled, 30}},
 		"a write after an hour of silence": {
 			{0, seen(), 10, ClassHealthy, "", 0}, {3600, seen(), 11, ClassHealthy, "", 0}, {3605, seen(), 11, ClassHealthy, "", 5}, {3606, seen(having(11)), 11, ClassHealthy, "", 0}},
 		"a transaction of gigabytes is on its way": {
-			{0, seen(received(10, 1)), 11, ClassHealthy, "", 0}, {31, seen(received(10, 2)), 11, ClassLagging, Behind, 31}, {60, seen(received(10, 3)), 11, ClassLagging, Behind, 60}},
+			{0, seen(received(10, 1)), 11, ClassHealthy, "", 0}, {31, seen(received(10, 2)), 11, ClassLagging, Lagging, 31}, {60, seen(received(10, 3)), 11, ClassLagging, Lagging, 60}},
 		"a long ALTER": {
 			{0, seen(received(11, 2)), 11, ClassHealthy, "", 0},
 			{60, seen(received(11, 2), estimate(time.Minute)), 12, ClassLagging, NoProgress, 60},
@@ -78,7 +78,7 @@ func TestBehind(t *testing.T) {
 			var m Memory
 			for _, s := range story {
 				var d assessed
-				d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
+				d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{MaxLag: 10 * time.Second, StableAfter: 10 * time.Second})
 				if d.Class != s.class || d.Reason != s.reason || d.Lag != (Lag{time.Duration(s.lag) * time.Second, true}) {
 					t.Errorf("second %d: %s/%s, %s behind; wanted %s/%s, %d", s.at, d.Class, d.Reason, d.Lag.Behind, s.class, s.reason, s.lag)
 				}
@@ -98,20 +98,20 @@ func TestBehindThroughAReplica(t *testing.T) {
 		words  string
 	}{
 		"its source has it":                   {known(0), Stalled, 40 * time.Second, "received nothing for 40s"},
-		"its source lacks it, too":            {known(40 * time.Second), Behind, 40 * time.Second, "its source db2 is itself 40s behind"},
-		"its source is further back by far":   {known(time.Hour), Behind, time.Hour, "db2 is itself 1h behind"},
-		"what its source has is not known":    {Lag{}, Behind, 40 * time.Second, "db2 is unreachable or not replicating"},
-		"its source had it a few seconds ago": {known(20 * time.Second), Behind, 40 * time.Second, "its source db2"},
+		"its source lacks it, too":            {known(40 * time.Second), Lagging, 40 * time.Second, "its source db2 is itself 40s behind"},
+		"its source is further back by far":   {known(time.Hour), Lagging, time.Hour, "db2 is itself 1h behind"},
+		"what its source has is not known":    {Lag{}, Lagging, 40 * time.Second, "db2 is unreachable or not replicating"},
+		"its source had it a few seconds ago": {known(20 * time.Second), Lagging, 40 * time.Second, "its source db2"},
 	} {
 		var d assessed
 		var m Memory
 		for _, at := range []int{0, 40} {
 			p := moment{primary: 11}.facts()
-			p.Through, p.SourceLag = "db2", c.source
+			p.Intermediate, p.SourceLag = "db2", c.source
 			d, m = diagnose(m, seen(), p, clock(at), Limits{MaxLag: 10 * time.Second})
 		}
-		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.State.Say().Plain, c.words) {
-			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.State.Say().Plain)
+		if d.Reason != c.reason || d.Lag.Behind != c.lag || !strings.Contains(d.State.Describe().Plain, c.words) {
+			t.Errorf("%s: %s, %s behind: %s", name, d.Reason, d.Lag.Behind, d.State.Describe().Plain)
 		}
 	}
 }
@@ -121,16 +121,16 @@ func TestBehindForLong(t *testing.T) {
 	var b behind
 	obs := seen()
 	for at := range 10000 {
-		b = b.follow(&obs, PrimaryFacts{Server: "u", Newest: fmt.Sprintf("u:%d", 11+at)}, clock(at))
+		b = b.follow(&obs, PrimaryFacts{Server: "u", LastGTIDs: fmt.Sprintf("u:%d", 11+at)}, clock(at))
 	}
 	if len(b.lacks) > mostSights || b.lag(clock(10000)) != 10000*time.Second {
 		t.Errorf("%d sights, %s behind", len(b.lacks), b.lag(clock(10000)))
 	}
 	having(5000)(&obs)
-	if b = b.follow(&obs, PrimaryFacts{Server: "u", Newest: "u:10010"}, clock(10000)); b.lag(clock(10000)) > 5100*time.Second || b.lag(clock(10000)) < 4000*time.Second {
+	if b = b.follow(&obs, PrimaryFacts{Server: "u", LastGTIDs: "u:10010"}, clock(10000)); b.lag(clock(10000)) > 5100*time.Second || b.lag(clock(10000)) < 4000*time.Second {
 		t.Errorf("half-way it is %s behind", b.lag(clock(10000)))
 	}
-	if b = b.follow(&obs, PrimaryFacts{Server: "v", Newest: "v:1"}, clock(10001)); b.lag(clock(10002)) != time.Second {
+	if b = b.follow(&obs, PrimaryFacts{Server: "v", LastGTIDs: "v:1"}, clock(10001)); b.lag(clock(10002)) != time.Second {
 		t.Errorf("behind a new primary by %s", b.lag(clock(10002)))
 	}
 }
@@ -149,10 +149,10 @@ func TestNewestOf(t *testing.T) {
 		{"0-1-300", "server-id:1", "0-1-300", Observation{Flavor: mariadb, Executed: "0-2-301", Replicated: "0-2-301"}, Observation{Flavor: mariadb, Executed: "0-1-17,0-3-999", Replicated: "0-1-17"}},
 		{"0-1-300,7-1-3", "server-id:1", "0-1-300,7-1-3", Observation{Flavor: mariadb, Executed: "0-1-300", Replicated: "0-1-300"}, Observation{Flavor: mariadb}},
 	} {
-		if Holds(c.set, "") || Holds(c.set, "nonsense") {
+		if ContainsGTID(c.set, "") || ContainsGTID(c.set, "nonsense") {
 			t.Errorf("%s has a transaction without a name", c.set)
 		}
-		if got := NewestOf(c.set, c.server); got != c.newest {
+		if got := LastGTIDsOf(c.set, c.server); got != c.newest {
 			t.Errorf("the newest of %s in %s: %q, want %q", c.server, c.set, got, c.newest)
 		}
 		if c.newest != "" && (!c.has.hasAll(c.newest) || c.lacks.hasAll(c.newest)) {
@@ -164,7 +164,7 @@ func TestNewestOf(t *testing.T) {
 // TestBehindAfterARestart: a new process goes on from what the last one knew, until the
 // replica has what it lacked.
 func TestBehindAfterARestart(t *testing.T) {
-	m := MemoryOf(seen(estimate(time.Minute)))
+	m := RestoreMemory(seen(estimate(time.Minute)))
 	for _, s := range []moment{{0, seen(), 11, "", "", 60}, {5, seen(), 12, "", "", 65}, {6, seen(having(11)), 12, "", "", 1}, {7, seen(having(12)), 12, "", "", 0}} {
 		var d assessed
 		if d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
@@ -179,9 +179,9 @@ func TestStalledIsNotHurried(t *testing.T) {
 	var tries []int
 	for at := range 1000 {
 		var d assessed
-		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, Stable: 10 * time.Second})
-		if d.State.Turn.Rung.Mild() && !d.State.Turn.Due.After(clock(at)) {
-			m.Tried(d.State.Turn.Rung, clock(at))
+		d, m = diagnose(m, seen(), moment{primary: 11}.facts(), clock(at), Limits{MaxLag: 10 * time.Second, StableAfter: 10 * time.Second})
+		if d.State.Escalation.Remedy.Lightweight() && !d.State.Escalation.Due.After(clock(at)) {
+			m.RecordAttempt(d.State.Escalation.Remedy, clock(at))
 			tries = append(tries, at)
 		}
 	}

@@ -14,13 +14,13 @@ import (
 // read-only and follows it. Where that one's threads are stopped too, either may be
 // the primary, unless a rebuild has stopped them.
 func leftOver(n, source NodeView) bool {
-	follows := !source.Halted || source.Progress != nil && !source.Progress.Drill()
-	return n.Writable && n.Halted && n.Channels == 1 && source.Reachable && !source.Writable && follows && pointsTo(n, source) && pointsTo(source, n)
+	follows := !source.BothStopped || source.Progress != nil && !source.Progress.IsDrill()
+	return n.Writable && n.BothStopped && n.Channels == 1 && source.Reachable && !source.Writable && follows && pointsTo(n, source) && pointsTo(source, n)
 }
 
 // headed says that n is the primary by what the group has agreed on, and only has a
 // source left from before.
-func (v View) headed(n NodeView) bool { return v.Primary.Names(n) && n.Writable && n.Halted }
+func (v View) headed(n NodeView) bool { return v.Primary.Matches(n) && n.Writable && n.BothStopped }
 
 // heads says that n replicates from nothing.
 func (v View) heads(n NodeView) bool {
@@ -57,7 +57,7 @@ func detach(n NodeView) string {
 // configured on it, and is not its fault.
 func (o Observation) leading(role Role) (_ Observation, left *SourceStatus) {
 	src := o.Source()
-	if role != RolePrimary || src == nil || !o.Writable() || !src.Halted() {
+	if role != RolePrimary || src == nil || !o.Writable() || !src.BothStopped() {
 		return o, nil
 	}
 	o.Sources = nil

@@ -9,7 +9,7 @@ import (
 // became the primary hides no role, but one that may still count does.
 func TestSourceLeftOnThePrimary(t *testing.T) {
 	left := func(v View) {
-		change(v, "db1", func(n *NodeView) { n.Channels, n.SourceUUID, n.Halted = 1, "uuid-db2", true })
+		change(v, "db1", func(n *NodeView) { n.Channels, n.SourceUUID, n.BothStopped = 1, "uuid-db2", true })
 	}
 	for _, c := range []struct {
 		name  string
@@ -19,7 +19,7 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		{"its threads are stopped", left, ""},
 		{"its threads run", func(v View) {
 			left(v)
-			change(v, "db1", func(n *NodeView) { n.Halted = false })
+			change(v, "db1", func(n *NodeView) { n.BothStopped = false })
 		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"it is read-only", func(v View) {
 			left(v)
@@ -27,11 +27,11 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		}, "its replication chain is circular"},
 		{"that server's are stopped too", func(v View) {
 			left(v)
-			change(v, "db2", func(n *NodeView) { n.Halted = true })
+			change(v, "db2", func(n *NodeView) { n.BothStopped = true })
 		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"they are stopped by a rebuild", func(v View) {
 			left(v)
-			change(v, "db2", func(n *NodeView) { n.Halted, n.Progress = true, &Progress{Trigger: TriggerAuto, Step: StepStop} })
+			change(v, "db2", func(n *NodeView) { n.BothStopped, n.Progress = true, &Progress{Trigger: TriggerAuto, Step: StepStop} })
 		}, ""},
 		{"that server is writable too", func(v View) {
 			left(v)
@@ -43,7 +43,7 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA; RESET REPLICA ALL"},
 		{"a named connection of MariaDB", func(v View) {
 			left(v)
-			change(v, "db1", func(n *NodeView) { n.Halted, n.Flavor, n.Channel = false, "mariadb", "old" })
+			change(v, "db1", func(n *NodeView) { n.BothStopped, n.Flavor, n.Channel = false, "mariadb", "old" })
 		}, "its replication chain is circular; if db1 is the primary, run on db1: STOP REPLICA 'old'; RESET REPLICA 'old' ALL"},
 		{"that server is of no cluster", func(v View) {
 			left(v)
@@ -53,8 +53,8 @@ func TestSourceLeftOnThePrimary(t *testing.T) {
 		v := cluster()
 		c.spoil(v)
 		got := RoleOf(v, "db2", 5*time.Second)
-		if c.why == "" && (got.Role != RoleReplica || got.Primary != "db1" || len(Followers(v, "db2")) > 0) {
-			t.Errorf("%s: db2 is %+v, followed by %s", c.name, got, Followers(v, "db2"))
+		if c.why == "" && (got.Role != RoleReplica || got.Primary != "db1" || len(ReplicasOf(v, "db2")) > 0) {
+			t.Errorf("%s: db2 is %+v, followed by %s", c.name, got, ReplicasOf(v, "db2"))
 		}
 		if c.why != "" && (got.Role != RoleUnknown || got.Why != c.why) {
 			t.Errorf("%s: db2 is %+v, want unknown: %s", c.name, got, c.why)
@@ -85,7 +85,7 @@ func TestForgettingNamesTheConnection(t *testing.T) {
 		{"mysql", "", "RESET REPLICA ALL"}, {"mysql", "x", "RESET REPLICA ALL"},
 		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"}, {"mariadb", "a`b", "RESET REPLICA 'NAME' ALL"},
 	} {
-		if got := (Condition{ID: SourceLeft}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Cure(); got != "run `"+c.want+"` on the affected node" {
+		if got := (Condition{ID: LeftoverSource}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Hint(); got != "run `"+c.want+"` on the affected node" {
 			t.Errorf("%s, %q: %s", c.flavor, c.channel, got)
 		}
 	}

@@ -4,8 +4,10 @@ import (
 	"slices"
 )
 
-// Shown is the state that one look at a server shows by itself, without the past and the others.
-func Shown(obs Observation) State { return State{Role: RoleUnknown, Direct: true}.With(look(&obs)...) }
+// FromObservation is the state that one look at a server shows by itself, without the past and the others.
+func FromObservation(obs Observation) State {
+	return State{Role: RoleUnknown, Direct: true}.With(look(&obs)...)
+}
 
 // look finds the conditions that one observation shows.
 func look(obs *Observation) []Condition {
@@ -16,57 +18,57 @@ func look(obs *Observation) []Condition {
 	if obs.OfflineMode {
 		is = append(is, Condition{ID: Offline})
 	}
-	if obs.Full() {
-		is = append(is, Condition{ID: Crowded})
+	if obs.AtMaxConnections() {
+		is = append(is, Condition{ID: ConnectionsExhausted})
 	}
 	if slices.ContainsFunc(obs.Sources, func(src SourceStatus) bool { return standsStill(obs.Flavor, &src) }) {
-		is = append(is, Condition{ID: Standstill})
+		is = append(is, Condition{ID: NotReplicating})
 	}
 	switch {
 	case obs.Flavor != mysql && obs.Flavor != mariadb:
-		return append(is, Condition{ID: OtherFlavor, Object: obs.Flavor})
+		return append(is, Condition{ID: UnsupportedFlavor, Object: obs.Flavor})
 	case obs.GroupMember:
 		return append(is, Condition{ID: GroupMember})
 	case len(obs.Sources) > 1:
-		return append(is, Condition{ID: ManySources, N: len(obs.Sources)})
+		return append(is, Condition{ID: MultiSource, N: len(obs.Sources)})
 	case len(obs.Sources) == 1:
 		return append(is, replication(obs)...)
 	case !obs.Writable():
 		return append(is, Condition{ID: NoSource})
 	}
-	if disks := obs.Around.disks(); len(disks) > 0 {
-		is = append(append(is, disks...), Condition{ID: CommitsWait})
+	if disks := obs.Host.disks(); len(disks) > 0 {
+		is = append(append(is, disks...), Condition{ID: CommitsWaitForDisk})
 	}
 	return is
 }
 
 // unanswered is why a server does not answer, as far as its machine tells.
 func unanswered(obs *Observation) []Condition {
-	c, disks := Condition{ID: obs.Trouble.condition(), Quoted: Short(obs.Err)}, obs.Around.disks()
+	c, disks := Condition{ID: obs.Failure.condition(), Quoted: OneLine(obs.Err)}, obs.Host.disks()
 	switch {
 	case len(disks) > 0 && c.Is(Dead):
 		c = Condition{ID: DownForDisk}
 	case c.Is(Dead):
-		c = obs.Around.managed(c)
+		c = obs.Host.managed(c)
 	}
 	return append(disks, c)
 }
 
 // condition is that of a server that could not be looked at.
-func (t Trouble) condition() ID {
+func (t ProbeFailure) condition() ID {
 	switch t {
-	case TroubleDown:
+	case FailureDown:
 		return ServerDown
-	case TroubleHung:
-		return NoAnswer
-	case TroubleDenied:
-		return OwnAccount
-	case TroubleFull:
+	case FailureHung:
+		return ProbeTimedOut
+	case FailureDenied:
+		return SidecarLoginFailed
+	case FailureFull:
 		return ServerFull
-	case TroubleVersion:
+	case FailureUnsupported:
 		return Unsupported
 	}
-	return NotObserved
+	return ProbeFailed
 }
 
 // replication finds the conditions of a replica of one source.
@@ -84,14 +86,14 @@ func replication(obs *Observation) []Condition {
 			fault.ID, fault.Thread = NotStarted, receiver
 		}
 		t := src.thread(fault.Thread)
-		if disks := obs.Around.disks(); len(disks) > 0 && fault.Is(OfFiles) {
+		if disks := obs.Host.disks(); len(disks) > 0 && fault.Is(FileFault) {
 			is = append(is, disks...) // nothing helps before there is room
 		} else if t.waitsForRoom() || t.Running == ThreadConnecting && fault.ID != Connecting {
-			is = append(is, Condition{ID: GoesOn})
+			is = append(is, Condition{ID: ThreadRetrying})
 		}
 	}
 	if src.Filters != "" {
-		is = append(is, Condition{ID: Filtered, Quoted: Short(src.Filters)})
+		is = append(is, Condition{ID: Filtered, Quoted: OneLine(src.Filters)})
 	}
 	if src.Delay > 0 {
 		is = append(is, Condition{ID: Delayed, Span: SecondsOf(src.Delay)})
@@ -119,10 +121,10 @@ func threads(flavor string, src *SourceStatus) []Condition {
 
 // threadFault judges one thread by its own state and error; without an id where it runs.
 func threadFault(flavor string, at place, t *ThreadStatus) Condition {
-	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: Short(t.Message)}
+	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: OneLine(t.Message)}
 	switch {
 	case t.waitsForRoom():
-		c.ID, c.Quoted = Resource, Short(t.State)
+		c.ID, c.Quoted = Resource, OneLine(t.State)
 	case t.Running == ThreadRunning:
 		return Condition{}
 	case t.Running == ThreadUnknown:
@@ -130,7 +132,7 @@ func threadFault(flavor string, at place, t *ThreadStatus) Condition {
 	case t.failed():
 		c.ID = recognise(flavor, at, t.Errno, t.Message)
 	case t.Running == ThreadConnecting:
-		c.ID, c.Quoted = Connecting, Short(t.State)
+		c.ID, c.Quoted = Connecting, OneLine(t.State)
 	case at == receiver:
 		c.ID = ReceiverStopped
 	default:
@@ -170,10 +172,10 @@ func (o *Observation) receiving() Condition {
 	return Condition{}
 }
 
-// Refused is how the source refuses the account of this replica now, in the words of its
+// LoginError is how the source refuses the account of this replica now, in the words of its
 // receiver; empty where it does not.
-func Refused(obs Observation) string {
-	if c := obs.receiving(); c.Is(OfLogin) {
+func LoginError(obs Observation) string {
+	if c := obs.receiving(); c.Is(LoginFault) {
 		return c.Detail()
 	}
 	return ""
@@ -183,7 +185,7 @@ func Refused(obs Observation) string {
 // key exchange does not count: a source that shuts down in the middle of one causes the same error.
 func AccountRefused(obs Observation) bool {
 	c := obs.receiving()
-	return c.Is(OfLogin) && c.ID != TLS && c.ID != Authentication
+	return c.Is(LoginFault) && c.ID != TLS && c.ID != Authentication
 }
 
 // Disconnected says that the receiver does not get through to its source, or has

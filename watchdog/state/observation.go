@@ -74,8 +74,8 @@ func (s *SourceStatus) leavesOut(domain, server string) bool {
 	return false
 }
 
-// Halted says that both threads are stopped, with or without an error.
-func (s *SourceStatus) Halted() bool {
+// BothStopped says that both threads are stopped, with or without an error.
+func (s *SourceStatus) BothStopped() bool {
 	return s.Receiver.Running == ThreadStopped && s.Applier.Running == ThreadStopped
 }
 
@@ -85,10 +85,10 @@ func (s *SourceStatus) Halted() bool {
 type Observation struct {
 	At        time.Time
 	Reachable bool
-	Err       string // why it is not reachable, in one line
-	Trouble   Trouble
-	// Around is what its machine tells of a server that does not, see Puzzling; nil: not asked.
-	Around *Surroundings `json:"-"`
+	Err       string       // why it is not reachable, in one line
+	Failure   ProbeFailure `json:"Trouble"`
+	// Host is what its machine tells of a server that does not, see Puzzling; nil: not asked.
+	Host *HostStatus `json:"-"`
 
 	Flavor        string // mysql | mariadb
 	Version       string
@@ -102,11 +102,11 @@ type Observation struct {
 	ReadOnly      bool // read_only
 	SuperReadOnly bool // MariaDB has none: there it is read_only, which some accounts get past
 	OfflineMode   bool // never on MariaDB
-	// Opened says that it is writable because a statement made it so, and not since its
+	// MadeWritable says that it is writable because a statement made it so, and not since its
 	// start: somebody has promoted it.
-	Opened bool
-	// Shut says that it is read-only because a statement made it so, and not since its start.
-	Shut bool `json:",omitempty"`
+	MadeWritable bool `json:"Opened"`
+	// MadeReadOnly says that it is read-only because a statement made it so, and not since its start.
+	MadeReadOnly bool `json:"Shut,omitempty"`
 	// Connections are taken now of MaxConnections; both are 0 where that is not known.
 	Connections, MaxConnections int
 	// StartsReplica: replication starts with the server (skip_replica_start is off), and
@@ -135,20 +135,22 @@ type Observation struct {
 
 // SemiSync is the source's side of semi-synchronous replication.
 type SemiSync struct {
-	On      bool
-	Lapsed  bool // on, but the source goes on without acknowledgements until a replica gives them again
-	Clients int  // replicas that acknowledge now
-	Wants   int  // rpl_semi_sync_source_wait_for_replica_count
-	Replica bool // this server's own receiver acknowledges
-	// Waiting commits do for that now, and Through have got it since the server's start.
-	Waiting, Through int `json:",omitempty"`
+	On              bool
+	FellBackToAsync bool `json:"Lapsed"` // on, but the source goes on without acknowledgements until a replica gives them again
+	Clients         int  // replicas that acknowledge now
+	RequiredAcks    int  `json:"Wants"` // rpl_semi_sync_source_wait_for_replica_count
+	Replica         bool // this server's own receiver acknowledges
+	// Waiting commits do for that now, and Acknowledged have got it since the server's start.
+	Waiting      int `json:",omitempty"`
+	Acknowledged int `json:"Through,omitempty"`
 	// SkipsWait says that commits do not wait while too few replicas are connected (wait_no_replica=OFF).
 	SkipsWait bool `json:",omitempty"`
-	// SourceSwitch and ReplicaSwitch are the server's names for the variables that enable the two
+	// SourceVariable and ReplicaVariable are the server's names for the variables that enable the two
 	// sides; empty if the plugin is not loaded. ReplicaEnabled is the value of the second one, which
 	// takes effect when the receiver connects.
-	SourceSwitch, ReplicaSwitch string `json:",omitempty"`
-	ReplicaEnabled              bool   `json:",omitempty"`
+	SourceVariable  string `json:"SourceSwitch,omitempty"`
+	ReplicaVariable string `json:"ReplicaSwitch,omitempty"`
+	ReplicaEnabled  bool   `json:",omitempty"`
 	// Pending are GTIDs that MySQL has logged and may have sent to replicas, but that Executed omits
 	// because their commits were waiting. Empty on MariaDB, whose Executed includes them.
 	Pending string `json:",omitempty"`
@@ -163,8 +165,8 @@ func (o *Observation) Logged() string {
 	return o.Executed + "," + o.SemiSync.Pending
 }
 
-// BothRun says that the server answers, and both threads of its one source run.
-func (o *Observation) BothRun() bool {
+// BothThreadsRunning says that the server answers, and both threads of its one source run.
+func (o *Observation) BothThreadsRunning() bool {
 	src := o.Source()
 	return o.Reachable && src != nil && src.Receiver.Running == ThreadRunning && src.Applier.Running == ThreadRunning
 }
@@ -180,37 +182,39 @@ func (o *Observation) Source() *SourceStatus {
 	return &o.Sources[0]
 }
 
-// Trouble is why an observation could not be made. Only a server that is down
+// ProbeFailure is why an observation could not be made. Only a server that is down
 // is unreachable; every other trouble leaves its state unknown.
-type Trouble string
+type ProbeFailure string
 
 // The troubles.
 const (
-	TroubleNone   Trouble = ""
-	TroubleDown   Trouble = "down"   // nothing listens, or the connection broke
-	TroubleHung   Trouble = "hung"   // a statement did not end in time
-	TroubleDenied Trouble = "denied" // the watchdog's own account was refused
-	TroubleFull   Trouble = "full"   // it has as many connections as it may
-	// TroubleVersion is a server that is not supported, for its version or a setting.
-	TroubleVersion Trouble = "version"
-	TroubleOther   Trouble = "other"
+	FailureNone   ProbeFailure = ""
+	FailureDown   ProbeFailure = "down"   // nothing listens, or the connection broke
+	FailureHung   ProbeFailure = "hung"   // a statement did not end in time
+	FailureDenied ProbeFailure = "denied" // the watchdog's own account was refused
+	FailureFull   ProbeFailure = "full"   // it has as many connections as it may
+	// FailureUnsupported is a server that is not supported, for its version or a setting.
+	FailureUnsupported ProbeFailure = "version"
+	FailureOther       ProbeFailure = "other"
 )
 
 // NeverStarted tells threads that did not come up with their server, as with damaged
 // relay logs, from threads that an operator has stopped.
 func (o *Observation) NeverStarted() bool {
-	return o.StartsReplica && o.Source() != nil && o.Source().Halted()
+	return o.StartsReplica && o.Source() != nil && o.Source().BothStopped()
 }
 
 // forCopy is how many connections a copy of a server takes at least: CLONE has a
 // second one for its acknowledgements, and mariadb-backup one that ends queries.
 const forCopy = 2
 
-// Full says that no client gets in.
-func (o *Observation) Full() bool { return o.MaxConnections > 0 && o.Connections >= o.MaxConnections }
+// AtMaxConnections says that no client gets in.
+func (o *Observation) AtMaxConnections() bool {
+	return o.MaxConnections > 0 && o.Connections >= o.MaxConnections
+}
 
-// NoRoomForCopy says that a copy would get no connections; empty: it would.
-func (o *Observation) NoRoomForCopy() string {
+// WhyNoCloneConnections says that a copy would get no connections; empty: it would.
+func (o *Observation) WhyNoCloneConnections() string {
 	if o.MaxConnections == 0 || o.Connections+forCopy <= o.MaxConnections {
 		return ""
 	}

@@ -41,8 +41,8 @@ func (r recorded) observation() Observation {
 // expected is what a fault is to be taken for at one look, by its name, or by name and
 // engine where these differ.
 type expected struct {
-	Reason ID   `json:"reason"`
-	Cure   Rung `json:"cure"`
+	Reason ID     `json:"reason"`
+	Cure   Remedy `json:"cure"`
 }
 
 func expectedOf(t *testing.T) map[string]expected {
@@ -69,7 +69,7 @@ func TestRecordedFaults(t *testing.T) {
 		}
 		met[name] = true
 		d, _ := diagnose(Memory{}, r.observation(), PrimaryFacts{}, clock(0), Limits{})
-		if got := (expected{d.Reason, d.State.Turn.Rung}); got != all[name] {
+		if got := (expected{d.Reason, d.State.Escalation.Remedy}); got != all[name] {
 			t.Errorf("%s, %s %s, %s: %+v, want %+v: %s", r.Fault, r.Engine, r.Version, r.Locale, got, all[name], d.Detail)
 		}
 	}

@@ -14,15 +14,15 @@ func TestAppointable(t *testing.T) {
 		"STOP REPLICA; RESET REPLICA ALL; SET GLOBAL read_only=OFF": func(n *NodeView) { n.Channels, n.Writable, n.SourceAddress = 1, false, "db1:3306" },
 		"first run on db2: SET GLOBAL read_only=OFF":                func(n *NodeView) { n.Writable = false },
 	} {
-		n := NodeView{Alive: true, Heard: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true}}
+		n := NodeView{Alive: true, HasReport: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true}}
 		change(&n)
-		err := Appointable(View{Nodes: map[string]NodeView{"db2": n}}, "db2", time.Second)
+		err := CheckAcceptable(View{Nodes: map[string]NodeView{"db2": n}}, "db2", time.Second)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)
 		}
 	}
-	left := NodeView{Alive: true, Heard: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true, Channels: 1, Halted: true}}
-	if err := Appointable(View{Nodes: map[string]NodeView{"db2": left}}, "db2", time.Second); err != nil {
+	left := NodeView{Alive: true, HasReport: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Writable: true, Channels: 1, BothStopped: true}}
+	if err := CheckAcceptable(View{Nodes: map[string]NodeView{"db2": left}}, "db2", time.Second); err != nil {
 		t.Errorf("with a source left over: %v", err)
 	}
 }

@@ -14,13 +14,13 @@ func agreed() View {
 
 func promote(v View, name string) {
 	change(v, name, func(n *NodeView) {
-		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.Halted = true, true, 0, "", "", false
+		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.BothStopped = true, true, 0, "", "", false
 	})
 }
 
 func attachTo(v View, name, source string) {
 	change(v, name, func(n *NodeView) {
-		n.Writable, n.Promoted, n.Halted = false, false, false
+		n.Writable, n.Promoted, n.BothStopped = false, false, false
 		n.Channels, n.SourceAddress, n.SourceUUID = 1, v.Nodes[source].SQLAddress, "uuid-"+source
 	})
 }
@@ -48,7 +48,7 @@ func away(v View, db3 Class, mysqld time.Duration) {
 			n.Class, n.Since = ClassUnreachable, StampOf(now.Add(-mysqld))
 			return
 		}
-		n.Alive, n.Gone = false, StampOf(now.Add(-30*time.Second))
+		n.Alive, n.GoneSince = false, StampOf(now.Add(-30*time.Second))
 	})
 	for name, class := range map[string]Class{"db2": ClassHealthy, "db3": db3} {
 		change(v, name, func(n *NodeView) { n.Time, n.Class = StampOf(now), class })
@@ -68,25 +68,25 @@ func TestNextPrimary(t *testing.T) {
 		"a copy that was detached and opened days before": {func(v View) {
 			away(v, ClassTransient, 0)
 			promote(v, "db2")
-			change(v, "db2", func(n *NodeView) { n.Open = 200000 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
 		}, ""},
 		"and no other server answers": {func(v View) {
 			lose(v, "db1")
 			lose(v, "db3")
 			promote(v, "db2")
-			change(v, "db2", func(n *NodeView) { n.Open = 200000 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 200000 })
 		}, ""},
 		"only its sidecar stays away": {func(v View) { away(v, ClassHealthy, 0); promote(v, "db2") }, ""},
 		"a replica is opened that keeps its source": {func(v View) {
 			away(v, ClassTransient, 0)
-			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.Halted = true, true, true })
+			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
 		}, ""},
 		"its mysqld alone stays away": {func(v View) { away(v, ClassTransient, time.Minute); promote(v, "db2") }, "db2"},
 		"and is followed":             {func(v View) { lose(v, "db1"); promote(v, "db2"); attachTo(v, "db3", "db2") }, "db2"},
 		"or is the only one left":     {func(v View) { lose(v, "db1"); lose(v, "db3"); promote(v, "db2") }, "db2"},
 		"it is promoted with its old source left": {func(v View) {
 			lose(v, "db1")
-			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.Halted = true, true, true })
+			change(v, "db2", func(n *NodeView) { n.Writable, n.Promoted, n.BothStopped = true, true, true })
 			attachTo(v, "db3", "db2")
 		}, "db2"},
 		"a replica was writable since its start": {func(v View) { lose(v, "db1"); comesBack(v, "db2"); attachTo(v, "db3", "db2") }, ""},
@@ -121,7 +121,7 @@ func TestNextPrimary(t *testing.T) {
 		"a replica is opened, and the primary is slow for a moment": {func(v View) {
 			lose(v, "db3")
 			promote(v, "db2")
-			silence(v, "db1", NoAnswer, time.Second)
+			silence(v, "db1", ProbeTimedOut, time.Second)
 		}, ""},
 		"or full for an hour": {func(v View) {
 			lose(v, "db3")
@@ -129,7 +129,7 @@ func TestNextPrimary(t *testing.T) {
 			silence(v, "db1", ServerFull, time.Hour)
 		}, ""},
 		"the primary hangs": {func(v View) {
-			silence(v, "db1", NoAnswer, time.Minute)
+			silence(v, "db1", ProbeTimedOut, time.Minute)
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
 		}, "db2"},
@@ -165,48 +165,48 @@ func TestNextPrimary(t *testing.T) {
 		}, "db1"},
 		"it comes back before its replica was moved, and another was opened meanwhile": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
-			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, "db2"},
 		"or that was named by an operator since": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
-			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Second)) })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Second)) })
 		}, ""},
 		"it has come back long ago": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 86400, 12 })
-			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 86405, StampOf(now.Add(48*time.Hour)) })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 86400, 12 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 86405, StampOf(now.Add(48*time.Hour)) })
 		}, ""},
 		"a replica was opened before it stopped": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 3, 12 })
-			change(v, "db2", func(n *NodeView) { n.Open = 60 })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 3, 12 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds = 60 })
 		}, ""},
 		"a replica was opened after it had come back": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away = 30, 12 })
-			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds = 30, 12 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, ""},
 		"a statement has opened both, the old one later": {func(v View) {
 			promote(v, "db2")
-			change(v, "db1", func(n *NodeView) { n.Up, n.Away, n.Open = 3, 12, 1 })
-			change(v, "db2", func(n *NodeView) { n.Open, n.Time = 8, StampOf(now.Add(time.Hour)) })
+			change(v, "db1", func(n *NodeView) { n.UptimeSeconds, n.DowntimeSeconds, n.WritableSeconds = 3, 12, 1 })
+			change(v, "db2", func(n *NodeView) { n.WritableSeconds, n.Time = 8, StampOf(now.Add(time.Hour)) })
 		}, ""},
 		"a report from before a switch shows the old primary open, and followed": {func(v View) {
 			promote(v, "db1")
-			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, Switch: &Switch{Stage: StageDone}}
+			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, ""},
 		"and one from after it": {func(v View) {
 			promote(v, "db1")
 			change(v, "db1", func(n *NodeView) { n.Epoch = 9 })
-			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, Switch: &Switch{Stage: StageDone}}
+			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, "db1"},
 		"one is promoted in the middle of a switch": {func(v View) {
 			lose(v, "db1")
 			promote(v, "db2")
 			attachTo(v, "db3", "db2")
-			v.Primary.Switch = &Switch{Stage: StageClosing}
+			v.Primary.RoleChange = &RoleChange{Stage: StageDemoting}
 		}, ""},
 		"another machine came by its name": {func(v View) { comesBack(v, "db1"); change(v, "db1", func(n *NodeView) { n.ServerUUID = "new" }) }, ""},
 	} {
@@ -247,8 +247,8 @@ func TestWhoseServerIsAsked(t *testing.T) {
 		"nothing is to change": {func(v View) { lose(v, "db1") }, nil, ""},
 	} {
 		v := agreed()
-		if c.happens(v); v.Unheard(c.next, time.Minute) != c.want {
-			t.Errorf("%s: asked is %q", name, v.Unheard(c.next, time.Minute))
+		if c.happens(v); v.PrimaryAddressToProbe(c.next, time.Minute) != c.want {
+			t.Errorf("%s: asked is %q", name, v.PrimaryAddressToProbe(c.next, time.Minute))
 		}
 	}
 }
@@ -282,7 +282,7 @@ func TestFirstPrimary(t *testing.T) {
 		t.Errorf("recorded is %+v", next)
 	}
 	for name, happens := range map[string]func(View){
-		"a member was never heard":  func(v View) { change(v, "db3", func(n *NodeView) { n.Heard = false }) },
+		"a member was never heard":  func(v View) { change(v, "db3", func(n *NodeView) { n.HasReport = false }) },
 		"a member is not in gossip": func(v View) { delete(v.Nodes, "db3") },
 		"two accept writes":         func(v View) { comesBack(v, "db2") },
 		"the primary is closed":     func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) },
@@ -305,7 +305,7 @@ func TestReplicaThatIsLookedAfter(t *testing.T) {
 		want    bool
 	}{
 		"looked after":                   {func(View, *Observation) {}, false},
-		"the primary is slow meanwhile":  {func(v View, _ *Observation) { silence(v, "db1", NoAnswer, time.Second) }, false},
+		"the primary is slow meanwhile":  {func(v View, _ *Observation) { silence(v, "db1", ProbeTimedOut, time.Second) }, false},
 		"the primary dies":               {func(v View, _ *Observation) { lose(v, "db1") }, true},
 		"the primary is closed":          {func(v View, _ *Observation) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, true},
 		"its source is removed":          {func(_ View, obs *Observation) { obs.Sources = nil }, true},
@@ -315,7 +315,7 @@ func TestReplicaThatIsLookedAfter(t *testing.T) {
 		attachTo(v, "db3", "db2")
 		obs := Observation{Reachable: true, ServerUUID: "uuid-db2", ReadOnly: true, Sources: make([]SourceStatus, 1), Attached: []string{"uuid-db3"}}
 		r.promotes(v, nil, &obs, fresh)
-		obs.ReadOnly, obs.Opened = false, true
+		obs.ReadOnly, obs.MadeWritable = false, true
 		c.happens(v, &obs)
 		if got := r.promotes(v, nil, &obs, fresh); got != c.want {
 			t.Errorf("%s: promoted is %t", name, got)

@@ -11,8 +11,8 @@ const (
 	StepQuarantine Step = "quarantine" // room is made, and what only this node has is saved; the old data stay live
 	StepStage      Step = "stage"      // the copy, beside the live data
 	StepPrepare    Step = "prepare"    // the log of a physical backup is applied
-	StepOwn        Step = "own"        // it gets its owner, and this node's files
-	StepRehearse   Step = "rehearse"   // a private server boots it
+	StepChown      Step = "own"        // it gets its owner, and this node's files
+	StepTestStart  Step = "rehearse"   // a private server boots it
 	StepStop       Step = "stop"       // the live server is closed and ended
 	StepSwap       Step = "swap"       // copy and live data change places
 	StepStart      Step = "start"      // the new server boots, closed
@@ -27,7 +27,7 @@ const StepKeep Step = "keep"
 
 // Steps are the twelve steps in order.
 func Steps() []Step {
-	return []Step{StepPreflight, StepQuarantine, StepStage, StepPrepare, StepOwn, StepRehearse,
+	return []Step{StepPreflight, StepQuarantine, StepStage, StepPrepare, StepChown, StepTestStart,
 		StepStop, StepSwap, StepStart, StepAttach, StepVerify, StepSettle}
 }
 
@@ -54,24 +54,24 @@ type Progress struct {
 	BytesTotal int64    `json:"bytes_total"`
 	Rate       float64  `json:"rate"` // bytes per second
 	ETASeconds *float64 `json:"eta_seconds"`
-	// Waits names what the rebuild waits for now, empty where it gets on.
-	Waits string `json:"waits,omitempty" tell:"status"`
-	// Cure is what ends that, where it does not pass by itself.
-	Cure string `json:"cure,omitempty" tell:"all"`
+	// WaitingFor names what the rebuild waits for now, empty where it gets on.
+	WaitingFor string `json:"waits,omitempty" tell:"status"`
+	// Hint is what ends that, where it does not pass by itself.
+	Hint string `json:"cure,omitempty" tell:"all"`
 }
 
-// Leaving says that the server is about to be ended, or is not verified yet: from the
+// OutOfService says that the server is about to be ended, or is not verified yet: from the
 // rehearsal on, so that load balancers have the time to send their clients elsewhere.
-func (p *Progress) Leaving() bool {
+func (p *Progress) OutOfService() bool {
 	switch {
-	case p.Drill():
+	case p.IsDrill():
 		return false
 	case p.Trigger == TriggerRollback, p.Step == StepWipe:
 		return true
-	case p.Step == StepStop && p.Waits != "":
+	case p.Step == StepStop && p.WaitingFor != "":
 		return false // the live server is left alone while a guard is asked again
 	}
-	return slices.Index(Steps(), p.Step) >= slices.Index(Steps(), StepRehearse)
+	return slices.Index(Steps(), p.Step) >= slices.Index(Steps(), StepTestStart)
 }
 
 // What begins a rebuild.
@@ -82,12 +82,12 @@ const (
 	TriggerBackup = "backup"
 )
 
-// Drill says that the trigger begins a drill: the steps up to rehearse, without
+// IsDrill says that the trigger begins a drill: the steps up to rehearse, without
 // touching the live server. A backup is a drill whose copy is kept.
-func Drill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
+func IsDrill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
 
-// Drill says that a drill is under way, during which the node serves.
-func (p *Progress) Drill() bool { return p != nil && Drill(p.Trigger) }
+// IsDrill says that a drill is under way, during which the node serves.
+func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 
 // TriggerRollback is the way back to the datadir that this node's last rebuild set
 // aside; only an operator takes it.

@@ -37,15 +37,15 @@ func (r *promotion) promotes(v View, former []string, obs *Observation, fresh ti
 		return false
 	case is:
 		r.closed = false
-	case len(obs.Sources) > 0 && v.PrimaryServes(fresh) && !r.gains(obs):
+	case len(obs.Sources) > 0 && v.PrimaryAvailable(fresh) && !r.gains(obs):
 		return false // its threads are stopped for a while, and its own replicas stay
 	}
-	return obs.Opened && (r.closed || !was)
+	return obs.MadeWritable && (r.closed || !was)
 }
 
 // overtaken says that a server which a statement has opened is not being promoted: another has
 // taken its place since, or an operator has named that one.
-func (r *promotion) overtaken(l Group) bool {
+func (r *promotion) overtaken(l ClusterRecord) bool {
 	return r.beside || !r.closed && l.Primary != nil && l.Primary.By != ""
 }
 
@@ -70,7 +70,7 @@ func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 // nothing could have outlived that: a sidecar that was silent says nothing of its server.
 func (r run) next(last, obs *Observation, began time.Time) run {
 	if !obs.Reachable {
-		if obs.Trouble == TroubleDown && r.down.IsZero() {
+		if obs.Failure == FailureDown && r.down.IsZero() {
 			r.down = obs.At
 		}
 		return r
@@ -87,7 +87,7 @@ func (r run) next(last, obs *Observation, began time.Time) run {
 	}
 	r.down = time.Time{}
 	switch {
-	case !obs.Opened:
+	case !obs.MadeWritable:
 		r.opened = time.Time{}
 	case r.opened.IsZero() && first: // nobody saw it
 		r.opened = r.started
@@ -105,12 +105,12 @@ func (r run) tell(out *Report, now time.Time) {
 	if r.started.IsZero() {
 		return
 	}
-	out.Up = now.Sub(r.started).Seconds()
+	out.UptimeSeconds = now.Sub(r.started).Seconds()
 	if r.away() {
-		out.Away = r.started.Sub(r.before).Seconds()
+		out.DowntimeSeconds = r.started.Sub(r.before).Seconds()
 	}
 	if !r.opened.IsZero() {
-		out.Open = now.Sub(r.opened).Seconds()
+		out.WritableSeconds = now.Sub(r.opened).Seconds()
 	}
 }
 
@@ -123,25 +123,25 @@ func (n *NodeView) ago(seconds float64) time.Duration {
 // opened meanwhile. Who has served longer than that stays.
 const justBack = time.Minute
 
-// CameBack finds that the server, as it was seen at that time, has just come back, and that a
+// RestartConditions finds that the server, as it was seen at that time, has just come back, and that a
 // statement has opened another meanwhile; one that was open before is no new primary.
-func (m *Memory) CameBack(v View, at time.Time, fresh time.Duration) []Condition {
+func (m *Memory) RestartConditions(v View, at time.Time, fresh time.Duration) []Condition {
 	if !m.run.opened.IsZero() || !m.run.away() || at.Sub(m.run.started) >= justBack {
 		return nil
 	}
-	opened := v.Which(func(name string, n NodeView) bool {
-		return name != v.Self && v.promoted(n, fresh) && n.Open > 0 && n.ago(n.Open) <= at.Sub(m.run.before)
+	opened := v.NamesWhere(func(name string, n NodeView) bool {
+		return name != v.Self && v.promoted(n, fresh) && n.WritableSeconds > 0 && n.ago(n.WritableSeconds) <= at.Sub(m.run.before)
 	})
 	if len(opened) == 0 {
 		return nil
 	}
-	return []Condition{{ID: JustBack, Node: opened[0]}}
+	return []Condition{{ID: JustRestarted, Node: opened[0]}}
 }
 
 // inAbsenceOf says that a statement has opened n while was did not run, which has just come back and
 // accepts writes as it is started.
 func (n *NodeView) inAbsenceOf(was NodeView) bool {
 	const apart = 3 * time.Second // both are told by looks, and in whole seconds
-	opened, started := n.ago(n.Open)+apart, was.ago(was.Up)
-	return n.Open > 0 && was.Open == 0 && was.Away > 0 && started < justBack && opened >= started && opened <= started+apart+time.Duration(was.Away*float64(time.Second))
+	opened, started := n.ago(n.WritableSeconds)+apart, was.ago(was.UptimeSeconds)
+	return n.WritableSeconds > 0 && was.WritableSeconds == 0 && was.DowntimeSeconds > 0 && started < justBack && opened >= started && opened <= started+apart+time.Duration(was.DowntimeSeconds*float64(time.Second))
 }

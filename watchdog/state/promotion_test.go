@@ -7,7 +7,7 @@ import (
 
 // TestAFormerPrimaryIsPromotedAgain: but not for what a statement did in its first promotion.
 func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
-	open := Observation{Reachable: true, ServerUUID: "uuid-db1", Opened: true}
+	open := Observation{Reachable: true, ServerUUID: "uuid-db1", MadeWritable: true}
 	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
 	follows, halted := open, open
 	follows.Sources = replicaObservation().Sources
@@ -36,7 +36,7 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 
 // TestOvertaken: whether a server that a statement has opened is to be closed beside the primary.
 func TestOvertaken(t *testing.T) {
-	open := Observation{Reachable: true, ServerUUID: "uuid-db1", Opened: true}
+	open := Observation{Reachable: true, ServerUUID: "uuid-db1", MadeWritable: true}
 	closed := Observation{Reachable: true, ServerUUID: "uuid-db1", ReadOnly: true}
 	former := []string{"uuid-db1"}
 	for name, c := range map[string]struct {
@@ -61,7 +61,7 @@ func TestOvertaken(t *testing.T) {
 		for _, obs := range c.since {
 			promoted = r.promotes(v, former, &obs, time.Minute)
 		}
-		if got := r.overtaken(Group{Primary: v.Primary}); got != c.want || got && promoted {
+		if got := r.overtaken(ClusterRecord{Primary: v.Primary}); got != c.want || got && promoted {
 			t.Errorf("%s: overtaken %t, promoted %t", name, got, promoted)
 		}
 	}

@@ -17,18 +17,18 @@ type Report struct {
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason,omitempty"`
 	// Conditions are all that it is in, but for what Progress tells; Outlook is what becomes of it,
-	// and Edition the table that has their words. Earlier releases go by Class and Reason, and by
-	// Doubt: what keeps its data from leading, where Reason tells of another thing.
-	Conditions []Condition `json:"is,omitempty"`
-	Outlook    []Condition `json:"next,omitempty"`
-	Edition    uint32      `json:"table,omitempty"`
-	Doubt      ID          `json:"doubt,omitempty"`
-	Since      Stamp       `json:"since"`
-	FaultGTID  string      `json:"fault_gtid,omitempty"`
-	LagSeconds *float64    `json:"lag"`
-	Version    string      `json:"version,omitempty"`
-	Flavor     string      `json:"flavor,omitempty"`
-	Sentences              // for sidecars with another table, or none, and where conditions are too long: see Forms
+	// and TableChecksum the table that has their words. Earlier releases go by Class and Reason, and by
+	// DataDefect: what keeps its data from leading, where Reason tells of another thing.
+	Conditions    []Condition `json:"is,omitempty"`
+	Outlook       []Condition `json:"next,omitempty"`
+	TableChecksum uint32      `json:"table,omitempty"`
+	DataDefect    ID          `json:"doubt,omitempty"`
+	Since         Stamp       `json:"since"`
+	FaultGTID     string      `json:"fault_gtid,omitempty"`
+	LagSeconds    *float64    `json:"lag"`
+	Version       string      `json:"version,omitempty"`
+	Flavor        string      `json:"flavor,omitempty"`
+	Description               // for sidecars with another table, or none, and where conditions are too long: see Forms
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
 	ServerUUID string `json:"uuid,omitempty"`
@@ -37,31 +37,31 @@ type Report struct {
 	SourceUUID    string `json:"source_uuid,omitempty"`
 	Channels      int    `json:"channels,omitempty"`
 	Channel       string `json:"channel,omitempty"` // the name of that one
-	Halted        bool   `json:"halted,omitempty"`  // both threads of that channel are stopped
+	BothStopped   bool   `json:"halted,omitempty"`  // both threads of that channel are stopped
 	Writable      bool   `json:"writable,omitempty"`
 	Promoted      bool   `json:"opened,omitempty"` // a statement has opened it to make it the primary
 	// Epoch is that of the group's record of the primary before the server was looked at.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Up is for how many seconds the server has run, Away for how many it had not answered before
-	// that, and Open since when a statement has had it accept writes. 0: not known, or not so.
-	Up        float64 `json:"up,omitempty"`
-	Away      float64 `json:"away,omitempty"`
-	Open      float64 `json:"open,omitempty"`
-	Offline   bool    `json:"offline,omitempty"` // offline_mode is on: clients are sent away
-	Reachable bool    `json:"reachable,omitempty"`
-	MayDonate bool    `json:"donor,omitempty"`
-	// Executed may be left out where it is long; ask the node instead. Newest is there in
-	// its place, see NewestOf.
-	Executed string    `json:"gtid,omitempty"`
-	Newest   string    `json:"newest,omitempty"`
-	Log      string    `json:"log,omitempty"` // its newest binary log, and when that was begun
-	Progress *Progress `json:"rebuild,omitempty"`
+	// UptimeSeconds is for how many seconds the server has run, DowntimeSeconds for how many it had not answered before
+	// that, and WritableSeconds since when a statement has had it accept writes. 0: not known, or not so.
+	UptimeSeconds   float64 `json:"up,omitempty"`
+	DowntimeSeconds float64 `json:"away,omitempty"`
+	WritableSeconds float64 `json:"open,omitempty"`
+	Offline         bool    `json:"offline,omitempty"` // offline_mode is on: clients are sent away
+	Reachable       bool    `json:"reachable,omitempty"`
+	MayDonate       bool    `json:"donor,omitempty"`
+	// Executed may be left out where it is long; ask the node instead. LastGTIDs is there in
+	// its place, see LastGTIDsOf.
+	Executed  string    `json:"gtid,omitempty"`
+	LastGTIDs string    `json:"newest,omitempty"`
+	Log       string    `json:"log,omitempty"` // its newest binary log, and when that was begun
+	Progress  *Progress `json:"rebuild,omitempty"`
 	// Purges says, at the primary, which nodes will soon no longer find in its binary
-	// logs what they lack, and when: see LostAt.
+	// logs what they lack, and when: see PurgeDeadline.
 	Purges map[string]Stamp `json:"purges,omitempty"`
-	// RowsProven is since when all rows of a replica are known to be the primary's;
+	// RowsVerifiedAt is since when all rows of a replica are known to be the primary's;
 	// absent: they are not.
-	RowsProven Stamp `json:"rows_proven,omitzero"`
+	RowsVerifiedAt Stamp `json:"rows_proven,omitzero"`
 	// Dataless names the last of this server's errant GTIDs without data. It only prompts other
 	// nodes to ask for the whole set.
 	Dataless string `json:"dataless,omitempty"`
@@ -82,8 +82,8 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 		known = last
 	}
 	r := Report{
-		Time: StampOf(now), Health: s.During(progress).Health(), Class: cause.Class, Reason: cause.Reason, Doubt: s.Flaw().ID, Since: s.Since,
-		Conditions: s.Conditions, Edition: edition, FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
+		Time: StampOf(now), Health: s.WithProgress(progress).Health(), Class: cause.Class, Reason: cause.Reason, DataDefect: s.DataDefect().ID, Since: s.Since,
+		Conditions: s.Conditions, TableChecksum: edition, FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
 		Version: known.Version, Flavor: known.Flavor, SQLAddress: known.Address, ServerUUID: known.ServerUUID, Channels: len(known.Sources),
 		Writable: obs.Writable(), Promoted: m.promotion.promoted, Offline: obs.OfflineMode, Reachable: obs.Reachable, Executed: obs.Executed,
 	}
@@ -92,29 +92,29 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 		r.SemiSync = semiSyncReport(s, &obs)
 	}
 	if src := known.Source(); src != nil {
-		r.SourceAddress, r.SourceUUID, r.Channel, r.Halted = src.Address(), src.UUID, src.Channel, obs.Reachable && src.Halted()
+		r.SourceAddress, r.SourceUUID, r.Channel, r.BothStopped = src.Address(), src.UUID, src.Channel, obs.Reachable && src.BothStopped()
 	}
 	return r
 }
 
-// Say is what a report says of its node: sentences as they have come, else its conditions in words.
+// Describe is what a report says of its node: sentences as they have come, else its conditions in words.
 // A rebuild under way says all by its progress.
-func (r *Report) Say() Sentences {
-	if !r.Worded() || r.Sentences != (Sentences{}) || r.Progress != nil {
-		return r.Sentences
+func (r *Report) Describe() Description {
+	if !r.SameTable() || r.Description != (Description{}) || r.Progress != nil {
+		return r.Description
 	}
-	return State{Conditions: r.Conditions}.SayOf(r.Node, r.Outlook...)
+	return State{Conditions: r.Conditions}.DescribeNode(r.Node, r.Outlook...)
 }
 
-// Worded says that the sidecar which made it has this table of conditions.
-func (r *Report) Worded() bool { return r.Edition == edition }
+// SameTable says that the sidecar which made it has this table of conditions.
+func (r *Report) SameTable() bool { return r.TableChecksum == edition }
 
-// Brief is the report with no more than about so many bytes of each thing that it quotes.
-func (r Report) Brief(most int) Report {
+// Abbreviated is the report with no more than about so many bytes of each thing that it quotes.
+func (r Report) Abbreviated(most int) Report {
 	for _, list := range []*[]Condition{&r.Conditions, &r.Outlook} {
 		*list = slices.Clone(*list)
 		for i, c := range *list {
-			(*list)[i].Quoted = Gist(c.Quoted, most)
+			(*list)[i].Quoted = Abbreviate(c.Quoted, most)
 		}
 	}
 	return r
@@ -123,17 +123,17 @@ func (r Report) Brief(most int) Report {
 // inSentences is the report with sentences in the place of its outlook, and of what makes its
 // conditions long.
 func (r Report) inSentences() Report {
-	r.Sentences, r.Outlook, r.Conditions = r.Say(), nil, slices.Clone(r.Conditions)
+	r.Description, r.Outlook, r.Conditions = r.Describe(), nil, slices.Clone(r.Conditions)
 	for i := range r.Conditions {
-		r.Conditions[i].Quoted, r.Conditions[i].Way = "", ""
+		r.Conditions[i].Quoted, r.Conditions[i].CustomHint = "", ""
 	}
 	return r.withoutWarnings()
 }
 
-// Forms are the report as gossip may send it, with less and less in them: it has to fit into a
+// Variants are the report as gossip may send it, with less and less in them: it has to fit into a
 // packet, or its node counts as silent. With sentences it is for a cluster in which somebody cannot
 // word its conditions.
-func (r Report) Forms(sentences bool) iter.Seq[Report] {
+func (r Report) Variants(sentences bool) iter.Seq[Report] {
 	return func(yield func(Report) bool) {
 		var form Report
 		for _, keeps := range []struct {
@@ -141,10 +141,10 @@ func (r Report) Forms(sentences bool) iter.Seq[Report] {
 			executed bool
 		}{{maxQuoted, true}, {maxQuoted / 2, true}, {maxQuoted, false}, {maxQuoted / 2, false}, {maxQuoted / 5, false}, {0, false}} {
 			if form = r; keeps.quoted < maxQuoted {
-				form = r.Brief(keeps.quoted)
+				form = r.Abbreviated(keeps.quoted)
 			}
 			if !keeps.executed {
-				form.Newest, form.Executed = NewestOf(r.Executed, r.ServerUUID), ""
+				form.LastGTIDs, form.Executed = LastGTIDsOf(r.Executed, r.ServerUUID), ""
 			}
 			if sentences {
 				form = form.inSentences()
@@ -155,16 +155,16 @@ func (r Report) Forms(sentences bool) iter.Seq[Report] {
 		}
 		// Words go before conditions do, by which the others decide; class and reason tell the gravest.
 		chief := r
-		chief.Conditions, chief.Outlook = []Condition{State{Conditions: r.Conditions}.Chief()}, r.Outlook[:min(1, len(r.Outlook))]
-		said := chief.Say()
+		chief.Conditions, chief.Outlook = []Condition{State{Conditions: r.Conditions}.MainCondition()}, r.Outlook[:min(1, len(r.Outlook))]
+		said := chief.Describe()
 		form.Conditions, form.Outlook = nil, nil
 		for _, c := range r.Conditions {
 			form.Conditions = append(form.Conditions, Condition{ID: c.ID, Since: c.Since})
 		}
 		if r.Readiness != nil {
-			form.Readiness = &Readiness{Ready: r.Readiness.Ready, Lossless: r.Readiness.Lossless, Candidates: r.Readiness.Candidates, Reason: Gist(r.Readiness.Reason, maxQuoted/5)}
+			form.Readiness = &Readiness{Ready: r.Readiness.Ready, Lossless: r.Readiness.Lossless, Candidates: r.Readiness.Candidates, Reason: Abbreviate(r.Readiness.Reason, maxQuoted/5)}
 		}
-		for _, form.Sentences = range []Sentences{{Detail: said.Plain, Cure: said.Cure}, {Detail: said.Plain}, {}} {
+		for _, form.Description = range []Description{{Detail: said.Plain, Hint: said.Hint}, {Detail: said.Plain}, {}} {
 			if !yield(form) {
 				return
 			}

@@ -21,7 +21,7 @@ type RoleVerdict struct {
 // that leaves a doubt is RoleUnknown.
 //
 // Who asks for the primary beside a node that has no role for the moment, as in the middle of
-// its own rebuild, takes View.Leaders.
+// its own rebuild, takes View.WritablePrimaries.
 func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 	n, ok := v.Nodes[node]
 	if !ok || !n.Fresh(fresh) {
@@ -30,7 +30,7 @@ func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 	if v.Primary != nil {
 		return v.roleByRecord(n, fresh)
 	}
-	if w := v.Which(func(_ string, n NodeView) bool { return n.Fresh(fresh) && n.Writable }); len(w) > 1 {
+	if w := v.NamesWhere(func(_ string, n NodeView) bool { return n.Fresh(fresh) && n.Writable }); len(w) > 1 {
 		return RoleVerdict{RoleUnknown, "", "several nodes are writable: " + strings.Join(w, ", ")}
 	}
 	followers := followersOf(v, n)
@@ -52,7 +52,7 @@ func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
 func (v View) roleByRecord(n NodeView, fresh time.Duration) RoleVerdict {
 	followers := followersOf(v, n)
 	switch {
-	case v.Primary.Names(n) && (n.Channels == 0 || n.Writable):
+	case v.Primary.Matches(n) && (n.Channels == 0 || n.Writable):
 		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
 	case n.Channels == 0 && n.Writable:
 		return RoleVerdict{RoleUnknown, "", "it is writable and has no source, but the primary is " + v.Primary.Node}
@@ -60,11 +60,11 @@ func (v View) roleByRecord(n NodeView, fresh time.Duration) RoleVerdict {
 		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it is the source of %s, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
 	case n.Channels == 0:
 		return RoleVerdict{RoleUnknown, "", "read-only, with no source"}
-	case n.Writable && n.Halted:
+	case n.Writable && n.BothStopped:
 		return RoleVerdict{RoleUnknown, "", "it is writable and not replicating, but the primary is " + v.Primary.Node}
 	}
 	s := sourceChain(v, n, fresh)
-	if s.Role == RoleReplica && !v.Primary.Names(v.Nodes[s.Primary]) {
+	if s.Role == RoleReplica && !v.Primary.Matches(v.Nodes[s.Primary]) {
 		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it replicates from %s, but the primary is %s", s.Primary, v.Primary.Node)}
 	}
 	return s
@@ -129,7 +129,7 @@ func (v View) follows(n, source NodeView) bool {
 
 // pointsTo says that n's one source is configured to be that node.
 func pointsTo(n, source NodeView) bool {
-	if n.Channels == 0 || !source.Heard {
+	if n.Channels == 0 || !source.HasReport {
 		return false
 	}
 	if n.SourceUUID != "" && source.ServerUUID != "" && (n.SourceUUID == source.ServerUUID || source.Flavor != mariadb) {
@@ -138,18 +138,20 @@ func pointsTo(n, source NodeView) bool {
 	return n.SourceAddress != "" && n.SourceAddress == source.SQLAddress
 }
 
-// Followers names the nodes that are configured to replicate from this one, as
+// ReplicasOf names the nodes that are configured to replicate from this one, as
 // far as any of them was heard.
-func Followers(v View, node string) []string { return followersOf(v, v.Nodes[node]) }
+func ReplicasOf(v View, node string) []string { return followersOf(v, v.Nodes[node]) }
 
 // followersOf names the nodes that are configured to replicate from n,
 // however old their reports are: an old sign of being a source still counts.
 func followersOf(v View, n NodeView) []string {
-	return v.Which(func(_ string, other NodeView) bool { return other.Node != n.Node && other.Heard && v.follows(other, n) })
+	return v.NamesWhere(func(_ string, other NodeView) bool {
+		return other.Node != n.Node && other.HasReport && v.follows(other, n)
+	})
 }
 
-// Which names the nodes of which is holds, in order.
-func (v View) Which(is func(name string, n NodeView) bool) []string {
+// NamesWhere names the nodes of which is holds, in order.
+func (v View) NamesWhere(is func(name string, n NodeView) bool) []string {
 	return slices.DeleteFunc(v.Names(), func(name string) bool { return !is(name, v.Nodes[name]) })
 }
 
@@ -159,20 +161,20 @@ func (v View) Names() []string { return slices.Sorted(maps.Keys(v.Nodes)) }
 // A server lists a replica's dump thread for up to a minute after that one has left it, so
 // that the replica's own word counts.
 
-// LeftFor says that a replica is connected to another source than the server of that id.
-func (o *Observation) LeftFor(uuid string) bool {
+// ConnectedToOtherThan says that a replica is connected to another source than the server of that id.
+func (o *Observation) ConnectedToOtherThan(uuid string) bool {
 	src := o.Source()
 	return o.Reachable && uuid != "" && src != nil && src.UUID != "" && src.UUID != uuid && src.Receiver.Running == ThreadRunning
 }
 
-// StillAttached names who replicates from the server that was looked at, by its own list,
+// ConnectedReplicas names who replicates from the server that was looked at, by its own list,
 // and by fresh reports of those who have left it.
-func StillAttached(v View, obs Observation, fresh time.Duration) (out []string) {
+func ConnectedReplicas(v View, obs Observation, fresh time.Duration) (out []string) {
 	for _, uuid := range obs.Attached {
 		name := nodeByUUID(v, uuid)
 		n := v.Nodes[name]
-		elsewhere := n.Channels == 1 && !n.Halted && n.SourceUUID != "" && n.SourceUUID != obs.ServerUUID
-		promoted := n.Channels == 0 && v.Primary.Names(n)
+		elsewhere := n.Channels == 1 && !n.BothStopped && n.SourceUUID != "" && n.SourceUUID != obs.ServerUUID
+		promoted := n.Channels == 0 && v.Primary.Matches(n)
 		left := n.Fresh(fresh) && n.Reachable && obs.ServerUUID != "" && (elsewhere || promoted)
 		if !left && !slices.Contains(out, name) {
 			out = append(out, name)
@@ -181,8 +183,8 @@ func StillAttached(v View, obs Observation, fresh time.Duration) (out []string) 
 	return out
 }
 
-// Joining is the role of a node that is to follow the primary on record.
-func (v View) Joining(s RoleVerdict, fresh time.Duration) RoleVerdict {
+// RoleForRejoin is the role of a node that is to follow the primary on record.
+func (v View) RoleForRejoin(s RoleVerdict, fresh time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {
 	case s.Role == RolePrimary:
@@ -191,11 +193,11 @@ func (v View) Joining(s RoleVerdict, fresh time.Duration) RoleVerdict {
 		return RoleVerdict{RoleUnknown, "", "the cluster has not agreed on a primary yet: " + s.Why}
 	case !n.Fresh(fresh) || !n.Reachable:
 		return RoleVerdict{RoleUnknown, "", "no recent status of its mysqld"}
-	case v.Primary.Names(n):
+	case v.Primary.Matches(n):
 		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
 	case n.Writable:
 		return RoleVerdict{RoleUnknown, "", "it is writable, but the primary is " + v.Primary.Node}
-	case !v.PrimaryServes(fresh):
+	case !v.PrimaryAvailable(fresh):
 		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s is unreachable or read-only", v.Primary.Node)}
 	}
 	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since)}

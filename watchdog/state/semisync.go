@@ -15,22 +15,22 @@ const ackWaitLimit = 3 * time.Second
 // ackWait follows a source whose commits are blocked. The zero value is one whose commits are not.
 type ackWait struct {
 	since        time.Time
-	acknowledged int // SemiSync.Through at that time
+	acknowledged int // SemiSync.Acknowledged at that time
 }
 
 // TooFewReplicas says that the next commit will wait, even if none does now.
 func (s SemiSync) TooFewReplicas() bool {
-	return s.On && !s.Lapsed && !s.SkipsWait && s.Clients < s.Wants
+	return s.On && !s.FellBackToAsync && !s.SkipsWait && s.Clients < s.RequiredAcks
 }
 
 func (w ackWait) next(obs *Observation, now time.Time) ackWait {
 	switch sync := obs.SemiSync; {
-	case !obs.Reachable && obs.Trouble != TroubleDown: // a failed probe says nothing about commits
+	case !obs.Reachable && obs.Failure != FailureDown: // a failed probe says nothing about commits
 		return w
-	case !obs.Writable() || !sync.On || sync.Lapsed || sync.Waiting == 0 && !sync.TooFewReplicas():
+	case !obs.Writable() || !sync.On || sync.FellBackToAsync || sync.Waiting == 0 && !sync.TooFewReplicas():
 		return ackWait{}
-	case w.since.IsZero() || sync.Through != w.acknowledged:
-		return ackWait{since: now, acknowledged: sync.Through}
+	case w.since.IsZero() || sync.Acknowledged != w.acknowledged:
+		return ackWait{since: now, acknowledged: sync.Acknowledged}
 	}
 	return w
 }
@@ -39,7 +39,7 @@ func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condit
 	if role != RolePrimary || !obs.Reachable || w.since.IsZero() || now.Sub(w.since) < ackWaitLimit {
 		return nil
 	}
-	connected := fmt.Sprintf("semi-sync replicas: %d connected, %d required", obs.SemiSync.Clients, obs.SemiSync.Wants)
+	connected := fmt.Sprintf("semi-sync replicas: %d connected, %d required", obs.SemiSync.Clients, obs.SemiSync.RequiredAcks)
 	return []Condition{{ID: SemiSyncWait, Since: StampOf(w.since), Object: connected}}
 }
 
@@ -61,13 +61,13 @@ func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 	sync, src := obs.SemiSync, obs.Source()
 	switch {
 	case s.Has(SemiSyncWait):
-		return SemiSyncReport{Blocked: true, TooFew: sync.TooFewReplicas(), OldNames: strings.Contains(sync.SourceSwitch, "master")}
+		return SemiSyncReport{Blocked: true, TooFew: sync.TooFewReplicas(), OldNames: strings.Contains(sync.SourceVariable, "master")}
 	case src == nil || sync.Replica:
 		return SemiSyncReport{}
-	case sync.ReplicaSwitch == "":
+	case sync.ReplicaVariable == "":
 		return SemiSyncReport{NoPlugin: true}
 	case !sync.ReplicaEnabled || src.Receiver.Running == ThreadRunning:
-		return SemiSyncReport{Off: true, OldNames: strings.Contains(sync.ReplicaSwitch, "slave")}
+		return SemiSyncReport{Off: true, OldNames: strings.Contains(sync.ReplicaVariable, "slave")}
 	}
 	return SemiSyncReport{}
 }
@@ -94,7 +94,7 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 	}
 	var fixes []string
 	released := false
-	for _, name := range v.Which(func(name string, _ NodeView) bool { return name != w.Node }) {
+	for _, name := range v.NamesWhere(func(name string, _ NodeView) bool { return name != w.Node }) {
 		n := v.Nodes[name]
 		switch why, fix := v.whyNoAck(n, primary, fresh), release(n, primary); {
 		case why != "":
@@ -108,11 +108,11 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 	fixes = append(fixes, fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
 		primary.SemiSync.setSourceSide("OFF"), w.Node))
 
-	blocked := Writes{Node: w.Node, Blocked: true, Cure: strings.Join(fixes, ". "),
+	blocked := Writes{Node: w.Node, Blocked: true, Hint: strings.Join(fixes, ". "),
 		Reason: "commits on " + w.Node + " are waiting for a semi-sync acknowledgement"}
 	if w.Reason != "" {
 		blocked.Reason += "; " + w.Reason
-		blocked.Cure += ". Also: " + w.Cure
+		blocked.Hint += ". Also: " + w.Hint
 	}
 	return blocked
 }
@@ -120,7 +120,7 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
 // text continues a sentence that begins with the node's name. It is empty if nothing is known.
 func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
-	s := n.Told()
+	s := n.ReportedState()
 	run := func(quotedCommand string) string { return fmt.Sprintf("run `%s` on %s", quotedCommand, n.Node) }
 	connection := Condition{} // MariaDB's statements must name the connection
 	if n.Flavor == mariadb {
@@ -141,7 +141,7 @@ func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
 		return "does not answer its sidecar: check its mysqld"
 	case n.Channels == 0 && gtidsAhead(n, primary) > 0:
 		return fmt.Sprintf("has errant transactions, and cannot rejoin until %s has committed %d more, because GTIDs must not be reused", primary.Node, gtidsAhead(n, primary))
-	case n.Channels == 0 && s.Has(OwnTransactions), s.Has(AheadOfPrimary):
+	case n.Channels == 0 && s.Has(ErrantTransactions), s.Has(AheadOfPrimary):
 		return "has errant transactions: " + run("resilver rejoin") + " to archive them and replicate from " + primary.Node
 	case !pointsTo(n, primary) && sourceIsMember && pointsTo(source, primary) && s.Replicates():
 		return "replicates from " + source.Node + ", and only direct replicas acknowledge"
@@ -156,7 +156,7 @@ func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
 		}
 		return "has a stopped I/O thread: " + run(start)
 	case receiverFault.ID != "":
-		return "is not receiving transactions: " + s.Says(receiverFault)
+		return "is not receiving transactions: " + s.MessageFor(receiverFault)
 	case n.SemiSync.Off:
 		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSide()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
 	}
@@ -169,7 +169,7 @@ func gtidsAhead(n, primary NodeView) (most int64) {
 	if n.Flavor != mariadb || primary.Executed == "" {
 		return 0
 	}
-	for own := range spans(NewestOf(n.Executed, n.ServerUUID)) {
+	for own := range spans(LastGTIDsOf(n.Executed, n.ServerUUID)) {
 		domain, _, _ := strings.Cut(own.source, "-")
 		ahead := own.high
 		for s := range spans(primary.Executed) {
@@ -189,14 +189,14 @@ func gtidsAhead(n, primary NodeView) (most int64) {
 // advised only if the replica has all waiting commits. (Tried on MySQL 9.7 and MariaDB 10.11.)
 func release(n, primary NodeView) string {
 	const why = "a replica does not acknowledge commits that it received before it reconnected"
-	newest := cmp.Or(primary.Newest, NewestOf(primary.Executed, primary.ServerUUID))
+	newest := cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID))
 	switch {
 	case primary.SemiSync.TooFew:
 		return ""
 	case primary.Flavor != mariadb:
 		return fmt.Sprintf("%s is connected, but %s: run `FLUSH ERROR LOGS` on %s, which is logged as one more commit and releases them; if it hangs, check the disk and network of %[1]s",
 			n.Node, why, primary.Node)
-	case Holds(n.Executed, newest):
+	case ContainsGTID(n.Executed, newest):
 		return fmt.Sprintf("%s has the waiting commits, but %s: run `%s; %s` on %s to release them",
 			n.Node, why, primary.SemiSync.setSourceSide("OFF"), primary.SemiSync.setSourceSide("ON"), primary.Node)
 	}

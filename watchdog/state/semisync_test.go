@@ -15,14 +15,14 @@ func TestSemiSyncWaitIsRaisedAfterThreeSeconds(t *testing.T) {
 		"idle without replicas": {func(o *Observation, _ int) { o.SemiSync.Waiting, o.SemiSync.Clients = 0, 0 }, true},
 		"one probe fails": {func(o *Observation, second int) {
 			if second == 2 {
-				*o = Observation{Trouble: TroubleHung}
+				*o = Observation{Failure: FailureHung}
 			}
 		}, true},
-		"commits are acknowledged": {func(o *Observation, second int) { o.SemiSync.Through = second }, false},
+		"commits are acknowledged": {func(o *Observation, second int) { o.SemiSync.Acknowledged = second }, false},
 		"idle":                     {func(o *Observation, _ int) { o.SemiSync.Waiting = 0 }, false},
-		"wait_no_replica is off":   {func(o *Observation, _ int) { o.SemiSync = SemiSync{On: true, Wants: 1, SkipsWait: true} }, false},
-		"timed out":                {func(o *Observation, _ int) { o.SemiSync = SemiSync{On: true, Wants: 1, Lapsed: true} }, false},
-		"off":                      {func(o *Observation, _ int) { o.SemiSync = SemiSync{Wants: 1} }, false},
+		"wait_no_replica is off":   {func(o *Observation, _ int) { o.SemiSync = SemiSync{On: true, RequiredAcks: 1, SkipsWait: true} }, false},
+		"timed out":                {func(o *Observation, _ int) { o.SemiSync = SemiSync{On: true, RequiredAcks: 1, FellBackToAsync: true} }, false},
+		"off":                      {func(o *Observation, _ int) { o.SemiSync = SemiSync{RequiredAcks: 1} }, false},
 		"read-only":                {func(o *Observation, _ int) { o.ReadOnly = true }, false},
 	} {
 		var wait ackWait
@@ -31,7 +31,7 @@ func TestSemiSyncWaitIsRaisedAfterThreeSeconds(t *testing.T) {
 			wait = wait.next(&obs, now)
 			return len(wait.conditions(&obs, RolePrimary, now)) > 0
 		}
-		waiting := Observation{Reachable: true, SemiSync: SemiSync{On: true, Clients: 1, Wants: 1, Waiting: 2}}
+		waiting := Observation{Reachable: true, SemiSync: SemiSync{On: true, Clients: 1, RequiredAcks: 1, Waiting: 2}}
 		for second := range 4 {
 			obs := waiting
 			c.change(&obs, second)
@@ -39,7 +39,7 @@ func TestSemiSyncWaitIsRaisedAfterThreeSeconds(t *testing.T) {
 				t.Errorf("%s: raised is %t after %d s", name, got, second)
 			}
 		}
-		if waiting.SemiSync.Through = 99; probe(4, waiting) {
+		if waiting.SemiSync.Acknowledged = 99; probe(4, waiting) {
 			t.Errorf("%s: still raised after an acknowledgement", name)
 		}
 	}
@@ -48,22 +48,22 @@ func TestSemiSyncWaitIsRaisedAfterThreeSeconds(t *testing.T) {
 // blockedCluster is a primary db1 whose commits wait, and db2 as it reports an observation.
 func blockedCluster(flavor string, change func(db2 *Observation)) View {
 	running := ThreadStatus{Running: ThreadRunning}
-	primary := Observation{Reachable: true, Flavor: flavor, ServerUUID: "server-id:1", Executed: "0-1-10", SemiSync: SemiSync{SourceSwitch: "rpl_semi_sync_source_enabled"}}
+	primary := Observation{Reachable: true, Flavor: flavor, ServerUUID: "server-id:1", Executed: "0-1-10", SemiSync: SemiSync{SourceVariable: "rpl_semi_sync_source_enabled"}}
 	replica := Observation{Reachable: true, ReadOnly: true, Flavor: flavor, ServerUUID: "server-id:2", Executed: "0-1-9",
 		Sources:  []SourceStatus{{UUID: primary.ServerUUID, Receiver: running, Applier: running}},
-		SemiSync: SemiSync{Replica: true, ReplicaEnabled: true, ReplicaSwitch: "rpl_semi_sync_replica_enabled"}}
+		SemiSync: SemiSync{Replica: true, ReplicaEnabled: true, ReplicaVariable: "rpl_semi_sync_replica_enabled"}}
 	if flavor == mariadb {
-		primary.SemiSync.SourceSwitch, replica.SemiSync.ReplicaSwitch = "rpl_semi_sync_master_enabled", "rpl_semi_sync_slave_enabled"
+		primary.SemiSync.SourceVariable, replica.SemiSync.ReplicaVariable = "rpl_semi_sync_master_enabled", "rpl_semi_sync_slave_enabled"
 	}
 	change(&replica)
 	node := func(name string, s State, obs Observation) NodeView {
 		r := new(Memory).Report(s, nil, obs, obs, time.Now())
 		r.Node = name
-		return NodeView{Report: r.inSentences(), Alive: true, Heard: true} // as beside an older release
+		return NodeView{Report: r.inSentences(), Alive: true, HasReport: true} // as beside an older release
 	}
 	return View{Self: "db2", Primary: &PrimaryRecord{Node: "db1", Server: primary.ServerUUID}, Nodes: map[string]NodeView{
 		"db1": node("db1", State{Role: RolePrimary}.With(Condition{ID: SemiSyncWait}), primary),
-		"db2": node("db2", Shown(replica), replica),
+		"db2": node("db2", FromObservation(replica), replica),
 		"db3": {Report: Report{Node: "db3"}},
 	}}
 }
@@ -83,7 +83,7 @@ func TestBlockedCommitsNameAFixForEachReplica(t *testing.T) {
 		{mysql, func(o *Observation) { stopped(o); o.Sources[0].Applier.Running = ThreadStopped }, "`START REPLICA` on db2"},
 		{mysql, func(o *Observation) { stopped(o); off(o) }, "`SET GLOBAL rpl_semi_sync_replica_enabled=ON; START REPLICA` on db2"},
 		{mysql, func(o *Observation) { o.SemiSync = SemiSync{} }, "db2 lacks the semi-sync replica plugin"},
-		{mysql, func(o *Observation) { *o = Observation{Trouble: TroubleDown} }, "db2 is down: start"},
+		{mysql, func(o *Observation) { *o = Observation{Failure: FailureDown} }, "db2 is down: start"},
 		{mysql, func(o *Observation) { o.Sources = nil }, "`resilver rejoin` on db2"},
 		{mariadb, func(o *Observation) { o.Sources, o.Executed = nil, "0-2-10" }, "`resilver rejoin` on db2"},
 		{mariadb, func(o *Observation) { o.Sources, o.Executed = nil, "0-2-14" }, "cannot rejoin until db1 has committed 4 more"},
@@ -94,12 +94,12 @@ func TestBlockedCommitsNameAFixForEachReplica(t *testing.T) {
 			"`SET GLOBAL rpl_semi_sync_master_enabled=OFF; SET GLOBAL rpl_semi_sync_master_enabled=ON` on db1"},
 	} {
 		v := blockedCluster(c.flavor, c.change)
-		w := WritesOf(v, Group{Quorum: true}, time.Minute)
+		w := WritesOf(v, ClusterRecord{Quorum: true}, time.Minute)
 		if w.Node != "db1" || !w.Blocked || !strings.Contains(w.Reason, "waiting for a semi-sync acknowledgement") ||
-			!strings.Contains(w.Cure, c.want) || !strings.Contains(w.Cure, "db3 is unreachable") {
+			!strings.Contains(w.Hint, c.want) || !strings.Contains(w.Hint, "db3 is unreachable") {
 			t.Errorf("%s: want %q, got %+v", c.flavor, c.want, w)
 		}
-		if primary := v.Nodes["db1"]; primary.Told().Has(SemiSyncWait) {
+		if primary := v.Nodes["db1"]; primary.ReportedState().Has(SemiSyncWait) {
 			t.Error("an older peer is sent a condition that it does not know")
 		}
 	}
@@ -108,6 +108,6 @@ func TestBlockedCommitsNameAFixForEachReplica(t *testing.T) {
 func TestSemiSyncWaitForbidsNothing(t *testing.T) {
 	s := State{Role: RolePrimary, Direct: true}.With(Condition{ID: SemiSyncWait})
 	if s.May(everything) != Yes || s.Health() != HealthBroken {
-		t.Errorf("it forbids %v, with health %s", s.Against(everything), s.Health())
+		t.Errorf("it forbids %v, with health %s", s.Blockers(everything), s.Health())
 	}
 }

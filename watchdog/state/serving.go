@@ -12,7 +12,7 @@ import (
 type Serving struct {
 	Node        string
 	Now         time.Time
-	Fresh       time.Duration // how old Observation may be
+	MaxAge      time.Duration // how old Observation may be
 	MaxLag      time.Duration // verify.max_lag
 	Observation Observation   // see Loop.Serving
 	State       State
@@ -20,21 +20,21 @@ type Serving struct {
 	View        View
 }
 
-// Asked completes it by what has come about since the last pass; trouble is why the server has not
+// Refreshed completes it by what has come about since the last pass; trouble is why the server has not
 // answered since the look that it goes by.
-func (s Serving) Asked(trouble Trouble, progress *Progress) Serving {
-	s.OwnRole = roleForWriters(s.View, s.Node, s.Fresh, s.Observation.Writable())
+func (s Serving) Refreshed(trouble ProbeFailure, progress *Progress) Serving {
+	s.OwnRole = roleForWriters(s.View, s.Node, s.MaxAge, s.Observation.Writable())
 	s.State.Role = s.OwnRole.Role
-	s.State = s.State.During(progress)
+	s.State = s.State.WithProgress(progress)
 	if s.State.Role == RolePrimary && !s.Observation.Writable() {
 		s.State = s.State.With(Condition{ID: ReadOnly})
 	}
-	if trouble == TroubleFull {
-		s.State = s.State.With(Condition{ID: Crowded})
+	if trouble == FailureFull {
+		s.State = s.State.With(Condition{ID: ConnectionsExhausted})
 	}
 	// With any other trouble it does answer, if not what it was asked.
-	if s.Observation.Reachable && s.age() > s.Fresh && (trouble == TroubleNone || trouble == TroubleHung) {
-		s.State = s.State.With(Condition{ID: LookOutdated, Span: SecondsOf(s.age())})
+	if s.Observation.Reachable && s.age() > s.MaxAge && (trouble == FailureNone || trouble == FailureHung) {
+		s.State = s.State.With(Condition{ID: ObservationStale, Span: SecondsOf(s.age())})
 	}
 	return s
 }
@@ -57,20 +57,20 @@ func roleForWriters(v View, node string, fresh time.Duration, writable bool) Rol
 // who makes another node the primary.
 func (v View) isLeaf(n NodeView) bool {
 	_, follows := sourceOf(v, n)
-	return follows && !n.Halted && len(followersOf(v, n)) == 0
+	return follows && !n.BothStopped && len(followersOf(v, n)) == 0
 }
 
-// NotPrimary says why writes should not be sent here; empty: they may.
-func (s *Serving) NotPrimary() string {
+// WhyNotPrimary says why writes should not be sent here; empty: they may.
+func (s *Serving) WhyNotPrimary() string {
 	if no := s.State.WhyNot(Write); no != "" || s.State.Role == RolePrimary {
 		return no
 	}
 	return "not the primary: " + s.OwnRole.Why
 }
 
-// NotReplica says why reads should not be sent here, if they may be as old as
+// WhyNotReplica says why reads should not be sent here, if they may be as old as
 // limit; empty: they may.
-func (s *Serving) NotReplica(limit time.Duration) string {
+func (s *Serving) WhyNotReplica(limit time.Duration) string {
 	if no := s.State.WhyNot(Read); no != "" {
 		return no
 	}
@@ -80,16 +80,16 @@ func (s *Serving) NotReplica(limit time.Duration) string {
 	case !lag.Known:
 		return "its replication lag is unknown"
 	case lag.Behind > limit:
-		return Condition{ID: Behind, Lag: SecondsOf(lag.Behind), Limit: SecondsOf(limit)}.Words()
+		return Condition{ID: Lagging, Lag: SecondsOf(lag.Behind), Limit: SecondsOf(limit)}.Message()
 	}
 	return ""
 }
 
-// Flaw says what is wrong with this replica's data, which would be everybody's if it became
+// DataDefect says what is wrong with this replica's data, which would be everybody's if it became
 // the primary; empty: nothing that is known.
-func (s *Serving) Flaw() string {
-	if c := s.State.Flaw(); c.ID != "" {
-		return s.State.Says(c)
+func (s *Serving) DataDefect() string {
+	if c := s.State.DataDefect(); c.ID != "" {
+		return s.State.MessageFor(c)
 	}
 	return ""
 }
@@ -104,7 +104,7 @@ func (s *Serving) receiver() Condition {
 // ages from then on.
 func (s *Serving) Lag() Lag {
 	var worst Lag
-	if s.age() > s.Fresh {
+	if s.age() > s.MaxAge {
 		return worst
 	}
 	for _, src := range s.Observation.Sources {

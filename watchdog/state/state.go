@@ -15,8 +15,8 @@ type State struct {
 	Since Stamp
 	// Lag is how far it is behind; unknown where replication stands still. Who asks has the limit.
 	Lag Lag
-	// Turn is the cure whose turn it is; only the node itself knows that.
-	Turn Turn
+	// Escalation is the cure whose turn it is; only the node itself knows that.
+	Escalation Escalation
 	// Direct says that the node has told this itself, just now. Gossip alone destroys nothing.
 	Direct  bool
 	sourced bool // its server has a source; only the node itself knows that
@@ -49,8 +49,8 @@ type Condition struct {
 	// have to name there: without it they succeed, and do nothing (tried on 10.11).
 	MariaDB bool   `json:"mariadb,omitempty"`
 	Channel string `json:"channel,omitempty" tell:"all"`
-	// Way is what a guard, or the comparison of rows, names as the end of this very case.
-	Way string `json:"way,omitempty" tell:"all"`
+	// CustomHint is what a guard, or the comparison of rows, names as the end of this very case.
+	CustomHint string `json:"way,omitempty" tell:"all"`
 	// Quoted is what a server or a tool says, or names of tables. It may hold rows, and is for
 	// operators only.
 	Quoted string `json:"quoted,omitempty"`
@@ -81,18 +81,18 @@ func (s State) With(more ...Condition) State {
 	return s
 }
 
-// During is the state of a node whose sidecar has come so far with a rebuild or a drill, which
+// WithProgress is the state of a node whose sidecar has come so far with a rebuild or a drill, which
 // goes on between two passes.
-func (s State) During(p *Progress) State {
-	if p == nil || p.Drill() && p.Step == StepSettle { // all that is left is to remove its copy, without the lease
+func (s State) WithProgress(p *Progress) State {
+	if p == nil || p.IsDrill() && p.Step == StepSettle { // all that is left is to remove its copy, without the lease
 		return s
 	}
-	if p.Drill() {
+	if p.IsDrill() {
 		return s.With(Condition{ID: Drilling})
 	}
 	s = s.With(Condition{ID: Rebuilding, Object: p.Trigger, Step: p.Step})
-	if p.Leaving() {
-		return s.With(Condition{ID: Leaving, Object: p.Trigger, Step: p.Step})
+	if p.OutOfService() {
+		return s.With(Condition{ID: Swapping, Object: p.Trigger, Step: p.Step})
 	}
 	return s
 }
@@ -117,9 +117,9 @@ func (s State) Get(id ID) Condition { return s.first(func(c Condition) bool { re
 // Has says that the node is in that condition.
 func (s State) Has(id ID) bool { return s.Get(id).ID != "" }
 
-// Chief is the condition that is offered as the reason, and that a lease is granted for; one
+// MainCondition is the condition that is offered as the reason, and that a lease is granted for; one
 // without an id where the node is well. What allows more than usual goes by this one alone.
-func (s State) Chief() Condition {
+func (s State) MainCondition() Condition {
 	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid })
 }
 
@@ -133,63 +133,63 @@ func (s State) Fault() Condition {
 // serves, and is never rebuilt, whatever was found in its data; and a server without a source
 // has no replication that a disk could hold up.
 func (s State) spares(c Condition) bool {
-	return s.Role == RolePrimary && c.Is(OfData) || c.Is(OfMachine) && s.Has(CommitsWait)
+	return s.Role == RolePrimary && c.Is(DataFault) || c.Is(HostFault) && s.Has(CommitsWaitForDisk)
 }
 
 // Replicates says that both threads run, or that there is none to run; it may be behind.
-func (s State) Replicates() bool { return s.InTime() || s.Fault().Is(late) }
+func (s State) Replicates() bool { return s.CaughtUp() || s.Fault().Is(late) }
 
-// InTime says that it replicates, and is no further behind than its own sidecar allows.
-func (s State) InTime() bool { return s.Fault().ID == "" }
+// CaughtUp says that it replicates, and is no further behind than its own sidecar allows.
+func (s State) CaughtUp() bool { return s.Fault().ID == "" }
 
-// Flaw is what is wrong with its data, which would be everybody's if it became the primary; one
+// DataDefect is what is wrong with its data, which would be everybody's if it became the primary; one
 // without an id where nothing is known to be.
-func (s State) Flaw() Condition {
+func (s State) DataDefect() Condition {
 	return s.first(func(c Condition) bool {
-		return (c.Is(OfData) || c.ID == Filtered || c.ID == Delayed) && c.ID.row().forbids&(Lead|Prefer) != 0
+		return (c.Is(DataFault) || c.ID == Filtered || c.ID == Delayed) && c.ID.row().forbids&(Promote|PromoteFirst) != 0
 	})
 }
 
 // Divergence is the condition in which its data are not its source's, for a cause that may be
 // upstream; one without an id where there is none, or an operator has given these data up.
 func (s State) Divergence() Condition {
-	if s.Has(OtherHistory) {
+	if s.Has(DiscardedHistory) {
 		return Condition{}
 	}
 	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.spares(c) })
 }
 
-// OnlyLacks says that nothing is known of it but that it lacks something: it has nothing that its
+// OnlyMissingData says that nothing is known of it but that it lacks something: it has nothing that its
 // source has not.
-func (s State) OnlyLacks() bool {
+func (s State) OnlyMissingData() bool {
 	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid && !c.Is(lacking) }).ID == ""
 }
 
 // Purged says that its source can no longer give it what it lacks.
-func (s State) Purged() bool { return s.Has(Purged) || s.Has(SourceDamaged) }
+func (s State) Purged() bool { return s.Has(Purged) || s.Has(SourceBinlogCorrupt) }
 
 // WasPrimary says that the server was the primary before another, and does not follow that.
-func (s State) WasPrimary() bool { return s.Has(FormerPrimary) || s.Is(Closes) }
+func (s State) WasPrimary() bool { return s.Has(FormerPrimary) || s.Is(NeedsReadOnly) }
 
-// Fitness is the answer to whether a node may be used for something.
-type Fitness int
+// Eligibility is the answer to whether a node may be used for something.
+type Eligibility int
 
 // The three answers. Whatever is done to data wants Yes.
 const (
-	NotKnown Fitness = iota
+	NotKnown Eligibility = iota
 	No
 	Yes
 )
 
-// Against are the conditions that forbid one of these uses, the gravest first.
-func (s State) Against(u Use) (out []Condition) {
+// Blockers are the conditions that forbid one of these uses, the gravest first.
+func (s State) Blockers(u Use) (out []Condition) {
 	for _, c := range s.Conditions {
 		if s.forbidden(c)&u != 0 {
 			out = append(out, c)
 		}
 	}
-	if !s.Direct && Hearsay.row().forbids&u != 0 {
-		out = append(out, Condition{ID: Hearsay})
+	if !s.Direct && SecondHand.row().forbids&u != 0 {
+		out = append(out, Condition{ID: SecondHand})
 	}
 	return out
 }
@@ -199,21 +199,21 @@ func (s State) Against(u Use) (out []Condition) {
 func (s State) forbidden(c Condition) Use {
 	forbids := c.ID.row().forbids
 	switch {
-	case s.Role != RolePrimary, c.Is(Unanswered | ofServer):
+	case s.Role != RolePrimary, c.Is(Unresponsive | ofServer):
 		return forbids
-	case c.Is(Closes): // its record or the asker's is out of date
-		return forbids & (Count | Rely)
+	case c.Is(NeedsReadOnly): // its record or the asker's is out of date
+		return forbids & (CountAsServing | HoldOnlyCopy)
 	case c.Is(between):
-		return forbids & Rely
+		return forbids & HoldOnlyCopy
 	case s.spares(c):
-		return forbids & (Rely | Lead)
+		return forbids & (HoldOnlyCopy | Promote)
 	}
-	return forbids &^ Give
+	return forbids &^ Donate
 }
 
 // May says whether the node may be used for all of these.
-func (s State) May(u Use) Fitness {
-	against := s.Against(u)
+func (s State) May(u Use) Eligibility {
+	against := s.Blockers(u)
 	switch {
 	case len(against) == 0:
 		return Yes
@@ -225,8 +225,8 @@ func (s State) May(u Use) Fitness {
 
 // WhyNot says why May is not Yes, in words that quote nobody; empty where it is.
 func (s State) WhyNot(u Use) string {
-	if against := s.Against(u); len(against) > 0 {
-		return s.Says(against[0])
+	if against := s.Blockers(u); len(against) > 0 {
+		return s.MessageFor(against[0])
 	}
 	return ""
 }

@@ -13,19 +13,19 @@ type stranded struct {
 }
 
 // next also works while this node's server is down, because its report keeps the last known source.
-func (s stranded) next(in *Looks) stranded {
+func (s stranded) next(in *Inputs) stranded {
 	v := in.View
 	self := v.Nodes[v.Self]
 	source, known := sourceOf(v, self)
 
 	switch {
-	case !in.Follows, self.Channels == 0:
+	case !in.AutoRepoint, self.Channels == 0:
 		return stranded{}
 	case !known:
 		return s
-	case v.Primary.Names(source):
+	case v.Primary.Matches(source):
 		return stranded{}
-	case slices.Contains(in.Group.Former, source.ServerUUID) && v.PrimaryServes(in.Fresh) && source.readOnlyWithoutSource(in.Fresh):
+	case slices.Contains(in.Cluster.FormerPrimaries, source.ServerUUID) && v.PrimaryAvailable(in.MaxReportAge) && source.readOnlyWithoutSource(in.MaxReportAge):
 		return stranded{below: source.Node}
 	case source.Node != s.below:
 		return stranded{}

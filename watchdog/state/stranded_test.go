@@ -27,23 +27,23 @@ func TestStrandedReplicaIsRepointed(t *testing.T) {
 		}
 
 		var s State
-		s, memory = Assess(memory, Looks{Own: own, View: v, Group: group, Limits: Limits{Fresh: fresh, Follows: follows}}, now)
+		s, memory = Assess(memory, Inputs{Current: own, View: v, Cluster: group, Limits: Limits{MaxReportAge: fresh, AutoRepoint: follows}}, now)
 		return s
 	}
 
 	probe(false, "db1", "")
-	if s := probe(true, "db1", "db2"); s.Turn.Rung != RungFollow || s.Turn.Follows != "db2" {
+	if s := probe(true, "db1", "db2"); s.Escalation.Remedy != RemedyRepoint || s.Escalation.RepointTo != "db2" {
 		t.Errorf("db3 stays below db1: %+v", s)
 	}
 
 	probe(true, "db2", "db2")
-	if s := probe(true, "db1", "db2"); s.Turn.Follows != "" {
+	if s := probe(true, "db1", "db2"); s.Escalation.RepointTo != "" {
 		t.Errorf("a chain that an operator sets up afterwards is not left alone: %+v", s)
 	}
 
 	follows = false
 	probe(false, "db1", "")
-	if s := probe(true, "db1", "db2"); s.Turn.Follows != "" {
+	if s := probe(true, "db1", "db2"); s.Escalation.RepointTo != "" {
 		t.Errorf("a chain is reported although the operator manages the sources: %+v", s)
 	}
 }

@@ -10,40 +10,40 @@ type Stage string
 
 // The stages. Each is a record of its own, and follows on the one before or not at all.
 const (
-	// StageClosing: the record names the old primary, whose sidecar closes it. Nobody else
+	// StageDemoting: the record names the old primary, whose sidecar closes it. Nobody else
 	// proposes the next one.
-	StageClosing Stage = "closing"
-	// StageEnding stands for that in a failover: the record names the old primary, whose lease nobody
+	StageDemoting Stage = "closing"
+	// StageLeaseExpiring stands for that in a failover: the record names the old primary, whose lease nobody
 	// renews any more. Any node proposes the next one; the old one does so too, where it is back.
-	StageEnding Stage = "ending"
-	// StageOpening: the old one is closed, or the switch was given up. The sidecar of the node
+	StageLeaseExpiring Stage = "ending"
+	// StagePromoting: the old one is closed, or the switch was given up. The sidecar of the node
 	// that the record names opens its server.
-	StageOpening Stage = "opening"
-	StageDone    Stage = "done"
+	StagePromoting Stage = "opening"
+	StageDone      Stage = "done"
 )
 
-// Switch is a change of the primary that resilver makes itself. It is part of the group's record,
+// RoleChange is a change of the primary that resilver makes itself. It is part of the group's record,
 // and has all that a sidecar needs to do its part after a crash.
-type Switch struct {
-	// Begun tells it from all others: the epoch of the record before it.
-	Begun      uint64 `json:"begun"`
+type RoleChange struct {
+	// StartEpoch tells it from all others: the epoch of the record before it.
+	StartEpoch uint64 `json:"begun"`
 	Stage      Stage  `json:"stage"`
 	From       string `json:"from"`
 	FromServer string `json:"from_server"`
 	To         string `json:"to"`
 	By         string `json:"by"`
-	// GivenUp is why From stays the primary; empty: it does not.
-	GivenUp string `json:"given_up,omitempty"`
-	// Again says that an earlier one had made From the primary.
-	Again bool `json:"again,omitempty"`
+	// AbortReason is why From stays the primary; empty: it does not.
+	AbortReason string `json:"given_up,omitempty"`
+	// FromWasPromoted says that an earlier one had made From the primary.
+	FromWasPromoted bool `json:"again,omitempty"`
 	// Position is all that From had when it was closed, and Events are those that it ran. Both
 	// are left out once it is done.
 	Position string  `json:"position,omitempty"`
 	Events   []Event `json:"events,omitempty"`
 	// SemiSync is how the primary waits for acknowledgements, by the ends of the names of its
-	// variables; nil: it does not. Acknowledge are the nodes that give them while they are replicas.
-	SemiSync    map[string]string `json:"semi_sync,omitempty"`
-	Acknowledge []string          `json:"acknowledge,omitempty"`
+	// variables; nil: it does not. SemiSyncReplicas are the nodes that give them while they are replicas.
+	SemiSync         map[string]string `json:"semi_sync,omitempty"`
+	SemiSyncReplicas []string          `json:"acknowledge,omitempty"`
 	// Failover is nil in a planned one.
 	Failover *Failover `json:"failover,omitempty"`
 }
@@ -56,31 +56,31 @@ type Event struct {
 
 // Stage is that of the last switch, where the record goes back to one; else it is empty.
 func (p *PrimaryRecord) Stage() Stage {
-	if p == nil || p.Switch == nil {
+	if p == nil || p.RoleChange == nil {
 		return ""
 	}
-	return p.Switch.Stage
+	return p.RoleChange.Stage
 }
 
-// Switching says that a switch is under way: no rebuild begins, and only an operator's word
+// ChangeInProgress says that a switch is under way: no rebuild begins, and only an operator's word
 // moves the record elsewhere.
-func (p *PrimaryRecord) Switching() bool { return p.Stage() != "" && p.Stage() != StageDone }
+func (p *PrimaryRecord) ChangeInProgress() bool { return p.Stage() != "" && p.Stage() != StageDone }
 
-// Switched says that a switch has made this server the primary.
-func (p *PrimaryRecord) Switched() bool {
-	return p.Stage() != "" && (p.Switch.To == p.Node || p.Switch.Again)
+// PromotedByResilver says that a switch has made this server the primary.
+func (p *PrimaryRecord) PromotedByResilver() bool {
+	return p.Stage() != "" && (p.RoleChange.To == p.Node || p.RoleChange.FromWasPromoted)
 }
 
 // Condition is that of a node which has a part in the switch left to do.
-func (s *Switch) Condition() Condition {
+func (s *RoleChange) Condition() Condition {
 	if s.Failover != nil {
 		return Condition{ID: FailingOver, Source: s.From, Node: s.To}
 	}
-	return Condition{ID: Switching, Source: s.From, Node: s.To}
+	return Condition{ID: SwitchingOver, Source: s.From, Node: s.To}
 }
 
-// Wants is how many replicas have to acknowledge a commit, where semi-sync is on.
-func (s *Switch) Wants() int { return wants(s.SemiSync) }
+// RequiredAcks is how many replicas have to acknowledge a commit, where semi-sync is on.
+func (s *RoleChange) RequiredAcks() int { return wants(s.SemiSync) }
 
 func wants(semiSync map[string]string) int {
 	n, _ := strconv.Atoi(semiSync["wait_for_replica_count"]) // MariaDB has none
@@ -88,23 +88,23 @@ func wants(semiSync map[string]string) int {
 }
 
 // Outcome says what a switch has come to that is done.
-func (s *Switch) Outcome() string {
-	if s.Failover != nil && s.GivenUp != "" {
+func (s *RoleChange) Outcome() string {
+	if s.Failover != nil && s.AbortReason != "" {
 		return "stays the primary: it recovered before a replica was promoted"
 	}
-	if s.GivenUp != "" {
-		return fmt.Sprintf("stays the primary: the switchover to %s requested by %s was aborted: %s", s.To, s.By, s.GivenUp)
+	if s.AbortReason != "" {
+		return fmt.Sprintf("stays the primary: the switchover to %s requested by %s was aborted: %s", s.To, s.By, s.AbortReason)
 	}
 	return fmt.Sprintf("is the primary now: switchover from %s, requested by %s", s.From, s.By)
 }
 
-// AfterSwitch is the view in which the old primary is closed, as it is by the record, though its
+// AfterRoleChange is the view in which the old primary is closed, as it is by the record, though its
 // report from before has not been replaced yet.
-func (v View) AfterSwitch() View {
+func (v View) AfterRoleChange() View {
 	if v.Primary.Stage() == "" {
 		return v
 	}
-	from := v.Primary.Switch.From
+	from := v.Primary.RoleChange.From
 	if n := v.Nodes[from]; n.Writable && n.Epoch < v.Primary.Epoch && from != v.Primary.Node && from != v.Self {
 		n.Writable, n.Promoted = false, false
 		v.Nodes[from] = n

@@ -9,7 +9,7 @@ import (
 func TestWhatIsToldOfARun(t *testing.T) {
 	at := func(seconds int) time.Time { return now.Add(time.Duration(seconds) * time.Second) }
 	look := func(seconds, started int, opened bool) *Observation {
-		return &Observation{At: at(seconds), Reachable: true, StartedAt: at(started), Opened: opened}
+		return &Observation{At: at(seconds), Reachable: true, StartedAt: at(started), MadeWritable: opened}
 	}
 	for name, c := range map[string]struct {
 		looks          []*Observation // the first is of an earlier process, from before the machine was started
@@ -17,8 +17,8 @@ func TestWhatIsToldOfARun(t *testing.T) {
 	}{
 		"it runs on":                      {[]*Observation{look(0, -50, false), look(5, -50, false)}, 55, 0, 0},
 		"it was away":                     {[]*Observation{look(0, -50, false), look(30, 20, false), look(31, 20, false)}, 11, 20, 0},
-		"it was away while this ran":      {[]*Observation{look(0, -50, false), look(5, -50, false), {At: at(6), Trouble: TroubleDown}, look(30, 20, false)}, 10, 14, 0},
-		"it was full, and then restarted": {[]*Observation{look(0, -50, false), look(5, -50, false), {At: at(6), Trouble: TroubleFull}, look(30, 29, false)}, 1, 0, 0},
+		"it was away while this ran":      {[]*Observation{look(0, -50, false), look(5, -50, false), {At: at(6), Failure: FailureDown}, look(30, 20, false)}, 10, 14, 0},
+		"it was full, and then restarted": {[]*Observation{look(0, -50, false), look(5, -50, false), {At: at(6), Failure: FailureFull}, look(30, 29, false)}, 1, 0, 0},
 		"only the sidecar was silent":     {[]*Observation{look(2, -50, false), look(30, 29, false)}, 1, 0, 0},
 		"opened":                          {[]*Observation{look(0, -50, false), look(5, -50, false), look(7, -50, true), look(9, -50, true)}, 59, 0, 2},
 		"opened, nobody knows when":       {[]*Observation{look(0, -50, false), look(5, -50, true)}, 55, 0, 55},
@@ -33,8 +33,8 @@ func TestWhatIsToldOfARun(t *testing.T) {
 			}
 		}
 		var told Report
-		if r.tell(&told, c.looks[len(c.looks)-1].At); told.Up != c.up || told.Away != c.away || told.Open != c.open {
-			t.Errorf("%s: up %.0f, away %.0f, open %.0f", name, told.Up, told.Away, told.Open)
+		if r.tell(&told, c.looks[len(c.looks)-1].At); told.UptimeSeconds != c.up || told.DowntimeSeconds != c.away || told.WritableSeconds != c.open {
+			t.Errorf("%s: up %.0f, away %.0f, open %.0f", name, told.UptimeSeconds, told.DowntimeSeconds, told.WritableSeconds)
 		}
 	}
 }

@@ -18,15 +18,15 @@ const (
 // NodeView is a node as this sidecar sees it.
 type NodeView struct {
 	Report
-	Address string        // gossip address, host:port
-	Alive   bool          // a live member by gossip
-	Gone    Stamp         // since when it is none, where that is known
-	Age     time.Duration // since its report arrived; only meaningful where Heard
-	Heard   bool          // a report has arrived at all
+	Address   string        // gossip address, host:port
+	Alive     bool          // a live member by gossip
+	GoneSince Stamp         // since when it is none, where that is known
+	Age       time.Duration // since its report arrived; only meaningful where Heard
+	HasReport bool          // a report has arrived at all
 }
 
 // Fresh says that the node is alive and its report no older than max.
-func (n *NodeView) Fresh(max time.Duration) bool { return n.Alive && n.Heard && n.Age <= max }
+func (n *NodeView) Fresh(max time.Duration) bool { return n.Alive && n.HasReport && n.Age <= max }
 
 // View is the cluster as this sidecar sees it, its own node included.
 type View struct {

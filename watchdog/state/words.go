@@ -15,8 +15,8 @@ import (
 
 // This file puts conditions into words, by the table. Whoever speaks of a node prints these.
 
-// Words say what is so, and quote nobody: whoever asks may read them.
-func (c Condition) Words() string {
+// Message say what is so, and quote nobody: whoever asks may read them.
+func (c Condition) Message() string {
 	words := c.fill(c.ID.row().words, c.argument, described)
 	if c.Errno != 0 && c.Thread != "" {
 		words += fmt.Sprintf(": %s error %d", cmp.Or(threadNames[c.Thread], string(c.Thread)), c.Errno)
@@ -27,17 +27,17 @@ func (c Condition) Words() string {
 // Detail is Words with what is quoted, for operators.
 func (c Condition) Detail() string {
 	if c.Quoted == "" {
-		return c.Words()
+		return c.Message()
 	}
-	return c.Words() + ": " + Short(c.Quoted)
+	return c.Message() + ": " + OneLine(c.Quoted)
 }
 
-// Cure is what an operator does about it, with commands between backquotes; empty for nothing.
+// Hint is what an operator does about it, with commands between backquotes; empty for nothing.
 // Use CureOn if the node is known.
-func (c Condition) Cure() string { return c.CureOn("") }
+func (c Condition) Hint() string { return c.HintOn("") }
 
-// CureOn is Cure for the node that has the condition. It names that node as the host of each command.
-func (c Condition) CureOn(node string) string {
+// HintOn is Cure for the node that has the condition. It names that node as the host of each command.
+func (c Condition) HintOn(node string) string {
 	argument := func(name string) string {
 		if name == "self" {
 			return cmp.Or(node, "the affected node")
@@ -93,7 +93,7 @@ func (c Condition) argument(name string) string {
 	}
 	return map[string]string{
 		"node": c.Node, "source": c.Source, "object": c.Object, "step": string(c.Step), "path": c.Path, "by": c.By, "at": c.At.String(),
-		"lag": c.Lag.String(), "limit": c.Limit.String(), "span": c.Span.String(), "gtid": c.GTID, "channel": c.Channel, "way": c.Way,
+		"lag": c.Lag.String(), "limit": c.Limit.String(), "span": c.Span.String(), "gtid": c.GTID, "channel": c.Channel, "way": c.CustomHint,
 	}[name]
 }
 
@@ -111,27 +111,27 @@ func (c Condition) inCommand(name string) string {
 	}
 }
 
-// Says is Words of one of its conditions, with the reason under which the manual has that.
-func (s State) Says(c Condition) string {
+// MessageFor is Words of one of its conditions, with the reason under which the manual has that.
+func (s State) MessageFor(c Condition) string {
 	switch reason := c.ID.reason(); {
-	case c.ID == Standstill:
-		return c.Words() + ": " + s.Cause().Words()
-	case reason != unsaid && c.ID != NoReport:
-		return fmt.Sprintf("%s (%s)", c.Words(), reason)
+	case c.ID == NotReplicating:
+		return c.Message() + ": " + s.Cause().Message()
+	case reason != unsaid && c.ID != SidecarUnreachable:
+		return fmt.Sprintf("%s (%s)", c.Message(), reason)
 	}
-	return c.Words()
+	return c.Message()
 }
 
-// Spoken are the conditions of which a node's one line tells: the chief one, and those that this
+// Displayed are the conditions of which a node's one line tells: the chief one, and those that this
 // does not account for.
-func (s State) Spoken() []Condition {
-	chief := cmp.Or(s.Get(NoReport), s.Find(explains), s.Chief())
+func (s State) Displayed() []Condition {
+	chief := cmp.Or(s.Get(SidecarUnreachable), s.Find(explains), s.MainCondition())
 	if chief.ID == "" {
 		return nil
 	}
 	spoken := []Condition{chief}
 	for _, c := range s.Conditions {
-		if c != chief && (c.Is(OfData) || c.ID == WritableReplica || c.ID == SemiSyncWait || chief.Is(OfMachine) && (c.Is(OfMachine) || c == s.Find(OfThread))) {
+		if c != chief && (c.Is(DataFault) || c.ID == WritableReplica || c.ID == SemiSyncWait || chief.Is(HostFault) && (c.Is(HostFault) || c == s.Find(ThreadFault))) {
 			spoken = append(spoken, c)
 		}
 	}
@@ -141,32 +141,32 @@ func (s State) Spoken() []Condition {
 // Explained says that a condition such as Fenced is reported in place of the reason.
 func (s State) Explained() bool { return s.Is(explains) }
 
-// Sentences are what is said of a node that is not well, in one line and its cure.
-type Sentences struct {
+// Description are what is said of a node that is not well, in one line and its cure.
+type Description struct {
 	// Detail is what went wrong, and what becomes of it. It may quote a server, and so a row.
 	Detail string `json:"detail,omitempty" tell:"always,plain"`
 	// Plain is as much of that as quotes nobody.
 	Plain string `json:"plain,omitempty" tell:"-"`
-	// Cure is what ends it: words and names of our own, commands between backquotes.
-	Cure string `json:"cure,omitempty" tell:"always,all"`
+	// Hint is what ends it: words and names of our own, commands between backquotes.
+	Hint string `json:"cure,omitempty" tell:"always,all"`
 }
 
-// Say words a state, and its outlook.
-func (s State) Say(outlook ...Condition) Sentences { return s.SayOf("", outlook...) }
+// Describe words a state, and its outlook.
+func (s State) Describe(outlook ...Condition) Description { return s.DescribeNode("", outlook...) }
 
-// SayOf is Say with the node's name in the fix.
-func (s State) SayOf(node string, outlook ...Condition) Sentences {
-	spoken := s.Spoken()
+// DescribeNode is Say with the node's name in the fix.
+func (s State) DescribeNode(node string, outlook ...Condition) Description {
+	spoken := s.Displayed()
 	var detail, plain []string
 	for _, c := range slices.Concat(spoken, outlook) {
-		detail, plain = append(detail, c.Detail()), append(plain, c.Words())
+		detail, plain = append(detail, c.Detail()), append(plain, c.Message())
 	}
-	said := Sentences{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
-	if len(spoken) > 0 && (spoken[0].needsHand() || !(State{Conditions: outlook}).Is(Passes)) {
-		said.Cure = spoken[0].CureOn(node)
+	said := Description{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
+	if len(spoken) > 0 && (spoken[0].needsHand() || !(State{Conditions: outlook}).Is(Temporary)) {
+		said.Hint = spoken[0].HintOn(node)
 	}
 	for _, c := range outlook {
-		said.Cure = cmp.Or(c.CureOn(node), said.Cure)
+		said.Hint = cmp.Or(c.HintOn(node), said.Hint)
 	}
 	return said
 }
@@ -174,36 +174,36 @@ func (s State) SayOf(node string, outlook ...Condition) Sentences {
 // needsHand says that its way is worth telling though the sidecar is at work on it: replication is
 // only tried again until somebody has mended the cause, or a copy can be spared.
 func (c Condition) needsHand() bool {
-	cures := c.ID.Cures()
-	return c.Is(OfData) || len(cures) > 0 && cures[len(cures)-1].Mild() && !c.Is(restarts)
+	cures := c.ID.Remedies()
+	return c.Is(DataFault) || len(cures) > 0 && cures[len(cures)-1].Lightweight() && !c.Is(restarts)
 }
 
-// MachineWay is what ends a condition that the server's machine tells, where a rebuild does not;
+// HostFaultHint is what ends a condition that the server's machine tells, where a rebuild does not;
 // empty where there is none.
-func (s State) MachineWay(node string) string {
-	if c := s.Find(OfMachine); c.ID != ServerDies {
-		return c.CureOn(node)
+func (s State) HostFaultHint(node string) string {
+	if c := s.Find(HostFault); c.ID != ServerCrashed {
+		return c.HintOn(node)
 	}
 	return ""
 }
 
-// HasHostFault says that MachineWay has a fix.
-func (s State) HasHostFault() bool { return s.MachineWay("") != "" }
+// HasHostFault says that HostFaultHint has a fix.
+func (s State) HasHostFault() bool { return s.HostFaultHint("") != "" }
 
-// WayOut is what ends the trouble of a server that cannot be looked at, where it is not
+// Hint is what ends the trouble of a server that cannot be looked at, where it is not
 // known to be dead: else a rebuild can make it anew.
-func (t Trouble) WayOut(node string) string {
-	if t == TroubleDown || t == TroubleNone {
-		return Condition{ID: MaybeAlive}.CureOn(node)
+func (t ProbeFailure) Hint(node string) string {
+	if t == FailureDown || t == FailureNone {
+		return Condition{ID: MaybeAlive}.HintOn(node)
 	}
-	return Condition{ID: t.condition()}.CureOn(node)
+	return Condition{ID: t.condition()}.HintOn(node)
 }
 
 // maxQuoted bounds what is quoted, in bytes: messages quote statements.
 const maxQuoted = 400
 
-// Short makes one short line of a message.
-func Short(text string) string {
+// OneLine makes one short line of a message.
+func OneLine(text string) string {
 	if text = strings.Join(strings.Fields(text), " "); len(text) > maxQuoted {
 		text = strings.ToValidUTF8(text[:maxQuoted-len("…")], "") + "…"
 	}
@@ -214,8 +214,8 @@ func Short(text string) string {
 // might come from.
 var aside = regexp.MustCompile(`\. The possible reasons are: [^;]*|Worker \d+ failed executing transaction '[^']*' at [^;]*; |, Error_code: \d+|; handler error \w+|; the event's \w+ log [^;]*`)
 
-// Gist is a message in about so many bytes: without what is aside, and then without its middle.
-func Gist(text string, most int) string {
+// Abbreviate is a message in about so many bytes: without what is aside, and then without its middle.
+func Abbreviate(text string, most int) string {
 	if text = aside.ReplaceAllString(text, ""); len(text) <= most {
 		return text
 	}
@@ -242,11 +242,11 @@ func (s Seconds) String() string {
 	if s == 0 {
 		return ""
 	}
-	return Took(time.Duration(s) * time.Second)
+	return FormatDuration(time.Duration(s) * time.Second)
 }
 
-// Took is a duration for people, such as 1.2s, 48s, 3m12s, 2h05m.
-func Took(d time.Duration) string {
+// FormatDuration is a duration for people, such as 1.2s, 48s, 3m12s, 2h05m.
+func FormatDuration(d time.Duration) string {
 	if d = max(0, d); d < 10*time.Second && d%time.Second != 0 {
 		return fmt.Sprintf("%.1fs", d.Seconds())
 	}

@@ -10,7 +10,7 @@ import (
 // full is a condition with all arguments.
 func full(id ID) Condition {
 	return Condition{ID: id, Node: "db1", Source: "db3", Object: "it", Step: StepStage, Path: "/var/lib/my sql", By: "ann", At: StampOf(now), Lag: 90, Limit: 30, Span: 45,
-		N: 2, Free: 1, Size: 2, Errno: 1032, GTID: "u:1", Channel: "c", Way: "its way", Quoted: "bob"}
+		N: 2, Free: 1, Size: 2, Errno: 1032, GTID: "u:1", Channel: "c", CustomHint: "its way", Quoted: "bob"}
 }
 
 // TestEveryRowHasWords: all places in them are those of arguments, and nobody is quoted.
@@ -18,8 +18,8 @@ func TestEveryRowHasWords(t *testing.T) {
 	left := regexp.MustCompile(`[]{}<>|[]|bob`)
 	for _, r := range table {
 		for _, c := range []Condition{{ID: r.id}, {ID: r.id, MariaDB: true}, full(r.id)} {
-			if text := c.Words() + c.Cure(); c.Words() == "" || left.MatchString(text) || strings.Count(text, "`")%2 != 0 {
-				t.Errorf("%s says %q -> %q", r.id, c.Words(), c.Cure())
+			if text := c.Message() + c.Hint(); c.Message() == "" || left.MatchString(text) || strings.Count(text, "`")%2 != 0 {
+				t.Errorf("%s says %q -> %q", r.id, c.Message(), c.Hint())
 			}
 		}
 		c := full(r.id)
@@ -28,7 +28,7 @@ func TestEveryRowHasWords(t *testing.T) {
 				t.Errorf("%s has a place for %s, which is no argument", r.id, place[0])
 			}
 		}
-		if c.Detail() != c.Words()+": bob" {
+		if c.Detail() != c.Message()+": bob" {
 			t.Errorf("%s tells an operator %q", r.id, c.Detail())
 		}
 		if r.id.isFault() && r.way == "" && !r.id.Is(late|NeedsCopy) && r.reason != unsaid {
@@ -40,16 +40,16 @@ func TestEveryRowHasWords(t *testing.T) {
 // TestArgumentsInTheirPlaces: a command can be run as it stands, whatever is in them.
 func TestArgumentsInTheirPlaces(t *testing.T) {
 	for want, c := range map[string]Condition{
-		"replication is 1m30s behind (limit 30s); its source db3 is itself 45s behind -> ":                                             full(Behind),
-		"replication is 1m30s behind -> ":                                                                                              {ID: Behind, Lag: 90},
+		"replication is 1m30s behind (limit 30s); its source db3 is itself 45s behind -> ":                                             full(Lagging),
+		"replication is 1m30s behind -> ":                                                                                              {ID: Lagging, Lag: 90},
 		"both replication threads are stopped without an error -> run `START REPLICA` on":                                              {ID: ThreadsStopped},
 		"both replication threads are stopped without an error -> run `START REPLICA 'c'` on":                                          full(ThreadsStopped),
 		"mysqld lacks permission to use its files: SQL thread error 13 -> on the affected node, run `chown -R mysql: '/a {node} [b]'`": {ID: Ownership, Thread: applier, Errno: 13, Path: "/a {node} [b]"},
-		"it is writable although the primary is db1: risk of split brain -> run `SET GLOBAL super_read_only=ON`":                       {ID: Overtaken, Node: "db1"},
-		"it is writable although the primary is another node: risk of split brain -> run `SET GLOBAL read_only=ON`":                    {ID: Overtaken, MariaDB: true},
+		"it is writable although the primary is db1: risk of split brain -> run `SET GLOBAL super_read_only=ON`":                       {ID: SupersededWritable, Node: "db1"},
+		"it is writable although the primary is another node: risk of split brain -> run `SET GLOBAL read_only=ON`":                    {ID: SupersededWritable, MariaDB: true},
 		"it is in a state that this release does not know -> ":                                                                         {ID: "of a later release"},
 	} {
-		if got := c.Words() + " -> " + c.Cure(); !strings.HasPrefix(got, want) {
+		if got := c.Message() + " -> " + c.Hint(); !strings.HasPrefix(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}
@@ -57,24 +57,24 @@ func TestArgumentsInTheirPlaces(t *testing.T) {
 
 // TestTheSameWordsOnEveryNode: who hears a report says of that node what it says itself.
 func TestTheSameWordsOnEveryNode(t *testing.T) {
-	for name, in := range map[string]Looks{
-		"a thread and a doubt": {Own: seen(onApplier(1032, "no row")), Doubts: []Condition{full(RowsDiffer)}},
-		"a full disk":          {Own: Observation{Trouble: TroubleHung, Around: &Surroundings{Disks: []Disk{{Path: "/a", Size: 9}, {Path: "/b", ReadOnly: true}}}}},
-		"wiped":                {Own: Observation{Trouble: TroubleDown}, Empty: full(WipedFirst)},
+	for name, in := range map[string]Inputs{
+		"a thread and a doubt": {Current: seen(onApplier(1032, "no row")), DataConditions: []Condition{full(RowsDiffer)}},
+		"a full disk":          {Current: Observation{Failure: FailureHung, Host: &HostStatus{Disks: []Disk{{Path: "/a", Size: 9}, {Path: "/b", ReadOnly: true}}}}},
+		"wiped":                {Current: Observation{Failure: FailureDown}, Empty: full(WipedFirst)},
 	} {
 		in.View = agreed()
 		own, heard, _ := known(t, in)
-		if own.Say() != heard.Say() || own.Say().Detail == "" || !slices.Equal(own.Spoken(), heard.Spoken()) {
-			t.Errorf("%s: it says %+v, and the others %+v", name, own.Say(), heard.Say())
+		if own.Describe() != heard.Describe() || own.Describe().Detail == "" || !slices.Equal(own.Displayed(), heard.Displayed()) {
+			t.Errorf("%s: it says %+v, and the others %+v", name, own.Describe(), heard.Describe())
 		}
 	}
 }
 
 // TestWhatIsSaidOfASilentNode: not what it was about to do, but what is wrong with its data.
 func TestWhatIsSaidOfASilentNode(t *testing.T) {
-	r := Report{Edition: edition, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuiltSoon}}, Sentences: Sentences{Detail: "old"}}.Unheard()
-	if want := (Condition{ID: NoReport}).Words() + "; " + (Condition{ID: RowsDiffer}).Words(); r.Say().Detail != want || r.Health != HealthUnreachable || r.Reason != NoReport {
-		t.Errorf("%+v, %+v", r, r.Say())
+	r := Report{TableChecksum: edition, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuildImminent}}, Description: Description{Detail: "old"}}.AsUnreachable()
+	if want := (Condition{ID: SidecarUnreachable}).Message() + "; " + (Condition{ID: RowsDiffer}).Message(); r.Describe().Detail != want || r.Health != HealthUnreachable || r.Reason != SidecarUnreachable {
+		t.Errorf("%+v, %+v", r, r.Describe())
 	}
 }
 
@@ -83,7 +83,7 @@ func TestFixesNameTheHost(t *testing.T) {
 	vague := regexp.MustCompile(`\b(here|there|this node|affected node|SELF)\b`)
 	for _, r := range table {
 		c := full(r.id)
-		if text := c.Words() + "; " + c.CureOn("db2"); vague.MatchString(text) {
+		if text := c.Message() + "; " + c.HintOn("db2"); vague.MatchString(text) {
 			t.Errorf("%s says %q", r.id, text)
 		}
 	}

@@ -16,7 +16,7 @@ func TestWritesOf(t *testing.T) {
 	}{
 		"all is well":               {func(View) {}, false, "db1", "", ""},
 		"a majority is lost":        {func(v View) { lose(v, "db2"); lose(v, "db3") }, true, "db1", "split brain", "start the unreachable sidecars"},
-		"its watchdog is refused":   {func(v View) { silence(v, "db1", OwnAccount, time.Hour) }, false, "db1", "", ""},
+		"its watchdog is refused":   {func(v View) { silence(v, "db1", SidecarLoginFailed, time.Hour) }, false, "db1", "", ""},
 		"another one has followers": {func(v View) { promote(v, "db2"); attachTo(v, "db3", "db2") }, false, "db1", "db2 is also writable (risk of split brain) and is the source of db3", "resilver accept --role-only db2"},
 		"the primary died":          {func(v View) { lose(v, "db1") }, false, "", "db1 is unreachable", "promote a replica"},
 		"it came up closed":         {func(v View) { change(v, "db1", func(n *NodeView) { n.Writable = false }) }, false, "", "db1 is read-only", "`resilver open` on db1"},
@@ -49,8 +49,8 @@ func TestWritesOf(t *testing.T) {
 			delete(v.Nodes, "none")
 			v.Primary = nil
 		}
-		got := WritesOf(v, Group{Quorum: !c.lost}, time.Minute)
-		if got.Node != c.node || (got.Reason == "") != (c.reason == "") || !strings.Contains(got.Reason, c.reason) || !strings.Contains(got.Cure, c.cure) {
+		got := WritesOf(v, ClusterRecord{Quorum: !c.lost}, time.Minute)
+		if got.Node != c.node || (got.Reason == "") != (c.reason == "") || !strings.Contains(got.Reason, c.reason) || !strings.Contains(got.Hint, c.cure) {
 			t.Errorf("%s: %+v, want %q, %q, %q", name, got, c.node, c.reason, c.cure)
 		}
 	}
@@ -72,9 +72,9 @@ func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
 		change(v, "db1", func(n *NodeView) { n.Writable = false }) // db3 still follows it
 		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
 		c.happens(v)
-		w := WritesOf(v, Group{Quorum: true, Former: []string{"uuid-db1"}}, time.Minute)
-		if opens := strings.Contains(w.Cure, "on db1"); opens != c.opens || w.Cure == "" {
-			t.Errorf("%s: %s -> %s", name, w.Reason, w.Cure)
+		w := WritesOf(v, ClusterRecord{Quorum: true, FormerPrimaries: []string{"uuid-db1"}}, time.Minute)
+		if opens := strings.Contains(w.Hint, "on db1"); opens != c.opens || w.Hint == "" {
+			t.Errorf("%s: %s -> %s", name, w.Reason, w.Hint)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func TestNewClusterIsStarting(t *testing.T) {
 			change(v, node, func(n *NodeView) { n.NoData, n.Reachable, n.Writable = true, false, false })
 		}
 		c.happens(&v)
-		if w := WritesOf(v, Group{Quorum: true}, time.Minute); w.Starting != c.want || w.Reason == "" {
+		if w := WritesOf(v, ClusterRecord{Quorum: true}, time.Minute); w.Starting != c.want || w.Reason == "" {
 			t.Errorf("%s: %+v", name, w)
 		}
 	}
@@ -116,10 +116,10 @@ func TestIsolatedPrimary(t *testing.T) {
 		"set read-only by an operator":             {[]Condition{{ID: NoSource}}, true, false},
 	} {
 		v := agreed()
-		v.Self, v.Primary.Lease = "db1", &WriteLease{After: 10 * time.Second}
+		v.Self, v.Primary.Lease = "db1", &WriteLease{FailoverAfter: 10 * time.Second}
 		change(v, "db1", func(n *NodeView) { n.Writable, n.Conditions = false, c.conditions })
-		got := WritesOf(v, Group{Quorum: c.quorum}, time.Minute)
-		if got.Isolated != c.isolated || strings.Contains(got.Reason, "another node may be the primary") != c.isolated || strings.Contains(got.Cure, "read_only") {
+		got := WritesOf(v, ClusterRecord{Quorum: c.quorum}, time.Minute)
+		if got.Isolated != c.isolated || strings.Contains(got.Reason, "another node may be the primary") != c.isolated || strings.Contains(got.Hint, "read_only") {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

@@ -26,20 +26,20 @@ type check struct {
 // what the route says, 503 where not. Some ask by OPTIONS, which needs no body.
 func (o Options) checks(mux *http.ServeMux) {
 	for path, not := range map[string]func(ctx context.Context, s *state.Serving, lag time.Duration) string{
-		"/primary": func(_ context.Context, s *state.Serving, _ time.Duration) string { return s.NotPrimary() },
-		"/replica": func(_ context.Context, s *state.Serving, lag time.Duration) string { return s.NotReplica(lag) },
+		"/primary": func(_ context.Context, s *state.Serving, _ time.Duration) string { return s.WhyNotPrimary() },
+		"/replica": func(_ context.Context, s *state.Serving, lag time.Duration) string { return s.WhyNotReplica(lag) },
 		"/ready": func(_ context.Context, s *state.Serving, lag time.Duration) string {
 			if s.OwnRole.Role == state.RolePrimary {
-				return s.NotPrimary()
+				return s.WhyNotPrimary()
 			}
-			return s.NotReplica(lag)
+			return s.WhyNotReplica(lag)
 		},
 		// Once the primary is dead all replicas fall behind by the clock, so the caller names a wide limit.
 		"/candidate": func(ctx context.Context, s *state.Serving, lag time.Duration) string {
-			if no := s.NotReplica(lag); no != "" {
+			if no := s.WhyNotReplica(lag); no != "" {
 				return no
 			}
-			return o.Node.NotCandidate(ctx, lag)
+			return o.Node.IneligibleReason(ctx, lag)
 		},
 	} {
 		answer := func(w http.ResponseWriter, r *http.Request) {
@@ -51,18 +51,18 @@ func (o Options) checks(mux *http.ServeMux) {
 			limit, err := limitOf(r.URL.Query().Get("lag"), s.MaxLag)
 			if err != nil {
 				a.Reason = "lag: " + err.Error()
-				unixhttp.WriteJSON(w, http.StatusBadRequest, admin.Wire(a))
+				unixhttp.WriteJSON(w, http.StatusBadRequest, admin.OperatorJSON(a))
 				return
 			}
 			a.Reason = not(r.Context(), &s, limit)
 			if a.OK = a.Reason == ""; a.OK {
 				if path == "/candidate" {
-					a.Flaw = s.Flaw()
+					a.Flaw = s.DataDefect()
 				}
-				unixhttp.WriteJSON(w, http.StatusOK, admin.Wire(a))
+				unixhttp.WriteJSON(w, http.StatusOK, admin.OperatorJSON(a))
 				return
 			}
-			unixhttp.WriteJSON(w, http.StatusServiceUnavailable, admin.Wire(a))
+			unixhttp.WriteJSON(w, http.StatusServiceUnavailable, admin.OperatorJSON(a))
 		}
 		mux.HandleFunc("GET "+path, answer)
 		mux.HandleFunc("OPTIONS "+path, answer)

@@ -34,7 +34,7 @@ func made(dir fs.FS) string {
 	return hex.EncodeToString(sum.Sum(nil)[:8])
 }
 
-// page has the routes of the status page, which tell as much as admin.Wire or admin.Open does.
+// page has the routes of the status page, which tell as much as admin.OperatorJSON or admin.PublicJSON does.
 func (o Options) page(tell func(any) json.Marshaler) http.Handler {
 	mux := http.NewServeMux()
 	dir, _ := fs.Sub(files, "page") // it is embedded

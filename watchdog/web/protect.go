@@ -35,7 +35,7 @@ func (o Options) protect(l net.Listener, open, all http.Handler) (http.Handler, 
 	}
 	// The toolkit has no other way to its handler than a server that it runs.
 	s := &http.Server{Handler: guarded, ReadHeaderTimeout: readTimeout}
-	err := toolkit.Serve(idle{l}, s, &toolkit.FlagConfig{WebConfigFile: &o.Config}, o.Logger)
+	err := toolkit.Serve(closedListener{l}, s, &toolkit.FlagConfig{WebConfigFile: &o.Config}, o.Logger)
 	if !errors.Is(err, errIdle) {
 		return nil, nil, fmt.Errorf("read http.web_config: %w", err)
 	}
@@ -79,13 +79,13 @@ func (o Options) keepLast(c *tls.Config) *tls.Config {
 	return c
 }
 
-// idle is a listener that ends its server before it has accepted anything.
-type idle struct{ net.Listener }
+// closedListener is a listener that ends its server before it has accepted anything.
+type closedListener struct{ net.Listener }
 
 var errIdle = errors.New("nothing is accepted here")
 
-func (idle) Accept() (net.Conn, error) { return nil, errIdle }
-func (idle) Close() error              { return nil }
+func (closedListener) Accept() (net.Conn, error) { return nil, errIdle }
+func (closedListener) Close() error              { return nil }
 
 // CheckConfig finds what Listen would refuse of a web configuration.
 func CheckConfig(file string) error { return toolkit.Validate(file) }

@@ -41,8 +41,8 @@ type Node interface {
 	History(ctx context.Context) ([]model.Record, error)
 	// Serving is what is known now of whether clients may be sent to this node.
 	Serving() state.Serving
-	// NotCandidate says why this replica should not be promoted; empty if it may be.
-	NotCandidate(ctx context.Context, maxLag time.Duration) string
+	// IneligibleReason says why this replica should not be promoted; empty if it may be.
+	IneligibleReason(ctx context.Context, maxLag time.Duration) string
 }
 
 // Limits of the server.
@@ -109,7 +109,7 @@ func Listen(o Options) (*Web, error) {
 // passwords: collectors and load balancers ask for them.
 func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
 	o.Logger = connlimit.Logger(o.Logger)
-	page, secure, err := o.protect(l, o.page(admin.Open), o.page(admin.Wire))
+	page, secure, err := o.protect(l, o.page(admin.PublicJSON), o.page(admin.OperatorJSON))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -37,9 +37,9 @@ type node struct {
 }
 
 func (n *node) Status(context.Context) (admin.Status, error) {
-	said := state.Sentences{Detail: n.said, Cure: "mend it"}
+	said := state.Description{Detail: n.said, Hint: "mend it"}
 	return admin.Status{Cluster: "orders", Node: "db2", Nodes: []admin.NodeStatus{
-		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Sentences: said}}, state.RoleReplica, nil)}}, nil
+		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Description: said}}, state.RoleReplica, nil)}}, nil
 }
 
 func (n *node) History(context.Context) ([]model.Record, error) {
@@ -48,12 +48,12 @@ func (n *node) History(context.Context) ([]model.Record, error) {
 
 func (n *node) Serving() state.Serving {
 	running := state.ThreadStatus{Running: state.ThreadRunning, Message: n.said, State: n.said}
-	return state.Serving{Node: "db2", Now: time.Now(), Fresh: time.Minute, MaxLag: 10 * time.Second, OwnRole: state.RoleVerdict{Role: state.RoleReplica, Why: "follows db1"},
+	return state.Serving{Node: "db2", Now: time.Now(), MaxAge: time.Minute, MaxLag: 10 * time.Second, OwnRole: state.RoleVerdict{Role: state.RoleReplica, Why: "follows db1"},
 		State:       state.State{Role: state.RoleReplica}.With(n.is...),
 		Observation: state.Observation{At: time.Now(), Reachable: true, Sources: []state.SourceStatus{{Receiver: running, Applier: running, Lag: state.Lag{Behind: n.lag, Known: true}}}}}
 }
 
-func (n *node) NotCandidate(context.Context, time.Duration) string { return n.notCandidate }
+func (n *node) IneligibleReason(context.Context, time.Duration) string { return n.notCandidate }
 
 // start has a Web serve for the length of a test.
 func start(t *testing.T, n *node, config string) *Web {
@@ -371,7 +371,7 @@ func TestPageIsNamedByWhatItHolds(t *testing.T) {
 		t.Error("the name does not follow the page")
 	}
 	w := httptest.NewRecorder()
-	Options{Node: &node{}}.page(admin.Wire).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
+	Options{Node: &node{}}.page(admin.OperatorJSON).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/status.json", nil))
 	if w.Header().Get("Page") == "" {
 		t.Error("the status does not name the page")
 	}

@@ -32,7 +32,7 @@ func TestNewAuthority(t *testing.T) {
 		t.Fatalf("the manual has no such steps: %s", steps)
 	}
 	dir := t.TempDir()
-	if _, err := Make(t.Context(), filepath.Join(dir, "orders.ca"), "orders", three...); err != nil {
+	if _, err := Create(t.Context(), filepath.Join(dir, "orders.ca"), "orders", three...); err != nil {
 		t.Fatal(err)
 	}
 	ports, addresses := map[string]*peer.Port{}, map[string]string{}
@@ -46,7 +46,7 @@ func TestNewAuthority(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.AdmitBy(peertest.Everybody{})
+		p.SetMembership(peertest.Everybody{})
 		ports[n.Name] = p
 		t.Cleanup(func() { _ = p.Close() })
 	}
@@ -88,7 +88,7 @@ func TestNewAuthority(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = old.Close() }()
-	if way := old.Client().Reach(t.Context(), "db2", addresses["db2"]); way.Err == "" {
+	if way := old.Client().CheckPort(t.Context(), "db2", addresses["db2"]); way.Err == "" {
 		t.Error("a certificate of the old authority is taken")
 	}
 }
@@ -121,7 +121,7 @@ func everybodyTalks(t *testing.T, ports map[string]*peer.Port, when string) {
 	defer cancel()
 	for from, p := range ports {
 		for to, q := range ports {
-			if way := p.Client().Reach(ctx, to, q.Address()); from != to && way.Err != "" {
+			if way := p.Client().CheckPort(ctx, to, q.Address()); from != to && way.Err != "" {
 				t.Errorf("%s: %s does not reach %s: %s", strings.TrimSpace(when), from, to, way.Err)
 			}
 		}

@@ -21,8 +21,8 @@ import (
 // reads it.
 const Format = 1
 
-// Etc is where a node's configuration, keys and passwords lie.
-const Etc = "/etc/resilver/"
+// ConfigDir is where a node's configuration, keys and passwords lie.
+const ConfigDir = "/etc/resilver/"
 
 // ConfigFile is the name of the configuration among the files.
 const ConfigFile = "resilver.yaml"
@@ -42,8 +42,8 @@ type Bundle struct {
 	// Files are the contents of /etc/resilver by their names, keys and passwords
 	// among them.
 	Files map[string]string `yaml:"files"`
-	// Whole is written last: a file without it was cut on its way.
-	Whole bool `yaml:"whole"`
+	// Complete is written last: a file without it was cut on its way.
+	Complete bool `yaml:"whole"`
 }
 
 // Node is one node of a cluster, and where the others reach it.
@@ -57,7 +57,7 @@ const head = "# Bundle for `resilver install` on node %s of cluster %s. It conta
 // Write writes it to a file that only its owner can read, in the place of an
 // earlier one.
 func (b Bundle) Write(path string) error {
-	b.Whole = true
+	b.Complete = true
 	text, err := yaml.Marshal(b)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
@@ -87,7 +87,7 @@ func Read(path string) (Bundle, error) {
 	if b.Format > Format {
 		return b, fmt.Errorf("%s was created by a newer resilver (format %d, supported: %d): copy the newer binary to this node too", path, b.Format, Format)
 	}
-	if err != nil || !b.Whole {
+	if err != nil || !b.Complete {
 		return b, fmt.Errorf("%s is truncated or is not a bundle from `resilver setup`: copy it again", path)
 	}
 	return b, b.check(path)

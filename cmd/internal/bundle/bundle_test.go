@@ -14,7 +14,7 @@ var three = []Node{{"db1", "10.0.0.11"}, {"db2", "10.0.0.12"}, {"db3", "10.0.0.1
 
 func cluster(t *testing.T) *Cluster {
 	t.Helper()
-	c, err := Make(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
+	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestMove(t *testing.T) {
 		{[]Node{{"db2", "10.0.0.13"}}, false, true},
 		{[]Node{{"db2", "10.0.0.22"}}, true, false},
 	} {
-		moved, err := c.Move(t.Context(), c2.nodes)
+		moved, err := c.UpdateAddresses(t.Context(), c2.nodes)
 		if moved != c2.moved || (err != nil) != c2.fails {
 			t.Errorf("%v: %v, %v", c2.nodes, moved, err)
 		}
@@ -166,7 +166,7 @@ func TestMove(t *testing.T) {
 // TestBackInTheCluster: a node that is still listed, or was taken off, gets a new bundle
 // by what the message says.
 func TestBackInTheCluster(t *testing.T) {
-	c, err := Make(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
+	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
 	if err != nil {
 		t.Fatal(err)
 	}

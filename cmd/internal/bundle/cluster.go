@@ -43,12 +43,12 @@ type Cluster struct {
 	Failover string `yaml:"failover,omitempty"`
 }
 
-// ErrNotMade means that the directory holds no cluster yet.
-var ErrNotMade = errors.New("the directory contains no cluster")
+// ErrNoCluster means that the directory holds no cluster yet.
+var ErrNoCluster = errors.New("the directory contains no cluster")
 
-// Make makes a cluster of these nodes in dir: authority, gossip key, password. Keys
+// Create makes a cluster of these nodes in dir: authority, gossip key, password. Keys
 // that `resilver certs init` has made there are taken as they are.
-func Make(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, error) {
+func Create(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, error) {
 	c := &Cluster{Dir: dir, Name: name}
 	if _, err := c.with(ctx, nodes); err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func Make(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, error
 func Open(dir string) (*Cluster, error) {
 	text, err := os.ReadFile(filepath.Join(dir, nodesFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", dir, ErrNotMade)
+		return nil, fmt.Errorf("%s: %w", dir, ErrNoCluster)
 	}
 	c := &Cluster{Dir: dir}
 	if err == nil {
@@ -100,8 +100,8 @@ func (c *Cluster) write(nodes []Node) error {
 	return renameio.WriteFile(filepath.Join(c.Dir, nodesFile), text, 0o600)
 }
 
-// Choose has later bundles name that as policy.failover.
-func (c *Cluster) Choose(failover string) error {
+// SetFailover has later bundles name that as policy.failover.
+func (c *Cluster) SetFailover(failover string) error {
 	c.Failover = failover
 	return c.write(c.Nodes)
 }
@@ -112,9 +112,9 @@ func (c *Cluster) Remove(name string) error {
 	return c.write(all)
 }
 
-// Move takes in where nodes are now, and says whether one is elsewhere than before:
+// UpdateAddresses takes in where nodes are now, and says whether one is elsewhere than before:
 // then every node needs a new bundle. One without an address is only named.
-func (c *Cluster) Move(ctx context.Context, nodes []Node) (moved bool, err error) {
+func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool, err error) {
 	all := slices.Clone(c.Nodes)
 	for _, n := range nodes {
 		i := slices.IndexFunc(all, func(known Node) bool { return known.Name == n.Name })
@@ -218,7 +218,7 @@ cluster:
     ca: %[6]s
     cert: %[8]s%[1]s.crt
     key: %[8]s%[1]s.key
-`+policyComment+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), Etc+GossipKeyFile, Etc+peer.CACertFile, quote.YAML(n.Name), Etc)
+`+policyComment+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name), ConfigDir)
 	if c.Failover != "" {
 		text += "  failover: " + c.Failover + "\n"
 	}

@@ -112,7 +112,7 @@ func (a *app) certsShowCommand() *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			all := []certificate{}
 			for _, file := range args {
-				i, err := peer.Show(file)
+				i, err := peer.ReadCertInfo(file)
 				if err != nil {
 					return err
 				}

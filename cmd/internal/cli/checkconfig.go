@@ -19,8 +19,8 @@ func (a *app) checkConfigCommand() *cobra.Command {
 	}
 }
 
-// checked is the JSON of check-config.
-type checked struct {
+// checkConfigOutput is the JSON of check-config.
+type checkConfigOutput struct {
 	File     string          `json:"file"`
 	OK       bool            `json:"ok"`
 	Problems config.Problems `json:"problems"`
@@ -49,7 +49,7 @@ func (a *app) checkConfig(file string) error {
 	if err != nil && !judged {
 		return &usageError{absent(err, "specify the file to check, such as "+defaultConfig)}
 	}
-	out := checked{File: file, OK: err == nil, Problems: append(config.Problems{}, problems...), Warnings: append(config.Problems{}, warnings...)}
+	out := checkConfigOutput{File: file, OK: err == nil, Problems: append(config.Problems{}, problems...), Warnings: append(config.Problems{}, warnings...)}
 	if a.json() {
 		if err := a.printJSON(out); err != nil {
 			return err
@@ -66,7 +66,7 @@ func (a *app) checkConfig(file string) error {
 		}
 	}
 	if !out.OK {
-		return reported{err}
+		return reportedError{err}
 	}
 	return nil
 }

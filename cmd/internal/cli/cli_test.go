@@ -35,7 +35,7 @@ type daemon struct {
 	losses   []model.Record // the failovers that AckDataLoss acknowledges
 	doctor   admin.Doctor
 	config   admin.Config
-	scan     model.Scan
+	scan     model.ScanStatus
 	secrets  []admin.Secrets                     // one after the other; the last one stays. None: it is in no container
 	events   func(since time.Time) []model.Event // nil: one
 	onStatus func(n int)
@@ -58,15 +58,15 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	}
 	return d.statuses[min(d.n, len(d.statuses))-1], nil
 }
-func (d *daemon) Plan(_ context.Context, w admin.PlanWish) (admin.Plan, error) {
+func (d *daemon) Plan(_ context.Context, w admin.PlanRequest) (admin.Plan, error) {
 	if w.Rollback {
-		return admin.Plan{Node: "db2", Rung: state.RungRollback, WouldAct: true, Guards: []model.Guard{{ID: "old-datadir", Verdict: model.Pass, Value: "of rebuild r1"}}}, nil
+		return admin.Plan{Node: "db2", Remedy: state.RemedyRollback, WouldAct: true, Guards: []model.Guard{{ID: "old-datadir", Verdict: model.Pass, Value: "of rebuild r1"}}}, nil
 	}
 	return admin.PlanOf("db2", state.Diagnosis{Class: state.ClassDivergent, Reason: "row-missing", Detail: "Can't find record\nin 't'", Since: at(1)},
-		model.Decision{Rung: state.RungRebuild, Method: "clone", Guards: []model.Guard{
+		model.Decision{Remedy: state.RemedyRebuild, Method: "clone", Guards: []model.Guard{
 			{ID: "mode", Verdict: model.Pass, Value: "heal", Want: "heal", Reason: "policy"},
-			{ID: "lease", Verdict: model.Fail, Value: "db3", Want: "free", Reason: "held by db3", Cure: "wait for it to finish"}},
-			Donors: []model.Candidate{{Name: "db3", Score: 1, Fit: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
+			{ID: "lease", Verdict: model.Fail, Value: "db3", Want: "free", Reason: "held by db3", Hint: "wait for it to finish"}},
+			Donors: []model.Candidate{{Name: "db3", Score: 1, Eligible: true}, {Name: "db1", Reasons: []string{"is the primary", "lags"}}}},
 		admin.Estimate{Bytes: ptr(int64(3 << 29)), CopySeconds: ptr(75.0), OutageSeconds: ptr(1.1)}), nil
 }
 func (d *daemon) History(context.Context) ([]model.Record, error) { return d.history, nil }
@@ -82,15 +82,15 @@ func (d *daemon) Lease(context.Context) (model.LeaseState, error) {
 	return model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
 }
 func (d *daemon) Doctor(context.Context) (admin.Doctor, error) { return d.doctor, d.note("doctor") }
-func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildAnswer, error) {
-	answer := admin.RebuildAnswer{ID: "r1", Token: 9}
+func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
+	answer := admin.RebuildResponse{ID: "r1", Token: 9}
 	if r.Trigger != state.TriggerRollback {
 		answer.Donor, answer.Method = "db3", "clone"
 	}
 	return answer, d.note("%s%s from=%s method=%s override=%v", nameOf(r.Trigger), r.To, r.From, r.Method, r.Override)
 }
-func (d *daemon) Cancel(context.Context, string) (admin.CancelAnswer, error) {
-	return admin.CancelAnswer{UnderWay: new(true), ID: "r1"}, d.note("cancel")
+func (d *daemon) Cancel(context.Context, string) (admin.CancelResponse, error) {
+	return admin.CancelResponse{InProgress: new(true), ID: "r1"}, d.note("cancel")
 }
 func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 	return d.note("pause node=%s reason=%s until=%v", p.Node, p.Reason, !p.Until.IsZero())
@@ -98,14 +98,14 @@ func (d *daemon) Pause(_ context.Context, p model.Pause) error {
 func (d *daemon) Resume(_ context.Context, node, _ string) error {
 	return d.note("resume node=%s", node)
 }
-func (d *daemon) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return admin.AckAnswer{Breaker: &model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
+func (d *daemon) Ack(context.Context, string) (admin.AckResponse, error) {
+	return admin.AckResponse{Breaker: &model.Breaker{Open: true, Reason: "rolled back", Since: at(2)}}, d.note("ack")
 }
-func (d *daemon) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
-	return admin.AckDataLossAnswer{Failovers: d.losses}, d.note("ack of data loss")
+func (d *daemon) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
+	return admin.AckDataLossResponse{Failovers: d.losses}, d.note("ack of data loss")
 }
 func (d *daemon) Nodes(context.Context) (admin.Nodes, error) {
-	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Votes: true, Release: "v2"}, {Name: "db3"}},
+	return admin.Nodes{Nodes: []admin.Member{{Name: "db1", Address: "db1:7374", Alive: true, Joined: true, Voter: true, Release: "v2"}, {Name: "db3"}},
 		Removed: []model.Removal{{Node: "db4", By: "ann"}, {By: "ann"}}}, nil
 }
 
@@ -116,8 +116,8 @@ func (d *daemon) RemoveNode(_ context.Context, r admin.RemoveRequest, _ string) 
 	return d.note("remove %s, force %v", r.Node, r.Force)
 }
 
-func (d *daemon) GossipKey(_ context.Context, r admin.KeyRequest, _ string) (admin.KeyAnswer, error) {
-	return admin.KeyAnswer{File: "/var/lib/resilver/gossip.key"}, d.note("key, new %v", r.New)
+func (d *daemon) GossipKey(_ context.Context, r admin.KeyRequest, _ string) (admin.KeyResponse, error) {
+	return admin.KeyResponse{File: "/var/lib/resilver/gossip.key"}, d.note("key, new %v", r.New)
 }
 
 func (d *daemon) Secrets(context.Context) (admin.Secrets, error) {
@@ -131,16 +131,16 @@ func (d *daemon) Secrets(context.Context) (admin.Secrets, error) {
 	return now, nil
 }
 
-func (d *daemon) EndSecret(ctx context.Context, _ admin.EndSecretRequest, _ string) (admin.Secrets, error) {
+func (d *daemon) RevokeOldSecrets(ctx context.Context, _ admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
 	return d.Secrets(ctx)
 }
 
 func (d *daemon) Config(context.Context) (admin.Config, error) { return d.config, nil }
 
-func (d *daemon) Scan(context.Context) (model.Scan, error) { return d.scan, nil }
+func (d *daemon) Scan(context.Context) (model.ScanStatus, error) { return d.scan, nil }
 
-func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (model.Scan, error) {
-	return model.Scan{Asked: 1}, d.note("scan %v %t", r.Tables, r.RemoveSurplus)
+func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (model.ScanStatus, error) {
+	return model.ScanStatus{Requested: 1}, d.note("scan %v %t", r.Tables, r.RemoveExtra)
 }
 
 func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (admin.Config, error) {
@@ -158,15 +158,15 @@ func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) erro
 	return d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
-func (d *daemon) Switch(_ context.Context, o model.SwitchOrder, _ string) (model.Switched, error) {
-	s := model.Switched{From: "db1", To: "db2", Steps: []string{"close db1"}, Left: []string{"db3 follows once it is back"}}
-	if !o.Plan {
-		s.RestedSeconds = new(0.04)
+func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ string) (model.SwitchoverResult, error) {
+	s := model.SwitchoverResult{From: "db1", To: "db2", Steps: []string{"close db1"}, Pending: []string{"db3 follows once it is back"}}
+	if !o.DryRun {
+		s.WriteDowntimeSeconds = new(0.04)
 	}
-	return s, d.note("switch to %q, plan %v, override %v", o.To, o.Plan, o.Override)
+	return s, d.note("switch to %q, plan %v, override %v", o.To, o.DryRun, o.Override)
 }
 
-func (d *daemon) Open(_ context.Context, r admin.OpenRequest, _ string) error {
+func (d *daemon) SetWritable(_ context.Context, r admin.SetWritableRequest, _ string) error {
 	return d.note("open, no majority %v", r.NoMajority)
 }
 
@@ -189,7 +189,7 @@ func status(step state.Step, bytes int64) admin.Status {
 	health := state.HealthCatchingUp
 	if step != "" {
 		progress = &state.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}
-		group.Lease = &model.Holding{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: at(1)}
+		group.Lease = &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Phase: model.PhaseCopying, Since: at(1)}
 		health = state.HealthRebuilding
 	}
 	s := admin.StatusOf("orders", "db2", at(5), group)
@@ -375,8 +375,8 @@ func TestJSONIsThatOfTheWire(t *testing.T) {
 
 func TestAckAndCancelText(t *testing.T) {
 	open := &model.Breaker{Open: true, Since: at(5), Reason: "db2 has not left its critical phase: rebuild r1"}
-	overdue := &model.Holding{Holder: "db2", ID: "r1", Since: at(1)}
-	for want, ended := range map[string]admin.AckAnswer{
+	overdue := &model.LeaseInfo{Holder: "db2", ID: "r1", Since: at(1)}
+	for want, ended := range map[string]admin.AckResponse{
 		"the circuit breaker is closed": {}, // by an older daemon
 		"nothing to acknowledge: the circuit breaker is closed, and no rebuild lease is stuck (for a failover's data loss, use `resilver ack --data-loss`)": {Breaker: &model.Breaker{}},
 		"the circuit breaker is closed; it was open since 2026-01-02T03:04:05.000Z: db2 has not left its critical phase: rebuild r1\n" +
@@ -386,10 +386,10 @@ func TestAckAndCancelText(t *testing.T) {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
 		}
 	}
-	for want, ended := range map[string]admin.CancelAnswer{
+	for want, ended := range map[string]admin.CancelResponse{
 		"the rebuild of this node is cancelled; run `resilver history` for details":    {}, // by an older daemon
-		"the rebuild of this node is cancelled; run `resilver history r1` for details": {UnderWay: ptr(true), ID: "r1"},
-		"nothing to cancel: no rebuild of this node is in progress":                    {UnderWay: ptr(false)},
+		"the rebuild of this node is cancelled; run `resilver history r1` for details": {InProgress: ptr(true), ID: "r1"},
+		"nothing to cancel: no rebuild of this node is in progress":                    {InProgress: ptr(false)},
 	} {
 		if got := cancelText(ended); got != want {
 			t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -398,7 +398,7 @@ func TestAckAndCancelText(t *testing.T) {
 }
 
 func TestPlanText(t *testing.T) {
-	p, _ := (&daemon{}).Plan(t.Context(), admin.PlanWish{})
+	p, _ := (&daemon{}).Plan(t.Context(), admin.PlanRequest{})
 	var b strings.Builder
 	planText(&b, p, false)
 	want := `node db2 is divergent (row-missing) since 2026-01-02T03:04:01.000Z: Can't find record in 't'

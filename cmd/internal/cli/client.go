@@ -62,14 +62,14 @@ func read[T any](raw json.RawMessage) (value T, err error) {
 	return value, err
 }
 
-// came is a value with the JSON that it came as: a newer daemon says more.
-type came[T any] struct {
+// withRawJSON is a value with the JSON that it came as: a newer daemon says more.
+type withRawJSON[T any] struct {
 	is  T
 	raw json.RawMessage
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
-func (v *came[T]) UnmarshalJSON(text []byte) error {
+func (v *withRawJSON[T]) UnmarshalJSON(text []byte) error {
 	v.raw = bytes.Clone(text)
 	return json.Unmarshal(text, &v.is)
 }

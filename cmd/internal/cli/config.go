@@ -89,7 +89,7 @@ func (a *app) configText(is admin.Config, only string) {
 		if n.Unknown != "" {
 			a.printf("the settings of %s are unknown: %s\n", n.Name, n.Unknown)
 		}
-		if n.Waits != "" {
+		if n.ObserveReason != "" {
 			a.printf("%s\n", waitsText(n))
 		}
 	}
@@ -143,7 +143,7 @@ func settledText(is admin.Config, path string, wanted *string) string {
 }
 
 func waitsText(n admin.NodeConfig) string {
-	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s", n.Name, n.Waits)
+	return fmt.Sprintf("%[1]s starts healing once `resilver doctor` on %[1]s finds no blocking problem: %[2]s", n.Name, n.ObserveReason)
 }
 
 func (a *app) modeCommand() *cobra.Command {
@@ -165,7 +165,7 @@ func (a *app) modeCommand() *cobra.Command {
 			}, func(is admin.Config) string {
 				out := []string{settledText(is, "policy.mode", &mode)}
 				for _, n := range is.Nodes {
-					if n.Waits != "" {
+					if n.ObserveReason != "" {
 						out = append(out, waitsText(n))
 					}
 				}
@@ -181,7 +181,7 @@ const examinedWithin = 15 * time.Second
 // examined waits until each node knows whether it can heal.
 func examined(ctx context.Context, daemon *admin.Client, is admin.Config) admin.Config {
 	_ = retry.Until(ctx, examinedWithin, examinedWithin/30, func() (bool, error) {
-		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Examining }) {
+		if !slices.ContainsFunc(is.Nodes, func(n admin.NodeConfig) bool { return n.Checking }) {
 			return true, nil
 		}
 		next, err := daemon.Config(ctx)

@@ -68,7 +68,7 @@ func TestConfigSet(t *testing.T) {
 // TestModeTellsWhoWaits: and waits itself until each node knows.
 func TestModeTellsWhoWaits(t *testing.T) {
 	mode := model.Setting{Path: "policy.mode", Value: "heal", From: model.FromCluster}
-	waits := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, Waits: "the donor is missing"}}
+	waits := admin.NodeConfig{Name: "db1", Settings: model.Settings{Keys: []model.Setting{mode}, ObserveReason: "the donor is missing"}}
 	d := &daemon{config: admin.Config{Node: "db1", Nodes: []admin.NodeConfig{waits}}}
 	stdout, _, code := run(t.Context(), "mode", "heal", "--socket", serve(t, d))
 	if code != 0 || stdout != "policy.mode is heal on every node\ndb1 starts healing once `resilver doctor` on db1 finds no blocking problem: the donor is missing\n" {

@@ -19,7 +19,7 @@ const containerFlag = "container"
 // container is the first process of a container that has a mysqld and its sidecar. Any other
 // program that the container is asked to run takes this one's place.
 func (a *app) container(ctx context.Context, command []string, stop time.Duration) error {
-	if argv, other := container.Other(command); other {
+	if argv, other := container.Passthrough(command); other {
 		path, err := exec.LookPath(argv[0])
 		if err != nil {
 			return &usageError{err}
@@ -33,7 +33,7 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 	quiet := *a // a refusal is logged once, and the sidecar logs the steps
 	quiet.output, quiet.Stderr = "json", io.Discard
 	return container.Run(ctx, container.Options{
-		Environ: a.Environ, ServerEnviron: mysqldEnviron(a.Environ), Command: command, Program: program,
+		Environ: a.Environ, ServerEnviron: mysqldEnviron(a.Environ), Command: command, Binary: program,
 		Stdout: fileOf(a.Stdout), Stderr: fileOf(a.Stderr), StopTimeout: stop, Logger: a.logger(config.Default().Log), Join: quiet.join,
 	})
 }

@@ -15,9 +15,9 @@ const lostThreeText = "DATA LOSS: 3 transactions committed on db3 did not reach 
 var lostThree = state.Missing{Transactions: 3, Compared: true, Exact: true}
 
 // failoverWith is a failover from db3 to db1 with the given evidence of data loss.
-func failoverWith(f state.Failover) state.Switch {
-	f.Cause, f.Died, f.Opened = state.ServerDies, at(1), at(13)
-	return state.Switch{From: "db3", To: "db1", Failover: &f}
+func failoverWith(f state.Failover) state.RoleChange {
+	f.Cause, f.LastAliveAt, f.WritableAt = state.ServerCrashed, at(1), at(13)
+	return state.RoleChange{From: "db3", To: "db1", Failover: &f}
 }
 
 func TestAckDataLoss(t *testing.T) {
@@ -62,7 +62,7 @@ func TestStatusAfterAFailover(t *testing.T) {
 		"data loss":    {state.Failover{Missing: lostThree}, "DEGRADED: the primary db1 is writable; a failover LOST DATA\n", lostThreeText + fix},
 		"acknowledged": {state.Failover{Missing: lostThree, AckedBy: "ann"}, healthy, lostThreeText + "\n  acknowledged by ann"},
 	} {
-		group := model.LeaseState{Leader: "db1", Quorum: true, Failovers: []state.Switch{failoverWith(c.failover)}}
+		group := model.LeaseState{Leader: "db1", Quorum: true, Failovers: []state.RoleChange{failoverWith(c.failover)}}
 		s := admin.StatusOf("orders", "db1", at(43), group)
 		s.Nodes = []admin.NodeStatus{{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy}}
 
@@ -84,7 +84,7 @@ func TestHistoryOfAFailover(t *testing.T) {
 		"not counted yet":  {state.Failover{}, "POSSIBLE-LOSS", "POSSIBLE DATA LOSS"},
 		"counted":          {state.Failover{Missing: lostThree}, "DATA-LOSS", lostThreeText},
 		"acknowledged":     {state.Failover{Missing: lostThree, AckedBy: "ann"}, "DATA-LOSS", lostThreeText},
-		"an older release": {state.Failover{Lacks: "0-3-7"}, "DATA-LOSS", "at least 0-3-7"},
+		"an older release": {state.Failover{MissingGTIDs: "0-3-7"}, "DATA-LOSS", "at least 0-3-7"},
 	} {
 		record := model.FailoverRecord(failoverWith(c.failover))
 		socket := serve(t, &daemon{history: []model.Record{record}})

@@ -34,8 +34,8 @@ func (a *app) doctorCommand() *cobra.Command {
 	return c
 }
 
-// doctored is the JSON of doctor.
-type doctored struct {
+// doctorOutput is the JSON of doctor.
+type doctorOutput struct {
 	Node     string          `json:"node"`
 	OK       bool            `json:"ok"`
 	Findings []admin.Finding `json:"findings" tell:"always"`
@@ -55,7 +55,7 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 	}
 	found = append(found, checkDaemon(ctx, silence)...)
 	found = append(found, answer.Findings...).Sorted()
-	out := doctored{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
+	out := doctorOutput{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
 	if a.json() {
 		if err := a.printJSON(out); err != nil {
 			return err
@@ -64,7 +64,7 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 		doctorText(a.Stdout, out, all)
 	}
 	if !out.OK {
-		return reported{errors.New("a problem prevents resilver from healing this node")}
+		return reportedError{errors.New("a problem prevents resilver from healing this node")}
 	}
 	return nil
 }
@@ -84,7 +84,7 @@ func (a *app) askDoctor(ctx context.Context, file string) (admin.Doctor, error) 
 }
 
 // doctorText has a line for each finding, and one below it for what ends it.
-func doctorText(w io.Writer, d doctored, all bool) {
+func doctorText(w io.Writer, d doctorOutput, all bool) {
 	marks := map[model.Verdict]string{model.Fail: "FAIL", admin.Warn: "WARN", model.Pass: "ok"}
 	count := map[model.Verdict]int{}
 	for _, f := range d.Findings {
@@ -93,7 +93,7 @@ func doctorText(w io.Writer, d doctored, all bool) {
 			continue
 		}
 		say(w, "%-4s  %s: %s\n", marks[f.Verdict], f.ID, f.Text)
-		printFix(w, f.Cure)
+		printFix(w, f.Hint)
 	}
 	fine := fmt.Sprintf("%d checks passed", count[model.Pass])
 	if !all {

@@ -21,11 +21,11 @@ import (
 // checkFile checks the configuration and its certificates, as check-config does
 // and run.
 func checkFile(file string) (f doctor.Findings, node string) {
-	cfg, warnings, err := examineFile(file, (*config.Config).Unprotected)
+	cfg, warnings, err := examineFile(file, (*config.Config).SecurityProblems)
 	switch problems, judged := errors.AsType[config.Problems](err); {
 	case judged:
 		for _, p := range problems {
-			f.Fail("config", problemText(p)+": the sidecar cannot start with this configuration", p.Cure)
+			f.Fail("config", problemText(p)+": the sidecar cannot start with this configuration", p.Hint)
 		}
 		return f, ""
 	case errors.Is(err, fs.ErrPermission):
@@ -36,13 +36,13 @@ func checkFile(file string) (f doctor.Findings, node string) {
 		return f, ""
 	}
 	for _, w := range warnings {
-		f.Warn("config", problemText(w), w.Cure)
+		f.Warn("config", problemText(w), w.Hint)
 	}
 	if len(f) == 0 {
 		f.Pass("config", "%s is valid", file)
 	}
 	for _, path := range []string{cfg.Cluster.TLS.Cert, cfg.Cluster.TLS.CA} {
-		if info, err := peer.Show(path); err == nil { // else it has been said
+		if info, err := peer.ReadCertInfo(path); err == nil { // else it has been said
 			certificateLeft(&f, path, time.Until(info.NotAfter))
 		}
 	}
@@ -56,7 +56,7 @@ func checkStateDir(file string) (f doctor.Findings) {
 	if err != nil {
 		return nil
 	}
-	if room := statedir.Try(dir); !errors.Is(room.Err, fs.ErrNotExist) && !errors.Is(room.Err, fs.ErrPermission) {
+	if room := statedir.ProbeWrite(dir); !errors.Is(room.Err, fs.ErrNotExist) && !errors.Is(room.Err, fs.ErrPermission) {
 		f.StateDir(room, false)
 	}
 	return f
@@ -64,7 +64,7 @@ func checkStateDir(file string) (f doctor.Findings) {
 
 // problemText is a problem without its cure.
 func problemText(p config.Problem) string {
-	p.Cure = ""
+	p.Hint = ""
 	return p.String()
 }
 
@@ -102,7 +102,7 @@ func checkDaemon(ctx context.Context, silence error) (f doctor.Findings) {
 // silent says why there is no answer, and what ends that.
 func silent(err error, unit service.UnitState) (text, cure string) {
 	var no *admin.Error
-	var away *admin.Unreachable
+	var away *admin.UnreachableError
 	switch {
 	case errors.As(err, &no) && no.Code == admin.CodeUsage:
 		return "the running sidecar is an older release than this binary", "run `systemctl restart resilver`; a rebuild in progress finishes first or resumes afterwards"

@@ -33,8 +33,8 @@ func certified(t *testing.T, left time.Duration) string {
 func TestDoctor(t *testing.T) {
 	fine, short := certified(t, 90*day), certified(t, 5*day+time.Hour)
 	open := write(t, loopback)
-	right := admin.Finding{ID: "rights", Verdict: model.Fail, Text: "lacks\nX", Cure: "GRANT X"}
-	clock := admin.Finding{ID: "clock", Verdict: admin.Warn, Node: "db3", Text: "ahead", Cure: "timedatectl"}
+	right := admin.Finding{ID: "rights", Verdict: model.Fail, Text: "lacks\nX", Hint: "GRANT X"}
+	clock := admin.Finding{ID: "clock", Verdict: admin.Warn, Node: "db3", Text: "ahead", Hint: "timedatectl"}
 	server := admin.Finding{ID: "server", Verdict: model.Pass, Text: "answers"}
 	for name, c := range map[string]struct {
 		args  string
@@ -71,7 +71,7 @@ func TestDoctor(t *testing.T) {
 			t.Errorf("%s: exit %d, want %d: %s", name, code, c.code, stderr)
 		}
 		stdout, _, code = run(t.Context(), append(args, "-o", "json")...)
-		var out doctored
+		var out doctorOutput
 		if err := json.Unmarshal([]byte(onlyJSON(t, stdout)), &out); err != nil || code != c.code || out.OK != (code == 0) || len(out.Findings) <= len(c.found) {
 			t.Errorf("%s: exit %d, %v: %s", name, code, err, stdout)
 		}
@@ -104,7 +104,7 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 	if code != 1 || !strings.Contains(stdout, "FAIL  daemon: the sidecar is not running: ") || !strings.Contains(stdout, "db2: 1 to fix; 4 checks") {
 		t.Errorf("exit %d\n%s", code, stdout)
 	}
-	away := &admin.Unreachable{Socket: "/s", Err: syscall.ECONNREFUSED}
+	away := &admin.UnreachableError{Socket: "/s", Err: syscall.ECONNREFUSED}
 	for name, c := range map[string]struct {
 		err        error
 		unit       service.UnitState
@@ -114,7 +114,7 @@ func TestDoctorWithoutDaemon(t *testing.T) {
 		"stopped":   {away, service.UnitState{Known: true, Text: "inactive/dead"}, "is inactive/dead", "systemctl enable --now resilver"},
 		"elsewhere": {away, service.UnitState{Known: true, Active: true}, "resilver.service is running, but no sidecar responds at /s", "admin.socket"},
 		"no unit":   {away, service.UnitState{}, "no response at /s", "resilver run"},
-		"closed":    {&admin.Unreachable{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
+		"closed":    {&admin.UnreachableError{Socket: "/s", Err: fs.ErrPermission}, service.UnitState{Known: true, Active: true}, "not accessible to this user", "as root"},
 	} {
 		if text, cure := silent(c.err, c.unit); !strings.Contains(text, c.text) || !strings.Contains(cure, c.cure) {
 			t.Errorf("%s: %s -> %s", name, text, cure)

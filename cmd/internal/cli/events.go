@@ -36,7 +36,7 @@ func (a *app) eventsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			s := story{app: a, ask: daemon.Get, from: from, told: map[string]bool{}}
+			s := eventPrinter{app: a, ask: daemon.Get, from: from, told: map[string]bool{}}
 			return s.tell(c.Context(), follow)
 		},
 	}
@@ -58,8 +58,8 @@ func sinceWhen(text string, now time.Time) (time.Time, error) {
 	return now, &usageError{fmt.Errorf("--since %q is neither a duration such as 24h or 7d nor a time such as 2026-12-20T02:00:00Z, '2026-12-20 02:00' or 2026-12-20", text)}
 }
 
-// story prints each event once, however often the daemon tells it.
-type story struct {
+// eventPrinter prints each event once, however often the daemon tells it.
+type eventPrinter struct {
 	*app
 	ask   func(ctx context.Context, route string) (json.RawMessage, error)
 	from  time.Time
@@ -69,7 +69,7 @@ type story struct {
 
 // tell prints what happened; to follow, it goes on until ctx ends or nobody reads any
 // more, and waits for a daemon that is started again.
-func (s *story) tell(ctx context.Context, follow bool) error {
+func (s *eventPrinter) tell(ctx context.Context, follow bool) error {
 	if err := s.more(ctx); err != nil {
 		return err
 	}
@@ -92,14 +92,14 @@ func (s *story) tell(ctx context.Context, follow bool) error {
 }
 
 // more prints what was not told yet.
-func (s *story) more(ctx context.Context) error {
+func (s *eventPrinter) more(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
 	defer cancel()
 	raw, err := s.ask(ctx, "events?since="+url.QueryEscape(s.from.UTC().Format(time.RFC3339Nano)))
 	if err != nil {
 		return err
 	}
-	happened, err := read[[]came[model.Event]](raw)
+	happened, err := read[[]withRawJSON[model.Event]](raw)
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (s *story) more(ctx context.Context) error {
 		}
 		s.told[key] = true
 		if !s.json() {
-			line = fmt.Sprintf("%s  %-*s  %s", e.Time.UTC().Format(time.RFC3339), s.width, orDash(e.Node), withCure(e.Text, e.Cure))
+			line = fmt.Sprintf("%s  %-*s  %s", e.Time.UTC().Format(time.RFC3339), s.width, orDash(e.Node), withCure(e.Text, e.Hint))
 		}
 		s.answered = true
 		s.printf("%s\n", strings.TrimSpace(line))

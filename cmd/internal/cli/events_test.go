@@ -59,7 +59,7 @@ func TestEventsFollow(t *testing.T) {
 			answers := []string{"[" + one + "]", "[" + one + "]", "", "", "[]", "[" + one + "," + two + "]"} // empty: nobody answers
 			n := 0
 			var out, errs strings.Builder
-			s := story{app: &app{Program: Program{Stdout: &out, Stderr: &errs}, output: output}, told: map[string]bool{},
+			s := eventPrinter{app: &app{Program: Program{Stdout: &out, Stderr: &errs}, output: output}, told: map[string]bool{},
 				ask: func(context.Context, string) (json.RawMessage, error) {
 					answer := answers[min(n, len(answers)-1)]
 					if n++; answer == "" {
@@ -85,7 +85,7 @@ func TestEventsFollowUntilNobodyReads(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		asked := 0
-		s := story{app: &app{Program: Program{Stdout: w}}, told: map[string]bool{}, ask: func(context.Context, string) (json.RawMessage, error) {
+		s := eventPrinter{app: &app{Program: Program{Stdout: w}}, told: map[string]bool{}, ask: func(context.Context, string) (json.RawMessage, error) {
 			if asked++; asked == 3 {
 				_ = r.Close()
 			}

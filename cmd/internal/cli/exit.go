@@ -30,10 +30,10 @@ type usageError struct{ err error }
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-// reported is an error that the command has already shown in full.
-type reported struct{ error }
+// reportedError is an error that the command has already shown in full.
+type reportedError struct{ error }
 
-func (e reported) Unwrap() error { return e.error }
+func (e reportedError) Unwrap() error { return e.error }
 
 // exit says what went wrong, a line for each problem, and returns the exit
 // code: the only place that knows them. Where JSON is asked for and none was
@@ -43,7 +43,7 @@ func (a *app) exit(err error) int {
 		return exitDone
 	}
 	failure := failureOf(err)
-	if !is[reported](err) {
+	if !is[reportedError](err) {
 		if a.json() && !a.answered {
 			if err := a.printJSON(failure); err != nil {
 				say(a.Stderr, "resilver: %v\n", err)
@@ -99,7 +99,7 @@ func failureOf(err error) *admin.Error {
 	switch {
 	case is[*usageError](err), is[config.Problems](err):
 		failure.Code = admin.CodeUsage
-	case is[*admin.Unreachable](err), errors.Is(err, service.ErrUnreachable):
+	case is[*admin.UnreachableError](err), errors.Is(err, service.ErrUnreachable):
 		failure.Code = codeUnreachable
 	case errors.Is(err, service.ErrRefused):
 		failure.Code = admin.CodeRefused

@@ -15,17 +15,17 @@ import (
 func say(w io.Writer, format string, values ...any) {
 	for i, v := range values {
 		if _, width := v.(int); !width {
-			values[i] = inLine{v}
+			values[i] = singleLine{v}
 		}
 	}
 	_, _ = fmt.Fprintf(w, format, values...)
 }
 
-// inLine is a value that is shown without line breaks.
-type inLine struct{ value any }
+// singleLine is a value that is shown without line breaks.
+type singleLine struct{ value any }
 
 // Format shows the value as it would itself.
-func (v inLine) Format(to fmt.State, verb rune) {
+func (v singleLine) Format(to fmt.State, verb rune) {
 	_, _ = io.WriteString(to, quote.Line(fmt.Sprintf(fmt.FormatString(to, verb), v.value)))
 }
 

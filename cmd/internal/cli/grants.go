@@ -19,8 +19,8 @@ import (
 	"resilver/watchdog/series"
 )
 
-// grantsOf is one account in the JSON of grants.
-type grantsOf struct {
+// grantsOutput is one account in the JSON of grants.
+type grantsOutput struct {
 	Role       string   `json:"role"`
 	Account    string   `json:"account"`
 	Statements []string `json:"statements"`
@@ -78,25 +78,25 @@ func (a *app) grants(cfg *config.Config, who install.Accounts, roles []string) e
 	if who.Flavor != "mysql" && who.Flavor != "mariadb" {
 		return &usageError{fmt.Errorf("unknown flavor %q: use mysql or mariadb", who.Flavor)}
 	}
-	out := []grantsOf{}
+	out := []grantsOutput{}
 	for _, role := range roles {
 		var o mysql.GrantsOptions
 		switch role {
 		case "sidecar":
-			o = who.OfSidecar(cfg)
+			o = who.SidecarGrants(cfg)
 		case "donor":
-			o = who.OfDonor(cfg)
+			o = who.DonorGrants(cfg)
 		default:
 			return &usageError{fmt.Errorf("unknown role %q: use sidecar or donor", role)}
 		}
 		statements, err := mysql.Grants(o)
 		if errors.Is(err, mysql.ErrNoPassword) {
-			return &usageError{fmt.Errorf("%s@localhost needs a password: specify --password-file FILE, such as %s", o.Name, cmp.Or(cfg.MySQL.PasswordFile, bundle.Etc+bundle.PasswordFile))}
+			return &usageError{fmt.Errorf("%s@localhost needs a password: specify --password-file FILE, such as %s", o.Name, cmp.Or(cfg.MySQL.PasswordFile, bundle.ConfigDir+bundle.PasswordFile))}
 		}
 		if err != nil {
 			return err
 		}
-		out = append(out, grantsOf{Role: role, Account: o.Name + "@localhost", Statements: statements})
+		out = append(out, grantsOutput{Role: role, Account: o.Name + "@localhost", Statements: statements})
 	}
 	if len(out) == 0 {
 		return &usageError{errors.New("no role specified: use sidecar or donor")}

@@ -19,7 +19,7 @@ func refusalsText(w io.Writer, guards []model.Guard) {
 		}
 		say(w, "FAIL  %s: %s\n", g.ID, reason)
 		// A daemon of an earlier release sends no cure.
-		printFix(w, cmp.Or(g.Cure, policy.CureOf(g.ID)))
+		printFix(w, cmp.Or(g.Hint, policy.GuardHint(g.ID)))
 	}
 }
 

@@ -38,14 +38,14 @@ func (a *app) oneRecord(ctx context.Context, daemon *admin.Client, id string) er
 	if err != nil {
 		return err
 	}
-	found, err := read[[]came[model.Record]](raw)
+	found, err := read[[]withRawJSON[model.Record]](raw)
 	if err != nil {
 		return err
 	}
-	if i := slices.IndexFunc(found, func(r came[model.Record]) bool { return r.is.ID == id }); i >= 0 {
+	if i := slices.IndexFunc(found, func(r withRawJSON[model.Record]) bool { return r.is.ID == id }); i >= 0 {
 		found = found[i : i+1]
 	}
-	found = slices.DeleteFunc(found, func(r came[model.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
+	found = slices.DeleteFunc(found, func(r withRawJSON[model.Record]) bool { return !strings.HasPrefix(r.is.ID, id) })
 	switch {
 	case len(found) == 0:
 		return &usageError{fmt.Errorf("the history has no entry %s: `resilver history` lists them", id)}
@@ -66,25 +66,25 @@ func historyText(w io.Writer, records []model.Record) {
 	rows := [][]string{{"ID", "STARTED", "NODE", "TRIGGER", "OUTCOME", "CAUSE", "DONOR", "METHOD", "BYTES", "TOTAL", "DOWNTIME", "REMARK"}}
 	for _, r := range records {
 		cause := causeText(r.Cause)
-		if r.Joins {
+		if r.Provisioning {
 			cause = "empty"
 		}
 		rows = append(rows, []string{r.ID, stampText(r.Started), r.Node, triggerText(r), outcomeText(r), cause, orDash(r.Donor),
 			orDash(r.Method), size.Text(r.Bytes), totalText(r), secondsOrDash(r.OutageSeconds), r.Error})
 		if f := r.Failover; f != nil && !f.Lossless {
-			rows[len(rows)-1][len(rows[0])-1] = f.Kept
+			rows[len(rows)-1][len(rows[0])-1] = f.DataLossMessage
 		}
 	}
 	table(w, rows)
 }
 
 func recordText(w io.Writer, r model.Record) {
-	cause := orDash(r.Cause.Words())
-	if chief := r.Cause.State().Chief(); r.Cause.Reason != "" {
-		cause += ": " + chief.Words()
+	cause := orDash(r.Cause.Message())
+	if chief := r.Cause.State().MainCondition(); r.Cause.Reason != "" {
+		cause += ": " + chief.Message()
 	}
 	remark := "error"
-	if r.Rollback() && r.Outcome == model.RolledBack { // as was asked for: the field says where the data are
+	if r.IsRollback() && r.Outcome == model.RolledBack { // as was asked for: the field says where the data are
 		remark = "remark"
 	}
 	rows := [][]string{
@@ -94,9 +94,9 @@ func recordText(w io.Writer, r model.Record) {
 		{"total", totalText(r)}, {"downtime", secondsOrDash(r.OutageSeconds)}, {"bytes", size.Text(r.Bytes)}, {"backup", orDash(r.Backup)},
 	}
 	if f := r.Failover; f != nil {
-		rows = append(rows, []string{"failure", f.Death}, []string{"data", f.Kept})
-		if f.Lacks != "" {
-			rows = append(rows, []string{"missing GTIDs", "at least " + f.Lacks})
+		rows = append(rows, []string{"failure", f.CauseMessage}, []string{"data", f.DataLossMessage})
+		if f.MissingGTIDs != "" {
+			rows = append(rows, []string{"missing GTIDs", "at least " + f.MissingGTIDs})
 		}
 		if f.AckedBy != "" {
 			rows = append(rows, []string{"acknowledged by", f.AckedBy})
@@ -105,27 +105,27 @@ func recordText(w io.Writer, r model.Record) {
 	if a := r.Archive; a != nil {
 		rows = append(rows, []string{"archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})
 	}
-	if o := r.OnlyHere; o != nil {
+	if o := r.ExtraRows; o != nil {
 		rows = append(rows, []string{"extra rows", o.String()})
 	}
 	if p := r.Repaired; p != nil {
 		rows = append(rows, []string{"repaired", p.String()})
 	}
-	if len(r.Lost) > 0 {
-		rows = append(rows, []string{"lost settings", strings.Join(r.Lost, ", ") + ": runtime settings that were not in an option file"})
+	if len(r.LostSettings) > 0 {
+		rows = append(rows, []string{"lost settings", strings.Join(r.LostSettings, ", ") + ": runtime settings that were not in an option file"})
 	}
 	if o := r.Extensions; o != nil {
 		rows = append(rows, []string{"plugins, servers", cmp.Or(strings.Join(o.Kept, ", "), "nothing") + ": kept from the old datadir instead of the donor's"})
-		if o.Foreign != "" {
-			rows = append(rows, []string{"from the donor", o.Foreign})
+		if o.Replaced != "" {
+			rows = append(rows, []string{"from the donor", o.Replaced})
 		}
 	}
-	if h := r.Held; h != nil {
+	if h := r.SchemaCheck; h != nil {
 		rows = append(rows, []string{"schema check", h.String()})
 	}
-	if c := r.Compared; c != nil {
+	if c := r.Checksum; c != nil {
 		rows = append(rows, []string{"compared", c.String()})
-		for _, o := range c.LeftOut {
+		for _, o := range c.Skipped {
 			rows = append(rows, []string{"not compared", o.Table + ": " + o.Reason})
 		}
 	}
@@ -145,14 +145,14 @@ func recordText(w io.Writer, r model.Record) {
 }
 
 func triggerText(r model.Record) string {
-	if r.Joins { // by an operator or a container's first start
+	if r.Provisioning { // by an operator or a container's first start
 		return "provision"
 	}
 	return orDash(r.Trigger)
 }
 
 func outcomeText(r model.Record) string {
-	if r.CopyWaits {
+	if r.CopyPending {
 		return "waiting"
 	}
 	if r.Failover != nil {
@@ -162,11 +162,11 @@ func outcomeText(r model.Record) string {
 }
 
 // failoverOutcome replaces "healed", which JSON keeps for every finished failover.
-func failoverOutcome(f *model.FailedOver) string {
+func failoverOutcome(f *model.FailoverSummary) string {
 	switch {
 	case f.Lossless, f.DataLoss == state.LossNone:
 		return "promoted"
-	case f.Lacks != "", f.DataLoss == state.LossConfirmed:
+	case f.MissingGTIDs != "", f.DataLoss == state.LossConfirmed:
 		return "DATA-LOSS"
 	}
 	return "POSSIBLE-LOSS"

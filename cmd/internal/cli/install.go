@@ -71,15 +71,15 @@ func checkMode(mode string) error {
 
 var errOnlyRoot = errors.New("this command requires root: run it with sudo")
 
-// installed is the JSON of install and uninstall.
-type installed struct {
-	Node    string           `json:"node"`
-	Server  string           `json:"server"`
-	DryRun  bool             `json:"dry_run"`
-	Changes []install.Change `json:"changes"`
-	Waits   []string         `json:"restart_for"` // options that wait for a restart of mysqld
-	Notes   []string         `json:"notes"`
-	Leads   int              `json:"primary_of"` // so many replicas; 0: it is not the primary
+// installOutput is the JSON of install and uninstall.
+type installOutput struct {
+	Node           string           `json:"node"`
+	Server         string           `json:"server"`
+	DryRun         bool             `json:"dry_run"`
+	Changes        []install.Change `json:"changes"`
+	PendingRestart []string         `json:"restart_for"` // options that wait for a restart of mysqld
+	Notes          []string         `json:"notes"`
+	ReplicaCount   int              `json:"primary_of"` // so many replicas; 0: it is not the primary
 }
 
 func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) error {
@@ -101,16 +101,16 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	if err != nil {
 		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
-	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Program: program, Mode: f.mode, Failover: f.failover, Restart: f.restart, Bare: f.bare, Server: server, Provision: f.provision, Join: a.join}
+	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Binary: program, Mode: f.mode, Failover: f.failover, Restart: f.restart, NoSystemd: f.bare, Server: server, Provision: f.provision, Join: a.join}
 	if o.ReplicateAs, err = replicateAs(f); err != nil {
 		return err
 	}
 	if !f.dryRun && !a.json() {
-		o.Agree, o.AskFailover = agree(), askFailover()
+		o.ConfirmProvision, o.AskFailover = agree(), askFailover()
 	}
 	if from != nil {
-		o.Others = func(ctx context.Context, cfg *config.Config) install.Others {
-			return install.AskOthers(ctx, cfg, from.Nodes)
+		o.QueryPeers = func(ctx context.Context, cfg *config.Config) install.PeerInfo {
+			return install.QueryPeers(ctx, cfg, from.Nodes)
 		}
 	}
 	plan, err := install.Prepare(ctx, o)
@@ -119,7 +119,7 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 	}
 	is, leads := "mysqld is not running: its options, accounts and units are left unchanged", 0
 	if server != nil {
-		is, leads = server.String(), server.Leads()
+		is, leads = server.String(), server.ReplicaCount()
 	}
 	if !a.json() {
 		a.printf("%s: %s\n\n", plan.Node, is)
@@ -131,7 +131,7 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 		return err
 	}
 	if a.json() {
-		return a.printJSON(installed{plan.Node, is, f.dryRun, plan.Changes, append([]string{}, plan.Waits...), plan.Notes, leads})
+		return a.printJSON(installOutput{plan.Node, is, f.dryRun, plan.Changes, append([]string{}, plan.PendingRestart...), plan.Notes, leads})
 	}
 	a.afterInstall(plan, f)
 	if f.dryRun || f.noDoctor || f.bare {
@@ -146,13 +146,13 @@ func (a *app) afterAll(ctx context.Context, socket string) error {
 	daemon, err := admin.Dial(socket)
 	if err == nil {
 		status, err := daemon.Status(ctx)
-		if err == nil && len(status.Unheard) > 0 {
-			a.printf("\nno sidecar responds yet at %s: healing cannot start until resilver is installed on every node\n", strings.Join(status.Unheard, ", "))
+		if err == nil && len(status.NeverSeen) > 0 {
+			a.printf("\nno sidecar responds yet at %s: healing cannot start until resilver is installed on every node\n", strings.Join(status.NeverSeen, ", "))
 			return nil
 		}
 	}
 	a.printf("\n")
-	if err := a.doctor(ctx, "", false); !is[reported](err) { // what it finds is to be mended: this is done
+	if err := a.doctor(ctx, "", false); !is[reportedError](err) { // what it finds is to be mended: this is done
 		return err
 	}
 	return nil
@@ -174,10 +174,10 @@ func (a *app) carryOut(ctx context.Context, plan *install.Plan, dryRun bool) err
 		}
 	}
 	if !dryRun {
-		return plan.Do(ctx, say)
+		return plan.Apply(ctx, say)
 	}
 	for _, c := range plan.Changes {
-		say(c.What)
+		say(c.Description)
 	}
 	return nil
 }
@@ -190,9 +190,9 @@ func (a *app) afterInstall(plan *install.Plan, f installFlags) {
 	case len(plan.Changes) == 0:
 		a.printf("  nothing to change\n")
 	}
-	if len(plan.Waits) > 0 {
+	if len(plan.PendingRestart) > 0 {
 		a.printf("\nmysqld must be restarted (replicas first) to apply:\n")
-		for _, why := range plan.Waits {
+		for _, why := range plan.PendingRestart {
 			a.printf("  %s\n", why)
 		}
 		a.printf("run `resilver install --restart` to restart it\n")

@@ -34,7 +34,7 @@ func TestEveryAnswerIsJSON(t *testing.T) {
 	if err := os.Mkdir(live, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := datadir.Mark(live, "rebuild r1"); err != nil {
+	if err := datadir.MarkNoStart(live, "rebuild r1"); err != nil {
 		t.Fatal(err)
 	}
 	certs := filepath.Join(dir, "certs")

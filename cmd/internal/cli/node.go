@@ -52,7 +52,7 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 				if err == nil {
 					done = removedText(dir, status.Cluster, args)
 					if _, no := daemon.Secrets(ctx); no == nil || failureOf(no).Code != admin.CodeUsage { // in containers
-						done = "removed: " + strings.Join(args, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.Change
+						done = "removed: " + strings.Join(args, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
 					}
 				}
 				return err
@@ -96,10 +96,10 @@ func (a *app) nodeKeyCommand() *cobra.Command {
 		Short: "Print the path of the current gossip key, or rotate the key",
 		Long:  nodeKeyHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.KeyAnswer, error) {
+			return told(a, c, func(daemon *admin.Client, ctx context.Context) (admin.KeyResponse, error) {
 				return daemon.GossipKey(ctx, req)
 			},
-				func(k admin.KeyAnswer) string { return k.File })
+				func(k admin.KeyResponse) string { return k.File })
 		},
 	}
 	c.Flags().BoolVar(&req.New, "new", false, "rotate the cluster's gossip key first, without downtime")
@@ -119,10 +119,10 @@ func nodesText(n admin.Nodes) string {
 		case !m.Joined:
 			is = "joining"
 		}
-		if m.Votes {
+		if m.Voter {
 			vote = "yes"
 		}
-		rows = append(rows, []string{m.Name, orDash(m.Address), is, vote, orDash(m.Release), stampText(m.CertificateEnds)})
+		rows = append(rows, []string{m.Name, orDash(m.Address), is, vote, orDash(m.Release), stampText(m.CertificateExpiry)})
 	}
 	var b strings.Builder
 	table(&b, rows)

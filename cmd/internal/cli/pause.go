@@ -114,21 +114,21 @@ Run either on any node.`,
 	return c
 }
 
-func ackDataLossText(answer admin.AckDataLossAnswer) string {
+func ackDataLossText(answer admin.AckDataLossResponse) string {
 	if len(answer.Failovers) == 0 {
 		return "there is no data loss to acknowledge"
 	}
 
 	var lines []string
 	for _, r := range answer.Failovers {
-		line := fmt.Sprintf("acknowledged the failover %s -> %s at %s: %s", r.Failover.From, r.Node, stampText(r.Ended), r.Failover.Kept)
+		line := fmt.Sprintf("acknowledged the failover %s -> %s at %s: %s", r.Failover.From, r.Node, stampText(r.Ended), r.Failover.DataLossMessage)
 		lines = append(lines, quote.Line(line))
 	}
 	return strings.Join(lines, "\n")
 }
 
 // ackText says what an ack has ended; an older daemon does not tell.
-func ackText(ended admin.AckAnswer) string {
+func ackText(ended admin.AckResponse) string {
 	const closed = "the circuit breaker is closed"
 	var out []string
 	switch b := ended.Breaker; {

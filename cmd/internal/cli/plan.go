@@ -47,7 +47,7 @@ func (a *app) planCommand() *cobra.Command {
 // only if all is asked for.
 func planText(w io.Writer, p admin.Plan, all bool) {
 	d := p.Diagnosis
-	say(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Words()))
+	say(w, "node %s is %s", p.Node, orDash(state.Cause{Class: d.Class, Reason: d.Reason}.Message()))
 	if !d.Since.IsZero() {
 		say(w, " since %s", d.Since)
 	}
@@ -55,13 +55,13 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 		say(w, ": %s", d.Detail)
 	}
 	say(w, "\n%s\n", verdictText(p))
-	if d.Cure != "" {
-		say(w, "Fix: %s\n", d.Cure)
+	if d.Hint != "" {
+		say(w, "Fix: %s\n", d.Hint)
 	}
 	for _, warning := range p.Warnings {
 		say(w, "warning: %s\n", warning)
 	}
-	if p.Rung == "" && !all {
+	if p.Remedy == "" && !all {
 		if g := obstacle(p.Guards); g != nil {
 			say(w, "if replication broke, a safety check would block the rebuild: %s: %s (--all shows every check)\n", g.ID, g.Reason)
 		}
@@ -76,7 +76,7 @@ func planText(w io.Writer, p admin.Plan, all bool) {
 		rows := [][]string{{"DONOR", "ELIGIBLE", "SCORE", "REASON"}}
 		for _, d := range p.Donors {
 			fit := "no"
-			if d.Fit {
+			if d.Eligible {
 				fit = "yes"
 			}
 			rows = append(rows, []string{d.Name, fit, fmt.Sprintf("%.2f", d.Score), strings.Join(d.Reasons, "; ")})
@@ -97,23 +97,23 @@ func obstacle(guards []model.Guard) *model.Guard {
 }
 
 func verdictText(p admin.Plan) string {
-	if p.Rung == "" {
+	if p.Remedy == "" {
 		return "nothing to do"
 	}
-	text := "would " + string(p.Rung)
-	if p.Rung == state.RungRollback {
+	text := "would " + string(p.Remedy)
+	if p.Remedy == state.RemedyRollback {
 		text = "would roll back to the old datadir"
 	}
-	if p.Rung.Mild() {
-		text = "would " + p.Diagnosis.Ladder
+	if p.Remedy.Lightweight() {
+		text = "would " + p.Diagnosis.Escalation
 	}
 	switch {
-	case p.Rung == state.RungFollow:
+	case p.Remedy == state.RemedyRepoint:
 		text = "would repoint " + p.Node + " to the primary"
-	case p.Rewinds:
+	case p.Flashback:
 		text = "would archive the errant transactions of " + p.Node + ", roll them back, and repoint it to the primary"
-	case p.Rung == state.RungRebuild:
-		if p.Repairs {
+	case p.Remedy == state.RemedyRebuild:
+		if p.RepairRows {
 			text = "would repair the rows that differ and, only if that fails, rebuild"
 		}
 		if p.Method != "" {
@@ -129,7 +129,7 @@ func verdictText(p admin.Plan) string {
 			}
 		}
 	}
-	if !p.WouldAct && p.Rung != state.RungWait {
+	if !p.WouldAct && p.Remedy != state.RemedyWait {
 		text += ", but not now: " + refusing(p.Guards)
 	}
 	return text

@@ -17,8 +17,8 @@ func progressText(p state.Progress) string {
 	if p.Step == state.StepStage && (p.Bytes > 0 || p.BytesTotal > 0) {
 		text += " " + copyText(p)
 	}
-	if p.Waits != "" {
-		text += " waiting: " + withCure(p.Waits, p.Cure)
+	if p.WaitingFor != "" {
+		text += " waiting: " + withCure(p.WaitingFor, p.Hint)
 	}
 	return strings.TrimRight(text, " ")
 }
@@ -34,7 +34,7 @@ func copyText(p state.Progress) string {
 	} else {
 		b.WriteString(size.Text(p.Bytes))
 	}
-	if p.Waits != "" {
+	if p.WaitingFor != "" {
 		return b.String()
 	}
 	if p.BytesTotal > 0 {

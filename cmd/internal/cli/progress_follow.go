@@ -23,16 +23,16 @@ const (
 	followBears = 2 * time.Minute
 )
 
-// asker is the part of admin.Client that following needs.
-type asker interface {
+// statusClient is the part of admin.Client that following needs.
+type statusClient interface {
 	Status(ctx context.Context) (admin.Status, error)
 	History(ctx context.Context) ([]model.Record, error)
 }
 
-// follower shows one rebuild until it ends: on a terminal in place, else one
+// progressWatcher shows one rebuild until it ends: on a terminal in place, else one
 // line for each step and every few seconds.
-type follower struct {
-	ask   asker
+type progressWatcher struct {
+	ask   statusClient
 	out   io.Writer
 	width int // of the terminal, 0: none
 	id    string
@@ -46,14 +46,14 @@ type follower struct {
 }
 
 // followed shows a rebuild on out, and returns its record.
-func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildAnswer) (model.Record, error) {
-	f := follower{ask: daemon, out: out, width: terminalWidth(out), id: begun.ID, token: begun.Token}
+func followed(ctx context.Context, daemon *admin.Client, out io.Writer, begun admin.RebuildResponse) (model.Record, error) {
+	f := progressWatcher{ask: daemon, out: out, width: terminalWidth(out), id: begun.ID, token: begun.Token}
 	return f.run(ctx)
 }
 
 // run returns the record of the rebuild that ended. It bears a daemon that is
 // restarted in between.
-func (f *follower) run(ctx context.Context) (model.Record, error) {
+func (f *progressWatcher) run(ctx context.Context) (model.Record, error) {
 	known := time.Now() // when something was last known of the rebuild
 	for {
 		record, seen, err := f.look(ctx)
@@ -85,11 +85,11 @@ func (f *follower) run(ctx context.Context) (model.Record, error) {
 
 // goesOn says that its copy waits for nothing that somebody has to mend.
 func goesOn(r model.Record) bool {
-	return r.CopyWaits && !slices.ContainsFunc(model.Failing(r.Guards), func(g model.Guard) bool { return !policy.WorthWaiting(g) })
+	return r.CopyPending && !slices.ContainsFunc(model.Failing(r.Guards), func(g model.Guard) bool { return !policy.WorthWaiting(g) })
 }
 
 // look asks once: the record where it has ended, or whether it is under way.
-func (f *follower) look(ctx context.Context) (record model.Record, seen bool, err error) {
+func (f *progressWatcher) look(ctx context.Context) (record model.Record, seen bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, quickAnswer)
 	defer cancel()
 	status, err := f.ask.Status(ctx)
@@ -109,7 +109,7 @@ func (f *follower) look(ctx context.Context) (record model.Record, seen bool, er
 	if err != nil {
 		return record, seen, explained(err)
 	}
-	if i := slices.IndexFunc(records, func(r model.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyWaits) }); i >= 0 {
+	if i := slices.IndexFunc(records, func(r model.Record) bool { return r.ID == f.id && (r.Token >= f.token || !r.CopyPending) }); i >= 0 {
 		return records[i], true, nil
 	}
 	return record, seen, nil
@@ -123,7 +123,7 @@ func explained(err error) error {
 	return err
 }
 
-func (f *follower) show(p state.Progress) {
+func (f *progressWatcher) show(p state.Progress) {
 	now := time.Now()
 	if p.Step != f.step {
 		f.endStep(now)
@@ -146,7 +146,7 @@ func (f *follower) show(p state.Progress) {
 }
 
 // endStep turns the line of a step on the terminal into how long it took.
-func (f *follower) endStep(now time.Time) {
+func (f *progressWatcher) endStep(now time.Time) {
 	if f.width > 0 && f.step != "" {
 		redraw(f.out, fmt.Sprintf("%-10s %s", f.step, secondsText(now.Sub(f.stepped).Seconds())))
 		say(f.out, "\n")
@@ -154,23 +154,23 @@ func (f *follower) endStep(now time.Time) {
 	}
 }
 
-func (f *follower) endLine() {
+func (f *progressWatcher) endLine() {
 	if f.dirty {
 		say(f.out, "\n")
 		f.dirty = false
 	}
 }
 
-func (f *follower) finished(r model.Record) {
+func (f *progressWatcher) finished(r model.Record) {
 	f.endStep(time.Now())
 	end := "downtime " + secondsOrDash(r.OutageSeconds)
 	switch {
 	case r.Backup != "":
 		end = "saved in " + r.Backup
-	case r.Drill():
+	case r.IsDrill():
 		end = "the live server was not changed"
 	}
-	if r.Rollback() {
+	if r.IsRollback() {
 		say(f.out, "%s in %s, %s: %s\n", r.Outcome, totalText(r), end, r.Error)
 		return
 	}

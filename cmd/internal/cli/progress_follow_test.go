@@ -35,7 +35,7 @@ func (s *script) Status(context.Context) (admin.Status, error) {
 }
 func (s *script) History(context.Context) ([]model.Record, error) { return s.now().history, nil }
 
-var away = &admin.Unreachable{Socket: "/s", Err: fs.ErrNotExist}
+var away = &admin.UnreachableError{Socket: "/s", Err: fs.ErrNotExist}
 
 func aRebuild() []look {
 	running := healed()
@@ -55,7 +55,7 @@ func aRebuild() []look {
 func TestFollowPlain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b strings.Builder
-		f := follower{ask: &script{looks: aRebuild()}, out: &b, id: "r1"}
+		f := progressWatcher{ask: &script{looks: aRebuild()}, out: &b, id: "r1"}
 		record, err := f.run(t.Context())
 		if err != nil || record.ID != "r1" || record.Outcome != model.Healed {
 			t.Fatalf("%+v, %v", record, err)
@@ -79,7 +79,7 @@ func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 		}
 		looks = append(looks, look{history: []model.Record{healed()}})
 		var b strings.Builder
-		f := follower{ask: &script{looks: looks}, out: &b, id: "r1"}
+		f := progressWatcher{ask: &script{looks: looks}, out: &b, id: "r1"}
 		if _, err := f.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +92,7 @@ func TestFollowPlainShowsProgressWithinAStep(t *testing.T) {
 func TestFollowOnATerminal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var b strings.Builder
-		f := follower{ask: &script{looks: aRebuild()}, out: &b, id: "r1", width: 60}
+		f := progressWatcher{ask: &script{looks: aRebuild()}, out: &b, id: "r1", width: 60}
 		if _, err := f.run(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +123,7 @@ func TestFollowGivesUp(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				begin := time.Now()
-				f := follower{ask: &script{looks: []look{test.look}}, out: &strings.Builder{}, id: "r1"}
+				f := progressWatcher{ask: &script{looks: []look{test.look}}, out: &strings.Builder{}, id: "r1"}
 				_, err := f.run(t.Context())
 				if err == nil || !strings.Contains(err.Error(), test.want) || test.target != nil && !errors.Is(err, test.target) {
 					t.Errorf("got %v", err)
@@ -140,7 +140,7 @@ func TestFollowStopsWithCtrlC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		f := follower{ask: &script{looks: []look{{status: status(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
+		f := progressWatcher{ask: &script{looks: []look{{status: status(state.StepStage, 1)}}}, out: &strings.Builder{}, id: "r1"}
 		if _, err := f.run(ctx); err == nil || !strings.Contains(err.Error(), "rebuild r1 continues") {
 			t.Errorf("got %v", err)
 		}
@@ -177,14 +177,14 @@ func TestProgressText(t *testing.T) {
 		p    state.Progress
 		want string
 	}{
-		{state.Progress{Step: state.StepRehearse, Bytes: 5, BytesTotal: 5}, "rehearse"},
+		{state.Progress{Step: state.StepTestStart, Bytes: 5, BytesTotal: 5}, "rehearse"},
 		{state.Progress{Step: state.StepStage}, "stage"},
 		{state.Progress{Step: state.StepStage, Bytes: 3 << 30}, "stage      3.0 GiB"},
 		{state.Progress{Step: state.StepStage, Bytes: 2 << 30, BytesTotal: 1 << 30, Rate: 2048}, "stage      [############################] 100%  2.0 GiB of 1.0 GiB  2.0 KiB/s"},
 		{state.Progress{Step: state.StepStage, Bytes: -1, BytesTotal: 100, ETASeconds: ptr(200.0)}, "stage      [............................]   0%  -1 B of 100 B  ETA 3m20s"},
-		{state.Progress{Step: state.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), Waits: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waiting: no byte from db3 for 12s"},
-		{state.Progress{Step: state.StepStage, Bytes: 3 << 30, Rate: 9, Waits: "db3"}, "stage      3.0 GiB waiting: db3"},
-		{state.Progress{Step: state.StepVerify, Waits: "the primary"}, "verify     waiting: the primary"},
+		{state.Progress{Step: state.StepStage, Bytes: 50, BytesTotal: 100, Rate: 9, ETASeconds: ptr(5.0), WaitingFor: "no byte from db3 for 12s"}, "stage      [##############..............]  50% waiting: no byte from db3 for 12s"},
+		{state.Progress{Step: state.StepStage, Bytes: 3 << 30, Rate: 9, WaitingFor: "db3"}, "stage      3.0 GiB waiting: db3"},
+		{state.Progress{Step: state.StepVerify, WaitingFor: "the primary"}, "verify     waiting: the primary"},
 	} {
 		if got := progressText(test.p); got != test.want {
 			t.Errorf("got  %q\nwant %q", got, test.want)
@@ -209,10 +209,10 @@ func TestFollowACopyThatWaits(t *testing.T) {
 		ends  bool
 	}{{"closable", 9, false}, {"errant", 9, true}, {"errant", 8, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			waits := model.Record{ID: "r1", Token: c.token, Outcome: model.Cancelled, CopyWaits: true, Guards: []model.Guard{{ID: c.guard, Verdict: model.Fail}}}
+			waits := model.Record{ID: "r1", Token: c.token, Outcome: model.Cancelled, CopyPending: true, Guards: []model.Guard{{ID: c.guard, Verdict: model.Fail}}}
 			looks := []look{{status: status("", 0), history: []model.Record{waits}}, {status: status("", 0), history: []model.Record{healed()}}}
-			f := follower{ask: &script{looks: looks}, out: io.Discard, id: "r1", token: 9}
-			if r, err := f.run(t.Context()); err != nil || r.CopyWaits != c.ends {
+			f := progressWatcher{ask: &script{looks: looks}, out: io.Discard, id: "r1", token: 9}
+			if r, err := f.run(t.Context()); err != nil || r.CopyPending != c.ends {
 				t.Errorf("%+v: ended with %+v, %v", c, r, err)
 			}
 		})

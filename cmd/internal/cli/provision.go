@@ -28,7 +28,7 @@ const (
 // how far it is, and returns once the server replicates. Where JSON is asked for, standard
 // error shows it.
 func (a *app) join(ctx context.Context, socket string) error {
-	var answer admin.RebuildAnswer
+	var answer admin.RebuildResponse
 	err := retry.Until(ctx, joining, joinPace, func() (last bool, err error) {
 		answer, err = provision(ctx, socket)
 		return !passing(err), err
@@ -55,12 +55,12 @@ func (a *app) join(ctx context.Context, socket string) error {
 	return outcomeError(record)
 }
 
-func provision(ctx context.Context, socket string) (admin.RebuildAnswer, error) {
+func provision(ctx context.Context, socket string) (admin.RebuildResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, planAnswer)
 	defer cancel()
 	daemon, err := admin.Dial(socket)
 	if err != nil {
-		return admin.RebuildAnswer{}, err
+		return admin.RebuildResponse{}, err
 	}
 	return daemon.Rebuild(ctx, admin.RebuildRequest{Provision: true})
 }

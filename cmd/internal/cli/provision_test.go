@@ -17,7 +17,7 @@ func TestPassing(t *testing.T) {
 		want bool
 	}{
 		"done":               {nil, false},
-		"not started":        {&admin.Unreachable{}, true},
+		"not started":        {&admin.UnreachableError{}, true},
 		"not known yet":      {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Unknown)}), true},
 		"refused":            {admin.Refuse([]model.Guard{guard(model.Fail), guard(model.Pass)}), false},
 		"a mistake":          {admin.Usage("no"), false},

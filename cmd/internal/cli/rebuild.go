@@ -55,10 +55,10 @@ func (a *app) rollbackCommand() *cobra.Command {
 	return c
 }
 
-// asking is the client's method for one of these commands.
-type asking func(*admin.Client, context.Context, admin.RebuildRequest) (admin.RebuildAnswer, error)
+// rebuildFunc is the client's method for one of these commands.
+type rebuildFunc func(*admin.Client, context.Context, admin.RebuildRequest) (admin.RebuildResponse, error)
 
-func (a *app) copyCommand(name, short string, req *admin.RebuildRequest, ask asking) *cobra.Command {
+func (a *app) copyCommand(name, short string, req *admin.RebuildRequest, ask rebuildFunc) *cobra.Command {
 	c := a.actCommand(name, short, req, ask)
 	c.Flags().StringVar(&req.From, "from", "", "donor node to clone from")
 	c.Flags().StringVar(&req.Method, "method", "", "cloning method, such as clone")
@@ -66,7 +66,7 @@ func (a *app) copyCommand(name, short string, req *admin.RebuildRequest, ask ask
 }
 
 // actCommand is one whose guards can be overridden, and that can be followed.
-func (a *app) actCommand(name, short string, req *admin.RebuildRequest, ask asking) *cobra.Command {
+func (a *app) actCommand(name, short string, req *admin.RebuildRequest, ask rebuildFunc) *cobra.Command {
 	var follow bool
 	c := &cobra.Command{
 		Use: name, GroupID: "act", Args: cobra.NoArgs, Short: short,
@@ -77,7 +77,7 @@ func (a *app) actCommand(name, short string, req *admin.RebuildRequest, ask aski
 	return c
 }
 
-func (a *app) act(c *cobra.Command, ask asking, req admin.RebuildRequest, follow bool) error {
+func (a *app) act(c *cobra.Command, ask rebuildFunc, req admin.RebuildRequest, follow bool) error {
 	daemon, err := admin.Dial(a.socket)
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (a *app) act(c *cobra.Command, ask asking, req admin.RebuildRequest, follow
 		return nil
 	case !a.json() && answer.Method == model.MethodRewind:
 		a.printf("%s %s started (lease token %d): archiving and rolling back errant transactions, then replicating from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
-	case !a.json() && answer.Waited:
+	case !a.json() && answer.UsesPendingCopy:
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
 	case !a.json() && answer.Donor == "":
 		a.printf("%s %s started (lease token %d): restoring the datadir from before the last rebuild\n", c.Name(), answer.ID, answer.Token)
@@ -152,11 +152,11 @@ func (a *app) refused(what string, err error) error {
 // outcomeError is nil for a healed node, a drill that passed, and a rollback
 // that went back.
 func outcomeError(r model.Record) error {
-	if r.Outcome == model.Healed || r.Outcome == model.Passed || r.Rollback() && r.Outcome == model.RolledBack {
+	if r.Outcome == model.Healed || r.Outcome == model.Passed || r.IsRollback() && r.Outcome == model.RolledBack {
 		return nil
 	}
 	reason := cmp.Or(r.Error, "no reason is recorded")
-	if r.CopyWaits {
+	if r.CopyPending {
 		return fmt.Errorf("rebuild %s of %s: %s; see `resilver plan`", r.ID, r.Node, reason)
 	}
 	return fmt.Errorf("%s %s of %s ended with outcome %s: %s; see `resilver history %s`", nameOf(r.Trigger), r.ID, r.Node, r.Outcome, reason, r.ID)
@@ -164,7 +164,7 @@ func outcomeError(r model.Record) error {
 
 // nameOf is the command by whose name an operator knows what that trigger began.
 func nameOf(trigger string) string {
-	if state.Drill(trigger) || trigger == state.TriggerRollback {
+	if state.IsDrill(trigger) || trigger == state.TriggerRollback {
 		return trigger
 	}
 	return "rebuild"
@@ -181,8 +181,8 @@ func (a *app) cancelCommand() *cobra.Command {
 }
 
 // cancelText says what was cancelled; an older daemon does not tell.
-func cancelText(ended admin.CancelAnswer) string {
-	if ended.UnderWay != nil && !*ended.UnderWay {
+func cancelText(ended admin.CancelResponse) string {
+	if ended.InProgress != nil && !*ended.InProgress {
 		return "nothing to cancel: no rebuild of this node is in progress"
 	}
 	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+ended.ID)...) + "` for details"

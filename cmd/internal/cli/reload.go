@@ -12,22 +12,22 @@ import (
 	"resilver/config"
 )
 
-// reloading reads the configuration anew on SIGHUP. What may change while a sidecar runs
+// reloader reads the configuration anew on SIGHUP. What may change while a sidecar runs
 // does so at once; for the rest that sidecar ends in a quiet moment, and another one begins
 // in this process.
-type reloading struct {
+type reloader struct {
 	read   func() (*config.Config, error)
 	told   <-chan os.Signal
-	old    reader
+	old    reloadable
 	logger *slog.Logger
 	next   *config.Config // by which another one is to begin; nil: none is
 }
 
-// reader is the sidecar that runs.
-type reader interface {
-	retiring
-	// Read takes in another file, and says whether that is all there is to do.
-	Read(*config.Config) bool
+// reloadable is the sidecar that runs.
+type reloadable interface {
+	restartable
+	// Reload takes in another file, and says whether that is all there is to do.
+	Reload(*config.Config) bool
 }
 
 // readConfig is the configuration that a daemon may run by.
@@ -36,7 +36,7 @@ func readConfig(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, &usageError{absent(err, configCure)}
 	}
-	if open := cfg.Unprotected(); len(open) > 0 {
+	if open := cfg.SecurityProblems(); len(open) > 0 {
 		return nil, open
 	}
 	return cfg, nil
@@ -51,7 +51,7 @@ func hangups() (told <-chan os.Signal, stop func()) {
 
 // await returns true once the sidecar has ended for its next configuration, and false when
 // ctx ends.
-func (r *reloading) await(ctx context.Context) bool {
+func (r *reloader) await(ctx context.Context) bool {
 	for said := ""; ; {
 		var tick <-chan time.Time
 		if r.next != nil {
@@ -77,14 +77,14 @@ func (r *reloading) await(ctx context.Context) bool {
 }
 
 // take reads the file. One that is not fit changes nothing.
-func (r *reloading) take() {
+func (r *reloader) take() {
 	cfg, err := r.read()
 	if err != nil {
 		r.logger.Error("invalid configuration file; keeping the current configuration", "error", err)
 		return
 	}
 	r.next = cfg
-	if r.old.Read(cfg) {
+	if r.old.Reload(cfg) {
 		r.next = nil
 		r.logger.Info("configuration reloaded")
 	}

@@ -22,7 +22,7 @@ type readingSidecar struct {
 	read  *config.Config
 }
 
-func (r *readingSidecar) Read(c *config.Config) bool { r.read = c; return r.whole }
+func (r *readingSidecar) Reload(c *config.Config) bool { r.read = c; return r.whole }
 
 // TestReload: what may change at once does; for the rest the sidecar starts anew, but never
 // in the middle of a copy; and a file that is not fit changes nothing.
@@ -42,7 +42,7 @@ func TestReload(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var log strings.Builder
 				told, next := make(chan os.Signal, 1), config.Default()
-				r := reloading{told: told, old: &c.old, logger: slog.New(slog.NewTextHandler(&log, nil)), read: func() (*config.Config, error) { return next, c.err }}
+				r := reloader{told: told, old: &c.old, logger: slog.New(slog.NewTextHandler(&log, nil)), read: func() (*config.Config, error) { return next, c.err }}
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 				defer cancel()
 				told <- syscall.SIGHUP
@@ -61,7 +61,7 @@ func TestReload(t *testing.T) {
 // TestPortOfTheNextSidecar: whoever asks while one sidecar follows the other waits, and is
 // not refused.
 func TestPortOfTheNextSidecar(t *testing.T) {
-	m := &manager{logger: slog.New(slog.DiscardHandler)}
+	m := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	defer m.close()
 	first, err := m.listen("127.0.0.1:0")
 	if err != nil {

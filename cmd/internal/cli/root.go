@@ -18,7 +18,7 @@ import (
 // Places where things are unless a flag says otherwise.
 const (
 	defaultSocket = "/run/resilver/resilver.sock"
-	defaultConfig = bundle.Etc + bundle.ConfigFile
+	defaultConfig = bundle.ConfigDir + bundle.ConfigFile
 )
 
 // Program is what the process gives to its commands.
@@ -39,7 +39,7 @@ type app struct {
 	began  bool // the command line was understood, and its command has begun
 	// answered: JSON was printed, so that an error must not print any more.
 	answered bool
-	secret   *clustersecret.Ring // of a sidecar in a container; it outlasts those that a reload ends
+	secret   *clustersecret.Keyring // of a sidecar in a container; it outlasts those that a reload ends
 }
 
 // Main runs the command that args name and returns the exit code.

@@ -64,28 +64,28 @@ func (a *app) run(ctx context.Context, file string) error {
 	if err != nil {
 		return err
 	}
-	if err := service.DieFirst(); err != nil {
+	if err := service.RaiseOOMScore(); err != nil {
 		a.logger(cfg.Log).Warn("cannot adjust the OOM score; the OOM killer may kill mysqld before the sidecar", "error", err, "cure", "start the sidecar with `choom -n 1000 --`")
 	}
 	told, stop := hangups()
 	defer stop()
-	m := &manager{}
+	m := &sdNotifier{}
 	defer m.close()
 	for cfg != nil && err == nil {
-		cfg, err = a.runBy(ctx, cfg, m, reloading{told: told, read: func() (*config.Config, error) { return readConfig(file) }})
+		cfg, err = a.runBy(ctx, cfg, m, reloader{told: told, read: func() (*config.Config, error) { return readConfig(file) }})
 	}
 	return err
 }
 
 // runBy is one sidecar. Next is the configuration that another one is to begin by.
-func (a *app) runBy(ctx context.Context, cfg *config.Config, m *manager, r reloading) (next *config.Config, err error) {
+func (a *app) runBy(ctx context.Context, cfg *config.Config, m *sdNotifier, r reloader) (next *config.Config, err error) {
 	m.logger = a.logger(cfg.Log)
 	for _, w := range cfg.Warnings() {
-		m.logger.Warn("configuration", "path", w.Path, "message", w.Message, "cure", w.Cure)
+		m.logger.Warn("configuration", "path", w.Path, "message", w.Message, "cure", w.Hint)
 	}
 	m.keep(cfg.HTTP.Listen)
 	s, err := sidecar.New(cfg, sidecar.Options{Logger: m.logger, Version: a.Version, Failpoint: a.Failpoint, Secret: a.secret,
-		Ready: func() { m.ready(cfg.Probe.Interval) }, Beat: m.beat, Listen: m.listen})
+		Ready: func() { m.ready(cfg.Probe.Interval) }, Heartbeat: m.beat, Listen: m.listen})
 	if err != nil {
 		return nil, err
 	}

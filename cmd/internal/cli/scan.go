@@ -29,7 +29,7 @@ func (a *app) scanCommand() *cobra.Command {
 		Example: "  resilver scan shop.orders\n  resilver scan --status",
 		RunE: func(c *cobra.Command, args []string) error {
 			if status {
-				return show(a, c, "scan", func(is model.Scan) { scanText(a.Stdout, is) })
+				return show(a, c, "scan", func(is model.ScanStatus) { scanText(a.Stdout, is) })
 			}
 			if stop {
 				done := "the manual scan is stopped; the background scan continues if scan.every is set"
@@ -48,7 +48,7 @@ func (a *app) scanCommand() *cobra.Command {
 			return a.scan(c, req)
 		},
 	}
-	c.Flags().BoolVar(&req.RemoveSurplus, "remove-surplus", false, "delete extra rows that only this replica has, after saving them in a file")
+	c.Flags().BoolVar(&req.RemoveExtra, "remove-surplus", false, "delete extra rows that only this replica has, after saving them in a file")
 	c.Flags().BoolVar(&status, "status", false, "show when the tables were last compared and what differs, without starting a scan")
 	c.Flags().BoolVar(&stop, "stop", false, "stop a manual scan")
 	c.MarkFlagsMutuallyExclusive("remove-surplus", "status", "stop")
@@ -68,11 +68,11 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 		return a.refused(c.Name(), err)
 	}
 	width, said := terminalWidth(a.Stdout), ""
-	for is.Asked > 0 {
+	for is.Requested > 0 {
 		if text := scanning(is); !a.json() && quote.News(&said, text) {
 			if width > 0 {
 				redraw(a.Stdout, text[:min(len(text), width-1)])
-			} else if is.Waits != "" {
+			} else if is.WaitReason != "" {
 				a.printf("%s\n", text)
 			}
 		}
@@ -91,8 +91,8 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	} else {
 		scanText(a.Stdout, is)
 	}
-	if err == nil && len(is.Differ)+len(is.Failed) > 0 {
-		err = reported{errors.New("rows differ from the primary's, or were not compared")}
+	if err == nil && len(is.Diffs)+len(is.Failed) > 0 {
+		err = reportedError{errors.New("rows differ from the primary's, or were not compared")}
 	}
 	return err
 }
@@ -100,42 +100,42 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 const scanPace = 50 * time.Millisecond
 
 // scanning is a comparison under way in one line.
-func scanning(is model.Scan) string {
-	if is.Waits != "" {
-		return "waiting: " + is.Waits
+func scanning(is model.ScanStatus) string {
+	if is.WaitReason != "" {
+		return "waiting: " + is.WaitReason
 	}
-	return fmt.Sprintf("%s  %d tables left  %s", copyText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Asked, is.Table)
+	return fmt.Sprintf("%s  %d tables left  %s", copyText(state.Progress{Bytes: is.Done, BytesTotal: is.Bytes}), is.Requested, is.Table)
 }
 
-func scanText(w io.Writer, is model.Scan) {
+func scanText(w io.Writer, is model.ScanStatus) {
 	switch {
-	case is.Off != "":
-		say(w, "this node is not scanned: %s\n", is.Off)
+	case is.DisabledReason != "":
+		say(w, "this node is not scanned: %s\n", is.DisabledReason)
 		return
 	case is.Tables == 0:
 		say(w, "no table has been compared yet\n")
-	case is.Proven.IsZero():
+	case is.VerifiedAt.IsZero():
 		say(w, "%d tables, not all of them compared yet: %s\n", is.Tables, is.Oldest)
 	default:
-		say(w, "%d tables, all compared since %s; least recently: %s\n", is.Tables, stampText(is.Proven), is.Oldest)
+		say(w, "%d tables, all compared since %s; least recently: %s\n", is.Tables, stampText(is.VerifiedAt), is.Oldest)
 	}
 	if is.Todo > 0 {
 		say(w, "in progress: %s of about %s, %s\n", size.Text(is.Done), size.Text(is.Bytes), is.Table)
 	}
-	if is.Waits != "" {
-		say(w, "waiting: %s\n", is.Waits)
+	if is.WaitReason != "" {
+		say(w, "waiting: %s\n", is.WaitReason)
 	}
 	for _, t := range is.Repaired {
 		say(w, "repaired: %s%s\n", t.String(), inFile(t.File))
 	}
-	for _, t := range is.Differ {
-		say(w, "DIFFERS: %s: %s%s\n", t.String(), cmp.Or(t.Why, "still being checked"), inFile(t.File))
-		printFix(w, t.Cure)
+	for _, t := range is.Diffs {
+		say(w, "DIFFERS: %s: %s%s\n", t.String(), cmp.Or(t.Reason, "still being checked"), inFile(t.File))
+		printFix(w, t.Hint)
 	}
 	for _, o := range is.Failed {
 		say(w, "NOT COMPARED: %s: %s; resilver retries within an hour\n", o.Table, o.Reason)
 	}
-	for _, o := range is.LeftOut {
+	for _, o := range is.Skipped {
 		say(w, "skipped: %s: %s\n", o.Table, o.Reason)
 	}
 }

@@ -16,7 +16,7 @@ import (
 // who asks in between waits for its answer. A load balancer that found nobody would
 // take the node out of service, for a mere upgrade of its sidecar. The unit needs
 // FileDescriptorStoreMax=.
-func (m *manager) listen(address string) (net.Listener, error) {
+func (m *sdNotifier) listen(address string) (net.Listener, error) {
 	if m.port == nil {
 		l, err := m.listenBy(activation.FilesWithNames(), address)
 		if err != nil {
@@ -28,7 +28,7 @@ func (m *manager) listen(address string) (net.Listener, error) {
 }
 
 // keep lets the port go unless it is at that address.
-func (m *manager) keep(address string) {
+func (m *sdNotifier) keep(address string) {
 	if m.port == nil || m.at == address {
 		return
 	}
@@ -38,7 +38,7 @@ func (m *manager) keep(address string) {
 }
 
 // close closes it for this process; the service manager keeps it for the next.
-func (m *manager) close() {
+func (m *sdNotifier) close() {
 	if m.port != nil {
 		_ = m.port.Close()
 	}
@@ -62,7 +62,7 @@ func again(l net.Listener) (net.Listener, error) {
 func storedAs(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
 
 // listenBy does so with what the service manager has kept of an earlier process.
-func (m *manager) listenBy(all map[string][]*os.File, address string) (net.Listener, error) {
+func (m *sdNotifier) listenBy(all map[string][]*os.File, address string) (net.Listener, error) {
 	name := storedAs(address)
 	for kept, files := range all {
 		for _, f := range files {

@@ -23,7 +23,7 @@ func TestPortIsKept(t *testing.T) {
 	}
 	defer systemd.Close() //nolint:errcheck // of the test
 	t.Setenv("NOTIFY_SOCKET", path)
-	m := manager{logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))}
+	m := sdNotifier{logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	address := "127.0.0.1:" + strconv.Itoa(freePort(t))
 	first, err := m.listen(address)
 	if err != nil {
@@ -70,7 +70,7 @@ func TestPortIsKept(t *testing.T) {
 // TestPortOfAnotherConfigurationIsLeft: what was kept for another address is given back.
 func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
-	before := &manager{logger: slog.New(slog.DiscardHandler)}
+	before := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	old, err := before.listen("127.0.0.1:" + strconv.Itoa(freePort(t)))
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Which only works where the old one is closed.
-	again, err := (&manager{logger: slog.New(slog.DiscardHandler)}).listenBy(map[string][]*os.File{"http-elsewhere": {file}}, address)
+	again, err := (&sdNotifier{logger: slog.New(slog.DiscardHandler)}).listenBy(map[string][]*os.File{"http-elsewhere": {file}}, address)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,9 +9,9 @@ import (
 	sd "github.com/coreos/go-systemd/v22/daemon"
 )
 
-// manager is the service manager that started this process, told over
+// sdNotifier is the service manager that started this process, told over
 // sd_notify(3) how it fares. Without one, all it does is nothing.
-type manager struct {
+type sdNotifier struct {
 	logger *slog.Logger
 	port   net.Listener // of HTTP, for the next sidecar of this process
 	at     string
@@ -19,7 +19,7 @@ type manager struct {
 
 // ready says that every part of the sidecar runs. A watchdog that is shorter
 // than the pace of the beats is lengthened.
-func (m *manager) ready(pace time.Duration) {
+func (m *sdNotifier) ready(pace time.Duration) {
 	state := sd.SdNotifyReady
 	given, err := sd.SdWatchdogEnabled(false)
 	if err != nil {
@@ -33,11 +33,11 @@ func (m *manager) ready(pace time.Duration) {
 }
 
 // beat says that the loop goes round.
-func (m *manager) beat() { m.tell(sd.SdNotifyWatchdog) }
+func (m *sdNotifier) beat() { m.tell(sd.SdNotifyWatchdog) }
 
-func (m *manager) stopping() { m.tell(sd.SdNotifyStopping) }
+func (m *sdNotifier) stopping() { m.tell(sd.SdNotifyStopping) }
 
-func (m *manager) tell(state string) {
+func (m *sdNotifier) tell(state string) {
 	if _, err := sd.SdNotify(false, state); err != nil {
 		m.logger.Debug("cannot notify the service manager", "state", state, "error", err)
 	}

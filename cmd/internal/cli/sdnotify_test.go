@@ -20,7 +20,7 @@ func TestManagerIsTold(t *testing.T) {
 	defer lis.Close()
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", strconv.FormatInt((30*time.Second).Microseconds(), 10))
-	m := manager{logger: slog.New(slog.DiscardHandler)}
+	m := sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	m.ready(time.Second)
 	m.beat()
 	m.ready(time.Minute)
@@ -42,7 +42,7 @@ func TestManagerIsTold(t *testing.T) {
 func TestWithoutManager(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	var log strings.Builder
-	m := manager{logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
+	m := sdNotifier{logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
 	m.ready(time.Second)
 	m.beat()
 	m.stopping()

@@ -22,7 +22,7 @@ func (a *app) secretCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "secret", GroupID: "setup", Args: cobra.NoArgs,
 		Short: "Show or rotate the cluster secret (containers only)",
-		Long:  "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.Change + ".",
+		Long:  "Show the fingerprints of the secrets that each node accepts and uses.\n\nTo rotate the secret, " + clustersecret.RotationHint + ".",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, (*admin.Client).Secrets, secretsText)
 		},
@@ -32,7 +32,7 @@ func (a *app) secretCommand() *cobra.Command {
 }
 
 func (a *app) secretEndCommand() *cobra.Command {
-	var req admin.EndSecretRequest
+	var req admin.RevokeSecretsRequest
 	c := &cobra.Command{
 		Use: "end", Args: cobra.NoArgs,
 		Short: "Revoke the old secret on all nodes, with the gossip key and passwords derived from it",
@@ -45,8 +45,8 @@ func (a *app) secretEndCommand() *cobra.Command {
 	return c
 }
 
-func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.EndSecretRequest) error {
-	now, err := daemon.EndSecret(ctx, req)
+func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.RevokeSecretsRequest) error {
+	now, err := daemon.RevokeOldSecrets(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.End
 	}
 	a.printf("done: keep only the new secret; you can remove its `new:` prefix\n")
 	for _, n := range now.Nodes {
-		if n.Uses == "" {
+		if n.Active == "" {
 			a.printf("%s missed the rotation and needs the new secret to join again\n", n.Name)
 		}
 	}
@@ -94,12 +94,12 @@ func secretsText(s admin.Secrets) string {
 	for _, n := range s.Nodes {
 		what := strings.Join(n.Pending, "; ")
 		switch {
-		case !n.There:
+		case !n.Reachable:
 			what = "away"
-		case n.Uses == "":
+		case n.Active == "":
 			what = "has a different secret"
 		}
-		rows = append(rows, []string{n.Name, orDash(n.Uses), orDash(strings.Join(n.Valid, " ")), what})
+		rows = append(rows, []string{n.Name, orDash(n.Active), orDash(strings.Join(n.Valid, " ")), what})
 	}
 	var b strings.Builder
 	table(&b, rows)
@@ -110,6 +110,6 @@ func secretsText(s admin.Secrets) string {
 func secretFindings(w io.Writer, found []admin.Finding) {
 	for _, f := range found {
 		say(w, "secret: %s\n", f.Text)
-		printFix(w, f.Cure)
+		printFix(w, f.Hint)
 	}
 }

@@ -11,8 +11,8 @@ import (
 // returns once nothing is left of the old one.
 func TestSecretCommands(t *testing.T) {
 	with := func(db2 admin.NodeSecrets) admin.Secrets {
-		db2.Name, db2.There, db2.Uses = "db2", true, "new"
-		return admin.Secrets{Nodes: []admin.NodeSecrets{{Name: "db1", There: true, Uses: "new", Valid: []string{"new"}}, db2, {Name: "db3"}}}
+		db2.Name, db2.Reachable, db2.Active = "db2", true, "new"
+		return admin.Secrets{Nodes: []admin.NodeSecrets{{Name: "db1", Reachable: true, Active: "new", Valid: []string{"new"}}, db2, {Name: "db3"}}}
 	}
 	behind, busy, done := with(admin.NodeSecrets{Valid: []string{"old", "new"}}), with(admin.NodeSecrets{Valid: []string{"new"}, Pending: []string{"the gossip key changes"}}), with(admin.NodeSecrets{Valid: []string{"new"}})
 	for args, want := range map[string]string{

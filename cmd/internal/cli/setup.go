@@ -58,14 +58,14 @@ func (a *app) setupCommand() *cobra.Command {
 	return c
 }
 
-// made is the JSON of setup.
-type made struct {
-	Cluster string       `json:"cluster"`
-	Dir     string       `json:"dir"` // of the authority
-	Bundles []madeBundle `json:"bundles"`
+// setupOutput is the JSON of setup.
+type setupOutput struct {
+	Cluster string         `json:"cluster"`
+	Dir     string         `json:"dir"` // of the authority
+	Bundles []bundleOutput `json:"bundles"`
 }
 
-type madeBundle struct {
+type bundleOutput struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	File    string `json:"file"`
@@ -97,7 +97,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		return err
 	}
 	if f.renew {
-		moved, err := cluster.Move(ctx, nodes)
+		moved, err := cluster.UpdateAddresses(ctx, nodes)
 		if err != nil {
 			return &usageError{err}
 		}
@@ -105,7 +105,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 			nodes = nil
 		}
 	}
-	out := made{Cluster: cluster.Name, Dir: f.dir, Bundles: []madeBundle{}}
+	out := setupOutput{Cluster: cluster.Name, Dir: f.dir, Bundles: []bundleOutput{}}
 	for _, n := range cluster.Nodes {
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(m bundle.Node) bool { return m.Name == n.Name }) {
 			continue
@@ -122,7 +122,7 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		if l := logins[n.Name]; l != "" {
 			login = l
 		}
-		out.Bundles = append(out.Bundles, madeBundle{n.Name, n.Address, file, login})
+		out.Bundles = append(out.Bundles, bundleOutput{n.Name, n.Address, file, login})
 	}
 	if n := len(cluster.Nodes); n < 3 {
 		a.complain(fmt.Errorf("the cluster has only %d of the three nodes needed to keep quorum when a node is down, and nothing is healed without quorum; "+
@@ -146,7 +146,7 @@ func (a *app) chooseFailover(cluster *bundle.Cluster, f setupFlags) (err error) 
 	if err != nil || f.failover == "" {
 		return err
 	}
-	return cluster.Choose(f.failover)
+	return cluster.SetFailover(f.failover)
 }
 
 // nodesOf reads NODE=ADDRESS, or NODE alone where the cluster knows it, and as whom
@@ -170,7 +170,7 @@ func nodesOf(args []string, known bool) (nodes []bundle.Node, logins map[string]
 // openOrMake finds the cluster that is meant, and adds the nodes that are new.
 func openOrMake(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle.Cluster, error) {
 	cluster, err := bundle.Open(f.dir)
-	missing := errors.Is(err, bundle.ErrNotMade)
+	missing := errors.Is(err, bundle.ErrNoCluster)
 	switch {
 	case err != nil && !missing:
 		return nil, err
@@ -185,12 +185,12 @@ func openOrMake(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle
 	case f.renew:
 		return cluster, nil
 	case missing:
-		return bundle.Make(ctx, f.dir, f.cluster, nodes...)
+		return bundle.Create(ctx, f.dir, f.cluster, nodes...)
 	}
 	return cluster, cluster.Add(ctx, nodes...)
 }
 
-func (a *app) saySetup(f setupFlags, out made) {
+func (a *app) saySetup(f setupFlags, out setupOutput) {
 	dir, err := filepath.Abs(out.Dir)
 	if err != nil {
 		dir = out.Dir

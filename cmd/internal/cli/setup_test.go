@@ -48,7 +48,7 @@ func TestCheckConfig(t *testing.T) {
 		}
 	}
 	stdout, _, code = run(t.Context(), "check-config", bad, "-o", "json")
-	var out checked
+	var out checkConfigOutput
 	if err := json.Unmarshal([]byte(stdout), &out); err != nil || code != 2 || out.OK || len(out.Problems) != len(want) || out.Problems[0].Line != 1 || out.Problems[0].Column != 14 {
 		t.Errorf("bad json: exit %d, %v\n%s", code, err, stdout)
 	}
@@ -150,7 +150,7 @@ func TestStartGuardWithABrokenConfiguration(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(datadir.Mark(marked, "rebuild r1"))
+	must(datadir.MarkNoStart(marked, "rebuild r1"))
 	must(os.WriteFile(filepath.Join(lost, "journal.json"), []byte("not a journal"), 0o600))
 	must(os.WriteFile(filepath.Join(knows, "last.json"), []byte(`{"datadir":"`+live+`"}`), 0o600))
 	file := filepath.Join(state, "a-file")
@@ -284,7 +284,7 @@ func TestFinish(t *testing.T) {
 // mysqld may start on.
 func TestFinishAfterAWipe(t *testing.T) {
 	h := journaltest.New(t, state.StepStage, false)
-	h.J.Bare = true
+	h.J.Wiped = true
 	h.Save(t)
 	conf := write(t, "state_dir: "+h.State+"\n")
 	if stdout, stderr, code := run(t.Context(), "finish", "--config", conf, "-o", "json"); code != 0 || stderr != "" || !strings.Contains(stdout, `"may_start": false`) {

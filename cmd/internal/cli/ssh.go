@@ -32,9 +32,9 @@ func programFile() string {
 	return path
 }
 
-// remote is what the installation on one node said.
-type remote struct {
-	madeBundle
+// remoteResult is what the installation on one node said.
+type remoteResult struct {
+	bundleOutput
 	is    string // what runs there, in a line
 	waits string // why its mysqld must be restarted
 	notes []string
@@ -44,8 +44,8 @@ type remote struct {
 // installOver installs on each node by the operator's own ssh and scp, a line a node;
 // one that fails does not keep the others from being installed. A bundle is removed once
 // its node has it: it holds keys.
-func (a *app) installOver(ctx context.Context, out made, f setupFlags) error {
-	var done []remote
+func (a *app) installOver(ctx context.Context, out setupOutput, f setupFlags) error {
+	var done []remoteResult
 	var failed, kept []string
 	for _, b := range out.Bundles {
 		r, err := a.installAt(ctx, b, f.remote)
@@ -81,9 +81,9 @@ func (a *app) installOver(ctx context.Context, out made, f setupFlags) error {
 
 // restartOver restarts the servers that wait for it, the primary last, and stops at the
 // first that does not come up. Where that was not asked for, it says which wait.
-func (a *app) restartOver(ctx context.Context, all []remote, may bool) error {
-	all = slices.DeleteFunc(slices.Clone(all), func(r remote) bool { return r.waits == "" })
-	slices.SortStableFunc(all, func(x, y remote) int { return x.leads - y.leads })
+func (a *app) restartOver(ctx context.Context, all []remoteResult, may bool) error {
+	all = slices.DeleteFunc(slices.Clone(all), func(r remoteResult) bool { return r.waits == "" })
+	slices.SortStableFunc(all, func(x, y remoteResult) int { return x.leads - y.leads })
 	for _, r := range all {
 		if !may {
 			a.printf("%s: mysqld must be restarted to apply %s; use --restart to restart it\n", r.Node, r.waits)
@@ -99,10 +99,10 @@ func (a *app) restartOver(ctx context.Context, all []remote, may bool) error {
 
 // installAt copies program and bundle to a node, installs, and removes both there. How far
 // a copy of data is it shows meanwhile.
-func (a *app) installAt(ctx context.Context, b madeBundle, f installFlags) (remote, error) {
+func (a *app) installAt(ctx context.Context, b bundleOutput, f installFlags) (remoteResult, error) {
 	program := programFile()
 	if _, err := runAt(ctx, "scp", "-q", program, b.File, scpHost(b.login)+":"); err != nil {
-		return remote{}, err
+		return remoteResult{}, err
 	}
 	command := quote.Shell("./"+filepath.Base(program)) + " install " + b.File + " --no-doctor -o json"
 	if f.mode != "" {
@@ -115,13 +115,13 @@ func (a *app) installAt(ctx context.Context, b madeBundle, f installFlags) (remo
 	}
 	said, err := showAt(ctx, limit, show, "ssh", b.login, asRoot(command, "rm -f "+quote.Shell("./"+filepath.Base(program))+" "+b.File))
 	if err != nil {
-		return remote{}, err
+		return remoteResult{}, err
 	}
-	var answer installed
+	var answer installOutput
 	if err := json.Unmarshal([]byte(said), &answer); err != nil {
-		return remote{}, fmt.Errorf("parse the output of the remote installation: %w", err)
+		return remoteResult{}, fmt.Errorf("parse the output of the remote installation: %w", err)
 	}
-	return remote{b, answer.Server, strings.Join(answer.Waits, ", "), answer.Notes, answer.Leads}, nil
+	return remoteResult{b, answer.Server, strings.Join(answer.PendingRestart, ", "), answer.Notes, answer.ReplicaCount}, nil
 }
 
 // scpHost is an address as scp wants it.

@@ -14,8 +14,8 @@ import (
 	"resilver/healing/rebuild/boot"
 )
 
-// mayStart is the JSON of start-guard and finish.
-type mayStart struct {
+// startGuardOutput is the JSON of start-guard and finish.
+type startGuardOutput struct {
 	MayStart bool    `json:"may_start"`
 	Reason   *string `json:"reason"`  // why not
 	Warning  *string `json:"warning"` // why it is not certain
@@ -37,7 +37,7 @@ func (a *app) printStart(err, doubt error) error {
 		}
 		return new(err.Error())
 	}
-	return a.printJSON(mayStart{MayStart: err == nil, Reason: text(err), Warning: text(doubt)})
+	return a.printJSON(startGuardOutput{MayStart: err == nil, Reason: text(err), Warning: text(doubt)})
 }
 
 func (a *app) startGuardCommand() *cobra.Command {
@@ -99,7 +99,7 @@ func (a *app) guardBlind(file, datadir string, broken error) error {
 	if err != nil {
 		return a.answerStart(broken, nil)
 	}
-	if err := boot.StartGuardBlind(dirs, datadir); err != nil {
+	if err := boot.StartGuardWithoutConfig(dirs, datadir); err != nil {
 		return a.answerStart(errors.Join(broken, err), nil)
 	}
 	for _, dir := range dirs {

@@ -20,14 +20,14 @@ func rowsText(w io.Writer, nodes []admin.NodeStatus) {
 		}
 		switch {
 		case n.Role == state.RolePrimary:
-		case n.RowsProven.IsZero():
+		case n.RowsVerifiedAt.IsZero():
 			if n.Role == state.RoleReplica {
 				not = append(not, n.Name+" pending")
 			}
 		case n.Rows != nil && n.Rows.Oldest != "":
-			proven = append(proven, fmt.Sprintf("%s at %s (oldest table: %s)", n.Name, n.RowsProven, n.Rows.Oldest))
+			proven = append(proven, fmt.Sprintf("%s at %s (oldest table: %s)", n.Name, n.RowsVerifiedAt, n.Rows.Oldest))
 		default:
-			proven = append(proven, n.Name+" at "+n.RowsProven.String())
+			proven = append(proven, n.Name+" at "+n.RowsVerifiedAt.String())
 		}
 	}
 	if len(proven) == 0 && here == nil { // nobody compares, or sidecars of an older release
@@ -47,16 +47,16 @@ func rowsHere(w io.Writer, node string, r *admin.RowsStatus) {
 	if r.Overdue {
 		say(w, "%s: the scan of %s is overdue (scan.every)\n  Fix: run `resilver scan --status` on %[1]s to see why\n", node, r.Oldest)
 	}
-	if r.Omitted == 0 {
+	if r.SkippedCount == 0 {
 		return
 	}
 	const some = 3
 	var names []string
-	for _, o := range r.LeftOut[:min(len(r.LeftOut), some)] {
+	for _, o := range r.Skipped[:min(len(r.Skipped), some)] {
 		names = append(names, o.Table)
 	}
-	if r.Omitted > some {
+	if r.SkippedCount > some {
 		names = append(names, "…")
 	}
-	say(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.Omitted, strings.Join(names, ", "))
+	say(w, "%s: tables excluded from scans: %d (%s); `resilver scan --status` on %[1]s says why\n", node, r.SkippedCount, strings.Join(names, ", "))
 }

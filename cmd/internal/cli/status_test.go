@@ -44,7 +44,7 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 func TestStatusOfANewCluster(t *testing.T) {
 	s := admin.StatusOf("orders", "db1", at(5), model.LeaseState{})
 	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
-	s.Unheard, s.Awaited = append(s.Unheard, "10.0.0.3:7373"), []string{"db3"}
+	s.NeverSeen, s.AwaitingUpgrade = append(s.NeverSeen, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
 	statusText(&b, s)
 	want := `DEGRADED: the primary db1 is writable; there is no quorum; no contact with 10.0.0.3:7373
@@ -72,14 +72,14 @@ func TestStatusOfANodeCutOff(t *testing.T) {
 	const cut = "db2: isolated since 2026-01-02T03:04:01.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1\n" +
 		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
 		"cluster orders, seen by db2 at 2026-01-02T03:04:59.000Z; Raft leader (unrelated to the primary): none\n"
-	held := &model.Holding{Token: 9, Holder: "db2", Donor: "db3", Phase: model.PhaseCritical}
+	held := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", Phase: model.PhaseCritical}
 	for want, state := range map[string]model.LeaseState{
 		cut: {},
-		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, Lapsed: at(3)},
+		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, ExpiredAt: at(3)},
 		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
 	} {
 		s := admin.StatusOf("orders", "db2", at(59), state)
-		s.CutOffSince, s.Reached, s.Unreached = at(1), []string{"db3"}, []string{"db1"}
+		s.IsolatedSince, s.Reachable, s.Unreachable = at(1), []string{"db3"}, []string{"db1"}
 		var b strings.Builder
 		statusText(&b, s)
 		if _, got, _ := strings.Cut(b.String(), "NOTE\n\n"); got != want {
@@ -128,25 +128,25 @@ func TestScreenRedrawsInPlace(t *testing.T) {
 // TestStatusOfRows: it ends with what is known of the replicas' rows, where anything is.
 func TestStatusOfRows(t *testing.T) {
 	const first = "rows last verified by checksum: "
-	compared := model.Scan{Oldest: "shop.orders"}
-	log := model.LeftOut{Table: "shop.log"}
+	compared := model.ScanStatus{Oldest: "shop.orders"}
+	log := model.SkippedTable{Table: "shop.log"}
 	for name, c := range map[string]struct {
 		db2, db3 state.Stamp
-		here     model.Scan // of db2
+		here     model.ScanStatus // of db2
 		want     string
 	}{
-		"nobody compares": {here: model.Scan{Off: "it is delayed"}},
+		"nobody compares": {here: model.ScanStatus{DisabledReason: "it is delayed"}},
 		"not yet":         {here: compared, want: first + "db2 pending, db3 pending\n"},
-		"of the others":   {db3: at(2), here: model.Scan{Off: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
+		"of the others":   {db3: at(2), here: model.ScanStatus{DisabledReason: "it is delayed"}, want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n"},
 		"all": {db2: at(1), db3: at(2), here: compared,
 			want: first + "db2 at 2026-01-02T03:04:01.000Z (oldest table: shop.orders), db3 at 2026-01-02T03:04:02.000Z\n"},
-		"overdue, and tables left out": {db3: at(2), here: model.Scan{Oldest: "shop.orders", Overdue: true, LeftOut: []model.LeftOut{log, log, log, log}},
+		"overdue, and tables left out": {db3: at(2), here: model.ScanStatus{Oldest: "shop.orders", Overdue: true, Skipped: []model.SkippedTable{log, log, log, log}},
 			want: first + "db3 at 2026-01-02T03:04:02.000Z, db2 pending\n" +
 				"db2: the scan of shop.orders is overdue (scan.every)\n  Fix: run `resilver scan --status` on db2 to see why\n" +
 				"db2: tables excluded from scans: 4 (shop.log, shop.log, shop.log, …); `resilver scan --status` on db2 says why\n"},
 	} {
 		s := status("", 0)
-		s.Nodes[1].RowsProven, s.Nodes[1].Rows, s.Nodes[2].RowsProven = c.db2, admin.RowsOf(c.here), c.db3
+		s.Nodes[1].RowsVerifiedAt, s.Nodes[1].Rows, s.Nodes[2].RowsVerifiedAt = c.db2, admin.RowsOf(c.here), c.db3
 		var b strings.Builder
 		statusText(&b, s)
 		if _, got, _ := strings.Cut(b.String(), "lease: free\n"); got != c.want {
@@ -157,7 +157,7 @@ func TestStatusOfRows(t *testing.T) {
 
 // TestLeaseLine says what its holder does.
 func TestLeaseLine(t *testing.T) {
-	for want, held := range map[string]model.Holding{
+	for want, held := range map[string]model.LeaseInfo{
 		"db2 rebuilds from db3, copying, token 9":        {Donor: "db3", Trigger: state.TriggerAuto},
 		"db2 runs a backup from db3, copying, token 9":   {Donor: "db3", Trigger: state.TriggerBackup},
 		"db2 restores its old datadir, copying, token 9": {Trigger: state.TriggerRollback},

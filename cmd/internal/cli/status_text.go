@@ -28,8 +28,8 @@ func statusText(w io.Writer, s admin.Status) {
 			say(&problems, "%s: waiting for a writable primary (see above)\n", n.Name)
 			continue
 		}
-		if s.Writes != nil && n.Cure != "" && n.Cure == s.Writes.Cure {
-			n.Cure = "see above"
+		if s.Writes != nil && n.Hint != "" && n.Hint == s.Writes.Hint {
+			n.Hint = "see above"
 		}
 		nodeProblems(&problems, n)
 	}
@@ -58,7 +58,7 @@ func clusterVerdictText(w io.Writer, s admin.Status) {
 
 	if s.Writes != nil && s.Writes.Reason != "" {
 		say(w, "%s: %s\n", writesLabel(*s.Writes), s.Writes.Reason)
-		fixLine(w, s.Writes.Cure)
+		fixLine(w, s.Writes.Hint)
 	}
 
 	say(w, "%s\n", verdict.Failover)
@@ -87,10 +87,10 @@ func writesLabel(writes state.Writes) string {
 }
 
 func recentFailoverText(w io.Writer, f admin.RecentFailover, now state.Stamp) {
-	age := state.Took(now.Sub(f.Time.Time))
+	age := state.FormatDuration(now.Sub(f.Time.Time))
 	say(w, "\nFailover %s -> %s at %s (%s ago), write downtime %s\n", f.From, f.To, stampText(f.Time), age, secondsText(f.WriteDowntimeSeconds))
-	say(w, "  cause: %s\n", f.Death)
-	say(w, "  %s\n", f.Kept)
+	say(w, "  cause: %s\n", f.CauseMessage)
+	say(w, "  %s\n", f.DataLossMessage)
 	if f.AckedBy != "" {
 		say(w, "  acknowledged by %s\n", f.AckedBy)
 	}
@@ -105,7 +105,7 @@ func nodesTable(w io.Writer, s admin.Status) {
 			donor = string(n.DonorState)
 		}
 		lag := secondsOrDash(n.LagSeconds)
-		if n.Reason == state.NoReport { // its last report is out of date
+		if n.Reason == state.SidecarUnreachable { // its last report is out of date
 			lag = "-"
 		}
 		role, health := roleAndHealth(n)
@@ -133,28 +133,28 @@ func nodeProblems(w io.Writer, n admin.NodeStatus) {
 		for _, line := range lines[1:] {
 			say(w, "  %s\n", line)
 		}
-		if n.Cure == "" && (state.State{Conditions: n.Outlook}).Is(state.Passes) {
+		if n.Hint == "" && (state.State{Conditions: n.Outlook}).Is(state.Temporary) {
 			fixLine(w, "no action is needed")
 		}
-		fixLine(w, n.Cure)
+		fixLine(w, n.Hint)
 	}
 
 	if n.Drill != nil && n.Drill.Outcome == model.Failed {
 		say(w, "%s: %s failed at %s: %s\n", n.Name, n.Drill.Trigger, stampText(n.Drill.Ended), n.Drill.Error)
-		fixLine(w, n.Drill.Cure)
+		fixLine(w, n.Drill.Hint)
 	}
 }
 
 // statements is a node's detail with one condition a line, unless another release has worded it.
 func statements(n admin.NodeStatus) []string {
 	is := state.State{Conditions: n.Conditions}
-	if is.Say(n.Outlook...).Detail != n.Detail {
+	if is.Describe(n.Outlook...).Detail != n.Detail {
 		return []string{n.Detail}
 	}
 
 	var lines []string
-	for _, c := range slices.Concat(is.Spoken(), n.Outlook) {
-		repeated := c.ID == state.OwnTransactions && slices.ContainsFunc(n.Outlook, func(refusal state.Condition) bool {
+	for _, c := range slices.Concat(is.Displayed(), n.Outlook) {
+		repeated := c.ID == state.ErrantTransactions && slices.ContainsFunc(n.Outlook, func(refusal state.Condition) bool {
 			return c.Quoted != "" && strings.Contains(refusal.Quoted, c.Quoted)
 		})
 		irrelevant := c.ID == state.NeverRebuilt && is.Explained()
@@ -169,13 +169,13 @@ func statements(n admin.NodeStatus) []string {
 }
 
 func clusterProblems(w io.Writer, s admin.Status) {
-	for _, address := range s.Unheard {
+	for _, address := range s.NeverSeen {
 		say(w, "%s: no sidecar has responded at this address (cluster.join)\n", address)
 		fixLine(w, "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node")
 	}
 
-	if !s.CutOffSince.IsZero() {
-		say(w, "%s: %s\n", s.Node, &model.CutOff{Since: s.CutOffSince, Leader: s.Quorum, Reached: s.Reached, Unreached: s.Unreached, Refused: s.Refused})
+	if !s.IsolatedSince.IsZero() {
+		say(w, "%s: %s\n", s.Node, &model.Isolation{Since: s.IsolatedSince, LeaderKnown: s.Quorum, Reachable: s.Reachable, Unreachable: s.Unreachable, Refused: s.Refused})
 		if s.Refused == "" {
 			fixLine(w, "start the unreachable sidecars, or restore the network")
 		}
@@ -184,15 +184,15 @@ func clusterProblems(w io.Writer, s admin.Status) {
 		fixLine(w, "start a majority of the sidecars; a new cluster needs every node of cluster.join")
 	}
 
-	if len(s.Awaited) > 0 {
-		say(w, "%s\n", state.AwaitedText(s.Awaited))
+	if len(s.AwaitingUpgrade) > 0 {
+		say(w, "%s\n", state.UpgradePendingMessage(s.AwaitingUpgrade))
 	}
-	for _, node := range s.KeptOut {
-		say(w, "%s\n", state.KeptOutText(node))
+	for _, node := range s.Downgraded {
+		say(w, "%s\n", state.OutdatedSidecarMessage(node))
 	}
 	for _, p := range s.Pauses {
 		say(w, "%s\n", pauseText(p))
-		fixLine(w, "when the pause is no longer needed, "+p.Cure())
+		fixLine(w, "when the pause is no longer needed, "+p.Hint())
 	}
 	if s.Breaker.Open {
 		say(w, "breaker: OPEN since %s: %s; rebuilds are suspended\n", stampText(s.Breaker.Since), s.Breaker.Reason)
@@ -207,7 +207,7 @@ func nodeText(n admin.NodeStatus) string {
 		switch text := progressText(*p); {
 		case p.Trigger == state.TriggerRollback:
 			return "rollback: " + text
-		case p.Drill():
+		case p.IsDrill():
 			return p.Trigger + " from " + p.Donor + ": " + text
 		default:
 			return "from " + p.Donor + ": " + text

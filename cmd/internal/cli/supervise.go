@@ -86,13 +86,13 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		a.logger(log).Warn("no --user for mysqld: it will keep running if the supervisor is killed")
 	}
 	s, err := service.NewSupervisor(service.SupervisorOptions{
-		Command:    command,
-		Credential: as,
-		Env:        mysqldEnviron(a.Environ),
-		Socket:     sidecar.SuperviseSocket(stateDir),
-		ClosedFile: service.ClosedPath(stateDir),
+		Command:         command,
+		Credential:      as,
+		Env:             mysqldEnviron(a.Environ),
+		Socket:          sidecar.SuperviseSocket(stateDir),
+		ReadOnlyEnvFile: service.ReadOnlyEnvPath(stateDir),
 		Guard: func(context.Context) error {
-			return prepareStart(stateDir, sandbox.Given(command)["datadir"], a.logger(log))
+			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(log))
 		},
 		BeforeStop:  func() { sidecar.BeforeStop(stateDir, a.logger(log)) },
 		Stdout:      fileOf(a.Stdout),
@@ -103,7 +103,7 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 	if err != nil {
 		return err
 	}
-	defer sidecar.StandByBeside(ctx, stateDir, a.logger(log))()
+	defer sidecar.StartStandby(ctx, stateDir, a.logger(log))()
 	if err := s.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -128,7 +128,7 @@ func (a *app) fenceCommand() *cobra.Command {
 			}
 			ctx, done := untilReplaced(c.Context(), neverBusy{}, file, a.logger(log))
 			defer done()
-			return sidecar.StandBy(ctx, stateDir, a.logger(log))
+			return sidecar.RunStandby(ctx, stateDir, a.logger(log))
 		},
 	}
 	configFlag(c, &file)
@@ -142,8 +142,8 @@ type neverBusy struct{}
 func (neverBusy) Busy() string   { return "" }
 func (neverBusy) Retire() string { return "" }
 
-// started is the JSON of supervise --start.
-type started struct {
+// superviseOutput is the JSON of supervise --start.
+type superviseOutput struct {
 	Running bool `json:"running"`
 	PID     int  `json:"pid"`
 }
@@ -154,12 +154,12 @@ func (a *app) startServer(ctx context.Context, file string) error {
 	if err != nil {
 		return &usageError{absent(err, configCure)}
 	}
-	st, err := service.Supervised{Socket: sidecar.SuperviseSocket(stateDir)}.Wake(ctx)
+	st, err := service.Supervised{Socket: sidecar.SuperviseSocket(stateDir)}.StartByOperator(ctx)
 	if err != nil {
 		return err
 	}
 	if a.json() {
-		return a.printJSON(started{st.Running, st.PID})
+		return a.printJSON(superviseOutput{st.Running, st.PID})
 	}
 	a.printf("mysqld is running, pid %d\n", st.PID)
 	return nil

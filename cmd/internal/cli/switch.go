@@ -13,7 +13,7 @@ import (
 )
 
 func (a *app) switchCommand() *cobra.Command {
-	var order model.SwitchOrder
+	var order model.SwitchoverRequest
 	c := &cobra.Command{
 		Use: "switch [NODE]", GroupID: "act", Args: cobra.MaximumNArgs(1),
 		Aliases:    []string{"switchover"},
@@ -26,7 +26,7 @@ func (a *app) switchCommand() *cobra.Command {
 				order.To = args[0]
 			}
 			return a.ask(c, planAnswer, func(daemon *admin.Client, ctx context.Context) error {
-				s, err := daemon.Switch(ctx, order)
+				s, err := daemon.Switchover(ctx, order)
 				if no, is := errors.AsType[*admin.Error](err); is && len(no.Guards) > 0 && no.Code == admin.CodeRefused && !a.json() {
 					refusalsText(a.Stdout, no.Guards)
 				}
@@ -36,26 +36,26 @@ func (a *app) switchCommand() *cobra.Command {
 				case a.json():
 					return a.printJSON(s)
 				}
-				a.switchText(s, order.Plan)
+				a.switchText(s, order.DryRun)
 				return nil
 			})
 		},
 	}
-	c.Flags().BoolVar(&order.Plan, "plan", false, "show the steps and safety checks without changing anything")
-	c.Flags().BoolVar(&order.Lose, "lose", false, "fail over from a dead primary even if acknowledged writes may be lost")
-	c.Flags().StringSliceVar(&order.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(role.Overridable(), ", "))
+	c.Flags().BoolVar(&order.DryRun, "plan", false, "show the steps and safety checks without changing anything")
+	c.Flags().BoolVar(&order.AllowDataLoss, "lose", false, "fail over from a dead primary even if acknowledged writes may be lost")
+	c.Flags().StringSliceVar(&order.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(role.OverridableGuards(), ", "))
 	return c
 }
 
-func (a *app) switchText(s model.Switched, plan bool) {
+func (a *app) switchText(s model.SwitchoverResult, plan bool) {
 	switch {
 	case s.From != "" && s.From == s.To:
 		a.printf("%s is already the primary\n", s.To)
 		return
-	case !plan && s.RestedSeconds != nil:
-		a.printf("%s is now the primary, replacing %s; write downtime %.2f s\n", s.To, s.From, *s.RestedSeconds)
+	case !plan && s.WriteDowntimeSeconds != nil:
+		a.printf("%s is now the primary, replacing %s; write downtime %.2f s\n", s.To, s.From, *s.WriteDowntimeSeconds)
 		if f := s.Failover; f != nil {
-			a.printf("%s; %s\n", f.Death(s.From), f.Kept(s.From))
+			a.printf("%s; %s\n", f.CauseMessage(s.From), f.DataLossMessage(s.From))
 		}
 	case len(model.Failing(s.Guards)) > 0:
 		a.printf("the switchover would be refused: %s\n", refusing(s.Guards))
@@ -65,10 +65,10 @@ func (a *app) switchText(s model.Switched, plan bool) {
 			a.printf("  %d. %s\n", i+1, step)
 		}
 	}
-	for _, c := range s.PassedOver {
+	for _, c := range s.Ineligible {
 		a.printf("%s was not chosen: %s\n", c.Name, strings.Join(c.Reasons, "; "))
 	}
-	for _, left := range s.Left {
+	for _, left := range s.Pending {
 		a.printf("%s\n", left)
 	}
 	for _, warning := range s.Warnings {
@@ -81,14 +81,14 @@ func (a *app) switchText(s model.Switched, plan bool) {
 }
 
 func (a *app) openCommand() *cobra.Command {
-	var req admin.OpenRequest
+	var req admin.SetWritableRequest
 	c := &cobra.Command{
 		Use: "open", GroupID: "act", Args: cobra.NoArgs,
 		Short: "Make this node writable, if it is the primary",
 		Long:  openHelp,
 		RunE: func(c *cobra.Command, _ []string) error {
 			done := "this node is the primary and is writable"
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.Open(ctx, req) })
+			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.SetWritable(ctx, req) })
 		},
 	}
 	c.Flags().BoolVar(&req.NoMajority, "no-majority", false, "proceed without quorum (risks split brain)")

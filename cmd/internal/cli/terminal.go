@@ -79,7 +79,7 @@ func (a *app) printJSON(value any) error {
 	enc := json.NewEncoder(asJSON(a.Stdout))
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")
-	if err := enc.Encode(admin.Wire(value)); err != nil {
+	if err := enc.Encode(admin.OperatorJSON(value)); err != nil {
 		return fmt.Errorf("print the result: %w", err)
 	}
 	return nil

@@ -30,7 +30,7 @@ type full struct {
 }
 
 func (f full) Status(context.Context) (admin.Status, error) { return f.status(), f.no }
-func (f full) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
+func (f full) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
 	p, _ := f.daemon.Plan(ctx, w)
 	return filled(p, f.text), f.no
 }
@@ -42,28 +42,28 @@ func (f full) Events(context.Context, time.Time) ([]model.Event, error) {
 }
 func (f full) Lease(ctx context.Context) (model.LeaseState, error) {
 	l, _ := f.daemon.Lease(ctx)
-	l.Lease, l.Pauses, l.Breaker = &model.Holding{}, []model.Pause{{}}, model.Breaker{Open: true}
+	l.Lease, l.Pauses, l.Breaker = &model.LeaseInfo{}, []model.Pause{{}}, model.Breaker{Open: true}
 	return filled(l, f.text), f.no
 }
 func (f full) Doctor(context.Context) (admin.Doctor, error) {
 	return filled(admin.Doctor{Findings: []admin.Finding{{Verdict: model.Fail}, {Verdict: admin.Warn}}}, f.text), f.no
 }
-func (f full) Cancel(context.Context, string) (admin.CancelAnswer, error) {
-	return admin.CancelAnswer{UnderWay: new(true), ID: f.text}, f.no
+func (f full) Cancel(context.Context, string) (admin.CancelResponse, error) {
+	return admin.CancelResponse{InProgress: new(true), ID: f.text}, f.no
 }
-func (f full) Ack(context.Context, string) (admin.AckAnswer, error) {
-	return filled(admin.AckAnswer{Breaker: &model.Breaker{Open: true}, Lease: &model.Holding{}}, f.text), f.no
+func (f full) Ack(context.Context, string) (admin.AckResponse, error) {
+	return filled(admin.AckResponse{Breaker: &model.Breaker{Open: true}, Lease: &model.LeaseInfo{}}, f.text), f.no
 }
-func (f full) AckDataLoss(context.Context, string) (admin.AckDataLossAnswer, error) {
-	return filled(admin.AckDataLossAnswer{}, f.text), f.no
+func (f full) AckDataLoss(context.Context, string) (admin.AckDataLossResponse, error) {
+	return filled(admin.AckDataLossResponse{}, f.text), f.no
 }
-func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildAnswer, error) {
-	return filled(admin.RebuildAnswer{}, f.text), f.no
+func (f full) Rebuild(context.Context, admin.RebuildRequest) (admin.RebuildResponse, error) {
+	return filled(admin.RebuildResponse{}, f.text), f.no
 }
 
 func (f full) status() admin.Status {
 	s := status(state.StepStage, 1<<20)
-	s.Pauses, s.Breaker, s.Unheard = append(s.Pauses, model.Pause{}), model.Breaker{Open: true}, append(s.Unheard, "")
+	s.Pauses, s.Breaker, s.NeverSeen = append(s.Pauses, model.Pause{}), model.Breaker{Open: true}, append(s.NeverSeen, "")
 	return filled(s, f.text)
 }
 
@@ -116,7 +116,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	looks := func(text string) map[string]string {
 		out := map[string]string{}
-		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Cure: text}})} {
+		for name, no := range map[string]error{"": nil, " fails": errors.New("no " + text), " is refused": admin.Refuse([]model.Guard{{ID: "lease" + text, Verdict: model.Fail, Reason: text, Hint: text}})} {
 			socket := serve(t, full{&daemon{}, text, no})
 			for _, args := range []string{"status", "plan", "plan --all", "history", "history r", "events", "lease", "doctor --all --config " + file, "rebuild", "cancel", "ack", "ack --data-loss", "resume --node"} {
 				words := append(strings.Fields(args), "--socket", socket)
@@ -143,7 +143,7 @@ func TestTextOfOthersStaysText(t *testing.T) {
 			r := filled(healed(), text)
 			r.ID = "r1"
 			seen := []look{{status: waiting(text)}, {history: []model.Record{r}}}
-			f := follower{ask: &script{looks: seen}, out: onTerminal(&b), id: "r1", width: 500}
+			f := progressWatcher{ask: &script{looks: seen}, out: onTerminal(&b), id: "r1", width: 500}
 			if _, err := f.run(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -168,7 +168,7 @@ func waiting(text string) admin.Status {
 	s := status(state.StepStage, 1<<20)
 	for _, n := range s.Nodes {
 		if n.Rebuild != nil {
-			n.Rebuild.Waits = text
+			n.Rebuild.WaitingFor = text
 		}
 	}
 	return s

@@ -12,11 +12,11 @@ import (
 	"resilver/config/size"
 )
 
-// removed is the JSON of uninstall.
-type removed struct {
-	DryRun  bool             `json:"dry_run"`
-	Changes []install.Change `json:"changes"`
-	Kept    []install.Kept   `json:"kept"`
+// uninstallOutput is the JSON of uninstall.
+type uninstallOutput struct {
+	DryRun  bool               `json:"dry_run"`
+	Changes []install.Change   `json:"changes"`
+	Kept    []install.KeptPath `json:"kept"`
 	// DropAccounts is a line for a shell; empty: there is nothing to drop.
 	DropAccounts string `json:"drop_accounts"`
 }
@@ -48,7 +48,7 @@ func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun boo
 		return err
 	}
 	if a.json() {
-		return a.printJSON(removed{dryRun, r.Changes, r.Kept, r.DropAccounts})
+		return a.printJSON(uninstallOutput{dryRun, r.Changes, r.Kept, r.DropAccounts})
 	}
 	a.afterUninstall(r)
 	if dryRun {
@@ -63,7 +63,7 @@ func (a *app) afterUninstall(r *install.Removal) {
 		a.printf("\nthese were kept; delete them when you no longer need them:\n")
 		for _, k := range r.Kept {
 			what := size.Text(k.Bytes)
-			if k.Keys {
+			if k.HasSecrets {
 				what += ", contains cluster keys"
 			}
 			a.printf("  rm -r %s  # %s\n", quote.Shell(k.Path), what)
@@ -79,7 +79,7 @@ func (a *app) afterUninstall(r *install.Removal) {
 		a.printf("\nresilver's MySQL accounts were kept. To drop them, run this as root on this node at any time after the\n"+
 			"uninstall (add -p if the MySQL root account has a password). It is not replicated, so run it on each node.\n  %s\n", r.DropAccounts)
 	}
-	others := strings.Join(r.Others, ", ")
+	others := strings.Join(r.Peers, ", ")
 	switch {
 	case others == "":
 	case r.Primary:

@@ -22,7 +22,7 @@ func (h hearing) Status(context.Context) (admin.Status, error) {
 	s := status("", 0)
 	for i, n := range s.Nodes {
 		if n.Name != s.Node && !strings.Contains(h.heard, n.Name) {
-			s.Nodes[i].Conditions = []state.Condition{{ID: state.NoReport}}
+			s.Nodes[i].Conditions = []state.Condition{{ID: state.SidecarUnreachable}}
 		}
 	}
 	return s, nil

@@ -24,23 +24,23 @@ const (
 	programAsked = 30 * time.Second // for one answer
 )
 
-// newProgram is the program that a package, or make install, puts in the place of
+// upgradeWatcher is the program that a package, or make install, puts in the place of
 // the one that runs. Nothing restarts a sidecar for it, as that would end a copy
 // from or to its node: the sidecar itself ends in a quiet moment, and systemd
 // starts the new program.
 // `resilver supervise` runs on as the program that it was: its mysqld would end with it.
-type newProgram struct {
+type upgradeWatcher struct {
 	path   string      // of the program that runs
 	runs   os.FileInfo // its file
 	config string      // what the new program must be able to run by
 	again  func(context.Context) error
-	old    retiring
+	old    restartable
 	logger *slog.Logger
 }
 
-// retiring is the sidecar that runs. Both say why it should not end now, nothing
+// restartable is the sidecar that runs. Both say why it should not end now, nothing
 // where it may; after an empty answer of Retire nothing begins there any more.
-type retiring interface {
+type restartable interface {
 	Busy() string
 	Retire() string
 }
@@ -48,13 +48,13 @@ type retiring interface {
 // untilReplaced is ctx, which then also ends when a new program is to take over.
 // It is ctx itself where no service manager started this process. The caller calls
 // done in the end.
-func untilReplaced(ctx context.Context, old retiring, config string, logger *slog.Logger) (_ context.Context, done func()) {
+func untilReplaced(ctx context.Context, old restartable, config string, logger *slog.Logger) (_ context.Context, done func()) {
 	path, err := os.Executable()
 	runs, statErr := os.Stat("/proc/self/exe") // whatever lies at its path by now
 	if os.Getenv("NOTIFY_SOCKET") == "" || err != nil || statErr != nil {
 		return ctx, func() {}
 	}
-	s := newProgram{path: path, runs: runs, config: config, again: startedAgain, old: old, logger: logger}
+	s := upgradeWatcher{path: path, runs: runs, config: config, again: startedAgain, old: old, logger: logger}
 	ctx, end := context.WithCancel(ctx)
 	var wait sync.WaitGroup
 	wait.Go(func() {
@@ -67,7 +67,7 @@ func untilReplaced(ctx context.Context, old retiring, config string, logger *slo
 
 // await returns true once this process is to end for the new program, and false
 // when ctx ends. What it waits for is logged when that changes.
-func (s *newProgram) await(ctx context.Context) bool {
+func (s *upgradeWatcher) await(ctx context.Context) bool {
 	var seen os.FileInfo
 	for said := ""; retry.Wait(ctx, programEvery) == nil; {
 		now, err := os.Stat(s.path)
@@ -92,7 +92,7 @@ func (s *newProgram) await(ctx context.Context) bool {
 }
 
 // take says why the new program cannot take over yet; empty: it must now.
-func (s *newProgram) take(ctx context.Context) (version, why string) {
+func (s *upgradeWatcher) take(ctx context.Context) (version, why string) {
 	if why := s.old.Busy(); why != "" {
 		return "", why
 	}
@@ -112,7 +112,7 @@ func (s *newProgram) take(ctx context.Context) (version, why string) {
 	return strings.TrimSpace(version), s.old.Retire()
 }
 
-func (s *newProgram) ask(ctx context.Context, args ...string) (string, error) {
+func (s *upgradeWatcher) ask(ctx context.Context, args ...string) (string, error) {
 	return tool.Command{Argv: append([]string{s.path}, args...), UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}.Output(ctx, programAsked)
 }
 

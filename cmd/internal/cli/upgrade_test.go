@@ -34,17 +34,17 @@ func TestNewProgram(t *testing.T) {
 	const good = "#!/bin/sh\ncase $1 in version) echo 'resilver 2 (go)' ;; check-config) test \"$2\" = r.yaml ;; esac\n"
 	for name, c := range map[string]struct {
 		program string
-		change  func(*newProgram, *oldSidecar)
+		change  func(*upgradeWatcher, *oldSidecar)
 		waits   string // for what, in the log; empty: it takes over
 	}{
 		"a new program":        {program: good},
 		"none":                 {waits: "-"},
 		"half a program":       {program: "#!/nowhere\n", waits: "no such file"},
 		"another program":      {program: "#!/bin/sh\necho hello\n", waits: "binary is not resilver"},
-		"another's file":       {program: good, change: func(s *newProgram, _ *oldSidecar) { s.config = "old.yaml" }, waits: "exit status 1"},
-		"a rebuild":            {program: good, change: func(_ *newProgram, o *oldSidecar) { o.busy = "rebuild r1" }, waits: "rebuild r1"},
-		"a rebuild that began": {program: good, change: func(_ *newProgram, o *oldSidecar) { o.begins = "it begins" }, waits: "it begins"},
-		"a unit that ends": {program: good, waits: "by hand", change: func(s *newProgram, _ *oldSidecar) {
+		"another's file":       {program: good, change: func(s *upgradeWatcher, _ *oldSidecar) { s.config = "old.yaml" }, waits: "exit status 1"},
+		"a rebuild":            {program: good, change: func(_ *upgradeWatcher, o *oldSidecar) { o.busy = "rebuild r1" }, waits: "rebuild r1"},
+		"a rebuild that began": {program: good, change: func(_ *upgradeWatcher, o *oldSidecar) { o.begins = "it begins" }, waits: "it begins"},
+		"a unit that ends": {program: good, waits: "by hand", change: func(s *upgradeWatcher, _ *oldSidecar) {
 			s.again = func(context.Context) error { return errors.New("by hand") }
 		}},
 	} {
@@ -93,7 +93,7 @@ func TestNewProgramInTheMakingWaits(t *testing.T) {
 }
 
 // aged is the new program beside one that runs, and has none yet.
-func aged(t *testing.T) (*newProgram, *oldSidecar, *strings.Builder) {
+func aged(t *testing.T) (*upgradeWatcher, *oldSidecar, *strings.Builder) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "resilver")
 	replace(t, path, "the program that runs, which is longer")
@@ -108,7 +108,7 @@ func aged(t *testing.T) (*newProgram, *oldSidecar, *strings.Builder) {
 	}
 	var o oldSidecar
 	var log strings.Builder
-	return &newProgram{path: path, runs: runs, config: "r.yaml", again: func(context.Context) error { return nil }, old: &o,
+	return &upgradeWatcher{path: path, runs: runs, config: "r.yaml", again: func(context.Context) error { return nil }, old: &o,
 		logger: slog.New(slog.NewTextHandler(&log, nil))}, &o, &log
 }
 

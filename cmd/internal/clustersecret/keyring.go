@@ -29,8 +29,8 @@ type Options struct {
 	StateDir      string
 }
 
-// Ring is the secrets that are valid on a node. It keeps the files of their keys in step.
-type Ring struct {
+// Keyring is the secrets that are valid on a node. It keeps the files of their keys in step.
+type Keyring struct {
 	o Options
 
 	mu       sync.Mutex
@@ -49,12 +49,12 @@ type Ring struct {
 }
 
 // Open reads the secrets, and writes the keys.
-func Open(o Options) (*Ring, error) {
-	r := &Ring{o: o}
+func Open(o Options) (*Keyring, error) {
+	r := &Keyring{o: o}
 	if r.read(); r.unread != nil {
 		return nil, r.unread
 	} else if len(r.file) == 0 {
-		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, Make)
+		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, GenerateCommand)
 	}
 	if _, err := statedir.Load(filepath.Join(o.StateDir, endedFile), &r.ended); err != nil {
 		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s", err, o.Source)
@@ -67,7 +67,7 @@ func Open(o Options) (*Ring, error) {
 		r.outcast = oldest.id
 	}
 	if n := len(oldest.text.Reveal()); n < least {
-		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, Make)
+		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, GenerateCommand)
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
@@ -78,7 +78,7 @@ func Open(o Options) (*Ring, error) {
 	return r, nil
 }
 
-func (r *Ring) read() {
+func (r *Keyring) read() {
 	text, err := r.o.Read()
 	if r.unread = err; err == nil && text != r.text {
 		r.text, r.file = text, parse(text)
@@ -87,7 +87,7 @@ func (r *Ring) read() {
 
 // after are the secrets of the file that may follow the oldest valid one. That one stays valid
 // where the file has it no more: only an operator's command ends it.
-func (r *Ring) after(oldest material) []material {
+func (r *Keyring) after(oldest material) []material {
 	var out []material
 	for _, m := range r.file[index(r.file, oldest.id)+1:] {
 		if m.id != oldest.id && index(out, m.id) < 0 && !slices.Contains(r.ended, m.id) {
@@ -102,7 +102,7 @@ func index(in []material, id string) int {
 }
 
 // set has these be the oldest and the one in use, and brings the disk in step.
-func (r *Ring) set(oldest material, uses string) {
+func (r *Keyring) set(oldest material, uses string) {
 	r.valid = slices.Insert(slices.DeleteFunc(r.after(oldest), func(m material) bool { return m.text.Simple() != "" }), 0, oldest)
 	if r.uses = uses; index(r.valid, uses) < 0 {
 		r.uses = oldest.id
@@ -123,8 +123,8 @@ func (r *Ring) set(oldest material, uses string) {
 	}
 }
 
-// Reread takes in what the file has now, and says what this node has then.
-func (r *Ring) Reread() model.Secrets {
+// Reload takes in what the file has now, and says what this node has then.
+func (r *Keyring) Reload() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.read()
@@ -132,15 +132,15 @@ func (r *Ring) Reread() model.Secrets {
 	return r.said()
 }
 
-// Said is what this node has.
-func (r *Ring) Said() model.Secrets {
+// Status is what this node has.
+func (r *Keyring) Status() model.Secrets {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.said()
 }
 
-func (r *Ring) said() model.Secrets {
-	out := model.Secrets{Uses: r.uses, Ended: slices.Clone(r.ended), Ends: r.ends, Password: r.password}
+func (r *Keyring) said() model.Secrets {
+	out := model.Secrets{Active: r.uses, Revoked: slices.Clone(r.ended), Revoking: r.ends, Password: r.password}
 	for _, m := range r.valid {
 		out.Valid = append(out.Valid, m.id)
 	}
@@ -150,8 +150,8 @@ func (r *Ring) said() model.Secrets {
 	return out
 }
 
-// Hear goes as far as the others have gone, and says whether that has changed anything.
-func (r *Ring) Hear(others Others) bool {
+// SyncWithPeers goes as far as the others have gone, and says whether that has changed anything.
+func (r *Keyring) SyncWithPeers(others Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	was, own := r.written, r.said()
@@ -165,7 +165,7 @@ func (r *Ring) Hear(others Others) bool {
 
 // Announce has this node use a valid secret, and all that have it follow, until the function that
 // it returns is called.
-func (r *Ring) Announce(id string) (over func()) {
+func (r *Keyring) Announce(id string) (over func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.ends = true
@@ -177,8 +177,8 @@ func (r *Ring) Announce(id string) (over func()) {
 	}
 }
 
-// EndBefore ends all secrets that are older than this one, for good.
-func (r *Ring) EndBefore(id string) error {
+// RevokeBefore ends all secrets that are older than this one, for good.
+func (r *Keyring) RevokeBefore(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i := index(r.valid, id)
@@ -191,56 +191,58 @@ func (r *Ring) EndBefore(id string) error {
 }
 
 // Passwords are those of the sidecar's own account and of the replication account.
-func (r *Ring) Passwords() (own, replication secret.Secret) {
+func (r *Keyring) Passwords() (own, replication secret.Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.valid[0].ownPassword(), r.valid[0].replicationPassword()
 }
 
-// Agreed says that most voters have this node's oldest secret for theirs, and no other password of
+// QuorumAgrees says that most voters have this node's oldest secret for theirs, and no other password of
 // an operator's own for the replication account.
-func (r *Ring) Agreed(others Others) bool {
+func (r *Keyring) QuorumAgrees(others Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	id := r.valid[0].id
-	return id != r.outcast && others.most(true, func(p Peer) bool { return p.Has() != nil && p.Has()[0] == id && !r.otherPassword(p) })
+	return id != r.outcast && others.most(true, func(p Peer) bool { return p.ValidSecrets() != nil && p.ValidSecrets()[0] == id && !r.otherPassword(p) })
 }
 
-func (r *Ring) otherPassword(p Peer) bool { return p.Says != nil && p.Says.Password != r.password }
+func (r *Keyring) otherPassword(p Peer) bool {
+	return p.Reported != nil && p.Reported.Password != r.password
+}
 
-// OwnPassword tells of a password for the replication account that is not made of the secret.
-func (r *Ring) OwnPassword(password secret.Secret) {
+// SetCustomPassword tells of a password for the replication account that is not made of the secret.
+func (r *Keyring) SetCustomPassword(password secret.Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.password = materialOf(r.o.Cluster + password.Reveal()).id
 }
 
-// Simple says why the oldest valid secret looks thought up; empty where it does not.
-func (r *Ring) Simple() string {
+// WeakReason says why the oldest valid secret looks thought up; empty where it does not.
+func (r *Keyring) WeakReason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.valid[0].text.Simple()
 }
 
 // Source is where the secrets are read.
-func (r *Ring) Source() string { return r.o.Source }
+func (r *Keyring) Source() string { return r.o.Source }
 
 // File is where one of the keys' files is.
-func (r *Ring) File(name string) string { return filepath.Join(r.o.Dir, name) }
+func (r *Keyring) File(name string) string { return filepath.Join(r.o.Dir, name) }
 
 // A gossip key that the group agrees on takes the place of the one that is made of the secret, and
 // is known to all who had that secret then. So it bears a seal, as a comment in its key file.
 const sealMark = "# "
 
 // Seal marks the text of a key file as made while no older secret than this node's was valid.
-func (r *Ring) Seal(key string) string {
+func (r *Keyring) Seal(key string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return key + r.valid[0].seal(key)
 }
 
 // Sealed says that Seal has made a text, by a secret that is valid.
-func (r *Ring) Sealed(text string) bool {
+func (r *Keyring) Sealed(text string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	key, _, _ := strings.Cut(text, sealMark)

@@ -24,7 +24,7 @@ const (
 
 // node is a container: its file, and the ring of its sidecar while that runs.
 type node struct {
-	*Ring
+	*Keyring
 	o    Options
 	file string
 }
@@ -40,7 +40,7 @@ func started(t *testing.T, name, file string) *node {
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	var err error
-	if n.Ring, err = Open(n.o); err != nil {
+	if n.Keyring, err = Open(n.o); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -53,14 +53,14 @@ func three(t *testing.T, file string) cluster {
 }
 
 // seenBy is what a node finds of the others, as TLS lets it.
-func (c cluster) seenBy(n *node) (out Others) {
-	own := n.Reread()
+func (c cluster) seenBy(n *node) (out Peers) {
+	own := n.Reload()
 	for _, m := range c {
-		p := Peer{Node: m.o.Node, Votes: true, There: m.Ring != nil}
-		if p.There {
-			if says := m.Reread(); slices.Contains(own.Valid, says.Uses) {
-				if p.Uses = says.Uses; slices.Contains(says.Valid, own.Uses) {
-					p.Says = &says
+		p := Peer{Node: m.o.Node, Voter: true, Reachable: m.Keyring != nil}
+		if p.Reachable {
+			if says := m.Reload(); slices.Contains(own.Valid, says.Active) {
+				if p.Active = says.Active; slices.Contains(says.Valid, own.Active) {
+					p.Reported = &says
 				}
 			}
 		}
@@ -74,8 +74,8 @@ func (c cluster) seenBy(n *node) (out Others) {
 func (c cluster) settle() {
 	for range 3 {
 		for _, n := range c {
-			if n.Ring != nil {
-				n.Hear(c.seenBy(n))
+			if n.Keyring != nil {
+				n.SyncWithPeers(c.seenBy(n))
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func (c cluster) settle() {
 func (c cluster) says(n *node) string {
 	var out []string
 	for _, f := range n.Findings(c.seenBy(n)) {
-		out = append(out, fmt.Sprintf("%s: %s -> %s", f.Verdict, f.Text, f.Cure))
+		out = append(out, fmt.Sprintf("%s: %s -> %s", f.Verdict, f.Text, f.Hint))
 	}
 	return strings.Join(out, "\n")
 }
@@ -95,7 +95,7 @@ func (n *node) has(t *testing.T, uses string, valid ...string) {
 	for _, text := range valid {
 		ids = append(ids, materialOf(text).id)
 	}
-	if is := n.Reread(); !slices.Equal(is.Valid, ids) || is.Uses != materialOf(uses).id {
+	if is := n.Reload(); !slices.Equal(is.Valid, ids) || is.Active != materialOf(uses).id {
 		t.Errorf("%s has %+v, want %v, and to use %s", n.o.Node, is, ids, materialOf(uses).id)
 	}
 }
@@ -133,38 +133,38 @@ func TestChangeInAnyOrder(t *testing.T) {
 		random, c := rand.New(rand.NewPCG(seed, 0)), three(t, old)
 		runs, id := c, materialOf(next).id
 		if seed%2 == 0 {
-			runs, c[2].Ring = c[:2], nil
+			runs, c[2].Keyring = c[:2], nil
 		}
 		until := func(done func(*node) bool, step func(*node)) {
 			for steps := 0; slices.ContainsFunc(runs, func(n *node) bool { return !done(n) }); steps++ {
 				n := runs[random.IntN(len(runs))]
 				step(n)
-				n.Hear(c.seenBy(n))
+				n.SyncWithPeers(c.seenBy(n))
 				for _, p := range c.seenBy(n) {
-					if p.There && p.Says == nil || steps > 200 {
-						t.Fatalf("seed %d, step %d: %s has %+v, and finds %+v", seed, steps, n.o.Node, n.Said(), p)
+					if p.Reachable && p.Reported == nil || steps > 200 {
+						t.Fatalf("seed %d, step %d: %s has %+v, and finds %+v", seed, steps, n.o.Node, n.Status(), p)
 					}
 				}
 			}
 		}
-		until(func(n *node) bool { return len(n.Said().Valid) == 2 }, func(n *node) { n.file = []string{n.file, both, next}[random.IntN(3)] })
+		until(func(n *node) bool { return len(n.Status().Valid) == 2 }, func(n *node) { n.file = []string{n.file, both, next}[random.IntN(3)] })
 		over := c[0].Announce(id)
-		until(func(n *node) bool { return n.Said().Uses == id }, func(*node) {})
+		until(func(n *node) bool { return n.Status().Active == id }, func(*node) {})
 		if _, password := c[1].Passwords(); password != materialOf(old).replicationPassword() {
 			t.Error("a password is changed while the old secret would fetch it")
 		}
-		if err := c[0].EndBefore(id); err != nil {
+		if err := c[0].RevokeBefore(id); err != nil {
 			t.Fatal(err)
 		}
 		if over(); strings.Contains(c.says(c[0]), "secret") {
 			t.Errorf("until the others have heard of it: %s", c.says(c[0]))
 		}
-		until(func(n *node) bool { return len(n.Said().Valid) == 1 }, func(*node) {})
+		until(func(n *node) bool { return len(n.Status().Valid) == 1 }, func(*node) {})
 		c[2].file = []string{both, next}[seed/2%2]
 		c[2].start(t)
 		c.settle()
 		for _, n := range c {
-			if n.has(t, next, next); !n.Agreed(c.seenBy(n)) || c.says(n) != "" {
+			if n.has(t, next, next); !n.QuorumAgrees(c.seenBy(n)) || c.says(n) != "" {
 				t.Errorf("seed %d: %s says %s", seed, n.o.Node, c.says(n))
 			}
 		}
@@ -179,7 +179,7 @@ func TestUsedOnceAllHaveIt(t *testing.T) {
 	if says := c.says(c[0]); !strings.Contains(says, "not yet on db3") {
 		t.Error(says)
 	}
-	c[2].Ring = nil
+	c[2].Keyring = nil
 	c.settle()
 	c[0].has(t, old, old, next)
 	c[2].file = both
@@ -203,9 +203,9 @@ func TestUsedOnceAllHaveIt(t *testing.T) {
 // TestOldSecretEndsNothing: a thief says what he likes under it.
 func TestOldSecretEndsNothing(t *testing.T) {
 	n, ids := started(t, "db1", both), []string{materialOf(old).id, materialOf(next).id}
-	thief := Peer{Node: "db2", Votes: true, There: true, Uses: ids[0], Says: &model.Secrets{Valid: ids[1:], Uses: ids[1], Ended: ids, Ends: true}}
-	n.Hear(Others{thief, thief})
-	if is := n.Said(); !slices.Equal(is.Valid, ids) || len(is.Ended) > 0 {
+	thief := Peer{Node: "db2", Voter: true, Reachable: true, Active: ids[0], Reported: &model.Secrets{Valid: ids[1:], Active: ids[1], Revoked: ids, Revoking: true}}
+	n.SyncWithPeers(Peers{thief, thief})
+	if is := n.Status(); !slices.Equal(is.Valid, ids) || len(is.Revoked) > 0 {
 		t.Errorf("%+v", is)
 	}
 }
@@ -215,7 +215,7 @@ func TestEndedForGood(t *testing.T) {
 	c := three(t, both)
 	c.settle()
 	key := c[0].Seal("key\n")
-	if err := c[0].EndBefore(materialOf(next).id); err != nil {
+	if err := c[0].RevokeBefore(materialOf(next).id); err != nil {
 		t.Fatal(err)
 	}
 	if c[0].Sealed(key) || c[0].Sealed("key\n") || !c[1].Sealed(key) || !c[1].Sealed(c[0].Seal("key\n")) {
@@ -229,8 +229,8 @@ func TestEndedForGood(t *testing.T) {
 	}
 	c[2].file = old
 	c[2].start(t)
-	if says := c.says(c[2]); slices.Contains(c[2].Said().Valid, materialOf(old).id) || c[2].Agreed(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was revoked") {
-		t.Errorf("with the ended one alone it has %+v: %s", c[2].Said(), says)
+	if says := c.says(c[2]); slices.Contains(c[2].Status().Valid, materialOf(old).id) || c[2].QuorumAgrees(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was revoked") {
+		t.Errorf("with the ended one alone it has %+v: %s", c[2].Status(), says)
 	}
 	c[2].file = next
 	c.settle()
@@ -243,10 +243,10 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 	c[0].file = other
 	c[0].start(t)
 	c.settle()
-	if says := c.says(c[0]); c[0].Agreed(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, differs from that of db2, db3") {
+	if says := c.says(c[0]); c[0].QuorumAgrees(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, differs from that of db2, db3") {
 		t.Error(says)
 	}
-	if says := c.says(c[1]); !c[1].Agreed(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has a different secret") {
+	if says := c.says(c[1]); !c[1].QuorumAgrees(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has a different secret") {
 		t.Error(says)
 	}
 	c[0].file = old
@@ -266,7 +266,7 @@ func TestAnotherSecretIsNamed(t *testing.T) {
 func TestOwnPasswordNeedsAMajority(t *testing.T) {
 	c := three(t, old)
 	for i, agreed := range []bool{false, true} {
-		if c[i].OwnPassword(secret.New("of an operator")); c[0].Agreed(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has a different replication password") {
+		if c[i].SetCustomPassword(secret.New("of an operator")); c[0].QuorumAgrees(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has a different replication password") {
 			t.Errorf("with %d nodes: %s", i+1, c.says(c[0]))
 		}
 	}
@@ -296,11 +296,11 @@ func TestFilesThatAreAmiss(t *testing.T) {
 		}
 	}
 	c := three(t, "a secret of all three nodes")
-	if says := c.says(c[0]); !strings.HasPrefix(says, "warn: the cluster's secret") || !strings.Contains(says, Make) {
+	if says := c.says(c[0]); !strings.HasPrefix(says, "warn: the cluster's secret") || !strings.Contains(says, GenerateCommand) {
 		t.Error(says)
 	}
-	c[0].Ring.o.Read = func() (string, error) { return "", errors.New("it is gone") }
-	if says := c.says(c[0]); !strings.Contains(says, "it is gone") || !c[0].Agreed(c.seenBy(c[0])) {
+	c[0].Keyring.o.Read = func() (string, error) { return "", errors.New("it is gone") }
+	if says := c.says(c[0]); !strings.Contains(says, "it is gone") || !c[0].QuorumAgrees(c.seenBy(c[0])) {
 		t.Error(says)
 	}
 }

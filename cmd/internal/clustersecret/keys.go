@@ -36,8 +36,8 @@ const (
 const ReplicationUser = "resilver_replica"
 
 const (
-	// Make is the command that makes a good secret.
-	Make = "openssl rand -hex 32"
+	// GenerateCommand is the command that makes a good secret.
+	GenerateCommand = "openssl rand -hex 32"
 	// newMark begins the line of a further secret: a secret itself may have several lines.
 	newMark = "new:"
 	least   = 16 // characters, as all releases had it
@@ -53,7 +53,7 @@ type material struct {
 
 func materialOf(text string) material {
 	m := material{text: secret.New(text)}
-	m.id = peer.AuthorityOf(m.derive("authority"))
+	m.id = peer.CAFingerprint(m.derive("authority"))
 	return m
 }
 
@@ -104,7 +104,7 @@ func (m material) certificates(o Options) (authority, node []byte, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	out := filepath.Join(dir, "issued")
-	if err := peer.InitCAOf(dir, o.Cluster, m.derive("authority")); err != nil {
+	if err := peer.InitCAFromSeed(dir, o.Cluster, m.derive("authority")); err != nil {
 		return nil, nil, err
 	}
 	if err := peer.Issue(dir, out, o.Cluster, o.Node, []string{o.Node}, validity); err != nil {

@@ -8,33 +8,35 @@ import (
 
 // Peer is another node, as it was found just now.
 type Peer struct {
-	Node  string // empty: an address of the join list where nobody answers
-	Votes bool
-	There bool           // it has shown a certificate
-	Uses  string         // the secret that has made it; empty: one that is not valid here
-	Says  *model.Secrets // nil: it refuses this node, or is of an earlier release
+	Node      string // empty: an address of the join list where nobody answers
+	Voter     bool
+	Reachable bool           // it has shown a certificate
+	Active    string         // the secret that has made it; empty: one that is not valid here
+	Reported  *model.Secrets // nil: it refuses this node, or is of an earlier release
 }
 
-// Has are the secrets that it is known to accept, the oldest first; nil where it is away, or uses
+// ValidSecrets are the secrets that it is known to accept, the oldest first; nil where it is away, or uses
 // one that is not valid here.
-func (p Peer) Has() []string {
+func (p Peer) ValidSecrets() []string {
 	switch {
-	case p.Uses == "":
+	case p.Active == "":
 		return nil
-	case p.Says == nil:
-		return []string{p.Uses}
+	case p.Reported == nil:
+		return []string{p.Active}
 	}
-	return p.Says.Valid
+	return p.Reported.Valid
 }
 
 // Lacks says that it takes part in the cluster, and would be shut out by those who use this secret.
-func (p Peer) Lacks(id string) bool { return p.Has() != nil && !slices.Contains(p.Has(), id) }
+func (p Peer) Lacks(id string) bool {
+	return p.ValidSecrets() != nil && !slices.Contains(p.ValidSecrets(), id)
+}
 
-// Others are all nodes of the group but this one.
-type Others []Peer
+// Peers are all nodes of the group but this one.
+type Peers []Peer
 
-// Which are the names of those of which something holds.
-func (o Others) Which(holds func(Peer) bool) (names []string) {
+// NamesWhere are the names of those of which something holds.
+func (o Peers) NamesWhere(holds func(Peer) bool) (names []string) {
 	for _, p := range o {
 		if holds(p) {
 			names = append(names, p.Node)
@@ -44,25 +46,25 @@ func (o Others) Which(holds func(Peer) bool) (names []string) {
 }
 
 // most says that something holds of most voters, with this node, of which it holds or not.
-func (o Others) most(self bool, holds func(Peer) bool) bool {
-	yes := len(o.Which(func(p Peer) bool { return p.Votes && holds(p) }))
+func (o Peers) most(self bool, holds func(Peer) bool) bool {
+	yes := len(o.NamesWhere(func(p Peer) bool { return p.Voter && holds(p) }))
 	if self {
 		yes++
 	}
-	return 2*yes > 1+len(o.Which(func(p Peer) bool { return p.Votes }))
+	return 2*yes > 1+len(o.NamesWhere(func(p Peer) bool { return p.Voter }))
 }
 
-// MostHave says that most voters accept a secret, this node among them.
-func (o Others) MostHave(id string) bool {
-	return o.most(true, func(p Peer) bool { return slices.Contains(p.Has(), id) })
+// QuorumAccepts says that most voters accept a secret, this node among them.
+func (o Peers) QuorumAccepts(id string) bool {
+	return o.most(true, func(p Peer) bool { return slices.Contains(p.ValidSecrets(), id) })
 }
 
 // ended is how many of the oldest valid secrets are ended by now. A node is believed only about
 // those before the one that it has proven to have: who has just the old one cannot end the new one.
-func (o Others) ended(valid []string) (n int) {
+func (o Peers) ended(valid []string) (n int) {
 	for _, p := range o {
-		for i, id := range valid[:max(0, slices.Index(valid, p.Uses))] {
-			if p.Says != nil && slices.Contains(p.Says.Ended, id) {
+		for i, id := range valid[:max(0, slices.Index(valid, p.Active))] {
+			if p.Reported != nil && slices.Contains(p.Reported.Revoked, id) {
 				n = max(n, i+1)
 			}
 		}
@@ -73,31 +75,31 @@ func (o Others) ended(valid []string) (n int) {
 // oldest is the place of the secret that is the oldest for most voters. Those before it were never
 // the group's, or are ended, and nobody has told. This node counts among these where its file has
 // given up its oldest, and that shuts nobody out.
-func (o Others) oldest(valid []string, givenUp bool) int {
+func (o Peers) oldest(valid []string, givenUp bool) int {
 	return max(0, slices.IndexFunc(valid, func(id string) bool {
-		has := func(p Peer) bool { return p.Says != nil && p.Uses == id && p.Has()[0] == id }
+		has := func(p Peer) bool { return p.Reported != nil && p.Active == id && p.ValidSecrets()[0] == id }
 		return slices.ContainsFunc(o, has) && o.most(givenUp && id != valid[0] && !o.lack(id), has)
 	}))
 }
 
-func (o Others) lack(id string) bool {
+func (o Peers) lack(id string) bool {
 	return slices.ContainsFunc(o, func(p Peer) bool { return p.Lacks(id) })
 }
 
 // toUse is the secret that an operator has chosen, or the only one that most voters let in; else
 // the newest that shuts nobody out. Nobody begins with that while a node is away: it may be the
 // primary, for a moment.
-func (o Others) toUse(own model.Secrets) string {
+func (o Peers) toUse(own model.Secrets) string {
 	for _, id := range own.Valid[1:] {
-		announces := func(p Peer) bool { return p.Uses == id && p.Says != nil && p.Says.Ends }
-		insists := func(p Peer) bool { return p.Uses == id && p.Says == nil }
-		if own.Uses == id && own.Ends || slices.ContainsFunc(o, announces) || o.most(false, insists) {
+		announces := func(p Peer) bool { return p.Active == id && p.Reported != nil && p.Reported.Revoking }
+		insists := func(p Peer) bool { return p.Active == id && p.Reported == nil }
+		if own.Active == id && own.Revoking || slices.ContainsFunc(o, announces) || o.most(false, insists) {
 			return id
 		}
 	}
-	all := !slices.ContainsFunc(o, func(p Peer) bool { return p.Has() == nil })
+	all := !slices.ContainsFunc(o, func(p Peer) bool { return p.ValidSecrets() == nil })
 	for _, id := range slices.Backward(own.Valid[1:]) {
-		if !o.lack(id) && (all || own.Uses == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Uses == id })) {
+		if !o.lack(id) && (all || own.Active == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Active == id })) {
 			return id
 		}
 	}

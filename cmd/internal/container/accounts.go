@@ -28,16 +28,16 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		}
 	}
 	out := []string{"SET SESSION sql_log_bin=0", "SET SESSION sql_mode=''"} // in which \ is an escape
-	own := who.OfSidecar(cfg)
-	own.Keep = phase != boot.PhaseJoins
-	for _, of := range []mysql.GrantsOptions{own, who.OfDonor(cfg)} {
+	own := who.SidecarGrants(cfg)
+	own.ManageAccounts = phase != boot.PhaseJoining
+	for _, of := range []mysql.GrantsOptions{own, who.DonorGrants(cfg)} {
 		statements, err := mysql.Grants(of)
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, statements...)
 	}
-	if !phase.Leads() {
+	if !phase.IsFirstPrimary() {
 		return out, nil
 	}
 	out = append(out, "SET SESSION sql_log_bin=1") // a server that has executed nothing is no donor
@@ -51,9 +51,9 @@ func (s *server) accounts(cfg *config.Config, phase boot.Phase, environ lookup) 
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, mysql.MakeReplicationAccount(s.flavor, clustersecret.ReplicationUser, password)...)
+		out = append(out, mysql.CreateReplicationAccountSQL(s.flavor, clustersecret.ReplicationUser, password)...)
 	}
-	if phase == boot.PhaseLeads && entrypointOf(environ) == "" {
+	if phase == boot.PhaseBootstrapped && entrypointOf(environ) == "" {
 		first, err := firstAccounts(s.flavor, environ)
 		return slices.Concat(out, first, after), err
 	}
@@ -77,7 +77,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 	}
 	switch {
 	case value["ROOT_PASSWORD"] != "":
-		out = append(out, "ALTER USER root@localhost"+mysql.Identified(flavor, secret.New(value["ROOT_PASSWORD"])))
+		out = append(out, "ALTER USER root@localhost"+mysql.IdentifiedClause(flavor, secret.New(value["ROOT_PASSWORD"])))
 	case flavor == flavorMySQL: // nobody but the container's root
 		out = append(out, "ALTER USER root@localhost IDENTIFIED WITH auth_socket")
 	}
@@ -85,7 +85,7 @@ func firstAccounts(flavor string, environ lookup) (out []string, err error) {
 		out = append(out, "CREATE DATABASE IF NOT EXISTS "+quote.Identifier(value["DATABASE"]))
 	}
 	if value["USER"] != "" && value["PASSWORD"] != "" {
-		out = append(out, mysql.MakeAccount(flavor, value["USER"], secret.New(value["PASSWORD"]))...)
+		out = append(out, mysql.CreateAccountSQL(flavor, value["USER"], secret.New(value["PASSWORD"]))...)
 		if value["DATABASE"] != "" {
 			out = append(out, "GRANT ALL ON "+quote.Identifier(strings.ReplaceAll(value["DATABASE"], "_", `\_`))+".* TO "+quote.Literal(value["USER"])+"@'%'")
 		}

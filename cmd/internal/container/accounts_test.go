@@ -50,7 +50,7 @@ type keptNode struct {
 	*lab.Node
 	ownFile string
 	db      *mysql.Server
-	keeper  *accounts.Keeper
+	keeper  *accounts.Reconciler
 }
 
 // said is the log of all keepers.
@@ -79,7 +79,7 @@ func (c *kept) wanted() accounts.Passwords {
 	n := c.secret.Load()
 	p := accounts.Passwords{Replication: passwordOf("replica", n)}
 	if c.maria() {
-		p.Own = passwordOf("own", n)
+		p.Sidecar = passwordOf("own", n)
 	}
 	return p
 }
@@ -124,7 +124,7 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 	must(t, err)
 	primary, phase, run := at == c.Node(1), boot.PhaseNone, n.Alone
 	if primary {
-		phase, run = boot.PhaseAdopts, n.SQL
+		phase, run = boot.PhaseAdopting, n.SQL
 	}
 	statements, err := (&server{flavor: c.Engine(), version: version}).accounts(cfg, phase, lookupIn(nil))
 	must(t, err)
@@ -138,13 +138,13 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 
 	log := slog.New(slog.NewTextHandler(&c.said, nil)).With("node", n.Name)
 	n.db, err = mysql.Open(mysql.Options{Socket: n.Socket, User: cfg.MySQL.User, Timeout: 10 * time.Second, Logger: log,
-		Passwords: func() []secret.Secret { return n.keeper.Logins() }})
+		Passwords: func() []secret.Secret { return n.keeper.CandidatePasswords() }})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
 	n.keeper, err = accounts.New(accounts.Options{
-		Server: n.db, Source: mysqld.Live{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, OwnFile: n.ownFile, Logger: log,
-		Wanted: c.wanted, Primary: func() bool { return primary },
-		Agreed: func(context.Context) bool { c.asked.Add(1); return c.agreed.Load() },
+		Server: n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.ownFile, Logger: log,
+		Desired: c.wanted, Primary: func() bool { return primary },
+		SecretHasQuorum: func(context.Context) bool { c.asked.Add(1); return c.agreed.Load() },
 		Differing: func(context.Context) (names []string) {
 			for _, other := range c.nodes[1:] {
 				if other.keeper.State().Differs {
@@ -269,7 +269,7 @@ func (c *kept) changedOnPrimary() {
 		return strings.Count(c.said.String(), "RESILVER_MYSQL_REPLICATION_USER") == 4, ""
 	})
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" REQUIRE NONE")
-	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, mysql.ErrRefused) {
+	if err := c.login(c.nodes[0], c.wanted().Replication); !errors.Is(err, mysql.ErrLoginRefused) {
 		c.t.Errorf("the operator's lock is gone: %v", err)
 	}
 	c.sql(c.nodes[0], "ALTER USER "+clustersecret.ReplicationUser+" ACCOUNT UNLOCK")
@@ -298,7 +298,7 @@ func (c *kept) newSecret() {
 	c.pending("has not replicated", on[1])
 	c.until("more passes", func() (bool, string) { return c.asked.Load() > asked+1, "" })
 	for _, n := range on {
-		if own := n.keeper.Logins()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
+		if own := n.keeper.CandidatePasswords()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
 			t.Errorf("%s was changed without a majority", n.Name)
 		}
 	}
@@ -328,18 +328,18 @@ func (c *kept) newSecret() {
 	must(t, off.StartServer(ctx))
 	c.right()
 	for _, n := range c.nodes {
-		if err := c.login(n, old.Replication); !errors.Is(err, mysql.ErrRefused) {
+		if err := c.login(n, old.Replication); !errors.Is(err, mysql.ErrLoginRefused) {
 			t.Errorf("the old password at %s: %v", n.Name, err)
 		}
 		if !c.maria() {
 			continue
 		}
-		if logins := n.keeper.Logins(); !slices.Equal(logins, []secret.Secret{c.wanted().Own}) {
+		if logins := n.keeper.CandidatePasswords(); !slices.Equal(logins, []secret.Secret{c.wanted().Sidecar}) {
 			t.Errorf("%s has %d passwords of its own, or another", n.Name, len(logins))
 		}
 		// As after a crash between the server and the file.
 		db, err := mysql.Open(mysql.Options{Socket: n.Socket, User: "keeper", Timeout: 10 * time.Second, Logger: slog.New(slog.DiscardHandler),
-			Passwords: func() []secret.Secret { return []secret.Secret{old.Own, c.wanted().Own} }})
+			Passwords: func() []secret.Secret { return []secret.Secret{old.Sidecar, c.wanted().Sidecar} }})
 		must(t, err)
 		_, err = db.Executed(ctx)
 		must(t, errors.Join(err, db.Disconnect()))
@@ -351,13 +351,13 @@ func (c *kept) refused() {
 	c.until("the primary's account", func() (bool, string) { return c.login(c.nodes[0], c.wanted().Replication) == nil, "" })
 	ids, err := c.nodes[0].db.SessionsOf(c.t.Context(), clustersecret.ReplicationUser)
 	must(c.t, err)
-	must(c.t, c.nodes[0].db.EndSessions(c.t.Context(), ids)) // as its keeper would, ten seconds later
+	must(c.t, c.nodes[0].db.KillSessions(c.t.Context(), ids)) // as its keeper would, ten seconds later
 }
 
 func (c *kept) stored(n *keptNode) {
 	c.t.Helper()
 	c.until(n.Name+" to store the wanted password", func() (bool, string) {
-		source, err := mysqld.Live{Server: n.db}.SourceConfig(c.t.Context())
+		source, err := mysqld.LiveServer{Server: n.db}.SourceConfig(c.t.Context())
 		return source.Password == c.wanted().Replication && !strings.Contains(n.keeper.State().Pending, "source "), fmt.Sprint(n.keeper.State(), err)
 	})
 }

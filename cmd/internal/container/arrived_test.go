@@ -26,7 +26,7 @@ type asked struct {
 
 func (a asked) Status(context.Context) (admin.Status, error) {
 	a.before()
-	return admin.Status{FirstStart: &policy.FirstStart{As: a.role, Why: "as the test says"}}, nil
+	return admin.Status{FirstStart: &policy.FirstStart{Role: a.role, Reason: "as the test says"}}, nil
 }
 
 // TestDataPutIntoAWaitingVolume: whenever a user puts data into the volume of a node that
@@ -53,7 +53,7 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			}
 			t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 			n := &node{cfg: config.Default(), environ: func(string) string { return "none" }, server: &server{flavor: flavorMariaDB,
-				datadir: filepath.Join(dir, "data"), Program: sandbox.Program{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}}
+				datadir: filepath.Join(dir, "data"), CommandLine: sandbox.CommandLine{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}}}
 			n.o.Logger = slog.New(slog.DiscardHandler)
 			n.cfg.StateDir, n.cfg.Admin.Socket = filepath.Join(dir, "state"), filepath.Join(dir, "s")
 			put(t, dir, "state/", "data/")
@@ -69,7 +69,7 @@ func TestDataPutIntoAWaitingVolume(t *testing.T) {
 			}
 			if c.marked {
 				arrive()
-				if err := datadir.Mark(n.server.datadir, "kept by a rebuild"); err != nil {
+				if err := datadir.MarkNoStart(n.server.datadir, "kept by a rebuild"); err != nil {
 					t.Fatal(err)
 				}
 				if err := n.firstPhase(); err != nil {

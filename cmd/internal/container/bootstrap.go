@@ -38,7 +38,7 @@ func entrypointOf(environ lookup) string {
 
 // found makes the first data of the cluster.
 func (n *node) found(ctx context.Context) error {
-	if err := n.claim(boot.PhaseFounds); err != nil {
+	if err := n.claim(boot.PhaseBootstrapping); err != nil {
 		return err
 	}
 	make := n.makeData
@@ -48,7 +48,7 @@ func (n *node) found(ctx context.Context) error {
 	if err := make(ctx); err != nil {
 		return err
 	}
-	return boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseLeads)
+	return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseBootstrapped)
 }
 
 // runEntrypoint has the image make the data, and ends the server that its entrypoint becomes
@@ -77,7 +77,7 @@ func (n *node) runEntrypoint(ctx context.Context, entrypoint string) error {
 			return fmt.Errorf("the image's entrypoint %s: %w", entrypoint, err)
 		default:
 		}
-		if runs(cmd.Process.Pid, s.Prefix[0]) && sandbox.Greets(ctx, s.socket) {
+		if runs(cmd.Process.Pid, s.Prefix[0]) && sandbox.ProbeSocket(ctx, s.socket) {
 			_ = cmd.Process.Signal(syscall.SIGTERM)
 			return <-ended
 		}

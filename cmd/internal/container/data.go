@@ -26,18 +26,18 @@ const (
 	makeLimit  = 10 * time.Minute
 )
 
-// contents is what a volume holds.
-type contents string
+// volumeState is what a volume holds.
+type volumeState string
 
 const (
-	noData  contents = "nothing"
-	hasData contents = "data"
+	noData  volumeState = "nothing"
+	hasData volumeState = "data"
 	// foreignData are neither: a server must not make a new datadir among them.
-	foreignData contents = "something else"
+	foreignData volumeState = "something else"
 )
 
 // contentsOf looks at a datadir. What is no data of a server, and is not ours, is named.
-func contentsOf(dir string) (_ contents, names string, err error) {
+func contentsOf(dir string) (_ volumeState, names string, err error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return noData, "", nil

@@ -27,7 +27,7 @@ func put(t *testing.T, dir string, names ...string) {
 func TestContentsOf(t *testing.T) {
 	for _, c := range []struct {
 		in   []string
-		want contents
+		want volumeState
 	}{
 		{nil, noData},
 		{[]string{"lost+found/", halfMade + "/ibdata1"}, noData},

@@ -56,7 +56,7 @@ func TestDirectoriesGivenAway(t *testing.T) {
 		if os.Geteuid() == 0 {
 			must(t, os.Lchown(at("tmp/planted"), serversUser, serversUser))
 		}
-		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), Program: sandbox.Program{UID: serversUser, GID: serversUser}}}
+		n := &node{o: Options{Logger: slog.New(slog.DiscardHandler)}, cfg: config.Default(), server: &server{datadir: at(c.datadir), socket: at(c.socket), CommandLine: sandbox.CommandLine{UID: serversUser, GID: serversUser}}}
 		n.cfg.StateDir, n.cfg.Admin.Socket = at("state"), at("run/resilver/admin.sock")
 		if err := n.directories(at("spare/s")); (err == nil) != (c.refused == "") || err != nil && !strings.Contains(err.Error(), c.refused) {
 			t.Errorf("%+v: %v", c, err)

@@ -42,21 +42,21 @@ func (n *node) firstPhase() error {
 		return fmt.Errorf("%s is empty, but %s records a rebuild of that datadir: empty the state volume too", dir, stateDir)
 	case rebuild != nil, unread != nil, boot.StartGuard(stateDir, dir) != nil:
 		if phase.Undecided() { // else it would be taken for an empty one
-			return boot.NoteFirstStart(stateDir, boot.PhaseNone)
+			return boot.SaveFirstStart(stateDir, boot.PhaseNone)
 		}
 		return nil // the sidecar goes on with it, and whoever starts the server asks again
-	case has != noData && phase == boot.PhaseFounds && entrypointOf(n.environ) != "":
+	case has != noData && phase == boot.PhaseBootstrapping && entrypointOf(n.environ) != "":
 		return fmt.Errorf("the first start of this server was interrupted (see its log), and its data is incomplete: remove the volume mounted at %s and start again; if you have since replaced the data, remove %s instead", dir, boot.FirstStartPath(stateDir))
 	case has == foreignData:
 		return fmt.Errorf("%s is not a datadir but contains %s, so it was not initialized: mount an empty volume or an existing datadir", dir, names)
-	case has == hasData && phase == boot.PhaseFounds:
-		return boot.NoteFirstStart(stateDir, boot.PhaseLeads) // they were complete when they got there
+	case has == hasData && phase == boot.PhaseBootstrapping:
+		return boot.SaveFirstStart(stateDir, boot.PhaseBootstrapped) // they were complete when they got there
 	case has == hasData && (phase == boot.PhaseNone || phase.Undecided()): // somebody has put them there
 		return n.adopt(phase)
 	case has == hasData:
 		return nil
 	}
-	return boot.NoteFirstStart(stateDir, boot.PhaseWaits)
+	return boot.SaveFirstStart(stateDir, boot.PhaseWaiting)
 }
 
 // firstStart gets a volume without data its data, and has data that came with a volume become
@@ -80,20 +80,20 @@ func (n *node) settle(ctx context.Context, phase boot.Phase) error {
 	switch {
 	case err != nil:
 		return err
-	case phase == boot.PhaseOffers && role == state.RolePrimary:
-		return boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseAdopts)
-	case phase == boot.PhaseOffers:
-		return boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseNone) // it starts closed to writers
+	case phase == boot.PhaseExistingData && role == state.RolePrimary:
+		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseAdopting)
+	case phase == boot.PhaseExistingData:
+		return boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone) // it starts closed to writers
 	case role == state.RolePrimary:
 		return n.found(ctx)
 	}
-	if err := n.claim(boot.PhaseJoins); err != nil { // else an empty server could be taken for one with data
+	if err := n.claim(boot.PhaseJoining); err != nil { // else an empty server could be taken for one with data
 		return err
 	}
 	return n.makeData(ctx)
 }
 
-var errArrived = errors.New(policy.DataArrived)
+var errArrived = errors.New(policy.ReasonDataAppeared)
 
 // claim notes what the new data are to be, before they are made: by then the others must not
 // take this node for one without any.
@@ -101,7 +101,7 @@ func (n *node) claim(phase boot.Phase) error {
 	if err := n.stillEmpty(); err != nil {
 		return err
 	}
-	return boot.NoteFirstStart(n.cfg.StateDir, phase)
+	return boot.SaveFirstStart(n.cfg.StateDir, phase)
 }
 
 // stillEmpty says whether the datadir is; where it is not, the others do not hear so any more.
@@ -110,7 +110,7 @@ func (n *node) stillEmpty() error {
 	if err != nil || has == noData {
 		return err
 	}
-	if err := boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseArrived); err != nil {
+	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseDataArrived); err != nil {
 		return err
 	}
 	return errArrived
@@ -119,20 +119,20 @@ func (n *node) stillEmpty() error {
 // adopt is for data that are not from here. Where no sidecar has seen their server, and it was no
 // replica, it may become the primary.
 func (n *node) adopt(phase boot.Phase) error {
-	last, unread := mysqld.LoadLast(n.cfg.StateDir)
+	last, unread := mysqld.LoadLastSeen(n.cfg.StateDir)
 	next := boot.PhaseNone
 	if unread == nil && last.Datadir == "" && !n.server.replicated() {
-		next = boot.PhaseOffers
+		next = boot.PhaseExistingData
 	}
 	if next == phase {
 		return nil
 	}
-	return boot.NoteFirstStart(n.cfg.StateDir, next)
+	return boot.SaveFirstStart(n.cfg.StateDir, next)
 }
 
 // replicated says that the datadir may be a replica's, or is known to resilver.
 func (s *server) replicated() bool {
-	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameOutside}
+	patterns := []string{"*relay*.index", "master.info", "relay-log.info", datadir.NameExternalArea}
 	if s.relayLog != "" {
 		patterns = append(patterns, s.relayLog+"*.index")
 	}
@@ -150,21 +150,21 @@ func (s *server) replicated() bool {
 // awaitRole waits until the sidecar knows what this node is to be.
 func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, error) {
 	for said := ""; ; {
-		if phase == boot.PhaseWaits {
+		if phase == boot.PhaseWaiting {
 			if err := n.stillEmpty(); err != nil {
 				return "", err
 			}
 		}
 		first, err := n.askRole(ctx)
-		why := first.Why
+		why := first.Reason
 		if err != nil {
 			why = "the sidecar has not started yet"
 		}
 		if quote.News(&said, why) {
-			n.o.Logger.Info("waiting to start mysqld", "as", first.As, "reason", why)
+			n.o.Logger.Info("waiting to start mysqld", "as", first.Role, "reason", why)
 		}
-		if err == nil && first.As != state.RoleUnknown {
-			return first.As, nil
+		if err == nil && first.Role != state.RoleUnknown {
+			return first.Role, nil
 		}
 		if err := retry.Wait(ctx, askPace); err != nil {
 			return "", err
@@ -195,7 +195,7 @@ func (n *node) status(ctx context.Context) (admin.Status, error) {
 // join has an empty server get its copy, and returns once it is a replica.
 func (n *node) join(ctx context.Context) {
 	phase, err := boot.FirstStart(n.cfg.StateDir)
-	if err != nil || phase != boot.PhaseJoins {
+	if err != nil || phase != boot.PhaseJoining {
 		return
 	}
 	for said := ""; !n.follows(ctx); {
@@ -219,7 +219,7 @@ func (n *node) join(ctx context.Context) {
 			return
 		}
 	}
-	if err := boot.NoteFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
+	if err := boot.SaveFirstStart(n.cfg.StateDir, boot.PhaseNone); err != nil {
 		n.o.Logger.Warn("cannot record that the first start is complete", "error", err)
 	}
 }

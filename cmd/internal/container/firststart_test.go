@@ -18,12 +18,12 @@ import (
 // goes on with it or says that it cannot. Data are never taken for those of a server that they
 // are not of.
 func TestFirstStartGoesOn(t *testing.T) {
-	primary := mysqld.Last{Datadir: "/var/lib/mysql", Role: state.RolePrimary, Observation: state.Observation{Reachable: true}}
+	primary := mysqld.LastSeen{Datadir: "/var/lib/mysql", Role: state.RolePrimary, Observation: state.Observation{Reachable: true}}
 	replica := primary
 	replica.Role, replica.Observation.ReadOnly = state.RoleReplica, true
 	for name, c := range map[string]struct {
 		phase      boot.Phase
-		last       *mysqld.Last
+		last       *mysqld.LastSeen
 		in         []string
 		entrypoint string
 		want       boot.Phase
@@ -31,19 +31,19 @@ func TestFirstStartGoesOn(t *testing.T) {
 		fails      bool
 	}{
 		"a restart of the primary":                     {"", &primary, []string{"mysql/"}, "none", "", false, false},
-		"the first primary, once it was seen open":     {boot.PhaseLeads, &primary, []string{"mysql/"}, "none", boot.PhaseLeads, false, false},
+		"the first primary, once it was seen open":     {boot.PhaseBootstrapped, &primary, []string{"mysql/"}, "none", boot.PhaseBootstrapped, false, false},
 		"a restart of a replica":                       {"", &replica, []string{"mysql/"}, "none", "", false, false},
-		"data from before there was a cluster":         {"", nil, []string{"mysql/"}, "none", boot.PhaseOffers, false, false},
-		"the same, killed while it waits":              {boot.PhaseOffers, nil, []string{"mysql/"}, "none", boot.PhaseOffers, false, false},
-		"the same, emptied while it waits":             {boot.PhaseOffers, nil, []string{"lost+found/"}, "none", boot.PhaseWaits, false, false},
-		"the same, once it is the cluster's":           {boot.PhaseAdopts, nil, []string{"mysql/"}, "none", boot.PhaseAdopts, true, false},
+		"data from before there was a cluster":         {"", nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"the same, killed while it waits":              {boot.PhaseExistingData, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"the same, emptied while it waits":             {boot.PhaseExistingData, nil, []string{"lost+found/"}, "none", boot.PhaseWaiting, false, false},
+		"the same, once it is the cluster's":           {boot.PhaseAdopting, nil, []string{"mysql/"}, "none", boot.PhaseAdopting, true, false},
 		"a replica from before":                        {"", nil, []string{"mysql/", "db2-relay-bin.index"}, "none", "", false, false},
-		"data that were put there meanwhile":           {boot.PhaseWaits, nil, []string{"mysql/"}, "none", boot.PhaseOffers, false, false},
-		"the first data are made, and not noted":       {boot.PhaseFounds, nil, []string{"mysql/"}, "none", boot.PhaseLeads, true, false},
-		"an entrypoint was killed":                     {boot.PhaseFounds, nil, []string{"mysql/"}, "/entrypoint.sh", boot.PhaseFounds, false, true},
-		"it was killed sooner":                         {boot.PhaseFounds, nil, []string{"ibdata1"}, "/entrypoint.sh", boot.PhaseFounds, false, true},
-		"an empty server waits for its copy":           {boot.PhaseJoins, nil, []string{"mysql/"}, "none", boot.PhaseJoins, false, false},
-		"the same, where the primary's data were lost": {boot.PhaseJoins, &primary, []string{"mysql/"}, "none", boot.PhaseJoins, false, false},
+		"data that were put there meanwhile":           {boot.PhaseWaiting, nil, []string{"mysql/"}, "none", boot.PhaseExistingData, false, false},
+		"the first data are made, and not noted":       {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "none", boot.PhaseBootstrapped, true, false},
+		"an entrypoint was killed":                     {boot.PhaseBootstrapping, nil, []string{"mysql/"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
+		"it was killed sooner":                         {boot.PhaseBootstrapping, nil, []string{"ibdata1"}, "/entrypoint.sh", boot.PhaseBootstrapping, false, true},
+		"an empty server waits for its copy":           {boot.PhaseJoining, nil, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
+		"the same, where the primary's data were lost": {boot.PhaseJoining, &primary, []string{"mysql/"}, "none", boot.PhaseJoining, false, false},
 		"files of others":                              {"", nil, []string{"backup.tar"}, "none", "", false, true},
 	} {
 		dir := t.TempDir()
@@ -58,7 +58,7 @@ func TestFirstStartGoesOn(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := boot.NoteFirstStart(n.cfg.StateDir, c.phase); err != nil {
+		if err := boot.SaveFirstStart(n.cfg.StateDir, c.phase); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.firstPhase(); (err != nil) != c.fails {
@@ -77,9 +77,9 @@ func TestFirstStartGoesOn(t *testing.T) {
 func TestFirstCopyWaitsItsTurn(t *testing.T) {
 	for _, c := range []struct {
 		own   state.Health
-		lease *model.Holding
+		lease *model.LeaseInfo
 		want  bool
-	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &model.Holding{}, false}, {state.HealthUnknown, nil, true}} {
+	}{{state.HealthUnreachable, nil, false}, {state.HealthUnknown, &model.LeaseInfo{}, false}, {state.HealthUnknown, nil, true}} {
 		nodes := []admin.NodeStatus{{Name: "db1", Health: state.HealthHealthy}, {Name: "db2", Health: c.own}}
 		if got := mayAsk(admin.Status{Node: "db2", Lease: c.lease, Nodes: nodes}); got != c.want {
 			t.Errorf("%s, with the lease %v: %t", c.own, c.lease, got)

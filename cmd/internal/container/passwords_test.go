@@ -28,7 +28,7 @@ func openDir(t *testing.T) (string, *server) {
 	dir := t.TempDir()
 	must(t, os.Chmod(filepath.Dir(dir), 0o755))
 	must(t, os.Chmod(dir, 0o755))
-	s := &server{flavor: flavorMariaDB, Program: sandbox.Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
+	s := &server{flavor: flavorMariaDB, CommandLine: sandbox.CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}}
 	if s.UID == 0 {
 		s.UID, s.GID = serversUser, serversUser
 	}
@@ -58,7 +58,7 @@ func TestNoPasswordForFile(t *testing.T) {
 		must(t, os.WriteFile(path, []byte(password+filepath.Base(path)), 0o600))
 	}
 	environ := []string{"MARIADB_ROOT_PASSWORD=" + password + "root", "MYSQL_USER=app", "MYSQL_PASSWORD=" + password + "app", "MYSQL_PWD=" + password + "client", entrypointVariable + "=none"}
-	statements, err := s.accounts(cfg, boot.PhaseLeads, lookupIn(environ))
+	statements, err := s.accounts(cfg, boot.PhaseBootstrapped, lookupIn(environ))
 	must(t, err)
 	text, err := script(statements)
 	must(t, err)

@@ -67,13 +67,13 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 
 // configure writes the sidecar's configuration: what variables say, and what follows from
 // there being a container.
-func (n *node) configure(name string, ring *clustersecret.Ring) (*config.Config, error) {
+func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Config, error) {
 	key := ring.File
 	otherwise := map[string]string{
 		"node.name": name, "mysql.socket": n.server.socket, "mysql.service.kind": config.ServiceSupervise,
 		"cluster.gossip_key_file": key(bundle.GossipKeyFile), "cluster.tls.ca": key(peer.CACertFile), "cluster.tls.cert": key(clustersecret.CertFile), "cluster.tls.key": key(clustersecret.CertFile),
 		"mysql.replication.user": clustersecret.ReplicationUser, "mysql.replication.password_file": key(clustersecret.ReplicationFile),
-		"policy.former_primary": config.FormerClose, "policy.open_primary": config.OpenAuto, "donor.os_user": "nobody",
+		"policy.former_primary": config.FormerPrimaryReadOnly, "policy.open_primary": config.OpenPrimaryAuto, "donor.os_user": "nobody",
 		"http.listen": "0.0.0.0:" + httpPort, // of a network that is the container's own
 	}
 	if n.server.flavor == flavorMariaDB {
@@ -82,7 +82,7 @@ func (n *node) configure(name string, ring *clustersecret.Ring) (*config.Config,
 			return nil, err
 		}
 	}
-	if _, limit, err := sandbox.MemoryLeft(); err == nil && limit > 0 {
+	if _, limit, err := sandbox.MemoryAvailable(); err == nil && limit > 0 {
 		otherwise["rebuild.mariabackup.use_memory"] = config.Size(min(max(limit/8, leastPrepares), mostPrepares)).String()
 	}
 	environ, err := ownSecrets(n.o.Environ, keysDir)

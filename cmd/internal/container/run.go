@@ -24,7 +24,7 @@ type Options struct {
 	ServerEnviron []string
 	// Command is the container's: the server with its options, options alone, or nothing.
 	Command        []string
-	Program        string // this program's own file
+	Binary         string // this program's own file
 	Stdout, Stderr *os.File
 	StopTimeout    time.Duration // see service.SupervisorOptions
 	Logger         *slog.Logger
@@ -83,7 +83,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	beside.Go(func() { n.join(ctx) })
 	beside.Go(func() { n.keepOptions(ctx) })
-	defer sidecar.StandByBeside(ctx, n.cfg.StateDir, o.Logger)()
+	defer sidecar.StartStandby(ctx, n.cfg.StateDir, o.Logger)()
 	return s.Run(ctx)
 }
 
@@ -98,7 +98,7 @@ func (n *node) sendAway() {
 	if err != nil {
 		return
 	}
-	_ = db.SendAway(ctx) // it shuts down all the same
+	_ = db.SetOfflineMode(ctx) // it shuts down all the same
 	_ = db.Disconnect()
 }
 
@@ -110,7 +110,7 @@ func (n *node) supervisor() (*service.Supervisor, error) {
 	}
 	return service.NewSupervisor(service.SupervisorOptions{
 		Command: command, Credential: as, Env: withoutPasswords(n.o.ServerEnviron), Socket: sidecar.SuperviseSocket(n.cfg.StateDir),
-		ClosedFile: service.ClosedPath(n.cfg.StateDir),
+		ReadOnlyEnvFile: service.ReadOnlyEnvPath(n.cfg.StateDir),
 		Guard: func(ctx context.Context) error {
 			if err := boot.StartGuard(n.cfg.StateDir, n.server.datadir); err != nil {
 				return err

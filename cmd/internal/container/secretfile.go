@@ -34,13 +34,13 @@ func orFile(environ lookup, name string) (string, error) {
 }
 
 // Secret is what the keys of this container's node are made of. It writes them.
-func Secret(environ []string) (*clustersecret.Ring, error) {
+func Secret(environ []string) (*clustersecret.Keyring, error) {
 	return secretIn(lookupIn(environ), keysDir)
 }
 
-func secretIn(environ lookup, dir string) (*clustersecret.Ring, error) {
+func secretIn(environ lookup, dir string) (*clustersecret.Keyring, error) {
 	if environ(secretVariable)+environ(secretVariable+"_FILE") == "" {
-		return nil, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: generate a secret with `%s` and give it to all nodes", secretVariable, clustersecret.Make)
+		return nil, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: generate a secret with `%s` and give it to all nodes", secretVariable, clustersecret.GenerateCommand)
 	}
 	return clustersecret.Open(clustersecret.Options{
 		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Dir: dir, StateDir: stateDirOf(environ),
@@ -51,7 +51,7 @@ func secretIn(environ lookup, dir string) (*clustersecret.Ring, error) {
 // ownPasswordFile has the password of the sidecar's account, as the server has it. That outlasts
 // the container: one that starts with another secret must still get in, and change nothing. A full
 // disk keeps no database from starting.
-func ownPasswordFile(ring *clustersecret.Ring, stateDir string) (path string, err error) {
+func ownPasswordFile(ring *clustersecret.Keyring, stateDir string) (path string, err error) {
 	password, _ := ring.Passwords()
 	for _, path = range []string{filepath.Join(stateDir, bundle.PasswordFile), ring.File(bundle.PasswordFile)} {
 		if secret.CheckFile(path) == nil {

@@ -25,7 +25,7 @@ func TestSharedSecret(t *testing.T) {
 		if (err == nil) != (fails == "") || err != nil && !strings.Contains(err.Error(), fails) {
 			t.Errorf("%s: %v", variable, err)
 		} else if err == nil {
-			valid[ring.Said().Uses] = true
+			valid[ring.Status().Active] = true
 		}
 	}
 	if len(valid) != 1 {

@@ -30,7 +30,7 @@ const (
 
 // server is the mysqld of the image, and how it is to be run.
 type server struct {
-	sandbox.Program
+	sandbox.CommandLine
 	flavor          string
 	version         int // of its series: its newest release
 	datadir, socket string
@@ -54,8 +54,8 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if err != nil {
 		return nil, err
 	}
-	s := &server{Program: sandbox.Program{Prefix: []string{path}, Args: args, UID: uid, GID: gid}, flavor: flavorMySQL}
-	text, err := sandbox.VersionOf(ctx, s.Program)
+	s := &server{CommandLine: sandbox.CommandLine{Prefix: []string{path}, Args: args, UID: uid, GID: gid}, flavor: flavorMySQL}
+	text, err := sandbox.VersionOf(ctx, s.CommandLine)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +66,11 @@ func findServer(ctx context.Context, command []string, node string) (*server, er
 	if s.version = number*100 + 99; err != nil || !series.Supported(s.flavor, s.version) {
 		return nil, fmt.Errorf("%s %s is not supported; see docs/limits.md for the supported versions", series.Engine(s.flavor), text)
 	}
-	files, err := sandbox.OptionFiles(ctx, s.Program)
+	files, err := sandbox.OptionFiles(ctx, s.CommandLine)
 	if err != nil {
 		return nil, err
 	}
-	s.complete(sandbox.Given(slices.Concat(files, args)), node)
+	s.complete(sandbox.ParseOptions(slices.Concat(files, args)), node)
 	return s, nil
 }
 
@@ -110,7 +110,7 @@ func (s *server) complete(given map[string]string, node string) {
 	wanted := [][2]string{{"server_id", strconv.FormatUint(uint64(install.ServerID(node)), 10)}, {"report_host", node}}
 	if s.flavor == flavorMariaDB {
 		wanted = append(wanted, [][2]string{{"log_bin", "binlog"}, {"log_slave_updates", "ON"}, {"binlog_format", "ROW"}, {"sync_binlog", "1"}}...)
-		s.own = append(s.own, "--ignore-db-dirs="+datadir.NameOutside)
+		s.own = append(s.own, "--ignore-db-dirs="+datadir.NameExternalArea)
 	} else {
 		wanted = append(wanted, [][2]string{{"enforce_gtid_consistency", "ON"}, {"gtid_mode", "ON"}}...)
 		for _, line := range mysql.PluginOptions([]string{"auth_socket", "clone"}) {

@@ -41,7 +41,7 @@ func TestOptionsThatAreMissing(t *testing.T) {
 func TestCommandOfAContainer(t *testing.T) {
 	for command, other := range map[string]bool{"mysqld": false, "mysqld --max-connections=5": false, "--max-connections=5": false, "": false,
 		"bash": true, "mysqld --verbose --help": true, "--version": true, "mysqldump --all-databases": true} {
-		argv, is := Other(strings.Fields(command))
+		argv, is := Passthrough(strings.Fields(command))
 		if is != other || is && !strings.HasSuffix(strings.Join(argv, " "), command) {
 			t.Errorf("%q: other %t, %q", command, is, argv)
 		}
@@ -62,10 +62,10 @@ func TestAccountsOfAnEmptyServer(t *testing.T) {
 		}
 		return strings.Join(all, "\n")
 	}
-	if joins := statements(boot.PhaseJoins); strings.Contains(joins, "app") || strings.Contains(joins, "root@") {
+	if joins := statements(boot.PhaseJoining); strings.Contains(joins, "app") || strings.Contains(joins, "root@") {
 		t.Errorf("an empty server gets\n%s", joins)
 	}
-	leads := statements(boot.PhaseLeads)
+	leads := statements(boot.PhaseBootstrapped)
 	for _, want := range []string{`ALTER USER root@localhost IDENTIFIED BY 'o''brien\\'`, "CREATE DATABASE IF NOT EXISTS `my_shop`", "GRANT ALL ON `my\\_shop`.* TO 'app'@'%'"} {
 		if !strings.Contains(leads, want) {
 			t.Errorf("the first server lacks %s:\n%s", want, leads)

@@ -27,7 +27,7 @@ const (
 // nothing that happens to it happens to the server.
 func (n *node) runSidecar(ctx context.Context) {
 	for ctx.Err() == nil {
-		cmd := exec.CommandContext(ctx, n.o.Program, "run", "--container", "--config", filepath.Join(runDir, bundle.ConfigFile))
+		cmd := exec.CommandContext(ctx, n.o.Binary, "run", "--container", "--config", filepath.Join(runDir, bundle.ConfigFile))
 		cmd.Env, cmd.Stdout, cmd.Stderr = n.o.Environ, n.o.Stdout, n.o.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

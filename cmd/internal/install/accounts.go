@@ -18,10 +18,10 @@ type Accounts struct {
 	Password        secret.Secret // of the sidecar's account; empty: none is known
 }
 
-// OfSidecar is the sidecar's own account.
-func (a Accounts) OfSidecar(cfg *config.Config) mysql.GrantsOptions {
+// SidecarGrants is the sidecar's own account.
+func (a Accounts) SidecarGrants(cfg *config.Config) mysql.GrantsOptions {
 	o := mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountSidecar, Name: cfg.MySQL.User, OSUser: a.Sidecar,
-		Password: a.Password, Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0, Repair: cfg.Repairs()}
+		Password: a.Password, Checksum: cfg.Verify.Checksum != config.ChecksumOff || cfg.Scan.Every > 0, Repair: cfg.RepairEnabled()}
 	// On MariaDB only the account of that very name is known by its system user.
 	if cfg.MySQL.PasswordFile != "" || !a.Password.IsZero() || a.Flavor == "mariadb" && o.Name != o.OSUser {
 		o.OSUser = ""
@@ -29,8 +29,8 @@ func (a Accounts) OfSidecar(cfg *config.Config) mysql.GrantsOptions {
 	return o
 }
 
-// OfDonor is what copies from this server log in as.
-func (a Accounts) OfDonor(cfg *config.Config) mysql.GrantsOptions {
+// DonorGrants is what copies from this server log in as.
+func (a Accounts) DonorGrants(cfg *config.Config) mysql.GrantsOptions {
 	if a.Flavor == "mariadb" {
 		return mysql.GrantsOptions{Flavor: a.Flavor, Version: a.Version, Account: mysql.AccountBackup, Name: a.Mysqld, OSUser: a.Mysqld}
 	}

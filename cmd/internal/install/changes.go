@@ -25,11 +25,11 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-func (p *planning) planProgram(ctx context.Context) error {
+func (p *planner) planProgram(ctx context.Context) error {
 	if p.packaged {
 		return nil
 	}
-	text, err := os.ReadFile(p.Program)
+	text, err := os.ReadFile(p.Binary)
 	if err != nil {
 		return fmt.Errorf("read the resilver binary: %w", err)
 	}
@@ -49,7 +49,7 @@ func (p *planning) planProgram(ctx context.Context) error {
 }
 
 // planUser: copies are given by a user that has no rights but to dial the server.
-func (p *planning) planUser(context.Context) error {
+func (p *planner) planUser(context.Context) error {
 	name := p.Config.Donor.OSUser
 	if _, err := user.Lookup(name); err == nil {
 		return nil
@@ -58,7 +58,7 @@ func (p *planning) planUser(context.Context) error {
 	return nil
 }
 
-func (p *planning) planFiles(context.Context) error {
+func (p *planner) planFiles(context.Context) error {
 	files := maps.Clone(p.files)
 	files[bundle.ConfigFile] = p.text
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -67,13 +67,13 @@ func (p *planning) planFiles(context.Context) error {
 			mode = 0o644
 		}
 		what := ""
-		if there, err := os.Stat(p.Root + bundle.Etc + name); err == nil && name == bundle.ConfigFile { // its owner's
+		if there, err := os.Stat(p.Root + bundle.ConfigDir + name); err == nil && name == bundle.ConfigFile { // its owner's
 			mode = there.Mode().Perm()
 			if len(p.edits) > 0 {
-				what = "change " + strings.Join(p.edits, " and ") + " in " + bundle.Etc + name
+				what = "change " + strings.Join(p.edits, " and ") + " in " + bundle.ConfigDir + name
 			}
 		}
-		changed, err := p.put(file{bundle.Etc + name, mode, files[name]}, what)
+		changed, err := p.put(file{bundle.ConfigDir + name, mode, files[name]}, what)
 		if err != nil {
 			return err
 		}
@@ -84,16 +84,16 @@ func (p *planning) planFiles(context.Context) error {
 	return nil
 }
 
-func (p *planning) planOptions(ctx context.Context) error {
+func (p *planner) planOptions(ctx context.Context) error {
 	s := p.Server
-	has := sandbox.Given(s.Given)
+	has := sandbox.ParseOptions(s.StartupOptions)
 	opens := p.opensPrimary(ctx)
 	p.lacking = lacking(s.wanted(opens), has, s.plugins())
-	p.Notes = append(p.Notes, append(p.lacking.Contrary, s.doubts(has, opens)...)...)
-	if note := filepath.Join(p.Config.StateDir, role.NoteFile); opens && s.Seen.Writable() && !s.Replica() && !s.bare && !p.exists(note) {
+	p.Notes = append(p.Notes, append(p.lacking.Conflicting, s.doubts(has, opens)...)...)
+	if note := filepath.Join(p.Config.StateDir, role.StateFile); opens && s.Observation.Writable() && !s.IsReplica() && !s.bare && !p.exists(note) {
 		p.Notes = append(p.Notes, "from now on this primary starts read-only, and its sidecar makes it writable; if another failover tool does that, run `resilver config set policy.open_primary=never`")
 		p.change("record in "+note+" that the primary is writable", func(context.Context) error { // its next start may come before its sidecar's first
-			return errors.Join(os.MkdirAll(p.Root+p.Config.StateDir, 0o700), statedir.Store(p.Root+note, role.Note{Open: true}))
+			return errors.Join(os.MkdirAll(p.Root+p.Config.StateDir, 0o700), statedir.Store(p.Root+note, role.PersistentState{WasWritable: true}))
 		})
 	}
 	if len(p.lacking.Lines) == 0 {
@@ -118,7 +118,7 @@ func (p *planning) planOptions(ctx context.Context) error {
 }
 
 // opensPrimary is policy.open_primary, which may have been set for all nodes.
-func (p *planning) opensPrimary(ctx context.Context) bool {
+func (p *planner) opensPrimary(ctx context.Context) bool {
 	value := p.Config.Policy.OpenPrimary
 	if daemon, err := admin.Dial(p.Config.Admin.Socket); err == nil {
 		all, _ := daemon.Config(ctx) // one that does not say goes by its file
@@ -128,16 +128,16 @@ func (p *planning) opensPrimary(ctx context.Context) bool {
 			}
 		}
 	}
-	return value == config.OpenAuto
+	return value == config.OpenPrimaryAuto
 }
 
 // reads proves that the next start will go by the new lines.
 func (s *Server) reads(ctx context.Context, path string, lines []string) error {
-	now, err := sandbox.OptionFiles(ctx, sandbox.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: s.uid, GID: s.gid})
+	now, err := sandbox.OptionFiles(ctx, sandbox.CommandLine{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: s.uid, GID: s.gid})
 	if err != nil {
 		return err
 	}
-	has := sandbox.Given(now)
+	has := sandbox.ParseOptions(now)
 	for _, line := range lines {
 		name, value, _ := strings.Cut(line, "=")
 		if !strings.Contains(has[name], value) {
@@ -148,16 +148,16 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 }
 
 // planAccounts: accounts, plugins and what can be set without a restart.
-func (p *planning) planAccounts(ctx context.Context) error {
-	s, e := p.Server, mysql.Installation{Plugins: p.Server.Inactive, Globals: p.lacking.Globals}
-	who := Accounts{Flavor: s.Seen.Flavor, Sidecar: "root", Mysqld: s.User}
+func (p *planner) planAccounts(ctx context.Context) error {
+	s, e := p.Server, mysql.Installation{Plugins: p.Server.InactivePlugins, Globals: p.lacking.Globals}
+	who := Accounts{Flavor: s.Observation.Flavor, Sidecar: "root", Mysqld: s.User}
 	if file := p.Config.MySQL.PasswordFile; file != "" {
 		var err error
 		if who.Password, err = secret.FromFile(file); err != nil {
 			return err
 		}
 	}
-	sidecar, donor := who.OfSidecar(p.Config), who.OfDonor(p.Config)
+	sidecar, donor := who.SidecarGrants(p.Config), who.DonorGrants(p.Config)
 	if !s.admits(ctx, sidecar) {
 		e.Accounts = append(e.Accounts, sidecar)
 	}
@@ -186,11 +186,11 @@ func (p *planning) planAccounts(ctx context.Context) error {
 
 // admits says that the sidecar's account is there with its rights.
 func (s *Server) admits(ctx context.Context, o mysql.GrantsOptions) bool {
-	as, err := mysql.Open(mysql.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: s.knows(ctx)})
+	as, err := mysql.Open(mysql.Options{Socket: s.Socket, User: o.Name, Password: o.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: s.knows(ctx)})
 	if err != nil {
 		return false
 	}
 	defer func() { _ = as.Disconnect() }()
-	missing, err := as.MissingRights(ctx, o.Checksum, o.Repair)
+	missing, err := as.MissingPrivileges(ctx, o.Checksum, o.Repair)
 	return err == nil && len(missing) == 0
 }

@@ -14,12 +14,12 @@ import (
 const maxOff = time.Minute
 
 // refuseClock: certificates begin and end, and the rules of the cluster go by time.
-func (p *planning) refuseClock(context.Context) error {
+func (p *planner) refuseClock(context.Context) error {
 	if p.Bundle == nil {
 		return nil
 	}
 	// With a certificate that counts only later nobody can be asked.
-	if cert, err := peer.Show(p.Config.Cluster.TLS.Cert); err == nil && time.Now().Before(cert.NotBefore) {
+	if cert, err := peer.ReadCertInfo(p.Config.Cluster.TLS.Cert); err == nil && time.Now().Before(cert.NotBefore) {
 		return fmt.Errorf("%s that of the host that created the bundle. To correct it, run %s. If the other host's clock was wrong, correct that one and recreate the bundle: `%s`",
 			apart(time.Until(cert.Issued)), p.setsClock(), quote.Shell("resilver", "setup", "--cluster", p.Bundle.Cluster, "--renew", p.Node))
 	}
@@ -40,8 +40,8 @@ func apart(ahead time.Duration) string {
 
 // nearest is the node whose clock is the closest to this machine's, and how far that one
 // is ahead; no node where none answers.
-func (o Others) nearest() (node string, ahead time.Duration) {
-	for name, by := range o.Ahead {
+func (o PeerInfo) nearest() (node string, ahead time.Duration) {
+	for name, by := range o.ClockOffsets {
 		if node == "" || by.Abs() < ahead.Abs() {
 			node, ahead = name, by
 		}
@@ -50,7 +50,7 @@ func (o Others) nearest() (node string, ahead time.Duration) {
 }
 
 // setsClock is the command that has this machine's clock follow a time server.
-func (p *planning) setsClock() string {
+func (p *planner) setsClock() string {
 	if p.exists("/usr/bin/chronyc") {
 		return "`sudo chronyc makestep`"
 	}

@@ -18,18 +18,18 @@ import (
 func TestRefuseClock(t *testing.T) {
 	root, dir := t.TempDir(), t.TempDir()
 	cfg := &config.Config{}
-	p := &planning{Options: Options{Machine: Machine{Root: root}, Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}}
+	p := &planner{Options: Options{Machine: Machine{Root: root}, Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}}
 	for want, ahead := range map[string]map[string]time.Duration{
 		"": {"db2": time.Hour, "db3": -2 * time.Second},
 		"the clock of this host is 5m0s behind that of db2":     {"db2": 5 * time.Minute, "db3": time.Hour},
 		"the clock of this host is 1h0m0s ahead of that of db3": {"db3": -time.Hour},
 	} {
-		p.others.Ahead = ahead
+		p.others.ClockOffsets = ahead
 		if err := p.refuseClock(t.Context()); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "timedatectl")) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
-	p.others.Ahead = nil
+	p.others.ClockOffsets = nil
 	if err := p.refuseClock(t.Context()); err != nil {
 		t.Errorf("nobody answers: %v", err)
 	}

@@ -23,12 +23,12 @@ const replicationFile = "replication.password"
 
 // configure makes the text of the configuration: the one that is there, with what
 // was asked to be changed, or the bundle's with what this server decides.
-func (p *planning) configure(ctx context.Context) error {
+func (p *planner) configure(ctx context.Context) error {
 	p.files = map[string]string{}
-	existing, err := os.ReadFile(p.Root + bundle.Etc + bundle.ConfigFile)
+	existing, err := os.ReadFile(p.Root + bundle.ConfigDir + bundle.ConfigFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && p.Bundle == nil:
-		return fmt.Errorf("this node has no %s%s yet: run `resilver setup` to create a bundle for each node, then `resilver install NODE%s`", bundle.Etc, bundle.ConfigFile, bundle.Suffix)
+		return fmt.Errorf("this node has no %s%s yet: run `resilver setup` to create a bundle for each node, then `resilver install NODE%s`", bundle.ConfigDir, bundle.ConfigFile, bundle.Suffix)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("read the configuration: %w", err)
 	}
@@ -55,7 +55,7 @@ func (p *planning) configure(ctx context.Context) error {
 }
 
 // unpack takes what the bundle brings.
-func (p *planning) unpack(ctx context.Context) error {
+func (p *planner) unpack(ctx context.Context) error {
 	b := p.Bundle
 	switch here := nodeHere(ctx, b.Nodes, localAddresses()); here {
 	case b.Node:
@@ -82,7 +82,7 @@ func (p *planning) unpack(ctx context.Context) error {
 
 // adopt takes into a configuration that is there what may change in a cluster: where
 // its nodes are.
-func (p *planning) adopt(text string) error {
+func (p *planner) adopt(text string) error {
 	now, err := wherein(text)
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (p *planning) adopt(text string) error {
 
 // setMode sets what this node does. Heal is a leave that `resilver mode observe` takes back
 // from all nodes; observe is a choice for this one, which goes on when the others heal.
-func (p *planning) setMode(mode string) error {
+func (p *planner) setMode(mode string) error {
 	if err := p.set("policy.mode", mode); err != nil {
 		return err
 	}
@@ -120,11 +120,11 @@ func (p *planning) setMode(mode string) error {
 	return nil
 }
 
-func (p *planning) chooseFailover(first bool) (err error) {
+func (p *planner) chooseFailover(first bool) (err error) {
 	var named any
 	_ = getKey(p.text, "policy.failover", &named) // load says what is wrong
 	// An empty server joins nodes for which that has been chosen.
-	if first && p.Failover == "" && named == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.Leads() > 0 || len(p.Server.Seen.Sources) > 0) {
+	if first && p.Failover == "" && named == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.ReplicaCount() > 0 || len(p.Server.Observation.Sources) > 0) {
 		p.Failover, err = p.AskFailover()
 	}
 	if err != nil || p.Failover == "" {
@@ -137,7 +137,7 @@ func (p *planning) chooseFailover(first bool) (err error) {
 }
 
 // set changes a key of the configuration, and leaves the rest of it to its owner.
-func (p *planning) set(key, value string) (err error) {
+func (p *planner) set(key, value string) (err error) {
 	was := p.text
 	if p.text, err = setKey(p.text, key, value); p.text != was {
 		p.edits = append(p.edits, key)
@@ -146,7 +146,7 @@ func (p *planning) set(key, value string) (err error) {
 }
 
 // hasPassword says that the sidecar's account has one.
-func (p *planning) hasPassword() bool {
+func (p *planner) hasPassword() bool {
 	if p.Server == nil {
 		return strings.Contains(p.text, bundle.PasswordFile)
 	}
@@ -154,12 +154,12 @@ func (p *planning) hasPassword() bool {
 }
 
 // mysqlSection is what the configuration says of the server.
-func (p *planning) mysqlSection() string {
+func (p *planner) mysqlSection() string {
 	text := "mysql:\n  socket: " + quote.YAML(p.Server.Socket) + "\n"
 	if p.Server.mariadb() {
-		text += "  password_file: " + bundle.Etc + bundle.PasswordFile + "\n"
+		text += "  password_file: " + bundle.ConfigDir + bundle.PasswordFile + "\n"
 	}
-	if p.Bare {
+	if p.NoSystemd {
 		return text + "  service:\n    kind: supervise\n"
 	}
 	return text + "  service:\n    unit: " + quote.YAML(p.Server.Unit) + "\n"
@@ -168,17 +168,17 @@ func (p *planning) mysqlSection() string {
 // load reads the configuration as the sidecar will. The files that are still to be
 // written beside it, with keys and passwords, are in memory until then: nothing of them
 // stays behind, whatever ends this process.
-func (p *planning) load() error {
+func (p *planner) load() error {
 	text, back := p.text, []string{}
 	for name, content := range p.files {
 		path, err := p.stage(name, content)
 		if err != nil {
 			return fmt.Errorf("prepare %s: %w", name, err)
 		}
-		text = regexp.MustCompile(regexp.QuoteMeta(bundle.Etc+name)+`(["'\s,}]|$)`).ReplaceAllString(text, path+"$1")
-		back = append([]string{path, bundle.Etc + name}, back...) // fd/12 before fd/1
+		text = regexp.MustCompile(regexp.QuoteMeta(bundle.ConfigDir+name)+`(["'\s,}]|$)`).ReplaceAllString(text, path+"$1")
+		back = append([]string{path, bundle.ConfigDir + name}, back...) // fd/12 before fd/1
 	}
-	cfg, err := config.Load(strings.NewReader(text), bundle.Etc+bundle.ConfigFile)
+	cfg, err := config.Load(strings.NewReader(text), bundle.ConfigDir+bundle.ConfigFile)
 	if err != nil {
 		return errors.New(strings.NewReplacer(back...).Replace(err.Error()))
 	}
@@ -191,7 +191,7 @@ func (p *planning) load() error {
 }
 
 // stage puts a file into memory, where this process alone finds it.
-func (p *planning) stage(name, content string) (path string, err error) {
+func (p *planner) stage(name, content string) (path string, err error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
 		return "", err
@@ -202,13 +202,13 @@ func (p *planning) stage(name, content string) (path string, err error) {
 	return fmt.Sprintf("/proc/self/fd/%d", fd), errors.Join(err, f.Chmod(0o600))
 }
 
-// places are where a configuration says that the nodes are.
-type places struct {
+// clusterAddresses are where a configuration says that the nodes are.
+type clusterAddresses struct {
 	Join      []string
 	Advertise string
 }
 
-func wherein(text string) (out places, err error) {
+func wherein(text string) (out clusterAddresses, err error) {
 	if err = getKey(text, "cluster.join", &out.Join); err == nil {
 		err = getKey(text, "cluster.advertise", &out.Advertise)
 	}

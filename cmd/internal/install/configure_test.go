@@ -18,7 +18,7 @@ func TestKeysStayInMemory(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 	nodes := []bundle.Node{{Name: "null", Address: "192.0.2.1"}, {Name: "1e3", Address: "192.0.2.2"}, {Name: "db3", Address: "fd00::3"}}
-	cluster, err := bundle.Make(t.Context(), filepath.Join(t.TempDir(), "on.ca"), "on", nodes...)
+	cluster, err := bundle.Create(t.Context(), filepath.Join(t.TempDir(), "on.ca"), "on", nodes...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,8 +28,8 @@ func TestKeysStayInMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := &Server{Process: Process{Socket: "/run/my sql: 1/#.sock", Unit: `mysqld@a\x2db.service`}}
-		s.Seen.Flavor = "mariadb"
-		p := &planning{Options: Options{Bundle: &b, Server: s}, files: b.Files}
+		s.Observation.Flavor = "mariadb"
+		p := &planner{Options: Options{Bundle: &b, Server: s}, files: b.Files}
 		p.text = b.Files[bundle.ConfigFile] + p.mysqlSection()
 		if err := p.load(); err != nil {
 			t.Fatalf("%s: %v\n%s", n.Name, err, p.text)
@@ -38,7 +38,7 @@ func TestKeysStayInMemory(t *testing.T) {
 			t.Errorf("read as %+v", c)
 		}
 		b.Files["gossip.key"] = ""
-		if err := p.load(); err == nil || !strings.Contains(err.Error(), bundle.Etc+"gossip.key") || strings.Contains(err.Error(), "/proc/") {
+		if err := p.load(); err == nil || !strings.Contains(err.Error(), bundle.ConfigDir+"gossip.key") || strings.Contains(err.Error(), "/proc/") {
 			t.Errorf("a key that is empty: %v", err)
 		}
 		for _, f := range p.staged {
@@ -52,7 +52,7 @@ func TestKeysStayInMemory(t *testing.T) {
 
 // TestFailoverIsAskedForOnce: not where setup has been told, nor at a later installation.
 func TestFailoverIsAskedForOnce(t *testing.T) {
-	cluster, err := bundle.Make(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"},
+	cluster, err := bundle.Create(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"},
 		bundle.Node{Name: "db2", Address: "192.0.2.2"}, bundle.Node{Name: "db3", Address: "192.0.2.3"})
 	if err != nil {
 		t.Fatal(err)
@@ -62,11 +62,11 @@ func TestFailoverIsAskedForOnce(t *testing.T) {
 		first bool
 		want  string
 	}{{"", true, "\n  failover: auto\n"}, {"", false, ""}, {"never", true, "\n  failover: never\n"}} {
-		err := cluster.Choose(c.setup)
+		err := cluster.SetFailover(c.setup)
 		b, failed := cluster.Bundle(t.Context(), "db2")
 		s := &Server{}
-		s.Seen.Sources = make([]state.SourceStatus, 1)
-		p := &planning{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, text: b.Files[bundle.ConfigFile]}
+		s.Observation.Sources = make([]state.SourceStatus, 1)
+		p := &planner{Options: Options{Bundle: &b, Server: s, AskFailover: func() (string, error) { return "auto", nil }}, text: b.Files[bundle.ConfigFile]}
 		if err = errors.Join(err, failed, p.chooseFailover(c.first)); err != nil || !strings.Contains(p.text, c.want) || c.want == "" && strings.Contains(p.text, "failover") {
 			t.Errorf("%+v: %v\n%s", c, err, p.text)
 		}
@@ -75,7 +75,7 @@ func TestFailoverIsAskedForOnce(t *testing.T) {
 
 // TestGeneratedPolicyPrecedence checks what the comment in the generated file promises.
 func TestGeneratedPolicyPrecedence(t *testing.T) {
-	cluster, err := bundle.Make(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"})
+	cluster, err := bundle.Create(t.Context(), filepath.Join(t.TempDir(), "a.ca"), "a", bundle.Node{Name: "db1", Address: "192.0.2.1"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,13 +94,13 @@ func TestGeneratedPolicyPrecedence(t *testing.T) {
 		"# pinned":          config.ModeObserve,
 	} {
 		server := &Server{Process: Process{Socket: "/run/mysqld/mysqld.sock", Unit: "mysql.service"}}
-		p := &planning{Options: Options{Bundle: &b, Server: server}, files: b.Files}
+		p := &planner{Options: Options{Bundle: &b, Server: server}, files: b.Files}
 		p.text = strings.Replace(generated, config.SetupComment, comment, 1) + p.mysqlSection()
 		if err := p.load(); err != nil {
 			t.Fatal(err)
 		}
 
-		got, refused := p.Config.With(map[string]string{"policy.mode": config.ModeHeal})
+		got, refused := p.Config.WithShared(map[string]string{"policy.mode": config.ModeHeal})
 		if len(refused) > 0 || got.Policy.Mode != want {
 			t.Errorf("%s: mode %s, want %s; refused: %v", comment, got.Policy.Mode, want, refused)
 		}

@@ -19,32 +19,32 @@ import (
 // Options are what an operator asks for.
 type Options struct {
 	Machine
-	Bundle  *bundle.Bundle // nil: what is installed is brought up to date
-	Program string         // this program's own file
-	Mode    string         // of the policy; empty: as it is, or observe
-	Restart bool           // mysqld may be restarted
-	Bare    bool           // no systemd: the operator runs sidecar and mysqld
-	Server  *Server        // nil: it does not run, and all that is its own stays as it is
+	Bundle    *bundle.Bundle // nil: what is installed is brought up to date
+	Binary    string         // this program's own file
+	Mode      string         // of the policy; empty: as it is, or observe
+	Restart   bool           // mysqld may be restarted
+	NoSystemd bool           // no systemd: the operator runs sidecar and mysqld
+	Server    *Server        // nil: it does not run, and all that is its own stays as it is
 	// ReplicateAs is the account for replicating, where the operator names one.
 	ReplicateAs Login
 	// Failover is policy.failover. Where it is not said, nor in the bundle of a first installation,
 	// AskFailover asks; that may be nil.
 	Failover    string
 	AskFailover func() (string, error)
-	// Provision has an empty server made a replica; where it is not said, Agree asks, and
+	// Provision has an empty server made a replica; where it is not said, ConfirmProvision asks, and
 	// nil asks nobody.
-	Provision bool
-	Agree     func(primary string) (bool, error)
+	Provision        bool
+	ConfirmProvision func(primary string) (bool, error)
 	// Join does that, by the sidecar behind a socket, and returns once the server replicates.
 	Join func(ctx context.Context, socket string) error
-	// Others asks the other nodes; nil asks nobody.
-	Others func(ctx context.Context, cfg *config.Config) Others
+	// QueryPeers asks the other nodes; nil asks nobody.
+	QueryPeers func(ctx context.Context, cfg *config.Config) PeerInfo
 }
 
 // Change is one thing that is not yet as it should be.
 type Change struct {
-	What string `json:"what"`
-	do   func(context.Context) error
+	Description string `json:"what"`
+	do          func(context.Context) error
 }
 
 // Plan is what install would do.
@@ -52,14 +52,14 @@ type Plan struct {
 	Node    string
 	Config  *config.Config
 	Changes []Change
-	// Waits are options that only a restart of mysqld brings into force, and that
+	// PendingRestart are options that only a restart of mysqld brings into force, and that
 	// none was asked for.
-	Waits []string
-	Notes []string // what was left as it is, and why
+	PendingRestart []string
+	Notes          []string // what was left as it is, and why
 }
 
-// planning is a Plan that is being made.
-type planning struct {
+// planner is a Plan that is being made.
+type planner struct {
 	Options
 	Plan
 	program  string            // where it lies once it is installed
@@ -68,15 +68,15 @@ type planning struct {
 	edits    []string          // keys that were changed in one that was there
 	files    map[string]string // beside it, by their names
 	staged   []*os.File        // all of them in memory, while planning
-	lacking  Lacking
-	others   Others
+	lacking  MissingOptions
+	others   PeerInfo
 	renew    bool // a sidecar that runs must be restarted
 }
 
 // Prepare looks at everything and changes nothing. An error is why nothing can be
 // installed, with what ends that.
 func Prepare(ctx context.Context, o Options) (*Plan, error) {
-	p := &planning{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
+	p := &planner{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
 	defer func() {
 		for _, f := range p.staged {
 			_ = f.Close()
@@ -97,31 +97,31 @@ func Prepare(ctx context.Context, o Options) (*Plan, error) {
 	return &p.Plan, nil
 }
 
-// Do makes the changes in their order and says each before; run again after an
+// Apply makes the changes in their order and says each before; run again after an
 // error it goes on.
-func (p *Plan) Do(ctx context.Context, say func(what string)) error {
+func (p *Plan) Apply(ctx context.Context, say func(what string)) error {
 	for _, c := range p.Changes {
-		say(c.What)
+		say(c.Description)
 		if err := c.do(ctx); err != nil {
-			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", c.What, err)
+			return fmt.Errorf("%s: %w; the remaining steps were skipped: run the same command again to resume", c.Description, err)
 		}
 	}
 	return nil
 }
 
-func (p *planning) ask(ctx context.Context) error {
-	if p.Others != nil {
-		p.others = p.Others(ctx, p.Config)
+func (p *planner) ask(ctx context.Context) error {
+	if p.QueryPeers != nil {
+		p.others = p.QueryPeers(ctx, p.Config)
 	}
 	return nil
 }
 
-func (p *planning) change(what string, do func(context.Context) error) {
+func (p *planner) change(what string, do func(context.Context) error) {
 	p.Changes = append(p.Changes, Change{what, do})
 }
 
 // command is a change that a program makes.
-func (p *planning) command(argv ...string) {
+func (p *planner) command(argv ...string) {
 	p.change(strings.Join(argv, " "), func(ctx context.Context) error {
 		_, err := p.Run(ctx, argv...)
 		return err
@@ -129,7 +129,7 @@ func (p *planning) command(argv ...string) {
 }
 
 // put is a change of a file, if it is not so already; what says it in other words.
-func (p *planning) put(f file, what string) (changed bool, err error) {
+func (p *planner) put(f file, what string) (changed bool, err error) {
 	same, err := p.same(f)
 	if same || err != nil {
 		return false, err
@@ -149,14 +149,14 @@ func (p *planning) put(f file, what string) (changed bool, err error) {
 const leastRoom = 64 << 20
 
 // refuseMachine: what is wrong before anything is looked at.
-func (p *planning) refuseMachine(ctx context.Context) error {
-	if !p.Bare && !p.exists("/run/systemd/system") {
+func (p *planner) refuseMachine(ctx context.Context) error {
+	if !p.NoSystemd && !p.exists("/run/systemd/system") {
 		return errors.New("this host does not run systemd: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld and the sidecar")
 	}
-	if !p.Bare && p.Server.Unit == "" {
+	if !p.NoSystemd && p.Server.Unit == "" {
 		return fmt.Errorf("the mysqld on %s is not managed by systemd, so resilver cannot stop and start it: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld", p.Server.Socket)
 	}
-	if !p.Bare {
+	if !p.NoSystemd {
 		if err := p.refuseSystemd(ctx); err != nil {
 			return err
 		}

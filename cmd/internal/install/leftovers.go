@@ -17,16 +17,16 @@ import (
 // An operator chooses state_dir and rebuild.staging_dir, and may keep anything there, the live
 // datadir too. So only what has a name of ours goes, and a directory only where that was all.
 
-// Kept is a directory or file that stays.
-type Kept struct {
-	Path  string `json:"path"`
-	Bytes int64  `json:"bytes"`
-	Keys  bool   `json:"keys"` // it holds keys or passwords of resilver's
+// KeptPath is a directory or file that stays.
+type KeptPath struct {
+	Path       string `json:"path"`
+	Bytes      int64  `json:"bytes"`
+	HasSecrets bool   `json:"keys"` // it holds keys or passwords of resilver's
 }
 
 // leftoversFile tells a purge of the package, which comes when the program is gone, what to
 // remove and what stays, a path a line. deploy/packages/removed.sh reads it.
-const leftoversFile = bundle.Etc + "uninstalled"
+const leftoversFile = bundle.ConfigDir + "uninstalled"
 
 // stateFiles are those of docs/files.md.
 var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json crash.json cures.json dataless.json
@@ -48,7 +48,7 @@ func ofState(dir string, e fs.DirEntry) bool {
 }
 
 func ofStaging(_ string, e fs.DirEntry) bool {
-	names := []string{datadir.NameNew, datadir.NameScratch, datadir.NameRehearse, datadir.NameOld, datadir.NameGoing, datadir.NameRepairs, datadir.NameOnlyHere}
+	names := []string{datadir.NameNew, datadir.NameScratch, datadir.NameTestStart, datadir.NameOld, datadir.NameDeleting, datadir.NameRepairs, datadir.NameExtraRows}
 	return slices.Contains(names, e.Name()) || strings.HasPrefix(e.Name(), "template-")
 }
 
@@ -67,7 +67,7 @@ type leftover struct {
 	keys   bool // else data
 }
 
-func (p *planning) leftoverIn(dir string, keys bool, ours func(dir string, e fs.DirEntry) bool) leftover {
+func (p *planner) leftoverIn(dir string, keys bool, ours func(dir string, e fs.DirEntry) bool) leftover {
 	entries, err := os.ReadDir(p.Root + dir)
 	l := leftover{dir: dir, ours: ours, keys: keys, shared: err != nil}
 	for _, e := range entries {
@@ -89,7 +89,7 @@ func (l leftover) whole() []string {
 }
 
 // leftovers come the largest first: whoever ends a purge in the middle can find the rest.
-func (p *planning) leftovers(old []string) []leftover {
+func (p *planner) leftovers(old []string) []leftover {
 	var out []leftover
 	for _, dir := range old {
 		if p.Config.Rebuild.StagingDir != "" && dir == old[0] {
@@ -98,13 +98,13 @@ func (p *planning) leftovers(old []string) []leftover {
 			out = append(out, leftover{dir: dir}) // by its name
 		}
 	}
-	out = append(out, p.leftoverIn(p.Config.StateDir, true, ofState), p.leftoverIn(bundle.Etc, true, ofEtc))
+	out = append(out, p.leftoverIn(p.Config.StateDir, true, ofState), p.leftoverIn(bundle.ConfigDir, true, ofEtc))
 	return slices.DeleteFunc(out, func(l leftover) bool { return !p.exists(l.dir) })
 }
 
 // clear plans the removal of what is left, or returns it as kept.
-func (p *planning) clear(left []leftover, purge bool) []Kept {
-	kept := []Kept{}
+func (p *planner) clear(left []leftover, purge bool) []KeptPath {
+	kept := []KeptPath{}
 	for _, l := range left {
 		if l.shared {
 			p.Notes = append(p.Notes, "files that do not belong to resilver in "+l.dir)
@@ -113,7 +113,7 @@ func (p *planning) clear(left []leftover, purge bool) []Kept {
 			if purge {
 				p.remove(path)
 			} else {
-				kept = append(kept, Kept{path, p.size(path), l.keys})
+				kept = append(kept, KeptPath{path, p.size(path), l.keys})
 			}
 		}
 	}
@@ -122,7 +122,7 @@ func (p *planning) clear(left []leftover, purge bool) []Kept {
 
 // noteLeftovers writes leftoversFile. It names each file, as anything may come into a directory
 // until the purge. A full disk must not keep the package from being removed.
-func (p *planning) noteLeftovers(left []leftover) {
+func (p *planner) noteLeftovers(left []leftover) {
 	p.change("record in "+leftoversFile+" which files are kept", func(context.Context) error {
 		var text strings.Builder
 		for _, l := range left {
@@ -145,11 +145,11 @@ func (p *planning) noteLeftovers(left []leftover) {
 
 // size is what a directory takes; what cannot be measured counts as nothing, and is
 // named all the same.
-func (p *planning) size(path string) int64 {
+func (p *planner) size(path string) int64 {
 	ref, err := datadir.RefOf(p.Root + filepath.Clean(path))
 	if err != nil {
 		return 0
 	}
-	bytes, _ := datadir.Bytes(ref)
+	bytes, _ := datadir.DiskUsage(ref)
 	return bytes
 }

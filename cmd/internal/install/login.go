@@ -31,7 +31,7 @@ func Connect(ctx context.Context, p Process, given secret.Secret, ask func() (se
 	for _, login := range logins {
 		s, err := Read(ctx, p, login)
 		var no *LoginError
-		if !errors.As(err, &no) || no.Trouble != state.TroubleDenied {
+		if !errors.As(err, &no) || no.Failure != state.FailureDenied {
 			return s, err
 		}
 		last = err

@@ -13,11 +13,11 @@ import (
 
 // refuseNamesake: a cluster has one node of each name. Two would take turns in it, and
 // the rules of the cluster would hold for neither.
-func (p *planning) refuseNamesake(ctx context.Context) error {
+func (p *planner) refuseNamesake(ctx context.Context) error {
 	if p.Bundle == nil {
 		return nil
 	}
-	at := elsewhere(ctx, p.others.Namesakes, localAddresses())
+	at := elsewhere(ctx, p.others.NameConflicts, localAddresses())
 	// Behind a translated address a machine does not know its own.
 	if at == "" || at == p.Config.Cluster.Advertise && p.runsHere(ctx) {
 		return nil
@@ -42,7 +42,7 @@ func elsewhere(ctx context.Context, addresses []string, local []net.IP) string {
 }
 
 // runsHere says that a sidecar of this node's name runs on this machine.
-func (p *planning) runsHere(ctx context.Context) bool {
+func (p *planner) runsHere(ctx context.Context) bool {
 	daemon, err := admin.Dial(p.Config.Admin.Socket)
 	if err != nil {
 		return false

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// optionPlace is where the options of our own go.
-type optionPlace struct {
+// optionFileLocation is where the options of our own go.
+type optionFileLocation struct {
 	main    string // a file that the server reads; empty: none is there
 	own     string // our own file
 	include bool   // main must be told to include it
@@ -21,9 +21,9 @@ type optionPlace struct {
 // placeOf finds a directory of option files that the server reads. The one that
 // belongs to no engine comes first, as packages have it; where there is none, as in
 // the packages of MySQL for Red Hat, one more line in the main file includes ours.
-func placeOf(args []string) optionPlace {
-	files, suffix := sandbox.FirstFiles(args)
-	at := optionPlace{section: "[mysqld" + suffix + "]"}
+func placeOf(args []string) optionFileLocation {
+	files, suffix := sandbox.RootOptionFiles(args)
+	at := optionFileLocation{section: "[mysqld" + suffix + "]"}
 	var dirs []string
 	for _, file := range files {
 		if _, err := os.Stat(file); err != nil {
@@ -52,7 +52,7 @@ const deepest = 8
 
 // included are the directories that an option file includes and that exist.
 func included(file string, depth int) (dirs []string) {
-	text, err := safefile.ReadSetting(file)
+	text, err := safefile.ReadConfigFile(file)
 	if err != nil || depth > deepest { // one that is missing, or that root may not read, includes nothing
 		return nil
 	}

@@ -28,27 +28,27 @@ type option struct {
 func (s *Server) wanted(opens bool) []option {
 	on := func(is bool) string { return map[bool]string{true: "ON", false: "OFF"}[is] }
 	out := []option{
-		{"log_slave_updates", "ON", on(s.Seen.LogUpdates), false, "required to act as a donor"},
+		{"log_slave_updates", "ON", on(s.Observation.LogUpdates), false, "required to act as a donor"},
 		// MySQL does not change it while an applier runs (error 3747).
 		{"binlog_format", "ROW", s.Variables["binlog_format"], s.mariadb(), "lets replicas detect rows that differ"},
 	}
-	if !s.Seen.LogBin {
+	if !s.Observation.LogBin {
 		out = append(out, option{"log_bin", "binlog", "OFF", false, "required to act as a donor"})
 	}
-	if _, has := s.Paths["ignore_db_dirs"]; has && s.mounted && !strings.Contains(s.Paths["ignore_db_dirs"], datadir.NameOutside) {
-		out = append(out, option{"ignore_db_dirs", datadir.NameOutside, "", false, "the datadir is a mount point, so clones are stored inside it"})
+	if _, has := s.Paths["ignore_db_dirs"]; has && s.mounted && !strings.Contains(s.Paths["ignore_db_dirs"], datadir.NameExternalArea) {
+		out = append(out, option{"ignore_db_dirs", datadir.NameExternalArea, "", false, "the datadir is a mount point, so clones are stored inside it"})
 	}
 	if s.bare {
 		out = append(out, s.joining()...)
 	}
-	closing := option{"super_read_only", "ON", on(s.Seen.SuperReadOnly), true, "every server must start read-only"}
+	closing := option{"super_read_only", "ON", on(s.Observation.SuperReadOnly), true, "every server must start read-only"}
 	if s.mariadb() {
-		closing.name, closing.now = "read_only", on(s.Seen.ReadOnly)
+		closing.name, closing.now = "read_only", on(s.Observation.ReadOnly)
 	}
 	switch {
 	case s.closes():
 		out = append(out, closing)
-	case opens && !s.Replica():
+	case opens && !s.IsReplica():
 		closing.now = closing.value // for its next start alone
 		out = append(out, closing)
 	}
@@ -58,7 +58,7 @@ func (s *Server) wanted(opens bool) []option {
 // joining are options that a server has to replicate with, and that its package leaves as
 // they are for one that is alone.
 func (s *Server) joining() (out []option) {
-	if sandbox.Given(s.Given)["server_id"] == "" {
+	if sandbox.ParseOptions(s.StartupOptions)["server_id"] == "" {
 		out = append(out, option{"server_id", strconv.FormatUint(uint64(s.id), 10), s.Variables["server_id"], true, "must be unique in the cluster"})
 	}
 	if s.mariadb() {
@@ -83,11 +83,11 @@ func ServerID(address string) uint32 {
 // written to, and that others follow or that follows nobody at this moment, may have
 // been promoted: it stays open.
 func (s *Server) closes() bool {
-	follows := len(s.Seen.Attached) == 0
-	for _, source := range s.Seen.Sources {
+	follows := len(s.Observation.Attached) == 0
+	for _, source := range s.Observation.Sources {
 		follows = follows && source.Receiver.Running != state.ThreadStopped && source.Applier.Running == state.ThreadRunning
 	}
-	return s.bare || s.Replica() && (s.Seen.ReadOnly || follows)
+	return s.bare || s.IsReplica() && (s.Observation.ReadOnly || follows)
 }
 
 // doubts are what an operator should know of a server's options, and that install
@@ -95,9 +95,9 @@ func (s *Server) closes() bool {
 func (s *Server) doubts(given map[string]string, opens bool) (out []string) {
 	closed := given["read_only"] == "ON" || given["super_read_only"] == "ON"
 	switch {
-	case s.Replica() && !s.closes():
+	case s.IsReplica() && !s.closes():
 		out = append(out, "this server is writable although it has a replication source: if it is now the primary, run RESET REPLICA ALL; otherwise set read_only=ON and run this command again")
-	case !s.Replica() && !s.bare && closed && !opens:
+	case !s.IsReplica() && !s.bare && closed && !opens:
 		out = append(out, "this server has no replication source, but its option files set read_only=ON, so it will be read-only after a restart; set policy.open_primary: auto to have the sidecar make the primary writable")
 	}
 	return out
@@ -108,21 +108,21 @@ func (s *Server) plugins() []string {
 	if s.mariadb() {
 		return nil
 	}
-	return mysql.PluginOptions(s.Inactive)
+	return mysql.PluginOptions(s.InactivePlugins)
 }
 
-// Lacking is what becomes of the options that a server needs.
-type Lacking struct {
-	Lines    []string          // for an option file
-	Globals  map[string]string // to be set now
-	Restart  []string          // that wait for a restart, with why they are needed
-	Contrary []string          // set to something else by somebody: left alone
+// MissingOptions is what becomes of the options that a server needs.
+type MissingOptions struct {
+	Lines       []string          // for an option file
+	Globals     map[string]string // to be set now
+	Restart     []string          // that wait for a restart, with why they are needed
+	Conflicting []string          // set to something else by somebody: left alone
 }
 
 // lacking compares what is wanted with what is given. Options that somebody has set
 // are left as they are, whatever they say.
-func lacking(wanted []option, given map[string]string, plugins []string) Lacking {
-	out := Lacking{Globals: map[string]string{}}
+func lacking(wanted []option, given map[string]string, plugins []string) MissingOptions {
+	out := MissingOptions{Globals: map[string]string{}}
 	for _, line := range plugins {
 		if !strings.Contains(given["plugin_load_add"]+given["plugin_load"], strings.TrimPrefix(line, "plugin_load_add=")) {
 			out.Lines = append(out.Lines, line)
@@ -131,14 +131,14 @@ func lacking(wanted []option, given map[string]string, plugins []string) Lacking
 	for _, o := range wanted {
 		set, is := given[o.name]
 		fits := strings.EqualFold(o.now, o.value)
-		if slices.Contains(sandbox.Adding, o.name) {
+		if slices.Contains(sandbox.CumulativeOptions, o.name) {
 			set, is = o.value, is && strings.Contains(set, o.value)
 		}
 		if o.name == "log_bin" && is && set != "OFF" {
 			set = o.value // whatever name the log has
 		}
 		if is && !strings.EqualFold(set, o.value) {
-			out.Contrary = append(out.Contrary, fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", o.name, set, o.value, o.why))
+			out.Conflicting = append(out.Conflicting, fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", o.name, set, o.value, o.why))
 			continue
 		}
 		// What must hold at the next start has to be in a file, whatever it is now.

@@ -15,7 +15,7 @@ import (
 
 func replicaOf(flavor string) *Server {
 	s := &Server{Variables: map[string]string{"binlog_format": "ROW"}}
-	s.Seen = state.Observation{Flavor: flavor, LogBin: true, LogUpdates: true, ReadOnly: true, SuperReadOnly: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}
+	s.Observation = state.Observation{Flavor: flavor, LogBin: true, LogUpdates: true, ReadOnly: true, SuperReadOnly: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}
 	return s
 }
 
@@ -23,17 +23,17 @@ func replicaOf(flavor string) *Server {
 // never touched, and what only a restart brings into force is said.
 func TestLacking(t *testing.T) {
 	bare := replicaOf("mariadb") // as Debian's package leaves a replica
-	bare.Seen.LogBin, bare.Seen.LogUpdates, bare.Seen.ReadOnly, bare.Variables["binlog_format"] = false, false, false, "MIXED"
+	bare.Observation.LogBin, bare.Observation.LogUpdates, bare.Observation.ReadOnly, bare.Variables["binlog_format"] = false, false, false, "MIXED"
 	mysql := replicaOf("mysql")
-	mysql.Seen.SuperReadOnly, mysql.Inactive = false, []string{"auth_socket", "clone"}
+	mysql.Observation.SuperReadOnly, mysql.InactivePlugins = false, []string{"auth_socket", "clone"}
 	primary := replicaOf("mysql")
-	primary.Seen.Sources, primary.Seen.ReadOnly, primary.Seen.SuperReadOnly = nil, false, false
+	primary.Observation.Sources, primary.Observation.ReadOnly, primary.Observation.SuperReadOnly = nil, false, false
 	if got := lacking(primary.wanted(false), nil, nil); len(got.Lines) > 0 {
 		t.Errorf("a primary that nobody would open gets %v", got.Lines)
 	}
 	empty, emptyMySQL := replicaOf("mariadb"), replicaOf("mysql") // as packages leave them, and to become replicas
 	for _, s := range []*Server{empty, emptyMySQL} {
-		s.Seen.Sources, s.bare, s.id, s.Given = nil, true, ServerID("10.0.0.14"), nil
+		s.Observation.Sources, s.bare, s.id, s.StartupOptions = nil, true, ServerID("10.0.0.14"), nil
 		s.Variables["server_id"], s.Variables["gtid_mode"], s.Variables["enforce_gtid_consistency"] = "1", "OFF", "OFF"
 	}
 	for name, c := range map[string]struct {
@@ -55,11 +55,11 @@ func TestLacking(t *testing.T) {
 		"the primary stays open": {primary, "", "super_read_only=ON", nil, 0, 0},
 		"one plugin is given":    {mysql, "--plugin-load-add=mysql_clone.so --super_read_only", "plugin_load_add=auth_socket.so", map[string]string{"super_read_only": "ON"}, 0, 0},
 	} {
-		got := lacking(c.server.wanted(true), sandbox.Given(strings.Fields(c.options)), c.server.plugins())
+		got := lacking(c.server.wanted(true), sandbox.ParseOptions(strings.Fields(c.options)), c.server.plugins())
 		if c.globals == nil {
 			c.globals = map[string]string{}
 		}
-		if strings.Join(got.Lines, " ") != c.lines || !reflect.DeepEqual(got.Globals, c.globals) || len(got.Restart) != c.restart || len(got.Contrary) != c.against {
+		if strings.Join(got.Lines, " ") != c.lines || !reflect.DeepEqual(got.Globals, c.globals) || len(got.Restart) != c.restart || len(got.Conflicting) != c.against {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}
@@ -74,24 +74,24 @@ func TestNeverClosesAPrimary(t *testing.T) {
 		doubts int
 	}{
 		"a replica that is open":      {func(*Server) {}, true, 0},
-		"others follow it":            {func(s *Server) { s.Seen.Attached = []string{"x"} }, false, 1},
-		"its applier is stopped":      {func(s *Server) { s.Seen.Sources[0].Applier.Running = state.ThreadStopped }, false, 1},
-		"its receiver was stopped":    {func(s *Server) { s.Seen.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
-		"a closed one in the middle":  {func(s *Server) { s.Seen.Attached, s.Seen.ReadOnly = []string{"x"}, true }, true, 0},
-		"the primary":                 {func(s *Server) { s.Seen.Sources = nil }, false, 0},
-		"an empty server that is new": {func(s *Server) { s.Seen.Sources, s.bare = nil, true }, true, 0},
+		"others follow it":            {func(s *Server) { s.Observation.Attached = []string{"x"} }, false, 1},
+		"its applier is stopped":      {func(s *Server) { s.Observation.Sources[0].Applier.Running = state.ThreadStopped }, false, 1},
+		"its receiver was stopped":    {func(s *Server) { s.Observation.Sources[0].Receiver.Running = state.ThreadStopped }, false, 1},
+		"a closed one in the middle":  {func(s *Server) { s.Observation.Attached, s.Observation.ReadOnly = []string{"x"}, true }, true, 0},
+		"the primary":                 {func(s *Server) { s.Observation.Sources = nil }, false, 0},
+		"an empty server that is new": {func(s *Server) { s.Observation.Sources, s.bare = nil, true }, true, 0},
 	} {
 		s := replicaOf("mysql")
-		s.Seen.ReadOnly, s.Seen.SuperReadOnly = false, false
+		s.Observation.ReadOnly, s.Observation.SuperReadOnly = false, false
 		c.change(s)
-		got := lacking(s.wanted(false), sandbox.Given(nil), nil)
-		if s.closes() != c.closes || len(s.doubts(sandbox.Given(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
-			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(sandbox.Given(nil), false), got)
+		got := lacking(s.wanted(false), sandbox.ParseOptions(nil), nil)
+		if s.closes() != c.closes || len(s.doubts(sandbox.ParseOptions(nil), false)) != c.doubts || (got.Globals["super_read_only"] == "ON") != c.closes {
+			t.Errorf("%s: closes %v, %v, %+v", name, s.closes(), s.doubts(sandbox.ParseOptions(nil), false), got)
 		}
 	}
 	promoted := replicaOf("mariadb")
-	promoted.Seen.Sources, promoted.Seen.ReadOnly = nil, false
-	if got := promoted.doubts(sandbox.Given([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
+	promoted.Observation.Sources, promoted.Observation.ReadOnly = nil, false
+	if got := promoted.doubts(sandbox.ParseOptions([]string{"--read_only=on"}), false); len(got) != 1 || !strings.Contains(got[0], "read-only after a restart") {
 		t.Errorf("a promoted server that starts closed: %q", got)
 	}
 }
@@ -113,11 +113,11 @@ func TestPlaceOf(t *testing.T) {
 	}
 	inner := write("inner.cnf", "!includedir "+dir+"/gone\n  !includedir mariadb.conf.d\n!includedir "+dir+"/conf.d/\n")
 	outer := write("outer.cnf", "[mysqld]\n!include "+inner+"\n!include "+dir+"/outer.cnf\n")
-	if got, want := placeOf([]string{"--defaults-file=" + outer}), (optionPlace{outer, dir + "/conf.d/resilver.cnf", false, "[mysqld]"}); got != want {
+	if got, want := placeOf([]string{"--defaults-file=" + outer}), (optionFileLocation{outer, dir + "/conf.d/resilver.cnf", false, "[mysqld]"}); got != want {
 		t.Errorf("%+v", got)
 	}
 	flat := write("my.cnf", "[mysqld]\n") // as Oracle's and Percona's packages for Red Hat have it
-	if got, want := placeOf([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionPlace{flat, dir + "/resilver@b.cnf", true, "[mysqld@b]"}); got != want {
+	if got, want := placeOf([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionFileLocation{flat, dir + "/resilver@b.cnf", true, "[mysqld@b]"}); got != want {
 		t.Errorf("%+v", got)
 	}
 	if got := placeOf([]string{"--defaults-file=" + dir + "/none"}); got.main != "" {
@@ -145,11 +145,11 @@ func TestWithLines(t *testing.T) {
 func TestUninstallLeavesThePrimaryOpen(t *testing.T) {
 	for closed, want := range map[bool]string{false: "[mysqld]\nlog_bin=binlog\n", true: "[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"} {
 		dir := t.TempDir()
-		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.Last{Observation: state.Observation{Reachable: true, ReadOnly: closed}}
-		last.Program.Args = []string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}
-		p := &planning{}
+		own, last := filepath.Join(dir, "resilver.cnf"), mysqld.LastSeen{Observation: state.Observation{Reachable: true, ReadOnly: closed}}
+		last.CommandLine.Args = []string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}
+		p := &planner{}
 		err := errors.Join(os.WriteFile(filepath.Join(dir, "my.cnf"), nil, 0o600), os.WriteFile(own, []byte("[mysqld]\nsuper_read_only=ON\nlog_bin=binlog\n"), 0o600),
-			p.leaveOpen(last), p.Do(t.Context(), func(string) {}))
+			p.leaveOpen(last), p.Apply(t.Context(), func(string) {}))
 		if text, _ := os.ReadFile(own); err != nil || string(text) != want {
 			t.Errorf("read-only %t: %q, %v", closed, text, err)
 		}

@@ -12,7 +12,7 @@ var sidecarPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/u
 
 // packages: stock machines with MariaDB lack the tool that copies its data, to this node
 // and from it.
-func (p *planning) packages(context.Context) error {
+func (p *planner) packages(context.Context) error {
 	if !p.Server.mariadb() {
 		return nil
 	}

@@ -24,8 +24,8 @@ func TestPackages(t *testing.T) {
 	}
 	planned := func(empty bool) ([]string, error) {
 		s := &Server{bare: empty}
-		s.Seen.Flavor = "mariadb"
-		p := &planning{Options: Options{Machine: Machine{Root: root}, Server: s, Provision: true}}
+		s.Observation.Flavor = "mariadb"
+		p := &planner{Options: Options{Machine: Machine{Root: root}, Server: s, Provision: true}}
 		err := p.packages(t.Context())
 		return p.Notes, err
 	}

@@ -22,7 +22,7 @@ import (
 // guests is a cluster in which nobody is a member yet.
 type guests struct{ peertest.Everybody }
 
-func (guests) Member(string) bool { return false }
+func (guests) IsMember(string) bool { return false }
 
 // sidecars are two nodes that answer, db1 at 127.0.0.1 and db2 at 127.0.0.2, on the port
 // that the configuration of db1 names.
@@ -49,7 +49,7 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = port.Close() })
-		port.AdmitBy(membership)
+		port.SetMembership(membership)
 		port.Handle(h)
 		_, number, _ = net.SplitHostPort(port.Address())
 	}
@@ -61,13 +61,13 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 	return cfg, nodes
 }
 
-func handlers(ways ...model.Way) peer.Handlers {
+func handlers(ways ...model.PortCheck) peer.Handlers {
 	return peer.Handlers{
 		State: func(context.Context, string) (model.PeerState, error) {
 			return model.PeerState{Observation: state.Observation{Reachable: true}}, nil
 		},
-		Checkup: func(context.Context, string) (model.Checkup, error) {
-			return model.Checkup{Time: state.StampOf(time.Now()), Ways: ways}, nil
+		PeerCheck: func(context.Context, string) (model.PeerCheck, error) {
+			return model.PeerCheck{Time: state.StampOf(time.Now()), PortChecks: ways}, nil
 		},
 	}
 }
@@ -75,17 +75,17 @@ func handlers(ways ...model.Way) peer.Handlers {
 // TestAskOthers: who is the primary, where a node of this one's name is, and what time it
 // is there; one that is no member is told where by nobody but that node itself.
 func TestAskOthers(t *testing.T) {
-	h := handlers(model.Way{Port: model.PortPeer, Address: "192.0.2.7:7374"}, model.Way{Port: model.PortPeer, Address: "192.0.2.8:7374", Open: true, Err: "another answers"},
-		model.Way{Port: model.PortGossip, Address: "192.0.2.9:7373"})
+	h := handlers(model.PortCheck{Port: model.PortPeer, Address: "192.0.2.7:7374"}, model.PortCheck{Port: model.PortPeer, Address: "192.0.2.8:7374", Connected: true, Err: "another answers"},
+		model.PortCheck{Port: model.PortGossip, Address: "192.0.2.9:7373"})
 	for name, c := range map[string]struct {
 		membership peer.Membership
 		others     []string
 	}{"a member": {peertest.Everybody{}, []string{"192.0.2.7:7374"}}, "no member": {guests{}, nil}} {
 		cfg, nodes := sidecars(t, c.membership, h)
-		got := AskOthers(t.Context(), cfg, nodes)
-		slices.Sort(got.Namesakes)
+		got := QueryPeers(t.Context(), cfg, nodes)
+		slices.Sort(got.NameConflicts)
 		want := append([]string{net.JoinHostPort("127.0.0.1", strconv.Itoa(cfg.Cluster.PeerPort))}, c.others...)
-		if got.Primary != "db2" || !slices.Equal(got.Namesakes, want) || len(got.Ahead) != 1 || got.Ahead["db2"].Abs() > maxOff {
+		if got.Primary != "db2" || !slices.Equal(got.NameConflicts, want) || len(got.ClockOffsets) != 1 || got.ClockOffsets["db2"].Abs() > maxOff {
 			t.Errorf("%s: %+v, want %v", name, got, want)
 		}
 	}
@@ -106,7 +106,7 @@ func TestRefuseNamesake(t *testing.T) {
 	}
 	cfg := &config.Config{}
 	cfg.Cluster.Advertise, cfg.Admin.Socket = "203.0.113.2", filepath.Join(t.TempDir(), "none.sock")
-	p := &planning{Options: Options{Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}, others: Others{Namesakes: []string{"203.0.113.2:7374"}}}
+	p := &planner{Options: Options{Bundle: &bundle.Bundle{Cluster: "orders"}}, Plan: Plan{Node: "db1", Config: cfg}, others: PeerInfo{NameConflicts: []string{"203.0.113.2:7374"}}}
 	if err := p.refuseNamesake(t.Context()); err == nil || !strings.Contains(err.Error(), "db1 is already running on another host, at 203.0.113.2") || !strings.Contains(err.Error(), "disable --now resilver") {
 		t.Errorf("a machine without a sidecar: %v", err)
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // room wants some space for the program and its state.
-func (p *planning) room(least uint64, dirs ...string) error {
+func (p *planner) room(least uint64, dirs ...string) error {
 	for _, dir := range dirs {
 		free, _, err := datadir.Free(p.Root + dir)
 		if err != nil {
@@ -32,7 +32,7 @@ func (p *planning) room(least uint64, dirs ...string) error {
 // exchange.
 const leastSystemd = 243
 
-func (p *planning) refuseSystemd(ctx context.Context) error {
+func (p *planner) refuseSystemd(ctx context.Context) error {
 	out, err := p.Run(ctx, "systemctl", "--version")
 	if err != nil {
 		return err
@@ -46,20 +46,20 @@ func (p *planning) refuseSystemd(ctx context.Context) error {
 
 // refuseServer: a server for which no sidecar can do anything, or one that is in the
 // way of the whole cluster.
-func (p *planning) refuseServer(ctx context.Context) error {
+func (p *planner) refuseServer(ctx context.Context) error {
 	s := p.Server
-	if s.Seen.GroupMember {
+	if s.Observation.GroupMember {
 		return errors.New("this server is a member of a replication group, which provisions its own members: resilver supports only primary/replica replication")
 	}
 	if s.Variables["master_info_repository"] == "FILE" {
-		return mysql.SourceInFile(s.Replica(), s.Seen.SuperReadOnly)
+		return mysql.SourceInFile(s.IsReplica(), s.Observation.SuperReadOnly)
 	}
-	for _, source := range s.Seen.Sources {
+	for _, source := range s.Observation.Sources {
 		if !source.AutoPosition { // which the server refuses without GTIDs
 			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not use GTIDs to replicate from %s: first run on this replica: %s", source.Host, s.byGTID(source.Channel)))
 		}
 	}
-	if !s.Replica() {
+	if !s.IsReplica() {
 		if err := p.refuseAlone(ctx, p.others.Primary); err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (s *Server) refuseWithoutGTIDs() error {
 }
 
 // refuseAlone: a server that follows nobody, which may be beside the primary.
-func (p *planning) refuseAlone(ctx context.Context, primary string) error {
+func (p *planner) refuseAlone(ctx context.Context, primary string) error {
 	if primary == "" && !p.Provision {
 		return nil
 	}
@@ -96,9 +96,9 @@ func (p *planning) refuseAlone(ctx context.Context, primary string) error {
 }
 
 // replicateAs names the account for replicating.
-func (p *planning) replicateAs(login Login) error {
+func (p *planner) replicateAs(login Login) error {
 	p.files[replicationFile] = login.Password.Reveal() + "\n"
-	return p.set("mysql.replication", fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(login.User), bundle.Etc+replicationFile))
+	return p.set("mysql.replication", fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(login.User), bundle.ConfigDir+replicationFile))
 }
 
 // byGTID is the statement by which a replica's channel goes over to GTIDs.
@@ -129,18 +129,18 @@ func (s *Server) empty(ctx context.Context) (bool, error) {
 
 // findProgram: what a package or `make install` has put in its place stays there, and
 // this program is copied otherwise.
-func (p *planning) findProgram(context.Context) error {
+func (p *planner) findProgram(context.Context) error {
 	p.program = shippedPath
-	for _, prefix := range []string{strings.TrimSuffix(p.Program, "/bin/resilver"), "/usr", "/usr/local"} {
+	for _, prefix := range []string{strings.TrimSuffix(p.Binary, "/bin/resilver"), "/usr", "/usr/local"} {
 		if there := prefix + "/bin/resilver"; p.exists(prefix+"/lib/systemd/system/"+SidecarUnit) && p.exists(there) {
 			p.program, p.packaged = there, true
 			break
 		}
 	}
-	if p.packaged && p.program != p.Program {
+	if p.packaged && p.program != p.Binary {
 		p.Notes = append(p.Notes, p.program+" remains the binary in use: it came from a package or `make install`, so upgrade it the same way")
 	}
-	if _, err := os.Stat(p.Program); err != nil {
+	if _, err := os.Stat(p.Binary); err != nil {
 		return fmt.Errorf("locate the resilver binary: %w", err)
 	}
 	return nil

@@ -21,7 +21,7 @@ func TestRefuseMachine(t *testing.T) {
 	}
 	version := "systemd 239 (239-82.el8)\n+PAM\n"
 	run := func(context.Context, ...string) (string, error) { return version, nil }
-	p := &planning{Options: Options{Machine: Machine{Root: root, Run: run}, Server: &Server{}}}
+	p := &planner{Options: Options{Machine: Machine{Root: root, Run: run}, Server: &Server{}}}
 	refuses := func(want string) {
 		t.Helper()
 		if err := p.refuseMachine(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
@@ -47,24 +47,26 @@ func TestRefuseMachine(t *testing.T) {
 // TestRefuseServer: a server for which a sidecar could do nothing.
 func TestRefuseServer(t *testing.T) {
 	for want, change := range map[string]func(*Server){
-		"member of a replication group":                             func(s *Server) { s.Seen.GroupMember = true },
+		"member of a replication group":                             func(s *Server) { s.Observation.GroupMember = true },
 		"gtid_mode is OFF_PERMISSIVE":                               func(s *Server) { s.Variables["gtid_mode"] = "OFF_PERMISSIVE" },
 		"on that server: SET GLOBAL master_info_repository='TABLE'": func(s *Server) { s.Variables["master_info_repository"] = "FILE" },
 		"on that server: STOP REPLICA; SET GLOBAL super_read_only=OFF; SET GLOBAL master_info_repository='TABLE'; SET GLOBAL super_read_only=ON; START REPLICA": func(s *Server) {
-			s.Variables["master_info_repository"], s.Seen.SuperReadOnly, s.Seen.Sources = "FILE", true, []state.SourceStatus{{AutoPosition: true}}
+			s.Variables["master_info_repository"], s.Observation.SuperReadOnly, s.Observation.Sources = "FILE", true, []state.SourceStatus{{AutoPosition: true}}
 		},
 		"gtid_mode is OFF, but resilver requires GTIDs": func(s *Server) {
-			s.Variables["gtid_mode"], s.Seen.Sources = "OFF", []state.SourceStatus{{Host: "db1"}}
+			s.Variables["gtid_mode"], s.Observation.Sources = "OFF", []state.SourceStatus{{Host: "db1"}}
 		},
-		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Channel: "east"}} },
-		"CHANGE MASTER 'east' TO":      func(s *Server) { s.Seen.Flavor, s.Seen.Sources = "mariadb", []state.SourceStatus{{Channel: "east"}} },
-		"SOURCE_AUTO_POSITION=1":       func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Host: "db1"}} },
-		"":                             func(s *Server) { s.Seen.Sources = []state.SourceStatus{{Host: "db1", AutoPosition: true}} },
+		"=1 FOR CHANNEL 'east'; START": func(s *Server) { s.Observation.Sources = []state.SourceStatus{{Channel: "east"}} },
+		"CHANGE MASTER 'east' TO": func(s *Server) {
+			s.Observation.Flavor, s.Observation.Sources = "mariadb", []state.SourceStatus{{Channel: "east"}}
+		},
+		"SOURCE_AUTO_POSITION=1": func(s *Server) { s.Observation.Sources = []state.SourceStatus{{Host: "db1"}} },
+		"":                       func(s *Server) { s.Observation.Sources = []state.SourceStatus{{Host: "db1", AutoPosition: true}} },
 	} {
 		s := &Server{Variables: map[string]string{"gtid_mode": "ON"}}
-		s.Seen.Flavor, s.Seen.VersionNumber = "mysql", 80400
+		s.Observation.Flavor, s.Observation.VersionNumber = "mysql", 80400
 		change(s)
-		p := &planning{Options: Options{Server: s}}
+		p := &planner{Options: Options{Server: s}}
 		err := p.refuseServer(context.Background())
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("want %q, got %v", want, err)

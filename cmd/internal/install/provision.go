@@ -6,15 +6,15 @@ import (
 )
 
 // provide has an empty server made a replica, where somebody wants that.
-func (p *planning) provide(primary string) (err error) {
+func (p *planner) provide(primary string) (err error) {
 	const later = "`sudo resilver install --provision`"
-	if p.Bare {
+	if p.NoSystemd {
 		p.Provision = false
 		p.Notes = append(p.Notes, "this server is empty: once its sidecar is running, run `resilver rebuild --provision --follow` to make it a replica")
 		return nil
 	}
-	if !p.Provision && p.Agree != nil {
-		if p.Provision, err = p.Agree(primary); err != nil {
+	if !p.Provision && p.ConfirmProvision != nil {
+		if p.Provision, err = p.ConfirmProvision(primary); err != nil {
 			return err
 		}
 	}
@@ -27,7 +27,7 @@ func (p *planning) provide(primary string) (err error) {
 }
 
 // planJoin comes last: the sidecar does it.
-func (p *planning) planJoin(context.Context) error {
+func (p *planner) planJoin(context.Context) error {
 	if !p.Provision || !p.Server.bare {
 		return nil
 	}

@@ -27,15 +27,15 @@ func TestProvide(t *testing.T) {
 		asks int
 		note string // empty: it is provisioned
 	}{
-		"a flag":       {Options{Provision: true, Agree: says(false)}, 0, ""},
-		"a yes":        {Options{Agree: says(true)}, 1, ""},
-		"a no":         {Options{Agree: says(false)}, 1, "install --provision"},
+		"a flag":       {Options{Provision: true, ConfirmProvision: says(false)}, 0, ""},
+		"a yes":        {Options{ConfirmProvision: says(true)}, 1, ""},
+		"a no":         {Options{ConfirmProvision: says(false)}, 1, "install --provision"},
 		"nobody there": {Options{}, 0, "install --provision"},
-		"no sidecar":   {Options{Provision: true, Bare: true}, 0, "rebuild --provision"},
+		"no sidecar":   {Options{Provision: true, NoSystemd: true}, 0, "rebuild --provision"},
 	} {
 		joined := errors.New("joined")
 		c.o.Server, c.o.Join = &Server{bare: true}, func(context.Context, string) error { return joined }
-		p := &planning{Options: c.o, Plan: Plan{Config: &config.Config{}}, others: Others{Primary: "db1"}}
+		p := &planner{Options: c.o, Plan: Plan{Config: &config.Config{}}, others: PeerInfo{Primary: "db1"}}
 		asked = 0
 		if err := errors.Join(p.provide("db1"), p.planJoin(t.Context())); err != nil {
 			t.Fatal(err)
@@ -46,7 +46,7 @@ func TestProvide(t *testing.T) {
 		if c.note != "" {
 			continue
 		}
-		if err := p.Do(t.Context(), func(string) {}); !errors.Is(err, joined) || !p.Restart || !strings.Contains(p.Changes[0].What, "replica of db1") {
+		if err := p.Apply(t.Context(), func(string) {}); !errors.Is(err, joined) || !p.Restart || !strings.Contains(p.Changes[0].Description, "replica of db1") {
 			t.Errorf("%s: %v, %+v", name, err, p.Changes)
 		}
 	}

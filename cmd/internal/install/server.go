@@ -26,24 +26,24 @@ import (
 // Server is the mysqld that runs on this machine, as an administrator sees it.
 type Server struct {
 	Process
-	User      string   // that it runs as
-	Given     []string // options of its option files and of its command line
-	Seen      state.Observation
-	Paths     map[string]string
-	Variables map[string]string
-	Inactive  []string // plugins that it lacks
-	mounted   bool     // its datadir is a mount point
-	bare      bool     // it is empty, and to become a replica
-	id        uint32   // the server_id that it gets then, where it has that of its package
-	sql       *mysql.Server
-	logger    *slog.Logger
-	uid, gid  uint32
+	User            string   // that it runs as
+	StartupOptions  []string // options of its option files and of its command line
+	Observation     state.Observation
+	Paths           map[string]string
+	Variables       map[string]string
+	InactivePlugins []string // plugins that it lacks
+	mounted         bool     // its datadir is a mount point
+	bare            bool     // it is empty, and to become a replica
+	id              uint32   // the server_id that it gets then, where it has that of its package
+	sql             *mysql.Server
+	logger          *slog.Logger
+	uid, gid        uint32
 }
 
 // Process is a running mysqld.
 type Process struct {
 	PID     int
-	Program service.Program
+	Program service.CommandLine
 	Socket  string
 	Unit    string // of systemd; empty: something else runs it
 }
@@ -56,7 +56,7 @@ const flagListening = 1 << 16
 // none that any user can have started.
 func Find(ctx context.Context, socket string) (*Process, error) {
 	p, err := find(ctx, socket)
-	if errors.Is(err, errNoServer) && (Machine{}).exists(bundle.Etc+bundle.ConfigFile) {
+	if errors.Is(err, errNoServer) && (Machine{}).exists(bundle.ConfigDir+bundle.ConfigFile) {
 		return nil, nil //nolint:nilnil // it is not needed for all that install does
 	}
 	return &p, err
@@ -124,7 +124,7 @@ func processOf(proc procfs.Proc, listening map[string]string) (Process, bool) {
 	if err != nil || len(args) == 0 {
 		return Process{}, false
 	}
-	program, err := service.SplitProgram(args)
+	program, err := service.SplitCommandLine(args)
 	files, fileErr := proc.FileDescriptorTargets()
 	if err != nil || fileErr != nil || len(program.Prefix) > 4 { // a loader and its options at most
 		return Process{}, false
@@ -159,15 +159,15 @@ type Login struct {
 func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 	s := &Server{Process: p, logger: slog.New(slog.DiscardHandler)}
 	var err error
-	if s.sql, err = mysql.Open(mysql.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, Knows: p.knows(ctx)}); err != nil {
+	if s.sql, err = mysql.Open(mysql.Options{Socket: p.Socket, User: login.User, Password: login.Password, Timeout: 10 * time.Second, Logger: s.logger, VerifyPID: p.knows(ctx)}); err != nil {
 		return nil, err
 	}
-	if s.Seen = s.sql.Observe(ctx); !s.Seen.Reachable {
-		return nil, errors.Join(&LoginError{Login: login, Trouble: s.Seen.Trouble, Reason: s.Seen.Err}, s.sql.Disconnect())
+	if s.Observation = s.sql.Observe(ctx); !s.Observation.Reachable {
+		return nil, errors.Join(&LoginError{Login: login, Failure: s.Observation.Failure, Reason: s.Observation.Err}, s.sql.Disconnect())
 	}
 	// One for monitoring may be in a client's option file.
-	if err := s.sql.MayAdminister(ctx); err != nil {
-		return nil, errors.Join(&LoginError{Login: login, Trouble: state.TroubleDenied, Reason: err.Error()}, s.sql.Disconnect())
+	if err := s.sql.CheckAdminPrivileges(ctx); err != nil {
+		return nil, errors.Join(&LoginError{Login: login, Failure: state.FailureDenied, Reason: err.Error()}, s.sql.Disconnect())
 	}
 	if err := s.read(ctx); err != nil {
 		return nil, errors.Join(err, s.sql.Disconnect())
@@ -178,12 +178,12 @@ func Read(ctx context.Context, p Process, login Login) (*Server, error) {
 // LoginError is a server that does not tell the administrator what it is.
 type LoginError struct {
 	Login
-	Trouble state.Trouble
+	Failure state.ProbeFailure
 	Reason  string
 }
 
 func (e *LoginError) Error() string {
-	if e.Trouble == state.TroubleVersion {
+	if e.Failure == state.FailureUnsupported {
 		return e.Reason
 	}
 	return fmt.Sprintf("cannot connect to mysqld as %s: %s", e.User, e.Reason)
@@ -193,13 +193,13 @@ func (s *Server) read(ctx context.Context) (err error) {
 	if s.Paths, err = s.sql.Paths(ctx); err != nil {
 		return err
 	}
-	if dir, err := datadir.Inspect(s.Seen.Datadir); err == nil {
+	if dir, err := datadir.Inspect(s.Observation.Datadir); err == nil {
 		s.mounted = dir.MountPoint
 	}
 	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "master_info_repository"); err != nil {
 		return err
 	}
-	if s.Inactive, err = s.sql.InactivePlugins(ctx); err != nil {
+	if s.InactivePlugins, err = s.sql.InactivePlugins(ctx); err != nil {
 		return err
 	}
 	var of unix.Stat_t // its process's directory is of its user
@@ -211,18 +211,18 @@ func (s *Server) read(ctx context.Context) (err error) {
 		return fmt.Errorf("find the user that mysqld runs as: %w", err)
 	}
 	s.User, s.uid, s.gid = owner.Username, of.Uid, of.Gid
-	given, err := sandbox.OptionFiles(ctx, sandbox.Program{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: of.Uid, GID: of.Gid})
-	s.Given = append(given, s.Program.Args...)
+	given, err := sandbox.OptionFiles(ctx, sandbox.CommandLine{Prefix: s.Program.Prefix, Args: s.Program.Args, UID: of.Uid, GID: of.Gid})
+	s.StartupOptions = append(given, s.Program.Args...)
 	return err
 }
 
 // Close ends its sessions.
 func (s *Server) Close() error { return s.sql.Disconnect() }
 
-// Replica says that it follows another server.
-func (s *Server) Replica() bool { return len(s.Seen.Sources) > 0 }
+// IsReplica says that it follows another server.
+func (s *Server) IsReplica() bool { return len(s.Observation.Sources) > 0 }
 
-func (s *Server) mariadb() bool { return s.Seen.Flavor == "mariadb" }
+func (s *Server) mariadb() bool { return s.Observation.Flavor == "mariadb" }
 
 // engine is its name as people write it.
 func (s *Server) engine() string {
@@ -232,25 +232,25 @@ func (s *Server) engine() string {
 	return "MySQL"
 }
 
-// Leads is of how many replicas it is the primary.
-func (s *Server) Leads() int {
-	if s.Seen.Source() != nil {
+// ReplicaCount is of how many replicas it is the primary.
+func (s *Server) ReplicaCount() int {
+	if s.Observation.Source() != nil {
 		return 0
 	}
-	return len(s.Seen.Attached)
+	return len(s.Observation.Attached)
 }
 
 // String says in a line what it is.
 func (s *Server) String() string {
 	role := "no replication source"
-	if source := s.Seen.Source(); source != nil {
+	if source := s.Observation.Source(); source != nil {
 		role = "replica of " + source.Host
-	} else if s.Leads() > 0 {
-		role = fmt.Sprintf("primary of %d replicas", s.Leads())
+	} else if s.ReplicaCount() > 0 {
+		role = fmt.Sprintf("primary of %d replicas", s.ReplicaCount())
 	}
 	run := "not managed by systemd"
 	if s.Unit != "" {
 		run = "managed by " + s.Unit
 	}
-	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engine(), s.Seen.Version, role, s.Seen.Datadir, run)
+	return fmt.Sprintf("%s %s, %s, data in %s, %s", s.engine(), s.Observation.Version, role, s.Observation.Datadir, run)
 }

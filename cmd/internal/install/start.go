@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-func (p *planning) planUnits(ctx context.Context) error {
-	if p.Bare {
+func (p *planner) planUnits(ctx context.Context) error {
+	if p.NoSystemd {
 		return nil
 	}
 	live, elsewhere, err := p.Server.elsewhere()
@@ -56,12 +56,12 @@ func (p *planning) planUnits(ctx context.Context) error {
 }
 
 // planRestart: of mysqld, where options wait for it.
-func (p *planning) planRestart(context.Context) error {
+func (p *planner) planRestart(context.Context) error {
 	switch {
 	case len(p.lacking.Restart) == 0:
-	case p.Restart && !p.Bare && p.exists(filepath.Join(p.Config.StateDir, fence.OrdersFile)):
+	case p.Restart && !p.NoSystemd && p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)):
 		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry")
-	case p.Restart && !p.Bare:
+	case p.Restart && !p.NoSystemd:
 		p.change("systemctl restart "+p.Server.Unit, func(ctx context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {
 				return err
@@ -69,7 +69,7 @@ func (p *planning) planRestart(context.Context) error {
 			return p.Server.answers(ctx)
 		})
 	default:
-		p.Waits = p.lacking.Restart
+		p.PendingRestart = p.lacking.Restart
 	}
 	return nil
 }
@@ -89,8 +89,8 @@ func (s *Server) answers(ctx context.Context) error {
 // answerLimit is how long a server that systemd has started may take to answer.
 const answerLimit = time.Minute
 
-func (p *planning) planSidecar(ctx context.Context) error {
-	if p.Bare {
+func (p *planner) planSidecar(ctx context.Context) error {
+	if p.NoSystemd {
 		return nil
 	}
 	state, _ := p.Run(ctx, "systemctl", "is-active", SidecarUnit)
@@ -108,9 +108,9 @@ func (p *planning) planSidecar(ctx context.Context) error {
 }
 
 // idle: a restart of the sidecar would throw away a copy to or from this node.
-func (p *planning) idle(ctx context.Context) error {
+func (p *planner) idle(ctx context.Context) error {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
-	if _, is := errors.AsType[*admin.Unreachable](err); is {
+	if _, is := errors.AsType[*admin.UnreachableError](err); is {
 		return nil
 	}
 	if err != nil {

@@ -35,13 +35,13 @@ type RemoveOptions struct {
 // Removal is the way back, and what is left to the operator after it.
 type Removal struct {
 	*Plan
-	Kept []Kept
+	Kept []KeptPath
 	// Options is the server's option file that install has written; empty: there is none.
 	Options string
 	// DropAccounts is a line for a shell on this node; empty: no accounts are known.
 	DropAccounts string
-	// Others are the nodes whose sidecars this one hears; none where it does not run.
-	Others  []string
+	// Peers are the nodes whose sidecars this one hears; none where it does not run.
+	Peers   []string
 	Primary bool
 }
 
@@ -49,8 +49,8 @@ type Removal struct {
 // start guard without its program would keep it down. It refuses in the middle of a
 // rebuild, and changes nothing.
 func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
-	p := &planning{Options: Options{Machine: o.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
-	file := p.Root + bundle.Etc + bundle.ConfigFile
+	p := &planner{Options: Options{Machine: o.Machine}, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
+	file := p.Root + bundle.ConfigDir + bundle.ConfigFile
 	cfg, err := config.LoadFile(file)
 	if err != nil { // gone, or broken: that must not keep anybody from removing it
 		cfg = config.Default()
@@ -59,7 +59,7 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 		}
 	}
 	p.Config = cfg
-	last, err := mysqld.LoadLast(p.Root + cfg.StateDir)
+	last, err := mysqld.LoadLastSeen(p.Root + cfg.StateDir)
 	if err != nil {
 		p.Notes = append(p.Notes, "any old datadirs kept by rebuilds, which could not be listed (look next to the datadir): "+err.Error())
 	}
@@ -70,8 +70,8 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 		return nil, err
 	}
 	r := &Removal{Plan: &p.Plan, Primary: last.Role == state.RolePrimary}
-	r.Node, r.Others = p.heard(ctx)
-	if own := placeOf(last.Program.Args).own; filepath.IsAbs(own) && p.exists(own) {
+	r.Node, r.Peers = p.heard(ctx)
+	if own := placeOf(last.CommandLine.Args).own; filepath.IsAbs(own) && p.exists(own) {
 		r.Options = own
 	}
 	if flavor := last.Observation.Flavor; flavor != "" || p.exists(file) {
@@ -81,10 +81,10 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 		}
 	}
 	p.removeUnits(ctx)
-	if orders := filepath.Join(cfg.StateDir, fence.OrdersFile); p.exists(orders) { // by which a supervisor would go on closing it
+	if orders := filepath.Join(cfg.StateDir, fence.LeaseConfigFile); p.exists(orders) { // by which a supervisor would go on closing it
 		p.remove(orders)
 		if last.Observation.Writable() || last.Role == state.RolePrimary {
-			p.remove(service.ClosedPath(cfg.StateDir))
+			p.remove(service.ReadOnlyEnvPath(cfg.StateDir))
 		}
 	}
 	left := p.leftovers(oldData(last, cfg.Rebuild.StagingDir))
@@ -92,21 +92,21 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	switch {
 	case !o.Package:
 		p.removeProgram()
-	case !o.Purge && p.exists(bundle.Etc):
+	case !o.Purge && p.exists(bundle.ConfigDir):
 		p.noteLeftovers(left)
 	}
 	return r, nil
 }
 
 // heard asks this node's sidecar for its name, and which others it hears.
-func (p *planning) heard(ctx context.Context) (node string, others []string) {
+func (p *planner) heard(ctx context.Context) (node string, others []string) {
 	daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket)
 	if err != nil {
 		return "", nil
 	}
 	status, _ := daemon.Status(ctx) // one that does not say hears nobody
 	for _, n := range status.Nodes {
-		if n.Name != status.Node && !(state.State{Conditions: n.Conditions}).Has(state.NoReport) {
+		if n.Name != status.Node && !(state.State{Conditions: n.Conditions}).Has(state.SidecarUnreachable) {
 			others = append(others, n.Name)
 		}
 	}
@@ -115,10 +115,10 @@ func (p *planning) heard(ctx context.Context) (node string, others []string) {
 
 // atRest refuses while there are files without which nobody would know which data
 // are the right ones, or how open the server was.
-func (p *planning) atRest(ctx context.Context, live string) error {
+func (p *planner) atRest(ctx context.Context, live string) error {
 	const wait = "run `resilver cancel` if it is still cloning or waiting to swap; otherwise wait until `resilver status` shows no rebuild, then retry"
 	dir := p.Config.StateDir
-	paths := []string{journal.Path(dir), journal.LabelPath(dir), mysqld.WipedPath(dir), mysqld.ClosedNotePath(dir), donor.RecordPath(dir)}
+	paths := []string{journal.Path(dir), journal.PendingPath(dir), mysqld.WipeMarkerPath(dir), mysqld.OfflineMarkerPath(dir), donor.RecordPath(dir)}
 	if live != "" {
 		paths = append(paths, filepath.Join(live, datadir.MarkerName))
 	}
@@ -133,8 +133,8 @@ func (p *planning) atRest(ctx context.Context, live string) error {
 // leaveOpen takes the line out of our option file by which a primary starts closed: nobody would
 // open it any more.
 // A line in another file stays, and has the primary come up closed at each start.
-func (p *planning) leaveOpen(last mysqld.Last) error {
-	own := placeOf(last.Program.Args).own
+func (p *planner) leaveOpen(last mysqld.LastSeen) error {
+	own := placeOf(last.CommandLine.Args).own
 	if !last.Observation.Writable() && last.Role != state.RolePrimary {
 		return nil
 	}
@@ -152,7 +152,7 @@ func (p *planning) leaveOpen(last mysqld.Last) error {
 	return nil
 }
 
-func (p *planning) removeUnits(ctx context.Context) {
+func (p *planner) removeUnits(ctx context.Context) {
 	for _, unit := range ownUnits {
 		enabled, _ := p.Run(ctx, "systemctl", "is-enabled", unit)
 		active, _ := p.Run(ctx, "systemctl", "is-active", unit)
@@ -178,7 +178,7 @@ func (p *planning) removeUnits(ctx context.Context) {
 }
 
 // removeProgram comes last, and only where nothing starts mysqld by it any more.
-func (p *planning) removeProgram() {
+func (p *planner) removeProgram() {
 	if p.exists("/usr/lib/systemd/system/"+SidecarUnit) || !p.exists(shippedPath) {
 		return
 	}
@@ -200,7 +200,7 @@ func (p *planning) removeProgram() {
 }
 
 // remove removes a file or directory, and the directory above it where that was all.
-func (p *planning) remove(path string) {
+func (p *planner) remove(path string) {
 	p.change("remove "+path, func(context.Context) error {
 		if err := os.RemoveAll(p.Root + path); err != nil {
 			return err
@@ -214,18 +214,18 @@ func (p *planning) remove(path string) {
 
 // oldData is where the old data of rebuilds lie: beside the datadir, and beside what
 // the server keeps elsewhere.
-func oldData(last mysqld.Last, stagingDir string) []string {
+func oldData(last mysqld.LastSeen, stagingDir string) []string {
 	if last.Datadir == "" {
 		return nil
 	}
-	place, err := datadir.PlaceFor(last.Datadir, stagingDir)
+	place, err := datadir.StagingAreaFor(last.Datadir, stagingDir)
 	if err != nil {
 		return nil
 	}
 	out := []string{place.Root}
-	outside, _ := layout.Outside(place, last.Paths, layout.ChannelOf(last.Observation))
+	outside, _ := layout.ExternalDirs(place, last.Paths, layout.ChannelOf(last.Observation))
 	for _, o := range outside {
-		if dir := filepath.Join(o.Dir.Path, datadir.NameOutside); dir != place.Root {
+		if dir := filepath.Join(o.Dir.Path, datadir.NameExternalArea); dir != place.Root {
 			out = append(out, dir)
 		}
 	}

@@ -50,11 +50,11 @@ func TestPurgeOfThePackage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := r.Do(t.Context(), func(string) {}); err != nil {
+			if err := r.Apply(t.Context(), func(string) {}); err != nil {
 				t.Fatal(err)
 			}
 			for _, k := range r.Kept {
-				if k.Keys == (k.Path == live+".resilver") || c.also != "" && strings.HasPrefix(c.also, k.Path) {
+				if k.HasSecrets == (k.Path == live+".resilver") || c.also != "" && strings.HasPrefix(c.also, k.Path) {
 					t.Errorf("it offers to remove %+v", k)
 				}
 			}
@@ -96,7 +96,7 @@ func TestPurgeRemovesOnlyItsOwn(t *testing.T) {
 	}
 	r, err := Remove(t.Context(), RemoveOptions{Machine: m, Purge: true})
 	if err == nil {
-		err = r.Do(t.Context(), func(string) {})
+		err = r.Apply(t.Context(), func(string) {})
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -70,11 +70,11 @@ func dropIns(program, unit, stateDir, live string, elsewhere []string, hasSocket
 		return nil, err
 	}
 	guard = strings.ReplaceAll(guard, "--datadir "+shippedData, "--datadir "+quote.UnitArgument(live))
-	closed, err := quote.UnitLine(service.ClosedPath(stateDir))
+	closed, err := quote.UnitLine(service.ReadOnlyEnvPath(stateDir))
 	if err != nil {
 		return nil, err
 	}
-	guard = strings.ReplaceAll(guard, service.ClosedPath(config.Default().StateDir), closed)
+	guard = strings.ReplaceAll(guard, service.ReadOnlyEnvPath(config.Default().StateDir), closed)
 	if !slices.Contains(knownUnits, unit) {
 		guard += "\n[Unit]\nRequires=" + service.FinishUnit + "\nAfter=" + service.FinishUnit + "\nAfter=" + fenceUnit + "\n"
 	}
@@ -133,15 +133,15 @@ func unitPaths(paths []string) (out []string, err error) {
 // above the datadir, never the datadir itself unless it is a mount point, and those
 // of logs and tablespaces outside of it.
 func (s *Server) elsewhere() (live string, dirs []string, err error) {
-	p, err := datadir.PlaceFor(s.Seen.Datadir, "")
+	p, err := datadir.StagingAreaFor(s.Observation.Datadir, "")
 	if err != nil {
-		return filepath.Clean(s.Seen.Datadir), nil, err
+		return filepath.Clean(s.Observation.Datadir), nil, err
 	}
 	dirs = []string{filepath.Dir(p.Live.Path)}
 	if p.Inside() {
 		dirs = []string{p.Live.Path}
 	}
-	outside, err := layout.Outside(p, s.Paths, layout.ChannelOf(s.Seen))
+	outside, err := layout.ExternalDirs(p, s.Paths, layout.ChannelOf(s.Observation))
 	for _, o := range outside {
 		dirs = append(dirs, o.Dir.Path)
 	}

@@ -11,7 +11,7 @@ import (
 // has observe does not heal with them.
 func TestModeOfOneNode(t *testing.T) {
 	const node = "node: {name: db1}\ncluster: {name: orders, join: [db1:7373]}\n"
-	p := &planning{text: node + config.SetupPolicy}
+	p := &planner{text: node + config.SetupPolicy}
 	for _, mode := range []string{config.ModeObserve, config.ModeHeal, config.ModeObserve, config.ModeHeal} {
 		if err := p.setMode(mode); err != nil {
 			t.Fatal(err)
@@ -25,7 +25,7 @@ func TestModeOfOneNode(t *testing.T) {
 			if mode == config.ModeObserve {
 				want = mode
 			}
-			if got, _ := cfg.With(map[string]string{"policy.mode": all}); got.Policy.Mode != want {
+			if got, _ := cfg.WithShared(map[string]string{"policy.mode": all}); got.Policy.Mode != want {
 				t.Errorf("%s here, %s for all: %s\n%s", mode, all, got.Policy.Mode, p.text)
 			}
 		}

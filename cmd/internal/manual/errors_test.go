@@ -40,7 +40,7 @@ func example(id state.ID) state.Condition {
 	}
 
 	// Optional arguments stay out, because they would read as fixed values.
-	missing := placeholder.FindAllString(c.Words(), -1)
+	missing := placeholder.FindAllString(c.Message(), -1)
 	if slices.Contains(missing, "ERRNO") {
 		c.Errno = 3100
 	}
@@ -62,12 +62,12 @@ func TestExamplesAreComplete(t *testing.T) {
 // cureText is a condition's cure, for both engines where they differ.
 func cureText(id state.ID) string {
 	c := example(id)
-	if c.Way = "see `resilver status`"; id.Is(state.Differs) {
-		c.Way = "see [how differences are handled](scan.md#how-differences-are-handled)"
+	if c.CustomHint = "see `resilver status`"; id.Is(state.ChecksumMismatch) {
+		c.CustomHint = "see [how differences are handled](scan.md#how-differences-are-handled)"
 	}
-	cure := cmp.Or(c.CureOn("db2"), "–")
-	if c.MariaDB = true; cmp.Or(c.CureOn("db2"), "–") != cure {
-		cure += " (MariaDB: `" + strings.Split(c.CureOn("db2"), "`")[1] + "`)"
+	cure := cmp.Or(c.HintOn("db2"), "–")
+	if c.MariaDB = true; cmp.Or(c.HintOn("db2"), "–") != cure {
+		cure += " (MariaDB: `" + strings.Split(c.HintOn("db2"), "`")[1] + "`)"
 	}
 	return cure
 }
@@ -76,7 +76,7 @@ func cureText(id state.ID) string {
 func reasonsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Reason | Class | Example message | Automatic steps | Manual fix |\n|---|---|---|---|---|\n")
-	for _, r := range state.Texts() {
+	for _, r := range state.ConditionDocs() {
 		if r.Reason == "" {
 			continue
 		}
@@ -84,7 +84,7 @@ func reasonsText(*testing.T) string {
 		if r.ID != r.Reason {
 			name += " (" + code(r.ID) + ")"
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", name, code(r.Class), example(r.ID).Words(), code(r.Cures...), cureText(r.ID))
+		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", name, code(r.Class), example(r.ID).Message(), code(r.Remedies...), cureText(r.ID))
 	}
 	return b.String()
 }
@@ -93,9 +93,9 @@ func reasonsText(*testing.T) string {
 func othersText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| ID | Example message | Manual fix |\n|---|---|---|\n")
-	for _, r := range state.Texts() {
+	for _, r := range state.ConditionDocs() {
 		if r.Reason == "" {
-			fmt.Fprintf(&b, "| %s | %s | %s |\n", code(r.ID), example(r.ID).Words(), cureText(r.ID))
+			fmt.Fprintf(&b, "| %s | %s | %s |\n", code(r.ID), example(r.ID).Message(), cureText(r.ID))
 		}
 	}
 	return b.String()
@@ -105,16 +105,16 @@ func othersText(*testing.T) string {
 func fitText(*testing.T) string {
 	var rows []string
 	alike := map[string][]state.ID{}
-	for _, r := range state.Texts() {
-		if r.ID.Is(state.OfThread) && !r.ID.Is(state.Passes) && r.ID != state.Stalled { // the row of standstill stands for these
+	for _, r := range state.ConditionDocs() {
+		if r.ID.Is(state.ThreadFault) && !r.ID.Is(state.Temporary) && r.ID != state.Stalled { // the row of standstill stands for these
 			continue
 		}
 		s, row := state.State{Role: state.RoleReplica, Direct: true}.With(example(r.ID)), ""
-		for _, use := range []state.Use{state.Read, state.Count, state.Give, state.Rely, state.Read | state.Lead} {
+		for _, use := range []state.Use{state.Read, state.CountAsServing, state.Donate, state.HoldOnlyCopy, state.Read | state.Promote} {
 			switch {
 			case s.May(use) != state.Yes:
 				row += " no |"
-			case use&state.Lead != 0 && s.May(state.Prefer) != state.Yes:
+			case use&state.Promote != 0 && s.May(state.PromoteFirst) != state.Yes:
 				row += " if no other is better |"
 			default:
 				row += " yes |"
@@ -148,14 +148,14 @@ func code[T ~string](names ...T) string {
 func errorsText(*testing.T) string {
 	var rows []string
 	numbers := map[string][]string{}
-	for _, e := range state.ErrorTexts() {
+	for _, e := range state.ErrorDocs() {
 		engine := map[string]string{"": "both", "mysql": "MySQL", "mariadb": "MariaDB"}[e.Engine]
 		thread := strings.NewReplacer("receiver", "I/O", "applier", "SQL").Replace(e.Thread)
 		number := strconv.Itoa(e.Errno)
 		if e.Observed {
 			number = "**" + number + "**"
 		}
-		row := fmt.Sprintf("| %s | %s | %s | `%s` |\n", thread, engine, e.When, e.Reason)
+		row := fmt.Sprintf("| %s | %s | %s | `%s` |\n", thread, engine, e.Description, e.Reason)
 		if numbers[row] == nil {
 			rows = append(rows, row)
 		}

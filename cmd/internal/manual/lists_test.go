@@ -20,12 +20,12 @@ import (
 func guardsText(*testing.T) string {
 	var b strings.Builder
 	b.WriteString("| Check | Runs at | Passes if | Fix |\n|---|---|---|---|\n")
-	for _, g := range policy.GuardTexts() {
-		cure := g.Cure
+	for _, g := range policy.GuardDocs() {
+		cure := g.Hint
 		if g.Overridable {
 			cure += "; or use `--override " + g.ID + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Asked, g.Passes, cure)
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", g.ID, g.Stages, g.PassesWhen, cure)
 	}
 	return b.String()
 }

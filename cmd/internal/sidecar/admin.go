@@ -19,7 +19,7 @@ type daemon struct{ *Sidecar }
 
 // Primary asks the group: this node may have been away for long.
 func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
-	if err := d.leases.Confirm(ctx); err != nil {
+	if err := d.leases.ReadBarrier(ctx); err != nil {
 		return admin.Primary{}, err
 	}
 	if p := d.leases.Primary(); p != nil {
@@ -30,11 +30,11 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 
 // Plan asks everything anew and says what would be done now, or whether an
 // operator's rollback, or rebuild that wipes first or provisions, could.
-func (d *daemon) Plan(ctx context.Context, w admin.PlanWish) (admin.Plan, error) {
-	decision, _ := d.loop.Weigh(ctx, policy.Wish{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
+func (d *daemon) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
+	decision, _ := d.loop.Evaluate(ctx, policy.RebuildRequest{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
 		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin})
-	if w.Rejoin && d.homeAt(decision) != "" {
-		return d.Plan(ctx, admin.PlanWish{})
+	if w.Rejoin && d.alreadyRejoinedTo(decision) != "" {
+		return d.Plan(ctx, admin.PlanRequest{})
 	}
 	return admin.PlanOf(d.cfg.Node.Name, d.loop.Diagnosis(), decision, estimate(d.leases.State().History, decision.Bytes, w.WipeFirst)), nil
 }
@@ -83,86 +83,86 @@ func (d *daemon) Lease(context.Context) (model.LeaseState, error) { return d.lea
 // Rebuild is an operator's rebuild of this node, or a drill or backup: by the same
 // guards, which can be overridden one by one where that is allowed at all. A
 // rollback has guards of its own.
-func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.RebuildAnswer, error) {
+func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
 	if r.Method != "" && r.Method != "auto" && !slices.Contains([]string{"clone", "mariabackup", "xtrabackup"}, r.Method) {
-		return admin.RebuildAnswer{}, admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", r.Method)
+		return admin.RebuildResponse{}, admin.Usage("unknown method %q; use clone, mariabackup or xtrabackup", r.Method)
 	}
 	for _, id := range r.Override {
 		if !slices.Contains(policy.GuardIDs(), id) {
-			return admin.RebuildAnswer{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
+			return admin.RebuildResponse{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
 		}
 		if !slices.Contains(policy.Overridable(), id) {
-			return admin.RebuildAnswer{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.Overridable(), ", "))
+			return admin.RebuildResponse{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.Overridable(), ", "))
 		}
 	}
-	if wrong := policy.WrongDonor(d.gossip.View(), r.From); wrong != "" {
-		return admin.RebuildAnswer{}, admin.Usage("--from %s", wrong)
+	if wrong := policy.InvalidDonorReason(d.gossip.View(), r.From); wrong != "" {
+		return admin.RebuildResponse{}, admin.Usage("--from %s", wrong)
 	}
-	into, err := d.into(r)
+	into, err := d.backupDir(r)
 	if err != nil {
-		return admin.RebuildAnswer{}, err
+		return admin.RebuildResponse{}, err
 	}
-	wish := policy.Wish{Manual: true, Drill: state.Drill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
+	wish := policy.RebuildRequest{Manual: true, Drill: state.IsDrill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
 		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin}
 	if r.Method == "auto" {
 		wish.Method = ""
 	}
-	decision, order := d.loop.Weigh(ctx, wish)
-	if primary := d.homeAt(decision); r.Rejoin && primary != "" {
-		return admin.RebuildAnswer{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
+	decision, order := d.loop.Evaluate(ctx, wish)
+	if primary := d.alreadyRejoinedTo(decision); r.Rejoin && primary != "" {
+		return admin.RebuildResponse{}, admin.Usage("this node already replicates from the primary %s; if it is unhealthy, `resilver plan` says why", primary)
 	}
 	if !decision.WouldAct {
-		return admin.RebuildAnswer{}, admin.Refuse(model.Failing(decision.Guards))
+		return admin.RebuildResponse{}, admin.Refuse(model.Failing(decision.Guards))
 	}
-	order.Trigger, order.By, order.Into = r.Trigger, d.asker(r), into
-	if decision.Rung == state.RungFollow {
-		return admin.RebuildAnswer{Donor: order.Primary, Method: string(state.RungFollow)}, d.loop.Follow(ctx, order)
+	order.Trigger, order.By, order.BackupDir = r.Trigger, d.requester(r), into
+	if decision.Remedy == state.RemedyRepoint {
+		return admin.RebuildResponse{Donor: order.Primary, Method: string(state.RemedyRepoint)}, d.loop.Repoint(ctx, order)
 	}
 	rec, err := d.healer.Begin(ctx, order)
 	if refusal, is := errors.AsType[*model.Refusal](err); is {
-		return admin.RebuildAnswer{}, atTheGrant(decision, refusal)
+		return admin.RebuildResponse{}, leaseRefusal(decision, refusal)
 	}
 	if err != nil {
-		return admin.RebuildAnswer{}, err
+		return admin.RebuildResponse{}, err
 	}
-	answer := admin.RebuildAnswer{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, Waited: decision.Copy != ""}
-	if decision.Rewinds {
+	answer := admin.RebuildResponse{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, UsesPendingCopy: decision.PendingCopyID != ""}
+	if decision.Flashback {
 		answer.Donor, answer.Method = order.Primary, model.MethodRewind
 	}
 	return answer, nil
 }
 
-// homeAt is the primary, where this node follows that and has nothing of its own, so that it
+// alreadyRejoinedTo is the primary, where this node follows that and has nothing of its own, so that it
 // need not rejoin; else empty. The decision has just looked for such transactions, which the
 // node's state knows only from the next census on.
-func (d *daemon) homeAt(decision model.Decision) string {
-	obs, is, view := d.seen(), d.loop.State(), d.gossip.View()
-	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.fresh())
-	own := decision.Own || is.Has(state.OwnTransactions) || is.Has(state.Errant)
-	if is.Turn.Follows == "" && !own && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
+func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
+	obs, is, view := d.lastObservation(), d.loop.State(), d.gossip.View()
+	src, s := obs.Source(), state.RoleOf(view, d.cfg.Node.Name, d.maxReportAge())
+	own := decision.HasErrant || is.Has(state.ErrantTransactions) || is.Has(state.StoppedByErrant)
+	if is.Escalation.RepointTo == "" && !own && src != nil && s.Role == state.RoleReplica && src.UUID == view.Nodes[s.Primary].ServerUUID {
 		return s.Primary
 	}
 	return ""
 }
 
-// into is where a backup is left: a directory that backup.dirs allows.
-func (d *daemon) into(r admin.RebuildRequest) (string, error) {
+// backupDir is where a backup is left: a directory that backup.dirs allows.
+func (d *daemon) backupDir(r admin.RebuildRequest) (string, error) {
 	if r.Trigger != state.TriggerBackup {
 		return "", nil
 	}
 	if len(d.cfg.Backup.Dirs) == 0 {
 		return "", admin.Usage("no backup directory is configured: add one to backup.dirs, and run `systemctl reload resilver`")
 	}
-	into, err := datadir.BackupInto(r.To, d.cfg.Backup.Dirs)
+	into, err := datadir.ResolveBackupDir(r.To, d.cfg.Backup.Dirs)
 	if err != nil {
 		return "", admin.Usage("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
 	}
 	return into.Path, nil
 }
 
-// atTheGrant is a refusal that came after every guard had passed, told as that
+// leaseRefusal is a refusal that came after every guard had passed, told as that
 // guard's: what it wants, and whether it may be overridden.
-func atTheGrant(d model.Decision, no *model.Refusal) error {
+func leaseRefusal(d model.Decision, no *model.Refusal) error {
 	i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == no.Guard })
 	if i < 0 {
 		return no
@@ -173,21 +173,21 @@ func atTheGrant(d model.Decision, no *model.Refusal) error {
 }
 
 // Cancel ends this node's rebuild, before its stop, and says which.
-func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelAnswer, error) {
+func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, error) {
 	id, err := d.healer.Cancel(by)
-	return admin.CancelAnswer{UnderWay: new(id != ""), ID: id}, err
+	return admin.CancelResponse{InProgress: new(id != ""), ID: id}, err
 }
 
 // Pause stops new rebuilds.
 func (d *daemon) Pause(ctx context.Context, p model.Pause) error {
-	if err := d.isNode(p.Node); err != nil {
+	if err := d.checkNodeExists(p.Node); err != nil {
 		return err
 	}
 	return d.leases.Pause(ctx, p)
 }
 
-// isNode refuses the name of a node that there is not; empty names none.
-func (d *daemon) isNode(node string) error {
+// checkNodeExists refuses the name of a node that there is not; empty names none.
+func (d *daemon) checkNodeExists(node string) error {
 	if _, known := d.gossip.View().Nodes[node]; node != "" && !known {
 		return admin.Usage("unknown node %q; `resilver status` lists the nodes", node)
 	}
@@ -197,7 +197,7 @@ func (d *daemon) isNode(node string) error {
 // Resume ends a pause, also that of a node which is gone.
 func (d *daemon) Resume(ctx context.Context, node, by string) error {
 	if !slices.ContainsFunc(d.leases.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
-		if err := d.isNode(node); err != nil {
+		if err := d.checkNodeExists(node); err != nil {
 			return err
 		}
 	}
@@ -211,12 +211,12 @@ func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 	if r.Node == "" {
 		return admin.Usage("name the node that is the source of truth")
 	}
-	if err := d.isNode(r.Node); err != nil {
+	if err := d.checkNodeExists(r.Node); err != nil {
 		return err
 	}
-	err := d.appoint(ctx, r, by)
-	if errors.Is(err, model.ErrChanged) { // as by the leader, which has seen the same promotion
-		err = d.appoint(ctx, r, by)
+	err := d.setPrimary(ctx, r, by)
+	if errors.Is(err, model.ErrStateChanged) { // as by the leader, which has seen the same promotion
+		err = d.setPrimary(ctx, r, by)
 	}
 	if err != nil || r.RoleOnly {
 		return err
@@ -224,18 +224,18 @@ func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 	return d.leases.Accept(ctx, r.Node, by)
 }
 
-func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) error {
+func (d *daemon) setPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
 	var view state.View
 	is := false
 	// What was done there a moment ago may not be known here yet.
 	err := retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/4, func() (bool, error) {
 		view = d.gossip.View()
-		is = state.RoleOf(view, r.Node, d.fresh()).Role == state.RolePrimary && (view.Primary.Names(view.Nodes[r.Node]) || !r.RoleOnly) &&
-			len(view.Beside(r.Node, d.fresh())) == 0 && !view.Primary.Switching()
+		is = state.RoleOf(view, r.Node, d.maxReportAge()).Role == state.RolePrimary && (view.Primary.Matches(view.Nodes[r.Node]) || !r.RoleOnly) &&
+			len(view.OtherWriterUUIDs(r.Node, d.maxReportAge())) == 0 && !view.Primary.ChangeInProgress()
 		if is {
 			return true, nil
 		}
-		err := state.Appointable(view, r.Node, d.fresh())
+		err := state.CheckAcceptable(view, r.Node, d.maxReportAge())
 		return err == nil, err
 	})
 	if is {
@@ -245,8 +245,8 @@ func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) 
 		return admin.Usage("%v", err)
 	}
 	n := view.Nodes[r.Node]
-	err = d.leases.Appoint(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.Beside(r.Node, d.fresh()))
-	if err != nil && len(d.leases.State().Awaited) > 0 {
+	err = d.leases.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.OtherWriterUUIDs(r.Node, d.maxReportAge()))
+	if err != nil && len(d.leases.State().AwaitingUpgrade) > 0 {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	}
 	return err
@@ -254,10 +254,10 @@ func (d *daemon) appoint(ctx context.Context, r admin.AcceptRequest, by string) 
 
 // Ack closes the breaker, ends a lease that is critical for too long, and says
 // which of that there was.
-func (d *daemon) Ack(ctx context.Context, by string) (admin.AckAnswer, error) {
+func (d *daemon) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
 	before := d.leases.State()
 	if err := d.leases.Ack(ctx, by); err != nil {
-		return admin.AckAnswer{}, err
+		return admin.AckResponse{}, err
 	}
 	return admin.AckOf(before, d.leases.State()), nil
 }

@@ -39,16 +39,16 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 		}
 	}()
 	now, outage := time.Now(), 1.5
-	s.metrics.observed(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.Unleased},
+	s.metrics.recordObservation(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.FailoverInactive},
 		state.Condition{ID: state.SemiSyncWait}), model.Decision{})
-	s.metrics.failedOver([]state.Switch{{Failover: &state.Failover{}}})
-	s.metrics.serves(true)
-	s.metrics.showReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
-	s.metrics.inTouch(&model.CutOff{Since: state.StampOf(now)})
-	s.metrics.purges(state.StampOf(now.Add(time.Hour)), now)
-	s.metrics.scan.show(model.Scan{Proven: state.StampOf(now)})
-	s.metrics.drilled(&model.Record{Outcome: model.Passed, Ended: state.StampOf(now)})
-	s.metrics.ended(model.Record{Outcome: model.Healed, OutageSeconds: &outage})
+	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
+	s.metrics.setServesWrites(true)
+	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
+	s.metrics.setIsolation(&model.Isolation{Since: state.StampOf(now)})
+	s.metrics.setPurgeTime(state.StampOf(now.Add(time.Hour)), now)
+	s.metrics.scan.update(model.ScanStatus{VerifiedAt: state.StampOf(now)})
+	s.metrics.setLastDrill(&model.Record{Outcome: model.Passed, Ended: state.StampOf(now)})
+	s.metrics.recordOutcome(model.Record{Outcome: model.Healed, OutageSeconds: &outage})
 	families, err := s.metrics.registry.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -46,11 +46,11 @@ func (s *Sidecar) buildState() error {
 const lockPatience = 5 * time.Second
 
 func (s *Sidecar) buildServer() error {
-	password, err := secretOf(s.cfg.MySQL.PasswordFile)
+	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
 	if err != nil {
 		return err
 	}
-	if s.replication, err = secretOf(s.cfg.MySQL.Replication.PasswordFile); err != nil {
+	if s.replication, err = readSecretFile(s.cfg.MySQL.Replication.PasswordFile); err != nil {
 		return err
 	}
 	o := s.account(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
@@ -71,7 +71,7 @@ const privateTimeout = 10 * time.Second
 func (s *Sidecar) account(socket string, password secret.Secret, timeout time.Duration) mysql.Options {
 	o := mysql.Options{Socket: socket, User: s.cfg.MySQL.User, Password: password, Timeout: timeout, Logger: s.o.Logger}
 	if s.o.Secret != nil && !password.IsZero() {
-		o.Passwords = func() []secret.Secret { return s.secret.accounts.Logins() } // built later
+		o.Passwords = func() []secret.Secret { return s.secret.accounts.CandidatePasswords() } // built later
 	}
 	return o
 }
@@ -118,7 +118,7 @@ func (s *Sidecar) buildPeer() error {
 	port, err := peer.Listen(peer.Options{
 		Address: net.JoinHostPort(c.Bind, strconv.Itoa(c.PeerPort)), Advertise: s.peerAddress(),
 		Cluster: c.Name, Node: s.cfg.Node.Name, CAFile: c.TLS.CA, CertFile: c.TLS.Cert, KeyFile: c.TLS.Key,
-		Nodes: s.peerAddresses, Gone: s.goneSince, Streaming: s.cores.work, Logger: s.o.Logger,
+		Nodes: s.peerAddresses, DownSince: s.downSince, Streaming: s.cores.boost, Logger: s.o.Logger,
 	})
 	if err != nil {
 		return err
@@ -159,18 +159,18 @@ func (s *Sidecar) peerAddresses() map[string]string {
 	return out
 }
 
-// goneSince is since when a node is not alive by gossip; absent where it is, or was
+// downSince is since when a node is not alive by gossip; absent where it is, or was
 // never heard of.
-func (s *Sidecar) goneSince(node string) state.Stamp {
+func (s *Sidecar) downSince(node string) state.Stamp {
 	if s.gossip == nil {
 		return state.Stamp{}
 	}
-	return s.gossip.View().Nodes[node].Gone
+	return s.gossip.View().Nodes[node].GoneSince
 }
 
-// cutOff is what keeps this node from the others, nil while it is in touch.
-func (s *Sidecar) cutOff() *model.CutOff {
-	return model.CutOffOf(s.gossip.View(), s.leases.State(), time.Now())
+// isolation is what keeps this node from the others, nil while it is in touch.
+func (s *Sidecar) isolation() *model.Isolation {
+	return model.IsolationOf(s.gossip.View(), s.leases.State(), time.Now())
 }
 
 func (s *Sidecar) buildLease() error {
@@ -183,9 +183,9 @@ func (s *Sidecar) buildLease() error {
 		return fmt.Errorf("raft: %w", err)
 	}
 	s.leases = node
-	s.metrics.expects(len(s.cfg.Cluster.Join))
-	s.metrics.lease(func() bool {
-		l := node.State().InForce()
+	s.metrics.setExpectedNodes(len(s.cfg.Cluster.Join))
+	s.metrics.setLeaseHeld(func() bool {
+		l := node.State().ActiveLease()
 		return l != nil && l.Holder == s.cfg.Node.Name
 	})
 	return nil
@@ -230,7 +230,7 @@ func (s *Sidecar) buildGossip() error {
 		return out
 	}
 	g, err := gossip.New(gossip.Options{
-		KeyChanges: changes, Removed: s.leases.Gone, Primary: s.leases.Primary,
+		KeyChanges: changes, Removed: s.leases.RemovedNodes, Primary: s.leases.Primary,
 		Name: s.cfg.Node.Name, Cluster: c.Name, Bind: c.Bind, Advertise: s.advertise(), Port: c.GossipPort, Keys: keys, Join: c.Join,
 		PeerAddress: s.peerAddress(), RaftID: s.leases.RaftID(), Version: s.o.Version, Logger: s.o.Logger, Registerer: s.metrics.others,
 	})
@@ -238,63 +238,63 @@ func (s *Sidecar) buildGossip() error {
 	return err
 }
 
-func (s *Sidecar) buildKeeper() (err error) {
-	s.known, err = mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: s.cfg.StateDir, Server: mysqld.Live{Server: s.server}, Machine: mysqld.Host{Listener: s.server.Listener},
-		Socket: s.cfg.MySQL.Socket, Pause: s.fresh(), Logger: s.o.Logger})
-	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.Live{Server: s.server}, s.known, s.o.Logger)
+func (s *Sidecar) buildRecorder() (err error) {
+	s.known, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
+		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.o.Logger})
+	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.known, s.o.Logger)
 	return err
 }
 
 func (s *Sidecar) buildLoop() (err error) {
-	last, _ := s.known.Last() // why it is lost has been said
+	last, _ := s.known.LastSeen() // why it is lost has been said
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
 		Node: s.cfg.Node.Name, Zone: s.cfg.Node.Zone, MayDonate: s.cfg.Node.Donor,
 		Interval: s.cfg.Probe.Interval, Timeout: s.cfg.Probe.Timeout, Policy: s.policy,
 		Limits: s.limits,
 		Prober: crashProber{mysqld.NewProber(s.instance), s}, Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
-		Curer: s.curer, Cured: recall[model.Cures](s, keptCures), KeepCures: func(c model.Cures) { s.keep(keptCures, c) },
-		Confirmed: recall[state.Stamp](s, keptConfirmed).Time, KeepConfirmed: func(started time.Time) { s.keep(keptConfirmed, state.StampOf(started)) },
-		Proven: s.instance.Proven,
-		Began:  sandbox.Began(), Remembered: last.Observation, Remember: s.known.Seen, Observed: s.observed, Doubts: s.doubts, Log: (&historyloss.NewestLog{Known: s.known}).Name,
-		Held:       func() bool { return s.scanner.Holds() || s.role.Holds() },
-		Reopened:   s.role.Reopened,
-		Readiness:  s.readiness.Load,
-		Duties:     s.duties,
-		RowsProven: s.scanner.Proven, Purges: s.retention.Purges, Dataless: s.dataless,
-		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, Close: s.server.CloseToWriters, Logger: s.o.Logger,
-		First: s.starting, SetReplicaReadOnly: s.setReplicaReadOnly,
+		Remediator: s.curer, SavedRemedies: loadState[model.RemedyHistory](s, keptCures), SaveRemedies: func(c model.RemedyHistory) { s.saveState(keptCures, c) },
+		Confirmed: loadState[state.Stamp](s, keptConfirmed).Time, SaveConfirmed: func(started time.Time) { s.saveState(keptConfirmed, state.StampOf(started)) },
+		VerifiedSeries: s.instance.VerifiedSeries,
+		BootTime:       sandbox.InitStartTime(), SavedObservation: last.Observation, SaveObservation: s.known.Notify, OnObservation: s.onObservation, DataConditions: s.dataConditions, CurrentBinlog: (&historyloss.NewestBinlog{LastSeen: s.known}).Name,
+		Busy:                func() bool { return s.scanner.ApplierPaused() || s.role.Busy() },
+		WritableRestoredFor: s.role.WritableRestoredFor,
+		Readiness:           s.readiness.Load,
+		RoleConditions:      s.roleConditions,
+		RowsVerifiedAt:      s.scanner.VerifiedSince, UpcomingPurges: s.retention.UpcomingPurges, Dataless: s.dataless,
+		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, SetReadOnly: s.server.SetReadOnly, Logger: s.o.Logger,
+		FirstStart: s.firstStartCondition, SetReplicaReadOnly: s.setReplicaReadOnly,
 	})
 	return err
 }
 
-func (s *Sidecar) observed(obs state.Observation, is state.State, d model.Decision) {
-	s.o.Beat()
+func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.Decision) {
+	s.o.Heartbeat()
 	s.once.Do(func() { close(s.looked) })
-	s.metrics.observed(is, d)
-	s.metrics.inTouch(s.cutOff())
-	s.metrics.expects(s.expected())
-	view, fresh := s.gossip.View(), s.fresh()
-	s.metrics.showRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
+	s.metrics.recordObservation(is, d)
+	s.metrics.setIsolation(s.isolation())
+	s.metrics.setExpectedNodes(s.expectedNodes())
+	view, fresh := s.gossip.View(), s.maxReportAge()
+	s.metrics.setRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
 	serving := s.loop.Serving()
-	leads := serving.NotPrimary() == "" // which a majority has confirmed since the server's start
-	s.metrics.serves(leads)
+	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
+	s.metrics.setServesWrites(leads)
 	if leads && !s.leads { // what only it had is everybody's now
 		if err := s.forgetOwn(); err != nil {
 			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}
 	s.leads = leads
-	s.seenInRole(obs, &serving)
-	s.errant.Observed(obs)
-	s.metrics.purges(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
-	s.metrics.scan.show(s.scanner.Status())
+	s.notifyRole(obs, &serving)
+	s.errant.Notify(obs)
+	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
+	s.metrics.scan.update(s.scanner.Status())
 	group := s.leases.State()
-	s.metrics.drilled(model.LastDrill(group.History, s.cfg.Node.Name))
-	s.metrics.failedOver(group.Failovers)
+	s.metrics.setLastDrill(model.LastDrill(group.History, s.cfg.Node.Name))
+	s.metrics.setLastFailover(group.Failovers)
 }
 
-// secretOf reads a secret file; no path is no secret.
-func secretOf(path string) (secret.Secret, error) {
+// readSecretFile reads a secret file; no path is no secret.
+func readSecretFile(path string) (secret.Secret, error) {
 	if path == "" {
 		return secret.Secret{}, nil
 	}
@@ -305,8 +305,8 @@ func secretOf(path string) (secret.Secret, error) {
 // reach back to what each replica lacks.
 func (s *Sidecar) buildRetention() (err error) {
 	s.retention, err = retention.New(retention.Options{
-		Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, Fresh: s.fresh(),
-		Server: s.server, Cluster: s.gossip, Seen: s.seen, Logger: s.o.Logger,
+		Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: s.maxReportAge(),
+		Server: s.server, Cluster: s.gossip, LastObservation: s.lastObservation, Logger: s.o.Logger,
 	})
 	return err
 }

@@ -13,20 +13,20 @@ const (
 	lastingWithin = 2 * time.Second
 )
 
-// lasting is the last answer to such a question.
-type lasting[T any] struct {
+// ttlCache is the last answer to such a question.
+type ttlCache[T any] struct {
 	mu        sync.Mutex
 	at        time.Time
 	is        T
 	situation string // for which it holds
 }
 
-func (l *lasting[T]) answer(ctx context.Context, ask func(context.Context) T) T {
-	return l.answerFor(ctx, "", ask)
+func (l *ttlCache[T]) get(ctx context.Context, ask func(context.Context) T) T {
+	return l.getForKey(ctx, "", ask)
 }
 
-// answerFor also asks again as soon as the situation differs from that of the last answer.
-func (l *lasting[T]) answerFor(ctx context.Context, situation string, ask func(context.Context) T) T {
+// getForKey also asks again as soon as the situation differs from that of the last answer.
+func (l *ttlCache[T]) getForKey(ctx context.Context, situation string, ask func(context.Context) T) T {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.at) >= lastingFor || situation != l.situation {
@@ -38,7 +38,7 @@ func (l *lasting[T]) answerFor(ctx context.Context, situation string, ask func(c
 	return l.is
 }
 
-// NotCandidate says why the promotion planner refuses this replica; empty if it does not.
-func (d *daemon) NotCandidate(ctx context.Context, maxLag time.Duration) string {
-	return d.candidate.answerFor(ctx, d.situation(), d.role.Advise).Against(maxLag)
+// IneligibleReason says why the promotion planner refuses this replica; empty if it does not.
+func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
+	return d.candidate.getForKey(ctx, d.rankingKey(), d.role.Advise).RefusalReason(maxLag)
 }

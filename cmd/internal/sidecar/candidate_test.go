@@ -11,7 +11,7 @@ import (
 // hangs up spoils nobody's answer.
 func TestCandidateIsAskedForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c lasting[string]
+		var c ttlCache[string]
 		asked := 0
 		ask := func(ctx context.Context) string {
 			asked++
@@ -23,15 +23,15 @@ func TestCandidateIsAskedForAll(t *testing.T) {
 		gone, hangUp := context.WithCancel(t.Context())
 		hangUp()
 		for range 50 {
-			if not := c.answer(gone, ask); not != "" {
+			if not := c.get(gone, ask); not != "" {
 				t.Fatal(not)
 			}
 		}
 		time.Sleep(lastingFor)
-		if c.answer(t.Context(), ask); asked != 2 {
+		if c.get(t.Context(), ask); asked != 2 {
 			t.Errorf("the server was asked %d times, want 2", asked)
 		}
-		if c.answerFor(t.Context(), "a replica has stopped", ask); asked != 3 {
+		if c.getForKey(t.Context(), "a replica has stopped", ask); asked != 3 {
 			t.Errorf("the answer outlasts its situation: asked %d times, want 3", asked)
 		}
 	})

@@ -23,8 +23,8 @@ func Check(cfg *config.Config) config.Problems {
 			out = append(out, cfg.Problem(what+".name", err.Error(), ""))
 		}
 	}
-	if cfg.Lease.TTL < consensus.LeastTTL {
-		out = append(out, cfg.Problem("lease.ttl", fmt.Sprintf("%v is too short", cfg.Lease.TTL), fmt.Sprintf("use at least %v", consensus.LeastTTL)))
+	if cfg.Lease.TTL < consensus.MinTTL {
+		out = append(out, cfg.Problem("lease.ttl", fmt.Sprintf("%v is too short", cfg.Lease.TTL), fmt.Sprintf("use at least %v", consensus.MinTTL)))
 	}
 	for path, tool := range map[string]config.Tool{"rebuild.mariabackup": cfg.Rebuild.Mariabackup, "rebuild.xtrabackup": cfg.Rebuild.Xtrabackup} {
 		for i, arg := range tool.Args {

@@ -18,8 +18,8 @@ func TestCheckAgreesWithNew(t *testing.T) {
 	}{
 		"defaults":                            {func(*config.Config) {}, true},
 		"a name that no certificate can bear": {func(cfg *config.Config) { cfg.Node.Name = "db1_" }, false},
-		"shortest lease":                      {func(cfg *config.Config) { cfg.Lease.TTL = consensus.LeastTTL }, true},
-		"shorter lease":                       {func(cfg *config.Config) { cfg.Lease.TTL = consensus.LeastTTL - time.Millisecond }, false},
+		"shortest lease":                      {func(cfg *config.Config) { cfg.Lease.TTL = consensus.MinTTL }, true},
+		"shorter lease":                       {func(cfg *config.Config) { cfg.Lease.TTL = consensus.MinTTL - time.Millisecond }, false},
 		"an argument":                         {func(cfg *config.Config) { cfg.Rebuild.Mariabackup.Args = []string{"--throttle=5"} }, true},
 		"compressed":                          {func(cfg *config.Config) { cfg.Rebuild.Xtrabackup.Args = []string{"--throttle=5", "--compress"} }, false},
 		"elsewhere":                           {func(cfg *config.Config) { cfg.Rebuild.Mariabackup.Args = []string{"--stream=foo"} }, false},

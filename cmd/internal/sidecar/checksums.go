@@ -18,7 +18,7 @@ const comparingFor = 10 * time.Second
 // peerChecksums reads this node's tables for a member, one question at a time. Who holds the
 // lease says so, and is refused once he does no more. The sidecar's account may lack the
 // right to.
-func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.ChecksumOrder) (model.Checksums, error) {
+func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error) {
 	asked := time.Now()
 	if order.Token != 0 {
 		if err := donor.AwaitToken(ctx, func() error { return s.leases.CheckHolder(order.ClusterID, order.Token, caller) }); err != nil {
@@ -33,18 +33,18 @@ func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.
 	case <-time.After(comparingFor):
 		return model.Checksums{}, errComparing
 	}
-	if order.Tables {
+	if order.ListTables {
 		tables, out, err := s.server.ComparableTables(ctx)
-		return model.Checksums{Tables: tables, LeftOut: out}, err
+		return model.Checksums{Tables: tables, Skipped: out}, err
 	}
-	now := s.seen()
-	if sums, there := s.answers.find(order, asked); there && (!order.Primary || now.Writable()) {
+	now := s.lastObservation()
+	if sums, there := s.answers.find(order, asked); there && (!order.RequirePrimary || now.Writable()) {
 		return sums, nil
 	}
 	began := time.Now()
 	sums, err := s.server.Checksums(ctx, order)
 	if err == nil {
-		s.answers.keep(order, began, sums)
+		s.answers.put(order, began, sums)
 	}
 	return sums, err
 }

@@ -13,14 +13,14 @@ import (
 // same time, and go along the same ranges.
 const maxAnswers = 64
 
-// answers are sums that were read for one replica, and do for another: this node reads its
+// checksumCache are sums that were read for one replica, and do for another: this node reads its
 // tables once for all of them.
-type answers struct {
+type checksumCache struct {
 	mu   sync.Mutex
-	kept []answered // oldest first
+	kept []checksumCacheEntry // oldest first
 }
 
-type answered struct {
+type checksumCacheEntry struct {
 	question string
 	at       time.Time // before they were read
 	sums     model.Checksums
@@ -28,14 +28,14 @@ type answered struct {
 
 // find is the answer to the same question, or the rest of one to a question about more, where
 // that was no older than it may be when it was asked.
-func (a *answers) find(order model.ChecksumOrder, asked time.Time) (sums model.Checksums, there bool) {
-	if order.Age <= 0 || len(order.Walks) == 0 {
+func (a *checksumCache) find(order model.ChecksumRequest, asked time.Time) (sums model.Checksums, there bool) {
+	if order.MaxAgeSeconds <= 0 || len(order.Ranges) == 0 {
 		return sums, false
 	}
-	question, first := questionOf(order), order.Walks[0]
+	question, first := checksumCacheKey(order), order.Ranges[0]
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i := len(a.kept) - 1; i >= 0 && asked.Sub(a.kept[i].at).Seconds() < order.Age; i-- {
+	for i := len(a.kept) - 1; i >= 0 && asked.Sub(a.kept[i].at).Seconds() < order.MaxAgeSeconds; i-- {
 		sums = a.kept[i].sums
 		at := slices.IndexFunc(sums.Chunks, func(c model.Chunk) bool {
 			return c.TableName == first.TableName && slices.Equal(c.After, first.After)
@@ -49,23 +49,23 @@ func (a *answers) find(order model.ChecksumOrder, asked time.Time) (sums model.C
 	return model.Checksums{}, false
 }
 
-func (a *answers) keep(order model.ChecksumOrder, at time.Time, sums model.Checksums) {
-	if order.Age <= 0 || len(order.Walks) == 0 {
+func (a *checksumCache) put(order model.ChecksumRequest, at time.Time, sums model.Checksums) {
+	if order.MaxAgeSeconds <= 0 || len(order.Ranges) == 0 {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.kept = append(a.kept, answered{questionOf(order), at, sums})
+	a.kept = append(a.kept, checksumCacheEntry{checksumCacheKey(order), at, sums})
 	if n := len(a.kept) - maxAnswers; n > 0 {
-		a.kept = append([]answered(nil), a.kept[n:]...)
+		a.kept = append([]checksumCacheEntry(nil), a.kept[n:]...)
 	}
 }
 
-// questionOf is a question, wherever in its first table it begins: the ranges there are the same.
-func questionOf(order model.ChecksumOrder) string {
-	order.Token, order.ClusterID, order.Age, order.Span = 0, "", 0, 0
-	order.Walks = slices.Clone(order.Walks)
-	order.Walks[0].After = nil
+// checksumCacheKey is a question, wherever in its first table it begins: the ranges there are the same.
+func checksumCacheKey(order model.ChecksumRequest) string {
+	order.Token, order.ClusterID, order.MaxAgeSeconds, order.MaxSeconds = 0, "", 0, 0
+	order.Ranges = slices.Clone(order.Ranges)
+	order.Ranges[0].After = nil
 	text, _ := json.Marshal(order) // which has no value that JSON does not know
 	return string(text)
 }

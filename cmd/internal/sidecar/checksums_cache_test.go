@@ -12,20 +12,20 @@ import (
 // ranges, or for the later ones of them, and never where it was read before that began.
 func TestAnswersForOthers(t *testing.T) {
 	name := model.TableName{Schema: "s", Table: "t"}
-	order := func(after model.Key, age float64) model.ChecksumOrder {
-		return model.ChecksumOrder{Walks: []model.Walk{{TableName: name, After: after}, {TableName: model.TableName{Schema: "s", Table: "u"}}}, Age: age}
+	order := func(after model.Key, age float64) model.ChecksumRequest {
+		return model.ChecksumRequest{Ranges: []model.TableRange{{TableName: name, After: after}, {TableName: model.TableName{Schema: "s", Table: "u"}}}, MaxAgeSeconds: age}
 	}
 	key := func(n int) model.Key { return model.Key{strconv.Itoa(n)} }
 	read := model.Checksums{Position: "p", Seconds: 1, Bytes: 100}
 	for n := range 4 {
 		read.Chunks = append(read.Chunks, model.Chunk{TableName: name, After: key(n), Upto: key(n + 1)})
 	}
-	var a answers
+	var a checksumCache
 	at := time.Now()
-	a.keep(order(key(0), 1), at, read)
+	a.put(order(key(0), 1), at, read)
 	asked := at.Add(10 * time.Second) // by a replica whose comparison had begun so many seconds before
 	for what, c := range map[string]struct {
-		order model.ChecksumOrder
+		order model.ChecksumRequest
 		want  int // chunks
 	}{
 		"the same":          {order(key(0), 11), 4},
@@ -39,7 +39,7 @@ func TestAnswersForOthers(t *testing.T) {
 		}
 	}
 	other := order(key(0), 11)
-	other.Rows = 10
+	other.MaxRows = 10
 	if _, there := a.find(other, asked); there {
 		t.Error("ranges of another size are taken for the same")
 	}

@@ -21,13 +21,13 @@ type crashProber struct {
 func (p crashProber) Observe(ctx context.Context) state.Observation {
 	obs := p.Prober.Observe(ctx)
 	if err := p.s.crashes.Check(ctx, obs); err != nil {
-		return state.Observation{At: obs.At, Err: "check for a crash: " + err.Error(), Trouble: state.TroubleOther}
+		return state.Observation{At: obs.At, Err: "check for a crash: " + err.Error(), Failure: state.FailureOther}
 	}
 	return obs
 }
 
-// unverified says whether the observed server has crashed and may lack rows.
-func (s *Sidecar) unverified(ctx context.Context, obs state.Observation) (state.Condition, error) {
+// crashUnverified says whether the observed server has crashed and may lack rows.
+func (s *Sidecar) crashUnverified(ctx context.Context, obs state.Observation) (state.Condition, error) {
 	if err := s.crashes.Check(ctx, obs); err != nil {
 		return state.Condition{}, err
 	}
@@ -39,15 +39,15 @@ func (s *Sidecar) unverified(ctx context.Context, obs state.Observation) (state.
 // crashConditions advances the check of this node's last crash, and returns what follows from it
 // or from a crash of the primary.
 func (s *Sidecar) crashConditions() []state.Condition {
-	facts := recovery.Facts{Now: time.Now(), View: s.gossip.View(), Fresh: s.fresh(), Own: s.seen(), Accepted: s.leases.State().Accepted}
+	facts := recovery.Facts{Now: time.Now(), View: s.gossip.View(), MaxReportAge: s.maxReportAge(), Local: s.lastObservation(), Accepted: s.leases.State().Accepted}
 	crash, crashed := s.crashes.Crash()
 	open := crashed && (!crash.Verified || crash.PossibleLoss)
 	if !open && recovery.CrashedPrimary(facts.View).ID == "" {
 		return nil
 	}
 
-	facts.Scan = recovery.Comparison{EqualSince: s.scanner.Equal(), Differs: s.scanner.Doubt() != nil, Unrepairable: s.scanner.Unrepairable()}
-	if open && facts.Own.At.After(crash.Noticed.Time) { // an older observation is of the run that crashed
+	facts.Scan = recovery.Comparison{EqualSince: s.scanner.EqualSince(), Differs: s.scanner.DataCondition() != nil, Unrepairable: s.scanner.Unrepairable()}
+	if open && facts.Local.At.After(crash.DetectedAt.Time) { // an older observation is of the run that crashed
 		before := crash
 		crash = recovery.Progress(crash, facts)
 		s.crashes.Resolve(crash)
@@ -80,7 +80,7 @@ func (s *Sidecar) afterCrash() scan.AfterCrash {
 		return scan.AfterCrash{Since: s.primaryCrash.learnedAt(c.Since), PrimaryUnverified: true}
 	}
 	if crash, crashed := s.crashes.Crash(); crashed && !crash.Verified {
-		return scan.AfterCrash{Since: crash.Noticed.Add(time.Millisecond)}
+		return scan.AfterCrash{Since: crash.DetectedAt.Add(time.Millisecond)}
 	}
 	return scan.AfterCrash{}
 }

@@ -11,48 +11,48 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildDoubts builds what notices data that are not the primary's though
+// buildDataChecks builds what notices data that are not the primary's though
 // replication looks well.
-func (s *Sidecar) buildDoubts() (err error) {
-	fresh := s.fresh()
+func (s *Sidecar) buildDataChecks() (err error) {
+	fresh := s.maxReportAge()
 	if s.witness, err = historyloss.New(historyloss.Options{
-		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, Fresh: fresh, Policy: s.policy,
-		Known: s.known, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
+		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: fresh, Policy: s.policy,
+		LastSeen: s.known, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
-	every := func() time.Duration { return s.now().Verify.Census }
-	if s.strays, err = schemadiff.NewStrays(schemadiff.StraysOptions{
-		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Data: s.witness.Data, Cluster: s.gossip, Seen: s.seen, Joins: func() string { return s.loop.State().Turn.Follows }, Find: s.healer.OnlyHere, Logger: s.o.Logger,
+	every := func() time.Duration { return s.currentConfig().Verify.Census }
+	if s.strays, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
+		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.witness.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
 	s.census, err = schemadiff.New(schemadiff.Options{
-		Node: s.cfg.Node.Name, Every: every, Fresh: fresh, Except: func() []string { return s.now().Verify.PrimaryOnly }, Data: s.witness.Data,
+		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly }, DataID: s.witness.DataID,
 		Server: s.server, Cluster: s.gossip, Peers: s.port.Client(),
-		Seen: s.seen, Logger: s.o.Logger,
+		LastObservation: s.lastObservation, Logger: s.o.Logger,
 	})
 	return err
 }
 
-// doubts are why this node's data are not the primary's.
-func (s *Sidecar) doubts() []state.Condition {
-	doubts := append(s.incomplete(), found(s.strays.Doubt())...)
+// dataConditions are why this node's data are not the primary's.
+func (s *Sidecar) dataConditions() []state.Condition {
+	doubts := append(s.missingDataConditions(), nonNilConditions(s.strays.DataCondition())...)
 	own, crashed := s.crashes.Crash()
 	primary := recovery.CrashedPrimary(s.gossip.View())
 	if primary.ID == "" || crashed && !own.Verified {
 		return doubts
 	}
 	// A difference that was found after the primary's crash does not count against a sound node: see state.CrashDispute.
-	return slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.Differs) && c.Since.After(primary.Since.Time) })
+	return slices.DeleteFunc(doubts, func(c state.Condition) bool { return c.Is(state.ChecksumMismatch) && c.Since.After(primary.Since.Time) })
 }
 
-// incomplete are why they may lack something that the primary has.
-func (s *Sidecar) incomplete() []state.Condition {
-	return found(s.witness.Doubt(), s.ofRepair(), s.census.Doubt(), s.scanner.Doubt())
+// missingDataConditions are why they may lack something that the primary has.
+func (s *Sidecar) missingDataConditions() []state.Condition {
+	return nonNilConditions(s.witness.DataCondition(), s.repairCondition(), s.census.DataCondition(), s.scanner.DataCondition())
 }
 
-func found(doubts ...*state.Condition) (out []state.Condition) {
+func nonNilConditions(doubts ...*state.Condition) (out []state.Condition) {
 	for _, d := range doubts {
 		if d != nil {
 			out = append(out, *d)
@@ -61,33 +61,33 @@ func found(doubts ...*state.Condition) (out []state.Condition) {
 	return out
 }
 
-// ofRepair is what a repair of rows has left in doubt.
-func (s *Sidecar) ofRepair() *state.Condition {
+// repairCondition is what a repair of rows has left in doubt.
+func (s *Sidecar) repairCondition() *state.Condition {
 	dir := s.datadir()
 	if dir == "" {
 		return nil
 	}
-	return s.scanner.Unproven(dir)
+	return s.scanner.UnverifiedRepairs(dir)
 }
 
-// seen is the last look at this node's server. It is handed out before there is a loop.
-func (s *Sidecar) seen() state.Observation { return s.loop.Seen() }
+// lastObservation is the last look at this node's server. It is handed out before there is a loop.
+func (s *Sidecar) lastObservation() state.Observation { return s.loop.LastObservation() }
 
 // datadir is that of the live server, empty before it was seen.
 func (s *Sidecar) datadir() string {
-	last, err := s.known.Last()
+	last, err := s.known.LastSeen()
 	if err != nil {
 		return ""
 	}
 	return last.Datadir
 }
 
-// lacksData is why a replica may not have all that the primary has.
-func (s *Sidecar) lacksData(ctx context.Context) (out []string) {
-	for _, d := range s.incomplete() { // a sidecar of an older release learns it in no other way
+// missingDataReason is why a replica may not have all that the primary has.
+func (s *Sidecar) missingDataReason(ctx context.Context) (out []string) {
+	for _, d := range s.missingDataConditions() { // a sidecar of an older release learns it in no other way
 		out = append(out, d.Detail())
 	}
-	forgives, err := s.server.Forgives(ctx)
+	forgives, err := s.server.SkipErrorsSetting(ctx)
 	if err != nil {
 		out = append(out, "cannot determine whether it skips replication errors: "+err.Error())
 	}

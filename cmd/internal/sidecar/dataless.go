@@ -10,19 +10,19 @@ import (
 // buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
 func (s *Sidecar) buildDataless() error {
 	s.errant = dataless.New(dataless.Options{
-		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Fresh: s.fresh(),
-		Server: s.server, Peers: s.port.Client(), Known: s.known.Last, View: s.gossip.View,
+		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, MaxReportAge: s.maxReportAge(),
+		Server: s.server, Peers: s.port.Client(), LastSeen: s.known.LastSeen, View: s.gossip.View,
 		Members: func() []string { return s.leases.State().Members },
-		LastOfPrimary: func() string {
-			if signs, _ := s.promises.Signs(); signs.Last != nil {
+		LastPrimaryGTIDs: func() string {
+			if signs, _ := s.promises.Liveness(); signs.Last != nil {
 				return signs.Last.Executed
 			}
 			return ""
 		},
-		MayChange: func(node string) bool { return !s.policy().Observes() && !s.leases.State().PausedOn(node) },
+		MayChange: func(node string) bool { return !s.policy().ObserveOnly() && !s.leases.State().PausedOn(node) },
 		Busy: func() bool {
 			progress := s.healer.Progress()
-			return s.scanner.Holds() || progress != nil && !progress.Drill()
+			return s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()
 		},
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
 		Logger:      s.o.Logger,
@@ -31,4 +31,4 @@ func (s *Sidecar) buildDataless() error {
 }
 
 // dataless returns this server's errant GTIDs without data. It does not query the server.
-func (s *Sidecar) dataless() model.Dataless { return s.errant.Current() }
+func (s *Sidecar) dataless() model.DatalessGTIDs { return s.errant.Current() }

@@ -32,7 +32,7 @@ func (s *Sidecar) noteDemoted(obs state.Observation) {
 
 // countLosses tells the cluster what each failover from this node left behind, until ctx ends.
 func (s *Sidecar) countLosses(ctx context.Context) error {
-	for retry.Wait(ctx, retry.Beat(time.Second)) == nil {
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		if err := s.countLoss(ctx); err != nil {
 			s.o.Logger.Debug("cannot count the transactions that a failover left behind", "error", err)
 		}
@@ -61,35 +61,35 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 		return err
 	}
 	missing.Exact = missing.Exact && role != "SLAVE"
-	return s.leases.CountLoss(ctx, failover, missing)
+	return s.leases.RecordDataLoss(ctx, failover, missing)
 }
 
 // uncountedFailover is the last failover from a node, if an observation of that node at the given
 // time still shows what it had when it failed.
-func uncountedFailover(group model.LeaseState, node string, observed time.Time) (state.Switch, bool) {
-	i := slices.IndexFunc(group.Failovers, func(s state.Switch) bool { return s.From == node })
+func uncountedFailover(group model.LeaseState, node string, observed time.Time) (state.RoleChange, bool) {
+	i := slices.IndexFunc(group.Failovers, func(s state.RoleChange) bool { return s.From == node })
 	if i < 0 || group.Primary == nil || group.Failovers[i].Failover.Missing.Compared {
-		return state.Switch{}, false
+		return state.RoleChange{}, false
 	}
 	failover := group.Failovers[i]
-	failed := failover.Failover.Died.Time
+	failed := failover.Failover.LastAliveAt.Time
 
-	latest := group.Primary.Switch
-	demotedAgain := latest != nil && latest.From == node && latest.Begun != failover.Begun
+	latest := group.Primary.RoleChange
+	demotedAgain := latest != nil && latest.From == node && latest.StartEpoch != failover.StartEpoch
 	rebuilt := slices.ContainsFunc(group.History, func(r model.Record) bool {
-		return r.Node == node && r.Rebuilds() && !r.Untouched && r.Started.After(failed) && r.Started.Before(observed)
+		return r.Node == node && r.ReplacesData() && !r.NotAttempted && r.Started.After(failed) && r.Started.Before(observed)
 	})
 	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
 // AckDataLoss acknowledges every failover that lost data, or may have.
-func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossAnswer, error) {
-	var answer admin.AckDataLossAnswer
+func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
+	var answer admin.AckDataLossResponse
 	for _, s := range d.leases.State().Failovers {
 		if !s.Failover.NeedsAck() {
 			continue
 		}
-		if err := d.leases.AckLoss(ctx, s, by); err != nil {
+		if err := d.leases.AckDataLoss(ctx, s, by); err != nil {
 			return answer, err
 		}
 

@@ -28,38 +28,38 @@ func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) { return d.do
 func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s := d.Sidecar
 	s.awaitRole(ctx)
-	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.now().Policy.Mode == config.ModeObserve,
-		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.now().Policy.MaxBytes)}
+	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.currentConfig().Policy.Mode == config.ModeObserve,
+		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
 	facts.State = s.loop.State()
-	facts.Unproven, facts.Waits = s.loop.Unproven()
+	facts.UnverifiedReason, facts.NeedsDrill = s.loop.UnverifiedReason()
 	facts.Server = s.server.Observe(ctx)
-	facts.Alone = !loopback(s.advertise()) && loopback(hostOf(facts.Server.Address))
+	facts.LocalOnly = !loopback(s.advertise()) && loopback(hostOf(facts.Server.Address))
 	var all sync.WaitGroup
-	var room statedir.Room
-	all.Go(func() { room = statedir.Try(s.cfg.StateDir) })
-	all.Go(func() { facts.Peers = s.askPeers(ctx) })
-	all.Go(func() { facts.Ignored, facts.Files = d.ignored(ctx) })
+	var room statedir.DiskStatus
+	all.Go(func() { room = statedir.ProbeWrite(s.cfg.StateDir) })
+	all.Go(func() { facts.Peers = s.checkPeers(ctx) })
+	all.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
 	if facts.Role.Role != state.RolePrimary {
 		// As an operator's rebuild: a drill leaves out the guards that stand for
 		// those who lose this node meanwhile.
 		all.Go(func() {
-			decision, _ := s.loop.Weigh(ctx, policy.Wish{Manual: true, Provision: facts.Server.Reachable && len(facts.Server.Sources) == 0})
+			decision, _ := s.loop.Evaluate(ctx, policy.RebuildRequest{Manual: true, Provision: facts.Server.Reachable && len(facts.Server.Sources) == 0})
 			facts.Guards, facts.Bytes = decision.Guards, decision.Bytes
 		})
 	}
-	s.askServer(ctx, &facts)
-	s.askUnit(ctx, &facts)
+	s.gatherServerFacts(ctx, &facts)
+	s.gatherUnitFacts(ctx, &facts)
 	if facts.Server.Reachable {
 		var err error
-		if facts.Closes, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
+		if facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
 			s.o.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
 		}
-		facts.Opens = err == nil && len(facts.Closes) == 0
-		facts.Reopens = s.now().Policy.OpenPrimary == config.OpenAuto || s.leases.Primary().Switched() || s.leases.Primary().Leased() != nil
+		facts.StartsWritable = err == nil && len(facts.ReadOnlySources) == 0
+		facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto || s.leases.Primary().PromotedByResilver() || s.leases.Primary().CurrentLease() != nil
 	}
-	facts.Failover = s.askFailover(ctx)
+	facts.Failover = s.gatherFailoverFacts(ctx)
 	all.Wait()
-	facts.Live = s.askLiveStates(ctx, facts.Peers)
+	facts.Live = s.gatherLiveStates(ctx, facts.Peers)
 	if logins { // after the rest, which takes all sessions in the server
 		s.tryLogins(ctx, facts.Peers)
 	}
@@ -70,14 +70,14 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 		}
 	}
 	out.Report = s.report(facts)
-	found := doctor.Judge(facts)
+	found := doctor.Evaluate(facts)
 	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
 	if early { // of a server that is not there yet nothing is to be mended; the way to the others may be
 		found = slices.DeleteFunc(found, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
 		found = append(found, admin.Finding{ID: "server", Verdict: admin.Warn, Text: s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
-			Cure: "retry when mysqld is running; `resilver status` shows the progress"})
+			Hint: "retry when mysqld is running; `resilver status` shows the progress"})
 	}
-	found.StateDir(room, room.Err == nil && consensus.BallastSpent(s.raftDir()))
+	found.StateDir(room, room.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
 	found = append(found, s.secret.findingsNow(ctx)...)
 	out.OK, out.Findings = found.OK() && !early, found
 	return out
@@ -100,60 +100,60 @@ const settling = 15 * time.Second
 // known: before that everything seems to be wrong. Beside a dead server it is.
 func (s *Sidecar) awaitRole(ctx context.Context) {
 	_ = retry.Until(ctx, time.Until(s.began.Add(settling)), settling/60, func() (bool, error) {
-		seen, known := s.seen(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
+		seen, known := s.lastObservation(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
 		return s.leases.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
 	})
 }
 
-// askServer asks what the server lets the sidecar and its donors do.
-func (s *Sidecar) askServer(ctx context.Context, facts *doctor.Facts) {
+// gatherServerFacts asks what the server lets the sidecar and its donors do.
+func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 	var err error
-	compares := s.now().Verify.Checksum != config.ChecksumOff
-	if facts.Grants, err = s.server.MissingRights(ctx, compares, false); err != nil {
+	compares := s.currentConfig().Verify.Checksum != config.ChecksumOff
+	if facts.Grants, err = s.server.MissingPrivileges(ctx, compares, false); err != nil {
 		facts.GrantsErr = err.Error()
 	} else if len(facts.Grants) == 0 {
-		if s.now().Repairs() {
-			facts.Repairs, _ = s.server.MissingRights(ctx, compares, true)
+		if s.currentConfig().RepairEnabled() {
+			facts.RepairGrants, _ = s.server.MissingPrivileges(ctx, compares, true)
 		}
-		if s.now().Scan.Every > 0 {
-			facts.Compares, _ = s.server.MissingRights(ctx, true, false)
+		if s.currentConfig().Scan.Every > 0 {
+			facts.ChecksumGrants, _ = s.server.MissingPrivileges(ctx, true, false)
 		}
 	}
-	if facts.Settings, err = s.checkupSettings(ctx); err != nil {
+	if facts.Settings, err = s.doctorSettings(ctx); err != nil {
 		s.o.Logger.Debug("cannot read the server variables", "error", err)
 	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
-		facts.Lacks = s.mysqld.Lacks(ctx, facts.Server)
+		facts.MissingForDonor = s.mysqld.MissingPrerequisites(ctx, facts.Server)
 	}
 }
 
-// askUnit asks systemd, where it manages mysqld.
-func (s *Sidecar) askUnit(ctx context.Context, facts *doctor.Facts) {
+// gatherUnitFacts asks systemd, where it manages mysqld.
+func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 	unit, ok := s.service.(*service.Systemd)
 	if !ok {
 		return
 	}
-	for _, lack := range service.Lacks(unit.Check(ctx)) {
-		facts.Unit = append(facts.Unit, doctor.Lack(lack))
+	for _, lack := range service.UnitProblems(unit.Check(ctx)) {
+		facts.UnitProblems = append(facts.UnitProblems, doctor.Problem(lack))
 	}
-	sockets, err := unit.Insistent(ctx)
+	sockets, err := unit.RestartLoopSockets(ctx)
 	if err != nil {
 		s.o.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
 	}
 	facts.Sockets = sockets
 }
 
-// askFailover leaves out what the server does not say: other findings name the cause.
-func (s *Sidecar) askFailover(ctx context.Context) doctor.Failover {
+// gatherFailoverFacts leaves out what the server does not say: other findings name the cause.
+func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
 	r := s.leases.Primary()
-	is := doctor.Failover{Auto: s.now().Policy.Failover == config.FailoverAuto, Lease: r.Leased(), StandsBy: s.holder.StandsBy()}
+	is := doctor.Failover{Auto: s.currentConfig().Policy.Failover == config.FailoverAuto, Lease: r.CurrentLease(), StandbyRunning: s.holder.StandbyRunning()}
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
 		is.Primary = r.Node
-		is.Unleased = primary.Told().Get(state.Unleased)
+		is.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
 	}
-	is.Marks, _ = s.server.ToolMarks(ctx)
-	duties, _ := s.server.Duties(ctx)
-	is.Grant = duties.Grant
+	is.OtherTools, _ = s.server.DetectFailoverTools(ctx)
+	duties, _ := s.server.PrimarySettings(ctx)
+	is.MissingGrant = duties.MissingGrant
 	return is
 }

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// checkupSettings reads the server settings that doctor checks.
-func (s *Sidecar) checkupSettings(ctx context.Context) (map[string]string, error) {
+// doctorSettings reads the server settings that doctor checks.
+func (s *Sidecar) doctorSettings(ctx context.Context) (map[string]string, error) {
 	settings, err := s.server.Variables(ctx, doctor.SettingNames()...)
 	if err != nil {
 		return settings, err
@@ -25,30 +25,30 @@ func (s *Sidecar) checkupSettings(ctx context.Context) (map[string]string, error
 // liveStateLimit bounds the question for a node's live state.
 const liveStateLimit = 5 * time.Second
 
-// askLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
+// gatherLiveStates asks every node for its semi-sync state and its privileged clients. Nodes that do
 // not answer are left out.
-func (s *Sidecar) askLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.Live {
+func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map[string]doctor.LiveState {
 	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
 	defer cancel()
-	parties := map[string]model.Party{s.cfg.Node.Name: s.role}
+	parties := map[string]model.Peer{s.cfg.Node.Name: s.role}
 	for _, p := range peers {
-		if p.Said != nil && p.Said.Err == "" {
-			parties[p.Node] = s.port.Client().Party(p.Node)
+		if p.Response != nil && p.Response.Err == "" {
+			parties[p.Node] = s.port.Client().Peer(p.Node)
 		}
 	}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	states := map[string]doctor.Live{}
+	states := map[string]doctor.LiveState{}
 	for node, party := range parties {
 		all.Go(func() {
-			standing, err := party.Standing(ctx, node) // naming the node itself as the next primary avoids a test login
+			standing, err := party.SwitchoverStatus(ctx, node) // naming the node itself as the next primary avoids a test login
 			if err != nil {
 				s.o.Logger.Debug("cannot read a node's semi-sync state", "node", node, "error", err)
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			states[node] = doctor.Live{SemiSync: standing.Observation.SemiSync, Privileged: standing.Duties.Privileged, Grantees: standing.Duties.Grantees}
+			states[node] = doctor.LiveState{SemiSync: standing.Observation.SemiSync, Privileged: standing.PrimarySettings.Privileged, Grantees: standing.PrimarySettings.Grantees}
 		})
 	}
 	all.Wait()

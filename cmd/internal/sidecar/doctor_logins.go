@@ -20,7 +20,7 @@ const (
 func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
-		if p.Said != nil || p.Older {
+		if p.Response != nil || p.OlderRelease {
 			nodes = append(nodes, p.Node)
 		}
 	}
@@ -28,42 +28,42 @@ func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
 	ctx, cancel := context.WithTimeout(ctx, turnsLimit)
 	defer cancel()
 	for i, p := range peers {
-		if peers[i].Login = own[p.Node]; p.Said == nil {
+		if peers[i].Login = own[p.Node]; p.Response == nil {
 			continue
 		}
 		var err error
 		if peers[i].LoginHere, err = s.port.Client().Login(ctx, p.Node); err != nil {
-			peers[i].LoginHere = &model.Login{Outcome: model.LoginUntried, Why: err.Error()}
+			peers[i].LoginHere = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
 		}
 	}
 }
 
 // peerLogin logs in at the server of the node that asks.
-func (s *Sidecar) peerLogin(ctx context.Context, caller string) (*model.Login, error) {
+func (s *Sidecar) peerLogin(ctx context.Context, caller string) (*model.LoginResult, error) {
 	return s.loginsAt(ctx, caller)[caller], nil
 }
 
 // loginsAt logs in at the nodes' servers as this one's would after a failover to each. Left out is
 // where one of the two does not answer, which other checks say, and whom nobody would promote.
-func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*model.Login {
+func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*model.LoginResult {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	out, self := map[string]*model.Login{}, s.server.Observe(ctx)
+	out, self := map[string]*model.LoginResult{}, s.server.Observe(ctx)
 	if !self.Reachable {
 		return out
 	}
 	try := s.follower(ctx, self, s.gossip.View())
-	logins := make([]*model.Login, len(nodes))
+	logins := make([]*model.LoginResult, len(nodes))
 	var all sync.WaitGroup
 	for i, node := range nodes {
 		all.Go(func() {
 			next, err := s.port.Client().State(ctx, node)
 			switch address := next.Observation.Address; {
 			case err != nil:
-				logins[i] = &model.Login{Outcome: model.LoginUntried, Why: err.Error()}
-			case !mayLead(next, s.roleOf(node).Role):
+				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: err.Error()}
+			case !canBePrimary(next, s.roleOf(node).Role):
 			case loopback(hostOf(address)) && !loopback(s.advertise()): // this node's own server would answer
-				logins[i] = &model.Login{Outcome: model.LoginUntried, Why: node + " reports the loopback address " + address + " as its own"}
+				logins[i] = &model.LoginResult{Outcome: model.LoginUntested, Reason: node + " reports the loopback address " + address + " as its own"}
 			default:
 				logins[i] = new(try(&next))
 			}
@@ -76,9 +76,9 @@ func (s *Sidecar) loginsAt(ctx context.Context, nodes ...string) map[string]*mod
 	return out
 }
 
-// mayLead says that a server is the primary or could be made that: not an empty one, which has
+// canBePrimary says that a server is the primary or could be made that: not an empty one, which has
 // no accounts yet, nor one whose data are being replaced.
-func mayLead(n model.PeerState, role state.Role) bool {
+func canBePrimary(n model.PeerState, role state.Role) bool {
 	obs, rebuild := n.Observation, n.Report.Progress
-	return obs.Reachable && obs.LogBin && (role == state.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.Drill())
+	return obs.Reachable && obs.LogBin && (role == state.RolePrimary || len(obs.Sources) > 0) && (rebuild == nil || rebuild.IsDrill())
 }

@@ -20,11 +20,11 @@ func (s *Sidecar) report(facts doctor.Facts) *admin.Report {
 	if !facts.Server.Reachable || facts.Settings == nil {
 		return nil
 	}
-	r := &admin.Report{Resilver: s.o.Version, System: system(), Manager: s.cfg.MySQL.Service.Kind,
-		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.Reported(facts.Settings)}
+	r := &admin.Report{Resilver: s.o.Version, System: osDescription(), Manager: s.cfg.MySQL.Service.Kind,
+		Server: strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]), Settings: doctor.ReportedVariables(facts.Settings)}
 	history := s.leases.State().History
 	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.Drill() || slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepStage }))
+		return r.Node == s.cfg.Node.Name && r.Outcome != "" && (r.IsDrill() || slices.ContainsFunc(r.Steps, func(s model.StepTime) bool { return s.Name == state.StepStage }))
 	})
 	if i >= 0 {
 		c := history[i]
@@ -33,8 +33,8 @@ func (s *Sidecar) report(facts doctor.Facts) *admin.Report {
 	return r
 }
 
-// system is the distribution and the kernel.
-func system() string {
+// osDescription is the distribution and the kernel.
+func osDescription() string {
 	name := ""
 	text, _ := os.ReadFile("/etc/os-release") // none is no matter
 	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {

@@ -36,7 +36,7 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
 		d := &daemon{&Sidecar{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}
-		got, err := d.into(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
+		got, err := d.backupDir(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
 		var no *admin.Error
 		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {
 			t.Errorf("%+v: %q, %v", c, got, err)
@@ -88,18 +88,18 @@ func TestDrillMetrics(t *testing.T) {
 		}
 		return -1
 	}
-	m.drilled(nil)
+	m.setLastDrill(nil)
 	if v := value("resilver_drill_failing", ""); v != -1 {
 		t.Errorf("failing is %v before there was a drill", v)
 	}
 	r := model.Record{Trigger: state.TriggerDrill, Outcome: model.Failed}
-	m.ended(r)
-	m.drilled(&r)
+	m.recordOutcome(r)
+	m.setLastDrill(&r)
 	if value("resilver_drill_failing", "") != 1 || value("resilver_drills_total", "failed") != 1 || value("resilver_rebuilds_total", "failed") != -1 {
 		t.Error("a failed drill is not shown, or as a rebuild")
 	}
 	r.Outcome = model.Passed
-	m.drilled(&r)
+	m.setLastDrill(&r)
 	if value("resilver_drill_failing", "") != 0 {
 		t.Error("failing after one has passed")
 	}

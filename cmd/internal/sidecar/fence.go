@@ -21,8 +21,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// fenced is a node as those reach it who hold the primary's lease.
-type fenced struct {
+// fenceTarget is a node as those reach it who hold the primary's lease.
+type fenceTarget struct {
 	*mysql.Server
 	*peer.Client
 	// seen is a look that was made anyway; nil: there are none.
@@ -32,7 +32,7 @@ type fenced struct {
 // lookedLately is how old such a look may be.
 const lookedLately = 1200 * time.Millisecond
 
-func (f fenced) Observe(ctx context.Context) state.Observation {
+func (f fenceTarget) Observe(ctx context.Context) state.Observation {
 	if f.seen != nil {
 		if obs := f.seen(); obs.Writable() && time.Since(obs.At) < lookedLately {
 			return obs
@@ -41,31 +41,33 @@ func (f fenced) Observe(ctx context.Context) state.Observation {
 	return f.Server.Observe(ctx)
 }
 
-func (fenced) Gone(p service.Identity) bool                    { return p.Gone() }
-func (fenced) Kill(p service.Identity) error                   { return p.Kill() }
-func (fenced) Knock(ctx context.Context, address string) error { return mysql.Knock(ctx, address) }
+func (fenceTarget) ProcessExited(p service.Identity) bool { return p.Exited() }
+func (fenceTarget) Kill(p service.Identity) error         { return p.Kill() }
+func (fenceTarget) ProbeTCP(ctx context.Context, address string) error {
+	return mysql.ProbeTCP(ctx, address)
+}
 
 // buildFence builds this node's part in the primary's lease, as the primary and as a witness.
 func (s *Sidecar) buildFence() error {
 	c, m := s.cfg.Cluster, s.cfg.MySQL
-	access := fence.Access{Cluster: c.Name, Node: s.cfg.Node.Name, CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key, Socket: m.Socket, User: m.User, PasswordFile: m.PasswordFile}
+	access := fence.StandbyConfig{Cluster: c.Name, Node: s.cfg.Node.Name, CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key, Socket: m.Socket, User: m.User, PasswordFile: m.PasswordFile}
 	if m.Service.Kind == config.ServiceSystemd {
 		access.Unit = m.Service.Unit
 	}
-	files := fence.Files{Dir: s.cfg.StateDir, Access: access}
-	s.holder = fence.NewHolder(fence.Options{Node: fenced{s.server, s.port.Client(), s.seen}, Shared: files, Drained: files.Drained,
-		Clock: retry.SinceBoot, Closed: func() { s.loop.Look() }, Logger: s.o.Logger})
-	s.promises = fence.NewWitness(s.leases.Primary)
+	files := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: access}
+	s.holder = fence.NewLeaseHolder(fence.Options{Node: fenceTarget{s.server, s.port.Client(), s.lastObservation}, Store: files, Drained: files.Drained,
+		Clock: retry.SinceBoot, OnFenced: func() { s.loop.TriggerProbe() }, Logger: s.o.Logger})
+	s.promises = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
 }
 
-func (s *Sidecar) renew(caller string, r model.Renewal) (string, error) {
+func (s *Sidecar) renew(caller string, r model.LeaseRenewal) (string, error) {
 	return s.cfg.Node.Name, s.promises.Renew(caller, r)
 }
 
 func (s *Sidecar) listenForPrimary(ctx context.Context) error {
 	return s.promises.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
-		return mysql.Knock(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
+		return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
 	})
 }
 
@@ -73,43 +75,43 @@ func (s *Sidecar) listenForPrimary(ctx context.Context) error {
 // could record that, and a date that nobody has minded would close it.
 const certificatesLead = 20 * time.Minute
 
-// certificatesEnding names the nodes whose certificates will leave this one without a majority soon.
-func (s *Sidecar) certificatesEnding(ctx context.Context) string {
+// expiringCertificates names the nodes whose certificates will leave this one without a majority soon.
+func (s *Sidecar) expiringCertificates(ctx context.Context) string {
 	members := s.leases.State().Members
-	ending := s.port.Ending(ctx, members, time.Now().Add(certificatesLead))
+	ending := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificatesLead))
 	if 2*len(ending) < len(members) && !slices.Contains(ending, s.cfg.Node.Name) {
 		return ""
 	}
 	return strings.Join(ending, ", ")
 }
 
-func (s *Sidecar) failsOver(ctx context.Context) (after time.Duration, unless state.Condition) {
-	p := s.now().Policy
+func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, unless state.Condition) {
+	p := s.currentConfig().Policy
 	switch {
 	case p.Failover != config.FailoverAuto:
 		return 0, state.Condition{}
 	case p.Mode == config.ModeObserve:
-		return 0, state.Condition{ID: state.Unleased, Object: "policy.mode is observe", Way: "run `resilver config set policy.mode=heal` on any node"}
+		return 0, state.Condition{ID: state.FailoverInactive, Object: "policy.mode is observe", CustomHint: "run `resilver config set policy.mode=heal` on any node"}
 	}
-	if nodes := s.ending.answer(ctx, s.certificatesEnding); nodes != "" {
+	if nodes := s.ending.get(ctx, s.expiringCertificates); nodes != "" {
 		renew := "run `resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew` on the host that has the CA directory, and install the new bundles"
-		return 0, state.Condition{ID: state.Unleased, Object: "the certificates of " + nodes + " have expired or are about to expire", Way: renew}
+		return 0, state.Condition{ID: state.FailoverInactive, Object: "the certificates of " + nodes + " have expired or are about to expire", CustomHint: renew}
 	}
 	return p.FailoverAfter, state.Condition{}
 }
 
-// StandBy holds the primary's lease for the sidecar of a state_dir while that is dead or frozen, until ctx
+// RunStandby holds the primary's lease for the sidecar of a state_dir while that is dead or frozen, until ctx
 // ends. It does nothing, and reads nothing else, until that sidecar has left orders.
-func StandBy(ctx context.Context, stateDir string, log *slog.Logger) error {
-	files := fence.Files{Dir: stateDir}
-	release, err := files.StandBy()
+func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
+	files := fence.FileStore{Dir: stateDir}
+	release, err := files.AcquireStandbyLock()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = release() }()
-	for said := ""; retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
-		if access, given := files.Given(); given {
-			if err := standBy(ctx, files, access, log); err != nil && quote.News(&said, err.Error()) {
+	for said := ""; retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil; {
+		if access, given := files.LoadStandbyConfig(); given {
+			if err := runStandby(ctx, files, access, log); err != nil && quote.News(&said, err.Error()) {
 				log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
 			}
 		}
@@ -117,14 +119,14 @@ func StandBy(ctx context.Context, stateDir string, log *slog.Logger) error {
 	return nil
 }
 
-// StandByBeside is StandBy in a process that supervises the server. It outlasts ctx, as that server does,
+// StartStandby is RunStandby in a process that supervises the server. It outlasts ctx, as that server does,
 // until end is called.
-func StandByBeside(ctx context.Context, stateDir string, log *slog.Logger) (end func()) {
+func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (end func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var runs sync.WaitGroup
 	runs.Go(func() {
 		for said := ""; ctx.Err() == nil; _ = retry.Wait(ctx, 5*time.Second) {
-			if err := StandBy(ctx, stateDir, log); err != nil && quote.News(&said, err.Error()) {
+			if err := RunStandby(ctx, stateDir, log); err != nil && quote.News(&said, err.Error()) {
 				log.Warn("cannot run the built-in fence process", "error", err)
 			}
 		}
@@ -132,34 +134,34 @@ func StandByBeside(ctx context.Context, stateDir string, log *slog.Logger) (end 
 	return func() { cancel(); runs.Wait() }
 }
 
-// standBy ends where the orders do, or name another way to server and nodes.
-func standBy(ctx context.Context, files fence.Files, a fence.Access, log *slog.Logger) error {
+// runStandby ends where the orders do, or name another way to server and nodes.
+func runStandby(ctx context.Context, files fence.FileStore, a fence.StandbyConfig, log *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	peers, err := peer.Dial(ctx, peer.Options{Cluster: a.Cluster, Node: a.Node, CAFile: a.CA, CertFile: a.Cert, KeyFile: a.Key, Logger: log})
 	if err != nil {
 		return err
 	}
-	server, err := openByAccess(files, a, log)
+	server, err := openRecordedServer(files, a, log)
 	if err != nil {
 		return err
 	}
-	holder := fence.NewHolder(fence.Options{Standby: true, Node: fenced{Server: server, Client: peers}, Shared: files, Drained: files.Drained,
-		Clock: retry.SinceBoot, Closed: func() {}, Logger: log})
+	holder := fence.NewLeaseHolder(fence.Options{Standby: true, Node: fenceTarget{Server: server, Client: peers}, Store: files, Drained: files.Drained,
+		Clock: retry.SinceBoot, OnFenced: func() {}, Logger: log})
 	ended := make(chan error, 1)
 	go func() { ended <- holder.Run(ctx) }()
-	for same := true; same && retry.Wait(ctx, retry.Beat(time.Second)) == nil; {
-		now, given := files.Given()
-		same = given && now == a || !given && holder.Armed() != nil
+	for same := true; same && retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil; {
+		now, given := files.LoadStandbyConfig()
+		same = given && now == a || !given && holder.ActiveLease() != nil
 	}
 	cancel()
 	return errors.Join(<-ended, server.Disconnect())
 }
 
-// openByAccess reaches the server as the sidecar has recorded it with the lease.
-func openByAccess(files fence.Files, a fence.Access, log *slog.Logger) (*mysql.Server, error) {
+// openRecordedServer reaches the server as the sidecar has recorded it with the lease.
+func openRecordedServer(files fence.FileStore, a fence.StandbyConfig, log *slog.Logger) (*mysql.Server, error) {
 	o := mysql.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
-		password, _ := secretOf(a.PasswordFile) // a server that refuses it is killed instead of closed
+		password, _ := readSecretFile(a.PasswordFile) // a server that refuses it is killed instead of closed
 		return []secret.Secret{password}
 	}}
 	if a.Unit != "" {
@@ -181,7 +183,7 @@ func BeforeStop(stateDir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), beforeStopLimit)
 	defer cancel()
 	done := make(chan error, 1)
-	go func() { done <- beforeStop(ctx, fence.Files{Dir: stateDir}, log) }() // its disk may hang
+	go func() { done <- beforeStop(ctx, fence.FileStore{Dir: stateDir}, log) }() // its disk may hang
 	var err error
 	select {
 	case err = <-done:
@@ -193,14 +195,14 @@ func BeforeStop(stateDir string, log *slog.Logger) {
 	}
 }
 
-func beforeStop(ctx context.Context, files fence.Files, log *slog.Logger) error {
-	orders, err := files.Orders()
-	access, given := files.Given()
-	if orders == nil || !given || orders.Process.Gone() {
+func beforeStop(ctx context.Context, files fence.FileStore, log *slog.Logger) error {
+	orders, err := files.LoadLeaseConfig()
+	access, given := files.LoadStandbyConfig()
+	if orders == nil || !given || orders.Process.Exited() {
 		return err
 	}
 	access.Unit = "" // it is already stopping, but its process runs, so a connection starts no server
-	server, err := openByAccess(files, access, log)
+	server, err := openRecordedServer(files, access, log)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ import (
 
 func (s *Sidecar) buildHealer() error {
 	cfg := s.cfg
-	own, err := secretOf(cfg.MySQL.PasswordFile)
+	own, err := readSecretFile(cfg.MySQL.PasswordFile)
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,8 @@ func (s *Sidecar) buildHealer() error {
 	}
 	facts := preflight.Options{
 		Instance: mysqld.Instance{
-			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.Live{Server: s.server}, Machine: mysqld.Host{Listener: s.server.Listener},
-			Service: s.service, Known: s.known, Logger: s.o.Logger,
+			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
+			Service: s.service, LastSeenReader: s.known, Logger: s.o.Logger,
 		},
 		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
 		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
@@ -45,20 +45,20 @@ func (s *Sidecar) buildHealer() error {
 		Dataless: s.dataless,
 	}
 	s.instance = facts.Instance
-	s.follower = facts.Follower
-	s.completed, s.forgetOwn = facts.WithPassword, facts.ForgetOwn
-	s.curer = &replication.Curer{Server: mysqld.Live{Server: s.server}, Peers: facts.Peers, Complete: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
+	s.follower = facts.ReplicationLoginCheck
+	s.completed, s.forgetOwn = facts.WithPassword, facts.ClearErrant
+	s.curer = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: facts.Peers, WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
-		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
-			return facts.Hidden(ctx, facts.Server, own, primary)
+		AddHiddenErrant: func(ctx context.Context, own string, primary state.Observation) (string, error) {
+			return facts.AddHiddenErrant(ctx, facts.Server, own, primary)
 		},
-		Opening: func(node string) bool {
+		Promoting: func(node string) bool {
 			r := s.leases.Primary()
-			return r.Stage() == state.StageOpening && r.Node == node || r.Stage() == state.StageEnding
+			return r.Stage() == state.StagePromoting && r.Node == node || r.Stage() == state.StageLeaseExpiring
 		},
-		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, Reopen: facts.Reopen}
+		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, RestoreClientAccess: facts.RestoreClientAccess}
 	s.healer, err = healing.New(rebuild.Options{
 		Options:     facts,
 		ClusterName: cfg.Cluster.Name, Leases: s.leases, Cluster: s.gossip,
@@ -67,24 +67,24 @@ func (s *Sidecar) buildHealer() error {
 		},
 		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
 		Checksums: s.port.Client().Checksums, Refresh: s.refresh,
-		CompareCopy: func(ctx context.Context, of scan.Copy) (model.Compared, error) {
+		CompareCopy: func(ctx context.Context, of scan.Copy) (model.ChecksumSummary, error) {
 			return s.scanner.CompareCopy(ctx, of)
 		},
-		KeepRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.OnlyHere, error) {
-			return s.scanner.Keep(ctx, scan.Keeping{Rebuild: rebuild, Primary: primary, Answers: answers, Room: room}) // built later
+		SaveExtraRows: func(ctx context.Context, rebuild, primary string, answers bool, room func(int64) error) (*model.ExtraRows, error) {
+			return s.scanner.SaveExtraRows(ctx, scan.ExtraRowsOptions{Rebuild: rebuild, Primary: primary, ServerReachable: answers, CheckSpace: room}) // built later
 		},
 		Shutdown: cfg.Rebuild.OldServer == config.OldServerShutdown, NewUUID: cfg.Rebuild.ServerUUID == config.ServerUUIDNew, Deadlines: deadlines(cfg.Rebuild.Deadlines),
-		StallTimeout: cfg.Rebuild.StallTimeout, Keep: cfg.Quarantine.Keep, KeepFree: cfg.Quarantine.MinFree.Of, Well: s.well(),
-		Failpoint: s.o.Failpoint, Stepped: s.metrics.stepped, Copied: s.metrics.received, Ended: s.rebuilt,
+		StallTimeout: cfg.Rebuild.StallTimeout, Retention: cfg.Quarantine.Keep, KeepFree: cfg.Quarantine.MinFree.Of, Healthy: s.healthCheck(),
+		Failpoint: s.o.Failpoint, OnStep: s.metrics.recordStep, OnBytesCopied: s.metrics.addBytesReceived, OnFinished: s.afterRebuild,
 	})
 	return err
 }
 
-// rebuilt follows each rebuild: what the old server held says nothing of the new one.
-func (s *Sidecar) rebuilt(rec model.Record) {
-	s.contents.forget()
-	s.strays.Forget()
-	s.metrics.ended(rec)
+// afterRebuild follows each rebuild: what the old server held says nothing of the new one.
+func (s *Sidecar) afterRebuild(rec model.Record) {
+	s.contents.invalidate()
+	s.strays.Reset()
+	s.metrics.recordOutcome(rec)
 }
 
 // toolDirs are where the tools of backups are looked for, in
@@ -104,15 +104,15 @@ func toolDirs() []string {
 
 func (s *Sidecar) buildDonor() (err error) {
 	cfg, tools := s.cfg, &tool.Finder{Dirs: toolDirs()}
-	s.mysqld = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.now().Donor.OSUser }, Tools: tools,
+	s.mysqld = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.currentConfig().Donor.OSUser }, Tools: tools,
 		Bytes: func() int64 { return s.contents.latest().Bytes }}
 	o := donor.Options{
-		Off: !cfg.Node.Donor, Check: s.leases.Check, Server: s.mysqld, Count: s.metrics.given, Tools: tools,
+		Disabled: !cfg.Node.Donor, CheckToken: s.leases.Check, Server: s.mysqld, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
 		Backups: map[tool.Name]donor.Settings{
 			tool.Mariabackup: {Parallel: cfg.Rebuild.Mariabackup.Parallel, Args: cfg.Rebuild.Mariabackup.Args},
 			tool.Xtrabackup:  {Parallel: cfg.Rebuild.Xtrabackup.Parallel, Args: cfg.Rebuild.Xtrabackup.Args},
 		},
-		StateDir: cfg.StateDir, Stall: cfg.Rebuild.StallTimeout, Limit: s.sends, Logger: s.o.Logger,
+		StateDir: cfg.StateDir, StallTimeout: cfg.Rebuild.StallTimeout, Limit: s.sends, Logger: s.o.Logger,
 	}
 	s.donor, err = donor.New(o)
 	return err
@@ -160,13 +160,13 @@ func (s *Sidecar) methodNamed(name string) (method.Method, error) {
 // bootTimeout is what a scratch server gets until it answers.
 const bootTimeout = 5 * time.Minute
 
-// fresh is how old a report may be: a few probes, and the time that gossip
+// maxReportAge is how old a report may be: a few probes, and the time that gossip
 // takes to carry one.
-func (s *Sidecar) fresh() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
+func (s *Sidecar) maxReportAge() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
 
 // roleOf is the part that a node has in the cluster, as this one sees it.
 func (s *Sidecar) roleOf(node string) state.RoleVerdict {
-	return state.RoleOf(s.gossip.View(), node, s.fresh())
+	return state.RoleOf(s.gossip.View(), node, s.maxReportAge())
 }
 
 func deadlines(in map[string]time.Duration) map[state.Step]time.Duration {
@@ -177,13 +177,13 @@ func deadlines(in map[string]time.Duration) map[state.Step]time.Duration {
 	return out
 }
 
-// well says whether this node has all data and serves them, by an observation that is not
+// healthCheck says whether this node has all data and serves them, by an observation that is not
 // old; nil where nobody asks, because the newest old datadir stays.
-func (s *Sidecar) well() func() bool {
+func (s *Sidecar) healthCheck() func() bool {
 	if s.cfg.Quarantine.KeepLast {
 		return nil
 	}
 	return func() bool {
-		return time.Since(s.seen().At) < s.fresh() && s.loop.State().May(state.Rely) == state.Yes
+		return time.Since(s.lastObservation().At) < s.maxReportAge() && s.loop.State().May(state.HoldOnlyCopy) == state.Yes
 	}
 }

@@ -18,9 +18,9 @@ const fitnessLimit = 2 * time.Minute
 // fitnessPace is how often a node that waits is examined.
 const fitnessPace = time.Minute
 
-// fitness lets a node heal that was told to observe, and is now to heal as all nodes are,
+// healGate lets a node heal that was told to observe, and is now to heal as all nodes are,
 // once its doctor finds nothing that keeps it from that.
-type fitness struct {
+type healGate struct {
 	s *Sidecar
 
 	mu     sync.Mutex
@@ -28,25 +28,25 @@ type fitness struct {
 	why    string      // it has not
 }
 
-func (s *Sidecar) buildFitness() error {
-	s.fitness = &fitness{s: s, passed: recall[state.Stamp](s, keptFitness)}
+func (s *Sidecar) buildHealGate() error {
+	s.fitness = &healGate{s: s, passed: loadState[state.Stamp](s, keptFitness)}
 	return nil
 }
 
-// asked is when all nodes were told to heal, where this one's file says otherwise; zero
+// requestedAt is when all nodes were told to heal, where this one's file says otherwise; zero
 // where it needs no such word.
-func (f *fitness) asked() state.Stamp {
+func (f *healGate) requestedAt() state.Stamp {
 	keys, _ := f.s.leases.Settings()
-	if f.s.settings.own().Policy.Mode != config.ModeObserve || f.s.now().Policy.Mode != config.ModeHeal {
+	if f.s.settings.localConfig().Policy.Mode != config.ModeObserve || f.s.currentConfig().Policy.Mode != config.ModeHeal {
 		return state.Stamp{}
 	}
 	return keys["policy.mode"].At
 }
 
-// waits says why this node does not heal yet, empty where it does; and whether that is because
+// waitReason says why this node does not heal yet, empty where it does; and whether that is because
 // its first examination has not ended.
-func (f *fitness) waits() (why string, examining bool) {
-	asked := f.asked()
+func (f *healGate) waitReason() (why string, examining bool) {
+	asked := f.requestedAt()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if asked.IsZero() || asked.Equal(f.passed.Time) {
@@ -56,19 +56,19 @@ func (f *fitness) waits() (why string, examining bool) {
 }
 
 // run examines the node while that is wanted.
-func (f *fitness) run(ctx context.Context) error {
+func (f *healGate) run(ctx context.Context) error {
 	for retry.Wait(ctx, time.Second) == nil {
-		if why, _ := f.waits(); why == "" {
+		if why, _ := f.waitReason(); why == "" {
 			continue
 		}
-		if !f.examine(ctx, f.asked()) && retry.Wait(ctx, fitnessPace) != nil {
+		if !f.check(ctx, f.requestedAt()) && retry.Wait(ctx, fitnessPace) != nil {
 			return nil
 		}
 	}
 	return nil
 }
 
-func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
+func (f *healGate) check(ctx context.Context, asked state.Stamp) bool {
 	within, cancel := context.WithTimeout(ctx, fitnessLimit)
 	defer cancel()
 	found := (&daemon{f.s}).doctor(within, false)
@@ -82,7 +82,7 @@ func (f *fitness) examine(ctx context.Context, asked state.Stamp) bool {
 		}
 	}
 	if why == "" {
-		f.s.keep(keptFitness, asked)
+		f.s.saveState(keptFitness, asked)
 		f.s.o.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 	f.mu.Lock()

@@ -28,15 +28,15 @@ func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
 			history[i].Bytes = p.Bytes
 		}
 	}
-	return newestFirst(append(history, d.cures(ctx)...)), nil
+	return newestFirst(append(history, d.remedyHistory(ctx)...)), nil
 }
 
-// cures are those of all nodes that answer.
-func (d *daemon) cures(ctx context.Context) []model.Record {
-	return slices.Concat(d.loop.Cures(), d.others.answer(ctx, d.askOthers))
+// remedyHistory are those of all nodes that answer.
+func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
+	return slices.Concat(d.loop.Remedies(), d.others.get(ctx, d.queryPeers))
 }
 
-func (d *daemon) askOthers(ctx context.Context) (all []model.Record) {
+func (d *daemon) queryPeers(ctx context.Context) (all []model.Record) {
 	var mu sync.Mutex
 	var asked sync.WaitGroup
 	for name, n := range d.gossip.View().Nodes {
@@ -47,7 +47,7 @@ func (d *daemon) askOthers(ctx context.Context) (all []model.Record) {
 			if state, err := d.port.Client().State(ctx, name); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				all = append(all, state.Cures...)
+				all = append(all, state.Remedies...)
 			}
 		})
 	}

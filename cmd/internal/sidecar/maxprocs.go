@@ -5,16 +5,16 @@ import (
 	"sync"
 )
 
-// cores keeps Go's scheduler on one core while no copy flows: an idle sidecar
+// procLimiter keeps Go's scheduler on one core while no copy flows: an idle sidecar
 // wakes some dozens of times a second for a moment, and what each wake costs
 // is mostly other cores being woken to help. A copy has all of them.
-type cores struct {
+type procLimiter struct {
 	mu      sync.Mutex
 	streams int
 }
 
-// rest is called when there is nothing yet to be done.
-func (c *cores) rest() {
+// idle is called when there is nothing yet to be done.
+func (c *procLimiter) idle() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.streams == 0 {
@@ -22,8 +22,8 @@ func (c *cores) rest() {
 	}
 }
 
-// work gives all cores, until the function it returns is called.
-func (c *cores) work() (end func()) {
+// boost gives all cores, until the function it returns is called.
+func (c *procLimiter) boost() (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.streams++; c.streams == 1 {
@@ -33,6 +33,6 @@ func (c *cores) work() (end func()) {
 		c.mu.Lock()
 		c.streams--
 		c.mu.Unlock()
-		c.rest()
+		c.idle()
 	})
 }

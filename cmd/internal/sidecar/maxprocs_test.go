@@ -17,14 +17,14 @@ func TestCores(t *testing.T) {
 			t.Errorf("%s it runs on %d cores, want %d", when, got, n)
 		}
 	}
-	c := &cores{}
-	c.rest()
+	c := &procLimiter{}
+	c.idle()
 	want(1, "at rest")
-	first, second := c.work(), c.work()
+	first, second := c.boost(), c.boost()
 	want(all, "with two streams")
 	first()
 	first()
-	c.rest()
+	c.idle()
 	want(all, "with one stream left")
 	second()
 	want(1, "after the last stream")

@@ -85,7 +85,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	build := gauge("resilver_build_info", "The running version.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)
 	r.MustRegister(m.rebuilds, m.drills, m.steps, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m.showRole(state.RoleUnknown)
+	m.setRole(state.RoleUnknown)
 	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(0)
 	}
@@ -106,30 +106,30 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	return m
 }
 
-// lease shows whether this node holds the lease.
-func (m *metrics) lease(held func() bool) {
+// setLeaseHeld shows whether this node holds the lease.
+func (m *metrics) setLeaseHeld(held func() bool) {
 	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
-		Help: "1 while this node holds the rebuild lease."}, func() float64 { return truth(held()) }))
+		Help: "1 while this node holds the rebuild lease."}, func() float64 { return boolToFloat(held()) }))
 }
 
-// expects shows how many nodes the cluster should have, so that one is missed of
+// setExpectedNodes shows how many nodes the cluster should have, so that one is missed of
 // which nothing is left to ask.
-func (m *metrics) expects(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
+func (m *metrics) setExpectedNodes(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
 
-// showRole shows the node's role.
-func (m *metrics) showRole(role state.Role) {
+// setRole shows the node's role.
+func (m *metrics) setRole(role state.Role) {
 	for _, r := range []state.Role{state.RolePrimary, state.RoleReplica, state.RoleUnknown} {
-		m.role.WithLabelValues(string(r)).Set(truth(r == role))
+		m.role.WithLabelValues(string(r)).Set(boolToFloat(r == role))
 	}
 }
 
-// serves shows whether writes are sent here.
-func (m *metrics) serves(writes bool) { m.writes.WithLabelValues().Set(truth(writes)) }
+// setServesWrites shows whether writes are sent here.
+func (m *metrics) setServesWrites(writes bool) { m.writes.WithLabelValues().Set(boolToFloat(writes)) }
 
-// observed is told of every pass of the loop.
-func (m *metrics) observed(s state.State, d model.Decision) {
+// recordObservation is told of every pass of the loop.
+func (m *metrics) recordObservation(s state.State, d model.Decision) {
 	for _, c := range state.Classes() {
-		m.class.WithLabelValues(string(c)).Set(truth(c == s.Cause().Class))
+		m.class.WithLabelValues(string(c)).Set(boolToFloat(c == s.Cause().Class))
 	}
 	for _, c := range s.Conditions {
 		m.is.WithLabelValues(string(c.ID)).Set(1)
@@ -146,7 +146,7 @@ func (m *metrics) observed(s state.State, d model.Decision) {
 		m.lag.DeleteLabelValues()
 	}
 	failing := map[string]bool{}
-	if d.Rung == state.RungRebuild {
+	if d.Remedy == state.RemedyRebuild {
 		for _, g := range model.Failing(d.Guards) {
 			failing[g.ID] = true
 		}
@@ -154,12 +154,12 @@ func (m *metrics) observed(s state.State, d model.Decision) {
 	// Of all guards: one that this look left out must not stay at what an
 	// earlier one found.
 	for _, id := range policy.GuardIDs() {
-		m.guards.WithLabelValues(id).Set(truth(failing[id]))
+		m.guards.WithLabelValues(id).Set(boolToFloat(failing[id]))
 	}
 }
 
-// inTouch shows since when this node is cut off; nil is not at all.
-func (m *metrics) inTouch(c *model.CutOff) {
+// setIsolation shows since when this node is cut off; nil is not at all.
+func (m *metrics) setIsolation(c *model.Isolation) {
 	if c == nil {
 		m.cutOff.DeleteLabelValues()
 		return
@@ -167,9 +167,9 @@ func (m *metrics) inTouch(c *model.CutOff) {
 	m.cutOff.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
 }
 
-// purges shows how long the primary still has the logs that this node needs; no time
+// setPurgeTime shows how long the primary still has the logs that this node needs; no time
 // is where nothing threatens them.
-func (m *metrics) purges(at state.Stamp, now time.Time) {
+func (m *metrics) setPurgeTime(at state.Stamp, now time.Time) {
 	if at.IsZero() {
 		m.purged.DeleteLabelValues()
 		return
@@ -177,25 +177,25 @@ func (m *metrics) purges(at state.Stamp, now time.Time) {
 	m.purged.WithLabelValues().Set(max(0, at.Sub(now).Seconds()))
 }
 
-func (m *metrics) stepped(step state.Step, took time.Duration) {
+func (m *metrics) recordStep(step state.Step, took time.Duration) {
 	m.steps.WithLabelValues(string(step)).Observe(took.Seconds())
 }
 
-// drilled shows how the last drill ended; nil is none.
-func (m *metrics) drilled(last *model.Record) {
+// setLastDrill shows how the last drill ended; nil is none.
+func (m *metrics) setLastDrill(last *model.Record) {
 	if last == nil {
 		return
 	}
-	m.failing.WithLabelValues().Set(truth(last.Outcome == model.Failed))
+	m.failing.WithLabelValues().Set(boolToFloat(last.Outcome == model.Failed))
 	m.drillEnd.WithLabelValues().Set(float64(last.Ended.UnixMilli()) / 1000)
 }
 
-func (m *metrics) ended(r model.Record) {
-	if r.Drill() {
+func (m *metrics) recordOutcome(r model.Record) {
+	if r.IsDrill() {
 		m.drills.WithLabelValues(r.Trigger, string(r.Outcome)).Inc()
 		return
 	}
-	if !r.Rollback() {
+	if !r.IsRollback() {
 		m.rebuilds.WithLabelValues(string(r.Outcome)).Inc()
 	}
 	if r.OutageSeconds != nil {
@@ -203,24 +203,24 @@ func (m *metrics) ended(r model.Record) {
 	}
 }
 
-func (m *metrics) received(n int64) { m.copied.Add(float64(n)) }
+func (m *metrics) addBytesReceived(n int64) { m.copied.Add(float64(n)) }
 
-func (m *metrics) given(n int64) { m.sent.Add(float64(n)) }
+func (m *metrics) addBytesSent(n int64) { m.sent.Add(float64(n)) }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-// failedOver shows the group's last failover, of these that are newest first.
-func (m *metrics) failedOver(all []state.Switch) {
+// setLastFailover shows the group's last failover, of these that are newest first.
+func (m *metrics) setLastFailover(all []state.RoleChange) {
 	if len(all) == 0 {
 		return
 	}
 	last := all[0].Failover
-	m.failover.WithLabelValues().Set(float64(last.Opened.Unix()))
-	m.rested.WithLabelValues().Set(last.Rested().Seconds())
-	m.lossless.WithLabelValues().Set(truth(last.Lossless))
+	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
+	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
+	m.lossless.WithLabelValues().Set(boolToFloat(last.Lossless))
 }

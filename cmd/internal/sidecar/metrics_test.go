@@ -27,22 +27,22 @@ func TestGuardFailingFollowsTheLastDecision(t *testing.T) {
 			t.Errorf("%d guards are shown, there are %d", len(seen), len(policy.GuardIDs()))
 		}
 		for id, value := range seen {
-			if value != truth(failing[id]) {
-				t.Errorf("%s is %v, want %v", id, value, truth(failing[id]))
+			if value != boolToFloat(failing[id]) {
+				t.Errorf("%s is %v, want %v", id, value, boolToFloat(failing[id]))
 			}
 		}
 	}
-	decided := func(rung state.Rung, guards ...model.Guard) {
-		m.observed(state.State{}, model.Decision{Rung: rung, Guards: guards})
+	decided := func(rung state.Remedy, guards ...model.Guard) {
+		m.recordObservation(state.State{}, model.Decision{Remedy: rung, Guards: guards})
 	}
 	errant := model.Guard{ID: "errant", Verdict: model.Fail}
 	lease := model.Guard{ID: "lease", Verdict: model.Unknown}
 	shown()
-	decided(state.RungRebuild, lease, errant)
+	decided(state.RemedyRebuild, lease, errant)
 	shown("errant", "lease")
-	decided(state.RungRebuild, lease) // a cheap look: errant was not asked
+	decided(state.RemedyRebuild, lease) // a cheap look: errant was not asked
 	shown("lease")
-	decided(state.RungNone, lease)
+	decided(state.RemedyNone, lease)
 	shown()
 }
 
@@ -84,11 +84,11 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 		}
 		return false
 	}
-	m.inTouch(&model.CutOff{Since: state.StampOf(time.Unix(1e9, 0))})
+	m.setIsolation(&model.Isolation{Since: state.StampOf(time.Unix(1e9, 0))})
 	if !shown() {
 		t.Error("it is not shown")
 	}
-	if m.inTouch(nil); shown() {
+	if m.setIsolation(nil); shown() {
 		t.Error("it stays")
 	}
 }
@@ -97,12 +97,12 @@ func TestCutOffIsAbsentWhileInTouch(t *testing.T) {
 func TestMetricsQuoteNobody(t *testing.T) {
 	const said = "Duplicate entry 'bob' for key"
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
-	m.observed(state.State{}.With(state.Condition{ID: state.RowMissing, Quoted: said}),
-		model.Decision{Rung: state.RungRebuild, Guards: []model.Guard{{ID: "errant", Verdict: model.Fail, Value: said, Reason: said}}})
+	m.recordObservation(state.State{}.With(state.Condition{ID: state.RowMissing, Quoted: said}),
+		model.Decision{Remedy: state.RemedyRebuild, Guards: []model.Guard{{ID: "errant", Verdict: model.Fail, Value: said, Reason: said}}})
 	for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
 		failed := model.Record{Trigger: trigger, Outcome: model.Failed, Error: said, DonorFault: said}
-		m.ended(failed)
-		m.drilled(&failed)
+		m.recordOutcome(failed)
+		m.setLastDrill(&failed)
 	}
 	families, err := m.registry.Gather()
 	if err != nil {
@@ -119,7 +119,7 @@ func TestMetricsQuoteNobody(t *testing.T) {
 func TestConditionsAreShownWhileTheyLast(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	for _, is := range [][]state.Condition{{{ID: state.RowMissing}, {ID: state.RowsDiffer}}, {{ID: state.RowsDiffer}}, nil} {
-		m.observed(state.State{}.With(is...), model.Decision{})
+		m.recordObservation(state.State{}.With(is...), model.Decision{})
 		shown := make(chan prometheus.Metric, 3)
 		if m.is.Collect(shown); len(shown) != len(is) {
 			t.Errorf("%d are shown of %+v", len(shown), is)

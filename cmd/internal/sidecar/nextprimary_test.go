@@ -23,15 +23,15 @@ func TestASilentPrimaryIsAsked(t *testing.T) {
 				_ = conn.Close()
 			}
 		}()
-		var p silentPrimary
-		if !p.is(l.Addr().String()) {
+		var p primaryProbe
+		if !p.responds(l.Addr().String()) {
 			t.Errorf("it lives, and is taken for dead: %q", refusal)
 		}
 		_ = l.Close()
-		if !p.is(l.Addr().String()) {
+		if !p.responds(l.Addr().String()) {
 			t.Error("it is asked again at once")
 		}
-		if p = (silentPrimary{}); p.is(l.Addr().String()) {
+		if p = (primaryProbe{}); p.responds(l.Addr().String()) {
 			t.Error("it is dead, and is taken for alive")
 		}
 	}

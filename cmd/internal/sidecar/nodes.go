@@ -23,11 +23,11 @@ import (
 
 // Nodes are the sidecars of the cluster, and until when their certificates are good.
 func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
-	out := admin.Nodes{Nodes: d.nodes(), Removed: d.leases.Removed()}
+	out := admin.Nodes{Nodes: d.nodes(), Removed: d.leases.Removals()}
 	var asked sync.WaitGroup
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		asked.Go(func() { n.CertificateEnds = state.StampOf(d.port.CertificateEnd(ctx, n.Name)) })
+		asked.Go(func() { n.CertificateExpiry = state.StampOf(d.port.CertificateExpiry(ctx, n.Name)) })
 	}
 	asked.Wait()
 	return out, nil
@@ -36,7 +36,7 @@ func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
 // nodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
 // just died would hold it up.
 func (s *Sidecar) nodes() (out []admin.Member) {
-	group, gone := s.leases.State(), s.leases.Gone()
+	group, gone := s.leases.State(), s.leases.RemovedNodes()
 	for _, m := range s.gossip.Members() {
 		if !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name }) {
 			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
@@ -49,24 +49,24 @@ func (s *Sidecar) nodes() (out []admin.Member) {
 		}
 	}
 	for i, n := range out {
-		out[i].Joined, out[i].Votes = slices.Contains(group.Members, n.Name), slices.Contains(group.Voters, n.Name)
+		out[i].Joined, out[i].Voter = slices.Contains(group.Members, n.Name), slices.Contains(group.Voters, n.Name)
 	}
 	return out
 }
 
-// expected is how many nodes there should be: those of the group, and until there is one
+// expectedNodes is how many nodes there should be: those of the group, and until there is one
 // those of the join list, which later only says where to look for others.
-func (s *Sidecar) expected() int {
+func (s *Sidecar) expectedNodes() int {
 	if members := s.leases.State().Members; len(members) > 0 {
 		return len(members)
 	}
 	return len(s.gossip.Expected())
 }
 
-// unheard are the gossip addresses of those that were not heard since this sidecar started.
-func (s *Sidecar) unheard() (out []string) {
+// neverSeen are the gossip addresses of those that were not heard since this sidecar started.
+func (s *Sidecar) neverSeen() (out []string) {
 	if len(s.leases.State().Members) == 0 {
-		return s.gossip.Unheard()
+		return s.gossip.NeverSeen()
 	}
 	for _, n := range s.nodes() {
 		if n.Joined && !n.Alive && n.Since.IsZero() {
@@ -84,7 +84,7 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 		return admin.Usage("%s", err)
 	}
 	if r.MajorityLost {
-		return d.formAnew(ctx, append([]string{r.Node}, r.Others...), by)
+		return d.forceNewCluster(ctx, append([]string{r.Node}, r.Others...), by)
 	}
 	if len(r.Others) > 0 {
 		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
@@ -100,30 +100,30 @@ func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: first run `systemctl disable --now resilver` on " + r.Node + ", or add --force (for example if its key was stolen)"}
 	case i >= 0 && all[i].Alive && d.roleOf(r.Node).Role == state.RolePrimary:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)"}
-	case i >= 0 && all[i].Alive && len(lacking(all, r.Node)) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(lacking(all, r.Node), ", ")}
-	case !d.leases.State().Quorum && len(lacking(all, "")) > 0:
-		return &admin.Error{Code: admin.CodeRefused, Message: withoutMajority(lacking(all, ""))}
+	case i >= 0 && all[i].Alive && len(missingVoters(all, r.Node)) > 0:
+		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(missingVoters(all, r.Node), ", ")}
+	case !d.leases.State().Quorum && len(missingVoters(all, "")) > 0:
+		return &admin.Error{Code: admin.CodeRefused, Message: noQuorumHint(missingVoters(all, ""))}
 	}
 	removal := model.Removal{Node: r.Node, By: by}
 	if i >= 0 {
 		removal.Address = d.gossipAddress(all[i])
 	}
-	err := d.changeKey(ctx, removal)
+	err := d.rotateGossipKey(ctx, removal)
 	if busy, is := errors.AsType[*model.Refusal](err); is {
 		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node being rebuilt; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
 	return err
 }
 
-// withoutMajority says what can be done where those voters are away.
-func withoutMajority(away []string) string {
+// noQuorumHint says what can be done where those voters are away.
+func noQuorumHint(away []string) string {
 	return "the cluster has no quorum while " + strings.Join(away, ", ") + " are unreachable: start them. Only if they are permanently lost, run `resilver node remove " +
 		quote.Shell(away...) + " --majority-lost` to continue without them"
 }
 
-// formAnew has this node form a new group, which the other survivors join.
-func (d *daemon) formAnew(ctx context.Context, lost []string, by string) error {
+// forceNewCluster has this node form a new group, which the other survivors join.
+func (d *daemon) forceNewCluster(ctx context.Context, lost []string, by string) error {
 	var removals []model.Removal
 	all := d.nodes()
 	for _, name := range lost {
@@ -133,7 +133,7 @@ func (d *daemon) formAnew(ctx context.Context, lost []string, by string) error {
 		}
 		removals = append(removals, model.Removal{Node: name, By: by, Address: d.gossipAddress(all[i])})
 	}
-	if err := d.leases.Found(ctx, removals, d.newGossipKey()); err != nil && ctx.Err() == nil {
+	if err := d.leases.ForceNewCluster(ctx, removals, d.newGossipKey()); err != nil && ctx.Err() == nil {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	} else if err != nil {
 		return err
@@ -141,13 +141,13 @@ func (d *daemon) formAnew(ctx context.Context, lost []string, by string) error {
 	return nil
 }
 
-// lacking are the voters that are away, where those that are left without a node would be
+// missingVoters are the voters that are away, where those that are left without a node would be
 // no majority.
-func lacking(all []admin.Member, without string) (away []string) {
+func missingVoters(all []admin.Member, without string) (away []string) {
 	alive := 0
 	for _, n := range all {
 		switch {
-		case !n.Votes || n.Name == without:
+		case !n.Voter || n.Name == without:
 		case n.Alive:
 			alive++
 		default:
@@ -174,9 +174,9 @@ func (s *Sidecar) gossipAddress(n admin.Member) string {
 	return s.gossip.Seed(net.JoinHostPort(host, strconv.Itoa(s.cfg.Cluster.GossipPort)))
 }
 
-// changeKey commits a removal with a new gossip key; one of no node changes the key
+// rotateGossipKey commits a removal with a new gossip key; one of no node changes the key
 // alone.
-func (s *Sidecar) changeKey(ctx context.Context, r model.Removal) error {
+func (s *Sidecar) rotateGossipKey(ctx context.Context, r model.Removal) error {
 	return s.leases.Remove(ctx, r, s.newGossipKey())
 }
 
@@ -196,21 +196,21 @@ const gossipKeyFile = "gossip.key"
 
 // GossipKey names the file with the key in force, or the one that is about to be: no
 // secret goes over the admin socket.
-func (d *daemon) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (admin.KeyAnswer, error) {
+func (d *daemon) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (admin.KeyResponse, error) {
 	if d.cfg.Cluster.GossipKeyFile == "" {
-		return admin.KeyAnswer{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
+		return admin.KeyResponse{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
 	}
 	if r.New {
 		if err := d.newKey(ctx, by); err != nil {
-			return admin.KeyAnswer{}, err
+			return admin.KeyResponse{}, err
 		}
 	}
 	key := d.lastKey()
 	if key == "" {
-		return admin.KeyAnswer{File: d.cfg.Cluster.GossipKeyFile}, nil
+		return admin.KeyResponse{File: d.cfg.Cluster.GossipKeyFile}, nil
 	}
 	path := filepath.Join(d.cfg.StateDir, gossipKeyFile)
-	return admin.KeyAnswer{File: path}, statedir.Save(path, []byte(key))
+	return admin.KeyResponse{File: path}, statedir.Save(path, []byte(key))
 }
 
 // keyPatience is for the leader, which first asks every member whether it knows of keys.
@@ -218,7 +218,7 @@ const keyPatience = 12 * time.Second
 
 func (d *daemon) newKey(ctx context.Context, by string) error {
 	before := d.lastKey()
-	if err := d.changeKey(ctx, model.Removal{By: by}); err != nil {
+	if err := d.rotateGossipKey(ctx, model.Removal{By: by}); err != nil {
 		return err
 	}
 	return retry.Until(ctx, keyPatience, keyPatience/60, func() (bool, error) {

@@ -24,9 +24,9 @@ func TestRemovalKeepsAMajority(t *testing.T) {
 	} {
 		all := []admin.Member{{Name: "db9", Alive: true}} // without a vote
 		for name := range strings.FieldsSeq(c.voters) {
-			all = append(all, admin.Member{Name: name, Votes: true, Alive: name == strings.ToLower(name)})
+			all = append(all, admin.Member{Name: name, Voter: true, Alive: name == strings.ToLower(name)})
 		}
-		if got := strings.Join(lacking(all, c.without), " "); got != c.want {
+		if got := strings.Join(missingVoters(all, c.without), " "); got != c.want {
 			t.Errorf("%s without %s: %q, want %q", c.voters, c.without, got, c.want)
 		}
 	}
@@ -58,7 +58,7 @@ func TestNobodyIsJudgedEarly(t *testing.T) {
 
 // TestWayOutWithoutAMajority: the refusal has the command, with all that are away.
 func TestWayOutWithoutAMajority(t *testing.T) {
-	if got := withoutMajority([]string{"db2", "db3"}); !strings.Contains(got, "`resilver node remove db2 db3 --majority-lost`") {
+	if got := noQuorumHint([]string{"db2", "db3"}); !strings.Contains(got, "`resilver node remove db2 db3 --majority-lost`") {
 		t.Error(got)
 	}
 }

@@ -21,9 +21,9 @@ import (
 // request but names, numbers, GTID sets, and values of keys.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
-		State: s.peerState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, GTIDBeyond: s.server.GTIDBeyond,
-		Lease: s.leases.Handle, Checksums: s.peerChecksums, Checkup: s.peerCheckup, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
-		Secrets: s.secret.said, Party: s.role, Renew: s.renew,
+		State: s.peerState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, ErrantGTIDs: s.server.ErrantGTIDs,
+		Lease: s.leases.Handle, Checksums: s.peerChecksums, PeerCheck: s.peerCheck, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
+		Secrets: s.secret.status, Peer: s.role, Renew: s.renew,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(r))
 		},
@@ -37,35 +37,35 @@ func (s *Sidecar) handlers() peer.Handlers {
 // on the answer. One that is no member yet is told only whether it is the primary.
 func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
-	if !s.leases.Member(caller) {
-		return forGuests(obs), nil
+	if !s.leases.IsMember(caller) {
+		return stateForNonMembers(obs), nil
 	}
 	contents := s.contents.latest()
 	if obs.Reachable {
-		contents = s.contents.known(ctx)
-		contents.Lacks = s.mysqld.Lacks(ctx, obs)
+		contents = s.contents.wait(ctx)
+		contents.MissingForClone = s.mysqld.MissingPrerequisites(ctx, obs)
 		if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
 			s.o.Logger.Debug("cannot check for blocked commits", "error", err)
 		} else {
-			contents.Lacks = append(contents.Lacks, stuck...)
+			contents.MissingForClone = append(contents.MissingForClone, stuck...)
 		}
 		if len(obs.Sources) > 0 {
-			contents.Lacks = append(contents.Lacks, s.lacksData(ctx)...)
+			contents.MissingForClone = append(contents.MissingForClone, s.missingDataReason(ctx)...)
 		}
 	}
-	state := model.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Cures: s.loop.Cures(), Dataless: s.dataless()}
+	state := model.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Remedies: s.loop.Remedies(), Dataless: s.dataless()}
 	return state, nil
 }
 
 // peerAccount is by which account this node's server replicates, or would.
-func (s *Sidecar) peerAccount(ctx context.Context) (model.Account, error) {
+func (s *Sidecar) peerAccount(ctx context.Context) (model.ReplicationAccount, error) {
 	c, err := s.instance.Server.SourceConfig(ctx)
-	if err != nil && !errors.Is(err, mysql.ErrNotReplica) && !errors.Is(err, mysql.ErrSourceInFile) && !errors.Is(err, mysql.ErrManySources) {
-		return model.Account{}, err
+	if err != nil && !errors.Is(err, mysql.ErrNotReplica) && !errors.Is(err, mysql.ErrSourceInFile) && !errors.Is(err, mysql.ErrMultiSource) {
+		return model.ReplicationAccount{}, err
 	}
 	tls := &c.SourceTLS
 	if err != nil {
-		last, _ := s.known.Last() // empty where it is lost
+		last, _ := s.known.LastSeen() // empty where it is lost
 		tls = last.TLS
 	}
 	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, mysql.ErrNotReplica) { // a promotion has removed it from the server
@@ -75,25 +75,25 @@ func (s *Sidecar) peerAccount(ctx context.Context) (model.Account, error) {
 		}
 		c.User, c.Password = saved.User, saved.Password
 	}
-	return model.Account{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
+	return model.ReplicationAccount{User: c.User, Password: c.Password.Reveal(), TLS: tls}, nil
 }
 
 // peerOrigin finds a transaction in the binary logs of this node's server.
-func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.Origin, error) {
-	last, err := s.known.Last()
+func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
+	last, err := s.known.LastSeen()
 	if err != nil {
-		return model.Origin{}, err
+		return model.TransactionOrigin{}, err
 	}
 	logs := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 	found, err := logs.Origin(ctx, gtid)
-	out := model.Origin{GTID: found.GTID, At: found.At}
+	out := model.TransactionOrigin{GTID: found.GTID, At: found.At}
 	if err == nil && logs.BeganAt(found.At) {
 		out.Digest, err = logs.Digest(ctx, found.GTID)
 	}
 	return out, err
 }
 
-func forGuests(obs state.Observation) model.PeerState {
+func stateForNonMembers(obs state.Observation) model.PeerState {
 	return model.PeerState{Observation: state.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
 		Sources: make([]state.SourceStatus, len(obs.Sources))}}
 }
@@ -119,8 +119,8 @@ const (
 	contentsShare    = 20 // at most one part in so many of the time is spent asking
 )
 
-// contents is what the server held when it was last asked.
-type contents struct {
+// contentsCache is what the server held when it was last asked.
+type contentsCache struct {
 	renew chan struct{}
 
 	mu   sync.Mutex
@@ -129,11 +129,11 @@ type contents struct {
 	took time.Duration
 }
 
-func newContents() *contents {
-	return &contents{renew: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
+func newContentsCache() *contentsCache {
+	return &contentsCache{renew: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
-func (c *contents) latest() model.Contents {
+func (c *contentsCache) latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	rest := contentsShare * c.took
@@ -149,9 +149,9 @@ func (c *contents) latest() model.Contents {
 	return c.last
 }
 
-// known is latest, waited for where there is none: the server may have come up just
+// wait is latest, waited for where there is none: the server may have come up just
 // now, and be the donor that is looked for.
-func (c *contents) known(ctx context.Context) (last model.Contents) {
+func (c *contentsCache) wait(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsPatience, contentsPatience/20, func() (bool, error) {
 		last = c.latest()
 		return last.Err == "", nil
@@ -159,18 +159,18 @@ func (c *contents) known(ctx context.Context) (last model.Contents) {
 	return last
 }
 
-// forget has the next answer be that of a new server.
-func (c *contents) forget() {
+// invalidate has the next answer be that of a new server.
+func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last, c.at = model.Contents{Err: "not queried yet"}, time.Time{}
 }
 
 // run asks again and again until ctx ends.
-func (c *contents) run(ctx context.Context, server *mysql.Server) error {
+func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
 	for {
 		began := time.Now()
-		now := askContents(ctx, server)
+		now := queryContents(ctx, server)
 		pause := contentsEvery
 		if now.Err != "" {
 			pause = contentsAgain
@@ -191,7 +191,7 @@ func (c *contents) run(ctx context.Context, server *mysql.Server) error {
 	}
 }
 
-func askContents(ctx context.Context, server *mysql.Server) model.Contents {
+func queryContents(ctx context.Context, server *mysql.Server) model.Contents {
 	held, err := server.Contents(ctx)
 	var bytes int64
 	if err == nil {
@@ -199,9 +199,9 @@ func askContents(ctx context.Context, server *mysql.Server) model.Contents {
 	}
 	memory := []model.TableName{}
 	if err == nil && len(held.Engines) > 0 { // where these would be among them
-		memory, err = server.InMemory(ctx)
+		memory, err = server.MemoryTables(ctx)
 	}
-	c := model.Contents{Bytes: bytes, Encrypted: held.Encrypted, Scattered: held.Scattered, Engines: held.Engines, Memory: memory}
+	c := model.Contents{Bytes: bytes, Encrypted: held.Encrypted, ExternalTablespaces: held.ExternalTablespaces, Engines: held.Engines, MemoryTables: memory}
 	if err != nil {
 		c.Err = err.Error()
 	}

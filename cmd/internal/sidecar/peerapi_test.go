@@ -15,7 +15,7 @@ func TestGuestsLearnThePrimary(t *testing.T) {
 	obs := state.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []state.SourceStatus{{Host: "said", Applier: state.ThreadStatus{Message: "said"}}}}
 	for _, sources := range []int{0, 1} {
 		obs.Sources = obs.Sources[:sources:1]
-		got := forGuests(obs)
+		got := stateForNonMembers(obs)
 		text, err := json.Marshal(got)
 		if err != nil || strings.Contains(string(text), "said") || !got.Observation.Writable() || len(got.Observation.Sources) != sources {
 			t.Errorf("%s, %v", text, err)

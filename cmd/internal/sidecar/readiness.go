@@ -18,13 +18,13 @@ const readinessInterval = 10 * time.Second
 func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	var madeAt time.Time
 	var madeFor string
-	for retry.Wait(ctx, retry.Beat(time.Second)) == nil {
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner.
 		interval := readinessInterval
 		if last := s.readiness.Load(); last != nil && !last.Ready {
 			interval /= 3
 		}
-		situation := s.situation()
+		situation := s.rankingKey()
 		if situation == madeFor && time.Since(madeAt) < interval {
 			continue
 		}
@@ -35,13 +35,13 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 		}
 		madeAt, madeFor = time.Now(), situation
 		s.readiness.Store(readiness)
-		s.metrics.showReadiness(readiness)
+		s.metrics.setReadiness(readiness)
 	}
 	return nil
 }
 
-// situation changes whenever gossip or Raft shows something that may change the ranking of the replicas.
-func (s *Sidecar) situation() string {
+// rankingKey changes whenever gossip or Raft shows something that may change the ranking of the replicas.
+func (s *Sidecar) rankingKey() string {
 	var b strings.Builder
 	view := s.gossip.View()
 	if view.Primary != nil {
@@ -49,24 +49,24 @@ func (s *Sidecar) situation() string {
 	}
 	for _, name := range view.Names() {
 		n := view.Nodes[name]
-		fmt.Fprint(&b, ";", name, n.Fresh(s.fresh()), n.Writable)
-		for _, c := range n.Told().Conditions {
+		fmt.Fprint(&b, ";", name, n.Fresh(s.maxReportAge()), n.Writable)
+		for _, c := range n.ReportedState().Conditions {
 			fmt.Fprint(&b, ",", c.ID)
 		}
 	}
 	return b.String()
 }
 
-// showReadiness exports the forecast; nil removes it.
-func (m *metrics) showReadiness(r *state.Readiness) {
+// setReadiness exports the forecast; nil removes it.
+func (m *metrics) setReadiness(r *state.Readiness) {
 	m.candidates.Reset()
 	if r == nil {
 		m.ready.DeleteLabelValues()
 		m.readyLossless.DeleteLabelValues()
 		return
 	}
-	m.ready.WithLabelValues().Set(truth(r.Ready))
-	m.readyLossless.WithLabelValues().Set(truth(r.Lossless))
+	m.ready.WithLabelValues().Set(boolToFloat(r.Ready))
+	m.readyLossless.WithLabelValues().Set(boolToFloat(r.Lossless))
 	for _, node := range r.Candidates {
 		m.candidates.WithLabelValues(node).Set(1)
 	}

@@ -9,11 +9,11 @@ import (
 
 // reconnect restarts this replica's receiver as soon as a restarted primary answers.
 func (s *Sidecar) reconnect(ctx context.Context) error {
-	r := &replication.Reconnector{Curer: s.curer, Seen: s.seen, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
+	r := &replication.Reconnector{Remediator: s.curer, LastObservation: s.lastObservation, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
 		Primary: func() *state.PrimaryRecord {
 			group, progress := s.leases.State(), s.healer.Progress()
-			busy := s.scanner.Holds() || progress != nil && !progress.Drill()
-			if busy || s.policy().Observes() || group.PausedOn(s.cfg.Node.Name) || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
+			busy := s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()
+			if busy || s.policy().ObserveOnly() || group.PausedOn(s.cfg.Node.Name) || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
 				return nil
 			}
 			return group.Primary

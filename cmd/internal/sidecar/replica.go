@@ -23,7 +23,7 @@ func (s *Sidecar) setReplicaReadOnly(ctx context.Context, primary *state.Primary
 		if !still() {
 			return nil
 		}
-		err := s.server.CloseToWriters(ctx, true)
+		err := s.server.SetReadOnly(ctx, true)
 		done = err == nil
 		return err
 	})

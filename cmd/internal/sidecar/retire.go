@@ -14,14 +14,14 @@ func (s *Sidecar) Busy() string {
 	if r := s.healer.Running(); r != nil {
 		return fmt.Sprintf("rebuild %s of this node is in progress", r.ID)
 	}
-	return underWay(s.leases.State())
+	return operationInProgress(s.leases.State())
 }
 
-// underWay is the rebuild, drill or backup that has the lease, whoever copies from
+// operationInProgress is the rebuild, drill or backup that has the lease, whoever copies from
 // whom: a copy asks more nodes than its donor. A lease that is critical for too
 // long has opened the breaker, and may stay for ever.
-func underWay(s model.LeaseState) string {
-	l := s.InForce()
+func operationInProgress(s model.LeaseState) string {
+	l := s.ActiveLease()
 	if l == nil || l.Phase == model.PhaseCritical && s.Breaker.Open {
 		return ""
 	}
@@ -31,7 +31,7 @@ func underWay(s model.LeaseState) string {
 // Retire is Busy for a caller that ends this sidecar where nothing keeps it: then
 // nothing begins here any more.
 func (s *Sidecar) Retire() (busy string) {
-	if busy = s.Busy(); busy == "" && !s.healer.Retire() {
+	if busy = s.Busy(); busy == "" && !s.healer.StopIfIdle() {
 		busy = "a rebuild of this node is starting"
 	}
 	return busy

@@ -9,7 +9,7 @@ import (
 // TestUnderWay: whoever copies from whom keeps every sidecar, but a lease that
 // nobody ends does not.
 func TestUnderWay(t *testing.T) {
-	copying, critical := &model.Holding{Phase: model.PhaseCopying}, &model.Holding{Phase: model.PhaseCritical}
+	copying, critical := &model.LeaseInfo{Phase: model.PhaseCopying}, &model.LeaseInfo{Phase: model.PhaseCritical}
 	for name, c := range map[string]struct {
 		state model.LeaseState
 		busy  bool
@@ -20,7 +20,7 @@ func TestUnderWay(t *testing.T) {
 		"critical":            {model.LeaseState{Lease: critical}, true},
 		"critical, and stuck": {model.LeaseState{Lease: critical, Breaker: model.Breaker{Open: true}}, false},
 	} {
-		if got := underWay(c.state); (got != "") != c.busy {
+		if got := operationInProgress(c.state); (got != "") != c.busy {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

@@ -13,35 +13,35 @@ import (
 // buildScan builds what compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
-		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, Data: s.witness.Data, Idle: func() bool { return s.healer.Running() == nil },
-		Datadir: s.datadir, Staging: s.cfg.Rebuild.StagingDir,
-		Seen: s.seen, Fresh: s.fresh(), Cluster: s.gossip, Leases: s.leases, Server: s.server, Ask: s.port.Client().Checksums, State: s.port.Client().State, AfterCrash: s.afterCrash, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
+		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, DataID: s.witness.DataID, Idle: func() bool { return s.healer.Running() == nil },
+		Datadir: s.datadir, StagingDir: s.cfg.Rebuild.StagingDir,
+		LastObservation: s.lastObservation, MaxReportAge: s.maxReportAge(), Cluster: s.gossip, Leases: s.leases, Server: s.server, FetchChecksums: s.port.Client().Checksums, State: s.port.Client().State, AfterCrash: s.afterCrash, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
 	})
 	return err
 }
 
 func (s *Sidecar) scanning() scan.Settings {
-	now, policy := s.now(), s.policy()
-	return scan.Settings{Every: now.Scan.Every, MaxRate: int64(now.Scan.MaxRate), MaxLag: now.Verify.MaxLag, Stall: now.Verify.Stall,
-		MaxRows: now.Repair.MaxRows, Heals: !policy.Observes() && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
+	now, policy := s.currentConfig(), s.policy()
+	return scan.Settings{Interval: now.Scan.Every, MaxRate: int64(now.Scan.MaxRate), MaxLag: now.Verify.MaxLag, StallTimeout: now.Verify.Stall,
+		MaxRows: now.Repair.MaxRows, AutoRepair: !policy.ObserveOnly() && now.Policy.Mode == config.ModeHeal, Exclude: now.Verify.Exclude}
 }
 
 // Scan is how far this node's rows were compared with the primary's.
-func (d *daemon) Scan(context.Context) (model.Scan, error) { return d.scanner.Status(), nil }
+func (d *daemon) Scan(context.Context) (model.ScanStatus, error) { return d.scanner.Status(), nil }
 
 // BeginScan has tables compared now.
-func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) (model.Scan, error) {
+func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) (model.ScanStatus, error) {
 	if r.Stop {
 		d.scanner.Stop()
 		return d.scanner.Status(), nil
 	}
-	err := d.scanner.Begin(ctx, r.Tables, r.RemoveSurplus, by)
+	err := d.scanner.Begin(ctx, r.Tables, r.RemoveExtra, by)
 	if no, refused := errors.AsType[*scan.Refusal](err); refused {
-		return model.Scan{}, admin.Refuse([]model.Guard{{ID: "scan", Verdict: model.Fail, Reason: no.Why, Cure: no.Cure}})
+		return model.ScanStatus{}, admin.Refuse([]model.Guard{{ID: "scan", Verdict: model.Fail, Reason: no.Reason, Hint: no.Hint}})
 	}
 	if err != nil {
-		return model.Scan{}, err
+		return model.ScanStatus{}, err
 	}
-	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveSurplus)
+	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveExtra)
 	return d.scanner.Status(), nil
 }

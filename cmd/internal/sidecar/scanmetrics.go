@@ -26,31 +26,31 @@ func newScanMetrics(gauge func(name, help string, names ...string) *prometheus.G
 	}
 }
 
-// show is told of each look.
-func (m *scanMetrics) show(is model.Scan) {
-	if is.Off != "" {
+// update is told of each look.
+func (m *scanMetrics) update(is model.ScanStatus) {
+	if is.DisabledReason != "" {
 		for _, v := range []*prometheus.GaugeVec{m.proven, m.overdue, m.rows, m.unrepaired, m.leftOut} {
 			v.Reset()
 		}
 		return
 	}
-	if is.Proven.IsZero() || len(is.Differ) > 0 {
+	if is.VerifiedAt.IsZero() || len(is.Diffs) > 0 {
 		m.proven.DeleteLabelValues()
 	} else {
-		m.proven.WithLabelValues().Set(float64(is.Proven.UnixMilli()) / 1000)
+		m.proven.WithLabelValues().Set(float64(is.VerifiedAt.UnixMilli()) / 1000)
 	}
-	var all model.RowsDiffer
+	var all model.RowDiff
 	unrepaired := 0
-	for _, t := range is.Differ {
-		all.Missing, all.Other, all.Surplus = all.Missing+t.Missing, all.Other+t.Other, all.Surplus+t.Surplus
-		if t.Why != "" {
+	for _, t := range is.Diffs {
+		all.Missing, all.Changed, all.Extra = all.Missing+t.Missing, all.Changed+t.Changed, all.Extra+t.Extra
+		if t.Reason != "" {
 			unrepaired++
 		}
 	}
-	m.overdue.WithLabelValues().Set(truth(is.Overdue))
+	m.overdue.WithLabelValues().Set(boolToFloat(is.Overdue))
 	m.rows.WithLabelValues("missing").Set(float64(all.Missing))
-	m.rows.WithLabelValues("other").Set(float64(all.Other))
-	m.rows.WithLabelValues("surplus").Set(float64(all.Surplus))
+	m.rows.WithLabelValues("other").Set(float64(all.Changed))
+	m.rows.WithLabelValues("surplus").Set(float64(all.Extra))
 	m.unrepaired.WithLabelValues().Set(float64(unrepaired))
-	m.leftOut.WithLabelValues().Set(float64(len(is.LeftOut)))
+	m.leftOut.WithLabelValues().Set(float64(len(is.Skipped)))
 }

@@ -17,20 +17,20 @@ import (
 func TestScanMetrics(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")
 	proven := state.StampOf(time.Unix(1e9, 0))
-	waits := model.TableDiffer{RowsDiffer: model.RowsDiffer{Missing: 2, Surplus: 1}, Why: "this replica alone has them"}
-	repaired := model.TableDiffer{RowsDiffer: model.RowsDiffer{Missing: 1, Other: 5}}
+	waits := model.TableDiff{RowDiff: model.RowDiff{Missing: 2, Extra: 1}, Reason: "this replica alone has them"}
+	repaired := model.TableDiff{RowDiff: model.RowDiff{Missing: 1, Changed: 5}}
 	for _, c := range []struct {
 		name string
-		is   model.Scan
+		is   model.ScanStatus
 		want map[string]float64
 	}{
-		{"equal", model.Scan{Proven: proven, LeftOut: make([]model.LeftOut, 3)},
+		{"equal", model.ScanStatus{VerifiedAt: proven, Skipped: make([]model.SkippedTable, 3)},
 			map[string]float64{"proven_timestamp_seconds": 1e9, "overdue": 0, "rows_differ missing": 0, "rows_differ other": 0, "rows_differ surplus": 0, "tables_unrepaired": 0, "tables_left_out": 3}},
-		{"rows differ", model.Scan{Proven: proven, Overdue: true, Differ: []model.TableDiffer{waits, repaired}},
+		{"rows differ", model.ScanStatus{VerifiedAt: proven, Overdue: true, Diffs: []model.TableDiff{waits, repaired}},
 			map[string]float64{"overdue": 1, "rows_differ missing": 3, "rows_differ other": 5, "rows_differ surplus": 1, "tables_unrepaired": 1, "tables_left_out": 0}},
-		{"became the primary", model.Scan{Off: "this node is the primary", Proven: proven}, map[string]float64{}},
+		{"became the primary", model.ScanStatus{DisabledReason: "this node is the primary", VerifiedAt: proven}, map[string]float64{}},
 	} {
-		m.scan.show(c.is)
+		m.scan.update(c.is)
 		if got := scanned(t, m.registry); !maps.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}

@@ -43,33 +43,33 @@ const (
 // certificates, accounts, and the gossip key.
 type sharedSecret struct {
 	s        *Sidecar
-	ring     *clustersecret.Ring
-	accounts *accounts.Keeper
+	ring     *clustersecret.Keyring
+	accounts *accounts.Reconciler
 	gossips  string // the secret that the key of cluster.gossip_key_file was made of
 	// Of run alone: when a new gossip key was last not called for, and last asked for.
 	keyFine, keyTried time.Time
 
 	asking sync.Mutex // so that what was heard last is the newest
-	heard  atomic.Pointer[clustersecret.Others]
+	heard  atomic.Pointer[clustersecret.Peers]
 }
 
 func (s *Sidecar) buildSecret() (err error) {
 	if s.o.Secret == nil {
 		return nil
 	}
-	k := &sharedSecret{s: s, ring: s.o.Secret, gossips: s.o.Secret.Said().Valid[0], keyFine: time.Now()}
-	k.heard.Store(&clustersecret.Others{})
+	k := &sharedSecret{s: s, ring: s.o.Secret, gossips: s.o.Secret.Status().Valid[0], keyFine: time.Now()}
+	k.heard.Store(&clustersecret.Peers{})
 	s.secret = k
 	if r := s.cfg.MySQL.Replication; r.User == clustersecret.ReplicationUser && r.PasswordFile != k.ring.File(clustersecret.ReplicationFile) {
-		k.ring.OwnPassword(s.replication)
+		k.ring.SetCustomPassword(s.replication)
 	}
 	k.accounts, err = accounts.New(accounts.Options{
-		Server: s.server, Source: mysqld.Live{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
-		User: clustersecret.ReplicationUser, OwnFile: s.cfg.MySQL.PasswordFile, Wanted: k.passwords,
-		Agreed:  func(ctx context.Context) bool { return k.ring.Agreed(k.ask(ctx)) },
-		Primary: func() bool { return new(s.loop.Serving()).NotPrimary() == "" },
+		Server: s.server, Source: mysqld.LiveServer{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
+		User: clustersecret.ReplicationUser, SidecarPasswordFile: s.cfg.MySQL.PasswordFile, Desired: k.passwords,
+		SecretHasQuorum: func(ctx context.Context) bool { return k.ring.QuorumAgrees(k.syncWithPeers(ctx)) },
+		Primary:         func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },
 		Differing: func(context.Context) []string {
-			return k.heard.Load().Which(func(p clustersecret.Peer) bool { return p.Says != nil && p.Says.AccountDiffers })
+			return k.heard.Load().NamesWhere(func(p clustersecret.Peer) bool { return p.Reported != nil && p.Reported.AccountDiffers })
 		},
 	})
 	return err
@@ -79,7 +79,7 @@ func (s *Sidecar) buildSecret() (err error) {
 func (k *sharedSecret) passwords() (out accounts.Passwords) {
 	m := k.s.cfg.MySQL
 	if filepath.Base(m.PasswordFile) == bundle.PasswordFile {
-		out.Own, _ = k.ring.Passwords()
+		out.Sidecar, _ = k.ring.Passwords()
 	}
 	if m.Replication.User == clustersecret.ReplicationUser {
 		out.Replication = k.s.replicationPassword()
@@ -101,15 +101,15 @@ func (k *sharedSecret) run(ctx context.Context) error {
 	var said []admin.Finding
 	var asked time.Time
 	for pause := time.Duration(0); retry.Wait(ctx, pause) == nil; pause = secretPace {
-		rests := len(k.ring.Reread().Valid) == 1 && !k.oldKey() && k.ring.Agreed(*k.heard.Load())
+		rests := len(k.ring.Reload().Valid) == 1 && !k.gossipKeyStale() && k.ring.QuorumAgrees(*k.heard.Load())
 		if !rests || time.Since(asked) > secretRest {
-			k.renewKey(ctx, k.ask(ctx))
+			k.rotateGossipKey(ctx, k.syncWithPeers(ctx))
 			asked = time.Now()
 		}
 		found := k.findings()
 		for _, f := range found {
 			if !slices.Contains(said, f) {
-				k.s.o.Logger.Warn("problem with the cluster secret", "finding", f.Text, "cure", f.Cure)
+				k.s.o.Logger.Warn("problem with the cluster secret", "finding", f.Text, "cure", f.Hint)
 			}
 		}
 		said = found
@@ -128,44 +128,44 @@ func (k *sharedSecret) findings() []admin.Finding {
 // findingsNow are those after all others were asked.
 func (k *sharedSecret) findingsNow(ctx context.Context) []admin.Finding {
 	if k != nil {
-		k.ask(ctx)
+		k.syncWithPeers(ctx)
 	}
 	return k.findings()
 }
 
-// ask asks all others now, and follows them. Another certificate may get other answers: those
+// syncWithPeers asks all others now, and follows them. Another certificate may get other answers: those
 // are heard at once, as they may end the secret that is still trusted here.
-func (k *sharedSecret) ask(ctx context.Context) clustersecret.Others {
+func (k *sharedSecret) syncWithPeers(ctx context.Context) clustersecret.Peers {
 	k.asking.Lock()
 	defer k.asking.Unlock()
 	for again := true; ; again = false {
-		k.s.port.Reread()
-		others := k.askEach(ctx)
+		k.s.port.ReloadCertificates()
+		others := k.queryPeers(ctx)
 		if ctx.Err() != nil {
 			return others // of which nobody may have been heard
 		}
 		k.heard.Store(&others)
-		if !k.ring.Hear(others) {
+		if !k.ring.SyncWithPeers(others) {
 			return others
 		}
-		k.s.port.Reread()
-		own := k.ring.Said()
-		k.s.o.Logger.Info("secrets changed", "valid", own.Valid, "uses", own.Uses)
+		k.s.port.ReloadCertificates()
+		own := k.ring.Status()
+		k.s.o.Logger.Info("secrets changed", "valid", own.Valid, "uses", own.Active)
 		if !again {
 			return others
 		}
 	}
 }
 
-// askEach asks the members of the group. Before there is one, and for those that are not at their
+// queryPeers asks the members of the group. Before there is one, and for those that are not at their
 // last address, it asks the hosts of the join list: gossip may have another key by now.
-func (k *sharedSecret) askEach(ctx context.Context) (out clustersecret.Others) {
+func (k *sharedSecret) queryPeers(ctx context.Context) (out clustersecret.Peers) {
 	s := k.s
 	members := slices.DeleteFunc(s.nodes(), func(n admin.Member) bool { return !n.Joined })
 	var addresses []string
 	for _, n := range members {
 		if n.Name != s.cfg.Node.Name {
-			out, addresses = append(out, clustersecret.Peer{Node: n.Name, Votes: n.Votes}), append(addresses, n.Address)
+			out, addresses = append(out, clustersecret.Peer{Node: n.Name, Voter: n.Voter}), append(addresses, n.Address)
 		}
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
@@ -175,21 +175,21 @@ func (k *sharedSecret) askEach(ctx context.Context) (out clustersecret.Others) {
 			}
 		}
 	}
-	for _, shown := range k.askAt(ctx, addresses) {
+	for _, shown := range k.queryAddress(ctx, addresses) {
 		switch i := slices.IndexFunc(out, func(p clustersecret.Peer) bool { return p.Node == shown.Node }); {
 		case len(members) == 0 && shown.Node != s.cfg.Node.Name:
 			out = append(out, k.peerOf(shown, true))
-		case i >= 0 && out[i].Uses == "":
-			out[i] = k.peerOf(shown, out[i].Votes)
+		case i >= 0 && out[i].Active == "":
+			out[i] = k.peerOf(shown, out[i].Voter)
 		}
 	}
 	return out
 }
 
-func (k *sharedSecret) askAt(ctx context.Context, addresses []string) []peer.Shown {
+func (k *sharedSecret) queryAddress(ctx context.Context, addresses []string) []peer.SecretsResult {
 	ctx, cancel := context.WithTimeout(ctx, secretAsk)
 	defer cancel()
-	out := make([]peer.Shown, len(addresses))
+	out := make([]peer.SecretsResult, len(addresses))
 	var asked sync.WaitGroup
 	for i, address := range addresses {
 		asked.Go(func() { out[i] = k.s.port.Client().Secrets(ctx, address) })
@@ -198,55 +198,55 @@ func (k *sharedSecret) askAt(ctx context.Context, addresses []string) []peer.Sho
 	return out
 }
 
-func (k *sharedSecret) peerOf(shown peer.Shown, votes bool) clustersecret.Peer {
-	p := clustersecret.Peer{Node: shown.Node, Votes: votes, There: shown.Node != "", Uses: shown.Authority, Says: shown.Says}
-	if k.s.cfg.Cluster.TLS.Cert == k.ring.File(clustersecret.CertFile) || p.Uses == "" {
+func (k *sharedSecret) peerOf(shown peer.SecretsResult, votes bool) clustersecret.Peer {
+	p := clustersecret.Peer{Node: shown.Node, Voter: votes, Reachable: shown.Node != "", Active: shown.CAFingerprint, Reported: shown.Reported}
+	if k.s.cfg.Cluster.TLS.Cert == k.ring.File(clustersecret.CertFile) || p.Active == "" {
 		return p
 	}
 	// The certificates are an operator's own, and vouch for what a node says.
-	if p.Uses = k.ring.Said().Valid[0]; p.Says != nil {
-		p.Uses = p.Says.Uses
+	if p.Active = k.ring.Status().Valid[0]; p.Reported != nil {
+		p.Active = p.Reported.Active
 	}
 	return p
 }
 
-// said is what this node has now; nothing outside containers.
-func (k *sharedSecret) said() model.Secrets {
+// status is what this node has now; nothing outside containers.
+func (k *sharedSecret) status() model.Secrets {
 	if k == nil {
 		return model.Secrets{}
 	}
-	own, kept := k.ring.Reread(), k.accounts.State()
+	own, kept := k.ring.Reload(), k.accounts.State()
 	if own.AccountDiffers = kept.Differs; kept.Pending != "" {
 		own.Pending = append(own.Pending, kept.Pending)
 	}
-	if k.oldKey() || k.keyTurns() {
+	if k.gossipKeyStale() || k.gossipKeyRotating() {
 		own.Pending = append(own.Pending, "gossip key rotation in progress")
 	}
 	return own
 }
 
-// oldKey says that the newest gossip key may be known to somebody who has no valid secret.
-func (k *sharedSecret) oldKey() bool {
+// gossipKeyStale says that the newest gossip key may be known to somebody who has no valid secret.
+func (k *sharedSecret) gossipKeyStale() bool {
 	if key := k.s.lastKey(); key != "" {
 		return !k.ring.Sealed(key)
 	}
-	return k.s.cfg.Cluster.GossipKeyFile != "" && k.gossips != k.ring.Said().Valid[0]
+	return k.s.cfg.Cluster.GossipKeyFile != "" && k.gossips != k.ring.Status().Valid[0]
 }
 
-// keyTurns says that gossip still understands another key than the newest.
-func (k *sharedSecret) keyTurns() bool {
+// gossipKeyRotating says that gossip still understands another key than the newest.
+func (k *sharedSecret) gossipKeyRotating() bool {
 	newest, err := gossip.ParseKeys([]byte(k.s.lastKey()))
-	used, all := k.s.gossip.Understands()
+	used, all := k.s.gossip.KeyringStatus()
 	return err == nil && (all > 1 || !bytes.Equal(used, newest[0]))
 }
 
-// renewKey has the group change an old gossip key, once nobody is left who would tell the new one
+// rotateGossipKey has the group change an old gossip key, once nobody is left who would tell the new one
 // to the holder of an ended secret. That is the leader's to do, but only a node that has run by the
 // old key of its file may know of it.
-func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others) {
-	oldest := k.ring.Said().Valid[0]
-	behind := slices.ContainsFunc(others, func(p clustersecret.Peer) bool { return p.Has() != nil && p.Has()[0] != oldest })
-	if !k.oldKey() || behind || !k.ring.Agreed(others) {
+func (k *sharedSecret) rotateGossipKey(ctx context.Context, others clustersecret.Peers) {
+	oldest := k.ring.Status().Valid[0]
+	behind := slices.ContainsFunc(others, func(p clustersecret.Peer) bool { return p.ValidSecrets() != nil && p.ValidSecrets()[0] != oldest })
+	if !k.gossipKeyStale() || behind || !k.ring.QuorumAgrees(others) {
 		k.keyFine = time.Now()
 		return
 	}
@@ -255,23 +255,23 @@ func (k *sharedSecret) renewKey(ctx context.Context, others clustersecret.Others
 		return
 	}
 	k.keyTried = time.Now()
-	if err := k.s.changeKey(ctx, model.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
+	if err := k.s.rotateGossipKey(ctx, model.Removal{By: "resilver"}); err != nil && ctx.Err() == nil {
 		k.s.o.Logger.Warn("cannot rotate the gossip key yet", "error", err)
 	}
 }
 
-// holdsFirstStart keeps a cluster from being begun with a secret that can be guessed. One that has
+// blocksFirstStart keeps a cluster from being begun with a secret that can be guessed. One that has
 // a primary, or had, is older than this rule.
-func (k *sharedSecret) holdsFirstStart(first policy.FirstStart, view state.View) policy.FirstStart {
-	if k == nil || first.As == state.RoleReplica || view.Primary != nil || k.ring.Simple() == "" {
+func (k *sharedSecret) blocksFirstStart(first policy.FirstStart, view state.View) policy.FirstStart {
+	if k == nil || first.Role == state.RoleReplica || view.Primary != nil || k.ring.WeakReason() == "" {
 		return first
 	}
 	why := fmt.Sprintf("cannot create a new cluster with the secret in %s, which %s: replace it with the output of `%s`, and restart all nodes",
-		k.ring.Source(), k.ring.Simple(), clustersecret.Make)
-	if first.As == state.RoleUnknown {
-		why += "; if the secret belongs to an existing cluster: " + first.Why
+		k.ring.Source(), k.ring.WeakReason(), clustersecret.GenerateCommand)
+	if first.Role == state.RoleUnknown {
+		why += "; if the secret belongs to an existing cluster: " + first.Reason
 	}
-	return policy.FirstStart{As: state.RoleUnknown, Why: why}
+	return policy.FirstStart{Role: state.RoleUnknown, Reason: why}
 }
 
 var errNoSecret = admin.Usage("only nodes in containers derive their keys from a secret; see docs/install.md for how to rotate this cluster's keys")
@@ -281,21 +281,21 @@ func (d *daemon) Secrets(ctx context.Context) (admin.Secrets, error) {
 	if d.secret == nil {
 		return admin.Secrets{}, errNoSecret
 	}
-	d.secret.ring.Reread()
-	others, own := d.secret.ask(ctx), d.secret.said()
+	d.secret.ring.Reload()
+	others, own := d.secret.syncWithPeers(ctx), d.secret.status()
 	out := admin.Secrets{Findings: d.secret.ring.Findings(others)}
-	for _, p := range slices.Insert(slices.Clone(others), 0, clustersecret.Peer{Node: d.cfg.Node.Name, There: true, Uses: own.Uses, Says: &own}) {
-		n := admin.NodeSecrets{Name: cmp.Or(p.Node, "?"), There: p.There, Uses: p.Uses, Valid: p.Has()}
-		if p.Says != nil {
-			n.Pending = p.Says.Pending
+	for _, p := range slices.Insert(slices.Clone(others), 0, clustersecret.Peer{Node: d.cfg.Node.Name, Reachable: true, Active: own.Active, Reported: &own}) {
+		n := admin.NodeSecrets{Name: cmp.Or(p.Node, "?"), Reachable: p.Reachable, Active: p.Active, Valid: p.ValidSecrets()}
+		if p.Reported != nil {
+			n.Pending = p.Reported.Pending
 		}
 		out.Nodes = append(out.Nodes, n)
 	}
 	return out, nil
 }
 
-// EndSecret has all that have the newest secret use it, and then ends the older ones here.
-func (d *daemon) EndSecret(ctx context.Context, r admin.EndSecretRequest, _ string) (admin.Secrets, error) {
+// RevokeOldSecrets has all that have the newest secret use it, and then ends the older ones here.
+func (d *daemon) RevokeOldSecrets(ctx context.Context, r admin.RevokeSecretsRequest, _ string) (admin.Secrets, error) {
 	now, err := d.Secrets(ctx)
 	if err != nil {
 		return now, err
@@ -303,21 +303,23 @@ func (d *daemon) EndSecret(ctx context.Context, r admin.EndSecretRequest, _ stri
 	k, own := d.secret, now.Nodes[0].Valid
 	newest := own[len(own)-1]
 	if len(own) == 1 {
-		if len(k.ring.Said().Ended) > 0 && slices.ContainsFunc(now.Nodes, func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }) {
+		if len(k.ring.Status().Revoked) > 0 && slices.ContainsFunc(now.Nodes, func(n admin.NodeSecrets) bool { return len(n.Pending) > 0 }) {
 			return now, nil // it is under way
 		}
-		why := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + k.ring.Source() + ": " + clustersecret.Change
+		why := "only one secret is valid on " + d.cfg.Node.Name + ", which reads " + k.ring.Source() + ": " + clustersecret.RotationHint
 		for _, f := range now.Findings {
 			why += "; " + f.Text
 		}
 		return now, &admin.Error{Code: admin.CodeRefused, Message: why}
 	}
-	if why := d.notYet(*k.heard.Load(), newest); why != "" && !r.Force {
+	if why := d.revocationBlockers(*k.heard.Load(), newest); why != "" && !r.Force {
 		return now, &admin.Error{Code: admin.CodeRefused, Message: why + "; use --force to revoke the old secret anyway, for example if a node is compromised"}
 	}
 	defer k.ring.Announce(newest)()
 	err = retry.Until(ctx, secretFollow, secretPace/4, func() (bool, error) {
-		if late := k.ask(ctx).Which(func(p clustersecret.Peer) bool { return slices.Contains(p.Has(), newest) && p.Uses != newest }); len(late) > 0 {
+		if late := k.syncWithPeers(ctx).NamesWhere(func(p clustersecret.Peer) bool {
+			return slices.Contains(p.ValidSecrets(), newest) && p.Active != newest
+		}); len(late) > 0 {
 			return false, fmt.Errorf("nothing was revoked because the new secret is not yet used by %s: check their logs", strings.Join(late, ", "))
 		}
 		return true, nil
@@ -325,21 +327,21 @@ func (d *daemon) EndSecret(ctx context.Context, r admin.EndSecretRequest, _ stri
 	if err != nil && !r.Force {
 		return now, err
 	}
-	if err := k.ring.EndBefore(newest); err != nil {
+	if err := k.ring.RevokeBefore(newest); err != nil {
 		return now, err
 	}
 	d.o.Logger.Info("old secrets revoked", "valid", newest)
 	return d.Secrets(ctx)
 }
 
-// notYet says who or what would be hurt if only this secret were valid.
-func (d *daemon) notYet(others clustersecret.Others, id string) string {
-	lack := others.Which(func(p clustersecret.Peer) bool { return p.Lacks(id) })
-	away := others.Which(func(p clustersecret.Peer) bool { return p.Has() == nil })
-	switch lease, primary := d.leases.State().InForce(), d.leases.Primary(); {
+// revocationBlockers says who or what would be hurt if only this secret were valid.
+func (d *daemon) revocationBlockers(others clustersecret.Peers, id string) string {
+	lack := others.NamesWhere(func(p clustersecret.Peer) bool { return p.Lacks(id) })
+	away := others.NamesWhere(func(p clustersecret.Peer) bool { return p.ValidSecrets() == nil })
+	switch lease, primary := d.leases.State().ActiveLease(), d.leases.Primary(); {
 	case len(lack) > 0:
 		return "the new secret is not valid on " + strings.Join(lack, ", ") + ": add it to each of them, and upgrade any that runs an older release"
-	case !others.MostHave(id):
+	case !others.QuorumAccepts(id):
 		return "quorum is required: start " + strings.Join(away, ", ")
 	case primary != nil && slices.Contains(away, primary.Node):
 		return primary.Node + " is the primary and does not respond: start it, or promote another node"

@@ -118,21 +118,21 @@ func TestSecretIsChanged(t *testing.T) {
 		nodes[i].cfg.Cluster.Join = join
 		ask[i] = nodes[i].start(t, simpleSecret)
 	}
-	eventually(t, func() error { return nodes[0].leases.Confirm(ctx) })
+	eventually(t, func() error { return nodes[0].leases.ReadBarrier(ctx) })
 	statusSays(t, ask[0], "anyone who can connect to a node could guess it")
 	refuses := func(why string) {
 		t.Helper()
-		if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{}); err == nil || !strings.Contains(err.Error(), why) {
+		if _, err := ask[0].RevokeOldSecrets(ctx, admin.RevokeSecretsRequest{}); err == nil || !strings.Contains(err.Error(), why) {
 			t.Fatalf("the end of the secret: %v, want %q", err, why)
 		}
 	}
 	refuses("only one secret is valid")
-	if err := boot.NoteFirstStart(nodes[0].cfg.StateDir, boot.PhaseWaits); err != nil {
+	if err := boot.SaveFirstStart(nodes[0].cfg.StateDir, boot.PhaseWaiting); err != nil {
 		t.Fatal(err)
 	}
 	holds := func() bool {
 		status, err := ask[0].Status(ctx)
-		return err == nil && strings.Contains(status.FirstStart.Why, "cannot create a new cluster with the secret in its file")
+		return err == nil && strings.Contains(status.FirstStart.Reason, "cannot create a new cluster with the secret in its file")
 	}
 	if !holds() {
 		t.Error("a cluster would be begun with a simple secret")
@@ -143,7 +143,7 @@ func TestSecretIsChanged(t *testing.T) {
 	}
 	refuses("the new secret is not valid on db3")
 	before := nodes[0].lastKey()
-	if _, err := ask[0].EndSecret(ctx, admin.EndSecretRequest{Force: true}); err != nil {
+	if _, err := ask[0].RevokeOldSecrets(ctx, admin.RevokeSecretsRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	statusSays(t, ask[2], "the secret of db3, in its file, differs from that of db1, db2")
@@ -152,7 +152,7 @@ func TestSecretIsChanged(t *testing.T) {
 		if key := nodes[1].lastKey(); key == before || key != nodes[0].lastKey() {
 			return errors.New("the gossip key is not changed")
 		}
-		return nodes[1].leases.Confirm(ctx)
+		return nodes[1].leases.ReadBarrier(ctx)
 	})
 	if _, err := nodes[2].port.Client().State(ctx, "db1"); err == nil || nodes[2].lastKey() != before || holds() {
 		t.Errorf("the old secret still opens something, or still counts as simple: %v", err)
@@ -164,7 +164,7 @@ func TestSecretIsChanged(t *testing.T) {
 		if nodes[2].lastKey() != nodes[0].lastKey() {
 			return errors.New("db3 has not learnt the gossip key")
 		}
-		return nodes[2].leases.Confirm(ctx)
+		return nodes[2].leases.ReadBarrier(ctx)
 	})
 	if keys := nodes[2].leases.GossipKeys(); len(keys) != 1 {
 		t.Errorf("the gossip key was changed %d times", len(keys))

@@ -40,15 +40,15 @@ func (s *settings) current() (*config.Config, config.Problems) {
 		for path, k := range keys {
 			values[path] = k.Value
 		}
-		s.now, s.refused = s.file.With(values)
+		s.now, s.refused = s.file.WithShared(values)
 		s.version = version
 		s.changed(s.now, values, s.refused)
 	}
 	return s.now, s.refused
 }
 
-// read takes in another file.
-func (s *settings) read(file *config.Config) {
+// reload takes in another file.
+func (s *settings) reload(file *config.Config) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.file, s.now = file, nil
@@ -63,24 +63,24 @@ func (s *Sidecar) buildSettings() error {
 			s.o.Logger.Info("loaded cluster-wide settings", "set", set)
 		}
 		for _, p := range refused {
-			s.o.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Cure)
+			s.o.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Hint)
 		}
 	}}
 	return nil
 }
 
-// own is the configuration without what was set for all nodes.
-func (s *settings) own() *config.Config {
+// localConfig is the configuration without what was set for all nodes.
+func (s *settings) localConfig() *config.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.file
 }
 
-// drillsOf is policy.drill as it is whenever it is asked.
-type drillsOf func() *config.Config
+// drillSchedule is policy.drill as it is whenever it is asked.
+type drillSchedule func() *config.Config
 
 // Next implements watchdog.Schedule.
-func (now drillsOf) Next(after time.Time) time.Time {
+func (now drillSchedule) Next(after time.Time) time.Time {
 	schedule, err := now().Policy.DrillSchedule()
 	if err != nil || schedule == nil { // config has seen to the first
 		return time.Time{}
@@ -96,56 +96,56 @@ func rateOf(bytes config.Size) rate.Limit {
 	return rate.Limit(bytes)
 }
 
-// now is the configuration in force.
-func (s *Sidecar) now() *config.Config {
+// currentConfig is the configuration in force.
+func (s *Sidecar) currentConfig() *config.Config {
 	c, _ := s.settings.current()
 	return c
 }
 
 func (s *Sidecar) policy() policy.Policy {
-	now := s.now()
-	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, Repairs: now.Repairs(), Fresh: s.fresh()}
-	if !out.Observes() {
-		out.Waits, _ = s.fitness.waits()
+	now := s.currentConfig()
+	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, RepairRows: now.RepairEnabled(), MaxReportAge: s.maxReportAge()}
+	if !out.ObserveOnly() {
+		out.ObserveReason, _ = s.fitness.waitReason()
 	}
 	return out
 }
 
 func (s *Sidecar) limits() state.Limits {
-	now := s.now()
-	return state.Limits{MaxLag: now.Verify.MaxLag, Stable: 10 * s.cfg.Probe.Interval, Errors: rungs(now.Policy.Errors)}
+	now := s.currentConfig()
+	return state.Limits{MaxLag: now.Verify.MaxLag, StableAfter: 10 * s.cfg.Probe.Interval, ErrorRemedies: errorRemedies(now.Policy.Errors)}
 }
 
 // refresh has a rebuild that begins go by the configuration as it is now.
 func (s *Sidecar) refresh(o *rebuild.Options) {
-	v := s.now().Verify
+	v := s.currentConfig().Verify
 	o.PrimaryOnly, o.Checksum, o.Sample, o.MaxLag, o.VerifyStall = v.PrimaryOnly, v.Checksum, v.Sample, v.MaxLag, v.Stall
 	o.Exclude = v.Exclude
-	o.MaxRows = s.now().Repair.MaxRows
+	o.MaxRows = s.currentConfig().Repair.MaxRows
 }
 
-// Read takes in another file. False: it changes more than what a running sidecar can.
-func (s *Sidecar) Read(file *config.Config) bool {
-	s.settings.read(file)
-	return !s.cfg.DiffersBeyondLive(file) && secretsOf(file) == s.secrets
+// Reload takes in another file. False: it changes more than what a running sidecar can.
+func (s *Sidecar) Reload(file *config.Config) bool {
+	s.settings.reload(file)
+	return !s.cfg.NeedsRestart(file) && secretsOf(file) == s.secrets
 }
 
 // secretsOf tells secrets from others, in the files that a configuration names.
 func secretsOf(c *config.Config) (sum [sha256.Size]byte) {
 	var all []byte
 	for _, file := range []string{c.MySQL.PasswordFile, c.MySQL.Replication.PasswordFile, c.Cluster.GossipKeyFile} {
-		text, _ := secretOf(file) // one that cannot be read is another
+		text, _ := readSecretFile(file) // one that cannot be read is another
 		all = fmt.Appendf(all, "%q", text.Reveal())
 	}
 	return sha256.Sum256(all)
 }
 
-// rungs are the cures of policy.errors.
-func rungs(set map[string]string) map[int]state.Rung {
-	out := map[int]state.Rung{}
+// errorRemedies are the cures of policy.errors.
+func errorRemedies(set map[string]string) map[int]state.Remedy {
+	out := map[int]state.Remedy{}
 	for number, rung := range set {
 		if errno, err := strconv.Atoi(number); err == nil { // config has seen to that
-			out[errno] = state.Rung(rung)
+			out[errno] = state.Remedy(rung)
 		}
 	}
 	return out

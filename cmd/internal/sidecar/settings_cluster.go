@@ -31,7 +31,7 @@ func (s *Sidecar) peerConfig(context.Context) (model.Settings, error) {
 		out.Keys = append(out.Keys, one)
 	}
 	if now.Policy.Mode == config.ModeHeal {
-		out.Waits, out.Examining = s.fitness.waits()
+		out.ObserveReason, out.Checking = s.fitness.waitReason()
 	}
 	return out, nil
 }
@@ -44,20 +44,20 @@ func settingOf(k config.Key, group map[string]consensus.Setting) model.Setting {
 		out.From = model.FromSetup
 	case k.Line > 0:
 		out.From = model.FromFile
-	case shared && config.Shared(k.Path):
+	case shared && config.IsShared(k.Path):
 		out.From, out.By, out.At = model.FromCluster, set.By, set.At
 	}
 	return out
 }
 
-// ignored are the settings for all nodes that do not hold here, and what the nodes' own
+// ignoredSettings are the settings for all nodes that do not hold here, and what the nodes' own
 // files say where there are any.
-func (d *daemon) ignored(ctx context.Context) (out []doctor.Ignored, nodes []admin.NodeConfig) {
+func (d *daemon) ignoredSettings(ctx context.Context) (out []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
 	_, refused := d.settings.current()
 	group, _ := d.leases.Settings()
 	for _, p := range refused {
 		if k, set := group[p.Path]; set {
-			out = append(out, doctor.Ignored{Path: p.Path, Value: k.Value, By: k.By, Why: p.Message, Own: !config.Shared(p.Path)})
+			out = append(out, doctor.IgnoredSetting{Path: p.Path, Value: k.Value, By: k.By, Reason: p.Message, LocalOnly: !config.IsShared(p.Path)})
 		}
 	}
 	if len(out) == 0 {
@@ -101,7 +101,7 @@ func (s *Sidecar) configOf(ctx context.Context, node string) (is model.Settings,
 	}
 	is, err := s.port.Client().Config(ctx, node)
 	switch {
-	case errors.Is(err, model.ErrOlder):
+	case errors.Is(err, model.ErrOlderRelease):
 		return is, "its sidecar runs an older release that does not support cluster-wide settings"
 	case err != nil:
 		return is, err.Error()
@@ -122,7 +122,7 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 		return admin.Config{}, admin.Usage("%v", err)
 	}
 	if err := d.leases.Configure(ctx, set, by); err != nil {
-		if len(d.leases.State().Awaited) > 0 {
+		if len(d.leases.State().AwaitingUpgrade) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 		} else if mode := r.Set["policy.mode"]; errors.Is(err, model.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
 			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
@@ -165,7 +165,7 @@ func (d *daemon) checkSettings(set map[string]*string) error {
 	for path, k := range group {
 		values[path] = k.Value
 	}
-	_, before := d.settings.own().With(values)
+	_, before := d.settings.localConfig().WithShared(values)
 	for path, value := range set {
 		if _, is := group[path]; value == nil && !is {
 			return fmt.Errorf("%s is not set cluster-wide; run `resilver config` to list the settings", path)
@@ -177,11 +177,11 @@ func (d *daemon) checkSettings(set map[string]*string) error {
 		}
 	}
 	// What another release has left there holds nowhere here, and is in nobody's way.
-	maps.DeleteFunc(values, func(path, _ string) bool { return set[path] == nil && !config.Shared(path) })
+	maps.DeleteFunc(values, func(path, _ string) bool { return set[path] == nil && !config.IsShared(path) })
 	if err := config.CheckShared(values); err != nil {
 		return err
 	}
-	_, refused := d.settings.own().With(values)
+	_, refused := d.settings.localConfig().WithShared(values)
 	refused = slices.DeleteFunc(refused, func(p config.Problem) bool {
 		return slices.ContainsFunc(before, func(b config.Problem) bool { return b.Path == p.Path })
 	})

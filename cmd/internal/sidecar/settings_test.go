@@ -42,7 +42,7 @@ func TestSettingsInForce(t *testing.T) {
 	holds(config.ModeHeal, time.Minute)
 	group, version = map[string]consensus.Setting{"policy.mode": {Value: config.ModeObserve}, "policy.broken_for": {Value: "2m"}}, 7
 	holds(config.ModeObserve, 2*time.Minute)
-	s.read(file("policy: {broken_for: 3m}\n"))
+	s.reload(file("policy: {broken_for: 3m}\n"))
 	holds(config.ModeObserve, 3*time.Minute)
 	if told != 3 {
 		t.Errorf("told %d times", told)
@@ -91,7 +91,7 @@ func pair(t *testing.T) (both []*Sidecar) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Read(fileOf(t, cfg.Node.Name, ""))
+		s.Reload(fileOf(t, cfg.Node.Name, ""))
 		ended := make(chan error, 1)
 		go func() { ended <- s.Run(t.Context()) }()
 		t.Cleanup(func() {
@@ -142,7 +142,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		}
 		for _, f := range found.Findings {
 			if f.ID == "for-all-nodes" {
-				out = append(out, f.Cure)
+				out = append(out, f.Hint)
 			}
 		}
 		return out
@@ -159,7 +159,7 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		t.Errorf("another setting: %v", err)
 	}
 	for _, s := range both {
-		if now := s.now(); now.Donor.OSUser != s.cfg.Donor.OSUser || len(now.MySQL.Service.Start) > 0 || now.Policy.Cooldown != time.Hour {
+		if now := s.currentConfig(); now.Donor.OSUser != s.cfg.Donor.OSUser || len(now.MySQL.Service.Start) > 0 || now.Policy.Cooldown != time.Hour {
 			t.Errorf("in force are %+v, %+v, %+v", now.Donor, now.MySQL.Service, now.Policy)
 		}
 	}
@@ -168,10 +168,10 @@ func TestOneVoiceNamesNoUser(t *testing.T) {
 		t.Errorf("the cures are %q", got)
 	}
 	for _, s := range both {
-		s.Read(fileOf(t, s.cfg.Node.Name, "donor:\n  os_user: daemon\n"))
+		s.Reload(fileOf(t, s.cfg.Node.Name, "donor:\n  os_user: daemon\n"))
 	}
-	if got := cures(); !slices.Equal(got, unset) || s.now().Donor.OSUser != "daemon" {
-		t.Errorf("with the line the user is %s, and the cures are %q", s.now().Donor.OSUser, got)
+	if got := cures(); !slices.Equal(got, unset) || s.currentConfig().Donor.OSUser != "daemon" {
+		t.Errorf("with the line the user is %s, and the cures are %q", s.currentConfig().Donor.OSUser, got)
 	}
 	if err := errors.Join(configure("donor.os_user", nil), configure("mysql.service.start", nil)); err != nil || len(cures()) > 0 {
 		t.Errorf("after the cures: %v, %q", err, cures())

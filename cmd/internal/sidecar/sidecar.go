@@ -60,11 +60,11 @@ type Options struct {
 	Version string
 	// Failpoint is called at named points of a rebuild, for crash tests.
 	Failpoint func(point string)
-	// Ready is called once every part runs, Beat with every look at the
+	// Ready is called once every part runs, Heartbeat with every look at the
 	// server; both may be nil.
-	Ready, Beat func()
+	Ready, Heartbeat func()
 	// Secret is what the keys and passwords of a node in a container are made of; nil elsewhere.
-	Secret *clustersecret.Ring
+	Secret *clustersecret.Keyring
 	// Listen opens the HTTP port; nil: as usual.
 	Listen func(address string) (net.Listener, error)
 }
@@ -77,7 +77,7 @@ type Sidecar struct {
 	server      *mysql.Server
 	service     service.Service
 	settings    *settings
-	fitness     *fitness
+	fitness     *healGate
 	secrets     [sha256.Size]byte
 	secret      *sharedSecret // nil outside containers
 	replication secret.Secret // in mysql.replication.password_file at the start
@@ -85,45 +85,45 @@ type Sidecar struct {
 	port        *peer.Port
 	gossip      *gossip.Gossip
 	leases      *consensus.Node
-	known       *mysqld.Keeper
+	known       *mysqld.Recorder
 	crashes     *mysqld.CrashDetector
 	healer      *healing.Healer
-	curer       *replication.Curer
+	curer       *replication.Remediator
 	completed   func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
 	forgetOwn   func() error                                // what was found that only this node has
 	leads       bool                                        // it took writes as the primary at the last look
 	loop        *watchdog.Loop
-	role        *role.Keeper
-	onRole      *role.Program
-	holder      *fence.Holder
-	promises    *fence.Witness
-	witness     *historyloss.Witness
-	census      *schemadiff.Census
-	strays      *schemadiff.Strays
+	role        *role.Reconciler
+	onRole      *role.Hook
+	holder      *fence.LeaseHolder
+	promises    *fence.LeaseVoter
+	witness     *historyloss.Detector
+	census      *schemadiff.Checker
+	strays      *schemadiff.ErrantDetector
 	errant      *dataless.Tracker
 	scanner     *scan.Scanner
-	retention   *retention.Retention
+	retention   *retention.Monitor
 	events      *events.Log
 	metrics     *metrics
-	contents    *contents
+	contents    *contentsCache
 	donor       *donor.Donor
 	instance    mysqld.Instance
 	mysqld      *donor.Mysqld                   // what a donor knows of the server
-	others      lasting[[]model.Record]         // cures of the other nodes
+	others      ttlCache[[]model.Record]        // cures of the other nodes
 	readiness   atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted     atomic.Pointer[demotedServer]
-	candidate   lasting[role.Advice] // why this node is none
-	ending      lasting[string]      // see certificatesEnding
-	looked      chan struct{}        // closed after the first look at the server
-	once        sync.Once            // closes it
-	comparing   chan struct{}        // one question for checksums at a time
-	answers     answers
-	silent      silentPrimary
-	cores       cores
+	candidate   ttlCache[role.Advice] // why this node is none
+	ending      ttlCache[string]      // see expiringCertificates
+	looked      chan struct{}         // closed after the first look at the server
+	once        sync.Once             // closes it
+	comparing   chan struct{}         // one question for checksums at a time
+	answers     checksumCache
+	silent      primaryProbe
+	cores       procLimiter
 	began       time.Time   // when it began to serve
 	resumed     atomic.Bool // what an earlier process left is taken up
 
-	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.Login
+	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
 	primaryCrash primaryCrash
 
@@ -144,11 +144,11 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 	if o.Ready == nil {
 		o.Ready = func() {}
 	}
-	if o.Beat == nil {
-		o.Beat = func() {}
+	if o.Heartbeat == nil {
+		o.Heartbeat = func() {}
 	}
-	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContents(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildFitness, s.buildGossip, s.buildDonor, s.buildKeeper, s.buildDataless, s.buildHealer, s.buildDoubts, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
+	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
+	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
 		}
@@ -172,7 +172,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 		defer cancel()
 		return s.leases.Stop(ctx)
 	})
-	s.port.AdmitBy(s.leases) // which knows no members before
+	s.port.SetMembership(s.leases) // which knows no members before
 	s.onStop("healer", func() error { s.healer.Close(ctx.Err() != nil); return nil })
 	if err := s.healer.Resume(); err != nil {
 		// The start guard keeps refusing; nothing is healed until an operator has looked.
@@ -211,8 +211,8 @@ func (s *Sidecar) serve(ctx context.Context) error {
 			})
 		}
 	}
-	drills := watchdog.Drills{Schedule: drillsOf(s.now), By: "policy.drill", Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
-	proof := watchdog.Drills{Schedule: config.Night(s.cfg.Node.Name), By: "resilver", Wanted: s.loop.WantsProof, Waits: time.Hour, Weigh: s.loop.Weigh, Begin: s.healer.Begin, Logger: s.o.Logger}
+	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), By: "policy.drill", Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
+	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
 		s.forecastFailover, s.countLosses,
@@ -224,9 +224,9 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		g.Go(func() error { return s.secret.run(ctx) })
 		g.Go(func() error { return s.secret.accounts.Run(ctx) })
 	}
-	s.cores.rest()
+	s.cores.idle()
 	s.o.Ready()
-	s.o.Logger.Info("watching", "node", s.cfg.Node.Name, "cluster", s.cfg.Cluster.Name, "mode", s.now().Policy.Mode, "version", s.o.Version)
+	s.o.Logger.Info("watching", "node", s.cfg.Node.Name, "cluster", s.cfg.Cluster.Name, "mode", s.currentConfig().Policy.Mode, "version", s.o.Version)
 	return g.Wait()
 }
 

@@ -107,13 +107,13 @@ func TestWithoutMysqld(t *testing.T) {
 	if plan.WouldAct {
 		t.Error("it would rebuild a node whose server does not answer")
 	}
-	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseArrived); err != nil {
+	if err := boot.SaveFirstStart(cfg.StateDir, boot.PhaseDataArrived); err != nil {
 		t.Fatal(err)
 	}
-	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(status.Nodes[0].Detail, policy.DataArrived) || status.Nodes[0].Cure != "" {
+	if status, err := client.Status(t.Context()); err != nil || !strings.HasSuffix(status.Nodes[0].Detail, policy.ReasonDataAppeared) || status.Nodes[0].Hint != "" {
 		t.Errorf("a server that waits for its first start: %+v, %v", status.Nodes, err)
 	}
-	if err := boot.NoteFirstStart(cfg.StateDir, boot.PhaseNone); err != nil {
+	if err := boot.SaveFirstStart(cfg.StateDir, boot.PhaseNone); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := client.Rebuild(t.Context(), admin.RebuildRequest{}); err == nil || !strings.Contains(err.Error(), "role-known") {
@@ -166,14 +166,14 @@ func TestRefusedAtTheGrant(t *testing.T) {
 		{ID: "cooldown", Verdict: model.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true},
 		{ID: "paused", Verdict: model.Fail, Value: "no", Want: "no", Reason: "why"},
 	} {
-		err := atTheGrant(d, &model.Refusal{Guard: want.ID, Reason: "why"})
+		err := leaseRefusal(d, &model.Refusal{Guard: want.ID, Reason: "why"})
 		var no *admin.Error
 		if !errors.As(err, &no) || no.Code != admin.CodeRefused || len(no.Guards) != 1 || no.Guards[0] != want {
 			t.Errorf("%s: %#v", want.ID, err)
 		}
 	}
 	var other *model.Refusal
-	if err := atTheGrant(d, &model.Refusal{Guard: "step"}); !errors.As(err, &other) {
+	if err := leaseRefusal(d, &model.Refusal{Guard: "step"}); !errors.As(err, &other) {
 		t.Errorf("a guard that no decision has: %v", err)
 	}
 }

@@ -7,23 +7,23 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// kept is a file of state_dir for what outlives the process, and what it costs to lose that.
-type kept struct{ name, lost string }
+// stateFile is a file of state_dir for what outlives the process, and what it costs to lose that.
+type stateFile struct{ name, lost string }
 
 var (
 	// cures needed no copy, and so no lease: raft knows nothing of them.
-	keptCures = kept{"cures.json", "cannot access a state file; recovery actions may be missing from the history"}
+	keptCures = stateFile{"cures.json", "cannot access a state file; recovery actions may be missing from the history"}
 	// keptConfirmed is the start of mysqld since which the group has said who the primary is:
 	// a sidecar that is started without a majority goes on by it.
-	keptConfirmed = kept{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
-	keptRole      = kept{role.NoteFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
-	keptTold      = kept{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
+	keptConfirmed = stateFile{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
+	keptRole      = stateFile{role.StateFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
+	keptTold      = stateFile{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
 	// keptFitness says by which setting of the mode this node began to heal.
-	keptFitness = kept{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
+	keptFitness = stateFile{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
 )
 
-// recall reads what an earlier process has kept; what cannot be read is as good as nothing.
-func recall[T any](s *Sidecar, k kept) T {
+// loadState reads what an earlier process has kept; what cannot be read is as good as nothing.
+func loadState[T any](s *Sidecar, k stateFile) T {
 	var is T
 	if _, err := statedir.Load(filepath.Join(s.cfg.StateDir, k.name), &is); err != nil {
 		s.o.Logger.Warn(k.lost, "error", err)
@@ -32,7 +32,7 @@ func recall[T any](s *Sidecar, k kept) T {
 	return is
 }
 
-func (s *Sidecar) keep(k kept, what any) {
+func (s *Sidecar) saveState(k stateFile, what any) {
 	if err := statedir.Store(filepath.Join(s.cfg.StateDir, k.name), what); err != nil {
 		s.o.Logger.Warn(k.lost, "error", err)
 	}

@@ -19,40 +19,40 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	view, group := d.gossip.View(), d.leases.State()
 	now := time.Now()
 	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, state.StampOf(now), group)
-	if c := model.CutOffOf(view, group, now); c != nil {
-		out.CutOffSince, out.Reached, out.Unreached, out.Refused = c.Since, c.Reached, c.Unreached, c.Refused
+	if c := model.IsolationOf(view, group, now); c != nil {
+		out.IsolatedSince, out.Reachable, out.Unreachable, out.Refused = c.Since, c.Reachable, c.Unreachable, c.Refused
 	}
-	if first := d.firstStart(view, group); first.Why != "" {
+	if first := d.firstStart(view, group); first.Reason != "" {
 		out.FirstStart = &first
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
-		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Why}).Conditions, nil
+		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Reason}).Conditions, nil
 		view.Nodes[d.cfg.Node.Name] = n
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		n := view.Nodes[name]
-		if !n.Fresh(d.fresh()) {
-			n.Report = n.Unheard()
+		if !n.Fresh(d.maxReportAge()) {
+			n.Report = n.AsUnreachable()
 		}
-		role := state.RoleOf(view, name, d.fresh()).Role
-		node := admin.NodeOf(n, role, group.InForce())
+		role := state.RoleOf(view, name, d.maxReportAge()).Role
+		node := admin.NodeOf(n, role, group.ActiveLease())
 		node.Source, node.Drill = state.SourceName(view, name), admin.DrillOf(group.History, name)
 		if name == d.cfg.Node.Name {
 			node.Rows = admin.RowsOf(d.scanner.Status())
 		}
 		out.Nodes = append(out.Nodes, node)
 	}
-	w := state.WritesOf(view, group.Group(view.Self), d.fresh())
-	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.NotPrimary() != "" { // which knows more of its own server
-		w = state.Writes{Reason: serving.NotPrimary(), Cure: w.Cure}
+	w := state.WritesOf(view, group.Group(view.Self), d.maxReportAge())
+	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.WhyNotPrimary() != "" { // which knows more of its own server
+		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint}
 	}
-	if unheard := d.unheard(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
-		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(unheard, ", ") + " may have some", Cure: "start those nodes, or restore the network"}
+	if unheard := d.neverSeen(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
+		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(unheard, ", ") + " may have some", Hint: "start those nodes, or restore the network"}
 	}
-	if l := group.Primary.Leased(); l != nil {
-		out.FailoverSeconds = new(l.After.Seconds())
+	if l := group.Primary.CurrentLease(); l != nil {
+		out.FailoverSeconds = new(l.FailoverAfter.Seconds())
 	}
-	out.Failover = view.Readiness(d.fresh())
-	out.Writes, out.Unheard, out.Secret = &w, d.unheard(), d.secret.findings()
+	out.Failover = view.Readiness(d.maxReportAge())
+	out.Writes, out.NeverSeen, out.Secret = &w, d.neverSeen(), d.secret.findings()
 	out.Verdict = admin.VerdictOf(out)
 	return out, nil
 }
@@ -60,32 +60,32 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.
 func (d *daemon) firstStart(view state.View, group model.LeaseState) policy.FirstStart {
 	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
-	case boot.PhaseWaits:
-		return d.secret.holdsFirstStart(policy.FirstStartOf(view, group, d.gossip.Unheard(), d.fresh()), view)
-	case boot.PhaseOffers:
-		return d.secret.holdsFirstStart(policy.AdoptionOf(view, group, d.gossip.Unheard(), d.fresh()), view)
-	case boot.PhaseArrived:
-		return policy.FirstStart{As: state.RoleUnknown, Why: policy.DataArrived}
+	case boot.PhaseWaiting:
+		return d.secret.blocksFirstStart(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+	case boot.PhaseExistingData:
+		return d.secret.blocksFirstStart(policy.AdoptionOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
+	case boot.PhaseDataArrived:
+		return policy.FirstStart{Role: state.RoleUnknown, Reason: policy.ReasonDataAppeared}
 	}
 	return policy.FirstStart{}
 }
 
-// starting is what a first start does once it is known whose data the node gets.
-func (s *Sidecar) starting() state.Condition {
+// firstStartCondition is what a first start does once it is known whose data the node gets.
+func (s *Sidecar) firstStartCondition() state.Condition {
 	switch phase, _ := boot.FirstStart(s.cfg.StateDir); {
-	case phase == boot.PhaseFounds:
+	case phase == boot.PhaseBootstrapping:
 		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
-	case phase.Leads():
+	case phase.IsFirstPrimary():
 		return state.Condition{ID: state.Starting, Object: "it is becoming the primary"}
-	case phase == boot.PhaseJoins:
+	case phase == boot.PhaseJoining:
 		return state.Condition{ID: state.Starting, Object: "it is being cloned as a replica"}
 	}
 	return state.Condition{}
 }
 
-// asker is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
-func (d *daemon) asker(r admin.RebuildRequest) string {
-	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoins && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
+// requester is who wants a rebuild. A container asks for its first copy as root, and with no wishes.
+func (d *daemon) requester(r admin.RebuildRequest) string {
+	if phase, _ := boot.FirstStart(d.cfg.StateDir); phase == boot.PhaseJoining && r.Provision && r.From+r.Method == "" && len(r.Override) == 0 {
 		return policy.ByFirstStart
 	}
 	return r.By

@@ -121,9 +121,9 @@ func (s *site) scratch(ctx context.Context) (*sandbox.Server, *sql.DB, error) {
 		}
 		paths[name] = path
 	}
-	server, err := sandbox.Scratch(ctx, sandbox.Options{
-		Program: sandbox.Program{Prefix: []string{program}, UID: uint32(uid), GID: uint32(gid)},
-		Paths:   paths, Area: s.area, BootTimeout: bootDeadline, Logger: slog.New(slog.DiscardHandler),
+	server, err := sandbox.StartScratch(ctx, sandbox.Options{
+		CommandLine: sandbox.CommandLine{Prefix: []string{program}, UID: uint32(uid), GID: uint32(gid)},
+		Paths:       paths, StagingArea: s.area, BootTimeout: bootDeadline, Logger: slog.New(slog.DiscardHandler),
 	}, nil)
 	if err != nil {
 		return nil, nil, err

@@ -88,7 +88,7 @@ func (s *site) breakIt(ctx context.Context) (time.Time, error) {
 func (s *site) noticed(ctx context.Context) (time.Time, error) {
 	err := lab.Poll(ctx, bootDeadline, quickPace, "the sidecar to detect the fault", func(ctx context.Context) (bool, string) {
 		plan, err := s.replica.Plan(ctx)
-		return err == nil && plan.Diagnosis.Class.Curable(), fmt.Sprint(plan.Diagnosis.Class, err)
+		return err == nil && plan.Diagnosis.Class.NeedsRebuild(), fmt.Sprint(plan.Diagnosis.Class, err)
 	})
 	return time.Now(), err
 }
@@ -148,7 +148,7 @@ func (s *site) healed(ctx context.Context, since time.Time, at ...func(state.Ste
 		}
 		records, err := s.replica.History(ctx)
 		for i, r := range records {
-			if r.Node == s.replica.Name && r.Started.After(since) && r.Outcome != "" && !r.CopyWaits {
+			if r.Node == s.replica.Name && r.Started.After(since) && r.Outcome != "" && !r.CopyPending {
 				found = &records[i]
 			}
 		}

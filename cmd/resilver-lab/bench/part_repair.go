@@ -107,7 +107,7 @@ func (s *site) repairOf(rows int, f Figure) measure {
 		}
 		s.noteHeal(f.of(s.mb), r)
 		err = lab.Poll(ctx, healDeadline, slowPace, "the table scan to finish", func(context.Context) (bool, string) {
-			_, err := os.Lstat(filepath.Join(s.replica.Datadir, datadir.RepairName))
+			_, err := os.Lstat(filepath.Join(s.replica.Datadir, datadir.RepairMarkerName))
 			return errors.Is(err, fs.ErrNotExist), fmt.Sprint(err)
 		})
 		if err == nil && rows == 1 {

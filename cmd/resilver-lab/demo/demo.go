@@ -162,7 +162,7 @@ func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) erro
 	}
 	begin, before := time.Now(), client.Progress()
 	d.tell(begin, "command", "resilver switch "+n.Name)
-	var s model.Switched
+	var s model.SwitchoverResult
 	if err := n.Ask(ctx, &s, "switch", n.Name); err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (d *demo) table() string {
 		}
 		what, step, from := fmt.Sprintf("clone of %.0f MB", megabytes(a.record.Bytes)), state.StepStage, a.record.Donor
 		if isRepair(&a.record) {
-			what, step, from = "repair of "+model.Rows(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
+			what, step, from = "repair of "+model.FormatRowCount(a.record.Repaired.Added), state.StepRepair, a.record.Repaired.From
 		}
 		heals.Add(a.node, a.fault, fmt.Sprintf("after %.1f s", a.noticedAfter.Seconds()), fmt.Sprintf("%s in %.1f s", what, lab.StepSeconds(&a.record, step)),
 			from, outage, fmt.Sprintf("%.1f s", a.healedAfter.Seconds()))

@@ -35,7 +35,7 @@ func (m milestone) String() string {
 // be had is nil.
 type snapshot struct {
 	self   *admin.NodeStatus
-	lease  *model.Holding
+	lease  *model.LeaseInfo
 	plan   *admin.Plan
 	record *model.Record // of the rebuild that the story is about
 }
@@ -84,7 +84,7 @@ func (s *story) reached(snap snapshot) milestone {
 	if snap.lease != nil && snap.lease.Holder == s.node {
 		return leased
 	}
-	if snap.plan == nil || !snap.plan.Diagnosis.Class.Curable() {
+	if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() {
 		return untold
 	}
 	if snap.plan.WouldAct {
@@ -96,7 +96,7 @@ func (s *story) reached(snap snapshot) milestone {
 // behind is what a rebuild in a step has behind it; in the steps that are not
 // named it has the lease.
 var behind = map[state.Step]milestone{
-	state.StepStage: copying, state.StepPrepare: copying, state.StepOwn: copying, state.StepRehearse: copying,
+	state.StepStage: copying, state.StepPrepare: copying, state.StepChown: copying, state.StepTestStart: copying,
 	state.StepStop: rehearsed, state.StepSwap: rehearsed,
 	state.StepStart: swapped, state.StepAttach: swapped, state.StepVerify: swapped,
 }
@@ -104,7 +104,7 @@ var behind = map[state.Step]milestone{
 func (s *story) words(m milestone, snap snapshot) string {
 	switch m {
 	case noticed:
-		if snap.plan == nil || !snap.plan.Diagnosis.Class.Curable() { // it went by between two looks
+		if snap.plan == nil || !snap.plan.Diagnosis.Class.NeedsRebuild() { // it went by between two looks
 			return s.node + " is broken"
 		}
 		d := snap.plan.Diagnosis

@@ -24,7 +24,7 @@ func inStep(step state.Step) *admin.NodeStatus {
 }
 
 func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
-	mine, other := &model.Holding{Holder: "db2", Donor: "db3", Token: 7}, &model.Holding{Holder: "db3"}
+	mine, other := &model.LeaseInfo{Holder: "db2", Donor: "db3", Token: 7}, &model.LeaseInfo{Holder: "db3"}
 	tests := []struct {
 		name  string
 		snaps []snapshot
@@ -37,12 +37,12 @@ func TestStoryTellsEachMilestoneOnceAndInOrder(t *testing.T) {
 		{"and none any more", []snapshot{{plan: broken(false), lease: other}, {plan: broken(true)}}, "detected confirmed"},
 		{"step by step", []snapshot{
 			{plan: broken(false)}, {plan: broken(true)}, {lease: mine}, {self: inStep(state.StepPreflight), lease: mine},
-			{self: inStep(state.StepStage)}, {self: inStep(state.StepRehearse)}, {self: inStep(state.StepStop)},
+			{self: inStep(state.StepStage)}, {self: inStep(state.StepTestStart)}, {self: inStep(state.StepStop)},
 			{self: inStep(state.StepStart)}, {record: &model.Record{}},
 			{record: &model.Record{Outcome: model.Healed}},
 		}, "detected confirmed lease cloning tested swapped replicating"},
 		{"repaired, and not copied", []snapshot{{plan: broken(true)}, {self: inStep(state.StepRepair)},
-			{record: &model.Record{Outcome: model.Healed, Method: "repair", Repaired: &model.Repaired{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
+			{record: &model.Record{Outcome: model.Healed, Method: "repair", Repaired: &model.RepairSummary{From: "db1"}}}}, "detected confirmed lease repaired replicating"},
 		{"what went by between two looks is told too", []snapshot{{plan: broken(false)}, {self: inStep(state.StepVerify)}},
 			"detected confirmed lease cloning tested swapped"},
 		{"a rebuild that failed does not replicate", []snapshot{{self: inStep(state.StepStage)}, {record: &model.Record{Outcome: model.Failed}}},
@@ -82,7 +82,7 @@ func TestBarDrawsOnlyARealCopy(t *testing.T) {
 	}{
 		{nil, ""},
 		{&state.Progress{Step: state.StepStage, Bytes: 3, BytesTotal: 4}, ""},
-		{&state.Progress{Step: state.StepRehearse, Bytes: 3e8, BytesTotal: 4e8}, ""},
+		{&state.Progress{Step: state.StepTestStart, Bytes: 3e8, BytesTotal: 4e8}, ""},
 		{&state.Progress{Step: state.StepStage, Bytes: 1e8, BytesTotal: 4e8, Rate: 5e7, ETASeconds: &left},
 			"[######..................]  25%  100 of about 400 MB  50 MB/s  2 s left"},
 		{&state.Progress{Step: state.StepStage, Bytes: 5e8, BytesTotal: 4e8}, "[########################] 100%  500 of about 400 MB"},
@@ -96,7 +96,7 @@ func TestBarDrawsOnlyARealCopy(t *testing.T) {
 // TestNoCureIsNamedBeforeItIsKnown: whatever was seen or missed on the way, the story of a repair
 // names no copy and no donor, nor a diagnosis from after it.
 func TestNoCureIsNamedBeforeItIsKnown(t *testing.T) {
-	lease := &model.Holding{Holder: "db2", Donor: "db3"}
+	lease := &model.LeaseInfo{Holder: "db2", Donor: "db3"}
 	for _, plan := range []*admin.Plan{nil, broken(false), broken(true), {Diagnosis: state.Diagnosis{Class: state.ClassHealthy}}} {
 		for _, l := range newStory("db2").tell(time.Unix(0, 0), snapshot{plan: plan, lease: lease}) {
 			if strings.Contains(l.text, "clone") || strings.Contains(l.text, "db3") || strings.Contains(l.text, "healthy") {

@@ -76,7 +76,7 @@ type errantCase struct {
 	db1, db2, db3 *lab.Node
 	own, other    *mysql.Server
 	paths         map[string]string
-	place         datadir.Place
+	place         datadir.StagingArea
 	kept          string // what was archived so far
 }
 
@@ -87,7 +87,7 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 	var err error
 	e.paths, err = e.own.Paths(t.Context())
 	must(t, err)
-	e.place, err = datadir.PlaceFor(e.db2.Datadir, "")
+	e.place, err = datadir.StagingAreaFor(e.db2.Datadir, "")
 	must(t, err)
 	err = e.place.Prepare()
 	must(t, err)
@@ -102,7 +102,7 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 }
 
 // trail is that of db2, with self as what it is.
-func (e *errantCase) trail(self state.Observation, sets gtids.Sets) (*archive.Trail, string) {
+func (e *errantCase) trail(self state.Observation, sets gtids.Arithmetic) (*archive.Finder, string) {
 	e.Helper()
 	primary := e.other.Observe(e.Context())
 	if !primary.Reachable {
@@ -110,14 +110,14 @@ func (e *errantCase) trail(self state.Observation, sets gtids.Sets) (*archive.Tr
 	}
 	held, err := sets.GTIDUnion(e.Context(), self.Executed, self.Source().Retrieved)
 	must(e.T, err)
-	set, err := sets.GTIDBeyond(e.Context(), held, self.ServerID, primary)
+	set, err := sets.ErrantGTIDs(e.Context(), held, self.ServerID, primary)
 	must(e.T, err)
 	set, err = sets.GTIDSubtract(e.Context(), set, e.kept)
 	must(e.T, err)
-	memory, err := e.other.InMemory(e.Context())
+	memory, err := e.other.MemoryTables(e.Context())
 	must(e.T, err)
-	return &archive.Trail{Datadir: e.db2.Datadir, Paths: e.paths, Self: self, Primary: primary, Then: primary, Sets: sets,
-		Objects: e.own.Objects, AtPrimary: model.Contents{Memory: memory}, ObjectsThere: func(ctx context.Context) (keys []string, err error) {
+	return &archive.Finder{Datadir: e.db2.Datadir, Paths: e.paths, Self: self, Primary: primary, PrimaryAtDetection: primary, Sets: sets,
+		Objects: e.own.Objects, PrimaryContents: model.Contents{MemoryTables: memory}, PrimaryObjects: func(ctx context.Context) (keys []string, err error) {
 			there, err := e.other.Objects(ctx)
 			for _, o := range there {
 				keys = append(keys, o.Key())
@@ -126,7 +126,7 @@ func (e *errantCase) trail(self state.Observation, sets gtids.Sets) (*archive.Tr
 		}}, set
 }
 
-func (e *errantCase) live() (*archive.Trail, string) {
+func (e *errantCase) live() (*archive.Finder, string) {
 	e.Helper()
 	self := e.own.Observe(e.Context())
 	if !self.Reachable {
@@ -137,16 +137,16 @@ func (e *errantCase) live() (*archive.Trail, string) {
 
 // archived archives set, and replays the archive into db3, each transaction
 // under its own id where the engine can.
-func (e *errantCase) archived(id string, t *archive.Trail, set string) archive.Manifest {
+func (e *errantCase) archived(id string, t *archive.Finder, set string) archive.Manifest {
 	e.Helper()
 	found, err := t.Find(e.Context(), set, e.kept)
 	must(e.T, err)
 	dir, err := e.place.Archive(id)
 	must(e.T, err)
-	m, err := found.Keep(e.Context(), dir, archive.Manifest{Rebuild: id, Node: "db2"})
+	m, err := found.Save(e.Context(), dir, archive.Manifest{Rebuild: id, Node: "db2"})
 	must(e.T, err)
-	if m.Transactions != found.Transactions() || m.Bytes < found.Bytes() {
-		e.Errorf("%s: found %d transactions of %d bytes, archived %+v", id, found.Transactions(), found.Bytes(), m)
+	if m.Transactions != found.Count() || m.Bytes < found.Bytes() {
+		e.Errorf("%s: found %d transactions of %d bytes, archived %+v", id, found.Count(), found.Bytes(), m)
 	}
 	for _, f := range m.Files {
 		b, err := os.ReadFile(filepath.Join(dir.Ref.Path, f.Name))
@@ -264,28 +264,28 @@ func (e *errantCase) dead() {
 }
 
 // refusesSpoiled: of copies of the logs.
-func (e *errantCase) refusesSpoiled(t *archive.Trail, set string) {
-	first := func(t *archive.Trail) string { return logFiles(e.T, t)[0] }
-	last := func(t *archive.Trail) string { files := logFiles(e.T, t); return files[len(files)-1] }
+func (e *errantCase) refusesSpoiled(t *archive.Finder, set string) {
+	first := func(t *archive.Finder) string { return logFiles(e.T, t)[0] }
+	last := func(t *archive.Finder) string { files := logFiles(e.T, t); return files[len(files)-1] }
 	for name, c := range map[string]struct {
-		spoil func(t *archive.Trail)
+		spoil func(t *archive.Finder)
 		never bool
 	}{
-		"encrypted": {func(t *archive.Trail) { overwrite(e.T, last(t), 0, []byte{0xfd}) }, true},
-		"damaged":   {func(t *archive.Trail) { overwrite(e.T, last(t), -40, []byte("damaged")) }, false},
-		"purged": {func(t *archive.Trail) {
+		"encrypted": {func(t *archive.Finder) { overwrite(e.T, last(t), 0, []byte{0xfd}) }, true},
+		"damaged":   {func(t *archive.Finder) { overwrite(e.T, last(t), -40, []byte("damaged")) }, false},
+		"purged": {func(t *archive.Finder) {
 			for _, path := range logFiles(e.T, t)[:len(logFiles(e.T, t))-1] {
 				must(e.T, os.Remove(path))
 			}
 			must(e.T, os.WriteFile(t.Paths["log_bin_index"], []byte(last(t)+"\n"), 0o644))
 		}, true},
-		"lost":    {func(t *archive.Trail) { must(e.T, os.Remove(last(t))) }, false},
-		"cut off": {func(t *archive.Trail) { must(e.T, os.Truncate(last(t), size(e.T, last(t))-31)) }, true},
-		"cut off in the middle": {func(t *archive.Trail) {
+		"lost":    {func(t *archive.Finder) { must(e.T, os.Remove(last(t))) }, false},
+		"cut off": {func(t *archive.Finder) { must(e.T, os.Truncate(last(t), size(e.T, last(t))-31)) }, true},
+		"cut off in the middle": {func(t *archive.Finder) {
 			must(e.T, os.Truncate(first(t), size(e.T, first(t))-3))
 			overwrite(e.T, last(t), 0, []byte{0xfd})
 		}, true},
-		"not logged": {func(t *archive.Trail) { t.Self.LogBin = false }, true},
+		"not logged": {func(t *archive.Finder) { t.Self.LogBin = false }, true},
 	} {
 		spoiled := e.copied(t)
 		if _, err := spoiled.Find(e.Context(), set, e.kept); err != nil {
@@ -293,7 +293,7 @@ func (e *errantCase) refusesSpoiled(t *archive.Trail, set string) {
 		}
 		c.spoil(spoiled)
 		_, err := spoiled.Find(e.Context(), set, e.kept)
-		var never *archive.ImpossibleError
+		var never *archive.NotArchivableError
 		if err == nil || errors.As(err, &never) != c.never {
 			e.Errorf("%s: %v", name, err)
 		}
@@ -302,7 +302,7 @@ func (e *errantCase) refusesSpoiled(t *archive.Trail, set string) {
 }
 
 // copied is the trail in a copy of the logs.
-func (e *errantCase) copied(t *archive.Trail) *archive.Trail {
+func (e *errantCase) copied(t *archive.Finder) *archive.Finder {
 	dir, err := os.MkdirTemp(e.c.Dir, "copy-")
 	must(e.T, err)
 	must(e.T, os.Chmod(dir, 0o755))
@@ -328,7 +328,7 @@ func (e *errantCase) copied(t *archive.Trail) *archive.Trail {
 	return &spoiled
 }
 
-func logFiles(t *testing.T, tr *archive.Trail) []string {
+func logFiles(t *testing.T, tr *archive.Finder) []string {
 	t.Helper()
 	return filesOf(t, binlog.LogsOf(tr.Datadir, tr.Paths, "log_bin", false))
 }

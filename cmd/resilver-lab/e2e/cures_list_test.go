@@ -11,24 +11,24 @@ import (
 // curedInTheLab are the conditions whose cures TestCures runs, on one engine at least.
 var curedInTheLab = []state.ID{
 	state.ThreadsStopped, state.ReceiverStopped, state.ApplierStopped, state.ApplierKilled, state.LockWait, state.Configuration, state.RelayLog, state.NotStarted,
-	state.Ownership, state.Offline, state.NotCured, state.NotRebuilt,
+	state.Ownership, state.Offline, state.RecoveryBlocked, state.RebuildBlocked,
 	state.RowMissing, state.DuplicateKey, state.ExtraRow, state.TableMissing, state.DatabaseMissing, state.ObjectExists, state.ObjectMissing, state.SchemaMismatch,
-	state.AccountMismatch, state.OtherOutcome, state.LostEvents, state.PositionTable, state.Purged, state.SourceDamaged, state.ServerDies,
-	state.OwnTransactions, state.Errant, state.ObjectsMissing, state.RowsDiffer, state.RowsSurplus, state.HalfRepaired, state.HistoryLost,
-	state.NoSource, state.Unattached, state.PrimaryClosed, state.SourceLeft, state.Rival, state.OtherSource, state.Detached, state.Orphaned, state.Returned,
-	state.FormerPrimary, state.BelowClosed, state.NotFollowing, state.Ahead, state.AheadOfPrimary,
+	state.AccountMismatch, state.ResultMismatch, state.LostEvents, state.PositionTable, state.Purged, state.SourceBinlogCorrupt, state.ServerCrashed,
+	state.ErrantTransactions, state.StoppedByErrant, state.ObjectsMissing, state.RowsDiffer, state.RowsExtra, state.RepairUnfinished, state.HistoryLost,
+	state.NoSource, state.Unattached, state.PrimaryReadOnly, state.LeftoverSource, state.SecondWriter, state.OtherSource, state.Detached, state.Orphaned, state.RestartedWritable,
+	state.FormerPrimary, state.SourceDemoted, state.RejoinBlocked, state.AheadOfSource, state.AheadOfPrimary,
 }
 
 // notCuredInTheLab are the others whose cure has a command, by why not.
 var notCuredInTheLab = map[string][]state.ID{
-	"the lab has no such fault; the command is that of one that it has": {state.Interrupted, state.ServerLacks, state.Unrecognised, state.TablespaceMissing, state.TableCorrupt,
-		state.EventDamaged, state.LeftClosed, state.Forgotten, state.Overtaken, state.RowsAlike, state.ReadOnly},
-	"the command is for a server that does not come up, which is server-dies": {state.ServerDown, state.ShutDown, state.DownAlone},
-	"the command only shows more": {state.NoAnswer, state.HeldDown, state.StartRefused, state.NoData, state.MaybeAlive, state.SemiSyncWait},
-	"it needs an installation, a series or an earlier release that the lab has not": {state.OwnAccount, state.NotProven, state.ByWordOnly, state.EventsStopped, state.RepairAtPrimary},
-	"TestSwitch runs it, or the command is that of a rival":                         {state.Unopened, state.CrashCheck, state.KeptClosed, state.Fenced},
-	"the command is a guard's, and TestPrimaryDies runs one":                        {state.Unleased, state.NotFailedOver},
-	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.CopyWaits},
+	"the lab has no such fault; the command is that of one that it has": {state.Interrupted, state.FeatureMissing, state.Unrecognised, state.TablespaceMissing, state.TableCorrupt,
+		state.EventCorrupt, state.LeftOffline, state.SourceRemoved, state.SupersededWritable, state.RowsDifferOnSeveral, state.ReadOnly},
+	"the command is for a server that does not come up, which is server-dies": {state.ServerDown, state.ShutDown, state.DownWithoutSource},
+	"the command only shows more": {state.ProbeTimedOut, state.StoppedForRebuild, state.StartRefused, state.NoData, state.MaybeAlive, state.SemiSyncWait},
+	"it needs an installation, a series or an earlier release that the lab has not": {state.SidecarLoginFailed, state.DrillRequired, state.ManualRebuildOnly, state.EventsStopped, state.RepairAtPrimary},
+	"TestSwitch runs it, or the command is that of a rival":                         {state.AwaitingQuorum, state.CrashCheck, state.KeptReadOnly, state.Fenced},
+	"the command is a guard's, and TestPrimaryDies runs one":                        {state.FailoverInactive, state.FailoverBlocked},
+	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.SwapBlocked},
 	"TestIncidents runs it, or the command is a plain rebuild":                      {state.WritableReplica, state.PrimaryBehind, state.CrashPossibleLoss, state.CrashDispute, state.CrashDamaged},
 	"the command needs a value":                                                     {state.ServerFull},
 }
@@ -42,8 +42,8 @@ func TestEveryCureIsRun(t *testing.T) {
 	for _, ids := range notCuredInTheLab {
 		listed = append(listed, ids...)
 	}
-	for _, text := range state.Texts() {
-		cure := state.Condition{ID: text.ID, Way: "`resilver resume`"}.Cure()
+	for _, text := range state.ConditionDocs() {
+		cure := state.Condition{ID: text.ID, CustomHint: "`resilver resume`"}.Hint()
 		if has := commands.MatchString(cure); has != slices.Contains(listed, text.ID) {
 			t.Errorf("%s has a command (%t), and the lists of TestCures say otherwise: %q", text.ID, has, cure)
 		}

@@ -27,7 +27,7 @@ import (
 func TestCures(t *testing.T) {
 	t.Parallel()
 	var cured sync.Map
-	scenes := map[string]func(patient){"threads": curesOfThreads, "copies": curesByCopies, "data": curesOfData, "roles": curesOfRoles, "failover": curesAfterFailover}
+	scenes := map[string]func(nodeUnderRepair){"threads": curesOfThreads, "copies": curesByCopies, "data": curesOfData, "roles": curesOfRoles, "failover": curesAfterFailover}
 	ran := 0
 	t.Run("of", func(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(scenes)) {
@@ -37,7 +37,7 @@ func TestCures(t *testing.T) {
 					c := upOn(t, engine, map[string]string{"policy.cooldown": "0s", "policy.errant_confirm": "0s", "verify.census": "2s", "repair.max_rows": "1000"})
 					must(t, c.WaitRecorded(t.Context(), c.Node(1), time.Minute))
 					cli(t, c.Node(1), 0, "mode", "observe")
-					scenes[name](patient{t, c, c.Node(2), &cured})
+					scenes[name](nodeUnderRepair{t, c, c.Node(2), &cured})
 				})
 			})
 		}
@@ -49,38 +49,38 @@ func TestCures(t *testing.T) {
 	}
 }
 
-// patient is a node that is cured.
-type patient struct {
+// nodeUnderRepair is a node that is cured.
+type nodeUnderRepair struct {
 	t     *testing.T
 	c     *lab.Cluster
 	n     *lab.Node
 	cured *sync.Map
 }
 
-func (p patient) on(n *lab.Node) patient { p.n = n; return p }
+func (p nodeUnderRepair) on(n *lab.Node) nodeUnderRepair { p.n = n; return p }
 
-func (p patient) mysql() bool { return p.c.Engine() == lab.MySQL }
+func (p nodeUnderRepair) mysql() bool { return p.c.Engine() == lab.MySQL }
 
-func (p patient) sql(statements ...string) {
+func (p nodeUnderRepair) sql(statements ...string) {
 	p.t.Helper()
 	must(p.t, p.n.SQL(p.t.Context(), statements...))
 }
 
 // alone runs statements behind replication's back.
-func (p patient) alone(statements ...string) {
+func (p nodeUnderRepair) alone(statements ...string) {
 	p.t.Helper()
 	must(p.t, p.n.Alone(p.t.Context(), statements...))
 }
 
 // written has the primary write, and waits for all.
-func (p patient) written(statements ...string) {
+func (p nodeUnderRepair) written(statements ...string) {
 	p.t.Helper()
 	p.on(p.c.Node(1)).sql(statements...)
 	caughtUp(p.t, p.c)
 }
 
 // cures are those of its conditions and its outlook, as another node has them on the wire.
-func (p patient) cures(ctx context.Context) (map[state.ID]string, error) {
+func (p nodeUnderRepair) cures(ctx context.Context) (map[state.ID]string, error) {
 	var status struct {
 		Nodes []struct {
 			Name                string
@@ -103,7 +103,7 @@ func (p patient) cures(ctx context.Context) (map[state.ID]string, error) {
 }
 
 // until waits for something to hold of its cures.
-func (p patient) until(what string, holds func(map[state.ID]string) bool) {
+func (p nodeUnderRepair) until(what string, holds func(map[state.ID]string) bool) {
 	p.t.Helper()
 	must(p.t, lab.WaitFor(p.t.Context(), 90*time.Second, p.n.Name+" "+what, func(ctx context.Context) (bool, string) {
 		cures, err := p.cures(ctx)
@@ -112,7 +112,7 @@ func (p patient) until(what string, holds func(map[state.ID]string) bool) {
 }
 
 // in waits until it is in a condition whose cure has a command that begins so, and returns that.
-func (p patient) in(id state.ID, begins string) (command string) {
+func (p nodeUnderRepair) in(id state.ID, begins string) (command string) {
 	p.t.Helper()
 	p.until(fmt.Sprintf("to be %s, and be told %s", id, begins), func(cures map[state.ID]string) bool {
 		return slices.ContainsFunc(commands.FindAllStringSubmatch(cures[id], -1), func(m []string) bool {
@@ -124,14 +124,14 @@ func (p patient) in(id state.ID, begins string) (command string) {
 }
 
 // over waits for the end of a condition whose cure was run.
-func (p patient) over(id state.ID) {
+func (p nodeUnderRepair) over(id state.ID) {
 	p.t.Helper()
 	p.until(fmt.Sprintf("to be %s no more", id), func(cures map[state.ID]string) bool { _, is := cures[id]; return !is })
 	p.cured.Store(id, true)
 }
 
 // cure runs those commands of a condition's cure that begin so, and waits for its end.
-func (p patient) cure(id state.ID, begin ...string) {
+func (p nodeUnderRepair) cure(id state.ID, begin ...string) {
 	p.t.Helper()
 	var all []string
 	for _, begins := range begin {
@@ -145,7 +145,7 @@ func (p patient) cure(id state.ID, begin ...string) {
 }
 
 // both cures two conditions that come together, and have one command.
-func (p patient) both(one, other state.ID, begins string) {
+func (p nodeUnderRepair) both(one, other state.ID, begins string) {
 	p.t.Helper()
 	if a, b := p.in(one, begins), p.in(other, begins); a != b {
 		p.t.Errorf("%s is told %s, and %s", p.n.Name, a, b)
@@ -154,7 +154,7 @@ func (p patient) both(one, other state.ID, begins string) {
 	p.over(other)
 }
 
-func (p patient) run(command string) {
+func (p nodeUnderRepair) run(command string) {
 	p.t.Helper()
 	switch program, args, _ := strings.Cut(command, " "); program {
 	case "resilver":
@@ -173,7 +173,7 @@ func (p patient) run(command string) {
 }
 
 // well waits until it replicates, has no reason, and no rebuild is under way.
-func (p patient) well() {
+func (p nodeUnderRepair) well() {
 	p.t.Helper()
 	must(p.t, lab.WaitFor(p.t.Context(), 2*time.Minute, p.n.Name+" to be well", func(ctx context.Context) (bool, string) {
 		if primary, err := p.c.Primary(ctx); err == nil { // what it applies proves sooner than time that it is
@@ -189,7 +189,7 @@ func (p patient) well() {
 }
 
 // fault is one of the lab's, with what ends it.
-func (p patient) fault(name string, id state.ID, begin ...string) {
+func (p nodeUnderRepair) fault(name string, id state.ID, begin ...string) {
 	p.t.Helper()
 	breakIt(p.t, p.c, p.n, name)
 	p.cure(id, begin...)
@@ -197,14 +197,14 @@ func (p patient) fault(name string, id state.ID, begin ...string) {
 }
 
 // restart starts its sidecar anew.
-func (p patient) restart() {
+func (p nodeUnderRepair) restart() {
 	p.t.Helper()
 	must(p.t, errors.Join(p.n.StopSidecar(p.t.Context()), p.n.StartSidecar()))
 	together(p.t, p.c)
 }
 
 // detach takes it off its source, as orchestrator does.
-func (p patient) detach() {
+func (p nodeUnderRepair) detach() {
 	p.t.Helper()
 	change := "CHANGE MASTER TO MASTER_HOST="
 	if p.mysql() {
@@ -213,7 +213,7 @@ func (p patient) detach() {
 	p.sql("STOP REPLICA", change+"'//"+p.c.Node(1).Address+"'")
 }
 
-func curesOfThreads(p patient) {
+func curesOfThreads(p nodeUnderRepair) {
 	if p.mysql() { // which only a server tells that nobody has stopped since its start
 		breakIt(p.t, p.c, p.n, "relay-index-missing")
 		p.cure(state.NotStarted, "STOP")
@@ -250,30 +250,30 @@ func curesOfThreads(p patient) {
 		return
 	}
 	breakIt(p.t, p.c, p.n, "worker-killed")
-	p.cure(state.NotCured, "resilver mode")
+	p.cure(state.RecoveryBlocked, "resilver mode")
 	p.well()
 }
 
-func curesByCopies(p patient) {
+func curesByCopies(p nodeUnderRepair) {
 	// MySQL keeps the password for its source where nobody reads it once it is dead.
 	must(p.t, p.n.Set(map[string]string{"mysql.replication.user": "repl", "mysql.replication.password_file": filepath.Join(p.c.Dir, "repl.password")}))
 	p.restart()
 	must(p.t, os.Truncate(filepath.Join(p.n.Datadir, "ibdata1"), 100))
 	must(p.t, p.n.Kill(p.t.Context(), lab.Mysqld))
-	p.cure(state.ServerDies, "resilver rebuild")
+	p.cure(state.ServerCrashed, "resilver rebuild")
 	p.well()
 
 	faults := map[state.ID]string{
 		state.RowMissing: "row-missing", state.DuplicateKey: "duplicate-key", state.ExtraRow: "child-extra", state.TableMissing: "table-missing",
 		state.DatabaseMissing: "database-missing", state.ObjectExists: "index-exists", state.ObjectMissing: "routine-missing", state.SchemaMismatch: "column-type",
-		state.AccountMismatch: "user-exists", state.Purged: "purged", state.SourceDamaged: "source-log-damaged",
+		state.AccountMismatch: "user-exists", state.Purged: "purged", state.SourceBinlogCorrupt: "source-log-damaged",
 	}
 	for _, id := range slices.Sorted(maps.Keys(faults)) {
 		p.fault(faults[id], id, "resilver rebuild")
 	}
 	if !p.mysql() { // where guard engines refuses the copy, for the table of MyISAM that the last two take
 		p.fault("positions-missing", state.PositionTable, "resilver rebuild")
-		p.fault("other-outcome", state.OtherOutcome, "resilver rebuild")
+		p.fault("other-outcome", state.ResultMismatch, "resilver rebuild")
 		breakIt(p.t, p.c, p.n, "events-lost")
 		p.on(p.c.Node(3)).in(state.LostEvents, "resilver rebuild")
 		p.on(p.c.Node(1)).run(p.in(state.LostEvents, "FLUSH"))
@@ -282,7 +282,7 @@ func curesByCopies(p patient) {
 	}
 }
 
-func curesOfData(p patient) {
+func curesOfData(p nodeUnderRepair) {
 	p.written("CREATE TABLE lab.items (id INT PRIMARY KEY, n INT, KEY by_n (n))", "INSERT INTO lab.items VALUES (1, 1), (2, 2)")
 	p.alone("ALTER TABLE lab.items DROP INDEX by_n")
 	p.restart() // after a slow look, the census rests for minutes
@@ -291,15 +291,15 @@ func curesOfData(p patient) {
 
 	p.sql(onReplica(p.n, "INSERT INTO lab.items VALUES (7, 7)")...)
 	if p.mysql() {
-		p.cure(state.OwnTransactions, "resilver rejoin")
+		p.cure(state.ErrantTransactions, "resilver rejoin")
 	} else {
 		p.on(p.c.Node(1)).sql("INSERT INTO lab.items VALUES (8, 8)", "INSERT INTO lab.items VALUES (9, 9)")
-		p.cure(state.Errant, "resilver rejoin")
+		p.cure(state.StoppedByErrant, "resilver rejoin")
 	}
 	p.well()
 
-	must(p.t, os.WriteFile(filepath.Join(p.n.Datadir, datadir.RepairName), []byte(`{"version":1}`), 0o644))
-	p.cure(state.HalfRepaired, "rm")
+	must(p.t, os.WriteFile(filepath.Join(p.n.Datadir, datadir.RepairMarkerName), []byte(`{"version":1}`), 0o644))
+	p.cure(state.RepairUnfinished, "rm")
 	p.well()
 
 	p.alone("DELETE FROM lab.items WHERE id=1")
@@ -308,14 +308,14 @@ func curesOfData(p patient) {
 	p.well()
 	p.alone("INSERT INTO lab.items VALUES (3, 3)")
 	resilver(p.t, p.n, "scan", "lab.items")
-	p.cure(state.RowsSurplus, "resilver scan --remove")
+	p.cure(state.RowsExtra, "resilver scan --remove")
 	p.well()
 
 	cli(p.t, p.n, 0, "pause", "--reason", "racks")
-	p.fault("table-missing", state.NotRebuilt, "resilver resume")
+	p.fault("table-missing", state.RebuildBlocked, "resilver resume")
 	cli(p.t, p.n, 0, "pause", "--reason", "racks")
 	p.detach()
-	p.cure(state.NotFollowing, "resilver resume")
+	p.cure(state.RejoinBlocked, "resilver resume")
 	p.well()
 
 	time.Sleep(2 * setsSeen) // until every sidecar remembers what the primary has, which none of them tells
@@ -325,17 +325,17 @@ func curesOfData(p patient) {
 	p.well()
 }
 
-func curesOfRoles(p patient) {
+func curesOfRoles(p nodeUnderRepair) {
 	db1, db2, db3 := p.c.Node(1), p.c.Node(2), p.c.Node(3)
 	p.on(db1).sql("SET GLOBAL read_only=ON")
-	p.on(db1).cure(state.PrimaryClosed, "resilver open")
+	p.on(db1).cure(state.PrimaryReadOnly, "resilver open")
 
 	p.sql("STOP REPLICA", "RESET REPLICA ALL")
 	p.both(state.NoSource, state.Unattached, "resilver rejoin")
 	p.well()
 
 	p.sql("STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL read_only=OFF")
-	p.cure(state.Rival, "SET")
+	p.cure(state.SecondWriter, "SET")
 	p.cure(state.Unattached, "resilver rejoin")
 	p.well()
 
@@ -348,10 +348,10 @@ func curesOfRoles(p patient) {
 	p.sql("STOP REPLICA", "SET GLOBAL read_only=OFF")
 	must(p.t, db3.Attach(p.t.Context(), db2))
 	must(p.t, db1.Attach(p.t.Context(), db2))
-	p.cure(state.SourceLeft, "RESET")
+	p.cure(state.LeftoverSource, "RESET")
 }
 
-func curesAfterFailover(p patient) {
+func curesAfterFailover(p nodeUnderRepair) {
 	db1, db2, db3 := p.c.Node(1), p.c.Node(2), p.c.Node(3)
 	succeed := func(old, next *lab.Node, others ...*lab.Node) {
 		caughtUp(p.t, p.c)
@@ -364,13 +364,13 @@ func curesAfterFailover(p patient) {
 	p.on(db3).well()
 
 	comesBack(p.t, db1)
-	p.on(db1).in(state.Returned, "SET")
+	p.on(db1).in(state.RestartedWritable, "SET")
 	must(p.t, db3.Attach(p.t.Context(), db1))
 	p.on(db3).cure(state.OtherSource, "resilver rejoin")
-	p.on(db1).cure(state.Returned, "SET")
+	p.on(db1).cure(state.RestartedWritable, "SET")
 
 	must(p.t, db3.Attach(p.t.Context(), db1))
-	p.on(db3).cure(state.BelowClosed, "resilver rejoin")
+	p.on(db3).cure(state.SourceDemoted, "resilver rejoin")
 	p.on(db1).cure(state.FormerPrimary, "resilver rejoin")
 	p.on(db1).well()
 
@@ -387,5 +387,5 @@ func curesAfterFailover(p patient) {
 	comesBack(p.t, db2)
 	// If db2 was the Raft leader, the promotion is recorded only after an election.
 	must(p.t, p.c.WaitRecorded(p.t.Context(), db1, time.Minute))
-	p.on(db3).both(state.Ahead, state.AheadOfPrimary, "resilver rejoin")
+	p.on(db3).both(state.AheadOfSource, state.AheadOfPrimary, "resilver rejoin")
 }

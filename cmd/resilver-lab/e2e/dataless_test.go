@@ -34,23 +34,23 @@ func (deadPeers) Objects(context.Context, string) ([]string, error) { return nil
 // tracker starts from what is stored, as a restarted sidecar does.
 func (d *datalessCase) tracker() *dataless.Tracker {
 	return dataless.New(dataless.Options{
-		Node: "db2", StateDir: d.stateDir, Fresh: time.Minute, Server: d.own, Peers: deadPeers{},
-		Known: func() (mysqld.Last, error) {
-			return mysqld.Last{Datadir: d.db2.Datadir, Paths: d.paths, Observation: d.own.Observe(d.Context())}, nil
+		Node: "db2", StateDir: d.stateDir, MaxReportAge: time.Minute, Server: d.own, Peers: deadPeers{},
+		LastSeen: func() (mysqld.LastSeen, error) {
+			return mysqld.LastSeen{Datadir: d.db2.Datadir, Paths: d.paths, Observation: d.own.Observe(d.Context())}, nil
 		},
 		View: func() state.View {
 			return state.View{Primary: &state.PrimaryRecord{Node: "db1", Server: d.primary.ServerUUID}}
 		},
-		Members:       func() []string { return []string{"db1", "db2", "db3"} },
-		LastOfPrimary: func() string { return d.primary.Executed },
-		MayChange:     func(string) bool { return true },
-		Busy:          func() bool { return false },
-		Logger:        slog.New(slog.DiscardHandler),
+		Members:          func() []string { return []string{"db1", "db2", "db3"} },
+		LastPrimaryGTIDs: func() string { return d.primary.Executed },
+		MayChange:        func(string) bool { return true },
+		Busy:             func() bool { return false },
+		Logger:           slog.New(slog.DiscardHandler),
 	})
 }
 
 // classified lets a new tracker work on db2's present state, and returns its verdict.
-func (d *datalessCase) classified() model.Dataless {
+func (d *datalessCase) classified() model.DatalessGTIDs {
 	tracker := d.tracker()
 	must(d.T, tracker.Step(d.Context(), d.own.Observe(d.Context())))
 	return tracker.Current()
@@ -63,7 +63,7 @@ func (d *datalessCase) write(statements ...string) {
 
 func (d *datalessCase) lastOwnGTID() string {
 	obs := d.own.Observe(d.Context())
-	return state.NewestOf(obs.Executed, obs.ServerUUID)
+	return state.LastGTIDsOf(obs.Executed, obs.ServerUUID)
 }
 
 // reset empties db2's binary logs, so that it gives its GTIDs again. The new logs start
@@ -114,7 +114,7 @@ func TestDatalessNeverNamesData(t *testing.T) {
 		}
 		d.write("ANALYZE TABLE lab.faults")
 		second := d.classified()
-		if !state.Holds(second.GTIDs, first.GTIDs) || !state.Holds(second.GTIDs, d.lastOwnGTID()) {
+		if !state.ContainsGTID(second.GTIDs, first.GTIDs) || !state.ContainsGTID(second.GTIDs, d.lastOwnGTID()) {
 			t.Fatalf("the verdict was not extended to %s: %+v", d.lastOwnGTID(), second)
 		}
 		d.write(row, "FLUSH SLOW LOGS")
@@ -158,7 +158,7 @@ func TestDatalessNeverNamesData(t *testing.T) {
 			t.Errorf("a FLUSH hides an errant row: %+v", got)
 		}
 		d.primary.Executed += "," + shared
-		want := model.Dataless{GTIDs: d.lastOwnGTID()}
+		want := model.DatalessGTIDs{GTIDs: d.lastOwnGTID()}
 		if engine == lab.MariaDB {
 			want.Shared = shared
 		}

@@ -132,8 +132,8 @@ func (w *writer) judge(t *testing.T, all []model.Record) (how []string) {
 			continue
 		case r.Method == "repair":
 			how = append(how, "repaired")
-		case p.GaveUp != "":
-			how = append(how, "copied: "+p.GaveUp)
+		case p.FallbackReason != "":
+			how = append(how, "copied: "+p.FallbackReason)
 			for _, table := range w.tables {
 				t.Log(table.create)
 			}

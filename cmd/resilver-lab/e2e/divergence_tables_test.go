@@ -22,7 +22,7 @@ type randomTable struct {
 
 type randomColumn struct {
 	name string
-	typed
+	columnType
 	null bool
 }
 
@@ -49,7 +49,7 @@ func (t *randomTable) beside(what string) string {
 func newTable(r *rand.Rand, engine, schema string, i int) *randomTable {
 	t := &randomTable{name: fmt.Sprintf("`%s`.`t%d%s`", schema, i, []string{"", ".x y", " é"}[r.IntN(3)]), rows: 20 + r.IntN(1500)}
 	definitions, key := []string{"w BIGINT UNSIGNED NOT NULL"}, []string(nil)
-	add := func(name string, of typed, null bool) {
+	add := func(name string, of columnType, null bool) {
 		t.columns = append(t.columns, randomColumn{name, of, null})
 		definition := name + " " + of.definition
 		switch {
@@ -85,7 +85,7 @@ func newTable(r *rand.Rand, engine, schema string, i int) *randomTable {
 	case t.columns[len(key)].name == "u":
 		definitions = append(definitions, "UNIQUE KEY (u)")
 	case r.IntN(4) == 0: // on MariaDB with a hidden column where it is all of the text
-		t.columns = append(t.columns, randomColumn{"x", typed{"TEXT", text(western, 12)}, true})
+		t.columns = append(t.columns, randomColumn{"x", columnType{"TEXT", text(western, 12)}, true})
 		definitions = append(definitions, "x TEXT CHARACTER SET latin1", []string{"UNIQUE KEY (x(5))", "UNIQUE KEY (x)"}[r.IntN(2)*hashes[engine]])
 	case strings.Contains(strings.Join(definitions, " "), "GEOMETRY"):
 	case r.IntN(3) == 0: // a unique key would have to have all of it

@@ -11,8 +11,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// typed is a type of columns, and random literals of it.
-type typed struct {
+// columnType is a type of columns, and random literals of it.
+type columnType struct {
 	definition string
 	value      func(r *rand.Rand) string
 }
@@ -73,9 +73,9 @@ func hours(r *rand.Rand) string {
 }
 
 // keyTypes are those of primary keys.
-func keyTypes(engine string) []typed {
+func keyTypes(engine string) []columnType {
 	at := moment("'%04d-%02d-%02d %02d:%02d:%02d.%06d'")
-	out := []typed{
+	out := []columnType{
 		{"INT", between(-3000, 3000, "-2147483648", "2147483647")},
 		{"SMALLINT UNSIGNED", between(0, 65535)},
 		{"BIGINT", between(-9000, 9000, "-9223372036854775808", "9223372036854775807")},
@@ -102,23 +102,23 @@ func keyTypes(engine string) []typed {
 		{"DOUBLE", func(r *rand.Rand) string { return fmt.Sprint(r.NormFloat64() * 1e10) }},
 	}
 	if engine == lab.MySQL {
-		return append(out, typed{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci", text(world, 8)},
-			typed{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_as_cs", text(world, 8)})
+		return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_ai_ci", text(world, 8)},
+			columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_0900_as_cs", text(world, 8)})
 	}
-	return append(out, typed{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_nopad_ci", text(world, 8)},
-		typed{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin", text(world, 8)},
-		typed{"UUID", func(r *rand.Rand) string {
+	return append(out, columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_520_nopad_ci", text(world, 8)},
+		columnType{"VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_nopad_bin", text(world, 8)},
+		columnType{"UUID", func(r *rand.Rand) string {
 			return fmt.Sprintf("'%08x-%04x-%x%03x-%04x-%012x'", r.Uint32(), r.IntN(1<<16), r.IntN(16), r.IntN(1<<12), r.IntN(1<<16), r.Uint64N(1<<48))
 		}},
-		typed{"INET4", func(r *rand.Rand) string { return fmt.Sprintf("'192.0.%d.%d'", r.IntN(256), r.IntN(256)) }},
-		typed{"INET6", func(r *rand.Rand) string {
+		columnType{"INET4", func(r *rand.Rand) string { return fmt.Sprintf("'192.0.%d.%d'", r.IntN(256), r.IntN(256)) }},
+		columnType{"INET6", func(r *rand.Rand) string {
 			return fmt.Sprintf("'%s%x'", []string{"::", "2001:db8::", "::ffff:192.0.2.", "fe80:0:1::"}[r.IntN(4)], r.IntN(100)%10)
 		}})
 }
 
 // valueTypes are those of other columns.
-func valueTypes(engine string) []typed {
-	out := append(keyTypes(engine), []typed{
+func valueTypes(engine string) []columnType {
+	out := append(keyTypes(engine), []columnType{
 		{"TINYINT", between(-128, 127)},
 		{"INT(9) ZEROFILL", between(0, 99999)},
 		{"FLOAT", oneOf("0.1", "-0e0", "3.4028234e38", "1e-45", "16777217", "1.17549435e-38")},
@@ -141,15 +141,15 @@ func valueTypes(engine string) []typed {
 	}...)
 	if engine == lab.MySQL {
 		dated := oneOf("JSON_OBJECT('at', TIMESTAMP'2024-02-29 01:02:03')", "JSON_ARRAY(CAST('1.10' AS DECIMAL(9,2)))", "JSON_ARRAY(X'00FF')")
-		return append(out, typed{"JSON", func(r *rand.Rand) string {
+		return append(out, columnType{"JSON", func(r *rand.Rand) string {
 			if r.IntN(500) == 0 { // such a row is not repaired
 				return dated(r)
 			}
 			return fmt.Sprintf("JSON_ARRAY(%d, 'ä')", r.IntN(1000))
 		}})
 	}
-	return append(out, typed{"UUID", oneOf("'123e4567-e89b-12d3-a456-426655440000'", "'00000000-0000-0000-0000-000000000000'", "'ffffffff-ffff-ffff-ffff-ffffffffffff'")},
-		typed{"INET6", oneOf("'::1'", "'2001:db8::ff00:42:8329'", "'::ffff:192.0.2.1'")})
+	return append(out, columnType{"UUID", oneOf("'123e4567-e89b-12d3-a456-426655440000'", "'00000000-0000-0000-0000-000000000000'", "'ffffffff-ffff-ffff-ffff-ffffffffffff'")},
+		columnType{"INET6", oneOf("'::1'", "'2001:db8::ff00:42:8329'", "'::ffff:192.0.2.1'")})
 }
 
 func members(n int) string {

@@ -34,7 +34,7 @@ func examined(t *testing.T, c *lab.Cluster) {
 		if i < 0 || !strings.Contains(found[i].Text, "lacks TRIGGER on *.*") {
 			t.Fatalf("%s lacks a right, and found are %+v", n.Name, found)
 		}
-		_, cure, _ := strings.Cut(strings.TrimSuffix(found[i].Cure, ";"), "run as the database root user on "+n.Name+": ")
+		_, cure, _ := strings.Cut(strings.TrimSuffix(found[i].Hint, ";"), "run as the database root user on "+n.Name+": ")
 		must(t, n.SQL(t.Context(), strings.Split(cure, "; ")...))
 	}
 	for _, n := range c.Nodes {
@@ -62,7 +62,7 @@ func accountsDiffer(t *testing.T, c *lab.Cluster) {
 	}
 	password, err := os.ReadFile(filepath.Join(c.Dir, "repl.password"))
 	must(t, err)
-	_, cure, _ := strings.Cut(found[0].Cure, "(the change replicates): ")
+	_, cure, _ := strings.Cut(found[0].Hint, "(the change replicates): ")
 	cure = strings.NewReplacer("BY …", "BY '"+strings.TrimSpace(string(password))+"'", "…", account).Replace(cure)
 	must(t, c.Node(1).SQL(t.Context(), strings.Split(cure, "; ")...))
 	executed, err := c.Node(1).Executed(t.Context())

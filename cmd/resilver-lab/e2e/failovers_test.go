@@ -29,8 +29,8 @@ import (
 
 var failoverMinutes = flag.Float64("failovers.minutes", 1, "how long each run of TestFailovers strikes")
 
-// failing is a lab on hosts whose primary is failed over, under a client of HAProxy.
-type failing struct {
+// failoverLab is a lab on hosts whose primary is failed over, under a client of HAProxy.
+type failoverLab struct {
 	*lab.Cluster
 	t        *testing.T
 	client   *lab.Load
@@ -42,20 +42,20 @@ type failing struct {
 	told     map[string]model.Record // failovers
 }
 
-// failingOver is a kind of cluster.
-type failingOver struct {
+// failoverSetup is a kind of cluster.
+type failoverSetup struct {
 	engine   string
 	nodes    int
 	semiSync bool
 }
 
-func (k failingOver) String() string {
+func (k failoverSetup) String() string {
 	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, map[bool]string{true: "semi-sync", false: "asynchronous"}[k.semiSync])
 }
 
 // newFailing returns one without a cluster yet.
-func newFailing(t *testing.T, semiSync bool) *failing {
-	return &failing{t: t, semiSync: semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]model.Record{}}
+func newFailing(t *testing.T, semiSync bool) *failoverLab {
+	return &failoverLab{t: t, semiSync: semiSync, asleep: map[*lab.Node]time.Time{}, archives: map[string]bool{}, told: map[string]model.Record{}}
 }
 
 // unattendedPolicy lets a cluster recover without an operator, however often it fails.
@@ -67,7 +67,7 @@ func unattendedPolicy() map[string]string {
 	}
 }
 
-func upToFail(t *testing.T, k failingOver) *failing {
+func upToFail(t *testing.T, k failoverSetup) *failoverLab {
 	t.Helper()
 	f, ctx, is := newFailing(t, k.semiSync), t.Context(), semiSyncs[k.engine]
 	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: unattendedPolicy()}
@@ -102,7 +102,7 @@ func upToFail(t *testing.T, k failingOver) *failing {
 }
 
 // neverTwo looks for a server that is open before and after another is.
-func (f *failing) neverTwo(ctx context.Context) {
+func (f *failoverLab) neverTwo(ctx context.Context) {
 	open := func(n *lab.Node) bool {
 		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
@@ -121,12 +121,12 @@ func (f *failing) neverTwo(ctx context.Context) {
 }
 
 // whole waits until all nodes are healthy below one primary, and notes what the history has.
-func (f *failing) whole() *lab.Node {
+func (f *failoverLab) whole() *lab.Node {
 	f.t.Helper()
 	return f.wholeWithin(5 * time.Minute)
 }
 
-func (f *failing) wholeWithin(limit time.Duration) (primary *lab.Node) {
+func (f *failoverLab) wholeWithin(limit time.Duration) (primary *lab.Node) {
 	f.t.Helper()
 	must(f.t, lab.Poll(f.t.Context(), limit, 500*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
 		var err error
@@ -157,7 +157,7 @@ func (f *failing) wholeWithin(limit time.Duration) (primary *lab.Node) {
 }
 
 // leased waits until the cluster is whole, takes writes, and would fail its primary over.
-func (f *failing) leased() *lab.Node {
+func (f *failoverLab) leased() *lab.Node {
 	f.t.Helper()
 	primary := f.whole()
 	must(f.t, lab.WaitFor(f.t.Context(), time.Minute, "the primary's lease", func(ctx context.Context) (bool, string) {
@@ -170,15 +170,15 @@ func (f *failing) leased() *lab.Node {
 	return primary
 }
 
-// blow is what befalls a node; its result ends that.
-type blow struct {
+// injectedFault is what befalls a node; its result ends that.
+type injectedFault struct {
 	name   string
-	strike func(f *failing, n *lab.Node) (end func())
+	strike func(f *failoverLab, n *lab.Node) (end func())
 }
 
 // freezes stops programs of a node.
-func freezes(programs ...lab.Program) func(*failing, *lab.Node) func() {
-	return func(f *failing, n *lab.Node) func() {
+func freezes(programs ...lab.Program) func(*failoverLab, *lab.Node) func() {
+	return func(f *failoverLab, n *lab.Node) func() {
 		sleeps := func(until time.Duration) {
 			if f.mu.Lock(); len(programs) == 3 {
 				f.asleep[n] = time.Now().Add(until)
@@ -201,15 +201,15 @@ func freezes(programs ...lab.Program) func(*failing, *lab.Node) func() {
 	}
 }
 
-func kills(p lab.Program) func(*failing, *lab.Node) func() {
-	return func(f *failing, n *lab.Node) func() {
+func kills(p lab.Program) func(*failoverLab, *lab.Node) func() {
+	return func(f *failoverLab, n *lab.Node) func() {
 		_ = n.Kill(f.t.Context(), p) // another blow may have come first
 		return func() {}
 	}
 }
 
-func cuts(cut func(f *failing, n, other *lab.Node) error, all bool) func(*failing, *lab.Node) func() {
-	return func(f *failing, n *lab.Node) func() {
+func cuts(cut func(f *failoverLab, n, other *lab.Node) error, all bool) func(*failoverLab, *lab.Node) func() {
+	return func(f *failoverLab, n *lab.Node) func() {
 		others := slices.DeleteFunc(slices.Clone(f.Nodes), func(other *lab.Node) bool { return other == n })
 		for _, other := range others[:map[bool]int{true: len(others), false: 1}[all]] {
 			must(f.t, cut(f, n, other))
@@ -218,7 +218,7 @@ func cuts(cut func(f *failing, n, other *lab.Node) error, all bool) func(*failin
 	}
 }
 
-func fills(f *failing, n *lab.Node) func() {
+func fills(f *failoverLab, n *lab.Node) func() {
 	filler, err := os.CreateTemp(filepath.Dir(n.StateDir()), "filler")
 	if err != nil { // it is full already
 		return func() {}
@@ -234,23 +234,23 @@ func fills(f *failing, n *lab.Node) func() {
 // The first deadly blows end a primary.
 const deadly = 6
 
-var blows = []blow{
-	{"dies", func(f *failing, n *lab.Node) func() { must(f.t, n.Die()); return func() {} }},
-	{"is cut off", cuts(func(f *failing, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, true)},
-	{"is not heard", cuts(func(f *failing, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), n, other) }, true)},
-	{"hears nobody", cuts(func(f *failing, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), other, n) }, true)},
+var blows = []injectedFault{
+	{"dies", func(f *failoverLab, n *lab.Node) func() { must(f.t, n.Die()); return func() {} }},
+	{"is cut off", cuts(func(f *failoverLab, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, true)},
+	{"is not heard", cuts(func(f *failoverLab, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), n, other) }, true)},
+	{"hears nobody", cuts(func(f *failoverLab, n, other *lab.Node) error { return f.CutOneWay(f.t.Context(), other, n) }, true)},
 	{"sleeps", freezes(lab.Sidecar, lab.Supervisor, lab.Mysqld)},
 	{"has its server frozen", freezes(lab.Mysqld)},
 	{"loses its server", kills(lab.Mysqld)},
 	{"loses its sidecar", kills(lab.Sidecar)},
 	{"has its sidecar frozen", freezes(lab.Sidecar)},
 	{"has its supervisor frozen", freezes(lab.Supervisor)},
-	{"is cut from one", cuts(func(f *failing, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, false)},
+	{"is cut from one", cuts(func(f *failoverLab, n, other *lab.Node) error { return f.Cut(f.t.Context(), n, other) }, false)},
 	{"has a full disk", fills},
 }
 
 // restart starts what does not run, as managers would.
-func (f *failing) restart() {
+func (f *failoverLab) restart() {
 	for _, n := range f.Nodes {
 		must(f.t, n.StartSidecar())
 		if n.PID(lab.Supervisor) == 0 {
@@ -260,7 +260,7 @@ func (f *failing) restart() {
 }
 
 // mixture strikes for so long, two blows at once, and has the cluster become whole between them.
-func (f *failing) mixture(seed uint64, lasts time.Duration) {
+func (f *failoverLab) mixture(seed uint64, lasts time.Duration) {
 	random, ctx := rand.New(rand.NewPCG(seed, 69)), f.t.Context()
 	for began, round := time.Now(), 1; time.Since(began) < lasts && !f.t.Failed(); round++ {
 		primary, at := f.leased(), time.Now()
@@ -283,7 +283,7 @@ func (f *failing) mixture(seed uint64, lasts time.Duration) {
 }
 
 // lostNothing wants equal tables, and each acknowledged row there; or, without semi-sync, in an archive.
-func (f *failing) lostNothing() {
+func (f *failoverLab) lostNothing() {
 	f.t.Helper()
 	f.leased()
 	result, err := f.client.Stop()
@@ -309,7 +309,7 @@ func seedOfRun() uint64 {
 // TestFailovers is `make failovers`.
 func TestFailovers(t *testing.T) {
 	t.Parallel()
-	for i, k := range []failingOver{{lab.MySQL, 3, true}, {lab.MariaDB, 5, true}, {lab.MariaDB, 3, false}, {lab.MySQL, 5, false}, {lab.MariaDB, 3, true}, {lab.MySQL, 3, false}} {
+	for i, k := range []failoverSetup{{lab.MySQL, 3, true}, {lab.MariaDB, 5, true}, {lab.MariaDB, 3, false}, {lab.MySQL, 5, false}, {lab.MariaDB, 3, true}, {lab.MySQL, 3, false}} {
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()
 			f := upToFail(t, k)

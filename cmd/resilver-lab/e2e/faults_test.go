@@ -18,13 +18,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// judged is what a fault of the lab is to be taken for.
-type judged struct {
-	Reason string     `json:"reason"`
-	Cure   state.Rung `json:"cure"`
+// expectedVerdict is what a fault of the lab is to be taken for.
+type expectedVerdict struct {
+	Reason string       `json:"reason"`
+	Cure   state.Remedy `json:"cure"`
 	// Planned is the cure once the sidecar has asked the others, where one look at its own server
 	// says another.
-	Planned state.Rung `json:"planned"`
+	Planned state.Remedy `json:"planned"`
 	// Heals is the reason under which a mild cure ends it, with nobody's help; empty where
 	// the cause stays, or a copy would be due.
 	Heals string `json:"heals"`
@@ -42,7 +42,7 @@ const fewestFaults = 40
 func TestFaults(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join("..", "..", "..", "watchdog", "state", "testdata", "faults.json"))
 	must(t, err)
-	var all map[string]judged
+	var all map[string]expectedVerdict
 	must(t, json.Unmarshal(text, &all))
 	onEngines(t, func(t *testing.T, engine string) {
 		// The lab's repair goes past what the replica cannot apply, so that it lacks tables and rows
@@ -79,7 +79,7 @@ func TestFaults(t *testing.T) {
 }
 
 // fault brings one about and sees to it that the replica is well afterwards.
-func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) {
+func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want expectedVerdict) {
 	began := time.Now()
 	if want.Heals != "" {
 		wellAgain(t, n) // what is healed is this one alone
@@ -95,9 +95,9 @@ func fault(t *testing.T, c *lab.Cluster, n *lab.Node, name string, want judged) 
 			}
 			refused := want.Refused == "" || slices.ContainsFunc(model.Failing(plan.Guards), func(g model.Guard) bool { return g.ID == want.Refused })
 			// Replication runs on with an errant transaction. The background check may or may not have found it yet.
-			foundErrant := name == "errant-transaction" && plan.Diagnosis.Reason == state.Errant
-			return (string(plan.Diagnosis.Reason) == want.Reason || foundErrant) && plan.Rung == cmp.Or(want.Planned, want.Cure) && refused,
-				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Rung, plan.Diagnosis.Detail, model.Failing(plan.Guards))
+			foundErrant := name == "errant-transaction" && plan.Diagnosis.Reason == state.StoppedByErrant
+			return (string(plan.Diagnosis.Reason) == want.Reason || foundErrant) && plan.Remedy == cmp.Or(want.Planned, want.Cure) && refused,
+				fmt.Sprintf("%s, %s: %s; refused by %+v", plan.Diagnosis.Reason, plan.Remedy, plan.Diagnosis.Detail, model.Failing(plan.Guards))
 		}))
 		must(t, c.Resume(t.Context(), n)) // the next fault is another one at once
 		t.Logf("%s in %.1f s", want.Reason, time.Since(began).Seconds())

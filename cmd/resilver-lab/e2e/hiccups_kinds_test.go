@@ -13,15 +13,15 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// hiccupKind is a fault that passes: bring returns when its cause is gone.
-type hiccupKind struct {
+// transientFault is a fault that passes: bring returns when its cause is gone.
+type transientFault struct {
 	name    string
 	primary bool          // it befalls the primary, else a replica
 	most    time.Duration // how long it may last
-	bring   func(ctx context.Context, h *hiccups, n *lab.Node, lasts time.Duration) error
+	bring   func(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error
 }
 
-var hiccupKinds = []hiccupKind{
+var hiccupKinds = []transientFault{
 	{"is cut off", false, 90 * time.Second, isCutOff},
 	{"is cut off", true, 90 * time.Second, isCutOff},
 	{"is killed", false, time.Second, isKilled},
@@ -37,15 +37,15 @@ var hiccupKinds = []hiccupKind{
 	{"has too many connections", true, 30 * time.Second, isCrowded},
 }
 
-func isCutOff(ctx context.Context, h *hiccups, n *lab.Node, lasts time.Duration) error {
+func isCutOff(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 	return errors.Join(h.CutOff(ctx, n), lab.Pause(ctx, lasts), h.Mend(ctx))
 }
 
-func isKilled(ctx context.Context, _ *hiccups, n *lab.Node, _ time.Duration) error {
+func isKilled(ctx context.Context, _ *transientFaultLab, n *lab.Node, _ time.Duration) error {
 	return errors.Join(n.Kill(ctx, lab.Mysqld), n.StartServer(ctx))
 }
 
-func isShutDown(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+func isShutDown(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 	err := errors.Join(n.SQL(ctx, "SHUTDOWN"), lab.WaitFor(ctx, time.Minute, n.Name+" to end", func(context.Context) (bool, string) {
 		return n.PID(lab.Mysqld) == 0, "it runs"
 	}), lab.Pause(ctx, lasts))
@@ -53,7 +53,7 @@ func isShutDown(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duratio
 }
 
 // isStopped: what an operator has stopped, nobody else starts.
-func isStopped(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+func isStopped(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 	if err := errors.Join(n.SQL(ctx, "STOP REPLICA"), lab.Pause(ctx, lasts)); err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func isStopped(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration
 
 // isLocked keeps the applier from the end of the table that the load writes to, for
 // longer than it tries.
-func isLocked(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) (err error) {
+func isLocked(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) (err error) {
 	statements := []string{"BEGIN", "SELECT id FROM lab.writes ORDER BY id DESC LIMIT 1 FOR UPDATE"}
 	if n.Engine() == lab.MySQL { // which lets nobody lock a row while this is on
 		if err := n.SQL(ctx, "SET GLOBAL super_read_only = OFF"); err != nil {
@@ -88,8 +88,8 @@ func isLocked(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration)
 
 // hasKilled ends a thread of replication by KILL. All but MySQL's applier show then
 // what they show after STOP REPLICA, so that an operator must start them.
-func hasKilled(thread string) func(context.Context, *hiccups, *lab.Node, time.Duration) error {
-	return func(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+func hasKilled(thread string) func(context.Context, *transientFaultLab, *lab.Node, time.Duration) error {
+	return func(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 		find := map[string]string{
 			"mysql applier":    "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_sql'",
 			"mysql receiver":   "SELECT PROCESSLIST_ID FROM performance_schema.threads WHERE NAME = 'thread/sql/replica_io'",
@@ -107,12 +107,12 @@ func hasKilled(thread string) func(context.Context, *hiccups, *lab.Node, time.Du
 	}
 }
 
-func losesSidecar(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+func losesSidecar(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 	return errors.Join(n.Kill(ctx, lab.Sidecar), lab.Pause(ctx, lasts), n.StartSidecar())
 }
 
 // isCrowded: clients take all connections, while the replicas have to connect anew.
-func isCrowded(ctx context.Context, _ *hiccups, n *lab.Node, lasts time.Duration) error {
+func isCrowded(ctx context.Context, _ *transientFaultLab, n *lab.Node, lasts time.Duration) error {
 	dumps, err := n.Rows(ctx, "SELECT ID AS id FROM information_schema.processlist WHERE COMMAND LIKE 'Binlog Dump%'")
 	if err != nil {
 		return err

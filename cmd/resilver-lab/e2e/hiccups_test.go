@@ -17,8 +17,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// hiccups is a cluster that has them, and what came of each.
-type hiccups struct {
+// transientFaultLab is a cluster that has them, and what came of each.
+type transientFaultLab struct {
 	*lab.Cluster
 	rng   *rand.Rand
 	table strings.Builder
@@ -67,7 +67,7 @@ func number(t *testing.T, name string, otherwise int) int {
 }
 
 // impatient starts a cluster whose receivers and appliers give up soon.
-func impatient(t *testing.T, engine string) *hiccups {
+func impatient(t *testing.T, engine string) *transientFaultLab {
 	t.Helper()
 	options := []string{"innodb_lock_wait_timeout=2", "replica_net_timeout=6", "replica_transaction_retries=1"}
 	change := "CHANGE REPLICATION SOURCE TO SOURCE_CONNECT_RETRY=1, SOURCE_RETRY_COUNT=5"
@@ -80,11 +80,11 @@ func impatient(t *testing.T, engine string) *hiccups {
 		must(t, n.SQL(t.Context(), "STOP REPLICA", change, "START REPLICA"))
 	}
 	must(t, c.WaitAgreed(t.Context(), time.Minute))
-	return &hiccups{Cluster: c}
+	return &transientFaultLab{Cluster: c}
 }
 
 // next brings one hiccup about, or two, and waits until all is well; false: it is not.
-func (h *hiccups) next(t *testing.T) bool {
+func (h *transientFaultLab) next(t *testing.T) bool {
 	t.Helper()
 	kinds := h.rng.Perm(len(hiccupKinds))[:1+h.rng.IntN(4)/3]
 	var group sync.WaitGroup
@@ -117,7 +117,7 @@ func (h *hiccups) next(t *testing.T) bool {
 
 // caughtUp waits until every replica has what the primary has in a second, when a
 // thread that was killed has ended.
-func (h *hiccups) caughtUp(ctx context.Context) error {
+func (h *transientFaultLab) caughtUp(ctx context.Context) error {
 	if err := lab.Pause(ctx, time.Second); err != nil {
 		return err
 	}

@@ -80,7 +80,7 @@ func TestIncidents(t *testing.T) {
 
 // incidentRun is an incident on one engine.
 type incidentRun struct {
-	*failing
+	*failoverLab
 	ctx           context.Context //nolint:containedctx // the test's
 	db1, db2, db3 *lab.Node
 	clients       *lab.Clients
@@ -131,7 +131,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	policy["repair.max_rows"] = "1000"
 	maps.Copy(policy, c.policy)
 
-	r := &incidentRun{failing: newFailing(t, c.semiSync), ctx: t.Context()}
+	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
 	r.Cluster = upWith(t, lab.Options{Engine: engine, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
 	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
@@ -213,7 +213,7 @@ func (r *incidentRun) awaitVerified() {
 			if err != nil {
 				return false, err.Error()
 			}
-			if s := (state.State{Conditions: self.Conditions}); s.Has(state.CrashUnverified) || s.Is(state.Unanswered) || s.Has(state.NotLookedAt) {
+			if s := (state.State{Conditions: self.Conditions}); s.Has(state.CrashUnverified) || s.Is(state.Unresponsive) || s.Has(state.NotProbedYet) {
 				return false, statusText(ctx, r.Cluster)
 			}
 		}
@@ -249,7 +249,7 @@ func (r *incidentRun) writesStatus(ctx context.Context) advice {
 	if err != nil {
 		return advice{reason: err.Error()}
 	}
-	return advice{status.Writes.Reason, status.Writes.Cure}
+	return advice{status.Writes.Reason, status.Writes.Hint}
 }
 
 // followAdvice waits until `status` names the command, checks that writes stay down without it, and runs it.

@@ -74,7 +74,7 @@ func (r *incidentRun) awaitBlocked(on *lab.Node, text string) (fix string) {
 		if err != nil || status.Writes == nil {
 			return false, fmt.Sprint(err)
 		}
-		fix = status.Writes.Cure
+		fix = status.Writes.Hint
 		return status.Writes.Blocked && strings.Contains(fix, text), fmt.Sprintf("%+v", *status.Writes)
 	}))
 	return fix
@@ -117,7 +117,7 @@ func replicasStopAcknowledging(r *incidentRun) {
 	for _, n := range []*lab.Node{r.db2, r.db3} {
 		self, err := n.Self(r.ctx)
 		must(r.t, err)
-		if (state.State{Conditions: self.Conditions}).Has(state.OwnTransactions) {
+		if (state.State{Conditions: self.Conditions}).Has(state.ErrantTransactions) {
 			r.t.Errorf("%s is called errant: %s", n.Name, self.Detail)
 		}
 		if _, plan := resilver(r.t, n, "plan"); strings.Contains(plan, n.Name+" has errant transactions: ") || strings.Contains(plan, "to be archived") {

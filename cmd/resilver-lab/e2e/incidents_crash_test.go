@@ -200,8 +200,8 @@ func soundReplicaKeepsItsRows(r *incidentRun) {
 
 	self, err := r.db2.Self(r.ctx)
 	must(r.t, err)
-	if !strings.Contains(self.Cure, "`resilver switch db2`") {
-		r.t.Fatalf("db2 says %+v", self.Sentences)
+	if !strings.Contains(self.Hint, "`resilver switch db2`") {
+		r.t.Fatalf("db2 says %+v", self.Description)
 	}
 	r.command(r.db2, "switch", "db2")
 	r.checkRows(r.db2, outcome{})

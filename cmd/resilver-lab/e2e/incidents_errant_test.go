@@ -153,7 +153,7 @@ func awaitCovered(r *incidentRun) {
 		for _, n := range r.Nodes {
 			must(r.t, lab.WaitFor(r.ctx, 15*time.Second, n.Name+" to have the GTID of "+writer.Name, func(ctx context.Context) (bool, string) {
 				executed, err := n.Executed(ctx)
-				return state.Holds(executed, uuid+":1"), fmt.Sprint(executed, err)
+				return state.ContainsGTID(executed, uuid+":1"), fmt.Sprint(executed, err)
 			}))
 		}
 	}

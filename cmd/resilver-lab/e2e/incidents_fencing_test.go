@@ -90,7 +90,7 @@ func replicasDetachAndReturn(r *incidentRun) {
 	r.pause(10 * time.Second)
 	self, err := r.db1.Self(r.ctx)
 	must(r.t, err)
-	if (state.State{Conditions: self.Conditions}).Has(state.NoAnswer) {
+	if (state.State{Conditions: self.Conditions}).Has(state.ProbeTimedOut) {
 		r.t.Fatalf("the primary counts as unreachable while commits wait: %+v", self)
 	}
 	r.sql(r.db2, "START REPLICA IO_THREAD")
@@ -105,7 +105,7 @@ func (r *incidentRun) wantLossless(want bool) {
 		for _, record := range records {
 			if f := record.Failover; f != nil {
 				if f.Lossless != want {
-					r.t.Errorf("lossless is %t, want %t: %s; %s", f.Lossless, want, f.Death, f.Kept)
+					r.t.Errorf("lossless is %t, want %t: %s; %s", f.Lossless, want, f.CauseMessage, f.DataLossMessage)
 				}
 				return true, ""
 			}

@@ -93,7 +93,7 @@ var promotionIncidents = []incident{
 				if err != nil {
 					return false, err.Error()
 				}
-				return state.State{Conditions: self.Conditions}.Has(state.Ahead), fmt.Sprint(self.Conditions)
+				return state.State{Conditions: self.Conditions}.Has(state.AheadOfSource), fmt.Sprint(self.Conditions)
 			}))
 			r.restart()
 		},

@@ -85,7 +85,7 @@ func replicaIsMadeWritable(r *incidentRun) {
 		status, err := r.db1.Status(ctx)
 		for _, n := range status.Nodes {
 			if n.Name == r.db2.Name && n.Health != state.HealthHealthy && n.Reason == state.WritableReplica {
-				fix = n.Cure
+				fix = n.Hint
 			}
 		}
 		return fix != "", fmt.Sprintf("%+v, %v", status.Nodes, err)

@@ -219,7 +219,7 @@ func records(ctx context.Context, via *lab.Node, node string) ([]model.Record, e
 	}
 	var out []model.Record
 	for _, r := range all {
-		if r.Node == node && !r.Ended.IsZero() && !r.CopyWaits {
+		if r.Node == node && !r.Ended.IsZero() && !r.CopyPending {
 			out = append(out, r)
 		}
 	}

@@ -54,21 +54,21 @@ func gated(t *testing.T, c *lab.Cluster, n *lab.Node) string {
 	return gate
 }
 
-// left is a node as it was before a rebuild that is given up.
-type left struct {
+// preRebuildState is a node as it was before a rebuild that is given up.
+type preRebuildState struct {
 	node *lab.Node
 	pid  int
 	data uint64
 }
 
-func toBeLeft(t *testing.T, n *lab.Node) left {
+func toBeLeft(t *testing.T, n *lab.Node) preRebuildState {
 	t.Helper()
-	return left{n, n.PID(lab.Mysqld), dataOf(t, n)}
+	return preRebuildState{n, n.PID(lab.Mysqld), dataOf(t, n)}
 }
 
 // asItWas: the rebuild ended for that reason, and has not touched the
 // server: the same process, on the same data, and never marked.
-func (l left) asItWas(t *testing.T, r model.Record, why string) {
+func (l preRebuildState) asItWas(t *testing.T, r model.Record, why string) {
 	t.Helper()
 	t.Logf("%s: %s: %s", l.node.Name, r.Outcome, r.Error)
 	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, why) || strings.Contains(r.Error, "in-no-error") {

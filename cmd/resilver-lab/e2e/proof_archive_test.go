@@ -90,7 +90,7 @@ func followCure(t *testing.T, n *lab.Node, guard, begins string, at *lab.Node) {
 			return false, err.Error()
 		}
 		for _, g := range plan.Guards {
-			if _, rest, found := strings.Cut(g.Cure, "`"+begins); found && g.ID == guard {
+			if _, rest, found := strings.Cut(g.Hint, "`"+begins); found && g.ID == guard {
 				rest, _, _ = strings.Cut(rest, "`")
 				must(t, at.SQL(ctx, strings.Split(begins+rest, "; ")...))
 				return true, ""

@@ -31,10 +31,10 @@ func checksum(t *testing.T, engine string) {
 	breakIt(t, c, n, "row-missing")
 	r := healed(t, n, 1)
 	before.unchanged(t, n)
-	if r.Compared == nil || r.Compared.Mode != "full" || r.Compared.With != c.Node(1).Name || r.Compared.Tables < 3 || r.Compared.Rows < 1000 || r.Compared.Omitted != 0 {
-		t.Errorf("compared: %+v", r.Compared)
+	if r.Checksum == nil || r.Checksum.Mode != "full" || r.Checksum.Primary != c.Node(1).Name || r.Checksum.Tables < 3 || r.Checksum.Rows < 1000 || r.Checksum.SkippedCount != 0 {
+		t.Errorf("compared: %+v", r.Checksum)
 	}
-	t.Logf("compared: %s", r.Compared)
+	t.Logf("compared: %s", r.Checksum)
 	stopLoad()
 	equal(t, c)
 

@@ -16,8 +16,8 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// written is what a client that commits one row after the other saw.
-type written struct {
+// writeResults is what a client that commits one row after the other saw.
+type writeResults struct {
 	done    int
 	longest time.Duration // of a commit
 	err     error
@@ -25,7 +25,7 @@ type written struct {
 
 // commits runs a statement again and again, each in a transaction of its own,
 // until ctx ends.
-func commits(ctx context.Context, n *lab.Node, statement string) (w written) {
+func commits(ctx context.Context, n *lab.Node, statement string) (w writeResults) {
 	// The session outlives ctx, so that no commit is cut off.
 	w.err = n.Session(context.WithoutCancel(ctx), func(_ context.Context, conn *sql.Conn) error {
 		for ctx.Err() == nil {
@@ -53,7 +53,7 @@ func commits(ctx context.Context, n *lab.Node, statement string) (w written) {
 func longestCommit(t *testing.T, n *lab.Node, something func()) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	seen := make(chan written, 1)
+	seen := make(chan writeResults, 1)
 	go func() { seen <- commits(ctx, n, "INSERT INTO lab.timed (body) VALUES (REPEAT('x', 200))") }()
 	func() {
 		defer cancel()

@@ -17,9 +17,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// cutCase is a cut of the network in the middle of a rebuild of db2, whose first
+// partitionCase is a cut of the network in the middle of a rebuild of db2, whose first
 // donor is db3.
-type cutCase struct {
+type partitionCase struct {
 	name  string
 	point string // where the sidecar waits until the cut was made; empty: its copy is under way
 	lasts time.Duration
@@ -30,12 +30,12 @@ type cutCase struct {
 func recipient(ctx context.Context, c *lab.Cluster) error { return c.CutOff(ctx, c.Node(2)) }
 
 // cutCases are shared out to the engines: what is cut is the sidecars' matter.
-var cutCases = map[string][]cutCase{
+var cutCases = map[string][]partitionCase{
 	lab.MySQL: {
 		{"RecipientInVerify", "verify.begin", 30 * time.Second, recipient, atOnce},
 		{"RecipientInStage", "", 20 * time.Second, recipient, func(t *testing.T, _ *lab.Cluster, all []model.Record) {
-			if r := all[len(all)-1]; r.Outcome != model.Healed && (r.Outcome != model.Cancelled || !r.Untouched || r.DonorFault != "") {
-				t.Errorf("the copy that was cut off ended as %s, charged %t, by the donor's fault %q: %s", r.Outcome, !r.Untouched, r.DonorFault, r.Error)
+			if r := all[len(all)-1]; r.Outcome != model.Healed && (r.Outcome != model.Cancelled || !r.NotAttempted || r.DonorFault != "") {
+				t.Errorf("the copy that was cut off ended as %s, charged %t, by the donor's fault %q: %s", r.Outcome, !r.NotAttempted, r.DonorFault, r.Error)
 			}
 		}},
 		{"Leader", "", 20 * time.Second, func(ctx context.Context, c *lab.Cluster) error {

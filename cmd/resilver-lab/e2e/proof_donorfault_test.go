@@ -33,7 +33,7 @@ func TestLockedDonor(t *testing.T) {
 	must(t, <-locked)
 	breakIt(t, c, n, "duplicate-key")
 	r := ended(t, n, 1, 2*time.Minute)
-	if r.Outcome != model.Cancelled || r.Donor != donor.Name || !strings.Contains(r.DonorFault, "BACKUP STAGE") || !r.Untouched {
+	if r.Outcome != model.Cancelled || r.Donor != donor.Name || !strings.Contains(r.DonorFault, "BACKUP STAGE") || !r.NotAttempted {
 		t.Errorf("%s from %s: %s; donor fault %q", r.Outcome, r.Donor, r.Error, r.DonorFault)
 	}
 	if r := healed(t, n, 2); r.Donor != "db1" {

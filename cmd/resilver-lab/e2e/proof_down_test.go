@@ -120,7 +120,7 @@ func downErrant(t *testing.T, engine string) {
 	for _, n := range []*lab.Node{db2, db3} {
 		source := map[*lab.Node]string{db2: c.Node(1).Address, db3: db2.Address}[n]
 		must(t, lab.WaitFor(ctx, time.Minute, n.Name+" to be known", func(context.Context) (bool, string) {
-			last, err := mysqld.LoadLast(n.StateDir())
+			last, err := mysqld.LoadLastSeen(n.StateDir())
 			return err == nil && last.Source != nil && last.Source.Host == source && !last.ReadAt.IsZero(), fmt.Sprint(last.Source, err)
 		}))
 		must(t, n.Kill(ctx, sidecarProgram))
@@ -252,7 +252,7 @@ func TestDeadServerComesBack(t *testing.T) {
 	must(t, n.WaitReplicating(t.Context(), 2*time.Minute))
 	must(t, os.WriteFile(gate, nil, 0o644))
 	r := ended(t, n, 2, 3*time.Minute) // after a minute of it
-	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, policy.RunsAgain) {
+	if r.Outcome != model.Cancelled || !strings.Contains(r.Error, policy.ReasonReplicationResumed) {
 		t.Errorf("outcome %s, want cancelled: %s", r.Outcome, r.Error)
 	}
 	t.Logf("%s: %s", r.Outcome, r.Error)
@@ -264,7 +264,7 @@ func TestDeadServerComesBack(t *testing.T) {
 func known(t *testing.T, n *lab.Node) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to be known", func(context.Context) (bool, string) {
-		last, err := mysqld.LoadLast(n.StateDir())
+		last, err := mysqld.LoadLastSeen(n.StateDir())
 		return err == nil && last.Source != nil && !last.ReadAt.IsZero(), fmt.Sprint(last.ReadAt, err)
 	}))
 }

@@ -49,7 +49,7 @@ func stateEnds(t *testing.T, engine, state string) {
 	for _, n := range c.Nodes {
 		must(t, n.StartServer(t.Context()))
 	}
-	var taken []cure
+	var taken []hintCommand
 	for {
 		next := wholeOrCure(t, c, taken)
 		if next == nil {
@@ -66,14 +66,14 @@ func stateEnds(t *testing.T, engine, state string) {
 	equalButArchived(t, c)
 }
 
-// cure is a command that `status` names, and the node that it is for.
-type cure struct{ node, command string }
+// hintCommand is a command that `status` names, and the node that it is for.
+type hintCommand struct{ node, command string }
 
 // wholeOrCure waits until the cluster is whole, or until a command has stood in `status`
 // for as long as a person's patience.
-func wholeOrCure(t *testing.T, c *lab.Cluster, taken []cure) *cure {
+func wholeOrCure(t *testing.T, c *lab.Cluster, taken []hintCommand) *hintCommand {
 	t.Helper()
-	var named *cure
+	var named *hintCommand
 	var since time.Time
 	err := lab.Poll(t.Context(), 2*time.Minute, time.Second, "the cluster to be whole, or a cure to be named", func(ctx context.Context) (bool, string) {
 		s, err := c.Node(1).Status(ctx)
@@ -123,26 +123,26 @@ var (
 
 // cureIn is the first command of a status that was not taken yet, or else the first. One
 // that overrides a guard comes last.
-func cureIn(s *admin.Status, taken []cure) *cure {
+func cureIn(s *admin.Status, taken []hintCommand) *hintCommand {
 	if slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Rebuild != nil }) {
 		return nil // one after the other
 	}
-	var all []cure
+	var all []hintCommand
 	add := func(there string, text string) {
 		if m := commandText.FindStringSubmatch(text); m != nil {
-			all = append(all, cure{cmp.Or(m[2], there), m[1]})
+			all = append(all, hintCommand{cmp.Or(m[2], there), m[1]})
 		}
 	}
 	if w := s.Writes; w != nil {
-		add(nodeName.FindString(w.Reason), w.Cure)
+		add(nodeName.FindString(w.Reason), w.Hint)
 	}
 	for _, n := range s.Nodes {
-		add(n.Name, n.Cure)
+		add(n.Name, n.Hint)
 	}
 	if len(all) == 0 {
 		return nil
 	}
-	last := func(c cure) int {
+	last := func(c hintCommand) int {
 		switch {
 		case strings.Contains(c.command, "--override"):
 			return 2
@@ -151,12 +151,12 @@ func cureIn(s *admin.Status, taken []cure) *cure {
 		}
 		return 0
 	}
-	first := slices.MinFunc(all, func(a, b cure) int { return cmp.Compare(last(a), last(b)) })
+	first := slices.MinFunc(all, func(a, b hintCommand) int { return cmp.Compare(last(a), last(b)) })
 	return &first
 }
 
 // take runs it as a person would. What is refused is told, and the next one taken.
-func (cu cure) take(t *testing.T, c *lab.Cluster) {
+func (cu hintCommand) take(t *testing.T, c *lab.Cluster) {
 	t.Helper()
 	t.Logf("status says %s", statusText(t.Context(), c))
 	n, err := c.Named(cu.node)
@@ -197,7 +197,7 @@ func endLoadSession(t *testing.T, n *lab.Node) {
 	}
 }
 
-func (cu cure) String() string { return cu.command + " on " + cu.node }
+func (cu hintCommand) String() string { return cu.command + " on " + cu.node }
 
 // statusText is what `status` has to say of the cluster.
 func statusText(ctx context.Context, c *lab.Cluster) string {
@@ -207,10 +207,10 @@ func statusText(ctx context.Context, c *lab.Cluster) string {
 	}
 	var text strings.Builder
 	if w := s.Writes; w != nil {
-		fmt.Fprintf(&text, "writes: %s; %s -> %s", w.Node, w.Reason, w.Cure)
+		fmt.Fprintf(&text, "writes: %s; %s -> %s", w.Node, w.Reason, w.Hint)
 	}
 	for _, n := range s.Nodes {
-		fmt.Fprintf(&text, "\n  %s: %s of %q, %s, %s: %s -> %s", n.Name, n.Role, n.Source, n.Health, n.Reason, n.Detail, n.Cure)
+		fmt.Fprintf(&text, "\n  %s: %s of %q, %s, %s: %s -> %s", n.Name, n.Role, n.Source, n.Health, n.Reason, n.Detail, n.Hint)
 	}
 	return text.String()
 }

@@ -39,8 +39,8 @@ var fullSteps = []struct {
 	before bool   // `stop`
 }{
 	{state.StepPrepare, lab.MariaDB, true},
-	{state.StepOwn, lab.MySQL, true},
-	{state.StepRehearse, lab.MySQL, true},
+	{state.StepChown, lab.MySQL, true},
+	{state.StepTestStart, lab.MySQL, true},
 	{state.StepStop, lab.MySQL, false},
 	{state.StepSwap, lab.MariaDB, false},
 	{state.StepStart, lab.MariaDB, false},

@@ -109,7 +109,7 @@ func accepted(t *testing.T, c *lab.Cluster, times int) {
 	cli(t, c.Node(3), 0, "accept", "db1")
 	for _, n := range c.Nodes[1:] {
 		r := healed(t, n, times)
-		if r.Cause.Reason != state.OtherHistory {
+		if r.Cause.Reason != state.DiscardedHistory {
 			t.Errorf("%s: healed for %s", n.Name, fmt.Sprint(r.Cause))
 		}
 	}

@@ -26,16 +26,16 @@ func comesHome(t *testing.T, engine string) {
 
 	// The other replica is forgotten below the dead server.
 	stopLoad := succeeds(t, c, db1, db2)
-	by(t, db3, 1, string(state.RungFollow))
+	by(t, db3, 1, string(state.RemedyRepoint))
 	comesBack(t, db1)
-	by(t, db1, 1, string(state.RungFollow))
+	by(t, db1, 1, string(state.RemedyRepoint))
 	before.untouched(t, db1)
 	stopLoad()
 	alike(t, c)
 
 	stopLoad = succeeds(t, c, db2, db3, db1)
 	comesBack(t, db2)
-	by(t, db2, 1, string(state.RungFollow))
+	by(t, db2, 1, string(state.RemedyRepoint))
 	stopLoad()
 	alike(t, c)
 

@@ -69,10 +69,10 @@ func allConnectAlike(t *testing.T, c *lab.Cluster, want map[string]string, old, 
 	must(t, c.WaitRecorded(t.Context(), old, time.Minute))
 	ofOld, ofLeft := rebuilds(t, old), rebuilds(t, left)
 	stopLoad := succeeds(t, c, old, next)
-	by(t, left, ofLeft+1, string(state.RungFollow))
+	by(t, left, ofLeft+1, string(state.RemedyRepoint))
 	connectsWith(t, left, want)
 	comesBack(t, old)
-	by(t, old, ofOld+1, string(state.RungFollow))
+	by(t, old, ofOld+1, string(state.RemedyRepoint))
 	connectsWith(t, old, want)
 	stopLoad()
 }

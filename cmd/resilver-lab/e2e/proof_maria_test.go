@@ -28,8 +28,8 @@ func TestMariaDBOptionFileSpoilsADonor(t *testing.T) {
 	plan, err := n.Plan(t.Context())
 	must(t, err)
 	for _, d := range plan.Donors {
-		if fit := d.Name != donor.Name; d.Fit != fit || !fit && !strings.Contains(strings.Join(d.Reasons, " "), "--databases-exclude") {
-			t.Errorf("donor %s fits: %t, because %v", d.Name, d.Fit, d.Reasons)
+		if fit := d.Name != donor.Name; d.Eligible != fit || !fit && !strings.Contains(strings.Join(d.Reasons, " "), "--databases-exclude") {
+			t.Errorf("donor %s fits: %t, because %v", d.Name, d.Eligible, d.Reasons)
 		}
 	}
 	if code, said := resilver(t, n, "rebuild", "--from", donor.Name); code != 3 || !strings.Contains(said, "--databases-exclude") {

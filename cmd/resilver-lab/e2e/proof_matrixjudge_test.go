@@ -21,22 +21,22 @@ import (
 	"resilver/watchdog/model"
 )
 
-// look is what a client sees of the node at a moment.
-type look struct {
+// clientObservation is what a client sees of the node at a moment.
+type clientObservation struct {
 	at      time.Time
 	serving bool   // it answers, and is as open as a replica should be
 	data    uint64 // their identity, 0 where they are away
 }
 
 // watch looks at the node all the time until its result is asked for.
-func (m *matrix) watch(t *testing.T) (end func() []look) {
+func (m *matrix) watch(t *testing.T) (end func() []clientObservation) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	var done sync.WaitGroup
-	var looks []look
+	var looks []clientObservation
 	done.Go(func() {
 		for ctx.Err() == nil {
-			l := look{at: time.Now()}
+			l := clientObservation{at: time.Now()}
 			l.data, _ = identityAt(filepath.Join(m.n.Datadir, "mysql")) // away in mid-swap
 			seen, err := m.n.Value(ctx, doorsOf[m.n.Engine()])
 			l.serving = err == nil && seen == replicaDoors[m.n.Engine()]
@@ -47,14 +47,14 @@ func (m *matrix) watch(t *testing.T) (end func() []look) {
 			}
 		}
 	})
-	end = func() []look { cancel(); done.Wait(); return looks }
+	end = func() []clientObservation { cancel(); done.Wait(); return looks }
 	t.Cleanup(func() { end() })
 	return end
 }
 
 // servedAfter is how many seconds after the kill the node served again; 0
 // where the kill did not take it out of service.
-func servedAfter(looks []look, kill time.Time) float64 {
+func servedAfter(looks []clientObservation, kill time.Time) float64 {
 	out := false
 	for _, l := range looks {
 		switch {
@@ -73,7 +73,7 @@ func servedAfter(looks []look, kill time.Time) float64 {
 // judge tells what became of the rebuild: mine are those since the break,
 // newest first. One that did not heal must say why, and the old data must have
 // been in service after it.
-func (m *matrix) judge(r *chaos.Result, mine []model.Record, looks []look, old uint64) error {
+func (m *matrix) judge(r *chaos.Result, mine []model.Record, looks []clientObservation, old uint64) error {
 	first := mine[len(mine)-1]
 	r.Outcome, r.Error = chaos.Healed, first.Error
 	if first.Outcome != model.Healed {

@@ -68,8 +68,8 @@ func (c *clock) over() bool {
 	return end != nil && time.Now().After(*end)
 }
 
-// cells is a run through some of the matrix.
-type cells struct {
+// matrixRun is a run through some of the matrix.
+type matrixRun struct {
 	todo     []chaos.Cell
 	pauses   map[chaos.Cell]time.Duration
 	seed     uint64
@@ -78,9 +78,9 @@ type cells struct {
 }
 
 // chaosRun is what the environment asks for.
-func chaosRun(t *testing.T, engine string) *cells {
+func chaosRun(t *testing.T, engine string) *matrixRun {
 	t.Helper()
-	r := &cells{seed: 1, file: os.Getenv("RESILVER_CHAOS"), revision: os.Getenv("RESILVER_CHAOS_REVISION"), todo: chaos.Diagonal(engine)}
+	r := &matrixRun{seed: 1, file: os.Getenv("RESILVER_CHAOS"), revision: os.Getenv("RESILVER_CHAOS_REVISION"), todo: chaos.Diagonal(engine)}
 	only := os.Getenv("RESILVER_CHAOS_CELLS")
 	if r.file != "" || only != "" {
 		r.todo = nil
@@ -112,7 +112,7 @@ func chaosRun(t *testing.T, engine string) *cells {
 }
 
 // next runs a cell and notes what came of it.
-func (r *cells) next(t *testing.T, m *matrix) bool {
+func (r *matrixRun) next(t *testing.T, m *matrix) bool {
 	t.Helper()
 	cell := r.todo[0]
 	r.todo = r.todo[1:]

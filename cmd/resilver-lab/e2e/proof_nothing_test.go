@@ -47,7 +47,7 @@ func noCopyForNothing(t *testing.T, engine string) {
 	defer free()
 	breakIt(t, c, n, "row-missing")
 	refusesSaying(t, n, "disk-space", ", kept for ", time.Minute)
-	cure := guardOf(t, n, "disk-space").Cure
+	cure := guardOf(t, n, "disk-space").Hint
 	dir := regexp.MustCompile("`rm -rf (" + regexp.QuoteMeta(disk) + "/[^ `]+/old/[^ `]+)`").FindStringSubmatch(cure)
 	if dir == nil {
 		t.Fatalf("no directory is named: %s", cure)

@@ -35,11 +35,11 @@ type hostile struct{}
 func (hostile) Status(context.Context) (admin.Status, error) {
 	s := admin.StatusOf("orders", "db1", state.Stamp{}, model.LeaseState{
 		Pauses: []model.Pause{{By: hostileText, Reason: hostileText}}, Breaker: model.Breaker{Open: true, Reason: hostileText}})
-	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", Waits: hostileText}
+	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", WaitingFor: hostileText}
 	s.Nodes = append(s.Nodes,
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db2", Health: state.HealthBroken, Reason: "duplicate-key",
-			Sentences: state.Sentences{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Cure: "`resilver rebuild`"}}}, state.RoleReplica, nil),
+			Description: state.Description{Detail: "applier error 1062: " + hostileText, Plain: "applier error 1062", Hint: "`resilver rebuild`"}}}, state.RoleReplica, nil),
 		admin.NodeOf(state.NodeView{Report: state.Report{Node: "db3", Health: state.HealthRebuilding, Progress: progress}}, state.RoleReplica, nil))
 	s.Nodes[2].Drill = admin.DrillOf([]model.Record{{ID: "d1", Node: "db3", Trigger: "drill", Outcome: model.Failed, Error: hostileText}}, "db3")
 	s.Verdict = admin.VerdictOf(s)
@@ -50,8 +50,8 @@ func (hostile) History(context.Context) ([]model.Record, error) {
 	return []model.Record{{ID: "r0", Node: "db2", Trigger: "auto", Outcome: model.Failed, Error: hostileText}}, nil
 }
 
-func (hostile) Serving() state.Serving                             { return state.Serving{} }
-func (hostile) NotCandidate(context.Context, time.Duration) string { return "" }
+func (hostile) Serving() state.Serving                                 { return state.Serving{} }
+func (hostile) IneligibleReason(context.Context, time.Duration) string { return "" }
 
 // TestPageShowsTextAsText: what a server or a user says is no command to copy on the page,
 // no element and no time of the reader's; and only who has a password reads the server's.

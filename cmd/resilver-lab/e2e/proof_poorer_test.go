@@ -43,8 +43,8 @@ func poorerDonor(t *testing.T, engine string) {
 		}
 	}
 	breakIt(t, c, n, "row-missing")
-	if r := healed(t, n, 5); r.Donor != primary.Name || r.Held == nil || r.Held.Objects < 5 || r.Held.Skipped != "" {
-		t.Errorf("healed from %s, held against the primary: %+v", r.Donor, r.Held)
+	if r := healed(t, n, 5); r.Donor != primary.Name || r.SchemaCheck == nil || r.SchemaCheck.Objects < 5 || r.SchemaCheck.Skipped != "" {
+		t.Errorf("healed from %s, held against the primary: %+v", r.Donor, r.SchemaCheck)
 	}
 	if rows, err := n.Value(t.Context(), "SELECT COUNT(*) FROM ledger.t"); err != nil || rows != "1" {
 		t.Errorf("the healed replica has %s rows of ledger.t, %v", rows, err)
@@ -81,7 +81,7 @@ func says(t *testing.T, via, of *lab.Node, reason state.ID, words string) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == of.Name {
-				return n.Reason == reason && strings.Contains(n.Detail+" -> "+n.Cure, words), string(n.Health) + " " + string(n.Reason) + ": " + n.Detail
+				return n.Reason == reason && strings.Contains(n.Detail+" -> "+n.Hint, words), string(n.Health) + " " + string(n.Reason) + ": " + n.Detail
 			}
 		}
 		return false, "it is not there"

@@ -66,7 +66,7 @@ func writesFollow(t *testing.T, engine string) {
 	// What it has taken by itself is named once it follows: MySQL's replicates all the same.
 	must(t, db1.SQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('its own')", "SET GLOBAL read_only=ON"))
 	must(t, db1.Attach(t.Context(), db2))
-	says(t, db3, db1, map[string]state.ID{lab.MySQL: state.Errant, lab.MariaDB: state.Ahead}[engine], "")
+	says(t, db3, db1, map[string]state.ID{lab.MySQL: state.StoppedByErrant, lab.MariaDB: state.AheadOfSource}[engine], "")
 }
 
 // caughtUpWith holds the writer between two rows until others have all that the primary has.

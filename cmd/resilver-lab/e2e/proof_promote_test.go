@@ -94,21 +94,21 @@ func promote(t *testing.T, n *lab.Node) error {
 		"INSERT INTO lab.faults (note) VALUES ('"+writtenByNew+"')")
 }
 
-// promoted is a node as it was before it was promoted.
-type promoted struct {
+// prePromotionState is a node as it was before it was promoted.
+type prePromotionState struct {
 	node *lab.Node
 	pid  int
 	data uint64
 }
 
-func toBePromoted(t *testing.T, n *lab.Node) promoted {
+func toBePromoted(t *testing.T, n *lab.Node) prePromotionState {
 	t.Helper()
-	return promoted{n, n.PID(lab.Mysqld), dataOf(t, n)}
+	return prePromotionState{n, n.PID(lab.Mysqld), dataOf(t, n)}
 }
 
 // leftAlone: its rebuild is given up and says why, and it serves as the primary
 // that it is: the same process, on its own data, with what was written since.
-func (p promoted) leftAlone(t *testing.T, rebuilds int) {
+func (p prePromotionState) leftAlone(t *testing.T, rebuilds int) {
 	t.Helper()
 	n := p.node
 	r := ended(t, n, rebuilds, 3*time.Minute)

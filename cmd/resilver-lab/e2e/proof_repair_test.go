@@ -205,7 +205,7 @@ func repaired(t *testing.T, n *lab.Node, k int) model.Record {
 
 func byRepair(t *testing.T, r *model.Record) {
 	t.Helper()
-	if r.Method != model.MethodRepair || r.Repaired == nil || r.Repaired.GaveUp != "" || r.OutageSeconds != nil && *r.OutageSeconds > 0 {
+	if r.Method != model.MethodRepair || r.Repaired == nil || r.Repaired.FallbackReason != "" || r.OutageSeconds != nil && *r.OutageSeconds > 0 {
 		t.Fatalf("%s by %s, away %.2f s, for %s: %s %s", r.Outcome, r.Method, outage(*r), r.Cause.Reason, r.Repaired, r.Error)
 	}
 	t.Logf("%s: repaired for %s in %.1f s: %s", r.Node, r.Cause.Reason, r.Ended.Sub(r.Started.Time).Seconds(), r.Repaired)
@@ -261,11 +261,11 @@ func inDoubt(n *lab.Node) bool {
 
 func copiedFor(t *testing.T, r *model.Record, why string) {
 	t.Helper()
-	if r.Method == model.MethodRepair || r.Repaired == nil || !strings.Contains(r.Repaired.GaveUp, why) {
+	if r.Method == model.MethodRepair || r.Repaired == nil || !strings.Contains(r.Repaired.FallbackReason, why) {
 		t.Errorf("by %s: %s, want a copy, for %q", r.Method, r.Repaired, why)
 		return
 	}
-	t.Logf("copied by %s in %.1f s: %s", r.Method, r.Ended.Sub(r.Started.Time).Seconds(), r.Repaired.GaveUp)
+	t.Logf("copied by %s in %.1f s: %s", r.Method, r.Ended.Sub(r.Started.Time).Seconds(), r.Repaired.FallbackReason)
 }
 
 // noOldData: no datadir was exchanged for another.

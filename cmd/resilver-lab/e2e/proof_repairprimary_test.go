@@ -100,7 +100,7 @@ func (p *promotion) whileCompared(t *testing.T) {
 		p.diverge(t)
 		must(t, lab.WaitFor(t.Context(), time.Minute, p.n.Name+" to serve while its table is compared", func(ctx context.Context) (bool, string) {
 			self, err := p.n.Self(ctx)
-			return err == nil && self.Rebuild == nil && self.Reason == state.RowsUnproven, present(ctx, p.n)
+			return err == nil && self.Rebuild == nil && self.Reason == state.RowsUnverified, present(ctx, p.n)
 		}))
 		p.takeOver(t)
 	})
@@ -150,7 +150,7 @@ func (p *promotion) isWhole(t *testing.T) {
 	must(t, err)
 	r := all[0]
 	t.Logf("%s: %s for %s: %s; %s", p.n.Name, r.Outcome, r.Cause.Reason, r.Repaired, r.Error)
-	if want := map[bool]model.Result{true: model.Healed, false: model.Cancelled}[p.point == comparing]; r.Outcome != want || r.Repaired == nil || r.Repaired.GaveUp != "" {
+	if want := map[bool]model.Result{true: model.Healed, false: model.Cancelled}[p.point == comparing]; r.Outcome != want || r.Repaired == nil || r.Repaired.FallbackReason != "" {
 		t.Errorf("outcome %s, want %s, and nothing copied", r.Outcome, want)
 	}
 	doors(t, p.n, primaryDoors)

@@ -123,7 +123,7 @@ func killedRollback(t *testing.T, c *lab.Cluster, n *lab.Node, point string, awa
 func wentBack(t *testing.T, n *lab.Node, nth int) model.Record {
 	t.Helper()
 	r := ended(t, n, nth, 2*time.Minute)
-	if r.Outcome != model.RolledBack || !r.Rollback() {
+	if r.Outcome != model.RolledBack || !r.IsRollback() {
 		t.Fatalf("%s: outcome %s of a %s: %s", n.Name, r.Outcome, r.Trigger, r.Error)
 	}
 	t.Logf("%s: %s, away %.2f s", n.Name, r.Error, outage(r))

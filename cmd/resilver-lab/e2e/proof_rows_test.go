@@ -34,7 +34,7 @@ func rowsByOneRule(t *testing.T, engine string) {
 	}
 	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: set})
 	seed := number(t, "RESILVER_SEED", 1)
-	r := &ruled{Cluster: c, r: rand.New(rand.NewPCG(uint64(seed), uint64(len(engine))))} //nolint:gosec // cases to try, no secret
+	r := &scanRuleLab{Cluster: c, r: rand.New(rand.NewPCG(uint64(seed), uint64(len(engine))))} //nolint:gosec // cases to try, no secret
 	t.Logf("RESILVER_SEED=%d", seed)
 	must(t, c.Node(1).SQL(t.Context(), "CREATE DATABASE ruled"))
 	for n := range 2 {
@@ -46,7 +46,7 @@ func rowsByOneRule(t *testing.T, engine string) {
 
 // givenBack: the file that a comparison writes brings back what the primary has lost. Each replica
 // that stops at it is repaired, and nothing is copied.
-func (r *ruled) givenBack(t *testing.T) {
+func (r *scanRuleLab) givenBack(t *testing.T) {
 	t.Helper()
 	db1, replicas := r.Node(1), r.Nodes[1:]
 	must(t, db1.SQL(t.Context(), "CREATE TABLE ruled.lost (id INT PRIMARY KEY, at TIMESTAMP(3) NULL, name VARCHAR(20) UNIQUE, note TEXT)",
@@ -66,11 +66,11 @@ func (r *ruled) givenBack(t *testing.T) {
 	}
 	is, err := replicas[0].Scan(t.Context())
 	must(t, err)
-	at := slices.IndexFunc(is.Differ, func(d model.TableDiffer) bool { return d.Table == "lost" && d.Surplus == 2 })
+	at := slices.IndexFunc(is.Diffs, func(d model.TableDiff) bool { return d.Table == "lost" && d.Extra == 2 })
 	if at < 0 {
-		t.Fatalf("%+v", is.Differ)
+		t.Fatalf("%+v", is.Diffs)
 	}
-	replayFile(t, db1, is.Differ[at].File, quoted("ruled.lost"), quoted("ruled.lost"))
+	replayFile(t, db1, is.Diffs[at].File, quoted("ruled.lost"), quoted("ruled.lost"))
 	want, err := db1.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
 	if must(t, err); len(want) != 3 {
 		t.Errorf("the primary has %v", want)
@@ -82,15 +82,15 @@ func (r *ruled) givenBack(t *testing.T) {
 		must(t, err)
 		now, err := n.Rows(t.Context(), "SELECT * FROM ruled.lost ORDER BY id")
 		must(t, err)
-		if slices.ContainsFunc(is.Differ, func(d model.TableDiffer) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
-			t.Errorf("%s: %v, want %v; %+v", n.Name, now, want, is.Differ)
+		if slices.ContainsFunc(is.Diffs, func(d model.TableDiff) bool { return d.Table == "lost" }) || !reflect.DeepEqual(now, want) {
+			t.Errorf("%s: %v, want %v; %+v", n.Name, now, want, is.Diffs)
 		}
 		noOldData(t, n)
 	}
 }
 
-// ruled is a cluster with a table for each round, whose rows are values by their keys.
-type ruled struct {
+// scanRuleLab is a cluster with a table for each round, whose rows are values by their keys.
+type scanRuleLab struct {
 	*lab.Cluster
 	r     *rand.Rand
 	table string
@@ -98,7 +98,7 @@ type ruled struct {
 
 type valueOf map[int]int
 
-func (r *ruled) rows(t *testing.T, n *lab.Node, table string) valueOf {
+func (r *scanRuleLab) rows(t *testing.T, n *lab.Node, table string) valueOf {
 	t.Helper()
 	all, err := n.Rows(t.Context(), "SELECT id, v FROM "+table)
 	must(t, err)
@@ -112,7 +112,7 @@ func (r *ruled) rows(t *testing.T, n *lab.Node, table string) valueOf {
 	return out
 }
 
-func (r *ruled) round(t *testing.T, n int) {
+func (r *scanRuleLab) round(t *testing.T, n int) {
 	t.Helper()
 	db1, db2, db3 := r.Node(1), r.Node(2), r.Node(3)
 	r.table = fmt.Sprintf("ruled.t%d", n)
@@ -173,7 +173,7 @@ func (r *ruled) round(t *testing.T, n int) {
 }
 
 // damage changes rows of nodes alike, behind replication's back.
-func (r *ruled) damage(t *testing.T, nodes []*lab.Node, times int) {
+func (r *scanRuleLab) damage(t *testing.T, nodes []*lab.Node, times int) {
 	t.Helper()
 	var statements []string
 	for range times {
@@ -207,7 +207,7 @@ func (r *ruled) damage(t *testing.T, nodes []*lab.Node, times int) {
 }
 
 // becomes waits until a node has these rows, and no others.
-func (r *ruled) becomes(t *testing.T, n *lab.Node, want valueOf) {
+func (r *scanRuleLab) becomes(t *testing.T, n *lab.Node, want valueOf) {
 	t.Helper()
 	must(t, lab.WaitFor(t.Context(), time.Minute, n.Name+" to have the rows that it should", func(ctx context.Context) (bool, string) {
 		differ := ""
@@ -222,12 +222,12 @@ func (r *ruled) becomes(t *testing.T, n *lab.Node, want valueOf) {
 			}
 		}
 		is, err := n.Scan(ctx)
-		return differ == "" && err == nil && !inDoubt(n), fmt.Sprintf("%s:%s; %+v, %v", r.table, differ, is.Differ, err)
+		return differ == "" && err == nil && !inDoubt(n), fmt.Sprintf("%s:%s; %+v, %v", r.table, differ, is.Diffs, err)
 	}))
 }
 
 // kept: each row that went from a node is in a file there, and comes back by it.
-func (r *ruled) kept(t *testing.T, n *lab.Node, before, now valueOf) {
+func (r *scanRuleLab) kept(t *testing.T, n *lab.Node, before, now valueOf) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(areaOf(t, n), "repairs", "2*.sql"))
 	must(t, err)
@@ -275,7 +275,7 @@ func replayFile(t *testing.T, n *lab.Node, file, of, in string) {
 }
 
 // copied: a copy keeps the rows that only db2 had, and their file gives them to all nodes.
-func (r *ruled) copied(t *testing.T) {
+func (r *scanRuleLab) copied(t *testing.T) {
 	t.Helper()
 	db1, db2 := r.Node(1), r.Node(2)
 	had, there := r.rows(t, db2, r.table), r.rows(t, db1, r.table)
@@ -284,8 +284,8 @@ func (r *ruled) copied(t *testing.T) {
 		t.Fatalf("%d, %s", code, said)
 	}
 	rec := healed(t, db2, ended+1)
-	kept := rec.OnlyHere
-	if kept == nil || kept.Unread != "" {
+	kept := rec.ExtraRows
+	if kept == nil || kept.UnsavedReason != "" {
 		t.Fatalf("history says nothing of rows that only %s had: %+v", db2.Name, kept)
 	}
 	t.Logf("%s", kept)

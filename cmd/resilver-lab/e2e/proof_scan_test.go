@@ -28,7 +28,7 @@ func scans(t *testing.T, engine string) {
 	minutes, seed := number(t, "RESILVER_DIVERGENCE_MINUTES", 0), number(t, "RESILVER_SEED", 1)
 	c := upWith(t, lab.Options{Engine: engine, DataMB: 2, Set: map[string]string{
 		"scan.every": "10s", "repair.max_rows": "20000", "policy.broken_for": "10m", "policy.systemic_window": "20m", "policy.errant_confirm": "500ms"}})
-	s := &scanned{Cluster: c}
+	s := &scanLab{Cluster: c}
 	alarms := s.watch(t)
 	end := time.Now().Add(time.Duration(minutes) * time.Minute)
 	for n := 0; !t.Failed() && (n < 2 || time.Now().Before(end)); n++ {
@@ -44,7 +44,7 @@ func scans(t *testing.T, engine string) {
 
 // leavesSeveral: what replicas have alike, and otherwise than the primary, is an operator's to
 // decide.
-func (s *scanned) leavesSeveral(t *testing.T) {
+func (s *scanLab) leavesSeveral(t *testing.T) {
 	t.Helper()
 	primary, replicas := s.roles(t)
 	must(t, primary.SQL(t.Context(), "CREATE DATABASE still", "CREATE TABLE still.rows (id INT PRIMARY KEY, v VARCHAR(20))", "INSERT INTO still.rows VALUES (1, 'a'), (2, 'b'), (3, 'c')"))
@@ -58,12 +58,12 @@ func (s *scanned) leavesSeveral(t *testing.T) {
 			t.Errorf("%s: %d, %s; the row has %q, %v", n.Name, code, said, v, err)
 		}
 		is, err := n.Scan(t.Context())
-		if must(t, err); len(is.Differ) != 1 {
+		if must(t, err); len(is.Diffs) != 1 {
 			t.Fatalf("%+v", is)
 		}
-		kept, err := os.ReadFile(is.Differ[0].File)
+		kept, err := os.ReadFile(is.Diffs[0].File)
 		if must(t, err); !strings.Contains(string(kept), "'theirs'") || !strings.Contains(string(kept), "'b'") {
-			t.Errorf("both versions are not in %s:\n%s", is.Differ[0].File, kept)
+			t.Errorf("both versions are not in %s:\n%s", is.Diffs[0].File, kept)
 		}
 	}
 	must(t, primary.SQL(t.Context(), "UPDATE still.rows SET v = 'theirs' WHERE id = 2")) // he finds that they are right
@@ -76,7 +76,7 @@ func (s *scanned) leavesSeveral(t *testing.T) {
 
 // leavesExcluded: tables that differ on purpose stay as they are, as the one in which
 // pt-table-checksum has each replica write its own sums.
-func (s *scanned) leavesExcluded(t *testing.T) {
+func (s *scanLab) leavesExcluded(t *testing.T) {
 	t.Helper()
 	primary, replicas := s.roles(t)
 	must(t, primary.SQL(t.Context(), "CREATE DATABASE percona", "CREATE TABLE percona.checksums (chunk INT PRIMARY KEY, this_crc BIGINT)",
@@ -97,7 +97,7 @@ func (s *scanned) leavesExcluded(t *testing.T) {
 }
 
 // killed: a sidecar that dies while the applier stands has it go on when it is back.
-func (s *scanned) killed(t *testing.T) {
+func (s *scanLab) killed(t *testing.T) {
 	t.Helper()
 	_, replicas := s.roles(t)
 	n := replicas[0]
@@ -116,18 +116,18 @@ func (s *scanned) killed(t *testing.T) {
 	strict(t, n)
 }
 
-func (s *scanned) roles(t *testing.T) (primary *lab.Node, replicas []*lab.Node) {
+func (s *scanLab) roles(t *testing.T) (primary *lab.Node, replicas []*lab.Node) {
 	t.Helper()
 	primary, err := s.Primary(t.Context())
 	must(t, err)
 	return primary, slices.DeleteFunc(slices.Clone(s.Nodes), func(n *lab.Node) bool { return n == primary })
 }
 
-// scanned is a cluster whose replicas are compared all the time.
-type scanned struct{ *lab.Cluster }
+// scanLab is a cluster whose replicas are compared all the time.
+type scanLab struct{ *lab.Cluster }
 
 // round has one replica differ in tables that nobody writes to, by a seed.
-func (s *scanned) round(t *testing.T, seed int) {
+func (s *scanLab) round(t *testing.T, seed int) {
 	began := time.Now()
 	r := rand.New(rand.NewPCG(uint64(seed), uint64(len(s.Engine())))) //nolint:gosec // cases to try, no secret
 	primary, replicas := s.roles(t)
@@ -178,7 +178,7 @@ func (s *scanned) round(t *testing.T, seed int) {
 
 // repaired waits until a replica has all rows of the primary by itself, and has those removed
 // that only it has.
-func (s *scanned) repaired(t *testing.T, n *lab.Node, w *writer) {
+func (s *scanLab) repaired(t *testing.T, n *lab.Node, w *writer) {
 	t.Helper()
 	var held []string
 	must(t, lab.WaitFor(t.Context(), 6*time.Minute, n.Name+" to have all rows of the primary", func(ctx context.Context) (bool, string) {
@@ -187,9 +187,9 @@ func (s *scanned) repaired(t *testing.T, n *lab.Node, w *writer) {
 			return false, err.Error()
 		}
 		held = nil
-		for _, d := range is.Differ {
-			if d.Why == "" || d.Missing+d.Other > 0 && !strings.Contains(d.Why, "conflicts on a unique key") {
-				return false, fmt.Sprintf("%s: %s", &d, d.Why)
+		for _, d := range is.Diffs {
+			if d.Reason == "" || d.Missing+d.Changed > 0 && !strings.Contains(d.Reason, "conflicts on a unique key") {
+				return false, fmt.Sprintf("%s: %s", &d, d.Reason)
 			}
 			held = append(held, d.TableName.String())
 		}
@@ -230,7 +230,7 @@ func (w *writer) lacks(t *testing.T, n *lab.Node, table *randomTable) (lacks int
 }
 
 // watch sees that no table is ever said to differ in which nobody has changed anything.
-func (s *scanned) watch(t *testing.T) (stop func()) {
+func (s *scanLab) watch(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -238,9 +238,9 @@ func (s *scanned) watch(t *testing.T) (stop func()) {
 		for lab.Pause(ctx, 100*time.Millisecond) == nil {
 			for _, n := range s.Nodes {
 				is, err := n.Scan(ctx)
-				for _, d := range is.Differ {
+				for _, d := range is.Diffs {
 					if err == nil && d.Any() && !strings.HasPrefix(d.Schema, "still") {
-						t.Errorf("%s: %s: %s", n.Name, &d, d.Why)
+						t.Errorf("%s: %s: %s", n.Name, &d, d.Reason)
 					}
 				}
 			}

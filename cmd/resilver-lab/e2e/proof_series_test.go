@@ -42,7 +42,7 @@ func TestMySQL80(t *testing.T) {
 		}
 		for _, n := range s.Nodes {
 			if n.Name == db2.Name {
-				return strings.Contains(n.Detail, "rebuilds are untested on MySQL 8.0") && strings.Contains(n.Cure, "resilver rebuild"), n.Detail
+				return strings.Contains(n.Detail, "rebuilds are untested on MySQL 8.0") && strings.Contains(n.Hint, "resilver rebuild"), n.Detail
 			}
 		}
 		return false, "no such node"

@@ -48,7 +48,7 @@ func standstill(t *testing.T, engine string) {
 	must(t, err)
 	must(t, os.WriteFile(n.OptionFile(), append(options, "\nno_such_option=1\n"...), 0o644))
 	must(t, n.Kill(t.Context(), lab.Mysqld))
-	named(t, n, state.ServerDies, "no_such_option", "check mysqld's error log on "+n.Name+", fix the cause")
+	named(t, n, state.ServerCrashed, "no_such_option", "check mysqld's error log on "+n.Name+", fix the cause")
 	must(t, os.WriteFile(n.OptionFile(), options, 0o644))
 	must(t, n.WaitReplicating(t.Context(), 3*time.Minute))
 	stopLoad()

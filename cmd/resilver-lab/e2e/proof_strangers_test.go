@@ -25,15 +25,15 @@ import (
 	"resilver/watchdog/model"
 )
 
-// stranger is one who has no key, and comes again as soon as it is sent away.
-type stranger struct {
+// unauthenticatedClient is one who has no key, and comes again as soon as it is sent away.
+type unauthenticatedClient struct {
 	name, network, port string
 	says                []byte
 	again               bool // and again, without reading; else it waits after it
 }
 
 // strangers are those who cost most at each port, as far as is known.
-func strangers() (all []stranger) {
+func strangers() (all []unauthenticatedClient) {
 	label := []byte("\xf4\x03lab")
 	encrypted := func(announced, sent int) []byte {
 		return append(bin.BigEndian.AppendUint32(append(slices.Clone(label), 10), uint32(announced)), bytes.Repeat([]byte{1}, sent)...)
@@ -46,19 +46,19 @@ func strangers() (all []stranger) {
 		return []byte("GET " + path + " HTTP/1.1\r\nHost: localhost\r\nAccept-Encoding: gzip\r\n\r\n")
 	}
 	for _, port := range []string{"7373", "7374", "7375"} {
-		all = append(all, stranger{"silent", "tcp", port, nil, false})
+		all = append(all, unauthenticatedClient{"silent", "tcp", port, nil, false})
 	}
 	return append(all,
-		stranger{"18 MB", "tcp", "7373", encrypted(18<<20, 18<<20-1), false},
-		stranger{"nearly all that may wait", "tcp", "7373", encrypted(1e6, 1e6-1), false},
-		stranger{"whole messages", "tcp", "7373", encrypted(1e6, 1e6), true},
-		stranger{"packets", "udp", "7373", append(slices.Clone(label), bytes.Repeat([]byte{1}, 60000)...), true},
-		stranger{"a hello", "tcp", "7374", hello(1), true},
-		stranger{"a hello of many words", "tcp", "7374", hello(30000), false},
-		stranger{"a header of many lines", "tcp", "7375", []byte(header), false},
-		stranger{"whole such headers", "tcp", "7375", []byte(header + "\r\n"), true},
-		stranger{"metrics", "tcp", "7375", get("/metrics"), true},
-		stranger{"the status", "tcp", "7375", get("/status.json"), true})
+		unauthenticatedClient{"18 MB", "tcp", "7373", encrypted(18<<20, 18<<20-1), false},
+		unauthenticatedClient{"nearly all that may wait", "tcp", "7373", encrypted(1e6, 1e6-1), false},
+		unauthenticatedClient{"whole messages", "tcp", "7373", encrypted(1e6, 1e6), true},
+		unauthenticatedClient{"packets", "udp", "7373", append(slices.Clone(label), bytes.Repeat([]byte{1}, 60000)...), true},
+		unauthenticatedClient{"a hello", "tcp", "7374", hello(1), true},
+		unauthenticatedClient{"a hello of many words", "tcp", "7374", hello(30000), false},
+		unauthenticatedClient{"a header of many lines", "tcp", "7375", []byte(header), false},
+		unauthenticatedClient{"whole such headers", "tcp", "7375", []byte(header + "\r\n"), true},
+		unauthenticatedClient{"metrics", "tcp", "7375", get("/metrics"), true},
+		unauthenticatedClient{"the status", "tcp", "7375", get("/status.json"), true})
 }
 
 // hello is how TLS begins, with that many protocols besides the peers'.
@@ -77,7 +77,7 @@ func hello(protocols int) []byte {
 var trusting = &tls.Config{InsecureSkipVerify: true} //nolint:gosec // the lab's own
 
 // visit lasts until ctx ends.
-func (s stranger) visit(ctx context.Context, host, scheme string) {
+func (s unauthenticatedClient) visit(ctx context.Context, host, scheme string) {
 	for ctx.Err() == nil {
 		conn, err := (&net.Dialer{}).DialContext(ctx, s.network, net.JoinHostPort(host, s.port))
 		if err != nil {
@@ -116,7 +116,7 @@ func TestStrangers(t *testing.T) { // not beside others, whose machine it would 
 	must(t, os.WriteFile(web, fmt.Appendf(nil, "tls_server_config: {cert_file: %[1]s.crt, key_file: %[1]s.key}\n", cert), 0o600))
 	must(t, n.Set(map[string]string{"http.web_config": web}))
 	restartWith(t, n, "")
-	besiege(t, c, n, "https", slices.DeleteFunc(strangers(), func(s stranger) bool { return s.port != "7375" }))
+	besiege(t, c, n, "https", slices.DeleteFunc(strangers(), func(s unauthenticatedClient) bool { return s.port != "7375" }))
 
 	log, err := os.ReadFile(n.SidecarLog())
 	must(t, err)
@@ -126,7 +126,7 @@ func TestStrangers(t *testing.T) { // not beside others, whose machine it would 
 }
 
 // besiege has 40 strangers of each kind come to a node, and then 40 of all kinds.
-func besiege(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []stranger) {
+func besiege(t *testing.T, c *lab.Cluster, n *lab.Node, scheme string, all []unauthenticatedClient) {
 	t.Helper()
 	pid := n.PID(lab.Sidecar)
 	t.Logf("%5.1f MB  before, with %s", mostResident(t, pid), scheme)

@@ -57,7 +57,7 @@ func TestInvariant12VerifyFails(t *testing.T) {
 		s, err := c.Node(1).Status(ctx)
 		for _, node := range s.Nodes {
 			if node.Name == n.Name {
-				return node.Health == state.HealthBroken && node.Reason == state.LeftClosed, fmt.Sprint(node.Health, node.Reason)
+				return node.Health == state.HealthBroken && node.Reason == state.LeftOffline, fmt.Sprint(node.Health, node.Reason)
 			}
 		}
 		return false, fmt.Sprint(err)

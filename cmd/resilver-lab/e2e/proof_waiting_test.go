@@ -92,8 +92,8 @@ func waits(t *testing.T, n *lab.Node, why string) (r model.Record) {
 	must(t, lab.WaitFor(t.Context(), 90*time.Second, "the copy of "+n.Name+" to wait", func(ctx context.Context) (bool, string) {
 		all, err := n.History(ctx)
 		for _, r = range all {
-			if r.Node == n.Name && r.CopyWaits {
-				return exists(journal.LabelPath(n.StateDir())), "its job has not ended"
+			if r.Node == n.Name && r.CopyPending {
+				return exists(journal.PendingPath(n.StateDir())), "its job has not ended"
 			}
 		}
 		return false, fmt.Sprint(err, all)
@@ -118,7 +118,7 @@ func waitsInVain(t *testing.T, n *lab.Node, nth int, why string) model.Record {
 		t.Errorf("%s waited, and %s ended as %s: %s", waited.ID, r.ID, r.Outcome, r.Error)
 	}
 	settled(t, n)
-	if exists(journal.LabelPath(n.StateDir())) || exists(filepath.Join(n.Datadir+".resilver", "new")) {
+	if exists(journal.PendingPath(n.StateDir())) || exists(filepath.Join(n.Datadir+".resilver", "new")) {
 		t.Errorf("%s: its copy is left", n.Name)
 	}
 	return waited

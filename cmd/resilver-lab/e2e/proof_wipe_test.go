@@ -271,9 +271,9 @@ func killedWipeWith(t *testing.T, c *lab.Cluster, n *lab.Node, point string) {
 // isWiped checks that there are no data, and that nobody starts a server.
 func isWiped(t *testing.T, n *lab.Node) {
 	t.Helper()
-	last, err := mysqld.LoadLast(n.StateDir())
+	last, err := mysqld.LoadLastSeen(n.StateDir())
 	must(t, err)
-	if is, err := swap.IsPlaceholder(service.HomeOf(n.Datadir, last.Paths)); err != nil || !is {
+	if is, err := swap.IsPlaceholder(service.DataHomeDir(n.Datadir, last.Paths)); err != nil || !is {
 		t.Fatalf("%s: its datadir is a placeholder: %t, %v", n.Name, is, err)
 	}
 	if err := boot.StartGuard(n.StateDir(), n.Datadir); err == nil {
@@ -302,15 +302,15 @@ func saysWiped(t *testing.T, n *lab.Node) {
 // are no data still says so.
 func bootsNothing(t *testing.T, n *lab.Node) {
 	t.Helper()
-	last, err := mysqld.LoadLast(n.StateDir())
+	last, err := mysqld.LoadLastSeen(n.StateDir())
 	must(t, err)
 	info, err := os.Stat(n.Datadir)
 	must(t, err)
 	st := info.Sys().(*syscall.Stat_t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	args := slices.Concat(last.Program.Prefix[1:], last.Program.Args, []string{"--skip-grant-tables", "--skip-networking", "--log-error=" + filepath.Join(areaOf(t, n), "rehearse", "by-hand.err")})
-	cmd := exec.CommandContext(ctx, last.Program.Prefix[0], args...)
+	args := slices.Concat(last.CommandLine.Prefix[1:], last.CommandLine.Args, []string{"--skip-grant-tables", "--skip-networking", "--log-error=" + filepath.Join(areaOf(t, n), "rehearse", "by-hand.err")})
+	cmd := exec.CommandContext(ctx, last.CommandLine.Prefix[0], args...)
 	cmd.Dir = "/"
 	if os.Geteuid() == 0 {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: st.Uid, Gid: st.Gid}}

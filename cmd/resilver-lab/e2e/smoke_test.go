@@ -94,8 +94,8 @@ func setAtRunTime(t *testing.T, n *lab.Node) func(model.Record) {
 		if now, err := n.Value(t.Context(), "SELECT @@global."+name); err != nil || now != value {
 			t.Errorf("%s: %s is %s, it was set to %s: %v", n.Name, name, now, value, err)
 		}
-		if !slices.Contains(r.Lost, "slow_query_log_file") || slices.Contains(r.Lost, name) {
-			t.Errorf("%s: history says that these are lost: %v", n.Name, r.Lost)
+		if !slices.Contains(r.LostSettings, "slow_query_log_file") || slices.Contains(r.LostSettings, name) {
+			t.Errorf("%s: history says that these are lost: %v", n.Name, r.LostSettings)
 		}
 	}
 }

@@ -119,7 +119,7 @@ func TestFilteredLogsHideData(t *testing.T) {
 		must(t, err)
 		d, err := found.Effects(t.Context())
 		must(t, err)
-		if engine == lab.MySQL && archive.AllLogged(d) == nil { // MariaDB logs rows all the same
+		if engine == lab.MySQL && archive.CheckFullyLogged(d) == nil { // MariaDB logs rows all the same
 			t.Error("an archive without that row would count as whole")
 		}
 	})
@@ -132,6 +132,6 @@ func (e *errantCase) effects() (what string, harmless bool) {
 	must(e.T, err)
 	d, err := found.Effects(e.Context())
 	must(e.T, err)
-	e.Logf("%s: %q", set, d.What)
-	return strings.Join(d.What, ", "), d.Harmless
+	e.Logf("%s: %q", set, d.Descriptions)
+	return strings.Join(d.Descriptions, ", "), d.Dataless
 }

@@ -19,8 +19,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// switching is a lab under a client's writes, in which no two servers may ever be open.
-type switching struct {
+// switchoverLab is a lab under a client's writes, in which no two servers may ever be open.
+type switchoverLab struct {
 	*lab.Cluster
 	t        *testing.T
 	client   *lab.Load
@@ -29,9 +29,9 @@ type switching struct {
 
 // upToSwitch starts one with an event. With semi-sync, for which commits wait without end, it is set
 // up as `resilver setup` does it; without, db1 starts open, as in an older cluster.
-func upToSwitch(t *testing.T, engine string, semi bool, set map[string]string) *switching {
+func upToSwitch(t *testing.T, engine string, semi bool, set map[string]string) *switchoverLab {
 	t.Helper()
-	s := &switching{t: t}
+	s := &switchoverLab{t: t}
 	o := lab.Options{Engine: engine, DataMB: 1, Mysqld: []string{"event_scheduler=ON"}, Set: map[string]string{"policy.broken_for": "10m", "policy.systemic_window": "20m"}}
 	if semi {
 		s.semiSync = new(semiSyncs[engine])
@@ -65,7 +65,7 @@ func isOpen(ctx context.Context, n *lab.Node) bool {
 }
 
 // neverTwo looks for a server that is open before and after another is.
-func (s *switching) neverTwo(ctx context.Context) {
+func (s *switchoverLab) neverTwo(ctx context.Context) {
 	for lab.Pause(ctx, 20*time.Millisecond) == nil {
 		open := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *lab.Node) bool { return !isOpen(ctx, n) })
 		if len(open) > 1 && isOpen(ctx, open[0]) {
@@ -76,7 +76,7 @@ func (s *switching) neverTwo(ctx context.Context) {
 }
 
 // whole waits until one server takes writes, with all that belongs to that, and the others follow it.
-func (s *switching) whole() (primary *lab.Node) {
+func (s *switchoverLab) whole() (primary *lab.Node) {
 	s.t.Helper()
 	must(s.t, lab.Poll(s.t.Context(), 2*time.Minute, 100*time.Millisecond, "a whole cluster", func(ctx context.Context) (bool, string) {
 		var err error
@@ -93,7 +93,7 @@ func (s *switching) whole() (primary *lab.Node) {
 	return primary
 }
 
-func (s *switching) amiss(ctx context.Context, n, primary *lab.Node) string {
+func (s *switchoverLab) amiss(ctx context.Context, n, primary *lab.Node) string {
 	source, err := n.Replica(ctx)
 	if runs, _ := n.Replicating(ctx); err != nil || n == primary && source != nil || n != primary && (!runs || source["Source_Host"] != primary.Address) {
 		return fmt.Sprintf("its source is %q, replicates %t, %v", source["Source_Host"], runs, err)
@@ -116,12 +116,12 @@ func (s *switching) amiss(ctx context.Context, n, primary *lab.Node) string {
 }
 
 // after is the node that comes after another.
-func (s *switching) after(n *lab.Node) *lab.Node {
+func (s *switchoverLab) after(n *lab.Node) *lab.Node {
 	return s.Nodes[(slices.Index(s.Nodes, n)+1)%len(s.Nodes)]
 }
 
 // lostNothing wants all acknowledged rows and equal tables, by no cure but the switches themselves.
-func (s *switching) lostNothing() {
+func (s *switchoverLab) lostNothing() {
 	s.t.Helper()
 	primary, ctx := s.whole(), s.t.Context()
 	_, err := s.client.Rested(ctx, time.Minute)
@@ -157,26 +157,26 @@ func TestSwitches(t *testing.T) {
 }
 
 // hundred are switches in a row, each ordered when the one before has ended, on any node.
-func (s *switching) hundred() {
+func (s *switchoverLab) hundred() {
 	var rests []float64
 	for i, primary := 0, s.whole(); i < 100; i++ {
 		next := s.after(primary)
 		if i%3 == 0 {
 			next = s.after(next)
 		}
-		var out model.Switched
+		var out model.SwitchoverResult
 		must(s.t, s.Nodes[i%len(s.Nodes)].Ask(s.t.Context(), &out, "switch", next.Name))
-		if out.RestedSeconds == nil || len(out.Left) > 0 || !isOpen(s.t.Context(), next) {
+		if out.WriteDowntimeSeconds == nil || len(out.Pending) > 0 || !isOpen(s.t.Context(), next) {
 			s.t.Fatalf("switch %d: %+v", i, out)
 		}
-		primary, rests = next, append(rests, *out.RestedSeconds)
+		primary, rests = next, append(rests, *out.WriteDowntimeSeconds)
 	}
 	slices.Sort(rests)
 	s.t.Logf("%s: write downtime %.2f s median, %.2f s maximum", s.t.Name(), rests[50], rests[99])
 }
 
 // kills has a switch stand at each of its steps, while one of the programs that it waits for is killed.
-func (s *switching) kills() {
+func (s *switchoverLab) kills() {
 	const old, next, third = 0, 1, 2
 	dir := s.t.TempDir()
 	steps := []struct {
@@ -216,7 +216,7 @@ func (s *switching) kills() {
 }
 
 // killAt returns what the command has said.
-func (s *switching) killAt(gate string, old, next, victim *lab.Node, program lab.Program) string {
+func (s *switchoverLab) killAt(gate string, old, next, victim *lab.Node, program lab.Program) string {
 	ctx := s.t.Context()
 	_ = os.Remove(gate + ".reached")
 	must(s.t, os.Remove(gate))

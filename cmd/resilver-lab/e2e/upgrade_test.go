@@ -82,8 +82,8 @@ func takesWrites(t *testing.T, n *lab.Node) {
 	}
 }
 
-// agreed is what a node has of the group's.
-type agreed struct {
+// consensusState is what a node has of the group's.
+type consensusState struct {
 	History []string
 	Lease   struct {
 		ClusterID string `json:"cluster_id"`
@@ -92,7 +92,7 @@ type agreed struct {
 	}
 }
 
-func agreedAt(ctx context.Context, n *lab.Node) (a agreed, err error) {
+func agreedAt(ctx context.Context, n *lab.Node) (a consensusState, err error) {
 	history, err := n.History(ctx)
 	if err != nil {
 		return a, err
@@ -104,7 +104,7 @@ func agreedAt(ctx context.Context, n *lab.Node) (a agreed, err error) {
 }
 
 // allHave waits until all nodes have what the first one has now, and returns that.
-func allHave(t *testing.T, c *lab.Cluster, want *agreed) *agreed {
+func allHave(t *testing.T, c *lab.Cluster, want *consensusState) *consensusState {
 	t.Helper()
 	if want == nil {
 		a, err := agreedAt(t.Context(), c.Node(2))

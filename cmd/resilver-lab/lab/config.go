@@ -74,42 +74,42 @@ func optionName(line string) string {
 	return strings.ReplaceAll(strings.TrimSpace(name), "-", "_")
 }
 
-// tree is a YAML mapping by key.
-type tree map[string]any
+// yamlMap is a YAML mapping by key.
+type yamlMap map[string]any
 
 // sidecarConfig is the configuration of a node's sidecar: quick, because a
 // lab's faults are meant and its data is small.
-func (c *Cluster) sidecarConfig(n *Node) tree {
+func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	join := []string{}
 	for _, other := range c.Nodes {
 		join = append(join, other.gossip())
 	}
 	certs := c.certs()
-	mysql := tree{"socket": n.Socket, "user": sidecarAccount, "service": tree{"kind": "supervise"}}
+	mysql := yamlMap{"socket": n.Socket, "user": sidecarAccount, "service": yamlMap{"kind": "supervise"}}
 	maps.Copy(mysql, c.engine.login(c))
-	return tree{
-		"node": tree{"name": n.Name},
-		"cluster": tree{
+	return yamlMap{
+		"node": yamlMap{"name": n.Name},
+		"cluster": yamlMap{
 			"name": "lab", "join": join, "bind": n.Address, "advertise": n.Address,
 			"gossip_port": gossipPort, "peer_port": peerPort,
 			"gossip_key_file": filepath.Join(certs, "gossip.key"),
-			"tls": tree{
+			"tls": yamlMap{
 				"ca":   filepath.Join(certs, "ca.crt"),
 				"cert": filepath.Join(certs, n.Name+".crt"),
 				"key":  filepath.Join(certs, n.Name+".key"),
 			},
 		},
-		"lease": tree{"ttl": "20s"},
+		"lease": yamlMap{"ttl": "20s"},
 		"mysql": mysql,
-		"policy": tree{
+		"policy": yamlMap{
 			"broken_for": "5s", "cooldown": "5s", "systemic_window": "1m", "errant_confirm": "2s", "former_primary": "close",
-			"budget": tree{"node_per_day": 100, "cluster_per_hour": 100},
+			"budget": yamlMap{"node_per_day": 100, "cluster_per_hour": 100},
 		},
-		"scan":      tree{"every": "0s"}, // which would mend what a test breaks
-		"donor":     tree{"os_user": c.id.Donor},
-		"admin":     tree{"socket": n.AdminSocket, "writers": []string{c.id.Self}},
-		"http":      tree{"listen": n.HTTPAddress()},
-		"log":       tree{"level": "debug"},
+		"scan":      yamlMap{"every": "0s"}, // which would mend what a test breaks
+		"donor":     yamlMap{"os_user": c.id.Donor},
+		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.id.Self}},
+		"http":      yamlMap{"listen": n.HTTPAddress()},
+		"log":       yamlMap{"level": "debug"},
 		"state_dir": n.StateDir(),
 	}
 }
@@ -119,16 +119,16 @@ func (c *Cluster) certs() string { return filepath.Join(c.Dir, "certs") }
 
 // put sets the value at a dotted path; the text is read as YAML, so that 5
 // is a number and [a, b] a list.
-func (t tree) put(path, text string) error {
+func (t yamlMap) put(path, text string) error {
 	var value any
 	if err := yaml.Unmarshal([]byte(text), &value); err != nil {
 		return fmt.Errorf("set %s: %w", path, err)
 	}
 	keys := strings.Split(path, ".")
 	for _, key := range keys[:len(keys)-1] {
-		child, ok := t[key].(tree)
+		child, ok := t[key].(yamlMap)
 		if !ok {
-			child = tree{}
+			child = yamlMap{}
 			t[key] = child
 		}
 		t = child

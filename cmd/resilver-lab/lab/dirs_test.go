@@ -175,14 +175,14 @@ func TestLabsClaimNetworksOfTheirOwn(t *testing.T) {
 }
 
 func TestSetReachesAnyKey(t *testing.T) {
-	conf := tree{"policy": tree{"broken_for": "5s"}}
+	conf := yamlMap{"policy": yamlMap{"broken_for": "5s"}}
 	for key, value := range map[string]string{"policy.broken_for": "10s", "policy.budget.node_per_day": "3", "lease.ttl": "1m", "donor.primary": "never"} {
 		if err := conf.put(key, value); err != nil {
 			t.Fatal(err)
 		}
 	}
-	policy := conf["policy"].(tree)
-	if policy["broken_for"] != "10s" || policy["budget"].(tree)["node_per_day"] != 3 || conf["lease"].(tree)["ttl"] != "1m" {
+	policy := conf["policy"].(yamlMap)
+	if policy["broken_for"] != "10s" || policy["budget"].(yamlMap)["node_per_day"] != 3 || conf["lease"].(yamlMap)["ttl"] != "1m" {
 		t.Errorf("got %v", conf)
 	}
 	if err := conf.put("a.b", "[1, "); err == nil {

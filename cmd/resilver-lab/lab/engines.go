@@ -72,7 +72,7 @@ type engine struct {
 	// user is the account as which the lab enters.
 	user func(id identity) string
 	// login is what a sidecar's configuration says of its accounts.
-	login         func(c *Cluster) tree
+	login         func(c *Cluster) yamlMap
 	accountTables []string
 
 	// change begins the statement that says where to replicate from, in which
@@ -105,7 +105,7 @@ type engine struct {
 	// setPosition is the statement that has a stopped replica, once its logs are reset, go
 	// on behind what it has of the primary's transactions, past the next one or past
 	// all where it cannot apply them.
-	setPosition func(ctx context.Context, primary, n *Node, skip skipping) (string, error)
+	setPosition func(ctx context.Context, primary, n *Node, skip skipCount) (string, error)
 }
 
 // either is what of two values is of the engine.
@@ -169,7 +169,7 @@ func mysqlEngine() *engine {
 		identityFiles: []string{"auto.cnf"}, // each node gets a server_uuid of its own
 
 		user:          func(identity) string { return "root" },
-		login:         func(*Cluster) tree { return tree{} }, // known by its system user; the server knows the rest
+		login:         func(*Cluster) yamlMap { return yamlMap{} }, // known by its system user; the server knows the rest
 		accountTables: []string{"mysql.user", "mysql.db", "mysql.global_grants", "mysql.role_edges", "mysql.tables_priv"},
 
 		change: "CHANGE REPLICATION SOURCE TO ", prefix: "SOURCE_",
@@ -309,8 +309,8 @@ func mariadbFill(first, last int) string {
 // mariadbLogin names the file of the sidecar's password: unix_socket lets a
 // system user in under its own name only, and the sidecar should have fewer
 // rights than root.
-func mariadbLogin(c *Cluster) tree {
-	return tree{"password_file": filepath.Join(c.Dir, sidecarPassword)}
+func mariadbLogin(c *Cluster) yamlMap {
+	return yamlMap{"password_file": filepath.Join(c.Dir, sidecarPassword)}
 }
 
 // positionsMissing is what of a GTID position is beyond another: both have

@@ -47,12 +47,12 @@ func (n *Node) TakeOver(ctx context.Context, others ...*Node) error {
 // FailoverState is a state between two primaries, which people and tools leave behind.
 type FailoverState struct {
 	Name    string
-	Summary string // one line
-	turns   []turn // on a whole cluster
+	Summary string         // one line
+	turns   []failoverStep // on a whole cluster
 }
 
-// turn is something done to nodes, one after the other.
-type turn struct {
+// failoverStep is something done to nodes, one after the other.
+type failoverStep struct {
 	action
 	to role
 }
@@ -68,11 +68,11 @@ const (
 // action is what is done to a node, and its name in the past.
 type action struct {
 	did string
-	do  func(context.Context, *handover, *Node) error
+	do  func(context.Context, *failoverRoles, *Node) error
 }
 
-// handover is who is who while a state is brought about.
-type handover struct {
+// failoverRoles is who is who while a state is brought about.
+type failoverRoles struct {
 	cluster *Cluster
 	nodes   map[role][]*Node
 }
@@ -81,24 +81,24 @@ type handover struct {
 func FailoverStates() []FailoverState {
 	return []FailoverState{
 		{"replica-below-old", "a replica still replicates from the former primary, which is read-only",
-			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}}},
+			[]failoverStep{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}}},
 		{"replica-ahead", "a replica has transactions that the new primary lacks",
-			[]turn{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}}},
+			[]failoverStep{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}}},
 		{"replica-ahead-hidden", "a replica has transactions that neither primary has, hidden by higher GTID sequence numbers",
-			[]turn{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {wrote, chosen}, {wrote, chosen},
+			[]failoverStep{{deafened, chosen}, {wrote, former}, {hasAll, rest}, {killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {wrote, chosen}, {wrote, chosen},
 				{started, former}, {rejoined, former}, {killed, chosen}, {regained, former}, {wrote, former}, {wrote, former}}},
 		{"both-open-none-follows", "both primaries are writable, and the new one has no replica yet",
-			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}}},
+			[]failoverStep{{killed, rest}, {killed, former}, {opened, chosen}, {started, former}}},
 		{"both-open-replica-stopped", "both primaries are writable, and replication from the new one is stopped",
-			[]turn{{killed, former}, {opened, chosen}, {moved, rest}, {stopped, rest}, {started, former}}},
+			[]failoverStep{{killed, former}, {opened, chosen}, {moved, rest}, {stopped, rest}, {started, former}}},
 		{"both-open-one-named", "both primaries are writable; the former has the replicas, but an operator accepted the new one",
-			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {started, rest}, {named, chosen}}},
+			[]failoverStep{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {started, rest}, {named, chosen}}},
 		{"detached", "a replica was detached and made writable while the primary kept running",
-			[]turn{{killed, rest}, {opened, chosen}, {wrote, chosen}}},
+			[]failoverStep{{killed, rest}, {opened, chosen}, {wrote, chosen}}},
 		{"new-dead", "the new primary is down, and the former primary is read-only",
-			[]turn{{killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {started, former}, {closed, former}, {killed, chosen}}},
+			[]failoverStep{{killed, former}, {opened, chosen}, {moved, rest}, {recorded, chosen}, {started, former}, {closed, former}, {killed, chosen}}},
 		{"new-dead-old-followed", "the new primary is down, and the former primary is read-only and has a replica",
-			[]turn{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}, {killed, chosen}}},
+			[]failoverStep{{killed, rest}, {killed, former}, {opened, chosen}, {wrote, chosen}, {recorded, chosen}, {started, former}, {wrote, former}, {closed, former}, {started, rest}, {killed, chosen}}},
 	}
 }
 
@@ -129,7 +129,7 @@ func (c *Cluster) Failover(ctx context.Context, state string) (string, error) {
 }
 
 // handover waits until the cluster is whole, and says who is who then.
-func (c *Cluster) handover(ctx context.Context) (*handover, error) {
+func (c *Cluster) handover(ctx context.Context) (*failoverRoles, error) {
 	if err := c.WaitAgreed(ctx, showDeadline); err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (c *Cluster) handover(ctx context.Context) (*handover, error) {
 		return nil, err
 	}
 	others := c.others(primary)
-	return &handover{c, map[role][]*Node{former: {primary}, chosen: others[:1], rest: others[1:]}}, c.WaitRecorded(ctx, primary, showDeadline)
+	return &failoverRoles{c, map[role][]*Node{former: {primary}, chosen: others[:1], rest: others[1:]}}, c.WaitRecorded(ctx, primary, showDeadline)
 }
 
 var (
@@ -147,27 +147,27 @@ var (
 	stopped  = statements("stopped replication on", "STOP REPLICA")
 	deafened = statements("stopped the I/O thread on", "STOP REPLICA IO_THREAD")
 
-	killed = action{"killed mysqld on", func(ctx context.Context, _ *handover, n *Node) error {
+	killed = action{"killed mysqld on", func(ctx context.Context, _ *failoverRoles, n *Node) error {
 		if err := n.end(ctx, Supervisor, 0); err != nil {
 			return err
 		}
 		return n.end(ctx, Mysqld, 0)
 	}}
-	started = action{"started", func(ctx context.Context, _ *handover, n *Node) error { return n.StartServer(ctx) }}
-	closed  = action{"enabled read-only on", func(ctx context.Context, h *handover, n *Node) error {
+	started = action{"started", func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.StartServer(ctx) }}
+	closed  = action{"enabled read-only on", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		return n.SQL(ctx, "SET GLOBAL "+h.cluster.engine.closed)
 	}}
-	moved  = action{"repointed", func(ctx context.Context, h *handover, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
-	hasAll = action{"waited for", func(ctx context.Context, h *handover, n *Node) error {
+	moved  = action{"repointed", func(ctx context.Context, h *failoverRoles, n *Node) error { return n.Attach(ctx, h.nodes[chosen][0]) }}
+	hasAll = action{"waited for", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		return caughtUp(ctx, h.cluster.injection(h.nodes[former][0], n))
 	}}
-	recorded = action{"waited for the sidecars to record primary", func(ctx context.Context, h *handover, n *Node) error {
+	recorded = action{"waited for the sidecars to record primary", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		return h.cluster.WaitRecorded(ctx, n, showDeadline)
 	}}
-	named = action{"accepted", func(ctx context.Context, _ *handover, n *Node) error {
+	named = action{"accepted", func(ctx context.Context, _ *failoverRoles, n *Node) error {
 		return n.succeeds(ctx, "accept", "--role-only", n.Name)
 	}}
-	rejoined = action{"archived errant transactions and rejoined", func(ctx context.Context, h *handover, n *Node) error {
+	rejoined = action{"archived errant transactions and rejoined", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		// Its sidecar has to have seen first that it is to follow the other.
 		err := Poll(ctx, showDeadline, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
 			err := n.succeeds(ctx, "rejoin", "--follow")
@@ -178,7 +178,7 @@ var (
 		}
 		return n.WaitReplicating(ctx, showDeadline)
 	}}
-	regained = action{"repointed the replicas and failed back to", func(ctx context.Context, h *handover, n *Node) error {
+	regained = action{"repointed the replicas and failed back to", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		if err := n.TakeOver(ctx, h.nodes[rest]...); err != nil {
 			return err
 		}
@@ -187,5 +187,5 @@ var (
 )
 
 func statements(did string, list ...string) action {
-	return action{did, func(ctx context.Context, _ *handover, n *Node) error { return n.SQL(ctx, list...) }}
+	return action{did, func(ctx context.Context, _ *failoverRoles, n *Node) error { return n.SQL(ctx, list...) }}
 }

@@ -109,7 +109,7 @@ func TestLastWordsOfDumpThreads(t *testing.T) {
 				Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: p.errno, Message: fmt.Sprintf("Got fatal error 1236 from source when reading data from binary log: '%s'", text)},
 				Applier:  state.ThreadStatus{Running: state.ThreadRunning},
 			}}}
-			if state.Shown(obs).Fault().ID == state.Unrecognised {
+			if state.FromObservation(obs).Fault().ID == state.Unrecognised {
 				t.Errorf("%s %s: its dump thread can say %q, which no line of the table knows", p.Engine, p.Version, text)
 			}
 		}
@@ -120,7 +120,7 @@ func TestLastWordsOfDumpThreads(t *testing.T) {
 // apart is one of a program.
 func TestTextsOfTheTable(t *testing.T) {
 	all := programs(t)
-	for _, e := range state.ErrorTexts() {
+	for _, e := range state.ErrorDocs() {
 		if e.Text != "" && !slices.ContainsFunc(all, func(p program) bool { return p.errno == e.Errno && bytes.Contains(p.bytes, []byte(e.Text)) }) &&
 			slices.ContainsFunc(all, func(p program) bool { return p.errno == e.Errno }) {
 			t.Errorf("%d %q: no server says that", e.Errno, e.Text)
@@ -138,7 +138,7 @@ const spider = 12701
 func TestNumbersOfTheTable(t *testing.T) {
 	for _, p := range programs(t) {
 		var numbers []string
-		for _, e := range state.ErrorTexts() {
+		for _, e := range state.ErrorDocs() {
 			if (e.Engine == "" || e.Engine == p.Engine) && e.Errno != 0 && e.Errno != spider && e.Errno/1000 != 2 && !(younger[e.Errno] != "" && p.in(younger[e.Errno])) {
 				numbers = append(numbers, fmt.Sprint(e.Errno))
 			}
@@ -181,7 +181,7 @@ func TestTransientErrorsOfAppliers(t *testing.T) {
 			t.Fatalf("%s names none: %v", p.Version, err)
 		}
 		for number := range strings.SplitSeq(string(found[1]), ",") {
-			if !slices.ContainsFunc(state.ErrorTexts(), func(e state.ErrorText) bool {
+			if !slices.ContainsFunc(state.ErrorDocs(), func(e state.ErrorDoc) bool {
 				return fmt.Sprint(e.Errno) == number && e.Thread == "applier" && e.Engine != MySQL && slices.Contains([]state.ID{state.LockWait, state.Interrupted}, e.Reason)
 			}) {
 				t.Errorf("%s tries again after %s, and the table does not know that it passes", p.Version, number)

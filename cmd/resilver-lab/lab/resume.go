@@ -13,11 +13,11 @@ import (
 	"resilver/watchdog/series/seriestest"
 )
 
-// skipping is how many of the primary's transactions a resumed replica goes past.
-type skipping int
+// skipCount is how many of the primary's transactions a resumed replica goes past.
+type skipCount int
 
 const (
-	skipNone skipping = iota
+	skipNone skipCount = iota
 	skipOne
 	skipAll
 )
@@ -76,7 +76,7 @@ func (i *injection) returnLogs(ctx context.Context) error {
 
 // reattach has the replica follow the primary from where it is, past what it cannot
 // apply.
-func (i *injection) reattach(ctx context.Context, skip skipping) error {
+func (i *injection) reattach(ctx context.Context, skip skipCount) error {
 	// The tables of positions must be there before a thread is told anything.
 	err := i.node.Alone(ctx, append(i.engine.resetSettings, fmt.Sprintf("SET GLOBAL server_id=%d", i.node.index), "SET GLOBAL innodb_lock_wait_timeout=DEFAULT",
 		"SET GLOBAL "+i.engine.replica+"transaction_retries=DEFAULT", "SET GLOBAL "+i.engine.replica+"max_allowed_packet=DEFAULT")...)
@@ -114,7 +114,7 @@ func (i *injection) reattach(ctx context.Context, skip skipping) error {
 
 // nextSkip waits until the replica has what the primary writes now, or says what it
 // must go past.
-func (i *injection) nextSkip(ctx context.Context) (skip skipping, err error) {
+func (i *injection) nextSkip(ctx context.Context) (skip skipCount, err error) {
 	if err := i.primary.SQL(ctx, "INSERT INTO lab.faults (note) VALUES ('repaired')"); err != nil {
 		return skipNone, err
 	}
@@ -148,7 +148,7 @@ func (i *injection) nextSkip(ctx context.Context) (skip skipping, err error) {
 
 // mysqlSetPosition takes for the replica's history what the primary has of it too,
 // and what the primary has purged.
-func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipping) (string, error) {
+func mysqlSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
 	all, err := primary.Executed(ctx)
 	if err != nil {
 		return "", err
@@ -182,7 +182,7 @@ func firstOf(set string) string {
 
 // mariadbSetPosition takes for the replica's position the one that it has, or the
 // primary's where that is behind it.
-func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipping) (string, error) {
+func mariadbSetPosition(ctx context.Context, primary, n *Node, skip skipCount) (string, error) {
 	keep, err := n.Value(ctx, "SELECT @@global.gtid_slave_pos")
 	if err != nil {
 		return "", err

@@ -187,7 +187,7 @@ func readVersion(ctx context.Context, e *engine, program string) (string, error)
 	if m == nil || (m[2] != "") != (e.name == MariaDB) {
 		return "", fmt.Errorf("%s is not %s: %s", program, e.title, strings.TrimSpace(string(text)))
 	}
-	if why := series.Refusal(e.name, seriestest.Number(m[1])); why != "" {
+	if why := series.UnsupportedReason(e.name, seriestest.Number(m[1])); why != "" {
 		return "", fmt.Errorf("%s is %s %s: %s", program, e.title, m[1], why)
 	}
 	return m[1], nil

@@ -87,11 +87,11 @@ func (n *Node) Cures(ctx context.Context) ([]model.Record, error) {
 }
 
 // Scan is how far its rows were compared with the primary's.
-func (n *Node) Scan(ctx context.Context) (model.Scan, error) {
+func (n *Node) Scan(ctx context.Context) (model.ScanStatus, error) {
 	return askAdmin(ctx, n, (*admin.Client).Scan)
 }
 
-func isCure(r model.Record) bool { return state.Rung(r.Method).Mild() }
+func isCure(r model.Record) bool { return state.Remedy(r.Method).Lightweight() }
 
 // StepSeconds is how long these steps of a rebuild took.
 func StepSeconds(r *model.Record, steps ...state.Step) float64 {

@@ -6,8 +6,8 @@ import "time"
 // Everybody is a peer.Membership that lets in whose certificate is good.
 type Everybody struct{}
 
-// Refuse refuses nobody.
-func (Everybody) Refuse(string, time.Time) error { return nil }
+// CheckRevoked refuses nobody.
+func (Everybody) CheckRevoked(string, time.Time) error { return nil }
 
-// Member is anybody.
-func (Everybody) Member(string) bool { return true }
+// IsMember is anybody.
+func (Everybody) IsMember(string) bool { return true }

@@ -29,8 +29,8 @@ var errRecipientGone = errors.New("the recipient closed the stream")
 type backup struct {
 	d     *Donor
 	tool  tool.Name
-	fence *fence
-	live  Live
+	fence *streamGate
+	live  ServerInfo
 	argv  []string
 	stops bool // the tool may stop the applier
 }
@@ -53,11 +53,11 @@ func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int
 	if err != nil {
 		return nil, err
 	}
-	live, err := d.o.Server.Live(ctx)
+	live, err := d.o.Server.Info(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("check mysqld before the backup: %w", err)
 	}
-	found, err := d.o.Tools.Fit(ctx, name, live.Flavor, live.VersionNumber)
+	found, err := d.o.Tools.FindCompatible(ctx, name, live.Flavor, live.VersionNumber)
 	var told []string
 	if err == nil {
 		told, err = fileArgs(ctx, d.o.Tools, live)
@@ -117,7 +117,7 @@ func endStream(conn net.Conn, left <-chan struct{}) error {
 // stream runs the tool between its record and the restoring. Whatever goes
 // wrong is said to the recipient too.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
-	rec := record{Tool: b.tool, StopsApplier: b.stops && b.live.Applying}
+	rec := backupRecord{Tool: b.tool, StopsApplier: b.stops && b.live.Applying}
 	if err := b.d.begin(ctx, rec); err != nil {
 		return b.refuse(ctx, conn, err)
 	}
@@ -141,7 +141,7 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 		err = b.refuse(ctx, conn, err)
 	}
 	stop()
-	if gone := p.End(); gone != nil {
+	if gone := p.KillAndWait(); gone != nil {
 		return errors.Join(err, gone) // the record stays
 	}
 	return errors.Join(err, b.d.giveBack(context.WithoutCancel(ctx), rec))
@@ -183,16 +183,16 @@ var ofTheLease = []error{model.ErrTokenAhead, model.ErrTokenStale, model.ErrNoQu
 
 func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool.Process) error {
 	return transfer.Send(ctx, conn, transfer.SendOptions{
-		From: from, Pace: b.fence.pace, Count: b.d.o.Count, Total: b.live.Bytes, Stall: b.d.o.Stall, Blameless: ofTheLease,
+		From: from, Throttle: b.fence.pace, OnBytes: b.d.o.OnBytesSent, Total: b.live.Bytes, StallTimeout: b.d.o.StallTimeout, Blameless: ofTheLease,
 		Finish: func() error {
-			ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.EndTimeout))
+			ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.ExitTimeout))
 			defer cancel()
-			return p.Succeeded(ctx)
+			return p.WaitForSuccess(ctx)
 		},
 	})
 }
 
 // refuse says why there is no backup, to the recipient too.
 func (b *backup) refuse(ctx context.Context, conn net.Conn, why error) error {
-	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, Stall: b.d.o.Stall, Blameless: ofTheLease})
+	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, StallTimeout: b.d.o.StallTimeout, Blameless: ofTheLease})
 }

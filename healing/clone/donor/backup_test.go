@@ -34,8 +34,8 @@ type scripted struct {
 }
 
 // aLive is a server that the test's own user runs.
-func aLive() Live {
-	return Live{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Replica: true, Applying: true}
+func aLive() ServerInfo {
+	return ServerInfo{Flavor: "mariadb", VersionNumber: 101118, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Replica: true, Applying: true}
 }
 
 // toolIn writes the script, which may stop the applier, and returns where the
@@ -87,7 +87,7 @@ func recordedPID(state string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var r record
+	var r backupRecord
 	if err := json.Unmarshal(text, &r); err != nil {
 		return 0, err
 	}
@@ -134,9 +134,9 @@ func TestTrapR23BackupEndsTheTool(t *testing.T) {
 			d := scriptedDonor(t, endless, func(o *Options) {
 				o.Limit = rate.NewLimiter(1<<20, 64<<10)
 				if name == "recipient is frozen" {
-					o.Stall, o.Limit = 200*time.Millisecond, nil
+					o.StallTimeout, o.Limit = 200*time.Millisecond, nil
 				}
-				o.Check = func(string, uint64, string) error {
+				o.CheckToken = func(string, uint64, string) error {
 					if stale.Load() {
 						return model.ErrTokenStale
 					}
@@ -199,7 +199,7 @@ func TestBackupAdmits(t *testing.T) {
 		"mariadb-backup not found in":                           func(o *Options, _ *server) { o.Tools.Dirs = []string{t.TempDir()} },
 		"no grants":                                             func(_ *Options, s *server) { s.err = errors.New("no grants") },
 		model.ErrTokenStale.Error(): func(o *Options, _ *server) {
-			o.Check = func(string, uint64, string) error { return model.ErrTokenStale }
+			o.CheckToken = func(string, uint64, string) error { return model.ErrTokenStale }
 		},
 	} {
 		d := scriptedDonor(t, endless, nil)
@@ -216,9 +216,9 @@ const donateCommand = "donate-until-killed"
 // donateUntilKilled serves one backup of the tool in dirs.
 func donateUntilKilled(state string, dirs []string) int {
 	d, err := New(Options{
-		Check: func(string, uint64, string) error { return nil }, Server: &server{live: aLive()}, Tools: &tool.Finder{Dirs: dirs},
+		CheckToken: func(string, uint64, string) error { return nil }, Server: &server{live: aLive()}, Tools: &tool.Finder{Dirs: dirs},
 		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
-		StateDir: state, Stall: time.Hour, Logger: slog.New(slog.DiscardHandler),
+		StateDir: state, StallTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err == nil {
 		var serve func(context.Context, net.Conn) error

@@ -29,10 +29,10 @@ var commands = map[tool.Name]command{
 
 // argvOf is the tool's command line; later options win over earlier ones. Of a
 // request only the number of threads goes in, where it is less than the donor's.
-func argvOf(name tool.Name, program string, s Settings, live Live, threads int) []string {
+func argvOf(name tool.Name, program string, s Settings, live ServerInfo, threads int) []string {
 	c := commands[name]
 	argv := append([]string{program}, optionFiles(live.Args)...)
-	argv = append(argv, "--backup", "--stream="+c.stream, "--host=localhost", "--socket="+live.Socket, tool.OpenFiles())
+	argv = append(argv, "--backup", "--stream="+c.stream, "--host=localhost", "--socket="+live.Socket, tool.OpenFilesOption())
 	argv = append(argv, c.always...)
 	// By unix_socket the account must be named like the system user (MariaDB
 	// 10.11: another name is accepted by the grant, and refused at the login).
@@ -134,8 +134,8 @@ const fileArgsTimeout = 10 * time.Second
 // section for nightly backups may leave out databases, or compress: a copy made
 // with it would come to its end and be none, so it is an error. Servers bring
 // the program that reads the files, for scripts of their own.
-func fileArgs(ctx context.Context, tools *tool.Finder, live Live) ([]string, error) {
-	program, err := tools.Program("my_print_defaults")
+func fileArgs(ctx context.Context, tools *tool.Finder, live ServerInfo) ([]string, error) {
+	program, err := tools.FindBinary("my_print_defaults")
 	if err != nil {
 		return nil, fmt.Errorf("cannot determine the backup tool's settings in the option files: %w", err)
 	}

@@ -100,22 +100,22 @@ func TestOptionFileStopsTheApplier(t *testing.T) {
 // Trap R24, and: the donor's command line comes from its own configuration; of a request only
 // a number goes in, and only downwards.
 func TestTrapR24BackupCommandLine(t *testing.T) {
-	live := Live{Flavor: "mariadb", Socket: "/run/s", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, Replica: true}
+	live := ServerInfo{Flavor: "mariadb", Socket: "/run/s", Args: []string{"--defaults-file=/etc/my.cnf", "--port=1"}, Replica: true}
 	own := Settings{Parallel: 4, Args: []string{"--throttle=50"}}
 	got := argvOf(tool.Mariabackup, "/b", own, live, 9)
-	want := []string{"/b", "--defaults-file=/etc/my.cnf", "--backup", "--stream=mbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(),
+	want := []string{"/b", "--defaults-file=/etc/my.cnf", "--backup", "--stream=mbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(),
 		"--log-copy-interval=50", "--user=root", "--parallel=4", "--slave-info", "--throttle=50"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	live.Replica, live.Args = false, nil
 	got = argvOf(tool.Xtrabackup, "/x", own, live, 2)
-	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(), "--user=root", "--parallel=2", "--throttle=50"}; !slices.Equal(got, want) {
+	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(), "--user=root", "--parallel=2", "--throttle=50"}; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	own = Settings{Parallel: 64}
 	got = argvOf(tool.Xtrabackup, "/x", own, live, 500)
-	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFiles(), "--user=root", "--parallel=64"}; !slices.Equal(got, want) {
+	if want := []string{"/x", "--backup", "--stream=xbstream", "--host=localhost", "--socket=/run/s", tool.OpenFilesOption(), "--user=root", "--parallel=64"}; !slices.Equal(got, want) {
 		t.Errorf("got  %v\nwant %v", got, want)
 	}
 	files := optionFiles([]string{"--defaults-file=/a", "--user=root", "--no-defaults", "--defaults-extra-file=/b", "--no-defaults-x", "--defaults-group-suffix=_1"})

@@ -23,24 +23,24 @@ import (
 
 // Options are what this node gives copies by.
 type Options struct {
-	Off bool // node.donor is false: it gives none
-	// Check says whether a token is the one in force, caller its holder and
+	Disabled bool // node.donor is false: it gives none
+	// CheckToken says whether a token is the one in force, caller its holder and
 	// this node its donor: nil is yes. Every error ends the stream, but at its
 	// start watchdog.ErrTokenAhead is waited out. It must not block.
-	Check  func(clusterID string, token uint64, caller string) error
-	Server Server
+	CheckToken func(clusterID string, token uint64, caller string) error
+	Server     Server
 	// Limit is shared by all streams; nil: as fast as they go.
 	Limit *rate.Limiter
-	// Count is told of the bytes sent to recipients; nil: they are not counted.
-	Count func(n int64)
-	Tools *tool.Finder
+	// OnBytesSent is told of the bytes sent to recipients; nil: they are not counted.
+	OnBytesSent func(n int64)
+	Tools       *tool.Finder
 	// Backups are the tools that this node may run.
 	Backups map[tool.Name]Settings
 	// StateDir keeps the record of a backup under way.
 	StateDir string
-	// Stall is how long the recipient of a backup may take nothing.
-	Stall  time.Duration
-	Logger *slog.Logger
+	// StallTimeout is how long the recipient of a backup may take nothing.
+	StallTimeout time.Duration
+	Logger       *slog.Logger
 }
 
 // Settings are a backup tool's.
@@ -53,8 +53,8 @@ type Settings struct {
 type Server interface {
 	// Dial connects to it as a user without rights.
 	Dial(ctx context.Context) (net.Conn, error)
-	// Live reads what a backup depends on. Its error refuses the backup.
-	Live(ctx context.Context) (Live, error)
+	// Info reads what a backup depends on. Its error refuses the backup.
+	Info(ctx context.Context) (ServerInfo, error)
 	// StartApplier starts an applier that stands still without an error.
 	StartApplier(ctx context.Context) error
 }
@@ -76,11 +76,11 @@ type Donor struct {
 // New checks the options.
 func New(o Options) (*Donor, error) {
 	switch {
-	case o.Check == nil || o.Server == nil || o.Tools == nil || o.Logger == nil:
+	case o.CheckToken == nil || o.Server == nil || o.Tools == nil || o.Logger == nil:
 		return nil, errors.New("donor: Check, Server, Tools and a logger are required")
 	case !filepath.IsAbs(o.StateDir):
 		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", o.StateDir)
-	case o.Stall <= 0:
+	case o.StallTimeout <= 0:
 		return nil, errors.New("donor: the stall timeout must be positive")
 	}
 	for name, s := range o.Backups {
@@ -95,10 +95,10 @@ func New(o Options) (*Donor, error) {
 }
 
 // admit checks the token of a request.
-func (d *Donor) admit(ctx context.Context, l Lease) (*fence, error) {
-	if d.o.Off {
+func (d *Donor) admit(ctx context.Context, l Lease) (*streamGate, error) {
+	if d.o.Disabled {
 		return nil, fmt.Errorf("%w: node.donor is false", model.ErrNoDonor)
 	}
-	check := func() error { return d.o.Check(l.ClusterID, l.Token, l.Caller) }
-	return &fence{check: check, limit: d.o.Limit, every: d.every}, AwaitToken(ctx, check)
+	check := func() error { return d.o.CheckToken(l.ClusterID, l.Token, l.Caller) }
+	return &streamGate{check: check, limit: d.o.Limit, every: d.every}, AwaitToken(ctx, check)
 }

@@ -26,20 +26,20 @@ func TestMain(m *testing.M) {
 
 // server stands for mysqld.
 type server struct {
-	live     Live
+	live     ServerInfo
 	dial     func(context.Context) (net.Conn, error)
 	err      error // of Live and StartApplier
 	restored int
 }
 
 func (s *server) Dial(ctx context.Context) (net.Conn, error) { return s.dial(ctx) }
-func (s *server) Live(context.Context) (Live, error)         { return s.live, s.err }
+func (s *server) Info(context.Context) (ServerInfo, error)   { return s.live, s.err }
 func (s *server) StartApplier(context.Context) error         { s.restored++; return s.err }
 
 // gives makes a donor of a server.
 func gives(t *testing.T, s *server, change func(*Options)) *Donor {
 	t.Helper()
-	o := Options{Check: func(string, uint64, string) error { return nil }, Server: s, Tools: &tool.Finder{}, StateDir: t.TempDir(), Stall: time.Minute,
+	o := Options{CheckToken: func(string, uint64, string) error { return nil }, Server: s, Tools: &tool.Finder{}, StateDir: t.TempDir(), StallTimeout: time.Minute,
 		Logger: slog.New(slog.DiscardHandler)}
 	if change != nil {
 		change(&o)

@@ -22,8 +22,8 @@ import (
 // system user that dials for it, and has BACKUP_ADMIN alone.
 const CloneAccount = "resilver_clone"
 
-// Live is the server as a backup finds it.
-type Live struct {
+// ServerInfo is the server as a backup finds it.
+type ServerInfo struct {
 	Flavor        string // mysql | mariadb
 	VersionNumber int    // 10.11.18 is 101118
 	Socket        string
@@ -52,52 +52,52 @@ func (m *Mysqld) Dial(ctx context.Context) (net.Conn, error) {
 	return DialAs(ctx, m.OSUser(), m.Socket)
 }
 
-// Live looks at the server. A right that is missing is an error: it would show
+// Info looks at the server. A right that is missing is an error: it would show
 // only at the end of the copy.
-func (m *Mysqld) Live(ctx context.Context) (Live, error) {
+func (m *Mysqld) Info(ctx context.Context) (ServerInfo, error) {
 	obs := m.SQL.Observe(ctx)
 	if !obs.Reachable {
-		return Live{}, errors.New(obs.Err)
+		return ServerInfo{}, errors.New(obs.Err)
 	}
 	if obs.Flavor == "mariadb" {
 		lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
 		if err != nil {
-			return Live{}, err
+			return ServerInfo{}, err
 		}
 		if len(lacks) > 0 {
-			return Live{}, fmt.Errorf("%w: %s", model.ErrNoDonor, strings.Join(lacks, "; "))
+			return ServerInfo{}, fmt.Errorf("%w: %s", model.ErrNoDonor, strings.Join(lacks, "; "))
 		}
 		// The tool would wait for its end in the middle of the copy.
 		held, err := m.SQL.Blockers(ctx)
 		if err != nil {
-			return Live{}, err
+			return ServerInfo{}, err
 		}
 		if len(held) > 0 {
-			return Live{}, fmt.Errorf("the server is locked by %s", held[0])
+			return ServerInfo{}, fmt.Errorf("the server is locked by %s", held[0])
 		}
 	}
-	if full := obs.NoRoomForCopy(); full != "" {
-		return Live{}, errors.New("the server " + full)
+	if full := obs.WhyNoCloneConnections(); full != "" {
+		return ServerInfo{}, errors.New("the server " + full)
 	}
 	return m.live(ctx, obs)
 }
 
-func (m *Mysqld) live(ctx context.Context, obs state.Observation) (Live, error) {
+func (m *Mysqld) live(ctx context.Context, obs state.Observation) (ServerInfo, error) {
 	paths, err := m.SQL.Paths(ctx)
 	if err != nil {
-		return Live{}, err
+		return ServerInfo{}, err
 	}
-	p, err := service.FindProcess(ctx, service.Identify{Datadir: obs.Datadir, Home: service.HomeOf(obs.Datadir, paths), Socket: m.Socket, PIDFile: paths["pid_file"], Listener: m.SQL.Listener})
+	p, err := service.FindProcess(ctx, service.ProcessLocator{Datadir: obs.Datadir, Home: service.DataHomeDir(obs.Datadir, paths), Socket: m.Socket, PIDFile: paths["pid_file"], Listener: m.SQL.ListenerPID})
 	if err != nil {
-		return Live{}, err
+		return ServerInfo{}, err
 	}
 	defer p.Close()
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	if err != nil {
-		return Live{}, err
+		return ServerInfo{}, err
 	}
 	src := obs.Source()
-	return Live{
+	return ServerInfo{
 		Flavor: obs.Flavor, VersionNumber: obs.VersionNumber, Socket: m.Socket, Args: program.Args,
 		UID: p.UID, GID: p.GID, Replica: len(obs.Sources) > 0, Bytes: m.Bytes(),
 		Applying: src != nil && src.Applier.Running == state.ThreadRunning,
@@ -117,10 +117,10 @@ func (m *Mysqld) StartApplier(ctx context.Context) error {
 	return m.SQL.StartReplica(ctx)
 }
 
-// Lacks says why the server, as just observed, cannot be copied from: rights of
+// MissingPrerequisites says why the server, as just observed, cannot be copied from: rights of
 // the account, or a tool, or option files that spoil a backup. Whether the tool's
 // version fits is asked when a backup is to be made.
-func (m *Mysqld) Lacks(ctx context.Context, obs state.Observation) []string {
+func (m *Mysqld) MissingPrerequisites(ctx context.Context, obs state.Observation) []string {
 	lacks, err := m.SQL.MissingForDonor(ctx, Account(obs))
 	if err != nil {
 		lacks = append(lacks, "cannot determine whether it supports CLONE: "+err.Error())
@@ -136,7 +136,7 @@ func (m *Mysqld) Lacks(ctx context.Context, obs state.Observation) []string {
 	return lacks
 }
 
-func toolFor(ctx context.Context, tools *tool.Finder, live Live) error {
+func toolFor(ctx context.Context, tools *tool.Finder, live ServerInfo) error {
 	_, err := tools.Find(tool.Mariabackup)
 	if err == nil {
 		_, err = fileArgs(ctx, tools, live)

@@ -57,16 +57,16 @@ func sidecarsDialling(t *testing.T, dial func(context.Context) (net.Conn, error)
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.AdmitBy(peertest.Everybody{})
+		p.SetMembership(peertest.Everybody{})
 		return p
 	}
 	recipient, d := open("db1"), &donorNode{port: open("db2")}
 	nodes["db1"], nodes["db2"] = recipient.Address(), d.port.Address()
 	gives := gives(t, &server{dial: dial}, func(o *Options) {
-		o.Check = func(clusterID string, token uint64, caller string) error {
+		o.CheckToken = func(clusterID string, token uint64, caller string) error {
 			return d.check(peer.TunnelRequest{Caller: caller, ClusterID: clusterID, Token: token})
 		}
-		o.Count = func(n int64) { d.count.Add(n) }
+		o.OnBytesSent = func(n int64) { d.count.Add(n) }
 	})
 	gives.every = 100 * time.Millisecond
 	d.port.Handle(peer.Handlers{

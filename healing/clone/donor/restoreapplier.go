@@ -24,8 +24,8 @@ const (
 	restorePause   = 5 * time.Second
 )
 
-// record is what must be known of a backup under way if this process dies.
-type record struct {
+// backupRecord is what must be known of a backup under way if this process dies.
+type backupRecord struct {
 	Tool    tool.Name         `json:"tool"`
 	Process sandbox.UniquePID `json:"process"`
 	// StopsApplier says that the tool may stop the server's applier, which ran.
@@ -35,7 +35,7 @@ type record struct {
 // RecordPath is where state_dir says that a backup is given, and what its tool may have changed.
 func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup.json") }
 
-func (d *Donor) note(r record) error {
+func (d *Donor) note(r backupRecord) error {
 	text, err := json.Marshal(r)
 	if err == nil {
 		err = renameio.WriteFile(RecordPath(d.o.StateDir), text, 0o600)
@@ -47,7 +47,7 @@ func (d *Donor) note(r record) error {
 }
 
 // begin settles what an earlier backup may have left, and records the next.
-func (d *Donor) begin(ctx context.Context, r record) error {
+func (d *Donor) begin(ctx context.Context, r backupRecord) error {
 	if err := d.restore(ctx); err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func (d *Donor) begin(ctx context.Context, r record) error {
 }
 
 // giveBack has the server be as it was before the tool, which is gone, changed it.
-func (d *Donor) giveBack(ctx context.Context, r record) error {
+func (d *Donor) giveBack(ctx context.Context, r backupRecord) error {
 	if r.StopsApplier {
 		ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, fmt.Errorf("timed out after %s", restoreTimeout))
 		defer cancel()
@@ -105,10 +105,10 @@ func (d *Donor) restore(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("check for an earlier backup: %w", err)
 	}
-	r := record{}
+	r := backupRecord{}
 	if err := json.Unmarshal(text, &r); err != nil {
 		d.o.Logger.Warn("cannot read the record of an earlier backup", "error", err)
-		r = record{StopsApplier: true}
+		r = backupRecord{StopsApplier: true}
 	}
 	killed, err := r.Process.Kill()
 	if err != nil {

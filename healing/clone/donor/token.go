@@ -36,9 +36,9 @@ func AwaitToken(ctx context.Context, check func() error) error {
 	}
 }
 
-// fence lets a stream flow for as long as its token is the one in force, and
+// streamGate lets a stream flow for as long as its token is the one in force, and
 // no faster than the limit.
-type fence struct {
+type streamGate struct {
 	check func() error
 	limit *rate.Limiter // nil: none
 	every time.Duration
@@ -49,7 +49,7 @@ type fence struct {
 
 // watch checks the token of a stream that may be idle, and ends the stream with
 // the reason once it is no longer the one in force.
-func (f *fence) watch(ctx context.Context, end context.CancelCauseFunc) {
+func (f *streamGate) watch(ctx context.Context, end context.CancelCauseFunc) {
 	tick := time.NewTicker(f.every)
 	defer tick.Stop()
 	for {
@@ -68,7 +68,7 @@ func (f *fence) watch(ctx context.Context, end context.CancelCauseFunc) {
 // pace holds a write of n bytes back to the limit, and then has the token
 // checked where that is overdue: a process that was frozen sends nothing on an
 // old answer.
-func (f *fence) pace(ctx context.Context, n int) error {
+func (f *streamGate) pace(ctx context.Context, n int) error {
 	for f.limit != nil && n > 0 {
 		part := min(n, max(1, f.limit.Burst()))
 		if err := f.limit.WaitN(ctx, part); err != nil {
@@ -80,7 +80,7 @@ func (f *fence) pace(ctx context.Context, n int) error {
 }
 
 // verify checks the token unless it was found good within age.
-func (f *fence) verify(age time.Duration) error {
+func (f *streamGate) verify(age time.Duration) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if age > 0 && since(f.checked) < age {

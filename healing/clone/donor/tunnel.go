@@ -29,7 +29,7 @@ func (d *Donor) Tunnel(ctx context.Context, l Lease) (func(context.Context, net.
 		defer wg.Wait()
 		defer cancel(nil)
 		wg.Go(func() { fence.watch(ctx, cancel) })
-		return transfer.Join(ctx, mysqld, conn, transfer.Flow{Pace: fence.pace, Count: d.o.Count, Chunk: chunkOf(d.o.Limit)})
+		return transfer.Proxy(ctx, mysqld, conn, transfer.Flow{Throttle: fence.pace, OnBytes: d.o.OnBytesSent, Chunk: chunkOf(d.o.Limit)})
 	}, nil
 }
 

@@ -41,7 +41,7 @@ func serveTunnel(t *testing.T, change func(*Options)) (mysqld, tunnel net.Conn, 
 // Both directions flow, and the end of one leaves the other open.
 func TestDonorHalfClose(t *testing.T) {
 	var counted atomic.Int64
-	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.Count = func(n int64) { counted.Add(n) } })
+	mysqld, tunnel, result := serveTunnel(t, func(o *Options) { o.OnBytesSent = func(n int64) { counted.Add(n) } })
 	data := make([]byte, 3<<20+17)
 	rng := rand.NewChaCha8([32]byte{})
 	_, _ = rng.Read(data)
@@ -76,7 +76,7 @@ func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var stale atomic.Bool
 			mysqld, tunnel, result := serveTunnel(t, func(o *Options) {
-				o.Check = func(string, uint64, string) error {
+				o.CheckToken = func(string, uint64, string) error {
 					if stale.Load() {
 						return model.ErrTokenStale
 					}
@@ -111,7 +111,7 @@ func TestInvariant3StaleTokenCutsStream(t *testing.T) {
 func TestDonorChecksBeforeWriteWhenOverdue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		calls := 0
-		d := &fence{check: func() error { calls++; return nil }, every: 5 * time.Second}
+		d := &streamGate{check: func() error { calls++; return nil }, every: 5 * time.Second}
 		for range 3 {
 			if err := d.pace(t.Context(), 1); err != nil {
 				t.Fatal(err)
@@ -155,11 +155,11 @@ func TestDonorWaitsForToken(t *testing.T) {
 // Without a good token nothing is dialled, nor by a node that gives no copies.
 func TestTunnelIsRefused(t *testing.T) {
 	dialled := &server{dial: func(context.Context) (net.Conn, error) { t.Error("dialled"); return nil, errors.New("no") }}
-	stale := gives(t, dialled, func(o *Options) { o.Check = func(string, uint64, string) error { return model.ErrTokenStale } })
+	stale := gives(t, dialled, func(o *Options) { o.CheckToken = func(string, uint64, string) error { return model.ErrTokenStale } })
 	if _, err := stale.Tunnel(t.Context(), Lease{}); !errors.Is(err, model.ErrTokenStale) {
 		t.Errorf("stale: %v", err)
 	}
-	off := gives(t, dialled, func(o *Options) { o.Off = true })
+	off := gives(t, dialled, func(o *Options) { o.Disabled = true })
 	if _, err := off.Tunnel(t.Context(), Lease{}); err == nil || !strings.Contains(err.Error(), "node.donor is false") {
 		t.Errorf("no donor: %v", err)
 	}
@@ -195,7 +195,7 @@ func TestDonorThrottle(t *testing.T) {
 // write that is overdue for a look.
 func TestInvariant3FenceEndsAStream(t *testing.T) {
 	var stale atomic.Bool
-	fence := &fence{every: time.Nanosecond, check: func() error {
+	fence := &streamGate{every: time.Nanosecond, check: func() error {
 		if stale.Load() {
 			return model.ErrTokenStale
 		}
@@ -208,7 +208,7 @@ func TestInvariant3FenceEndsAStream(t *testing.T) {
 	}
 	defer func() { _ = zeros.Close() }()
 	sentBytes := 0
-	err = transfer.Send(t.Context(), &out, transfer.SendOptions{From: zeros, Finish: func() error { return nil }, Pace: fence.pace, Count: func(n int64) {
+	err = transfer.Send(t.Context(), &out, transfer.SendOptions{From: zeros, Finish: func() error { return nil }, Throttle: fence.pace, OnBytes: func(n int64) {
 		if sentBytes += int(n); sentBytes > 1<<20 {
 			stale.Store(true)
 		}

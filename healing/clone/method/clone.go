@@ -56,20 +56,20 @@ func NewClone(o CloneOptions) (*Clone, error) {
 // Name is the method's name in configuration, journal and history.
 func (c *Clone) Name() string { return "clone" }
 
-// Fit wants a MySQL whose CLONE is known, and kept from the live server's files.
-func (c *Clone) Fit(_ context.Context, f Facts) (bool, string) {
+// Eligible wants a MySQL whose CLONE is known, and kept from the live server's files.
+func (c *Clone) Eligible(_ context.Context, f Facts) (bool, string) {
 	switch {
 	case f.Flavor != "mysql":
 		return false, fmt.Sprintf("the clone plugin requires MySQL, but the server is %s", cmp.Or(f.Flavor, "unknown"))
-	case series.Refusal(f.Flavor, f.VersionNumber) != "":
-		return false, series.Refusal(f.Flavor, f.VersionNumber)
+	case series.UnsupportedReason(f.Flavor, f.VersionNumber) != "":
+		return false, series.UnsupportedReason(f.Flavor, f.VersionNumber)
 	}
 	if err := sandbox.CheckScratch(f.VersionNumber); err != nil {
 		return false, err.Error()
 	}
-	if f.Scattered {
+	if f.HasExternalTablespaces {
 		// CLONE puts them at the donor's very paths.
-		if err := sandbox.CheckCover(); err != nil {
+		if err := sandbox.CheckBindMount(); err != nil {
 			return false, fmt.Sprintf("the clone plugin can copy external tablespaces only if the sidecar can hide their directories from the temporary mysqld: %v", err)
 		}
 	}
@@ -84,12 +84,12 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 	if err := job.check(); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
-	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.Program.UID, Dial: job.Tunnel, Logger: c.o.Logger})
+	relay, err := transfer.OpenRelay(ctx, transfer.RelayOptions{UID: job.CommandLine.UID, Dial: job.Tunnel, Logger: c.o.Logger})
 	if err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
 	defer relay.Close()
-	run := &cloning{c: c, job: job, relay: relay, report: report, settings: map[string]string{}}
+	run := &cloneRun{c: c, job: job, relay: relay, report: report, settings: map[string]string{}}
 	if err := run.untilDone(ctx); err != nil {
 		return Copy{}, fmt.Errorf("clone from the donor: %w", err)
 	}
@@ -101,8 +101,8 @@ func (c *Clone) Stage(ctx context.Context, job Job, report func(done, total int6
 // Prepare does nothing: a clone has applied its log itself.
 func (c *Clone) Prepare(context.Context, Job) error { return nil }
 
-// cloning is one Stage.
-type cloning struct {
+// cloneRun is one Stage.
+type cloneRun struct {
 	c      *Clone
 	job    Job
 	relay  *transfer.Relay
@@ -116,7 +116,7 @@ type cloning struct {
 
 // untilDone clones, again where the donor was merely busy, or where it told
 // what the scratch server must be like.
-func (r *cloning) untilDone(ctx context.Context) error {
+func (r *cloneRun) untilDone(ctx context.Context) error {
 	pause := busyPause
 	began := time.Now()
 	for {
@@ -149,7 +149,7 @@ func (r *cloning) untilDone(ctx context.Context) error {
 }
 
 // ended says why a copy was given up, once.
-func (r *cloning) ended(cause, err error) error {
+func (r *cloneRun) ended(cause, err error) error {
 	if errors.Is(err, cause) {
 		return err
 	}
@@ -158,8 +158,8 @@ func (r *cloning) ended(cause, err error) error {
 
 // discard removes what a clone that ended left in the staging directory,
 // which did not exist when Stage began: what is there was made here.
-func (r *cloning) discard() error {
-	area, err := asuser.Open(r.job.Area)
+func (r *cloneRun) discard() error {
+	area, err := asuser.Open(r.job.StagingArea)
 	if err != nil {
 		return fmt.Errorf("discard a refused clone: %w", err)
 	}
@@ -171,9 +171,9 @@ func (r *cloning) discard() error {
 }
 
 // once boots a scratch server and has it clone.
-func (r *cloning) once(ctx context.Context) error {
-	scratch, err := sandbox.Scratch(ctx, sandbox.Options{
-		Program: r.job.Program, Paths: r.job.Paths, Area: r.job.Area, Covers: r.job.Covers,
+func (r *cloneRun) once(ctx context.Context) error {
+	scratch, err := sandbox.StartScratch(ctx, sandbox.Options{
+		CommandLine: r.job.CommandLine, Paths: r.job.Paths, StagingArea: r.job.StagingArea, BindMounts: r.job.BindMounts,
 		BootTimeout: r.c.o.BootTimeout, Logger: r.c.o.Logger,
 	}, r.settings)
 	if err != nil {
@@ -183,7 +183,7 @@ func (r *cloning) once(ctx context.Context) error {
 	return errors.Join(err, scratch.Kill()) // nothing in it is worth a clean end
 }
 
-func (r *cloning) with(ctx context.Context, scratch *sandbox.Server) error {
+func (r *cloneRun) with(ctx context.Context, scratch *sandbox.Server) error {
 	db, err := mysql.Open(mysql.Options{Socket: scratch.Socket(), User: "root", Timeout: scratchTimeout, Logger: r.c.o.Logger})
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func (r *cloning) with(ctx context.Context, scratch *sandbox.Server) error {
 		defer close(watched)
 		r.watch(ctx, db, scratch, cancel)
 	}()
-	err = db.Clone(ctx, mysql.CloneOrder{Host: "127.0.0.1", Port: r.relay.Port(), User: r.c.o.Account, Dir: r.job.Staging})
+	err = db.Clone(ctx, mysql.CloneRequest{Host: "127.0.0.1", Port: r.relay.Port(), User: r.c.o.Account, Dir: r.job.Staging})
 	if cause := context.Cause(ctx); err != nil && cause != nil {
 		err = r.ended(cause, err)
 	}
@@ -209,7 +209,7 @@ func (r *cloning) with(ctx context.Context, scratch *sandbox.Server) error {
 
 // watch reports progress, and gives the copy up when it stalls or when the
 // scratch server dies.
-func (r *cloning) watch(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, giveUp context.CancelCauseFunc) {
+func (r *cloneRun) watch(ctx context.Context, db *mysql.Server, scratch *sandbox.Server, giveUp context.CancelCauseFunc) {
 	tick := time.NewTicker(progressInterval)
 	defer tick.Stop()
 	moved, last := time.Now(), int64(-1)
@@ -228,7 +228,7 @@ func (r *cloning) watch(ctx context.Context, db *mysql.Server, scratch *sandbox.
 		if sum := r.done.Load() + r.relay.Bytes(); sum != last {
 			moved, last = time.Now(), sum
 		} else if time.Since(moved) >= r.c.o.StallTimeout {
-			giveUp(&StallError{After: r.c.o.StallTimeout, Line: r.relay.Err()})
+			giveUp(&StallError{After: r.c.o.StallTimeout, ConnErr: r.relay.Err()})
 			return
 		}
 	}
@@ -236,7 +236,7 @@ func (r *cloning) watch(ctx context.Context, db *mysql.Server, scratch *sandbox.
 
 // poll reads how far the copy is; where the server does not say, the relay's
 // count stands for it.
-func (r *cloning) poll(ctx context.Context, db *mysql.Server) {
+func (r *cloneRun) poll(ctx context.Context, db *mysql.Server) {
 	done, total, err := db.CloneProgress(ctx)
 	if err != nil || total == 0 {
 		if err != nil {

@@ -140,7 +140,7 @@ func TestClone(t *testing.T) {
 	paths := node.paths(t)
 	area := node.data + ".resilver"
 	job := func(tunnel func(context.Context) (net.Conn, error)) method.Job {
-		return method.Job{ID: "r1", Area: area, Staging: area + "/new", Program: node.program(), Paths: paths, Tunnel: tunnel}
+		return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: node.program(), Paths: paths, Tunnel: tunnel}
 	}
 	plain := source.tunnel(cloneUser(t))
 	run := func(name string, test func(*testing.T)) {
@@ -182,7 +182,7 @@ func TestClone(t *testing.T) {
 		source.exec("SET GLOBAL max_connections=1")
 		defer source.exec("SET GLOBAL max_connections=151")
 		_, err := newClone(t, time.Minute).Stage(t.Context(), job(plain), func(int64, int64) {})
-		if no, is := errors.AsType[*method.RefusedError](err); !is || no.Errno != 1040 || !no.Passes() {
+		if no, is := errors.AsType[*method.RefusedError](err); !is || no.Errno != 1040 || !no.Transient() {
 			t.Errorf("ended with %v", err)
 		}
 	})
@@ -192,9 +192,9 @@ func TestClone(t *testing.T) {
 	run("stall", func(t *testing.T) { testStall(t, job, plain) })
 	run("given up in the middle", func(t *testing.T) {
 		other := job(plain)
-		other.Area = place(t)
-		other.Staging = other.Area + "/new"
-		withTemplate(t, other.Area, node.read("SELECT VERSION()"))
+		other.StagingArea = place(t)
+		other.Staging = other.StagingArea + "/new"
+		withTemplate(t, other.StagingArea, node.read("SELECT VERSION()"))
 		testGivenUp(t, job, plain, other)
 	})
 	run("staging exists", func(t *testing.T) {
@@ -224,7 +224,7 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	if copied.Bytes < 30<<20 || copied.Bytes != last || total < last || reports < 2 || copied.Reported != "" {
 		t.Errorf("copy %+v after %d reports, the last %d of %d", copied, reports, last, total)
 	}
-	if left := strays(t, job.Area); len(left) > 0 {
+	if left := strays(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 	donorExecuted := source.read("SELECT @@GLOBAL.gtid_executed")
@@ -238,15 +238,15 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 		}
 	}
 	unchanged("the copy")
-	rehearsed, err := sandbox.Rehearse(t.Context(), sandbox.RehearseOptions{
-		Options: sandbox.Options{Program: job.Program, Paths: job.Paths, Area: job.Area, BootTimeout: time.Minute, Logger: logger(t)},
+	rehearsed, err := sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
+		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BootTimeout: time.Minute, Logger: logger(t)},
 		Datadir: job.Staging, DonorExecuted: donorExecuted,
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rehearsed.GTIDsSet || rehearsed.Events != 1 || rehearsed.Executed == "" {
+	if rehearsed.GTIDsRestored || rehearsed.Events != 1 || rehearsed.Executed == "" {
 		t.Errorf("rehearsed: %+v", rehearsed)
 	}
 	unchanged("the rehearsal")
@@ -267,7 +267,7 @@ func testReplace(t *testing.T, source, node *live, job method.Job) {
 	}
 	checkSame(t, source, node)
 	checkOwner(t, node.data)
-	if left := strays(t, job.Area); len(left) > 0 {
+	if left := strays(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 }

@@ -18,19 +18,19 @@ import (
 
 // StallError is a copy in which nothing moved for too long.
 type StallError struct {
-	After time.Duration
-	Line  error // why the last connection to the donor was lost; nil: it was not
+	After   time.Duration
+	ConnErr error // why the last connection to the donor was lost; nil: it was not
 }
 
 func (e *StallError) Error() string {
 	text := fmt.Sprintf("the clone stalled: no data received for %s", e.After)
-	if e.Line != nil {
-		text += ": " + e.Line.Error()
+	if e.ConnErr != nil {
+		text += ": " + e.ConnErr.Error()
 	}
 	return text
 }
 
-func (e *StallError) Unwrap() error { return e.Line }
+func (e *StallError) Unwrap() error { return e.ConnErr }
 
 // Error numbers of MySQL 9.7 (perror).
 const (
@@ -141,7 +141,7 @@ var teachable = []string{"character_set_server", "collation_server", "character_
 
 // learn takes the donor's value of a setting out of a refusal. False: there
 // is nothing to learn, or it was learned already and did not help.
-func (r *cloning) learn(err error) bool {
+func (r *cloneRun) learn(err error) bool {
 	_, text := cause(err)
 	m := configError.FindStringSubmatch(text)
 	if m == nil || !slices.Contains(teachable, m[1]) || r.settings[m[1]] == m[2] || len(r.settings) >= maxSettings {
@@ -153,7 +153,7 @@ func (r *cloning) learn(err error) bool {
 }
 
 // explain says in one line what to do about a refusal.
-func (r *cloning) explain(err error) error {
+func (r *cloneRun) explain(err error) error {
 	number, text := cause(err)
 	account := r.c.o.Account + "@localhost"
 	hint := ""
@@ -207,14 +207,14 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("%s: error %d: %s", e.Hint, e.Errno, e.Text)
 }
 
-// Here says that the recipient is at fault, and another donor would not help, or that
+// RecipientAtFault says that the recipient is at fault, and another donor would not help, or that
 // it may be so.
-func (e *RefusedError) Here() bool {
+func (e *RefusedError) RecipientAtFault() bool {
 	return e.Errno == erClonePlugin || e.own && e.Errno != erFileExists
 }
 
-// Passes says that the donor may give a copy in a moment.
-func (e *RefusedError) Passes() bool { return !e.own && passing[e.Errno] != "" }
+// Transient says that the donor may give a copy in a moment.
+func (e *RefusedError) Transient() bool { return !e.own && passing[e.Errno] != "" }
 
 func (e *RefusedError) Unwrap() error { return e.Err }
 
@@ -222,9 +222,9 @@ func (e *RefusedError) Unwrap() error { return e.Err }
 // them.
 var overtaken = regexp.MustCompile(`(?i)can(no|')t open datafile|out-of-order chunk`)
 
-// Overtaken says of a tool's complaint that the schema changed beneath it: no
+// IsConcurrentDDL says of a tool's complaint that the schema changed beneath it: no
 // donor is to blame for that.
-func Overtaken(complaint string) bool { return overtaken.MatchString(complaint) }
+func IsConcurrentDDL(complaint string) bool { return overtaken.MatchString(complaint) }
 
 // complete checks the marks that CLONE leaves in a directory: one of a clone
 // in progress, or none at all, is no copy.

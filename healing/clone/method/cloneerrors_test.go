@@ -11,7 +11,7 @@ import (
 // TestHintsOfFiles: they go by the number, in whatever language the server speaks, and
 // blame the donor only for what is surely its own.
 func TestHintsOfFiles(t *testing.T) {
-	r := &cloning{c: &Clone{}}
+	r := &cloneRun{c: &Clone{}}
 	for number, c := range map[uint16]struct {
 		cure string
 		here bool
@@ -21,7 +21,7 @@ func TestHintsOfFiles(t *testing.T) {
 	} {
 		err := r.explain(&mysql.MySQLError{Number: number, Message: "Kann Datei nicht erzeugen"})
 		refused, is := errors.AsType[*RefusedError](err)
-		if !is || !strings.Contains(refused.Hint, c.cure) || refused.Here() != c.here || refused.Passes() {
+		if !is || !strings.Contains(refused.Hint, c.cure) || refused.RecipientAtFault() != c.here || refused.Transient() {
 			t.Errorf("%d: %#v", number, err)
 		}
 	}

@@ -60,7 +60,7 @@ func TestPhysicalFit(t *testing.T) {
 		"says nonsense":   {physical(t, tool.Mariabackup, odd), Facts{Flavor: "mariadb", VersionNumber: 101106}, "unexpected output"},
 		"does not run":    {physical(t, tool.Xtrabackup, odd), Facts{Flavor: "mysql", VersionNumber: 80405}, "no such option"},
 	} {
-		fits, why := c.p.Fit(t.Context(), c.f)
+		fits, why := c.p.Eligible(t.Context(), c.f)
 		if fits != (c.says == "") || !strings.Contains(why, c.says) {
 			t.Errorf("%s: %v, %q", name, fits, why)
 		}

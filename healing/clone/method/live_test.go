@@ -268,9 +268,9 @@ func (s *live) read(query string) string {
 }
 
 // program is how this server is run, as its sidecar sees it.
-func (s *live) program() sandbox.Program {
+func (s *live) program() sandbox.CommandLine {
 	uid, gid := owner(s.t)
-	return sandbox.Program{Prefix: s.prefix, Args: s.args, UID: uid, GID: gid}
+	return sandbox.CommandLine{Prefix: s.prefix, Args: s.args, UID: uid, GID: gid}
 }
 
 // eventually polls a condition until it holds, with a deadline.

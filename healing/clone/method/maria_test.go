@@ -140,7 +140,7 @@ func ownerName(t *testing.T) string {
 type (
 	options  = donor.Options
 	settings = donor.Settings
-	donated  = donor.Live
+	donated  = donor.ServerInfo
 )
 
 // donation is the donor's side of a test: what its server is, and what was
@@ -156,7 +156,7 @@ type donation struct {
 }
 
 func (d *donation) Dial(context.Context) (net.Conn, error) { return nil, errors.New("not here") }
-func (d *donation) Live(context.Context) (donated, error)  { return d.server, nil }
+func (d *donation) Info(context.Context) (donated, error)  { return d.server, nil }
 func (d *donation) StartApplier(context.Context) error     { return d.restore() }
 
 // donate makes a donor out of a server; change may alter its options.
@@ -165,8 +165,8 @@ func donate(t *testing.T, live donated, change func(*options)) *donation {
 	d := &donation{t: t, state: t.TempDir(), server: live, result: make(chan error, 10), limit: rate.NewLimiter(rate.Inf, 64<<10)}
 	d.restore = func() error { t.Error("the applier was restored"); return nil }
 	o := options{
-		Check: func(string, uint64, string) error { return nil }, Server: d, Limit: d.limit, Tools: &tool.Finder{Dirs: toolDirs(t)},
-		StateDir: d.state, Stall: 30 * time.Second, Logger: logger(t), Backups: map[tool.Name]settings{tool.Mariabackup: {Parallel: 2}},
+		CheckToken: func(string, uint64, string) error { return nil }, Server: d, Limit: d.limit, Tools: &tool.Finder{Dirs: toolDirs(t)},
+		StateDir: d.state, StallTimeout: 30 * time.Second, Logger: logger(t), Backups: map[tool.Name]settings{tool.Mariabackup: {Parallel: 2}},
 	}
 	if change != nil {
 		change(&o)
@@ -254,7 +254,7 @@ func jobIn(t *testing.T, open func(context.Context, method.BackupRequest) (net.C
 	t.Helper()
 	uid, gid := owner(t)
 	area := mkdir(t, place(t)+"/data.resilver")
-	return method.Job{ID: "r1", Area: area, Staging: area + "/new", Program: sandbox.Program{UID: uid, GID: gid}, Backup: open}
+	return method.Job{ID: "r1", StagingArea: area, Staging: area + "/new", CommandLine: sandbox.CommandLine{UID: uid, GID: gid}, Backup: open}
 }
 
 // recordedPID is the number of the tool that runs.
@@ -294,7 +294,7 @@ func overPeers(t *testing.T, d *donation) func(context.Context, method.BackupReq
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = p.Close() })
-		p.AdmitBy(peertest.Everybody{})
+		p.SetMembership(peertest.Everybody{})
 		return p
 	}
 	recipient, giver := port("db1"), port("db2")

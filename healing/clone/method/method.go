@@ -21,8 +21,8 @@ import (
 // Method is one way to take a copy.
 type Method interface {
 	Name() string
-	// Fit says whether the method could be used here, and else why not.
-	Fit(ctx context.Context, f Facts) (bool, string)
+	// Eligible says whether the method could be used here, and else why not.
+	Eligible(ctx context.Context, f Facts) (bool, string)
 	// Stage makes job.Staging a complete copy of the donor. It tells report
 	// how far it is: the total may grow. When ctx ends it gives up, and no
 	// process of it is left; neither is one after an error. What was copied
@@ -37,20 +37,20 @@ type Method interface {
 type Facts struct {
 	Flavor        string // mysql | mariadb, of this node
 	VersionNumber int    // 9.7.4 is 90704
-	// Scattered says that there are tablespaces at paths of their own.
-	Scattered bool
+	// HasExternalTablespaces says that there are tablespaces at paths of their own.
+	HasExternalTablespaces bool
 }
 
 // Job is one copy to be taken.
 type Job struct {
-	ID      string // of the rebuild
-	Area    string // the staging area beside the live datadir, on its file system
-	Staging string // where the copy goes: directly in Area; must not exist
-	Program sandbox.Program
-	// Covers are where the copy's tablespaces at paths of their own go, for a
+	ID          string // of the rebuild
+	StagingArea string // the staging area beside the live datadir, on its file system
+	Staging     string // where the copy goes: directly in Area; must not exist
+	CommandLine sandbox.CommandLine
+	// BindMounts are where the copy's tablespaces at paths of their own go, for a
 	// method that puts them at their places itself.
-	Covers []sandbox.Cover
-	Paths  map[string]string // of the live server, replica.Paths
+	BindMounts []sandbox.BindMount
+	Paths      map[string]string // of the live server, replica.Paths
 	// Tunnel opens one connection to the donor's mysqld, for as long as the
 	// lease's token is good.
 	Tunnel func(ctx context.Context) (net.Conn, error)
@@ -77,8 +77,8 @@ type Copy struct {
 // check wants the staging directory in its place, and not there yet.
 func (j *Job) check() error {
 	switch {
-	case !filepath.IsAbs(j.Area) || filepath.Dir(j.Staging) != filepath.Clean(j.Area):
-		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.Area)
+	case !filepath.IsAbs(j.StagingArea) || filepath.Dir(j.Staging) != filepath.Clean(j.StagingArea):
+		return fmt.Errorf("staging directory %q is not in the staging area %q", j.Staging, j.StagingArea)
 	}
 	if _, err := os.Lstat(j.Staging); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("the staging directory %s must not exist", j.Staging)

@@ -64,13 +64,13 @@ func newPhysical(name tool.Name, o PhysicalOptions) (*Physical, error) {
 // Name is the method's name in configuration, journal and history.
 func (p *Physical) Name() string { return string(p.name) }
 
-// Fit wants a server of the tool's flavour, and the tool here in the same
+// Eligible wants a server of the tool's flavour, and the tool here in the same
 // release series. Whether the donor has it, the donor says when it is asked.
-func (p *Physical) Fit(ctx context.Context, f Facts) (bool, string) {
-	if _, err := p.tools.Fit(ctx, p.name, f.Flavor, f.VersionNumber); err != nil {
+func (p *Physical) Eligible(ctx context.Context, f Facts) (bool, string) {
+	if _, err := p.tools.FindCompatible(ctx, p.name, f.Flavor, f.VersionNumber); err != nil {
 		return false, err.Error()
 	}
-	if f.Scattered && p.name == tool.Xtrabackup {
+	if f.HasExternalTablespaces && p.name == tool.Xtrabackup {
 		return false, "xtrabackup is untested with external tablespaces: resilver cannot tell where it would write them"
 	}
 	return true, ""
@@ -126,8 +126,8 @@ func (p *Physical) stage(ctx context.Context, job Job, report func(done, total i
 
 // makeStaging makes the directory that the copy goes to, for its owner alone.
 func makeStaging(job Job) error {
-	return asuser.With(job.Area, func(area *asuser.Dir) error {
-		dir, err := area.Mkdir(filepath.Base(job.Staging), 0o700, job.Program.Owner())
+	return asuser.With(job.StagingArea, func(area *asuser.Dir) error {
+		dir, err := area.Mkdir(filepath.Base(job.Staging), 0o700, job.CommandLine.Owner())
 		dir.Close()
 		return err
 	})

@@ -73,7 +73,7 @@ func TestMariabackupStagesACopyThatBoots(t *testing.T) {
 	})
 	d := donate(t, donor.asLive("mariadb", donor.version()), func(o *options) { o.Tools.Dirs = dirs })
 	m := mariabackup(t, dirs...)
-	if fits, why := m.Fit(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version()}); !fits {
+	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version()}); !fits {
 		t.Fatal(why)
 	}
 	job := jobIn(t, d.open)
@@ -114,7 +114,7 @@ func TestMariabackupStagesACopyThatBoots(t *testing.T) {
 			t.Errorf("%s: %s at the donor, %s in the copy", table, a, b)
 		}
 	}
-	if left := strays(t, job.Area); len(left) > 1 { // the server above is one
+	if left := strays(t, job.StagingArea); len(left) > 1 { // the server above is one
 		t.Errorf("processes are left: %v", left)
 	}
 }
@@ -236,7 +236,7 @@ func TestTrapX9ReceiverIsFull(t *testing.T) {
 	if err := d.served(); err == nil {
 		t.Error("the donor thinks that all went well")
 	}
-	if left := strays(t, job.Area); len(left) != 0 {
+	if left := strays(t, job.StagingArea); len(left) != 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 }

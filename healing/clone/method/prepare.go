@@ -34,15 +34,15 @@ func (p *Physical) prepare(ctx context.Context, job Job) error {
 	if err != nil {
 		return err
 	}
-	argv := []string{found.Backup, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFiles()}
+	argv := []string{found.Backup, "--no-defaults", "--prepare", "--target-dir=" + job.Staging, tool.OpenFilesOption()}
 	if p.o.UseMemory > 0 {
 		argv = append(argv, "--use-memory="+strconv.FormatInt(p.o.UseMemory, 10))
 	}
-	c, err := tool.Command{Argv: append(argv, p.o.Args...), UID: job.Program.UID, GID: job.Program.GID}.Start()
+	c, err := tool.Command{Argv: append(argv, p.o.Args...), UID: job.CommandLine.UID, GID: job.CommandLine.GID}.Start()
 	if err != nil {
 		return err
 	}
-	if err := c.Succeeded(ctx); err != nil {
+	if err := c.WaitForSuccess(ctx); err != nil {
 		return err
 	}
 	after, err := readCheckpoints(dir)

@@ -28,11 +28,11 @@ func TestCloneScattered(t *testing.T) {
 		"CREATE TABLESPACE g ADD DATAFILE '"+ext+"/g.ibd'", "CREATE TABLE d.general (id INT PRIMARY KEY) TABLESPACE g", "INSERT INTO d.general VALUES (7)")
 	live := inodesOf(t, ext)
 	areas := place(t)
-	covers := []sandbox.Cover{{Over: ext, From: mkdir(t, areas+"/a")}, {Over: ext + "/d", From: mkdir(t, areas+"/b")}}
-	job := method.Job{ID: "r1", Area: node.data + ".resilver", Staging: node.data + ".resilver/new", Program: node.program(),
+	covers := []sandbox.BindMount{{Target: ext, Source: mkdir(t, areas+"/a")}, {Target: ext + "/d", Source: mkdir(t, areas+"/b")}}
+	job := method.Job{ID: "r1", StagingArea: node.data + ".resilver", Staging: node.data + ".resilver/new", CommandLine: node.program(),
 		Paths: node.paths(t), Tunnel: source.tunnel(cloneUser(t))}
 	clone := newClone(t, time.Minute)
-	if fits, why := clone.Fit(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: 90704, Scattered: true}); fits != (os.Geteuid() == 0) {
+	if fits, why := clone.Eligible(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: 90704, HasExternalTablespaces: true}); fits != (os.Geteuid() == 0) {
 		t.Fatalf("fits %v as user %d: %s", fits, os.Geteuid(), why)
 	}
 	refused(t, job, "that was unknown when the rebuild began")
@@ -40,45 +40,45 @@ func TestCloneScattered(t *testing.T) {
 	if os.Geteuid() != 0 {
 		return // only root can make covers
 	}
-	job.Covers = covers[1:]
+	job.BindMounts = covers[1:]
 	refused(t, job, "that was unknown when the rebuild began")
 	must(t, os.RemoveAll(job.Staging))
 	for _, c := range covers {
-		emptied(t, c.From)
+		emptied(t, c.Source)
 	}
-	job.Covers = covers
+	job.BindMounts = covers
 	if _, err := clone.Stage(t.Context(), job, func(int64, int64) {}); err != nil {
 		t.Fatal(err)
 	}
 	if got := inodesOf(t, ext); !maps.Equal(got, live) {
 		t.Errorf("live files changed: %v, they were %v", got, live)
 	}
-	rehearsed, err := sandbox.Rehearse(t.Context(), sandbox.RehearseOptions{
-		Options: sandbox.Options{Program: job.Program, Paths: job.Paths, Area: job.Area, Covers: covers, BootTimeout: time.Minute, Logger: logger(t)},
+	rehearsed, err := sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
+		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BindMounts: covers, BootTimeout: time.Minute, Logger: logger(t)},
 		Datadir: job.Staging, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	slices.Sort(rehearsed.Scattered)
-	if want := []string{ext + "/d/far.ibd", ext + "/g.ibd"}; !slices.Equal(rehearsed.Scattered, want) {
-		t.Errorf("the rehearsal found %v, want %v", rehearsed.Scattered, want)
+	slices.Sort(rehearsed.ExternalTablespaces)
+	if want := []string{ext + "/d/far.ibd", ext + "/g.ibd"}; !slices.Equal(rehearsed.ExternalTablespaces, want) {
+		t.Errorf("the rehearsal found %v, want %v", rehearsed.ExternalTablespaces, want)
 	}
 	for i, name := range []string{"a/g.ibd", "b/far.ibd"} {
 		if info, err := os.Stat(filepath.Join(areas, name)); err != nil || info.Size() < 64<<10 {
 			t.Errorf("%d: %v, %v", i, info, err)
 		}
 	}
-	if left := strays(t, job.Area); len(left) > 0 {
+	if left := strays(t, job.StagingArea); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 	if got := source.read("SELECT GROUP_CONCAT(v) FROM d.far"); got != "one,two" || !maps.Equal(inodesOf(t, ext), live) {
 		t.Errorf("the live table is %s", got)
 	}
 	// A rehearsal that does not know of them refuses the copy.
-	_, err = sandbox.Rehearse(t.Context(), sandbox.RehearseOptions{
-		Options: sandbox.Options{Program: job.Program, Paths: job.Paths, Area: job.Area, Covers: covers[:1], BootTimeout: time.Minute, Logger: logger(t)},
+	_, err = sandbox.TestStart(t.Context(), sandbox.TestStartOptions{
+		Options: sandbox.Options{CommandLine: job.CommandLine, Paths: job.Paths, StagingArea: job.StagingArea, BindMounts: covers[:1], BootTimeout: time.Minute, Logger: logger(t)},
 		Datadir: job.Staging, DonorExecuted: source.read("SELECT @@GLOBAL.gtid_executed"),
 		Connect: func(socket string) (*mysql.Server, error) { return node.sidecar(t, socket), nil },
 	})
@@ -97,7 +97,7 @@ func TestMariabackupScattered(t *testing.T) {
 		"INSERT INTO d.far VALUES (1, 'copied')")
 	d := donate(t, donor.asLive("mariadb", donor.version()), nil)
 	m, job := mariabackup(t), jobIn(t, d.open)
-	if fits, why := m.Fit(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version(), Scattered: true}); !fits {
+	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mariadb", VersionNumber: donor.version(), HasExternalTablespaces: true}); !fits {
 		t.Fatal(why)
 	}
 	if _, err := m.Stage(t.Context(), job, func(int64, int64) {}); err != nil {

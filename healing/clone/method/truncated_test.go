@@ -49,7 +49,7 @@ func rawStream(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	var raw bytes.Buffer
-	if _, err := transfer.Receive(t.Context(), conn, transfer.ReceiveOptions{To: &raw, Stall: time.Minute}); err != nil {
+	if _, err := transfer.Receive(t.Context(), conn, transfer.ReceiveOptions{To: &raw, StallTimeout: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	_ = conn.Close()
@@ -179,7 +179,7 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 	stage := func(parts [][]byte) error {
 		job := jobIn(t, over(t, parts...))
 		_, err := m.Stage(t.Context(), job, func(int64, int64) {})
-		if left := strays(t, job.Area); len(left) != 0 {
+		if left := strays(t, job.StagingArea); len(left) != 0 {
 			t.Errorf("processes are left: %v", left)
 		}
 		return err
@@ -210,7 +210,7 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 		"an error's text":                  {[]byte("ERROR: no backup today\n")},
 		"the tool's bytes alone":           chunks,
 	} {
-		if err := stage(parts); err == nil || !errors.Is(err, transfer.ErrTorn) {
+		if err := stage(parts); err == nil || !errors.Is(err, transfer.ErrIncomplete) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -219,7 +219,7 @@ func TestTrapR22TornStreamsOfTheRealTools(t *testing.T) {
 	// says so with status 0.
 	for _, path := range []string{"../out", "/tmp/out", "t/../../out"} {
 		err := stage(framedOf(frame(t, append([][]byte{file(path, "hello")}, chunks...))))
-		if err == nil || errors.Is(err, transfer.ErrTorn) {
+		if err == nil || errors.Is(err, transfer.ErrIncomplete) {
 			t.Errorf("a file %s: %v", path, err)
 		}
 	}
@@ -315,7 +315,7 @@ func TestStageRefusesWhatIsNoBackup(t *testing.T) {
 				chunks = append(chunks, file(path, content))
 			}
 			job := jobIn(t, over(t, framedOf(frame(t, chunks))...))
-			live := mkdir(t, filepath.Join(filepath.Dir(job.Area), "data"))
+			live := mkdir(t, filepath.Join(filepath.Dir(job.StagingArea), "data"))
 			if err := os.WriteFile(live+"/ibdata1", []byte("live"), 0o600); err != nil {
 				t.Fatal(err)
 			}

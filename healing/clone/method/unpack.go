@@ -32,7 +32,7 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 	if p.o.Parallel > 1 {
 		argv = append(argv, "-p", strconv.Itoa(p.o.Parallel))
 	}
-	c, err := tool.Command{Argv: argv, UID: job.Program.UID, GID: job.Program.GID, Stdin: r}.Start()
+	c, err := tool.Command{Argv: argv, UID: job.CommandLine.UID, GID: job.CommandLine.GID, Stdin: r}.Start()
 	_ = r.Close()
 	if err != nil {
 		return 0, err
@@ -42,17 +42,17 @@ func (p *Physical) unpack(ctx context.Context, conn net.Conn, program string, jo
 		return 0, p.failed(c, err)
 	}
 	if err := w.Close(); err != nil {
-		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.End())
+		return 0, errors.Join(fmt.Errorf("unpack: %w", err), c.KillAndWait())
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, tool.EndTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.EndTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", program, tool.ExitTimeout))
 	defer cancel()
 	if err := c.Wait(ctx); err != nil {
 		return 0, err
 	}
 	// It has nothing to say where all is well, and ends with status 0 also
 	// where it stopped at a file's name that it did not like.
-	if c.Complaint() != "" {
-		return 0, c.Failed(errors.New("exited with status 0 but reported errors"))
+	if c.ErrorOutput() != "" {
+		return 0, c.WrapError(errors.New("exited with status 0 but reported errors"))
 	}
 	return n, nil
 }
@@ -69,7 +69,7 @@ func (p *Physical) feed(ctx context.Context, conn net.Conn, w *os.File, c *tool.
 		case <-ctx.Done():
 		}
 	}()
-	n, err := transfer.Receive(ctx, conn, transfer.ReceiveOptions{To: w, Progress: report, Stall: p.o.StallTimeout})
+	n, err := transfer.Receive(ctx, conn, transfer.ReceiveOptions{To: w, Progress: report, StallTimeout: p.o.StallTimeout})
 	cancel(nil)
 	<-watched
 	return n, err
@@ -85,7 +85,7 @@ func (p *Physical) failed(c *tool.Process, err error) error {
 		case <-time.After(lastWords):
 		}
 	}
-	gone := c.End()
+	gone := c.KillAndWait()
 	var stall *transfer.StallError
 	switch {
 	case first:
@@ -94,7 +94,7 @@ func (p *Physical) failed(c *tool.Process, err error) error {
 			err = c.Wait(context.Background())
 		}
 		if err == nil {
-			err = c.Failed(errUnpackEnded)
+			err = c.WrapError(errUnpackEnded)
 		}
 	case errors.As(err, &stall):
 		err = &StallError{After: stall.After}

@@ -69,7 +69,7 @@ func TestXtrabackupByItsStandIn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if fits, why := m.Fit(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: donor.version()}); !fits {
+	if fits, why := m.Eligible(t.Context(), method.Facts{Flavor: "mysql", VersionNumber: donor.version()}); !fits {
 		t.Fatal(why)
 	}
 	job := jobIn(t, d.open)

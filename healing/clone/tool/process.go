@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// EndTimeout is how long a tool may take to end after its last byte.
-	EndTimeout = 2 * time.Minute
+	// ExitTimeout is how long a tool may take to end after its last byte.
+	ExitTimeout = 2 * time.Minute
 	// pipeSize lets a program and its stream run apart a little: the system's
 	// 64 KiB are slower than the line.
 	pipeSize = 1 << 20
@@ -40,10 +40,10 @@ func Pipe() (r, w *os.File, err error) {
 	return r, w, nil
 }
 
-// OpenFiles is the option that asks for as many open files as the system
+// OpenFilesOption is the option that asks for as many open files as the system
 // allows: told to have more than that, the tool stays at what it began with,
 // which is 1024 on most machines (10.11).
-func OpenFiles() string {
+func OpenFilesOption() string {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		limit.Max = openFiles
@@ -64,14 +64,14 @@ type Command struct {
 type Process struct {
 	UniquePID sandbox.UniquePID
 	name      string
-	log       *complaints
+	log       *stderrBuffer
 	child     *sandbox.Child
 	err       error // how it ended; read after it is gone
 }
 
 // Start returns once the process exists. The caller waits for it.
 func (o Command) Start() (*Process, error) {
-	p := &Process{name: o.Argv[0], log: &complaints{}, child: &sandbox.Child{Done: make(chan struct{})}}
+	p := &Process{name: o.Argv[0], log: &stderrBuffer{}, child: &sandbox.Child{Done: make(chan struct{})}}
 	cmd := exec.Command(o.Argv[0], o.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
@@ -142,8 +142,8 @@ func (p *Process) Done() <-chan struct{} { return p.child.Done }
 // else (R23). It may be called at any time.
 func (p *Process) Kill() { p.child.Signal(syscall.SIGKILL) }
 
-// End kills the program and returns when it is gone.
-func (p *Process) End() error {
+// KillAndWait kills the program and returns when it is gone.
+func (p *Process) KillAndWait() error {
 	if err := p.child.Kill(); err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
@@ -156,36 +156,36 @@ func (p *Process) Wait(ctx context.Context) error {
 	select {
 	case <-p.child.Done:
 	case <-ctx.Done():
-		return errors.Join(context.Cause(ctx), p.End())
+		return errors.Join(context.Cause(ctx), p.KillAndWait())
 	}
 	if p.err == nil {
 		return nil
 	}
-	return p.Failed(p.err)
+	return p.WrapError(p.err)
 }
 
 // success is the last line that both tools write to standard error when, as
 // they think, all went well.
 const success = "completed OK!"
 
-// Succeeded waits, and wants the tool's own word beside its exit status.
-func (p *Process) Succeeded(ctx context.Context) error {
+// WaitForSuccess waits, and wants the tool's own word beside its exit status.
+func (p *Process) WaitForSuccess(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
 	if last := p.log.last(); !strings.HasSuffix(last, success) {
-		return p.Failed(fmt.Errorf("exited with status 0 but did not print %q", success))
+		return p.WrapError(fmt.Errorf("exited with status 0 but did not print %q", success))
 	}
 	return nil
 }
 
-// Complaint is why the program failed, in its own words and one line; empty
+// ErrorOutput is why the program failed, in its own words and one line; empty
 // where it said nothing.
-func (p *Process) Complaint() string { return p.log.reason() }
+func (p *Process) ErrorOutput() string { return p.log.reason() }
 
-// Failed adds the program's name and complaint to an error.
-func (p *Process) Failed(err error) error {
-	if said := p.Complaint(); said != "" {
+// WrapError adds the program's name and complaint to an error.
+func (p *Process) WrapError(err error) error {
+	if said := p.ErrorOutput(); said != "" {
 		return fmt.Errorf("%s: %w: %s", p.name, err, said)
 	}
 	return fmt.Errorf("%s: %w", p.name, err)

@@ -14,9 +14,9 @@ const (
 	maxReasons = 3   // lines in an error
 )
 
-// complaints keep what matters of a program's standard error: its last lines,
+// stderrBuffer keep what matters of a program's standard error: its last lines,
 // and those that complain. The tools write a line for every file.
-type complaints struct {
+type stderrBuffer struct {
 	mu       sync.Mutex
 	part     []byte   // of a line whose end has not come
 	tail     []string // the last lines
@@ -38,7 +38,7 @@ var linePrefix = regexp.MustCompile(`^\[\d+\] \d{4}-\d\d-\d\d \d\d:\d\d:\d\d |^\
 // number alone.
 var fullDisk = regexp.MustCompile(`(?i)\b(?:error|errno):? 28\b`)
 
-func (l *complaints) Write(p []byte) (int, error) {
+func (l *stderrBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for rest := p; len(rest) > 0; {
@@ -55,7 +55,7 @@ func (l *complaints) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (l *complaints) line(text string) {
+func (l *stderrBuffer) line(text string) {
 	text = strings.TrimSpace(linePrefix.ReplaceAllString(strings.ToValidUTF8(text, "?"), ""))
 	if text == "" {
 		return
@@ -75,7 +75,7 @@ func keep(lines []string, text string, most int) []string {
 }
 
 // last is the last line that is not empty.
-func (l *complaints) last() string {
+func (l *stderrBuffer) last() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.part) > 0 {
@@ -88,7 +88,7 @@ func (l *complaints) last() string {
 }
 
 // reason is why the program failed, in its own words and one line.
-func (l *complaints) reason() string {
+func (l *stderrBuffer) reason() string {
 	l.mu.Lock()
 	complaints := strings.Join(l.complain, "; ")
 	l.mu.Unlock()
@@ -109,7 +109,7 @@ func (l *complaints) reason() string {
 }
 
 // text is the end of what the program said.
-func (l *complaints) text() string {
+func (l *stderrBuffer) text() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Join(append(append([]string{}, l.tail...), string(l.part)), "\n")

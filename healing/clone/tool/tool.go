@@ -44,9 +44,9 @@ var kinds = map[Name]kind{
 	Xtrabackup:  {"mysql", []string{"xtrabackup"}, []string{"xbstream"}},
 }
 
-// Programs are a tool's on this machine: one makes and prepares backups, the
+// Binaries are a tool's on this machine: one makes and prepares backups, the
 // other unpacks their stream.
-type Programs struct{ Backup, Extract string }
+type Binaries struct{ Backup, Extract string }
 
 // Finder looks for programs in Dirs, in order.
 type Finder struct {
@@ -57,18 +57,18 @@ type Finder struct {
 }
 
 // Find looks for a tool's programs.
-func (f *Finder) Find(name Name) (Programs, error) {
+func (f *Finder) Find(name Name) (Binaries, error) {
 	k := kinds[name]
-	backup, err := f.Program(k.backup...)
+	backup, err := f.FindBinary(k.backup...)
 	if err != nil {
-		return Programs{}, err
+		return Binaries{}, err
 	}
-	extract, err := f.Program(k.extract...)
-	return Programs{backup, extract}, err
+	extract, err := f.FindBinary(k.extract...)
+	return Binaries{backup, extract}, err
 }
 
-// Program looks for a program by any of its names.
-func (f *Finder) Program(names ...string) (string, error) {
+// FindBinary looks for a program by any of its names.
+func (f *Finder) FindBinary(names ...string) (string, error) {
 	for _, name := range names {
 		for _, dir := range f.Dirs {
 			path := filepath.Join(dir, name)
@@ -80,19 +80,19 @@ func (f *Finder) Program(names ...string) (string, error) {
 	return "", fmt.Errorf("%s not found in %v: install it, or add its directory to the sidecar's PATH", names[0], f.Dirs)
 }
 
-// Fit finds a tool that may copy a server of this flavour and version: it must
+// FindCompatible finds a tool that may copy a server of this flavour and version: it must
 // be of the same release series, as files of another may mean something else.
-func (f *Finder) Fit(ctx context.Context, name Name, flavor string, server int) (Programs, error) {
+func (f *Finder) FindCompatible(ctx context.Context, name Name, flavor string, server int) (Binaries, error) {
 	k := kinds[name]
 	switch {
 	case flavor != k.flavor:
-		return Programs{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
-	case series.Refusal(flavor, server) != "":
-		return Programs{}, errors.New(series.Refusal(flavor, server))
+		return Binaries{}, fmt.Errorf("%s requires %s, but the server is %s", name, series.Engine(k.flavor), cmp.Or(flavor, "unknown"))
+	case series.UnsupportedReason(flavor, server) != "":
+		return Binaries{}, errors.New(series.UnsupportedReason(flavor, server))
 	}
 	found, err := f.Find(name)
 	if err != nil {
-		return Programs{}, err
+		return Binaries{}, err
 	}
 	is, err := f.versionOf(ctx, found.Backup)
 	if err == nil && is/100 != server/100 {
@@ -139,7 +139,7 @@ var versionText = regexp.MustCompile(`based on (?:MariaDB|MySQL) server (\d{1,2}
 
 func askVersion(ctx context.Context, program string) (int, error) {
 	// xtrabackup says it on standard output, mariadb-backup on standard error.
-	out := &complaints{}
+	out := &stderrBuffer{}
 	c := Command{Argv: []string{program, "--version"}, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Stdout: out}
 	p, err := c.run(ctx, versionTimeout)
 	if err != nil {

@@ -46,7 +46,7 @@ func TestVersionIsAskedOnce(t *testing.T) {
 
 // TestFullDiskIsNamed: InnoDB gives the system's number alone.
 func TestFullDiskIsNamed(t *testing.T) {
-	l := &complaints{}
+	l := &stderrBuffer{}
 	_, _ = io.WriteString(l, "[ERROR] InnoDB: preallocating 98304 bytes for file lab/t.ibd failed with error 28\n")
 	if said := l.reason(); !strings.HasSuffix(said, "error 28 (no space left on device)") {
 		t.Errorf("it says %q", said)
@@ -54,7 +54,7 @@ func TestFullDiskIsNamed(t *testing.T) {
 }
 
 func TestComplaints(t *testing.T) {
-	l := &complaints{}
+	l := &stderrBuffer{}
 	for _, part := range []string{"[00] 2026-11-23 09:15:46 Connecting\n[01] 2026-11-23 09:15:46 Streaming ./t/errors.ibd to <STDOUT>\n",
 		"[00] 2026-11-23 09:15:46 ", "Failed to connect to MariaDB server: ", "Access denied for user\n", strings.Repeat("x", 5000) + "\n",
 		"2026-11-23  9:15:46 0 [ERROR] InnoDB: no\n\n", "2024-05-03T10:11:12.123456-00:00 0 [Note] [MY-011825] [Xtrabackup] failed to say"} {
@@ -74,7 +74,7 @@ func TestComplaints(t *testing.T) {
 	if n := len(strings.Split(l.text(), "\n")); n > maxTail+1 {
 		t.Errorf("%d lines kept", n)
 	}
-	if (&complaints{}).reason() != "" {
+	if (&stderrBuffer{}).reason() != "" {
 		t.Error("nothing was said")
 	}
 }
@@ -96,7 +96,7 @@ func TestProcessSucceeds(t *testing.T) {
 		}
 		child, err := Command{Argv: []string{path}, UID: uint32(os.Geteuid())}.Start()
 		if err == nil {
-			err = child.Succeeded(t.Context())
+			err = child.WaitForSuccess(t.Context())
 		}
 		if (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%s: %v", name, err)

@@ -47,8 +47,8 @@ const (
 
 const trailerSize = 8 + 8 + sha256.Size
 
-// ErrTorn is a stream that is not whole, for whatever reason.
-var ErrTorn = errors.New("the stream is incomplete or damaged")
+// ErrIncomplete is a stream that is not whole, for whatever reason.
+var ErrIncomplete = errors.New("the stream is incomplete or damaged")
 
 // DonorError is what the donor said instead of the end of a stream.
 type DonorError struct {
@@ -73,8 +73,8 @@ func (e *DonorError) Error() string { return "the donor reported: " + e.Text }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// chain is the state that both ends keep of a stream.
-type chain struct {
+// streamState is the state that both ends keep of a stream.
+type streamState struct {
 	crc    uint32
 	number uint64    // of the next frame
 	bytes  uint64    // of data
@@ -82,26 +82,26 @@ type chain struct {
 	sum    hash.Hash // of the checksums of data frames
 }
 
-func newChain(random []byte) *chain {
-	return &chain{crc: crc32.Checksum(random, castagnoli), sum: sha256.New()}
+func newChain(random []byte) *streamState {
+	return &streamState{crc: crc32.Checksum(random, castagnoli), sum: sha256.New()}
 }
 
 // next returns the checksum of the next frame.
-func (s *chain) next(header, payload []byte) uint32 {
+func (s *streamState) next(header, payload []byte) uint32 {
 	s.crc = crc32.Update(crc32.Update(s.crc, castagnoli, header), castagnoli, payload)
 	s.number++
 	return s.crc
 }
 
 // add counts the data of the frame that next was just called for.
-func (s *chain) add(data []byte) {
+func (s *streamState) add(data []byte) {
 	s.bytes += uint64(len(data))
 	s.frames++
 	s.sum.Write(binary.BigEndian.AppendUint32(nil, s.crc))
 }
 
 // trailer is what both ends must agree on.
-func (s *chain) trailer() []byte {
+func (s *streamState) trailer() []byte {
 	b := make([]byte, 0, trailerSize)
 	b = binary.BigEndian.AppendUint64(b, s.bytes)
 	b = binary.BigEndian.AppendUint64(b, s.frames)
@@ -111,7 +111,7 @@ func (s *chain) trailer() []byte {
 // frameWriter writes frames, each in one Write.
 type frameWriter struct {
 	w     io.Writer
-	chain *chain
+	chain *streamState
 }
 
 // writeGreeting begins a stream.
@@ -151,12 +151,12 @@ func (f *frameWriter) small(kind byte, payload []byte) error {
 // frameReader reads frames and believes none of them before its checksum.
 type frameReader struct {
 	r     io.Reader
-	chain *chain
+	chain *streamState
 	buf   []byte
 }
 
 func torn(format string, args ...any) error {
-	return fmt.Errorf("%w: %w", ErrTorn, fmt.Errorf(format, args...))
+	return fmt.Errorf("%w: %w", ErrIncomplete, fmt.Errorf(format, args...))
 }
 
 func readGreeting(r io.Reader) (*frameReader, error) {

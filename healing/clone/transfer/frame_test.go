@@ -100,7 +100,7 @@ func TestInvariant11TornStreamsAreRefused(t *testing.T) {
 			t.Errorf("seed %d: %s: %d bytes accepted, %v", seed, kind, n, err)
 		}
 		var donor *DonorError
-		if !errors.Is(err, ErrTorn) && !errors.As(err, &donor) {
+		if !errors.Is(err, ErrIncomplete) && !errors.As(err, &donor) {
 			t.Errorf("seed %d: %s: %v", seed, kind, err)
 		}
 	}
@@ -171,7 +171,7 @@ func TestInvariant11EveryCutIsRefused(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	good := sent(t, nil, SendOptions{From: &pieces{randomBytes(rng, 3000), rng}, Finish: well, Total: 3000})
 	for n := range good {
-		if _, _, err := take(good[:n]); !errors.Is(err, ErrTorn) || !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, _, err := take(good[:n]); !errors.Is(err, ErrIncomplete) || !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatalf("cut at %d of %d: %v", n, len(good), err)
 		}
 	}
@@ -206,7 +206,7 @@ func TestSendNoTrailerWithoutSuccess(t *testing.T) {
 }
 
 func TestSendNothingIsNoStream(t *testing.T) {
-	if _, _, err := take(sent(t, nil, SendOptions{From: strings.NewReader(""), Finish: well})); !errors.Is(err, ErrTorn) {
+	if _, _, err := take(sent(t, nil, SendOptions{From: strings.NewReader(""), Finish: well})); !errors.Is(err, ErrIncomplete) {
 		t.Errorf("an empty stream: %v", err)
 	}
 	if _, err := Receive(t.Context(), strings.NewReader(""), ReceiveOptions{}); err == nil {
@@ -227,7 +227,7 @@ func TestSendEndsWithItsContext(t *testing.T) {
 	defer func() { _ = r.Close(); _ = w.Close() }()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	result := make(chan error, 1)
-	go func() { result <- Send(ctx, near, SendOptions{From: r, Finish: well, Stall: time.Minute}) }()
+	go func() { result <- Send(ctx, near, SendOptions{From: r, Finish: well, StallTimeout: time.Minute}) }()
 	if _, err := io.WriteString(w, "some of it"); err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +252,7 @@ func TestSendEndsWithItsContext(t *testing.T) {
 // A receiver that takes nothing ends the sender.
 func TestSendStall(t *testing.T) {
 	near, _ := tcpPair(t)
-	err := Send(t.Context(), near, SendOptions{From: endless{}, Finish: well, Stall: 50 * time.Millisecond})
+	err := Send(t.Context(), near, SendOptions{From: endless{}, Finish: well, StallTimeout: 50 * time.Millisecond})
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("send: %v", err)
 	}
@@ -268,7 +268,7 @@ func TestReceiveStall(t *testing.T) {
 	var stalled *StallError
 	t.Run("line", func(t *testing.T) {
 		_, far := tcpPair(t)
-		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, Stall: 50 * time.Millisecond})
+		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, StallTimeout: 50 * time.Millisecond})
 		if !errors.As(err, &stalled) || stalled.After != 50*time.Millisecond {
 			t.Errorf("receive: %v", err)
 		}
@@ -282,7 +282,7 @@ func TestReceiveStall(t *testing.T) {
 				err = frames.small(kindTotal, make([]byte, 8))
 			}
 		}()
-		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, Stall: 80 * time.Millisecond})
+		_, err := Receive(t.Context(), far, ReceiveOptions{To: io.Discard, StallTimeout: 80 * time.Millisecond})
 		if !errors.As(err, &stalled) {
 			t.Errorf("receive: %v", err)
 		}
@@ -298,7 +298,7 @@ func TestReceiveStall(t *testing.T) {
 		go func() {
 			done <- Send(t.Context(), near, SendOptions{From: io.LimitReader(endless{}, 32<<20), Finish: well})
 		}()
-		_, err = Receive(t.Context(), far, ReceiveOptions{To: w, Stall: 80 * time.Millisecond})
+		_, err = Receive(t.Context(), far, ReceiveOptions{To: w, StallTimeout: 80 * time.Millisecond})
 		if !errors.As(err, &stalled) {
 			t.Errorf("receive: %v", err)
 		}
@@ -310,7 +310,7 @@ func TestReceiveStall(t *testing.T) {
 		_, far := tcpPair(t)
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(20*time.Millisecond, func() { cancel(errStale) })
-		if _, err := Receive(ctx, far, ReceiveOptions{To: io.Discard, Stall: time.Minute}); !errors.Is(err, errStale) {
+		if _, err := Receive(ctx, far, ReceiveOptions{To: io.Discard, StallTimeout: time.Minute}); !errors.Is(err, errStale) {
 			t.Errorf("receive: %v", err)
 		}
 	})
@@ -324,13 +324,13 @@ func TestSendAndReceiveOverALine(t *testing.T) {
 	result := make(chan error, 1)
 	began := time.Now()
 	go func() {
-		err := Send(t.Context(), near, SendOptions{From: bytes.NewReader(data), Finish: well, Pace: rate.NewLimiter(8<<20, 256<<10).WaitN,
-			Count: func(n int64) { counted.Add(n) }, Total: 2<<20 + 1, Stall: time.Minute})
+		err := Send(t.Context(), near, SendOptions{From: bytes.NewReader(data), Finish: well, Throttle: rate.NewLimiter(8<<20, 256<<10).WaitN,
+			OnBytes: func(n int64) { counted.Add(n) }, Total: 2<<20 + 1, StallTimeout: time.Minute})
 		result <- errors.Join(err, near.(*net.TCPConn).CloseWrite())
 	}()
 	var got bytes.Buffer
 	var done, total int64
-	n, err := Receive(t.Context(), far, ReceiveOptions{To: &got, Stall: time.Minute,
+	n, err := Receive(t.Context(), far, ReceiveOptions{To: &got, StallTimeout: time.Minute,
 		Progress: func(d, all int64) { done, total = d, all }})
 	if err != nil || n != int64(len(data)) || sha256.Sum256(got.Bytes()) != sha256.Sum256(data) {
 		t.Errorf("received %d of %d: %v", n, len(data), err)

@@ -15,22 +15,22 @@ const bufferSize = 256 << 10
 
 // Flow is what happens to the bytes of one direction on their way.
 type Flow struct {
-	// Pace is called before each write of n bytes, and ends the stream with its
+	// Throttle is called before each write of n bytes, and ends the stream with its
 	// error; nil: there is no limit.
-	Pace func(ctx context.Context, n int) error
-	// Count is told of each write; nil: they are not counted.
-	Count func(n int64)
+	Throttle func(ctx context.Context, n int) error
+	// OnBytes is told of each write; nil: they are not counted.
+	OnBytes func(n int64)
 	// Chunk is the largest write, in bytes; 0: as large as the buffer.
 	Chunk int
 
 	dst, src net.Conn
 }
 
-// Join copies from one connection to the other, by the flow, and back, until
+// Proxy copies from one connection to the other, by the flow, and back, until
 // both sources ended, one direction failed, or ctx ended; then both connections
 // are closed. The end of one source is passed on as a half-close while the other
 // direction goes on.
-func Join(ctx context.Context, from, to net.Conn, there Flow) error {
+func Proxy(ctx context.Context, from, to net.Conn, there Flow) error {
 	there.src, there.dst = from, to
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -90,14 +90,14 @@ func readReady(src io.Reader, buf []byte) (int, error) {
 }
 
 func (f *Flow) write(ctx context.Context, b []byte) error {
-	if f.Pace != nil {
-		if err := f.Pace(ctx, len(b)); err != nil {
+	if f.Throttle != nil {
+		if err := f.Throttle(ctx, len(b)); err != nil {
 			return err
 		}
 	}
 	n, err := f.dst.Write(b)
-	if n > 0 && f.Count != nil {
-		f.Count(int64(n))
+	if n > 0 && f.OnBytes != nil {
+		f.OnBytes(int64(n))
 	}
 	if err != nil {
 		return fmt.Errorf("write a stream: %w", err)

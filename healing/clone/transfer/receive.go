@@ -20,8 +20,8 @@ type ReceiveOptions struct {
 	// Progress is told how much has come and how much is expected, 0 for
 	// unknown; it may be nil.
 	Progress func(done, total int64)
-	// Stall is how long no byte of data may come, or go; 0: as long as ctx lives.
-	Stall time.Duration
+	// StallTimeout is how long no byte of data may come, or go; 0: as long as ctx lives.
+	StallTimeout time.Duration
 }
 
 // StallError is a stream in which no byte of data moved for too long.
@@ -34,7 +34,7 @@ func (e *StallError) Error() string {
 // Receive reads one stream and returns its number of bytes only where it is
 // whole: every frame in its place, the trailer in agreement, nothing after it.
 // Whatever else comes is an error: of the donor's own making a *DonorError,
-// else one that wraps ErrTorn, unless ctx ended, it stalled (*StallError), or
+// else one that wraps ErrIncomplete, unless ctx ended, it stalled (*StallError), or
 // o.To refused a write. It closes nothing. r and o.To are interrupted where
 // they know deadlines.
 func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) {
@@ -45,7 +45,7 @@ func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) 
 	defer cancel(nil)
 	stop := context.AfterFunc(ctx, func() { interruptRead(r); interruptWrite(o.To) })
 	defer stop()
-	v := &receiving{o: o}
+	v := &receiver{o: o}
 	watch := v.watch(cancel)
 	n, err := v.run(r)
 	watch()
@@ -58,21 +58,21 @@ func Receive(ctx context.Context, r io.Reader, o ReceiveOptions) (int64, error) 
 	return n, nil
 }
 
-type receiving struct {
+type receiver struct {
 	o     ReceiveOptions
 	moved atomic.Int64 // bytes of data taken and given
 }
 
 // watch gives the stream up once nothing moved for o.Stall. The function it
 // returns ends the watch.
-func (v *receiving) watch(giveUp context.CancelCauseFunc) (end func()) {
-	if v.o.Stall <= 0 {
+func (v *receiver) watch(giveUp context.CancelCauseFunc) (end func()) {
+	if v.o.StallTimeout <= 0 {
 		return func() {}
 	}
 	done, gone := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(gone)
-		tick := time.NewTicker(max(v.o.Stall/8, time.Millisecond))
+		tick := time.NewTicker(max(v.o.StallTimeout/8, time.Millisecond))
 		defer tick.Stop()
 		last, since := int64(-1), time.Now()
 		for {
@@ -82,8 +82,8 @@ func (v *receiving) watch(giveUp context.CancelCauseFunc) (end func()) {
 			case now := <-tick.C:
 				if moved := v.moved.Load(); moved != last {
 					last, since = moved, now
-				} else if now.Sub(since) >= v.o.Stall {
-					giveUp(&StallError{After: v.o.Stall})
+				} else if now.Sub(since) >= v.o.StallTimeout {
+					giveUp(&StallError{After: v.o.StallTimeout})
 					return
 				}
 			}
@@ -92,7 +92,7 @@ func (v *receiving) watch(giveUp context.CancelCauseFunc) (end func()) {
 	return func() { close(done); <-gone }
 }
 
-func (v *receiving) run(r io.Reader) (int64, error) {
+func (v *receiver) run(r io.Reader) (int64, error) {
 	in := bufio.NewReaderSize(r, bufferSize)
 	frames, err := readGreeting(in)
 	if err != nil {
@@ -135,7 +135,7 @@ func (v *receiving) run(r io.Reader) (int64, error) {
 }
 
 // end holds the trailer against what came, and wants nothing after it.
-func (v *receiving) end(in *bufio.Reader, s *chain, trailer []byte) error {
+func (v *receiver) end(in *bufio.Reader, s *streamState, trailer []byte) error {
 	if len(trailer) != trailerSize || !bytes.Equal(trailer, s.trailer()) {
 		return torn("its trailer does not match the %d bytes received", s.bytes)
 	}

@@ -128,7 +128,7 @@ func (r *Relay) serve(ctx context.Context, conn *net.TCPConn) {
 		return
 	}
 	r.note(ctx, nil)
-	r.note(ctx, Join(ctx, tunnel, conn, Flow{Count: func(n int64) { r.bytes.Add(n) }}))
+	r.note(ctx, Proxy(ctx, tunnel, conn, Flow{OnBytes: func(n int64) { r.bytes.Add(n) }}))
 }
 
 func (r *Relay) allowed(conn *net.TCPConn) error {

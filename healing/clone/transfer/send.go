@@ -20,15 +20,15 @@ type SendOptions struct {
 	// Finish is called once at the end of From, and says whether the producer
 	// ended well: only then the stream gets its trailer.
 	Finish func() error
-	// Pace is called before n bytes of data are written, and ends the stream
+	// Throttle is called before n bytes of data are written, and ends the stream
 	// with its error; nil: there is no limit.
-	Pace func(ctx context.Context, n int) error
-	// Count is told of the bytes of data sent; it may be nil.
-	Count func(n int64)
+	Throttle func(ctx context.Context, n int) error
+	// OnBytes is told of the bytes of data sent; it may be nil.
+	OnBytes func(n int64)
 	// Total is how many bytes are expected in all, for display; 0: unknown.
 	Total int64
-	// Stall is how long one write may take; 0: as long as ctx lives.
-	Stall time.Duration
+	// StallTimeout is how long one write may take; 0: as long as ctx lives.
+	StallTimeout time.Duration
 	// Blameless are the errors for which the recipient is not to blame the donor.
 	Blameless []error
 }
@@ -41,7 +41,7 @@ func Send(ctx context.Context, w io.Writer, o SendOptions) error {
 	if o.From == nil || o.Finish == nil {
 		return errors.New("send a stream: From and Finish are required")
 	}
-	line := &deadlineWriter{w: w, stall: o.Stall}
+	line := &deadlineWriter{w: w, stall: o.StallTimeout}
 	stop := context.AfterFunc(ctx, func() { line.interrupt(); interruptRead(o.From) })
 	defer stop()
 	frames, err := writeGreeting(line)
@@ -92,16 +92,16 @@ func (o *SendOptions) run(ctx context.Context, frames *frameWriter) error {
 
 func (o *SendOptions) data(ctx context.Context, frames *frameWriter, buf []byte) error {
 	n := len(buf) - headerSize
-	if o.Pace != nil {
-		if err := o.Pace(ctx, n); err != nil {
+	if o.Throttle != nil {
+		if err := o.Throttle(ctx, n); err != nil {
 			return err
 		}
 	}
 	if err := frames.frame(kindData, buf); err != nil {
 		return err
 	}
-	if o.Count != nil {
-		o.Count(int64(n))
+	if o.OnBytes != nil {
+		o.OnBytes(int64(n))
 	}
 	return nil
 }

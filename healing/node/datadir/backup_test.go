@@ -15,7 +15,7 @@ import (
 
 // kept is a staged copy and a directory for backups, on the same file system
 // or another.
-func kept(t *testing.T, elsewhere bool) (Place, Keeping) {
+func kept(t *testing.T, elsewhere bool) (StagingArea, BackupOptions) {
 	t.Helper()
 	p, base := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
@@ -28,14 +28,14 @@ func kept(t *testing.T, elsewhere bool) (Place, Keeping) {
 	}
 	into := filepath.Join(base, "backups")
 	must(t, os.Mkdir(into, 0o755))
-	ref, err := BackupInto(into, []string{base})
+	ref, err := ResolveBackupDir(into, []string{base})
 	must(t, err)
 	copied := mustRef(t, p.Path(NameNew))
 	if (ref.Dev != copied.Dev) != elsewhere {
 		t.Fatal("/dev/shm is on the same file system as the temporary directory: the copy is not tried")
 	}
-	return p, Keeping{Into: ref, ID: "r1", Copy: copied, Leave: []string{"auto.cnf", "*.pem", "d?"}, MinFree: func(int64) int64 { return 0 },
-		Manifest: func([]File) ([]byte, error) { return []byte("{}"), nil }, At: func(string) {}}
+	return p, BackupOptions{Dir: ref, ID: "r1", Copy: copied, Exclude: []string{"auto.cnf", "*.pem", "d?"}, MinFree: func(int64) int64 { return 0 },
+		Manifest: func([]File) ([]byte, error) { return []byte("{}"), nil }, Failpoint: func(string) {}}
 }
 
 func TestKeep(t *testing.T) {
@@ -47,13 +47,13 @@ func TestKeep(t *testing.T) {
 		live := snapshot(t, p.Live.Path)
 		var files []File
 		k.Manifest = func(fs []File) ([]byte, error) { files = fs; return []byte("manifest"), nil }
-		named := filepath.Join(k.Into.Path, k.ID)
-		k.At = func(string) {
+		named := filepath.Join(k.Dir.Path, k.ID)
+		k.Failpoint = func(string) {
 			if exists(named) {
 				t.Error("the name is there before all is written")
 			}
 		}
-		path, err := p.Keep(t.Context(), k)
+		path, err := p.SaveBackup(t.Context(), k)
 		must(t, err)
 		if path != named {
 			t.Errorf("kept in %s, want %s", path, named)
@@ -69,7 +69,7 @@ func TestKeep(t *testing.T) {
 			t.Error("the live datadir has changed")
 		}
 		must(t, p.Discard(k.Copy))
-		must(t, DropUnkept(k.Into, k.ID)) // nothing is left to drop, and what is kept stays
+		must(t, RemovePartialBackup(k.Dir, k.ID)) // nothing is left to drop, and what is kept stays
 		if !exists(filepath.Join(path, "manifest.json")) {
 			t.Error("the backup is gone")
 		}
@@ -82,24 +82,24 @@ func TestKeep(t *testing.T) {
 }
 
 // TestKeepIsWholeOrGone: whatever ends it leaves no backup of that name, and
-// nothing that DropUnkept does not remove.
+// nothing that RemovePartialBackup does not remove.
 func TestKeepIsWholeOrGone(t *testing.T) {
 	gone := errors.New("no manifest")
-	for name, spoil := range map[string]func(*testing.T, *Keeping) context.Context{
-		"no manifest": func(t *testing.T, k *Keeping) context.Context {
+	for name, spoil := range map[string]func(*testing.T, *BackupOptions) context.Context{
+		"no manifest": func(t *testing.T, k *BackupOptions) context.Context {
 			k.Manifest = func([]File) ([]byte, error) { return nil, gone }
 			return t.Context()
 		},
-		"cancelled": func(t *testing.T, _ *Keeping) context.Context {
+		"cancelled": func(t *testing.T, _ *BackupOptions) context.Context {
 			ctx, cancel := context.WithCancel(t.Context())
 			cancel()
 			return ctx
 		},
-		"a link in it": func(t *testing.T, k *Keeping) context.Context {
+		"a link in it": func(t *testing.T, k *BackupOptions) context.Context {
 			must(t, os.Symlink("/etc/passwd", filepath.Join(k.Copy.Path, "zz")))
 			return t.Context()
 		},
-		"a pipe in it": func(t *testing.T, k *Keeping) context.Context {
+		"a pipe in it": func(t *testing.T, k *BackupOptions) context.Context {
 			must(t, mkfifo(filepath.Join(k.Copy.Path, "zz")))
 			return t.Context()
 		},
@@ -107,11 +107,11 @@ func TestKeepIsWholeOrGone(t *testing.T) {
 		for _, elsewhere := range []bool{false, true} {
 			p, k := kept(t, elsewhere)
 			ctx := spoil(t, &k)
-			if path, err := p.Keep(ctx, k); err == nil {
+			if path, err := p.SaveBackup(ctx, k); err == nil {
 				t.Errorf("%s: kept in %s", name, path)
 			}
-			must(t, DropUnkept(k.Into, k.ID))
-			left, err := os.ReadDir(k.Into.Path)
+			must(t, RemovePartialBackup(k.Dir, k.ID))
+			left, err := os.ReadDir(k.Dir.Path)
 			must(t, err)
 			if len(left) != 0 {
 				t.Errorf("%s: %s is left", name, left[0].Name())
@@ -123,33 +123,33 @@ func TestKeepIsWholeOrGone(t *testing.T) {
 
 func TestKeepReplacesNothing(t *testing.T) {
 	p, k := kept(t, false)
-	write(t, filepath.Join(k.Into.Path, "r1", "data"), "an older backup")
-	_, err := p.Keep(t.Context(), k)
+	write(t, filepath.Join(k.Dir.Path, "r1", "data"), "an older backup")
+	_, err := p.SaveBackup(t.Context(), k)
 	wantError(t, err, "file exists")
-	if !exists(filepath.Join(k.Into.Path, "r1", "data")) {
+	if !exists(filepath.Join(k.Dir.Path, "r1", "data")) {
 		t.Error("the older one is gone")
 	}
-	must(t, DropUnkept(k.Into, k.ID))
+	must(t, RemovePartialBackup(k.Dir, k.ID))
 
 	p, k = kept(t, true)
 	k.MinFree = func(int64) int64 { return 1 << 60 }
-	_, err = p.Keep(t.Context(), k)
+	_, err = p.SaveBackup(t.Context(), k)
 	wantError(t, err, "must stay free")
-	must(t, DropUnkept(k.Into, k.ID))
+	must(t, RemovePartialBackup(k.Dir, k.ID))
 
 	p, k = kept(t, false)
-	must(t, os.Rename(k.Into.Path, k.Into.Path+"2"))
-	must(t, os.Mkdir(k.Into.Path, 0o755))
-	_, err = p.Keep(t.Context(), k)
-	if !errors.Is(err, ErrOther) {
+	must(t, os.Rename(k.Dir.Path, k.Dir.Path+"2"))
+	must(t, os.Mkdir(k.Dir.Path, 0o755))
+	_, err = p.SaveBackup(t.Context(), k)
+	if !errors.Is(err, ErrDirReplaced) {
 		t.Errorf("into another directory: %v", err)
 	}
-	if err := DropUnkept(k.Into, k.ID); !errors.Is(err, ErrOther) {
+	if err := RemovePartialBackup(k.Dir, k.ID); !errors.Is(err, ErrDirReplaced) {
 		t.Errorf("dropped in another directory: %v", err)
 	}
 	for _, inside := range []string{p.Live.Path, filepath.Join(p.Root, NameOld)} {
-		k.Into = mustRef(t, inside)
-		_, err = p.Keep(t.Context(), k)
+		k.Dir = mustRef(t, inside)
+		_, err = p.SaveBackup(t.Context(), k)
 		wantError(t, err, " is inside ")
 	}
 }
@@ -162,10 +162,10 @@ func TestKeepNeverTakesTheLiveDatadir(t *testing.T) {
 	disguised.Path = p.Path(NameNew)
 	for _, copied := range []Ref{p.Live.Ref, disguised, {Path: p.Path(NameNew), Dev: k.Copy.Dev, Ino: k.Copy.Ino + 1000000}, {}} {
 		k.Copy = copied
-		if path, err := p.Keep(t.Context(), k); err == nil {
+		if path, err := p.SaveBackup(t.Context(), k); err == nil {
 			t.Errorf("%s: kept in %s", copied, path)
 		}
-		must(t, DropUnkept(k.Into, k.ID))
+		must(t, RemovePartialBackup(k.Dir, k.ID))
 	}
 	if got := snapshot(t, p.Live.Path); got != live {
 		t.Error("the live datadir has changed")
@@ -197,7 +197,7 @@ func TestBackupInto(t *testing.T) {
 		"backups":                                "not an absolute path",
 		"":                                       "empty",
 	} {
-		ref, err := BackupInto(dir, []string{"/nonexistent", dirs})
+		ref, err := ResolveBackupDir(dir, []string{"/nonexistent", dirs})
 		switch {
 		case want == "" && (err != nil || ref.Ino == 0 || !strings.HasPrefix(ref.Path, dirs)):
 			t.Errorf("%s: %v, %v", dir, ref, err)
@@ -205,7 +205,7 @@ func TestBackupInto(t *testing.T) {
 			t.Errorf("%s: %v, %v; want %q", dir, ref, err, want)
 		}
 	}
-	if _, err := BackupInto(dirs, nil); err == nil {
+	if _, err := ResolveBackupDir(dirs, nil); err == nil {
 		t.Error("allowed although nothing is")
 	}
 }

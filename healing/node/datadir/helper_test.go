@@ -78,7 +78,7 @@ func newDatadir(t tb, path, tag string) {
 const atOnce = "GORACE=atexit_sleep_ms=0"
 
 // setUp makes a live datadir and its prepared place in a directory of its own.
-func setUp(t *testing.T) (Place, string) {
+func setUp(t *testing.T) (StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
@@ -86,11 +86,11 @@ func setUp(t *testing.T) (Place, string) {
 	return setUpIn(t, base), base
 }
 
-func setUpIn(t *testing.T, base string) Place {
+func setUpIn(t *testing.T, base string) StagingArea {
 	t.Helper()
 	d := filepath.Join(base, "mysql")
 	newDatadir(t, d, "old")
-	p, err := PlaceFor(d, "")
+	p, err := StagingAreaFor(d, "")
 	must(t, err)
 	must(t, p.Prepare())
 	return p
@@ -147,7 +147,7 @@ func wantError(t tb, err error, text string) {
 }
 
 // exchange has the copy in new and the live datadir change places, and returns the old one.
-func exchange(t tb, p Place) Ref {
+func exchange(t tb, p StagingArea) Ref {
 	t.Helper()
 	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, p.Path(NameNew), unix.RENAME_EXCHANGE))
 	return mustRef(t, p.Path(NameNew))

@@ -32,7 +32,7 @@ func Inspect(datadir string) (d Dir, err error) {
 		if schema, _ := dir.Stat("mysql"); !file.IsFile() && !schema.IsDir() {
 			return fmt.Errorf("%s does not look like a datadir: it contains neither mysql.ibd nor mysql/", dir.Path)
 		}
-		d = Dir{Ref: Of(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
+		d = Dir{Ref: RefOfDir(dir), Mode: dir.Mode & 0o7777, ParentWritable: Writable(filepath.Dir(dir.Path))}
 		if d.Owner, err = dir.OwnerOf("."); err != nil {
 			return err
 		}

@@ -114,11 +114,11 @@ func hasOpen(pid int, file Ref) error {
 // other: the first of innodb_data_file_path.
 const SystemTablespace = "ibdata1"
 
-// HasSystem wants the system tablespace where the server says that it is; else
-// the error is a *PlaceError.
-func HasSystem(home string) error {
+// CheckSystemTablespace wants the system tablespace where the server says that it is; else
+// the error is a *LayoutError.
+func CheckSystemTablespace(home string) error {
 	if info, err := os.Lstat(filepath.Join(home, SystemTablespace)); err != nil || !info.Mode().IsRegular() {
-		return &PlaceError{Reason: fmt.Sprintf("no file %s in %s", SystemTablespace, home)}
+		return &LayoutError{Reason: fmt.Sprintf("no file %s in %s", SystemTablespace, home)}
 	}
 	return nil
 }

@@ -16,9 +16,9 @@ import (
 func TestProveMode(t *testing.T) {
 	p, base := setUp(t)
 	must(t, unix.Chmod(p.Live.Path, 0o2750))
-	p, err := PlaceFor(p.Live.Path, "")
+	p, err := StagingAreaFor(p.Live.Path, "")
 	must(t, err)
-	must(t, p.ProveMode())
+	must(t, p.VerifyMode())
 	if os.Geteuid() == 0 {
 		refused := make(chan error)
 		go func() {
@@ -27,10 +27,10 @@ func TestProveMode(t *testing.T) {
 				refused <- err
 				return
 			}
-			refused <- p.ProveMode()
+			refused <- p.VerifyMode()
 		}()
 		err := <-refused
-		var place *PlaceError
+		var place *LayoutError
 		if !errors.As(err, &place) || !strings.Contains(place.Reason, "2750") {
 			t.Errorf("without CAP_FSETID: %v", err)
 		}

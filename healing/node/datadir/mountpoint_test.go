@@ -62,13 +62,13 @@ func mount(t tb, path string) {
 }
 
 // onMount makes a datadir that is a mount point, with a copy in its area.
-func onMount(t tb, d string) Place {
+func onMount(t tb, d string) StagingArea {
 	t.Helper()
 	mount(t, d)
 	newDatadir(t, d, "old")
 	must(t, os.Mkdir(filepath.Join(d, "lost+found"), 0o700))
 	write(t, filepath.Join(d, ".snapshot", "daily"), "not the server's")
-	p, err := PlaceFor(d, "")
+	p, err := StagingAreaFor(d, "")
 	must(t, err)
 	if !p.Live.MountPoint || !p.Inside() {
 		t.Fatalf("the place of a mount point is %+v", p)
@@ -102,24 +102,24 @@ func TestP32MountPointsAreTold(t *testing.T) {
 	must(t, os.Chmod(at("open"), 0o777))
 
 	for _, name := range []string{"mysql", "bound"} {
-		p, err := PlaceFor(at(name), "")
+		p, err := StagingAreaFor(at(name), "")
 		must(t, err)
 		if !p.Inside() || p.Root != at(name+"/.resilver") {
 			t.Errorf("%s: %+v", name, p)
 		}
 		before := snapshot(t, at(name))
-		must(t, errors.Join(p.ProveExchange(), p.ProveMode()))
+		must(t, errors.Join(p.VerifyExchange(), p.VerifyMode()))
 		if after := snapshot(t, at(name)); after != before {
 			t.Errorf("%s: the proof has left\n%s", name, after)
 		}
-		if _, err := PlaceFor(at(name), at(name+"/.resilver")); err != nil {
+		if _, err := StagingAreaFor(at(name), at(name+"/.resilver")); err != nil {
 			t.Errorf("%s: its own area by name: %v", name, err)
 		}
 	}
 	// A bound directory is on the device of its neighbours, and yet nothing
 	// goes from one to the other.
 	must(t, os.Mkdir(at("beside"), 0o755))
-	if err := ProveMove(at("bound"), at("beside")); err == nil {
+	if err := VerifyMove(at("bound"), at("beside")); err == nil {
 		t.Error("something was moved across a mount")
 	}
 	for _, c := range []struct{ datadir, staging, text string }{
@@ -130,9 +130,9 @@ func TestP32MountPointsAreTold(t *testing.T) {
 		{"linked", "", "far in the datadir"},
 		{"open", "", "world-writable"},
 	} {
-		_, err := PlaceFor(at(c.datadir), c.staging)
+		_, err := StagingAreaFor(at(c.datadir), c.staging)
 		wantError(t, err, c.text)
-		var place *PlaceError
+		var place *LayoutError
 		if !errors.As(err, &place) {
 			t.Errorf("%s: %v is not a *PlaceError", c.datadir, err)
 		}

@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// Own makes a staged tree look as the live datadir does: owner, group and
+// ApplyOwnership makes a staged tree look as the live datadir does: owner, group and
 // SELinux label everywhere, the top directory included, and the top
 // directory's mode. Then it copies what preserve means from the live datadir; each keeps its
 // own owner and mode. These are small files at its top, by names or patterns (path.Match), such
@@ -27,7 +27,7 @@ import (
 // It refuses a staged tree with symbolic links, hard links, special files or
 // another file system in it, and a preserved name that is not a small regular
 // file. It ends with ctx; a second call does the rest.
-func Own(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
+func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string) (err error) {
 	defer explain(&err, "set ownership of the staged clone")
 	if staged.Same(live.Ref) {
 		return errors.New("it is the live datadir")
@@ -38,21 +38,21 @@ func Own(ctx context.Context, staged Ref, live Dir, preserve []string) (err erro
 	return staged.With(func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		if err == nil {
-			err = dir.Give(ctx, live.Owner, names...)
+			err = dir.ChownTree(ctx, live.Owner, names...)
 		}
 		if err == nil {
-			err = dir.Dress(live.Owner, live.Mode)
+			err = dir.SetOwnerAndMode(live.Owner, live.Mode)
 		}
 		if err != nil {
 			return err
 		}
-		return errors.Join(live.With(func(from *asuser.Dir) error { return bring(from, dir, preserve, live.Label) }), dir.Sync())
+		return errors.Join(live.With(func(from *asuser.Dir) error { return bring(from, dir, preserve, live.SELinuxLabel) }), dir.Sync())
 	})
 }
 
 // bring copies what preserve means from one directory to another.
 func bring(from, to *asuser.Dir, preserve []string, label string) error {
-	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, Label: label} }
+	like := func(i asuser.Info) asuser.Owner { return asuser.Owner{UID: i.Uid, GID: i.Gid, SELinuxLabel: label} }
 	return preserved(from, preserve, func(name string) error {
 		data, info, err := readAny(from, name)
 		if err == nil {
@@ -76,7 +76,7 @@ func bring(from, to *asuser.Dir, preserve []string, label string) error {
 
 // CanPreserve looks for what Own would refuse of the files that preserve names,
 // and changes nothing: a copy of hours must not end there. A failure is a
-// *PlaceError that says how to mend it.
+// *LayoutError that says how to mend it.
 func CanPreserve(live Dir, preserve []string) error {
 	return live.With(func(dir *asuser.Dir) error { return canPreserve(dir, preserve) })
 }
@@ -84,14 +84,14 @@ func CanPreserve(live Dir, preserve []string) error {
 func canPreserve(dir *asuser.Dir, preserve []string) error {
 	return preserved(dir, preserve, func(name string) error {
 		if _, _, err := readAny(dir, name); err != nil && !errors.Is(err, fs.ErrNotExist) { // else its owner has just replaced it
-			return &PlaceError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
+			return &LayoutError{Reason: fmt.Sprintf("%v, so it cannot be copied into the clone: replace it with a regular file that the sidecar can read, or remove it from rebuild.preserve and the mysqld options", err)}
 		}
 		return nil
 	}, canPreserve)
 }
 
-// SumPreserved is a checksum of the files that preserve means.
-func SumPreserved(live Ref, preserve []string) (string, error) {
+// ChecksumPreserved is a checksum of the files that preserve means.
+func ChecksumPreserved(live Ref, preserve []string) (string, error) {
 	sum := sha256.New()
 	var add func(dir *asuser.Dir, preserve []string) error
 	add = func(dir *asuser.Dir, preserve []string) error {
@@ -141,7 +141,7 @@ func preserved(dir *asuser.Dir, preserve []string, file func(name string) error,
 			continue
 		}
 		if unopened != nil {
-			return Unfit(unopened)
+			return WrapLayoutError(unopened)
 		}
 		err = below(sub, slices.DeleteFunc([]string{rest}, func(s string) bool { return s == "" }))
 		sub.Close()
@@ -155,6 +155,6 @@ func readAny(dir *asuser.Dir, name string) ([]byte, asuser.Info, error) {
 	if err != nil {
 		return nil, info, err
 	}
-	data, err := safefile.ReadAll(f, MaxSmall)
+	data, err := safefile.ReadAll(f, MaxSmallFileBytes)
 	return data, info, err
 }

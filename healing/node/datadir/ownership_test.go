@@ -28,7 +28,7 @@ func TestX19OwnGivesTheWholeTree(t *testing.T) {
 		must(t, os.Chown(filepath.Join(p.Path(NameNew), name), sUID, sGID))
 	}
 	must(t, os.Chmod(p.Path(NameNew), 0o700))
-	must(t, Own(t.Context(), mustRef(t, p.Path(NameNew)), p.Live, nil))
+	must(t, ApplyOwnership(t.Context(), mustRef(t, p.Path(NameNew)), p.Live, nil))
 	uid, gid := owner()
 	for _, name := range []string{"", "ibdata1", "mysql.ibd", "db", "db/t.ibd"} {
 		var st unix.Stat_t
@@ -90,7 +90,7 @@ func TestOwnEndsWithItsContext(t *testing.T) {
 			return errors.Join(err, os.Lchown(path, sUID, sGID))
 		}))
 		left := looks
-		err := Own(endsAfter{t.Context(), &left}, mustRef(t, staged), p.Live, []string{"auto.cnf"})
+		err := ApplyOwnership(endsAfter{t.Context(), &left}, mustRef(t, staged), p.Live, []string{"auto.cnf"})
 		if !errors.Is(err, errEnded) {
 			t.Errorf("ended after %d entries: %v", looks, err)
 		}
@@ -101,7 +101,7 @@ func TestOwnEndsWithItsContext(t *testing.T) {
 			t.Errorf("ended after %d entries: a file was preserved", looks)
 		}
 	}
-	must(t, Own(t.Context(), mustRef(t, staged), p.Live, []string{"auto.cnf"}))
+	must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, []string{"auto.cnf"}))
 	if n := given(); sUID != uid && n != entries+1 { // the top directory too
 		t.Errorf("%d entries were given, want all", n)
 	}
@@ -126,11 +126,11 @@ func TestOwnPreservesSmallFiles(t *testing.T) {
 	sUID, sGID := stranger()
 	must(t, os.Chown(filepath.Join(live, "server-key.pem"), sUID, sGID))
 	write(t, filepath.Join(staged, "auto.cnf"), "the donor's")
-	must(t, Mark(live, "not to be copied"))
+	must(t, MarkNoStart(live, "not to be copied"))
 	preserve := []string{"auto.cnf", "mysqld-auto.cnf", "*.pem", "mysql_upgrade_info", "resilver.*"}
 	must(t, CanPreserve(p.Live, preserve))
-	must(t, Own(t.Context(), mustRef(t, staged), p.Live, preserve))
-	must(t, Own(t.Context(), mustRef(t, staged), p.Live, preserve)) // again after a crash
+	must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve))
+	must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve)) // again after a crash
 	for name, want := range map[string]string{"auto.cnf": "uuid", "server-key.pem": "key", "mysqld-auto.cnf": "{}"} {
 		got, err := os.ReadFile(filepath.Join(staged, name))
 		if err != nil || string(got) != want {
@@ -151,30 +151,30 @@ func TestOwnPreservesSmallFiles(t *testing.T) {
 
 func TestOwnRefuses(t *testing.T) {
 	for name, c := range map[string]struct {
-		plant    func(t *testing.T, p Place, victim string)
+		plant    func(t *testing.T, p StagingArea, victim string)
 		preserve []string
 		text     string
 	}{
-		"symbolic link": {func(t *testing.T, p Place, victim string) {
+		"symbolic link": {func(t *testing.T, p StagingArea, victim string) {
 			must(t, os.Symlink(victim, filepath.Join(p.Path(NameNew), "db", "link")))
 		}, nil, "is a symbolic link"},
-		"hard link": {func(t *testing.T, p Place, victim string) {
+		"hard link": {func(t *testing.T, p StagingArea, victim string) {
 			must(t, os.Link(victim, filepath.Join(p.Path(NameNew), "link")))
 		}, nil, "hard links"},
-		"pipe": {func(t *testing.T, p Place, _ string) {
+		"pipe": {func(t *testing.T, p StagingArea, _ string) {
 			must(t, unix.Mkfifo(filepath.Join(p.Path(NameNew), "pipe"), 0o600))
 		}, nil, "neither a file nor a directory"},
-		"preserved link": {func(t *testing.T, p Place, victim string) {
+		"preserved link": {func(t *testing.T, p StagingArea, victim string) {
 			must(t, os.Symlink(victim, filepath.Join(p.Live.Path, "ca.pem")))
 		}, []string{"*.pem"}, "symbolic link"},
-		"preserved pipe": {func(t *testing.T, p Place, _ string) {
+		"preserved pipe": {func(t *testing.T, p StagingArea, _ string) {
 			must(t, unix.Mkfifo(filepath.Join(p.Live.Path, "ca.pem"), 0o600))
 		}, []string{"*.pem"}, "not a regular file"},
-		"preserved data": {func(t *testing.T, p Place, _ string) {
-			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), MaxSmall+1))
+		"preserved data": {func(t *testing.T, p StagingArea, _ string) {
+			must(t, os.Truncate(filepath.Join(p.Live.Path, "ibdata1"), MaxSmallFileBytes+1))
 		}, []string{"ibdata*"}, "exceeds the size limit"},
-		"path as pattern": {func(*testing.T, Place, string) {}, []string{"../*"}, "invalid file name pattern"},
-		"broken pattern":  {func(*testing.T, Place, string) {}, []string{"["}, "invalid file name pattern"},
+		"path as pattern": {func(*testing.T, StagingArea, string) {}, []string{"../*"}, "invalid file name pattern"},
+		"broken pattern":  {func(*testing.T, StagingArea, string) {}, []string{"["}, "invalid file name pattern"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p, base := setUp(t)
@@ -193,7 +193,7 @@ func TestOwnRefuses(t *testing.T) {
 			if after := snapshot(t, p.Live.Path); after != live {
 				t.Errorf("looking changed the datadir: %s", after)
 			}
-			wantError(t, Own(t.Context(), mustRef(t, p.Path(NameNew)), p.Live, c.preserve), c.text)
+			wantError(t, ApplyOwnership(t.Context(), mustRef(t, p.Path(NameNew)), p.Live, c.preserve), c.text)
 			if after := snapshot(t, victim); after != before {
 				t.Errorf("victim changed: %s", after)
 			}
@@ -203,7 +203,7 @@ func TestOwnRefuses(t *testing.T) {
 
 func TestOwnRefusesTheLiveDatadir(t *testing.T) {
 	p, _ := setUp(t)
-	wantError(t, Own(t.Context(), p.Live.Ref, p.Live, nil), "live datadir")
+	wantError(t, ApplyOwnership(t.Context(), p.Live.Ref, p.Live, nil), "live datadir")
 }
 
 // TestOwnCopiesTheLabel writes a label where the kernel lets us; elsewhere it
@@ -217,16 +217,16 @@ func TestOwnCopiesTheLabel(t *testing.T) {
 	}
 	live, err := Inspect(p.Live.Path)
 	must(t, err)
-	if live.Label != want {
-		t.Fatalf("label is %q, wanted %q", live.Label, want)
+	if live.SELinuxLabel != want {
+		t.Fatalf("label is %q, wanted %q", live.SELinuxLabel, want)
 	}
 	newDatadir(t, p.Path(NameNew), "new")
-	must(t, Own(t.Context(), mustRef(t, p.Path(NameNew)), live, nil))
+	must(t, ApplyOwnership(t.Context(), mustRef(t, p.Path(NameNew)), live, nil))
 	for _, name := range []string{"", "ibdata1", "db", "db/t.ibd"} {
 		path := filepath.Join(p.Path(NameNew), name)
 		got, err := open(t, filepath.Dir(path)).OwnerOf(filepath.Base(path))
-		if err != nil || got.Label != want {
-			t.Errorf("%q has label %q, %v", name, got.Label, err)
+		if err != nil || got.SELinuxLabel != want {
+			t.Errorf("%q has label %q, %v", name, got.SELinuxLabel, err)
 		}
 	}
 }
@@ -248,7 +248,7 @@ func TestOwnPreservesPaths(t *testing.T) {
 	preserve := []string{"tls/server.crt", "tmp/", "certs/", "certs/*", "none/x", "none/"}
 	must(t, CanPreserve(p.Live, preserve))
 	for range 2 { // again after a crash
-		must(t, Own(t.Context(), mustRef(t, staged), p.Live, preserve))
+		must(t, ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, preserve))
 	}
 	for name, there := range map[string]bool{"tls/server.crt": true, "tls/other": false, "tmp": true, "tmp/big": false, "certs/a.pem": true, "none": false} {
 		if exists(filepath.Join(staged, name)) != there {
@@ -266,7 +266,7 @@ func TestOwnPreservesPaths(t *testing.T) {
 		if err := CanPreserve(p.Live, bad); err == nil {
 			t.Errorf("%q can be preserved", bad)
 		}
-		if err := Own(t.Context(), mustRef(t, staged), p.Live, bad); err == nil {
+		if err := ApplyOwnership(t.Context(), mustRef(t, staged), p.Live, bad); err == nil {
 			t.Errorf("%q is preserved", bad)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 )
 
 // quarantined puts the live datadir into quarantine, as a rebuild does.
-func quarantined(t *testing.T, p Place, id string, served *Served, begin time.Time) Kept {
+func quarantined(t *testing.T, p StagingArea, id string, served *ServerState, begin time.Time) Quarantined {
 	t.Helper()
 	newDatadir(t, p.Path(NameNew), id)
-	_, err := p.Quarantine(Leaving{ID: id, Old: exchange(t, p), Served: served})
+	_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p), ServerState: served})
 	must(t, err)
 	since(t, p, id, begin)
 	kept, err := p.Quarantined()
@@ -26,24 +26,26 @@ func quarantined(t *testing.T, p Place, id string, served *Served, begin time.Ti
 func TestLastDatadirIsNotGivenUp(t *testing.T) {
 	now := time.Now()
 	day := 24 * time.Hour
-	judged := func(only string) *Served { return &Served{Executed: "a:1-9", Judged: true, Only: only} }
+	judged := func(only string) *ServerState {
+		return &ServerState{Executed: "a:1-9", UniqueDataChecked: true, UniqueData: only}
+	}
 	for name, c := range map[string]struct {
-		served *Served
+		served *ServerState
 		age    time.Duration
-		spoil  func(p Place, k *Kept)
+		spoil  func(p StagingArea, k *Quarantined)
 		why    string
 	}{
 		"too young":            {judged(""), day - time.Minute, nil, ", less than"},
 		"from the future":      {judged(""), -time.Hour, nil, ", less than"},
 		"local objects":        {judged("objects that existed on no other node: a.b"), 9 * day, nil, "only copy of some data: objects that existed on no other node: a.b"},
 		"of a dead server":     {nil, 9 * day, nil, "only copy"},
-		"by an older resilver": {&Served{Executed: "a:1-9"}, 9 * day, nil, "only copy"},
-		"not the newest":       {judged(""), 9 * day, func(_ Place, k *Kept) { k.ID = "r1" }, "not the newest"},
-		"another directory now": {judged(""), 9 * day, func(p Place, k *Kept) {
+		"by an older resilver": {&ServerState{Executed: "a:1-9"}, 9 * day, nil, "only copy"},
+		"not the newest":       {judged(""), 9 * day, func(_ StagingArea, k *Quarantined) { k.ID = "r1" }, "not the newest"},
+		"another directory now": {judged(""), 9 * day, func(p StagingArea, k *Quarantined) {
 			must(t, os.Rename(k.Ref.Path, p.Path("old/saved")))
 			newDatadir(t, k.Ref.Path, "the operator's")
 		}, "not the newest"},
-		"with an archive": {judged(""), 9 * day, func(p Place, k *Kept) {
+		"with an archive": {judged(""), 9 * day, func(p StagingArea, k *Quarantined) {
 			a, err := p.Archive(k.ID)
 			must(t, err)
 			shelf := open(t, p.Path(NameOld))
@@ -58,10 +60,10 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 			if c.spoil != nil {
 				c.spoil(p, &k)
 			}
-			if err := p.GiveUp(k, now, day); err == nil || !strings.Contains(err.Error(), c.why) {
+			if err := p.MarkForDeletion(k, now, day); err == nil || !strings.Contains(err.Error(), c.why) {
 				t.Errorf("given up: %v, want %q", err, c.why)
 			}
-			_, err := p.Prune(Limits{Now: now, Keep: 100 * day})
+			_, err := p.Prune(Limits{Now: now, Retention: 100 * day})
 			must(t, err)
 			for _, file := range []string{"old/r1/ibdata1", "old/r2/ibdata1"} {
 				if !exists(p.Path(file)) {
@@ -77,11 +79,11 @@ func TestLastDatadirIsNotGivenUp(t *testing.T) {
 func TestGivenUpDatadirGoes(t *testing.T) {
 	p, _ := setUp(t)
 	now, day := time.Now(), 24*time.Hour
-	quarantined(t, p, "r1", &Served{Judged: true}, now.Add(-20*day))
-	k := quarantined(t, p, "r2", &Served{Judged: true}, now.Add(-2*day))
-	must(t, p.GiveUp(k, now, day))
+	quarantined(t, p, "r1", &ServerState{UniqueDataChecked: true}, now.Add(-20*day))
+	k := quarantined(t, p, "r2", &ServerState{UniqueDataChecked: true}, now.Add(-2*day))
+	must(t, p.MarkForDeletion(k, now, day))
 	must(t, os.Remove(filepath.Join(k.Ref.Path, "ibdata1"))) // it died after that
-	removed, err := p.Prune(Limits{Now: now, Keep: time.Hour})
+	removed, err := p.Prune(Limits{Now: now, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || removed[0].ID != "r2" || exists(k.Ref.Path) || exists(k.Ref.Path+".json") || !exists(p.Path("old/r1/ibdata1")) {
 		t.Errorf("removed %+v", removed)
@@ -95,7 +97,7 @@ func TestLabelOfAnOlderRelease(t *testing.T) {
 	write(t, k.Ref.Path+".json", `{"id":"r1","ref":{"path":"/x","dev":1,"ino":`+fmt.Sprint(k.Ref.Ino)+`},"since":"2026-01-01T00:00:00Z","served":{"executed":"a:1","server_uuid":"a","source":"h:1","version":"9.7.4"}}`)
 	kept, err := p.Quarantined()
 	must(t, err)
-	if len(kept) != 1 || kept[0].Served == nil || kept[0].Sole() == "" {
+	if len(kept) != 1 || kept[0].ServerState == nil || kept[0].UniqueDataReason() == "" {
 		t.Errorf("kept %+v", kept)
 	}
 }

@@ -15,21 +15,21 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Kept is one old datadir in quarantine.
-type Kept struct {
+// Quarantined is one old datadir in quarantine.
+type Quarantined struct {
 	ID    string    `json:"id"` // of the rebuild that set it aside
 	Ref   Ref       `json:"ref"`
 	Since time.Time `json:"since"`
-	// Outside are the shelves with the entries of this datadir that lay
+	// ExternalDirs are the shelves with the entries of this datadir that lay
 	// elsewhere.
-	Outside []Ref `json:"outside,omitempty"`
+	ExternalDirs []Ref `json:"outside,omitempty"`
 	// Tablespaces are those of them that had paths of their own; earlier releases did not say.
 	Tablespaces []string `json:"tablespaces,omitempty"`
-	// Served is what its server was when it was ended; nil where that is not
+	// ServerState is what its server was when it was ended; nil where that is not
 	// known, and then there is no way back to it.
-	Served *Served `json:"served,omitempty"`
-	// Going says that its removal has begun.
-	Going bool `json:"going,omitempty"`
+	ServerState *ServerState `json:"served,omitempty"`
+	// Deleting says that its removal has begun.
+	Deleting bool `json:"going,omitempty"`
 	// Archive holds what existed only in this datadir, in a form that can be
 	// replayed; Note says so in the label.
 	Archive *Ref   `json:"archive,omitempty"`
@@ -38,58 +38,58 @@ type Kept struct {
 
 const archiveNote = "errant transactions and definitions of local objects are in the archive (see its manifest.json); rows of tables that existed only on this node are stored only in this datadir"
 
-// Served is what a server on a datadir was, once it was closed for good.
-type Served struct {
+// ServerState is what a server on a datadir was, once it was closed for good.
+type ServerState struct {
 	Executed string `json:"executed"`
 	UUID     string `json:"server_uuid"`
 	Source   string `json:"source"` // host:port that it replicated from
 	Version  string `json:"version"`
-	// Judged says that Only was looked for: what, as far as can be known, exists
+	// UniqueDataChecked says that UniqueData was looked for: what, as far as can be known, exists
 	// on this datadir alone; empty: nothing.
-	Judged bool   `json:"judged,omitempty"`
-	Only   string `json:"only,omitempty"`
+	UniqueDataChecked bool   `json:"judged,omitempty"`
+	UniqueData        string `json:"only,omitempty"`
 }
 
-// Leaving is a datadir that goes into quarantine.
-type Leaving struct {
-	ID          string   // of the rebuild
-	Old         Ref      // where it lies in the staging area
-	Shelves     []Ref    // of its entries elsewhere, which belong to it from now on
-	Tablespaces []string // among them
-	Served      *Served
-	For         string // the id of the quarantined datadir that is live now, if any
+// QuarantineRequest is a datadir that goes into quarantine.
+type QuarantineRequest struct {
+	ID           string   // of the rebuild
+	Old          Ref      // where it lies in the staging area
+	ExternalDirs []Ref    // of its entries elsewhere, which belong to it from now on
+	Tablespaces  []string // among them
+	ServerState  *ServerState
+	RestoredID   string // the id of the quarantined datadir that is live now, if any
 }
 
 // Quarantine labels the old datadir, and moves it to old/<id>. It is idempotent, told by inode,
 // and returns the new reference. The label of a datadir that is live again goes; the archive
 // beside it stays with the quarantine.
-func (p Place) Quarantine(l Leaving) (_ Ref, err error) {
+func (p StagingArea) Quarantine(l QuarantineRequest) (_ Ref, err error) {
 	defer explain(&err, "quarantine the old datadir")
-	if err := errors.Join(CheckID(l.ID), CheckID(cmp.Or(l.For, l.ID))); err != nil {
+	if err := errors.Join(CheckID(l.ID), CheckID(cmp.Or(l.RestoredID, l.ID))); err != nil {
 		return Ref{}, err
 	}
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
 		return Ref{}, errors.Join(errors.New("the datadirs have not been swapped"), err)
 	}
-	k := Kept{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), Outside: l.Shelves, Tablespaces: l.Tablespaces, Served: l.Served}
+	k := Quarantined{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), ExternalDirs: l.ExternalDirs, Tablespaces: l.Tablespaces, ServerState: l.ServerState}
 	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
-		if l.For != "" {
-			if err := shelf.Rename(l.For+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if l.RestoredID != "" {
+			if err := shelf.Rename(l.RestoredID+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 		if err := label(shelf, k); err != nil {
 			return err
 		}
-		if err := shelve(l.Old, shelf, l.ID); err != nil || l.For == "" {
+		if err := shelve(l.Old, shelf, l.ID); err != nil || l.RestoredID == "" {
 			return err
 		}
-		return errors.Join(shelf.Remove(l.For+".json"), shelf.Sync())
+		return errors.Join(shelf.Remove(l.RestoredID+".json"), shelf.Sync())
 	})
 }
 
 // label writes the label, unless an earlier try has.
-func label(shelf *asuser.Dir, k Kept) error {
+func label(shelf *asuser.Dir, k Quarantined) error {
 	if was, err := readLabel(shelf, k.ID); err == nil && was.Ref.Same(k.Ref) {
 		return nil
 	}
@@ -106,7 +106,7 @@ func shelve(old Ref, shelf *asuser.Dir, id string) error {
 	if there, _ := RefOf(shelf.Join(id)); there.Same(old) {
 		return shelf.Sync()
 	}
-	if err := old.There(); err != nil {
+	if err := old.Verify(); err != nil {
 		return err
 	}
 	return asuser.With(filepath.Dir(old.Path), func(parent *asuser.Dir) error {
@@ -117,7 +117,7 @@ func shelve(old Ref, shelf *asuser.Dir, id string) error {
 // Quarantined lists the labelled old datadirs, newest first. A label whose
 // directory is missing or another one is left out.
 // A directory without a label is thus never pruned, and no rollback goes there.
-func (p Place) Quarantined() ([]Kept, error) {
+func (p StagingArea) Quarantined() ([]Quarantined, error) {
 	kept, _, err := p.labelled()
 	return kept, err
 }
@@ -125,7 +125,7 @@ func (p Place) Quarantined() ([]Kept, error) {
 // labelled lists the labels whose datadir is there, newest first, and the
 // orphans: what is left of one that was being removed when the process died.
 // What the operator took away has left more than that, and keeps it.
-func (p Place) labelled() (out, orphans []Kept, err error) {
+func (p StagingArea) labelled() (out, orphans []Quarantined, err error) {
 	defer explain(&err, "list old datadirs")
 	err = p.within(NameOld, func(shelf *asuser.Dir) error {
 		names, err := shelf.Names()
@@ -141,19 +141,19 @@ func (p Place) labelled() (out, orphans []Kept, err error) {
 			switch now, err := RefOf(k.Ref.Path); {
 			case now.Same(k.Ref):
 				out = append(out, k)
-			case errors.Is(err, fs.ErrNotExist) && k.Going:
+			case errors.Is(err, fs.ErrNotExist) && k.Deleting:
 				orphans = append(orphans, k)
 			}
 		}
 		return err
 	})
-	slices.SortFunc(out, func(a, b Kept) int { return cmp.Or(b.Since.Compare(a.Since), strings.Compare(b.ID, a.ID)) })
+	slices.SortFunc(out, func(a, b Quarantined) int { return cmp.Or(b.Since.Compare(a.Since), strings.Compare(b.ID, a.ID)) })
 	return out, orphans, err
 }
 
 // writeLabel notes beside a quarantined datadir which one it is and since
 // when; only labelled ones are ever pruned.
-func writeLabel(shelf *asuser.Dir, k Kept) error {
+func writeLabel(shelf *asuser.Dir, k Quarantined) error {
 	data, err := json.Marshal(k)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func writeLabel(shelf *asuser.Dir, k Kept) error {
 	return shelf.Write(k.ID+".json", append(data, '\n'), 0o640)
 }
 
-func readLabel(shelf *asuser.Dir, id string) (k Kept, err error) {
+func readLabel(shelf *asuser.Dir, id string) (k Quarantined, err error) {
 	defer explain(&err, "read the metadata of old datadir %s", id)
 	data, _, err := readAny(shelf, id+".json") // those of earlier releases are root's
 	if err == nil {
@@ -187,7 +187,7 @@ const archiveSuffix = ".archive"
 type Archive struct{ Ref Ref }
 
 // Archive makes the archive of a rebuild, or opens the one that it made.
-func (p Place) Archive(id string) (_ Archive, err error) {
+func (p StagingArea) Archive(id string) (_ Archive, err error) {
 	defer explain(&err, "create the archive")
 	ref, err := p.ensure(p.Path(archiveName(id)), 0o750)
 	return Archive{ref}, err
@@ -215,7 +215,7 @@ func (a Archive) Replace(name string, data []byte) (err error) {
 
 // DiscardArchive removes the archive of a rebuild that left the datadir in its
 // place; none there is fine.
-func (p Place) DiscardArchive(id string) error {
+func (p StagingArea) DiscardArchive(id string) error {
 	ref, err := p.Find(archiveName(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

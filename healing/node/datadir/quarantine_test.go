@@ -11,7 +11,7 @@ import (
 )
 
 // since has a datadir be in quarantine from another time on.
-func since(t *testing.T, p Place, id string, begin time.Time) {
+func since(t *testing.T, p StagingArea, id string, begin time.Time) {
 	t.Helper()
 	shelf := open(t, p.Path(NameOld))
 	k, err := readLabel(shelf, id)
@@ -25,20 +25,20 @@ func TestQuarantineAndPrune(t *testing.T) {
 	begin := time.Now()
 	for i, id := range []string{"r1", "r2", "r3"} {
 		newDatadir(t, p.Path(NameNew), id)
-		if _, err := p.Quarantine(Leaving{ID: id, Old: mustRef(t, p.Live.Path)}); err == nil {
+		if _, err := p.Quarantine(QuarantineRequest{ID: id, Old: mustRef(t, p.Live.Path)}); err == nil {
 			t.Fatal("the live datadir went into quarantine")
 		}
 		live := exchange(t, p)
-		moved, err := p.Quarantine(Leaving{ID: id, Old: live})
+		moved, err := p.Quarantine(QuarantineRequest{ID: id, Old: live})
 		must(t, err)
 		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
-		again, err := p.Quarantine(Leaving{ID: id, Old: live})
+		again, err := p.Quarantine(QuarantineRequest{ID: id, Old: live})
 		must(t, err)
 		if !moved.Same(live) || moved != again || mustRef(t, p.Path("old/"+id)) != moved || exists(p.Path(NameNew)) {
 			t.Fatalf("moved %v, again %v", moved, again)
 		}
 	}
-	if _, err := p.Quarantine(Leaving{ID: "../x", Old: p.Live.Ref}); err == nil {
+	if _, err := p.Quarantine(QuarantineRequest{ID: "../x", Old: p.Live.Ref}); err == nil {
 		t.Error("an id with a path was accepted")
 	}
 	must(t, os.Mkdir(p.Path("old/by-hand"), 0o750)) // nothing of ours
@@ -62,11 +62,11 @@ func TestQuarantineAndPrune(t *testing.T) {
 	}
 	now := begin.Add(4 * time.Hour)
 	wanted := func(n int64) func(int64) int64 { return func(int64) int64 { return n } }
-	prune(Limits{Now: now, Keep: 10 * time.Hour})
-	prune(Limits{Now: now, Keep: 10 * time.Hour, MinFree: wanted(1)})
-	prune(Limits{Now: now, Keep: 3*time.Hour + time.Minute}, "r1")
-	prune(Limits{Now: now, Keep: 10 * time.Hour, MinFree: wanted(1 << 62)}, "r2")
-	prune(Limits{Now: now, Keep: time.Second, MinFree: wanted(1 << 62)}) // never the newest
+	prune(Limits{Now: now, Retention: 10 * time.Hour})
+	prune(Limits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1)})
+	prune(Limits{Now: now, Retention: 3*time.Hour + time.Minute}, "r1")
+	prune(Limits{Now: now, Retention: 10 * time.Hour, MinFree: wanted(1 << 62)}, "r2")
+	prune(Limits{Now: now, Retention: time.Second, MinFree: wanted(1 << 62)}) // never the newest
 	if !exists(p.Path("old/by-hand")) {
 		t.Error("removed what is not ours")
 	}
@@ -77,7 +77,7 @@ func TestPruneRefusesAnExchangedDirectory(t *testing.T) {
 	p, _ := setUp(t)
 	newDatadir(t, p.Path(NameNew), "new")
 	live := exchange(t, p)
-	moved, err := p.Quarantine(Leaving{ID: "r1", Old: live})
+	moved, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: live})
 	must(t, err)
 	must(t, os.Rename(p.Path("old/r1"), p.Path("old/saved")))
 	newDatadir(t, p.Path("old/r1"), "the operator's")
@@ -86,7 +86,7 @@ func TestPruneRefusesAnExchangedDirectory(t *testing.T) {
 	if len(kept) != 0 {
 		t.Errorf("kept %+v", kept)
 	}
-	if err := p.prune(Kept{ID: "r1", Ref: moved}); !errors.Is(err, ErrOther) || !exists(p.Path("old/r1")) || !exists(p.Path("old/saved")) {
+	if err := p.prune(Quarantined{ID: "r1", Ref: moved}); !errors.Is(err, ErrDirReplaced) || !exists(p.Path("old/r1")) || !exists(p.Path("old/saved")) {
 		t.Fatalf("pruned: %v", err)
 	}
 }
@@ -124,7 +124,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i, id := range []string{"r1", "r2"} {
 		newDatadir(t, p.Path(NameNew), id)
-		_, err := p.Quarantine(Leaving{ID: id, Old: exchange(t, p)})
+		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p)})
 		must(t, err)
 		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
 	}
@@ -141,7 +141,7 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	}
 	must(t, os.Remove(p.Path("old/r1")))
 	must(t, os.Rename(p.Path("old/saved"), p.Path("old/r1")))
-	removed, err := p.Prune(Limits{Now: begin.Add(10 * time.Hour), Keep: time.Hour})
+	removed, err := p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(a.Ref.Path) || exists(p.Path("old/r1")) || exists(p.Path("old/r1.json")) || !exists(filepath.Join(base, "outside")) {
 		t.Errorf("removed %+v", removed)
@@ -149,17 +149,17 @@ func TestArchiveLivesWithItsDatadir(t *testing.T) {
 	// The operator took the datadir away; what is left stays.
 	left := keep("r2")
 	shelf := open(t, p.Path(NameOld))
-	gone := Kept{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
+	gone := Quarantined{ID: "r2", Ref: kept[0].Ref, Since: begin, Archive: &left.Ref}
 	must(t, writeLabel(shelf, gone))
 	must(t, p.Discard(kept[0].Ref))
-	removed, err = p.Prune(Limits{Now: begin.Add(10 * time.Hour), Keep: time.Hour})
+	removed, err = p.Prune(Limits{Now: begin.Add(10 * time.Hour), Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 0 || !exists(left.Ref.Path) || !exists(p.Path("old/r2.json")) {
 		t.Errorf("what the operator left was removed: %+v", removed)
 	}
 	// The process died when the datadir was gone, and its archive was not.
 	must(t, p.markGoing(gone))
-	removed, err = p.Prune(Limits{Now: begin, Keep: time.Hour})
+	removed, err = p.Prune(Limits{Now: begin, Retention: time.Hour})
 	must(t, err)
 	if len(removed) != 1 || exists(left.Ref.Path) || exists(p.Path("old/r2.json")) {
 		t.Errorf("what a death in the middle left is still there: %+v", removed)
@@ -180,9 +180,9 @@ func TestArchiveStaysInQuarantine(t *testing.T) {
 	a, err := p.Archive("r1")
 	must(t, err)
 	must(t, a.Replace("manifest.json", []byte("{}")))
-	back, err := p.Quarantine(Leaving{ID: "r1", Old: exchange(t, p)})
+	back, err := p.Quarantine(QuarantineRequest{ID: "r1", Old: exchange(t, p)})
 	must(t, err)
-	leaving := Leaving{ID: "r2", Old: mustRef(t, p.Live.Path).At(back.Path), For: "r1"}
+	leaving := QuarantineRequest{ID: "r2", Old: mustRef(t, p.Live.Path).At(back.Path), RestoredID: "r1"}
 	_, err = p.Quarantine(leaving)
 	wantError(t, err, "have not been swapped")
 	must(t, unix.Renameat2(unix.AT_FDCWD, p.Live.Path, unix.AT_FDCWD, back.Path, unix.RENAME_EXCHANGE))

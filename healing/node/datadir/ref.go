@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// ErrOther means that a path holds another directory than the one referred to.
-var ErrOther = errors.New("the directory at this path has been replaced")
+// ErrDirReplaced means that a path holds another directory than the one referred to.
+var ErrDirReplaced = errors.New("the directory at this path has been replaced")
 
 // Ref names one directory for good: where it is expected, and which it is.
 type Ref struct {
@@ -33,32 +33,32 @@ func (r Ref) String() string { return fmt.Sprintf("%s (device %d, inode %d)", r.
 func RefOf(path string) (ref Ref, err error) {
 	if err = CheckPath(path); err == nil {
 		err = asuser.With(path, func(dir *asuser.Dir) error {
-			ref = Of(dir)
+			ref = RefOfDir(dir)
 			return nil
 		})
 	}
 	return ref, err
 }
 
-// Of is the reference of an open directory.
-func Of(dir *asuser.Dir) Ref { return Ref{dir.Path, dir.Dev, dir.Ino} }
+// RefOfDir is the reference of an open directory.
+func RefOfDir(dir *asuser.Dir) Ref { return Ref{dir.Path, dir.Dev, dir.Ino} }
 
 // With opens the directory for do, and fails where another one is at its path.
 func (r Ref) With(do func(*asuser.Dir) error) error {
 	return asuser.With(r.Path, func(dir *asuser.Dir) error {
-		if !r.Same(Of(dir)) {
-			return fmt.Errorf("%w: expected %s, found device %d, inode %d", ErrOther, r, dir.Dev, dir.Ino)
+		if !r.Same(RefOfDir(dir)) {
+			return fmt.Errorf("%w: expected %s, found device %d, inode %d", ErrDirReplaced, r, dir.Dev, dir.Ino)
 		}
 		return do(dir)
 	})
 }
 
-// There fails where the directory is not at its path.
-func (r Ref) There() error { return r.With(func(*asuser.Dir) error { return nil }) }
+// Verify fails where the directory is not at its path.
+func (r Ref) Verify() error { return r.With(func(*asuser.Dir) error { return nil }) }
 
 // remove removes a directory that nothing uses, with everything in it; none is fine.
 func (r Ref) remove() error {
-	err := r.With(Empty)
+	err := r.With(RemoveContents)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -70,8 +70,8 @@ func (r Ref) remove() error {
 	})
 }
 
-// Empty removes all that is in a directory, unless a server runs on it or something is mounted in it.
-func Empty(dir *asuser.Dir) error {
+// RemoveContents removes all that is in a directory, unless a server runs on it or something is mounted in it.
+func RemoveContents(dir *asuser.Dir) error {
 	if err := idle(dir); err != nil {
 		return err
 	}

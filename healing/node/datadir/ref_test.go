@@ -89,7 +89,7 @@ func TestDiscardRefusesWhatIsInUse(t *testing.T) {
 // and by its place, goes with an old datadir.
 func TestPruneRefusesAnotherShelf(t *testing.T) {
 	_, base := setUp(t)
-	shelf := filepath.Join(base, "ext", NameOutside, NameOld, "r1")
+	shelf := filepath.Join(base, "ext", NameExternalArea, NameOld, "r1")
 	write(t, filepath.Join(shelf, "bin.1"), "old")
 	ref, owner := mustRef(t, shelf), uint32(os.Geteuid())
 	for _, wrong := range []struct {
@@ -101,16 +101,16 @@ func TestPruneRefusesAnotherShelf(t *testing.T) {
 		{Ref{Path: ref.Path, Dev: ref.Dev, Ino: ref.Ino + 1}, "r1", owner},
 		{ref, "r1", owner + 1}, // a label that another user has written
 	} {
-		if err := DiscardShelf(wrong.ref, wrong.id, wrong.owner); err == nil {
+		if err := DiscardExternalQuarantine(wrong.ref, wrong.id, wrong.owner); err == nil {
 			t.Errorf("%+v was discarded", wrong)
 		}
 	}
 	if !exists(filepath.Join(shelf, "bin.1")) {
 		t.Fatal("it is gone")
 	}
-	must(t, DiscardShelf(Ref{Path: ref.Path, Dev: ref.Dev + 1, Ino: ref.Ino}, "r1", owner))
+	must(t, DiscardExternalQuarantine(Ref{Path: ref.Path, Dev: ref.Dev + 1, Ino: ref.Ino}, "r1", owner))
 	if exists(shelf) {
 		t.Fatal("it is still there")
 	}
-	must(t, DiscardShelf(ref, "r1", owner))
+	must(t, DiscardExternalQuarantine(ref, "r1", owner))
 }

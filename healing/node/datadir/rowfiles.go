@@ -16,16 +16,16 @@ const (
 	// NameRepairs is a directory of the staging area: the rows that repairs have
 	// replaced, in a file for each rebuild.
 	NameRepairs = "repairs"
-	// NameOnlyHere is one for the rows that only this replica had, in a file for each rebuild
+	// NameExtraRows is one for the rows that only this replica had, in a file for each rebuild
 	// that has copied over them. Nothing prunes it.
-	NameOnlyHere = "only-here"
+	NameExtraRows = "only-here"
 )
 
 // maxRows bounds what is read of a file of rows, in bytes: a server's largest packet.
 const maxRows = 1 << 30
 
-// Replaced opens the file for the rows that a rebuild replaces, to add to it.
-func (p Place) Replaced(id string) (*os.File, error) {
+// OpenReplacedRows opens the file for the rows that a rebuild replaces, to add to it.
+func (p StagingArea) OpenReplacedRows(id string) (*os.File, error) {
 	return p.rows(NameRepairs, id, func(dir *asuser.Dir, name string) error {
 		info, err := dir.Stat(name)
 		if err == nil && info.IsFile() && info.Nlink == 1 && info.Uid == dir.Uid {
@@ -39,15 +39,15 @@ func (p Place) Replaced(id string) (*os.File, error) {
 	})
 }
 
-// OnlyHere makes the file for the rows that only this replica has, and a rebuild will not, in
+// CreateExtraRows makes the file for the rows that only this replica has, and a rebuild will not, in
 // place of that of an earlier try.
-func (p Place) OnlyHere(id string) (*os.File, error) {
-	return p.rows(NameOnlyHere, id, func(dir *asuser.Dir, name string) error { return dir.Write(name, nil, 0o600) })
+func (p StagingArea) CreateExtraRows(id string) (*os.File, error) {
+	return p.rows(NameExtraRows, id, func(dir *asuser.Dir, name string) error { return dir.Write(name, nil, 0o600) })
 }
 
-// Differing writes the rows that a replica has otherwise than the primary, in place of what the
+// WriteDifferingRows writes the rows that a replica has otherwise than the primary, in place of what the
 // file had, and returns its path.
-func (p Place) Differing(id, text string) (string, error) {
+func (p StagingArea) WriteDifferingRows(id, text string) (string, error) {
 	f, err := p.rows(NameRepairs, id, func(dir *asuser.Dir, name string) error { return dir.Write(name, []byte(text), 0o600) })
 	if err != nil {
 		return "", err
@@ -56,7 +56,7 @@ func (p Place) Differing(id, text string) (string, error) {
 }
 
 // rows opens a file of rows to add to it, once it is made. It is for the datadir's owner alone.
-func (p Place) rows(folder, id string, made func(dir *asuser.Dir, name string) error) (f *os.File, err error) {
+func (p StagingArea) rows(folder, id string, made func(dir *asuser.Dir, name string) error) (f *os.File, err error) {
 	defer explain(&err, "save rows")
 	if err := errors.Join(CheckID(id), p.Prepare()); err != nil {
 		return nil, err
@@ -74,8 +74,8 @@ func (p Place) rows(folder, id string, made func(dir *asuser.Dir, name string) e
 	return f, err
 }
 
-// ReadDiffering reads the file at a path that Differing has returned.
-func (p Place) ReadDiffering(path string) (_ string, err error) {
+// ReadDifferingRows reads the file at a path that Differing has returned.
+func (p StagingArea) ReadDifferingRows(path string) (_ string, err error) {
 	defer explain(&err, "read the file of differing rows")
 	var text []byte
 	err = asuser.With(filepath.Dir(path), func(dir *asuser.Dir) (err error) {
@@ -85,20 +85,20 @@ func (p Place) ReadDiffering(path string) (_ string, err error) {
 	return string(text), err
 }
 
-// DiscardOnlyHere removes the file of a rebuild that left the datadir in its place; none there is
+// DiscardExtraRows removes the file of a rebuild that left the datadir in its place; none there is
 // fine.
-func (p Place) DiscardOnlyHere(id string) (err error) {
+func (p StagingArea) DiscardExtraRows(id string) (err error) {
 	defer explain(&err, "discard saved rows")
-	return p.within(NameOnlyHere, func(dir *asuser.Dir) error { return dir.Remove(id + ".sql") })
+	return p.within(NameExtraRows, func(dir *asuser.Dir) error { return dir.Remove(id + ".sql") })
 }
 
-// PruneReplaced removes the files of repairs before a time.
-func (p Place) PruneReplaced(before time.Time) (err error) {
+// PruneReplacedRows removes the files of repairs before a time.
+func (p StagingArea) PruneReplacedRows(before time.Time) (err error) {
 	defer explain(&err, "remove old files of replaced rows")
 	return p.within(NameRepairs, func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		for _, name := range names {
-			ours := filepath.Ext(name) == ".sql" || strings.HasPrefix(name, asuser.HalfWritten)
+			ours := filepath.Ext(name) == ".sql" || strings.HasPrefix(name, asuser.TempPrefix)
 			if info, _ := dir.Stat(name); ours && info.IsFile() && time.Unix(info.Mtim.Unix()).Before(before) {
 				err = errors.Join(err, dir.Remove(name))
 			}
@@ -108,7 +108,7 @@ func (p Place) PruneReplaced(before time.Time) (err error) {
 }
 
 // within does something in a directory of the area, where there is one.
-func (p Place) within(folder string, do func(*asuser.Dir) error) error {
+func (p StagingArea) within(folder string, do func(*asuser.Dir) error) error {
 	dir, err := asuser.Open(p.Path(folder))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

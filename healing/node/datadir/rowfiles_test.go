@@ -15,7 +15,7 @@ func TestReplacedRows(t *testing.T) {
 	p, _ := setUp(t)
 	for _, id := range []string{"r1", "r2"} {
 		for range 2 {
-			f, err := p.Replaced(id)
+			f, err := p.OpenReplacedRows(id)
 			if err == nil {
 				_, err = f.WriteString("x")
 				err = errors.Join(err, f.Close())
@@ -30,11 +30,11 @@ func TestReplacedRows(t *testing.T) {
 	if err != nil || info.Size() != 2 || info.Mode().Perm() != 0o600 {
 		t.Fatalf("%v, %v", info, err)
 	}
-	if _, err := p.Replaced("../r3"); err == nil {
+	if _, err := p.OpenReplacedRows("../r3"); err == nil {
 		t.Error("a file outside of the area")
 	}
 	old := time.Now().Add(-time.Hour)
-	if err := errors.Join(os.Chtimes(path("r1"), old, old), p.PruneReplaced(time.Now().Add(-time.Minute))); err != nil {
+	if err := errors.Join(os.Chtimes(path("r1"), old, old), p.PruneReplacedRows(time.Now().Add(-time.Minute))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(path("r1")); !errors.Is(err, fs.ErrNotExist) {
@@ -59,8 +59,8 @@ func addRows(f *os.File, err error) error {
 func TestBackupByHardLinks(t *testing.T) {
 	p, base := setUp(t)
 	write(t, filepath.Join(p.Live.Path, "ca-key.pem"), "root's")
-	must(t, addRows(p.Replaced("r1")))
-	must(t, NoteRepair(p.Live.Path, []byte("note")))
+	must(t, addRows(p.OpenReplacedRows("r1")))
+	must(t, WriteRepairMarker(p.Live.Path, []byte("note")))
 	backUp := func() (dir, was string) {
 		dir = t.TempDir()
 		if out, err := exec.CommandContext(t.Context(), "cp", "-al", base, dir).CombinedOutput(); err != nil {
@@ -69,20 +69,20 @@ func TestBackupByHardLinks(t *testing.T) {
 		return dir, snapshot(t, dir)
 	}
 	backup, was := backUp()
-	must(t, addRows(p.Replaced("r1")))
+	must(t, addRows(p.OpenReplacedRows("r1")))
 	if text, err := os.ReadFile(filepath.Join(p.Path(NameRepairs), "r1.sql")); string(text) != "xx" {
 		t.Errorf("the rows are %q, %v", text, err)
 	}
-	if text, err := RepairNote(p.Live.Path); string(text) != "note" {
+	if text, err := ReadRepairMarker(p.Live.Path); string(text) != "note" {
 		t.Errorf("the note is %q, %v", text, err)
 	}
 	newDatadir(t, p.Path(NameNew), "new")
 	staged := mustRef(t, p.Path(NameNew))
-	must(t, Own(t.Context(), staged, p.Live, []string{"*.pem"}))
+	must(t, ApplyOwnership(t.Context(), staged, p.Live, []string{"*.pem"}))
 	unlock, err := LockSystemTablespace(p.Live.Path)
 	must(t, err)
 	must(t, unlock())
-	_, err = p.Quarantine(Leaving{ID: "r1", Old: exchange(t, p)})
+	_, err = p.Quarantine(QuarantineRequest{ID: "r1", Old: exchange(t, p)})
 	must(t, err)
 	backUp()
 	_, err = readLabel(open(t, p.Path(NameOld)), "r1")
@@ -97,24 +97,24 @@ func TestBackupByHardLinks(t *testing.T) {
 func TestRepairNoteGoesWithTheData(t *testing.T) {
 	place, _ := setUp(t)
 	dir := place.Live.Path
-	if text, err := RepairNote(dir); text != nil || err != nil {
+	if text, err := ReadRepairMarker(dir); text != nil || err != nil {
 		t.Fatal(text, err)
 	}
 	for _, text := range []string{"one", "two"} {
-		if err := NoteRepair(dir, []byte(text)); err != nil {
+		if err := WriteRepairMarker(dir, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := RepairNote(dir); string(got) != text || err != nil {
+		if got, err := ReadRepairMarker(dir); string(got) != text || err != nil {
 			t.Fatalf("%s, %v", got, err)
 		}
 	}
-	if err := errors.Join(ForgetRepair(dir), ForgetRepair(dir)); err != nil {
+	if err := errors.Join(RemoveRepairMarker(dir), RemoveRepairMarker(dir)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink("/etc/passwd", filepath.Join(dir, RepairName)); err != nil {
+	if err := os.Symlink("/etc/passwd", filepath.Join(dir, RepairMarkerName)); err != nil {
 		t.Fatal(err)
 	}
-	if text, err := RepairNote(dir); err == nil {
+	if text, err := ReadRepairMarker(dir); err == nil {
 		t.Errorf("a link was followed: %s", text)
 	}
 }
@@ -123,18 +123,18 @@ func TestRepairNoteGoesWithTheData(t *testing.T) {
 // data.
 func TestARepairIsSettledByALaterDecision(t *testing.T) {
 	dir := t.TempDir()
-	if settled, err := ForgetRepairBefore(dir, time.Now()); settled || err != nil {
+	if settled, err := RemoveRepairMarkerBefore(dir, time.Now()); settled || err != nil {
 		t.Errorf("without a note: %t, %v", settled, err)
 	}
-	if err := NoteRepair(dir, []byte("x")); err != nil {
+	if err := WriteRepairMarker(dir, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
 		decided time.Time
 		settled bool
 	}{{time.Now().Add(-time.Hour), false}, {time.Now().Add(time.Hour), true}} {
-		settled, err := ForgetRepairBefore(dir, c.decided)
-		left, _ := RepairNote(dir)
+		settled, err := RemoveRepairMarkerBefore(dir, c.decided)
+		left, _ := ReadRepairMarker(dir)
 		if err != nil || settled != c.settled || (left == nil) != c.settled {
 			t.Errorf("decided at %s: %t, %v, left %q", c.decided, settled, err, left)
 		}
@@ -156,12 +156,12 @@ func TestPersistedOpen(t *testing.T) {
 		if text != "" {
 			write(t, path, text)
 		}
-		if got, err := PersistedOpen(p.Live.Ref); err != nil || got != want {
+		if got, err := PersistedWritable(p.Live.Ref); err != nil || got != want {
 			t.Errorf("%s: %q %v, want %q", text, got, err, want)
 		}
 	}
 	write(t, path, "not JSON")
-	if _, err := PersistedOpen(p.Live.Ref); err == nil {
+	if _, err := PersistedWritable(p.Live.Ref); err == nil {
 		t.Error("a damaged file says nothing")
 	}
 }
@@ -171,12 +171,12 @@ func TestPersistedOpen(t *testing.T) {
 func TestUnmarkTakesWhatIsThere(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, MarkerName, "x", "y"), "")
-	must(t, Mark(dir, "r1"))
-	if marked, _, err := Marked(dir); err != nil || !marked {
+	must(t, MarkNoStart(dir, "r1"))
+	if marked, _, err := MarkedNoStart(dir); err != nil || !marked {
 		t.Fatalf("marked: %t, %v", marked, err)
 	}
-	must(t, Unmark(dir))
-	if marked, _, err := Marked(dir); err != nil || marked {
+	must(t, UnmarkNoStart(dir))
+	if marked, _, err := MarkedNoStart(dir); err != nil || marked {
 		t.Errorf("marked: %t, %v", marked, err)
 	}
 }

@@ -16,23 +16,23 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// MaxSmall bounds the files that are copied or read whole, in bytes: certificates,
+// MaxSmallFileBytes bounds the files that are copied or read whole, in bytes: certificates,
 // settings, labels.
-const MaxSmall = 1 << 20
+const MaxSmallFileBytes = 1 << 20
 
 const (
 	// MarkerName is the file that says that no mysqld may start on the datadir it
 	// is in, even where the state directory is lost. MySQL leaves ordinary files
 	// in its datadir alone.
 	MarkerName = "resilver.no-start"
-	// RepairName is a note in a datadir whose rows may not be the primary's, because a
+	// RepairMarkerName is a note in a datadir whose rows may not be the primary's, because a
 	// repair of them has not come to its end. It goes where the data go.
-	RepairName = "resilver.repair"
+	RepairMarkerName = "resilver.repair"
 )
 
-// Mark puts the marker into a datadir, with a reason for the operator. Where it
+// MarkNoStart puts the marker into a datadir, with a reason for the operator. Where it
 // is already, it stays as it is.
-func Mark(datadir, reason string) (err error) {
+func MarkNoStart(datadir, reason string) (err error) {
 	defer explain(&err, "write the datadir's marker file")
 	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error {
 		f, err := dir.Create(MarkerName, 0o640)
@@ -51,15 +51,15 @@ func Mark(datadir, reason string) (err error) {
 	})
 }
 
-// Unmark removes the marker, whatever it is; none is fine.
-func Unmark(datadir string) (err error) {
+// UnmarkNoStart removes the marker, whatever it is; none is fine.
+func UnmarkNoStart(datadir string) (err error) {
 	defer explain(&err, "remove the datadir's marker file")
 	return asuser.With(trimSlash(datadir), func(dir *asuser.Dir) error { return errors.Join(dir.Remove(MarkerName), dir.Sync()) })
 }
 
-// Marked says whether the marker is in a datadir, and its reason. Anything of
+// MarkedNoStart says whether the marker is in a datadir, and its reason. Anything of
 // that name counts, readable or not.
-func Marked(datadir string) (marked bool, reason string, err error) {
+func MarkedNoStart(datadir string) (marked bool, reason string, err error) {
 	defer explain(&err, "check for the marker file")
 	err = withReal(datadir, func(dir *asuser.Dir) error {
 		_, err := dir.Stat(MarkerName)
@@ -67,7 +67,7 @@ func Marked(datadir string) (marked bool, reason string, err error) {
 			return nil
 		}
 		marked, reason = err == nil, "the marker file cannot be read"
-		if text, err := dir.Read(MarkerName, MaxSmall); err == nil {
+		if text, err := dir.Read(MarkerName, MaxSmallFileBytes); err == nil {
 			reason = strings.TrimSuffix(string(text), "\n")
 		}
 		return err
@@ -75,17 +75,17 @@ func Marked(datadir string) (marked bool, reason string, err error) {
 	return marked, reason, err
 }
 
-// NoteRepair puts the note into a datadir, or another one in its place.
-func NoteRepair(datadir string, text []byte) (err error) {
+// WriteRepairMarker puts the note into a datadir, or another one in its place.
+func WriteRepairMarker(datadir string, text []byte) (err error) {
 	defer explain(&err, "write the row repair record")
-	return withReal(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairName, text, 0o640) })
+	return withReal(datadir, func(dir *asuser.Dir) error { return dir.Write(RepairMarkerName, text, 0o640) })
 }
 
-// RepairNote is the note in a datadir, nil for none.
-func RepairNote(datadir string) (text []byte, err error) {
+// ReadRepairMarker is the note in a datadir, nil for none.
+func ReadRepairMarker(datadir string) (text []byte, err error) {
 	defer explain(&err, "read the row repair record")
 	err = withReal(datadir, func(dir *asuser.Dir) (err error) {
-		if text, err = dir.Read(RepairName, MaxSmall); errors.Is(err, fs.ErrNotExist) {
+		if text, err = dir.Read(RepairMarkerName, MaxSmallFileBytes); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 		return err
@@ -93,23 +93,23 @@ func RepairNote(datadir string) (text []byte, err error) {
 	return text, err
 }
 
-// ForgetRepair removes the note; none is fine.
-func ForgetRepair(datadir string) (err error) {
+// RemoveRepairMarker removes the note; none is fine.
+func RemoveRepairMarker(datadir string) (err error) {
 	defer explain(&err, "remove the row repair record")
-	return withReal(datadir, func(dir *asuser.Dir) error { return errors.Join(dir.Remove(RepairName), dir.Sync()) })
+	return withReal(datadir, func(dir *asuser.Dir) error { return errors.Join(dir.Remove(RepairMarkerName), dir.Sync()) })
 }
 
-// ForgetRepairBefore removes the note where it was last written before an operator's decision,
+// RemoveRepairMarkerBefore removes the note where it was last written before an operator's decision,
 // and says whether it did.
-func ForgetRepairBefore(datadir string, decided time.Time) (forgotten bool, err error) {
+func RemoveRepairMarkerBefore(datadir string, decided time.Time) (forgotten bool, err error) {
 	defer explain(&err, "clear the row repair record")
 	err = withReal(datadir, func(dir *asuser.Dir) error {
-		note, err := dir.Stat(RepairName)
+		note, err := dir.Stat(RepairMarkerName)
 		if errors.Is(err, fs.ErrNotExist) || err == nil && !time.Unix(note.Mtim.Unix()).Before(decided) {
 			return nil
 		}
 		if err == nil {
-			err = dir.Remove(RepairName)
+			err = dir.Remove(RepairMarkerName)
 		}
 		forgotten = err == nil
 		return errors.Join(err, dir.Sync())
@@ -134,7 +134,7 @@ func EditFile(datadir Ref, name string, edit func([]byte) []byte) (err error) {
 		if err != nil || bytes.Equal(edited, data) {
 			return err
 		}
-		return dir.WriteFor(asuser.Owner{UID: info.Uid, GID: info.Gid, Label: owner.Label}, name, edited, info.Mode)
+		return dir.WriteFor(asuser.Owner{UID: info.Uid, GID: info.Gid, SELinuxLabel: owner.SELinuxLabel}, name, edited, info.Mode)
 	})
 }
 
@@ -168,11 +168,11 @@ func SyncFiles(datadir, pattern string) (err error) {
 // closing are the variables that keep writers out.
 var closing = []string{"read_only", "super_read_only"}
 
-// PersistedOpen names a variable by which mysqld-auto.cnf of a datadir would
+// PersistedWritable names a variable by which mysqld-auto.cnf of a datadir would
 // have its server come up open to writers; empty for none, and where there is
 // no such file. Its format is MySQL's: the name of a variable, and in its
 // object the value as a text.
-func PersistedOpen(dir Ref) (string, error) {
+func PersistedWritable(dir Ref) (string, error) {
 	all, err := Persisted(dir)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		if all[name] != "ON" {

@@ -24,22 +24,22 @@ func Free(path string) (free, total uint64, err error) {
 	return st.Bavail * unit, st.Blocks * unit, nil
 }
 
-// Bytes is what a directory takes on its file system: see Freed.
-func Bytes(ref Ref) (int64, error) {
-	sum, _, err := Takes(ref, time.Now().Add(time.Hour))
+// DiskUsage is what a directory takes on its file system: see Freed.
+func DiskUsage(ref Ref) (int64, error) {
+	sum, _, err := EstimateDiskUsage(ref, time.Now().Add(time.Hour))
 	return sum, err
 }
 
-// Takes is Bytes of a directory that may hold millions of files: it looks at
+// EstimateDiskUsage is Bytes of a directory that may hold millions of files: it looks at
 // them until then, and says whether it has seen them all.
-func Takes(ref Ref, until time.Time) (sum int64, all bool, err error) {
+func EstimateDiskUsage(ref Ref, until time.Time) (sum int64, all bool, err error) {
 	defer explain(&err, "measure %s", ref.Path)
 	err = ref.With(func(dir *asuser.Dir) error {
 		return eachFile(dir, []string{"."}, func(file asuser.Info) error {
 			if time.Now().After(until) {
 				return os.ErrDeadlineExceeded
 			}
-			sum += Freed(file)
+			sum += ReclaimableSize(file)
 			return nil
 		})
 	})
@@ -49,16 +49,16 @@ func Takes(ref Ref, until time.Time) (sum int64, all bool, err error) {
 	return sum, err == nil, err
 }
 
-// Freed is what the file system gains once a file is removed: nothing where it has another name.
-func Freed(file asuser.Info) int64 {
+// ReclaimableSize is what the file system gains once a file is removed: nothing where it has another name.
+func ReclaimableSize(file asuser.Info) int64 {
 	if file.Nlink != 1 {
 		return 0
 	}
 	return file.Blocks * 512
 }
 
-// Length is what a copy of a file takes.
-func Length(file asuser.Info) int64 { return file.Size }
+// CopySize is what a copy of a file takes.
+func CopySize(file asuser.Info) int64 { return file.Size }
 
 // Measure sums up Freed or Length of entries, with all that is in them.
 func Measure(dir *asuser.Dir, names []string, by func(asuser.Info) int64) (sum int64, err error) {
@@ -69,10 +69,10 @@ func Measure(dir *asuser.Dir, names []string, by func(asuser.Info) int64) (sum i
 	return sum, err
 }
 
-// Enough fails where entries do not fit on the file system of to, beside what keep wants free
+// CheckSpace fails where entries do not fit on the file system of to, beside what keep wants free
 // on one of its size.
-func Enough(from *asuser.Dir, names []string, to string, keep func(total int64) int64) error {
-	need, unmeasured := Measure(from, names, Length)
+func CheckSpace(from *asuser.Dir, names []string, to string, keep func(total int64) int64) error {
+	need, unmeasured := Measure(from, names, CopySize)
 	free, total, err := Free(to)
 	if err := errors.Join(unmeasured, err); err != nil {
 		return err

@@ -18,60 +18,60 @@ import (
 
 // The directories of the staging area. Templates are named template-<version>.
 const (
-	NameNew      = "new"      // the staged copy, and after the exchange the old datadir
-	NameScratch  = "scratch"  // the scratch server's datadir
-	NameRehearse = "rehearse" // sockets, logs and temporary files of the private servers
-	NameOld      = "old"      // quarantine
-	NameGoing    = "going"    // in the place of new, for a wipe that an earlier release has begun
+	NameNew       = "new"      // the staged copy, and after the exchange the old datadir
+	NameScratch   = "scratch"  // the scratch server's datadir
+	NameTestStart = "rehearse" // sockets, logs and temporary files of the private servers
+	NameOld       = "old"      // quarantine
+	NameDeleting  = "going"    // in the place of new, for a wipe that an earlier release has begun
 )
 
-// NameOutside is the area in a directory whose entries are moved one by one. MySQL leaves a
+// NameExternalArea is the area in a directory whose entries are moved one by one. MySQL leaves a
 // hidden directory alone where it looks for tablespaces.
-const NameOutside = ".resilver"
+const NameExternalArea = ".resilver"
 
-// Place is the live datadir together with the staging area beside it.
-type Place struct {
+// StagingArea is the live datadir together with the staging area beside it.
+type StagingArea struct {
 	Live Dir
-	Root string // the staging area: the datadir's path with .resilver added, or as configured; see PlaceInside
+	Root string // the staging area: the datadir's path with .resilver added, or as configured; see StagingAreaInside
 }
 
-// PlaceInside is the place of a datadir that is a mount point: nothing else is
+// StagingAreaInside is the place of a datadir that is a mount point: nothing else is
 // on its mount, so that the area lies in it, and what is exchanged are its entries.
-func PlaceInside(live Dir) Place {
-	return Place{Live: live, Root: filepath.Join(live.Path, NameOutside)}
+func StagingAreaInside(live Dir) StagingArea {
+	return StagingArea{Live: live, Root: filepath.Join(live.Path, NameExternalArea)}
 }
 
 // Inside says that it is such a place.
-func (p Place) Inside() bool { return p.Root == filepath.Join(p.Live.Path, NameOutside) }
+func (p StagingArea) Inside() bool { return p.Root == filepath.Join(p.Live.Path, NameExternalArea) }
 
 // Path is where name is in the staging area.
-func (p Place) Path(name string) string { return filepath.Join(p.Root, name) }
+func (p StagingArea) Path(name string) string { return filepath.Join(p.Root, name) }
 
-// PlaceError says why a datadir cannot be rebuilt where it is; it is what
+// LayoutError says why a datadir cannot be rebuilt where it is; it is what
 // guard staging-place shows.
-type PlaceError struct{ Reason string }
+type LayoutError struct{ Reason string }
 
-func (e *PlaceError) Error() string { return "staging area: " + e.Reason }
+func (e *LayoutError) Error() string { return "staging area: " + e.Reason }
 
-// Unfit makes a *PlaceError of an error, where there is one.
-func Unfit(err error) error {
-	if _, is := errors.AsType[*PlaceError](err); is || err == nil {
+// WrapLayoutError makes a *LayoutError of an error, where there is one.
+func WrapLayoutError(err error) error {
+	if _, is := errors.AsType[*LayoutError](err); is || err == nil {
 		return err
 	}
-	return &PlaceError{Reason: err.Error()}
+	return &LayoutError{Reason: err.Error()}
 }
 
-// PlaceFor lays out the staging area of a datadir and touches nothing. An
-// empty stagingDir means beside the datadir. It fails with a *PlaceError where
+// StagingAreaFor lays out the staging area of a datadir and touches nothing. An
+// empty stagingDir means beside the datadir. It fails with a *LayoutError where
 // the live datadir could not be exchanged with a directory of the area.
-func PlaceFor(datadir, stagingDir string) (Place, error) {
+func StagingAreaFor(datadir, stagingDir string) (StagingArea, error) {
 	live, err := Inspect(datadir)
 	if err != nil {
-		return Place{}, err
+		return StagingArea{}, err
 	}
-	p := Place{Live: live, Root: live.Path + ".resilver"}
+	p := StagingArea{Live: live, Root: live.Path + ".resilver"}
 	if live.MountPoint {
-		p = PlaceInside(live)
+		p = StagingAreaInside(live)
 	}
 	if stagingDir != "" {
 		p.Root, err = realParent(trimSlash(stagingDir))
@@ -80,7 +80,7 @@ func PlaceFor(datadir, stagingDir string) (Place, error) {
 		err = p.check()
 	}
 	if err != nil {
-		return Place{}, Unfit(err)
+		return StagingArea{}, WrapLayoutError(err)
 	}
 	return p, nil
 }
@@ -94,7 +94,7 @@ func realParent(path string) (string, error) {
 	return filepath.Join(parent, filepath.Base(path)), err
 }
 
-func (p Place) check() error {
+func (p StagingArea) check() error {
 	switch d := p.Live; {
 	case len(d.Mounts) > 0:
 		return fmt.Errorf("a file system is mounted inside the datadir, at %s", d.Mounts[0])
@@ -140,8 +140,8 @@ func CheckArea(parent *asuser.Dir, name string, of Ref, user uint32) error {
 }
 
 // Prepare makes the area with its directories rehearse and old where they are
-// missing, owned like the datadir. A failure is a *PlaceError.
-func (p Place) Prepare() error {
+// missing, owned like the datadir. A failure is a *LayoutError.
+func (p StagingArea) Prepare() error {
 	top, inner := uint32(0o755), uint32(0o750)
 	if p.Inside() {
 		top, inner = 0o700, 0o700 // as the areas elsewhere
@@ -150,23 +150,23 @@ func (p Place) Prepare() error {
 	if err != nil || p.Inside() || p.Root == p.Live.Path+".resilver" { // one that an administrator has made stays as it is
 		_, err = p.ensure(p.Root, top)
 	}
-	for _, name := range []string{NameRehearse, NameOld} {
+	for _, name := range []string{NameTestStart, NameOld} {
 		if err == nil {
 			_, err = p.ensure(p.Path(name), inner)
 		}
 	}
 	if err != nil {
-		return &PlaceError{Reason: "prepare the staging area: " + err.Error()}
+		return &LayoutError{Reason: "prepare the staging area: " + err.Error()}
 	}
 	return nil
 }
 
 // ensure makes a directory for the datadir's owner.
-func (p Place) ensure(path string, mode uint32) (ref Ref, err error) {
+func (p StagingArea) ensure(path string, mode uint32) (ref Ref, err error) {
 	err = asuser.With(filepath.Dir(path), func(parent *asuser.Dir) error {
 		dir, err := parent.Ensure(filepath.Base(path), mode, p.Live.Owner)
 		if err == nil {
-			ref = Of(dir)
+			ref = RefOfDir(dir)
 			dir.Close()
 		}
 		return err
@@ -187,12 +187,12 @@ func CheckID(id string) error {
 // known says whether name is that of a directory which may be removed of the area.
 func known(name string) bool {
 	id, old := strings.CutPrefix(name, NameOld+"/")
-	return old && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameGoing}, name)
+	return old && CheckID(id) == nil || slices.Contains([]string{NameNew, NameScratch, NameDeleting}, name)
 }
 
 // Find returns the reference of the directory name of the area; the error is
 // fs.ErrNotExist where there is none.
-func (p Place) Find(name string) (Ref, error) {
+func (p StagingArea) Find(name string) (Ref, error) {
 	if !known(name) {
 		return Ref{}, fmt.Errorf("%q is not a known staging directory", name)
 	}
@@ -204,14 +204,14 @@ func (p Place) Find(name string) (Ref, error) {
 // itself, and a crash can come between the making and the journal. It refuses
 // unless the live datadir still is the one that the journal recorded before
 // anything was made: then what is in the area cannot be the live data.
-func (p Place) Adopt(name string, live Ref) (_ Ref, err error) {
+func (p StagingArea) Adopt(name string, live Ref) (_ Ref, err error) {
 	defer explain(&err, "adopt a staging directory")
 	now, err := RefOf(p.Live.Path)
 	if err != nil {
 		return Ref{}, err
 	}
 	if now != live {
-		return Ref{}, fmt.Errorf("%w: the live datadir changed from %s to %s", ErrOther, live, now)
+		return Ref{}, fmt.Errorf("%w: the live datadir changed from %s to %s", ErrDirReplaced, live, now)
 	}
 	return p.Find(name)
 }
@@ -220,7 +220,7 @@ func (p Place) Adopt(name string, live Ref) (_ Ref, err error) {
 // journal has it. One that is gone already is fine. It refuses a path that is not one of the
 // area's, a directory that is another than the one named, the live datadir by whatever name,
 // one that a process has open as its datadir, and one with something mounted inside.
-func (p Place) Discard(ref Ref) (err error) {
+func (p StagingArea) Discard(ref Ref) (err error) {
 	defer explain(&err, "discard %s", ref.Path)
 	if name, inside := strings.CutPrefix(ref.Path, p.Root+"/"); !inside || !known(name) {
 		return errors.New("it is not a directory of the staging area")
@@ -231,15 +231,15 @@ func (p Place) Discard(ref Ref) (err error) {
 	return ref.remove()
 }
 
-// ProveExchange does with empty entries what a swap will do with the datadir. Before
-// the area exists, its parent stands for it. A failure is a *PlaceError.
-func (p Place) ProveExchange() error {
+// VerifyExchange does with empty entries what a swap will do with the datadir. Before
+// the area exists, its parent stands for it. A failure is a *LayoutError.
+func (p StagingArea) VerifyExchange() error {
 	area := p.Root
 	if _, err := os.Lstat(area); err != nil {
 		area = filepath.Dir(area)
 	}
 	if p.Inside() {
-		return Unfit(ProveMove(p.Live.Path, area))
+		return WrapLayoutError(VerifyMove(p.Live.Path, area))
 	}
 	err := probe(filepath.Dir(p.Live.Path), area, func(here, there *asuser.Dir, a, b string) error {
 		one, noA := here.Mkdir(a, 0o700, p.Live.Owner)
@@ -254,12 +254,12 @@ func (p Place) ProveExchange() error {
 	case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOSYS):
 		err = fmt.Errorf("the file system cannot swap directories atomically: %w", err)
 	}
-	return Unfit(err)
+	return WrapLayoutError(err)
 }
 
-// ProveMove makes a file in a directory, and moves it to its area. A server sees no schema in
+// VerifyMove makes a file in a directory, and moves it to its area. A server sees no schema in
 // a file.
-func ProveMove(dir, area string) error {
+func VerifyMove(dir, area string) error {
 	return probe(dir, area, func(here, there *asuser.Dir, a, b string) error {
 		f, err := here.Create(a, 0o600)
 		if err != nil {
@@ -269,12 +269,12 @@ func ProveMove(dir, area string) error {
 	})
 }
 
-// ProveMode gives an empty directory beside the datadir the owner and mode of
+// VerifyMode gives an empty directory beside the datadir the owner and mode of
 // the datadir, where that mode is more than permissions: a process without
 // CAP_FSETID, or in systemd's RestrictSUIDSGID=, cannot make a set-group-ID
 // directory, and should know that before it has copied anything. A failure is
-// a *PlaceError.
-func (p Place) ProveMode() error {
+// a *LayoutError.
+func (p StagingArea) VerifyMode() error {
 	mode, parent := p.Live.Mode, filepath.Dir(p.Live.Path)
 	if mode&^0o777 == 0 || p.Inside() { // a mount point keeps its own
 		return nil
@@ -290,7 +290,7 @@ func (p Place) ProveMode() error {
 		return nil
 	})
 	if err != nil {
-		return &PlaceError{Reason: fmt.Sprintf("cannot apply the datadir's mode %04o to a clone (%v): chmod the datadir to %04o, or allow the sidecar to set such modes (RestrictSUIDSGID=, CAP_FSETID)",
+		return &LayoutError{Reason: fmt.Sprintf("cannot apply the datadir's mode %04o to a clone (%v): chmod the datadir to %04o, or allow the sidecar to set such modes (RestrictSUIDSGID=, CAP_FSETID)",
 			mode, err, mode&0o777)}
 	}
 	return nil

@@ -37,7 +37,7 @@ func TestX2DatadirIsNamedByInode(t *testing.T) {
 	}
 	newDatadir(t, filepath.Join(base, "other"), "other")
 	wrong := Ref{Path: filepath.Join(base, "other"), Dev: d.Dev, Ino: d.Ino}
-	if err := wrong.There(); !errors.Is(err, ErrOther) {
+	if err := wrong.Verify(); !errors.Is(err, ErrDirReplaced) {
 		t.Fatalf("another directory at the path gave %v", err)
 	}
 }
@@ -88,9 +88,9 @@ func TestP32PlaceRefusals(t *testing.T) {
 		"no parent":         {d, filepath.Join(base, "no", "stage"), "no such file"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := PlaceFor(c.datadir, c.staging)
+			_, err := StagingAreaFor(c.datadir, c.staging)
 			wantError(t, err, c.text)
-			var place *PlaceError
+			var place *LayoutError
 			if !errors.As(err, &place) {
 				t.Fatalf("%v is not a *PlaceError", err)
 			}
@@ -100,7 +100,7 @@ func TestP32PlaceRefusals(t *testing.T) {
 		foreign := filepath.Join(base, "foreign")
 		must(t, os.Mkdir(foreign, 0o755))
 		must(t, os.Chown(foreign, 7, 7))
-		_, err := PlaceFor(d, foreign)
+		_, err := StagingAreaFor(d, foreign)
 		wantError(t, err, "belongs to user 7")
 	}
 }
@@ -124,7 +124,7 @@ func TestMountPoints(t *testing.T) {
 func TestPrepareMakesTheAreaAsTheDatadirsOwner(t *testing.T) {
 	p, _ := setUp(t)
 	uid, gid := owner()
-	for name, mode := range map[string]uint32{"": 0o755, NameRehearse: 0o750, NameOld: 0o750} {
+	for name, mode := range map[string]uint32{"": 0o755, NameTestStart: 0o750, NameOld: 0o750} {
 		var st unix.Stat_t
 		must(t, unix.Lstat(p.Path(name), &st))
 		if st.Uid != uint32(uid) || st.Gid != uint32(gid) || st.Mode&0o7777 != mode {
@@ -179,7 +179,7 @@ func TestAdopt(t *testing.T) {
 	// After the exchange the old data is at new: it is not to be adopted.
 	newDatadir(t, p.Path(NameNew), "new")
 	exchange(t, p)
-	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrOther) {
+	if _, err := p.Adopt(NameNew, p.Live.Ref); !errors.Is(err, ErrDirReplaced) {
 		t.Fatalf("the old data was adopted as a staged copy: %v", err)
 	}
 }
@@ -187,16 +187,16 @@ func TestAdopt(t *testing.T) {
 func TestProveExchange(t *testing.T) {
 	p, base := setUp(t)
 	before := snapshot(t, base)
-	must(t, p.ProveExchange())
+	must(t, p.VerifyExchange())
 	if after := snapshot(t, base); after != before {
 		t.Fatalf("left something behind:\n%s", after)
 	}
 	must(t, os.RemoveAll(p.Root))
-	must(t, p.ProveExchange()) // the area need not exist
+	must(t, p.VerifyExchange()) // the area need not exist
 	p.Root = filepath.Join("/dev/shm", filepath.Base(base))
-	err := p.ProveExchange()
+	err := p.VerifyExchange()
 	wantError(t, err, "not on the same mount")
-	var place *PlaceError
+	var place *LayoutError
 	if !errors.As(err, &place) {
 		t.Fatalf("%v is not a *PlaceError", err)
 	}
@@ -219,46 +219,46 @@ func TestMarker(t *testing.T) {
 	d := p.Live.Path
 	check := func(want bool, wantReason string) {
 		t.Helper()
-		marked, reason, err := Marked(d)
+		marked, reason, err := MarkedNoStart(d)
 		must(t, err)
 		if marked != want || reason != wantReason {
 			t.Fatalf("marked %v %q", marked, reason)
 		}
 	}
 	check(false, "")
-	must(t, Mark(d, "rebuild 7"))
-	must(t, Mark(d, "again")) // stays as it is
+	must(t, MarkNoStart(d, "rebuild 7"))
+	must(t, MarkNoStart(d, "again")) // stays as it is
 	check(true, "rebuild 7")
 	var st unix.Stat_t
 	must(t, unix.Lstat(filepath.Join(d, MarkerName), &st))
 	if uid, _ := owner(); st.Uid != uint32(uid) {
 		t.Errorf("the marker belongs to %d", st.Uid)
 	}
-	must(t, Unmark(d))
-	must(t, Unmark(d))
+	must(t, UnmarkNoStart(d))
+	must(t, UnmarkNoStart(d))
 	check(false, "")
 	// A planted link is not written through, and counts as a marker.
 	victim := filepath.Join(base, "victim")
 	must(t, os.Symlink(victim, filepath.Join(d, MarkerName)))
-	must(t, Mark(d, "x"))
+	must(t, MarkNoStart(d, "x"))
 	if exists(victim) {
 		t.Fatal("wrote through a link")
 	}
 	check(true, "the marker file cannot be read")
 	// So does a socket.
-	must(t, Unmark(d))
+	must(t, UnmarkNoStart(d))
 	lis, err := net.Listen("unix", filepath.Join(d, MarkerName))
 	must(t, err)
 	check(true, "the marker file cannot be read")
 	must(t, lis.Close())
 	// A missing datadir is not an unmarked one.
-	if _, _, err := Marked(filepath.Join(base, "no")); err == nil {
+	if _, _, err := MarkedNoStart(filepath.Join(base, "no")); err == nil {
 		t.Error("a missing datadir is not marked")
 	}
 	// The start guard may be given a path with a link in it.
-	must(t, Mark(d, "y"))
+	must(t, MarkNoStart(d, "y"))
 	must(t, os.Symlink(d, filepath.Join(base, "link")))
-	if marked, _, err := Marked(filepath.Join(base, "link") + "/"); err != nil || !marked {
+	if marked, _, err := MarkedNoStart(filepath.Join(base, "link") + "/"); err != nil || !marked {
 		t.Errorf("through a link: %v %v", marked, err)
 	}
 }
@@ -269,10 +269,10 @@ func TestSharedAreaIsNotGivenAway(t *testing.T) {
 	srv := filepath.Join(base, "srv")
 	theirs := filepath.Join(srv, NameOld)
 	if os.Geteuid() != 0 { // only root can give the first directory away and reach the second
-		theirs = filepath.Join(srv, NameRehearse)
+		theirs = filepath.Join(srv, NameTestStart)
 	}
 	must(t, os.MkdirAll(theirs, 0o700))
-	p, err := PlaceFor(p.Live.Path, srv) // empty, as one whose making was interrupted
+	p, err := StagingAreaFor(p.Live.Path, srv) // empty, as one whose making was interrupted
 	must(t, err)
 	write(t, filepath.Join(theirs, "keys"), "root's")
 	before := snapshot(t, theirs)

@@ -12,12 +12,12 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// Named are the entries inside the datadir that the server's options name and that
-// a copy would lack, as datadir.Own takes them: directories for logs and
+// ConfiguredEntries are the entries inside the datadir that the server's options name and that
+// a copy would lack, as datadir.ApplyOwnership takes them: directories for logs and
 // temporary files, certificates, keys. Paths are the live server's variables, and
 // options what its option files say now, which the next start goes by. written
 // tells of a variable that the server only writes there.
-func Named(live string, paths map[string]string, options []string, written func(variable string) bool) []string {
+func ConfiguredEntries(live string, paths map[string]string, options []string, written func(variable string) bool) []string {
 	found := map[string]bool{}
 	look := func(variable, value string, known bool) {
 		if variable == "ignore_db_dirs" { // which are no schemas, and maybe resilver's
@@ -84,11 +84,11 @@ func entries(live, rel string, written bool) []string {
 // (PrivateTmp=, ProtectHome=), or that only the server's unit makes at its start.
 var unseen = []string{"/tmp/", "/var/tmp/", "/home/", "/root/", "/run/", "/var/run/"}
 
-// Gone names an option that was changed in the option files since the server was
+// CheckConfiguredDirs names an option that was changed in the option files since the server was
 // started, and sends it to a directory outside the datadir that is not there: the
 // next start would fail, though a rehearsal, which writes elsewhere, would not. It
-// is a *datadir.PlaceError.
-func Gone(live string, paths map[string]string, options []string, written func(variable string) bool) error {
+// is a *datadir.LayoutError.
+func CheckConfiguredDirs(live string, paths map[string]string, options []string, written func(variable string) bool) error {
 	for _, option := range options {
 		name, value, _ := strings.Cut(strings.TrimPrefix(option, "--"), "=")
 		variable := strings.TrimPrefix(strings.ReplaceAll(name, "-", "_"), "loose_")
@@ -104,7 +104,7 @@ func Gone(live string, paths map[string]string, options []string, written func(v
 				dir = filepath.Dir(dir)
 			}
 			if _, err := os.Stat(dir); err != nil {
-				return &datadir.PlaceError{Reason: fmt.Sprintf("the option files set %s, but %s does not exist, so mysqld would not start: create the directory or correct the option", option, dir)}
+				return &datadir.LayoutError{Reason: fmt.Sprintf("the option files set %s, but %s does not exist, so mysqld would not start: create the directory or correct the option", option, dir)}
 			}
 		}
 	}

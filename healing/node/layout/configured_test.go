@@ -40,7 +40,7 @@ func TestNamed(t *testing.T) {
 		"basedir": "/usr/", "version_comment": "see https://example.org/x",
 	}
 	options := []string{"--slow-query-log-file=" + live + "/later/slow.log", "--keyring-of-tomorrow=" + live + "/keys/k", "--port=3306", "--skip-name-resolve"}
-	got := Named(live, paths, options, writes)
+	got := ConfiguredEntries(live, paths, options, writes)
 	want := []string{`ca\[1].pem`, "certs/", "certs/*", "keys/k", "later/", "log/", "tls/server.crt", "tmp/"}
 	if !slices.Equal(got, want) {
 		t.Errorf("got  %q\nwant %q", got, want)
@@ -59,7 +59,7 @@ func TestGone(t *testing.T) {
 		"--socket=/run/gone/mysqld.sock":  "", // which its unit makes
 		"--tmpdir=/tmp/none":              "", // not to be seen from a unit of its own
 	} {
-		err := Gone(live, paths, []string{option}, writes)
+		err := CheckConfiguredDirs(live, paths, []string{option}, writes)
 		if (err == nil) != (missing == "") || err != nil && !strings.Contains(err.Error(), missing) {
 			t.Errorf("%s: %v", option, err)
 		}

@@ -12,19 +12,19 @@ import (
 // be, and need not.
 func TestP32MariaDBMustIgnoreTheArea(t *testing.T) {
 	p, _ := laidOut(t)
-	inside := datadir.PlaceInside(p.Live)
+	inside := datadir.StagingAreaInside(p.Live)
 	for names, fits := range map[string]bool{"": false, "lost+found": false, ".resilver": true, "lost+found,.resilver": true, "x.resilver": false} {
 		paths := map[string]string{"aria_log_dir_path": "./", "ignore_db_dirs": names}
-		_, err := Outside(inside, paths, "")
-		var place *datadir.PlaceError
+		_, err := ExternalDirs(inside, paths, "")
+		var place *datadir.LayoutError
 		if fits != (err == nil) || !fits && !errors.As(err, &place) {
 			t.Errorf("ignore_db_dirs=%s: %v", names, err)
 		}
-		if _, err := Outside(p, paths, ""); err != nil {
+		if _, err := ExternalDirs(p, paths, ""); err != nil {
 			t.Errorf("where nothing is put into the datadir: %v", err)
 		}
 	}
-	if _, err := Outside(inside, map[string]string{}, ""); err != nil {
+	if _, err := ExternalDirs(inside, map[string]string{}, ""); err != nil {
 		t.Errorf("on MySQL: %v", err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// role is a kind of the server's files that may lie outside the datadir.
-type role struct {
+// fileKind is a kind of the server's files that may lie outside the datadir.
+type fileKind struct {
 	variable string
 	dir      string   // empty, or relative to the datadir, or anywhere
 	own      []string // names of entries that are the server's, as place.Part has them
@@ -27,12 +27,12 @@ const numbered = `\.\d{6,}`
 
 // roles are those of a server, by its variables. The old entries of each go
 // with the old datadir, also where a copy brings none.
-func roles(paths map[string]string, channel string) []role {
+func roles(paths map[string]string, channel string) []fileKind {
 	home, doublewrite := paths["innodb_data_home_dir"], paths["innodb_doublewrite_dir"]
 	if doublewrite == "" {
 		doublewrite = home // by the manual; 9.7.4 leaves them in the datadir
 	}
-	out := []role{
+	out := []fileKind{
 		{"innodb_data_home_dir", home, systemFiles(paths), true},
 		{"innodb_log_group_home_dir", paths["innodb_log_group_home_dir"], []string{`#innodb_redo/`, `ib_logfile\d+`}, true},
 		{"innodb_undo_directory", paths["innodb_undo_directory"], []string{`undo_?\d{3}`, `undo_\d+_trunc\.log`, `.+\.ibu`}, true},
@@ -74,7 +74,7 @@ func dataFiles(list string) []string {
 // logs are the files of a binary or relay log and of its index. Of MariaDB's
 // binary log .state holds the GTID state, and from 11.4 on .idx of each file
 // where its GTIDs are; .~rec~ and .index_crash_safe exist for moments.
-func logs(kind string, paths map[string]string, suffix string) []role {
+func logs(kind string, paths map[string]string, suffix string) []fileKind {
 	base, index := paths[kind+"_basename"], paths[kind+"_index"]
 	if base == "" {
 		return nil
@@ -85,15 +85,15 @@ func logs(kind string, paths map[string]string, suffix string) []role {
 	name := regexp.QuoteMeta(filepath.Base(base) + suffix)
 	ext := filepath.Ext(index)
 	stem := regexp.QuoteMeta(strings.TrimSuffix(filepath.Base(index), ext) + suffix)
-	return []role{
+	return []fileKind{
 		{kind + "_basename", filepath.Dir(base), []string{name + numbered + `(\.idx)?`, name + `\.state`}, false},
 		{kind + "_index", filepath.Dir(index), []string{stem + regexp.QuoteMeta(ext), stem + `\.~rec~`, stem + `\.index_crash_safe`}, false},
 	}
 }
 
-// Moved names a place of the data or the logs that is another now, empty for
+// ChangedPath names a place of the data or the logs that is another now, empty for
 // none.
-func Moved(was, now map[string]string) string {
+func ChangedPath(was, now map[string]string) string {
 	for _, name := range []string{"innodb_data_home_dir", "innodb_data_file_path", "innodb_log_group_home_dir", "innodb_undo_directory", "innodb_doublewrite_dir",
 		"aria_log_dir_path", "log_bin_basename", "log_bin_index", "relay_log_basename", "relay_log_index", "relay_log_info_file"} {
 		if was[name] != now[name] {
@@ -103,38 +103,38 @@ func Moved(was, now map[string]string) string {
 	return ""
 }
 
-// Fixed refuses a server that has elsewhere what must lie in its datadir, or a
+// CheckSupported refuses a server that has elsewhere what must lie in its datadir, or a
 // system tablespace that cannot be told.
 // MariaDB does not tell its master_info_file, so one that lies elsewhere is not noticed.
-func Fixed(live string, paths map[string]string) error {
+func CheckSupported(live string, paths map[string]string) error {
 	const info, list = "relay_log_info_file", "innodb_data_file_path"
 	if !sameDir(inside(live, filepath.Dir(paths[info])), live) {
-		return &datadir.PlaceError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", info, paths[info])}
+		return &datadir.LayoutError{Reason: fmt.Sprintf("%s is stored outside the datadir, at %s", info, paths[info])}
 	}
 	for i, name := range dataFiles(paths[list]) {
 		if i == 0 && name != datadir.SystemTablespace || strings.ContainsRune(name, '/') {
-			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory", list, paths[list], datadir.SystemTablespace)}
+			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is %s: the first file must be %s, and no file name may include a directory", list, paths[list], datadir.SystemTablespace)}
 		}
 	}
-	return datadir.HasSystem(service.HomeOf(live, paths))
+	return datadir.CheckSystemTablespace(service.DataHomeDir(live, paths))
 }
 
 // plainChannel is a channel's name that file names hold as it is.
 var plainChannel = regexp.MustCompile(`^[a-z0-9_]*$`)
 
-// Outside finds the directories outside the datadir that hold some of the
+// ExternalDirs finds the directories outside the datadir that hold some of the
 // server's data or logs; the datadir comes first where it is moved like them.
-// What cannot be told apart or moved is a *datadir.PlaceError.
-func Outside(p datadir.Place, paths map[string]string, channel string) ([]swap.Part, error) {
-	if err := Fixed(p.Live.Path, paths); err != nil {
+// What cannot be told apart or moved is a *datadir.LayoutError.
+func ExternalDirs(p datadir.StagingArea, paths map[string]string, channel string) ([]swap.ManagedDir, error) {
+	if err := CheckSupported(p.Live.Path, paths); err != nil {
 		return nil, err
 	}
-	var out []swap.Part
+	var out []swap.ManagedDir
 	if p.Inside() {
 		if err := ignored(paths); err != nil {
 			return nil, err
 		}
-		out = append(out, swap.Whole(p))
+		out = append(out, swap.WholeDatadir(p))
 	}
 	for _, r := range roles(paths, channel) {
 		dir := inside(p.Live.Path, r.dir)
@@ -142,7 +142,7 @@ func Outside(p datadir.Place, paths map[string]string, channel string) ([]swap.P
 			continue
 		}
 		if !plainChannel.MatchString(channel) {
-			return nil, &datadir.PlaceError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q", r.variable, dir, channel)}
+			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s points outside the datadir, to %s, where resilver cannot identify the files of replication channel %q", r.variable, dir, channel)}
 		}
 		o, err := swap.Find(p, dir, r.own)
 		if err != nil {
@@ -161,21 +161,21 @@ func Outside(p datadir.Place, paths map[string]string, channel string) ([]swap.P
 func ignored(paths map[string]string) error {
 	const variable = "ignore_db_dirs"
 	names, is := paths[variable]
-	if is && !slices.Contains(strings.Split(names, ","), datadir.NameOutside) {
-		return &datadir.PlaceError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld", datadir.NameOutside, variable, datadir.NameOutside)}
+	if is && !slices.Contains(strings.Split(names, ","), datadir.NameExternalArea) {
+		return &datadir.LayoutError{Reason: fmt.Sprintf("the datadir is a mount point, so clones are staged in its subdirectory %s, which mysqld would treat as a schema: add %s=%s to the option file and restart mysqld", datadir.NameExternalArea, variable, datadir.NameExternalArea)}
 	}
 	return nil
 }
 
 // join adds a directory, or what is the server's in one that is known.
-func join(all []swap.Part, o swap.Part) ([]swap.Part, error) {
+func join(all []swap.ManagedDir, o swap.ManagedDir) ([]swap.ManagedDir, error) {
 	for i := range all {
 		switch known := all[i].Dir; {
 		case known == o.Dir:
-			all[i].Own = append(all[i].Own, o.Own...)
+			all[i].Patterns = append(all[i].Patterns, o.Patterns...)
 			return all, nil
 		case known.Same(o.Dir):
-			return nil, &datadir.PlaceError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, o.Dir.Path)}
+			return nil, &datadir.LayoutError{Reason: fmt.Sprintf("%s and %s are the same directory", known.Path, o.Dir.Path)}
 		}
 	}
 	return append(all, o), nil
@@ -204,9 +204,9 @@ func ChannelOf(obs state.Observation) string {
 	return ""
 }
 
-// LogsElsewhere is the directory of the binary logs where that is not the datadir, and the
+// ExternalBinlogDir is the directory of the binary logs where that is not the datadir, and the
 // name of their index.
-func LogsElsewhere(p datadir.Place, paths map[string]string) (dir, index string) {
+func ExternalBinlogDir(p datadir.StagingArea, paths map[string]string) (dir, index string) {
 	base := paths["log_bin_basename"]
 	if base == "" || sameDir(filepath.Dir(base), p.Live.Path) {
 		return "", ""

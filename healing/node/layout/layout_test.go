@@ -12,7 +12,7 @@ import (
 )
 
 // laidOut makes a datadir and directories beside it.
-func laidOut(t *testing.T, dirs ...string) (datadir.Place, string) {
+func laidOut(t *testing.T, dirs ...string) (datadir.StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	for _, dir := range append(dirs, "mysql/mysql") {
@@ -26,7 +26,7 @@ func laidOut(t *testing.T, dirs ...string) (datadir.Place, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := datadir.PlaceFor(filepath.Join(base, "mysql"), "")
+	p, err := datadir.StagingAreaFor(filepath.Join(base, "mysql"), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestOutside(t *testing.T) {
 		"aria_log_dir_path": at("mysql/"), "relay_log_info_file": "relay-log.info",
 		"log_bin_basename": at("mysql/binlog"), "log_bin_index": at("mysql/binlog.index"), "relay_log_basename": at("mysql/relay"),
 	}
-	if got, err := Outside(p, flat, "odd Channel"); err != nil || len(got) > 0 {
+	if got, err := ExternalDirs(p, flat, "odd Channel"); err != nil || len(got) > 0 {
 		t.Errorf("a flat layout: %v, %v", got, err)
 	}
 	split := map[string]string{
@@ -52,7 +52,7 @@ func TestOutside(t *testing.T) {
 	if err := os.WriteFile(at("home/ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := Outside(p, split, "ch_1")
+	got, err := ExternalDirs(p, split, "ch_1")
 	if err != nil || len(got) != 3 {
 		t.Fatalf("a split layout: %+v, %v", got, err)
 	}
@@ -62,7 +62,7 @@ func TestOutside(t *testing.T) {
 			at("home"): "ibdata1 ibdata2 ibtmp1 ib_buffer_pool ib_buffer_pool.incomplete",
 			at("ib"):   "#innodb_redo/ ib_logfile0 undo_001 undo002 undo_1_trunc.log u.ibu #ib_16384_0.dblwr #ib_16384_1.bdblwr aria_log_control aria_log.00000001",
 		}[o.Dir.Path]
-		match := regexp.MustCompile("^(?:" + strings.Join(o.Own, "|") + ")$")
+		match := regexp.MustCompile("^(?:" + strings.Join(o.Patterns, "|") + ")$")
 		for name := range strings.FieldsSeq(want) {
 			if !match.MatchString(name) {
 				t.Errorf("%s: %s is not taken for the server's", o.Dir.Path, name)
@@ -79,7 +79,7 @@ func TestOutside(t *testing.T) {
 	}
 	// MySQL's doublewrite files go where the system tablespace is.
 	split["innodb_doublewrite_dir"] = ""
-	if got, err = Outside(p, split, "ch_1"); err != nil || !got[0].Owns("#ib_16384_0.dblwr") || got[0].Dir.Path != at("home") {
+	if got, err = ExternalDirs(p, split, "ch_1"); err != nil || !got[0].Owns("#ib_16384_0.dblwr") || got[0].Dir.Path != at("home") {
 		t.Errorf("doublewrite files beside the system tablespace: %+v, %v", got, err)
 	}
 }
@@ -97,8 +97,8 @@ func TestOutsideIsRefused(t *testing.T) {
 		"missing":            {"innodb_undo_directory", at("none"), ""},
 		"odd channel":        {"relay_log_basename", at("logs/relay"), "Odd channel"},
 	} {
-		_, err := Outside(p, map[string]string{c.variable: c.path}, c.channel)
-		var place *datadir.PlaceError
+		_, err := ExternalDirs(p, map[string]string{c.variable: c.path}, c.channel)
+		var place *datadir.LayoutError
 		if !errors.As(err, &place) {
 			t.Errorf("%s: got %v", name, err)
 		}
@@ -118,7 +118,7 @@ func TestLogsElsewhere(t *testing.T) {
 		{link + "/binlog", "", "", ""},
 		{"", "", "", ""},
 	} {
-		if dir, name := LogsElsewhere(p, map[string]string{"log_bin_basename": c.logs, "log_bin_index": c.index}); dir != c.dir || name != c.name {
+		if dir, name := ExternalBinlogDir(p, map[string]string{"log_bin_basename": c.logs, "log_bin_index": c.index}); dir != c.dir || name != c.name {
 			t.Errorf("%s %s: %q %q", c.logs, c.index, dir, name)
 		}
 	}

@@ -5,17 +5,17 @@ import (
 	"resilver/healing/node/swap"
 )
 
-// Room is what must fit on a file system other than the datadir's.
-type Room struct {
+// SpaceRequirement is what must fit on a file system other than the datadir's.
+type SpaceRequirement struct {
 	Dir   datadir.Ref
 	Bytes int64
 }
 
-// Rooms is what the copy will put on other file systems: what lies there
+// SpaceRequirements is what the copy will put on other file systems: what lies there
 // now, old and new side by side, since no donor says how large its is. It is
 // measured again before anything is put there.
-func Rooms(p datadir.Place, paths map[string]string, channel string) ([]Room, error) {
-	var out []Room
+func SpaceRequirements(p datadir.StagingArea, paths map[string]string, channel string) ([]SpaceRequirement, error) {
+	var out []SpaceRequirement
 	for _, r := range roles(paths, channel) {
 		if !r.copied || sameDir(inside(p.Live.Path, r.dir), p.Live.Path) {
 			continue
@@ -24,18 +24,18 @@ func Rooms(p datadir.Place, paths map[string]string, channel string) ([]Room, er
 		if err != nil {
 			return nil, err
 		}
-		if out, err = AddRoom(out, p, o); err != nil {
+		if out, err = AddSpaceRequirement(out, p, o); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-// AddRoom adds a directory, where it is on a file system of its own.
-func AddRoom(rooms []Room, p datadir.Place, o swap.Part) ([]Room, error) {
+// AddSpaceRequirement adds a directory, where it is on a file system of its own.
+func AddSpaceRequirement(rooms []SpaceRequirement, p datadir.StagingArea, o swap.ManagedDir) ([]SpaceRequirement, error) {
 	if o.Dir.Dev == p.Live.Dev {
 		return rooms, nil
 	}
-	size, err := o.Bytes(datadir.Length)
-	return append(rooms, Room{o.Dir, size}), err
+	size, err := o.Bytes(datadir.CopySize)
+	return append(rooms, SpaceRequirement{o.Dir, size}), err
 }

@@ -9,10 +9,10 @@ import (
 	"resilver/healing/node/datadir"
 )
 
-// KnownToServer wants each directory where MySQL looks for tablespaces, or
+// CheckTablespaceDirs wants each directory where MySQL looks for tablespaces, or
 // neither the copy nor what comes by replication later could use it. MariaDB
 // has no such list.
-func KnownToServer(flavor string, paths map[string]string, wanted []string) error {
+func CheckTablespaceDirs(flavor string, paths map[string]string, wanted []string) error {
 	if flavor != "mysql" {
 		return nil
 	}
@@ -22,7 +22,7 @@ func KnownToServer(flavor string, paths map[string]string, wanted []string) erro
 			dir = strings.Trim(strings.TrimSpace(dir), `"'`)
 			return filepath.IsAbs(dir) && strings.HasPrefix(path, strings.TrimSuffix(filepath.Clean(dir), "/")+"/")
 		}) {
-			return &datadir.PlaceError{Reason: fmt.Sprintf("%s is outside the directories in the recipient's innodb_directories", path)}
+			return &datadir.LayoutError{Reason: fmt.Sprintf("%s is outside the directories in the recipient's innodb_directories", path)}
 		}
 	}
 	return nil

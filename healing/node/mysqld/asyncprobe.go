@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// glance asks what may never be answered, such as a network file system whose server is
+// asyncProbe asks what may never be answered, such as a network file system whose server is
 // gone: no deadline ends that. One goroutine at a time does; it ends with its question,
 // and nobody waits for it longer than for patience.
-type glance[T any] struct {
+type asyncProbe[T any] struct {
 	mu    sync.Mutex
 	began time.Time     // of the last question
 	ended chan struct{} // closed with its answer; nil: none was asked
@@ -20,7 +20,7 @@ const patience = 300 * time.Millisecond
 
 // ask returns the last answer, zero for none to a question that was put after since, and
 // for how long the present one is open. It is put again where the last is older than every.
-func (g *glance[T]) ask(since time.Time, every time.Duration, look func() T) (got T, open time.Duration) {
+func (g *asyncProbe[T]) ask(since time.Time, every time.Duration, look func() T) (got T, open time.Duration) {
 	g.mu.Lock()
 	if g.ended == nil || closed(g.ended) && (g.began.Before(since) || time.Since(g.began) >= every) {
 		began, ended := time.Now(), make(chan struct{})

@@ -19,10 +19,10 @@ const CrashFile = "crash.json"
 // Crash is a crash that the server's durability settings may have made lose committed rows. Its
 // GTIDs do not show that: the binary log can name transactions that the tables lack, and vice versa.
 type Crash struct {
-	Data    string      `json:"data"`    // see Last.Data: a rebuild ends the matter, a rollback brings it back
-	Noticed state.Stamp `json:"noticed"` // only a comparison that began later verifies the data
-	Setting string      `json:"setting"` // as sync_binlog=0
-	Host    bool        `json:"host"`    // the host went down too, so the binary log may be short
+	DataID      string      `json:"data"`    // see LastSeen.DataID: a rebuild ends the matter, a rollback brings it back
+	DetectedAt  state.Stamp `json:"noticed"` // only a comparison that began later verifies the data
+	Setting     string      `json:"setting"` // as sync_binlog=0
+	HostCrashed bool        `json:"host"`    // the host went down too, so the binary log may be short
 	// Verified says that the rows equal those of a sound node, or that there is none to compare with.
 	Verified bool `json:"verified"`
 	// PossibleLoss says that the server has taken writes since, and that no operator has acknowledged it.
@@ -31,11 +31,11 @@ type Crash struct {
 
 // checkedRun is the run of the server that was checked last.
 type checkedRun struct {
-	Data    string      `json:"data"`
-	Started state.Stamp `json:"started"`
-	Boot    string      `json:"boot"` // the kernel's boot id
-	Log     string      `json:"log"`  // the newest binary log then, see binlog.Logs.Newest
-	Flushes Flushes     `json:"flushes"`
+	DataID     string      `json:"data"`
+	Started    state.Stamp `json:"started"`
+	BootID     string      `json:"boot"` // the kernel's boot id
+	Log        string      `json:"log"`  // the newest binary log then, see binlog.Logs.Newest
+	Durability Durability  `json:"flushes"`
 }
 
 type crashRecord struct {
@@ -49,7 +49,7 @@ type crashRecord struct {
 type CrashDetector struct {
 	path   string
 	server Server
-	known  Memory
+	known  LastSeenReader
 	log    *slog.Logger
 
 	checking sync.Mutex // held across questions to the server; mu is not
@@ -58,7 +58,7 @@ type CrashDetector struct {
 }
 
 // NewCrashDetector goes on from what an earlier process has stored.
-func NewCrashDetector(stateDir string, server Server, known Memory, log *slog.Logger) *CrashDetector {
+func NewCrashDetector(stateDir string, server Server, known LastSeenReader, log *slog.Logger) *CrashDetector {
 	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, known: known, log: log}
 	if _, err := statedir.Load(d.path, &d.record); err != nil {
 		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
@@ -79,7 +79,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	d.mu.Lock()
 	previous := d.record.Run
 	d.mu.Unlock()
-	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.Boot == service.Boot() {
+	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == service.BootID() {
 		d.followSettings(obs)
 		if obs.Writable() {
 			d.update(func(r *crashRecord) { r.Intact = true })
@@ -96,18 +96,18 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		return err
 	}
 	logs := binlog.LogsOf(obs.Datadir, paths, "log_bin", false)
-	run := checkedRun{Started: state.StampOf(obs.StartedAt), Boot: service.Boot(), Flushes: *flushes}
-	run.Data = (&Last{Datadir: obs.Datadir, Paths: paths}).Data()
+	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: service.BootID(), Durability: *flushes}
+	run.DataID = (&LastSeen{Datadir: obs.Datadir, Paths: paths}).DataID()
 	run.Log, _ = logs.Newest() // without binary logs there is none
 
 	setting := unsafeSetting(previous, run, obs.LogBin)
 	crashed := setting != "" && d.crashedSince(ctx, logs, previous, obs)
 	d.update(func(r *crashRecord) {
 		r.Run = run
-		r.Intact = r.Intact && !crashed && run.Data != "" && run.Data == previous.Data
+		r.Intact = r.Intact && !crashed && run.DataID != "" && run.DataID == previous.DataID
 		if crashed {
-			unacknowledged := r.Crash.Data == run.Data && r.Crash.PossibleLoss
-			r.Crash = Crash{Data: run.Data, Noticed: state.StampOf(time.Now()), Setting: setting, Host: previous.Boot != run.Boot, PossibleLoss: unacknowledged}
+			unacknowledged := r.Crash.DataID == run.DataID && r.Crash.PossibleLoss
+			r.Crash = Crash{DataID: run.DataID, DetectedAt: state.StampOf(time.Now()), Setting: setting, HostCrashed: previous.BootID != run.BootID, PossibleLoss: unacknowledged}
 		}
 	})
 	if crashed {
@@ -119,14 +119,14 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 // unsafeSetting is the setting by which a crash between two runs could have lost rows; empty if
 // there is none. Runs in between that nobody observed were configured like the later one.
 func unsafeSetting(previous, run checkedRun, logBin bool) string {
-	if previous.Data == "" || previous.Data != run.Data {
+	if previous.DataID == "" || previous.DataID != run.DataID {
 		return ""
 	}
-	for _, flushes := range []Flushes{previous.Flushes, run.Flushes} {
+	for _, flushes := range []Durability{previous.Durability, run.Durability} {
 		if !logBin {
-			flushes.Binlog = 1
+			flushes.SyncBinlog = 1
 		}
-		if setting := flushes.loses(previous.Boot != run.Boot); setting != "" {
+		if setting := flushes.loses(previous.BootID != run.BootID); setting != "" {
 			return setting
 		}
 	}
@@ -138,7 +138,7 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 	if !obs.LogBin {
 		return true
 	}
-	crashed, err := logs.CrashedSince(ctx, previous.Log, d.server.ClosedLog)
+	crashed, err := logs.CrashedSince(ctx, previous.Log, d.server.BinlogClosedCleanly)
 	if err != nil {
 		d.log.Warn("cannot tell whether mysqld was shut down cleanly", "error", err)
 	}
@@ -147,9 +147,9 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 
 // followSettings takes up a SET GLOBAL, which the Keeper reads periodically.
 func (d *CrashDetector) followSettings(obs state.Observation) {
-	last, err := d.known.Last()
-	if err == nil && last.Flushes != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
-		d.update(func(r *crashRecord) { r.Run.Flushes = *last.Flushes })
+	last, err := d.known.LastSeen()
+	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
+		d.update(func(r *crashRecord) { r.Run.Durability = *last.Durability })
 	}
 }
 
@@ -157,7 +157,7 @@ func (d *CrashDetector) followSettings(obs state.Observation) {
 func (d *CrashDetector) Crash() (Crash, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if crash := d.record.Crash; crash.Data != "" && crash.Data == d.record.Run.Data {
+	if crash := d.record.Crash; crash.DataID != "" && crash.DataID == d.record.Run.DataID {
 		return crash, true
 	}
 	return Crash{}, false
@@ -173,7 +173,7 @@ func (d *CrashDetector) Intact() bool {
 // Resolve stores what has become of a crash, unless a later one has replaced it.
 func (d *CrashDetector) Resolve(crash Crash) {
 	d.update(func(r *crashRecord) {
-		if r.Crash.Noticed.Equal(crash.Noticed.Time) {
+		if r.Crash.DetectedAt.Equal(crash.DetectedAt.Time) {
 			r.Crash = crash
 		}
 	})

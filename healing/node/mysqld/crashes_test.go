@@ -4,7 +4,7 @@ import "testing"
 
 func TestUnsafeSetting(t *testing.T) {
 	run := func(data, boot string, binlog, tables int) checkedRun {
-		return checkedRun{Data: data, Boot: boot, Flushes: Flushes{Binlog: binlog, Tables: tables}}
+		return checkedRun{DataID: data, BootID: boot, Durability: Durability{SyncBinlog: binlog, FlushLogAtTrxCommit: tables}}
 	}
 	for name, c := range map[string]struct {
 		previous, next checkedRun

@@ -9,10 +9,10 @@ import (
 	"resilver/healing/node/service"
 )
 
-// Data tells a server's data from those that are put in their place: by inode and birth of the
+// DataID tells a server's data from those that are put in their place: by inode and birth of the
 // system tablespace. Empty: not known.
-func (l *Last) Data() string {
-	home := service.HomeOf(l.Datadir, l.Paths)
+func (l *LastSeen) DataID() string {
+	home := service.DataHomeDir(l.Datadir, l.Paths)
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, filepath.Join(home, "ibdata1"), 0, unix.STATX_INO|unix.STATX_BTIME, &st); err != nil {
 		return ""

@@ -22,15 +22,15 @@ const (
 	silentAfter = 3 * time.Second
 )
 
-// written is a directory that the server writes to.
-type written struct{ path, holds string }
+// writtenDir is a directory that the server writes to.
+type writtenDir struct{ path, holds string }
 
 // placesOf are the directories in which the server that was last seen writes.
-func placesOf(last *Last) []written {
+func placesOf(last *LastSeen) []writtenDir {
 	if last.Datadir == "" {
 		return nil
 	}
-	out := []written{{last.Datadir, "the datadir"}}
+	out := []writtenDir{{last.Datadir, "the datadir"}}
 	add := func(path, holds string) {
 		if path == "" {
 			return
@@ -38,7 +38,7 @@ func placesOf(last *Last) []written {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(last.Datadir, path)
 		}
-		out = append(out, written{filepath.Clean(path), holds})
+		out = append(out, writtenDir{filepath.Clean(path), holds})
 	}
 	for _, v := range []struct{ name, holds string }{{"relay_log_basename", "relay logs"}, {"log_bin_basename", "binary logs"}} {
 		if base := last.Paths[v.name]; base != "" {
@@ -54,14 +54,14 @@ func placesOf(last *Last) []written {
 	return out
 }
 
-// disks looks at the file systems of a server.
-type disks struct {
+// diskMonitor looks at the file systems of a server.
+type diskMonitor struct {
 	mu   sync.Mutex
-	asks map[string]*glance[found]
+	asks map[string]*asyncProbe[dirUsage]
 }
 
-// found is one directory's file system.
-type found struct {
+// dirUsage is one directory's file system.
+type dirUsage struct {
 	id   string
 	disk state.Disk
 	bad  bool
@@ -69,16 +69,16 @@ type found struct {
 
 // unfit are the file systems that the server cannot write to, or that do not answer. One
 // that is not there tells nothing.
-func (d *disks) unfit(places []written) []state.Disk {
-	got := make([]found, len(places))
+func (d *diskMonitor) unfit(places []writtenDir) []state.Disk {
+	got := make([]dirUsage, len(places))
 	var all sync.WaitGroup
 	for i, p := range places {
 		ask := d.asking(p.path)
 		all.Go(func() {
 			var open time.Duration
-			got[i], open = ask.ask(time.Now().Add(-silentAfter), patience, func() found { return lookAt(p.path) })
+			got[i], open = ask.ask(time.Now().Add(-silentAfter), patience, func() dirUsage { return lookAt(p.path) })
 			if open >= silentAfter {
-				got[i] = found{id: p.path, bad: true, disk: state.Disk{Path: p.path, Silent: true}}
+				got[i] = dirUsage{id: p.path, bad: true, disk: state.Disk{Path: p.path, Unresponsive: true}}
 			}
 		})
 	}
@@ -94,38 +94,38 @@ func (d *disks) unfit(places []written) []state.Disk {
 			n, at[f.id] = len(out), len(out)
 			out = append(out, f.disk)
 		}
-		if holds := places[i].holds; !slices.Contains(out[n].Holds, holds) {
-			out[n].Holds = append(out[n].Holds, holds)
+		if holds := places[i].holds; !slices.Contains(out[n].Contents, holds) {
+			out[n].Contents = append(out[n].Contents, holds)
 		}
 	}
 	return out
 }
 
-func (d *disks) asking(path string) *glance[found] {
+func (d *diskMonitor) asking(path string) *asyncProbe[dirUsage] {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.asks == nil {
-		d.asks = map[string]*glance[found]{}
+		d.asks = map[string]*asyncProbe[dirUsage]{}
 	}
 	if d.asks[path] == nil {
-		d.asks[path] = &glance[found]{}
+		d.asks[path] = &asyncProbe[dirUsage]{}
 	}
 	return d.asks[path]
 }
 
 // lookAt asks a file system, which may take for ever.
-func lookAt(path string) found {
+func lookAt(path string) dirUsage {
 	var fs unix.Statfs_t
 	var st unix.Statx_t
 	if unix.Statfs(path, &fs) != nil || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &st) != nil || fs.Blocks == 0 {
-		return found{}
+		return dirUsage{}
 	}
 	unit := int64(fs.Frsize)
 	d := state.Disk{Path: path, Free: int64(fs.Bavail) * unit, Size: int64(fs.Blocks) * unit}
 	full := d.Free < min(scarce, d.Size/100)
 	d.NoInodes = !full && fs.Files > 0 && fs.Ffree == 0
 	d.ReadOnly = st.Mask&unix.STATX_MNT_ID != 0 && readOnly(st.Mnt_id)
-	return found{id: strconv.Itoa(int(st.Dev_major)) + ":" + strconv.Itoa(int(st.Dev_minor)), disk: d, bad: full || d.NoInodes || d.ReadOnly}
+	return dirUsage{id: strconv.Itoa(int(st.Dev_major)) + ":" + strconv.Itoa(int(st.Dev_minor)), disk: d, bad: full || d.NoInodes || d.ReadOnly}
 }
 
 // readOnly goes by the file system itself: one that is writable may be mounted read-only

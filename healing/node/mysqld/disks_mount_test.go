@@ -45,17 +45,17 @@ func TestUnfitFileSystems(t *testing.T) {
 		}
 	}
 	must(os.Mkdir(relay, 0o755))
-	var d disks
+	var d diskMonitor
 	look := func() []state.Disk {
-		d = disks{} // an answer counts for a moment
-		return d.unfit([]written{{dir, "the datadir"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
+		d = diskMonitor{} // an answer counts for a moment
+		return d.unfit([]writtenDir{{dir, "the datadir"}, {relay, "relay logs"}, {filepath.Join(dir, "none"), "undo logs"}})
 	}
 	if got := look(); len(got) != 0 {
 		t.Errorf("with room: %+v", got)
 	}
 
 	must(os.WriteFile(filler, make([]byte, size), 0o600))
-	if got := look(); len(got) != 1 || got[0].Free != 0 || got[0].Size != size || got[0].NoInodes || !slices.Equal(got[0].Holds, []string{"the datadir", "relay logs"}) {
+	if got := look(); len(got) != 1 || got[0].Free != 0 || got[0].Size != size || got[0].NoInodes || !slices.Equal(got[0].Contents, []string{"the datadir", "relay logs"}) {
 		t.Errorf("full: %+v", got)
 	}
 	must(os.Remove(filler))

@@ -9,12 +9,12 @@ import (
 
 // TestPlacesOf: relative paths lie in the datadir, and tmpdir is a list.
 func TestPlacesOf(t *testing.T) {
-	last := Last{Datadir: "/d", Paths: map[string]string{"relay_log_basename": "/relay/r", "log_bin_basename": "", "innodb_undo_directory": "./", "tmpdir": "/t1:/t2"}}
-	want := []written{{"/d", "the datadir"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
+	last := LastSeen{Datadir: "/d", Paths: map[string]string{"relay_log_basename": "/relay/r", "log_bin_basename": "", "innodb_undo_directory": "./", "tmpdir": "/t1:/t2"}}
+	want := []writtenDir{{"/d", "the datadir"}, {"/relay", "relay logs"}, {"/d", "undo logs"}, {"/t1", "temporary files"}, {"/t2", "temporary files"}}
 	if got := placesOf(&last); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
-	if got := placesOf(&Last{}); got != nil {
+	if got := placesOf(&LastSeen{}); got != nil {
 		t.Errorf("of an unknown server: %v", got)
 	}
 }
@@ -35,7 +35,7 @@ func TestReadOnlyFileSystem(t *testing.T) {
 // an answer from before is none.
 func TestGlanceNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var g glance[int]
+		var g asyncProbe[int]
 		asked, answer := 0, make(chan int)
 		ask := func() (int, time.Duration) {
 			return g.ask(time.Now().Add(-time.Second), time.Second, func() int { asked++; return <-answer })

@@ -10,17 +10,17 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// DeathPatience is how long a mysqld that its manager has just started again
+// ExitTimeout is how long a mysqld that its manager has just started again
 // may take to die, once nothing starts it any more.
-const DeathPatience = 30 * time.Second
+const ExitTimeout = 30 * time.Second
 
 const deathPause = 200 * time.Millisecond
 
-// AwaitDeath returns nil once it is proven that no server runs on the
+// AwaitExit returns nil once it is proven that no server runs on the
 // datadir: its manager says so, and neither lock nor socket nor pid file knows
 // of one. A server that answers is an error, and so is one that goes on running
 // without.
-func (m *Instance) AwaitDeath(ctx context.Context, last *Last, patience time.Duration) error {
+func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, patience time.Duration) error {
 	return retry.Until(ctx, patience, deathPause, func() (bool, error) {
 		err := m.dead(ctx, last)
 		return err == nil || errors.Is(err, errAlive), err
@@ -30,7 +30,7 @@ func (m *Instance) AwaitDeath(ctx context.Context, last *Last, patience time.Dur
 // errAlive is a server that was dead and answers again.
 var errAlive = errors.New("mysqld is reachable again")
 
-func (m *Instance) dead(ctx context.Context, last *Last) error {
+func (m *Instance) dead(ctx context.Context, last *LastSeen) error {
 	status, err := m.Service.Status(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot tell whether mysqld is running: the service manager is unreachable: %w", err)
@@ -39,10 +39,10 @@ func (m *Instance) dead(ctx context.Context, last *Last) error {
 		if obs := m.Server.Observe(ctx); obs.Reachable {
 			return errAlive
 		}
-		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Deaths)
+		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
 	}
-	id := service.Identify{Datadir: last.Datadir, Home: service.HomeOf(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
-	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrAsleep) {
+	id := service.ProcessLocator{Datadir: last.Datadir, Home: service.DataHomeDir(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
+	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrWouldSocketActivate) {
 		id.Socket = "" // the manager listens there, and no server
 	}
 	p, err := m.Machine.Find(ctx, id)

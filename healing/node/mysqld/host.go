@@ -11,42 +11,42 @@ import (
 // beside it.
 type Machine interface {
 	// Find identifies the live server's process.
-	Find(ctx context.Context, id service.Identify) (*service.Process, error)
-	// Booting identifies one that its manager has started and that does not
+	Find(ctx context.Context, id service.ProcessLocator) (*service.Process, error)
+	// FindBooting identifies one that its manager has started and that does not
 	// answer yet.
-	Booting(pid int, datadir, home string) (*service.Process, error)
-	OptionFiles(ctx context.Context, p sandbox.Program) ([]string, error)
+	FindBooting(pid int, datadir, home string) (*service.Process, error)
+	OptionFiles(ctx context.Context, p sandbox.CommandLine) ([]string, error)
 	// TryWrite has the server's program write in the staging area.
 	TryWrite(ctx context.Context, o sandbox.Options) error
-	Rehearse(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error)
+	TestStart(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error)
 }
 
-// Host is the machine that this process runs on. Listener is service.Identify's,
+// Host is the machine that this process runs on. Listener is service.ProcessLocator's,
 // of the live server.
 type Host struct {
 	Listener func(context.Context) (int, error)
 }
 
 // Find is service.FindProcess.
-func (h Host) Find(ctx context.Context, id service.Identify) (*service.Process, error) {
+func (h Host) Find(ctx context.Context, id service.ProcessLocator) (*service.Process, error) {
 	id.Listener = h.Listener
 	return service.FindProcess(ctx, id)
 }
 
-// Booting is service.FindBooting.
-func (Host) Booting(pid int, datadir, home string) (*service.Process, error) {
+// FindBooting is service.FindBooting.
+func (Host) FindBooting(pid int, datadir, home string) (*service.Process, error) {
 	return service.FindBooting(pid, datadir, home)
 }
 
 // OptionFiles is private.OptionFiles.
-func (Host) OptionFiles(ctx context.Context, p sandbox.Program) ([]string, error) {
+func (Host) OptionFiles(ctx context.Context, p sandbox.CommandLine) ([]string, error) {
 	return sandbox.OptionFiles(ctx, p)
 }
 
 // TryWrite is private.TryWrite.
 func (Host) TryWrite(ctx context.Context, o sandbox.Options) error { return sandbox.TryWrite(ctx, o) }
 
-// Rehearse is private.Rehearse.
-func (Host) Rehearse(ctx context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error) {
-	return sandbox.Rehearse(ctx, o)
+// TestStart is private.TestStart.
+func (Host) TestStart(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
+	return sandbox.TestStart(ctx, o)
 }

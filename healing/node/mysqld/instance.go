@@ -10,18 +10,18 @@ import (
 
 // Instance is this node's server, running or dead.
 type Instance struct {
-	StateDir string
-	Socket   string // its unix socket
-	Server   Server
-	Machine  Machine
-	Service  service.Service // its manager
-	Known    Memory          // what is known of it once it is dead
-	Logger   *slog.Logger
+	StateDir       string
+	Socket         string // its unix socket
+	Server         Server
+	Machine        Machine
+	Service        service.Service // its manager
+	LastSeenReader LastSeenReader  // what is known of it once it is dead
+	Logger         *slog.Logger
 }
 
 // Identify finds the live server's process beyond doubt.
 func (m *Instance) Identify(ctx context.Context, obs state.Observation, pidFile string, paths map[string]string) (*service.Process, error) {
-	return m.Machine.Find(ctx, service.Identify{Datadir: obs.Datadir, Home: service.HomeOf(obs.Datadir, paths), Socket: m.Socket, PIDFile: pidFile})
+	return m.Machine.Find(ctx, service.ProcessLocator{Datadir: obs.Datadir, Home: service.DataHomeDir(obs.Datadir, paths), Socket: m.Socket, PIDFile: pidFile})
 }
 
 // Find identifies the live server's process, with the pid file that the server
@@ -41,7 +41,7 @@ func (m *Instance) Arguments(ctx context.Context, obs state.Observation) ([]stri
 		return nil, err
 	}
 	defer p.Close()
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	return program.Args, err
 }
 

@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Enough says what of a dead server is not known.
-func (l *Last) Enough() error {
+// CheckComplete says what of a dead server is not known.
+func (l *LastSeen) CheckComplete() error {
 	switch {
 	case l.Datadir == "":
 		return errors.New("mysqld's last state is unknown: state_dir has no record of it")
@@ -31,7 +31,7 @@ func (l *Last) Enough() error {
 	if dir.Ino != l.Inode {
 		return fmt.Errorf("%s has been replaced since mysqld last ran on it", l.Datadir)
 	}
-	if err := datadir.HasSystem(service.HomeOf(l.Datadir, l.Paths)); err != nil {
+	if err := datadir.CheckSystemTablespace(service.DataHomeDir(l.Datadir, l.Paths)); err != nil {
 		return err
 	}
 	if l.Observation.Flavor == "mysql" {
@@ -42,8 +42,8 @@ func (l *Last) Enough() error {
 	return nil
 }
 
-// Unfit is what forbids to rebuild a server unseen.
-func (l *Last) Unfit() string {
+// IneligibleReason is what forbids to rebuild a server unseen.
+func (l *LastSeen) IneligibleReason() string {
 	o := &l.Observation
 	switch {
 	case o.Writable():
@@ -61,13 +61,13 @@ func (l *Last) Unfit() string {
 const longReadOnly = time.Minute
 
 // longReadOnly says that every look for long enough found it read-only.
-func (l *Last) longReadOnly() bool {
+func (l *LastSeen) longReadOnly() bool {
 	return !l.ReadOnlySince.IsZero() && l.Observation.At.Sub(l.ReadOnlySince.Time) >= longReadOnly
 }
 
-// Last is what the sidecar knew of its server when it last answered: all there
+// LastSeen is what the sidecar knew of its server when it last answered: all there
 // is to go by once it is dead. It holds no secret.
-type Last struct {
+type LastSeen struct {
 	Datadir string `json:"datadir"`
 	Inode   uint64 `json:"inode"` // of the datadir
 	// Observation is the last one. Its sets are a lower bound: the server went
@@ -80,56 +80,56 @@ type Last struct {
 	ReadOnlySince state.Stamp `json:"read_only_since"`
 
 	// Read more rarely than the observation; absent where that did not succeed.
-	Paths   map[string]string   `json:"paths"`   // variables that name places on disk
-	Program service.Program     `json:"program"` // how it was run
-	Source  *mysql.SourceConfig `json:"source"`  // of its one channel, without the password
+	Paths       map[string]string   `json:"paths"`   // variables that name places on disk
+	CommandLine service.CommandLine `json:"program"` // how it was run
+	Source      *mysql.SourceConfig `json:"source"`  // of its one channel, without the password
 	// TLS is that of Source, and stays when the server has none any more: a promotion
 	// takes it away, and the server wants it again as a former primary.
 	TLS *model.SourceTLS `json:"tls,omitempty"`
-	// OurNetwork says that the server ran in this sidecar's network namespace;
+	// SameNetNamespace says that the server ran in this sidecar's network namespace;
 	// false where it did not, or where that is not known, as in files of older
 	// versions.
-	OurNetwork bool `json:"our_network"`
-	// Opens is why the next start would not be read-only, empty for nothing.
-	Opens string `json:"opens"`
+	SameNetNamespace bool `json:"our_network"`
+	// StartsWritableReason is why the next start would not be read-only, empty for nothing.
+	StartsWritableReason string `json:"opens"`
 	// Extensions are what schema mysql says of it alone, without what is secret; absent
 	// where the account may not read it, and in files of older versions.
 	Extensions mysql.Extensions `json:"own,omitempty"`
 	ReadAt     state.Stamp      `json:"read_at"` // when these were read; absent: never
-	// Flushes is how this run flushes, and Before the run before it; nil: not known.
-	Flushes *Flushes `json:"flushes,omitempty"`
-	Before  *Run     `json:"before,omitempty"`
-	// Scattered are tablespaces at paths of their own, a slow question; nil
+	// Durability is how this run flushes, and PreviousRun the run before it; nil: not known.
+	Durability  *Durability  `json:"flushes,omitempty"`
+	PreviousRun *PreviousRun `json:"before,omitempty"`
+	// ExternalTablespaces are tablespaces at paths of their own, a slow question; nil
 	// where they were never read.
-	Scattered   []string    `json:"scattered"`
-	ScatteredAt state.Stamp `json:"scattered_at"`
+	ExternalTablespaces   []string    `json:"scattered"`
+	ExternalTablespacesAt state.Stamp `json:"scattered_at"`
 
-	Bare bool `json:"-"` // it was wiped, and holds nothing
+	Wiped bool `json:"-"` // it was wiped, and holds nothing
 }
 
-// Memory is what was last known of this node's server.
-type Memory interface{ Last() (Last, error) }
+// LastSeenReader is what was last known of this node's server.
+type LastSeenReader interface{ LastSeen() (LastSeen, error) }
 
 func lastPath(stateDir string) string { return filepath.Join(stateDir, "last.json") }
 
 // Save replaces what was kept.
-func (l *Last) Save(stateDir string) error {
+func (l *LastSeen) Save(stateDir string) error {
 	return statedir.Store(lastPath(stateDir), l)
 }
 
-// LoadLast returns what was last known, the zero Last where nothing is.
-func LoadLast(stateDir string) (Last, error) {
-	var l Last
+// LoadLastSeen returns what was last known, the zero Last where nothing is.
+func LoadLastSeen(stateDir string) (LastSeen, error) {
+	var l LastSeen
 	if _, err := statedir.Load(lastPath(stateDir), &l); err != nil {
-		return Last{}, fmt.Errorf("read mysqld's last known state: %w", err)
+		return LastSeen{}, fmt.Errorf("read mysqld's last known state: %w", err)
 	}
-	mysql.FillPaths(l.Paths) // a dead server's may have been kept by an older version
+	mysql.FillDefaultPaths(l.Paths) // a dead server's may have been kept by an older version
 	return l, nil
 }
 
 // seen takes a look at the server in; pause is the longest between two looks
 // that still counts as without interruption.
-func (l *Last) seen(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
+func (l *LastSeen) seen(obs state.Observation, role state.Role, inode uint64, pause time.Duration) {
 	switch {
 	case !obs.ReadOnly:
 		l.ReadOnlySince = state.Stamp{}
@@ -139,10 +139,10 @@ func (l *Last) seen(obs state.Observation, role state.Role, inode uint64, pause 
 	if obs.ServerUUID == l.Observation.ServerUUID && obs.StartedAt.Sub(l.Observation.StartedAt).Abs() < startPrecision {
 		obs.StartedAt = l.Observation.StartedAt
 	} else { // another start of the server, or another server
-		l.ReadAt, l.ScatteredAt = state.Stamp{}, state.Stamp{}
-		l.Before = &Run{state.StampOf(l.Observation.At), l.Flushes}
-		if l.Flushes = nil; obs.ServerUUID != l.Observation.ServerUUID {
-			l.Before = nil
+		l.ReadAt, l.ExternalTablespacesAt = state.Stamp{}, state.Stamp{}
+		l.PreviousRun = &PreviousRun{state.StampOf(l.Observation.At), l.Durability}
+		if l.Durability = nil; obs.ServerUUID != l.Observation.ServerUUID {
+			l.PreviousRun = nil
 		}
 	}
 	l.Datadir, l.Inode, l.Observation, l.Role = filepath.Clean(obs.Datadir), inode, obs, role
@@ -154,7 +154,7 @@ const startPrecision = 3 * time.Second
 
 // steady is what of it is written down as soon as it changes: all but what
 // moves with every transaction and every look.
-func (l Last) steady() string {
+func (l LastSeen) steady() string {
 	o := &l.Observation
 	o.At, o.Executed, o.Purged, o.Replicated, o.SemiSync, o.Bytes = time.Time{}, "", "", "", state.SemiSync{}, 0
 	sources := make([]state.SourceStatus, len(o.Sources))
@@ -167,7 +167,7 @@ func (l Last) steady() string {
 }
 
 // sets is what moves with transactions.
-func (l Last) sets() string {
+func (l LastSeen) sets() string {
 	moving := []string{l.Observation.Executed}
 	for _, src := range l.Observation.Sources {
 		moving = append(moving, src.Retrieved, src.Applier.GTID)
@@ -192,16 +192,16 @@ func text(v any) string {
 // errNeverRead is a dead server whose tablespaces are not known.
 var errNeverRead = errors.New("resilver did not check for external tablespaces while mysqld was running")
 
-// KnownScattered are its tablespaces at paths of their own, if they were read.
-func (l *Last) KnownScattered() ([]string, error) {
-	if l.Scattered == nil {
+// KnownExternalTablespaces are its tablespaces at paths of their own, if they were read.
+func (l *LastSeen) KnownExternalTablespaces() ([]string, error) {
+	if l.ExternalTablespaces == nil {
 		return nil, errNeverRead
 	}
-	return l.Scattered, nil
+	return l.ExternalTablespaces, nil
 }
 
 // KnownExtensions is what schema mysql said of it alone, if that was read.
-func (l *Last) KnownExtensions() (mysql.Extensions, error) {
+func (l *LastSeen) KnownExtensions() (mysql.Extensions, error) {
 	if l.Extensions == nil {
 		return nil, errors.New("mysqld is down, and resilver did not read its tables while it was running")
 	}

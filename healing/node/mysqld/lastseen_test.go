@@ -24,7 +24,7 @@ func replicaSeen(at time.Time) state.Observation {
 
 func TestReadOnlyWithoutInterruption(t *testing.T) {
 	const pause = 8 * time.Second
-	var l Last
+	var l LastSeen
 	at := looked
 	see := func(after time.Duration, writable bool) {
 		at = at.Add(after)
@@ -61,7 +61,7 @@ func TestReadOnlyWithoutInterruption(t *testing.T) {
 // TestWhatIsWrittenDown: the sets alone move with each transaction; everything
 // else that a rebuild rests on is written as soon as it changes.
 func TestWhatIsWrittenDown(t *testing.T) {
-	var was Last
+	var was LastSeen
 	was.seen(replicaSeen(looked), state.RoleReplica, 1, time.Minute)
 	for name, c := range map[string]struct {
 		change       func(*state.Observation)
@@ -90,7 +90,7 @@ func TestWhatIsWrittenDown(t *testing.T) {
 
 func TestInvariant13LastHoldsNoSecret(t *testing.T) {
 	dir := t.TempDir()
-	l := Last{Datadir: "/d", Source: &mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(looked)}
+	l := LastSeen{Datadir: "/d", Source: &mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}, ReadAt: state.StampOf(looked)}
 	l.seen(replicaSeen(looked), state.RoleReplica, 7, time.Minute)
 	if err := l.Save(dir); err != nil {
 		t.Fatal(err)
@@ -99,20 +99,20 @@ func TestInvariant13LastHoldsNoSecret(t *testing.T) {
 	if err != nil || strings.Contains(string(b), "hunter2") {
 		t.Errorf("%v: %s", err, b)
 	}
-	back, err := LoadLast(dir)
+	back, err := LoadLastSeen(dir)
 	if err != nil || back.steady() != func() string { l.Source.Password = secret.Secret{}; return l.steady() }() || back.sets() != l.sets() {
 		t.Errorf("it comes back as %+v, %v", back, err)
 	}
 	if err := os.WriteFile(lastPath(dir), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if l, err := LoadLast(dir); err == nil || l.Datadir != "" {
+	if l, err := LoadLastSeen(dir); err == nil || l.Datadir != "" {
 		t.Errorf("a damaged file is %+v, %v", l, err)
 	}
 }
 
 // joined is arithmetic that only writes down what it was given.
-type joined struct{ gtids.Sets }
+type joined struct{ gtids.Arithmetic }
 
 func (joined) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return strings.Trim(a+","+b, ","), nil
@@ -122,26 +122,26 @@ func (joined) GTIDUnion(_ context.Context, a, b string) (string, error) {
 func TestAtRest(t *testing.T) {
 	received := "7583e806-e72e-11f1-8eee-02fc00000001:17-20" // in the relay logs
 	for name, c := range map[string]struct {
-		spoil func(t *testing.T, l *Last)
+		spoil func(t *testing.T, l *LastSeen)
 		err   string
 	}{
-		"all is in its logs": {func(*testing.T, *Last) {}, ""},
-		"no binary log, never opened": {func(_ *testing.T, l *Last) {
+		"all is in its logs": {func(*testing.T, *LastSeen) {}, ""},
+		"no binary log, never opened": {func(_ *testing.T, l *LastSeen) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Hour))
 		}, ""},
-		"no binary log": {func(_ *testing.T, l *Last) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
-		"no binary log, opened lately": {func(_ *testing.T, l *Last) {
+		"no binary log": {func(_ *testing.T, l *LastSeen) { l.Observation.LogBin = false }, "does not write all transactions to a binary log"},
+		"no binary log, opened lately": {func(_ *testing.T, l *LastSeen) {
 			l.Observation.LogBin, l.ReadOnlySince = false, state.StampOf(looked.Add(-time.Second))
 		}, "does not write all transactions to a binary log"},
-		"only its own writes are logged": {func(_ *testing.T, l *Last) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
-		"binary log lost": {func(t *testing.T, l *Last) {
+		"only its own writes are logged": {func(_ *testing.T, l *LastSeen) { l.Observation.LogUpdates = false }, "does not write all transactions to a binary log"},
+		"binary log lost": {func(t *testing.T, l *LastSeen) {
 			t.Helper()
 			l.ReadOnlySince = state.StampOf(looked.Add(-time.Hour))
 			if err := os.Remove(filepath.Join(l.Datadir, "binlog.000002")); err != nil {
 				t.Fatal(err)
 			}
 		}, "binlog.000002"},
-		"relay logs lost": {func(t *testing.T, l *Last) {
+		"relay logs lost": {func(t *testing.T, l *LastSeen) {
 			t.Helper()
 			if err := os.Remove(filepath.Join(l.Datadir, "relay.index")); err != nil {
 				t.Fatal(err)
@@ -157,12 +157,12 @@ func TestAtRest(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l := Last{Datadir: dir, Observation: replicaSeen(looked), Paths: map[string]string{
+		l := LastSeen{Datadir: dir, Observation: replicaSeen(looked), Paths: map[string]string{
 			"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index"),
 			"relay_log_basename": filepath.Join(dir, "relay"), "relay_log_index": "./relay.index",
 		}}
 		c.spoil(t, &l)
-		executed, held, err := (&Instance{}).AtRest(t.Context(), &l, joined{})
+		executed, held, err := (&Instance{}).GTIDsFromLogs(t.Context(), &l, joined{})
 		if c.err == "" && (err != nil || !strings.Contains(executed, "u:1") || !strings.Contains(held, "s:1") || !strings.Contains(held, received)) {
 			t.Errorf("%s: executed %q, held %q, %v", name, executed, held, err)
 		}

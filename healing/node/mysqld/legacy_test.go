@@ -9,7 +9,7 @@ import (
 
 // TestReleasedNotes: whatever a released sidecar wrote is read, whole.
 func TestReleasedNotes(t *testing.T) {
-	journaltest.KeepsAll(t, "testdata/last.json", new(mysqld.Last))
-	journaltest.KeepsAll(t, "testdata/closed.json", new(mysqld.ClosedNote))
-	journaltest.KeepsAll(t, "testdata/wiped.json", new(mysqld.WipedNote))
+	journaltest.AssertRoundTrip(t, "testdata/last.json", new(mysqld.LastSeen))
+	journaltest.AssertRoundTrip(t, "testdata/closed.json", new(mysqld.OfflineMarker))
+	journaltest.AssertRoundTrip(t, "testdata/wiped.json", new(mysqld.WipeMarker))
 }

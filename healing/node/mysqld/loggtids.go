@@ -14,11 +14,11 @@ import (
 // 1 GiB by default.
 const LogsTimeout = 2 * time.Minute
 
-// AtRest is what a dead server has executed, and all that it holds: the sets
+// GTIDsFromLogs is what a dead server has executed, and all that it holds: the sets
 // as they were last seen, completed from its logs. What its logs do not tell
 // was not written where it was read-only all the time.
-func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (executed, held string, err error) {
-	if last.Bare {
+func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen, sets gtids.Arithmetic) (executed, held string, err error) {
+	if last.Wiped {
 		return "", "", nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, LogsTimeout, fmt.Errorf("timed out after %s", LogsTimeout))
@@ -38,7 +38,7 @@ func (m *Instance) AtRest(ctx context.Context, last *Last, sets gtids.Sets) (exe
 		return "", "", errors.New("cannot determine what mysqld executed since it was last seen: it does not write all transactions to a binary log, and was not observed to be continuously read-only")
 	}
 	seen.Executed = executed
-	if held, err = gtids.Held(ctx, sets, seen); err != nil {
+	if held, err = gtids.ExecutedAndReceived(ctx, sets, seen); err != nil {
 		return "", "", err
 	}
 	channels, err := binlog.Channels(binlog.LogsOf(last.Datadir, last.Paths, "relay_log", true))

@@ -13,8 +13,8 @@ import (
 // was seen while it ran.
 func (m *Instance) OtherNetwork(ctx context.Context, self state.Observation, dead bool) bool {
 	if dead {
-		last, err := m.Last()
-		return err != nil || !last.OurNetwork
+		last, err := m.LastSeen()
+		return err != nil || !last.SameNetNamespace
 	}
 	pid, err := m.PID(ctx, self)
 	return err != nil || !sameNetwork(pid)

@@ -16,10 +16,10 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	return m.readOnlyWith(ctx, obs)
 }
 
-// MayStartClosed says that it comes up read-only after StartClosed, by that or in any case.
-func (m *Instance) MayStartClosed(ctx context.Context, obs state.Observation) (bool, error) {
+// CanStartReadOnly says that it comes up read-only after StartClosed, by that or in any case.
+func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var added []string
-	if status, err := m.Service.Status(ctx); err == nil && status.Closes {
+	if status, err := m.Service.Status(ctx); err == nil && status.SupportsReadOnlyStart {
 		added = []string{"--read_only=ON"}
 	}
 	by, err := m.readOnlyWith(ctx, obs, added...)
@@ -33,7 +33,7 @@ func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, adde
 		return nil, err
 	}
 	defer p.Close()
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	if err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, adde
 	if err != nil {
 		return nil, err
 	}
-	options, err := m.Machine.OptionFiles(ctx, sandbox.Program{Prefix: program.Prefix, Args: program.Args, UID: dir.UID, GID: dir.GID})
+	options, err := m.Machine.OptionFiles(ctx, sandbox.CommandLine{Prefix: program.Prefix, Args: program.Args, UID: dir.UID, GID: dir.GID})
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +75,8 @@ func readOnlyAtStart(files, args []string, persisted map[string]string) (out []s
 	return out
 }
 
-// MayLack says that the server which was started then may lack rows, if it had crashed before.
-func (m *Instance) MayLack(started time.Time) bool {
-	last, err := m.Known.Last()
-	return err != nil || last.MayLack(started) != ""
+// MayHaveLostRows says that the server which was started then may lack rows, if it had crashed before.
+func (m *Instance) MayHaveLostRows(started time.Time) bool {
+	last, err := m.LastSeenReader.LastSeen()
+	return err != nil || last.CrashRisk(started) != ""
 }

@@ -11,10 +11,10 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// ClosedNote is written down where a rebuild has failed on a new server that
+// OfflineMarker is written down where a rebuild has failed on a new server that
 // runs: the copy stays in service, closed by resilver, and the next rebuild
 // must not take that for how its owner wants it.
-type ClosedNote struct {
+type OfflineMarker struct {
 	Rebuild     string          `json:"rebuild"`
 	Datadir     datadir.Ref     `json:"datadir"`      // the copy's
 	OfflineMode bool            `json:"offline_mode"` // as it was before
@@ -24,13 +24,13 @@ type ClosedNote struct {
 	MovedBy string `json:"moved_by,omitempty"`
 }
 
-// ClosedNotePath is where that is written down.
-func ClosedNotePath(stateDir string) string { return filepath.Join(stateDir, "closed.json") }
+// OfflineMarkerPath is where that is written down.
+func OfflineMarkerPath(stateDir string) string { return filepath.Join(stateDir, "closed.json") }
 
-// ReadClosedNote reads the note of the server on that datadir, nil for none.
-func ReadClosedNote(stateDir string, live datadir.Ref) (*ClosedNote, error) {
-	note := new(ClosedNote)
-	there, err := statedir.Load(ClosedNotePath(stateDir), note)
+// ReadOfflineMarker reads the note of the server on that datadir, nil for none.
+func ReadOfflineMarker(stateDir string, live datadir.Ref) (*OfflineMarker, error) {
+	note := new(OfflineMarker)
+	there, err := statedir.Load(OfflineMarkerPath(stateDir), note)
 	if err != nil {
 		return nil, fmt.Errorf("read the saved read-only and offline_mode settings: %w", err)
 	}
@@ -49,9 +49,9 @@ func refOfLive(dir string) (datadir.Ref, error) {
 	return datadir.RefOf(real)
 }
 
-// Reopen lets clients in again where a rebuild that failed has left the server closed to them.
-func (m *Instance) Reopen(ctx context.Context) error {
-	last, err := m.Known.Last()
+// RestoreClientAccess lets clients in again where a rebuild that failed has left the server closed to them.
+func (m *Instance) RestoreClientAccess(ctx context.Context) error {
+	last, err := m.LastSeenReader.LastSeen()
 	if err != nil {
 		return err
 	}
@@ -59,40 +59,44 @@ func (m *Instance) Reopen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	note, err := ReadClosedNote(m.StateDir, live)
+	note, err := ReadOfflineMarker(m.StateDir, live)
 	if err != nil || note == nil {
 		return err
 	}
-	if err := m.Server.OpenForClients(ctx, note.Persisted, note.OfflineMode); err != nil {
+	if err := m.Server.BringOnline(ctx, note.Persisted, note.OfflineMode); err != nil {
 		return err
 	}
-	if err := m.StartAsConfigured(); err != nil {
+	if err := m.DisableReadOnlyStart(); err != nil {
 		return err
 	}
-	return statedir.Remove(ClosedNotePath(m.StateDir))
+	return statedir.Remove(OfflineMarkerPath(m.StateDir))
 }
 
-// StartClosed has a manager that can (service.Status) start mysqld closed to writers from now
+// EnableReadOnlyStart has a manager that can (service.Status) start mysqld closed to writers from now
 // on, on whichever data, after a reboot too.
-func (m *Instance) StartClosed() error {
-	return statedir.Save(service.ClosedPath(m.StateDir), []byte(service.ClosedText))
+func (m *Instance) EnableReadOnlyStart() error {
+	return statedir.Save(service.ReadOnlyEnvPath(m.StateDir), []byte(service.ReadOnlyEnv))
 }
 
-// StartsClosed says that StartClosed is in force.
-func (m *Instance) StartsClosed() bool { return service.StartsClosed(service.ClosedPath(m.StateDir)) }
+// ReadOnlyStartEnabled says that StartClosed is in force.
+func (m *Instance) ReadOnlyStartEnabled() bool {
+	return service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(m.StateDir))
+}
 
-// StartAsConfigured ends StartClosed.
-func (m *Instance) StartAsConfigured() error { return statedir.Remove(service.ClosedPath(m.StateDir)) }
+// DisableReadOnlyStart ends StartClosed.
+func (m *Instance) DisableReadOnlyStart() error {
+	return statedir.Remove(service.ReadOnlyEnvPath(m.StateDir))
+}
 
-// LeftClosed is the id of the rebuild that failed and left the server on this
+// LeftOfflineBy is the id of the rebuild that failed and left the server on this
 // datadir closed to clients; empty for none. A note that cannot be read is one
 // all the same.
-func (m *Instance) LeftClosed(dir string) string {
+func (m *Instance) LeftOfflineBy(dir string) string {
 	live, err := refOfLive(dir)
 	if err != nil {
 		return ""
 	}
-	note, err := ReadClosedNote(m.StateDir, live)
+	note, err := ReadOfflineMarker(m.StateDir, live)
 	switch {
 	case err != nil:
 		return fmt.Sprintf("(unknown id: %v)", err)

@@ -9,13 +9,13 @@ import (
 func TestLeftClosedIsNotForgotten(t *testing.T) {
 	state, live := t.TempDir(), t.TempDir()
 	m := &Instance{StateDir: state}
-	if got := m.LeftClosed(live); got != "" {
+	if got := m.LeftOfflineBy(live); got != "" {
 		t.Errorf("no note: %q", got)
 	}
-	if err := os.WriteFile(ClosedNotePath(state), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(OfflineMarkerPath(state), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := m.LeftClosed(live); got == "" {
+	if got := m.LeftOfflineBy(live); got == "" {
 		t.Error("a damaged note is taken for none")
 	}
 }

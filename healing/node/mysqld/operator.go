@@ -4,22 +4,22 @@ import (
 	"context"
 )
 
-// tellsWork is a manager that can tell whether an operator is at work on mysqld.
-type tellsWork interface {
-	Person(ctx context.Context) (at bool, reason string, err error)
+// operatorDetector is a manager that can tell whether an operator is at work on mysqld.
+type operatorDetector interface {
+	OperatorActive(ctx context.Context) (at bool, reason string, err error)
 }
 
-// TellsWork says that mysqld's manager can tell who stopped it.
-func (m *Instance) TellsWork() bool {
-	_, tells := m.Service.(tellsWork)
+// DetectsOperator says that mysqld's manager can tell who stopped it.
+func (m *Instance) DetectsOperator() bool {
+	_, tells := m.Service.(operatorDetector)
 	return tells
 }
 
-// AtWork asks mysqld's manager, where it can tell, whether an operator is at work
+// OperatorActivity asks mysqld's manager, where it can tell, whether an operator is at work
 // on the server, and whether the guard against a start in mid-swap is in force.
-func (m *Instance) AtWork(ctx context.Context) (string, error) {
-	if s, ok := m.Service.(tellsWork); ok {
-		if at, why, err := s.Person(ctx); err != nil || at {
+func (m *Instance) OperatorActivity(ctx context.Context) (string, error) {
+	if s, ok := m.Service.(operatorDetector); ok {
+		if at, why, err := s.OperatorActive(ctx); err != nil || at {
 			return "an operator is working on mysqld: " + why, err
 		}
 	}

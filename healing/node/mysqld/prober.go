@@ -21,13 +21,13 @@ const (
 // replica that is well costs nothing more.
 type Prober struct {
 	of      Instance
-	disks   disks
-	manager glance[*state.Managed]
+	disks   diskMonitor
+	manager asyncProbe[*state.ServiceStatus]
 
 	mu   sync.Mutex
 	well time.Time // when the server last answered
 	// Around is what was last seen of a primary's disks, and looked when.
-	around *state.Surroundings
+	around *state.HostStatus
 	looked time.Time
 }
 
@@ -43,52 +43,52 @@ func (p *Prober) Observe(ctx context.Context) state.Observation {
 	}
 	well := p.well
 	p.mu.Unlock()
-	if !obs.Puzzling() {
+	if !obs.NeedsHostStatus() {
 		return obs
 	}
 	if obs.Reachable && obs.Source() == nil {
-		obs.Around = p.primary()
+		obs.Host = p.primary()
 		return obs
 	}
-	last, _ := p.of.Known.Last() // nothing known: no place to look at
-	obs.Around = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}
-	if obs.Trouble == state.TroubleDown {
+	last, _ := p.of.LastSeenReader.LastSeen() // nothing known: no place to look at
+	obs.Host = &state.HostStatus{Disks: p.disks.unfit(placesOf(&last))}
+	if obs.Failure == state.FailureDown {
 		// The probe's own time may be over, and a manager that hangs must not take the loop's.
 		ctx := context.WithoutCancel(ctx)
-		obs.Around.Manager, _ = p.manager.ask(well, managerEvery, func() *state.Managed { return p.managed(ctx, &last) })
+		obs.Host.Service, _ = p.manager.ask(well, managerEvery, func() *state.ServiceStatus { return p.managed(ctx, &last) })
 	}
 	return obs
 }
 
 // primary looks at the disks of a primary now and then: nothing else shows that they are full.
-func (p *Prober) primary() *state.Surroundings {
+func (p *Prober) primary() *state.HostStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.looked) >= primaryEvery {
-		last, _ := p.of.Known.Last()
-		p.around, p.looked = &state.Surroundings{Disks: p.disks.unfit(placesOf(&last))}, time.Now()
+		last, _ := p.of.LastSeenReader.LastSeen()
+		p.around, p.looked = &state.HostStatus{Disks: p.disks.unfit(placesOf(&last))}, time.Now()
 	}
 	return p.around
 }
 
 // managed asks the manager of a dead server; nil where it does not answer.
-func (p *Prober) managed(ctx context.Context, last *Last) *state.Managed {
+func (p *Prober) managed(ctx context.Context, last *LastSeen) *state.ServiceStatus {
 	ctx, cancel := context.WithTimeout(ctx, managerLimit)
 	defer cancel()
 	st, err := p.of.Service.Status(ctx)
 	if err != nil {
 		return nil
 	}
-	m := &state.Managed{PID: st.PID, Held: st.Held, Refused: st.Refused, OutOfMemory: st.OutOfMemory, Deaths: st.Deaths, LastExit: st.LastExit}
-	if tells, ok := p.of.Service.(tellsWork); ok && !st.Running {
-		if at, why, err := tells.Person(ctx); err == nil && at {
-			m.Left = why
+	m := &state.ServiceStatus{PID: st.PID, Held: st.StartInhibited, StartRefusal: st.StartRefusal, OutOfMemory: st.OutOfMemory, Crashes: st.Crashes, LastExit: st.LastExit}
+	if tells, ok := p.of.Service.(operatorDetector); ok && !st.Running {
+		if at, why, err := tells.OperatorActive(ctx); err == nil && at {
+			m.ShutdownReason = why
 		}
 	}
-	if m.Left == "" && !m.Held && last.Datadir != "" {
+	if m.ShutdownReason == "" && !m.Held && last.Datadir != "" {
 		log := p.of.logged(ctx, last.Datadir, last.Paths["log_error"], last.Observation.At)
-		if m.Said = sandbox.Errors(log); m.Deaths <= 1 { // it may have run for months, with errors of their own
-			m.Said = sandbox.LastError(log)
+		if m.LoggedErrors = sandbox.Errors(log); m.Crashes <= 1 { // it may have run for months, with errors of their own
+			m.LoggedErrors = sandbox.LastError(log)
 		}
 	}
 	return m

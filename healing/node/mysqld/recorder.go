@@ -24,56 +24,56 @@ const (
 	scatteredEvery = 5 * time.Minute
 )
 
-// KeeperOptions is what a Keeper needs.
-type KeeperOptions struct {
+// RecorderOptions is what a Keeper needs.
+type RecorderOptions struct {
 	StateDir string
 	Server   Server
 	Machine  Machine
 	Socket   string
-	// Pause is the longest time between two looks at the server that still
+	// MaxProbeGap is the longest time between two looks at the server that still
 	// counts as without interruption.
-	Pause  time.Duration
-	Logger *slog.Logger
+	MaxProbeGap time.Duration
+	Logger      *slog.Logger
 }
 
-// Keeper keeps what is known of this node's server, in memory and in
+// Recorder keeps what is known of this node's server, in memory and in
 // state_dir/last.json, for the time when it is dead.
-type Keeper struct {
-	o    KeeperOptions
+type Recorder struct {
+	o    RecorderOptions
 	wake chan struct{}
 
 	mu   sync.Mutex
-	last Last
+	last LastSeen
 	err  error // why what an earlier process kept is lost
 }
 
-// NewKeeper begins with what an earlier process kept. A file that cannot be
+// NewRecorder begins with what an earlier process kept. A file that cannot be
 // read is as good as none: nothing is known then until the server answers.
-func NewKeeper(o KeeperOptions) (*Keeper, error) {
+func NewRecorder(o RecorderOptions) (*Recorder, error) {
 	switch {
 	case o.StateDir == "" || o.Socket == "":
 		return nil, errors.New("keeper: state directory and socket are needed")
 	case o.Server == nil || o.Machine == nil || o.Logger == nil:
 		return nil, errors.New("keeper: a required dependency is missing")
-	case o.Pause <= 0:
+	case o.MaxProbeGap <= 0:
 		return nil, errors.New("keeper: the pause must be positive")
 	}
-	k := &Keeper{o: o, wake: make(chan struct{}, 1)}
-	if k.last, k.err = LoadLast(o.StateDir); k.err != nil {
+	k := &Recorder{o: o, wake: make(chan struct{}, 1)}
+	if k.last, k.err = LoadLastSeen(o.StateDir); k.err != nil {
 		o.Logger.Warn("cannot read mysqld's last known state", "error", k.err)
 	}
 	return k, nil
 }
 
-// Seen takes in an observation in which the server answered. It does
+// Notify takes in an observation in which the server answered. It does
 // not wait.
-func (k *Keeper) Seen(obs state.Observation, role state.Role) {
+func (k *Recorder) Notify(obs state.Observation, role state.Role) {
 	inode := uint64(0)
 	if ref, err := refOfLive(obs.Datadir); err == nil {
 		inode = ref.Ino
 	}
 	k.mu.Lock()
-	k.last.seen(obs, role, inode, k.o.Pause)
+	k.last.seen(obs, role, inode, k.o.MaxProbeGap)
 	k.err = nil
 	k.mu.Unlock()
 	select {
@@ -82,8 +82,8 @@ func (k *Keeper) Seen(obs state.Observation, role state.Role) {
 	}
 }
 
-// Last is what is known; its Datadir is empty where nothing is.
-func (k *Keeper) Last() (Last, error) {
+// LastSeen is what is known; its Datadir is empty where nothing is.
+func (k *Recorder) LastSeen() (LastSeen, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.last, k.err
@@ -91,7 +91,7 @@ func (k *Keeper) Last() (Last, error) {
 
 // Run reads what an observation does not hold, and writes everything down,
 // until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *Recorder) Run(ctx context.Context) error {
 	var steady, sets string
 	var written time.Time
 	for {
@@ -101,7 +101,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case <-k.wake:
 		}
 		k.details(ctx)
-		now, _ := k.Last()
+		now, _ := k.LastSeen()
 		since := time.Since(written)
 		if now.steady() == steady && (now.sets() == sets || since < setsEvery) && since < lastEvery {
 			continue
@@ -117,8 +117,8 @@ func (k *Keeper) Run(ctx context.Context) error {
 // details reads paths, program and source configuration, from time to time and
 // whenever the server was started or its source is another. What was read
 // before stands where that fails: the server may have died just now.
-func (k *Keeper) details(ctx context.Context) {
-	was, _ := k.Last()
+func (k *Recorder) details(ctx context.Context) {
+	was, _ := k.LastSeen()
 	if time.Since(was.ReadAt.Time) < detailsEvery && was.sourceIsCurrent() {
 		return
 	}
@@ -133,9 +133,9 @@ func (k *Keeper) details(ctx context.Context) {
 	defer k.mu.Unlock()
 	// A look may have found another start of the server meanwhile.
 	if k.last.Observation.StartedAt.Equal(was.Observation.StartedAt) {
-		k.last.Paths, k.last.Program, k.last.Source, k.last.Opens, k.last.ReadAt = now.Paths, now.Program, now.Source, now.Opens, now.ReadAt
-		k.last.OurNetwork, k.last.Extensions, k.last.Flushes = now.OurNetwork, now.Extensions, now.Flushes
-		k.last.Scattered, k.last.ScatteredAt = now.Scattered, now.ScatteredAt
+		k.last.Paths, k.last.CommandLine, k.last.Source, k.last.StartsWritableReason, k.last.ReadAt = now.Paths, now.CommandLine, now.Source, now.StartsWritableReason, now.ReadAt
+		k.last.SameNetNamespace, k.last.Extensions, k.last.Durability = now.SameNetNamespace, now.Extensions, now.Durability
+		k.last.ExternalTablespaces, k.last.ExternalTablespacesAt = now.ExternalTablespaces, now.ExternalTablespacesAt
 		if now.Source != nil {
 			k.last.TLS = &now.Source.SourceTLS
 		}
@@ -144,7 +144,7 @@ func (k *Keeper) details(ctx context.Context) {
 
 // sourceIsCurrent says that the source configuration that was read is that of the
 // channel which was seen last.
-func (l *Last) sourceIsCurrent() bool {
+func (l *LastSeen) sourceIsCurrent() bool {
 	src, kept := l.Observation.Source(), l.Source
 	if src == nil || kept == nil {
 		return src == nil && kept == nil
@@ -153,23 +153,23 @@ func (l *Last) sourceIsCurrent() bool {
 		time.Duration(kept.Delay)*time.Second == src.Delay
 }
 
-func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
-	out := Last{}
+func (k *Recorder) read(ctx context.Context, was LastSeen) (LastSeen, error) {
+	out := LastSeen{}
 	paths, err := k.o.Server.Paths(ctx)
 	if err != nil {
 		return out, err
 	}
-	p, err := k.o.Machine.Find(ctx, service.Identify{Datadir: was.Datadir, Home: service.HomeOf(was.Datadir, paths), Socket: k.o.Socket, PIDFile: paths["pid_file"]})
+	p, err := k.o.Machine.Find(ctx, service.ProcessLocator{Datadir: was.Datadir, Home: service.DataHomeDir(was.Datadir, paths), Socket: k.o.Socket, PIDFile: paths["pid_file"]})
 	if err != nil {
 		return out, err
 	}
 	defer p.Close()
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	if err != nil {
 		return out, err
 	}
-	out.OurNetwork = sameNetwork(p.PID)
-	if out.Flushes, err = flushesOf(ctx, k.o.Server); err != nil {
+	out.SameNetNamespace = sameNetwork(p.PID)
+	if out.Durability, err = flushesOf(ctx, k.o.Server); err != nil {
 		return out, err
 	}
 	opens, err := k.o.Server.StartsReadOnly(ctx)
@@ -180,10 +180,10 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 	if err != nil && !errors.Is(err, mysql.ErrDenied) {
 		return out, err
 	}
-	out.Extensions = own.Lasting()
+	out.Extensions = own.WithoutSecrets()
 	source, err := k.o.Server.SourceConfig(ctx)
 	switch {
-	case errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrManySources), errors.Is(err, mysql.ErrSourceInFile):
+	case errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
 	case err != nil:
 		return out, err
 	default:
@@ -193,13 +193,13 @@ func (k *Keeper) read(ctx context.Context, was Last) (Last, error) {
 		source.Password = secret.Secret{} // as after a restart: what a dead server has stored cannot be read
 		out.Source = &source
 	}
-	out.Scattered, out.ScatteredAt = was.Scattered, was.ScatteredAt
-	if time.Since(was.ScatteredAt.Time) >= scatteredEvery {
-		if out.Scattered, err = k.o.Server.Scattered(ctx); err != nil {
+	out.ExternalTablespaces, out.ExternalTablespacesAt = was.ExternalTablespaces, was.ExternalTablespacesAt
+	if time.Since(was.ExternalTablespacesAt.Time) >= scatteredEvery {
+		if out.ExternalTablespaces, err = k.o.Server.ExternalTablespaces(ctx); err != nil {
 			return out, err
 		}
-		out.Scattered, out.ScatteredAt = append([]string{}, out.Scattered...), state.StampOf(time.Now())
+		out.ExternalTablespaces, out.ExternalTablespacesAt = append([]string{}, out.ExternalTablespaces...), state.StampOf(time.Now())
 	}
-	out.Paths, out.Program, out.Opens, out.ReadAt = paths, program, opens, state.StampOf(time.Now())
+	out.Paths, out.CommandLine, out.StartsWritableReason, out.ReadAt = paths, program, opens, state.StampOf(time.Now())
 	return out, nil
 }

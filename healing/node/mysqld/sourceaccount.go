@@ -40,7 +40,7 @@ func saveSourceAccount(stateDir string, source mysql.SourceConfig) error {
 // none was saved.
 func SavedSourceAccount(stateDir string) (mysql.Login, error) {
 	path := sourceAccountPath(stateDir)
-	content, err := safefile.ReadSetting(path)
+	content, err := safefile.ReadConfigFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return mysql.Login{}, nil
 	}

@@ -10,15 +10,15 @@ import (
 	"resilver/healing/node/service"
 )
 
-// LastWords is why a server that was started since then did not come up, in its own
+// StartupErrors is why a server that was started since then did not come up, in its own
 // words: the errors that it logged after its last start. They are in the file of
 // log_error, or where its manager has put its standard error; empty where neither
 // can be read. Of a server that has ended the last line counts where none is an error;
 // one that is still starting has only come that far.
-func (m *Instance) LastWords(ctx context.Context, datadir, logError string, since time.Time, ended bool) string {
+func (m *Instance) StartupErrors(ctx context.Context, datadir, logError string, since time.Time, ended bool) string {
 	log := m.logged(ctx, datadir, logError, since)
 	if ended {
-		return sandbox.Reasons(log)
+		return sandbox.FailureSummary(log)
 	}
 	return sandbox.Errors(log)
 }
@@ -32,9 +32,9 @@ func (m *Instance) logged(ctx context.Context, datadir, logError string, since t
 		return lastRun(service.Tail(logError))
 	}
 	if manager, ok := m.Service.(interface {
-		Logged(ctx context.Context, since time.Time) string
+		LogTail(ctx context.Context, since time.Time) string
 	}); ok {
-		return lastRun(manager.Logged(ctx, since))
+		return lastRun(manager.LogTail(ctx, since))
 	}
 	return ""
 }

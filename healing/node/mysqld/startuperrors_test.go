@@ -16,7 +16,7 @@ type speaking struct {
 	said string
 }
 
-func (s speaking) Logged(context.Context, time.Time) string { return s.said }
+func (s speaking) LogTail(context.Context, time.Time) string { return s.said }
 
 // TestLastWords: what a server said after its last start counts, wherever it logs.
 func TestLastWords(t *testing.T) {
@@ -43,7 +43,7 @@ func TestLastWords(t *testing.T) {
 		"it is gone":     {Instance{}, "y.err", ""},
 	} {
 		for _, ended := range []bool{true, false} {
-			if got := c.m.LastWords(t.Context(), dir, c.file, time.Now(), ended); got != c.want {
+			if got := c.m.StartupErrors(t.Context(), dir, c.file, time.Now(), ended); got != c.want {
 				t.Errorf("%s: %q, want %q", name, got, c.want)
 			}
 		}
@@ -54,10 +54,10 @@ func TestLastWords(t *testing.T) {
 func TestLastWordsOfAServerThatStarts(t *testing.T) {
 	const warning = "2026-01-02 03:05:06 0 [Warning] You need to use --log-bin to make --expire-logs-days work."
 	m := Instance{Service: speaking{said: "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n" + warning + "\n\n"}}
-	if got := m.LastWords(t.Context(), "", "", time.Now(), false); got != "" {
+	if got := m.StartupErrors(t.Context(), "", "", time.Now(), false); got != "" {
 		t.Errorf("it is still starting, and blamed is %q", got)
 	}
-	if got := m.LastWords(t.Context(), "", "", time.Now(), true); got != warning {
+	if got := m.StartupErrors(t.Context(), "", "", time.Now(), true); got != warning {
 		t.Errorf("it has ended, and said last %q", got)
 	}
 }

@@ -10,30 +10,30 @@ import (
 
 func provenPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
 
-// Proven are the series of servers on which a copy was rehearsed on this node.
-func (m *Instance) Proven() model.Proven {
-	var p model.Proven
+// VerifiedSeries are the series of servers on which a copy was rehearsed on this node.
+func (m *Instance) VerifiedSeries() model.VerifiedSeries {
+	var p model.VerifiedSeries
 	if _, err := statedir.Load(provenPath(m.StateDir), &p); err != nil {
 		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
 	}
 	return p
 }
 
-// Prove notes that the rebuild of that id has shown it for the server that runs. What the
+// MarkSeriesVerified notes that the rebuild of that id has shown it for the server that runs. What the
 // tests run on needs no proof.
-func (m *Instance) Prove(id string) {
-	last, err := m.Known.Last()
+func (m *Instance) MarkSeriesVerified(id string) {
+	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Observation.Flavor == "" {
 		m.Logger.Warn("cannot record the successful test-start: the server's release series is unknown", "error", err)
 		return
 	}
 	flavor, version := last.Observation.Flavor, last.Observation.VersionNumber
-	name, p := series.Name(flavor, version), m.Proven()
-	if known, _ := series.Of(flavor, version); known == series.Run || p[name] != "" {
+	name, p := series.Name(flavor, version), m.VerifiedSeries()
+	if known, _ := series.SupportOf(flavor, version); known == series.Tested || p[name] != "" {
 		return
 	}
 	if p == nil {
-		p = model.Proven{}
+		p = model.VerifiedSeries{}
 	}
 	p[name] = id
 	if err := statedir.Store(provenPath(m.StateDir), p); err != nil {

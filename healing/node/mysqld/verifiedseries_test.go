@@ -12,7 +12,7 @@ import (
 
 type seen state.Observation
 
-func (s seen) Last() (Last, error) { return Last{Observation: state.Observation(s)}, nil }
+func (s seen) LastSeen() (LastSeen, error) { return LastSeen{Observation: state.Observation(s)}, nil }
 
 // TestProve: what was shown is kept for its series, with the first that has shown it; a
 // file that cannot be read proves nothing.
@@ -22,16 +22,16 @@ func TestProve(t *testing.T) {
 		number int
 		id     string
 	}{{80042, "a"}, {80044, "b"}, {80406, "c"}, {90704, "d"}} {
-		m.Known = seen{Flavor: "mysql", VersionNumber: c.number}
-		m.Prove(c.id)
+		m.LastSeenReader = seen{Flavor: "mysql", VersionNumber: c.number}
+		m.MarkSeriesVerified(c.id)
 	}
-	if got := m.Proven(); !maps.Equal(got, model.Proven{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
+	if got := m.VerifiedSeries(); !maps.Equal(got, model.VerifiedSeries{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
 		t.Errorf("kept %v", got)
 	}
 	if err := os.WriteFile(provenPath(m.StateDir), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := m.Proven(); len(got) > 0 {
+	if got := m.VerifiedSeries(); len(got) > 0 {
 		t.Errorf("a torn file says %v", got)
 	}
 }

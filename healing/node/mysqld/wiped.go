@@ -15,22 +15,22 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// WipedNote is what the next rebuild of a node without data goes by: what its
+// WipeMarker is what the next rebuild of a node without data goes by: what its
 // server was. It counts only while that very placeholder is in the datadir's place.
 // Where state_dir is lost, too, only the marker is left, and an operator has to make the replica anew.
-type WipedNote struct {
+type WipeMarker struct {
 	model.Wiped
 	Placeholder datadir.Ref `json:"husk"` // at the path of the datadir
-	Last        Last        `json:"last"`
+	LastSeen    LastSeen    `json:"last"`
 }
 
-// WipedPath is where that is written down.
-func WipedPath(stateDir string) string { return filepath.Join(stateDir, "wiped.json") }
+// WipeMarkerPath is where that is written down.
+func WipeMarkerPath(stateDir string) string { return filepath.Join(stateDir, "wiped.json") }
 
-// ReadWiped reads the note of the placeholder that is live, nil where there are data.
-func ReadWiped(stateDir string) (*WipedNote, error) {
-	note := new(WipedNote)
-	if there, err := statedir.Load(WipedPath(stateDir), note); err != nil || !there {
+// ReadWipeMarker reads the note of the placeholder that is live, nil where there are data.
+func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
+	note := new(WipeMarker)
+	if there, err := statedir.Load(WipeMarkerPath(stateDir), note); err != nil || !there {
 		return nil, err
 	}
 	live, err := datadir.RefOf(note.Placeholder.Path)
@@ -40,7 +40,7 @@ func ReadWiped(stateDir string) (*WipedNote, error) {
 	if live.Ino != note.Placeholder.Ino { // the device may have another number after a reboot
 		return nil, nil
 	}
-	is, err := swap.IsPlaceholder(service.HomeOf(live.Path, note.Last.Paths))
+	is, err := swap.IsPlaceholder(service.DataHomeDir(live.Path, note.LastSeen.Paths))
 	if errors.Is(err, fs.ErrNotExist) { // in the middle of a swap
 		return nil, nil
 	}
@@ -51,28 +51,28 @@ func ReadWiped(stateDir string) (*WipedNote, error) {
 	return note, nil
 }
 
-// ForgetWiped removes the note once the node has data. Where there is no system tablespace at all
+// RemoveWipeMarker removes the note once the node has data. Where there is no system tablespace at all
 // its volume may not be mounted yet; and a note that cannot be read is kept for who looks.
-func ForgetWiped(stateDir string) (kept bool, err error) {
-	var note WipedNote
-	there, err := statedir.Load(WipedPath(stateDir), &note)
+func RemoveWipeMarker(stateDir string) (kept bool, err error) {
+	var note WipeMarker
+	there, err := statedir.Load(WipeMarkerPath(stateDir), &note)
 	if !there {
 		return false, nil
 	}
 	bare := true
 	if err == nil {
-		bare, err = swap.IsPlaceholder(service.HomeOf(note.Placeholder.Path, note.Last.Paths))
+		bare, err = swap.IsPlaceholder(service.DataHomeDir(note.Placeholder.Path, note.LastSeen.Paths))
 	}
 	if bare || err != nil {
 		return true, nil //nolint:nilerr // see above
 	}
-	return false, statedir.Remove(WipedPath(stateDir))
+	return false, statedir.Remove(WipeMarkerPath(stateDir))
 }
 
 // Wiped is who removed this node's data, nil where there are data, or where
 // that cannot be told.
 func (m *Instance) Wiped() *model.Wiped {
-	note, err := ReadWiped(m.StateDir)
+	note, err := ReadWipeMarker(m.StateDir)
 	if err != nil {
 		m.Logger.Warn("cannot determine whether this node was wiped", "error", err)
 	}
@@ -82,18 +82,18 @@ func (m *Instance) Wiped() *model.Wiped {
 	return &note.Wiped
 }
 
-// Last is what was last known of the server, with the password for its source
+// LastSeen is what was last known of the server, with the password for its source
 // where its files tell it; of one that was wiped, with the password that was kept.
-func (m *Instance) Last() (Last, error) {
-	note, err := ReadWiped(m.StateDir)
+func (m *Instance) LastSeen() (LastSeen, error) {
+	note, err := ReadWipeMarker(m.StateDir)
 	if err != nil {
-		return Last{}, err
+		return LastSeen{}, err
 	}
 	if note == nil {
 		return m.lastWithPassword()
 	}
-	last := note.Last
-	last.Bare = true
+	last := note.LastSeen
+	last.Wiped = true
 	if b, err := os.ReadFile(PasswordPath(m.StateDir)); err == nil && last.Source != nil {
 		source := *last.Source
 		source.Password = secret.New(string(b))
@@ -102,8 +102,8 @@ func (m *Instance) Last() (Last, error) {
 	return last, nil
 }
 
-func (m *Instance) lastWithPassword() (Last, error) {
-	last, err := m.Known.Last()
+func (m *Instance) lastWithPassword() (LastSeen, error) {
+	last, err := m.LastSeenReader.LastSeen()
 	if err != nil || last.Source == nil || last.Observation.Flavor != "mariadb" {
 		return last, err
 	}

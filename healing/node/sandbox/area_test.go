@@ -19,7 +19,7 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func self() Program { return Program{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())} }
+func self() CommandLine { return CommandLine{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())} }
 
 // inTime fails where something waits for what mysqld's user has put there.
 func inTime(t *testing.T, do func() error) error {
@@ -51,10 +51,10 @@ func TestAreaBehindALink(t *testing.T) {
 			w.close()
 			t.Errorf("%s was worked in", area)
 		}
-		if err := Sweep(area); err == nil {
+		if err := CleanWorkDirs(area); err == nil {
 			t.Errorf("%s was swept", area)
 		}
-		if _, err := EndOrphans(area); err == nil {
+		if _, err := KillOrphans(area); err == nil {
 			t.Errorf("%s was looked into", area)
 		}
 	}
@@ -73,8 +73,8 @@ func TestFIFOsHoldNothingUp(t *testing.T) {
 		check(t, os.MkdirAll(filepath.Dir(fifo), 0o700))
 		check(t, unix.Mkfifo(fifo, 0o600))
 		for what, do := range map[string]func() error{
-			"swept":       func() error { return Sweep(area) },
-			"looked into": func() error { _, err := EndOrphans(area); return err },
+			"swept":       func() error { return CleanWorkDirs(area) },
+			"looked into": func() error { _, err := KillOrphans(area); return err },
 		} {
 			if inTime(t, do) == nil {
 				t.Errorf("with a FIFO at %s it was %s", name, what)
@@ -106,10 +106,10 @@ func TestEndOrphansKillsNobodyElse(t *testing.T) {
 	check(t, os.MkdirAll(filepath.Join(area, nameWork, roleScratch), 0o700))
 	record := filepath.Join(area, nameWork, roleScratch, recordName)
 	for _, datadir := range []string{filepath.Join(area, "x"), elsewhere, area + "/../" + filepath.Base(elsewhere)} {
-		b, err := json.Marshal(birth{UniquePID: born, Datadir: datadir})
+		b, err := json.Marshal(processRecord{UniquePID: born, Datadir: datadir})
 		check(t, err)
 		check(t, os.WriteFile(record, b, 0o600))
-		if n, err := EndOrphans(area); n != 0 || err == nil {
+		if n, err := KillOrphans(area); n != 0 || err == nil {
 			t.Errorf("%s: %d ended, %v", datadir, n, err)
 		}
 	}
@@ -118,7 +118,7 @@ func TestEndOrphansKillsNobodyElse(t *testing.T) {
 	}
 	check(t, os.Remove(record))
 	check(t, unix.Mkfifo(record, 0o600))
-	if err := inTime(t, func() error { _, err := EndOrphans(area); return err }); err == nil {
+	if err := inTime(t, func() error { _, err := KillOrphans(area); return err }); err == nil {
 		t.Error("a pipe was read as a record")
 	}
 }

@@ -13,26 +13,26 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cover hides a directory of the live server's tablespaces from a private
+// BindMount hides a directory of the live server's tablespaces from a private
 // one, which finds another in its place: what it writes to Over lands in From.
-type Cover struct{ Over, From string }
+type BindMount struct{ Target, Source string }
 
 // directories is the option by which MySQL takes what lies in covers for its
 // own: CLONE writes to no directory that it was not told of.
-func directories(covers []Cover) []string {
+func directories(covers []BindMount) []string {
 	if len(covers) == 0 {
 		return nil
 	}
 	var over []string
 	for _, c := range covers {
-		over = append(over, c.Over)
+		over = append(over, c.Target)
 	}
 	return []string{option("innodb_directories", strings.Join(over, ";"))}
 }
 
-// CheckCover says whether private servers can be given covers here: that needs
+// CheckBindMount says whether private servers can be given covers here: that needs
 // CAP_SYS_ADMIN, and Linux 5.12.
-func CheckCover() error {
+func CheckBindMount() error {
 	checkCover.Do(func() {
 		checkCoverErr = OnThread(func() error { return enclose(nil, nil) })
 	})
@@ -66,7 +66,7 @@ func OnThread(f func() error) error {
 // enclose puts the calling thread, and what it starts, into a mount namespace
 // in which each cover is in its place, and nothing can be written to but
 // covers and the writable directories. The thread must never be used again.
-func enclose(covers []Cover, writable []string) error {
+func enclose(covers []BindMount, writable []string) error {
 	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
 		return fmt.Errorf("create a mount namespace (requires CAP_SYS_ADMIN): %w", err)
 	}
@@ -78,12 +78,12 @@ func enclose(covers []Cover, writable []string) error {
 	}
 	all := slices.Clone(covers)
 	for _, dir := range writable {
-		all = append(all, Cover{Over: dir, From: dir})
+		all = append(all, BindMount{Target: dir, Source: dir})
 	}
-	slices.SortFunc(all, func(a, b Cover) int { return strings.Compare(a.Over, b.Over) })
+	slices.SortFunc(all, func(a, b BindMount) int { return strings.Compare(a.Target, b.Target) })
 	from := make([]*os.File, len(all)) // before any of them is covered
 	for i, c := range all {
-		f, err := openPath(c.From)
+		f, err := openPath(c.Source)
 		if err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func enclose(covers []Cover, writable []string) error {
 	}
 	for i, c := range all {
 		if err := place(c, from[i]); err != nil {
-			return fmt.Errorf("bind-mount over %s: %w", c.Over, err)
+			return fmt.Errorf("bind-mount over %s: %w", c.Target, err)
 		}
 	}
 	return nil
@@ -100,8 +100,8 @@ func enclose(covers []Cover, writable []string) error {
 
 // place mounts one. Under a cover that is in its place already the directory
 // to be covered is missing, and made.
-func place(c Cover, from *os.File) error {
-	over, err := ensurePath(c.Over)
+func place(c BindMount, from *os.File) error {
+	over, err := ensurePath(c.Target)
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func place(c Cover, from *os.File) error {
 	if err := unix.Mount(procPath(from), procPath(over), "", unix.MS_BIND, ""); err != nil {
 		return err
 	}
-	return setReadOnly(c.Over, false)
+	return setReadOnly(c.Target, false)
 }
 
 // ensurePath opens a directory, and makes it where it is missing: one that every

@@ -11,7 +11,7 @@ import (
 )
 
 // shellIn runs a script on a thread with covers.
-func shellIn(t *testing.T, covers []Cover, writable []string, script string) string {
+func shellIn(t *testing.T, covers []BindMount, writable []string, script string) string {
 	t.Helper()
 	var out []byte
 	err := OnThread(func() error {
@@ -34,12 +34,12 @@ func shellIn(t *testing.T, covers []Cover, writable []string, script string) str
 func TestInvariant16Covers(t *testing.T) {
 	testtier.Integration(t)
 	if os.Geteuid() != 0 {
-		if CheckCover() == nil {
+		if CheckBindMount() == nil {
 			t.Fatal("covers without root")
 		}
 		return
 	}
-	if err := CheckCover(); err != nil {
+	if err := CheckBindMount(); err != nil {
 		t.Fatal(err)
 	}
 	base := t.TempDir()
@@ -54,7 +54,7 @@ func TestInvariant16Covers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	covers := []Cover{{path("ext/lab"), path("b/new")}, {path("ext"), path("a/new")}}
+	covers := []BindMount{{path("ext/lab"), path("b/new")}, {path("ext"), path("a/new")}}
 	out := shellIn(t, covers, []string{path("area")}, "cd "+base+`
 		cat ext/g.ibd ext/lab/far.ibd; echo new > ext/g.ibd; echo new > ext/lab/far.ibd; echo new > area/x
 		echo bad > victim/precious; echo bad > stray; rm victim/precious; mkdir `+path("ext/deep/er")+` -p`)
@@ -76,8 +76,8 @@ func TestInvariant16Covers(t *testing.T) {
 	if err := os.Symlink(path("victim"), path("link")); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []Cover{{path("link"), path("a/new")}, {path("ext"), path("link")}, {path("victim"), path("none")}} {
-		if err := OnThread(func() error { return enclose([]Cover{c}, nil) }); err == nil {
+	for _, c := range []BindMount{{path("link"), path("a/new")}, {path("ext"), path("link")}, {path("victim"), path("none")}} {
+		if err := OnThread(func() error { return enclose([]BindMount{c}, nil) }); err == nil {
 			t.Errorf("%+v was mounted", c)
 		}
 	}

@@ -14,9 +14,9 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Program is how the live mysqld is run: what is before its options, its
+// CommandLine is how the live mysqld is run: what is before its options, its
 // options as on its command line, and whom it runs as.
-type Program struct {
+type CommandLine struct {
 	// Prefix is everything up to and including mysqld: usually one word, more
 	// where a loader runs it.
 	Prefix []string
@@ -27,7 +27,7 @@ type Program struct {
 	UID, GID uint32
 }
 
-func (p Program) check() error {
+func (p CommandLine) check() error {
 	switch {
 	case len(p.Prefix) == 0:
 		return errors.New("no mysqld binary given")
@@ -40,12 +40,12 @@ func (p Program) check() error {
 }
 
 // argv is the whole command line; later options win over earlier ones.
-func (p Program) argv(options ...[]string) []string {
+func (p CommandLine) argv(options ...[]string) []string {
 	return slices.Concat(append([][]string{p.Prefix}, options...)...)
 }
 
 // command runs the program for an answer; ctx bounds it.
-func (p Program) command(ctx context.Context, options ...[]string) *exec.Cmd {
+func (p CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd {
 	argv := p.argv(options...)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env = "/", []string{"LC_ALL=C"}
@@ -56,7 +56,7 @@ func (p Program) command(ctx context.Context, options ...[]string) *exec.Cmd {
 }
 
 // Owner is whose the files of a private server are.
-func (p Program) Owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID} }
+func (p CommandLine) Owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID} }
 
 // dropped are options of the live command line that a private server must not
 // have, and cannot be told otherwise by a later option. True: the option

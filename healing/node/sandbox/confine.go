@@ -46,7 +46,7 @@ const refusesPaths = 90700
 // CheckScratch says whether a scratch server of a version, such as 80043, is kept
 // from writing outside of the staging area: by itself, or by the kernel.
 func CheckScratch(version int) error {
-	if version >= refusesPaths || CheckConfined() == nil || CheckCover() == nil {
+	if version >= refusesPaths || CheckConfined() == nil || CheckBindMount() == nil {
 		return nil
 	}
 	return fmt.Errorf("in this MySQL release series, CLONE may write tablespaces to the donor's paths, among the live server's files, and %w: "+

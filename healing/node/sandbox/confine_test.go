@@ -79,7 +79,7 @@ func TestInvariant16UnheardOfOption(t *testing.T) {
 		mySQL.writes = maps.Clone(known)
 		delete(mySQL.writes, c.variable) // its line in the option files names a live path
 		before := listing(t, live)
-		s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+		s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 		if err == nil {
 			err = s.Shutdown(t.Context())
 		}
@@ -96,17 +96,17 @@ func TestInvariant16UnheardOfOption(t *testing.T) {
 // CLONE itself, which makes directories and tablespaces there, and into a file that is there.
 func triesOutside(t *testing.T, o Options) {
 	t.Helper()
-	live := filepath.Dir(o.Area)
+	live := filepath.Dir(o.StagingArea)
 	precious := filepath.Join(live, "precious.log")
-	if err := errors.Join(os.WriteFile(precious, []byte("live"), 0o600), os.Chown(precious, int(o.Program.UID), int(o.Program.GID))); err != nil {
+	if err := errors.Join(os.WriteFile(precious, []byte("live"), 0o600), os.Chown(precious, int(o.CommandLine.UID), int(o.CommandLine.GID))); err != nil {
 		t.Fatal(err)
 	}
-	db, err := sql.Open("mysql", "root@unix("+filepath.Join(o.Area, nameWork, roleScratch, "mysqld.sock")+")/")
+	db, err := sql.Open("mysql", "root@unix("+filepath.Join(o.StagingArea, nameWork, roleScratch, "mysqld.sock")+")/")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = db.Close() }()
-	for _, text := range []string{"SET GLOBAL general_log_file = '" + o.Area + "/own.log'", "SET GLOBAL general_log = ON"} {
+	for _, text := range []string{"SET GLOBAL general_log_file = '" + o.StagingArea + "/own.log'", "SET GLOBAL general_log = ON"} {
 		if _, err := db.Exec(text); err != nil {
 			t.Fatalf("it cannot write in the staging area: %v", err)
 		}
@@ -132,11 +132,11 @@ func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
 	for _, name := range []string{"plain", "in a user namespace"} {
 		t.Run(name, func(t *testing.T) {
 			o := withTemplate(t, newArea(t, "area"))
-			as := syscall.SysProcAttr{Credential: o.Program.credential()}
+			as := syscall.SysProcAttr{Credential: o.CommandLine.credential()}
 			if name != "plain" {
 				as.Cloneflags = syscall.CLONE_NEWUSER
-				as.UidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.Program.UID), HostID: int(o.Program.UID), Size: 1}}
-				as.GidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.Program.GID), HostID: int(o.Program.GID), Size: 1}}
+				as.UidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.CommandLine.UID), HostID: int(o.CommandLine.UID), Size: 1}}
+				as.GidMappings = []syscall.SysProcIDMap{{ContainerID: int(o.CommandLine.GID), HostID: int(o.CommandLine.GID), Size: 1}}
 				try := exec.Command("true")
 				try.SysProcAttr = &as
 				if err := try.Run(); err != nil {
@@ -157,7 +157,7 @@ func TestInvariant16ScratchOfAnOrdinaryUser(t *testing.T) {
 // either, no scratch server is started whose CLONE may write anywhere.
 func TestInvariant16ScratchWithoutLandlock(t *testing.T) {
 	o := withTemplate(t, newArea(t, "area"))
-	confined, covered := CheckConfined(), CheckCover()
+	confined, covered := CheckConfined(), CheckBindMount()
 	defer func() { checkConfinedErr, checkCoverErr = confined, covered }()
 	checkConfinedErr = ErrNoConfinement
 	if covered == nil {
@@ -175,13 +175,13 @@ func TestInvariant16ScratchWithoutLandlock(t *testing.T) {
 		t.Error(err)
 	}
 	for _, version := range []string{"8.0.43", "8.4.6-6", "9.6.0", "next"} {
-		program := filepath.Join(filepath.Dir(o.Area), "mysqld-"+version)
+		program := filepath.Join(filepath.Dir(o.StagingArea), "mysqld-"+version)
 		script := "#!/bin/sh\n[ \"$2\" = --version ] || touch " + program + ".ran\necho mysqld Ver " + version + " for Linux\n"
 		if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		o.Program.Prefix = []string{program}
-		if _, err := Scratch(t.Context(), o, nil); !errors.Is(err, ErrUnconfined) {
+		o.CommandLine.Prefix = []string{program}
+		if _, err := StartScratch(t.Context(), o, nil); !errors.Is(err, ErrUnconfined) {
 			t.Errorf("%s: %v", version, err)
 		}
 		if _, err := os.Stat(program + ".ran"); err == nil {

@@ -24,7 +24,7 @@ type engine struct {
 	reads        map[string]bool
 	readPrefixes []string
 	// logs are the options for the binary log of a rehearsal.
-	logs func(paths map[string]string, p Place) []string
+	logs func(paths map[string]string, p WritablePaths) []string
 	// sealed are what every private server gets, and rehearsal what makes a
 	// rehearsal small and quick.
 	sealed, rehearsal func() []string
@@ -70,10 +70,10 @@ func (e *engine) known(name string) bool {
 // writingWords are in the names of options of places that a server only writes to.
 var writingWords = []string{"log", "pid", "socket", "tmpdir"}
 
-// Written says that the server only writes to what a variable names: a new datadir
+// IsOutputPath says that the server only writes to what a variable names: a new datadir
 // needs the place, and nothing that is in it. Of what is not known here it says
 // no.
-func Written(paths map[string]string, variable string) bool {
+func IsOutputPath(paths map[string]string, variable string) bool {
 	e := engineOf(paths)
 	_, sealed := e.writes[variable]
 	_, plugin := e.plugins[variable]
@@ -118,7 +118,7 @@ var mySQL = engine{
 	// Keys, certificates, and plugins that a private server does not start.
 	readPrefixes: []string{"ssl_", "admin_ssl_", "tls_", "admin_tls_", "caching_sha2_password_",
 		"sha256_password_", "authentication_", "mysqlx_", "group_replication_recovery_", "percona_telemetry."},
-	logs:   func(map[string]string, Place) []string { return nil },
+	logs:   func(map[string]string, WritablePaths) []string { return nil },
 	sealed: sealedOptions,
 	rehearsal: func() []string {
 		return append([]string{"--persisted-globals-load=OFF"}, rehearsalOptions()...)
@@ -171,7 +171,7 @@ var mariaDB = engine{
 // refused. It is written into the copy under the live one's name, by a path
 // relative to it, so that it is the first of the rebuilt server's, wherever
 // that has its own.
-func mariaLogs(paths map[string]string, _ Place) []string {
+func mariaLogs(paths map[string]string, _ WritablePaths) []string {
 	base := paths["log_bin_basename"]
 	if base == "" {
 		return []string{"--skip-log-bin"}

@@ -20,9 +20,9 @@ const (
 	maxReasons  = 3
 )
 
-// Fault is a private server that did not do what it was started for, with
+// ServerError is a private server that did not do what it was started for, with
 // what it said itself.
-type Fault struct {
+type ServerError struct {
 	Role   string // scratch, rehearsal or template
 	Action string // boot, run or shut down
 	Reason string // its own [ERROR] lines, the first ones, in one line
@@ -31,7 +31,7 @@ type Fault struct {
 	Err    error
 }
 
-func (f *Fault) Error() string {
+func (f *ServerError) Error() string {
 	text := fmt.Sprintf("%s the temporary mysqld (%s): %v", f.Action, f.Role, f.Err)
 	if f.Reason != "" {
 		text += ": " + f.Reason
@@ -39,7 +39,7 @@ func (f *Fault) Error() string {
 	return text + " (log: " + f.Log + ")"
 }
 
-func (f *Fault) Unwrap() error { return f.Err }
+func (f *ServerError) Unwrap() error { return f.Err }
 
 // fault is how an ended server failed.
 func (s *Server) fault(action string) error {
@@ -52,7 +52,7 @@ func (s *Server) fault(action string) error {
 
 func (s *Server) faultOf(action string, err error) error {
 	text := s.log()
-	return &Fault{Role: s.role, Action: action, Reason: Reasons(text), Tail: text, Log: s.work.place.log(), Err: err}
+	return &ServerError{Role: s.role, Action: action, Reason: FailureSummary(text), Tail: text, Log: s.work.place.log(), Err: err}
 }
 
 // log is the end of what the server wrote so far.
@@ -79,9 +79,9 @@ func (s *Server) readLog() string {
 // thread and the label.
 var errorLine = regexp.MustCompile(`\[ERROR\] (?:\[(MY-\d+)\] )?(?:\[\w+\] )?(.*)`)
 
-// Reasons are the first [ERROR] lines of a log, joined; the last line where
+// FailureSummary are the first [ERROR] lines of a log, joined; the last line where
 // there is none.
-func Reasons(text string) string {
+func FailureSummary(text string) string {
 	if said := Errors(text); said != "" {
 		return said
 	}
@@ -114,13 +114,13 @@ func LastError(text string) string {
 	}
 }
 
-// tail keeps the last bytes written to it.
-type tail struct {
+// tailBuffer keeps the last bytes written to it.
+type tailBuffer struct {
 	mu sync.Mutex
 	b  []byte
 }
 
-func (t *tail) Write(p []byte) (int, error) {
+func (t *tailBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.b = append(t.b, p...)
@@ -130,15 +130,15 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (t *tail) String() string {
+func (t *tailBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.b)
 }
 
-// Greets says that a server takes sessions on the socket: it sends the first
+// ProbeSocket says that a server takes sessions on the socket: it sends the first
 // packet of the protocol, which begins with version 10 after its header.
-func Greets(ctx context.Context, socket string) bool {
+func ProbeSocket(ctx context.Context, socket string) bool {
 	ctx, cancel := context.WithTimeout(ctx, greetBudget)
 	defer cancel()
 	conn, err := (&net.Dialer{}).DialContext(ctx, "unix", socket)

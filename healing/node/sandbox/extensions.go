@@ -15,7 +15,7 @@ const nameOwn = "own.sql"
 // live server alone (Options.Extensions). The server itself writes it, right after it
 // has come up: no account needs a right for that. Plugins are loaded before,
 // as a server without them ends at option files that set their variables.
-func (o *Options) owning(w *work) ([]string, error) {
+func (o *Options) owning(w *workDir) ([]string, error) {
 	if len(o.Extensions) == 0 {
 		return nil, nil
 	}
@@ -27,7 +27,7 @@ func (o *Options) owning(w *work) ([]string, error) {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
-	return append(o.Extensions.Loads(), "--init-file="+w.place.Work+"/"+nameOwn), nil
+	return append(o.Extensions.PluginLoadOptions(), "--init-file="+w.place.Work+"/"+nameOwn), nil
 }
 
 // owned says what of it the copy has. Where that cannot be read it has nothing,
@@ -40,5 +40,5 @@ func (o *Options) owned(ctx context.Context, db *mysql.Server) (kept, foreign []
 	if err != nil {
 		o.Logger.Warn("cannot read the clone's plugins", "error", err)
 	}
-	return o.Extensions.In(now)
+	return o.Extensions.Compare(now)
 }

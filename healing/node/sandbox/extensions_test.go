@@ -21,10 +21,10 @@ type instance struct {
 }
 
 // statements boots the copy as it is, and runs them in it.
-func statements(t *testing.T, o RehearseOptions, user string, list ...string) mysql.Extensions {
+func statements(t *testing.T, o TestStartOptions, user string, list ...string) mysql.Extensions {
 	t.Helper()
 	o.Extensions = nil
-	s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func statements(t *testing.T, o RehearseOptions, user string, list ...string) my
 }
 
 // keepsItsOwn has a copy with a donor's plugins become one with this node's.
-func keepsItsOwn(t *testing.T, o RehearseOptions, live string, x instance) {
+func keepsItsOwn(t *testing.T, o TestStartOptions, live string, x instance) {
 	t.Helper()
 	own := statements(t, o, x.user, x.here...)
 	statements(t, o, x.user, x.there...)
@@ -74,19 +74,19 @@ func keepsItsOwn(t *testing.T, o RehearseOptions, live string, x instance) {
 		t.Fatal(err)
 	}
 	o.Extensions = own
-	got, err := Rehearse(t.Context(), o)
+	got, err := TestStart(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(got.Kept, x.kept) || len(got.Foreign) > 0 {
 		t.Errorf("kept %q, not %q", got.Kept, got.Foreign)
 	}
-	if left, err := filepath.Glob(filepath.Join(o.Area, nameWork, "*", nameOwn)); err != nil || len(left) > 0 {
+	if left, err := filepath.Glob(filepath.Join(o.StagingArea, nameWork, "*", nameOwn)); err != nil || len(left) > 0 {
 		t.Errorf("left: %v, %v", left, err)
 	}
 	// The next boot is the live server's.
 	now := statements(t, o, x.user, "SELECT 1")
-	if _, foreign := own.In(now); len(foreign) > 0 || len(now["func"]) != x.functions {
+	if _, foreign := own.Compare(now); len(foreign) > 0 || len(now["func"]) != x.functions {
 		t.Errorf("%v differ: %v, want %v and %d functions", foreign, now, own, x.functions)
 	}
 }

@@ -51,10 +51,10 @@ func TestReasons(t *testing.T) {
 2026-01-01T00:00:00.000000Z 0 [ERROR] [MY-010119] [Server] Aborting
 `
 	want := "MY-012271 The innodb_system data file 'ibdata1' must be writable; MY-010020 Data Dictionary initialization failed."
-	if got := Reasons(log); got != want {
+	if got := FailureSummary(log); got != want {
 		t.Errorf("got %q", got)
 	}
-	if got := Reasons("mysqld: error while loading shared libraries: libx.so\n\n"); got != "mysqld: error while loading shared libraries: libx.so" {
+	if got := FailureSummary("mysqld: error while loading shared libraries: libx.so\n\n"); got != "mysqld: error while loading shared libraries: libx.so" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// Place is where a sealed server may write, and nowhere else.
-type Place struct {
+// WritablePaths is where a sealed server may write, and nowhere else.
+type WritablePaths struct {
 	Datadir string // its data
 	Work    string // its log, pid file and temporary files
 	Socket  string // its socket, in Work unless that path would be too long
 }
 
 // tmp is where its temporary files go.
-func (p Place) tmp() string { return filepath.Join(p.Work, "tmp") }
+func (p WritablePaths) tmp() string { return filepath.Join(p.Work, "tmp") }
 
-func (p Place) log() string { return filepath.Join(p.Work, "mysqld.err") }
+func (p WritablePaths) log() string { return filepath.Join(p.Work, "mysqld.err") }
 
 // PathError is a path of the live server that a private one might write to;
 // it is what guard staging-place shows.
@@ -42,9 +42,9 @@ func namesPlace(variable string) bool {
 // required must be known: a list of variables without them is not a server's.
 var required = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
 
-// Seal returns the options that point every path mysqld writes to into p. Paths
+// IsolationArgs returns the options that point every path mysqld writes to into p. Paths
 // are the live server's own variables that name places on disk (replica.Paths).
-func Seal(paths map[string]string, p Place) ([]string, error) {
+func IsolationArgs(paths map[string]string, p WritablePaths) ([]string, error) {
 	e := engineOf(paths)
 	for _, name := range required {
 		if _, ok := paths[name]; !ok {
@@ -63,11 +63,11 @@ func Seal(paths map[string]string, p Place) ([]string, error) {
 	return append(out, e.logs(paths, p)...), nil
 }
 
-// CheckSeal says whether a private server could be kept from writing to the live
+// CheckIsolation says whether a private server could be kept from writing to the live
 // server's paths. The kernel does that, whatever they are; where it cannot, each
 // of them must be one that Seal moves.
-func CheckSeal(paths map[string]string) error {
-	if _, err := Seal(paths, Place{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}); err != nil {
+func CheckIsolation(paths map[string]string) error {
+	if _, err := IsolationArgs(paths, WritablePaths{Datadir: "/datadir", Work: "/rehearse", Socket: "/rehearse/mysqld.sock"}); err != nil {
 		return err
 	}
 	if CheckConfined() == nil {
@@ -88,7 +88,7 @@ func unmoved(paths map[string]string) error {
 	return nil
 }
 
-func (p Place) resolve(place string) string {
+func (p WritablePaths) resolve(place string) string {
 	switch head, rest, _ := strings.Cut(place, "/"); head {
 	case "D":
 		return p.Datadir

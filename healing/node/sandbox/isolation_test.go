@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var somewhere = Place{Datadir: "/var/lib/mysql.resilver/new", Work: "/var/lib/mysql.resilver/rehearse/rehearsal", Socket: "/tmp/r/mysqld.sock"}
+var somewhere = WritablePaths{Datadir: "/var/lib/mysql.resilver/new", Work: "/var/lib/mysql.resilver/rehearse/rehearsal", Socket: "/tmp/r/mysqld.sock"}
 
 // livePaths is what a server with everything outside its datadir shows.
 func livePaths() map[string]string {
@@ -32,7 +32,7 @@ func livePaths() map[string]string {
 }
 
 func TestSealMovesEveryPath(t *testing.T) {
-	got, err := Seal(livePaths(), somewhere)
+	got, err := IsolationArgs(livePaths(), somewhere)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestSealRefusesUnknownPaths(t *testing.T) {
 		if err := unmoved(paths); !errors.As(err, &unknown) || unknown.Variable != name {
 			t.Errorf("%s=%s: got %v", name, value, err)
 		}
-		if err := CheckSeal(paths); (err == nil) != (CheckConfined() == nil) {
+		if err := CheckIsolation(paths); (err == nil) != (CheckConfined() == nil) {
 			t.Errorf("%s=%s: the kernel seals: %v, and the check says %v", name, value, CheckConfined(), err)
 		}
 	}
@@ -97,7 +97,7 @@ func TestSealOfEveryVariable(t *testing.T) {
 				continue
 			}
 			paths[name] = "see https://example.org/x or /usr/share/doc"
-			options, err := Seal(paths, somewhere)
+			options, err := IsolationArgs(paths, somewhere)
 			if err := errors.Join(err, unmoved(paths)); err != nil {
 				refused = append(refused, name)
 			} else if slices.ContainsFunc(options, func(o string) bool { return strings.Contains(o, "/usr/share/doc") }) {
@@ -115,12 +115,12 @@ func TestSealWantsARealServersPaths(t *testing.T) {
 		for _, name := range required {
 			paths := of()
 			delete(paths, name)
-			if _, err := Seal(paths, somewhere); err == nil {
+			if _, err := IsolationArgs(paths, somewhere); err == nil {
 				t.Errorf("%s is missing, and it is sealed", name)
 			}
 		}
 	}
-	if err := CheckSeal(nil); err == nil {
+	if err := CheckIsolation(nil); err == nil {
 		t.Error("no paths, and it is sealed")
 	}
 }

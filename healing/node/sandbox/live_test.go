@@ -52,7 +52,7 @@ func hold(area, bin string) int {
 	o, err := optionsFor(area, bin)
 	if err == nil {
 		var s *Server
-		if s, err = Scratch(background(), o, nil); err == nil {
+		if s, err = StartScratch(background(), o, nil); err == nil {
 			fmt.Println(s.child.PID)
 			<-s.Done()
 		}
@@ -80,7 +80,7 @@ func mysqld(t *testing.T) string {
 // optionsFor are the options of private servers in area; they run as daemon
 // where we are root.
 func optionsFor(area, bin string) (Options, error) {
-	p := Program{Prefix: []string{bin}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+	p := CommandLine{Prefix: []string{bin}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	if os.Geteuid() == 0 {
 		u, err := user.Lookup("daemon")
 		if err != nil {
@@ -94,7 +94,7 @@ func optionsFor(area, bin string) (Options, error) {
 	for name, value := range libraryPaths(bin) {
 		paths[name] = value
 	}
-	return Options{Program: p, Paths: paths, Area: area, BootTimeout: time.Minute,
+	return Options{CommandLine: p, Paths: paths, StagingArea: area, BootTimeout: time.Minute,
 		Logger: slog.New(slog.DiscardHandler)}, nil
 }
 
@@ -125,11 +125,11 @@ func newArea(t *testing.T, under string) Options {
 		t.Fatal(err)
 	}
 	o.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
-	if err := os.MkdirAll(o.Area, 0o755); err != nil {
+	if err := os.MkdirAll(o.StagingArea, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	err = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		return errors.Join(err, os.Chmod(path, 0o755), os.Chown(path, int(o.Program.UID), int(o.Program.GID)))
+		return errors.Join(err, os.Chmod(path, 0o755), os.Chown(path, int(o.CommandLine.UID), int(o.CommandLine.GID)))
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -141,17 +141,17 @@ func newArea(t *testing.T, under string) Options {
 func withTemplate(t *testing.T, o Options) Options {
 	t.Helper()
 	if sharedTemplate != "" {
-		if out, err := exec.Command("cp", "-a", sharedTemplate+"/.", o.Area).CombinedOutput(); err != nil {
+		if out, err := exec.Command("cp", "-a", sharedTemplate+"/.", o.StagingArea).CombinedOutput(); err != nil {
 			t.Fatalf("copy: %v\n%s", err, out)
 		}
 		return o
 	}
-	area, err := asuser.Open(o.Area)
+	area, err := asuser.Open(o.StagingArea)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer area.Close()
-	version, err := VersionOf(t.Context(), o.Program)
+	version, err := VersionOf(t.Context(), o.CommandLine)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -163,10 +163,10 @@ func withTemplate(t *testing.T, o Options) Options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(os.Chmod(shared, 0o755), os.Chown(shared, int(o.Program.UID), int(o.Program.GID))); err != nil {
+	if err := errors.Join(os.Chmod(shared, 0o755), os.Chown(shared, int(o.CommandLine.UID), int(o.CommandLine.GID))); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command("cp", "-a", filepath.Join(o.Area, name), shared).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", "-a", filepath.Join(o.StagingArea, name), shared).CombinedOutput(); err != nil {
 		t.Fatalf("copy: %v\n%s", err, out)
 	}
 	sharedTemplate = shared
@@ -175,7 +175,7 @@ func withTemplate(t *testing.T, o Options) Options {
 
 func scratch(t *testing.T, o Options) *Server {
 	t.Helper()
-	s, err := Scratch(t.Context(), o, nil)
+	s, err := StartScratch(t.Context(), o, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,7 +222,7 @@ func heldScratch(t *testing.T, o Options) (*exec.Cmd, int) {
 // heldScratchAs starts that process as another user, or in other namespaces.
 func heldScratchAs(t *testing.T, o Options, as syscall.SysProcAttr) (*exec.Cmd, int) {
 	t.Helper()
-	cmd := exec.Command("/proc/self/exe", holdCommand, o.Area, o.Program.Prefix[0]) // its directory is ours alone
+	cmd := exec.Command("/proc/self/exe", holdCommand, o.StagingArea, o.CommandLine.Prefix[0]) // its directory is ours alone
 	as.Setpgid, as.Pdeathsig = true, syscall.SIGKILL
 	cmd.SysProcAttr = &as
 	out, err := cmd.StdoutPipe()

@@ -39,7 +39,7 @@ func mariaPaths() map[string]string {
 }
 
 func TestSealMariaDB(t *testing.T) {
-	got, err := Seal(mariaPaths(), somewhere)
+	got, err := IsolationArgs(mariaPaths(), somewhere)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestSealMariaDB(t *testing.T) {
 	for base, want := range map[string]string{"": "--skip-log-bin", "/logs/binlog": "--log-bin=binlog"} {
 		paths := mariaPaths()
 		paths["log_bin_basename"] = base
-		if got, err := Seal(paths, somewhere); err != nil || !slices.Contains(got, want) {
+		if got, err := IsolationArgs(paths, somewhere); err != nil || !slices.Contains(got, want) {
 			t.Errorf("log_bin at %q: no %s in %v, %v", base, want, got, err)
 		}
 	}
@@ -112,7 +112,7 @@ func TestPositionRule(t *testing.T) {
 type maria struct {
 	t                       *testing.T
 	bin, base, data, socket string
-	owner                   Program
+	owner                   CommandLine
 	args                    []string
 	cmd                     *exec.Cmd
 	db                      *sql.DB
@@ -176,14 +176,14 @@ func mariaTemplate(t *testing.T) string {
 
 // stagedMaria makes a staged copy of a new MariaDB datadir, and the live
 // server's option file with every path somewhere in live.
-func stagedMaria(t *testing.T) (o RehearseOptions, live string) {
+func stagedMaria(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := newArea(t, "")
 	bin, base := mariaBin(t)
-	options.Program.Prefix = []string{filepath.Join(bin, "mariadbd")}
-	live = options.Area + "-live"
+	options.CommandLine.Prefix = []string{filepath.Join(bin, "mariadbd")}
+	live = options.StagingArea + "-live"
 	t.Cleanup(func() { _ = os.RemoveAll(live) })
-	o = RehearseOptions{Options: options, Datadir: filepath.Join(options.Area, "new"), Connect: func(socket string) (*mysql.Server, error) {
+	o = TestStartOptions{Options: options, Datadir: filepath.Join(options.StagingArea, "new"), Connect: func(socket string) (*mysql.Server, error) {
 		return mysql.Open(mysql.Options{Socket: socket, User: whoami(t), Timeout: 10 * time.Second, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	}}
 	if out, err := exec.Command("cp", "-a", mariaTemplate(t), o.Datadir).CombinedOutput(); err != nil {
@@ -238,13 +238,13 @@ server_audit_file_path=LIVE/logs/audit.log
 	}
 	for _, dir := range []string{live, o.Datadir} {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-			return errors.Join(err, os.Lchown(path, int(options.Program.UID), int(options.Program.GID)))
+			return errors.Join(err, os.Lchown(path, int(options.CommandLine.UID), int(options.CommandLine.GID)))
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	o.Program.Args = []string{"--defaults-file=" + live + "/my.cnf"}
+	o.CommandLine.Args = []string{"--defaults-file=" + live + "/my.cnf"}
 	o.Paths = mariaPaths()
 	for name, value := range o.Paths {
 		o.Paths[name] = strings.ReplaceAll(value, "/var/lib/mysql/", live+"/data/")
@@ -256,12 +256,12 @@ server_audit_file_path=LIVE/logs/audit.log
 func bootMaria(t *testing.T, o Options, datadir string, options ...string) *maria {
 	t.Helper()
 	bin, base := mariaBin(t)
-	m := &maria{t: t, bin: bin, base: base, data: datadir, socket: filepath.Join(o.Area, "t.sock"), owner: o.Program}
-	m.args = append([]string{"--no-defaults", "--basedir=" + base, "--datadir=" + datadir, "--socket=" + m.socket, "--pid-file=" + o.Area + "/t.pid",
-		"--log-error=" + o.Area + "/t.err", "--tmpdir=" + o.Area, "--skip-networking", "--innodb-buffer-pool-size=32M", "--server-id=7", "--gtid-strict-mode=ON"}, options...)
+	m := &maria{t: t, bin: bin, base: base, data: datadir, socket: filepath.Join(o.StagingArea, "t.sock"), owner: o.CommandLine}
+	m.args = append([]string{"--no-defaults", "--basedir=" + base, "--datadir=" + datadir, "--socket=" + m.socket, "--pid-file=" + o.StagingArea + "/t.pid",
+		"--log-error=" + o.StagingArea + "/t.err", "--tmpdir=" + o.StagingArea, "--skip-networking", "--innodb-buffer-pool-size=32M", "--server-id=7", "--gtid-strict-mode=ON"}, options...)
 	m.cmd = exec.Command(filepath.Join(bin, "mariadbd"), m.args...)
 	m.cmd.Dir = "/"
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.Program.credential()}
+	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.CommandLine.credential()}
 	if err := m.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -272,7 +272,7 @@ func bootMaria(t *testing.T, o Options, datadir string, options ...string) *mari
 	}
 	m.db = db
 	t.Cleanup(func() { _ = db.Close() })
-	eventually(t, 30*time.Second, "boot of "+datadir, func() bool { return Greets(t.Context(), m.socket) })
+	eventually(t, 30*time.Second, "boot of "+datadir, func() bool { return ProbeSocket(t.Context(), m.socket) })
 	var version string
 	if err := db.QueryRowContext(t.Context(), "SELECT VERSION()").Scan(&version); err != nil {
 		t.Fatal(err)
@@ -330,7 +330,7 @@ func TestRehearseMariaDB(t *testing.T) {
 	donor.shutdown()
 	before := listing(t, live)
 	o.Reported, o.DonorExecuted = "0-1-40", "0-1-50,0-3-9,0-4-45"
-	s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -346,11 +346,11 @@ func TestRehearseMariaDB(t *testing.T) {
 	if err := s.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}
-	got, err := Rehearse(t.Context(), o)
+	got, err := TestStart(t.Context(), o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsSet || got.Events != 1 {
+	if got.Executed != "0-1-40,0-3-9" || !got.GTIDsRestored || got.Events != 1 {
 		t.Errorf("%+v", got)
 	}
 	if now := listing(t, live); !slices.Equal(now, before) {
@@ -371,11 +371,11 @@ func TestRehearseMariaDB(t *testing.T) {
 	final.shutdown()
 	// A replica's table may be ahead of what the tool heard.
 	o.Reported, o.Replicated = "0-1-39", true
-	if got, err := Rehearse(t.Context(), o); err != nil || got.Executed != "0-1-40,0-3-9" {
+	if got, err := TestStart(t.Context(), o); err != nil || got.Executed != "0-1-40,0-3-9" {
 		t.Errorf("ahead of what was reported: %+v, %v", got, err)
 	}
 	o.Replicated = false
-	if _, err := Rehearse(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not within") {
+	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not within") {
 		t.Errorf("ahead of what a primary reported: %v", err)
 	}
 	// The option file was changed since the live server was started (R4).
@@ -387,7 +387,7 @@ func TestRehearseMariaDB(t *testing.T) {
 		t.Fatal(err)
 	}
 	o.Reported = "0-1-40"
-	if _, err := Rehearse(t.Context(), o); err == nil || !strings.Contains(err.Error(), "would start writable") {
+	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "would start writable") {
 		t.Errorf("open to writers: %v", err)
 	}
 }
@@ -426,13 +426,13 @@ func TestTrapR21PreparedTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = boot(t.Context(), l)
-	var fault *Fault
+	var fault *ServerError
 	if !errors.As(err, &fault) || !preparedText.MatchString(fault.Tail) {
 		t.Fatalf("it boots, or fails for something else: %v", err)
 	}
 	t.Log(err)
 	o.Reported, o.DonorExecuted = "0-1-40", "0-1-40"
-	if got, err := Rehearse(t.Context(), o); err != nil || got.Executed != "0-1-40" {
+	if got, err := TestStart(t.Context(), o); err != nil || got.Executed != "0-1-40" {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	final := bootMaria(t, o.Options, o.Datadir, "--log-bin=db1-bin", "--log-bin-index=other.index")

@@ -13,32 +13,32 @@ import (
 	"strings"
 )
 
-// MemoryNeed is the memory that a private server may take beside the live one, in bytes: that of a
+// MemoryRequired is the memory that a private server may take beside the live one, in bytes: that of a
 // rehearsal, which has a buffer pool of 128 MiB whatever the live one's is. MySQL 9.7 took 240 MB
 // before anything was in that pool.
-func MemoryNeed(flavor string) int64 {
+func MemoryRequired(flavor string) int64 {
 	if flavor == "mysql" {
 		return 400 << 20
 	}
 	return 200 << 20
 }
 
-// groups is a hierarchy of control groups, by what its files of memory are called: the second
+// cgroupHierarchy is a hierarchy of control groups, by what its files of memory are called: the second
 // version has one for all, the first one of its own.
-type groups struct {
+type cgroupHierarchy struct {
 	dir, limit, usage string
 	cache             []string // of files, which goes when its room is needed
 }
 
-var hierarchies = []groups{
+var hierarchies = []cgroupHierarchy{
 	{"sys/fs/cgroup", "memory.max", "memory.current", []string{"active_file", "inactive_file"}},
 	{"sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.usage_in_bytes", []string{"total_active_file", "total_inactive_file"}},
 }
 
-// MemoryLeft is how much more memory this process and its children may take before the kernel
+// MemoryAvailable is how much more memory this process and its children may take before the kernel
 // kills one of them, by the limits of their control groups, and the smallest of these limits.
 // Both are 0 where there is none, as on a machine of its own.
-func MemoryLeft() (left, limit int64, err error) { return memoryLeft(os.DirFS("/")) }
+func MemoryAvailable() (left, limit int64, err error) { return memoryLeft(os.DirFS("/")) }
 
 func memoryLeft(root fs.FS) (left, limit int64, err error) {
 	text, err := fs.ReadFile(root, "proc/self/cgroup")
@@ -77,7 +77,7 @@ func memoryLeft(root fs.FS) (left, limit int64, err error) {
 const unlimited = 1 << 60
 
 // read is a group's limit, and what is left of it.
-func (h groups) read(root fs.FS, dir string) (limit, free int64, err error) {
+func (h cgroupHierarchy) read(root fs.FS, dir string) (limit, free int64, err error) {
 	text, err := fs.ReadFile(root, path.Join(dir, h.limit))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && strings.TrimSpace(string(text)) == "max" {
 		return math.MaxInt64, math.MaxInt64, nil

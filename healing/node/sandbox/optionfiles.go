@@ -13,7 +13,7 @@ const argumentsText = "would have been started with the following arguments:"
 // OptionFiles are the options that option files give to the server, as the
 // program itself says them. It touches nothing: --print-defaults ends it, and
 // where it were not understood --help would.
-func OptionFiles(ctx context.Context, p Program) ([]string, error) {
+func OptionFiles(ctx context.Context, p CommandLine) ([]string, error) {
 	if slices.Contains(p.Args, "--no-defaults") {
 		return nil, nil
 	}
@@ -39,20 +39,20 @@ func OptionFiles(ctx context.Context, p Program) ([]string, error) {
 // ordinary writers.
 // MariaDB 12's read_only=NO_LOCK counts as open.
 func ReadOnly(options []string) bool {
-	has := Given(options)
+	has := ParseOptions(options)
 	return has["read_only"] == "ON" || has["super_read_only"] == "ON"
 }
 
-// Adding are options of which every one counts, not only the last.
-var Adding = []string{"plugin_load_add", "ignore_db_dirs"}
+// CumulativeOptions are options of which every one counts, not only the last.
+var CumulativeOptions = []string{"plugin_load_add", "ignore_db_dirs"}
 
 // synonyms are other names of options.
 var synonyms = map[string]string{"log_replica_updates": "log_slave_updates"}
 
-// Given reads options as a server has them, by one name each, with ON and OFF for what
+// ParseOptions reads options as a server has them, by one name each, with ON and OFF for what
 // is true or not; the last one counts, and of those that add up, all. On a command line a
 // value may be a word of its own.
-func Given(options []string) map[string]string {
+func ParseOptions(options []string) map[string]string {
 	out := map[string]string{}
 	for i, text := range options {
 		name, value, valued := strings.Cut(strings.TrimLeft(text, "-"), "=")
@@ -80,7 +80,7 @@ func Given(options []string) map[string]string {
 		if same, is := synonyms[name]; is {
 			name = same
 		}
-		if slices.Contains(Adding, name) {
+		if slices.Contains(CumulativeOptions, name) {
 			value = out[name] + ";" + value
 		}
 		out[name] = value

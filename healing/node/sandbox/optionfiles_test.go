@@ -40,7 +40,7 @@ func TestOptionFiles(t *testing.T) {
 	mysql := mysqld(t)
 	maria, _ := mariaBin(t)
 	for _, program := range []string{mysql, filepath.Join(maria, "mariadbd")} {
-		p := Program{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
+		p := CommandLine{Prefix: []string{program}, Args: []string{"--defaults-file=" + file, "--datadir=/nowhere"}, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 		options, err := OptionFiles(t.Context(), p)
 		if err != nil || !slices.Contains(options, "--port=1") || !slices.Contains(options, "--tmpdir=/srv/my data - it's/50%h $$/tmp") || !ReadOnly(options) {
 			t.Errorf("%s: %q %v", program, options, err)
@@ -58,7 +58,7 @@ func TestOptionFiles(t *testing.T) {
 
 // TestGiven: on a command line a value may follow its option as a word of its own.
 func TestGiven(t *testing.T) {
-	got := Given([]string{"/usr/sbin/mysqld", "--datadir", "/data", "--read-only", "--port=3307", "--user", "mysql", "--plugin-load-add", "a.so", "--plugin-load-add=b.so"})
+	got := ParseOptions([]string{"/usr/sbin/mysqld", "--datadir", "/data", "--read-only", "--port=3307", "--user", "mysql", "--plugin-load-add", "a.so", "--plugin-load-add=b.so"})
 	for name, want := range map[string]string{"datadir": "/data", "read_only": "ON", "port": "3307", "user": "mysql", "plugin_load_add": ";a.so;b.so"} {
 		if got[name] != want {
 			t.Errorf("%s is %q, want %q", name, got[name], want)

@@ -10,9 +10,9 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// FirstFiles are the option files that a server with these options begins with, and the
+// RootOptionFiles are the option files that a server with these options begins with, and the
 // suffix of its own groups in them.
-func FirstFiles(args []string) (files []string, suffix string) {
+func RootOptionFiles(args []string) (files []string, suffix string) {
 	files = []string{"/etc/my.cnf", "/etc/mysql/my.cnf", "/usr/etc/my.cnf"}
 	for _, arg := range args {
 		name, value, _ := strings.Cut(arg, "=")
@@ -37,7 +37,7 @@ const deepest = 8
 // ReadOnlyLines are the lines of option files, as FILE:LINE, by which a server with these
 // options comes up read-only. A file that may not be read has none.
 func ReadOnlyLines(args []string) (out []string) {
-	files, suffix := FirstFiles(args)
+	files, suffix := RootOptionFiles(args)
 	for _, file := range files {
 		out = append(out, readOnlyLines(file, suffix, 0)...)
 	}
@@ -45,7 +45,7 @@ func ReadOnlyLines(args []string) (out []string) {
 }
 
 func readOnlyLines(file, suffix string, depth int) (out []string) {
-	text, err := safefile.ReadSetting(file)
+	text, err := safefile.ReadConfigFile(file)
 	if err != nil || depth > deepest {
 		return nil
 	}

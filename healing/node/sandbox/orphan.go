@@ -21,19 +21,19 @@ const recordName = "process.json"
 // maxRecord bounds it, in bytes.
 const maxRecord = 64 << 10
 
-// birth is the record of a private server.
-type birth struct {
+// processRecord is the record of a private server.
+type processRecord struct {
 	UniquePID
 	Datadir string `json:"datadir"`
 }
 
-// record writes down which process was started, for EndOrphans.
-func (w *work) record(pid int) error {
+// record writes down which process was started, for KillOrphans.
+func (w *workDir) record(pid int) error {
 	born, err := UniquePIDOf(pid)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(birth{UniquePID: born, Datadir: w.place.Datadir})
+	b, err := json.Marshal(processRecord{UniquePID: born, Datadir: w.place.Datadir})
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
@@ -50,14 +50,14 @@ func (w *work) record(pid int) error {
 }
 
 // forget removes the record of a process that is gone.
-func (w *work) forget() { _ = w.root.Remove(recordName) }
+func (w *workDir) forget() { _ = w.root.Remove(recordName) }
 
-// EndOrphans kills the private servers of the staging area that an earlier
+// KillOrphans kills the private servers of the staging area that an earlier
 // process started and could not take with it. Only a process is killed that
 // is the recorded one, by its time of birth, and works in the recorded
 // datadir inside the area. It returns how many there were; an error means
 // that one may still run, and that nothing of the area may be removed.
-func EndOrphans(area string) (int, error) {
+func KillOrphans(area string) (int, error) {
 	ended := 0
 	err := eachWork(area, func(role string, dir *asuser.Dir) error {
 		f, _, err := dir.OpenAny(recordName, os.O_RDONLY) // that of an earlier release is root's
@@ -85,7 +85,7 @@ func EndOrphans(area string) (int, error) {
 }
 
 func endOrphan(area string, record []byte) (bool, error) {
-	var b birth
+	var b processRecord
 	// The file belongs to mysqld's user: it is a claim to be checked. One cut
 	// by a crash names no process.
 	if json.Unmarshal(record, &b) != nil {

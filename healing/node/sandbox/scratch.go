@@ -16,18 +16,18 @@ import (
 
 // Options of every private server.
 type Options struct {
-	// Program is how the live server is run.
-	Program Program
+	// CommandLine is how the live server is run.
+	CommandLine CommandLine
 	// Paths are the variables of the live server that name places on disk
 	// (replica.Paths).
 	Paths map[string]string
-	// Area is the staging area beside the live datadir.
-	Area string
-	// Covers are in the place of live directories for the server.
-	Covers []Cover
-	// Outward, where it is not 0, lets a rehearsal replicate from elsewhere, as
+	// StagingArea is the staging area beside the live datadir.
+	StagingArea string
+	// BindMounts are in the place of live directories for the server.
+	BindMounts []BindMount
+	// ReplicaServerID, where it is not 0, lets a rehearsal replicate from elsewhere, as
 	// the server of that id, which no other server has.
-	Outward uint32
+	ReplicaServerID uint32
 	// Extensions, where it is set, is what a rehearsal writes into schema mysql of the copy.
 	Extensions mysql.Extensions
 	// BootTimeout is how long a server gets until it answers.
@@ -37,14 +37,14 @@ type Options struct {
 
 func (o *Options) check() error {
 	switch {
-	case !filepath.IsAbs(o.Area):
-		return fmt.Errorf("staging area %q is not an absolute path", o.Area)
+	case !filepath.IsAbs(o.StagingArea):
+		return fmt.Errorf("staging area %q is not an absolute path", o.StagingArea)
 	case o.BootTimeout <= 0:
 		return errors.New("boot timeout must be positive")
 	case o.Logger == nil:
 		return errors.New("no logger")
 	}
-	return o.Program.check()
+	return o.CommandLine.check()
 }
 
 // libraries are the paths that a server without option files must be told to
@@ -55,23 +55,23 @@ var libraries = []string{"basedir", "plugin_dir", "lc_messages_dir", "character_
 // with; 16384 is the server's default.
 const pageSize = "innodb_page_size"
 
-// Scratch boots an empty server with the clone plugin, as root@localhost
+// StartScratch boots an empty server with the clone plugin, as root@localhost
 // without a password on its socket. It reads no option file, and its datadir
 // is gone when it is. Settings are variables that it must share with the
 // donor. None is started that CheckScratch refuses. The server is ended by the
 // caller, not by ctx.
-func Scratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
+func StartScratch(ctx context.Context, o Options, settings map[string]string) (*Server, error) {
 	if err := o.check(); err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	version, err := VersionOf(ctx, o.Program)
+	version, err := VersionOf(ctx, o.CommandLine)
 	if err == nil {
 		err = CheckScratch(numberOf(version))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	area, err := asuser.Open(o.Area)
+	area, err := asuser.Open(o.StagingArea)
 	if err != nil {
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
@@ -80,7 +80,7 @@ func Scratch(ctx context.Context, o Options, settings map[string]string) (*Serve
 		err = area.Remove(nameScratch)
 	}
 	if err == nil {
-		err = area.Copy(ctx, from, asuser.Copying{To: area, As: nameScratch})
+		err = area.Copy(ctx, from, asuser.CopyOptions{To: area, As: nameScratch})
 	}
 	if err != nil {
 		defer area.Close()
@@ -92,18 +92,18 @@ func Scratch(ctx context.Context, o Options, settings map[string]string) (*Serve
 			o.Logger.Warn("cannot remove the temporary mysqld's datadir", "error", err)
 		}
 	}
-	w, err := openWork(o.Area, roleScratch, filepath.Join(o.Area, nameScratch), o.Program)
+	w, err := openWork(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, nameScratch), o.CommandLine)
 	if err != nil {
 		remove()
 		return nil, fmt.Errorf("temporary mysqld for CLONE: %w", err)
 	}
-	argv := o.Program.argv(o.bare(w.place), scratchOptions(), directories(o.Covers), asOptions(settings))
-	return boot(ctx, launch{role: roleScratch, work: w, argv: argv, boot: o.BootTimeout,
-		logger: o.Logger, after: remove, covers: o.Covers})
+	argv := o.CommandLine.argv(o.bare(w.place), scratchOptions(), directories(o.BindMounts), asOptions(settings))
+	return boot(ctx, launchSpec{role: roleScratch, work: w, argv: argv, boot: o.BootTimeout,
+		logger: o.Logger, after: remove, covers: o.BindMounts})
 }
 
 // bare are the options of a server without option files.
-func (o *Options) bare(p Place) []string {
+func (o *Options) bare(p WritablePaths) []string {
 	out := []string{"--no-defaults"}
 	for _, name := range libraries {
 		if v := o.Paths[name]; v != "" {

@@ -15,29 +15,29 @@ const readyInterval = 50 * time.Millisecond
 
 // Server is a running private mysqld. It dies with this process.
 type Server struct {
-	launch
+	launchSpec
 	child *Child
-	out   *tail
+	out   *tailBuffer
 
 	err  error  // how it ended; read after it is gone
 	last string // the end of its log; read after it is gone
 }
 
-// launch is what a private server is started with.
-type launch struct {
+// launchSpec is what a private server is started with.
+type launchSpec struct {
 	role   string
-	work   *work
+	work   *workDir
 	argv   []string
 	boot   time.Duration // to be ready
 	logger *slog.Logger
 	after  func() // what is to be cleaned up once it is gone, may be nil
-	covers []Cover
+	covers []BindMount
 }
 
 // run starts a private mysqld and returns once the process exists. The caller
 // ends it.
-func run(l launch) (*Server, error) {
-	s := &Server{launch: l, out: &tail{}, child: &Child{Done: make(chan struct{})}}
+func run(l launchSpec) (*Server, error) {
+	s := &Server{launchSpec: l, out: &tailBuffer{}, child: &Child{Done: make(chan struct{})}}
 	cmd := exec.Command(l.argv[0], l.argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.place.tmp()}
@@ -116,7 +116,7 @@ func (s *Server) fork(cmd *exec.Cmd, ended chan<- struct{}) error {
 func (s *Server) seal() error {
 	writable := s.work.writable()
 	// What a scratch server writes where is up to the donor, and to none of its options.
-	if len(s.covers) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckCover() == nil {
+	if len(s.covers) > 0 || s.role == roleScratch && CheckConfined() != nil && CheckBindMount() == nil {
 		if err := enclose(s.covers, writable); err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (s *Server) seal() error {
 		return nil // Seal and CheckScratch have refused what options cannot keep away
 	}
 	for _, c := range s.covers {
-		writable = append(writable, c.Over)
+		writable = append(writable, c.Target)
 	}
 	return confine(writable)
 }
@@ -144,7 +144,7 @@ func (s *Server) ready(ctx context.Context, limit time.Duration) error {
 			err := s.faultOf("boot", context.Cause(ctx))
 			return errors.Join(err, s.Kill())
 		case <-tick.C:
-			if Greets(ctx, s.work.place.Socket) {
+			if ProbeSocket(ctx, s.work.place.Socket) {
 				return nil
 			}
 		}
@@ -216,7 +216,7 @@ func (s *Server) Kill() error {
 }
 
 // credential is whom the process runs as; without supplementary groups.
-func (p Program) credential() *syscall.Credential {
+func (p CommandLine) credential() *syscall.Credential {
 	if syscall.Geteuid() != 0 {
 		return nil // check has seen that we are that user
 	}
@@ -224,7 +224,7 @@ func (p Program) credential() *syscall.Credential {
 }
 
 // boot starts a server and waits until it answers.
-func boot(ctx context.Context, l launch) (*Server, error) {
+func boot(ctx context.Context, l launchSpec) (*Server, error) {
 	s, err := run(l)
 	if err != nil {
 		return nil, err
@@ -236,7 +236,7 @@ func boot(ctx context.Context, l launch) (*Server, error) {
 }
 
 // once starts a server that ends by itself, and waits until it has.
-func once(ctx context.Context, l launch, action string) (*Server, error) {
+func once(ctx context.Context, l launchSpec, action string) (*Server, error) {
 	s, err := run(l)
 	if err != nil {
 		return nil, err

@@ -23,14 +23,14 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 	// A crash has left half a template, a scratch datadir, and a socket with
 	// the lock of a process that lives (R17).
 	withTemplate(t, o)
-	work := filepath.Join(o.Area, "rehearse", "scratch")
-	for _, dir := range []string{filepath.Join(o.Area, "template-1.half"), filepath.Join(o.Area, "scratch"), work} {
+	work := filepath.Join(o.StagingArea, "rehearse", "scratch")
+	for _, dir := range []string{filepath.Join(o.StagingArea, "template-1.half"), filepath.Join(o.StagingArea, "scratch"), work} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, dir := range []string{filepath.Dir(work), work} {
-		if err := os.Chown(dir, int(o.Program.UID), int(o.Program.GID)); err != nil {
+		if err := os.Chown(dir, int(o.CommandLine.UID), int(o.CommandLine.GID)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -48,7 +48,7 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 	if _, _, err := db.CloneProgress(t.Context()); err != nil {
 		t.Errorf("clone progress cannot be read: %v", err)
 	}
-	if info, err := os.Stat("/proc/" + strconv.Itoa(s.child.PID)); err != nil || info.Sys().(*syscall.Stat_t).Uid != o.Program.UID {
+	if info, err := os.Stat("/proc/" + strconv.Itoa(s.child.PID)); err != nil || info.Sys().(*syscall.Stat_t).Uid != o.CommandLine.UID {
 		t.Errorf("process %d: %v, %v", s.child.PID, info, err)
 	}
 	if group, err := syscall.Getpgid(s.child.PID); err != nil || group != s.child.PID {
@@ -64,7 +64,7 @@ func TestScratchLivesAndLeavesNothing(t *testing.T) {
 		t.Error(err)
 	}
 	for _, name := range []string{"scratch", "rehearse/scratch/" + recordName} {
-		if _, err := os.Lstat(filepath.Join(o.Area, name)); !errors.Is(err, os.ErrNotExist) {
+		if _, err := os.Lstat(filepath.Join(o.StagingArea, name)); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s is left: %v", name, err)
 		}
 	}
@@ -77,7 +77,7 @@ func TestLongPathGetsAShortSocket(t *testing.T) {
 		t.Fatalf("socket path %s", s.Socket())
 	}
 	info, err := os.Stat(filepath.Dir(s.Socket()))
-	if err != nil || info.Mode().Perm() != 0o700 || info.Sys().(*syscall.Stat_t).Uid != o.Program.UID {
+	if err != nil || info.Mode().Perm() != 0o700 || info.Sys().(*syscall.Stat_t).Uid != o.CommandLine.UID {
 		t.Errorf("the socket's directory: %v, %v", info, err)
 	}
 	if err := s.Kill(); err != nil {
@@ -102,7 +102,7 @@ func TestServerDiesWithItsSidecar(t *testing.T) {
 	}
 	// Its record is left. The server is dying at most: it is waited for.
 	eventually(t, 10*time.Second, "server dying", func() bool { return !alive(pid) })
-	if n, err := EndOrphans(o.Area); n != 0 || err != nil {
+	if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
 		t.Errorf("orphans: %d, %v", n, err)
 	}
 	scratch(t, o)
@@ -112,20 +112,20 @@ func TestServerDiesWithItsSidecar(t *testing.T) {
 // parent is another process.
 func TestEndOrphans(t *testing.T) {
 	o := withTemplate(t, newArea(t, ""))
-	if n, err := EndOrphans(filepath.Join(o.Area, "none")); n != 0 || err != nil {
+	if n, err := KillOrphans(filepath.Join(o.StagingArea, "none")); n != 0 || err != nil {
 		t.Errorf("no area: %d, %v", n, err)
 	}
 	_, pid := heldScratch(t, o)
-	record := filepath.Join(o.Area, "rehearse", "scratch", recordName)
+	record := filepath.Join(o.StagingArea, "rehearse", "scratch", recordName)
 	true_, err := os.ReadFile(record)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var b birth
+	var b processRecord
 	if err := json.Unmarshal(true_, &b); err != nil || b.PID != pid {
 		t.Fatalf("record %s, %v", true_, err)
 	}
-	forge := func(change func(*birth)) {
+	forge := func(change func(*processRecord)) {
 		f := b
 		change(&f)
 		text, _ := json.Marshal(f)
@@ -143,27 +143,27 @@ func TestEndOrphans(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	forge(func(f *birth) { f.PID, f.Start = victim.Process.Pid, ticks })
-	if n, err := EndOrphans(o.Area); n != 0 || err == nil {
+	forge(func(f *processRecord) { f.PID, f.Start = victim.Process.Pid, ticks })
+	if n, err := KillOrphans(o.StagingArea); n != 0 || err == nil {
 		t.Errorf("a process elsewhere: %d, %v", n, err)
 	}
-	forge(func(f *birth) { f.PID, f.Start, f.Datadir = victim.Process.Pid, ticks, "/tmp" })
-	if n, err := EndOrphans(o.Area); n != 0 || err == nil {
+	forge(func(f *processRecord) { f.PID, f.Start, f.Datadir = victim.Process.Pid, ticks, "/tmp" })
+	if n, err := KillOrphans(o.StagingArea); n != 0 || err == nil {
 		t.Errorf("a datadir elsewhere: %d, %v", n, err)
 	}
-	for name, change := range map[string]func(*birth){
-		"another birth": func(f *birth) { f.Start = "1" }, "another boot": func(f *birth) { f.Boot = "x" }, "init": func(f *birth) { f.PID = 1 },
+	for name, change := range map[string]func(*processRecord){
+		"another birth": func(f *processRecord) { f.Start = "1" }, "another boot": func(f *processRecord) { f.Boot = "x" }, "init": func(f *processRecord) { f.PID = 1 },
 	} {
 		forge(change)
-		if n, err := EndOrphans(o.Area); n != 0 || err != nil {
+		if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
 			t.Errorf("%s: %d, %v", name, n, err)
 		}
 	}
 	if !alive(pid) || !alive(victim.Process.Pid) {
 		t.Fatal("the wrong process was killed")
 	}
-	forge(func(*birth) {})
-	if n, err := EndOrphans(o.Area); n != 1 || err != nil {
+	forge(func(*processRecord) {})
+	if n, err := KillOrphans(o.StagingArea); n != 1 || err != nil {
 		t.Errorf("the orphan: %d, %v", n, err)
 	}
 	eventually(t, 10*time.Second, "orphan gone", func() bool { return !alive(pid) })
@@ -173,27 +173,27 @@ func TestEndOrphans(t *testing.T) {
 }
 
 // stub is a program in mysqld's place.
-func stub(t *testing.T, o Options, script string) launch {
+func stub(t *testing.T, o Options, script string) launchSpec {
 	t.Helper()
-	path := filepath.Join(o.Area, "stub")
+	path := filepath.Join(o.StagingArea, "stub")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\n"+script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	w, err := openWork(o.Area, roleScratch, filepath.Join(o.Area, "scratch"), o.Program)
+	w, err := openWork(o.StagingArea, roleScratch, filepath.Join(o.StagingArea, "scratch"), o.CommandLine)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return launch{role: roleScratch, work: w, argv: []string{path}, boot: 500 * time.Millisecond, logger: o.Logger}
+	return launchSpec{role: roleScratch, work: w, argv: []string{path}, boot: 500 * time.Millisecond, logger: o.Logger}
 }
 
 // TestGrandchildrenDie is trap P37: what a program leaves behind holds its
 // output open, and must neither be waited for nor live on.
 func TestGrandchildrenDie(t *testing.T) {
 	o := newArea(t, "")
-	pidFile := filepath.Join(o.Area, "grandchild")
+	pidFile := filepath.Join(o.StagingArea, "grandchild")
 	began := time.Now()
 	_, err := boot(t.Context(), stub(t, o, "sleep 300 & echo $! > "+pidFile+"; echo '[ERROR] [MY-000001] [Server] no such thing'; exit 3\n"))
-	var fault *Fault
+	var fault *ServerError
 	if !errors.As(err, &fault) || fault.Reason != "MY-000001 no such thing" || !strings.Contains(err.Error(), "exit status 3") {
 		t.Errorf("got %v", err)
 	}
@@ -227,7 +227,7 @@ func TestInvariant14BootHasADeadline(t *testing.T) {
 
 func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 	o := newArea(t, "")
-	deaf := filepath.Join(o.Area, "deaf")
+	deaf := filepath.Join(o.StagingArea, "deaf")
 	s, err := run(stub(t, o, "trap '' TERM; echo > "+deaf+"; while :; do sleep 1; done\n"))
 	if err != nil {
 		t.Fatal(err)
@@ -249,13 +249,13 @@ func TestShutdownThatHangsEndsInAKill(t *testing.T) {
 func TestNoProgram(t *testing.T) {
 	o := newArea(t, "")
 	l := stub(t, o, "")
-	l.argv = []string{filepath.Join(o.Area, "missing")}
+	l.argv = []string{filepath.Join(o.StagingArea, "missing")}
 	if _, err := boot(t.Context(), l); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}
-	for _, bad := range []Options{{}, {Area: "relative"}, {Area: o.Area, BootTimeout: 1}, {Area: o.Area, BootTimeout: 1, Logger: o.Logger},
-		{Area: o.Area, BootTimeout: 1, Logger: o.Logger, Program: Program{Prefix: []string{"mysqld"}}}} {
-		if _, err := Scratch(t.Context(), bad, nil); err == nil {
+	for _, bad := range []Options{{}, {StagingArea: "relative"}, {StagingArea: o.StagingArea, BootTimeout: 1}, {StagingArea: o.StagingArea, BootTimeout: 1, Logger: o.Logger},
+		{StagingArea: o.StagingArea, BootTimeout: 1, Logger: o.Logger, CommandLine: CommandLine{Prefix: []string{"mysqld"}}}} {
+		if _, err := StartScratch(t.Context(), bad, nil); err == nil {
 			t.Errorf("%+v is taken", bad)
 		}
 	}
@@ -266,10 +266,10 @@ func TestNoProgram(t *testing.T) {
 func TestWorkFollowsNoLink(t *testing.T) {
 	o := newArea(t, "")
 	out := t.TempDir()
-	if err := os.Symlink(out, filepath.Join(o.Area, "rehearse")); err != nil {
+	if err := os.Symlink(out, filepath.Join(o.StagingArea, "rehearse")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openWork(o.Area, roleScratch, o.Area, o.Program); err == nil {
+	if _, err := openWork(o.StagingArea, roleScratch, o.StagingArea, o.CommandLine); err == nil {
 		t.Error("a link in place of the work directory is followed")
 	}
 	if entries, err := os.ReadDir(out); err != nil || len(entries) != 0 {
@@ -297,7 +297,7 @@ func TestGreets(t *testing.T) {
 	}()
 	for answer, want := range map[string]bool{"\x4a\x00\x00\x00\x0a9.7.4": true, "\x17\x00\x00\x00\xff\x10\x04Too many": false, "": false} {
 		answers <- answer
-		if got := Greets(t.Context(), path); got != want {
+		if got := ProbeSocket(t.Context(), path); got != want {
 			t.Errorf("%q: got %v", answer, got)
 		}
 	}

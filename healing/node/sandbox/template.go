@@ -64,7 +64,7 @@ func dropTemplates(area *asuser.Dir, version string) error {
 
 // initialize makes a new datadir; root@localhost has no password in it.
 func initialize(ctx context.Context, name string, o Options, page string) error {
-	w, err := openWork(o.Area, roleTemplate, filepath.Join(o.Area, name), o.Program)
+	w, err := openWork(o.StagingArea, roleTemplate, filepath.Join(o.StagingArea, name), o.CommandLine)
 	if err != nil {
 		return fmt.Errorf("create a template datadir: %w", err)
 	}
@@ -73,7 +73,7 @@ func initialize(ctx context.Context, name string, o Options, page string) error 
 	if page != "" {
 		options = append(options, option(pageSize, page))
 	}
-	s, err := once(ctx, launch{role: roleTemplate, work: w, argv: o.Program.argv(o.bare(w.place), options), boot: o.BootTimeout, logger: o.Logger}, "initialise")
+	s, err := once(ctx, launchSpec{role: roleTemplate, work: w, argv: o.CommandLine.argv(o.bare(w.place), options), boot: o.BootTimeout, logger: o.Logger}, "initialise")
 	if err != nil {
 		return err
 	}
@@ -81,18 +81,18 @@ func initialize(ctx context.Context, name string, o Options, page string) error 
 }
 
 // VersionOf asks the program itself: what is on disk now is what will run.
-func VersionOf(ctx context.Context, p Program) (string, error) {
+func VersionOf(ctx context.Context, p CommandLine) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 	defer cancel()
 	cmd := p.command(ctx, []string{"--no-defaults", "--version"})
-	out := &tail{}
+	out := &tailBuffer{}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("ask %s for its version: %w: %s", p.Prefix[len(p.Prefix)-1], err, Reasons(out.String()))
+		return "", fmt.Errorf("ask %s for its version: %w: %s", p.Prefix[len(p.Prefix)-1], err, FailureSummary(out.String()))
 	}
 	m := versionText.FindStringSubmatch(out.String())
 	if m == nil {
-		return "", fmt.Errorf("ask %s for its version: unexpected output %q", p.Prefix[len(p.Prefix)-1], Reasons(out.String()))
+		return "", fmt.Errorf("ask %s for its version: unexpected output %q", p.Prefix[len(p.Prefix)-1], FailureSummary(out.String()))
 	}
 	return m[1], nil
 }

@@ -13,7 +13,7 @@ import (
 // that runs now removes what servers before an upgrade left, and nothing else.
 func TestTemplateReplacesThoseOfOtherVersions(t *testing.T) {
 	o := newArea(t, "")
-	program := filepath.Join(o.Area, "mysqld") // the real one makes those of the other tests
+	program := filepath.Join(o.StagingArea, "mysqld") // the real one makes those of the other tests
 	if err := os.WriteFile(program, []byte(`#!/bin/sh
 for option; do
 	case $option in
@@ -24,19 +24,19 @@ done
 `), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	o.Program.Prefix = []string{program}
-	version, err := VersionOf(t.Context(), o.Program)
+	o.CommandLine.Prefix = []string{program}
+	version, err := VersionOf(t.Context(), o.CommandLine)
 	if err != nil {
 		t.Fatal(err)
 	}
 	kept := []string{"new", "old", nameTemplate + version + "-4096"}
 	gone := []string{nameTemplate + "8.4.0", nameTemplate + "8.4.0-16384", nameTemplate + "8.4.0.half", nameTemplate + version + "-5", nameTemplate + version + "9"}
 	for _, name := range slices.Concat(kept, gone) {
-		if err := os.MkdirAll(filepath.Join(o.Area, name, "mysql"), 0o750); err != nil {
+		if err := os.MkdirAll(filepath.Join(o.StagingArea, name, "mysql"), 0o750); err != nil {
 			t.Fatal(err)
 		}
 	}
-	area, err := asuser.Open(o.Area)
+	area, err := asuser.Open(o.StagingArea)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,12 +46,12 @@ done
 		t.Fatal(err)
 	}
 	for _, name := range append(kept, made) {
-		if _, err := os.Stat(filepath.Join(o.Area, name, "mysql")); err != nil {
+		if _, err := os.Stat(filepath.Join(o.StagingArea, name, "mysql")); err != nil {
 			t.Errorf("%s was touched: %v", name, err)
 		}
 	}
 	for _, name := range gone {
-		if _, err := os.Lstat(filepath.Join(o.Area, name)); !os.IsNotExist(err) {
+		if _, err := os.Lstat(filepath.Join(o.StagingArea, name)); !os.IsNotExist(err) {
 			t.Errorf("%s is left: %v", name, err)
 		}
 	}

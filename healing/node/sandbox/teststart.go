@@ -19,8 +19,8 @@ import (
 // small, and has little to flush.
 const shutdownTimeout = 2 * time.Minute
 
-// RehearseOptions is a staged copy and what it is held against.
-type RehearseOptions struct {
+// TestStartOptions is a staged copy and what it is held against.
+type TestStartOptions struct {
 	Options
 	// Datadir is the staged copy, directly in Area, its owner already right.
 	Datadir string
@@ -38,23 +38,23 @@ type RehearseOptions struct {
 	// may have it replicate to that end (Outward). What the copy has executed is
 	// more then.
 	Compare func(ctx context.Context, db *mysql.Server) error
-	// Whole holds what was made by SQL in the copy against the primary; nil: it is not compared.
-	Whole func(ctx context.Context, db *mysql.Server) error
+	// CheckSchema holds what was made by SQL in the copy against the primary; nil: it is not compared.
+	CheckSchema func(ctx context.Context, db *mysql.Server) error
 	// AnyEngine lets tables pass that the copy has brought over empty.
 	AnyEngine bool
-	// ClosedByManager says that the copy will be started closed to writers, whatever
+	// ReadOnlyByManager says that the copy will be started closed to writers, whatever
 	// its option files say.
-	ClosedByManager bool
+	ReadOnlyByManager bool
 }
 
-// Rehearsed is a copy that passed.
-type Rehearsed struct {
-	Executed string // its GTID set, as the rebuilt server will have it
-	GTIDsSet bool   // that set had to be restored from the reported one
-	Events   int    // events of the primary that were enabled
-	// Scattered are the tablespaces that lie in the covers, by the paths that
+// TestStartResult is a copy that passed.
+type TestStartResult struct {
+	Executed      string // its GTID set, as the rebuilt server will have it
+	GTIDsRestored bool   // that set had to be restored from the reported one
+	Events        int    // events of the primary that were enabled
+	// ExternalTablespaces are the tablespaces that lie in the covers, by the paths that
 	// the server has for them.
-	Scattered []string
+	ExternalTablespaces []string
 	// Persisted is what mysqld-auto.cnf said before the copy was closed.
 	Persisted mysql.Persisted
 	// Kept is what of Extensions the copy has now, and Foreign are the tables of schema
@@ -62,71 +62,71 @@ type Rehearsed struct {
 	Kept, Foreign []string
 }
 
-// Rehearse boots the staged copy sealed and makes it fit to be the live one:
+// TestStart boots the staged copy sealed and makes it fit to be the live one:
 // nothing of the donor's replication is left in it, its GTID state is right,
 // the primary's events are disabled, it will start closed, and this node's own
 // account can log in. It is shut down cleanly and on disk afterwards. After an
 // error the copy is of no use; no process of it is left.
-func Rehearse(ctx context.Context, o RehearseOptions) (Rehearsed, error) {
+func TestStart(ctx context.Context, o TestStartOptions) (TestStartResult, error) {
 	if o.Connect == nil {
-		return Rehearsed{}, errors.New("test-start: Connect is required")
+		return TestStartResult{}, errors.New("test-start: Connect is required")
 	}
-	s, err := Rehearsal(ctx, o.Options, o.Datadir)
+	s, err := StartOnCopy(ctx, o.Options, o.Datadir)
 	if err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
 	out, err := o.dress(ctx, s)
 	if err != nil {
-		return Rehearsed{}, errors.Join(err, s.Kill())
+		return TestStartResult{}, errors.Join(err, s.Kill())
 	}
 	down, cancel := context.WithTimeoutCause(ctx, shutdownTimeout, fmt.Errorf("shutdown timed out after %s", shutdownTimeout))
 	defer cancel()
 	if err := s.Shutdown(down); err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
 	if err := syncFS(o.Datadir); err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
 	return out, nil
 }
 
 // dress does to the booted copy what must be done before it is trusted.
-func (o *RehearseOptions) dress(ctx context.Context, s *Server) (Rehearsed, error) {
+func (o *TestStartOptions) dress(ctx context.Context, s *Server) (TestStartResult, error) {
 	db, err := o.Connect(s.Socket())
 	if err != nil {
-		return Rehearsed{}, fmt.Errorf("connect to the clone: %w", err)
+		return TestStartResult{}, fmt.Errorf("connect to the clone: %w", err)
 	}
 	defer func() { _ = db.Disconnect() }()
 	executed, err := db.Executed(ctx)
 	if errors.Is(err, mysql.ErrDenied) {
-		return Rehearsed{}, fmt.Errorf("the sidecar cannot log in to the clone, which has the donor's accounts: %w", err)
+		return TestStartResult{}, fmt.Errorf("the sidecar cannot log in to the clone, which has the donor's accounts: %w", err)
 	}
 	if err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
 	if err := o.startsClosed(ctx, db); err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
 	if err := o.detach(ctx, db); err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
-	var out Rehearsed
+	var out TestStartResult
 	out.Kept, out.Foreign = o.owned(ctx, db)
-	if out.Scattered, err = o.tables(ctx, db); err != nil {
-		return Rehearsed{}, err
+	if out.ExternalTablespaces, err = o.tables(ctx, db); err != nil {
+		return TestStartResult{}, err
 	}
 	if out.Events, err = db.DisableEvents(ctx); err != nil {
-		return Rehearsed{}, err
+		return TestStartResult{}, err
 	}
-	if executed, out.GTIDsSet, err = o.gtids(ctx, db, executed); err != nil {
-		return Rehearsed{}, err
+	if executed, out.GTIDsRestored, err = o.gtids(ctx, db, executed); err != nil {
+		return TestStartResult{}, err
 	}
-	if out.Persisted, err = db.PersistClosed(ctx); err != nil {
-		return Rehearsed{}, err
+	if out.Persisted, err = db.PersistOffline(ctx); err != nil {
+		return TestStartResult{}, err
 	}
 	out.Executed, err = unchanged(ctx, db, executed)
-	if err == nil && o.Whole != nil {
-		err = s.during(ctx, func(ctx context.Context) error { return o.Whole(ctx, db) })
+	if err == nil && o.CheckSchema != nil {
+		err = s.during(ctx, func(ctx context.Context) error { return o.CheckSchema(ctx, db) })
 	}
 	if err == nil && o.Compare != nil {
 		err = o.compare(ctx, s, db, &out)
@@ -135,7 +135,7 @@ func (o *RehearseOptions) dress(ctx context.Context, s *Server) (Rehearsed, erro
 }
 
 // compare does once more what has to be done to a copy that has replicated.
-func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *mysql.Server, out *Rehearsed) error {
+func (o *TestStartOptions) compare(ctx context.Context, s *Server, db *mysql.Server, out *TestStartResult) error {
 	if err := s.during(ctx, func(ctx context.Context) error { return o.Compare(ctx, db) }); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *mysql.Serv
 		return err
 	}
 	out.Events += more
-	if out.Scattered, err = o.tables(ctx, db); err != nil {
+	if out.ExternalTablespaces, err = o.tables(ctx, db); err != nil {
 		return err
 	}
 	before := out.Executed
@@ -164,7 +164,7 @@ func (o *RehearseOptions) compare(ctx context.Context, s *Server, db *mysql.Serv
 // tables looks into the copy for tables that it has brought over empty, and for
 // tablespaces outside it, which can be in covers only: what the donor and the
 // primary held was asked before it was taken.
-func (o *RehearseOptions) tables(ctx context.Context, db *mysql.Server) (scattered []string, err error) {
+func (o *TestStartOptions) tables(ctx context.Context, db *mysql.Server) (scattered []string, err error) {
 	held, err := db.Contents(ctx)
 	if err == nil && len(held.Engines) > 0 && !o.AnyEngine {
 		err = fmt.Errorf("non-InnoDB tables were cloned without their rows: %s: convert them to InnoDB, or pass --override engines", strings.Join(held.Engines, ", "))
@@ -172,18 +172,18 @@ func (o *RehearseOptions) tables(ctx context.Context, db *mysql.Server) (scatter
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range held.Scattered {
+	for _, path := range held.ExternalTablespaces {
 		dir, err := filepath.EvalSymlinks(filepath.Dir(path))
-		if err != nil || !slices.ContainsFunc(o.Covers, func(c Cover) bool { return dir == c.Over }) {
+		if err != nil || !slices.ContainsFunc(o.BindMounts, func(c BindMount) bool { return dir == c.Target }) {
 			return nil, fmt.Errorf("the clone has an external tablespace that did not exist when the rebuild began: %s", path)
 		}
 	}
-	return held.Scattered, nil
+	return held.ExternalTablespaces, nil
 }
 
 // gtids restores the GTID state where that is needed, and returns the set that
 // the copy has then.
-func (o *RehearseOptions) gtids(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
+func (o *TestStartOptions) gtids(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
 	if engineOf(o.Paths).restores {
 		set, err = o.position(ctx, db, executed)
 		restored = true
@@ -203,7 +203,7 @@ func (o *RehearseOptions) gtids(ctx context.Context, db *mysql.Server, executed 
 
 // position is the set that a copy of MariaDB gets: its position, and what of
 // the donor's history lies before that.
-func (o *RehearseOptions) position(ctx context.Context, db *mysql.Server, executed string) (string, error) {
+func (o *TestStartOptions) position(ctx context.Context, db *mysql.Server, executed string) (string, error) {
 	sets := GTIDSets{Executed: executed, Reported: o.Reported, Replicated: o.Replicated, Donor: o.DonorExecuted}
 	at, err := PositionRule(ctx, sets, db.GTIDSubset)
 	if err != nil {
@@ -212,14 +212,14 @@ func (o *RehearseOptions) position(ctx context.Context, db *mysql.Server, execut
 	if at != o.Reported {
 		o.Logger.Info("the clone is ahead of the position that the backup reported", "position", at, "reported", o.Reported)
 	}
-	return db.GTIDPast(ctx, at, o.DonorExecuted)
+	return db.GTIDSetAt(ctx, at, o.DonorExecuted)
 }
 
 // startsClosed wants the option files, as they are now, to say that the copy
 // comes up closed to writers, where nothing else can. The live server only
 // knows what they said when it was started.
-func (o *RehearseOptions) startsClosed(ctx context.Context, db *mysql.Server) error {
-	if !engineOf(o.Paths).byFilesAlone || o.ClosedByManager {
+func (o *TestStartOptions) startsClosed(ctx context.Context, db *mysql.Server) error {
+	if !engineOf(o.Paths).byFilesAlone || o.ReadOnlyByManager {
 		return nil
 	}
 	why, err := db.StartsReadOnly(ctx)
@@ -233,7 +233,7 @@ func (o *RehearseOptions) startsClosed(ctx context.Context, db *mysql.Server) er
 }
 
 // detach removes what the donor's copy knows of its own source.
-func (o *RehearseOptions) detach(ctx context.Context, db *mysql.Server) error {
+func (o *TestStartOptions) detach(ctx context.Context, db *mysql.Server) error {
 	if err := db.ResetSource(ctx); err != nil {
 		return err
 	}

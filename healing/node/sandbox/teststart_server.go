@@ -9,22 +9,22 @@ import (
 	"strings"
 )
 
-// Rehearsal boots the staged copy sealed: with the live server's own option
+// StartOnCopy boots the staged copy sealed: with the live server's own option
 // files and options, and overrides derived from its variables that let it
 // write nowhere but in the copy and its work directory. datadir must be
 // directly in the staging area. The server is ended by the caller, not by ctx.
 //
 // A copy of MariaDB that does not boot for prepared transactions is first
 // started once to roll them back: they come again by replication.
-func Rehearsal(ctx context.Context, o Options, datadir string) (*Server, error) {
+func StartOnCopy(ctx context.Context, o Options, datadir string) (*Server, error) {
 	if err := o.check(); err != nil {
 		return nil, fmt.Errorf("test-start: %w", err)
 	}
-	if filepath.Dir(datadir) != filepath.Clean(o.Area) {
-		return nil, fmt.Errorf("test-start: %s is not in the staging area %s", datadir, o.Area)
+	if filepath.Dir(datadir) != filepath.Clean(o.StagingArea) {
+		return nil, fmt.Errorf("test-start: %s is not in the staging area %s", datadir, o.StagingArea)
 	}
 	s, err := o.recovered(ctx, datadir)
-	var fault *Fault
+	var fault *ServerError
 	if len(o.Extensions) == 0 || ctx.Err() != nil || !errors.As(err, &fault) {
 		return s, err
 	}
@@ -40,7 +40,7 @@ func Rehearsal(ctx context.Context, o Options, datadir string) (*Server, error) 
 func (o *Options) recovered(ctx context.Context, datadir string) (*Server, error) {
 	e := engineOf(o.Paths)
 	s, err := o.rehearsal(ctx, e, datadir)
-	var fault *Fault
+	var fault *ServerError
 	if e.prepared == nil || !errors.As(err, &fault) || !e.prepared(fault.Tail) {
 		return s, err
 	}
@@ -59,15 +59,15 @@ func (o *Options) rehearsal(ctx context.Context, e *engine, datadir string) (*Se
 	return boot(ctx, l)
 }
 
-func (o *Options) rehearsalLaunch(e *engine, datadir string, more ...string) (launch, error) {
-	w, err := openWork(o.Area, roleRehearsal, datadir, o.Program)
+func (o *Options) rehearsalLaunch(e *engine, datadir string, more ...string) (launchSpec, error) {
+	w, err := openWork(o.StagingArea, roleRehearsal, datadir, o.CommandLine)
 	if err != nil {
-		return launch{}, fmt.Errorf("test-start: %w", err)
+		return launchSpec{}, fmt.Errorf("test-start: %w", err)
 	}
-	err = CheckSeal(o.Paths)
+	err = CheckIsolation(o.Paths)
 	var overrides []string
 	if err == nil {
-		overrides, err = Seal(o.Paths, w.place)
+		overrides, err = IsolationArgs(o.Paths, w.place)
 	}
 	var own []string
 	if err == nil {
@@ -75,20 +75,20 @@ func (o *Options) rehearsalLaunch(e *engine, datadir string, more ...string) (la
 	}
 	if err != nil {
 		w.close()
-		return launch{}, err
+		return launchSpec{}, err
 	}
-	argv := o.Program.argv(sealable(o.Program.Args), overrides, own, e.sealed(), e.rehearsal(), directories(o.Covers), more)
-	return launch{role: roleRehearsal, work: w, argv: argv, boot: o.BootTimeout, logger: o.Logger, covers: o.Covers}, nil
+	argv := o.CommandLine.argv(sealable(o.CommandLine.Args), overrides, own, e.sealed(), e.rehearsal(), directories(o.BindMounts), more)
+	return launchSpec{role: roleRehearsal, work: w, argv: argv, boot: o.BootTimeout, logger: o.Logger, covers: o.BindMounts}, nil
 }
 
 // outward are the options of a rehearsal that replicates. Its source knows it
 // by no name, and need not keep more for it than some relay logs hold. What it
 // applied is on disk once it was shut down; before that, it is nothing.
 func (o *Options) outward(e *engine) []string {
-	if o.Outward == 0 {
+	if o.ReplicaServerID == 0 {
 		return nil
 	}
-	return append([]string{"--server-id=" + strconv.FormatUint(uint64(o.Outward), 10), "--report-host=", "--relay-log-space-limit=1073741824",
+	return append([]string{"--server-id=" + strconv.FormatUint(uint64(o.ReplicaServerID), 10), "--report-host=", "--relay-log-space-limit=1073741824",
 		"--innodb-flush-log-at-trx-commit=0", "--sync-binlog=0"}, e.outward...)
 }
 

@@ -23,16 +23,16 @@ const (
 
 // staged makes a staged copy of a new datadir, and the live server's option
 // file with every path somewhere in live.
-func staged(t *testing.T) (o RehearseOptions, live string) {
+func staged(t *testing.T) (o TestStartOptions, live string) {
 	t.Helper()
 	options := withTemplate(t, newArea(t, ""))
-	live = filepath.Join(filepath.Dir(options.Area), filepath.Base(options.Area)+"-live")
+	live = filepath.Join(filepath.Dir(options.StagingArea), filepath.Base(options.StagingArea)+"-live")
 	t.Cleanup(func() { _ = os.RemoveAll(live) })
 	for _, dir := range []string{live, live + "/logs"} {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Chown(dir, int(options.Program.UID), int(options.Program.GID)); err != nil {
+		if err := os.Chown(dir, int(options.CommandLine.UID), int(options.CommandLine.GID)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -78,7 +78,7 @@ admin-address=127.0.0.1
 admin-port=33068
 secure-file-priv=
 `, "LIVE", live)
-	for name, value := range libraryPaths(options.Program.Prefix[0]) {
+	for name, value := range libraryPaths(options.CommandLine.Prefix[0]) {
 		if value != "" {
 			text += name + "=" + value + "\n"
 		}
@@ -89,9 +89,9 @@ secure-file-priv=
 	if err := os.WriteFile(live+"/init.sql", []byte("CREATE DATABASE from_init_file;\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	options.Program.Args = []string{"--defaults-file=" + live + "/my.cnf", "--daemonize", "--init-file=" + live + "/init.sql"}
-	o = RehearseOptions{Options: options, Datadir: filepath.Join(options.Area, "new"), Connect: asRoot(t)}
-	templates, err := filepath.Glob(options.Area + "/template-*")
+	options.CommandLine.Args = []string{"--defaults-file=" + live + "/my.cnf", "--daemonize", "--init-file=" + live + "/init.sql"}
+	o = TestStartOptions{Options: options, Datadir: filepath.Join(options.StagingArea, "new"), Connect: asRoot(t)}
+	templates, err := filepath.Glob(options.StagingArea + "/template-*")
 	if err != nil || len(templates) != 1 {
 		t.Fatalf("templates: %v, %v", templates, err)
 	}
@@ -106,7 +106,7 @@ secure-file-priv=
 func TestInvariant16RehearsalTouchesNothingLive(t *testing.T) {
 	o, live := staged(t)
 	before := listing(t, live)
-	s, err := Rehearsal(t.Context(), o.Options, o.Datadir)
+	s, err := StartOnCopy(t.Context(), o.Options, o.Datadir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,12 +211,12 @@ func listening(t *testing.T, pid int) int {
 // TestRehearse follows one copy through the cases of the GTID rule.
 func TestRehearse(t *testing.T) {
 	o, _ := staged(t)
-	rehearse := func(reported, donor string) (Rehearsed, error) {
+	rehearse := func(reported, donor string) (TestStartResult, error) {
 		o.Reported, o.DonorExecuted = reported, donor
-		return Rehearse(t.Context(), o)
+		return TestStart(t.Context(), o)
 	}
 	got, err := rehearse(uuidA+":1-40,"+uuidB+":x:1-2", "")
-	if err != nil || !got.GTIDsSet || !strings.Contains(got.Executed, uuidA+":1-40") || !strings.Contains(got.Executed, "x:1-2") {
+	if err != nil || !got.GTIDsRestored || !strings.Contains(got.Executed, uuidA+":1-40") || !strings.Contains(got.Executed, "x:1-2") {
 		t.Fatalf("less than reported: %+v, %v", got, err)
 	}
 	if v, ok := got.Persisted["super_read_only"]; v != nil || !ok {
@@ -225,7 +225,7 @@ func TestRehearse(t *testing.T) {
 	// Closed by mysqld-auto.cnf, and yet the next rehearsal can write: it does
 	// not load that file.
 	got, err = rehearse("", got.Executed)
-	if err != nil || got.GTIDsSet {
+	if err != nil || got.GTIDsRestored {
 		t.Fatalf("as the donor: %+v, %v", got, err)
 	}
 	if v := got.Persisted["super_read_only"]; v == nil || *v != "ON" {
@@ -234,7 +234,7 @@ func TestRehearse(t *testing.T) {
 	if _, err := rehearse("", uuidA+":1-39"); err == nil || !strings.Contains(err.Error(), "more than the donor's") {
 		t.Errorf("more than the donor: %v", err)
 	}
-	if n, err := EndOrphans(o.Area); n != 0 || err != nil {
+	if n, err := KillOrphans(o.StagingArea); n != 0 || err != nil {
 		t.Errorf("orphans: %d, %v", n, err)
 	}
 }
@@ -245,7 +245,7 @@ func TestRehearseSaysWhyItFails(t *testing.T) {
 	o.Connect = func(socket string) (*mysql.Server, error) {
 		return mysql.Open(mysql.Options{Socket: socket, User: "resilver", Timeout: 5 * time.Second, Logger: o.Logger})
 	}
-	if _, err := Rehearse(t.Context(), o); !errors.Is(err, mysql.ErrDenied) || !strings.Contains(err.Error(), "account") {
+	if _, err := TestStart(t.Context(), o); !errors.Is(err, mysql.ErrDenied) || !strings.Contains(err.Error(), "account") {
 		t.Errorf("no account: %v", err)
 	}
 	// Files of another user (X19): only root can make such a copy.
@@ -253,8 +253,8 @@ func TestRehearseSaysWhyItFails(t *testing.T) {
 		if err := os.Chown(filepath.Join(o.Datadir, "ibdata1"), 0, 0); err != nil {
 			t.Fatal(err)
 		}
-		_, err := Rehearse(t.Context(), o)
-		var fault *Fault
+		_, err := TestStart(t.Context(), o)
+		var fault *ServerError
 		if !errors.As(err, &fault) || !strings.Contains(err.Error(), "ibdata1") || strings.Contains(err.Error(), "\n") {
 			t.Errorf("a file of root's: %v", err)
 		}
@@ -262,11 +262,11 @@ func TestRehearseSaysWhyItFails(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if _, err := Rehearse(ctx, o); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := TestStart(ctx, o); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("no time: %v", err)
 	}
 	o.Datadir = "/var/lib/mysql"
-	if _, err := Rehearse(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not in the staging area") {
+	if _, err := TestStart(t.Context(), o); err == nil || !strings.Contains(err.Error(), "not in the staging area") {
 		t.Errorf("the live datadir: %v", err)
 	}
 }

@@ -29,13 +29,13 @@ func TryWrite(ctx context.Context, o Options) error {
 	if err := o.check(); err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
-	w, err := openWork(o.Area, roleProbe, "", o.Program)
+	w, err := openWork(o.StagingArea, roleProbe, "", o.CommandLine)
 	if err != nil {
 		return fmt.Errorf("test mysqld's write access: %w", err)
 	}
 	defer func() {
 		w.close()
-		_ = asuser.With(filepath.Join(o.Area, nameWork), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
+		_ = asuser.With(filepath.Join(o.StagingArea, nameWork), func(dir *asuser.Dir) error { return dir.Remove(roleProbe) })
 	}()
 	dir := w.place.Work
 	args := []string{"--no-defaults"}
@@ -53,7 +53,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	out, err := o.Program.command(ctx, args).CombinedOutput()
+	out, err := o.CommandLine.command(ctx, args).CombinedOutput()
 	var status *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
@@ -66,7 +66,7 @@ func TryWrite(ctx context.Context, o Options) error {
 	}
 	for line := range strings.Lines(string(out)) {
 		if strings.Contains(line, dir) && strings.Contains(line, "Permission denied") {
-			return &DeniedError{Area: o.Area, Program: o.Program.Prefix[len(o.Program.Prefix)-1], Said: strings.TrimSpace(line)}
+			return &DeniedError{Area: o.StagingArea, Binary: o.CommandLine.Prefix[len(o.CommandLine.Prefix)-1], Output: strings.TrimSpace(line)}
 		}
 	}
 	// It ended for something else, as a server would that lacks one of these
@@ -81,11 +81,11 @@ func lastLine(out []byte) string {
 }
 
 // DeniedError is a staging area that mysqld may not write to.
-type DeniedError struct{ Area, Program, Said string }
+type DeniedError struct{ Area, Binary, Output string }
 
 func (e *DeniedError) Error() string {
 	return fmt.Sprintf("%s cannot write to %s (%s); if AppArmor confines it, add the following rule to /etc/apparmor.d/local/%s and run `systemctl reload apparmor`: %s rwk,",
-		e.Program, e.Area, e.Said, profileOf(e.Program), quote.AppArmor(e.Area))
+		e.Binary, e.Area, e.Output, profileOf(e.Binary), quote.AppArmor(e.Area))
 }
 
 // profileOf is the name of a program's AppArmor profile: that of the program, or

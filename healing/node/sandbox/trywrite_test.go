@@ -15,7 +15,7 @@ func TestTryWrite(t *testing.T) {
 	maria, base := mariaBin(t)
 	for flavor, bin := range map[string]string{"mysql": mine, "mariadb": filepath.Join(maria, "mariadbd")} {
 		o := newArea(t, "data.resilver")
-		o.Program.Prefix = []string{bin}
+		o.CommandLine.Prefix = []string{bin}
 		if flavor == "mariadb" {
 			o.Paths = mariaPaths()
 			o.Paths["basedir"], o.Paths["plugin_dir"], o.Paths["character_sets_dir"] = base, "", ""
@@ -23,23 +23,23 @@ func TestTryWrite(t *testing.T) {
 		if err := TryWrite(t.Context(), o); err != nil {
 			t.Errorf("%s: %v", flavor, err)
 		}
-		if left, err := os.ReadDir(o.Area + "/" + nameWork); err != nil || len(left) != 0 {
+		if left, err := os.ReadDir(o.StagingArea + "/" + nameWork); err != nil || len(left) != 0 {
 			t.Errorf("%s leaves %v, %v", flavor, left, err)
 		}
 		if os.Geteuid() != 0 {
 			continue
 		}
 		// Another user than the area's owner stands for a profile that denies it.
-		o.Program.Prefix = []string{"/usr/bin/setpriv", "--reuid=65534", "--clear-groups", bin}
-		o.Program.UID, o.Program.GID = 0, 0
-		if err := os.Chown(o.Area, 0, 0); err != nil {
+		o.CommandLine.Prefix = []string{"/usr/bin/setpriv", "--reuid=65534", "--clear-groups", bin}
+		o.CommandLine.UID, o.CommandLine.GID = 0, 0
+		if err := os.Chown(o.StagingArea, 0, 0); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.RemoveAll(o.Area + "/" + nameWork); err != nil {
+		if err := os.RemoveAll(o.StagingArea + "/" + nameWork); err != nil {
 			t.Fatal(err)
 		}
 		var denied *DeniedError
-		if err := TryWrite(t.Context(), o); !errors.As(err, &denied) || !strings.Contains(err.Error(), o.Area+"/** rwk,") || !strings.Contains(err.Error(), "denied") {
+		if err := TryWrite(t.Context(), o); !errors.As(err, &denied) || !strings.Contains(err.Error(), o.StagingArea+"/** rwk,") || !strings.Contains(err.Error(), "denied") {
 			t.Errorf("%s, denied: %v", flavor, err)
 		}
 	}
@@ -49,11 +49,11 @@ func TestTryWrite(t *testing.T) {
 // says nothing about the place, and one that cannot be started is an error.
 func TestTryWriteTakesNothingForDenied(t *testing.T) {
 	o := newArea(t, "data.resilver")
-	o.Program.Prefix = []string{"/bin/false"}
+	o.CommandLine.Prefix = []string{"/bin/false"}
 	if err := TryWrite(t.Context(), o); err != nil {
 		t.Errorf("it ended by itself: %v", err)
 	}
-	o.Program.Prefix = []string{"/no/such/program"}
+	o.CommandLine.Prefix = []string{"/no/such/program"}
 	var denied *DeniedError
 	if err := TryWrite(t.Context(), o); err == nil || errors.As(err, &denied) {
 		t.Errorf("it was not started: %v", err)

@@ -108,10 +108,10 @@ func startTicks(pid int) (start string, dying bool, err error) {
 	return fields[19], fields[0] == "Z" || fields[0] == "X", nil
 }
 
-// Began is when the first process of this machine was started, or of the container that this is:
+// InitStartTime is when the first process of this machine was started, or of the container that this is:
 // nothing that ran there before has outlived it. It is zero where that is this process itself, as
 // then others may live beside it.
-func Began() time.Time {
+func InitStartTime() time.Time {
 	const perSecond = 100 // ticks of a clock that programs see (USER_HZ)
 	if os.Getpid() == 1 {
 		return time.Time{}

@@ -30,20 +30,20 @@ var roles = []string{roleScratch, roleRehearsal, roleTemplate}
 // maxSocketPath is sun_path without its final zero, unix(7).
 const maxSocketPath = 107
 
-// work is the directory of one private server. Everything in the staging area
+// workDir is the directory of one private server. Everything in the staging area
 // belongs to mysqld's user, who may have put anything there: it is reached
 // by watchdog/sys/asuser only.
-type work struct {
+type workDir struct {
 	area  string
-	place Place
+	place WritablePaths
 	root  *asuser.Dir // place.Work
 	short string      // a directory made for the socket alone, empty where Work serves
-	prog  Program
+	prog  CommandLine
 }
 
 // openWork makes the directory area/rehearse/role where it is missing, and
 // removes what an earlier server of this role left in it.
-func openWork(area, role, datadir string, prog Program) (*work, error) {
+func openWork(area, role, datadir string, prog CommandLine) (*workDir, error) {
 	root, err := asuser.Open(area)
 	for _, d := range []struct {
 		name string
@@ -57,8 +57,8 @@ func openWork(area, role, datadir string, prog Program) (*work, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the work directory: %w", err)
 	}
-	w := &work{area: area, root: root, prog: prog}
-	w.place = Place{Datadir: datadir, Work: filepath.Join(area, nameWork, role)}
+	w := &workDir{area: area, root: root, prog: prog}
+	w.place = WritablePaths{Datadir: datadir, Work: filepath.Join(area, nameWork, role)}
 	if err := w.prepare(); err != nil {
 		w.close()
 		return nil, err
@@ -69,7 +69,7 @@ func openWork(area, role, datadir string, prog Program) (*work, error) {
 // prepare empties the directory and settles where the socket goes. A socket
 // and its lock that a killed server left would make the next one abort, as
 // would some of its relay logs.
-func (w *work) prepare() error {
+func (w *workDir) prepare() error {
 	if err := empty(w.root, append(slices.Clone(made), "mysqld.err")); err != nil {
 		return err
 	}
@@ -127,10 +127,10 @@ func eachWork(area string, do func(role string, dir *asuser.Dir) error) (all err
 	return all
 }
 
-// Sweep removes what private servers that are gone (EndOrphans) have left in
+// CleanWorkDirs removes what private servers that are gone (KillOrphans) have left in
 // their work directories, relay logs first of all. The logs stay for
 // the operator.
-func Sweep(area string) error {
+func CleanWorkDirs(area string) error {
 	return eachWork(area, func(_ string, dir *asuser.Dir) error {
 		if _, err := dir.Stat(recordName); !errors.Is(err, fs.ErrNotExist) {
 			return errors.Join(fmt.Errorf("empty the work directory: the temporary mysqld in %s may still be running", dir.Path), err)
@@ -140,7 +140,7 @@ func Sweep(area string) error {
 }
 
 // close lets go of the directory. The log stays for the operator.
-func (w *work) close() {
+func (w *workDir) close() {
 	_ = w.root.Remove(nameOwn) // it may hold passwords
 	w.root.Close()
 	if w.short != "" {
@@ -149,7 +149,7 @@ func (w *work) close() {
 }
 
 // writable are the directories that the server may write to.
-func (w *work) writable() []string {
+func (w *workDir) writable() []string {
 	if w.short == "" {
 		return []string{w.area}
 	}

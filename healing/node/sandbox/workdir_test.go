@@ -36,17 +36,17 @@ func TestSweep(t *testing.T) {
 		}
 		return out
 	}
-	if err := Sweep(area); err == nil || len(names(dir)) != 14 {
+	if err := CleanWorkDirs(area); err == nil || len(names(dir)) != 14 {
 		t.Errorf("beside a server that may run: %v, %v", err, names(dir))
 	}
 	check(os.Remove(filepath.Join(dir, recordName)))
-	if err := Sweep(area); err == nil || len(names(old)) != 1 {
+	if err := CleanWorkDirs(area); err == nil || len(names(old)) != 1 {
 		t.Errorf("through a link: %v, %v", err, names(old))
 	}
 	check(os.Remove(filepath.Join(area, nameWork, roleScratch)))
-	check(Sweep(area))
+	check(CleanWorkDirs(area))
 	if got := names(dir); !slices.Equal(got, []string{"mysqld.err", "notes.txt"}) {
 		t.Errorf("left: %v", got)
 	}
-	check(Sweep(filepath.Join(area, "none")))
+	check(CleanWorkDirs(filepath.Join(area, "none")))
 }

@@ -75,9 +75,9 @@ func (c *Command) Status(ctx context.Context) (Status, error) {
 	return Status{}, fmt.Errorf("query the service manager: %w", err)
 }
 
-// Hold stops the service where the manager does not run mysqld now, so that it
+// InhibitStart stops the service where the manager does not run mysqld now, so that it
 // gives up restarting it. A running server is left to End.
-func (c *Command) Hold(ctx context.Context) error {
+func (c *Command) InhibitStart(ctx context.Context) error {
 	st, err := c.Status(ctx)
 	if err != nil || st.Running {
 		return err
@@ -85,9 +85,9 @@ func (c *Command) Hold(ctx context.Context) error {
 	return c.stop(ctx)
 }
 
-// End kills p, if that is how, and then lets the manager stop the service, so
+// Stop kills p, if that is how, and then lets the manager stop the service, so
 // that it knows. It fails where the manager says afterwards that mysqld runs.
-func (c *Command) End(ctx context.Context, p *Process, how How) error {
+func (c *Command) Stop(ctx context.Context, p *Process, how StopMode) error {
 	if how == Kill {
 		if err := p.end(Kill); err != nil {
 			return fmt.Errorf("stop mysqld: %w", err)
@@ -98,7 +98,7 @@ func (c *Command) End(ctx context.Context, p *Process, how How) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.o.StopTimeout)
 	defer cancel()
-	if err := p.Gone(ctx); err != nil {
+	if err := p.WaitForExit(ctx); err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	st, err := c.Status(ctx)
@@ -180,7 +180,7 @@ func runBounded(ctx context.Context, argv, env []string, timeout time.Duration, 
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = pipeDelay
-	var out capped
+	var out tailBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	err := start(cmd)
 	if err == nil {
@@ -198,10 +198,10 @@ func runBounded(ctx context.Context, argv, env []string, timeout time.Duration, 
 	return fmt.Errorf("%s: %w", argv[0], err)
 }
 
-// capped keeps the end of a command's output.
-type capped struct{ buf []byte }
+// tailBuffer keeps the end of a command's output.
+type tailBuffer struct{ buf []byte }
 
-func (c *capped) Write(p []byte) (int, error) {
+func (c *tailBuffer) Write(p []byte) (int, error) {
 	c.buf = append(c.buf, p...)
 	if over := len(c.buf) - maxOutput; over > 0 {
 		c.buf = append(c.buf[:0], c.buf[over:]...)
@@ -209,7 +209,7 @@ func (c *capped) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (c *capped) lastLine() string {
+func (c *tailBuffer) lastLine() string {
 	text := strings.TrimSpace(string(bytes.ToValidUTF8(c.buf, []byte("?"))))
 	if i := strings.LastIndexByte(text, '\n'); i >= 0 {
 		text = text[i+1:]

@@ -114,7 +114,7 @@ func managedPID(dir string) int {
 }
 
 func TestCommandEndsAndStarts(t *testing.T) {
-	for _, how := range []How{Kill, Shutdown} {
+	for _, how := range []StopMode{Kill, Shutdown} {
 		t.Run(string(how), func(t *testing.T) {
 			s := newServer(t)
 			c, dir := newCommand(t, s)
@@ -123,7 +123,7 @@ func TestCommandEndsAndStarts(t *testing.T) {
 			if st.Running || st.Managed != "command" {
 				t.Fatalf("status %+v", st)
 			}
-			must(t, c.Hold(t.Context()))
+			must(t, c.InhibitStart(t.Context()))
 			if !exists(filepath.Join(dir, "stopped")) {
 				t.Fatal("the manager was not told to hold")
 			}
@@ -134,11 +134,11 @@ func TestCommandEndsAndStarts(t *testing.T) {
 			must(t, os.Remove(filepath.Join(dir, "mode-start")))
 			must(t, os.Remove(filepath.Join(dir, "stopped")))
 			p := s.find(t)
-			must(t, c.Hold(t.Context()))
+			must(t, c.InhibitStart(t.Context()))
 			if exists(filepath.Join(dir, "stopped")) || !alive(p.PID) {
 				t.Fatal("the hold stopped a running server")
 			}
-			must(t, c.End(t.Context(), p, how))
+			must(t, c.Stop(t.Context(), p, how))
 			if !exists(filepath.Join(dir, "stopped")) {
 				t.Error("the manager does not know")
 			}
@@ -166,7 +166,7 @@ func TestCommandFailures(t *testing.T) {
 	if strings.Contains(err.Error(), "first line") {
 		t.Errorf("more than the last line: %v", err)
 	}
-	if err := c.Hold(t.Context()); err == nil {
+	if err := c.InhibitStart(t.Context()); err == nil {
 		t.Error("held without knowing")
 	}
 	mode("status", "")
@@ -179,7 +179,7 @@ func TestCommandFailures(t *testing.T) {
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
 	mode("stop", "fail")
-	wantError(t, c.End(t.Context(), p, Shutdown), nil, "unit is masked")
+	wantError(t, c.Stop(t.Context(), p, Shutdown), nil, "unit is masked")
 	if !alive(p.PID) {
 		t.Error("a shutdown that failed ended the server")
 	}
@@ -229,7 +229,7 @@ func TestNewCommandChecksItsOptions(t *testing.T) {
 }
 
 func TestCappedOutputKeepsTheEnd(t *testing.T) {
-	var c capped
+	var c tailBuffer
 	for i := range 3000 {
 		fmt.Fprintf(&c, "line %d\n", i)
 	}

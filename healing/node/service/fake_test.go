@@ -169,7 +169,7 @@ func fakeSupervisor(args []string) int {
 
 // server is where one fake or real mysqld lives.
 type server struct {
-	id      Identify
+	id      ProcessLocator
 	datadir string
 	command []string
 }
@@ -192,7 +192,7 @@ func newServer(t *testing.T, extra ...string) *server {
 			must(t, os.Chown(path, daemon, daemon))
 		}
 	}
-	s.id = Identify{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
+	s.id = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
 	s.command = append([]string{filepath.Join(base, "mysqld"), "as-server", "--datadir=" + s.datadir,
 		"--socket=" + s.id.Socket, "--pid-file=" + s.id.PIDFile, "--user=daemon"}, extra...)
 	return s

@@ -22,9 +22,9 @@ import (
 // dialTimeout bounds the question who listens on a socket.
 const dialTimeout = 2 * time.Second
 
-// Identify says where a server leaves its traces. Datadir must be given, and
+// ProcessLocator says where a server leaves its traces. Datadir must be given, and
 // at least one of the others.
-type Identify struct {
+type ProcessLocator struct {
 	Datadir string
 	Home    string // where the system tablespace lies, innodb_data_home_dir; empty: in Datadir
 	Socket  string
@@ -35,8 +35,8 @@ type Identify struct {
 	Listener func(context.Context) (int, error)
 }
 
-// HomeOf is the Home of a server on that datadir with these variables.
-func HomeOf(datadir string, variables map[string]string) string {
+// DataHomeDir is the Home of a server on that datadir with these variables.
+func DataHomeDir(datadir string, variables map[string]string) string {
 	home := variables["innodb_data_home_dir"]
 	if !filepath.IsAbs(home) {
 		home = filepath.Join(datadir, home)
@@ -44,9 +44,9 @@ func HomeOf(datadir string, variables map[string]string) string {
 	return filepath.Clean(home)
 }
 
-// witness is one trace: the process it names, none, or why it cannot tell.
-type witness struct {
-	name    witnessName
+// pidEvidence is one trace: the process it names, none, or why it cannot tell.
+type pidEvidence struct {
+	name    pidSource
 	pid     int // 0: none
 	unknown error
 }
@@ -54,8 +54,8 @@ type witness struct {
 // FindProcess identifies the running server. At least two of pid file, socket
 // and lock on the datadir must name the same process and none another one;
 // ErrNotRunning means that all say that there is no server, everything else is
-// ErrUnsure with the reason.
-func FindProcess(ctx context.Context, id Identify) (*Process, error) {
+// ErrAmbiguousProcess with the reason.
+func FindProcess(ctx context.Context, id ProcessLocator) (*Process, error) {
 	if id.Datadir == "" || id.Socket == "" && id.PIDFile == "" {
 		return nil, errors.New("find mysqld: the datadir and either the socket or the pid file are required")
 	}
@@ -65,12 +65,12 @@ func FindProcess(ctx context.Context, id Identify) (*Process, error) {
 	}
 	p, err := openProcess(pid)
 	if err != nil {
-		return nil, fmt.Errorf("find mysqld: %w: %w", ErrUnsure, err)
+		return nil, fmt.Errorf("find mysqld: %w: %w", ErrAmbiguousProcess, err)
 	}
 	// Once more, now that the pidfd holds the process and not just its number.
 	if again, err := identify(ctx, id); err != nil || again != pid {
 		_ = p.Close()
-		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrUnsure)
+		return nil, fmt.Errorf("find mysqld: %w: the process changed during the check", ErrAmbiguousProcess)
 	}
 	if id.Socket != "" {
 		p.Sockets = []string{id.Socket}
@@ -78,16 +78,16 @@ func FindProcess(ctx context.Context, id Identify) (*Process, error) {
 	return p, nil
 }
 
-func identify(ctx context.Context, id Identify) (int, error) {
+func identify(ctx context.Context, id ProcessLocator) (int, error) {
 	pid, err := lockHolder(cmp.Or(id.Home, id.Datadir))
-	all := []witness{{"lock on the datadir", pid, err}}
+	all := []pidEvidence{{"lock on the datadir", pid, err}}
 	if id.Socket != "" {
 		pid, err := listener(ctx, id)
-		all = append(all, witness{"socket", pid, err})
+		all = append(all, pidEvidence{"socket", pid, err})
 	}
 	if id.PIDFile != "" {
 		pid, err := readPIDFile(id.PIDFile)
-		all = append(all, witness{pidFileName, pid, err})
+		all = append(all, pidEvidence{pidFileName, pid, err})
 	}
 	return agree(all, func(pid int) bool { return worksIn(pid, id.Datadir) })
 }
@@ -95,8 +95,8 @@ func identify(ctx context.Context, id Identify) (int, error) {
 // agree is the verdict over the witnesses. A pid file that outlived its server
 // may name an unrelated process: when no other trace shows a server, it is
 // believed only if that process works in the datadir.
-func agree(all []witness, worksIn func(pid int) bool) (int, error) {
-	var named, unknown []witness
+func agree(all []pidEvidence, worksIn func(pid int) bool) (int, error) {
+	var named, unknown []pidEvidence
 	for _, w := range all {
 		switch {
 		case w.unknown != nil:
@@ -107,7 +107,7 @@ func agree(all []witness, worksIn func(pid int) bool) (int, error) {
 	}
 	for i := 1; i < len(named); i++ {
 		if named[i].pid != named[0].pid {
-			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrUnsure,
+			return 0, fmt.Errorf("%w: the %s points to process %d, but the %s points to process %d", ErrAmbiguousProcess,
 				named[0].name, named[0].pid, named[i].name, named[i].pid)
 		}
 	}
@@ -115,18 +115,18 @@ func agree(all []witness, worksIn func(pid int) bool) (int, error) {
 		return named[0].pid, nil
 	}
 	if len(unknown) > 0 {
-		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrUnsure, unknown[0].name, unknown[0].unknown)
+		return 0, fmt.Errorf("%w: cannot get a process id from the %s: %w", ErrAmbiguousProcess, unknown[0].name, unknown[0].unknown)
 	}
 	if len(named) == 1 && (named[0].name != pidFileName || worksIn(named[0].pid)) {
-		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrUnsure, named[0].name, named[0].pid)
+		return 0, fmt.Errorf("%w: only the %s points to a process (%d)", ErrAmbiguousProcess, named[0].name, named[0].pid)
 	}
 	return 0, ErrNotRunning
 }
 
-// witnessName says which of them it is.
-type witnessName string
+// pidSource says which of them it is.
+type pidSource string
 
-const pidFileName witnessName = "pid file"
+const pidFileName pidSource = "pid file"
 
 // readPIDFile is the process that a pid file names, if it lives.
 func readPIDFile(path string) (int, error) {
@@ -154,13 +154,13 @@ const maxPID = 32
 
 // listener is who called listen(2) on the socket. One that must not be
 // connected to has no server behind it.
-func listener(ctx context.Context, id Identify) (int, error) {
+func listener(ctx context.Context, id ProcessLocator) (int, error) {
 	ask := id.Listener
 	if ask == nil {
 		ask = func(ctx context.Context) (int, error) { return accepts(ctx, id.Socket) }
 	}
 	pid, err := ask(ctx)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, ErrAsleep) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ECONNREFUSED) || errors.Is(err, ErrWouldSocketActivate) {
 		return 0, nil
 	}
 	if err != nil {
@@ -200,7 +200,7 @@ func visible(pid int) (int, error) {
 func isServer(pid int) bool {
 	args, err := argsOf(pid)
 	if err == nil {
-		_, err = SplitProgram(args)
+		_, err = SplitCommandLine(args)
 	}
 	return err == nil
 }
@@ -261,15 +261,15 @@ func worksIn(pid int, datadir string) bool {
 func FindBooting(pid int, datadir, home string) (*Process, error) {
 	switch holder, err := lockHolder(home); {
 	case err != nil:
-		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrUnsure, err)
+		return nil, fmt.Errorf("find mysqld: %w: cannot get a process id from the lock on the datadir: %w", ErrAmbiguousProcess, err)
 	case holder != 0 && holder != pid:
-		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrUnsure, holder, pid)
+		return nil, fmt.Errorf("find mysqld: %w: process %d locks the datadir, but the service manager reports process %d", ErrAmbiguousProcess, holder, pid)
 	case holder == 0 && !worksIn(pid, datadir):
-		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrUnsure, pid, datadir)
+		return nil, fmt.Errorf("find mysqld: %w: the working directory of process %d is not %s", ErrAmbiguousProcess, pid, datadir)
 	}
 	p, err := openProcess(pid)
 	if err != nil {
-		return nil, fmt.Errorf("find mysqld: %w: %w", ErrUnsure, err)
+		return nil, fmt.Errorf("find mysqld: %w: %w", ErrAmbiguousProcess, err)
 	}
 	return p, nil
 }

@@ -21,30 +21,30 @@ func isError(err, kind error) bool { return errors.Is(err, kind) }
 // none another one.
 func TestX5WitnessesMustAgree(t *testing.T) {
 	blind := errors.New("no right")
-	lock := func(pid int) witness { return witness{name: "lock on the datadir", pid: pid} }
-	socket := func(pid int) witness { return witness{name: "socket", pid: pid} }
-	file := func(pid int) witness { return witness{name: pidFileName, pid: pid} }
+	lock := func(pid int) pidEvidence { return pidEvidence{name: "lock on the datadir", pid: pid} }
+	socket := func(pid int) pidEvidence { return pidEvidence{name: "socket", pid: pid} }
+	file := func(pid int) pidEvidence { return pidEvidence{name: pidFileName, pid: pid} }
 	for name, c := range map[string]struct {
-		all     []witness
+		all     []pidEvidence
 		foreign bool // the process of the pid file works elsewhere
 		pid     int
 		kind    error
 	}{
-		"all three":                    {all: []witness{lock(7), socket(7), file(7)}, pid: 7},
-		"socket and lock":              {all: []witness{lock(7), socket(7), file(0)}, pid: 7},
-		"socket and pid file":          {all: []witness{lock(0), socket(7), file(7)}, pid: 7},
-		"shutting down":                {all: []witness{lock(7), socket(0), file(7)}, pid: 7},
-		"third cannot tell":            {all: []witness{lock(7), {name: "socket", unknown: blind}, file(7)}, pid: 7},
-		"pid file of another":          {all: []witness{lock(7), socket(7), file(8)}, kind: ErrUnsure},
-		"socket of another":            {all: []witness{lock(7), socket(8)}, kind: ErrUnsure},
-		"all differ":                   {all: []witness{lock(7), socket(8), file(9)}, kind: ErrUnsure},
-		"only the lock":                {all: []witness{lock(7), socket(0), file(0)}, kind: ErrUnsure},
-		"only the socket":              {all: []witness{lock(0), socket(7)}, kind: ErrUnsure},
-		"only the pid file":            {all: []witness{lock(0), socket(0), file(7)}, kind: ErrUnsure},
-		"pid file outlived its server": {all: []witness{lock(0), socket(0), file(7)}, foreign: true, kind: ErrNotRunning},
-		"no server":                    {all: []witness{lock(0), socket(0), file(0)}, kind: ErrNotRunning},
-		"no server, one cannot tell":   {all: []witness{{name: "lock on the datadir", unknown: blind}, socket(0)}, kind: ErrUnsure},
-		"one, one cannot tell":         {all: []witness{{name: "lock on the datadir", unknown: blind}, socket(7)}, kind: ErrUnsure},
+		"all three":                    {all: []pidEvidence{lock(7), socket(7), file(7)}, pid: 7},
+		"socket and lock":              {all: []pidEvidence{lock(7), socket(7), file(0)}, pid: 7},
+		"socket and pid file":          {all: []pidEvidence{lock(0), socket(7), file(7)}, pid: 7},
+		"shutting down":                {all: []pidEvidence{lock(7), socket(0), file(7)}, pid: 7},
+		"third cannot tell":            {all: []pidEvidence{lock(7), {name: "socket", unknown: blind}, file(7)}, pid: 7},
+		"pid file of another":          {all: []pidEvidence{lock(7), socket(7), file(8)}, kind: ErrAmbiguousProcess},
+		"socket of another":            {all: []pidEvidence{lock(7), socket(8)}, kind: ErrAmbiguousProcess},
+		"all differ":                   {all: []pidEvidence{lock(7), socket(8), file(9)}, kind: ErrAmbiguousProcess},
+		"only the lock":                {all: []pidEvidence{lock(7), socket(0), file(0)}, kind: ErrAmbiguousProcess},
+		"only the socket":              {all: []pidEvidence{lock(0), socket(7)}, kind: ErrAmbiguousProcess},
+		"only the pid file":            {all: []pidEvidence{lock(0), socket(0), file(7)}, kind: ErrAmbiguousProcess},
+		"pid file outlived its server": {all: []pidEvidence{lock(0), socket(0), file(7)}, foreign: true, kind: ErrNotRunning},
+		"no server":                    {all: []pidEvidence{lock(0), socket(0), file(0)}, kind: ErrNotRunning},
+		"no server, one cannot tell":   {all: []pidEvidence{{name: "lock on the datadir", unknown: blind}, socket(0)}, kind: ErrAmbiguousProcess},
+		"one, one cannot tell":         {all: []pidEvidence{{name: "lock on the datadir", unknown: blind}, socket(7)}, kind: ErrAmbiguousProcess},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 { // in either order
@@ -71,7 +71,7 @@ func TestFindProcess(t *testing.T) {
 	if os.Geteuid() == 0 && (p.UID != daemon || p.GID != daemon) {
 		t.Errorf("it runs as %d:%d", p.UID, p.GID)
 	}
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	must(t, err)
 	if !slices.Equal(program.Prefix, s.command[:1]) || !slices.Equal(program.Args, s.command[1:]) {
 		t.Errorf("program %+v", program)
@@ -79,12 +79,12 @@ func TestFindProcess(t *testing.T) {
 	// A similar server, one trace of which is mistaken for ours.
 	other := newServer(t)
 	other.run(t)
-	for name, id := range map[string]Identify{
+	for name, id := range map[string]ProcessLocator{
 		"socket":   {Datadir: s.datadir, Socket: other.id.Socket, PIDFile: s.id.PIDFile},
 		"pid file": {Datadir: s.datadir, Socket: s.id.Socket, PIDFile: other.id.PIDFile},
 		"datadir":  {Datadir: other.datadir, Socket: s.id.Socket, PIDFile: s.id.PIDFile},
 	} {
-		if p, err := FindProcess(t.Context(), id); !errors.Is(err, ErrUnsure) {
+		if p, err := FindProcess(t.Context(), id); !errors.Is(err, ErrAmbiguousProcess) {
 			t.Errorf("wrong %s: %v, %v", name, p, err)
 		}
 	}
@@ -93,7 +93,7 @@ func TestFindProcess(t *testing.T) {
 	if two.PID != p.PID {
 		t.Errorf("found %d", two.PID)
 	}
-	for name, id := range map[string]Identify{
+	for name, id := range map[string]ProcessLocator{
 		"empty":        {},
 		"no datadir":   {Socket: s.id.Socket, PIDFile: s.id.PIDFile},
 		"only datadir": {Datadir: s.datadir},
@@ -115,7 +115,7 @@ func TestFindProcessByItsHome(t *testing.T) {
 	must(t, os.Symlink(filepath.Join(home, "ibdata1"), space)) // the way there for the fake server
 	cmd := s.run(t)
 	must(t, os.Remove(space))
-	for _, id := range []Identify{
+	for _, id := range []ProcessLocator{
 		{Datadir: s.datadir, Home: home, Socket: s.id.Socket},
 		{Datadir: s.datadir, Home: home, PIDFile: s.id.PIDFile},
 	} {
@@ -126,15 +126,15 @@ func TestFindProcessByItsHome(t *testing.T) {
 		}
 		must(t, p.Close())
 		id.Home = ""
-		if _, err := FindProcess(t.Context(), id); !errors.Is(err, ErrUnsure) {
+		if _, err := FindProcess(t.Context(), id); !errors.Is(err, ErrAmbiguousProcess) {
 			t.Errorf("without its home: %v", err)
 		}
 	}
-	if _, err := FindBooting(cmd.Process.Pid+1, s.datadir, home); !errors.Is(err, ErrUnsure) {
+	if _, err := FindBooting(cmd.Process.Pid+1, s.datadir, home); !errors.Is(err, ErrAmbiguousProcess) {
 		t.Errorf("another process holds the lock: %v", err)
 	}
 	for value, want := range map[string]string{"": "/d", "./": "/d", "/h/": "/h", "../h": "/h"} {
-		if got := HomeOf("/d/", map[string]string{"innodb_data_home_dir": value}); got != want {
+		if got := DataHomeDir("/d/", map[string]string{"innodb_data_home_dir": value}); got != want {
 			t.Errorf("innodb_data_home_dir=%s: %s, want %s", value, got, want)
 		}
 	}
@@ -153,7 +153,7 @@ func TestFindProcessAfterAReboot(t *testing.T) {
 		t.Fatalf("left-over traces: %v", err)
 	}
 	must(t, os.WriteFile(s.id.PIDFile, []byte("1\n"), 0o644))
-	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrUnsure) {
+	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrAmbiguousProcess) {
 		t.Fatalf("a pid file that holds 1: %v", err)
 	}
 }
@@ -170,9 +170,9 @@ func TestR17ZombieIsNotGone(t *testing.T) {
 	})
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	wantError(t, p.Gone(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" has not reaped it")
+	wantError(t, p.WaitForExit(short), context.DeadlineExceeded, "its parent "+strconv.Itoa(os.Getpid())+" has not reaped it")
 	_ = cmd.Wait()
-	must(t, p.Gone(t.Context()))
+	must(t, p.WaitForExit(t.Context()))
 	must(t, p.end(Kill)) // ended already is fine, and hits no other process
 }
 
@@ -182,7 +182,7 @@ func TestGoneHasADeadline(t *testing.T) {
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
-	wantError(t, p.Gone(short), context.DeadlineExceeded, "to exit")
+	wantError(t, p.WaitForExit(short), context.DeadlineExceeded, "to exit")
 }
 
 func TestSplitProgram(t *testing.T) {
@@ -197,7 +197,7 @@ func TestSplitProgram(t *testing.T) {
 		"empty":   {nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, err := SplitProgram(c.args)
+			p, err := SplitCommandLine(c.args)
 			if c.prefix == 0 {
 				if err == nil {
 					t.Fatalf("split into %+v", p)
@@ -257,7 +257,7 @@ func TestFindProcessWithoutConnecting(t *testing.T) {
 	p, err := FindProcess(t.Context(), s.id)
 	must(t, err)
 	must(t, p.Close())
-	s.id.Listener = func(context.Context) (int, error) { return 0, fmt.Errorf("connect: %w", ErrAsleep) }
+	s.id.Listener = func(context.Context) (int, error) { return 0, fmt.Errorf("connect: %w", ErrWouldSocketActivate) }
 	if _, err := FindProcess(t.Context(), s.id); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("a server that sleeps: %v", err)
 	}

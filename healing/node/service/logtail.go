@@ -17,16 +17,16 @@ const (
 
 // Tail is the end of a log file, empty where it cannot be read.
 func Tail(path string) string {
-	f, err := safefile.Follow(path)
+	f, err := safefile.OpenFollowingLinks(path)
 	if err != nil {
 		return ""
 	}
 	return safefile.Tail(f, lastWords)
 }
 
-// Logged is the end of what mysqld wrote to its standard error, where that is a
+// LogTail is the end of what mysqld wrote to its standard error, where that is a
 // file.
-func (s Supervised) Logged(ctx context.Context, _ time.Time) string {
+func (s Supervised) LogTail(ctx context.Context, _ time.Time) string {
 	st, err := s.Status(ctx)
 	if err != nil || st.Log == "" {
 		return ""
@@ -34,8 +34,8 @@ func (s Supervised) Logged(ctx context.Context, _ time.Time) string {
 	return Tail(st.Log)
 }
 
-// Logged is what the journal has of the unit since then: its last lines.
-func (s *Systemd) Logged(ctx context.Context, since time.Time) string {
+// LogTail is what the journal has of the unit since then: its last lines.
+func (s *Systemd) LogTail(ctx context.Context, since time.Time) string {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "journalctl", "--unit="+s.o.Unit, fmt.Sprintf("--since=@%d", since.Unix()), "--lines="+journalLines, "--output=cat", "--no-pager", "--quiet")

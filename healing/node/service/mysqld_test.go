@@ -51,7 +51,7 @@ func newMySQL(t *testing.T) *server {
 			must(t, os.Chown(path, daemon, daemon))
 		}
 	}
-	s.id = Identify{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
+	s.id = ProcessLocator{Datadir: s.datadir, Socket: filepath.Join(run, "m.sock"), PIDFile: filepath.Join(run, "m.pid")}
 	log := filepath.Join(run, "error.log")
 	s.command = append([]string{program, "--no-defaults", "--datadir=" + s.datadir}, options...)
 	if os.Geteuid() == 0 {
@@ -116,7 +116,7 @@ func realSupervised(t *testing.T, s *server) {
 	t.Log("server: mysql", version)
 
 	p := s.find(t)
-	program, err := p.Program()
+	program, err := p.CommandLine()
 	must(t, err)
 	if st := v.status(t); st.PID != p.PID {
 		t.Fatalf("found %d, status %+v", p.PID, st)
@@ -136,7 +136,7 @@ func realSupervised(t *testing.T, s *server) {
 	_, err = db.ExecContext(t.Context(), "RESTART")
 	must(t, err)
 	waitFor(t, "a new process", func() bool { st := v.status(t); return st.Running && st.PID != p.PID })
-	if st := v.status(t); st.Deaths != 0 || st.LastExit != "exit status 16" {
+	if st := v.status(t); st.Crashes != 0 || st.LastExit != "exit status 16" {
 		t.Fatalf("after RESTART: %+v", st)
 	}
 	s.answers(t)
@@ -144,7 +144,7 @@ func realSupervised(t *testing.T, s *server) {
 	// R17: killed, reaped, its socket gone, and the next one boots at once.
 	p = s.find(t)
 	begun := time.Now()
-	must(t, v.End(t.Context(), p, Kill))
+	must(t, v.Stop(t.Context(), p, Kill))
 	t.Log("killed, reaped and swept in", time.Since(begun))
 	s.checkGone(t, p)
 	v.guard.refuse.Store(true)
@@ -166,7 +166,7 @@ func realSupervised(t *testing.T, s *server) {
 func realLocked(t *testing.T, s *server) {
 	d, err := datadir.Inspect(s.datadir)
 	must(t, err)
-	must(t, datadir.Mark(d.Path, "a test"))
+	must(t, datadir.MarkNoStart(d.Path, "a test"))
 	unlock, err := datadir.LockSystemTablespace(d.Path)
 	must(t, err)
 	v := supervise(t, s.command, nil)
@@ -174,12 +174,12 @@ func realLocked(t *testing.T, s *server) {
 	p, err := openProcess(v.status(t).PID)
 	must(t, err)
 	defer p.Close()
-	must(t, v.End(t.Context(), p, Kill))
+	must(t, v.Stop(t.Context(), p, Kill))
 	must(t, unlock())
 	must(t, v.Start(t.Context()))
 	s.answers(t)
-	must(t, datadir.Unmark(d.Path))
-	must(t, v.End(t.Context(), s.find(t), Kill)) // a clean end takes seconds, and was seen above
+	must(t, datadir.UnmarkNoStart(d.Path))
+	must(t, v.Stop(t.Context(), s.find(t), Kill)) // a clean end takes seconds, and was seen above
 	must(t, v.stop())
 
 	// The supervisor's own death.
@@ -192,7 +192,7 @@ func realCommanded(t *testing.T, s *server) {
 	must(t, c.Start(t.Context()))
 	s.answers(t)
 	p := s.find(t)
-	must(t, c.End(t.Context(), p, Kill))
+	must(t, c.Stop(t.Context(), p, Kill))
 	s.checkGone(t, p)
 	must(t, c.Start(t.Context()))
 	s.answers(t)
@@ -200,7 +200,7 @@ func realCommanded(t *testing.T, s *server) {
 		t.Fatalf("runs as %d, pid file %d", pid, s.pid())
 	}
 	p = s.find(t)
-	must(t, c.End(t.Context(), p, Shutdown))
+	must(t, c.Stop(t.Context(), p, Shutdown))
 	s.checkGone(t, p)
 }
 

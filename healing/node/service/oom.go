@@ -11,17 +11,17 @@ import (
 // to end: it comes before any that has 0, however large. Children inherit it (proc_pid_oom_score_adj(5)).
 const oomFirst = 1000
 
-// DieFirst has the kernel end this process and what it starts, the largest first, before a
+// RaiseOOMScore has the kernel end this process and what it starts, the largest first, before a
 // live mysqld where memory runs out. That takes no right. It is not for a Supervisor, whose
 // mysqld dies with it.
-func DieFirst() error { return setOOM(oomFirst) }
+func RaiseOOMScore() error { return setOOM(oomFirst) }
 
 func setOOM(value int) error {
 	return os.WriteFile("/proc/self/oom_score_adj", []byte(strconv.Itoa(value)), 0)
 }
 
 // spared runs start while this process is as near to an ordinary one as the kernel lets it be,
-// so that a server does not inherit DieFirst: set afterwards, its forks would be missed. Without
+// so that a server does not inherit RaiseOOMScore: set afterwards, its forks would be missed. Without
 // CAP_SYS_RESOURCE the least is what the last process with that right has set, as systemd.
 func (c *Command) spared(start func() error) error {
 	c.forks.Lock()

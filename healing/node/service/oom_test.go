@@ -20,7 +20,7 @@ func oomOf(t *testing.T, pid int) int {
 // server that its start command has forked.
 func TestOOMScoreIsNotInherited(t *testing.T) {
 	before := oomOf(t, os.Getpid())
-	must(t, DieFirst())
+	must(t, RaiseOOMScore())
 	t.Cleanup(func() { must(t, setOOM(max(before, 0))) })
 	s := newServer(t)
 	c, _ := newCommand(t, s)

@@ -32,10 +32,10 @@ func TestPlantedPIDFile(t *testing.T) {
 		if err := put(path); err != nil {
 			t.Fatal(err)
 		}
-		done := make(chan witness, 1)
+		done := make(chan pidEvidence, 1)
 		go func() {
 			pid, err := readPIDFile(path)
-			done <- witness{pidFileName, pid, err}
+			done <- pidEvidence{pidFileName, pid, err}
 		}()
 		select {
 		case w := <-done:

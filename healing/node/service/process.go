@@ -20,10 +20,10 @@ import (
 // Process is one process that cannot be mistaken for another: it holds a
 // pidfd. Close it after use.
 type Process struct {
-	PID      int
-	Ticks    uint64 // start time since boot in clock ticks (proc(5), stat)
-	Args     []string
-	UID, GID uint32 // effective
+	PID        int
+	StartTicks uint64 // start time since boot in clock ticks (proc(5), stat)
+	Args       []string
+	UID, GID   uint32 // effective
 	// Sockets are the paths that it listens on; End removes what it leaves of
 	// them.
 	Sockets []string
@@ -31,8 +31,8 @@ type Process struct {
 	pidfd int
 }
 
-// Program is a command line cut after the word that names the server.
-type Program struct {
+// CommandLine is a command line cut after the word that names the server.
+type CommandLine struct {
 	Prefix []string `json:"prefix"` // through mysqld or mariadbd, with a loader before it where there is one
 	Args   []string `json:"args"`
 }
@@ -57,7 +57,7 @@ func (p *Process) read() error {
 	if err != nil {
 		return err
 	}
-	p.Ticks = stat.ticks
+	p.StartTicks = stat.ticks
 	if p.Args, err = argsOf(p.PID); err != nil {
 		return err
 	}
@@ -83,21 +83,21 @@ func (p *Process) Close() error {
 	return err
 }
 
-// Program cuts the command line after the server's own word.
-func (p *Process) Program() (Program, error) { return SplitProgram(p.Args) }
+// CommandLine cuts the command line after the server's own word.
+func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
 
-// SplitProgram cuts a command line after the first word whose base name is
+// SplitCommandLine cuts a command line after the first word whose base name is
 // mysqld or mariadbd.
-func SplitProgram(args []string) (Program, error) {
+func SplitCommandLine(args []string) (CommandLine, error) {
 	i := slices.IndexFunc(args, func(word string) bool {
 		base := filepath.Base(word)
 		return base == "mysqld" || base == "mariadbd"
 	})
 	if i < 0 {
-		return Program{}, errors.New("find the server binary: the command line contains neither mysqld nor mariadbd")
+		return CommandLine{}, errors.New("find the server binary: the command line contains neither mysqld nor mariadbd")
 	}
 	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == closedOption }) // which was for that start alone
-	return Program{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
+	return CommandLine{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
 }
 
 func (p *Process) signal(sig unix.Signal) error {
@@ -105,7 +105,7 @@ func (p *Process) signal(sig unix.Signal) error {
 }
 
 // end sends the signal of how; a process that has ended already is fine.
-func (p *Process) end(how How) error {
+func (p *Process) end(how StopMode) error {
 	sig := unix.SIGTERM
 	if how == Kill {
 		sig = unix.SIGKILL
@@ -116,10 +116,10 @@ func (p *Process) end(how How) error {
 	return nil
 }
 
-// Gone waits until the process has ended and its parent has reaped it. While
+// WaitForExit waits until the process has ended and its parent has reaped it. While
 // it is a zombie, its pid is taken, and a new mysqld aborts when it finds that
 // pid in a socket's lock file.
-func (p *Process) Gone(ctx context.Context) error {
+func (p *Process) WaitForExit(ctx context.Context) error {
 	for {
 		fds := []unix.PollFd{{Fd: int32(p.pidfd), Events: unix.POLLIN}}
 		n, err := unix.Poll(fds, 100)
@@ -137,7 +137,7 @@ func (p *Process) Gone(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		stat, err := readStat(p.PID)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && stat.ticks != p.Ticks {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && stat.ticks != p.StartTicks {
 			return nil
 		}
 		if err != nil {
@@ -215,26 +215,28 @@ func procFile(pid int, name string) string {
 
 // Identity tells a process from all others that this machine has run, and will.
 type Identity struct {
-	Boot  string `json:"boot"`
-	PID   int    `json:"pid"`
-	Ticks uint64 `json:"ticks"`
+	BootID     string `json:"boot"`
+	PID        int    `json:"pid"`
+	StartTicks uint64 `json:"ticks"`
 }
 
 // Identity is that of the process.
-func (p *Process) Identity() Identity { return Identity{Boot: Boot(), PID: p.PID, Ticks: p.Ticks} }
+func (p *Process) Identity() Identity {
+	return Identity{BootID: BootID(), PID: p.PID, StartTicks: p.StartTicks}
+}
 
-// Boot tells this start of the machine from others; empty where the kernel does not.
-func Boot() string { return boot() }
+// BootID tells this start of the machine from others; empty where the kernel does not.
+func BootID() string { return boot() }
 
 var boot = sync.OnceValue(func() string {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	return strings.TrimSpace(string(id))
 })
 
-// Gone says that the process runs no more.
-func (i Identity) Gone() bool {
+// Exited says that the process runs no more.
+func (i Identity) Exited() bool {
 	stat, err := readStat(i.PID)
-	return i.Boot != Boot() || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && (stat.ticks != i.Ticks || stat.state == 'Z')
+	return i.BootID != BootID() || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && (stat.ticks != i.StartTicks || stat.state == 'Z')
 }
 
 // Kill ends it past its manager, who takes that for a crash. One that is gone is fine.
@@ -243,7 +245,7 @@ func (i Identity) Kill() error {
 	if err == nil {
 		defer func() { _ = unix.Close(fd) }()
 	}
-	if i.Gone() { // asked afterwards: the number may be another's by now
+	if i.Exited() { // asked afterwards: the number may be another's by now
 		return nil
 	}
 	if err != nil {

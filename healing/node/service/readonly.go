@@ -18,15 +18,15 @@ const (
 	// closedVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
 	// and so empty here; MYSQLD_OPTS may hold an operator's options.
 	closedVariable = "_WSREP_NEW_CLUSTER"
-	// ClosedText is what that file holds: to systemd it is an EnvironmentFile.
-	ClosedText = closedVariable + "=" + closedOption + "\n"
+	// ReadOnlyEnv is what that file holds: to systemd it is an EnvironmentFile.
+	ReadOnlyEnv = closedVariable + "=" + closedOption + "\n"
 )
 
-// ClosedPath is where that file is.
-func ClosedPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
+// ReadOnlyEnvPath is where that file is.
+func ReadOnlyEnvPath(stateDir string) string { return filepath.Join(stateDir, "starts-closed.env") }
 
-// StartsClosed says that the file is there, or may be. There is none without a path.
-func StartsClosed(path string) bool {
+// ReadOnlyStartEnabled says that the file is there, or may be. There is none without a path.
+func ReadOnlyStartEnabled(path string) bool {
 	_, err := os.Lstat(path)
 	return !errors.Is(err, fs.ErrNotExist)
 }
@@ -34,7 +34,7 @@ func StartsClosed(path string) bool {
 // takesOptions says that what is added to a command line reaches the server: that is a word of
 // it, and not within a script, which may pass on nothing.
 func takesOptions(command []string) bool {
-	program, err := SplitProgram(command)
+	program, err := SplitCommandLine(command)
 	return err == nil && !slices.Contains(program.Prefix, "-c") && !strings.ContainsAny(program.Prefix[len(program.Prefix)-1], " \t\n")
 }
 

@@ -15,8 +15,8 @@ func TestScriptsCloseNothing(t *testing.T) {
 		{[]string{"/bin/sh", "-c", "mariadbd"}, false},
 		{[]string{"/usr/local/bin/start-database"}, false},
 	} {
-		s := &Supervisor{o: SupervisorOptions{Command: c.command, ClosedFile: ClosedPath(t.TempDir())}}
-		if got := s.status().Closes; got != c.closes {
+		s := &Supervisor{o: SupervisorOptions{Command: c.command, ReadOnlyEnvFile: ReadOnlyEnvPath(t.TempDir())}}
+		if got := s.status().SupportsReadOnlyStart; got != c.closes {
 			t.Errorf("%q: closes: %t", c.command, got)
 		}
 	}

@@ -25,35 +25,35 @@ func (s Supervised) Status(ctx context.Context) (Status, error) {
 	return s.call(ctx, askTimeout, "query the supervisor", http.MethodGet, "status", nil)
 }
 
-// Person says whether the operator has shut mysqld down.
-func (s Supervised) Person(ctx context.Context) (at bool, reason string, err error) {
+// OperatorActive says whether the operator has shut mysqld down.
+func (s Supervised) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
 	st, err := s.Status(ctx)
 	switch {
 	case err != nil:
 		return false, "", err
-	case st.Left == nil && !st.Running:
+	case st.StoppedByOperator == nil && !st.Running:
 		return false, "", errors.New("the supervisor is older than the sidecar and cannot tell whether an operator shut mysqld down: restart the supervisor")
-	case st.Left == nil || !*st.Left:
+	case st.StoppedByOperator == nil || !*st.StoppedByOperator:
 		return false, "", nil
 	}
 	return true, "it was shut down and has not been restarted", nil
 }
 
-// Hold tells the supervisor not to start mysqld.
-func (s Supervised) Hold(ctx context.Context) error {
+// InhibitStart tells the supervisor not to start mysqld.
+func (s Supervised) InhibitStart(ctx context.Context) error {
 	_, err := s.call(ctx, askTimeout, "block mysqld restarts", http.MethodPost, "hold", nil)
 	return err
 }
 
-// End has the supervisor end its child, if that is p, and waits until it is
+// Stop has the supervisor end its child, if that is p, and waits until it is
 // gone.
-func (s Supervised) End(ctx context.Context, p *Process, how How) error {
+func (s Supervised) Stop(ctx context.Context, p *Process, how StopMode) error {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
-	if _, err := s.call(ctx, endTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, Ticks: p.Ticks, How: how}); err != nil {
+	if _, err := s.call(ctx, endTimeout, "stop mysqld", http.MethodPost, "stop", stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: how}); err != nil {
 		return err
 	}
-	if err := p.Gone(ctx); err != nil {
+	if err := p.WaitForExit(ctx); err != nil {
 		return fmt.Errorf("stop mysqld: %w", err)
 	}
 	if err := p.removeSockets(ctx); err != nil {
@@ -69,9 +69,9 @@ func (s Supervised) Start(ctx context.Context) error {
 	return err
 }
 
-// Wake starts a mysqld that was shut down, at the operator's request; one that
+// StartByOperator starts a mysqld that was shut down, at the operator's request; one that
 // runs is let be. One that the sidecar holds is not started: ErrRefused.
-func (s Supervised) Wake(ctx context.Context) (Status, error) {
+func (s Supervised) StartByOperator(ctx context.Context) (Status, error) {
 	return s.call(ctx, askTimeout, "start mysqld", http.MethodPost, "wake", nil)
 }
 
@@ -100,7 +100,7 @@ func (s Supervised) exchange(ctx context.Context, method, op string, in any) (St
 	if err := json.Unmarshal(data, &st); err != nil {
 		return Status{}, fmt.Errorf("read the supervisor's answer: %w", err)
 	}
-	st.Outdated = !st.Renames
+	st.Outdated = !st.SupportsRenamePlan
 	return st, nil
 }
 

@@ -13,11 +13,11 @@ import (
 
 // SupervisorOptions make a Supervisor.
 type SupervisorOptions struct {
-	Command    []string            // mysqld by its absolute path, and its arguments; it must not detach itself
-	Env        []string            // of mysqld; MYSQLD_PARENT_PID is added, so that RESTART works
-	Credential *syscall.Credential // of mysqld, see RunAs; nil: as this process
-	Socket     string              // path of the API's unix socket
-	ClosedFile string              // ClosedPath; empty: mysqld is never started closed
+	Command         []string            // mysqld by its absolute path, and its arguments; it must not detach itself
+	Env             []string            // of mysqld; MYSQLD_PARENT_PID is added, so that RESTART works
+	Credential      *syscall.Credential // of mysqld, see RunAs; nil: as this process
+	Socket          string              // path of the API's unix socket
+	ReadOnlyEnvFile string              // ReadOnlyEnvPath; empty: mysqld is never started closed
 	// Guard is asked before every start and has ten seconds. An error refuses:
 	// it is asked again every second, and nothing is started.
 	Guard func(context.Context) error
@@ -51,7 +51,7 @@ type Supervisor struct {
 
 	// Owned by the loop.
 	child    *child
-	want     want
+	want     desiredState
 	deaths   int
 	lastExit string
 	refused  string
@@ -60,13 +60,13 @@ type Supervisor struct {
 	again    *time.Timer  // the next attempt to start
 }
 
-// want is what the loop is to do about a child that does not run.
-type want string
+// desiredState is what the loop is to do about a child that does not run.
+type desiredState string
 
 const (
-	wantRun  want = "run"
-	wantHeld want = "held" // by a request
-	wantDown want = "down" // it shut down without a request: the operator did it
+	wantRun  desiredState = "run"
+	wantHeld desiredState = "held" // by a request
+	wantDown desiredState = "down" // it shut down without a request: the operator did it
 )
 
 // request is one call of the API, reply its answer.
@@ -83,9 +83,9 @@ type reply struct {
 
 // stopRequest names the process to be ended as the caller identified it.
 type stopRequest struct {
-	PID   int    `json:"pid"`
-	Ticks uint64 `json:"ticks"`
-	How   How    `json:"how"`
+	PID        int      `json:"pid"`
+	StartTicks uint64   `json:"ticks"`
+	Mode       StopMode `json:"how"`
 }
 
 const (
@@ -143,7 +143,7 @@ func (s *Supervisor) loop(ctx context.Context) error {
 	s.again = time.NewTimer(0)
 	defer s.again.Stop()
 	for {
-		var done chan death
+		var done chan childExit
 		if s.child != nil {
 			done = s.child.done
 		}

@@ -91,7 +91,7 @@ func (s *Supervisor) route(op string) http.HandlerFunc {
 		if op == "stop" {
 			in := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4<<10))
 			in.DisallowUnknownFields()
-			if err := in.Decode(&req.stop); err != nil || req.stop.How != Kill && req.stop.How != Shutdown {
+			if err := in.Decode(&req.stop); err != nil || req.stop.Mode != Kill && req.stop.Mode != Shutdown {
 				unixhttp.WriteJSON(w, http.StatusBadRequest, wireError{Code: "invalid", Error: "invalid stop request"})
 				return
 			}

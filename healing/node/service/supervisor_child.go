@@ -25,11 +25,11 @@ type child struct {
 	ticks   uint64
 	process *os.Process
 	started time.Time
-	done    chan death // receives once, when the child is reaped
+	done    chan childExit // receives once, when the child is reaped
 }
 
-// death is how a child ended.
-type death struct {
+// childExit is how a child ended.
+type childExit struct {
 	text    string // exit status 1, signal: killed
 	clean   bool   // exit status 0
 	restart bool   // exit status 16
@@ -44,7 +44,7 @@ type death struct {
 // --user.
 func spawn(o *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
-	if StartsClosed(o.ClosedFile) {
+	if ReadOnlyStartEnabled(o.ReadOnlyEnvFile) {
 		cmd.Args = append(cmd.Args, closedOption)
 	}
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
@@ -58,7 +58,7 @@ func spawn(o *SupervisorOptions) (*child, error) {
 		defer func() { _ = in.Close() }()
 		cmd.Stdin = in
 	}
-	c := &child{done: make(chan death, 1)}
+	c := &child{done: make(chan childExit, 1)}
 	started := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with its child
@@ -104,7 +104,7 @@ func filledPipe(text string, reader *syscall.Credential) (*os.File, error) {
 
 // reap waits for the child, ends what is left of its process group while the
 // child's pid still cannot be another process's, and collects it.
-func (c *child) reap(cmd *exec.Cmd) death {
+func (c *child) reap(cmd *exec.Cmd) childExit {
 	for {
 		err := unix.Waitid(unix.P_PID, c.pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
@@ -114,7 +114,7 @@ func (c *child) reap(cmd *exec.Cmd) death {
 	_ = unix.Kill(-c.pid, unix.SIGKILL)
 	_ = cmd.Wait() // how it ended is in ProcessState
 	state := cmd.ProcessState
-	return death{
+	return childExit{
 		text:    state.String(),
 		clean:   state.ExitCode() == 0,
 		restart: state.ExitCode() == exitRestart,
@@ -122,7 +122,7 @@ func (c *child) reap(cmd *exec.Cmd) death {
 	}
 }
 
-func (c *child) end(how How) error {
+func (c *child) end(how StopMode) error {
 	sig := syscall.SIGTERM
 	if how == Kill {
 		sig = syscall.SIGKILL

@@ -35,7 +35,7 @@ func (s *Supervisor) start(ctx context.Context) error {
 }
 
 // died takes note of a child that has been reaped and plans the next start.
-func (s *Supervisor) died(d death) {
+func (s *Supervisor) died(d childExit) {
 	pid := s.child.pid
 	s.child, s.lastExit = nil, d.text
 	for _, c := range s.ended {
@@ -71,11 +71,11 @@ func (s *Supervisor) countDeath(lived time.Duration) time.Duration {
 
 func (s *Supervisor) status() Status {
 	left := s.want == wantDown
-	st := Status{Managed: "supervise", Renames: true, Held: s.want == wantHeld, Left: &left, Closes: s.o.ClosedFile != "" && takesOptions(s.o.Command), Refused: s.refused, Deaths: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
+	st := Status{Managed: "supervise", SupportsRenamePlan: true, StartInhibited: s.want == wantHeld, StoppedByOperator: &left, SupportsReadOnlyStart: s.o.ReadOnlyEnvFile != "" && takesOptions(s.o.Command), StartRefusal: s.refused, Crashes: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
 	if s.child != nil {
 		st.Running, st.PID = true, s.child.pid
 		if time.Since(s.child.started) >= s.quick {
-			st.Deaths = 0
+			st.Crashes = 0
 		}
 	}
 	return st
@@ -120,19 +120,19 @@ func (s *Supervisor) hold() {
 // another manager's.
 func (s *Supervisor) stop(r stopRequest) error {
 	if s.child == nil {
-		if stat, err := readStat(r.PID); err == nil && stat.ticks == r.Ticks {
+		if stat, err := readStat(r.PID); err == nil && stat.ticks == r.StartTicks {
 			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, r.PID)
 		}
 		s.hold()
 		return nil
 	}
-	if r.PID != s.child.pid || r.Ticks != s.child.ticks {
+	if r.PID != s.child.pid || r.StartTicks != s.child.ticks {
 		return fmt.Errorf("%w: asked to stop process %d, but mysqld is process %d", ErrOtherProcess, r.PID, s.child.pid)
 	}
 	s.hold()
 	s.stopping = true
-	s.o.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(r.How))
-	return s.child.end(r.How)
+	s.o.Logger.Info("stopping mysqld", "pid", s.child.pid, "how", string(r.Mode))
+	return s.child.end(r.Mode)
 }
 
 // release lifts the hold and starts mysqld where it does not run.

@@ -85,20 +85,20 @@ func (v *supervision) status(t *testing.T) Status {
 // TestSupervisorEndsAndStarts is the way of a rebuild: found, ended by force,
 // held, started again.
 func TestSupervisorEndsAndStarts(t *testing.T) {
-	for _, how := range []How{Kill, Shutdown} {
+	for _, how := range []StopMode{Kill, Shutdown} {
 		t.Run(string(how), func(t *testing.T) {
 			s := newServer(t)
 			v := supervise(t, s.command, nil)
 			waitFor(t, "the server", func() bool { return s.pid() != 0 })
 			p := s.find(t)
-			if st := v.status(t); !st.Running || st.PID != p.PID || st.Held || st.Managed != "supervise" {
+			if st := v.status(t); !st.Running || st.PID != p.PID || st.StartInhibited || st.Managed != "supervise" {
 				t.Fatalf("status %+v", st)
 			}
-			must(t, v.End(t.Context(), p, how))
+			must(t, v.Stop(t.Context(), p, how))
 			if alive(p.PID) || exists(s.id.Socket) || exists(s.id.Socket+".lock") {
 				t.Fatal("End returned, but something is left")
 			}
-			if st := v.status(t); st.Running || !st.Held || st.PID != 0 || st.LastExit == "" || st.Deaths != 0 {
+			if st := v.status(t); st.Running || !st.StartInhibited || st.PID != 0 || st.LastExit == "" || st.Crashes != 0 {
 				t.Fatalf("status %+v", st)
 			}
 			if _, err := FindProcess(t.Context(), s.id); how == Shutdown && !errors.Is(err, ErrNotRunning) {
@@ -106,7 +106,7 @@ func TestSupervisorEndsAndStarts(t *testing.T) {
 			}
 			must(t, v.Start(t.Context()))
 			st := v.status(t)
-			if !st.Running || st.Held || st.PID == p.PID || !alive(st.PID) {
+			if !st.Running || st.StartInhibited || st.PID == p.PID || !alive(st.PID) {
 				t.Fatalf("status %+v", st)
 			}
 			must(t, v.Start(t.Context())) // running already
@@ -130,12 +130,12 @@ func TestX5EndHitsOnlyTheProcessAsked(t *testing.T) {
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	cmd := other.run(t)
-	err := v.End(t.Context(), other.find(t), Kill)
+	err := v.Stop(t.Context(), other.find(t), Kill)
 	wantError(t, err, ErrOtherProcess, "asked to stop process "+strconv.Itoa(cmd.Process.Pid))
 	early := s.find(t)
-	early.Ticks-- // a process that had this number before
-	wantError(t, v.End(t.Context(), early, Kill), ErrOtherProcess, "")
-	if st := v.status(t); !st.Running || st.Held || st.PID != s.pid() || !alive(cmd.Process.Pid) {
+	early.StartTicks-- // a process that had this number before
+	wantError(t, v.Stop(t.Context(), early, Kill), ErrOtherProcess, "")
+	if st := v.status(t); !st.Running || st.StartInhibited || st.PID != s.pid() || !alive(cmd.Process.Pid) {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -147,25 +147,25 @@ func TestP33HeldServerIsNotRestarted(t *testing.T) {
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	p := s.find(t)
-	must(t, v.Hold(t.Context()))
-	if st := v.status(t); !st.Running || !st.Held {
+	must(t, v.InhibitStart(t.Context()))
+	if st := v.status(t); !st.Running || !st.StartInhibited {
 		t.Fatalf("status %+v", st)
 	}
 	must(t, p.end(Kill)) // by another process
 	waitFor(t, "its end to be seen", func() bool { return !v.status(t).Running })
 	asked := v.guard.asked.Load()
 	time.Sleep(200 * time.Millisecond) // ten times the longest pause before a start
-	if st := v.status(t); st.Running || !st.Held || s.starts() != 1 || v.guard.asked.Load() != asked {
+	if st := v.status(t); st.Running || !st.StartInhibited || s.starts() != 1 || v.guard.asked.Load() != asked {
 		t.Fatalf("status %+v after %d starts", st, s.starts())
 	}
-	_, err := v.Wake(t.Context())
+	_, err := v.StartByOperator(t.Context())
 	wantError(t, err, ErrRefused, "the sidecar is keeping mysqld stopped")
-	if st := v.status(t); st.Running || !st.Held {
+	if st := v.status(t); st.Running || !st.StartInhibited {
 		t.Fatalf("the operator lifted the hold: %+v", st)
 	}
-	must(t, v.End(t.Context(), p, Kill)) // ended already
+	must(t, v.Stop(t.Context(), p, Kill)) // ended already
 	must(t, v.Start(t.Context()))
-	if st := v.status(t); !st.Running || st.Held {
+	if st := v.status(t); !st.Running || st.StartInhibited {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -179,12 +179,12 @@ func TestWake(t *testing.T) {
 	must(t, p.end(Shutdown)) // by the operator
 	waitFor(t, "its end to be seen", func() bool { return !v.status(t).Running })
 	v.guard.refuse.Store(true)
-	_, err := v.Wake(t.Context())
+	_, err := v.StartByOperator(t.Context())
 	wantError(t, err, ErrRefused, "a rebuild is under way")
 	v.guard.refuse.Store(false)
-	first, err := v.Wake(t.Context())
+	first, err := v.StartByOperator(t.Context())
 	must(t, err)
-	again, err := v.Wake(t.Context())
+	again, err := v.StartByOperator(t.Context())
 	must(t, err)
 	if !first.Running || first.PID == p.PID || again.PID != first.PID {
 		t.Errorf("woken %+v, again %+v", first, again)
@@ -197,7 +197,7 @@ func TestX8GuardIsAskedBeforeEveryStart(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, func(v *supervision, _ *Supervisor) { v.guard.refuse.Store(true) })
 	waitFor(t, "the guard to be asked again", func() bool { return v.guard.asked.Load() >= 3 })
-	if st := v.status(t); st.Running || st.Refused != "a rebuild is under way" || s.starts() != 0 {
+	if st := v.status(t); st.Running || st.StartRefusal != "a rebuild is under way" || s.starts() != 0 {
 		t.Fatalf("status %+v", st)
 	}
 	wantError(t, v.Start(t.Context()), ErrRefused, "a rebuild is under way")
@@ -208,12 +208,12 @@ func TestX8GuardIsAskedBeforeEveryStart(t *testing.T) {
 	asked := v.guard.asked.Load()
 	must(t, p.end(Kill))
 	waitFor(t, "the guard to be asked again", func() bool { return v.guard.asked.Load() >= asked+3 })
-	if st := v.status(t); st.Running || st.Refused == "" || s.starts() != 1 {
+	if st := v.status(t); st.Running || st.StartRefusal == "" || s.starts() != 1 {
 		t.Fatalf("status %+v", st)
 	}
 	v.guard.refuse.Store(false)
 	must(t, v.Start(t.Context()))
-	if st := v.status(t); !st.Running || st.Refused != "" {
+	if st := v.status(t); !st.Running || st.StartRefusal != "" {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -223,17 +223,17 @@ func TestSupervisorRestartsAfterACrash(t *testing.T) {
 	s.plan(t, "exit 1", "exit 2", "exit 3", "serve")
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
-	if st := v.status(t); st.Deaths != 3 || st.LastExit != "exit status 3" || s.starts() != 4 {
+	if st := v.status(t); st.Crashes != 3 || st.LastExit != "exit status 3" || s.starts() != 4 {
 		t.Fatalf("status %+v after %d starts", st, s.starts())
 	}
 	p := s.find(t)
 	must(t, p.end(Kill))
 	waitFor(t, "a restart", func() bool { st := v.status(t); return st.Running && st.PID != p.PID })
-	if st := v.status(t); st.Deaths != 4 || st.LastExit != "signal: killed" {
+	if st := v.status(t); st.Crashes != 4 || st.LastExit != "signal: killed" {
 		t.Fatalf("status %+v", st)
 	}
 	must(t, v.Start(t.Context())) // begins to count anew
-	if st := v.status(t); st.Deaths != 0 {
+	if st := v.status(t); st.Crashes != 0 {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -263,7 +263,7 @@ func TestExitStatus16StartsAgain(t *testing.T) {
 	s.plan(t, "exit 16", "serve")
 	v := supervise(t, s.command, func(_ *supervision, s *Supervisor) { s.backoffMin, s.backoffMax = time.Hour, time.Hour })
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
-	if st := v.status(t); st.Deaths != 0 || st.LastExit != "exit status 16" {
+	if st := v.status(t); st.Crashes != 0 || st.LastExit != "exit status 16" {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -272,16 +272,16 @@ func TestCleanShutdownStaysDown(t *testing.T) {
 	s := newServer(t)
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
-	if at, why, err := v.Person(t.Context()); at || err != nil {
+	if at, why, err := v.OperatorActive(t.Context()); at || err != nil {
 		t.Fatalf("while it runs: an operator is at work: %s, %v", why, err)
 	}
 	must(t, s.find(t).end(Shutdown))
 	waitFor(t, "its end", func() bool { return !v.status(t).Running })
 	time.Sleep(200 * time.Millisecond) // longer than any pause before a start
-	if st := v.status(t); st.Running || st.Held || st.Deaths != 0 || s.starts() != 1 {
+	if st := v.status(t); st.Running || st.StartInhibited || st.Crashes != 0 || s.starts() != 1 {
 		t.Fatalf("status %+v", st)
 	}
-	if at, why, err := v.Person(t.Context()); !at || why == "" || err != nil {
+	if at, why, err := v.OperatorActive(t.Context()); !at || why == "" || err != nil {
 		t.Fatalf("the shutdown by an operator is not seen: %s, %v", why, err)
 	}
 	must(t, v.Start(t.Context()))
@@ -292,7 +292,7 @@ func TestCleanShutdownStaysDown(t *testing.T) {
 
 func TestSupervisorThatCannotStartTriesAgain(t *testing.T) {
 	v := supervise(t, []string{"/no/such/mysqld"}, nil)
-	waitFor(t, "deaths to be counted", func() bool { return v.status(t).Deaths >= 3 })
+	waitFor(t, "deaths to be counted", func() bool { return v.status(t).Crashes >= 3 })
 	if st := v.status(t); st.Running || !strings.Contains(st.LastExit, "no such file") {
 		t.Fatalf("status %+v", st)
 	}
@@ -320,8 +320,8 @@ func TestDeafServerIsKilledAtTheDeadline(t *testing.T) {
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	wantError(t, v.End(short, p, Shutdown), context.DeadlineExceeded, "stop mysqld")
-	if st := v.status(t); !st.Running || !st.Held {
+	wantError(t, v.Stop(short, p, Shutdown), context.DeadlineExceeded, "stop mysqld")
+	if st := v.status(t); !st.Running || !st.StartInhibited {
 		t.Fatalf("status %+v", st)
 	}
 	wantError(t, v.Start(t.Context()), nil, "being stopped")
@@ -338,11 +338,11 @@ func TestImpatientShutdownThenKill(t *testing.T) {
 	p := s.find(t)
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if err := v.End(short, p, Shutdown); err == nil {
+	if err := v.Stop(short, p, Shutdown); err == nil {
 		t.Fatal("a deaf server shut down")
 	}
-	must(t, v.End(t.Context(), p, Kill))
-	if alive(p.PID) || !v.status(t).Held {
+	must(t, v.Stop(t.Context(), p, Kill))
+	if alive(p.PID) || !v.status(t).StartInhibited {
 		t.Fatal("still there, or not held")
 	}
 }
@@ -353,9 +353,9 @@ func TestStartAfterCancelledStop(t *testing.T) {
 	v := supervise(t, s.command, nil)
 	waitFor(t, "the server", func() bool { return s.pid() != 0 })
 	pid := s.pid()
-	must(t, v.Hold(t.Context()))
+	must(t, v.InhibitStart(t.Context()))
 	must(t, v.Start(t.Context()))
-	if st := v.status(t); !st.Running || st.Held || st.PID != pid {
+	if st := v.status(t); !st.Running || st.StartInhibited || st.PID != pid {
 		t.Fatalf("status %+v", st)
 	}
 }
@@ -413,8 +413,8 @@ func TestLeftOverServerIsNotEnded(t *testing.T) {
 	s := newServer(t)
 	cmd := s.run(t)
 	v := supervise(t, s.command, func(v *supervision, _ *Supervisor) { v.guard.refuse.Store(true) })
-	wantError(t, v.End(t.Context(), s.find(t), Kill), ErrOtherProcess, "the supervisor is not running mysqld")
-	if !alive(cmd.Process.Pid) || v.status(t).Held {
+	wantError(t, v.Stop(t.Context(), s.find(t), Kill), ErrOtherProcess, "the supervisor is not running mysqld")
+	if !alive(cmd.Process.Pid) || v.status(t).StartInhibited {
 		t.Fatal("ended or held")
 	}
 }

@@ -20,7 +20,7 @@ type SystemdOptions struct {
 	// mysql.service.
 	Unit string
 	// HoldFile says, to the start guard too, that mysqld is not to be started;
-	// see HeldBy. It lies in the state directory.
+	// see StartInhibited. It lies in the state directory.
 	HoldFile string
 	Logger   *slog.Logger
 }
@@ -87,13 +87,13 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 			return err
 		}
 		if state.Value.Value() == "stopping" {
-			return ErrGoingDown
+			return ErrHostShuttingDown
 		}
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
 		}
-		held, err := HeldBy(s.o.HoldFile)
+		held, err := StartInhibited(s.o.HoldFile)
 		if err != nil {
 			return err
 		}
@@ -102,15 +102,15 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 			return err
 		}
 		st = u.status(clock)
-		st.Held, st.Closes = held, u.closesBy(ClosedPath(filepath.Dir(s.o.HoldFile)))
+		st.StartInhibited, st.SupportsReadOnlyStart = held, u.closesBy(ReadOnlyEnvPath(filepath.Dir(s.o.HoldFile)))
 		return nil
 	})
 	return st, err
 }
 
-// Hold writes the hold file, stops the sockets that would start the server,
+// InhibitStart writes the hold file, stops the sockets that would start the server,
 // and ends a restart that is pending. A running server is left to End.
-func (s *Systemd) Hold(ctx context.Context) error {
+func (s *Systemd) InhibitStart(ctx context.Context) error {
 	return s.with(ctx, askTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := s.hold(ctx, c)
 		if err != nil || u.pid != 0 || u.down() {
@@ -156,10 +156,10 @@ func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
 	return unitOf(ctx, c, s.o.Unit)
 }
 
-// End ends p, if the unit runs it. To kill, it asks for the stop first and
+// Stop ends p, if the unit runs it. To kill, it asks for the stop first and
 // does not wait for it: while that job is pending no restart follows, whatever
 // Restart= says; the kill then makes it short.
-func (s *Systemd) End(ctx context.Context, p *Process, how How) error {
+func (s *Systemd) Stop(ctx context.Context, p *Process, how StopMode) error {
 	return s.with(ctx, endTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
 		if err := s.owns(ctx, c, p); err != nil {
 			return err
@@ -187,7 +187,7 @@ func (s *Systemd) End(ctx context.Context, p *Process, how How) error {
 		if err := wait(ctx); err != nil {
 			return err
 		}
-		if err := p.Gone(ctx); err != nil {
+		if err := p.WaitForExit(ctx); err != nil {
 			return err
 		}
 		if u, err = unitOf(ctx, c, u.id); err != nil {

@@ -64,7 +64,7 @@ func outlivesServer(ctx context.Context, c *dbus.Conn, u unit) error {
 	}
 	bound, err := dependentsOf(ctx, c, u)
 	if err == nil && slices.Contains(bound, own) {
-		err = Lack{"systemd would stop " + own + " together with mysqld during a rebuild", "remove the Requires=, BindsTo= or PartOf= dependency between the two units"}
+		err = UnitProblem{"systemd would stop " + own + " together with mysqld during a rebuild", "remove the Requires=, BindsTo= or PartOf= dependency between the two units"}
 	}
 	return err
 }

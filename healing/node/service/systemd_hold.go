@@ -22,10 +22,10 @@ type holdFile struct {
 	Dependents []string `json:"dependents"`
 }
 
-// HeldBy says whether a hold file keeps mysqld from being started. One of an
+// StartInhibited says whether a hold file keeps mysqld from being started. One of an
 // earlier boot of the machine does not: the sidecar that wrote it is gone, and the
 // journal says what is left to be done.
-func HeldBy(path string) (bool, error) {
+func StartInhibited(path string) (bool, error) {
 	h, err := readHold(path)
 	return h != nil && h.Held, err
 }
@@ -77,9 +77,9 @@ func (h holdFile) save(path string) error {
 	return nil
 }
 
-// Release lets mysqld be started by others, too: a swap was completed without
+// AllowStart lets mysqld be started by others, too: a swap was completed without
 // the sidecar that held it. No hold is fine.
-func Release(path string) error {
+func AllowStart(path string) error {
 	_, err := released(path)
 	return err
 }
@@ -120,7 +120,7 @@ func bootID() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the boot id: %w", err)
 	}
-	return fmt.Sprintf("%s-%d", Boot(), first.ticks), nil
+	return fmt.Sprintf("%s-%d", BootID(), first.ticks), nil
 }
 
 // HoldPath is the hold file in a state directory.

@@ -12,16 +12,16 @@ import (
 // (dpkg(1)), rpm.
 var packageLocks = []string{"/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"}
 
-// Person says whether an operator or a package manager is at work on the server,
+// OperatorActive says whether an operator or a package manager is at work on the server,
 // and what shows it: then resilver leaves it alone. What resilver holds itself
 // does not count.
-func (s *Systemd) Person(ctx context.Context) (at bool, reason string, err error) {
+func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
 	err = s.with(ctx, askTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
 		}
-		held, err := HeldBy(s.o.HoldFile)
+		held, err := StartInhibited(s.o.HoldFile)
 		if err != nil {
 			return err
 		}

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrAsleep is a server that is down, and that a connection would start.
-var ErrAsleep = errors.New("mysqld is stopped, and connecting to its socket would start it (socket activation)")
+// ErrWouldSocketActivate is a server that is down, and that a connection would start.
+var ErrWouldSocketActivate = errors.New("mysqld is stopped, and connecting to its socket would start it (socket activation)")
 
-// MayConnect returns ErrAsleep where a connection to the server's socket would
+// MayConnect returns ErrWouldSocketActivate where a connection to the server's socket would
 // start a server that the operator has stopped. Only systemd listens for one.
 func MayConnect(ctx context.Context, s Service) error {
 	if m, ok := s.(*Systemd); ok {
@@ -49,7 +49,7 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 		s.o.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
 	}
 	if asleep {
-		return ErrAsleep
+		return ErrWouldSocketActivate
 	}
 	return nil
 }

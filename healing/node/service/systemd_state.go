@@ -33,9 +33,9 @@ func StateOf(ctx context.Context, name string) (UnitState, error) {
 	return UnitState{Known: u.load == loadLoaded, Active: u.goes() && !failed, Failed: failed, Enabled: u.file == "enabled", Text: u.String()}, nil
 }
 
-// Insistent are the active sockets that would start a server that cannot boot for
+// RestartLoopSockets are the active sockets that would start a server that cannot boot for
 // ever: for a connection that waited when it died, and that systemd keeps.
-func (s *Systemd) Insistent(ctx context.Context) (out []string, err error) {
+func (s *Systemd) RestartLoopSockets(ctx context.Context) (out []string, err error) {
 	err = s.with(ctx, askTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {

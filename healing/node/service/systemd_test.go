@@ -28,21 +28,21 @@ func TestSystemdStatus(t *testing.T) {
 			"ExecMainStartTimestampMonotonic": 3599 * second}, Status{Running: true, PID: 7}},
 		"before the process": {map[string]any{"ActiveState": "activating", "SubState": "start-pre", "Result": "success"}, Status{}},
 		"between two starts": {map[string]any{"ActiveState": "activating", "SubState": "auto-restart", "Result": "signal", "NRestarts": uint32(2),
-			"ExecMainCode": int32(2), "ExecMainStatus": int32(9)}, Status{Deaths: 3, LastExit: "signal: killed"}},
+			"ExecMainCode": int32(2), "ExecMainStatus": int32(9)}, Status{Crashes: 3, LastExit: "signal: killed"}},
 		"restarted just now": {map[string]any{"ActiveState": "active", "SubState": "running", "Result": "success", "MainPID": uint32(7),
-			"NRestarts": uint32(2), "ExecMainStartTimestampMonotonic": 3590 * second}, Status{Running: true, PID: 7, Deaths: 2}},
+			"NRestarts": uint32(2), "ExecMainStartTimestampMonotonic": 3590 * second}, Status{Running: true, PID: 7, Crashes: 2}},
 		"restarted long ago": {map[string]any{"ActiveState": "active", "SubState": "running", "Result": "success", "MainPID": uint32(7),
 			"NRestarts": uint32(2), "ExecMainStartTimestampMonotonic": 3500 * second}, Status{Running: true, PID: 7}},
 		"gave up": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "exit-code", "ExecMainCode": int32(1), "ExecMainStatus": int32(7)},
-			Status{Deaths: 1, LastExit: "exit status 7, exit-code", GaveUp: true}},
+			Status{Crashes: 1, LastExit: "exit status 7, exit-code", GaveUp: true}},
 		"too often": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "start-limit-hit", "NRestarts": uint32(5)},
-			Status{Deaths: 6, LastExit: "start-limit-hit", GaveUp: true}},
+			Status{Crashes: 6, LastExit: "start-limit-hit", GaveUp: true}},
 		"killed by the kernel": {map[string]any{"ActiveState": "activating", "SubState": "auto-restart", "Result": "oom-kill", "ExecMainCode": int32(2), "ExecMainStatus": int32(9)},
-			Status{Deaths: 1, LastExit: "signal: killed", OutOfMemory: true}},
+			Status{Crashes: 1, LastExit: "signal: killed", OutOfMemory: true}},
 		"failed, and being started": {map[string]any{"ActiveState": "failed", "SubState": "failed", "Result": "signal", "ExecMainCode": int32(3),
-			"ExecMainStatus": int32(6), "Job": []any{uint32(12), "/job/12"}}, Status{Deaths: 1, LastExit: "signal: aborted (core dumped), signal"}},
+			"ExecMainStatus": int32(6), "Job": []any{uint32(12), "/job/12"}}, Status{Crashes: 1, LastExit: "signal: aborted (core dumped), signal"}},
 		"refused": {map[string]any{"Id": "mariadb.service", "ActiveState": "inactive", "SubState": "dead", "Result": "exec-condition"},
-			Status{Refused: "an ExecCondition of mariadb.service prevents it from starting: see `resilver start-guard`"}},
+			Status{StartRefusal: "an ExecCondition of mariadb.service prevents it from starting: see `resilver start-guard`"}},
 		"stopped": {map[string]any{"ActiveState": "inactive", "SubState": "dead", "Result": "success", "ExecMainCode": int32(1)},
 			Status{LastExit: "exit status 0"}},
 	} {
@@ -182,7 +182,7 @@ func TestHold(t *testing.T) {
 	path := HoldPath(t.TempDir())
 	held := func(want bool) {
 		t.Helper()
-		if got, err := HeldBy(path); got != want || err != nil {
+		if got, err := StartInhibited(path); got != want || err != nil {
 			t.Errorf("held %v, %v, want %v", got, err, want)
 		}
 	}
@@ -193,7 +193,7 @@ func TestHold(t *testing.T) {
 		}
 	}
 	held(false)
-	must(Release(path))
+	must(AllowStart(path))
 	must(writeHold(path, []string{"a.socket"}, []string{"x.service"}))
 	must(writeHold(path, []string{"b.socket", "a.socket"}, nil))
 	held(true)
@@ -217,7 +217,7 @@ func TestHold(t *testing.T) {
 		t.Errorf("of another boot: %+v, %v", got, err)
 	}
 	must(os.WriteFile(path, []byte("{"), 0o600))
-	if _, err := HeldBy(path); err == nil {
+	if _, err := StartInhibited(path); err == nil {
 		t.Error("a damaged hold was read")
 	}
 }
@@ -253,8 +253,8 @@ func TestSystemdAbsent(t *testing.T) {
 	}
 	for name, do := range map[string]func() error{
 		"status": func() error { _, err := s.Status(t.Context()); return err },
-		"person": func() error { _, _, err := s.Person(t.Context()); return err },
-		"hold":   func() error { return s.Hold(t.Context()) },
+		"person": func() error { _, _, err := s.OperatorActive(t.Context()); return err },
+		"hold":   func() error { return s.InhibitStart(t.Context()) },
 		"start":  func() error { return s.Start(t.Context()) },
 		"check":  func() error { return s.Check(t.Context()) },
 	} {
@@ -262,7 +262,7 @@ func TestSystemdAbsent(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if held, err := HeldBy(path); held || err != nil {
+	if held, err := StartInhibited(path); held || err != nil {
 		t.Errorf("held %v, %v", held, err)
 	}
 }

@@ -151,14 +151,14 @@ func (u unit) refused() string {
 // status is the unit in the words of a Service, at a time of the monotonic
 // clock.
 func (u unit) status(now time.Duration) Status {
-	st := Status{Managed: "systemd", Running: u.running(), PID: u.pid, Refused: u.refused(),
-		Deaths: u.restarts, GaveUp: u.active == stateFailed && !u.job}
+	st := Status{Managed: "systemd", Running: u.running(), PID: u.pid, StartRefusal: u.refused(),
+		Crashes: u.restarts, GaveUp: u.active == stateFailed && !u.job}
 	if u.active == stateFailed || u.sub == subAutoRestart {
-		st.Deaths++
+		st.Crashes++
 	}
 	st.OutOfMemory = u.pid == 0 && u.result == resultOutOfMemory
 	if u.pid != 0 && now-u.begun >= quickDeath {
-		st.Deaths = 0
+		st.Crashes = 0
 	}
 	if u.code != 0 {
 		st.LastExit = exitText(u.code, u.exit)
@@ -243,24 +243,24 @@ func (s *Systemd) Check(ctx context.Context) error {
 	})
 }
 
-// Lack is one thing that Check has found, and what ends it.
-type Lack struct{ What, Cure string }
+// UnitProblem is one thing that Check has found, and what ends it.
+type UnitProblem struct{ Message, Hint string }
 
-func (l Lack) Error() string { return l.What + ": " + l.Cure }
+func (l UnitProblem) Error() string { return l.Message + ": " + l.Hint }
 
-// Lacks are those in an error of Check; another error is one without a cure.
-func Lacks(err error) (out []Lack) {
+// UnitProblems are those in an error of Check; another error is one without a cure.
+func UnitProblems(err error) (out []UnitProblem) {
 	var joined interface{ Unwrap() []error }
-	switch lack, is := errors.AsType[Lack](err); {
+	switch lack, is := errors.AsType[UnitProblem](err); {
 	case err == nil:
 	case is && errors.As(err, &joined):
 		for _, one := range joined.Unwrap() {
-			out = append(out, Lacks(one)...)
+			out = append(out, UnitProblems(one)...)
 		}
 	case is:
-		return []Lack{lack}
+		return []UnitProblem{lack}
 	default:
-		return []Lack{{What: err.Error()}}
+		return []UnitProblem{{Message: err.Error()}}
 	}
 	return out
 }
@@ -275,12 +275,12 @@ func (u unit) check() error {
 	var errs []error
 	i := slices.IndexFunc(u.guards, func(argv []string) bool { return slices.Contains(argv, guardCommand) })
 	if i < 0 {
-		errs = append(errs, Lack{"the unit has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
+		errs = append(errs, UnitProblem{"the unit has no start guard", "install resilver's drop-in (ExecCondition) and run `systemctl daemon-reload`"})
 	} else if word := stray(u.guards[i]); word != "" {
-		errs = append(errs, Lack{fmt.Sprintf("the unit's start guard gets an incomplete datadir path, because %q is parsed as a separate argument", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
+		errs = append(errs, UnitProblem{fmt.Sprintf("the unit's start guard gets an incomplete datadir path, because %q is parsed as a separate argument", word), "run `resilver install`, or quote the path in the drop-in (ExecCondition)"})
 	}
 	if !slices.Contains(u.requires, FinishUnit) {
-		errs = append(errs, Lack{"the unit does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
+		errs = append(errs, UnitProblem{"the unit does not require " + FinishUnit + ", which completes a swap after a reboot", "run `systemctl enable " + FinishUnit + "`"})
 	}
 	return errors.Join(errs...)
 }

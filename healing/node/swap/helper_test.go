@@ -88,7 +88,7 @@ func inMemory(t *testing.T) string {
 }
 
 // setUp makes a live datadir and its prepared place in a directory of its own.
-func setUp(t *testing.T) (datadir.Place, string) {
+func setUp(t *testing.T) (datadir.StagingArea, string) {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	must(t, err)
@@ -96,11 +96,11 @@ func setUp(t *testing.T) (datadir.Place, string) {
 	return setUpIn(t, base), base
 }
 
-func setUpIn(t *testing.T, base string) datadir.Place {
+func setUpIn(t *testing.T, base string) datadir.StagingArea {
 	t.Helper()
 	d := filepath.Join(base, "mysql")
 	newDatadir(t, d, "old")
-	p, err := datadir.PlaceFor(d, "")
+	p, err := datadir.StagingAreaFor(d, "")
 	must(t, err)
 	must(t, p.Prepare())
 	return p
@@ -167,9 +167,9 @@ func checkVictim(t tb, victim, before string) {
 
 // swapOf is the swap of the live datadir for the copy in new, as rebuild r1, with a journal that
 // nobody reads.
-func swapOf(t tb, p datadir.Place, parts ...Part) *Swap {
+func swapOf(t tb, p datadir.StagingArea, parts ...ManagedDir) *Swap {
 	t.Helper()
-	return &Swap{ID: "r1", Live: p.Live.Ref, Copy: mustRef(t, p.Path(datadir.NameNew)), Parts: parts, Note: func(List) error { return nil }, At: func(string) {}}
+	return &Swap{ID: "r1", Live: p.Live.Ref, Copy: mustRef(t, p.Path(datadir.NameNew)), Dirs: parts, SavePlan: func(RenamePlan) error { return nil }, Failpoint: func(string) {}}
 }
 
 // seed chooses among too many cases.

@@ -103,7 +103,7 @@ const ways = 19
 // elsewhere, step by step; each is tried whatever became of the others.
 func way(t tb, base string) []func() error {
 	live := filepath.Join(base, "mysql")
-	p, err := datadir.PlaceFor(live, "")
+	p, err := datadir.StagingAreaFor(live, "")
 	must(t, err)
 	ext := filepath.Join(base, "ext")
 	for _, name := range []string{"bin.1", "bin.index", "#redo/1"} {
@@ -126,28 +126,32 @@ func way(t tb, base string) []func() error {
 	}
 	return []func() error{
 		p.Prepare,
-		func() error { return errors.Join(p.ProveExchange(), p.ProveMode(), o.Prepare("r1")) },
+		func() error { return errors.Join(p.VerifyExchange(), p.VerifyMode(), o.Prepare("r1")) },
 		func() error { return discard(datadir.NameScratch) },
-		func() error { return datadir.Own(context.Background(), staged, p.Live, []string{"auto.cnf"}) },
+		func() error {
+			return datadir.ApplyOwnership(context.Background(), staged, p.Live, []string{"auto.cnf"})
+		},
 		func() error {
 			return datadir.EditFile(staged, "bin.index", func(b []byte) []byte { return append(b, '\n') })
 		},
-		func() error { return o.Take(staged, noReserve) },
+		func() error { return o.StageFrom(staged, noReserve) },
 		func() error { _, err := HideLinks(staged); return err },
 		func() error { return datadir.Sync(staged.Path) },
 		func() error {
 			a, err := p.Archive("r1")
 			return errors.Join(err, a.Create("bin.1", func(f *os.File) error { _, err := f.WriteString("x"); return err }), a.Replace("manifest.json", []byte("{}")))
 		},
-		func() error { return errors.Join(datadir.Mark(live, "r1"), datadir.Mark(staged.Path, "r1")) },
+		func() error {
+			return errors.Join(datadir.MarkNoStart(live, "r1"), datadir.MarkNoStart(staged.Path, "r1"))
+		},
 		func() error {
 			unlock, err := datadir.LockSystemTablespace(staged.Path)
 			return errors.Join(err, done(unlock))
 		},
-		s.Forward,
-		func() error { return errors.Join(datadir.Unmark(live), datadir.SyncFiles(live, "*.info")) },
-		s.Back,
-		s.Forward,
+		s.Apply,
+		func() error { return errors.Join(datadir.UnmarkNoStart(live), datadir.SyncFiles(live, "*.info")) },
+		s.Revert,
+		s.Apply,
 		func() error { return s.Quarantine(p, nil) },
 		func() error { return discard(datadir.NameOld + "/r1") },
 		func() error { _, err := p.Prune(datadir.Limits{Now: time.Now().Add(time.Hour)}); return err },
@@ -229,23 +233,23 @@ func TestRowsGoIntoNoPlantedFile(t *testing.T) {
 			anew   bool
 			do     func(id string) error
 		}{
-			"replaced":  {datadir.NameRepairs, false, func(id string) error { return addRows(p.Replaced(id)) }},
-			"only-here": {datadir.NameOnlyHere, true, func(id string) error { return addRows(p.OnlyHere(id)) }},
-			"differing": {datadir.NameRepairs, true, func(id string) error { _, err := p.Differing(id, "x"); return err }},
+			"replaced":  {datadir.NameRepairs, false, func(id string) error { return addRows(p.OpenReplacedRows(id)) }},
+			"only-here": {datadir.NameExtraRows, true, func(id string) error { return addRows(p.CreateExtraRows(id)) }},
+			"differing": {datadir.NameRepairs, true, func(id string) error { _, err := p.WriteDifferingRows(id, "x"); return err }},
 		} {
 			must(t, u.do("first"))
 			path := filepath.Join(p.Path(u.folder), what+".sql")
 			plant(t, c, kind, path)
 			c.was = c.see(t)
 			strange := kind != "second name" || os.Geteuid() == 0 // else the canary is the owner's own
-			if text, err := p.ReadDiffering(path); err == nil && strange {
+			if text, err := p.ReadDifferingRows(path); err == nil && strange {
 				t.Errorf("%s: %q was read", kind, text)
 			}
 			err := u.do(what)
 			if now := c.see(t); now != c.was {
 				t.Errorf("%s, %s: the canary was\n%s\nand is\n%s", what, kind, c.was, now)
 			}
-			text, unread := p.ReadDiffering(path)
+			text, unread := p.ReadDifferingRows(path)
 			if u.anew && (err != nil || text != "x") {
 				t.Errorf("%s, %s: %v; it has %q, %v", what, kind, err, text, unread)
 			}

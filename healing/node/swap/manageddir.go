@@ -17,33 +17,33 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// Part is a directory that the server looks in and that cannot be exchanged: one elsewhere, with
+// ManagedDir is a directory that the server looks in and that cannot be exchanged: one elsewhere, with
 // logs, redo or undo, maybe beside files of others, or the datadir where that is a mount point.
 // The server's own entries are moved between it and its area's new/ and old/<rebuild id>/, all
 // on one file system. The area is two levels deep, so that a server that reads one level of its
 // directories sees nothing.
-type Part struct {
-	Dir   datadir.Ref `json:"dir"`
-	Own   []string    `json:"own"`             // regular expressions for the names of the server's entries, a directory's with a slash
-	Whole bool        `json:"whole,omitempty"` // it is the datadir, and all of its entries are the server's
-	UID   uint32      `json:"uid"`             // whom its entries belong to
-	GID   uint32      `json:"gid"`
-	Label string      `json:"label"`
-	// Scattered says that tablespaces at paths of their own lie here, or will:
+type ManagedDir struct {
+	Dir          datadir.Ref `json:"dir"`
+	Patterns     []string    `json:"own"`             // regular expressions for the names of the server's entries, a directory's with a slash
+	IsDatadir    bool        `json:"whole,omitempty"` // it is the datadir, and all of its entries are the server's
+	UID          uint32      `json:"uid"`             // whom its entries belong to
+	GID          uint32      `json:"gid"`
+	SELinuxLabel string      `json:"label"`
+	// HasTablespaces says that tablespaces at paths of their own lie here, or will:
 	// Files are the names of the old ones, exactly.
-	Scattered bool     `json:"scattered,omitempty"`
-	Files     []string `json:"files,omitempty"`
+	HasTablespaces bool     `json:"scattered,omitempty"`
+	Files          []string `json:"files,omitempty"`
 }
 
-// Whole is the datadir as a Part. Its area is the staging area.
-func Whole(p datadir.Place) Part {
-	return Part{Dir: p.Live.Ref, Whole: true, UID: p.Live.UID, GID: p.Live.GID, Label: p.Live.Label}
+// WholeDatadir is the datadir as a Part. Its area is the staging area.
+func WholeDatadir(p datadir.StagingArea) ManagedDir {
+	return ManagedDir{Dir: p.Live.Ref, IsDatadir: true, UID: p.Live.UID, GID: p.Live.GID, SELinuxLabel: p.Live.SELinuxLabel}
 }
 
 // ByEntry is the datadir where it is moved entry by entry, nil where it is
 // exchanged at once.
-func ByEntry(parts []Part) *Part {
-	if len(parts) > 0 && parts[0].Whole {
+func ByEntry(parts []ManagedDir) *ManagedDir {
+	if len(parts) > 0 && parts[0].IsDatadir {
 		return &parts[0]
 	}
 	return nil
@@ -51,9 +51,9 @@ func ByEntry(parts []Part) *Part {
 
 // Find looks at a directory outside the datadir of p in which the
 // entries that match own are the server's, and touches nothing. It fails with
-// a *datadir.PlaceError where they could not be told or moved.
-func Find(p datadir.Place, path string, own []string) (Part, error) {
-	part := Part{Own: own, UID: p.Live.UID, GID: p.Live.GID}
+// a *datadir.LayoutError where they could not be told or moved.
+func Find(p datadir.StagingArea, path string, own []string) (ManagedDir, error) {
+	part := ManagedDir{Patterns: own, UID: p.Live.UID, GID: p.Live.GID}
 	path, err := filepath.EvalSymlinks(path)
 	if err == nil {
 		part.Dir, err = datadir.RefOf(path)
@@ -64,11 +64,11 @@ func Find(p datadir.Place, path string, own []string) (Part, error) {
 	if err == nil {
 		err = part.inspect()
 	}
-	return part, datadir.Unfit(err)
+	return part, datadir.WrapLayoutError(err)
 }
 
 // misplaced says why a directory cannot be one of its own.
-func misplaced(p datadir.Place, dir datadir.Ref) error {
+func misplaced(p datadir.StagingArea, dir datadir.Ref) error {
 	switch {
 	case dir.Same(p.Live.Ref):
 		return fmt.Errorf("%s is another path to the datadir %s", dir.Path, p.Live.Path)
@@ -76,7 +76,7 @@ func misplaced(p datadir.Place, dir datadir.Ref) error {
 		return fmt.Errorf("%s is a subdirectory of the datadir that a clone would not contain", dir.Path)
 	case datadir.Within(dir.Path, p.Root):
 		return fmt.Errorf("%s is in the staging area %s", dir.Path, p.Root)
-	case strings.Contains(dir.Path+"/", "/"+datadir.NameOutside+"/"):
+	case strings.Contains(dir.Path+"/", "/"+datadir.NameExternalArea+"/"):
 		return fmt.Errorf("%s is inside a directory reserved for resilver", dir.Path)
 	}
 	return nil
@@ -84,7 +84,7 @@ func misplaced(p datadir.Place, dir datadir.Ref) error {
 
 // inspect looks whether the server's entries can be moved to the area and back,
 // and learns whom they belong to.
-func (p *Part) inspect() error {
+func (p *ManagedDir) inspect() error {
 	return p.Dir.With(func(dir *asuser.Dir) error {
 		if err := writable(dir); err != nil {
 			return err
@@ -105,13 +105,13 @@ func (p *Part) inspect() error {
 			}
 		}
 		owner, err := dir.OwnerOf(".")
-		p.Label = owner.Label
+		p.SELinuxLabel = owner.SELinuxLabel
 		if len(names) > 0 {
 			if owner, err := dir.OwnerOf(names[0]); err == nil {
-				p.UID, p.GID, p.Label = owner.UID, owner.GID, owner.Label
+				p.UID, p.GID, p.SELinuxLabel = owner.UID, owner.GID, owner.SELinuxLabel
 			}
 		}
-		return errors.Join(err, datadir.CheckArea(dir, datadir.NameOutside, p.Dir, p.UID))
+		return errors.Join(err, datadir.CheckArea(dir, datadir.NameExternalArea, p.Dir, p.UID))
 	})
 }
 
@@ -125,27 +125,29 @@ func writable(dir *asuser.Dir) error {
 	return nil
 }
 
-func (p Part) owner() asuser.Owner { return asuser.Owner{UID: p.UID, GID: p.GID, Label: p.Label} }
+func (p ManagedDir) owner() asuser.Owner {
+	return asuser.Owner{UID: p.UID, GID: p.GID, SELinuxLabel: p.SELinuxLabel}
+}
 
 // Owns says that a file of that name is the server's in this directory.
-func (p Part) Owns(name string) bool { return p.matcher()(name) }
+func (p ManagedDir) Owns(name string) bool { return p.matcher()(name) }
 
 // matcher matches the name of an entry of the server's, a directory's with a slash.
 //
 // Of a datadir that is all but what a server makes nothing of: hidden names, which are the
 // area's, the file system's or the operator's, what the file system has found, and the marker,
 // which must be there as long as anything is moved.
-func (p Part) matcher() func(name string) bool {
-	own, err := regexp.Compile("^(?:" + strings.Join(p.Own, "|") + ")$")
+func (p ManagedDir) matcher() func(name string) bool {
+	own, err := regexp.Compile("^(?:" + strings.Join(p.Patterns, "|") + ")$")
 	files := map[string]bool{}
 	for _, name := range p.Files {
 		files[name] = true
 	}
 	return func(name string) bool {
 		switch bare := strings.TrimSuffix(name, "/"); {
-		case bare == datadir.NameOutside:
+		case bare == datadir.NameExternalArea:
 			return false
-		case p.Whole:
+		case p.IsDatadir:
 			return !strings.HasPrefix(bare, ".") && bare != "lost+found" && bare != datadir.MarkerName
 		}
 		return files[name] || err == nil && own.MatchString(name)
@@ -154,7 +156,7 @@ func (p Part) matcher() func(name string) bool {
 
 // own are the names of the server's entries in a directory. A schema may have the name of a
 // file of InnoDB's.
-func (p Part) own(dir *asuser.Dir) ([]string, error) {
+func (p ManagedDir) own(dir *asuser.Dir) ([]string, error) {
 	owns := p.matcher()
 	names, err := dir.Names()
 	return slices.DeleteFunc(names, func(name string) bool {
@@ -168,7 +170,7 @@ func (p Part) own(dir *asuser.Dir) ([]string, error) {
 }
 
 // moves are those of the server's entries from one directory to another.
-func (p Part) moves(stage Stage, from, to string) (out []Rename, err error) {
+func (p ManagedDir) moves(stage Stage, from, to string) (out []Rename, err error) {
 	err = asuser.With(from, func(dir *asuser.Dir) error {
 		names, err := p.own(dir)
 		for _, name := range names {
@@ -182,40 +184,40 @@ func (p Part) moves(stage Stage, from, to string) (out []Rename, err error) {
 
 // coming are the moves of the new entries that wait in a directory. Data in quarantine may
 // have had none here.
-func (p Part) coming(waiting string) ([]Rename, error) {
-	if p.Whole {
-		return p.moves(Data, waiting, p.Dir.Path)
+func (p ManagedDir) coming(waiting string) ([]Rename, error) {
+	if p.IsDatadir {
+		return p.moves(StageData, waiting, p.Dir.Path)
 	}
-	if _, err := os.Lstat(waiting); errors.Is(err, fs.ErrNotExist) && len(p.Own) == 0 {
+	if _, err := os.Lstat(waiting); errors.Is(err, fs.ErrNotExist) && len(p.Patterns) == 0 {
 		return nil, nil
 	}
-	if p.Scattered {
-		p.Own = append(slices.Clip(p.Own), `.+\.ibd`)
+	if p.HasTablespaces {
+		p.Patterns = append(slices.Clip(p.Patterns), `.+\.ibd`)
 	}
-	return p.moves(In, waiting, p.Dir.Path)
+	return p.moves(StageIn, waiting, p.Dir.Path)
 }
 
-// Shelf is where the old entries of a rebuild are kept.
-func (p Part) Shelf(id string) string {
-	return filepath.Join(p.Dir.Path, datadir.NameOutside, datadir.NameOld, id)
+// QuarantineDir is where the old entries of a rebuild are kept.
+func (p ManagedDir) QuarantineDir(id string) string {
+	return filepath.Join(p.Dir.Path, datadir.NameExternalArea, datadir.NameOld, id)
 }
 
-// Waiting is where new entries wait: on the shelf of that rebuild, or without one in new/.
-func (p Part) Waiting(from string) string {
+// IncomingDir is where new entries wait: on the shelf of that rebuild, or without one in new/.
+func (p ManagedDir) IncomingDir(from string) string {
 	if from != "" {
-		return p.Shelf(from)
+		return p.QuarantineDir(from)
 	}
-	return filepath.Join(p.Dir.Path, datadir.NameOutside, datadir.NameNew)
+	return filepath.Join(p.Dir.Path, datadir.NameExternalArea, datadir.NameNew)
 }
 
 // ensure makes a directory in the area, and those above it, for the server's user alone.
-func (p Part) ensure(names ...string) (datadir.Ref, error) {
+func (p ManagedDir) ensure(names ...string) (datadir.Ref, error) {
 	at := p.Dir
-	for _, name := range append([]string{datadir.NameOutside}, names...) {
+	for _, name := range append([]string{datadir.NameExternalArea}, names...) {
 		err := at.With(func(parent *asuser.Dir) error {
 			dir, err := parent.Ensure(name, 0o700, p.owner())
 			if err == nil {
-				at = datadir.Of(dir)
+				at = datadir.RefOfDir(dir)
 				dir.Close()
 			}
 			return err
@@ -228,9 +230,9 @@ func (p Part) ensure(names ...string) (datadir.Ref, error) {
 }
 
 // found is a free place for an entry that belongs to neither data.
-func (p Part) found(id, name string) (string, error) {
+func (p ManagedDir) found(id, name string) (string, error) {
 	for n, shelf := 2, "found-"+id; ; n, shelf = n+1, fmt.Sprintf("found-%s-%d", id, n) {
-		if _, err := os.Lstat(filepath.Join(p.Shelf(shelf), name)); err != nil {
+		if _, err := os.Lstat(filepath.Join(p.QuarantineDir(shelf), name)); err != nil {
 			dir, err := p.ensure(datadir.NameOld, shelf)
 			return filepath.Join(dir.Path, name), err
 		}
@@ -241,12 +243,12 @@ func (p Part) found(id, name string) (string, error) {
 // moved to it. What is in new/, which no journal knows, is set aside
 // to old/found-<id>, because a state directory may have been lost in the
 // middle of a swap; for a whole datadir the rebuild does that with any staging area.
-func (p Part) Prepare(id string) error {
+func (p ManagedDir) Prepare(id string) error {
 	old, err := p.ensure(datadir.NameOld)
 	if err == nil {
-		err = datadir.ProveMove(p.Dir.Path, old.Path)
+		err = datadir.VerifyMove(p.Dir.Path, old.Path)
 	}
-	if err == nil && !p.Whole {
+	if err == nil && !p.IsDatadir {
 		err = asuser.With(filepath.Dir(old.Path), func(area *asuser.Dir) error {
 			err := area.RemoveEmpty(datadir.NameNew)
 			if errors.Is(err, fs.ErrExist) {
@@ -257,7 +259,7 @@ func (p Part) Prepare(id string) error {
 			return err
 		})
 	}
-	if err == nil && !p.Whole {
+	if err == nil && !p.IsDatadir {
 		_, err = p.ensure(datadir.NameNew)
 	}
 	if err != nil {
@@ -266,34 +268,34 @@ func (p Part) Prepare(id string) error {
 	return nil
 }
 
-// Take takes what belongs into the directory out of a flat copy and puts it into the area's
+// StageFrom takes what belongs into the directory out of a flat copy and puts it into the area's
 // new/, owned like the server's entries there are: by a rename on the same file system, else
 // copied, with keep(size of that file system) bytes left free. What is left in the copy is the
 // datadir's.
-func (p Part) Take(flat datadir.Ref, keep func(total int64) int64) error {
-	if p.Whole {
+func (p ManagedDir) StageFrom(flat datadir.Ref, keep func(total int64) int64) error {
+	if p.IsDatadir {
 		return nil
 	}
 	p.Files = nil
 	return p.take(flat, keep)
 }
 
-func (p Part) take(copied datadir.Ref, keep func(total int64) int64) error {
+func (p ManagedDir) take(copied datadir.Ref, keep func(total int64) int64) error {
 	err := copied.With(func(from *asuser.Dir) error {
 		names, err := p.own(from)
 		if err == nil && from.Dev != p.Dir.Dev {
-			err = datadir.Enough(from, names, p.Dir.Path, keep)
+			err = datadir.CheckSpace(from, names, p.Dir.Path, keep)
 		}
 		if err != nil || len(names) == 0 {
 			return err
 		}
-		return asuser.With(p.Waiting(""), func(to *asuser.Dir) error {
+		return asuser.With(p.IncomingDir(""), func(to *asuser.Dir) error {
 			for _, name := range names {
 				if err := carry(from, to, name); err != nil {
 					return err
 				}
 			}
-			return errors.Join(to.Give(context.Background(), p.owner(), names...), to.SyncAll(), from.Sync())
+			return errors.Join(to.ChownTree(context.Background(), p.owner(), names...), to.SyncAll(), from.Sync())
 		})
 	})
 	if err != nil {
@@ -308,7 +310,7 @@ func carry(from, to *asuser.Dir, name string) error {
 	if !errors.Is(err, unix.EXDEV) {
 		return err
 	}
-	if err := from.Copy(context.Background(), name, asuser.Copying{To: to, As: name, Sync: true}); err != nil {
+	if err := from.Copy(context.Background(), name, asuser.CopyOptions{To: to, As: name, Sync: true}); err != nil {
 		return err
 	}
 	return from.Remove(name)
@@ -316,16 +318,16 @@ func carry(from, to *asuser.Dir, name string) error {
 
 // clear empties the area's new/ where a copy was there, and removes a shelf that is empty. The
 // new/ of a whole datadir is the copy, which is discarded by its own name.
-func (p Part) clear(copied bool, shelf string) error {
-	err := p.Dir.There()
+func (p ManagedDir) clear(copied bool, shelf string) error {
+	err := p.Dir.Verify()
 	if err != nil {
 		return fmt.Errorf("clear the staging area in %s: %w", p.Dir.Path, err)
 	}
-	if copied && !p.Whole {
-		err = asuser.With(p.Waiting(""), datadir.Empty)
+	if copied && !p.IsDatadir {
+		err = asuser.With(p.IncomingDir(""), datadir.RemoveContents)
 	}
 	if shelf != "" && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-		err = asuser.With(p.Shelf(""), func(old *asuser.Dir) error { return errors.Join(old.RemoveEmpty(shelf), old.Sync()) })
+		err = asuser.With(p.QuarantineDir(""), func(old *asuser.Dir) error { return errors.Join(old.RemoveEmpty(shelf), old.Sync()) })
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) { // nothing was ever put there, or something is
 		return nil
@@ -333,8 +335,8 @@ func (p Part) clear(copied bool, shelf string) error {
 	return err
 }
 
-// Bytes sums up datadir.Freed or datadir.Length of the server's entries.
-func (p Part) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
+// Bytes sums up datadir.ReclaimableSize or datadir.CopySize of the server's entries.
+func (p ManagedDir) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
 	err = p.Dir.With(func(dir *asuser.Dir) error {
 		names, err := p.own(dir)
 		if err == nil {
@@ -345,37 +347,37 @@ func (p Part) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
 	return sum, err
 }
 
-// Returning is the swap by which data in quarantine go live again, in the place of those of a
+// ForRollback is the swap by which data in quarantine go live again, in the place of those of a
 // server with these parts and tablespaces. It touches nothing, and fails with a
-// *datadir.PlaceError where not all of them are there and known.
-func Returning(p datadir.Place, k datadir.Kept, parts []Part, tablespaces []string) (s Swap, err error) {
+// *datadir.LayoutError where not all of them are there and known.
+func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDir, tablespaces []string) (s Swap, err error) {
 	s = Swap{Live: p.Live.Ref, Copy: k.Ref, From: k.ID}
 	for _, part := range parts {
-		if !part.Whole && !slices.ContainsFunc(k.Outside, func(shelf datadir.Ref) bool { return shelf.Path == part.Shelf(k.ID) }) {
-			return s, datadir.Unfit(fmt.Errorf("old datadir %s has no files in %s", k.ID, part.Dir.Path))
+		if !part.IsDatadir && !slices.ContainsFunc(k.ExternalDirs, func(shelf datadir.Ref) bool { return shelf.Path == part.QuarantineDir(k.ID) }) {
+			return s, datadir.WrapLayoutError(fmt.Errorf("old datadir %s has no files in %s", k.ID, part.Dir.Path))
 		}
 	}
-	for _, shelf := range k.Outside {
-		part := Part{Dir: datadir.Ref{Path: filepath.Join(shelf.Path, "../../..")}, UID: p.Live.UID}
-		if i := slices.IndexFunc(parts, func(known Part) bool { return known.Dir.Path == part.Dir.Path }); i >= 0 {
+	for _, shelf := range k.ExternalDirs {
+		part := ManagedDir{Dir: datadir.Ref{Path: filepath.Join(shelf.Path, "../../..")}, UID: p.Live.UID}
+		if i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Path == part.Dir.Path }); i >= 0 {
 			part = parts[i]
 		}
 		more, err := part.shelved(shelf, k.ID)
 		if err != nil {
-			return s, datadir.Unfit(fmt.Errorf("check the files of old datadir %s in %s: %w", k.ID, part.Dir.Path, err))
+			return s, datadir.WrapLayoutError(fmt.Errorf("check the files of old datadir %s in %s: %w", k.ID, part.Dir.Path, err))
 		}
 		s.Tablespaces = append(s.Tablespaces, more...)
 	}
 	for _, path := range k.Tablespaces {
 		if !slices.Contains(s.Tablespaces, path) {
-			return s, datadir.Unfit(fmt.Errorf("tablespace %s of old datadir %s is missing", path, k.ID))
+			return s, datadir.WrapLayoutError(fmt.Errorf("tablespace %s of old datadir %s is missing", path, k.ID))
 		}
 	}
-	if s.Parts, err = Scatter(p, parts, tablespaces, s.Tablespaces); err != nil {
+	if s.Dirs, err = AddTablespaceDirs(p, parts, tablespaces, s.Tablespaces); err != nil {
 		return s, err
 	}
 	for _, home := range s.homes()[:2] {
-		if err := datadir.HasSystem(home); err != nil {
+		if err := datadir.CheckSystemTablespace(home); err != nil {
 			return s, err
 		}
 	}
@@ -384,8 +386,8 @@ func Returning(p datadir.Place, k datadir.Kept, parts []Part, tablespaces []stri
 
 // shelved are the paths of the tablespaces on a shelf, all of whose other entries must be the
 // server's in this directory.
-func (p Part) shelved(shelf datadir.Ref, id string) (tablespaces []string, err error) {
-	if shelf, err = datadir.FindShelf(shelf, id, p.UID); err != nil {
+func (p ManagedDir) shelved(shelf datadir.Ref, id string) (tablespaces []string, err error) {
+	if shelf, err = datadir.FindExternalQuarantine(shelf, id, p.UID); err != nil {
 		return nil, err
 	}
 	owns := p.matcher()

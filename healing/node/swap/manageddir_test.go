@@ -18,12 +18,12 @@ var ownNames = []string{`bin\.\d+`, `bin\.index`, `#redo/`}
 
 // outsideOf makes a directory outside a datadir, with old entries in it and
 // new ones in the copy, and places the latter.
-func outsideOf(t tb, p datadir.Place, dir string) Part {
+func outsideOf(t tb, p datadir.StagingArea, dir string) ManagedDir {
 	t.Helper()
 	o, err := Find(p, dir, ownNames)
 	must(t, err)
 	must(t, o.Prepare("r0"))
-	must(t, o.Take(mustRef(t, p.Path(datadir.NameNew)), noReserve))
+	must(t, o.StageFrom(mustRef(t, p.Path(datadir.NameNew)), noReserve))
 	return o
 }
 
@@ -32,7 +32,7 @@ func without(t tb, dir string) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, dir)) {
-		if !strings.HasPrefix(line, datadir.NameOutside) && !strings.HasPrefix(line, ". ") {
+		if !strings.HasPrefix(line, datadir.NameExternalArea) && !strings.HasPrefix(line, ". ") {
 			out = append(out, line)
 		}
 	}
@@ -77,13 +77,13 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 	must(t, err)
 	must(t, o.Prepare("r0"))
 	staged := mustRef(t, p.Path(datadir.NameNew))
-	must(t, datadir.Own(t.Context(), staged, p.Live, nil))
+	must(t, datadir.ApplyOwnership(t.Context(), staged, p.Live, nil))
 	before := snapshot(t, staged.Path)
-	if err := o.Take(staged, func(total int64) int64 { return total }); err == nil || snapshot(t, staged.Path) != before {
+	if err := o.StageFrom(staged, func(total int64) int64 { return total }); err == nil || snapshot(t, staged.Path) != before {
 		t.Fatalf("placed without room: %v", err)
 	}
-	must(t, o.Take(staged, noReserve))
-	placed := snapshot(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew))
+	must(t, o.StageFrom(staged, noReserve))
+	placed := snapshot(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew))
 	for _, name := range []string{"bin.1", "#redo/sub/2"} {
 		want := fmt.Sprintf("%s 100640 %d:%d %q", name, uid, gid, "new "+name)
 		if !strings.Contains(placed, want+"\n") {
@@ -93,7 +93,7 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 	if left := snapshot(t, staged.Path); strings.Contains(left, "bin.") || strings.Contains(left, "redo") {
 		t.Errorf("left in the copy:\n%s", left)
 	}
-	must(t, swapOf(t, p, o).Forward())
+	must(t, swapOf(t, p, o).Apply())
 	if b, err := os.ReadFile(filepath.Join(ext, "bin.1")); err != nil || string(b) != "new bin.1" {
 		t.Errorf("bin.1 is %q, %v", b, err)
 	}
@@ -102,37 +102,37 @@ func TestP30PlaceAcrossFileSystems(t *testing.T) {
 // TestOutsideRefusals: what cannot be told apart or moved is refused before
 // anything is touched.
 func TestOutsideRefusals(t *testing.T) {
-	for name, spoil := range map[string]func(t *testing.T, p datadir.Place, ext string) string{
-		"missing": func(_ *testing.T, _ datadir.Place, ext string) string { return ext + "/none" },
-		"a file": func(t *testing.T, _ datadir.Place, ext string) string {
+	for name, spoil := range map[string]func(t *testing.T, p datadir.StagingArea, ext string) string{
+		"missing": func(_ *testing.T, _ datadir.StagingArea, ext string) string { return ext + "/none" },
+		"a file": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			write(t, filepath.Join(ext, "f"), "")
 			return filepath.Join(ext, "f")
 		},
-		"inside":  func(_ *testing.T, p datadir.Place, _ string) string { return filepath.Join(p.Live.Path, "db") },
-		"staging": func(_ *testing.T, p datadir.Place, _ string) string { return p.Path(datadir.NameOld) },
-		"area": func(t *testing.T, _ datadir.Place, ext string) string {
-			must(t, os.Mkdir(filepath.Join(ext, datadir.NameOutside), 0o700))
-			return filepath.Join(ext, datadir.NameOutside)
+		"inside":  func(_ *testing.T, p datadir.StagingArea, _ string) string { return filepath.Join(p.Live.Path, "db") },
+		"staging": func(_ *testing.T, p datadir.StagingArea, _ string) string { return p.Path(datadir.NameOld) },
+		"area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
+			return filepath.Join(ext, datadir.NameExternalArea)
 		},
-		"open to all": func(t *testing.T, _ datadir.Place, ext string) string {
+		"open to all": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Chmod(ext, 0o777))
 			return ext
 		},
-		"linked entry": func(t *testing.T, _ datadir.Place, ext string) string {
+		"linked entry": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, os.Symlink("/", filepath.Join(ext, "#redo")))
 			return ext
 		},
-		"pipe": func(t *testing.T, _ datadir.Place, ext string) string {
+		"pipe": func(t *testing.T, _ datadir.StagingArea, ext string) string {
 			must(t, unix.Mkfifo(filepath.Join(ext, "bin.1"), 0o600))
 			return ext
 		},
-		"linked area": func(t *testing.T, _ datadir.Place, ext string) string {
-			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameOutside)))
+		"linked area": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+			must(t, os.Symlink("/tmp", filepath.Join(ext, datadir.NameExternalArea)))
 			return ext
 		},
-		"area open to all": func(t *testing.T, _ datadir.Place, ext string) string {
-			must(t, os.Mkdir(filepath.Join(ext, datadir.NameOutside), 0o700))
-			must(t, os.Chmod(filepath.Join(ext, datadir.NameOutside), 0o777))
+		"area open to all": func(t *testing.T, _ datadir.StagingArea, ext string) string {
+			must(t, os.Mkdir(filepath.Join(ext, datadir.NameExternalArea), 0o700))
+			must(t, os.Chmod(filepath.Join(ext, datadir.NameExternalArea), 0o777))
 			return ext
 		},
 	} {
@@ -143,7 +143,7 @@ func TestOutsideRefusals(t *testing.T) {
 			path := spoil(t, p, ext)
 			before := snapshot(t, base)
 			_, err := Find(p, path, ownNames)
-			var place *datadir.PlaceError
+			var place *datadir.LayoutError
 			if !errors.As(err, &place) {
 				t.Errorf("got %v", err)
 			}
@@ -166,7 +166,7 @@ func TestOutsidePlantedLinks(t *testing.T) {
 	precious := snapshot(t, victim)
 	o := outsideOf(t, p, ext)
 	s := swapOf(t, p, o)
-	for at, do := range map[string]func() error{o.Shelf(""): s.Forward, o.Waiting(""): s.Abandon, filepath.Join(ext, datadir.NameOutside): s.Forward} {
+	for at, do := range map[string]func() error{o.QuarantineDir(""): s.Apply, o.IncomingDir(""): s.Abandon, filepath.Join(ext, datadir.NameExternalArea): s.Apply} {
 		must(t, os.Rename(at, at+".away"))
 		must(t, os.Symlink(victim, at))
 		if err := do(); err == nil {
@@ -179,7 +179,7 @@ func TestOutsidePlantedLinks(t *testing.T) {
 	s.Renames, _ = s.plan()
 	must(t, os.Rename(filepath.Join(ext, "bin.1"), filepath.Join(ext, "saved")))
 	must(t, os.Symlink(filepath.Join(victim, "bin.1"), filepath.Join(ext, "bin.1")))
-	if err := s.Forward(); !errors.Is(err, datadir.ErrOther) {
+	if err := s.Apply(); !errors.Is(err, datadir.ErrDirReplaced) {
 		t.Errorf("a link in the place of an entry gave %v", err)
 	}
 	checkVictim(t, victim, precious)
@@ -199,7 +199,7 @@ func TestX4NamesAlone(t *testing.T) {
 	if snapshot(t, p.Path(datadir.NameNew)) != copied {
 		t.Errorf("taken out of the copy:\n%s", snapshot(t, p.Path(datadir.NameNew)))
 	}
-	must(t, swapOf(t, p, o).Forward())
+	must(t, swapOf(t, p, o).Apply())
 	if without(t, ext) != before {
 		t.Errorf("moved:\n%s", without(t, ext))
 	}
@@ -213,15 +213,15 @@ func TestPrepareSetsAside(t *testing.T) {
 	o, err := Find(p, ext, ownNames)
 	must(t, err)
 	must(t, o.Prepare("r1"))
-	if exists(filepath.Join(ext, datadir.NameOutside, datadir.NameOld, "found-r1")) {
+	if exists(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r1")) {
 		t.Error("nothing was set aside")
 	}
-	write(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew, "bin.1"), "of whom?")
+	write(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew, "bin.1"), "of whom?")
 	must(t, o.Prepare("r2"))
-	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameOutside, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
+	if b, err := os.ReadFile(filepath.Join(ext, datadir.NameExternalArea, datadir.NameOld, "found-r2", "bin.1")); err != nil || string(b) != "of whom?" {
 		t.Errorf("%q, %v", b, err)
 	}
-	if left := without(t, filepath.Join(ext, datadir.NameOutside, datadir.NameNew)); left != "" {
+	if left := without(t, filepath.Join(ext, datadir.NameExternalArea, datadir.NameNew)); left != "" {
 		t.Errorf("left: %s", left)
 	}
 }

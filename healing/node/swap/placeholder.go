@@ -20,23 +20,23 @@ const placeholderText = "resilver: there are no data here, see " + datadir.Marke
 // Placeholder makes what stands where wiped data were, in the place of a copy: the marker with
 // its reason, the files of preserve, a directory mysql, by which scripts that make a new datadir
 // where there is none are kept from it, and a system tablespace that is none.
-func Placeholder(p datadir.Place, parts []Part, reason string, preserve []string) (ref datadir.Ref, err error) {
+func Placeholder(p datadir.StagingArea, parts []ManagedDir, reason string, preserve []string) (ref datadir.Ref, err error) {
 	err = asuser.With(p.Root, func(area *asuser.Dir) error {
 		dir, err := area.Mkdir(datadir.NameNew, 0o700, p.Live.Owner)
 		if err != nil {
 			return err
 		}
 		defer dir.Close()
-		ref = datadir.Of(dir)
+		ref = datadir.RefOfDir(dir)
 		schema, err := dir.Mkdir("mysql", 0o750, p.Live.Owner)
 		schema.Close()
-		return errors.Join(err, dir.Write(datadir.SystemTablespace, []byte(placeholderText), 0o640), datadir.Mark(dir.Path, reason))
+		return errors.Join(err, dir.Write(datadir.SystemTablespace, []byte(placeholderText), 0o640), datadir.MarkNoStart(dir.Path, reason))
 	})
 	if err == nil {
-		err = datadir.Own(context.Background(), ref, p.Live, preserve)
+		err = datadir.ApplyOwnership(context.Background(), ref, p.Live, preserve)
 	}
 	for i := 0; err == nil && i < len(parts); i++ {
-		err = parts[i].Take(ref, func(int64) int64 { return 0 }) // room is what the wipe is for
+		err = parts[i].StageFrom(ref, func(int64) int64 { return 0 }) // room is what the wipe is for
 	}
 	if err != nil {
 		return ref, fmt.Errorf("create the placeholder datadir: %w", err)
@@ -55,7 +55,7 @@ func IsPlaceholder(home string) (is bool, err error) {
 		if err != nil || !system.IsFile() || system.Size != int64(len(placeholderText)) {
 			return err
 		}
-		text, err := dir.Read(datadir.SystemTablespace, datadir.MaxSmall)
+		text, err := dir.Read(datadir.SystemTablespace, datadir.MaxSmallFileBytes)
 		is = string(text) == placeholderText
 		return err
 	})
@@ -64,7 +64,7 @@ func IsPlaceholder(home string) (is bool, err error) {
 
 // DropPlaceholder removes the placeholder that a copy has replaced. What is none, whatever the
 // journal says, is kept like any old data.
-func (s *Swap) DropPlaceholder(p datadir.Place) error {
+func (s *Swap) DropPlaceholder(p datadir.StagingArea) error {
 	homes := s.homes()
 	is, err := IsPlaceholder(homes[len(homes)-1])
 	switch {
@@ -76,7 +76,7 @@ func (s *Swap) DropPlaceholder(p datadir.Place) error {
 	return err
 }
 
-func kept(p datadir.Place, id string) bool {
+func kept(p datadir.StagingArea, id string) bool {
 	all, err := p.Quarantined()
 	return err != nil || len(all) > 0 && all[0].ID == id
 }

@@ -10,12 +10,12 @@ import (
 	"resilver/watchdog/sys/asuser"
 )
 
-// List is all that a swap does, and how far that is known to have come.
-type List struct {
+// RenamePlan is all that a swap does, and how far that is known to have come.
+type RenamePlan struct {
 	Renames []Rename `json:"renames,omitempty"`
-	// Placed says that all of them are done. It is noted before mysqld starts, which replaces
+	// Completed says that all of them are done. It is noted before mysqld starts, which replaces
 	// some of its files, as binlog.index: their inodes tell nothing from then on.
-	Placed bool `json:"placed,omitempty"`
+	Completed bool `json:"placed,omitempty"`
 }
 
 // Stage is when a rename has its turn. Each is on disk before the next one begins, so that old
@@ -24,25 +24,25 @@ type Stage string
 
 // The stages, in their order.
 const (
-	Out  Stage = "out"  // an old entry leaves
-	Data Stage = "data" // the datadir is exchanged, or an entry of it comes
-	In   Stage = "in"   // an entry comes into a directory elsewhere
+	StageOut  Stage = "out"  // an old entry leaves
+	StageData Stage = "data" // the datadir is exchanged, or an entry of it comes
+	StageIn   Stage = "in"   // an entry comes into a directory elsewhere
 )
 
 // Rename moves an entry to another place on its file system.
 type Rename struct {
-	Stage Stage  `json:"stage"`
-	From  string `json:"from"`
-	To    string `json:"to"`
-	Ino   uint64 `json:"ino"`           // of what moves
-	For   uint64 `json:"for,omitempty"` // of what comes back in the same step; 0: nothing does
+	Stage       Stage  `json:"stage"`
+	From        string `json:"from"`
+	To          string `json:"to"`
+	Ino         uint64 `json:"ino"`           // of what moves
+	ExchangeIno uint64 `json:"for,omitempty"` // of what comes back in the same step; 0: nothing does
 }
 
 // displaces says that old data leave their place by it.
-func (r Rename) displaces() bool { return r.Stage == Out || r.For != 0 }
+func (r Rename) displaces() bool { return r.Stage == StageOut || r.ExchangeIno != 0 }
 
 // brings says that new data take their place by it.
-func (r Rename) brings() bool { return r.Stage != Out }
+func (r Rename) brings() bool { return r.Stage != StageOut }
 
 func (r Rename) undo() Rename {
 	r.From, r.To = r.To, r.From
@@ -50,11 +50,11 @@ func (r Rename) undo() Rename {
 }
 
 // Begun says that some of the old data are not in their place.
-func (l List) Begun() (bool, error) { return l.some(Rename.displaces) }
+func (l RenamePlan) Begun() (bool, error) { return l.some(Rename.displaces) }
 
 // some says that one of these renames is done.
-func (l List) some(which func(Rename) bool) (bool, error) {
-	open := dirs{}
+func (l RenamePlan) some(which func(Rename) bool) (bool, error) {
+	open := dirCache{}
 	defer open.close()
 	for _, r := range l.Renames {
 		if !which(r) {
@@ -63,16 +63,16 @@ func (l List) some(which func(Rename) bool) (bool, error) {
 		switch there, err := open.inode(r.To); {
 		case err != nil || there == r.Ino:
 			return err == nil, err
-		case r.For != 0 && there != r.For:
-			return false, fmt.Errorf("%w: %s is neither the old datadir nor the new one", datadir.ErrOther, r.To)
+		case r.ExchangeIno != 0 && there != r.ExchangeIno:
+			return false, fmt.Errorf("%w: %s is neither the old datadir nor the new one", datadir.ErrDirReplaced, r.To)
 		}
 	}
 	return false, nil
 }
 
 // sync puts all directories of the list on disk.
-func (l List) sync() error {
-	open := dirs{}
+func (l RenamePlan) sync() error {
+	open := dirCache{}
 	defer open.close()
 	for _, r := range l.Renames {
 		_, noFrom := open.inode(r.From)
@@ -86,7 +86,7 @@ func (l List) sync() error {
 // run does what is left of some renames, and puts them on disk. It calls between
 // from one to the next.
 func run(renames []Rename, between func()) error {
-	open := dirs{}
+	open := dirCache{}
 	defer open.close()
 	for i, r := range renames {
 		if i > 0 {
@@ -99,11 +99,11 @@ func run(renames []Rename, between func()) error {
 	return open.sync()
 }
 
-// dirs are directories by their paths, opened once.
-type dirs map[string]*asuser.Dir
+// dirCache are directories by their paths, opened once.
+type dirCache map[string]*asuser.Dir
 
 // do does a rename unless it is done. It replaces nothing.
-func (d dirs) do(r Rename) error {
+func (d dirCache) do(r Rename) error {
 	here, noFrom := d.inode(r.From)
 	there, noTo := d.inode(r.To)
 	from, to := d[filepath.Dir(r.From)], d[filepath.Dir(r.To)]
@@ -111,17 +111,17 @@ func (d dirs) do(r Rename) error {
 	case err != nil || there == r.Ino:
 		return err
 	case here != r.Ino || to == nil:
-		return fmt.Errorf("%w: inode %d is neither at %s nor at %s", datadir.ErrOther, r.Ino, r.From, r.To)
-	case there != r.For:
+		return fmt.Errorf("%w: inode %d is neither at %s nor at %s", datadir.ErrDirReplaced, r.Ino, r.From, r.To)
+	case there != r.ExchangeIno:
 		return fmt.Errorf("%s was created unexpectedly and blocks the swap", r.To)
-	case r.For != 0:
+	case r.ExchangeIno != 0:
 		return from.Exchange(filepath.Base(r.From), to, filepath.Base(r.To))
 	}
 	return from.Rename(filepath.Base(r.From), to, filepath.Base(r.To))
 }
 
 // inode is that of what has a path, 0 for nothing.
-func (d dirs) inode(path string) (uint64, error) {
+func (d dirCache) inode(path string) (uint64, error) {
 	var err error
 	dir := d[filepath.Dir(path)]
 	if dir == nil {
@@ -138,14 +138,14 @@ func (d dirs) inode(path string) (uint64, error) {
 	return entry.Ino, err
 }
 
-func (d dirs) sync() (err error) {
+func (d dirCache) sync() (err error) {
 	for _, dir := range d {
 		err = errors.Join(err, dir.Sync())
 	}
 	return err
 }
 
-func (d dirs) close() {
+func (d dirCache) close() {
 	for _, dir := range d {
 		dir.Close()
 	}

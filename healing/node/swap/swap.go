@@ -12,28 +12,28 @@ import (
 
 // Swap is the data in service, and those that take their place.
 type Swap struct {
-	ID    string      // of the rebuild, under which the old entries are kept
-	Live  datadir.Ref // the datadir in service before the swap
-	Copy  datadir.Ref // what goes live
-	From  string      // the id under which that lies in quarantine; empty: it is in the areas' new/
-	Parts []Part
+	ID   string      // of the rebuild, under which the old entries are kept
+	Live datadir.Ref // the datadir in service before the swap
+	Copy datadir.Ref // what goes live
+	From string      // the id under which that lies in quarantine; empty: it is in the areas' new/
+	Dirs []ManagedDir
 	// Tablespaces are those at paths of their own that must come with it: MySQL starts without.
 	Tablespaces []string
 
-	List
-	Note func(List) error   // has the journal take the list
-	At   func(point string) // is told how far it is, for crash tests
+	RenamePlan
+	SavePlan  func(RenamePlan) error // has the journal take the list
+	Failpoint func(point string)     // is told how far it is, for crash tests
 }
 
-func (s *Swap) note(l List) error {
-	s.List = l
-	return s.Note(l)
+func (s *Swap) note(l RenamePlan) error {
+	s.RenamePlan = l
+	return s.SavePlan(l)
 }
 
-// Forward puts the new data in the place of the old ones, or does what is left of that. No
+// Apply puts the new data in the place of the old ones, or does what is left of that. No
 // server may run on either: see Lock.
-func (s *Swap) Forward() error {
-	if s.Placed {
+func (s *Swap) Apply() error {
+	if s.Completed {
 		return nil
 	}
 	if _, err := s.shelves(); err != nil {
@@ -42,7 +42,7 @@ func (s *Swap) Forward() error {
 	if s.Renames == nil {
 		renames, err := s.plan()
 		if err == nil {
-			err = s.note(List{Renames: renames})
+			err = s.note(RenamePlan{Renames: renames})
 		}
 		if err != nil {
 			return err
@@ -52,7 +52,7 @@ func (s *Swap) Forward() error {
 	if err := s.mark(s.Live); err != nil {
 		return err
 	}
-	if ByEntry(s.Parts) == nil {
+	if ByEntry(s.Dirs) == nil {
 		if err := s.mark(s.Copy); err != nil {
 			return err
 		}
@@ -60,44 +60,44 @@ func (s *Swap) Forward() error {
 	for _, turn := range []struct {
 		stage       Stage
 		amid, after string
-	}{{Out, "moving-out", "moved-out"}, {Data, "moving-data", "exchanged"}, {In, "moving-in", "moved-in"}} {
+	}{{StageOut, "moving-out", "moved-out"}, {StageData, "moving-data", "exchanged"}, {StageIn, "moving-in", "moved-in"}} {
 		renames := slices.DeleteFunc(slices.Clone(s.Renames), func(r Rename) bool { return r.Stage != turn.stage })
-		if err := run(renames, func() { s.At(turn.amid) }); err != nil {
+		if err := run(renames, func() { s.Failpoint(turn.amid) }); err != nil {
 			return err
 		}
 		if err := s.alone(); err != nil {
 			return err
 		}
-		s.At(turn.after)
+		s.Failpoint(turn.after)
 	}
-	return s.note(List{Renames: s.Renames, Placed: true})
+	return s.note(RenamePlan{Renames: s.Renames, Completed: true})
 }
 
-func (s *Swap) mark(dir datadir.Ref) error { return datadir.Mark(dir.Path, "rebuild "+s.ID) }
+func (s *Swap) mark(dir datadir.Ref) error { return datadir.MarkNoStart(dir.Path, "rebuild "+s.ID) }
 
 // plan lists the renames, once the old server has ended.
 func (s *Swap) plan() ([]Rename, error) {
 	var out, data, in []Rename
-	for _, p := range s.Parts {
-		old, err := p.moves(Out, p.Dir.Path, p.Shelf(s.ID))
+	for _, p := range s.Dirs {
+		old, err := p.moves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
 		if err != nil {
 			return nil, err
 		}
-		fresh, err := p.coming(p.Waiting(s.From))
+		fresh, err := p.coming(p.IncomingDir(s.From))
 		if err != nil {
 			return nil, err
 		}
-		if out = append(out, old...); p.Whole {
+		if out = append(out, old...); p.IsDatadir {
 			data = fresh
 		} else {
 			in = append(in, fresh...)
 		}
 	}
-	if err := errors.Join(s.Copy.There(), s.Live.There()); err != nil {
+	if err := errors.Join(s.Copy.Verify(), s.Live.Verify()); err != nil {
 		return nil, err
 	}
-	if ByEntry(s.Parts) == nil {
-		data = []Rename{{Stage: Data, From: s.Copy.Path, To: s.Live.Path, Ino: s.Copy.Ino, For: s.Live.Ino}}
+	if ByEntry(s.Dirs) == nil {
+		data = []Rename{{Stage: StageData, From: s.Copy.Path, To: s.Live.Path, Ino: s.Copy.Ino, ExchangeIno: s.Live.Ino}}
 	}
 	comes := map[string]bool{}
 	for _, r := range in {
@@ -111,12 +111,12 @@ func (s *Swap) plan() ([]Rename, error) {
 	return slices.Concat(systemLast(out), systemFirst(data), systemFirst(in)), nil
 }
 
-// ListBytes is at least what the list will take in a journal, where no more entries are to come.
-func (s *Swap) ListBytes() (sum int, err error) {
+// PlanBytes is at least what the list will take in a journal, where no more entries are to come.
+func (s *Swap) PlanBytes() (sum int, err error) {
 	const beside = 160 // the two paths of a rename
-	for _, p := range s.Parts {
-		old, unlisted := p.moves(Out, p.Dir.Path, p.Shelf(s.ID))
-		fresh, _ := p.coming(p.Waiting(s.From)) // a placeholder is not there yet
+	for _, p := range s.Dirs {
+		old, unlisted := p.moves(StageOut, p.Dir.Path, p.QuarantineDir(s.ID))
+		fresh, _ := p.coming(p.IncomingDir(s.From)) // a placeholder is not there yet
 		for _, r := range slices.Concat(old, fresh) {
 			sum += len(r.From) + len(r.To) + beside
 		}
@@ -166,8 +166,8 @@ func (s *Swap) listed() (old, fresh map[entry]bool) {
 // leaves that was started by hand.
 func (s *Swap) alone() error {
 	_, fresh := s.listed()
-	for _, p := range s.Parts {
-		there, err := p.moves(Out, p.Dir.Path, p.Dir.Path)
+	for _, p := range s.Dirs {
+		there, err := p.moves(StageOut, p.Dir.Path, p.Dir.Path)
 		if err != nil {
 			return err
 		}
@@ -181,18 +181,18 @@ func (s *Swap) alone() error {
 // Begun says that some of the old data are not in their place. It fails where a directory is
 // another one than it was, as one that is not mounted: nothing can be told there.
 func (s *Swap) Begun() (bool, error) {
-	for _, p := range s.Parts {
-		if err := p.Dir.There(); err != nil && s.Renames != nil {
+	for _, p := range s.Dirs {
+		if err := p.Dir.Verify(); err != nil && s.Renames != nil {
 			return false, err
 		}
 	}
-	return s.List.Begun()
+	return s.RenamePlan.Begun()
 }
 
 // Done says that new data are in the place of the old ones. That may be some of them only, where
 // somebody has taken a server on them into use.
 func (s *Swap) Done() (bool, error) {
-	if s.Placed {
+	if s.Completed {
 		return true, nil
 	}
 	if begun, err := s.Begun(); !begun {
@@ -201,10 +201,10 @@ func (s *Swap) Done() (bool, error) {
 	return s.some(Rename.brings)
 }
 
-// Back undoes Forward, as far as that has come, once the new server has ended. It ends with no
+// Revert undoes Forward, as far as that has come, once the new server has ended. It ends with no
 // list in the journal, and only then may the old server start: what that makes must never be
 // taken for the new one's.
-func (s *Swap) Back() error {
+func (s *Swap) Revert() error {
 	if s.Renames == nil {
 		return nil
 	}
@@ -217,12 +217,12 @@ func (s *Swap) Back() error {
 	if err != nil {
 		return err
 	}
-	return s.note(List{})
+	return s.note(RenamePlan{})
 }
 
 // undo takes all that is new away before anything old is back.
 func (s *Swap) undo() error {
-	between := func() { s.At("moving-back") }
+	between := func() { s.Failpoint("moving-back") }
 	if err := s.mark(s.Live); err != nil {
 		return err
 	}
@@ -230,10 +230,10 @@ func (s *Swap) undo() error {
 	if err == nil {
 		err = run(away, between)
 	}
-	if err == nil && s.Placed {
-		err = s.note(List{Renames: s.Renames})
+	if err == nil && s.Completed {
+		err = s.note(RenamePlan{Renames: s.Renames})
 	}
-	for _, stage := range []Stage{Data, Out} {
+	for _, stage := range []Stage{StageData, StageOut} {
 		var home []Rename
 		for _, r := range slices.Backward(s.Renames) {
 			if r.Stage == stage && r.displaces() {
@@ -253,17 +253,17 @@ func (s *Swap) undo() error {
 // another one has left is set aside: it belongs to neither data.
 func (s *Swap) sweep() (away []Rename, err error) {
 	old, fresh := s.listed()
-	open := dirs{}
+	open := dirCache{}
 	defer open.close()
-	for _, p := range s.Parts {
+	for _, p := range s.Dirs {
 		owns, brought := p.matcher(), p
 		brought.Files = slices.Clone(p.Files)
 		for e := range fresh { // new tablespaces have other names than the old ones
-			if p.Scattered && filepath.Dir(e.path) == p.Dir.Path {
+			if p.HasTablespaces && filepath.Dir(e.path) == p.Dir.Path {
 				brought.Files = append(brought.Files, filepath.Base(e.path))
 			}
 		}
-		there, err := brought.moves(Out, p.Dir.Path, p.Waiting(s.From))
+		there, err := brought.moves(StageOut, p.Dir.Path, p.IncomingDir(s.From))
 		if err != nil {
 			return nil, err
 		}
@@ -275,8 +275,8 @@ func (s *Swap) sweep() (away []Rename, err error) {
 				return nil, err
 			case old[at]:
 				continue
-			case (fresh[at] || s.Placed) && taken == 0 && open[filepath.Dir(r.To)] != nil:
-			case !owns(filepath.Base(r.From)) && !owns(filepath.Base(r.From)+"/") && !s.Placed:
+			case (fresh[at] || s.Completed) && taken == 0 && open[filepath.Dir(r.To)] != nil:
+			case !owns(filepath.Base(r.From)) && !owns(filepath.Base(r.From)+"/") && !s.Completed:
 				continue // somebody else's, where a tablespace was to come
 			default:
 				if r.To, err = p.found(s.ID, filepath.Base(r.From)); err != nil {
@@ -289,15 +289,15 @@ func (s *Swap) sweep() (away []Rename, err error) {
 	return systemLast(away), nil
 }
 
-// Home is the directory in which the server finds its system tablespace.
-func (s *Swap) Home() string { return s.homes()[0] }
+// DataHomeDir is the directory in which the server finds its system tablespace.
+func (s *Swap) DataHomeDir() string { return s.homes()[0] }
 
 // homes are where the system tablespace is in service, where the new one waits, and where the
 // old one is put. A whole datadir has nothing that another directory has.
 func (s *Swap) homes() []string {
-	for _, p := range slices.Backward(s.Parts) {
+	for _, p := range slices.Backward(s.Dirs) {
 		if p.Owns(datadir.SystemTablespace) {
-			return []string{p.Dir.Path, p.Waiting(s.From), p.Shelf(s.ID)}
+			return []string{p.Dir.Path, p.IncomingDir(s.From), p.QuarantineDir(s.ID)}
 		}
 	}
 	return []string{s.Live.Path, s.Copy.Path}
@@ -330,7 +330,7 @@ func (s *Swap) Lock() (Locks, error) {
 
 // systemIn is the inode of the system tablespace in a directory, 0 for none.
 func systemIn(home string) (uint64, error) {
-	open := dirs{}
+	open := dirCache{}
 	defer open.close()
 	return open.inode(filepath.Join(home, datadir.SystemTablespace))
 }
@@ -359,7 +359,7 @@ func (l Locks) ReleaseIn(home string) error {
 
 // shelves are where the old entries go; they are made where they are missing.
 func (s *Swap) shelves() (all []datadir.Ref, err error) {
-	for _, p := range s.Parts {
+	for _, p := range s.Dirs {
 		shelf, err := p.ensure(datadir.NameOld, s.ID)
 		if err != nil {
 			return nil, err
@@ -370,17 +370,17 @@ func (s *Swap) shelves() (all []datadir.Ref, err error) {
 }
 
 // Quarantine keeps the data that a swap has displaced, with what their server was.
-func (s *Swap) Quarantine(p datadir.Place, served *datadir.Served) error {
+func (s *Swap) Quarantine(p datadir.StagingArea, served *datadir.ServerState) error {
 	shelves, err := s.shelves()
 	if err != nil {
 		return err
 	}
 	old := s.Live.At(s.Copy.Path)
-	if ByEntry(s.Parts) != nil {
+	if ByEntry(s.Dirs) != nil {
 		old, shelves = shelves[0], shelves[1:]
 	}
-	leaving := datadir.Leaving{ID: s.ID, Old: old, Shelves: shelves, Served: served, For: s.From}
-	for _, part := range s.Parts {
+	leaving := datadir.QuarantineRequest{ID: s.ID, Old: old, ExternalDirs: shelves, ServerState: served, RestoredID: s.From}
+	for _, part := range s.Dirs {
 		for _, name := range part.Files {
 			leaving.Tablespaces = append(leaving.Tablespaces, filepath.Join(part.Dir.Path, name))
 		}
@@ -392,17 +392,17 @@ func (s *Swap) Quarantine(p datadir.Place, served *datadir.Served) error {
 }
 
 // Discard removes them instead.
-func (s *Swap) Discard(p datadir.Place) error {
-	for _, part := range s.Parts {
-		shelf, err := datadir.RefOf(part.Shelf(s.ID))
+func (s *Swap) Discard(p datadir.StagingArea) error {
+	for _, part := range s.Dirs {
+		shelf, err := datadir.RefOf(part.QuarantineDir(s.ID))
 		if err == nil {
-			err = datadir.DiscardShelf(shelf, s.ID, part.UID)
+			err = datadir.DiscardExternalQuarantine(shelf, s.ID, part.UID)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
-	if ByEntry(s.Parts) == nil {
+	if ByEntry(s.Dirs) == nil {
 		if err := p.Discard(s.Live.At(s.Copy.Path)); err != nil {
 			return err
 		}
@@ -411,8 +411,8 @@ func (s *Swap) Discard(p datadir.Place) error {
 }
 
 // clear removes what is left where the new data came from.
-func (s *Swap) clear(p datadir.Place, shelf string) error {
-	if ByEntry(s.Parts) != nil && s.From == "" {
+func (s *Swap) clear(p datadir.StagingArea, shelf string) error {
+	if ByEntry(s.Dirs) != nil && s.From == "" {
 		if err := p.Discard(s.Copy); err != nil {
 			return err
 		}
@@ -425,7 +425,7 @@ func (s *Swap) clear(p datadir.Place, shelf string) error {
 func (s *Swap) Abandon() error { return s.clearParts(s.ID) }
 
 func (s *Swap) clearParts(shelf string) (err error) {
-	for _, p := range s.Parts {
+	for _, p := range s.Dirs {
 		err = errors.Join(err, p.clear(s.From == "", shelf))
 	}
 	return err

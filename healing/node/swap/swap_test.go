@@ -31,8 +31,8 @@ func layouts() (all []layout) {
 type node struct {
 	t       *testing.T
 	base    string
-	p       datadir.Place
-	parts   []Part
+	p       datadir.StagingArea
+	parts   []ManagedDir
 	journal []byte
 	look    func() // at every point
 }
@@ -47,9 +47,9 @@ func newNode(t *testing.T, l layout) *node {
 	newDatadir(t, live, "old")
 	dir, err := datadir.Inspect(live)
 	must(t, err)
-	if n.p = (datadir.Place{Live: dir, Root: live + ".resilver"}); l.mount {
-		n.p = datadir.PlaceInside(dir)
-		n.parts = []Part{Whole(n.p)}
+	if n.p = (datadir.StagingArea{Live: dir, Root: live + ".resilver"}); l.mount {
+		n.p = datadir.StagingAreaInside(dir)
+		n.parts = []ManagedDir{WholeDatadir(n.p)}
 		n.put("mysql/lost+found/1", foreign)
 		n.put("mysql/.snapshot", foreign)
 	}
@@ -82,12 +82,12 @@ func newNode(t *testing.T, l layout) *node {
 		n.put("far/b/gone.ibd", "old")
 		wanted = []string{n.at("far/a/both.ibd"), n.at("far/a/fresh.ibd"), n.at("far/c/made.ibd")}
 		must(t, MakeDirs(n.p, wanted))
-		n.parts, err = Scatter(n.p, n.parts, n.tablespaces(), wanted)
+		n.parts, err = AddTablespaceDirs(n.p, n.parts, n.tablespaces(), wanted)
 		must(t, err)
 	}
 	for _, part := range n.parts {
 		must(t, part.Prepare("r1"))
-		must(t, part.Take(mustRef(t, n.p.Path(datadir.NameNew)), noReserve))
+		must(t, part.StageFrom(mustRef(t, n.p.Path(datadir.NameNew)), noReserve))
 	}
 	for _, path := range wanted {
 		n.put(filepath.Join(strings.TrimPrefix(filepath.Dir(path), n.base), ".resilver/new", filepath.Base(path)), "new")
@@ -114,14 +114,14 @@ func (n *node) put(path, text string) {
 type written struct {
 	ID, From    string
 	Live, Copy  datadir.Ref
-	Parts       []Part
+	Parts       []ManagedDir
 	Tablespaces []string
-	List        List
+	List        RenamePlan
 }
 
 func (n *node) begin(s *Swap) {
 	var err error
-	n.journal, err = json.Marshal(written{s.ID, s.From, s.Live, s.Copy, s.Parts, s.Tablespaces, s.List})
+	n.journal, err = json.Marshal(written{s.ID, s.From, s.Live, s.Copy, s.Dirs, s.Tablespaces, s.RenamePlan})
 	must(n.t, err)
 }
 
@@ -129,9 +129,9 @@ func (n *node) begin(s *Swap) {
 func (n *node) swap() *Swap {
 	var w written
 	must(n.t, json.Unmarshal(n.journal, &w))
-	s := &Swap{ID: w.ID, From: w.From, Live: w.Live, Copy: w.Copy, Parts: w.Parts, Tablespaces: w.Tablespaces, List: w.List}
-	s.At = func(string) { n.look() }
-	s.Note = func(List) error {
+	s := &Swap{ID: w.ID, From: w.From, Live: w.Live, Copy: w.Copy, Dirs: w.Parts, Tablespaces: w.Tablespaces, RenamePlan: w.List}
+	s.Failpoint = func(string) { n.look() }
+	s.SavePlan = func(RenamePlan) error {
 		n.look()
 		n.begin(s)
 		n.look()
@@ -161,7 +161,7 @@ func (n *node) until(point int, way func(*Swap) error) (died bool) {
 	locks, err := n.swap().Lock()
 	must(n.t, err)
 	defer func() { must(n.t, locks.Release()) }()
-	must(n.t, datadir.Mark(n.p.Live.Path, "closed"))
+	must(n.t, datadir.MarkNoStart(n.p.Live.Path, "closed"))
 	must(n.t, way(n.swap()))
 	return false
 }
@@ -234,7 +234,7 @@ func (n *node) count(set string) (sum int) {
 
 // rebuilt has the copy in service, and the old data in quarantine.
 func (n *node) rebuilt() {
-	n.until(0, (*Swap).Forward)
+	n.until(0, (*Swap).Apply)
 	for range 2 {
 		must(n.t, n.swap().Quarantine(n.p, nil))
 	}
@@ -248,11 +248,11 @@ func (n *node) rollsBack(id string) {
 	if len(kept) != 1 {
 		n.t.Fatalf("in quarantine: %+v", kept)
 	}
-	parts := slices.DeleteFunc(slices.Clone(n.parts), func(p Part) bool { return p.Scattered })
+	parts := slices.DeleteFunc(slices.Clone(n.parts), func(p ManagedDir) bool { return p.HasTablespaces })
 	if ByEntry(parts) != nil {
-		parts[0] = Whole(n.p)
+		parts[0] = WholeDatadir(n.p)
 	}
-	s, err := Returning(n.p, kept[0], parts, n.tablespaces())
+	s, err := ForRollback(n.p, kept[0], parts, n.tablespaces())
 	must(n.t, err)
 	s.ID = id
 	n.begin(&s)
@@ -263,7 +263,7 @@ func (n *node) wipes() {
 	s := n.swap()
 	must(n.t, errors.Join(n.p.Discard(s.Copy), s.Abandon()))
 	var err error
-	s.Copy, err = Placeholder(n.p, s.Parts, "no data here", nil)
+	s.Copy, err = Placeholder(n.p, s.Dirs, "no data here", nil)
 	must(n.t, err)
 	s.Tablespaces = nil
 	n.begin(s)
@@ -298,14 +298,14 @@ func TestInvariant5ForwardFromAnywhere(t *testing.T) {
 	everySwap(t, func(t *testing.T, l layout, order string, fresh func() *node) {
 		whole := fresh()
 		was, files := whole.sets()[0], len(whole.files(true))+len(whole.files(false))
-		whole.until(0, (*Swap).Forward)
+		whole.until(0, (*Swap).Apply)
 		if sets := whole.sets(); len(sets) != 1 || sets[0] == was {
 			t.Fatalf("in service: %v", whole.files(true))
 		}
 		for point, died := 1, true; died; point++ {
 			n := fresh()
-			died = n.until(point, (*Swap).Forward)
-			n.until(0, (*Swap).Forward)
+			died = n.until(point, (*Swap).Apply)
+			n.until(0, (*Swap).Apply)
 			n.want(fmt.Sprint("point ", point), whole.files(true))
 			if done, err := n.swap().Done(); !done || len(n.files(true))+len(n.files(false)) != files {
 				t.Fatalf("point %d: done %t, %v, beside it %v", point, done, err, n.files(false))
@@ -313,7 +313,7 @@ func TestInvariant5ForwardFromAnywhere(t *testing.T) {
 			if !died && order != "wipe" {
 				n.runs(l)
 				ran := n.files(true)
-				n.until(0, (*Swap).Forward)
+				n.until(0, (*Swap).Apply)
 				n.want("once more, after the server has run", ran)
 			}
 		}
@@ -334,13 +334,13 @@ func TestInvariant5BackFromAnywhere(t *testing.T) {
 				if back > 1 && stopped && (back+point+seed())%20 != 0 {
 					continue
 				}
-				if stopped = n.until(point, (*Swap).Forward); !stopped && order != "wipe" {
+				if stopped = n.until(point, (*Swap).Apply); !stopped && order != "wipe" {
 					n.runs(l)
 				}
 				other := map[string]string{"rebuild": "new", "rollback": "old", "wipe": placeholderText}[order]
 				files := n.count(other)
-				died = n.until(back, (*Swap).Back)
-				n.until(0, (*Swap).Back)
+				died = n.until(back, (*Swap).Revert)
+				n.until(0, (*Swap).Revert)
 				n.want(fmt.Sprint("points ", point, " ", back), was)
 				if done, err := n.swap().Done(); done || err != nil || n.count(other) != files {
 					t.Fatalf("points %d %d: done %t, %v; beside it %v", point, back, done, err, n.files(false))
@@ -348,7 +348,7 @@ func TestInvariant5BackFromAnywhere(t *testing.T) {
 			}
 			n.runs(l)
 			ran := n.files(true)
-			n.until(0, (*Swap).Back)
+			n.until(0, (*Swap).Revert)
 			must(t, n.swap().Abandon())
 			n.want("once more, after the old server has run", ran)
 		}
@@ -360,13 +360,13 @@ func TestInvariant5BackFromAnywhere(t *testing.T) {
 func TestOldServerRunsBeforeItIsNoted(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
-		n.until(0, (*Swap).Forward)
+		n.until(0, (*Swap).Apply)
 		placed := n.journal
-		n.until(0, (*Swap).Back)
+		n.until(0, (*Swap).Revert)
 		n.runs(l)
 		ran := n.files(true)
 		n.journal = placed
-		n.until(0, (*Swap).Back)
+		n.until(0, (*Swap).Revert)
 		n.want(fmt.Sprintf("%+v", l), ran)
 	}
 }
@@ -381,16 +381,16 @@ func TestStrangersAreSetAside(t *testing.T) {
 		n := fresh()
 		was, beside := n.files(true), n.files(false)
 		for point := 1; len(n.sets()) > 0 && l.mount || exists(n.at("logs/bin.index")); point++ {
-			n.until(point, (*Swap).Forward)
+			n.until(point, (*Swap).Apply)
 		}
 		logs := map[bool]string{false: "mysql", true: "logs"}[l.logs]
 		n.put(logs+"/bin.index", "by hand")
 		n.put(logs+"/bin.9", "by hand")
 		n.look = n.unmixed
-		if err := n.swap().Forward(); err == nil {
+		if err := n.swap().Apply(); err == nil {
 			t.Fatal("the swap has gone on")
 		}
-		n.until(0, (*Swap).Back)
+		n.until(0, (*Swap).Revert)
 		n.want("back", was)
 		for _, name := range []string{"bin.index", "bin.9"} {
 			beside[filepath.Join(logs, ".resilver/old/found-"+n.swap().ID, name)] = "by hand"
@@ -415,8 +415,8 @@ func TestBackAndForth(t *testing.T) {
 		}
 		kept, err := n.p.Quarantined()
 		must(t, err)
-		for _, shelf := range kept[0].Outside {
-			must(t, datadir.DiscardShelf(shelf, kept[0].ID, n.p.Live.UID))
+		for _, shelf := range kept[0].ExternalDirs {
+			must(t, datadir.DiscardExternalQuarantine(shelf, kept[0].ID, n.p.Live.UID))
 		}
 		if must(t, n.p.Discard(kept[0].Ref)); len(n.files(false)) > 0 {
 			t.Errorf("%+v: left: %v", l, n.files(false))
@@ -446,8 +446,8 @@ func TestReturningIsRefused(t *testing.T) {
 		spoil(n)
 		kept, err := n.p.Quarantined()
 		must(t, err)
-		_, err = Returning(n.p, kept[0], n.parts, n.tablespaces())
-		if _, is := errors.AsType[*datadir.PlaceError](err); !is || !strings.Contains(err.Error(), text) {
+		_, err = ForRollback(n.p, kept[0], n.parts, n.tablespaces())
+		if _, is := errors.AsType[*datadir.LayoutError](err); !is || !strings.Contains(err.Error(), text) {
 			t.Errorf("got %v, want %q", err, text)
 		}
 	}
@@ -460,12 +460,12 @@ func TestInvariant5WipeLeavesAPlaceholder(t *testing.T) {
 		n := newNode(t, l)
 		others := n.count(foreign)
 		n.wipes()
-		n.until(0, (*Swap).Forward)
+		n.until(0, (*Swap).Apply)
 		s := n.swap()
 		for range 2 {
 			must(t, s.Discard(n.p))
 		}
-		if is, err := IsPlaceholder(s.Home()); !is || len(n.files(false)) > 0 || n.count("old") > 0 || n.count(foreign) != others {
+		if is, err := IsPlaceholder(s.DataHomeDir()); !is || len(n.files(false)) > 0 || n.count("old") > 0 || n.count(foreign) != others {
 			t.Fatalf("%+v: a placeholder: %t, %v; in service %v, beside it %v", l, is, err, n.files(true), n.files(false))
 		}
 		dir, err := datadir.Inspect(n.p.Live.Path)
@@ -474,11 +474,11 @@ func TestInvariant5WipeLeavesAPlaceholder(t *testing.T) {
 		}
 		n.p.Live = dir
 		newDatadir(t, n.p.Path(datadir.NameNew), "new")
-		s = swapOf(t, n.p, s.Parts...)
-		for _, part := range s.Parts {
-			must(t, part.Take(s.Copy, noReserve))
+		s = swapOf(t, n.p, s.Dirs...)
+		for _, part := range s.Dirs {
+			must(t, part.StageFrom(s.Copy, noReserve))
 		}
-		must(t, s.Forward())
+		must(t, s.Apply())
 		for range 2 {
 			must(t, s.DropPlaceholder(n.p))
 		}
@@ -493,7 +493,7 @@ func TestDataAreNoPlaceholder(t *testing.T) {
 	for _, l := range layouts() {
 		n := newNode(t, l)
 		files := n.count("old")
-		n.until(0, (*Swap).Forward)
+		n.until(0, (*Swap).Apply)
 		for range 2 {
 			must(t, n.swap().DropPlaceholder(n.p))
 		}
@@ -514,7 +514,7 @@ func TestSystemTablespaceIsMetFirst(t *testing.T) {
 	}
 	locks, err := n.swap().Lock()
 	must(t, err)
-	must(t, errors.Join(n.swap().Forward(), n.swap().Back(), locks.Release()))
+	must(t, errors.Join(n.swap().Apply(), n.swap().Revert(), locks.Release()))
 }
 
 // TestRootsOwnGoesWithTheData: a directory that root has made in a datadir, which mysqld's user can
@@ -522,7 +522,7 @@ func TestSystemTablespaceIsMetFirst(t *testing.T) {
 func TestRootsOwnGoesWithTheData(t *testing.T) {
 	n := newNode(t, layout{mount: true})
 	write(t, n.at("mysql/dump/all.sql"), "old")
-	n.until(0, (*Swap).Forward)
+	n.until(0, (*Swap).Apply)
 	if must(t, n.swap().Discard(n.p)); n.count("old") > 0 {
 		t.Errorf("left: %v, %v", n.files(true), n.files(false))
 	}

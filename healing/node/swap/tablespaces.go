@@ -16,14 +16,14 @@ import (
 
 const tablespaceEnding = ".ibd"
 
-// Scatter adds to the parts the directories of tablespaces at paths of their own:
+// AddTablespaceDirs adds to the parts the directories of tablespaces at paths of their own:
 // own are the live server's, wanted those that new data will put at the very
 // same paths. It touches nothing. A directory that only wanted needs may be
 // missing, and is left out then; see MakeDirs. It fails with a
-// *datadir.PlaceError where they could not be told or moved, and where a file that is
+// *datadir.LayoutError where they could not be told or moved, and where a file that is
 // not the server's is where a new one must go.
-func Scatter(p datadir.Place, parts []Part, own, wanted []string) (_ []Part, err error) {
-	defer func() { err = datadir.Unfit(err) }()
+func AddTablespaceDirs(p datadir.StagingArea, parts []ManagedDir, own, wanted []string) (_ []ManagedDir, err error) {
+	defer func() { err = datadir.WrapLayoutError(err) }()
 	parts = slices.Clone(parts)
 	for _, path := range slices.Concat(own, wanted) {
 		at, err := locate(path)
@@ -43,28 +43,28 @@ func Scatter(p datadir.Place, parts []Part, own, wanted []string) (_ []Part, err
 		if err != nil {
 			return nil, err
 		}
-		i := slices.IndexFunc(parts, func(known Part) bool { return known.Dir.Same(part.Dir) })
+		i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Same(part.Dir) })
 		if i < 0 {
 			i, parts = len(parts), append(parts, part)
 		}
-		parts[i].Scattered = true
+		parts[i].HasTablespaces = true
 	}
-	if parts, err = Claim(parts, own, wanted); err != nil {
+	if parts, err = ClaimTablespaces(parts, own, wanted); err != nil {
 		return nil, err
 	}
 	for i := range parts {
-		if parts[i].Scattered { // once more: now its files are known
+		if parts[i].HasTablespaces { // once more: now its files are known
 			err = errors.Join(err, parts[i].inspect())
 		}
 	}
 	return parts, err
 }
 
-// Claim notes which files in the directories are tablespaces of the live
-// server's, and none else, and fails with a *datadir.PlaceError where one of them is
+// ClaimTablespaces notes which files in the directories are tablespaces of the live
+// server's, and none else, and fails with a *datadir.LayoutError where one of them is
 // in no directory that is known, or where another's file is where a new one must go.
-func Claim(parts []Part, own, wanted []string) (_ []Part, err error) {
-	defer func() { err = datadir.Unfit(err) }()
+func ClaimTablespaces(parts []ManagedDir, own, wanted []string) (_ []ManagedDir, err error) {
+	defer func() { err = datadir.WrapLayoutError(err) }()
 	parts = slices.Clone(parts)
 	for i := range parts {
 		parts[i].Files = nil
@@ -92,7 +92,7 @@ func Claim(parts []Part, own, wanted []string) (_ []Part, err error) {
 }
 
 // MakeDirs makes the directories that the wanted tablespaces lack, as MySQL makes that of a schema.
-func MakeDirs(p datadir.Place, wanted []string) error {
+func MakeDirs(p datadir.StagingArea, wanted []string) error {
 	for _, path := range wanted {
 		at, err := locate(path)
 		if err == nil && !at.there {
@@ -103,14 +103,14 @@ func MakeDirs(p datadir.Place, wanted []string) error {
 			})
 		}
 		if err != nil {
-			return datadir.Unfit(err)
+			return datadir.WrapLayoutError(err)
 		}
 	}
 	return nil
 }
 
 // makeable has something done in the parent of a missing directory, where that could be made.
-func makeable(p datadir.Place, at located, do func(parent *asuser.Dir) error) error {
+func makeable(p datadir.StagingArea, at tablespaceFile, do func(parent *asuser.Dir) error) error {
 	parent, err := filepath.EvalSymlinks(filepath.Dir(at.dir))
 	if err == nil {
 		err = misplaced(p, datadir.Ref{Path: filepath.Join(parent, filepath.Base(at.dir))})
@@ -127,32 +127,32 @@ func makeable(p datadir.Place, at located, do func(parent *asuser.Dir) error) er
 	return nil
 }
 
-// located is a tablespace's file: links in the path of its directory are
+// tablespaceFile is a tablespace's file: links in the path of its directory are
 // resolved.
-type located struct {
+type tablespaceFile struct {
 	dir, name string
 	there     bool // its directory
 }
 
-func (l located) in(p Part) bool { return p.Scattered && p.Dir.Path == l.dir }
+func (l tablespaceFile) in(p ManagedDir) bool { return p.HasTablespaces && p.Dir.Path == l.dir }
 
 // locate wants a path that a tablespace can have: undo has names of other
 // kinds, and a relative path is another one in the copy.
-func locate(path string) (located, error) {
+func locate(path string) (tablespaceFile, error) {
 	if datadir.CheckPath(path) != nil || !strings.HasSuffix(path, tablespaceEnding) {
-		return located{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
+		return tablespaceFile{}, fmt.Errorf("cannot swap the external tablespace or table %s: only InnoDB .ibd files at absolute paths are supported", path)
 	}
 	real, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if errors.Is(err, fs.ErrNotExist) {
-		return located{dir: filepath.Dir(path), name: filepath.Base(path)}, nil
+		return tablespaceFile{dir: filepath.Dir(path), name: filepath.Base(path)}, nil
 	}
-	return located{dir: real, name: filepath.Base(path), there: true}, err
+	return tablespaceFile{dir: real, name: filepath.Base(path), there: true}, err
 }
 
 // Adopt takes the tablespaces that a private server has put into the area's
 // new/ for the copy's. Nothing else may be there, but for empty directories,
 // on which other areas were mounted.
-func (p Part) Adopt(tablespaces []string) error {
+func (p ManagedDir) Adopt(tablespaces []string) error {
 	var files []string
 	for _, path := range tablespaces {
 		if at, err := locate(path); err != nil {
@@ -161,21 +161,21 @@ func (p Part) Adopt(tablespaces []string) error {
 			files = append(files, at.name)
 		}
 	}
-	return asuser.With(p.Waiting(""), func(dir *asuser.Dir) error {
+	return asuser.With(p.IncomingDir(""), func(dir *asuser.Dir) error {
 		names, err := dir.Names()
 		for _, name := range names {
 			if !slices.Contains(files, name) && dir.RemoveEmpty(name) != nil {
 				return fmt.Errorf("%s in %s is not a tablespace of the clone", name, dir.Path)
 			}
 		}
-		return errors.Join(err, dir.Give(context.Background(), p.owner(), files...), dir.SyncAll())
+		return errors.Join(err, dir.ChownTree(context.Background(), p.owner(), files...), dir.SyncAll())
 	})
 }
 
-// Link is a file of MariaDB's in a schema's directory of a copy: it names the
+// TablespaceLink is a file of MariaDB's in a schema's directory of a copy: it names the
 // place of a tablespace that has one of its own, and the copy has that
 // tablespace beside it.
-type Link struct {
+type TablespaceLink struct {
 	Schema datadir.Ref
 	Target string // absolute path of the tablespace
 }
@@ -188,7 +188,7 @@ const (
 )
 
 // HideLinks hides those links, and returns them.
-func HideLinks(flat datadir.Ref) (links []Link, err error) {
+func HideLinks(flat datadir.Ref) (links []TablespaceLink, err error) {
 	err = flat.With(func(top *asuser.Dir) error {
 		names, err := top.Names()
 		for _, name := range names {
@@ -201,18 +201,18 @@ func HideLinks(flat datadir.Ref) (links []Link, err error) {
 	return links, err
 }
 
-func hideLinks(schema *asuser.Dir, links *[]Link) error {
+func hideLinks(schema *asuser.Dir, links *[]TablespaceLink) error {
 	names, err := schema.Names()
 	for _, name := range names {
 		table, is := strings.CutSuffix(name, linkEnding)
 		if !is {
 			continue
 		}
-		text, err := schema.Read(name, datadir.MaxSmall)
+		text, err := schema.Read(name, datadir.MaxSmallFileBytes)
 		if err != nil {
 			return err
 		}
-		l := Link{datadir.Of(schema), strings.TrimSpace(string(text))}
+		l := TablespaceLink{datadir.RefOfDir(schema), strings.TrimSpace(string(text))}
 		if datadir.CheckPath(l.Target) != nil || filepath.Base(l.Target) != table+tablespaceEnding {
 			return fmt.Errorf("%s points to %q, which is not a valid path for its tablespace", schema.Join(name), l.Target)
 		}
@@ -224,16 +224,16 @@ func hideLinks(schema *asuser.Dir, links *[]Link) error {
 	return err
 }
 
-// Follow takes the tablespace out of the copy, to the area of the directory that the link names,
+// StageTarget takes the tablespace out of the copy, to the area of the directory that the link names,
 // as Take does, and puts the link back.
-func (l Link) Follow(parts []Part, keep func(total int64) int64) error {
+func (l TablespaceLink) StageTarget(parts []ManagedDir, keep func(total int64) int64) error {
 	at, err := locate(l.Target)
 	i := slices.IndexFunc(parts, at.in)
 	if err != nil || i < 0 {
 		return errors.Join(fmt.Errorf("the clone has an external tablespace %s that did not exist when the rebuild began", l.Target), err)
 	}
 	part, table := parts[i], strings.TrimSuffix(at.name, tablespaceEnding)
-	part.Own, part.Files = nil, []string{at.name}
+	part.Patterns, part.Files = nil, []string{at.name}
 	return l.Schema.With(func(dir *asuser.Dir) error {
 		_, err := dir.Stat(at.name)
 		if err == nil {

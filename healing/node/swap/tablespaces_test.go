@@ -14,10 +14,10 @@ import (
 // farAway is a datadir with tablespaces at paths of their own, beside files of
 // others, and a copy of which a private server has put its own into the covers.
 type farAway struct {
-	p           datadir.Place
+	p           datadir.StagingArea
 	ext         string
 	own, wanted []string
-	all         []Part
+	all         []ManagedDir
 }
 
 func newFarAway(t *testing.T) *farAway {
@@ -40,7 +40,7 @@ func newFarAway(t *testing.T) *farAway {
 	newDatadir(t, p.Path(datadir.NameNew), "new")
 	must(t, MakeDirs(p, f.wanted))
 	var err error
-	f.all, err = Scatter(p, nil, f.own, f.wanted)
+	f.all, err = AddTablespaceDirs(p, nil, f.own, f.wanted)
 	must(t, err)
 	if len(f.all) != 3 {
 		t.Fatalf("directories: %+v", f.all)
@@ -49,10 +49,10 @@ func newFarAway(t *testing.T) *farAway {
 		must(t, o.Prepare("r0"))
 		for _, path := range f.wanted {
 			if filepath.Dir(path) == o.Dir.Path {
-				write(t, filepath.Join(o.Waiting(""), filepath.Base(path)), "new "+filepath.Base(path))
+				write(t, filepath.Join(o.IncomingDir(""), filepath.Base(path)), "new "+filepath.Base(path))
 			}
 		}
-		must(t, os.MkdirAll(filepath.Join(o.Waiting(""), "lab"), 0o755)) // a cover was mounted there
+		must(t, os.MkdirAll(filepath.Join(o.IncomingDir(""), "lab"), 0o755)) // a cover was mounted there
 		must(t, o.Adopt(f.wanted))
 	}
 	return f
@@ -63,7 +63,7 @@ func (f *farAway) lines(t *testing.T) string {
 	t.Helper()
 	var out []string
 	for line := range strings.Lines(snapshot(t, f.ext)) {
-		if !strings.Contains(line, datadir.NameOutside) && strings.Contains(line, `"`) {
+		if !strings.Contains(line, datadir.NameExternalArea) && strings.Contains(line, `"`) {
 			path, _, _ := strings.Cut(line, " ")
 			_, text, _ := strings.Cut(line, `"`)
 			out = append(out, path+" "+strings.TrimSuffix(strings.TrimSpace(text), `"`))
@@ -81,15 +81,15 @@ const (
 // before anything is touched.
 func TestScatteredRefusals(t *testing.T) {
 	for name, c := range map[string]struct {
-		spoil       func(t *testing.T, p datadir.Place, ext string)
+		spoil       func(t *testing.T, p datadir.StagingArea, ext string)
 		own, wanted string // below base
 		text        string
 	}{
 		"another's file": {wanted: "ext/lab/foreign.ibd", text: "already exists"},
-		"a link in the way": {func(t *testing.T, _ datadir.Place, ext string) {
+		"a link in the way": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
 		}, "", "ext/lab/x.ibd", "already exists"},
-		"own is a link": {func(t *testing.T, _ datadir.Place, ext string) {
+		"own is a link": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Symlink("/nowhere", filepath.Join(ext, "lab", "x.ibd")))
 		}, "ext/lab/x.ibd", "", "symbolic link"},
 		"undo":               {own: "ext/uu.ibu", text: "only InnoDB .ibd files"},
@@ -98,12 +98,12 @@ func TestScatteredRefusals(t *testing.T) {
 		"in the area":        {wanted: "mysql.resilver/sub/x.ibd", text: "staging area"},
 		"above the datadir":  {wanted: "x.ibd", text: "contains both external tablespaces and the datadir"},
 		"beside the datadir": {own: "mysql/x.ibd", text: "another path to the datadir"},
-		"open to all": {func(t *testing.T, _ datadir.Place, ext string) {
+		"open to all": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.Chmod(filepath.Join(ext, "lab"), 0o777))
 		}, "", "ext/lab/x.ibd", "world-writable"},
-		"parent open to all": {func(t *testing.T, _ datadir.Place, ext string) { must(t, os.Chmod(ext, 0o1777)) },
+		"parent open to all": {func(t *testing.T, _ datadir.StagingArea, ext string) { must(t, os.Chmod(ext, 0o1777)) },
 			"", "ext/other/x.ibd", "world-writable"},
-		"a dangling directory": {func(t *testing.T, _ datadir.Place, ext string) {
+		"a dangling directory": {func(t *testing.T, _ datadir.StagingArea, ext string) {
 			must(t, os.WriteFile(filepath.Join(ext, "other"), nil, 0o644))
 		}, "", "ext/other/x.ibd", "not a directory"},
 	} {
@@ -122,8 +122,8 @@ func TestScatteredRefusals(t *testing.T) {
 			if c.wanted != "" {
 				wanted = []string{filepath.Join(base, c.wanted)}
 			}
-			_, err := Scatter(p, nil, own, wanted)
-			var place *datadir.PlaceError
+			_, err := AddTablespaceDirs(p, nil, own, wanted)
+			var place *datadir.LayoutError
 			if !errors.As(err, &place) {
 				t.Fatalf("got %v", err)
 			}
@@ -143,9 +143,9 @@ func TestScatteredRefusals(t *testing.T) {
 // TestClaim: tablespaces come and go between the copy and the stop.
 func TestClaim(t *testing.T) {
 	f := newFarAway(t)
-	var claimed []Part
+	var claimed []ManagedDir
 	claim := func(own, wanted []string) (err error) {
-		claimed, err = Claim(f.all, own, wanted)
+		claimed, err = ClaimTablespaces(f.all, own, wanted)
 		return err
 	}
 	must(t, claim(f.own[:1], f.wanted[:1]))
@@ -158,7 +158,7 @@ func TestClaim(t *testing.T) {
 	write(t, created, "live")
 	wantError(t, claim(f.own, f.wanted), "fresh.ibd already exists")
 	must(t, claim(append(f.own, created), f.wanted))
-	must(t, swapOf(t, f.p, claimed...).Forward())
+	must(t, swapOf(t, f.p, claimed...).Apply())
 	if got := f.lines(t); !sameLines(got+"\n", farNew+"\nnew/t.ibd live\n") {
 		t.Errorf("got\n%s", got)
 	}
@@ -170,10 +170,10 @@ func TestScatteredStrangerStops(t *testing.T) {
 	f := newFarAway(t)
 	s := swapOf(t, f.p, f.all...)
 	write(t, filepath.Join(f.ext, "lab", "fresh.ibd"), "foreign")
-	if err := s.Forward(); err == nil {
+	if err := s.Apply(); err == nil {
 		t.Fatal("it was replaced")
 	}
-	must(t, s.Back())
+	must(t, s.Revert())
 	if got := f.lines(t); !sameLines(got+"\n", farOld+"\nlab/fresh.ibd foreign\n") {
 		t.Errorf("got\n%s", got)
 	}
@@ -185,17 +185,17 @@ func TestAdoptRefusesStrangers(t *testing.T) {
 	p, base := setUp(t)
 	ext := filepath.Join(base, "ext")
 	write(t, filepath.Join(ext, "far.ibd"), "old")
-	all, err := Scatter(p, nil, []string{filepath.Join(ext, "far.ibd")}, nil)
+	all, err := AddTablespaceDirs(p, nil, []string{filepath.Join(ext, "far.ibd")}, nil)
 	must(t, err)
 	o := all[0]
 	at := func(name string) []string { return []string{filepath.Join(ext, name)} }
 	must(t, o.Prepare("r0"))
-	write(t, filepath.Join(o.Waiting(""), "far.ibd"), "new")
-	write(t, filepath.Join(o.Waiting(""), "other.ibd"), "of whom?")
+	write(t, filepath.Join(o.IncomingDir(""), "far.ibd"), "new")
+	write(t, filepath.Join(o.IncomingDir(""), "other.ibd"), "of whom?")
 	wantError(t, o.Adopt(at("far.ibd")), "other.ibd in")
-	must(t, os.Remove(filepath.Join(o.Waiting(""), "other.ibd")))
+	must(t, os.Remove(filepath.Join(o.IncomingDir(""), "other.ibd")))
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "no such file")
-	must(t, os.Symlink("/etc/passwd", filepath.Join(o.Waiting(""), "lost.ibd")))
+	must(t, os.Symlink("/etc/passwd", filepath.Join(o.IncomingDir(""), "lost.ibd")))
 	wantError(t, o.Adopt(at("lost.ibd")), "far.ibd in")
 	wantError(t, o.Adopt(append(at("far.ibd"), at("lost.ibd")...)), "is a symbolic link")
 }
@@ -211,24 +211,24 @@ func TestLinks(t *testing.T) {
 	target := filepath.Join(ext, "db", "t.ibd")
 	write(t, filepath.Join(flat.Path, "db", "t.isl"), target+"\n")
 	write(t, filepath.Join(flat.Path, "other", "t.ibd"), "stays")
-	must(t, datadir.Own(t.Context(), flat, p.Live, nil))
+	must(t, datadir.ApplyOwnership(t.Context(), flat, p.Live, nil))
 	links, err := HideLinks(flat)
 	must(t, err)
 	if len(links) != 1 || links[0].Target != target || exists(filepath.Join(flat.Path, "db", "t.isl")) {
 		t.Fatalf("links %+v", links)
 	}
-	all, err := Scatter(p, nil, nil, []string{target})
+	all, err := AddTablespaceDirs(p, nil, nil, []string{target})
 	must(t, err)
 	must(t, all[0].Prepare("r0"))
-	must(t, links[0].Follow(all, noReserve))
-	wantError(t, Link{links[0].Schema, filepath.Join(ext, "db", "lost.ibd")}.Follow(all, noReserve), "no such file")
+	must(t, links[0].StageTarget(all, noReserve))
+	wantError(t, TablespaceLink{links[0].Schema, filepath.Join(ext, "db", "lost.ibd")}.StageTarget(all, noReserve), "no such file")
 	if text, err := os.ReadFile(filepath.Join(flat.Path, "db", "t.isl")); err != nil || string(text) != target+"\n" {
 		t.Errorf("the link is %q, %v", text, err)
 	}
 	if exists(filepath.Join(flat.Path, "db", "t.ibd")) || !exists(filepath.Join(flat.Path, "other", "t.ibd")) || !exists(filepath.Join(flat.Path, "mysql.ibd")) {
 		t.Errorf("the copy is\n%s", snapshot(t, flat.Path))
 	}
-	must(t, swapOf(t, p, all...).Forward())
+	must(t, swapOf(t, p, all...).Apply())
 	if text, err := os.ReadFile(target); err != nil || string(text) != "new" {
 		t.Errorf("%q, %v", text, err)
 	}
@@ -246,8 +246,8 @@ func TestLostTablespaceStops(t *testing.T) {
 	f := newFarAway(t)
 	s := swapOf(t, f.p, f.all...)
 	s.Tablespaces = f.wanted
-	must(t, os.Remove(filepath.Join(f.all[0].Waiting(""), "g.ibd")))
-	if wantError(t, s.Forward(), "g.ibd is not among the new files"); f.lines(t) != farOld {
+	must(t, os.Remove(filepath.Join(f.all[0].IncomingDir(""), "g.ibd")))
+	if wantError(t, s.Apply(), "g.ibd is not among the new files"); f.lines(t) != farOld {
 		t.Errorf("got\n%s", f.lines(t))
 	}
 }

@@ -42,7 +42,7 @@ func Finish(stateDir string, log *slog.Logger) error {
 	if left, err := unfinished(j); err != nil || !left {
 		return err
 	}
-	b := boot{stateDir: stateDir, j: j, log: log.With("rebuild", j.Record.ID)}
+	b := finisher{stateDir: stateDir, j: j, log: log.With("rebuild", j.Record.ID)}
 	if err := b.finish(); err != nil {
 		return fmt.Errorf("finish rebuild %s, interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
@@ -56,70 +56,70 @@ func unfinished(j *journal.Journal) (bool, error) {
 		return false, nil
 	}
 	renumbered := *j
-	renumbered.Outside = slices.Clone(j.Outside)
-	moved := renumbered.Renumber()
-	switch next := renumbered.Next(); {
-	case next == journal.Settle:
+	renumbered.ExternalDirs = slices.Clone(j.ExternalDirs)
+	moved := renumbered.RefreshDeviceNumbers()
+	switch next := renumbered.RecoveryAction(); {
+	case next == journal.Finalize:
 		return false, nil
-	case moved, next == journal.FinishSwap, next == journal.GoBack && !j.Back:
+	case moved, next == journal.FinishSwap, next == journal.Revert && !j.Reverting:
 		return true, nil
-	case next == journal.GoBack, next == journal.GoForward && j.At(state.StepStart):
+	case next == journal.Revert, next == journal.RollForward && j.At(state.StepStart):
 		// A server without the marker may be in use, and only the sidecar can tell.
-		marked, _, err := datadir.Marked(j.Live.Path)
+		marked, _, err := datadir.MarkedNoStart(j.Live.Path)
 		return marked, err
 	}
 	return false, nil
 }
 
-// boot is one run of Finish.
-type boot struct {
+// finisher is one run of Finish.
+type finisher struct {
 	stateDir string
 	j        *journal.Journal
 	log      *slog.Logger
 }
 
-func (b *boot) note(change func(*journal.Journal)) error {
+func (b *finisher) note(change func(*journal.Journal)) error {
 	change(b.j)
 	return b.j.Save(b.stateDir, time.Now())
 }
 
-func (b *boot) finish() error {
+func (b *finisher) finish() error {
 	was := b.j.Step
-	if b.j.Renumber() {
+	if b.j.RefreshDeviceNumbers() {
 		b.log.Info("the datadir's device number changed", "device", b.j.Live.Dev)
 		if err := b.note(func(*journal.Journal) {}); err != nil {
 			return err
 		}
 	}
 	var err error
-	switch next := b.j.Next(); {
+	switch next := b.j.RecoveryAction(); {
 	case next == journal.FinishSwap:
 		err = b.swap()
-	case next == journal.GoBack:
-		err = b.note(func(j *journal.Journal) { j.Back = true })
-	case next != journal.GoForward || !b.j.At(state.StepStart):
+	case next == journal.Revert:
+		err = b.note(func(j *journal.Journal) { j.Reverting = true })
+	case next != journal.RollForward || !b.j.At(state.StepStart):
 		return nil
 	}
-	if err != nil || b.j.Back && b.j.Bare { // the way back leads to no data
+	if err != nil || b.j.Reverting && b.j.Wiped { // the way back leads to no data
 		return err
 	}
-	marked, _, err := datadir.Marked(b.j.Live.Path)
-	if err == nil && b.j.Back && (marked || !b.j.Renames.Placed) {
+	marked, _, err := datadir.MarkedNoStart(b.j.Live.Path)
+	if err == nil && b.j.Reverting && (marked || !b.j.Renames.Completed) {
 		err = b.back()
 	}
 	if err == nil {
-		err = datadir.Unmark(b.j.Live.Path)
+		err = datadir.UnmarkNoStart(b.j.Live.Path)
 	}
 	if err != nil {
 		return err
 	}
-	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.j.Step, "back", b.j.Back)
-	return service.Release(service.HoldPath(b.stateDir))
+	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.j.Step, "back", b.j.Reverting)
+	return service.AllowStart(service.HoldPath(b.stateDir))
 }
 
 // swap does the rest of the step of that name, under the same locks, and
 // writes the same journal.
-func (b *boot) swap() error {
+func (b *finisher) swap() error {
 	began := time.Now()
 	locks, err := b.j.Swap().Lock()
 	if err != nil {
@@ -131,7 +131,7 @@ func (b *boot) swap() error {
 			return err
 		}
 	}
-	if err := b.j.Swapping(b.note, func(string) {}).Forward(); err != nil {
+	if err := b.j.JournaledSwap(b.note, func(string) {}).Apply(); err != nil {
 		return err
 	}
 	if !b.j.Done {
@@ -145,8 +145,8 @@ func (b *boot) swap() error {
 
 // back puts the old data into their place again. No server was started on the new ones, or
 // the sidecar has ended it.
-func (b *boot) back() error {
-	exchange := b.j.Swapping(b.note, func(string) {})
+func (b *finisher) back() error {
+	exchange := b.j.JournaledSwap(b.note, func(string) {})
 	var locks swap.Locks
 	begun, err := exchange.Begun()
 	if begun {
@@ -155,5 +155,5 @@ func (b *boot) back() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(exchange.Back(), locks.Release())
+	return errors.Join(exchange.Revert(), locks.Release())
 }

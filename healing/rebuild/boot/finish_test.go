@@ -20,14 +20,14 @@ import (
 // TestFinish: whatever the machine was doing when it went away, finish leaves
 // the old data or the finished new data, and lets mysqld start on it.
 func TestFinish(t *testing.T) {
-	mark := func(h journaltest.Half) error { return datadir.Mark(h.J.Live.Path, "r1") }
-	exchange := func(h journaltest.Half) error { h.SwapUntil(t, "exchanged"); return nil }
-	swap := func(h journaltest.Half) error { h.SwapUntil(t, ""); return datadir.Unmark(h.J.Live.Path) }
+	mark := func(h journaltest.Interrupted) error { return datadir.MarkNoStart(h.J.Live.Path, "r1") }
+	exchange := func(h journaltest.Interrupted) error { h.SwapUntil(t, "exchanged"); return nil }
+	swap := func(h journaltest.Interrupted) error { h.SwapUntil(t, ""); return datadir.UnmarkNoStart(h.J.Live.Path) }
 	cases := []struct {
 		name    string
 		step    state.Step
 		done    bool
-		prepare []func(journaltest.Half) error
+		prepare []func(journaltest.Interrupted) error
 		back    bool
 		outcome model.Result
 
@@ -36,34 +36,34 @@ func TestFinish(t *testing.T) {
 		wantBack bool
 	}{
 		{name: "copying", step: state.StepStage, live: "old", wantStep: state.StepStage},
-		{name: "rehearsed", step: state.StepRehearse, done: true, live: "old", wantStep: state.StepRehearse},
+		{name: "rehearsed", step: state.StepTestStart, done: true, live: "old", wantStep: state.StepTestStart},
 		{name: "closing", step: state.StepStop, live: "old", wantStep: state.StepStop, wantBack: true},
-		{name: "closed", step: state.StepStop, prepare: []func(journaltest.Half) error{mark}, live: "old", wantStep: state.StepStop, wantBack: true},
-		{name: "stopped", step: state.StepStop, done: true, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
-		{name: "swap begun", step: state.StepSwap, prepare: []func(journaltest.Half) error{mark}, live: "new", wantStep: state.StepStart},
-		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Half) error{exchange}, live: "new", wantStep: state.StepStart},
-		{name: "swap done", step: state.StepSwap, done: true, prepare: []func(journaltest.Half) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
-		{name: "starting", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, live: "new", wantStep: state.StepStart},
-		{name: "started", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepStart},
-		{name: "attaching", step: state.StepAttach, prepare: []func(journaltest.Half) error{swap}, live: "new", wantStep: state.StepAttach},
-		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Half) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
-		{name: "going back, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Half) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
-		{name: "going back, the new server ended", step: state.StepStart, prepare: []func(journaltest.Half) error{swap, mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
+		{name: "closed", step: state.StepStop, prepare: []func(journaltest.Interrupted) error{mark}, live: "old", wantStep: state.StepStop, wantBack: true},
+		{name: "stopped", step: state.StepStop, done: true, prepare: []func(journaltest.Interrupted) error{mark}, live: "new", wantStep: state.StepStart},
+		{name: "swap begun", step: state.StepSwap, prepare: []func(journaltest.Interrupted) error{mark}, live: "new", wantStep: state.StepStart},
+		{name: "exchanged", step: state.StepSwap, prepare: []func(journaltest.Interrupted) error{exchange}, live: "new", wantStep: state.StepStart},
+		{name: "swap done", step: state.StepSwap, done: true, prepare: []func(journaltest.Interrupted) error{mark, swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "starting", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap, mark}, live: "new", wantStep: state.StepStart},
+		{name: "started", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap}, live: "new", wantStep: state.StepStart},
+		{name: "attaching", step: state.StepAttach, prepare: []func(journaltest.Interrupted) error{swap}, live: "new", wantStep: state.StepAttach},
+		{name: "going back, exchanged back", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
+		{name: "going back, the new server may be in use", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap}, back: true, live: "new", wantStep: state.StepStart, wantBack: true},
+		{name: "going back, the new server ended", step: state.StepStart, prepare: []func(journaltest.Interrupted) error{swap, mark}, back: true, live: "old", wantStep: state.StepStart, wantBack: true},
 		{name: "ended", step: state.StepSwap, outcome: model.RolledBack, live: "old", wantStep: state.StepSwap},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			h := journaltest.New(t, c.step, c.done)
-			h.J.Back, h.J.Record.Outcome = c.back, c.outcome
+			h.J.Reverting, h.J.Record.Outcome = c.back, c.outcome
 			for _, do := range c.prepare {
-				h.Do(t, do(h))
+				h.Must(t, do(h))
 			}
 			h.Save(t)
 			for range 2 { // the second time there is nothing left to do
-				h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+				h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 				j := h.Load(t)
-				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Back != c.wantBack {
-					t.Errorf("the %s data are live, the journal stands in %s, back %v", got, j.Step, j.Back)
+				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantBack {
+					t.Errorf("the %s data are live, the journal stands in %s, back %v", got, j.Step, j.Reverting)
 				}
 				if err := StartGuard(h.State, ""); err != nil {
 					t.Errorf("mysqld may not start: %v", err)
@@ -73,7 +73,7 @@ func TestFinish(t *testing.T) {
 	}
 	t.Run("nothing", func(t *testing.T) {
 		h := journaltest.New(t, "", false)
-		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 	})
 }
 
@@ -83,10 +83,10 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 	for _, step := range []state.Step{state.StepStage, state.StepSwap, state.StepVerify} {
 		h := journaltest.New(t, step, false)
 		dev := h.J.Live.Dev
-		h.J.Live.Dev, h.J.Was.Dev, h.J.Staged.Dev = dev+1, dev+1, dev+1
+		h.J.Live.Dev, h.J.DatadirInfo.Dev, h.J.Staged.Dev = dev+1, dev+1, dev+1
 		h.Save(t)
-		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
-		if j := h.Load(t); j.Live.Dev != dev || j.Staged.Dev != dev || j.Was.Dev != dev {
+		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		if j := h.Load(t); j.Live.Dev != dev || j.Staged.Dev != dev || j.DatadirInfo.Dev != dev {
 			t.Errorf("%s: the journal has devices %d and %d, want %d", step, j.Live.Dev, j.Staged.Dev, dev)
 		}
 		if want := map[bool]string{true: "new", false: "old"}[step == state.StepSwap]; h.Live(t) != want {
@@ -112,7 +112,7 @@ func TestFinishLeavesItToTheSidecar(t *testing.T) {
 	h := journaltest.New(t, state.StepSwap, false)
 	h.Save(t)
 	unlock, err := statedir.Lock(h.State, 0)
-	h.Do(t, err)
+	h.Must(t, err)
 	if _, err := statedir.Lock(h.State, 30*time.Millisecond); !errors.Is(err, statedir.ErrInUse) {
 		t.Errorf("locked twice: %v", err)
 	}
@@ -122,10 +122,10 @@ func TestFinishLeavesItToTheSidecar(t *testing.T) {
 	// Nothing to do is fine beside a sidecar: it is the one that starts mysqld.
 	h.J.Step = state.StepAttach
 	h.Save(t)
-	h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 	h.J.Step = state.StepSwap
 	h.Save(t)
-	h.Do(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
 	if h.Live(t) != "new" {
 		t.Error("not finished once the sidecar is gone")
 	}
@@ -138,12 +138,12 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 		h := journaltest.New(t, state.StepStop, true)
 		h.Save(t)
 		unlock, err := datadir.LockSystemTablespace([]string{h.J.Live.Path, h.J.Staged.Path}[which])
-		h.Do(t, err)
+		h.Must(t, err)
 		var busy *datadir.InUseError
 		if err := Finish(h.State, slog.New(slog.DiscardHandler)); !errors.As(err, &busy) || h.Live(t) != "old" {
 			t.Errorf("directory %d in use: %v", which, err)
 		}
-		h.Do(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
 	}
 }
 
@@ -151,15 +151,15 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 // keeps mysqld from starting on the data that are being exchanged.
 func TestStartGuardHolds(t *testing.T) {
 	h := journaltest.New(t, state.StepStart, false)
-	h.J.Back = true
+	h.J.Reverting = true
 	h.Save(t)
 	hold := service.HoldPath(h.State)
-	h.Do(t, StartGuard(h.State, ""), os.WriteFile(hold, []byte(`{"boot":"another","held":true}`), 0o600), StartGuard(h.State, ""))
-	h.Do(t, os.WriteFile(hold, []byte("{"), 0o600))
+	h.Must(t, StartGuard(h.State, ""), os.WriteFile(hold, []byte(`{"boot":"another","held":true}`), 0o600), StartGuard(h.State, ""))
+	h.Must(t, os.WriteFile(hold, []byte("{"), 0o600))
 	if StartGuard(h.State, "") == nil {
 		t.Error("a damaged hold lets mysqld start")
 	}
-	h.Do(t, journal.Remove(h.State), StartGuard(h.State, ""))
+	h.Must(t, journal.Remove(h.State), StartGuard(h.State, ""))
 }
 
 // TestFinishRollback: a rollback that the machine went away from is finished,
@@ -178,17 +178,17 @@ func TestFinishRollback(t *testing.T) {
 	} {
 		h := journaltest.New(t, c.step, c.done)
 		shelf := filepath.Join(filepath.Dir(h.J.Staged.Path), "old")
-		h.Do(t, os.Mkdir(shelf, 0o700), os.Rename(h.J.Staged.Path, filepath.Join(shelf, "r0")))
+		h.Must(t, os.Mkdir(shelf, 0o700), os.Rename(h.J.Staged.Path, filepath.Join(shelf, "r0")))
 		h.J.Staged.Path = filepath.Join(shelf, "r0")
-		h.J.Old, h.J.Then, h.J.Record.Trigger = "r0", &datadir.Served{}, state.TriggerRollback
+		h.J.RollbackID, h.J.RollbackState, h.J.Record.Trigger = "r0", &datadir.ServerState{}, state.TriggerRollback
 		h.Save(t)
-		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
 		if got := h.Live(t); got != c.want {
 			t.Errorf("%s, done %t: the %s data are live", c.step, c.done, got)
 		}
 		if _, err := os.Stat(filepath.Join(shelf, "r0", "which")); err != nil {
 			t.Errorf("%s: %v", c.step, err)
 		}
-		h.Do(t, StartGuard(h.State, ""))
+		h.Must(t, StartGuard(h.State, ""))
 	}
 }

@@ -11,23 +11,23 @@ type Phase string
 
 // The phases.
 const (
-	PhaseNone    Phase = ""        // there is no first start
-	PhaseWaits   Phase = "waits"   // no data yet, and it is not known whose it gets
-	PhaseFounds  Phase = "founds"  // the cluster's first data are being made here
-	PhaseLeads   Phase = "leads"   // they are made, and the server was not seen as the primary yet
-	PhaseArrived Phase = "arrived" // data were put there while the server waited, and may not be complete yet
-	PhaseOffers  Phase = "offers"  // data from before there was a cluster, and it is not known yet whether they become the cluster's
-	PhaseAdopts  Phase = "adopts"  // data from before there was a cluster, which becomes that of their server
-	PhaseJoins   Phase = "joins"   // an empty server, which is to get a copy
+	PhaseNone          Phase = ""        // there is no first start
+	PhaseWaiting       Phase = "waits"   // no data yet, and it is not known whose it gets
+	PhaseBootstrapping Phase = "founds"  // the cluster's first data are being made here
+	PhaseBootstrapped  Phase = "leads"   // they are made, and the server was not seen as the primary yet
+	PhaseDataArrived   Phase = "arrived" // data were put there while the server waited, and may not be complete yet
+	PhaseExistingData  Phase = "offers"  // data from before there was a cluster, and it is not known yet whether they become the cluster's
+	PhaseAdopting      Phase = "adopts"  // data from before there was a cluster, which becomes that of their server
+	PhaseJoining       Phase = "joins"   // an empty server, which is to get a copy
 )
 
-// Leads says that the server of this phase is to be the first primary.
-func (p Phase) Leads() bool { return p == PhaseLeads || p == PhaseAdopts }
+// IsFirstPrimary says that the server of this phase is to be the first primary.
+func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
 // Undecided says that no server has run here since this phase was noted: it tells nothing of
 // data that were put there meanwhile.
 func (p Phase) Undecided() bool {
-	return p == PhaseWaits || p == PhaseFounds || p == PhaseArrived || p == PhaseOffers
+	return p == PhaseWaiting || p == PhaseBootstrapping || p == PhaseDataArrived || p == PhaseExistingData
 }
 
 // firstStart is the file of state_dir that has it.
@@ -45,8 +45,8 @@ func FirstStart(stateDir string) (Phase, error) {
 	return f.Phase, err
 }
 
-// NoteFirstStart notes a phase; PhaseNone ends it.
-func NoteFirstStart(stateDir string, p Phase) error {
+// SaveFirstStart notes a phase; PhaseNone ends it.
+func SaveFirstStart(stateDir string, p Phase) error {
 	if p == PhaseNone {
 		return statedir.Remove(FirstStartPath(stateDir))
 	}
@@ -56,5 +56,5 @@ func NoteFirstStart(stateDir string, p Phase) error {
 // AwaitsFirstStart says that this node is known to have no data.
 func AwaitsFirstStart(stateDir string) bool {
 	p, err := FirstStart(stateDir)
-	return err == nil && p == PhaseWaits
+	return err == nil && p == PhaseWaiting
 }

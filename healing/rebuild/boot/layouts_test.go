@@ -14,27 +14,27 @@ import (
 )
 
 // layouts make a rebuild that is about to swap; the binary logs lie elsewhere in each.
-var layouts = map[string]func(*testing.T) (journaltest.Half, string){
+var layouts = map[string]func(*testing.T) (journaltest.Interrupted, string){
 	"flat":                           journaltest.WithLogs,
-	"mount point":                    func(t *testing.T) (journaltest.Half, string) { return journaltest.MountPoint(t, false) },
-	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Half, string) { return journaltest.MountPoint(t, true) },
+	"mount point":                    func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, false) },
+	"mount point, ibdata1 elsewhere": func(t *testing.T) (journaltest.Interrupted, string) { return journaltest.MountPoint(t, true) },
 }
 
 // dies has the process die at its nth point, and says whether it has come so far.
-func dies(t *testing.T, h journaltest.Half, way func(*swap.Swap) error, n int) bool {
+func dies(t *testing.T, h journaltest.Interrupted, way func(*swap.Swap) error, n int) bool {
 	t.Helper()
-	h.Until(t, way, func(string) bool { n--; return n == 0 })
+	h.CrashWhen(t, way, func(string) bool { n--; return n == 0 })
 	return n == 0
 }
 
 // finished wants mysqld kept down until finish has run, and these data then, as often as it runs.
-func finished(t *testing.T, h journaltest.Half, logs, want, where string) {
+func finished(t *testing.T, h journaltest.Interrupted, logs, want, where string) {
 	t.Helper()
 	if StartGuard(h.State, "") == nil {
 		t.Errorf("%s: mysqld may start", where)
 	}
 	for range 2 {
-		h.Do(t, Finish(h.State, slog.New(slog.DiscardHandler)), StartGuard(h.State, ""))
+		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)), StartGuard(h.State, ""))
 		if got := h.At(t, logs); got != want {
 			t.Errorf("%s: finished with %s", where, got)
 		}
@@ -46,7 +46,7 @@ func TestInvariant5FinishGoesForward(t *testing.T) {
 	for name, layout := range layouts {
 		for n, more := 1, true; more; n++ {
 			h, logs := layout(t)
-			more = dies(t, h, (*swap.Swap).Forward, n)
+			more = dies(t, h, (*swap.Swap).Apply, n)
 			finished(t, h, logs, "new data, new logs", fmt.Sprint(name, " at ", n))
 		}
 	}
@@ -60,8 +60,8 @@ func TestInvariant5FinishGoesBack(t *testing.T) {
 			h, logs := layout(t)
 			h.SwapUntil(t, "")
 			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.J.Live.Path, "ibtmp1")}
-			h.Do(t, h.Note(func(j *journal.Journal) { j.Back = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
-			more = dies(t, h, (*swap.Swap).Back, n)
+			h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
+			more = dies(t, h, (*swap.Swap).Revert, n)
 			finished(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
 			for _, path := range made {
 				if _, err := os.Stat(path); err == nil {
@@ -77,11 +77,11 @@ func TestInvariant5FinishGoesBack(t *testing.T) {
 func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	h.SwapUntil(t, "moved-out")
-	h.Do(t, h.Note(func(j *journal.Journal) { j.Back = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
+	h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
 	if Finish(h.State, slog.New(slog.DiscardHandler)) == nil {
 		t.Error("it has gone back without the logs")
 	}
-	h.Do(t, os.Remove(logs), os.Rename(logs+".away", logs))
+	h.Must(t, os.Remove(logs), os.Rename(logs+".away", logs))
 	finished(t, h, logs, "old data, old logs", "mounted again")
 }
 
@@ -90,15 +90,15 @@ func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
 func TestSwapListsBeforeItMoves(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	broken := errors.New("the disk is full")
-	if err := h.J.Swapping(func(func(*journal.Journal)) error { return broken }, func(string) {}).Forward(); !errors.Is(err, broken) {
+	if err := h.J.JournaledSwap(func(func(*journal.Journal)) error { return broken }, func(string) {}).Apply(); !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
 	}
 	if got := h.At(t, logs); got != "old data, old logs" {
 		t.Errorf("%s without a journal", got)
 	}
 	h.SwapUntil(t, "moved-out")
-	h.Do(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
-	if err := h.J.Swapping(h.Note, func(string) {}).Forward(); err == nil || h.Live(t) != "old" {
+	h.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
+	if err := h.J.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.Live(t) != "old" {
 		t.Errorf("exchanged beside a log from nowhere: %v, the %s data are live", err, h.Live(t))
 	}
 }
@@ -106,7 +106,7 @@ func TestSwapListsBeforeItMoves(t *testing.T) {
 // TestFinishFollowsTheDeviceOutside: the device of a directory elsewhere may have another number, too.
 func TestFinishFollowsTheDeviceOutside(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
-	h.J.Outside[0].Dir.Dev++
+	h.J.ExternalDirs[0].Dir.Dev++
 	h.Save(t)
 	finished(t, h, logs, "new data, new logs", "renumbered")
 }
@@ -115,7 +115,7 @@ func TestFinishFollowsTheDeviceOutside(t *testing.T) {
 func TestJournalOfAMountPoint(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.J.Live.Ino++
-	if _, err := h.J.Place(); err == nil {
+	if _, err := h.J.StagingArea(); err == nil {
 		t.Error("another directory is taken for the datadir")
 	}
 }

@@ -16,7 +16,7 @@ import (
 // override the command line. It returns an error only if such a setting is there and cannot be
 // removed: mysqld must not start then. given is as in StartGuard.
 func EnsureReadOnlyStart(stateDir, given string, log *slog.Logger) error {
-	if !service.StartsClosed(service.ClosedPath(stateDir)) {
+	if !service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(stateDir)) {
 		return nil
 	}
 	j, _ := journal.Load(stateDir) // StartGuard reports a damaged state directory
@@ -26,7 +26,7 @@ func EnsureReadOnlyStart(stateDir, given string, log *slog.Logger) error {
 		return nil //nolint:nilerr // without a datadir nothing is persisted
 	}
 	file := filepath.Join(dir.Path, "mysqld-auto.cnf")
-	name, err := datadir.PersistedOpen(dir.Ref)
+	name, err := datadir.PersistedWritable(dir.Ref)
 	if name == "" {
 		if err != nil {
 			log.Warn("cannot check for a persisted read_only=OFF", "error", err)

@@ -27,7 +27,7 @@ func TestEnsureReadOnlyStart(t *testing.T) {
 		stateDir, dir := t.TempDir(), t.TempDir()
 		files := map[string]string{filepath.Join(dir, "mysql.ibd"): "", filepath.Join(dir, "mysqld-auto.cnf"): c.file}
 		if c.leased {
-			files[service.ClosedPath(stateDir)] = service.ClosedText
+			files[service.ReadOnlyEnvPath(stateDir)] = service.ReadOnlyEnv
 		}
 		for path, text := range files {
 			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

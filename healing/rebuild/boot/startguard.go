@@ -23,13 +23,13 @@ func StartGuard(stateDir, given string) error {
 		return err
 	}
 	switch may := j.MayStart(); {
-	case !may && j.Bare:
+	case !may && j.Wiped:
 		return fmt.Errorf("rebuild %s is in step %s and the datadir has no data yet: mysqld must not start until a rebuild has swapped in a clone", j.Record.ID, j.Step)
 	case !may:
 		return fmt.Errorf("rebuild %s is in step %s: mysqld must not start until the sidecar has finished it", j.Record.ID, j.Step)
 	}
 	if j != nil && j.Record.Outcome == "" {
-		held, err := service.HeldBy(service.HoldPath(stateDir))
+		held, err := service.StartInhibited(service.HoldPath(stateDir))
 		if err != nil {
 			return err
 		}
@@ -50,11 +50,11 @@ func StartGuard(stateDir, given string) error {
 	return unmarked(dir)
 }
 
-// StartGuardBlind is StartGuard for a configuration that cannot be read:
+// StartGuardWithoutConfig is StartGuard for a configuration that cannot be read:
 // stateDirs are the directories that may be the state directory, and all of
 // them are asked. Where none is known, the marker in given alone answers, and
 // where that is not known either the answer is no.
-func StartGuardBlind(stateDirs []string, given string) error {
+func StartGuardWithoutConfig(stateDirs []string, given string) error {
 	if len(stateDirs) == 0 && given == "" {
 		return errors.New("neither state_dir nor the datadir is known: mysqld must not start until the configuration is corrected")
 	}
@@ -74,7 +74,7 @@ func StartGuardBlind(stateDirs []string, given string) error {
 }
 
 func unmarked(dir string) error {
-	marked, reason, err := datadir.Marked(dir)
+	marked, reason, err := datadir.MarkedNoStart(dir)
 	if err != nil {
 		return fmt.Errorf("check for the start guard's marker file: %w", err)
 	}
@@ -88,6 +88,6 @@ func liveDatadir(stateDir string, j *journal.Journal) (string, error) {
 	if j != nil {
 		return j.Live.Path, nil
 	}
-	l, err := mysqld.LoadLast(stateDir)
+	l, err := mysqld.LoadLastSeen(stateDir)
 	return l.Datadir, err
 }

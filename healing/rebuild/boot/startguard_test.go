@@ -38,19 +38,19 @@ func TestStartGuard(t *testing.T) {
 		{"no rebuild", nil, false, true},
 		{"no rebuild, but marked", nil, true, false},
 		{"staging", &journal.Journal{Step: state.StepStage}, false, true},
-		{"rehearsed", &journal.Journal{Step: state.StepRehearse, Done: true}, false, true},
+		{"rehearsed", &journal.Journal{Step: state.StepTestStart, Done: true}, false, true},
 		{"stopping", &journal.Journal{Step: state.StepStop}, false, false},
 		{"stopped", &journal.Journal{Step: state.StepStop, Done: true}, false, false},
 		{"swapping", &journal.Journal{Step: state.StepSwap}, false, false},
 		{"swapped", &journal.Journal{Step: state.StepSwap, Done: true}, false, false},
 		{"starting", &journal.Journal{Step: state.StepStart}, false, true},
 		{"starting, still marked", &journal.Journal{Step: state.StepStart}, true, false},
-		{"stop undone", &journal.Journal{Step: state.StepStop, Placing: journal.Placing{Back: true}}, false, true},
-		{"ended", &journal.Journal{Step: state.StepStop, Label: journal.Label{Record: model.Record{Outcome: model.Cancelled}}}, false, true},
+		{"stop undone", &journal.Journal{Step: state.StepStop, SwapState: journal.SwapState{Reverting: true}}, false, true},
+		{"ended", &journal.Journal{Step: state.StepStop, CopyInfo: journal.CopyInfo{Record: model.Record{Outcome: model.Cancelled}}}, false, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			state, live := t.TempDir(), t.TempDir()
-			if err := (&mysqld.Last{Datadir: live}).Save(state); err != nil {
+			if err := (&mysqld.LastSeen{Datadir: live}).Save(state); err != nil {
 				t.Fatal(err)
 			}
 			if c.journal != nil {
@@ -60,7 +60,7 @@ func TestStartGuard(t *testing.T) {
 				}
 			}
 			if c.marked {
-				if err := datadir.Mark(live, "rebuild r1"); err != nil {
+				if err := datadir.MarkNoStart(live, "rebuild r1"); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -81,7 +81,7 @@ func TestStartGuardWithoutAStateDirectoryLooksAtNothing(t *testing.T) {
 // middle of a swap; mysqld's own command line names the datadir.
 func TestStartGuardFindsTheMarkerWithoutAState(t *testing.T) {
 	live := t.TempDir()
-	if err := datadir.Mark(live, "rebuild r1"); err != nil {
+	if err := datadir.MarkNoStart(live, "rebuild r1"); err != nil {
 		t.Fatal(err)
 	}
 	if err := StartGuard(t.TempDir(), live); err == nil {

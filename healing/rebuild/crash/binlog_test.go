@@ -25,8 +25,8 @@ const sumSize = 4
 
 // eventsOf are those of a log, one by one.
 func eventsOf(log []byte) (out [][]byte) {
-	for rest := log[len(rowlog.Magic):]; len(rest) >= rowlog.HeadSize; {
-		n := binary.LittleEndian.Uint32(rest[rowlog.LengthAt:])
+	for rest := log[len(rowlog.Magic):]; len(rest) >= rowlog.HeaderSize; {
+		n := binary.LittleEndian.Uint32(rest[rowlog.LengthOffset:])
 		out, rest = append(out, rest[:n]), rest[n:]
 	}
 	return out
@@ -67,8 +67,8 @@ func (b *binlog) write(now time.Time, events ...[]byte) error {
 	for _, e := range events {
 		e = bytes.Clone(e)
 		binary.LittleEndian.PutUint32(e, uint32(now.Unix()))
-		binary.LittleEndian.PutUint32(e[rowlog.ServerAt:], 2)
-		binary.LittleEndian.PutUint32(e[rowlog.EndAt:], uint32(len(log)+len(e)))
+		binary.LittleEndian.PutUint32(e[rowlog.ServerIDOffset:], 2)
+		binary.LittleEndian.PutUint32(e[rowlog.EndPosOffset:], uint32(len(log)+len(e)))
 		binary.LittleEndian.PutUint32(e[len(e)-sumSize:], crc32.ChecksumIEEE(e[:len(e)-sumSize]))
 		log = append(log, e...)
 	}
@@ -83,7 +83,7 @@ func ownEvents() (out [][]byte, err error) {
 	}
 	commits := 0
 	for _, e := range eventsOf(real)[2:] {
-		if out = append(out, e); e[rowlog.TypeAt] == rowlog.XIDEvent {
+		if out = append(out, e); e[rowlog.TypeOffset] == rowlog.XIDEvent {
 			commits++
 		}
 		if commits == 2 {
@@ -94,10 +94,10 @@ func ownEvents() (out [][]byte, err error) {
 }
 
 func event(kind byte, body []byte) []byte {
-	e := make([]byte, rowlog.HeadSize, rowlog.HeadSize+len(body)+sumSize)
-	e[rowlog.TypeAt] = kind
+	e := make([]byte, rowlog.HeaderSize, rowlog.HeaderSize+len(body)+sumSize)
+	e[rowlog.TypeOffset] = kind
 	e = append(append(e, body...), make([]byte, sumSize)...)
-	binary.LittleEndian.PutUint32(e[rowlog.LengthAt:], uint32(len(e)))
+	binary.LittleEndian.PutUint32(e[rowlog.LengthOffset:], uint32(len(e)))
 	return e
 }
 

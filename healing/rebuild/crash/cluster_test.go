@@ -16,10 +16,10 @@ import (
 
 const awayFor = time.Minute
 
-func (w *world) rejoined() bool { return !w.moved.IsZero() && w.now.Sub(w.moved) > 2*awayFor }
+func (w *harness) rejoined() bool { return !w.moved.IsZero() && w.now.Sub(w.moved) > 2*awayFor }
 
 // leads is the server that the group has on record.
-func (w *world) leads() *state.PrimaryRecord {
+func (w *harness) leads() *state.PrimaryRecord {
 	switch {
 	case w.promoted:
 		return &state.PrimaryRecord{Node: "db2", Server: w.id}
@@ -30,7 +30,7 @@ func (w *world) leads() *state.PrimaryRecord {
 }
 
 // repoint is what a failover tool does to the replicas that it reaches.
-func (w *world) repoint() error {
+func (w *harness) repoint() error {
 	if w.moved.IsZero() || w.server == nil || w.server.source == nil || w.server.source.Host == "db3" || w.now.Sub(w.moved) < awayFor/2 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (w *world) repoint() error {
 }
 
 // source is whom a server follows, empty for nobody.
-func (w *world) source(name string) string {
+func (w *harness) source(name string) string {
 	switch {
 	case name == "db1" && w.rejoined():
 		return "db3"
@@ -51,7 +51,7 @@ func (w *world) source(name string) string {
 	return "db1"
 }
 
-func (w *world) View() state.View {
+func (w *harness) View() state.View {
 	v := state.View{Self: "db2", Primary: w.leads(), Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		r := modeltest.Server(name, w.source(name), allSet).Report
@@ -67,25 +67,25 @@ func (w *world) View() state.View {
 				r.Health, r.Class = state.HealthBroken, state.ClassDivergent
 			}
 		}
-		v.Nodes[name] = state.NodeView{Alive: name == "db2" || !w.alone() && !w.away(name), Heard: true, Report: r}
+		v.Nodes[name] = state.NodeView{Alive: name == "db2" || !w.alone() && !w.away(name), HasReport: true, Report: r}
 	}
 	return v
 }
 
 // alone says that the network is cut.
-func (w *world) alone() bool { return w.now.Before(w.cut) }
+func (w *harness) alone() bool { return w.now.Before(w.cut) }
 
 // away says that a node is dead.
-func (w *world) away(node string) bool {
+func (w *harness) away(node string) bool {
 	return node == "db1" && !w.moved.IsZero() && w.now.Sub(w.moved) < awayFor
 }
 
-func (w *world) State(name string) (model.PeerState, error) {
+func (w *harness) State(name string) (model.PeerState, error) {
 	if w.alone() || w.away(name) {
 		return model.PeerState{}, errors.New("i/o timeout")
 	}
 	is := modeltest.Server(name, w.source(name), allSet)
-	is.Contents.Scattered = w.tablespaces()
+	is.Contents.ExternalTablespaces = w.tablespaces()
 	if w.purged != "" {
 		is.Observation.Purged, is.Observation.Executed = w.purged, modeltest.Union(allSet, w.purged)
 	}
@@ -96,21 +96,21 @@ func (w *world) State(name string) (model.PeerState, error) {
 
 // Raft, as far as a holder sees it.
 
-func (w *world) Leases() model.LeaseState {
+func (w *harness) Leases() model.LeaseState {
 	l := model.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
 	if g := w.untold; g.ID != "" {
 		l.History = append([]model.Record{g}, w.history...)
 	}
 	if w.former {
-		l.Former = append(l.Former, uuid)
+		l.FormerPrimaries = append(l.FormerPrimaries, uuid)
 	}
 	if !w.moved.IsZero() {
-		l.Former = append(l.Former, "u1")
+		l.FormerPrimaries = append(l.FormerPrimaries, "u1")
 	}
 	return l
 }
 
-func (w *world) Acquire(req model.Request) (uint64, error) {
+func (w *harness) Acquire(req model.LeaseRequest) (uint64, error) {
 	if w.alone() {
 		return 0, model.ErrNoQuorum
 	}
@@ -118,7 +118,7 @@ func (w *world) Acquire(req model.Request) (uint64, error) {
 		return 0, &model.Refusal{Guard: "lease", Reason: "held"}
 	}
 	i := slices.IndexFunc(w.history, func(r model.Record) bool { return r.ID == req.ID })
-	if w.untold.ID == req.ID || i >= 0 && !w.history[i].Untouched {
+	if w.untold.ID == req.ID || i >= 0 && !w.history[i].NotAttempted {
 		return 0, &model.Refusal{Guard: "lease", Reason: "it has already ended"}
 	}
 	if i >= 0 {
@@ -126,13 +126,13 @@ func (w *world) Acquire(req model.Request) (uint64, error) {
 	}
 	w.token++
 	w.untold = model.Record{ID: req.ID, Token: w.token}
-	w.lease = &model.Holding{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: model.PhaseCopying, Since: state.StampOf(w.now)}
+	w.lease = &model.LeaseInfo{Token: w.token, Holder: "db2", Donor: req.Donor, ID: req.ID, Trigger: req.Trigger, Phase: model.PhaseCopying, Since: state.StampOf(w.now)}
 	return w.token, nil
 }
 
-func (w *world) holds(token uint64) bool { return w.lease != nil && w.lease.Token == token }
+func (w *harness) holds(token uint64) bool { return w.lease != nil && w.lease.Token == token }
 
-func (w *world) EnterCritical(token uint64) error {
+func (w *harness) EnterCritical(token uint64) error {
 	if w.alone() {
 		return model.ErrNoQuorum
 	}
@@ -143,16 +143,16 @@ func (w *world) EnterCritical(token uint64) error {
 	return nil
 }
 
-func (w *world) ReleaseLease(token uint64, rec model.Record) error {
+func (w *harness) ReleaseLease(token uint64, rec model.Record) error {
 	if w.alone() {
 		return model.ErrNoQuorum
 	}
 	switch rec.Token = token; {
 	case w.holds(token):
-	case w.untold.Token == token && rec.CopyWaits: // its lease has expired
+	case w.untold.Token == token && rec.CopyPending: // its lease has expired
 		w.untold, w.history = model.Record{}, append([]model.Record{rec}, w.history...)
 		return nil
-	case len(w.history) > 0 && w.history[0].Token == token && w.history[0].CopyWaits:
+	case len(w.history) > 0 && w.history[0].Token == token && w.history[0].CopyPending:
 		w.history[0] = rec
 		return nil
 	default:
@@ -165,7 +165,7 @@ func (w *world) ReleaseLease(token uint64, rec model.Record) error {
 	return nil
 }
 
-func (w *world) Confirm() error {
+func (w *harness) Confirm() error {
 	if w.alone() {
 		return model.ErrNoQuorum
 	}

@@ -66,16 +66,16 @@ func TestCrash(t *testing.T) {
 // itself; of one that dies the next one knows no better than to count it.
 func TestWhoseEndIsNoAttempt(t *testing.T) {
 	testtier.Integration(t)
-	for by, untouched := range map[blow]bool{told: true, killed: false, rebooted: false} {
-		w := runCell(t, cell{order: "rebuild", layout: flat, strike: strike{by, "stage.begin"}})
-		if len(w.history) != 1 || w.history[0].Outcome != model.Cancelled || w.history[0].Untouched != untouched {
+	for by, untouched := range map[faultKind]bool{told: true, killed: false, rebooted: false} {
+		w := runCell(t, crashCase{order: "rebuild", layout: flat, strike: scheduledFault{by, "stage.begin"}})
+		if len(w.history) != 1 || w.history[0].Outcome != model.Cancelled || w.history[0].NotAttempted != untouched {
 			t.Errorf("%s: %+v", by, w.history)
 		}
 	}
 }
 
 // runCell goes from beginning to end, and judges what is left.
-func runCell(t *testing.T, c cell) *world {
+func runCell(t *testing.T, c crashCase) *harness {
 	w := newWorld(t, t.TempDir(), c.layout)
 	t.Cleanup(func() { w.close() })
 	if c.order == "rollback" {
@@ -93,7 +93,7 @@ func runCell(t *testing.T, c cell) *world {
 			break
 		}
 		w.pass(fullFor)
-		w.through("rebuild", cell{})
+		w.through("rebuild", crashCase{})
 	}
 	if w.strike.by != "" {
 		w.wrong("nothing has struck")
@@ -106,19 +106,19 @@ func runCell(t *testing.T, c cell) *world {
 			break
 		}
 		w.pass(fullFor)
-		w.through("repair", cell{})
+		w.through("repair", crashCase{})
 	}
 	for range 5 { // the watchdog tries until the present primary is followed
 		if w.pass(0); !rejoining(c.order) || w.promoted || w.rejoins() {
 			break
 		}
 		w.pass(fullFor)
-		w.through(c.order, cell{})
+		w.through(c.order, crashCase{})
 	}
 	if c.order == "repair" && !w.promoted && w.server != nil && w.server.data == old && !w.server.applies {
 		w.wrong("the applier stands, and nobody starts it")
 	}
-	w.strike, w.second = strike{}, 0
+	w.strike, w.second = scheduledFault{}, 0
 	w.judge(c)
 	before, state := w.tree(), w.serving()
 	if !w.run("") {
@@ -137,14 +137,14 @@ func runCell(t *testing.T, c cell) *world {
 }
 
 // through has sidecars go on until one is done.
-func (w *world) through(order string, c cell) {
-	for ; !w.run(order); order, c = "", (cell{}) {
+func (w *harness) through(order string, c crashCase) {
+	for ; !w.run(order); order, c = "", (crashCase{}) {
 		w.onResume = c.onResume
 		if w.manager.left {
 			w.bootMachine()
 		}
 		w.pass(3 * time.Second)
-		if by := blow(c.onResume); slices.Contains(meanwhile, by) && (by != promoted || w.server != nil) {
+		if by := faultKind(c.onResume); slices.Contains(meanwhile, by) && (by != promoted || w.server != nil) {
 			second := w.second
 			w.struck(by)
 			w.second = second
@@ -154,7 +154,7 @@ func (w *world) through(order string, c cell) {
 
 // pass lets time go by without a sidecar: what a killed one was copying under
 // expires.
-func (w *world) pass(d time.Duration) {
+func (w *harness) pass(d time.Duration) {
 	for end := w.now.Add(d); w.now.Before(end); w.check(w.Tick()) {
 		w.now = w.now.Add(retryEvery)
 	}

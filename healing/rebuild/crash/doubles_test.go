@@ -19,103 +19,105 @@ import (
 
 // The live server.
 
-type server struct{ *pipe }
+type server struct{ *rpcClient }
 
 func (s server) Observe(context.Context) state.Observation {
-	obs, err := ask[state.Observation](s.pipe, "Observe")
+	obs, err := ask[state.Observation](s.rpcClient, "Observe")
 	if obs.At = time.Now(); err != nil {
-		obs.Err, obs.Trouble = err.Error(), state.TroubleDown
+		obs.Err, obs.Failure = err.Error(), state.FailureDown
 	}
 	return obs
 }
 
 func (s server) Paths(context.Context) (map[string]string, error) {
-	return ask[map[string]string](s.pipe, "Paths")
+	return ask[map[string]string](s.rpcClient, "Paths")
 }
-func (s server) Scattered(context.Context) ([]string, error) {
-	return ask[[]string](s.pipe, "Scattered")
+func (s server) ExternalTablespaces(context.Context) ([]string, error) {
+	return ask[[]string](s.rpcClient, "Scattered")
 }
-func (s server) StartsReadOnly(context.Context) (string, error) { return "", does(s.pipe, "Answer") }
+func (s server) StartsReadOnly(context.Context) (string, error) {
+	return "", does(s.rpcClient, "Answer")
+}
 func (s server) Objects(context.Context) ([]mysql.Object, error) {
-	return nil, does(s.pipe, "Answer")
+	return nil, does(s.rpcClient, "Answer")
 }
 func (s server) Extensions(context.Context) (mysql.Extensions, error)          { return nil, nil }
 func (s server) UserObjects(context.Context, []string) ([]mysql.Object, error) { return nil, nil }
 func (s server) Definition(context.Context, mysql.Object) (string, error)      { return "", nil }
 func (s server) Blockers(context.Context) ([]mysql.Blocker, error)             { return nil, nil }
-func (s server) Openness(context.Context) (mysql.Openness, error) {
-	return ask[mysql.Openness](s.pipe, "Openness")
+func (s server) AccessState(context.Context) (mysql.AccessState, error) {
+	return ask[mysql.AccessState](s.rpcClient, "Openness")
 }
-func (s server) CloseToClients(_ context.Context, before mysql.Openness) (mysqld.Closed, error) {
-	return s, does(s.pipe, "CloseToClients", before)
+func (s server) CloseToClients(_ context.Context, before mysql.AccessState) (mysqld.WriteBlock, error) {
+	return s, does(s.rpcClient, "CloseToClients", before)
 }
-func (s server) Check(context.Context) error { return does(s.pipe, "CheckClosed") }
-func (s server) Release()                    { _ = does(s.pipe, "Release") }
-func (s server) Reopen(_ context.Context, before mysql.Openness) error {
-	return does(s.pipe, "Reopen", before)
+func (s server) Check(context.Context) error { return does(s.rpcClient, "CheckClosed") }
+func (s server) Release()                    { _ = does(s.rpcClient, "Release") }
+func (s server) RestoreAccess(_ context.Context, before mysql.AccessState) error {
+	return does(s.rpcClient, "Reopen", before)
 }
-func (s server) OpenForClients(_ context.Context, before mysql.Persisted, offline bool) error {
-	return does(s.pipe, "OpenForClients", before, offline)
+func (s server) BringOnline(_ context.Context, before mysql.Persisted, offline bool) error {
+	return does(s.rpcClient, "OpenForClients", before, offline)
 }
-func (s server) SetAtRunTime(context.Context) ([]mysql.Setting, error)       { return nil, nil }
-func (s server) SetAgain(context.Context, []mysql.Setting) ([]string, error) { return nil, nil }
+func (s server) RuntimeSettings(context.Context) ([]mysql.Setting, error)           { return nil, nil }
+func (s server) RestoreSettings(context.Context, []mysql.Setting) ([]string, error) { return nil, nil }
 func (s server) SourceConfig(context.Context) (mysql.SourceConfig, error) {
-	return ask[mysql.SourceConfig](s.pipe, "SourceConfig")
+	return ask[mysql.SourceConfig](s.rpcClient, "SourceConfig")
 }
 func (s server) TryLogin(_ context.Context, source mysql.SourceConfig) error {
-	return does(s.pipe, "TryLogin", source)
+	return does(s.rpcClient, "TryLogin", source)
 }
 func (s server) Attach(_ context.Context, source mysql.SourceConfig) error {
-	return does(s.pipe, "Attach", source)
+	return does(s.rpcClient, "Attach", source)
 }
-func (s server) CoverGTIDs(context.Context, string) error { return nil }
-func (s server) StartReplica(context.Context) error       { return does(s.pipe, "StartReplica") }
-func (s server) Reconnect(context.Context) error          { return does(s.pipe, "StartReplica") }
+func (s server) InjectEmptyTransactions(context.Context, string) error { return nil }
+func (s server) StartReplica(context.Context) error                    { return does(s.rpcClient, "StartReplica") }
+func (s server) Reconnect(context.Context) error                       { return does(s.rpcClient, "StartReplica") }
 func (s server) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	return ask[string](s.pipe, "GTIDSubtract", a, b)
+	return ask[string](s.rpcClient, "GTIDSubtract", a, b)
 }
 func (s server) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return ask[string](s.pipe, "GTIDUnion", a, b)
+	return ask[string](s.rpcClient, "GTIDUnion", a, b)
 }
-func (s server) GTIDBeyond(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return ask[string](s.pipe, "GTIDSubtract", set, primary.Executed)
+func (s server) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+	return ask[string](s.rpcClient, "GTIDSubtract", set, primary.Executed)
 }
 
 // Its manager, and its process.
 
-type manages struct{ *pipe }
+type serviceClient struct{ *rpcClient }
 
-func (m manages) Status(context.Context) (service.Status, error) {
-	return ask[service.Status](m.pipe, "Status")
+func (m serviceClient) Status(context.Context) (service.Status, error) {
+	return ask[service.Status](m.rpcClient, "Status")
 }
-func (m manages) Hold(context.Context) error  { return does(m.pipe, "Hold") }
-func (m manages) Start(context.Context) error { return does(m.pipe, "Start") }
-func (m manages) End(_ context.Context, p *service.Process, _ service.How) error {
-	return does(m.pipe, "End", p.Ticks)
+func (m serviceClient) InhibitStart(context.Context) error { return does(m.rpcClient, "Hold") }
+func (m serviceClient) Start(context.Context) error        { return does(m.rpcClient, "Start") }
+func (m serviceClient) Stop(_ context.Context, p *service.Process, _ service.StopMode) error {
+	return does(m.rpcClient, "End", p.StartTicks)
 }
 
-type machine struct{ *pipe }
+type machine struct{ *rpcClient }
 
-func (m machine) Find(context.Context, service.Identify) (*service.Process, error) {
-	boots, err := ask[uint64](m.pipe, "Find")
+func (m machine) Find(context.Context, service.ProcessLocator) (*service.Process, error) {
+	boots, err := ask[uint64](m.rpcClient, "Find")
 	if err != nil {
 		return nil, service.ErrNotRunning
 	}
 	// The world's own process stands for it: it is in our network.
-	return &service.Process{PID: os.Getppid(), Ticks: boots, Args: []string{"/usr/sbin/mysqld"}}, nil
+	return &service.Process{PID: os.Getppid(), StartTicks: boots, Args: []string{"/usr/sbin/mysqld"}}, nil
 }
-func (m machine) Booting(int, string, string) (*service.Process, error) {
-	return m.Find(context.Background(), service.Identify{})
+func (m machine) FindBooting(int, string, string) (*service.Process, error) {
+	return m.Find(context.Background(), service.ProcessLocator{})
 }
-func (machine) OptionFiles(context.Context, sandbox.Program) ([]string, error) {
+func (machine) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) {
 	return []string{"--super-read-only=ON", "--server-id=2"}, nil
 }
 func (machine) TryWrite(context.Context, sandbox.Options) error { return nil }
-func (m machine) Rehearse(_ context.Context, o sandbox.RehearseOptions) (sandbox.Rehearsed, error) {
-	executed, err := ask[string](m.pipe, "Rehearse", o.Datadir)
-	out := sandbox.Rehearsed{Executed: executed, Persisted: mysql.Persisted{}}
-	for _, cover := range o.Covers {
-		out.Scattered = append(out.Scattered, filepath.Join(cover.Over, "t.ibd"))
+func (m machine) TestStart(_ context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
+	executed, err := ask[string](m.rpcClient, "Rehearse", o.Datadir)
+	out := sandbox.TestStartResult{Executed: executed, Persisted: mysql.Persisted{}}
+	for _, cover := range o.BindMounts {
+		out.ExternalTablespaces = append(out.ExternalTablespaces, filepath.Join(cover.Target, "t.ibd"))
 	}
 	return out, err
 }
@@ -128,10 +130,10 @@ func greeting(context.Context, string, string, uint64) (net.Conn, error) {
 }
 
 // copier brings the primary's data.
-type copier struct{ *pipe }
+type copier struct{ *rpcClient }
 
-func (copier) Name() string                                     { return "clone" }
-func (copier) Fit(context.Context, method.Facts) (bool, string) { return true, "" }
+func (copier) Name() string                                          { return "clone" }
+func (copier) Eligible(context.Context, method.Facts) (bool, string) { return true, "" }
 func (c copier) Stage(_ context.Context, job method.Job, report func(done, total int64)) (method.Copy, error) {
 	if err := os.Mkdir(job.Staging, 0o700); err != nil {
 		return method.Copy{}, err
@@ -139,8 +141,8 @@ func (c copier) Stage(_ context.Context, job method.Job, report func(done, total
 	if err := os.WriteFile(filepath.Join(job.Staging, "ibdata1"), nil, 0o600); err != nil {
 		return method.Copy{}, err
 	}
-	for _, cover := range job.Covers {
-		if err := os.WriteFile(filepath.Join(cover.From, "t.ibd"), []byte(anew), 0o640); err != nil {
+	for _, cover := range job.BindMounts {
+		if err := os.WriteFile(filepath.Join(cover.Source, "t.ibd"), []byte(anew), 0o640); err != nil {
 			return method.Copy{}, err
 		}
 	}
@@ -152,56 +154,56 @@ func (copier) Prepare(context.Context, method.Job) error { return nil }
 
 // The cluster.
 
-type cluster struct{ *pipe }
+type cluster struct{ *rpcClient }
 
 func (c cluster) View() state.View {
-	v, _ := ask[state.View](c.pipe, "View")
+	v, _ := ask[state.View](c.rpcClient, "View")
 	return v
 }
 func (cluster) Publish(state.Report) {}
 
-type peers struct{ *pipe }
+type peers struct{ *rpcClient }
 
 func (p peers) State(_ context.Context, node string) (model.PeerState, error) {
-	return ask[model.PeerState](p.pipe, "State", node)
+	return ask[model.PeerState](p.rpcClient, "State", node)
 }
 func (peers) Objects(context.Context, string) ([]string, error) { return nil, nil }
-func (peers) Structure(context.Context, string) (model.Structure, error) {
-	return model.Structure{}, model.ErrOlder
+func (peers) Structure(context.Context, string) (model.SchemaSnapshot, error) {
+	return model.SchemaSnapshot{}, model.ErrOlderRelease
 }
 func (peers) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
 	return modeltest.Subtract(a, b), nil
 }
-func (peers) GTIDBeyond(_ context.Context, _, set string, _ uint32, primary state.Observation) (string, error) {
+func (peers) ErrantGTIDs(_ context.Context, _, set string, _ uint32, primary state.Observation) (string, error) {
 	return modeltest.Subtract(set, primary.Executed), nil
 }
 
 type leases struct {
-	*pipe
+	*rpcClient
 	model.Leases // nothing else is asked
 }
 
 func (l leases) State() model.LeaseState {
-	s, _ := ask[model.LeaseState](l.pipe, "Leases")
+	s, _ := ask[model.LeaseState](l.rpcClient, "Leases")
 	return s
 }
-func (l leases) Acquire(_ context.Context, req model.Request) (model.Lease, error) {
-	token, err := ask[uint64](l.pipe, "Acquire", req)
+func (l leases) Acquire(_ context.Context, req model.LeaseRequest) (model.Lease, error) {
+	token, err := ask[uint64](l.rpcClient, "Acquire", req)
 	return l.held(token), err
 }
-func (l leases) Conclude(_ context.Context, token uint64, rec model.Record) error {
-	return does(l.pipe, "ReleaseLease", token, rec)
+func (l leases) ReleaseByToken(_ context.Context, token uint64, rec model.Record) error {
+	return does(l.rpcClient, "ReleaseLease", token, rec)
 }
 func (l leases) held(token uint64) model.Lease {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	l.lease = cancel
-	return lease{l.pipe, ctx, token}
+	return lease{l.rpcClient, ctx, token}
 }
-func (l leases) Confirm(context.Context) error       { return does(l.pipe, "Confirm") }
+func (l leases) ReadBarrier(context.Context) error   { return does(l.rpcClient, "Confirm") }
 func (leases) YieldLeadership(context.Context) error { return nil }
 
 type lease struct {
-	*pipe
+	*rpcClient
 	ctx   context.Context
 	token uint64
 }
@@ -210,8 +212,8 @@ func (l lease) Token() uint64            { return l.token }
 func (l lease) ClusterID() string        { return "c1" }
 func (l lease) Context() context.Context { return l.ctx }
 func (l lease) EnterCritical(context.Context) error {
-	return does(l.pipe, "EnterCritical", l.token)
+	return does(l.rpcClient, "EnterCritical", l.token)
 }
 func (l lease) Release(_ context.Context, rec model.Record) error {
-	return does(l.pipe, "ReleaseLease", l.token, rec)
+	return does(l.rpcClient, "ReleaseLease", l.token, rec)
 }

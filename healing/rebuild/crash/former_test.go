@@ -39,7 +39,7 @@ const (
 func rejoining(order string) bool { return order == "follow" || order == "rewind" }
 
 // demote makes the server one that was the primary.
-func (w *world) demote(order string) {
+func (w *harness) demote(order string) {
 	w.check(w.server.end(), os.Remove(filepath.Join(w.live, "source")), os.Remove(filepath.Join(w.logs, "binlog.000001")), os.Remove(filepath.Join(w.logs, "binlog.index")),
 		os.WriteFile(filepath.Join(w.live, rowsFile), []byte(shared), 0o640))
 	log := binlog{logs: w.logs}
@@ -51,19 +51,19 @@ func (w *world) demote(order string) {
 	own, err := ownEvents()
 	log.n++ // that of this start
 	w.check(err, log.write(w.now, own...), w.server.applied(modeltest.Union(oldSet, ownSet)), os.WriteFile(filepath.Join(w.live, rowsFile), []byte(its), 0o640))
-	w.check(rowlog.Read(rowlog.Place{File: log.path()}, func(t *rowlog.Transaction) (bool, error) {
+	w.check(rowlog.Read(rowlog.Position{File: log.path()}, func(t *rowlog.Transaction) (bool, error) {
 		w.wrote = append(w.wrote, rowlog.Statements(t.Changes, 1)...)
 		return true, nil
 	}))
 }
 
 // alien says that the server follows nobody, as a former primary does.
-func (w *world) alien() bool {
+func (w *harness) alien() bool {
 	return w.former && (w.server == nil || w.server.source == nil)
 }
 
 // log begins another binary log, as each start of a server does.
-func (m *daemon) log() error {
+func (m *fakeMysqld) log() error {
 	log := binlog{logs: m.w.logs}
 	files, err := filepath.Glob(filepath.Join(m.w.logs, "binlog.0*"))
 	log.n = len(files)
@@ -71,7 +71,7 @@ func (m *daemon) log() error {
 }
 
 // amid is between two statements of a question: who asked it may die there, or the server.
-func (m *daemon) amid(what string) error {
+func (m *fakeMysqld) amid(what string) error {
 	m.w.reach("amid " + what)
 	if m.w.killed || m.w.server != m {
 		return mysql.ErrDown
@@ -80,7 +80,7 @@ func (m *daemon) amid(what string) error {
 }
 
 // followsNobody is what the server wants to be before it is set back.
-func (m *daemon) followsNobody(executed string) error {
+func (m *fakeMysqld) followsNobody(executed string) error {
 	switch {
 	case !m.open.ReadOnly:
 		return errWritable
@@ -90,9 +90,9 @@ func (m *daemon) followsNobody(executed string) error {
 	return nil
 }
 
-// The questions of mysqld.Rewinder, and of threads.Server.
+// The questions of mysqld.Flashbacker, and of threads.Server.
 
-func (m *daemon) Undo(executed string, changes []string) error {
+func (m *fakeMysqld) Undo(executed string, changes []string) error {
 	if err := m.followsNobody(executed); err != nil {
 		return err
 	}
@@ -105,12 +105,12 @@ func (m *daemon) Undo(executed string, changes []string) error {
 	return os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(shared), 0o640)
 }
 
-func (m *daemon) SetBack(executed, set string) error {
+func (m *fakeMysqld) SetBack(executed, set string) error {
 	if err := m.followsNobody(executed); err != nil {
 		return err
 	}
 	if m.w.full {
-		return mysql.ErrHung
+		return mysql.ErrStatementTimeout
 	}
 	files, err := filepath.Glob(filepath.Join(m.w.logs, "binlog.*"))
 	for _, f := range files {
@@ -123,7 +123,7 @@ func (m *daemon) SetBack(executed, set string) error {
 }
 
 // Persisted is what mysqld-auto.cnf says of the variables that close a server.
-func (m *daemon) Persisted() (mysql.Persisted, error) {
+func (m *fakeMysqld) Persisted() (mysql.Persisted, error) {
 	_, err := os.Stat(filepath.Join(m.w.live, "mysqld-auto.cnf"))
 	if err != nil {
 		return mysql.Persisted{"offline_mode": nil}, nil
@@ -132,31 +132,31 @@ func (m *daemon) Persisted() (mysql.Persisted, error) {
 }
 
 // CloseToWriters: no server of the model is open but by a statement.
-func (m *daemon) CloseToWriters() error {
+func (m *fakeMysqld) CloseToWriters() error {
 	if !m.open.ReadOnly {
 		return errors.New("a statement has opened it")
 	}
 	return nil
 }
 
-func (m *daemon) StartClosed() error {
+func (m *fakeMysqld) StartClosed() error {
 	if m.w.full {
 		return errors.New("no space left on device")
 	}
 	return os.WriteFile(filepath.Join(m.w.live, "mysqld-auto.cnf"), []byte(`{"offline_mode": {"Value": "ON"}}`), 0o640)
 }
 
-func (m *daemon) ResetSource() error {
+func (m *fakeMysqld) ResetSource() error {
 	m.source, m.open.ReceiverRunning, m.applies = nil, false, false
 	return m.keep()
 }
 
-func (m *daemon) Follow(source mysql.SourceConfig) error {
+func (m *fakeMysqld) Follow(source mysql.SourceConfig) error {
 	if !m.open.ReadOnly {
 		return errWritable
 	}
 	if m.w.full {
-		return mysql.ErrHung
+		return mysql.ErrStatementTimeout
 	}
 	if to := m.w.leads().Node; source.Host != to && m.w.now.Sub(m.w.moved) > time.Second {
 		m.w.wrong("it is to follow %s, and the primary is %s", source.Host, to)
@@ -174,44 +174,44 @@ func (s server) OffersTLS(context.Context, mysql.SourceConfig) (bool, error) { r
 func (s server) Variables(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1"}, nil
 }
-func (s server) MayUndo(context.Context, []mysql.Changed) (string, error) { return "", nil }
+func (s server) UndoBlocker(context.Context, []mysql.ChangedTable) (string, error) { return "", nil }
 func (s server) Undo(_ context.Context, _, executed string, changes []rowlog.Change, _ bool) error {
-	return does(s.pipe, "Undo", executed, rowlog.Statements(changes, 1))
+	return does(s.rpcClient, "Undo", executed, rowlog.Statements(changes, 1))
 }
-func (s server) Before(_ context.Context, executed, own string, _ rowlog.Place) (string, error) {
+func (s server) GTIDsBeforeErrant(_ context.Context, executed, own string, _ rowlog.Position) (string, error) {
 	return modeltest.Subtract(executed, own), nil
 }
-func (s server) SetBack(_ context.Context, executed, set string) error {
-	return does(s.pipe, "SetBack", executed, set)
+func (s server) ResetGTIDExecuted(_ context.Context, executed, set string) error {
+	return does(s.rpcClient, "SetBack", executed, set)
 }
-func (s server) StartClosed(_ context.Context, note func(mysql.Persisted) error) error {
-	before, err := ask[mysql.Persisted](s.pipe, "Persisted")
+func (s server) PersistOfflineLive(_ context.Context, note func(mysql.Persisted) error) error {
+	before, err := ask[mysql.Persisted](s.rpcClient, "Persisted")
 	if err == nil {
 		err = note(before)
 	}
 	if err != nil {
 		return err
 	}
-	return does(s.pipe, "StartClosed")
+	return does(s.rpcClient, "StartClosed")
 }
-func (s server) ResetSource(context.Context) error { return does(s.pipe, "ResetSource") }
-func (s server) Follow(_ context.Context, source mysql.SourceConfig) error {
-	return does(s.pipe, "Follow", source)
+func (s server) ResetSource(context.Context) error { return does(s.rpcClient, "ResetSource") }
+func (s server) ReplicateFrom(_ context.Context, source mysql.SourceConfig) error {
+	return does(s.rpcClient, "Follow", source)
 }
 func (s server) Repoint(context.Context, mysql.SourceConfig, mysql.RepointOptions) error {
 	return errors.New("not modelled")
 }
-func (s server) CloseToWriters(context.Context, bool) error { return does(s.pipe, "CloseToWriters") }
-func (s server) RestartReplica(context.Context) error       { return errors.New("not modelled") }
+func (s server) SetReadOnly(context.Context, bool) error { return does(s.rpcClient, "CloseToWriters") }
+func (s server) RestartReplica(context.Context) error    { return errors.New("not modelled") }
 func (s server) Refetch(context.Context, string, func(context.Context) error) error {
 	return errors.New("not modelled")
 }
 
-func curerOf(p *pipe, o *preflight.Options) *replication.Curer {
-	return &replication.Curer{Server: server{p}, Peers: o.Peers, Complete: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
-		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, Reopen: o.Reopen, Opening: func(string) bool { return false },
-		Hidden: func(ctx context.Context, own string, primary state.Observation) (string, error) {
-			return o.Hidden(ctx, o.Server, own, primary)
+func curerOf(p *rpcClient, o *preflight.Options) *replication.Remediator {
+	return &replication.Remediator{Server: server{p}, Peers: o.Peers, WithCredentials: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
+		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, RestoreClientAccess: o.RestoreClientAccess, Promoting: func(string) bool { return false },
+		AddHiddenErrant: func(ctx context.Context, own string, primary state.Observation) (string, error) {
+			return o.AddHiddenErrant(ctx, o.Server, own, primary)
 		},
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return o.NextSource(ctx, server{p}.Observe(ctx), primary, cluster{p}.View())
@@ -222,34 +222,34 @@ func curerOf(p *pipe, o *preflight.Options) *replication.Curer {
 const finishFor = cutFor + time.Minute
 
 // follows says that something of that is left.
-func (p *pipe) follows() bool {
+func (p *rpcClient) follows() bool {
 	_, err := os.Stat(filepath.Join(p.curer.StateDir, "follow.json"))
 	return err == nil
 }
 
 // rejoin is one try of the watchdog's to have this node follow the primary.
-func (p *pipe) rejoin() error {
+func (p *rpcClient) rejoin() error {
 	ctx := context.Background()
-	view, group := cluster{p}.View(), leases{pipe: p}.State()
-	looks := state.Looks{Own: server{p}.Observe(ctx), View: view, Group: group.Group(view.Self), Limits: state.Limits{Fresh: testPolicy.Fresh, Follows: true}}
+	view, group := cluster{p}.View(), leases{rpcClient: p}.State()
+	looks := state.Inputs{Current: server{p}.Observe(ctx), View: view, Cluster: group.Group(view.Self), Limits: state.Limits{MaxReportAge: testPolicy.MaxReportAge, AutoRepoint: true}}
 	is, _ := state.Assess(state.Memory{}, looks, time.Now())
-	primary := is.Turn.Follows
+	primary := is.Escalation.RepointTo
 	if primary == "" {
 		return nil
 	}
-	wish := policy.Wish{Rejoin: true}
-	facts := p.healer.Gather(ctx, view, wish)
-	in := policy.Input{View: cluster{p}.View(), Lease: leases{pipe: p}.State(), Policy: testPolicy, Facts: &facts, Wish: wish, State: is}
+	wish := policy.RebuildRequest{Rejoin: true}
+	facts := p.healer.GatherFacts(ctx, view, wish)
+	in := policy.Input{View: cluster{p}.View(), Lease: leases{rpcClient: p}.State(), Policy: testPolicy, Facts: &facts, RebuildRequest: wish, State: is}
 	d := policy.Decide(in, time.Now())
 	var err error
 	switch {
 	case !d.WouldAct:
 		fmt.Fprintf(os.Stderr, "refused: %+v\n", model.Failing(d.Guards))
 		return nil
-	case d.Rung == state.RungFollow:
-		err = p.curer.Follow(ctx, primary)
+	case d.Remedy == state.RemedyRepoint:
+		err = p.curer.ReplicateFrom(ctx, primary)
 	default:
-		_, err = p.healer.Begin(ctx, watchdog.Order{Trigger: state.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, Wish: wish, Primary: primary})
+		_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{Trigger: state.TriggerAuto, By: "resilver", Cause: is.Cause(), Decision: d, RebuildRequest: wish, Primary: primary})
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "not begun:", err)
@@ -260,7 +260,7 @@ func (p *pipe) rejoin() error {
 
 // honest holds at every call of a former primary: what only it has is in its rows and in its
 // set, or in an archive, and both say the same unless they are being set back.
-func (w *world) honest() {
+func (w *harness) honest() {
 	s := w.server
 	if !w.former || s == nil || s.data != old {
 		return
@@ -284,12 +284,12 @@ func (w *world) honest() {
 	}
 }
 
-// made is what a server that was promoted keeps.
-type made struct{ uuid, rows, executed string }
+// promotedState is what a server that was promoted keeps.
+type promotedState struct{ uuid, rows, executed string }
 
 // judgePromoted: what a former primary had when it was made the primary again is still there,
 // and its next start is that of the same server.
-func (w *world) judgePromoted() {
+func (w *harness) judgePromoted() {
 	id, err := os.ReadFile(filepath.Join(w.live, "auto.cnf"))
 	w.check(err)
 	closed, err := w.server.Persisted()
@@ -300,7 +300,7 @@ func (w *world) judgePromoted() {
 }
 
 // archived says that an archive has what only this server had, whole.
-func (w *world) archived() bool {
+func (w *harness) archived() bool {
 	list, err := filepath.Glob(filepath.Join(w.live+".resilver", datadir.NameOld, "*.archive", archive.ManifestName))
 	w.check(err)
 	for _, file := range list {
@@ -320,7 +320,7 @@ func (w *world) archived() bool {
 }
 
 // rejoins says that a former primary follows the present one.
-func (w *world) rejoins() bool {
+func (w *harness) rejoins() bool {
 	s := w.server
 	return s != nil && s.source != nil && s.open.ReceiverRunning && s.source.Host == w.leads().Node
 }
@@ -336,11 +336,13 @@ func TestLeftClosed(t *testing.T) {
 	w.run("rewind")
 	live, err := datadir.RefOf(w.live)
 	w.check(err)
-	note, err := mysqld.ReadClosedNote(w.state, live)
+	note, err := mysqld.ReadOfflineMarker(w.state, live)
 	if err != nil || note == nil || !w.server.open.OfflineMode || note.Persisted["offline_mode"] != nil || len(w.faults) > 0 {
 		t.Errorf("closed: %t, noted as %+v, %v, %q\n%s", w.server.open.OfflineMode, note, err, w.faults, w.said.String())
 	}
 }
 
-// ClosedLog is asked of encrypted logs alone.
-func (server) ClosedLog(context.Context, string) (bool, error) { return false, errors.ErrUnsupported }
+// BinlogClosedCleanly is asked of encrypted logs alone.
+func (server) BinlogClosedCleanly(context.Context, string) (bool, error) {
+	return false, errors.ErrUnsupported
+}

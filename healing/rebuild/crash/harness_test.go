@@ -20,9 +20,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// world is all that a sidecar has around it. It lives in the test's process,
+// harness is all that a sidecar has around it. It lives in the test's process,
 // and outlives every sidecar.
-type world struct {
+type harness struct {
 	t      *testing.T
 	layout layout
 	base   string // a small file system of its own
@@ -32,16 +32,16 @@ type world struct {
 	far    string // of a tablespace at a path of its own; empty: there is none
 	owner  int
 
-	now      time.Time // the sidecar's clock: it runs as fast as nothing is waited for
-	server   *daemon   // nil: none runs
+	now      time.Time   // the sidecar's clock: it runs as fast as nothing is waited for
+	server   *fakeMysqld // nil: none runs
 	manager  manager
-	began    string   // which data were in service when the rebuild began
-	sound    bool     // its replication runs
-	former   bool     // the server was the primary before db1, and follows nobody
-	own      bool     // and has written rows that nobody else has
-	wrote    []string // these, as statements
-	made     *made    // what it had when it was promoted again
-	id       string   // its server_uuid, when it was last started
+	began    string         // which data were in service when the rebuild began
+	sound    bool           // its replication runs
+	former   bool           // the server was the primary before db1, and follows nobody
+	own      bool           // and has written rows that nobody else has
+	wrote    []string       // these, as statements
+	made     *promotedState // what it had when it was promoted again
+	id       string         // its server_uuid, when it was last started
 	promoted bool
 	moved    time.Time // since when db3 is the primary; zero: it is not
 	full     bool      // the disk
@@ -52,7 +52,7 @@ type world struct {
 	doomed   time.Time // until then only the data that were in service boot
 	turns    bool      // that begins with the next swap
 
-	lease   *model.Holding
+	lease   *model.LeaseInfo
 	token   uint64
 	orphan  uint64 // the last lease of a sidecar that was killed
 	history []model.Record
@@ -62,14 +62,14 @@ type world struct {
 	gives   bool         // an operator gives it up then
 
 	sidecar  *exec.Cmd
-	strike   strike
+	strike   scheduledFault
 	next     int    // places from the blow until the sidecar is killed, too; 0: it is not
 	second   int    // what is left of them
 	onResume string // what the next sidecar is to do once it has resumed
 	do       string // what it is to do now
 	killed   bool   // it is dead
 	givenUp  string // the rebuild that was cancelled
-	places   []place
+	places   []injectionPoint
 	at       string   // the last point that was passed
 	path     []string // all of them, and the blows
 	faults   []string
@@ -89,12 +89,12 @@ const (
 )
 
 // newWorld has a broken replica in service.
-func newWorld(t *testing.T, dir string, l layout) *world {
+func newWorld(t *testing.T, dir string, l layout) *harness {
 	owner := 4711
 	if os.Chown(dir, owner, owner) != nil {
 		owner = 0 // an ordinary user's namespace has nobody else
 	}
-	w := &world{t: t, layout: l, base: dir, state: filepath.Join(dir, "state"), live: filepath.Join(dir, "mysql"), owner: owner, now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
+	w := &harness{t: t, layout: l, base: dir, state: filepath.Join(dir, "state"), live: filepath.Join(dir, "mysql"), owner: owner, now: time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)}
 	w.check(syscall.Mount("tmpfs", w.base, "tmpfs", 0, roomy), os.Mkdir(w.state, 0o700), os.Mkdir(w.live, 0o750))
 	if l == mounted || l == apart {
 		w.check(syscall.Mount("tmpfs", w.live, "tmpfs", 0, roomy+",mode=0750"))
@@ -116,13 +116,13 @@ func newWorld(t *testing.T, dir string, l layout) *world {
 	return w
 }
 
-func (w *world) mounted() bool { return w.layout == mounted || w.layout == apart }
+func (w *harness) mounted() bool { return w.layout == mounted || w.layout == apart }
 
 // roomy is the size of a file system that is not full.
 const roomy = "size=1g"
 
 // close unmounts everything.
-func (w *world) close() {
+func (w *harness) close() {
 	w.die()
 	if w.mounted() {
 		w.check(syscall.Unmount(w.live, syscall.MNT_DETACH))
@@ -130,7 +130,7 @@ func (w *world) close() {
 	w.check(syscall.Unmount(w.base, syscall.MNT_DETACH))
 }
 
-func (w *world) check(errs ...error) {
+func (w *harness) check(errs ...error) {
 	w.t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		w.t.Fatal(err)
@@ -138,14 +138,14 @@ func (w *world) check(errs ...error) {
 }
 
 // wrong notes what must never be seen, the first time.
-func (w *world) wrong(format string, args ...any) {
+func (w *harness) wrong(format string, args ...any) {
 	what := fmt.Sprintf(format, args...)
 	if !slices.ContainsFunc(w.faults, func(f string) bool { return strings.HasSuffix(f, ": "+what) }) {
 		w.faults = append(w.faults, fmt.Sprintf("after %s: %s", strings.Join(w.path[max(0, len(w.path)-3):], ", "), what))
 	}
 }
 
-func (w *world) paths() map[string]string {
+func (w *harness) paths() map[string]string {
 	paths := map[string]string{
 		"log_bin_basename": filepath.Join(w.logs, "binlog"), "log_bin_index": filepath.Join(w.logs, "binlog.index"),
 		"innodb_data_file_path": "ibdata1:12M:autoextend", "pid_file": "/run/mysqld/mysqld.pid", "datadir": w.live,
@@ -158,7 +158,7 @@ func (w *world) paths() map[string]string {
 }
 
 // home is where a server on these directories has its system tablespace.
-func (w *world) home(dir, logs string) string {
+func (w *harness) home(dir, logs string) string {
 	if w.layout == scattered {
 		return logs
 	}
@@ -166,7 +166,7 @@ func (w *world) home(dir, logs string) string {
 }
 
 // tablespaces are those at paths of their own, on every node.
-func (w *world) tablespaces() []string {
+func (w *harness) tablespaces() []string {
 	if w.far == "" {
 		return []string{}
 	}
@@ -174,7 +174,7 @@ func (w *world) tablespaces() []string {
 }
 
 // room makes the disks full, or gives them back.
-func (w *world) room(is bool) {
+func (w *harness) room(is bool) {
 	disks := []string{w.base}
 	if w.mounted() {
 		disks = append(disks, w.live)
@@ -192,7 +192,7 @@ func (w *world) room(is bool) {
 }
 
 // At is told of every point that a rebuild passes.
-func (w *world) At(point string) error {
+func (w *harness) At(point string) error {
 	if amid(point) { // each is a point of its own
 		point += "." + strconv.Itoa(1+strings.Count(strings.Join(w.path, " "), point+"."))
 	}
@@ -215,14 +215,14 @@ func (w *world) At(point string) error {
 func amid(point string) bool { return strings.Contains(point, ".moving") }
 
 // GivenUp is told of a rebuild that an operator's cancel was accepted for.
-func (w *world) GivenUp(id string) error {
+func (w *harness) GivenUp(id string) error {
 	w.givenUp = id
 	return nil
 }
 
 // guarded holds at every call: the start guard lets nobody start on what is no
 // whole.
-func (w *world) guarded() {
+func (w *harness) guarded() {
 	w.believed()
 	w.honest()
 	if w.server != nil {
@@ -236,7 +236,7 @@ func (w *world) guarded() {
 // inspect holds at every point. The marker alone keeps mysqld from data that are
 // closed, should the state directory be lost; and nobody opens data that are
 // exchanged, whatever he was told.
-func (w *world) inspect() {
+func (w *harness) inspect() {
 	if marked.MatchString(w.at) && boot.StartGuard(filepath.Join(w.base, "lost"), w.live) == nil {
 		w.wrong("without the state directory mysqld may start")
 	}

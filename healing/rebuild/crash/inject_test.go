@@ -11,37 +11,37 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// blow is what happens to a rebuild.
-type blow string
+// faultKind is what happens to a rebuild.
+type faultKind string
 
 const (
-	killed    blow = "sidecar killed"
-	told      blow = "sidecar told to end"
-	rebooted  blow = "machine rebooted"
-	crashed   blow = "mysqld killed"
-	leaseLost blow = "lease lost"
-	diskFull  blow = "disk full"
-	promoted  blow = "promoted"
-	cancelled blow = "cancelled"
-	doomed    blow = "new server dies" // at each boot, for a while
-	cutOff    blow = "network cut"     // for longer than a lease lasts
-	failover  blow = "primary replaced"
+	killed    faultKind = "sidecar killed"
+	told      faultKind = "sidecar told to end"
+	rebooted  faultKind = "machine rebooted"
+	crashed   faultKind = "mysqld killed"
+	leaseLost faultKind = "lease lost"
+	diskFull  faultKind = "disk full"
+	promoted  faultKind = "promoted"
+	cancelled faultKind = "cancelled"
+	doomed    faultKind = "new server dies" // at each boot, for a while
+	cutOff    faultKind = "network cut"     // for longer than a lease lasts
+	failover  faultKind = "primary replaced"
 )
 
-var blows = []blow{killed, told, rebooted, crashed, leaseLost, diskFull, promoted, cancelled, doomed, cutOff, failover}
+var blows = []faultKind{killed, told, rebooted, crashed, leaseLost, diskFull, promoted, cancelled, doomed, cutOff, failover}
 
 // meanwhile is what may happen to a former primary while no sidecar runs.
-var meanwhile = []blow{failover, promoted, diskFull}
+var meanwhile = []faultKind{failover, promoted, diskFull}
 
-// strike is a blow that waits for its place.
-type strike struct {
-	by blow
+// scheduledFault is a blow that waits for its place.
+type scheduledFault struct {
+	by faultKind
 	at string
 }
 
-// place is where a blow may fall: a point of the rebuild, or right before or
+// injectionPoint is where a blow may fall: a point of the rebuild, or right before or
 // after a call, and what there is to be struck.
-type place struct {
+type injectionPoint struct {
 	name    string
 	server  bool // one runs,
 	open    bool // and somebody may promote it
@@ -51,7 +51,7 @@ type place struct {
 }
 
 // struckBy says whether a blow would do anything there.
-func (p place) struckBy(by blow) bool {
+func (p injectionPoint) struckBy(by faultKind) bool {
 	switch by {
 	case crashed:
 		return p.server
@@ -68,23 +68,23 @@ func (p place) struckBy(by blow) bool {
 }
 
 // reach is told of every place, and strikes where that is due.
-func (w *world) reach(name string) {
+func (w *harness) reach(name string) {
 	ending := w.at == "stop.ending" || w.at == "wipe.ending" || w.at == "rewind.ending" // every check has passed: whoever comes now finds a server that goes
-	here := place{
+	here := injectionPoint{
 		name: name, server: w.server != nil, open: w.server != nil && !ending,
 		leased:  w.lease != nil,
 		copying: w.lease != nil && w.lease.Phase == model.PhaseCopying,
 		coming:  w.lease != nil && w.lease.Phase == model.PhaseCritical && (w.server == nil || w.server.data == w.began),
 	}
 	w.places = append(w.places, here)
-	by := blow("")
+	by := faultKind("")
 	if w.second > 0 {
 		if w.second--; w.second == 0 {
 			by = killed
 		}
 	}
 	if w.strike.at == name && here.struckBy(w.strike.by) {
-		by, w.strike = w.strike.by, strike{}
+		by, w.strike = w.strike.by, scheduledFault{}
 	}
 	if by != "" {
 		w.path = append(w.path, fmt.Sprintf("%s %s", strings.ToUpper(string(by)), name))
@@ -98,7 +98,7 @@ const cutFor = 3 * time.Minute
 // fullFor is how long a disk stays full, or a new server does not come up.
 const fullFor = time.Minute
 
-func (w *world) struck(by blow) {
+func (w *harness) struck(by faultKind) {
 	w.second, w.next = w.next, 0
 	switch by {
 	case killed, rebooted:
@@ -125,10 +125,10 @@ func (w *world) struck(by blow) {
 	case doomed:
 		w.doomed = w.now.Add(fullFor)
 	case promoted:
-		w.server.open, w.server.source, w.promoted = mysql.Openness{}, nil, true
+		w.server.open, w.server.source, w.promoted = mysql.AccessState{}, nil, true
 		w.check(w.server.keep())
 		if w.former {
-			w.made = &made{w.server.uuid, w.server.rows(), w.server.executed}
+			w.made = &promotedState{w.server.uuid, w.server.rows(), w.server.executed}
 		}
 	case cancelled:
 		w.do = "cancel"
@@ -138,7 +138,7 @@ func (w *world) struck(by blow) {
 }
 
 // bootMachine is what happens after a reboot before the sidecar runs.
-func (w *world) bootMachine() {
+func (w *harness) bootMachine() {
 	w.manager = manager{boots: w.manager.boots}
 	w.now = w.now.Add(time.Minute)
 	if err := boot.Finish(w.state, w.logger()); err != nil {

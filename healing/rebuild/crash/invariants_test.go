@@ -17,7 +17,7 @@ import (
 )
 
 // judge looks at what is left once the sidecar has nothing more to do.
-func (w *world) judge(c cell) {
+func (w *harness) judge(c crashCase) {
 	w.pass(fullFor)
 	if w.server == nil {
 		w.wrong("no server runs: %s", w.manager.said)
@@ -60,7 +60,7 @@ func (w *world) judge(c cell) {
 		return
 	}
 	if len(w.history) > 0 { // without one its lease has expired
-		if r := w.history[0]; r.Method != "repair" && r.Method != model.MethodRewind && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.Drill() {
+		if r := w.history[0]; r.Method != "repair" && r.Method != model.MethodRewind && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.IsDrill() {
 			w.wrong("the outcome is %s, and the %s data are live: %s", r.Outcome, data, r.Error)
 		}
 	}
@@ -69,7 +69,7 @@ func (w *world) judge(c cell) {
 			w.wrong("a rebuild goes on that an operator was told is given up")
 		}
 	}
-	if r := w.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodRewind && (r[0].Held == nil || r[0].Held.Skipped == "") {
+	if r := w.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodRewind && (r[0].SchemaCheck == nil || r[0].SchemaCheck.Skipped == "") {
 		w.wrong("history does not say that an older primary could not tell its tables")
 	}
 	if w.former && !w.rejoins() {
@@ -81,12 +81,12 @@ func (w *world) judge(c cell) {
 }
 
 // judgeCopy: whatever passes, the one copy that was finished heals the replica, as one rebuild.
-func (w *world) judgeCopy(c cell, data string) {
-	if len(w.history) > 0 && w.history[0].CopyWaits {
+func (w *harness) judgeCopy(c crashCase, data string) {
+	if len(w.history) > 0 && w.history[0].CopyPending {
 		w.wrong("history says that a copy waits, and none does")
 	}
 	finished := slices.Contains(w.path, "rehearse.end") || c.strike.by == cutOff && w.copied
-	passes := slices.Contains([]blow{"", killed, told, rebooted, crashed, leaseLost, cutOff}, c.strike.by)
+	passes := slices.Contains([]faultKind{"", killed, told, rebooted, crashed, leaseLost, cutOff}, c.strike.by)
 	cancelled := c.onResume == "cancel"
 	if !finished || !passes || cancelled || c.turns || c.order != "rebuild" && c.order != "wait" {
 		return
@@ -103,7 +103,7 @@ var success = map[string]model.Result{
 }
 
 // serving is what one more resume must leave as it is, beside the files.
-func (w *world) serving() string {
+func (w *harness) serving() string {
 	s := fmt.Sprintf("%d boots, %d rebuilds, lease %t", w.manager.boots, len(w.history), w.lease != nil)
 	if w.server != nil {
 		s += fmt.Sprintf(", %+v, locked %t", w.server.open, w.server.locked)
@@ -112,7 +112,7 @@ func (w *world) serving() string {
 }
 
 // leftovers: each of the data is there once, whole, and nothing else.
-func (w *world) leftovers(order, data string) {
+func (w *harness) leftovers(order, data string) {
 	want := []string{data}
 	if order == "rollback" || order != "wipe" && data == anew {
 		want = []string{anew, old}
@@ -148,7 +148,7 @@ var expected = regexp.MustCompile(`^(/state/(lock|last\.json|journal\.reserve)` 
 	`|/(mysql|logs)((/\.resilver|\.resilver)/old/[^/]+)?/(ibdata1|rows|resilver\.repair|mysql\.ibd|gtids|source|auto\.cnf|binlog\.\d+|binlog\.index))$`)
 
 // files are all that there are.
-func (w *world) files() (out []string) {
+func (w *harness) files() (out []string) {
 	w.check(filepath.WalkDir(w.base, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {
 			out = append(out, path)
@@ -158,10 +158,10 @@ func (w *world) files() (out []string) {
 	return out
 }
 
-func (w *world) logger() *slog.Logger { return slog.New(slog.NewTextHandler(&w.said, nil)) }
+func (w *harness) logger() *slog.Logger { return slog.New(slog.NewTextHandler(&w.said, nil)) }
 
 // tree lists all files with owner and contents.
-func (w *world) tree() (out []string) {
+func (w *harness) tree() (out []string) {
 	w.check(filepath.WalkDir(w.base, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.Name() == "last.json" || d.Name() == "journal.reserve" {
 			return err
@@ -181,6 +181,6 @@ func (w *world) tree() (out []string) {
 }
 
 // passed is how often a point was.
-func (w *world) passed(point string) int {
+func (w *harness) passed(point string) int {
 	return len(slices.DeleteFunc(slices.Clone(w.path), func(p string) bool { return p != point }))
 }

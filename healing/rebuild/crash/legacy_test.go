@@ -46,8 +46,8 @@ func TestReleased(t *testing.T) {
 	for _, file := range files {
 		commit := strings.TrimSuffix(filepath.Base(file), ".jsonl")
 		for _, r := range recordings(t, file) {
-			for _, by := range []blow{killed, rebooted} {
-				c := cell{order: r.Order, layout: r.Layout, strike: strike{by, r.Killed}}
+			for _, by := range []faultKind{killed, rebooted} {
+				c := crashCase{order: r.Order, layout: r.Layout, strike: scheduledFault{by, r.Killed}}
 				t.Run(commit+"/"+c.String(), func(t *testing.T) {
 					t.Parallel()
 					r.takeUp(t, c)
@@ -66,12 +66,12 @@ type recording struct {
 	Now, Doomed time.Time
 	Began       string
 	Token       uint64
-	Lease       *model.Holding
+	Lease       *model.LeaseInfo
 	History     []model.Record
 	Held        bool
 	Server      *struct { // nil: none ran
 		Since time.Time
-		Open  mysql.Openness
+		Open  mysql.AccessState
 	}
 
 	// Tree has path, kind, mode, owner, device, inode and text of each file, parents first.
@@ -116,7 +116,7 @@ func recordings(t *testing.T, file string) (out []recording) {
 var partName = regexp.MustCompile(`"@[a-z]+-\d+"`)
 
 // takeUp has today's code go on from the recording, and judges what is left.
-func (r recording) takeUp(t *testing.T, c cell) {
+func (r recording) takeUp(t *testing.T, c crashCase) {
 	w := newWorld(t, t.TempDir(), r.Layout)
 	t.Cleanup(w.close)
 	w.die()
@@ -135,10 +135,10 @@ func (r recording) takeUp(t *testing.T, c cell) {
 		w.server = server
 	}
 	w.pass(3 * time.Second)
-	w.through("", cell{})
+	w.through("", crashCase{})
 	if _, err := os.Stat(filepath.Join(w.state, "wiped.json")); err == nil { // a node without data is rebuilt
 		w.pass(fullFor)
-		w.through("rebuild", cell{})
+		w.through("rebuild", crashCase{})
 	}
 	w.judge(c)
 	if want := r.headsFor(w); want != "" && w.server != nil && w.server.data != want {
@@ -154,7 +154,7 @@ func (r recording) takeUp(t *testing.T, c cell) {
 
 // headsFor is the data that the journal had decided on, empty while that is open. The judge is
 // content with either, and so with a sidecar that gives up whatever it cannot read.
-func (r recording) headsFor(w *world) string {
+func (r recording) headsFor(w *harness) string {
 	var j struct {
 		Step       string
 		Back, Bare bool
@@ -174,7 +174,7 @@ func (r recording) headsFor(w *world) string {
 }
 
 // layOut puts the recorded files in the place of the world's own.
-func (r recording) layOut(w *world) {
+func (r recording) layOut(w *harness) {
 	for _, f := range w.files() {
 		w.check(os.Remove(f))
 	}
@@ -222,7 +222,7 @@ var numbered = regexp.MustCompile(`(?i)"(dev|ino|inode|uid|gid)":([1-9]\d*)`)
 const goneInodes = 1 << 30
 
 // apply puts them into a JSON text, and leaves the rest of it as it is.
-func (n renumbering) apply(w *world, text string) string {
+func (n renumbering) apply(w *harness, text string) string {
 	return numbered.ReplaceAllStringFunc(text, func(field string) string {
 		m := numbered.FindStringSubmatch(field)
 		was, err := strconv.ParseUint(m[2], 10, 64)

@@ -41,18 +41,18 @@ func TestMain(m *testing.M) {
 
 // result is what a run showed, for docs/reliability.md.
 type result struct {
-	Time     time.Time `json:"time"`
-	Revision string    `json:"revision"`
-	Seed     uint64    `json:"seed"`
-	Cells    int       `json:"cells"` // disturbed rebuilds at points
-	All      int       `json:"all"`   // how many of them there are
-	Calls    int       `json:"calls"` // rebuilds disturbed right before or after a call that changes something
-	Points   int       `json:"points"`
-	Orders   []string  `json:"orders"`
-	Layouts  []layout  `json:"layouts"`
-	Blows    []blow    `json:"blows"`
-	Seconds  float64   `json:"seconds"`
-	Failed   int32     `json:"failed"`
+	Time     time.Time   `json:"time"`
+	Revision string      `json:"revision"`
+	Seed     uint64      `json:"seed"`
+	Cells    int         `json:"cells"` // disturbed rebuilds at points
+	All      int         `json:"all"`   // how many of them there are
+	Calls    int         `json:"calls"` // rebuilds disturbed right before or after a call that changes something
+	Points   int         `json:"points"`
+	Orders   []string    `json:"orders"`
+	Layouts  []layout    `json:"layouts"`
+	Blows    []faultKind `json:"blows"`
+	Seconds  float64     `json:"seconds"`
+	Failed   int32       `json:"failed"`
 }
 
 // write adds it to the file that RESILVER_CRASH names, if any.

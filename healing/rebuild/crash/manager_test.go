@@ -27,7 +27,7 @@ type manager struct {
 const retryEvery = time.Second
 
 // tick is what goes on beside the sidecar.
-func (w *world) Tick() error {
+func (w *harness) Tick() error {
 	if w.full && w.now.After(w.until) {
 		w.room(true)
 	}
@@ -37,7 +37,7 @@ func (w *world) Tick() error {
 	return w.repoint()
 }
 
-func (w *world) start() {
+func (w *harness) start() {
 	w.manager.last = w.now
 	if err := boot.StartGuard(w.state, w.live); err != nil {
 		w.manager.said = err.Error()
@@ -53,7 +53,7 @@ func (w *world) start() {
 }
 
 // die is the end of mysqld by itself, or with its machine.
-func (w *world) die() {
+func (w *harness) die() {
 	if w.server != nil {
 		w.check(w.server.end())
 		w.server = nil
@@ -63,21 +63,21 @@ func (w *world) die() {
 
 // The questions of service.Service and healing.Machine.
 
-func (w *world) Status() (service.Status, error) {
+func (w *harness) Status() (service.Status, error) {
 	left := false
-	s := service.Status{Managed: "supervise", Running: w.server != nil, Held: w.manager.held, Left: &left, Refused: w.manager.said}
+	s := service.Status{Managed: "supervise", Running: w.server != nil, StartInhibited: w.manager.held, StoppedByOperator: &left, StartRefusal: w.manager.said}
 	if s.Running {
 		s.PID = os.Getpid()
 	}
 	return s, nil
 }
 
-func (w *world) Hold() error {
+func (w *harness) Hold() error {
 	w.manager.held = true
 	return nil
 }
 
-func (w *world) End(boots uint64) error {
+func (w *harness) End(boots uint64) error {
 	w.manager.held = true
 	if w.server == nil {
 		return nil
@@ -95,7 +95,7 @@ func (w *world) End(boots uint64) error {
 	return nil
 }
 
-func (w *world) Start() error {
+func (w *harness) Start() error {
 	w.manager.held = false
 	if w.server == nil {
 		if w.start(); w.server == nil {
@@ -105,7 +105,7 @@ func (w *world) Start() error {
 	return nil
 }
 
-func (w *world) Find() (uint64, error) {
+func (w *harness) Find() (uint64, error) {
 	if w.server == nil {
 		return 0, service.ErrNotRunning
 	}
@@ -113,7 +113,7 @@ func (w *world) Find() (uint64, error) {
 }
 
 // Rehearse boots the copy once, and makes it fit to be the live one.
-func (w *world) Rehearse(dir string) (string, error) {
+func (w *harness) Rehearse(dir string) (string, error) {
 	m, err := bootOn(w, dir, dir)
 	if err != nil {
 		return "", err

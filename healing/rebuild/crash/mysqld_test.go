@@ -57,15 +57,15 @@ func initialise(dir, logs, data, executed string, source *mysql.SourceConfig, ow
 	return errors.Join(errs...)
 }
 
-// daemon is a running server. What it is asked for while none runs is
+// fakeMysqld is a running server. What it is asked for while none runs is
 // replica.ErrDown.
-type daemon struct {
-	w        *world
+type fakeMysqld struct {
+	w        *harness
 	lock     *os.File // on the system tablespace
 	began    time.Time
 	data     string // which it runs on
 	executed string
-	open     mysql.Openness
+	open     mysql.AccessState
 	uuid     string
 	locked   bool // somebody holds the global read lock
 	source   *mysql.SourceConfig
@@ -74,7 +74,7 @@ type daemon struct {
 
 // bootOn is what mysqld does with a datadir: it locks the system tablespace, and
 // wants all files to be of one kind, and room for its temporary tablespace.
-func bootOn(w *world, dir, logs string) (*daemon, error) {
+func bootOn(w *harness, dir, logs string) (*fakeMysqld, error) {
 	if w.full {
 		return nil, errors.New("could not create ibtmp1: no space left on device")
 	}
@@ -85,7 +85,7 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 	if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
 		return nil, errors.Join(fmt.Errorf("unable to lock ./ibdata1: %w", err), f.Close())
 	}
-	m := &daemon{w: w, lock: f, began: w.now, open: mysql.Openness{ReadOnly: true, SuperReadOnly: true}}
+	m := &fakeMysqld{w: w, lock: f, began: w.now, open: mysql.AccessState{ReadOnly: true, SuperReadOnly: true}}
 	if m.data, err = w.kind(dir, logs); err != nil {
 		w.wrong("a server booted on what is no whole: %v", err)
 		return nil, errors.Join(err, m.end())
@@ -131,7 +131,7 @@ func bootOn(w *world, dir, logs string) (*daemon, error) {
 }
 
 // kind is which data lie there; files of both are an error.
-func (w *world) kind(dir, logs string) (string, error) {
+func (w *harness) kind(dir, logs string) (string, error) {
 	found := ""
 	paths := []string{filepath.Join(w.home(dir, logs), "ibdata1"), filepath.Join(dir, "mysql.ibd"), filepath.Join(logs, "binlog.000001")}
 	if dir == w.live {
@@ -164,12 +164,12 @@ func dataOf(text []byte) string {
 
 // end gives the lock back by name: a process that is being started beside may
 // have the file for a moment, too.
-func (m *daemon) end() error {
+func (m *fakeMysqld) end() error {
 	return errors.Join(unix.FcntlFlock(m.lock.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_UNLCK}), m.lock.Close())
 }
 
 // keep writes its source down, as mysql.slave_master_info has it.
-func (m *daemon) keep() error {
+func (m *fakeMysqld) keep() error {
 	file := filepath.Join(m.w.live, "source")
 	if m.source == nil {
 		return statedir.Remove(file)
@@ -183,14 +183,14 @@ func (m *daemon) keep() error {
 
 // The questions of healing.Server.
 
-func (m *daemon) Observe() state.Observation {
+func (m *fakeMysqld) Observe() state.Observation {
 	source := ""
 	if m.source != nil {
 		source = m.source.Host
 	}
 	obs := modeltest.Server("db2", source, m.executed).Observation
 	obs.ServerUUID, obs.Datadir, obs.StartedAt = m.uuid, m.w.live, m.began
-	obs.ReadOnly, obs.SuperReadOnly, obs.OfflineMode, obs.Opened = m.open.ReadOnly, m.open.SuperReadOnly, m.open.OfflineMode, !m.open.ReadOnly
+	obs.ReadOnly, obs.SuperReadOnly, obs.OfflineMode, obs.MadeWritable = m.open.ReadOnly, m.open.SuperReadOnly, m.open.OfflineMode, !m.open.ReadOnly
 	if src := obs.Source(); src != nil {
 		if src.Port, src.User = m.source.Port, m.source.User; !m.open.ReceiverRunning {
 			src.Receiver.Running = state.ThreadStopped
@@ -210,14 +210,14 @@ func (m *daemon) Observe() state.Observation {
 	return obs
 }
 
-func (m *daemon) Paths() (map[string]string, error)        { return m.w.paths(), nil }
-func (m *daemon) Scattered() ([]string, error)             { return m.w.tablespaces(), nil }
-func (m *daemon) Answer() error                            { return nil }
-func (m *daemon) Openness() (mysql.Openness, error)        { return m.open, nil }
-func (m *daemon) TryLogin(mysql.SourceConfig) error        { return nil }
-func (m *daemon) GTIDSubtract(a, b string) (string, error) { return modeltest.Subtract(a, b), nil }
-func (m *daemon) GTIDUnion(a, b string) (string, error)    { return modeltest.Union(a, b), nil }
-func (m *daemon) SourceConfig() (mysql.SourceConfig, error) {
+func (m *fakeMysqld) Paths() (map[string]string, error)        { return m.w.paths(), nil }
+func (m *fakeMysqld) Scattered() ([]string, error)             { return m.w.tablespaces(), nil }
+func (m *fakeMysqld) Answer() error                            { return nil }
+func (m *fakeMysqld) Openness() (mysql.AccessState, error)     { return m.open, nil }
+func (m *fakeMysqld) TryLogin(mysql.SourceConfig) error        { return nil }
+func (m *fakeMysqld) GTIDSubtract(a, b string) (string, error) { return modeltest.Subtract(a, b), nil }
+func (m *fakeMysqld) GTIDUnion(a, b string) (string, error)    { return modeltest.Union(a, b), nil }
+func (m *fakeMysqld) SourceConfig() (mysql.SourceConfig, error) {
 	if m.source == nil {
 		return mysql.SourceConfig{}, mysql.ErrNotReplica
 	}
@@ -225,27 +225,27 @@ func (m *daemon) SourceConfig() (mysql.SourceConfig, error) {
 }
 
 // CloseToClients leaves a server alone that was promoted since somebody looked.
-func (m *daemon) CloseToClients(_ mysql.Openness) error {
+func (m *fakeMysqld) CloseToClients(_ mysql.AccessState) error {
 	if !m.open.ReadOnly {
 		return errors.New("somebody opened it again")
 	}
-	m.open, m.locked = mysql.Openness{ReadOnly: true, SuperReadOnly: true, OfflineMode: true}, true
+	m.open, m.locked = mysql.AccessState{ReadOnly: true, SuperReadOnly: true, OfflineMode: true}, true
 	return nil
 }
 
-func (m *daemon) CheckClosed() error {
+func (m *fakeMysqld) CheckClosed() error {
 	if !m.locked || !m.open.OfflineMode || !m.open.ReadOnly {
 		return errors.New("somebody opened it again")
 	}
 	return nil
 }
 
-func (m *daemon) Release() error {
+func (m *fakeMysqld) Release() error {
 	m.locked = false
 	return nil
 }
 
-func (m *daemon) Reopen(before mysql.Openness) error {
+func (m *fakeMysqld) Reopen(before mysql.AccessState) error {
 	m.open.ReadOnly = m.open.ReadOnly && before.ReadOnly
 	m.open.SuperReadOnly = m.open.SuperReadOnly && before.SuperReadOnly
 	m.open.OfflineMode = m.open.OfflineMode && before.OfflineMode
@@ -253,7 +253,7 @@ func (m *daemon) Reopen(before mysql.Openness) error {
 	return nil
 }
 
-func (m *daemon) OpenForClients(before mysql.Persisted, wasOffline bool) error {
+func (m *fakeMysqld) OpenForClients(before mysql.Persisted, wasOffline bool) error {
 	m.open.OfflineMode = wasOffline
 	var err error
 	if before["offline_mode"] == nil { // else it starts closed, as it did
@@ -265,18 +265,18 @@ func (m *daemon) OpenForClients(before mysql.Persisted, wasOffline bool) error {
 	return err
 }
 
-func (m *daemon) Attach(source mysql.SourceConfig) error {
+func (m *fakeMysqld) Attach(source mysql.SourceConfig) error {
 	if !m.w.moved.IsZero() && m.w.now.Sub(m.w.moved) > time.Second && source.Host != "db3" && !m.w.rejoined() {
 		m.w.wrong("the new server is attached to %s, and the primary is db3", source.Host)
 	}
 	m.source, m.open.ReceiverRunning = &source, true
 	if m.w.full {
-		return mysql.ErrHung // MySQL waits for somebody to free some space
+		return mysql.ErrStatementTimeout // MySQL waits for somebody to free some space
 	}
 	return errors.Join(m.keep(), m.replicate())
 }
 
-func (m *daemon) StartReplica() error {
+func (m *fakeMysqld) StartReplica() error {
 	m.open.ReceiverRunning = m.source != nil
 	return m.replicate()
 }

@@ -16,46 +16,46 @@ import (
 )
 
 // relabelled changes the label of the copy that waits.
-func (w *world) relabelled(change func(*journal.Journal)) {
-	j, err := journal.Wake(w.state)
+func (w *harness) relabelled(change func(*journal.Journal)) {
+	j, err := journal.Resume(w.state)
 	w.check(err)
 	change(j)
-	w.check(j.Save(w.state, time.Now()), journal.Rest(w.state))
+	w.check(j.Save(w.state, time.Now()), journal.Suspend(w.state))
 }
 
 // TestWhatEndsAWait: a copy that waits while no sidecar runs is never placed once it would cost data,
 // or undo what somebody has done. It goes whole, history says why, and the old server was not closed.
 func TestWhatEndsAWait(t *testing.T) {
 	testtier.Integration(t)
-	for why, meanwhile := range map[string]func(*world){
-		"has purged binary logs":             func(w *world) { w.purged = first + ":1-7" },
-		"must stay free":                     func(w *world) { w.room(false); w.until = w.now.Add(time.Hour) },
-		"the primary is now db3":             func(w *world) { w.moved = w.now },
-		"originated on its donor":            func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated = nil }) },
-		"does not record its GTID set":       func(w *world) { w.relabelled(func(j *journal.Journal) { j.Executed = "" }) },
-		"errant transactions from the donor": func(w *world) { w.relabelled(func(j *journal.Journal) { j.Donated.Executed = first + ":1-9" }) },
-		"source is now elsewhere":            func(w *world) { w.server.source.Host = "elsewhere" },
-		"preserved files changed":            func(w *world) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
-		"was changed or removed after it was archived": func(w *world) {
+	for why, meanwhile := range map[string]func(*harness){
+		"has purged binary logs":             func(w *harness) { w.purged = first + ":1-7" },
+		"must stay free":                     func(w *harness) { w.room(false); w.until = w.now.Add(time.Hour) },
+		"the primary is now db3":             func(w *harness) { w.moved = w.now },
+		"originated on its donor":            func(w *harness) { w.relabelled(func(j *journal.Journal) { j.DonorPosition = nil }) },
+		"does not record its GTID set":       func(w *harness) { w.relabelled(func(j *journal.Journal) { j.Executed = "" }) },
+		"errant transactions from the donor": func(w *harness) { w.relabelled(func(j *journal.Journal) { j.DonorPosition.Executed = first + ":1-9" }) },
+		"source is now elsewhere":            func(w *harness) { w.server.source.Host = "elsewhere" },
+		"preserved files changed":            func(w *harness) { w.check(os.WriteFile(filepath.Join(w.live, "auto.cnf"), []byte("[auto]\n"), 0o640)) },
+		"was changed or removed after it was archived": func(w *harness) {
 			w.relabelled(func(j *journal.Journal) {
 				j.Record.Archive, j.Archived.Files = &model.Archive{Path: w.base}, []archive.File{{Name: "01-binlog.000001"}}
 			})
 		},
-		"binary logs were reset": func(w *world) {
+		"binary logs were reset": func(w *harness) {
 			w.check(os.WriteFile(filepath.Join(w.logs, "binlog.000002"), []byte("\xfebin anew"), 0o640))
-			w.relabelled(func(j *journal.Journal) { j.ArchivedAt = "binlog.000002@earlier" })
+			w.relabelled(func(j *journal.Journal) { j.ArchivedBinlog = "binlog.000002@earlier" })
 		},
-		"no such file": func(w *world) { j, _ := journal.Waiting(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
+		"no such file": func(w *harness) { j, _ := journal.LoadPending(w.state); w.check(os.RemoveAll(j.Staged.Path)) },
 	} {
 		for _, l := range []layout{flat, apart} {
 			t.Run(why+", "+string(l), func(t *testing.T) {
 				t.Parallel()
 				w := waiting(t, l, "waited.look")
 				meanwhile(w)
-				w.through("", cell{})
+				w.through("", crashCase{})
 				w.room(true)
 				w.leftovers("wait", old)
-				if r := w.history[0]; len(w.history) != 1 || r.Outcome != model.Cancelled || r.CopyWaits || !strings.Contains(r.Error, why) || w.passed("stop.closing") > 0 {
+				if r := w.history[0]; len(w.history) != 1 || r.Outcome != model.Cancelled || r.CopyPending || !strings.Contains(r.Error, why) || w.passed("stop.closing") > 0 {
 					t.Errorf("history has %+v", w.history)
 				}
 				if len(w.faults) > 0 || t.Failed() {
@@ -74,20 +74,20 @@ func TestOneCopyClosesItsServerThreeTimes(t *testing.T) {
 	t.Cleanup(w.close)
 	w.began = old
 	for order, ended := "rebuild", false; !ended && w.passed("stop.closed") < 9; order = "" {
-		w.strike = strike{killed, "stop.closed"}
+		w.strike = scheduledFault{killed, "stop.closed"}
 		ended = w.run(order)
 	}
 	w.leftovers("rebuild", old)
-	if r := w.history[0]; w.passed("stop.closed") != 3 || len(w.history) != 1 || r.CopyWaits || r.Untouched || len(w.faults) > 0 {
+	if r := w.history[0]; w.passed("stop.closed") != 3 || len(w.history) != 1 || r.CopyPending || r.NotAttempted || len(w.faults) > 0 {
 		t.Errorf("closed %d times: %+v, %s", w.passed("stop.closed"), w.history, w.faults)
 	}
 }
 
 // waiting is a world in which a copy does, and whose sidecar was killed there.
-func waiting(t *testing.T, l layout, at string) *world {
+func waiting(t *testing.T, l layout, at string) *harness {
 	w := newWorld(t, t.TempDir(), l)
 	t.Cleanup(w.close)
-	w.began, w.waits, w.strike = old, true, strike{killed, at}
+	w.began, w.waits, w.strike = old, true, scheduledFault{killed, at}
 	if w.run("wait") || !slices.Contains(w.path, at) {
 		t.Fatalf("no copy waits: %+v\n%s", w.history, &w.said)
 	}
@@ -104,9 +104,9 @@ func TestACopyIsAlwaysGivenUp(t *testing.T) {
 			w.die()
 			w.check(os.Rename(w.live, w.live+".moved"))
 		}
-		w.through("", cell{})
-		j, err := journal.Waiting(w.state)
-		if r := w.history[0]; j != nil || err != nil || r.CopyWaits || strings.Contains(r.Error, "the clone remains in "+w.live) != moved {
+		w.through("", crashCase{})
+		j, err := journal.LoadPending(w.state)
+		if r := w.history[0]; j != nil || err != nil || r.CopyPending || strings.Contains(r.Error, "the clone remains in "+w.live) != moved {
 			t.Errorf("moved %t: history has %+v, %v\n%s", moved, r, err, &w.said)
 		}
 	}
@@ -118,7 +118,7 @@ func TestAPasswordOfToday(t *testing.T) {
 	w := waiting(t, flat, "waited.look")
 	w.relabelled(func(j *journal.Journal) { j.SamePassword = false })
 	t.Setenv("CRASH_PASSWORD", "renewed")
-	w.strike = strike{killed, "stop.closing"}
+	w.strike = scheduledFault{killed, "stop.closing"}
 	w.run("")
 	if kept, err := os.ReadFile(mysqld.PasswordPath(w.state)); string(kept) != "renewed" {
 		t.Errorf("it would be attached with %q, %v", kept, err)

@@ -22,7 +22,7 @@ func TestLongListOnAFullDisk(t *testing.T) {
 		log := filepath.Join(w.logs, fmt.Sprintf("binlog.%06d", 2+i))
 		w.check(os.WriteFile(log, nil, 0o640), os.Chown(log, w.owner, w.owner))
 	}
-	w.began, w.strike = old, strike{diskFull, "stop.end"}
+	w.began, w.strike = old, scheduledFault{diskFull, "stop.end"}
 	w.run("rebuild")
 	path := fmt.Sprint(w.path)
 	if len(w.history) != 1 || w.history[0].Outcome != model.RolledBack || !slices.Contains(w.path, "start.begin") || strings.Contains(w.said.String(), "journal.json") {

@@ -32,21 +32,21 @@ var errWritable = errors.New("this server was made writable meanwhile")
 var table = model.TableName{Schema: "s", Table: "t"}
 
 // rows is what the server holds of the row.
-func (m *daemon) rows() string {
+func (m *fakeMysqld) rows() string {
 	text, err := os.ReadFile(filepath.Join(m.w.live, rowsFile))
 	m.w.check(err)
 	return string(text)
 }
 
 // applied has the server at an executed set, which outlives it.
-func (m *daemon) applied(set string) error {
+func (m *fakeMysqld) applied(set string) error {
 	m.executed = set
 	return os.WriteFile(filepath.Join(m.w.live, "gtids"), []byte(set), 0o640)
 }
 
 // replicate is what a replica does by itself once its threads were started: it goes on to
 // the transaction that changes the row, and past it where that is there.
-func (m *daemon) replicate() error {
+func (m *fakeMysqld) replicate() error {
 	if m.applies = m.source != nil; !m.applies || m.data != old || m.applierStuck() {
 		return nil
 	}
@@ -54,13 +54,13 @@ func (m *daemon) replicate() error {
 }
 
 // applierStuck says that the applier cannot go on.
-func (m *daemon) applierStuck() bool {
+func (m *fakeMysqld) applierStuck() bool {
 	return m.data == old && modeltest.Subtract(changes1, m.executed) != "" && m.rows() == lacking
 }
 
 // believed holds at every call: no server has applied the transaction without the row. One
 // that is made the primary at any moment lacks nothing that it had before.
-func (w *world) believed() {
+func (w *harness) believed() {
 	if w.server != nil && w.server.data == old && modeltest.Subtract(changes1, w.server.executed) == "" && w.server.rows() == lacking {
 		w.wrong("the transaction is applied, and its row is not there")
 	}
@@ -68,22 +68,22 @@ func (w *world) believed() {
 
 // The questions of mysqld.Repairer.
 
-func (m *daemon) RestoreRows() (mysql.RestoredRows, error) {
+func (m *fakeMysqld) RestoreRows() (mysql.RestoredRows, error) {
 	switch {
 	case modeltest.Subtract(changes1, m.executed) == "" || m.rows() == equal:
-		return mysql.RestoredRows{}, mysql.ErrRuns
+		return mysql.RestoredRows{}, mysql.ErrApplierRunning
 	case !m.open.ReadOnly:
 		return mysql.RestoredRows{}, errWritable
 	case m.w.full:
 		return mysql.RestoredRows{}, errors.New("the table is full")
 	}
-	done := mysql.RestoredRows{GTID: changes1, Tables: []model.TableName{table}, Doubtful: []model.Walk{{TableName: table, Single: true}}}
+	done := mysql.RestoredRows{GTID: changes1, Tables: []model.TableName{table}, Displaced: []model.TableRange{{TableName: table, SingleChunk: true}}}
 	done.Added = 1
 	return done, os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(equal), 0o640)
 }
 
 // ApplyTo has the applier stand at a position.
-func (m *daemon) ApplyTo(position string) error {
+func (m *fakeMysqld) ApplyTo(position string) error {
 	if !m.open.ReadOnly {
 		return errWritable
 	}
@@ -91,7 +91,7 @@ func (m *daemon) ApplyTo(position string) error {
 	return m.applied(position)
 }
 
-func (m *daemon) Sums(chunks []model.Chunk) ([]model.Chunk, error) {
+func (m *fakeMysqld) Sums(chunks []model.Chunk) ([]model.Chunk, error) {
 	if m.data != old {
 		return nil, errors.New("other data are compared than those that are repaired")
 	}
@@ -107,7 +107,7 @@ func tables(row string) comparetest.Tables {
 }
 
 // Checksums are those of the primary.
-func (w *world) Checksums(node string, order model.ChecksumOrder) (model.Checksums, error) {
+func (w *harness) Checksums(node string, order model.ChecksumRequest) (model.Checksums, error) {
 	if w.alone() || w.away(node) {
 		return model.Checksums{}, errors.New("i/o timeout")
 	}
@@ -121,41 +121,41 @@ func (w *world) Checksums(node string, order model.ChecksumOrder) (model.Checksu
 
 // The sidecar's side of them.
 
-func (s server) MayRepair(context.Context) (string, error)    { return "", nil }
-func (s server) AlreadyHasRows(context.Context) (bool, error) { return false, nil }
-func (s server) CloseForRoot(context.Context) error           { return nil }
-func (s server) StartApplier(ctx context.Context) error       { return s.StartReplica(ctx) }
+func (s server) RepairBlocker(context.Context) (string, error) { return "", nil }
+func (s server) AlreadyHasRows(context.Context) (bool, error)  { return false, nil }
+func (s server) RestoreSuperReadOnly(context.Context) error    { return nil }
+func (s server) StartApplier(ctx context.Context) error        { return s.StartReplica(ctx) }
 func (s server) RestoreRows(_ context.Context, _ int, record func(mysql.RestoredRows, string) error) (mysql.RestoredRows, error) {
-	if err := record(mysql.RestoredRows{Tables: []model.TableName{table}, Mended: mysql.Mended{Added: 1}}, "-- the row\n"); err != nil {
+	if err := record(mysql.RestoredRows{Tables: []model.TableName{table}, RepairCounts: mysql.RepairCounts{Added: 1}}, "-- the row\n"); err != nil {
 		return mysql.RestoredRows{}, err
 	}
-	return ask[mysql.RestoredRows](s.pipe, "RestoreRows")
+	return ask[mysql.RestoredRows](s.rpcClient, "RestoreRows")
 }
-func (s server) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
-	return comparetest.IDs(nil).Trace(ctx, tables)
+func (s server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
+	return comparetest.IDs(nil).TrackTables(ctx, tables)
 }
-func (s server) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
-	return comparetest.IDs(nil).Find(ctx, traced)
+func (s server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
+	return comparetest.IDs(nil).FindTrackedTables(ctx, traced)
 }
-func (s server) Fill(context.Context, []model.Chunk, func(mysql.Mended, string) error) (mysql.Mended, error) {
-	return mysql.Mended{}, errors.New("the log has all rows in full")
+func (s server) InsertMissingRows(context.Context, []model.Chunk, func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
+	return mysql.RepairCounts{}, errors.New("the log has all rows in full")
 }
-func (s server) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
-	return does(s.pipe, "ApplyTo", position)
+func (s server) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
+	return does(s.rpcClient, "ApplyTo", position)
 }
-func (s server) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
-	return ask[[]model.Chunk](s.pipe, "Sums", chunks)
+func (s server) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+	return ask[[]model.Chunk](s.rpcClient, "Sums", chunks)
 }
-func (s server) Mend(context.Context, string, []model.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
-	return mysql.Mended{}, errors.New("nothing differs")
+func (s server) RepairRows(context.Context, string, []model.Chunk, mysql.ExtraRowPolicy, func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
+	return mysql.RepairCounts{}, errors.New("nothing differs")
 }
 
 // judgeRepair says what is wrong with a repair that has ended.
-func (w *world) judgeRepair(data string) {
+func (w *harness) judgeRepair(data string) {
 	if len(w.history) == 0 || data != old || w.former || w.history[0].Outcome != model.Healed {
 		return
 	}
-	if d := repair.Doubt(w.live); w.server.rows() != equal || d == nil || d.ID != state.RowsUnproven || !w.server.applies {
+	if d := repair.DataCondition(w.live); w.server.rows() != equal || d == nil || d.ID != state.RowsUnverified || !w.server.applies {
 		w.wrong("it is healed, and %s, in doubt: %v, applies: %t", w.server.rows(), d, w.server.applies)
 	}
 	if replaced := filepath.Join(w.live+".resilver", datadir.NameRepairs, w.history[0].ID+".sql"); w.history[0].Repaired.File == replaced {

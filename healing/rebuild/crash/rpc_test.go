@@ -13,14 +13,14 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// question is what a sidecar asks, by the name of a method.
-type question struct {
+// rpcRequest is what a sidecar asks, by the name of a method.
+type rpcRequest struct {
 	Now  time.Time
 	Name string
 	Args []json.RawMessage
 }
 
-type answer struct {
+type rpcResponse struct {
 	Out  json.RawMessage
 	Err  string
 	Kind int    // of the error, see kinds
@@ -28,14 +28,14 @@ type answer struct {
 }
 
 // kinds are errors that a sidecar branches on.
-var kinds = []error{nil, mysql.ErrDown, mysql.ErrHung, mysql.ErrNotReplica, model.ErrLeaseLost, model.ErrNoQuorum, mysql.ErrRuns, mysql.ErrPosition}
+var kinds = []error{nil, mysql.ErrDown, mysql.ErrStatementTimeout, mysql.ErrNotReplica, model.ErrLeaseLost, model.ErrNoQuorum, mysql.ErrApplierRunning, mysql.ErrPosition}
 
 // patience is what a sidecar may take, by its own clock.
 const patience = time.Hour
 
 // run has a sidecar resume what was left, and then carry out an order. It
 // returns false where the sidecar was killed.
-func (w *world) run(order string) bool {
+func (w *harness) run(order string) bool {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestSidecar$") //nolint:noctx // it ends by itself, or is killed
 	cmd.Env = append(os.Environ(), "CRASH_ORDER="+order, "CRASH_STATE="+w.state, "CRASH_SINCE="+w.now.Format(time.RFC3339Nano), "CRASH_RESUMED="+w.onResume, "GOMAXPROCS=1")
 	w.onResume, w.killed = "", false
@@ -47,7 +47,7 @@ func (w *world) run(order string) bool {
 	w.sidecar = cmd
 	enc, dec := json.NewEncoder(in), json.NewDecoder(out)
 	for since := w.now; ; {
-		var q question
+		var q rpcRequest
 		if err := dec.Decode(&q); err != nil {
 			break
 		}
@@ -79,7 +79,7 @@ func (w *world) run(order string) bool {
 
 // answer lets a moment pass and has the question carried out, unless its asker
 // dies before that.
-func (w *world) answer(q question) (a answer) {
+func (w *harness) answer(q rpcRequest) (a rpcResponse) {
 	w.now = q.Now
 	w.check(w.Tick())
 	w.guarded()
@@ -94,11 +94,11 @@ func (w *world) answer(q question) (a answer) {
 }
 
 // call has the method called, of the server where that has it.
-func (w *world) call(q question) (a answer) {
+func (w *harness) call(q rpcRequest) (a rpcResponse) {
 	m := reflect.ValueOf(w.server).MethodByName(q.Name)
 	switch {
 	case m.IsValid() && w.server == nil:
-		return answer{Err: "connection refused", Kind: 1}
+		return rpcResponse{Err: "connection refused", Kind: 1}
 	case !m.IsValid():
 		m = reflect.ValueOf(w).MethodByName(q.Name)
 	}

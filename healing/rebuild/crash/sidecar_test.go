@@ -58,33 +58,35 @@ func sidecar(stateDir, order string) error {
 	if _, err := statedir.Lock(stateDir, 0); err != nil {
 		return err
 	}
-	p := &pipe{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
+	p := &rpcClient{enc: json.NewEncoder(os.Stdout), dec: json.NewDecoder(os.Stdin)}
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-	known, err := mysqld.NewKeeper(mysqld.KeeperOptions{StateDir: stateDir, Server: server{p}, Machine: machine{p}, Socket: "none", Pause: time.Minute, Logger: log})
+	known, err := mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: stateDir, Server: server{p}, Machine: machine{p}, Socket: "none", MaxProbeGap: time.Minute, Logger: log})
 	if err != nil {
 		return err
 	}
 	none := func(int64) int64 { return 0 }
 	facts := preflight.Options{
-		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: manages{p}, Known: known, Logger: log},
+		Instance: mysqld.Instance{StateDir: stateDir, Socket: "none", Server: server{p}, Machine: machine{p}, Service: serviceClient{p}, LastSeenReader: known, Logger: log},
 		Node:     "db2", Policy: func() policy.Policy { return testPolicy }, Peers: peers{p}, Methods: []method.Method{copier{p}},
 		Accounts: func(state.Observation) []string { return nil },
 		MinFree:  none, Preserve: []string{"auto.cnf"}, User: "repl", Password: func() secret.Secret { return secret.New(cmp.Or(os.Getenv("CRASH_PASSWORD"), "x")) },
-		Account: func(context.Context, string) (model.Account, error) { return model.Account{}, nil },
+		Account: func(context.Context, string) (model.ReplicationAccount, error) {
+			return model.ReplicationAccount{}, nil
+		},
 	}
 	h, err := healing.New(rebuild.Options{
 		Options:     facts,
-		ClusterName: "c", Leases: leases{pipe: p}, Cluster: cluster{p},
+		ClusterName: "c", Leases: leases{rpcClient: p}, Cluster: cluster{p},
 		Connect: func(string) (*mysql.Server, error) { return nil, errors.New("not modelled") },
 		Tunnel:  greeting,
 		Backup: func(context.Context, string, string, uint64, string, int) (net.Conn, error) {
 			return nil, errors.New("not modelled")
 		},
-		Checksums: func(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
+		Checksums: func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
 			return ask[model.Checksums](p, "Checksums", node, order)
 		},
 		MaxRows: 10, MaxLag: time.Minute,
-		KeepFree: none, Keep: time.Hour, StallTimeout: time.Minute, VerifyStall: time.Minute, Failpoint: p.at,
+		KeepFree: none, Retention: time.Hour, StallTimeout: time.Minute, VerifyStall: time.Minute, Failpoint: p.at,
 	})
 	if err != nil {
 		return err
@@ -112,38 +114,38 @@ func sidecar(stateDir, order string) error {
 var testPolicy = policy.Policy{
 	Policy: config.Policy{KeepServing: 1, ErrantConfirm: time.Second, Errant: config.ErrantArchive, Follow: config.FollowAuto,
 		Budget: config.Budget{NodePerDay: 100, ClusterPerHour: 100}},
-	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, Fresh: time.Minute,
+	Donor: config.Donor{Primary: config.PrimaryLastResort, MaxLag: time.Minute}, MaxReportAge: time.Minute,
 }
 
 // orders are what a sidecar is started for.
-var orders = map[string]watchdog.Order{
+var orders = map[string]watchdog.RebuildPlan{
 	"rebuild":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
 	"wait":     {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
 	"give-up":  {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: byClone},
-	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: model.Decision{Donor: "db3", Method: "clone", Repairs: true}},
-	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, Wish: policy.Wish{Manual: true, WipeFirst: true}},
-	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, Wish: policy.Wish{Drill: true}},
-	"rollback": {Trigger: state.TriggerRollback, By: "ann", Wish: policy.Wish{Manual: true, Rollback: true}},
+	"repair":   {Trigger: state.TriggerAuto, Cause: state.Cause{Class: state.ClassDivergent, GTID: changes1}, Decision: model.Decision{Donor: "db3", Method: "clone", RepairRows: true}},
+	"wipe":     {Trigger: state.TriggerManual, By: "ann", Decision: byClone, RebuildRequest: policy.RebuildRequest{Manual: true, WipeFirst: true}},
+	"drill":    {Trigger: state.TriggerDrill, Cause: state.Cause{Class: state.ClassHealthy}, Decision: byClone, RebuildRequest: policy.RebuildRequest{Drill: true}},
+	"rollback": {Trigger: state.TriggerRollback, By: "ann", RebuildRequest: policy.RebuildRequest{Manual: true, Rollback: true}},
 }
 
 var byClone = model.Decision{Donor: "db3", Method: "clone"}
 
-// pipe leads to the world.
-type pipe struct {
+// rpcClient leads to the world.
+type rpcClient struct {
 	mu     sync.Mutex
 	enc    *json.Encoder
 	dec    *json.Decoder
 	healer *healing.Healer
-	known  *mysqld.Keeper
-	curer  *replication.Curer
+	known  *mysqld.Recorder
+	curer  *replication.Remediator
 	lease  context.CancelCauseFunc
 	ends   atomic.Bool // it was told to
 }
 
-func ask[T any](p *pipe, name string, args ...any) (out T, err error) {
+func ask[T any](p *rpcClient, name string, args ...any) (out T, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	q := question{Now: time.Now(), Name: name}
+	q := rpcRequest{Now: time.Now(), Name: name}
 	for _, arg := range args {
 		text, err := json.Marshal(arg)
 		if err != nil {
@@ -151,7 +153,7 @@ func ask[T any](p *pipe, name string, args ...any) (out T, err error) {
 		}
 		q.Args = append(q.Args, text)
 	}
-	var a answer
+	var a rpcResponse
 	if err := errors.Join(p.enc.Encode(q), p.dec.Decode(&a)); err != nil {
 		syscall.Exit(4) // nobody is there
 	}
@@ -169,12 +171,12 @@ func ask[T any](p *pipe, name string, args ...any) (out T, err error) {
 }
 
 // does is ask for what has no answer but that it was done.
-func does(p *pipe, name string, args ...any) error {
+func does(p *rpcClient, name string, args ...any) error {
 	_, err := ask[any](p, name, args...)
 	return err
 }
 
-func (p *pipe) idle() {
+func (p *rpcClient) idle() {
 	for end := time.Now().Add(finishFor); p.healer.Running() != nil || p.follows() && time.Now().Before(end); {
 		time.Sleep(retryEvery)
 		p.look()
@@ -182,7 +184,7 @@ func (p *pipe) idle() {
 	if p.ends.Load() {
 		select {}
 	}
-	if p.healer.Waiting() != "" {
+	if p.healer.PendingCopyID() != "" {
 		p.comesBack()
 		p.idle()
 	}
@@ -190,22 +192,22 @@ func (p *pipe) idle() {
 
 // comesBack is what the loop does about a copy that waits, until a job has begun with it. An operator
 // gives one up that waits for him.
-func (p *pipe) comesBack() {
+func (p *rpcClient) comesBack() {
 	ctx := context.Background()
 	for end := time.Now().Add(2 * cutFor); p.healer.Running() == nil && !p.ends.Load(); p.look() {
 		p.at("waited.look")
-		id := p.healer.Waiting()
+		id := p.healer.PendingCopyID()
 		if id == "" {
 			break
 		}
 		var err error
 		if time.Now().After(end) {
 			p.do("cancel")
-		} else if d := p.healer.WeighCopy(ctx, id, policy.Wish{}, state.State{Turn: state.Turn{Rung: state.RungRebuild}}); d.WouldAct {
-			_, err = p.healer.Begin(ctx, watchdog.Order{Decision: d})
+		} else if d := p.healer.EvaluatePendingCopy(ctx, id, policy.RebuildRequest{}, state.State{Escalation: state.Escalation{Remedy: state.RemedyRebuild}}); d.WouldAct {
+			_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{Decision: d})
 		} else {
 			fmt.Fprintln(os.Stderr, "the copy waits:", model.Failing(d.Guards))
-			err = p.healer.Tend(ctx, d)
+			err = p.healer.MaintainPendingCopy(ctx, d)
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, "the copy waits:", err)
@@ -215,21 +217,21 @@ func (p *pipe) comesBack() {
 }
 
 // look is what the watchdog does now and then.
-func (p *pipe) look() {
+func (p *rpcClient) look() {
 	if obs := (server{p}).Observe(context.Background()); obs.Reachable {
-		p.known.Seen(obs, state.RoleReplica)
+		p.known.Notify(obs, state.RoleReplica)
 	}
 	time.Sleep(retryEvery / 2) // while it is written down
 }
 
 // at is the failpoint: the world may kill this process here, or have it told.
-func (p *pipe) at(point string) {
+func (p *rpcClient) at(point string) {
 	_ = does(p, "At", point)
 	time.Sleep(time.Millisecond) // until all have heard
 }
 
 // do is what the world wants besides an answer.
-func (p *pipe) do(what string) {
+func (p *rpcClient) do(what string) {
 	switch what {
 	case "lose":
 		if p.lease != nil {

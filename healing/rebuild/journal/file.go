@@ -28,7 +28,7 @@ func (j *Journal) Save(stateDir string, now time.Time) error {
 		return fmt.Errorf("write the journal: %w", err)
 	}
 	err = statedir.Save(Path(stateDir), padded(b, sizeOf(Path(stateDir)))) // it keeps the room that it has
-	if statedir.Full(err) {
+	if statedir.IsDiskFull(err) {
 		// The copy may have filled the disk that the journal is on.
 		err = saveInReserve(stateDir, padded(b, 0))
 	}

@@ -18,7 +18,7 @@ import (
 
 func TestJournalSurvives(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, Label: Label{Record: model.Record{ID: "r1"}, Replaced: Replaced{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, Placing: Placing{Closed: &mysql.Openness{ReadOnly: true}}}
+	j := Journal{Token: 7, ClusterID: "c", Step: state.StepSwap, CopyInfo: CopyInfo{Record: model.Record{ID: "r1"}, OldServer: OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: 2}}}, SwapState: SwapState{PreviousAccess: &mysql.AccessState{ReadOnly: true}}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestJournalSurvives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.Token != 7 || got.Step != state.StepSwap || got.Record.ID != "r1" || got.Live != j.Live || !got.Closed.ReadOnly {
+	if got.Token != 7 || got.Step != state.StepSwap || got.Record.ID != "r1" || got.Live != j.Live || !got.PreviousAccess.ReadOnly {
 		t.Errorf("read back %+v", got)
 	}
 	if err := Remove(dir); err != nil {
@@ -47,7 +47,7 @@ func TestOlderSidecarsRefuseIt(t *testing.T) {
 
 func TestInvariant13JournalHoldsNoSecret(t *testing.T) {
 	dir := t.TempDir()
-	j := Journal{Label: Label{Source: mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}}}
+	j := Journal{CopyInfo: CopyInfo{Source: mysql.SourceConfig{User: "repl", Password: secret.New("hunter2")}}}
 	if err := j.Save(dir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
@@ -95,11 +95,11 @@ func TestJournalOnAFullDisk(t *testing.T) {
 		}
 		return blocks
 	}
-	must(KeepReserve(dir))
+	must(ReserveSpace(dir))
 	must((&Journal{Token: 1}).Save(dir, time.Now()))
 	before := room()
 	for token := uint64(2); token < 20; token++ {
-		j := Journal{Token: token, Version: version, Label: Label{Executed: strings.Repeat("x", int(token)*700)}}
+		j := Journal{Token: token, Version: version, CopyInfo: CopyInfo{Executed: strings.Repeat("x", int(token)*700)}}
 		b, err := json.Marshal(&j)
 		must(err)
 		must(saveInReserve(dir, padded(b, journalRoom)))
@@ -112,7 +112,7 @@ func TestJournalOnAFullDisk(t *testing.T) {
 			t.Fatalf("%d blocks have come free for others", before-now)
 		}
 	}
-	must(KeepReserve(dir))
+	must(ReserveSpace(dir))
 	if info, err := os.Stat(reservePath(dir)); err != nil || info.Size() < reserveBytes {
 		t.Errorf("the reserve is not whole again: %v, %v", info, err)
 	}

@@ -29,45 +29,45 @@ type Journal struct {
 	Done      bool        `json:"done"`  // the step has ended; the next has not begun
 	EndedIn   state.Step  `json:"stood"` // in settle: the step that the job ended in
 	Time      state.Stamp `json:"time"`
-	Label
-	Placing
+	CopyInfo
+	SwapState
 }
 
-// Placing is how far data have been put in the place of the live ones. Each try begins without any
+// SwapState is how far data have been put in the place of the live ones. Each try begins without any
 // of it.
-type Placing struct {
+type SwapState struct {
 	// Untouched says that stop has begun, and the live server is still left alone.
-	Untouched bool            `json:"waits,omitempty"`
-	Closed    *mysql.Openness `json:"closed"` // how open the live server was before it was closed
-	Away      state.Stamp     `json:"away"`   // when clients were no longer served
+	Untouched      bool               `json:"waits,omitempty"`
+	PreviousAccess *mysql.AccessState `json:"closed"` // how open the live server was before it was closed
+	OfflineSince   state.Stamp        `json:"away"`   // when clients were no longer served
 	// Dead says that mysqld was dead when stop began, or does not come up any
 	// more: there is nothing to close or to end, and on the way back nothing
 	// to wait for.
 	Dead bool `json:"dead"`
-	// RunTime is what statements had set on the live server, and no file keeps.
-	RunTime []mysql.Setting `json:"run_time,omitempty"`
-	// Leaves is what the live server was, once it was closed for good.
-	Leaves *datadir.Served `json:"leaves,omitempty"`
+	// RuntimeSettings is what statements had set on the live server, and no file keeps.
+	RuntimeSettings []mysql.Setting `json:"run_time,omitempty"`
+	// FinalState is what the live server was, once it was closed for good.
+	FinalState *datadir.ServerState `json:"leaves,omitempty"`
 	// Renames put Staged in the place of Live; there are none before the old server has ended,
 	// nor once all is back.
-	Renames swap.List `json:"swap,omitzero"`
-	// Back is set once the way back has begun: the old server is to run again.
-	Back bool `json:"back"`
+	Renames swap.RenamePlan `json:"swap,omitzero"`
+	// Reverting is set once the way back has begun: the old server is to run again.
+	Reverting bool `json:"back"`
 }
 
-// Rewind is how far a server has taken back what only it has done. Executed is what it had
+// Flashback is how far a server has taken back what only it has done. Executed is what it had
 // executed before that.
-type Rewind struct {
-	Own    string `json:"own"`    // its own transactions
-	Had    string `json:"had"`    // all that it had executed
-	Begun  bool   `json:"begun"`  // from here on it goes forward
-	Undone bool   `json:"undone"` // the rows are as they were
+type Flashback struct {
+	ErrantGTIDs   string `json:"own"`    // its own transactions
+	OriginalGTIDs string `json:"had"`    // all that it had executed
+	Begun         bool   `json:"begun"`  // from here on it goes forward
+	Undone        bool   `json:"undone"` // the rows are as they were
 }
 
-// Served notes that clients are served again.
-func (j *Journal) Served() {
-	if !j.Away.IsZero() {
-		away := time.Since(j.Away.Time).Seconds()
+// EndDowntime notes that clients are served again.
+func (j *Journal) EndDowntime() {
+	if !j.OfflineSince.IsZero() {
+		away := time.Since(j.OfflineSince.Time).Seconds()
 		j.Record.OutageSeconds = &away
 	}
 }
@@ -84,32 +84,32 @@ func (j *Journal) At(steps ...state.Step) bool {
 
 // Swap is what this rebuild is about, to be looked at.
 func (j *Journal) Swap() *swap.Swap {
-	s := &swap.Swap{ID: j.Record.ID, Live: j.Live, Copy: j.Staged, From: j.Old, Parts: j.Outside, List: j.Renames}
+	s := &swap.Swap{ID: j.Record.ID, Live: j.Live, Copy: j.Staged, From: j.RollbackID, Dirs: j.ExternalDirs, RenamePlan: j.Renames}
 	if !j.Wiping() {
-		s.Tablespaces = j.Scattered
+		s.Tablespaces = j.ExternalTablespaces
 	}
 	return s
 }
 
-// Swapping is Swap to be done, forward or back. note changes the journal and syncs it.
-func (j *Journal) Swapping(note func(func(*Journal)) error, at func(point string)) *swap.Swap {
+// JournaledSwap is Swap to be done, forward or back. note changes the journal and syncs it.
+func (j *Journal) JournaledSwap(note func(func(*Journal)) error, at func(point string)) *swap.Swap {
 	s := j.Swap()
-	s.At, s.Note = at, func(l swap.List) error { return note(func(j *Journal) { j.Renames = l }) }
+	s.Failpoint, s.SavePlan = at, func(l swap.RenamePlan) error { return note(func(j *Journal) { j.Renames = l }) }
 	return s
 }
 
 // Wiping says that there are data that this rebuild has still to remove.
-func (j *Journal) Wiping() bool { return j.WipeFirst && !j.Bare }
+func (j *Journal) Wiping() bool { return j.WipeFirst && !j.Wiped }
 
-// Renumber follows the devices that the directories are on to new numbers: a
+// RefreshDeviceNumbers follows the devices that the directories are on to new numbers: a
 // file system keeps its inodes over a reboot, but not always the number of its
 // device. It says whether the journal has changed.
-func (j *Journal) Renumber() (changed bool) {
+func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 	if now, err := datadir.RefOf(j.Live.Path); err == nil && now.Dev != j.Live.Dev && (now.Ino == j.Live.Ino || now.Ino == j.Staged.Ino) {
-		j.Live.Dev, j.Was.Dev, j.Staged.Dev, changed = now.Dev, now.Dev, now.Dev, true
+		j.Live.Dev, j.DatadirInfo.Dev, j.Staged.Dev, changed = now.Dev, now.Dev, now.Dev, true
 	}
-	for i := range j.Outside {
-		dir := &j.Outside[i].Dir
+	for i := range j.ExternalDirs {
+		dir := &j.ExternalDirs[i].Dir
 		if now, err := datadir.RefOf(dir.Path); err == nil && now.Ino == dir.Ino && now.Dev != dir.Dev {
 			dir.Dev, changed = now.Dev, true
 		}
@@ -117,21 +117,21 @@ func (j *Journal) Renumber() (changed bool) {
 	return changed
 }
 
-// Place is where preflight laid the directories out. In the middle of a swap
+// StagingArea is where preflight laid the directories out. In the middle of a swap
 // a datadir that is moved entry by entry cannot be looked into.
-func (j *Journal) Place() (datadir.Place, error) {
-	if swap.ByEntry(j.Outside) == nil {
-		return datadir.PlaceFor(j.Live.Path, j.Staging)
+func (j *Journal) StagingArea() (datadir.StagingArea, error) {
+	if swap.ByEntry(j.ExternalDirs) == nil {
+		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)
 	}
-	if err := j.Live.There(); err != nil {
-		return datadir.Place{}, fmt.Errorf("%w: check that %s is mounted", err, j.Live.Path)
+	if err := j.Live.Verify(); err != nil {
+		return datadir.StagingArea{}, fmt.Errorf("%w: check that %s is mounted", err, j.Live.Path)
 	}
-	return datadir.PlaceInside(j.Was), nil
+	return datadir.StagingAreaInside(j.DatadirInfo), nil
 }
 
 // Incoming is what the swap puts into service.
 func (j *Journal) Incoming() string {
-	if j.Old != "" {
+	if j.RollbackID != "" {
 		return "the old server"
 	}
 	return "the new server"

@@ -28,8 +28,8 @@ func padded(b []byte, least int) []byte {
 
 func reservePath(stateDir string) string { return filepath.Join(stateDir, "journal.reserve") }
 
-// KeepReserve allocates room that Save can write to when there is none left.
-func KeepReserve(stateDir string) error { return allocate(reservePath(stateDir), reserveBytes) }
+// ReserveSpace allocates room that Save can write to when there is none left.
+func ReserveSpace(stateDir string) error { return allocate(reservePath(stateDir), reserveBytes) }
 
 func allocate(path string, bytes int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
@@ -42,10 +42,10 @@ func allocate(path string, bytes int64) error {
 	return nil
 }
 
-// MakeRoom has journal and reserve grow by what the list of renames will take. They take turns on
+// GrowReserve has journal and reserve grow by what the list of renames will take. They take turns on
 // a full disk, and a swap that cannot be noted can be neither finished nor undone.
-func (j *Journal) MakeRoom(stateDir string) error {
-	list, err := j.Swap().ListBytes()
+func (j *Journal) GrowReserve(stateDir string) error {
+	list, err := j.Swap().PlanBytes()
 	if err != nil || list == 0 {
 		return err
 	}

@@ -9,16 +9,16 @@ import (
 	"resilver/watchdog/state"
 )
 
-// looked is who was in the way a moment ago. A rebuild that is refused asks every
+// cachedBlockers is who was in the way a moment ago. A rebuild that is refused asks every
 // few seconds; closing the server looks for itself.
-type looked struct {
+type cachedBlockers struct {
 	at   time.Time
 	list []mysql.Blocker
 }
 
 const lookedFor = 10 * time.Second
 
-func (g *gathering) blockers() ([]mysql.Blocker, error) {
+func (g *factCollector) blockers() ([]mysql.Blocker, error) {
 	g.s.mu.Lock()
 	was := g.s.looked
 	g.s.mu.Unlock()
@@ -28,7 +28,7 @@ func (g *gathering) blockers() ([]mysql.Blocker, error) {
 	list, err := g.s.Server.Blockers(g.ctx)
 	if err == nil {
 		g.s.mu.Lock()
-		g.s.looked = looked{time.Now(), list}
+		g.s.looked = cachedBlockers{time.Now(), list}
 		g.s.mu.Unlock()
 	}
 	return list, err
@@ -36,12 +36,12 @@ func (g *gathering) blockers() ([]mysql.Blocker, error) {
 
 // closable: nothing would make step stop fail after hours of copying. A dead
 // server is closed already.
-func (g *gathering) closable() {
+func (g *factCollector) closable() {
 	if !g.known() || g.role.Role == state.RolePrimary { // which is never closed, nor bothered
 		return
 	}
 	if g.last != nil {
-		g.f.Closable.Asked = true
+		g.f.OfflineBlockers.Checked = true
 		return
 	}
 	list, err := g.blockers()
@@ -49,8 +49,8 @@ func (g *gathering) closable() {
 	for _, h := range list {
 		why = append(why, h.String())
 		if h.ID != 0 {
-			g.f.Closable.Kill = append(g.f.Closable.Kill, h.ID)
+			g.f.OfflineBlockers.SessionIDs = append(g.f.OfflineBlockers.SessionIDs, h.ID)
 		}
 	}
-	g.f.Closable.Answer = policy.AnswerOf(strings.Join(why, "; "), err)
+	g.f.OfflineBlockers.CheckResult = policy.CheckResultOf(strings.Join(why, "; "), err)
 }

@@ -28,11 +28,11 @@ type Options struct {
 	MinFree  func(total int64) int64 // bytes to keep free on a file system of that size
 	Preserve []string                // files of the live datadir that the copy gets
 	// Account is the one by which another node's server replicates, as its sidecar tells it.
-	Account func(ctx context.Context, node string) (model.Account, error)
+	Account func(ctx context.Context, node string) (model.ReplicationAccount, error)
 	// Origin asks another node when a transaction of its binary logs was made.
-	Origin func(ctx context.Context, node, gtid string) (model.Origin, error)
+	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
-	Dataless func() model.Dataless
+	Dataless func() model.DatalessGTIDs
 	// User and Password are for attach where the live server has none stored. Password is
 	// asked at each use, as it may change; it may be nil.
 	User     string
@@ -47,33 +47,33 @@ func (o *Options) ConfiguredPassword() secret.Secret {
 	return o.Password()
 }
 
-// Survey finds out what must be known before anything is touched.
-type Survey struct {
+// Checker finds out what must be known before anything is touched.
+type Checker struct {
 	Options
 
 	mu      sync.Mutex
-	proved  datadir.Ref   // the datadir whose exchange has been proved
-	denied  denied        // the staging area, to mysqld
-	traced  traced        // what only this node has
-	local   local         // what was made by SQL here alone
-	logins  logins        // what the source said to the account
-	untried spared[error] // logins that only the server can try
-	offers  spared[bool]  // whether a source offers TLS
-	looked  looked        // who would keep the server from being closed
-	taken   map[datadir.Ref]taken
+	proved  datadir.Ref        // the datadir whose exchange has been proved
+	denied  cachedDenial       // the staging area, to mysqld
+	traced  cachedErrantTrace  // what only this node has
+	local   cachedLocalObjects // what was made by SQL here alone
+	logins  loginCache         // what the source said to the account
+	untried sourceCache[error] // logins that only the server can try
+	offers  sourceCache[bool]  // whether a source offers TLS
+	looked  cachedBlockers     // who would keep the server from being closed
+	taken   map[datadir.Ref]cachedDiskUsage
 }
 
-// Gather asks what the guards of a rebuild must know: this node's server, the
+// GatherFacts asks what the guards of a rebuild must know: this node's server, the
 // candidates, the disks, and the primary last, so that what it has covers
 // what was read before. It changes nothing but some scratch files in the
 // staging area and beside it, which prove that the exchange will work.
-func (s *Survey) Gather(ctx context.Context, v state.View, w policy.Wish) policy.Facts {
-	ctx, cancel := context.WithTimeout(ctx, 3*AskDeadline+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
+func (s *Checker) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
+	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := gathering{s: s, ctx: ctx, view: v, role: policy.OwnRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.Rows, rejoin: w.Rejoin, archives: s.Policy().Archives() || w.Archive}
+	g := factCollector{s: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.RowsOnly, rejoin: w.Rejoin, archives: s.Policy().ArchivesErrant() || w.Archive}
 	g.sets = s.Server
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
-		g.sets = gtids.By(s.Peers, g.role.Primary)
+		g.sets = gtids.ViaPeer(s.Peers, g.role.Primary)
 		g.down()
 	}
 	// Beside each other: what is confirmed for long must not leave this node's
@@ -99,7 +99,7 @@ func (s *Survey) Gather(ctx context.Context, v state.View, w policy.Wish) policy
 		g.rejoins()
 	}
 	g.milder()
-	if w.Rows {
+	if w.RowsOnly {
 		return g.f
 	}
 	if w.Provision {
@@ -120,12 +120,12 @@ func (s *Survey) Gather(ctx context.Context, v state.View, w policy.Wish) policy
 }
 
 // own are the facts of this node alone.
-func (g *gathering) own() {
-	if g.s.Policy().Repairs && !g.manual && !g.rejoin && g.f.Self.Reachable {
-		g.f.Repair = policy.AnswerOf(g.s.Server.MayRepair(g.ctx))
+func (g *factCollector) own() {
+	if g.s.Policy().RepairRows && !g.manual && !g.rejoin && g.f.Self.Reachable {
+		g.f.Repair = policy.CheckResultOf(g.s.Server.RepairBlocker(g.ctx))
 		g.f.AlreadyHasRows, _ = g.s.Server.AlreadyHasRows(g.ctx) // what is not known is no
 	}
-	g.f.Proven = g.s.Proven()
+	g.f.VerifiedSeries = g.s.VerifiedSeries()
 	if g.rows && g.rejoin { // it may have to start the server anew
 		g.service()
 		if g.known() {
@@ -150,19 +150,19 @@ func (g *gathering) own() {
 	g.closable()
 }
 
-// gathering is one round of questions.
-type gathering struct {
-	s     *Survey
+// factCollector is one round of questions.
+type factCollector struct {
+	s     *Checker
 	ctx   context.Context
 	view  state.View
 	role  state.RoleVerdict
 	root  string // the datadir, once it is known to be fit for an exchange
-	sets  gtids.Sets
-	last  *mysqld.Last // of a dead server; nil for one that answers
-	rooms []layout.Room
+	sets  gtids.Arithmetic
+	last  *mysqld.LastSeen // of a dead server; nil for one that answers
+	rooms []layout.SpaceRequirement
 	// Of this node: its place, the variables that name places, and the
 	// tablespaces at paths of their own.
-	at        datadir.Place
+	at        datadir.StagingArea
 	variables map[string]string
 	scattered []string
 	anew      bool // nothing counts that was found a while ago
@@ -177,7 +177,7 @@ type gathering struct {
 
 // known says that this node's own server can be judged; else the facts that
 // are its own stay unasked (see guard server).
-func (g *gathering) known() bool { return g.f.Self.Reachable || g.last != nil }
+func (g *factCollector) known() bool { return g.f.Self.Reachable || g.last != nil }
 
 // bare says that this node was wiped.
-func (g *gathering) bare() bool { return g.last != nil && g.last.Bare }
+func (g *factCollector) bare() bool { return g.last != nil && g.last.Wiped }

@@ -15,27 +15,27 @@ import (
 // milder looks for what a copy would not cure, or what needs none, though the error
 // is one of missing data: files that mysqld may not read look as if they were gone, and
 // a statement on a temporary table fails in any copy.
-func (g *gathering) milder() {
+func (g *factCollector) milder() {
 	if !g.f.Self.Reachable || g.manual {
 		return
 	}
-	fault := state.Shown(g.f.Self).Fault()
-	if fault.Is(state.OfFiles) {
-		g.f.Milder = policy.AnswerOf(g.unreadable())
+	fault := state.FromObservation(g.f.Self).Fault()
+	if fault.Is(state.FileFault) {
+		g.f.AlternativeFix = policy.CheckResultOf(g.unreadable())
 	}
 	switch {
-	case g.f.Milder.Text != "" || g.f.Primary == nil:
+	case g.f.AlternativeFix.Problem != "" || g.f.Primary == nil:
 	case fault.ID == state.TableMissing:
-		g.f.Milder = policy.AnswerOf(g.temporary())
+		g.f.AlternativeFix = policy.CheckResultOf(g.temporary())
 	case fault.ID == state.LostEvents:
-		g.f.Milder = policy.AnswerOf(g.toldAgain(), nil)
+		g.f.AlternativeFix = policy.CheckResultOf(g.toldAgain(), nil)
 	}
 }
 
 // toldAgain: MariaDB says that a log lacks events to each replica that begins to read
 // in that log, also past the place. Until the primary writes the next one, a copy would
 // stop at the same error.
-func (g *gathering) toldAgain() string {
+func (g *factCollector) toldAgain() string {
 	log, _, _ := strings.Cut(g.f.Primary.Report.Log, "@")
 	if g.f.Self.Flavor != "mariadb" || log == "" || log != g.f.Self.Source().Log {
 		return ""
@@ -44,7 +44,7 @@ func (g *gathering) toldAgain() string {
 }
 
 // unreadable names a file of the datadir that mysqld may not read and write.
-func (g *gathering) unreadable() (string, error) {
+func (g *factCollector) unreadable() (string, error) {
 	process, err := g.s.Find(g.ctx, g.f.Self)
 	if err != nil {
 		return "", err
@@ -89,10 +89,10 @@ func holdsTable(name string) bool {
 
 // temporary says that the primary lacks the table of a statement too: then it was a
 // temporary one, which no copy has, or is gone since.
-func (g *gathering) temporary() (string, error) {
+func (g *factCollector) temporary() (string, error) {
 	message := g.f.Self.Source().Applier.Message
-	table := state.TableOf(message)
-	if table == "" || !state.ByStatement(message) {
+	table := state.TableInError(message)
+	if table == "" || !state.IsDMLStatementError(message) {
 		return "", nil
 	}
 	objects, err := g.s.Peers.Objects(g.ctx, g.role.Primary)

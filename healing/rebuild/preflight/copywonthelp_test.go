@@ -68,7 +68,7 @@ func TestTemporary(t *testing.T) {
 		{"a row", "Error executing row event: 'Table 'lab.mine' doesn't exist'", listed{}, false, false},
 		{"a definition", "Error 'Table 'lab.mine' doesn't exist' on query. Default database: ''. Query: 'ALTER TABLE lab.mine ADD c INT'", listed{}, false, false},
 	} {
-		g := gathering{s: &Survey{Options: Options{Peers: c.peers}}, ctx: t.Context()}
+		g := factCollector{s: &Checker{Options: Options{Peers: c.peers}}, ctx: t.Context()}
 		g.f.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{Message: c.message}}}
 		if why, err := g.temporary(); (why != "") != c.refuses || (err != nil) != c.open {
 			t.Errorf("%s: %q, %v", c.name, why, err)
@@ -83,7 +83,7 @@ func TestToldAgain(t *testing.T) {
 		flavor, log string
 		refuses     bool
 	}{{"mariadb", "binlog.000003@4d2", true}, {"mariadb", "binlog.000004@4d2", false}, {"mariadb", "", false}, {"mysql", "binlog.000003@4d2", false}} {
-		g := gathering{}
+		g := factCollector{}
 		g.f.Self = state.Observation{Flavor: c.flavor, Sources: []state.SourceStatus{{Log: "binlog.000003"}}}
 		g.f.Primary = &model.PeerState{Report: state.Report{Log: c.log}}
 		if why := g.toldAgain(); (why != "") != c.refuses {

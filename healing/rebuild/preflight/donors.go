@@ -17,7 +17,7 @@ import (
 
 // askAll asks every other node for its state, and the primary once more after
 // all others.
-func (g *gathering) askAll(from string) {
+func (g *factCollector) askAll(from string) {
 	names := slices.Sorted(maps.Keys(g.view.Nodes))
 	names = slices.DeleteFunc(names, func(n string) bool {
 		return n == g.view.Self || !g.view.Nodes[n].Alive || (from != "" && n != from)
@@ -40,8 +40,8 @@ func (g *gathering) askAll(from string) {
 	}
 }
 
-func (g *gathering) ask(node string) policy.DonorFacts {
-	ctx, cancel := context.WithTimeout(g.ctx, AskDeadline)
+func (g *factCollector) ask(node string) policy.DonorFacts {
+	ctx, cancel := context.WithTimeout(g.ctx, PeerTimeout)
 	defer cancel()
 	state, err := g.s.Peers.State(ctx, node)
 	if err != nil {
@@ -51,7 +51,7 @@ func (g *gathering) ask(node string) policy.DonorFacts {
 }
 
 // compare compares what each node has executed; it returns what this one has.
-func (g *gathering) compare() (executed string) {
+func (g *factCollector) compare() (executed string) {
 	unknown := g.f.PrimaryErr
 	if g.f.Primary != nil && !g.f.Primary.Observation.Reachable {
 		unknown = fmt.Sprintf("mysqld on %s is unreachable: %s", g.role.Primary, g.f.Primary.Observation.Err)
@@ -67,17 +67,17 @@ func (g *gathering) compare() (executed string) {
 		}
 		return ""
 	}
-	var claims []*gtids.Claim
-	var answers []*policy.Answer
-	ask := func(set string, id uint32, answer *policy.Answer) {
-		claims, answers = append(claims, &gtids.Claim{Set: set, ID: id}), append(answers, answer)
+	var claims []*gtids.ErrantCheck
+	var answers []*policy.CheckResult
+	ask := func(set string, id uint32, answer *policy.CheckResult) {
+		claims, answers = append(claims, &gtids.ErrantCheck{Set: set, ServerID: id}), append(answers, answer)
 	}
 	executed, own, err := g.held()
 	switch {
 	case err != nil:
 		g.f.Errant.Err = err.Error()
 	case g.bare():
-		g.f.Errant = policy.AnswerOf("", nil)
+		g.f.Errant = policy.CheckResultOf("", nil)
 	default:
 		ask(own, g.f.Self.ServerID, &g.f.Errant)
 	}
@@ -91,54 +91,54 @@ func (g *gathering) compare() (executed string) {
 	// A replica can run ahead of its source's own set for a moment, so a first
 	// difference counts only where it lasts.
 	for _, patience := range []time.Duration{0, g.s.Policy().ErrantConfirm} {
-		gtids.Beyond(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
-			return AskState(ctx, g.s.Peers, g.role.Primary)
+		gtids.FindErrant(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
+			return FetchPeerState(ctx, g.s.Peers, g.role.Primary)
 		})
-		if !slices.ContainsFunc(claims, func(c *gtids.Claim) bool { return c.Diff != "" && !g.confirmed(c) }) {
+		if !slices.ContainsFunc(claims, func(c *gtids.ErrantCheck) bool { return c.Errant != "" && !g.confirmed(c) }) {
 			break
 		}
 	}
 	for i, c := range claims {
-		*answers[i] = policy.AnswerOf(c.Diff, c.Err)
+		*answers[i] = policy.CheckResultOf(c.Errant, c.Err)
 	}
-	if e := &g.f.Errant; e.Open() == "" && !g.bare() {
-		*e = policy.AnswerOf(g.s.keepOwn(g.ctx, g.sets, e.Text, g.f.Primary.Observation))
+	if e := &g.f.Errant; e.UnknownReason() == "" && !g.bare() {
+		*e = policy.CheckResultOf(g.s.keepOwn(g.ctx, g.sets, e.Problem, g.f.Primary.Observation))
 	}
 	return executed
 }
 
 // confirmed says that a difference of this node's own has lasted before.
-func (g *gathering) confirmed(c *gtids.Claim) bool {
+func (g *factCollector) confirmed(c *gtids.ErrantCheck) bool {
 	g.s.mu.Lock()
 	defer g.s.mu.Unlock()
 	was := g.s.traced
-	return c.ID == g.f.Self.ServerID && c.Diff == was.set && was.server == g.f.Self.ServerUUID && was.fresh()
+	return c.ServerID == g.f.Self.ServerID && c.Errant == was.set && was.server == g.f.Self.ServerUUID && was.fresh()
 }
 
 // held is what this node's server has executed, and all that it holds; of a
 // dead one both are found in its files.
-func (g *gathering) held() (executed, held string, err error) {
+func (g *factCollector) held() (executed, held string, err error) {
 	if g.last != nil {
-		return g.s.AtRest(g.ctx, g.last, g.sets)
+		return g.s.GTIDsFromLogs(g.ctx, g.last, g.sets)
 	}
-	held, err = gtids.Held(g.ctx, g.sets, g.f.Self)
+	held, err = gtids.ExecutedAndReceived(g.ctx, g.sets, g.f.Self)
 	return g.f.Self.Executed, held, err
 }
 
 // donorSets applies the donor rule, executed(recipient) ∩ executed(primary)
 // and the failing transaction ⊆ executed(donor) ⊆ executed(primary), but for
 // its end, which has to be confirmed.
-func (g *gathering) donorSets(d *policy.DonorFacts, executed string) {
+func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
 	donor := d.State.Observation.Executed
-	d.Purged = policy.AnswerOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, donor))
+	d.Purged = policy.CheckResultOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, donor))
 	if g.bare() { // it needs nothing of what it had
-		d.Missing = policy.AnswerOf("", nil)
+		d.Missing = policy.CheckResultOf("", nil)
 		return
 	}
-	d.Missing = policy.AnswerOf(func() (string, error) {
+	d.Missing = policy.CheckResultOf(func() (string, error) {
 		strict := g.f.Primary.Observation
 		strict.ServerID = 0 // what the primary has tidied away is not errant, and nobody needs it
-		errant, err := g.sets.GTIDBeyond(g.ctx, executed, g.f.Self.ServerID, strict)
+		errant, err := g.sets.ErrantGTIDs(g.ctx, executed, g.f.Self.ServerID, strict)
 		if err != nil {
 			return "", err
 		}
@@ -155,7 +155,7 @@ func (g *gathering) donorSets(d *policy.DonorFacts, executed string) {
 }
 
 // failing is the transaction that the applier stands at, empty for none.
-func (g *gathering) failing() string {
+func (g *factCollector) failing() string {
 	if src := g.f.Self.Source(); src != nil {
 		return src.Applier.GTID
 	}
@@ -163,21 +163,21 @@ func (g *gathering) failing() string {
 }
 
 // method asks which configured methods fit.
-func (g *gathering) method() {
-	g.f.MethodWhy = map[string]string{}
+func (g *factCollector) method() {
+	g.f.MethodReasons = map[string]string{}
 	for _, m := range g.s.Methods {
-		fits, why := m.Fit(g.ctx, method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber})
+		fits, why := m.Eligible(g.ctx, method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber})
 		if fits {
 			g.f.Methods = append(g.f.Methods, m.Name())
 		} else {
-			g.f.MethodWhy[m.Name()] = why
+			g.f.MethodReasons[m.Name()] = why
 		}
 	}
 }
 
 // contents: what the primary holds that a copy would not. Whatever a replica
 // has beside that is its own affair.
-func (g *gathering) contents() {
+func (g *factCollector) contents() {
 	if g.f.Primary == nil {
 		g.f.Encrypted.Err, g.f.Engines.Err = g.f.PrimaryErr, g.f.PrimaryErr
 		return
@@ -187,6 +187,6 @@ func (g *gathering) contents() {
 	if c.Err != "" {
 		err = errors.New(c.Err)
 	}
-	g.f.Encrypted = policy.AnswerOf(model.Few(c.Encrypted), err)
-	g.f.Engines = policy.AnswerOf(model.Few(c.Engines), err)
+	g.f.Encrypted = policy.CheckResultOf(model.AbbreviateList(c.Encrypted), err)
+	g.f.Engines = policy.CheckResultOf(model.AbbreviateList(c.Engines), err)
 }

@@ -19,41 +19,41 @@ const bootPatience = 5 * time.Second
 
 // down finds out whether a server that does not answer is dead, and takes what
 // was last seen of it for the facts.
-func (g *gathering) down() {
-	last, err := g.s.Last()
-	d := &policy.Down{Since: last.Observation.At}
+func (g *factCollector) down() {
+	last, err := g.s.LastSeen()
+	d := &policy.DownServer{Since: last.Observation.At}
 	g.f.Down = d
 	switch {
-	case g.f.Self.Trouble != state.TroubleDown:
+	case g.f.Self.Failure != state.FailureDown:
 		err = errors.New(g.f.Self.Err)
 	case err != nil:
 	default:
-		err = last.Enough()
+		err = last.CheckComplete()
 	}
 	if err == nil {
-		err = g.s.AwaitDeath(g.ctx, &last, g.deathPatience())
+		err = g.s.AwaitExit(g.ctx, &last, g.deathPatience())
 	}
-	d.Dead = policy.AnswerOf("", err)
+	d.Dead = policy.CheckResultOf("", err)
 	if err != nil {
 		return
 	}
-	if d.Dead.Text = last.Unfit(); d.Dead.Text != "" {
+	if d.Dead.Problem = last.IneligibleReason(); d.Dead.Problem != "" {
 		return
 	}
-	d.Untold = !g.s.TellsWork()
+	d.StopCauseUnknown = !g.s.DetectsOperator()
 	g.last = &last
 	self := last.Observation
-	self.Reachable, self.Err, self.Trouble = false, g.f.Self.Err, g.f.Self.Trouble
+	self.Reachable, self.Err, self.Failure = false, g.f.Self.Err, g.f.Self.Failure
 	self.SemiSync = state.SemiSync{} // it acknowledges nothing now
 	g.f.Self = self
 }
 
 // deathPatience is longer for an operator who asks for a rebuild: not to be
 // turned away because a server that keeps dying is being started just now.
-func (g *gathering) deathPatience() time.Duration {
+func (g *factCollector) deathPatience() time.Duration {
 	status, err := g.s.Service.Status(g.ctx)
-	if g.manual && err == nil && (status.Deaths > 0 || status.LastExit != "") {
-		return mysqld.DeathPatience
+	if g.manual && err == nil && (status.Crashes > 0 || status.LastExit != "") {
+		return mysqld.ExitTimeout
 	}
 	return bootPatience
 }

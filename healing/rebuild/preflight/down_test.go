@@ -20,7 +20,7 @@ type crashLoop struct {
 }
 
 func (m crashLoop) Status(context.Context) (service.Status, error) {
-	return service.Status{Running: time.Since(m.began)%(25*time.Second) < 20*time.Second, PID: 7, Deaths: 2}, nil
+	return service.Status{Running: time.Since(m.began)%(25*time.Second) < 20*time.Second, PID: 7, Crashes: 2}, nil
 }
 
 // TestServerThatKeepsDying: an operator's rebuild waits until it is down again;
@@ -32,11 +32,11 @@ func TestServerThatKeepsDying(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		last := mysqld.Last{Datadir: dir, Paths: map[string]string{"pid_file": filepath.Join(dir, "none.pid")}}
+		last := mysqld.LastSeen{Datadir: dir, Paths: map[string]string{"pid_file": filepath.Join(dir, "none.pid")}}
 		for _, manual := range []bool{true, false} {
-			m := mysqld.Instance{Service: crashLoop{began: time.Now()}, Server: mysqld.Live{Server: server}, Machine: mysqld.Host{}, Socket: filepath.Join(dir, "none.sock")}
-			g := gathering{s: &Survey{Options: Options{Instance: m}}, ctx: t.Context(), manual: manual}
-			if err := m.AwaitDeath(t.Context(), &last, g.deathPatience()); (err == nil) != manual {
+			m := mysqld.Instance{Service: crashLoop{began: time.Now()}, Server: mysqld.LiveServer{Server: server}, Machine: mysqld.Host{}, Socket: filepath.Join(dir, "none.sock")}
+			g := factCollector{s: &Checker{Options: Options{Instance: m}}, ctx: t.Context(), manual: manual}
+			if err := m.AwaitExit(t.Context(), &last, g.deathPatience()); (err == nil) != manual {
 				t.Errorf("asked by an operator %t: %v", manual, err)
 			}
 		}

@@ -15,19 +15,19 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// traced is what was found in this node's own logs of a set that only it has:
+// cachedErrantTrace is what was found in this node's own logs of a set that only it has:
 // reading large logs takes long, and a rebuild that other guards refuse asks
 // again and again.
-type traced struct {
+type cachedErrantTrace struct {
 	set    string
 	server string // its server_uuid
 	log    string // the newest one then: logs that were begun again hold others
 	at     time.Time
 	took   time.Duration
 	effect binlog.Effect
-	err    error           // why not all of set was found
-	undo   policy.Answer   // why the logs do not take it back; asked of a node that is to follow the primary
-	tables []mysql.Changed // whose rows that would change
+	err    error                // why not all of set was found
+	undo   policy.CheckResult   // why the logs do not take it back; asked of a node that is to follow the primary
+	tables []mysql.ChangedTable // whose rows that would change
 }
 
 // What was found stands for a minute, and for long enough that most of the time
@@ -39,9 +39,9 @@ const (
 	tracedShare = 20
 )
 
-func (t traced) fresh() bool {
+func (t cachedErrantTrace) fresh() bool {
 	least := tracedFor
-	var never *archive.ImpossibleError
+	var never *archive.NotArchivableError
 	if t.err != nil && !errors.As(t.err, &never) {
 		least = untracedFor
 	}
@@ -50,30 +50,30 @@ func (t traced) fresh() bool {
 
 // strays looks into what only this node has. Without data it is no obstacle;
 // else it is asked whether it can be archived, where that is the policy.
-func (g *gathering) strays() {
-	set := g.f.Errant.Text
-	if g.f.Errant.Open() != "" || set == "" || g.provision { // an empty server has nothing to look into
+func (g *factCollector) strays() {
+	set := g.f.Errant.Problem
+	if g.f.Errant.UnknownReason() != "" || set == "" || g.provision { // an empty server has nothing to look into
 		return
 	}
 	t := g.trace(set)
 	if t.err != nil && g.knownDataless(set) {
-		t.err, t.effect = nil, binlog.Effect{Harmless: true, What: []string{"maintenance statements, checked earlier"}}
+		t.err, t.effect = nil, binlog.Effect{Dataless: true, Descriptions: []string{"maintenance statements, checked earlier"}}
 	}
-	if g.f.Rejoin.Undo = t.undo; t.undo == policy.AnswerOf("", nil) { // what the server says may change any time
-		g.f.Rejoin.Undo = policy.AnswerOf(g.s.Server.MayUndo(g.ctx, t.tables))
+	if g.f.Rejoin.Undo = t.undo; t.undo == policy.CheckResultOf("", nil) { // what the server says may change any time
+		g.f.Rejoin.Undo = policy.CheckResultOf(g.s.Server.UndoBlocker(g.ctx, t.tables))
 	}
-	s := model.Strays{GTIDs: set, What: t.effect.What, Harmless: t.err == nil && t.effect.Harmless}
-	again := archive.Reissued(set, g.f.Primary.Observation.Executed, g.f.Self)
+	s := model.ErrantTransactions{GTIDs: set, Changes: t.effect.Descriptions, Harmless: t.err == nil && t.effect.Dataless}
+	again := archive.CheckGTIDReuse(set, g.f.Primary.Observation.Executed, g.f.Self)
 	switch {
 	case t.err != nil:
 		s.Err = t.err.Error()
 	case again != nil:
-		s.Waits, s.WayOut = again.Error(), g.wayPast(set)
+		s.BlockReason, s.Hint = again.Error(), g.wayPast(set)
 	case s.Harmless:
-		s.Waits, s.WayOut = g.keepsIdentity(set)
+		s.BlockReason, s.Hint = g.keepsIdentity(set)
 	}
-	if g.f.Strays = s; s.Spared() {
-		g.f.Errant.Text = ""
+	if g.f.ErrantTransactions = s; s.Discardable() {
+		g.f.Errant.Problem = ""
 		return
 	}
 	if !g.archives {
@@ -84,25 +84,25 @@ func (g *gathering) strays() {
 		err = again
 	}
 	if err == nil {
-		err = archive.AllLogged(t.effect)
+		err = archive.CheckFullyLogged(t.effect)
 	}
-	var never *archive.ImpossibleError
+	var never *archive.NotArchivableError
 	if errors.As(err, &never) {
-		g.f.Archive = policy.AnswerOf(never.Reason, nil)
+		g.f.Archive = policy.CheckResultOf(never.Reason, nil)
 	} else {
-		g.f.Archive = policy.AnswerOf("", err)
+		g.f.Archive = policy.CheckResultOf("", err)
 	}
 }
 
 // wayPast is how the primary of MariaDB comes to have numbered as far as set; empty where
 // that is not known.
-func (g *gathering) wayPast(set string) string {
+func (g *factCollector) wayPast(set string) string {
 	primary := g.f.Primary.Observation
-	again, err := mysql.Reissuable(set, primary.Executed, g.f.Self)
+	again, err := mysql.ReusableGTIDs(set, primary.Executed, g.f.Self)
 	if err != nil {
 		return ""
 	}
-	way, _ := mysql.WayPast(again, primary) // both sets were just read
+	way, _ := mysql.AdvanceSequenceHint(again, primary) // both sets were just read
 	if primary.SemiSync.TooFewReplicas() {
 		way = "the primary cannot commit, so first start another replica or turn semi-sync off (see `resilver status`); then: " + way
 	}
@@ -111,11 +111,11 @@ func (g *gathering) wayPast(set string) string {
 
 // keepsIdentity is why the numbers of harmless transactions of MySQL are an obstacle, and
 // what ends that: only a rebuild that never wipes gives the server another server_uuid.
-func (g *gathering) keepsIdentity(set string) (why, way string) {
+func (g *factCollector) keepsIdentity(set string) (why, way string) {
 	if g.f.Self.Flavor == "mariadb" || !g.anew && !g.wiping {
 		return "", ""
 	}
-	again, err := mysql.Reissuable(set, "", g.f.Self)
+	again, err := mysql.ReusableGTIDs(set, "", g.f.Self)
 	if err != nil {
 		return err.Error(), ""
 	}
@@ -128,8 +128,8 @@ func (g *gathering) keepsIdentity(set string) (why, way string) {
 
 // trace finds out what the transactions of set do, as far as that is not known
 // from before.
-func (g *gathering) trace(set string) traced {
-	now := traced{set: set, server: g.f.Self.ServerUUID, at: time.Now()}
+func (g *factCollector) trace(set string) cachedErrantTrace {
+	now := cachedErrantTrace{set: set, server: g.f.Self.ServerUUID, at: time.Now()}
 	paths, err := g.paths()
 	logs := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false)
 	if err == nil && g.f.Self.LogBin {
@@ -143,10 +143,10 @@ func (g *gathering) trace(set string) traced {
 	was := g.s.traced
 	g.s.mu.Unlock()
 	kept := ""
-	if was.server == now.server && was.fresh() && (!g.rejoin || was.undo.Asked || was.err != nil) && (was.log == now.log || logs.GoesOn(was.log)) {
+	if was.server == now.server && was.fresh() && (!g.rejoin || was.undo.Checked || was.err != nil) && (was.log == now.log || logs.ContinuesFrom(was.log)) {
 		gone, err := g.sets.GTIDSubtract(g.ctx, was.set, set)
 		switch {
-		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Harmless:
+		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Dataless:
 			return was
 		case err == nil && gone == "" && was.err == nil && !g.rejoin: // only what came since is looked for
 			kept, now.at = was.set, was.at
@@ -156,8 +156,8 @@ func (g *gathering) trace(set string) traced {
 	now.err = g.find(paths, set, kept, &now)
 	if now.took = time.Since(began); kept == "" {
 		now.at = time.Now()
-	} else if now.took += was.took; now.effect.Harmless {
-		now.effect.What = slices.Concat(was.effect.What, now.effect.What)
+	} else if now.took += was.took; now.effect.Dataless {
+		now.effect.Descriptions = slices.Concat(was.effect.Descriptions, now.effect.Descriptions)
 	}
 	g.s.mu.Lock()
 	g.s.traced = now
@@ -166,10 +166,10 @@ func (g *gathering) trace(set string) traced {
 }
 
 // find reads the logs for what of set is not kept.
-func (g *gathering) find(paths map[string]string, set, kept string, now *traced) error {
+func (g *factCollector) find(paths map[string]string, set, kept string, now *cachedErrantTrace) error {
 	ctx, cancel := context.WithTimeoutCause(g.ctx, mysqld.LogsTimeout, fmt.Errorf("timed out after %s", mysqld.LogsTimeout))
 	defer cancel()
-	last, err := g.s.Last()
+	last, err := g.s.LastSeen()
 	if err == nil && (last.ReadAt.IsZero() || last.Observation.ServerUUID != g.f.Self.ServerUUID) {
 		err = errors.New("mysqld's command line and paths have not been read yet")
 	}
@@ -179,10 +179,10 @@ func (g *gathering) find(paths map[string]string, set, kept string, now *traced)
 	if err != nil {
 		return err
 	}
-	t := archive.Trail{Datadir: g.f.Self.Datadir, Paths: paths,
-		Self: g.f.Self, Primary: g.f.Primary.Observation, Then: g.s.WhenFound(g.f.Primary.Observation), Sets: g.sets,
-		Objects: g.s.Server.Objects, AtPrimary: g.f.Primary.Contents,
-		ObjectsThere: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
+	t := archive.Finder{Datadir: g.f.Self.Datadir, Paths: paths,
+		Self: g.f.Self, Primary: g.f.Primary.Observation, PrimaryAtDetection: g.s.PrimaryAtDetection(g.f.Primary.Observation), Sets: g.sets,
+		Objects: g.s.Server.Objects, PrimaryContents: g.f.Primary.Contents,
+		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
 	found, err := t.Find(ctx, set, kept)
 	if err != nil {
 		return err

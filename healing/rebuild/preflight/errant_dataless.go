@@ -2,7 +2,7 @@ package preflight
 
 // knownDataless reports whether all of an errant set was found to change no data while its binary
 // logs could still be read.
-func (g *gathering) knownDataless(set string) bool {
+func (g *factCollector) knownDataless(set string) bool {
 	if g.s.Dataless == nil {
 		return false
 	}
@@ -12,17 +12,17 @@ func (g *gathering) knownDataless(set string) bool {
 		return false
 	}
 	// On MariaDB the verdict says nothing about the transactions up to Shared.
-	unchecked, err = g.sets.GTIDSubtract(g.ctx, known.Shared, g.s.WhenFound(g.f.Primary.Observation).Executed)
+	unchecked, err = g.sets.GTIDSubtract(g.ctx, known.Shared, g.s.PrimaryAtDetection(g.f.Primary.Observation).Executed)
 	return err == nil && unchecked == ""
 }
 
 // purgedWithData returns what this node lacks and the primary has purged. On MySQL the primary's
 // GTIDs without data do not count, because this node covers them with empty transactions.
-func (g *gathering) purgedWithData() (string, error) {
+func (g *factCollector) purgedWithData() (string, error) {
 	primary := g.f.Primary
 	lacks, err := g.sets.GTIDSubtract(g.ctx, primary.Observation.Purged, g.f.Self.Executed)
-	if err != nil || lacks == "" || primary.Coverable() == "" {
+	if err != nil || lacks == "" || primary.SkippableGTIDs() == "" {
 		return lacks, err
 	}
-	return g.sets.GTIDSubtract(g.ctx, lacks, primary.Coverable())
+	return g.sets.GTIDSubtract(g.ctx, lacks, primary.SkippableGTIDs())
 }

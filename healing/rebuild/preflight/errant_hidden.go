@@ -36,25 +36,25 @@ func (o *Options) ownPath() string { return filepath.Join(o.StateDir, "own.json"
 
 // own reads what was found in this node's data, and which these are; the zero Errant for nothing.
 func (o *Options) own() (own Errant, data string, all map[string]Errant, err error) {
-	last, err := o.Known.Last()
+	last, err := o.LastSeenReader.LastSeen()
 	if err == nil {
 		_, err = statedir.Load(o.ownPath(), &all)
 	}
 	if err != nil {
 		return own, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
 	}
-	data = last.Data()
+	data = last.DataID()
 	own, found := all[data]
-	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); found && err == nil && binlog.BegunAgain(own.Log, newest) {
+	if newest, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).Newest(); found && err == nil && binlog.WasReset(own.Log, newest) {
 		delete(all, data) // an operator has reset them
 		return Errant{}, data, all, statedir.Store(o.ownPath(), all)
 	}
 	return own, data, all, nil
 }
 
-// Hidden adds to what the numbers tell now, that only this node has, what they told before and
+// AddHiddenErrant adds to what the numbers tell now, that only this node has, what they told before and
 // the primary has written past since.
-func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, primary state.Observation) (string, error) {
+func (o *Options) AddHiddenErrant(ctx context.Context, sets gtids.Arithmetic, now string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return now, nil
 	}
@@ -70,7 +70,7 @@ func (o *Options) Hidden(ctx context.Context, sets gtids.Sets, now string, prima
 }
 
 // past is what of it a primary's numbers hide.
-func (own Errant) past(ctx context.Context, sets gtids.Sets, primary state.Observation) (string, error) {
+func (own Errant) past(ctx context.Context, sets gtids.Arithmetic, primary state.Observation) (string, error) {
 	seen, err := sets.GTIDSubtract(ctx, own.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
@@ -79,7 +79,7 @@ func (own Errant) past(ctx context.Context, sets gtids.Sets, primary state.Obser
 }
 
 // remember keeps what a look has found, beside that primary.
-func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, primary state.Observation) error {
+func (o *Options) remember(ctx context.Context, sets gtids.Arithmetic, set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, pri
 	if next.GTIDs, err = sets.GTIDUnion(ctx, own.GTIDs, set); err != nil || next.GTIDs == own.GTIDs {
 		return err
 	}
-	last, err := o.Known.Last()
+	last, err := o.LastSeenReader.LastSeen()
 	if err != nil {
 		return err
 	}
@@ -113,8 +113,8 @@ func (o *Options) remember(ctx context.Context, sets gtids.Sets, set string, pri
 	return statedir.Store(o.ownPath(), all)
 }
 
-// ForgetOwn is for a server whose own transactions were archived and taken back.
-func (o *Options) ForgetOwn() error {
+// ClearErrant is for a server whose own transactions were archived and taken back.
+func (o *Options) ClearErrant() error {
 	_, data, all, err := o.own()
 	if _, found := all[data]; err != nil || !found {
 		return err
@@ -123,9 +123,9 @@ func (o *Options) ForgetOwn() error {
 	return statedir.Store(o.ownPath(), all)
 }
 
-// WhenFound is the primary as it was when what only this node has was found: by that it is told,
+// PrimaryAtDetection is the primary as it was when what only this node has was found: by that it is told,
 // in this node's logs, from what came later. Where nothing is kept it is the present one.
-func (o *Options) WhenFound(primary state.Observation) state.Observation {
+func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observation {
 	if primary.Flavor != "mariadb" {
 		return primary
 	}
@@ -138,7 +138,7 @@ func (o *Options) WhenFound(primary state.Observation) state.Observation {
 // settle forgets what the primary turns out to have: it was replayed there, or the primary is
 // the server that wrote it, with all its data. Both servers then say that it was made at the
 // same time.
-func (o *Options) settle(ctx context.Context, sets gtids.Sets, primary model.PeerState) error {
+func (o *Options) settle(ctx context.Context, sets gtids.Arithmetic, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}
@@ -155,12 +155,12 @@ func (o *Options) settle(ctx context.Context, sets gtids.Sets, primary model.Pee
 			return err
 		}
 	}
-	return o.ForgetOwn()
+	return o.ClearErrant()
 }
 
 // has says that a node's logs have the very transaction that this one's have by that name.
 func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
-	last, err := o.Known.Last()
+	last, err := o.LastSeenReader.LastSeen()
 	if err != nil {
 		return false, err
 	}
@@ -173,8 +173,8 @@ func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
 }
 
 // keepOwn completes what the numbers tell now by what they told before, and keeps all of it.
-func (o *Options) keepOwn(ctx context.Context, sets gtids.Sets, now string, primary state.Observation) (string, error) {
-	set, err := o.Hidden(ctx, sets, now, primary)
+func (o *Options) keepOwn(ctx context.Context, sets gtids.Arithmetic, now string, primary state.Observation) (string, error) {
+	set, err := o.AddHiddenErrant(ctx, sets, now, primary)
 	if err == nil {
 		err = o.remember(ctx, sets, set, primary)
 	}
@@ -186,10 +186,10 @@ var lacked = regexp.MustCompile(`GTID (\d+-\d+-\d+)`)
 
 // unseen says that the primary refuses this node for a transaction that it lacks, though nothing
 // is known here that would be this node's own: its numbers had passed that before anybody looked.
-func (g *gathering) unseen() error {
+func (g *factCollector) unseen() error {
 	src, primary := g.f.Self.Source(), g.f.Primary
-	if g.f.Self.Flavor != "mariadb" || g.f.Errant.Text != "" || g.f.Strays.GTIDs != "" || src == nil ||
-		src.UUID != primary.Observation.ServerUUID || !state.Shown(g.f.Self).Has(state.Ahead) {
+	if g.f.Self.Flavor != "mariadb" || g.f.Errant.Problem != "" || g.f.ErrantTransactions.GTIDs != "" || src == nil ||
+		src.UUID != primary.Observation.ServerUUID || !state.FromObservation(g.f.Self).Has(state.AheadOfSource) {
 		return nil
 	}
 	at := lacked.FindStringSubmatch(src.Receiver.Message)

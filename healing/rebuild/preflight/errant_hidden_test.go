@@ -54,15 +54,15 @@ func (counting) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return written(all), nil
 }
 
-func (c counting) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+func (c counting) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return c.GTIDSubtract(ctx, set, primary.Executed)
 }
 
 // ran is a server whose data lie in a directory.
 type ran struct{ dir string }
 
-func (r ran) Last() (mysqld.Last, error) {
-	return mysqld.Last{Datadir: r.dir, Paths: map[string]string{"log_bin_basename": filepath.Join(r.dir, "bin")}}, nil
+func (r ran) LastSeen() (mysqld.LastSeen, error) {
+	return mysqld.LastSeen{Datadir: r.dir, Paths: map[string]string{"log_bin_basename": filepath.Join(r.dir, "bin")}}, nil
 }
 
 // others are nodes that a survey asks.
@@ -74,26 +74,26 @@ type others struct {
 func (o *others) State(context.Context, string) (model.PeerState, error) { return o.state, nil }
 
 // holding is a replica with rows of db1 that the new primary db2 never had.
-func holding(t *testing.T) (*Survey, state.Observation, *others) {
+func holding(t *testing.T) (*Checker, state.Observation, *others) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	db2 := &others{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
-	s := &Survey{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, Known: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
+	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, LastSeenReader: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
 		Node: "db3", Policy: func() policy.Policy { return policy.Policy{} }, Peers: db2}}
 	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
 // errant is what a look finds that only this node has.
-func errant(t *testing.T, s *Survey, self state.Observation, primary model.PeerState) string {
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
+func errant(t *testing.T, s *Checker, self state.Observation, primary model.PeerState) string {
+	g := factCollector{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
 	g.f.Self, g.f.Primary = self, &primary
 	g.compare()
-	if g.f.Errant.Open() != "" {
-		t.Fatal(g.f.Errant.Open())
+	if g.f.Errant.UnknownReason() != "" {
+		t.Fatal(g.f.Errant.UnknownReason())
 	}
-	return g.f.Errant.Text
+	return g.f.Errant.Problem
 }
 
 // TestInvariant9NumbersThatHideRows: db3 has rows of db1 that db2 never had. Once db1 is the
@@ -113,17 +113,17 @@ func TestInvariant9NumbersThatHideRows(t *testing.T) {
 // TestForgetsWhatOnlyThisNodeHad: with other data, once it was taken back, and where the logs
 // were begun again.
 func TestForgetsWhatOnlyThisNodeHad(t *testing.T) {
-	for name, end := range map[string]func(*testing.T, *Survey, string){
-		"other data": func(t *testing.T, s *Survey, _ string) {
+	for name, end := range map[string]func(*testing.T, *Checker, string){
+		"other data": func(t *testing.T, s *Checker, _ string) {
 			other, _, _ := holding(t)
-			s.Known = other.Known
+			s.LastSeenReader = other.LastSeenReader
 		},
-		"taken back": func(t *testing.T, s *Survey, _ string) {
-			if err := s.ForgetOwn(); err != nil {
+		"taken back": func(t *testing.T, s *Checker, _ string) {
+			if err := s.ClearErrant(); err != nil {
 				t.Error(err)
 			}
 		},
-		"reset by hand": func(t *testing.T, _ *Survey, dir string) { logs(t, dir, 1) },
+		"reset by hand": func(t *testing.T, _ *Checker, dir string) { logs(t, dir, 1) },
 	} {
 		s, db3, db2 := holding(t)
 		logs(t, db3.Datadir, 7)
@@ -166,10 +166,10 @@ func TestRefusedForWhatNobodyKnows(t *testing.T) {
 	db3.Sources = []state.SourceStatus{{UUID: "server-id:2", Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1236,
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	logs(t, db3.Datadir, 1)
-	g := gathering{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
-	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, policy.AnswerOf("", nil)
+	g := factCollector{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
+	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, policy.CheckResultOf("", nil)
 	g.rejoins()
-	if why := g.f.Rejoin.Lacks.Open(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
+	if why := g.f.Rejoin.Purged.UnknownReason(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {
 		t.Errorf("refused by its primary: %q", why)
 	}
 	g.f.Self.Sources[0].UUID = "server-id:1" // another one has refused it

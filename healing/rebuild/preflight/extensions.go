@@ -6,7 +6,7 @@ import (
 
 // extensions asks whether the copy can be given what schema mysql says of this node
 // alone.
-func (g *gathering) extensions() {
+func (g *factCollector) extensions() {
 	var err error
 	switch {
 	case g.f.Self.Reachable:
@@ -16,5 +16,5 @@ func (g *gathering) extensions() {
 	default:
 		_, err = g.last.KnownExtensions()
 	}
-	g.f.Extensions = policy.AnswerOf("", err)
+	g.f.Extensions = policy.CheckResultOf("", err)
 }

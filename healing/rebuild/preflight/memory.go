@@ -10,9 +10,9 @@ import (
 
 // memory: the private servers that receive and try out a copy run beside the live one, and where
 // both take more than they may, the kernel kills one of them, mostly the larger.
-func (g *gathering) memory() {
-	left, limit, err := sandbox.MemoryLeft()
-	g.f.Memory = policy.AnswerOf(cramped(left, limit, sandbox.MemoryNeed(g.f.Self.Flavor)), err)
+func (g *factCollector) memory() {
+	left, limit, err := sandbox.MemoryAvailable()
+	g.f.Memory = policy.CheckResultOf(cramped(left, limit, sandbox.MemoryRequired(g.f.Self.Flavor)), err)
 }
 
 // cramped says what is missing, empty where nothing is.

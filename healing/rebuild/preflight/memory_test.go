@@ -6,8 +6,8 @@ import (
 
 // memory is all that is known of a server.
 type memory struct {
-	last mysqld.Last
+	last mysqld.LastSeen
 	err  error
 }
 
-func (m memory) Last() (mysqld.Last, error) { return m.last, m.err }
+func (m memory) LastSeen() (mysqld.LastSeen, error) { return m.last, m.err }

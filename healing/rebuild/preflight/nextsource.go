@@ -19,8 +19,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// caller logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
-type caller interface {
+// loginTester logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
+type loginTester interface {
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
 	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
 }
@@ -33,7 +33,7 @@ func (o *Options) NextSource(ctx context.Context, self state.Observation, primar
 	return o.nextSource(ctx, self, primary, v, o.Server)
 }
 
-func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View, by caller) (mysql.SourceConfig, error) {
+func (o *Options) nextSource(ctx context.Context, self state.Observation, primary *model.PeerState, v state.View, by loginTester) (mysql.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
 	}
@@ -68,16 +68,16 @@ func (o *Options) nextSource(ctx context.Context, self state.Observation, primar
 	return choice.rest(cmp.Or(others.silent, others.promotedErr))
 }
 
-// replicas are the accounts of the other replicas.
-type replicas struct {
-	told   []model.Account
+// replicaAccounts are the accounts of the other replicas.
+type replicaAccounts struct {
+	told   []model.ReplicationAccount
 	silent error // why some have not told theirs
 	// promoted is the account that the primary used as a replica. It may be outdated, so it is tried last.
-	promoted    model.Account
+	promoted    model.ReplicationAccount
 	promotedErr error
 }
 
-func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicas) {
+func (o *Options) otherReplicas(ctx context.Context, v state.View, primary string) (out replicaAccounts) {
 	out.promoted, out.promotedErr = o.Account(ctx, primary)
 	for _, node := range slices.Sorted(maps.Keys(v.Nodes)) {
 		if n := v.Nodes[node]; node == v.Self || node == primary && n.Writable || !n.Alive || n.Channels == 0 {
@@ -96,7 +96,7 @@ func (o *Options) otherReplicas(ctx context.Context, v state.View, primary strin
 
 // accountChoice tries accounts with one source configuration.
 type accountChoice struct {
-	by      caller
+	by      loginTester
 	source  mysql.SourceConfig
 	asked   []mysql.Login
 	untried []mysql.Login
@@ -113,11 +113,11 @@ func (c *accountChoice) takes(ctx context.Context, login mysql.Login) bool {
 	c.source.User, c.source.Password = login.User, login.Password
 	err := c.by.TryLogin(ctx, c.source)
 	switch {
-	case errors.Is(err, mysql.ErrUntried):
+	case errors.Is(err, mysql.ErrLoginUntested):
 		if !login.Password.IsZero() { // what cannot be read would replace the one that is stored
 			c.untried = append(c.untried, login)
 		}
-	case errors.Is(err, mysql.ErrRefused):
+	case errors.Is(err, mysql.ErrLoginRefused):
 		c.refused = errors.Join(c.refused, err)
 	default:
 		c.failed = errors.Join(c.failed, err)
@@ -128,7 +128,7 @@ func (c *accountChoice) takes(ctx context.Context, login mysql.Login) bool {
 // rest is what is left where no account was let in.
 func (c *accountChoice) rest(silent error) (mysql.SourceConfig, error) {
 	if len(c.untried) > 0 {
-		c.source.User, c.source.Password, c.source.Spare = c.untried[0].User, c.untried[0].Password, c.untried[1:]
+		c.source.User, c.source.Password, c.source.FallbackLogins = c.untried[0].User, c.untried[0].Password, c.untried[1:]
 		return c.source, nil
 	}
 	if c.failed != nil || silent != nil {
@@ -164,7 +164,7 @@ const verifiesFrom = 110400
 // firstSource is what a server without a source is attached with, at the primary's own
 // address, and with the TLS that is usual in the cluster. Where that is none, TLS is used if the
 // primary offers it; where it is not known, it is verified as by the server's default.
-func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicas, by caller) (mysql.SourceConfig, error) {
+func (o *Options) firstSource(ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts, by loginTester) (mysql.SourceConfig, error) {
 	source, err := at(mysql.SourceConfig{User: login.User, Password: login.Password, AutoPosition: true, ConnectRetry: connectRetry}, primary.Observation.Address)
 	if err != nil {
 		return source, err
@@ -172,7 +172,7 @@ func (o *Options) firstSource(ctx context.Context, self state.Observation, prima
 	if self.Flavor == "mysql" {
 		source.RetryCount = retryCount
 	}
-	last, _ := o.Known.Last() // empty where it is lost
+	last, _ := o.LastSeenReader.LastSeen() // empty where it is lost
 	usual, err := usualTLS(others, last.TLS)
 	if err != nil {
 		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
@@ -195,7 +195,7 @@ func (o *Options) firstSource(ctx context.Context, self state.Observation, prima
 
 // usualTLS are the settings of the other replicas. What was is asked only where none tells: a CA
 // may have been given up since. Who is silent is not taken to have none.
-func usualTLS(others replicas, own *model.SourceTLS) ([]model.SourceTLS, error) {
+func usualTLS(others replicaAccounts, own *model.SourceTLS) ([]model.SourceTLS, error) {
 	var usual []model.SourceTLS
 	add := func(t *model.SourceTLS) {
 		if t != nil {

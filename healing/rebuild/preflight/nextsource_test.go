@@ -34,7 +34,7 @@ func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 		return fmt.Errorf("%s:%d is not the primary", c.Host, c.Port)
 	}
 	if c.User != s.user || c.Password.Reveal() != s.password {
-		return mysql.ErrRefused
+		return mysql.ErrLoginRefused
 	}
 	return nil
 }
@@ -42,7 +42,7 @@ func (s letsIn) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 // hadTLS is a server that is remembered to have replicated so.
 type hadTLS struct{ tls *model.SourceTLS }
 
-func (h hadTLS) Last() (mysqld.Last, error) { return mysqld.Last{TLS: h.tls}, nil }
+func (h hadTLS) LastSeen() (mysqld.LastSeen, error) { return mysqld.LastSeen{TLS: h.tls}, nil }
 
 // afterFailover is a cluster as db1 sees it: db2 is the primary, and db4 a replica.
 func afterFailover() (*model.PeerState, state.View) {
@@ -74,11 +74,11 @@ func TestNextSource(t *testing.T) {
 		"none that anybody knows":          {user: "other", password: "4", configured: true, fails: "set mysql.replication"},
 		"none, and nothing was configured": {user: "other", password: "4", fails: "set mysql.replication"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, Known: hadTLS{}}, Account: func(_ context.Context, node string) (model.Account, error) {
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: c.user, password: c.password, has: own}, LastSeenReader: hadTLS{}}, Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 			if node != "db4" && node != "db2" {
 				t.Errorf("%s: %s was asked, which replicates from nobody", name, node)
 			}
-			return model.Account{User: "peer", Password: "3"}, nil
+			return model.ReplicationAccount{User: "peer", Password: "3"}, nil
 		}}
 		if c.configured {
 			o.User, o.Password = "repl", always("2")
@@ -103,16 +103,16 @@ func TestNextSource(t *testing.T) {
 func TestFormerPrimaryGetsTheAccountFromTheNewPrimary(t *testing.T) {
 	primary, view := afterFailover()
 	delete(view.Nodes, "db4") // the only replica
-	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, Known: hadTLS{}},
-		Account: func(context.Context, string) (model.Account, error) {
-			return model.Account{User: "repl", Password: "1"}, nil
+	o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "repl", password: "1"}, LastSeenReader: hadTLS{}},
+		Account: func(context.Context, string) (model.ReplicationAccount, error) {
+			return model.ReplicationAccount{User: "repl", Password: "1"}, nil
 		}}
 	if got, err := o.NextSource(t.Context(), state.Observation{}, primary, view); err != nil || got.User != "repl" {
 		t.Errorf("got %+v, %v", got, err)
 	}
 
-	o.Account = func(context.Context, string) (model.Account, error) {
-		return model.Account{}, context.DeadlineExceeded
+	o.Account = func(context.Context, string) (model.ReplicationAccount, error) {
+		return model.ReplicationAccount{}, context.DeadlineExceeded
 	}
 	if _, err := o.NextSource(t.Context(), state.Observation{}, primary, view); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a primary that does not answer gives %v", err)
@@ -135,7 +135,7 @@ func (s answersSo) TryLogin(_ context.Context, c mysql.SourceConfig) error {
 // of them, unless one is known to be let in. Plans do not try them again and again.
 func TestServerTriesTheRest(t *testing.T) {
 	primary, view := afterFailover()
-	untried, refused, away := mysql.ErrUntried, mysql.ErrRefused, context.DeadlineExceeded
+	untried, refused, away := mysql.ErrLoginUntested, mysql.ErrLoginRefused, context.DeadlineExceeded
 	for name, c := range map[string]struct {
 		own, configured, peer error
 		want                  []string
@@ -148,18 +148,18 @@ func TestServerTriesTheRest(t *testing.T) {
 	} {
 		tries := 0
 		server := answersSo{letsIn{has: mysql.SourceConfig{User: "own", Password: secret.New("1")}}, map[string]error{"own": c.own, "repl": c.configured, "peer": c.peer}, &tries}
-		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
-			Account: func(context.Context, string) (model.Account, error) {
-				return model.Account{User: "peer", Password: "3"}, nil
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: server}, User: "repl", Password: always("2"),
+			Account: func(context.Context, string) (model.ReplicationAccount, error) {
+				return model.ReplicationAccount{User: "peer", Password: "3"}, nil
 			}}}
 		for range 2 {
 			tries = 0
-			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, sparing{s})
+			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, cachingLoginTester{s})
 			var got []string
 			if err == nil {
 				got = []string{source.User}
 			}
-			for _, login := range source.Spare {
+			for _, login := range source.FallbackLogins {
 				got = append(got, login.User)
 			}
 			if !slices.Equal(got, c.want) {
@@ -210,12 +210,12 @@ func TestTLSOfAFormerPrimary(t *testing.T) {
 		"its own CA is gone":           {own: byCA("old.pem", ""), peer: byCA("ca.pem", ""), want: byCA("ca.pem", "")},
 		"their CA is not here":         {own: encrypted, peer: byCA("/nowhere/ca.pem", ""), fails: "/nowhere/ca.pem, which is missing"},
 	} {
-		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, Known: hadTLS{c.own}}, User: "peer", Password: always("3"),
-			Account: func(_ context.Context, node string) (model.Account, error) {
+		o := &Options{Instance: mysqld.Instance{Server: letsIn{user: "peer", password: "3"}, LastSeenReader: hadTLS{c.own}}, User: "peer", Password: always("3"),
+			Account: func(_ context.Context, node string) (model.ReplicationAccount, error) {
 				if node == "db4" && c.silent != nil {
-					return model.Account{}, c.silent
+					return model.ReplicationAccount{}, c.silent
 				}
-				return map[string]model.Account{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
+				return map[string]model.ReplicationAccount{"db2": {TLS: c.primary}, "db4": {User: "peer", Password: "3", TLS: c.peer}}[node], nil
 			}}
 		primary.Observation.Flavor, primary.Observation.VersionNumber = c.flavor, c.primaryVersion
 		got, err := o.NextSource(t.Context(), state.Observation{Flavor: c.flavor, VersionNumber: c.version, Datadir: datadir}, primary, view)

@@ -11,9 +11,9 @@ import (
 	"resilver/watchdog/policy"
 )
 
-// local is what was made by SQL on this node alone, as found a while ago: the
+// cachedLocalObjects is what was made by SQL on this node alone, as found a while ago: the
 // list takes long where there are many tables.
-type local struct {
+type cachedLocalObjects struct {
 	donors  string // who were asked beside the primary
 	at      time.Time
 	objects []string
@@ -22,30 +22,30 @@ type local struct {
 // localFor is how long that stands.
 const localFor = time.Minute
 
-// Forget has the next Gather list that anew: what was made here since would go
+// ResetCache has the next Gather list that anew: what was made here since would go
 // unnamed with the old datadir.
-func (s *Survey) Forget() {
+func (s *Checker) ResetCache() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.local = local{}
+	s.local = cachedLocalObjects{}
 }
 
 // local lists what neither the primary has nor the copy would bring: what the
 // primary lacks, and one of the candidates at least.
-func (g *gathering) local() {
+func (g *factCollector) local() {
 	if g.f.Down != nil || !g.f.Self.Reachable || g.f.Primary == nil {
 		return
 	}
 	objects, err := g.localObjects()
-	g.f.Local.Asked = true
+	g.f.LocalObjects.Checked = true
 	if err != nil {
-		g.f.Local.Err = err.Error()
+		g.f.LocalObjects.Err = err.Error()
 		return
 	}
-	g.f.Local.Objects = objects
+	g.f.LocalObjects.Objects = objects
 }
 
-func (g *gathering) localObjects() ([]string, error) {
+func (g *factCollector) localObjects() ([]string, error) {
 	names := []string{g.role.Primary}
 	for _, d := range g.f.Donors {
 		if d.State != nil && d.State.Observation.Reachable && d.Node != g.role.Primary {
@@ -71,7 +71,7 @@ func (g *gathering) localObjects() ([]string, error) {
 	if len(left) > 0 && len(names) > 1 {
 		left = without(left, g.common(names[1:]))
 	}
-	now := local{donors: donors, at: time.Now()}
+	now := cachedLocalObjects{donors: donors, at: time.Now()}
 	for _, o := range left {
 		now.objects = append(now.objects, o.String())
 	}
@@ -83,7 +83,7 @@ func (g *gathering) localObjects() ([]string, error) {
 
 // common are the objects that all of these nodes have; one that does not answer
 // has none.
-func (g *gathering) common(nodes []string) []string {
+func (g *factCollector) common(nodes []string) []string {
 	count := map[string]int{}
 	for _, node := range nodes {
 		keys, _ := g.s.Peers.Objects(g.ctx, node)
@@ -110,7 +110,7 @@ func without(list []mysql.Object, keys []string) []mysql.Object {
 // node; writable it may be. And there is no source configuration to take over.
 
 // foreign asks what users have made here, always anew.
-func (g *gathering) foreign() {
+func (g *factCollector) foreign() {
 	if !g.f.Self.Reachable {
 		return
 	}
@@ -119,5 +119,5 @@ func (g *gathering) foreign() {
 	for _, o := range objects {
 		names = append(names, o.String())
 	}
-	g.f.Provision.UserObjects = policy.AnswerOf(model.Few(names), err)
+	g.f.Provision.UserObjects = policy.CheckResultOf(model.AbbreviateList(names), err)
 }

@@ -21,9 +21,9 @@ func (m making) Objects(context.Context) ([]mysql.Object, error) { return *m.acc
 // made since would go unnamed.
 func TestLocalAnew(t *testing.T) {
 	accounts := []mysql.Object{{Kind: "account", Schema: "old", Name: "%"}}
-	s := &Survey{Options: Options{Instance: mysqld.Instance{Server: making{accounts: &accounts}}, Peers: listed{}}}
+	s := &Checker{Options: Options{Instance: mysqld.Instance{Server: making{accounts: &accounts}}, Peers: listed{}}}
 	found := func() []string {
-		g := gathering{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}}
+		g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db1"}}
 		objects, err := g.localObjects()
 		if err != nil {
 			t.Fatal(err)
@@ -35,7 +35,7 @@ func TestLocalAnew(t *testing.T) {
 	if again := found(); !slices.Equal(first, again) {
 		t.Errorf("asked again at once: %v, then %v", first, again)
 	}
-	s.Forget()
+	s.ResetCache()
 	if anew := found(); !slices.Contains(anew, "account new@%") {
 		t.Errorf("not named: %v", anew)
 	}

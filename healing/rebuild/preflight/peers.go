@@ -8,19 +8,19 @@ import (
 	"resilver/watchdog/model"
 )
 
-// AskDeadline bounds one question to another sidecar.
-const AskDeadline = 10 * time.Second
+// PeerTimeout bounds one question to another sidecar.
+const PeerTimeout = 10 * time.Second
 
 // ExecutedAt asks a node's sidecar what its server has executed now.
 func ExecutedAt(ctx context.Context, peers model.Peers, node string) (string, error) {
-	state, err := AskState(ctx, peers, node)
+	state, err := FetchPeerState(ctx, peers, node)
 	return state.Observation.Executed, err
 }
 
-// AskState asks a node's sidecar for its state; a server that does not
+// FetchPeerState asks a node's sidecar for its state; a server that does not
 // answer is an error, and so is an empty set.
-func AskState(ctx context.Context, peers model.Peers, node string) (model.PeerState, error) {
-	ctx, cancel := context.WithTimeout(ctx, AskDeadline)
+func FetchPeerState(ctx context.Context, peers model.Peers, node string) (model.PeerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, PeerTimeout)
 	defer cancel()
 	state, err := peers.State(ctx, node)
 	switch {

@@ -13,29 +13,29 @@ import (
 )
 
 // rejoins: whether a node that is to follow the primary simply can.
-func (g *gathering) rejoins() {
-	if !g.f.Self.Reachable || g.f.Primary == nil || g.f.Errant.Open() != "" {
+func (g *factCollector) rejoins() {
+	if !g.f.Self.Reachable || g.f.Primary == nil || g.f.Errant.UnknownReason() != "" {
 		return
 	}
 	if err := g.unseen(); err != nil {
-		g.f.Rejoin.Lacks = policy.AnswerOf("", err)
+		g.f.Rejoin.Purged = policy.CheckResultOf("", err)
 		return
 	}
-	g.f.Rejoin.Lacks = policy.AnswerOf(g.purgedWithData())
-	g.f.Rejoin.Crash = policy.AnswerOf(g.crashed(g.f.Strays.GTIDs))
-	if g.f.Rejoin.Crash.Text != "" || len(g.f.Self.Sources) > 0 {
+	g.f.Rejoin.Purged = policy.CheckResultOf(g.purgedWithData())
+	g.f.Rejoin.Crash = policy.CheckResultOf(g.crashed(g.f.ErrantTransactions.GTIDs))
+	if g.f.Rejoin.Crash.Problem != "" || len(g.f.Self.Sources) > 0 {
 		return
 	}
 
-	lacks, err := g.sets.GTIDBeyond(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
-	if why := state.LostOwn(lacks, g.f.Self); why != "" || err != nil {
-		g.f.Rejoin.Crash = policy.AnswerOf(why, err)
+	lacks, err := g.sets.ErrantGTIDs(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
+	if why := state.WhyCannotCatchUp(lacks, g.f.Self); why != "" || err != nil {
+		g.f.Rejoin.Crash = policy.CheckResultOf(why, err)
 	}
 }
 
 // crashed says why the tables may not be what the server has executed: what it has written
 // itself since is named own.
-func (g *gathering) crashed(own string) (string, error) {
+func (g *factCollector) crashed(own string) (string, error) {
 	if !g.f.Self.LogBin {
 		return "binary logging is off, so resilver cannot tell whether mysqld crashed", nil
 	}
@@ -43,17 +43,17 @@ func (g *gathering) crashed(own string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	mine, err := binlog.Within(g.f.Self.Flavor, own, g.s.WhenFound(g.f.Primary.Observation).Executed)
+	mine, err := binlog.SetMatcher(g.f.Self.Flavor, own, g.s.PrimaryAtDetection(g.f.Primary.Observation).Executed)
 	if err != nil {
 		return "", err
 	}
-	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.s.Server.ClosedLog)
+	again, err := binlog.LogsOf(g.f.Self.Datadir, paths, "log_bin", false).Crashed(g.ctx, mine, g.s.Server.BinlogClosedCleanly)
 	unsure := errors.Is(err, rowlog.ErrEncrypted)
 	if err != nil && !unsure || again.IsZero() {
 		return "", err
 	}
-	last, err := g.s.Last()
-	why := last.MayLack(again)
+	last, err := g.s.LastSeen()
+	why := last.CrashRisk(again)
 	if err == nil && unsure && why != "" {
 		return "", fmt.Errorf("the binary logs are encrypted, so resilver cannot tell whether the crash was before the node last served as primary: %s", why)
 	}
@@ -62,16 +62,16 @@ func (g *gathering) crashed(own string) (string, error) {
 
 // undoable notes why the logs do not take back what only this node has, or which rows that
 // would change.
-func (t *traced) undoable(ctx context.Context, found *archive.Found) {
+func (t *cachedErrantTrace) undoable(ctx context.Context, found *archive.ErrantTransactions) {
 	undo, err := found.Undo(ctx)
-	if never, is := errors.AsType[*archive.ImpossibleError](err); is {
-		t.undo = policy.AnswerOf(never.Reason, nil)
+	if never, is := errors.AsType[*archive.NotArchivableError](err); is {
+		t.undo = policy.CheckResultOf(never.Reason, nil)
 		return
 	}
-	if t.undo = policy.AnswerOf("", err); err != nil {
+	if t.undo = policy.CheckResultOf("", err); err != nil {
 		return
 	}
 	if t.tables = undo.Tables(); len(undo.Changes) > 0 {
-		t.effect.What = undo.Rows()
+		t.effect.Descriptions = undo.Rows()
 	}
 }

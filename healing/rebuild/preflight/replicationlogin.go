@@ -13,59 +13,61 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Follower returns what logs in at another node's server as this one's would if that became the
+// ReplicationLoginCheck returns what logs in at another node's server as this one's would if that became the
 // primary, by the choice of NextSource. It may be called side by side until ctx ends. No login is
 // spared: it is for an operator's question, not for a loop.
-func (o *Options) Follower(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.Login {
+func (o *Options) ReplicationLoginCheck(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.LoginResult {
 	if o.OtherNetwork(ctx, self, false) {
-		return func(*model.PeerState) model.Login {
-			return model.Login{Outcome: model.LoginUntried, Why: "mysqld may be in a different network namespace from the sidecar"}
+		return func(*model.PeerState) model.LoginResult {
+			return model.LoginResult{Outcome: model.LoginUntested, Reason: "mysqld may be in a different network namespace from the sidecar"}
 		}
 	}
 	// Each server is asked once for all of them: its sidecar has few sessions there.
 	once := *o
-	once.Server = askedOnce{o.Server, sync.OnceValues(func() (mysql.SourceConfig, error) { return o.Server.SourceConfig(ctx) })}
+	once.Server = cachedSourceServer{o.Server, sync.OnceValues(func() (mysql.SourceConfig, error) { return o.Server.SourceConfig(ctx) })}
 	var accounts sync.Map
-	once.Account = func(ctx context.Context, node string) (model.Account, error) {
-		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (model.Account, error) { return o.Account(ctx, node) }))
-		return ask.(func() (model.Account, error))()
+	once.Account = func(ctx context.Context, node string) (model.ReplicationAccount, error) {
+		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (model.ReplicationAccount, error) { return o.Account(ctx, node) }))
+		return ask.(func() (model.ReplicationAccount, error))()
 	}
-	return func(next *model.PeerState) model.Login { return once.tryToFollow(ctx, self, next, v) }
+	return func(next *model.PeerState) model.LoginResult { return once.tryToFollow(ctx, self, next, v) }
 }
 
-// askedOnce is a server whose source configuration stands.
-type askedOnce struct {
+// cachedSourceServer is a server whose source configuration stands.
+type cachedSourceServer struct {
 	mysqld.Server
 	source func() (mysql.SourceConfig, error)
 }
 
-func (s askedOnce) SourceConfig(context.Context) (mysql.SourceConfig, error) { return s.source() }
+func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, error) {
+	return s.source()
+}
 
-func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View) model.Login {
-	by := &noting{by: o.Server}
+func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View) model.LoginResult {
+	by := &recordingLoginTester{by: o.Server}
 	_, err := o.nextSource(ctx, self, next, v, by)
 	// One account that is let in will do, and one that may be is no cause for alarm.
-	for _, outcome := range []model.LoginOutcome{model.LoginIn, model.LoginUntried, model.LoginUnreached, model.LoginRefused} {
-		if i := slices.IndexFunc(by.logins, func(l model.Login) bool { return l.Outcome == outcome }); i >= 0 {
+	for _, outcome := range []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused} {
+		if i := slices.IndexFunc(by.logins, func(l model.LoginResult) bool { return l.Outcome == outcome }); i >= 0 {
 			return by.logins[i]
 		}
 	}
-	return model.Login{Outcome: model.LoginUntried, Why: oneLine(err)}
+	return model.LoginResult{Outcome: model.LoginUntested, Reason: oneLine(err)}
 }
 
-// noting is a caller that keeps what came of each login.
-type noting struct {
-	by     caller
-	logins []model.Login
+// recordingLoginTester is a caller that keeps what came of each login.
+type recordingLoginTester struct {
+	by     loginTester
+	logins []model.LoginResult
 }
 
-func (n *noting) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+func (n *recordingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	err := n.by.TryLogin(ctx, source)
 	n.note(ctx, source, err)
 	return err
 }
 
-func (n *noting) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
+func (n *recordingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
 	offers, err := n.by.OffersTLS(ctx, source)
 	if err != nil {
 		n.note(ctx, source, err)
@@ -73,17 +75,17 @@ func (n *noting) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool
 	return offers, err
 }
 
-func (n *noting) note(ctx context.Context, source mysql.SourceConfig, err error) {
-	login := model.Login{Outcome: model.LoginUntried, User: source.User, Why: oneLine(err)}
+func (n *recordingLoginTester) note(ctx context.Context, source mysql.SourceConfig, err error) {
+	login := model.LoginResult{Outcome: model.LoginUntested, User: source.User, Reason: oneLine(err)}
 	switch {
 	case err == nil:
-		login.Outcome = model.LoginIn
+		login.Outcome = model.LoginOK
 	case source.Password.IsZero(): // the server may have one that cannot be read
 		return
-	case errors.Is(err, mysql.ErrRefused):
+	case errors.Is(err, mysql.ErrLoginRefused):
 		login.Outcome = model.LoginRefused
-	case ctx.Err() == nil && mysql.OutOfReach(err) && !mysql.Answers(err): // not one that is full, or closed for a while
-		login.Outcome = model.LoginUnreached
+	case ctx.Err() == nil && mysql.IsUnreachable(err) && !mysql.IsServerError(err): // not one that is full, or closed for a while
+		login.Outcome = model.LoginUnreachable
 	}
 	n.logins = append(n.logins, login)
 }

@@ -14,11 +14,11 @@ import (
 // nextID finds the server_id with which a copy comes up. It has what SET PERSIST wrote where
 // rebuild.preserve gives it that file.
 // An init_file that sets the id is not read.
-func (g *gathering) nextID() {
+func (g *factCollector) nextID() {
 	switch {
 	case !g.known():
 	case g.bare() && g.f.Self.Flavor != "mariadb": // its files are put aside; it was asked before the wipe
-		g.f.NextID = policy.NextID{ID: g.f.Self.ServerID, By: policy.ByOptionFiles}
+		g.f.NextServerID = policy.NextServerID{ID: g.f.Self.ServerID, Source: policy.ByOptionFiles}
 	default:
 		g.nextIDOn(datadir.Ref{}, slices.ContainsFunc(g.s.Preserve, func(pattern string) bool {
 			is, _ := filepath.Match(pattern, "mysqld-auto.cnf")
@@ -29,47 +29,47 @@ func (g *gathering) nextID() {
 
 // nextIDOn finds the server_id with which the server comes up on a datadir, the zero one
 // being the live one; persists: with its mysqld-auto.cnf.
-func (g *gathering) nextIDOn(dir datadir.Ref, persists bool) {
+func (g *factCollector) nextIDOn(dir datadir.Ref, persists bool) {
 	next, err := g.readNextID(dir, persists && g.f.Self.Flavor != "mariadb")
 	if err != nil {
-		next = policy.NextID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
+		next = policy.NextServerID{Err: "cannot determine the server_id for mysqld's next start: " + err.Error()}
 	}
-	g.f.NextID = next
+	g.f.NextServerID = next
 }
 
-func (g *gathering) readNextID(dir datadir.Ref, persists bool) (policy.NextID, error) {
+func (g *factCollector) readNextID(dir datadir.Ref, persists bool) (policy.NextServerID, error) {
 	live := g.at.Live
 	if live.Path == "" { // it is no place for an exchange, which guard staging-place says
-		return policy.NextID{ID: g.f.Self.ServerID, By: policy.ByOptionFiles}, nil
+		return policy.NextServerID{ID: g.f.Self.ServerID, Source: policy.ByOptionFiles}, nil
 	}
 	if dir.Path == "" {
 		dir = live.Ref
 	}
 	program, err := g.program(live.UID, live.GID)
 	if err != nil {
-		return policy.NextID{}, err
+		return policy.NextServerID{}, err
 	}
 	files, err := g.s.Machine.OptionFiles(g.ctx, program)
 	if err != nil {
-		return policy.NextID{}, err
+		return policy.NextServerID{}, err
 	}
 	var persisted map[string]string
 	if persists {
 		if persisted, err = datadir.PersistedOf(dir, "server_id"); err != nil {
-			return policy.NextID{}, err
+			return policy.NextServerID{}, err
 		}
 	}
 	return idBy(files, program.Args, persisted["server_id"])
 }
 
 // idBy is the server_id by these options; both engines have 1 without any.
-func idBy(files, args []string, persisted string) (policy.NextID, error) {
-	all := sandbox.Given(slices.Concat(files, args))
+func idBy(files, args []string, persisted string) (policy.NextServerID, error) {
+	all := sandbox.ParseOptions(slices.Concat(files, args))
 	text, by := all["server_id"], policy.ByOptionFiles
 	switch {
 	case persisted != "" && all["persisted_globals_load"] != "OFF" && !slices.Contains(args, "--no-defaults"):
 		text, by = persisted, policy.ByPersisted
-	case sandbox.Given(args)["server_id"] != "":
+	case sandbox.ParseOptions(args)["server_id"] != "":
 		by = policy.ByCommandLine
 	}
 	switch text {
@@ -80,7 +80,7 @@ func idBy(files, args []string, persisted string) (policy.NextID, error) {
 	}
 	id, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return policy.NextID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
+		return policy.NextServerID{}, fmt.Errorf("%s sets it to %q, which is not a plain 32-bit number", by, text)
 	}
-	return policy.NextID{ID: uint32(id), By: by}, nil
+	return policy.NextServerID{ID: uint32(id), Source: by}, nil
 }

@@ -11,7 +11,7 @@ func TestWhatGivesTheServerID(t *testing.T) {
 	for _, c := range []struct {
 		files, args, persisted string
 		id                     uint32
-		by                     policy.GivenBy // empty: not known
+		by                     policy.OptionSource // empty: not known
 	}{
 		{"", "", "", 1, policy.ByOptionFiles},
 		{"--server-id=7 --server_id=1", "", "", 1, policy.ByOptionFiles},
@@ -22,7 +22,7 @@ func TestWhatGivesTheServerID(t *testing.T) {
 		{"--server-id=seven", "", "", 0, ""},
 	} {
 		got, err := idBy(strings.Fields(c.files), strings.Fields(c.args), c.persisted)
-		if got.ID != c.id || got.By != c.by || (err != nil) != (c.by == "") {
+		if got.ID != c.id || got.Source != c.by || (err != nil) != (c.by == "") {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 // closed: the rebuilt server comes up closed, by its option files, by the
 // copy's mysqld-auto.cnf where the engine has that, or else by its manager.
-func (g *gathering) closed() {
+func (g *factCollector) closed() {
 	if !g.known() {
 		return
 	}
@@ -24,30 +24,30 @@ func (g *gathering) closed() {
 		}
 	}
 	if err == nil && why != "" {
-		g.f.Closed = policy.AnswerOf(why+remedy, nil)
+		g.f.StartsReadOnly = policy.CheckResultOf(why+remedy, nil)
 		return
 	}
 	if err == nil && slices.Contains(args, "--no-defaults") {
-		g.f.Closed = policy.AnswerOf("mysqld runs with --no-defaults"+remedy, nil)
+		g.f.StartsReadOnly = policy.CheckResultOf("mysqld runs with --no-defaults"+remedy, nil)
 		return
 	}
-	g.f.Closed = policy.AnswerOf("", err)
+	g.f.StartsReadOnly = policy.CheckResultOf("", err)
 }
 
 // managerCloses says that the manager starts the server as closed as it can be. On MySQL
 // it does not: that takes super_read_only.
-func (g *gathering) managerCloses() bool {
+func (g *factCollector) managerCloses() bool {
 	if g.f.Self.Flavor != "mariadb" {
 		return false
 	}
 	status, err := g.s.Service.Status(g.ctx)
-	return err == nil && status.Closes
+	return err == nil && status.SupportsReadOnlyStart
 }
 
 // unlessFilesSay is why, or nothing where the option files close the server at its next
 // start. What it knows of them itself is from its last one, and hidden as soon as a
 // statement has set the variable, as a planned switch does, and tools that fail over.
-func (g *gathering) unlessFilesSay(why string) (string, error) {
+func (g *factCollector) unlessFilesSay(why string) (string, error) {
 	live := g.at.Live
 	if live.Path == "" { // it is no place for an exchange, and may be closed all the same
 		dir, err := datadir.Inspect(g.f.Self.Datadir)
@@ -69,9 +69,9 @@ func (g *gathering) unlessFilesSay(why string) (string, error) {
 
 // boot is what keeps the next start from being read-only, and the options on
 // the server's command line.
-func (g *gathering) boot() (why string, args []string, err error) {
+func (g *factCollector) boot() (why string, args []string, err error) {
 	if g.last != nil {
-		return g.last.Opens, g.last.Program.Args, nil
+		return g.last.StartsWritableReason, g.last.CommandLine.Args, nil
 	}
 	if why, err = g.s.Server.StartsReadOnly(g.ctx); err == nil {
 		args, err = g.s.Arguments(g.ctx, g.f.Self)
@@ -80,31 +80,31 @@ func (g *gathering) boot() (why string, args []string, err error) {
 }
 
 // service: the manager answers, and the process it runs is the server.
-func (g *gathering) service() {
+func (g *factCollector) service() {
 	if !g.known() {
 		return
 	}
 	status, err := g.s.Service.Status(g.ctx)
 	if err != nil {
-		g.f.Service = policy.AnswerOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
+		g.f.Service = policy.CheckResultOf("the service manager is unreachable (check that `resilver supervise` runs mysqld, or that mysql.service is correct): "+err.Error(), nil)
 		return
 	}
 	if status.Outdated {
-		g.f.Service = policy.AnswerOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
+		g.f.Service = policy.CheckResultOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
 		return
 	}
-	if why, err := g.s.AtWork(g.ctx); err != nil || why != "" {
-		g.f.Service = policy.AnswerOf(why, err)
+	if why, err := g.s.OperatorActivity(g.ctx); err != nil || why != "" {
+		g.f.Service = policy.CheckResultOf(why, err)
 		return
 	}
 	if g.last != nil { // that it does not run has been proven
-		g.f.Service = policy.AnswerOf("", nil)
+		g.f.Service = policy.CheckResultOf("", nil)
 		return
 	}
 	pid, err := g.s.PID(g.ctx, g.f.Self)
 	if err == nil && (!status.Running || (status.PID != 0 && status.PID != pid)) {
-		g.f.Service = policy.AnswerOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.f.Self.Datadir, pid), nil)
+		g.f.Service = policy.CheckResultOf(fmt.Sprintf("the service manager (%s) does not manage the mysqld on %s (process %d): check whether mysql.socket points to a different instance", status.Managed, g.f.Self.Datadir, pid), nil)
 		return
 	}
-	g.f.Service = policy.AnswerOf("", err)
+	g.f.Service = policy.CheckResultOf("", err)
 }

@@ -17,7 +17,9 @@ type files struct {
 	options []string
 }
 
-func (f files) OptionFiles(context.Context, sandbox.Program) ([]string, error) { return f.options, nil }
+func (f files) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) {
+	return f.options, nil
+}
 
 // TestFilesCloseWhatAStatementHas: after a planned switch read_only was set by a
 // statement, and the server no longer knows what its option files say.
@@ -33,12 +35,12 @@ func TestFilesCloseWhatAStatementHas(t *testing.T) {
 		"the command line does": {nil, []string{"--read-only"}, true},
 		"the file is not read":  {[]string{"--read_only=ON"}, []string{"--no-defaults"}, false},
 	} {
-		s := &Survey{Options: Options{Instance: mysqld.Instance{Machine: files{options: c.options}}}}
-		g := gathering{s: s, ctx: t.Context(), last: &mysqld.Last{Opens: hidden, Program: service.Program{Prefix: []string{"/usr/sbin/mariadbd"}, Args: c.args}}}
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Machine: files{options: c.options}}}}
+		g := factCollector{s: s, ctx: t.Context(), last: &mysqld.LastSeen{StartsWritableReason: hidden, CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}, Args: c.args}}}
 		g.at.Live.Path = "/var/lib/mysql"
 		g.closed()
-		if closed := g.f.Closed.Open() == "" && g.f.Closed.Text == ""; closed != c.closed {
-			t.Errorf("%s: %+v", name, g.f.Closed)
+		if closed := g.f.StartsReadOnly.UnknownReason() == "" && g.f.StartsReadOnly.Problem == ""; closed != c.closed {
+			t.Errorf("%s: %+v", name, g.f.StartsReadOnly)
 		}
 		// Also where guard staging-place refuses the datadir.
 		g.at.Live.Path, g.f.Self.Datadir = "", t.TempDir()
@@ -46,8 +48,8 @@ func TestFilesCloseWhatAStatementHas(t *testing.T) {
 			t.Fatal(err)
 		}
 		g.closed()
-		if closed := g.f.Closed.Text == ""; closed != c.closed {
-			t.Errorf("%s, in a place that does not fit: %+v", name, g.f.Closed)
+		if closed := g.f.StartsReadOnly.Problem == ""; closed != c.closed {
+			t.Errorf("%s, in a place that does not fit: %+v", name, g.f.StartsReadOnly)
 		}
 	}
 }
@@ -60,7 +62,7 @@ type manager struct {
 }
 
 func (m manager) Status(context.Context) (service.Status, error) {
-	return service.Status{Closes: m.closes}, m.err
+	return service.Status{SupportsReadOnlyStart: m.closes}, m.err
 }
 
 // TestManagerClosesMariaDB: the option file of a former primary refuses a copy only where its
@@ -76,11 +78,11 @@ func TestManagerClosesMariaDB(t *testing.T) {
 		"it does not answer":        {manager{closes: true, err: service.ErrUnreachable}, "mariadb", false},
 		"too little to close MySQL": {manager{closes: true}, "mysql", false},
 	} {
-		s := &Survey{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: files{options: []string{"--read_only=OFF"}}}}}
-		g := gathering{s: s, ctx: t.Context(), last: &mysqld.Last{Opens: "no option file says so", Program: service.Program{Prefix: []string{"/usr/sbin/mariadbd"}}}}
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Service: c.manager, Machine: files{options: []string{"--read_only=OFF"}}}}}
+		g := factCollector{s: s, ctx: t.Context(), last: &mysqld.LastSeen{StartsWritableReason: "no option file says so", CommandLine: service.CommandLine{Prefix: []string{"/usr/sbin/mariadbd"}}}}
 		g.at.Live.Path, g.f.Self.Flavor = "/var/lib/mysql", c.flavor
-		if g.closed(); g.f.Closed.Open() != "" || (g.f.Closed.Text == "") != c.closed {
-			t.Errorf("%s: %+v", name, g.f.Closed)
+		if g.closed(); g.f.StartsReadOnly.UnknownReason() != "" || (g.f.StartsReadOnly.Problem == "") != c.closed {
+			t.Errorf("%s: %+v", name, g.f.StartsReadOnly)
 		}
 	}
 }

@@ -34,37 +34,37 @@ const longestPassword = 32
 // configuration, and nothing shows that the source refuses it. A rebuilt
 // server that could not log in would stay closed, where the old one still
 // served.
-func (g *gathering) account() {
+func (g *factCollector) account() {
 	if !g.known() {
 		return
 	}
 	if g.last == nil && !g.rejoin {
-		if why := RefusedReceiver(g.f.Self); why != "" {
-			g.f.Account = policy.AnswerOf(why, nil)
+		if why := ReceiverLoginFailure(g.f.Self); why != "" {
+			g.f.Account = policy.CheckResultOf(why, nil)
 			return
 		}
 	}
 	source, err := g.source()
 	switch {
-	case errors.Is(err, errAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrManySources), errors.Is(err, mysql.ErrSourceInFile):
-		g.f.Account = policy.AnswerOf(err.Error(), nil)
+	case errors.Is(err, errAccount), errors.Is(err, mysql.ErrNotReplica), errors.Is(err, mysql.ErrMultiSource), errors.Is(err, mysql.ErrSourceInFile):
+		g.f.Account = policy.CheckResultOf(err.Error(), nil)
 	case err != nil:
-		g.f.Account = policy.AnswerOf("", err)
+		g.f.Account = policy.CheckResultOf("", err)
 	case g.f.Self.Flavor == "mysql" && len(source.Password.Reveal()) > longestPassword:
-		g.f.Account = policy.AnswerOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
+		g.f.Account = policy.CheckResultOf(fmt.Sprintf("the password in mysql.replication exceeds MySQL's limit of %d characters for replication passwords", longestPassword), nil)
 	case g.anew: // a rollback brings its own password back
-		g.f.Account = policy.AnswerOf("", nil)
+		g.f.Account = policy.CheckResultOf("", nil)
 	default:
-		g.f.Account = policy.AnswerOf(g.s.Refused(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
+		g.f.Account = policy.CheckResultOf(g.s.LoginFailure(g.ctx, source, g.f.Self, g.last != nil, g.manual), nil)
 	}
 }
 
 // cure is where a refused login is mended.
 const cure = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
 
-// RefusedReceiver is how the source refuses a replica that runs.
-func RefusedReceiver(obs state.Observation) string {
-	if why := state.Refused(obs); why != "" {
+// ReceiverLoginFailure is how the source refuses a replica that runs.
+func ReceiverLoginFailure(obs state.Observation) string {
+	if why := state.LoginError(obs); why != "" {
 		return "the source rejects the replica's login and would also reject it after a rebuild: " + why + cure
 	}
 	return ""
@@ -74,11 +74,11 @@ func RefusedReceiver(obs state.Observation) string {
 var errAccount = errors.New("no replication account")
 
 // source is what the rebuilt server will be attached with.
-func (g *gathering) source() (source mysql.SourceConfig, err error) {
+func (g *factCollector) source() (source mysql.SourceConfig, err error) {
 	why := "mysqld has no readable replication password stored"
 	switch {
 	case g.provision || g.rejoin:
-		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, sparing{g.s})
+		return g.s.nextSource(g.ctx, g.f.Self, g.f.Primary, g.view, cachingLoginTester{g.s})
 	case g.last == nil:
 		source, err = g.s.Server.SourceConfig(g.ctx)
 	case g.last.Source == nil:
@@ -107,14 +107,14 @@ func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 	return source
 }
 
-// Refused tries the login, and says how it was refused; empty where it was
+// LoginFailure tries the login, and says how it was refused; empty where it was
 // not, or where that cannot be told from here. What was learnt a short while
 // ago stands, unless again says so.
-func (s *Survey) Refused(ctx context.Context, source mysql.SourceConfig, self state.Observation, dead, again bool) string {
+func (s *Checker) LoginFailure(ctx context.Context, source mysql.SourceConfig, self state.Observation, dead, again bool) string {
 	if s.OtherNetwork(ctx, self, dead) {
 		return ""
 	}
-	var by caller = sparing{s}
+	var by loginTester = cachingLoginTester{s}
 	if again {
 		by = s.Server
 	}
@@ -128,8 +128,8 @@ func (s *Survey) Refused(ctx context.Context, source mysql.SourceConfig, self st
 	return why
 }
 
-// logins remembers what the last login taught.
-type logins struct {
+// loginCache remembers what the last login taught.
+type loginCache struct {
 	mu     sync.Mutex // held while a login is tried: never two at once
 	source mysql.SourceConfig
 	why    string // the refusal that stands; empty: it was not refused
@@ -141,7 +141,7 @@ type logins struct {
 // ask tries a login where the last answer is too old, or again says so. A
 // refusal stands until the login succeeds, is another, or is for the server to try; err is why nothing
 // was learnt. What ended with the caller's ctx is no answer.
-func (l *logins) ask(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
+func (l *loginCache) ask(ctx context.Context, source mysql.SourceConfig, again bool, try func(context.Context, mysql.SourceConfig) error) (why string, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !reflect.DeepEqual(l.source, source) {
@@ -151,7 +151,7 @@ func (l *logins) ask(ctx context.Context, source mysql.SourceConfig, again bool,
 		return l.said(), l.err
 	}
 	err = try(ctx, source)
-	refused := errors.Is(err, mysql.ErrRefused)
+	refused := errors.Is(err, mysql.ErrLoginRefused)
 	if err != nil && !refused && ctx.Err() != nil {
 		return l.said(), err
 	}
@@ -161,7 +161,7 @@ func (l *logins) ask(ctx context.Context, source mysql.SourceConfig, again bool,
 		l.why, l.wait = "", 0
 		l.until = time.Now().Add(loginValidFor)
 		return "", nil
-	case errors.Is(err, mysql.ErrUntried): // else nothing would end a refusal
+	case errors.Is(err, mysql.ErrLoginUntested): // else nothing would end a refusal
 		l.why = ""
 	case refused:
 		if l.why == "" {
@@ -175,55 +175,55 @@ func (l *logins) ask(ctx context.Context, source mysql.SourceConfig, again bool,
 }
 
 // said is the refusal that stands, and when it is asked about again.
-func (l *logins) said() string {
+func (l *loginCache) said() string {
 	if l.why == "" {
 		return ""
 	}
 	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.why, state.StampOf(l.until))
 }
 
-// sparing is the caller of plans, which are made every few seconds. A login that only the
+// cachingLoginTester is the caller of plans, which are made every few seconds. A login that only the
 // server can try may break off here, and a source blocks the host after a hundred of these.
 // It is not tried again for a day; nor is the source asked for TLS again, which takes a login.
-type sparing struct{ s *Survey }
+type cachingLoginTester struct{ s *Checker }
 
 const sparedFor = 24 * time.Hour
 
-// spared are answers about sources, cached for sparedFor.
-type spared[T any] struct {
+// sourceCache are answers about sources, cached for sparedFor.
+type sourceCache[T any] struct {
 	mu      sync.Mutex
-	answers []sparedAnswer[T]
+	answers []sourceCacheEntry[T]
 }
 
-type sparedAnswer[T any] struct {
+type sourceCacheEntry[T any] struct {
 	source mysql.SourceConfig
 	value  T
 	at     time.Time
 }
 
 // of is the cached answer, or else that of ask, which says whether to cache it.
-func (s *spared[T]) of(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
+func (s *sourceCache[T]) of(source mysql.SourceConfig, ask func() (value T, cache bool)) T {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answers = slices.DeleteFunc(s.answers, func(a sparedAnswer[T]) bool { return time.Since(a.at) > sparedFor })
-	if i := slices.IndexFunc(s.answers, func(a sparedAnswer[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
+	s.answers = slices.DeleteFunc(s.answers, func(a sourceCacheEntry[T]) bool { return time.Since(a.at) > sparedFor })
+	if i := slices.IndexFunc(s.answers, func(a sourceCacheEntry[T]) bool { return reflect.DeepEqual(a.source, source) }); i >= 0 {
 		return s.answers[i].value
 	}
 	value, cache := ask()
 	if cache {
-		s.answers = append(s.answers, sparedAnswer[T]{source, value, time.Now()})
+		s.answers = append(s.answers, sourceCacheEntry[T]{source, value, time.Now()})
 	}
 	return value
 }
 
-func (p sparing) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+func (p cachingLoginTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return p.s.untried.of(source, func() (error, bool) {
 		err := p.s.Server.TryLogin(ctx, source)
-		return err, errors.Is(err, mysql.ErrUntried)
+		return err, errors.Is(err, mysql.ErrLoginUntested)
 	})
 }
 
-func (p sparing) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
+func (p cachingLoginTester) OffersTLS(ctx context.Context, source mysql.SourceConfig) (offers bool, err error) {
 	offers = p.s.offers.of(source, func() (bool, bool) {
 		offers, err = p.s.Server.OffersTLS(ctx, source)
 		return offers, err == nil

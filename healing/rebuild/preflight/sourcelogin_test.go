@@ -40,9 +40,9 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 			Receiver: state.ThreadStatus{Running: c.running, Errno: c.errno, Message: c.message},
 			Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, Message: "Error_code: 1032; Can't find record"},
 		}}}
-		g := gathering{s: &Survey{}, ctx: t.Context(), f: policy.Facts{Self: obs}}
+		g := factCollector{s: &Checker{}, ctx: t.Context(), f: policy.Facts{Self: obs}}
 		g.account()
-		d := policy.Decide(policy.Input{Facts: &g.f, Wish: policy.Wish{Manual: true, Drill: true}}, time.Now())
+		d := policy.Decide(policy.Input{Facts: &g.f, RebuildRequest: policy.RebuildRequest{Manual: true, Drill: true}}, time.Now())
 		seen := false
 		for _, got := range d.Guards {
 			if got.ID == "source-account" {
@@ -62,16 +62,16 @@ func TestRefusedReceiverIsNotRebuilt(t *testing.T) {
 func TestNothingToLogInWith(t *testing.T) {
 	source := &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}
 	for name, c := range map[string]struct {
-		last mysqld.Last
+		last mysqld.LastSeen
 		o    Options
 		want string
 	}{
-		"no source":   {mysqld.Last{}, Options{Password: always("x")}, "exactly one source"},
-		"no password": {mysqld.Last{Source: source}, Options{}, "set mysql.replication"},
+		"no source":   {mysqld.LastSeen{}, Options{Password: always("x")}, "exactly one source"},
+		"no password": {mysqld.LastSeen{Source: source}, Options{}, "set mysql.replication"},
 	} {
-		g := gathering{s: &Survey{Options: c.o}, ctx: t.Context(), last: &c.last}
+		g := factCollector{s: &Checker{Options: c.o}, ctx: t.Context(), last: &c.last}
 		g.account()
-		if a := g.f.Account; a.Open() != "" || !strings.Contains(a.Text, c.want) {
+		if a := g.f.Account; a.UnknownReason() != "" || !strings.Contains(a.Problem, c.want) {
 			t.Errorf("%s: %+v", name, a)
 		}
 	}
@@ -79,9 +79,9 @@ func TestNothingToLogInWith(t *testing.T) {
 
 // TestPasswordTooLongForASource: MySQL would refuse it once the copy is in its place.
 func TestPasswordTooLongForASource(t *testing.T) {
-	last := mysqld.Last{Source: &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
-	g := gathering{s: &Survey{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: policy.Facts{Self: state.Observation{Flavor: "mysql"}}}
-	if g.account(); !strings.Contains(g.f.Account.Text, "32 characters") {
+	last := mysqld.LastSeen{Source: &mysql.SourceConfig{Host: "127.0.0.1", Port: 1, User: "repl"}}
+	g := factCollector{s: &Checker{Options: Options{Password: always(strings.Repeat("x", longestPassword+1))}}, ctx: t.Context(), last: &last, f: policy.Facts{Self: state.Observation{Flavor: "mysql"}}}
+	if g.account(); !strings.Contains(g.f.Account.Problem, "32 characters") {
 		t.Errorf("%+v", g.f.Account)
 	}
 }
@@ -104,7 +104,7 @@ func TestWithPassword(t *testing.T) {
 // not with silence.
 func TestRefusedLoginIsNotRepeated(t *testing.T) {
 	wrong := mysql.SourceConfig{User: "repl", Password: secret.New("wrong")}
-	refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrRefused)
+	refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrLoginRefused)
 	silence := errors.New("no route")
 	for name, c := range map[string]struct {
 		answer  error
@@ -112,7 +112,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		want    int // at 0, 5, 15, 35 and 75 minutes, then each hour
 	}{"refused": {refusal, true, 5 + 22}, "silence": {silence, false, 5 + 22}, "let in": {nil, false, 24 * 60}} {
 		synctest.Test(t, func(t *testing.T) {
-			var l logins
+			var l loginCache
 			asked := 0
 			for begin := time.Now(); time.Since(begin) < 24*time.Hour; time.Sleep(3 * time.Second) {
 				why, err := l.ask(t.Context(), wrong, false, func(context.Context, mysql.SourceConfig) error { asked++; return c.answer })
@@ -129,7 +129,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		})
 	}
 	synctest.Test(t, func(t *testing.T) {
-		var l logins
+		var l loginCache
 		asked, again := 0, false
 		ask := func(c mysql.SourceConfig, answer error) (string, error) {
 			return l.ask(t.Context(), c, again, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
@@ -173,9 +173,9 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 // source's, and what it says by then is one all the same.
 func TestEndedLoginTeachesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l logins
+		var l loginCache
 		source := mysql.SourceConfig{User: "repl", Password: secret.New("x")}
-		refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrRefused)
+		refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrLoginRefused)
 		asked := 0
 		ask := func(ctx context.Context, answer error) (string, error) {
 			return l.ask(ctx, source, false, func(context.Context, mysql.SourceConfig) error { asked++; return answer })
@@ -204,7 +204,7 @@ func TestEndedLoginTeachesNothing(t *testing.T) {
 // where the server ran in this network; a file that does not say so was kept by
 // an older version.
 func TestDeadServerOfAnotherNetwork(t *testing.T) {
-	refuses := func(context.Context, mysql.SourceConfig) error { return mysql.ErrRefused }
+	refuses := func(context.Context, mysql.SourceConfig) error { return mysql.ErrLoginRefused }
 	source := mysql.SourceConfig{Host: "192.0.2.1", Port: 3306, User: "repl", Password: secret.New("x")}
 	for kept, want := range map[string]bool{
 		`{"datadir": "/d", "our_network": true}`:  true,
@@ -216,12 +216,12 @@ func TestDeadServerOfAnotherNetwork(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(dir, "last.json"), []byte(kept), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		last, err := mysqld.LoadLast(dir)
-		s := &Survey{Options: Options{Instance: mysqld.Instance{Server: mysqld.Live{}, Known: memory{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
+		last, err := mysqld.LoadLastSeen(dir)
+		s := &Checker{Options: Options{Instance: mysqld.Instance{Server: mysqld.LiveServer{}, LastSeenReader: memory{last, err}, Logger: slog.New(slog.DiscardHandler)}}}
 		if _, err := s.logins.ask(t.Context(), source, false, refuses); err != nil { // it stands from now on
 			t.Fatal(err)
 		}
-		if why := s.Refused(t.Context(), source, state.Observation{}, true, false); (why != "") != want {
+		if why := s.LoginFailure(t.Context(), source, state.Observation{}, true, false); (why != "") != want {
 			t.Errorf("%s: judged %t, want %t: %q", kept, !want, want, why)
 		}
 	}
@@ -249,7 +249,7 @@ func TestNoSourceAnswers(t *testing.T) {
 			}
 		}()
 		err = mysql.TryLogin(t.Context(), mysql.SourceConfig{Host: "127.0.0.1", Port: at.Addr().(*net.TCPAddr).Port, User: "repl", Password: secret.New("x")})
-		if err == nil || errors.Is(err, mysql.ErrRefused) || !strings.Contains(err.Error(), "invalid MySQL protocol response") {
+		if err == nil || errors.Is(err, mysql.ErrLoginRefused) || !strings.Contains(err.Error(), "invalid MySQL protocol response") {
 			t.Errorf("%s: %v", name, err)
 		}
 		<-done

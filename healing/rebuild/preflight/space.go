@@ -8,7 +8,7 @@ import (
 )
 
 // space compares what a copy needs with what is free.
-func (g *gathering) space() {
+func (g *factCollector) space() {
 	if g.root == "" {
 		return // place has said why
 	}
@@ -28,15 +28,15 @@ func (g *gathering) space() {
 		return
 	}
 	g.f.DataBytes = largest
-	g.f.Free = int64(free)
+	g.f.FreeBytes = int64(free)
 	// A copy is a little larger than the sum of its tables: undo, its own redo
 	// log, and a scratch server with its template.
-	g.f.Need = largest + largest/10 + redoBytes(os.DirFS(g.root)) + scratchBytes + g.s.MinFree(int64(total))
+	g.f.RequiredBytes = largest + largest/10 + redoBytes(os.DirFS(g.root)) + scratchBytes + g.s.MinFree(int64(total))
 	short := g.at.Live.Dev
 	if room := g.spaceElsewhere(g.rooms); room != nil {
 		short = room.Dir.Dev
 	}
-	if g.f.SpaceErr == "" && g.f.Free < g.f.Need {
+	if g.f.SpaceErr == "" && g.f.FreeBytes < g.f.RequiredBytes {
 		g.kept(short)
 	}
 }
@@ -44,7 +44,7 @@ func (g *gathering) space() {
 // spaceElsewhere looks at the other file systems too; the facts are those of
 // the one that has the least to spare, which is returned unless it is the
 // datadir's.
-func (g *gathering) spaceElsewhere(rooms []layout.Room) (tightest *layout.Room) {
+func (g *factCollector) spaceElsewhere(rooms []layout.SpaceRequirement) (tightest *layout.SpaceRequirement) {
 	for _, room := range rooms {
 		free, total, err := datadir.Free(room.Dir.Path)
 		if err != nil {
@@ -57,12 +57,12 @@ func (g *gathering) spaceElsewhere(rooms []layout.Room) (tightest *layout.Room) 
 				need += other.Bytes
 			}
 		}
-		least := g.f.Free - g.f.Need
+		least := g.f.FreeBytes - g.f.RequiredBytes
 		if g.wiping && tightest == nil { // the datadir's has more to spare than is free now
 			least = 0
 		}
 		if g.f.SpaceErr == "" && int64(free)-need < least {
-			g.f.Free, g.f.Need, g.f.SpaceAt = int64(free), need, " in "+room.Dir.Path
+			g.f.FreeBytes, g.f.RequiredBytes, g.f.SpaceAt = int64(free), need, " in "+room.Dir.Path
 			tightest = &room
 		}
 	}

@@ -12,42 +12,42 @@ import (
 // change any more, and "more than" says enough.
 const measureFor = 2 * time.Second
 
-// taken is what a directory of old data takes.
-type taken struct {
+// cachedDiskUsage is what a directory of old data takes.
+type cachedDiskUsage struct {
 	bytes int64
 	all   bool
 }
 
 // kept names the old data on the file system that lacks room for the copy.
-func (g *gathering) kept(device uint64) {
+func (g *factCollector) kept(device uint64) {
 	all, err := g.at.Quarantined()
 	if err != nil {
 		g.s.Logger.Warn("cannot list old datadirs", "error", err)
 		return
 	}
 	for _, k := range all {
-		for _, ref := range append([]datadir.Ref{k.Ref}, k.Outside...) {
+		for _, ref := range append([]datadir.Ref{k.Ref}, k.ExternalDirs...) {
 			// A shelf's device may have another number since a reboot.
 			now, err := datadir.RefOf(ref.Path)
 			if err != nil || now.Ino != ref.Ino || now.Dev != device {
 				continue
 			}
 			if t, known := g.s.takes(now); known {
-				g.f.Kept = append(g.f.Kept, policy.OldData{Path: ref.Path, Since: k.Since, Bytes: t.bytes, More: !t.all, Sole: k.Sole()})
+				g.f.OldDatadirs = append(g.f.OldDatadirs, policy.OldDatadir{Path: ref.Path, Since: k.Since, Bytes: t.bytes, SizeIncomplete: !t.all, UniqueDataReason: k.UniqueDataReason()})
 			}
 		}
 	}
 }
 
 // takes measures a directory once.
-func (s *Survey) takes(ref datadir.Ref) (taken, bool) {
+func (s *Checker) takes(ref datadir.Ref) (cachedDiskUsage, bool) {
 	s.mu.Lock()
 	t, known := s.taken[ref]
 	s.mu.Unlock()
 	if known {
 		return t, true
 	}
-	bytes, all, err := datadir.Takes(ref, time.Now().Add(measureFor))
+	bytes, all, err := datadir.EstimateDiskUsage(ref, time.Now().Add(measureFor))
 	if err != nil {
 		s.Logger.Warn("cannot measure the size of an old datadir", "path", ref.Path, "error", err)
 		return t, false
@@ -55,9 +55,9 @@ func (s *Survey) takes(ref datadir.Ref) (taken, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.taken == nil {
-		s.taken = map[datadir.Ref]taken{}
+		s.taken = map[datadir.Ref]cachedDiskUsage{}
 	}
-	s.taken[ref] = taken{bytes, all}
+	s.taken[ref] = cachedDiskUsage{bytes, all}
 	return s.taken[ref], true
 }
 

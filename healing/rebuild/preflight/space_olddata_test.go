@@ -20,27 +20,27 @@ import (
 // on that file system is named with its size; its files are counted once.
 func TestOldDataAreMeasuredOnce(t *testing.T) {
 	half := journaltest.New(t, state.StepSwap, false)
-	place := half.Place(t)
+	place := half.StagingArea(t)
 	big := filepath.Join(half.J.Live.Path, "big.ibd")
-	half.Do(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))
+	half.Must(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))
 	err := place.Prepare()
-	half.Do(t, err)
+	half.Must(t, err)
 	half.SwapUntil(t, "")
-	old, err := place.Quarantine(datadir.Leaving{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), Served: &datadir.Served{Judged: true}})
-	half.Do(t, err)
-	s := &Survey{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
-	look := func() []policy.OldData {
+	old, err := place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), ServerState: &datadir.ServerState{UniqueDataChecked: true}})
+	half.Must(t, err)
+	s := &Checker{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
+	look := func() []policy.OldDatadir {
 		t.Helper()
-		g := gathering{s: s, root: place.Live.Path, at: place}
+		g := factCollector{s: s, root: place.Live.Path, at: place}
 		g.f.Donors = []policy.DonorFacts{{Node: "db3", State: &model.PeerState{Contents: model.Contents{Bytes: 1 << 20}}}}
 		g.space()
-		return g.f.Kept
+		return g.f.OldDatadirs
 	}
 	kept := look()
-	if len(kept) != 1 || kept[0].Path != old.Path || kept[0].Bytes < 3<<20 || kept[0].Bytes > 4<<20 || kept[0].More || kept[0].Sole != "" || time.Since(kept[0].Since) > time.Minute {
+	if len(kept) != 1 || kept[0].Path != old.Path || kept[0].Bytes < 3<<20 || kept[0].Bytes > 4<<20 || kept[0].SizeIncomplete || kept[0].UniqueDataReason != "" || time.Since(kept[0].Since) > time.Minute {
 		t.Fatalf("kept %+v", kept)
 	}
-	half.Do(t, os.WriteFile(filepath.Join(old.Path, "more.ibd"), make([]byte, 3<<20), 0o600))
+	half.Must(t, os.WriteFile(filepath.Join(old.Path, "more.ibd"), make([]byte, 3<<20), 0o600))
 	if again := look(); len(again) != 1 || again[0] != kept[0] {
 		t.Errorf("measured again: %+v", again)
 	}
@@ -48,7 +48,7 @@ func TestOldDataAreMeasuredOnce(t *testing.T) {
 	if kept := look(); len(kept) != 0 {
 		t.Errorf("named though there is room: %+v", kept)
 	}
-	if _, all, err := datadir.Takes(old, time.Now()); all || err != nil {
+	if _, all, err := datadir.EstimateDiskUsage(old, time.Now()); all || err != nil {
 		t.Errorf("measured to its end within no time: %v", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 // prove tries out what a rebuild will do with the place: once for a datadir, and
 // again as long as it does not work.
-func (g *gathering) prove(p datadir.Place, paths map[string]string) error {
+func (g *factCollector) prove(p datadir.StagingArea, paths map[string]string) error {
 	s := g.s
-	if err := p.ProveMode(); err != nil {
+	if err := p.VerifyMode(); err != nil {
 		return err
 	}
 	live, err := datadir.RefOf(p.Live.Path)
@@ -28,7 +28,7 @@ func (g *gathering) prove(p datadir.Place, paths map[string]string) error {
 	if proved {
 		return nil
 	}
-	if err := p.ProveExchange(); err != nil {
+	if err := p.VerifyExchange(); err != nil {
 		return err
 	}
 	if err := g.tryWrite(p, paths); err != nil {
@@ -44,14 +44,14 @@ func (g *gathering) prove(p datadir.Place, paths map[string]string) error {
 // the staging area: each try is a line in the machine's audit log.
 const deniedFor = time.Minute
 
-// denied is the last such answer.
-type denied struct {
+// cachedDenial is the last such answer.
+type cachedDenial struct {
 	at  time.Time
 	err *sandbox.DeniedError
 }
 
 // tryWrite: mysqld may write in the staging area, whatever confines it.
-func (g *gathering) tryWrite(p datadir.Place, paths map[string]string) error {
+func (g *factCollector) tryWrite(p datadir.StagingArea, paths map[string]string) error {
 	g.s.mu.Lock()
 	last := g.s.denied
 	g.s.mu.Unlock()
@@ -65,33 +65,33 @@ func (g *gathering) tryWrite(p datadir.Place, paths map[string]string) error {
 	if err != nil {
 		return err
 	}
-	err = g.s.Machine.TryWrite(g.ctx, sandbox.Options{Program: program, Paths: paths, Area: p.Root, BootTimeout: time.Minute, Logger: g.s.Logger})
+	err = g.s.Machine.TryWrite(g.ctx, sandbox.Options{CommandLine: program, Paths: paths, StagingArea: p.Root, BootTimeout: time.Minute, Logger: g.s.Logger})
 	var no *sandbox.DeniedError
 	if errors.As(err, &no) {
 		g.s.mu.Lock()
-		g.s.denied = denied{time.Now(), no}
+		g.s.denied = cachedDenial{time.Now(), no}
 		g.s.mu.Unlock()
 	}
 	return err
 }
 
 // place: the proof that the directories can be exchanged.
-func (g *gathering) place() {
+func (g *factCollector) place() {
 	if !g.known() {
 		return
 	}
 	paths, err := g.paths()
 	if err == nil {
-		err = layout.Fixed(g.f.Self.Datadir, paths)
+		err = layout.CheckSupported(g.f.Self.Datadir, paths)
 	}
-	var p datadir.Place
+	var p datadir.StagingArea
 	if err == nil {
-		p, err = datadir.PlaceFor(g.f.Self.Datadir, g.s.StagingDir)
+		p, err = datadir.StagingAreaFor(g.f.Self.Datadir, g.s.StagingDir)
 	}
 	if err == nil {
 		err = g.canBring(p, paths)
 	}
-	var elsewhere []layout.Room
+	var elsewhere []layout.SpaceRequirement
 	if err == nil {
 		elsewhere, err = g.layout(p, paths)
 	}
@@ -107,7 +107,7 @@ func (g *gathering) place() {
 }
 
 // canBring: the copy can get what it must have of the live datadir.
-func (g *gathering) canBring(p datadir.Place, paths map[string]string) error {
+func (g *factCollector) canBring(p datadir.StagingArea, paths map[string]string) error {
 	program, err := g.program(p.Live.UID, p.Live.GID)
 	if err != nil {
 		return err
@@ -120,51 +120,51 @@ func (g *gathering) canBring(p datadir.Place, paths map[string]string) error {
 }
 
 // obstacle tells a place that does not fit from one that could not be judged.
-func obstacle(err error) policy.Answer {
-	var unfit *datadir.PlaceError
+func obstacle(err error) policy.CheckResult {
+	var unfit *datadir.LayoutError
 	var path *sandbox.PathError
 	var denied *sandbox.DeniedError
 	switch {
 	case errors.As(err, &unfit):
-		return policy.AnswerOf(unfit.Reason, nil)
+		return policy.CheckResultOf(unfit.Reason, nil)
 	case errors.As(err, &path):
-		return policy.AnswerOf(path.Error(), nil)
+		return policy.CheckResultOf(path.Error(), nil)
 	case errors.As(err, &denied):
-		return policy.AnswerOf(denied.Error(), nil)
+		return policy.CheckResultOf(denied.Error(), nil)
 	}
-	return policy.AnswerOf("", err)
+	return policy.CheckResultOf("", err)
 }
 
 // layout: what belongs to the data can be exchanged, wherever it lies; and a
 // private server can be kept from every path of the live one.
-func (g *gathering) layout(p datadir.Place, paths map[string]string) ([]layout.Room, error) {
+func (g *factCollector) layout(p datadir.StagingArea, paths map[string]string) ([]layout.SpaceRequirement, error) {
 	channel := layout.ChannelOf(g.f.Self)
-	if _, err := layout.Outside(p, paths, channel); err != nil {
+	if _, err := layout.ExternalDirs(p, paths, channel); err != nil {
 		return nil, err
 	}
 	own, err := g.ownScattered()
 	if err != nil {
 		return nil, err
 	}
-	files, err := swap.Scatter(p, nil, own, nil)
+	files, err := swap.AddTablespaceDirs(p, nil, own, nil)
 	if err != nil {
 		return nil, err
 	}
 	g.scattered = own
-	if err := sandbox.CheckSeal(paths); err != nil {
+	if err := sandbox.CheckIsolation(paths); err != nil {
 		return nil, err
 	}
-	rooms, err := layout.Rooms(p, paths, channel)
+	rooms, err := layout.SpaceRequirements(p, paths, channel)
 	for _, o := range files {
 		if err == nil {
-			rooms, err = layout.AddRoom(rooms, p, o)
+			rooms, err = layout.AddSpaceRequirement(rooms, p, o)
 		}
 	}
 	return rooms, err
 }
 
 // paths are the variables that name places on disk.
-func (g *gathering) paths() (map[string]string, error) {
+func (g *factCollector) paths() (map[string]string, error) {
 	if g.last != nil {
 		return g.last.Paths, nil
 	}

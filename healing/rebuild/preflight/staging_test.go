@@ -25,22 +25,22 @@ func TestP20SpaceElsewhere(t *testing.T) {
 	}
 	here := datadir.Ref{Path: dir, Dev: 1}
 	for name, c := range map[string]struct {
-		rooms []layout.Room
+		rooms []layout.SpaceRequirement
 		at    string
 		need  int64
 	}{
 		"nothing":   {nil, "", 10},
-		"room":      {[]layout.Room{{Dir: here, Bytes: 1 << 10}}, "", 10},
-		"too much":  {[]layout.Room{{Dir: here, Bytes: int64(total)}}, " in " + dir, int64(total) + 5},
-		"together":  {[]layout.Room{{Dir: here, Bytes: int64(total) / 2}, {Dir: here, Bytes: int64(total)/2 + 2}}, " in " + dir, int64(total)/2*2 + 7},
-		"elsewhere": {[]layout.Room{{Dir: here, Bytes: int64(total)}, {Dir: datadir.Ref{Path: dir, Dev: 2}, Bytes: int64(total)}}, " in " + dir, int64(total) + 5},
-		"gone":      {[]layout.Room{{Dir: datadir.Ref{Path: dir + "/none"}, Bytes: 1}}, "", 10},
+		"room":      {[]layout.SpaceRequirement{{Dir: here, Bytes: 1 << 10}}, "", 10},
+		"too much":  {[]layout.SpaceRequirement{{Dir: here, Bytes: int64(total)}}, " in " + dir, int64(total) + 5},
+		"together":  {[]layout.SpaceRequirement{{Dir: here, Bytes: int64(total) / 2}, {Dir: here, Bytes: int64(total)/2 + 2}}, " in " + dir, int64(total)/2*2 + 7},
+		"elsewhere": {[]layout.SpaceRequirement{{Dir: here, Bytes: int64(total)}, {Dir: datadir.Ref{Path: dir, Dev: 2}, Bytes: int64(total)}}, " in " + dir, int64(total) + 5},
+		"gone":      {[]layout.SpaceRequirement{{Dir: datadir.Ref{Path: dir + "/none"}, Bytes: 1}}, "", 10},
 	} {
-		g := gathering{s: &Survey{Options: Options{MinFree: func(int64) int64 { return 5 }}}}
-		g.f.Free, g.f.Need = int64(free)/2, 10
+		g := factCollector{s: &Checker{Options: Options{MinFree: func(int64) int64 { return 5 }}}}
+		g.f.FreeBytes, g.f.RequiredBytes = int64(free)/2, 10
 		g.spaceElsewhere(c.rooms)
-		if g.f.SpaceAt != c.at || g.f.Need != c.need || (g.f.SpaceErr != "") != (name == "gone") {
-			t.Errorf("%s: need %d%s, %s", name, g.f.Need, g.f.SpaceAt, g.f.SpaceErr)
+		if g.f.SpaceAt != c.at || g.f.RequiredBytes != c.need || (g.f.SpaceErr != "") != (name == "gone") {
+			t.Errorf("%s: need %d%s, %s", name, g.f.RequiredBytes, g.f.SpaceAt, g.f.SpaceErr)
 		}
 	}
 }
@@ -48,27 +48,27 @@ func TestP20SpaceElsewhere(t *testing.T) {
 // free is a machine whose server has no option files, and that confines nothing.
 type free struct{ mysqld.Host }
 
-func (free) OptionFiles(context.Context, sandbox.Program) ([]string, error) { return nil, nil }
-func (free) TryWrite(context.Context, sandbox.Options) error                { return nil }
+func (free) OptionFiles(context.Context, sandbox.CommandLine) ([]string, error) { return nil, nil }
+func (free) TryWrite(context.Context, sandbox.Options) error                    { return nil }
 
 // TestWhatCannotBePreservedIsRefusedBeforehand: step own would refuse it after
 // the whole copy.
 func TestWhatCannotBePreservedIsRefusedBeforehand(t *testing.T) {
-	p := journaltest.New(t, "", false).Place(t)
+	p := journaltest.New(t, "", false).StagingArea(t)
 	link := filepath.Join(p.Live.Path, "ca.pem")
 	paths := map[string]string{"datadir": p.Live.Path, "innodb_data_file_path": "ibdata1:12M:autoextend"}
 	for _, name := range []string{"socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"} {
 		paths[name] = ""
 	}
 	place := func(preserve ...string) string {
-		s := &Survey{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Machine: free{}}, Preserve: preserve}}
-		g := gathering{s: s, ctx: context.Background(), last: &mysqld.Last{Scattered: []string{}, Paths: paths}}
+		s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Machine: free{}}, Preserve: preserve}}
+		g := factCollector{s: s, ctx: context.Background(), last: &mysqld.LastSeen{ExternalTablespaces: []string{}, Paths: paths}}
 		g.f.Self.Datadir, g.f.Self.Flavor = p.Live.Path, "mysql"
 		g.place()
-		if why := g.f.Staging.Open(); why != "" {
+		if why := g.f.Staging.UnknownReason(); why != "" {
 			t.Errorf("not judged: %s", why)
 		}
-		return g.f.Staging.Text
+		return g.f.Staging.Problem
 	}
 	if err := os.Symlink(filepath.Join(filepath.Dir(p.Live.Path), "elsewhere.pem"), link); err != nil {
 		t.Fatal(err)

@@ -12,29 +12,29 @@ import (
 	"resilver/watchdog/model"
 )
 
-func (g *gathering) ownScattered() ([]string, error) {
+func (g *factCollector) ownScattered() ([]string, error) {
 	if g.last != nil {
-		return g.last.KnownScattered()
+		return g.last.KnownExternalTablespaces()
 	}
-	return g.s.Server.Scattered(g.ctx)
+	return g.s.Server.ExternalTablespaces(g.ctx)
 }
 
 // scatteredThere asks whether the tablespaces of every node that a copy could
 // come from can be put at their paths here.
 // What a node tells of them may be minutes old. A copy with one in a directory that was not known is
 // thrown away, and the next one has it.
-func (g *gathering) scatteredThere() {
+func (g *factCollector) scatteredThere() {
 	if g.root == "" {
 		return // place has said why
 	}
 	for _, d := range g.f.Donors {
-		if d.State == nil || len(d.State.Contents.Scattered) == 0 {
+		if d.State == nil || len(d.State.Contents.ExternalTablespaces) == 0 {
 			continue
 		}
-		err := g.placeable(d.State.Contents.Scattered)
-		var unfit *datadir.PlaceError
+		err := g.placeable(d.State.Contents.ExternalTablespaces)
+		var unfit *datadir.LayoutError
 		if errors.As(err, &unfit) {
-			err = &datadir.PlaceError{Reason: fmt.Sprintf("external tablespaces of %s (%s): %s", d.Node, model.Few(d.State.Contents.Scattered), unfit.Reason)}
+			err = &datadir.LayoutError{Reason: fmt.Sprintf("external tablespaces of %s (%s): %s", d.Node, model.AbbreviateList(d.State.Contents.ExternalTablespaces), unfit.Reason)}
 		}
 		if err != nil {
 			g.f.Staging = obstacle(err)
@@ -43,22 +43,22 @@ func (g *gathering) scatteredThere() {
 	}
 }
 
-func (g *gathering) placeable(wanted []string) error {
-	err := layout.KnownToServer(g.f.Self.Flavor, g.variables, wanted)
+func (g *factCollector) placeable(wanted []string) error {
+	err := layout.CheckTablespaceDirs(g.f.Self.Flavor, g.variables, wanted)
 	if err == nil {
-		_, err = swap.Scatter(g.at, nil, g.scattered, wanted)
+		_, err = swap.AddTablespaceDirs(g.at, nil, g.scattered, wanted)
 	}
 	if err != nil {
 		return err
 	}
 	var why []string
 	for _, m := range g.s.Methods {
-		facts := method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber, Scattered: true}
-		fits, reason := m.Fit(g.ctx, facts)
+		facts := method.Facts{Flavor: g.f.Self.Flavor, VersionNumber: g.f.Self.VersionNumber, HasExternalTablespaces: true}
+		fits, reason := m.Eligible(g.ctx, facts)
 		if fits {
 			return nil
 		}
 		why = append(why, reason)
 	}
-	return &datadir.PlaceError{Reason: strings.Join(why, "; ")}
+	return &datadir.LayoutError{Reason: strings.Join(why, "; ")}
 }

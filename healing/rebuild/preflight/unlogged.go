@@ -6,7 +6,7 @@ import (
 
 // unlogged: what the primary has purged, or never had in a binary log, and this node has neither
 // executed nor received.
-func (g *gathering) unlogged() {
+func (g *factCollector) unlogged() {
 	source := g.f.Self.Source()
 	if !g.f.Self.Reachable || source == nil || g.f.Primary == nil || !g.f.Primary.Observation.Reachable {
 		return
@@ -15,5 +15,5 @@ func (g *gathering) unlogged() {
 	if err == nil && lacks != "" {
 		lacks, err = g.sets.GTIDSubtract(g.ctx, lacks, source.Retrieved)
 	}
-	g.f.Unlogged = policy.AnswerOf(lacks, err)
+	g.f.Unlogged = policy.CheckResultOf(lacks, err)
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // wipe asks what only a rebuild that wipes first must know.
-func (g *gathering) wipe() {
+func (g *factCollector) wipe() {
 	if !g.known() || g.last != nil {
 		return
 	}
 	g.f.Wipe.Login = g.login()
 	if g.root == "" {
-		g.f.Wipe.Layout = policy.AnswerOf("", errors.New("see safety check staging-place"))
+		g.f.Wipe.Layout = policy.CheckResultOf("", errors.New("see safety check staging-place"))
 		return
 	}
 	state, err := filepath.EvalSymlinks(g.s.StateDir)
@@ -29,22 +29,22 @@ func (g *gathering) wipe() {
 	if err == nil {
 		g.f.Wipe.Bytes, err = g.freed()
 	}
-	g.f.Wipe.Layout = policy.AnswerOf(why, err)
+	g.f.Wipe.Layout = policy.CheckResultOf(why, err)
 }
 
 // freed is what the datadir's file system gains by a wipe.
-func (g *gathering) freed() (sum int64, err error) {
-	parts, err := layout.Outside(g.at, g.variables, layout.ChannelOf(g.f.Self))
+func (g *factCollector) freed() (sum int64, err error) {
+	parts, err := layout.ExternalDirs(g.at, g.variables, layout.ChannelOf(g.f.Self))
 	if err == nil {
-		parts, err = swap.Scatter(g.at, parts, g.scattered, nil)
+		parts, err = swap.AddTablespaceDirs(g.at, parts, g.scattered, nil)
 	}
 	if err == nil && !g.at.Inside() {
-		sum, err = datadir.Bytes(g.at.Live.Ref)
+		sum, err = datadir.DiskUsage(g.at.Live.Ref)
 	}
 	for _, p := range parts {
 		if err == nil && p.Dir.Dev == g.at.Live.Dev {
 			var bytes int64
-			bytes, err = p.Bytes(datadir.Freed)
+			bytes, err = p.Bytes(datadir.ReclaimableSize)
 			sum += bytes
 		}
 	}
@@ -54,17 +54,17 @@ func (g *gathering) freed() (sum int64, err error) {
 // login wants the login at the source to have succeeded. What guard
 // source-account lets pass because it cannot be judged is no here, but for what the
 // server itself can try: the step has it do so before anything is closed.
-func (g *gathering) login() policy.Answer {
+func (g *factCollector) login() policy.CheckResult {
 	source, err := g.source()
 	if err != nil {
-		return policy.AnswerOf("", err)
+		return policy.CheckResultOf("", err)
 	}
 	if g.s.OtherNetwork(g.ctx, g.f.Self, g.last != nil) {
-		return policy.AnswerOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
+		return policy.CheckResultOf("", errors.New("the sidecar cannot test the login: mysqld is in a different network namespace"))
 	}
 	why, err := g.s.logins.ask(g.ctx, source, true, g.s.Server.TryLogin)
-	if errors.Is(err, mysql.ErrUntried) {
+	if errors.Is(err, mysql.ErrLoginUntested) {
 		err = nil
 	}
-	return policy.AnswerOf(why, err)
+	return policy.CheckResultOf(why, err)
 }

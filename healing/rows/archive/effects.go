@@ -17,31 +17,31 @@ const mostNames = 50
 
 // Effects are what these transactions do, all together: harmless only where each
 // of them is.
-func (f *Found) Effects(ctx context.Context) (binlog.Effect, error) {
-	all := binlog.Effect{Harmless: true}
+func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error) {
+	all := binlog.Effect{Dataless: true}
 	var idle []string // what the harmless ones do, of interest only where there are no others
 	for _, t := range f.list {
 		d, err := binlog.Describe(t, f.trail.Self.ServerID)
-		if err == nil && d.Harmless && len(d.Emptied) > 0 {
-			d.Harmless, err = f.trail.forgets(ctx, d.Emptied)
+		if err == nil && d.Dataless && len(d.Emptied) > 0 {
+			d.Dataless, err = f.trail.forgets(ctx, d.Emptied)
 		}
 		if err != nil {
 			return binlog.Effect{}, err
 		}
 		all.Partial = all.Partial || d.Partial
-		to := &all.What
-		if d.Harmless {
+		to := &all.Descriptions
+		if d.Dataless {
 			to = &idle
 		}
-		for _, what := range d.What {
+		for _, what := range d.Descriptions {
 			if len(*to) < mostNames && !slices.Contains(*to, what) {
 				*to = append(*to, what)
 			}
 		}
-		all.Harmless = all.Harmless && d.Harmless
+		all.Dataless = all.Dataless && d.Dataless
 	}
-	if all.Harmless {
-		all.What = idle
+	if all.Dataless {
+		all.Descriptions = idle
 	}
 	return all, nil
 }
@@ -50,14 +50,14 @@ func (f *Found) Effects(ctx context.Context) (binlog.Effect, error) {
 // of engine MEMORY, which a restart empties, so that servers log it themselves when they find
 // it so; or it is gone. A dead server and an older release do not tell, and then they count as
 // data.
-func (t *Trail) forgets(ctx context.Context, tables []binlog.Table) (bool, error) {
+func (t *Finder) forgets(ctx context.Context, tables []binlog.Table) (bool, error) {
 	if t.lasts == nil {
 		here, err := t.Objects(ctx)
 		var there []string
 		if err == nil {
-			there, err = t.ObjectsThere(ctx)
+			there, err = t.PrimaryObjects(ctx)
 		}
-		if errors.Is(err, mysql.ErrDown) || errors.Is(err, model.ErrOlder) {
+		if errors.Is(err, mysql.ErrDown) || errors.Is(err, model.ErrOlderRelease) {
 			return false, nil
 		}
 		if err != nil {
@@ -72,7 +72,7 @@ func (t *Trail) forgets(ctx context.Context, tables []binlog.Table) (bool, error
 			add(o.Key(), o.Engine != "MEMORY")
 		}
 		for _, key := range there {
-			add(key, !slices.ContainsFunc(t.AtPrimary.Memory, func(m model.TableName) bool { return key == "table "+m.String() }))
+			add(key, !slices.ContainsFunc(t.PrimaryContents.MemoryTables, func(m model.TableName) bool { return key == "table "+m.String() }))
 		}
 	}
 	return !slices.ContainsFunc(tables, func(table binlog.Table) bool {
@@ -89,11 +89,11 @@ var (
 	ofServer = regexp.MustCompile(`(?i)^(mysql|sys|performance_schema|information_schema)\.`)
 )
 
-// AllLogged is an *ImpossibleError where the logs may not have all that these
+// CheckFullyLogged is an *NotArchivableError where the logs may not have all that these
 // transactions did: replayed, they would bring less.
-func AllLogged(d binlog.Effect) error {
+func CheckFullyLogged(d binlog.Effect) error {
 	if d.Partial {
-		return &ImpossibleError{"binlog_ignore_db or binlog_do_db may have kept rows out of the binary logs; such rows exist only in the datadir"}
+		return &NotArchivableError{"binlog_ignore_db or binlog_do_db may have kept rows out of the binary logs; such rows exist only in the datadir"}
 	}
 	return nil
 }

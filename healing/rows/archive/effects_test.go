@@ -39,12 +39,12 @@ func TestWhichTablesForget(t *testing.T) {
 		{table: binlog.Table{Schema: "shop", Table: "#mysql50#orders"}},
 		{table: binlog.Table{Schema: "mysql", Table: "slow_log"}},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: down},
-		{table: binlog.Table{Schema: "shop", Table: "gone"}, remote: fmt.Errorf("ask db1: %w", model.ErrOlder)},
+		{table: binlog.Table{Schema: "shop", Table: "gone"}, remote: fmt.Errorf("ask db1: %w", model.ErrOlderRelease)},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: errors.New("not asked"), fails: true},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, remote: errors.New("not asked"), fails: true},
 	} {
-		trail := &Trail{Objects: func(context.Context) ([]mysql.Object, error) { return here, c.err },
-			ObjectsThere: func(context.Context) ([]string, error) { return there, c.remote }, AtPrimary: model.Contents{Memory: memory}}
+		trail := &Finder{Objects: func(context.Context) ([]mysql.Object, error) { return here, c.err },
+			PrimaryObjects: func(context.Context) ([]string, error) { return there, c.remote }, PrimaryContents: model.Contents{MemoryTables: memory}}
 		forgets, err := trail.forgets(t.Context(), []binlog.Table{c.table})
 		if forgets != c.forgets || (err != nil) != c.fails {
 			t.Errorf("%q, %v, %v: %t, %v", c.table, c.err, c.remote, forgets, err)

@@ -15,40 +15,40 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Trail is where a server's transactions can be found.
-type Trail struct {
-	Datadir string
-	Paths   map[string]string // the variables that name places on disk
-	Self    state.Observation // with all that it has executed
-	Primary state.Observation
-	Then    state.Observation // the primary when they were found: it may have written past their numbers since
-	Sets    gtids.Sets
-	// Objects lists what was made by SQL here, and ObjectsThere by its names what the primary
-	// has. Of these AtPrimary says which are in MEMORY.
-	Objects      func(ctx context.Context) ([]mysql.Object, error)
-	ObjectsThere func(ctx context.Context) ([]string, error)
-	AtPrimary    model.Contents
+// Finder is where a server's transactions can be found.
+type Finder struct {
+	Datadir            string
+	Paths              map[string]string // the variables that name places on disk
+	Self               state.Observation // with all that it has executed
+	Primary            state.Observation
+	PrimaryAtDetection state.Observation // the primary when they were found: it may have written past their numbers since
+	Sets               gtids.Arithmetic
+	// Objects lists what was made by SQL here, and PrimaryObjects by its names what the primary
+	// has. Of these PrimaryContents says which are in MEMORY.
+	Objects         func(ctx context.Context) ([]mysql.Object, error)
+	PrimaryObjects  func(ctx context.Context) ([]string, error)
+	PrimaryContents model.Contents
 
 	lasts map[string]bool // whether a restart keeps their rows, here or there; once it was asked
 }
 
-// ImpossibleError is why what only a node has cannot be archived, now or later.
-type ImpossibleError struct{ Reason string }
+// NotArchivableError is why what only a node has cannot be archived, now or later.
+type NotArchivableError struct{ Reason string }
 
-func (e *ImpossibleError) Error() string { return e.Reason }
+func (e *NotArchivableError) Error() string { return e.Reason }
 
-// Found are the transactions of a set, each one whole in the server's logs.
-type Found struct {
-	trail *Trail
+// ErrantTransactions are the transactions of a set, each one whole in the server's logs.
+type ErrantTransactions struct {
+	trail *Finder
 	set   string
 	list  []binlog.Transaction
 }
 
-// Transactions are how many they are.
-func (f *Found) Transactions() int { return len(f.list) }
+// Count are how many they are.
+func (f *ErrantTransactions) Count() int { return len(f.list) }
 
 // Bytes are how long their events are.
-func (f *Found) Bytes() (n int64) {
+func (f *ErrantTransactions) Bytes() (n int64) {
 	for _, t := range f.list {
 		for _, p := range t.Events {
 			n += p.Length
@@ -61,20 +61,20 @@ func (f *Found) Bytes() (n int64) {
 // primary lacks; kept are those that are archived already. An answer is all of
 // them: what was executed comes from the binary logs, which are read back to a
 // file that begins before all of set, and what was only received from the
-// relay logs. An *ImpossibleError does not pass by asking again.
-func (t *Trail) Find(ctx context.Context, set, kept string) (*Found, error) {
-	known, err := t.Sets.GTIDUnion(ctx, t.Then.Executed, kept)
+// relay logs. An *NotArchivableError does not pass by asking again.
+func (t *Finder) Find(ctx context.Context, set, kept string) (*ErrantTransactions, error) {
+	known, err := t.Sets.GTIDUnion(ctx, t.PrimaryAtDetection.Executed, kept)
 	if err != nil {
 		return nil, err
 	}
-	q := binlog.Query{Settled: func(ctx context.Context, head string) (bool, error) {
-		before, err := t.Sets.GTIDBeyond(ctx, head, t.Self.ServerID, t.Then)
+	q := binlog.Query{NoneBefore: func(ctx context.Context, head string) (bool, error) {
+		before, err := t.Sets.ErrantGTIDs(ctx, head, t.Self.ServerID, t.PrimaryAtDetection)
 		if err == nil {
 			before, err = t.Sets.GTIDSubtract(ctx, before, kept)
 		}
 		return before == "", err
 	}}
-	if q.Want, err = binlog.Within(t.Self.Flavor, set, known); err != nil {
+	if q.Match, err = binlog.SetMatcher(t.Self.Flavor, set, known); err != nil {
 		return nil, err
 	}
 	list, err := t.executed(ctx, q)
@@ -91,18 +91,18 @@ func (t *Trail) Find(ctx context.Context, set, kept string) (*Found, error) {
 	if err != nil {
 		return nil, definite(err)
 	}
-	return &Found{t, set, list}, nil
+	return &ErrantTransactions{t, set, list}, nil
 }
 
 // definite tells what asking again does not cure.
 func definite(err error) error {
 	if errors.Is(err, rowlog.ErrEncrypted) {
-		return &ImpossibleError{err.Error()}
+		return &NotArchivableError{err.Error()}
 	}
 	return err
 }
 
-func (t *Trail) executed(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
+func (t *Finder) executed(ctx context.Context, q binlog.Query) ([]binlog.Transaction, error) {
 	if !t.Self.LogBin {
 		return nil, nil
 	}
@@ -111,13 +111,13 @@ func (t *Trail) executed(ctx context.Context, q binlog.Query) ([]binlog.Transact
 		return nil, fmt.Errorf("read the binary logs: %w", err)
 	}
 	if !settled {
-		return nil, &ImpossibleError{"the binary logs do not go back far enough: the earliest of these transactions were purged"}
+		return nil, &NotArchivableError{"the binary logs do not go back far enough: the earliest of these transactions were purged"}
 	}
 	return list, nil
 }
 
 // received adds what is in the relay logs alone.
-func (t *Trail) received(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
+func (t *Finder) received(ctx context.Context, q binlog.Query, list []binlog.Transaction) ([]binlog.Transaction, error) {
 	channels, err := binlog.Channels(binlog.LogsOf(t.Datadir, t.Paths, "relay_log", true))
 	if err != nil {
 		return nil, fmt.Errorf("read the relay logs: %w", err)
@@ -144,18 +144,18 @@ func (t *Trail) received(ctx context.Context, q binlog.Query, list []binlog.Tran
 // all before it of the same writer. What this server wrote itself is all in its
 // binary logs, from the file on that begins before it; what came from others
 // must be there number by number.
-func (t *Trail) noneMissing(ctx context.Context, set, known string, list []binlog.Transaction) error {
+func (t *Finder) noneMissing(ctx context.Context, set, known string, list []binlog.Transaction) error {
 	left, err := t.without(ctx, set, list)
 	if err != nil {
 		return err
 	}
 	if left != "" {
-		return &ImpossibleError{"missing or incomplete in the binary and relay logs: " + left}
+		return &NotArchivableError{"missing or incomplete in the binary and relay logs: " + left}
 	}
 	if t.Self.Flavor != "mariadb" {
 		return nil
 	}
-	executed, err := binlog.Within(t.Self.Flavor, t.Self.Executed, "")
+	executed, err := binlog.SetMatcher(t.Self.Flavor, t.Self.Executed, "")
 	if err != nil {
 		return err
 	}
@@ -166,14 +166,14 @@ func (t *Trail) noneMissing(ctx context.Context, set, known string, list []binlo
 	if t.Self.LogBin && t.Self.LogUpdates {
 		logged = t.Self.Replicated
 	}
-	if err := binlog.Unbroken(strings.Join(foreign, ","), known, logged, list); err != nil {
-		return &ImpossibleError{err.Error()}
+	if err := binlog.Contiguous(strings.Join(foreign, ","), known, logged, list); err != nil {
+		return &NotArchivableError{err.Error()}
 	}
 	return nil
 }
 
 // without is what of set is not in a list.
-func (t *Trail) without(ctx context.Context, set string, list []binlog.Transaction) (string, error) {
+func (t *Finder) without(ctx context.Context, set string, list []binlog.Transaction) (string, error) {
 	have, err := binlog.SetOf(t.Self.Flavor, list)
 	if err != nil {
 		return "", err
@@ -181,19 +181,19 @@ func (t *Trail) without(ctx context.Context, set string, list []binlog.Transacti
 	return t.Sets.GTIDSubtract(ctx, set, have)
 }
 
-// Reissued refuses to archive a set whose numbers the rebuilt server, with a
+// CheckGTIDReuse refuses to archive a set whose numbers the rebuilt server, with a
 // copy that has executed copied, could give to other transactions. On MySQL
 // nothing is refused: it gets another server_uuid, see replica.Reissuable.
-func Reissued(set, copied string, self state.Observation) error {
-	again, err := mysql.Reissuable(set, copied, self)
+func CheckGTIDReuse(set, copied string, self state.Observation) error {
+	again, err := mysql.ReusableGTIDs(set, copied, self)
 	if err == nil && again != "" && self.Flavor == "mariadb" {
-		err = &ImpossibleError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", again)}
+		err = &NotArchivableError{fmt.Sprintf("the rebuilt server would reuse GTIDs %s, because the primary has not reached those sequence numbers", again)}
 	}
 	return err
 }
 
 // Last returns the last of the transactions; ok is false if there are none.
-func (f *Found) Last() (last binlog.Transaction, ok bool) {
+func (f *ErrantTransactions) Last() (last binlog.Transaction, ok bool) {
 	if len(f.list) == 0 {
 		return last, false
 	}

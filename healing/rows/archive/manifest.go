@@ -31,21 +31,21 @@ const ManifestName = "manifest.json"
 
 // File is one log of an archive.
 type File struct {
-	Name         string    `json:"name"`
-	GTIDs        string    `json:"gtids"`
-	Transactions int       `json:"transactions"`
-	Bytes        int64     `json:"bytes"`
-	SHA256       string    `json:"sha256"`
-	Sources      []Stretch `json:"sources"`
-	// Unplayed is why the commands leave it out; empty: they do not.
-	Unplayed string `json:"not_replayed,omitempty"`
+	Name         string      `json:"name"`
+	GTIDs        string      `json:"gtids"`
+	Transactions int         `json:"transactions"`
+	Bytes        int64       `json:"bytes"`
+	SHA256       string      `json:"sha256"`
+	Sources      []FileRange `json:"sources"`
+	// SkipReason is why the commands leave it out; empty: they do not.
+	SkipReason string `json:"not_replayed,omitempty"`
 }
 
 // selfMade is said of transactions that a server may have written by itself.
 const selfMade = "maintenance statements, and statements that only empty or drop an object; the server may have logged these automatically"
 
-// Stretch is where in the server's own logs events were.
-type Stretch struct {
+// FileRange is where in the server's own logs events were.
+type FileRange struct {
 	File string `json:"file"`
 	From int64  `json:"from"`
 	To   int64  `json:"to"`
@@ -63,7 +63,7 @@ const numbering = `\,^/[*]M?!100001 SET @@session[.](gtid_seq_no|server_id)=[0-9
 func replayed(m Manifest) []string {
 	each, same := []string{}, []string{}
 	for _, f := range m.Files {
-		if f.Unplayed != "" {
+		if f.SkipReason != "" {
 			continue
 		}
 		if m.Flavor == "mariadb" {

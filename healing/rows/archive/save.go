@@ -18,10 +18,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Keep writes them as logs that the engine's tool replays, and the manifest
+// Save writes them as logs that the engine's tool replays, and the manifest
 // anew: m with them added to what it had. It is proven by reading the files
 // back: they hold exactly the set that was looked for, or it is an error.
-func (f *Found) Keep(ctx context.Context, dir datadir.Archive, m Manifest) (Manifest, error) {
+func (f *ErrantTransactions) Save(ctx context.Context, dir datadir.Archive, m Manifest) (Manifest, error) {
 	self, sets := f.trail.Self, f.trail.Sets
 	m.Files = append([]File{}, m.Files...)
 	have := ""
@@ -61,8 +61,8 @@ func (m Manifest) Save(dir datadir.Archive, self state.Observation) (Manifest, e
 	return m, dir.Replace(ManifestName, append(text, '\n'))
 }
 
-// part is what becomes one log of an archive.
-type part struct {
+// logSegment is what becomes one log of an archive.
+type logSegment struct {
 	list     []binlog.Transaction
 	unplayed string // see File
 }
@@ -70,24 +70,24 @@ type part struct {
 // parts divides what was found by its format, and keeps apart what makes nothing:
 // replayed, a TRUNCATE that a server has written for a table which its restart had
 // emptied would empty the primary's.
-func (f *Found) parts() ([]part, error) {
-	var out []part
+func (f *ErrantTransactions) parts() ([]logSegment, error) {
+	var out []logSegment
 	for _, list := range byFormat(f.list) {
-		data, rest := part{}, part{unplayed: selfMade}
+		data, rest := logSegment{}, logSegment{unplayed: selfMade}
 		for _, t := range list {
 			d, err := binlog.Describe(t, f.trail.Self.ServerID)
 			if err != nil {
 				return nil, err
 			}
 			to := &data
-			if d.Removes {
+			if d.OnlyRemoves {
 				to = &rest
 			}
 			to.list = append(to.list, t)
 		}
 		out = append(out, data, rest)
 	}
-	return slices.DeleteFunc(out, func(p part) bool { return len(p.list) == 0 }), nil
+	return slices.DeleteFunc(out, func(p logSegment) bool { return len(p.list) == 0 }), nil
 }
 
 // byFormat puts together what came from one file in one format: a format in the
@@ -104,8 +104,8 @@ func byFormat(list []binlog.Transaction) [][]binlog.Transaction {
 }
 
 // keep writes one log of an archive and reads it back.
-func (f *Found) keep(ctx context.Context, a datadir.Archive, name string, p part) (File, error) {
-	out, list := File{Name: name, Unplayed: p.unplayed}, p.list
+func (f *ErrantTransactions) keep(ctx context.Context, a datadir.Archive, name string, p logSegment) (File, error) {
+	out, list := File{Name: name, SkipReason: p.unplayed}, p.list
 	sum := sha256.New()
 	err := a.Create(name, func(w *os.File) error {
 		if err := binlog.Extract(io.MultiWriter(w, sum), list); err != nil {
@@ -135,18 +135,18 @@ func (f *Found) keep(ctx context.Context, a datadir.Archive, name string, p part
 	}
 	for _, tx := range list {
 		for _, p := range tx.Events {
-			if last := len(out.Sources) - 1; last >= 0 && out.Sources[last].File == p.File && out.Sources[last].To == p.At {
+			if last := len(out.Sources) - 1; last >= 0 && out.Sources[last].File == p.File && out.Sources[last].To == p.Offset {
 				out.Sources[last].To += p.Length
 				continue
 			}
-			out.Sources = append(out.Sources, Stretch{p.File, p.At, p.At + p.Length})
+			out.Sources = append(out.Sources, FileRange{p.File, p.Offset, p.Offset + p.Length})
 		}
 	}
 	return out, nil
 }
 
 // equal says that two sets are the same.
-func equal(ctx context.Context, sets gtids.Sets, want, have string) error {
+func equal(ctx context.Context, sets gtids.Arithmetic, want, have string) error {
 	missing, err := sets.GTIDSubtract(ctx, want, have)
 	if err != nil {
 		return err

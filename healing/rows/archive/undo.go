@@ -14,44 +14,44 @@ import (
 // Undo is what takes transactions back that exist only here.
 type Undo struct {
 	Changes []rowlog.Change // of rows, as they were made
-	From    rowlog.Place    // where the first of the transactions begins; behind it are no others
+	From    rowlog.Position // where the first of the transactions begins; behind it are no others
 }
 
 // mostUndone is how many bytes of rows are taken back at once.
 const mostUndone = 256 << 20
 
 // Undo reads what takes the found transactions back: they must be the last that this server
-// has executed, and have changed rows alone, which its logs have in full. An *ImpossibleError
+// has executed, and have changed rows alone, which its logs have in full. An *NotArchivableError
 // says why that is not so.
-func (f *Found) Undo(ctx context.Context) (Undo, error) {
-	r := undoing{begins: map[string]rowlog.Place{}, idle: map[string]bool{}}
+func (f *ErrantTransactions) Undo(ctx context.Context) (Undo, error) {
+	r := undoBuilder{begins: map[string]rowlog.Position{}, idle: map[string]bool{}}
 	for _, t := range f.list {
 		d, err := binlog.Describe(t, f.trail.Self.ServerID)
-		if err == nil && d.Harmless && len(d.Emptied) > 0 {
-			d.Harmless, err = f.trail.forgets(ctx, d.Emptied)
+		if err == nil && d.Dataless && len(d.Emptied) > 0 {
+			d.Dataless, err = f.trail.forgets(ctx, d.Emptied)
 		}
 		if err != nil {
 			return Undo{}, err
 		}
-		r.begins[t.GTID], r.idle[t.GTID] = rowlog.Place{File: t.Events[0].File, At: t.Events[0].At}, d.Harmless
+		r.begins[t.GTID], r.idle[t.GTID] = rowlog.Position{File: t.Events[0].File, Offset: t.Events[0].Offset}, d.Dataless
 	}
 	if len(f.list) == 0 {
-		return Undo{}, &ImpossibleError{"the errant transactions are not in the logs"}
+		return Undo{}, &NotArchivableError{"the errant transactions are not in the logs"}
 	}
 	err := rowlog.Read(r.begins[f.list[0].GTID], func(t *rowlog.Transaction) (bool, error) { return true, r.add(t) })
 	if err == nil && r.From.File == "" {
-		err = &ImpossibleError{"other transactions were committed after the errant ones"}
+		err = &NotArchivableError{"other transactions were committed after the errant ones"}
 	}
 	return r.Undo, err
 }
 
 // Tables are those whose rows they have changed, as the logs have these.
-func (u *Undo) Tables() (out []mysql.Changed) {
+func (u *Undo) Tables() (out []mysql.ChangedTable) {
 	for _, c := range u.Changes {
 		name := model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}
-		i := slices.IndexFunc(out, func(t mysql.Changed) bool { return t.TableName == name })
+		i := slices.IndexFunc(out, func(t mysql.ChangedTable) bool { return t.TableName == name })
 		if i < 0 {
-			i, out = len(out), append(out, mysql.Changed{TableName: name, Cascades: true})
+			i, out = len(out), append(out, mysql.ChangedTable{TableName: name, Cascades: true})
 		}
 		out[i].Add(c)
 	}
@@ -65,27 +65,27 @@ func (u *Undo) Rows() (out []string) {
 		count[model.TableName{Schema: c.Table().Schema, Table: c.Table().Name}]++
 	}
 	for _, t := range u.Tables() {
-		out = append(out, fmt.Sprintf("%s in %s", model.Rows(count[t.TableName]), t))
+		out = append(out, fmt.Sprintf("%s in %s", model.FormatRowCount(count[t.TableName]), t))
 	}
 	return out
 }
 
-// undoing puts an Undo together.
-type undoing struct {
+// undoBuilder puts an Undo together.
+type undoBuilder struct {
 	Undo
-	begins map[string]rowlog.Place // of what exists only here
-	idle   map[string]bool         // and what of that is without data
+	begins map[string]rowlog.Position // of what exists only here
+	idle   map[string]bool            // and what of that is without data
 	bytes  int
 	begun  string // the first with data
 }
 
-func (r *undoing) add(t *rowlog.Transaction) error {
+func (r *undoBuilder) add(t *rowlog.Transaction) error {
 	at, own := r.begins[t.GTID]
 	switch {
 	case !own && r.begun != "":
-		return &ImpossibleError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.begun)}
+		return &NotArchivableError{fmt.Sprintf("%s was committed after %s and may depend on it", orUnnamed(t.GTID), r.begun)}
 	case !own:
-		r.From = rowlog.Place{}
+		r.From = rowlog.Position{}
 		return nil
 	}
 	if r.From.File == "" {
@@ -97,19 +97,19 @@ func (r *undoing) add(t *rowlog.Transaction) error {
 	r.begun = t.GTID
 	why := ""
 	switch {
-	case t.Cut != "":
-		why = "contains more than plain row changes: " + t.Cut
+	case t.TruncatedReason != "":
+		why = "contains more than plain row changes: " + t.TruncatedReason
 	case t.Prepared:
 		why = "is part of an XA transaction"
 	}
 	if why != "" {
-		return &ImpossibleError{t.GTID + " " + why}
+		return &NotArchivableError{t.GTID + " " + why}
 	}
 	for _, c := range t.Changes {
 		r.bytes += c.Size()
 	}
 	if r.bytes > mostUndone {
-		return &ImpossibleError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", mostUndone>>20)}
+		return &NotArchivableError{fmt.Sprintf("the errant transactions changed more than %d MB of rows", mostUndone>>20)}
 	}
 	r.Changes = append(r.Changes, t.Changes...)
 	return nil

@@ -23,76 +23,76 @@ const maxWalks = 200
 type Options struct {
 	Primary string // its node
 	Mode    string // as history has it
-	// Ask asks the primary once; Follow has this server stand at a position, and Sums
+	// QueryPrimary asks the primary once; SyncTo has this server stand at a position, and Checksums
 	// reads the same chunks there.
-	Ask    func(ctx context.Context, order model.ChecksumOrder) (model.Checksums, error)
-	Follow func(ctx context.Context, position string) error
-	Sums   func(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
-	// Differ is told of chunks that are not the same at one position; an error ends it.
-	Differ func(ctx context.Context, found []Difference) error
-	// Went is told after each batch how many walks are left, where the first of them goes
+	QueryPrimary func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error)
+	SyncTo       func(ctx context.Context, position string) error
+	Checksums    func(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
+	// OnDifference is told of chunks that are not the same at one position; an error ends it.
+	OnDifference func(ctx context.Context, found []Difference) error
+	// OnProgress is told after each batch how many walks are left, where the first of them goes
 	// on, and what was read; an error ends the comparison. It may be nil.
-	Went func(ctx context.Context, left []model.Walk, batch model.Checksums) error
+	OnProgress func(ctx context.Context, left []model.TableRange, batch model.Checksums) error
 	// Exclude are tables that Tables leaves out: watchdog.TableName.ExcludedBy.
 	Exclude []string
 	// Since lets the primary answer with what it has read for others since then; zero: never.
 	Since time.Time
-	// Later lets this server have applied more than the chunks are as of.
-	Later bool
-	// Hurry has the primary read on while this server reads the same.
-	Hurry bool
+	// AllowAhead lets this server have applied more than the chunks are as of.
+	AllowAhead bool
+	// Prefetch has the primary read on while this server reads the same.
+	Prefetch bool
 	// Lags are how far the other replicas are behind, in seconds; MaxLag how far they
 	// may be.
-	Lags     func() map[string]float64
-	MaxLag   time.Duration
-	Patience time.Duration // without an answer, or without progress
-	Logger   *slog.Logger
+	Lags    func() map[string]float64
+	MaxLag  time.Duration
+	Timeout time.Duration // without an answer, or without progress
+	Logger  *slog.Logger
 }
 
 // Comparison goes along tables.
 type Comparison struct {
 	o     Options
-	small int           // how small the chunks are that the primary reads in time: an index of fewer
-	most  int           // rows in a chunk; 0: as many as the primary sees fit
-	took  time.Duration // of the last answer, without what was asked in vain before
-	next  time.Time     // when the primary has rested
-	early *answer       // to the next question; nil: it was not asked yet
-	span  float64       // see pace
+	small int              // how small the chunks are that the primary reads in time: an index of fewer
+	most  int              // rows in a chunk; 0: as many as the primary sees fit
+	took  time.Duration    // of the last answer, without what was asked in vain before
+	next  time.Time        // when the primary has rested
+	early *primaryResponse // to the next question; nil: it was not asked yet
+	span  float64          // see pace
 	// written says that something differed in the last batch.
 	written bool
 	lag     map[string]float64
 	seen    map[model.TableName]bool // compared so far
-	out     model.Compared
+	out     model.ChecksumSummary
 	// listed says that the tables were asked for before.
 	listed bool
 }
 
 // New begins a comparison.
 func New(o Options) *Comparison {
-	return &Comparison{o: o, lag: o.Lags(), span: firstSpan, seen: map[model.TableName]bool{}, out: model.Compared{Mode: o.Mode, With: o.Primary}}
+	return &Comparison{o: o, lag: o.Lags(), span: firstSpan, seen: map[model.TableName]bool{}, out: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
 }
 
-// UntoldError says nothing of the data: they were not compared.
-type UntoldError struct{ Err error }
+// InconclusiveError says nothing of the data: they were not compared.
+type InconclusiveError struct{ Err error }
 
-func (e *UntoldError) Error() string { return e.Err.Error() }
+func (e *InconclusiveError) Error() string { return e.Err.Error() }
 
 // Unwrap is what kept it from being told.
-func (e *UntoldError) Unwrap() error { return e.Err }
+func (e *InconclusiveError) Unwrap() error { return e.Err }
 
 // Difference is a chunk that is not the same.
 type Difference struct {
-	There, Here model.Chunk
-	Position    string
+	Primary, Local model.Chunk
+	Position       string
 }
 
-// Walk is the range of the difference, in one chunk.
-func (d *Difference) Walk() model.Walk {
-	return model.Walk{TableName: d.There.TableName, After: d.There.After, Upto: d.There.Upto, Single: true}
+// Range is the range of the difference, in one chunk.
+func (d *Difference) Range() model.TableRange {
+	return model.TableRange{TableName: d.Primary.TableName, After: d.Primary.After, Upto: d.Primary.Upto, SingleChunk: true}
 }
 
 // Compared is what was compared so far.
-func (c *Comparison) Compared() model.Compared {
+func (c *Comparison) Compared() model.ChecksumSummary {
 	c.out.Tables = len(c.seen)
 	return c.out
 }
@@ -100,21 +100,21 @@ func (c *Comparison) Compared() model.Compared {
 // Tables lists what can be compared.
 // The list is the primary's: a table that only this server has is not looked at.
 func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
-	all, err := c.ask(ctx, model.ChecksumOrder{Tables: true})
+	all, err := c.ask(ctx, model.ChecksumRequest{ListTables: true})
 	if err != nil {
-		return nil, &UntoldError{err}
+		return nil, &InconclusiveError{err}
 	}
 	var tables []model.TableSize
 	for _, t := range all.Tables {
 		if by := t.ExcludedBy(c.o.Exclude); by != "" {
-			all.LeftOut = append(all.LeftOut, t.Exclusion(by))
+			all.Skipped = append(all.Skipped, t.Exclusion(by))
 		} else {
 			tables = append(tables, t)
 		}
 	}
-	for _, o := range all.LeftOut {
+	for _, o := range all.Skipped {
 		if !c.listed {
-			c.out.Omit(o)
+			c.out.Skip(o)
 		}
 	}
 	c.listed = true
@@ -123,16 +123,16 @@ func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
 
 // Fetch asks the primary for rows, as of one position, for as many of the walks as one
 // answer holds.
-func (c *Comparison) Fetch(ctx context.Context, walks []model.Walk) (model.Checksums, error) {
-	out, err := c.ask(ctx, model.ChecksumOrder{Walks: walks[:min(len(walks), maxWalks)], Data: true, Hash: model.HashCRC})
+func (c *Comparison) Fetch(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
+	out, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxWalks)], WithRows: true, Hash: model.HashCRC})
 	if err != nil {
-		return out, &UntoldError{err}
+		return out, &InconclusiveError{err}
 	}
 	return out, nil
 }
 
-// Through goes along all walks, or until a time.
-func (c *Comparison) Through(ctx context.Context, walks []model.Walk, until time.Time) error {
+// CompareRanges goes along all walks, or until a time.
+func (c *Comparison) CompareRanges(ctx context.Context, walks []model.TableRange, until time.Time) error {
 	at := time.Now()
 	c.early = nil
 	for len(walks) > 0 && (until.IsZero() || time.Now().Before(until)) {
@@ -140,7 +140,7 @@ func (c *Comparison) Through(ctx context.Context, walks []model.Walk, until time
 			return err
 		}
 		batch, differ, err := c.batch(ctx, walks[:min(len(walks), maxWalks)])
-		if passing(err) && time.Since(at) < c.o.Patience {
+		if passing(err) && time.Since(at) < c.o.Timeout {
 			c.o.Logger.Warn("cannot compare a batch of rows", "error", err)
 			if err := retry.Wait(ctx, againPause); err != nil {
 				return err
@@ -148,19 +148,19 @@ func (c *Comparison) Through(ctx context.Context, walks []model.Walk, until time
 			continue
 		}
 		if err == nil && len(differ) > 0 {
-			err = c.o.Differ(ctx, differ)
+			err = c.o.OnDifference(ctx, differ)
 		}
 		if err != nil {
 			return err
 		}
-		if batch.Ended > 0 || len(batch.Chunks) > 0 {
+		if batch.RangesDone > 0 || len(batch.Chunks) > 0 {
 			at = time.Now()
-		} else if time.Since(at) > c.o.Patience {
-			return &UntoldError{fmt.Errorf("the scan made no progress for %s", c.o.Patience)}
+		} else if time.Since(at) > c.o.Timeout {
+			return &InconclusiveError{fmt.Errorf("the scan made no progress for %s", c.o.Timeout)}
 		}
 		walks = c.count(walks, batch)
-		if c.o.Went != nil {
-			if err := c.o.Went(ctx, walks, batch); err != nil {
+		if c.o.OnProgress != nil {
+			if err := c.o.OnProgress(ctx, walks, batch); err != nil {
 				return err
 			}
 		}
@@ -169,16 +169,16 @@ func (c *Comparison) Through(ctx context.Context, walks []model.Walk, until time
 }
 
 // count adds a batch up, and returns what of the walks is left.
-func (c *Comparison) count(walks []model.Walk, batch model.Checksums) []model.Walk {
-	for _, o := range batch.LeftOut {
-		c.out.Omit(o)
+func (c *Comparison) count(walks []model.TableRange, batch model.Checksums) []model.TableRange {
+	for _, o := range batch.Skipped {
+		c.out.Skip(o)
 	}
 	for _, chunk := range batch.Chunks {
 		c.seen[chunk.TableName] = true
 		c.out.Chunks++
 		c.out.Rows += max(0, chunk.Rows)
 	}
-	c.out.Position = gtids.Short(batch.Position)
+	c.out.Position = gtids.Abbreviate(batch.Position)
 	c.grow(batch)
 	return beyond(walks, &batch)
 }
@@ -212,29 +212,29 @@ func (c *Comparison) pace(chunks, differ int) {
 
 // batch asks the primary for chunks as of one position, has this server follow to
 // it and reads the same there. The primary reads for two thirds of the time at most, or four fifths.
-func (c *Comparison) batch(ctx context.Context, walks []model.Walk) (model.Checksums, []Difference, error) {
+func (c *Comparison) batch(ctx context.Context, walks []model.TableRange) (model.Checksums, []Difference, error) {
 	batch, err := c.answer(ctx, walks)
 	if err != nil {
-		return batch, nil, &UntoldError{err}
+		return batch, nil, &InconclusiveError{err}
 	}
-	if batch.Ended > len(walks) {
-		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.Ended, len(walks))
+	if batch.RangesDone > len(walks) {
+		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.RangesDone, len(walks))
 	}
 	var own []model.Chunk
 	read := c.askAhead(ctx, beyond(walks, &batch))
-	if err = c.o.Follow(ctx, batch.Position); err == nil {
-		own, err = c.o.Sums(ctx, batch.Chunks)
+	if err = c.o.SyncTo(ctx, batch.Position); err == nil {
+		own, err = c.o.Checksums(ctx, batch.Chunks)
 	}
 	read(err == nil)
 	if silent(err) {
-		err = &UntoldError{err}
+		err = &InconclusiveError{err}
 	}
 	if err != nil {
 		return batch, nil, err
 	}
 	var differ []Difference
 	for i, there := range batch.Chunks {
-		if !there.Same(own[i]) {
+		if !there.Equal(own[i]) {
 			differ = append(differ, Difference{there, own[i], batch.Position})
 		}
 	}
@@ -245,10 +245,10 @@ func (c *Comparison) batch(ctx context.Context, walks []model.Walk) (model.Check
 // silent says that this server did not answer in time, or did not get on: that says
 // nothing against it.
 func silent(err error) bool {
-	return errors.Is(err, mysql.ErrHung) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStalled)
+	return errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStalled)
 }
 
 // passing says that a later batch may not meet with the same.
 func passing(err error) bool {
-	return errors.Is(err, mysql.ErrPosition) || errors.Is(err, mysql.ErrHung) || errors.Is(err, mysql.ErrDown)
+	return errors.Is(err, mysql.ErrPosition) || errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
 }

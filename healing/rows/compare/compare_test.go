@@ -18,15 +18,15 @@ import (
 )
 
 // asking is a comparison with a primary that answers as told.
-func asking(answer func(model.ChecksumOrder) (model.Checksums, error)) *Comparison {
-	return New(Options{Primary: "db1", Patience: 5 * time.Minute, Logger: slog.New(slog.DiscardHandler), Lags: func() map[string]float64 { return nil },
-		Ask: func(_ context.Context, order model.ChecksumOrder) (model.Checksums, error) {
+func asking(answer func(model.ChecksumRequest) (model.Checksums, error)) *Comparison {
+	return New(Options{Primary: "db1", Timeout: 5 * time.Minute, Logger: slog.New(slog.DiscardHandler), Lags: func() map[string]float64 { return nil },
+		QueryPrimary: func(_ context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 			return answer(order)
 		}})
 }
 
-func tableWalk(name string) model.Walk {
-	return model.Walk{TableName: model.TableName{Schema: "s", Table: name}}
+func tableWalk(name string) model.TableRange {
+	return model.TableRange{TableName: model.TableName{Schema: "s", Table: name}}
 }
 
 func chunkOf(name string, upto model.Key) model.Chunk {
@@ -40,30 +40,30 @@ func TestChunksGrowAgain(t *testing.T) {
 		var fails []error
 		var asked []int
 		var chunks, ended int
-		c := asking(func(o model.ChecksumOrder) (model.Checksums, error) {
-			asked = append(asked, o.Rows)
+		c := asking(func(o model.ChecksumRequest) (model.Checksums, error) {
+			asked = append(asked, o.MaxRows)
 			if len(fails) > 0 {
 				err := fails[0]
 				fails = fails[1:]
 				return model.Checksums{}, err
 			}
-			return model.Checksums{Position: "p", Ended: ended, Chunks: slices.Repeat([]model.Chunk{chunkOf("a", model.Key{"9"})}, chunks)}, nil
+			return model.Checksums{Position: "p", RangesDone: ended, Chunks: slices.Repeat([]model.Chunk{chunkOf("a", model.Key{"9"})}, chunks)}, nil
 		})
-		round := func(walk model.Walk, read, through int, failing ...error) []int {
+		round := func(walk model.TableRange, read, through int, failing ...error) []int {
 			fails, asked, chunks, ended = failing, nil, read, through
-			walks := []model.Walk{walk}
-			batch, err := c.ask(t.Context(), model.ChecksumOrder{Walks: walks})
+			walks := []model.TableRange{walk}
+			batch, err := c.ask(t.Context(), model.ChecksumRequest{Ranges: walks})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if !walk.Single { // which again asks for
+			if !walk.SingleChunk { // which again asks for
 				c.count(walks, batch)
 			}
 			return asked
 		}
-		slow, other := model.ErrTooSlow, errors.New("connection refused")
+		slow, other := model.ErrChunkTimeout, errors.New("connection refused")
 		single := tableWalk("a")
-		single.Single = true
+		single.SingleChunk = true
 		for _, s := range []struct {
 			what string
 			got  []int
@@ -92,12 +92,12 @@ func TestWalksGoOn(t *testing.T) {
 	c := asking(nil)
 	random := tableWalk("c")
 	random.Random = true
-	walks := []model.Walk{tableWalk("a"), tableWalk("b"), random}
+	walks := []model.TableRange{tableWalk("a"), tableWalk("b"), random}
 	next := chunkOf("b", model.Key{"7"})
 	next.After = model.Key{"5"}
-	left := c.count(walks, model.Checksums{Ended: 1, Position: "p", Chunks: []model.Chunk{
+	left := c.count(walks, model.Checksums{RangesDone: 1, Position: "p", Chunks: []model.Chunk{
 		chunkOf("a", model.Key{"9"}), chunkOf("a", nil), chunkOf("b", model.Key{"5"}), next}})
-	want := []model.Walk{tableWalk("b"), random}
+	want := []model.TableRange{tableWalk("b"), random}
 	want[0].After = model.Key{"7"}
 	if !reflect.DeepEqual(left, want) || c.out.Chunks != 4 || c.out.Rows != 40 || c.Compared().Tables != 2 {
 		t.Fatalf("%+v, %+v", left, c.out)
@@ -105,8 +105,8 @@ func TestWalksGoOn(t *testing.T) {
 	if left = c.count(left, model.Checksums{}); !reflect.DeepEqual(left, want) {
 		t.Errorf("nothing was read: %+v", left)
 	}
-	left = c.count(left, model.Checksums{Ended: 2, LeftOut: []model.LeftOut{{Table: "s.b", Reason: "x"}}})
-	if len(left) != 0 || c.out.Omitted != 1 || c.out.LeftOut[0].Table != "s.b" {
+	left = c.count(left, model.Checksums{RangesDone: 2, Skipped: []model.SkippedTable{{Table: "s.b", Reason: "x"}}})
+	if len(left) != 0 || c.out.SkippedCount != 1 || c.out.Skipped[0].Table != "s.b" {
 		t.Errorf("%+v, %+v", left, c.out)
 	}
 }
@@ -118,11 +118,11 @@ func TestNoRangeIsLost(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1)) //nolint:gosec // cases to try, no secret
 		table := tableWalk("a").TableName
 		there, here := comparetest.Tables{table: {}}, comparetest.Tables{table: {}}
-		var walks []model.Walk
+		var walks []model.TableRange
 		want := map[string]bool{}
 		for key := 10; key <= 400; key += 10 {
 			there[table][key], here[table][key] = key, key
-			w := model.Walk{TableName: table, After: model.Key{strconv.Itoa(key - 10)}, Upto: model.Key{strconv.Itoa(key)}, Single: true}
+			w := model.TableRange{TableName: table, After: model.Key{strconv.Itoa(key - 10)}, Upto: model.Key{strconv.Itoa(key)}, SingleChunk: true}
 			if r.IntN(2) == 0 {
 				here[table][key-5] = 1 // that only this node has
 				want[w.Upto[0]] = true
@@ -131,19 +131,19 @@ func TestNoRangeIsLost(t *testing.T) {
 		}
 		r.Shuffle(len(walks), func(i, j int) { walks[i], walks[j] = walks[j], walks[i] })
 		synctest.Test(t, func(t *testing.T) {
-			c := asking(func(o model.ChecksumOrder) (model.Checksums, error) {
+			c := asking(func(o model.ChecksumRequest) (model.Checksums, error) {
 				return there.Answer(o, 20, func() bool { return r.IntN(9) == 0 }), nil
 			})
-			c.o.Follow = func(context.Context, string) error { return nil }
-			c.o.Sums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+			c.o.SyncTo = func(context.Context, string) error { return nil }
+			c.o.Checksums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 				return here.Sums(chunks), nil
 			}
-			found, _, err := c.Parts(t.Context(), walks, 0)
+			found, _, err := c.CompareInChunks(t.Context(), walks, 0)
 			if err != nil {
 				t.Fatal(err)
 			}
 			for i := range found {
-				delete(want, found[i].There.Upto[0])
+				delete(want, found[i].Primary.Upto[0])
 			}
 		})
 		if len(want) > 0 {
@@ -169,17 +169,17 @@ func TestNoRestForSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const silent, reads = 2 * time.Minute, 3 * time.Second
 		began := time.Now()
-		c := asking(func(model.ChecksumOrder) (model.Checksums, error) {
+		c := asking(func(model.ChecksumRequest) (model.Checksums, error) {
 			if time.Since(began) < silent {
 				return model.Checksums{}, errors.New("connection refused")
 			}
 			time.Sleep(reads)
-			return model.Checksums{Ended: 1}, nil
+			return model.Checksums{RangesDone: 1}, nil
 		})
-		c.o.Follow = func(context.Context, string) error { return nil }
-		c.o.Sums = func(context.Context, []model.Chunk) ([]model.Chunk, error) { return nil, nil }
+		c.o.SyncTo = func(context.Context, string) error { return nil }
+		c.o.Checksums = func(context.Context, []model.Chunk) ([]model.Chunk, error) { return nil, nil }
 		for range 2 {
-			if _, _, err := c.batch(t.Context(), []model.Walk{tableWalk("a")}); err != nil {
+			if _, _, err := c.batch(t.Context(), []model.TableRange{tableWalk("a")}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -191,8 +191,8 @@ func TestNoRestForSilence(t *testing.T) {
 
 // TestExcludedTablesAreLeftOut: by each list, and named once.
 func TestExcludedTablesAreLeftOut(t *testing.T) {
-	c := asking(func(model.ChecksumOrder) (model.Checksums, error) {
-		return model.Checksums{Tables: []model.TableSize{{TableName: tableWalk("a").TableName}, {TableName: tableWalk("tmp_1").TableName}}, LeftOut: []model.LeftOut{{Table: "s.log", Reason: "x"}}}, nil
+	c := asking(func(model.ChecksumRequest) (model.Checksums, error) {
+		return model.Checksums{Tables: []model.TableSize{{TableName: tableWalk("a").TableName}, {TableName: tableWalk("tmp_1").TableName}}, Skipped: []model.SkippedTable{{Table: "s.log", Reason: "x"}}}, nil
 	})
 	c.o.Exclude = []string{"s.tmp_*"}
 	for range 2 {
@@ -201,7 +201,7 @@ func TestExcludedTablesAreLeftOut(t *testing.T) {
 			t.Errorf("%+v, %v", tables, err)
 		}
 	}
-	if out := c.Compared(); out.Omitted != 2 || out.LeftOut[1] != (model.LeftOut{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
+	if out := c.Compared(); out.SkippedCount != 2 || out.Skipped[1] != (model.SkippedTable{Table: "s.tmp_1", Reason: "matches the verify.exclude pattern s.tmp_*"}) {
 		t.Errorf("%+v", out)
 	}
 }

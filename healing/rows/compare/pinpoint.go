@@ -25,7 +25,7 @@ const maxFine = 500
 
 // Pinpoint returns the small ranges that do differ within those that were found to, and those
 // that were written to at each look, of which nothing can be said.
-func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.Walk, err error) {
+func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ []Difference, busy []model.TableRange, err error) {
 	if found, err = c.calm(ctx, found); err != nil {
 		return nil, nil, err
 	}
@@ -34,23 +34,23 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 	}
 	differ, left, err := c.settle(ctx, found)
 	if err != nil || len(left) == 0 || len(left) > maxFine {
-		return differ, Walks(left), err
+		return differ, Ranges(left), err
 	}
-	if left, _, err = c.Parts(ctx, Walks(left), 1); err != nil { // a single row has quiet moments
+	if left, _, err = c.CompareInChunks(ctx, Ranges(left), 1); err != nil { // a single row has quiet moments
 		return nil, nil, err
 	}
 	more, left, err := c.settle(ctx, left)
-	return append(differ, more...), Walks(left), err
+	return append(differ, more...), Ranges(left), err
 }
 
 // narrow looks for small ranges within those that differ. Where most of the smallest differ
 // too, rows lie side by side that do, and those would be many.
 func (c *Comparison) narrow(ctx context.Context, found []Difference) ([]Difference, error) {
-	found, _, err := c.Parts(ctx, Walks(found), 200)
+	found, _, err := c.CompareInChunks(ctx, Ranges(found), 200)
 	if err != nil || len(found) > maxFine {
 		return found, err
 	}
-	finest, looked, err := c.Parts(ctx, Walks(found), 10)
+	finest, looked, err := c.CompareInChunks(ctx, Ranges(found), 10)
 	if 2*len(finest) > looked {
 		return found, err
 	}
@@ -64,15 +64,15 @@ func (c *Comparison) calm(ctx context.Context, found []Difference) ([]Difference
 	for before := 2 * len(found); len(found) > 0 && 4*len(found) < 3*before; {
 		before = len(found)
 		var err error
-		if found, err = c.look(ctx, Walks(found)); err != nil {
+		if found, err = c.look(ctx, Ranges(found)); err != nil {
 			return nil, err
 		}
 	}
 	return found, nil
 }
 
-// Again is Pinpoint for ranges that were found to differ some time ago.
-func (c *Comparison) Again(ctx context.Context, walks []model.Walk) (differ []Difference, busy []model.Walk, err error) {
+// Recheck is Pinpoint for ranges that were found to differ some time ago.
+func (c *Comparison) Recheck(ctx context.Context, walks []model.TableRange) (differ []Difference, busy []model.TableRange, err error) {
 	found, err := c.look(ctx, walks)
 	if err != nil {
 		return nil, nil, err
@@ -90,14 +90,14 @@ func (c *Comparison) settle(ctx context.Context, found []Difference) (differ, le
 		if err := retry.Wait(ctx, time.Duration(min(try, 10))*settlePause); err != nil {
 			return nil, nil, err
 		}
-		again, err := c.look(ctx, Walks(found))
+		again, err := c.look(ctx, Ranges(found))
 		if err != nil {
 			return nil, nil, err
 		}
 		found = found[:0]
 		for _, d := range again {
 			place := d.place()
-			if was := last[place]; d.There.Same(was.There) && d.Here.Same(was.Here) { // nobody has written
+			if was := last[place]; d.Primary.Equal(was.Primary) && d.Local.Equal(was.Local) { // nobody has written
 				alike[place]++
 			} else {
 				alike[place] = 0
@@ -113,30 +113,30 @@ func (c *Comparison) settle(ctx context.Context, found []Difference) (differ, le
 }
 
 // look is Parts for ranges as they are.
-func (c *Comparison) look(ctx context.Context, walks []model.Walk) ([]Difference, error) {
-	out, _, err := c.Parts(ctx, walks, 0)
+func (c *Comparison) look(ctx context.Context, walks []model.TableRange) ([]Difference, error) {
+	out, _, err := c.CompareInChunks(ctx, walks, 0)
 	return out, err
 }
 
-// Parts compares ranges once, in parts of so many rows at most, or 0: as they are. It returns
+// CompareInChunks compares ranges once, in parts of so many rows at most, or 0: as they are. It returns
 // those that differ, and how many there are.
-func (c *Comparison) Parts(ctx context.Context, walks []model.Walk, rows int) (out []Difference, looked int, err error) {
+func (c *Comparison) CompareInChunks(ctx context.Context, walks []model.TableRange, rows int) (out []Difference, looked int, err error) {
 	walks = slices.Clone(walks)
 	for i := range walks {
-		walks[i].Single = walks[i].Single && rows == 0
+		walks[i].SingleChunk = walks[i].SingleChunk && rows == 0
 	}
 	o := c.o
-	o.Went, o.Since, o.Hurry = nil, time.Time{}, false
-	o.Differ = func(_ context.Context, some []Difference) error { out = append(out, some...); return nil }
+	o.OnProgress, o.Since, o.Prefetch = nil, time.Time{}, false
+	o.OnDifference = func(_ context.Context, some []Difference) error { out = append(out, some...); return nil }
 	one := New(o)
 	one.most, one.span = rows, c.span
-	err = one.Through(ctx, walks, time.Time{})
+	err = one.CompareRanges(ctx, walks, time.Time{})
 	return out, one.out.Chunks, err
 }
 
 // place tells the range from all others.
 func (d *Difference) place() string {
-	return d.There.String() + "\x00" + keyText(d.There.After) + "\x00" + keyText(d.There.Upto)
+	return d.Primary.String() + "\x00" + keyText(d.Primary.After) + "\x00" + keyText(d.Primary.Upto)
 }
 
 func keyText(k model.Key) (out string) {
@@ -146,10 +146,10 @@ func keyText(k model.Key) (out string) {
 	return out
 }
 
-// Walks are the ranges of differences.
-func Walks(found []Difference) (out []model.Walk) {
+// Ranges are the ranges of differences.
+func Ranges(found []Difference) (out []model.TableRange) {
 	for i := range found {
-		out = append(out, found[i].Walk())
+		out = append(out, found[i].Range())
 	}
 	return out
 }

@@ -9,14 +9,14 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// answer is what the primary has said to a question.
-type answer struct {
+// primaryResponse is what the primary has said to a question.
+type primaryResponse struct {
 	sums model.Checksums
 	err  error
 }
 
 // answer is the one that was asked for ahead, or else a new one.
-func (c *Comparison) answer(ctx context.Context, walks []model.Walk) (model.Checksums, error) {
+func (c *Comparison) answer(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
 	if early := c.early; early != nil {
 		c.early = nil
 		return early.sums, early.err
@@ -24,12 +24,12 @@ func (c *Comparison) answer(ctx context.Context, walks []model.Walk) (model.Chec
 	if err := retry.Wait(ctx, time.Until(c.next)); err != nil {
 		return model.Checksums{}, err
 	}
-	sums, err := c.ask(ctx, model.ChecksumOrder{Walks: walks, Hash: model.HashCRC, Age: c.age(), Span: c.span, Later: c.o.Later})
+	sums, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks, Hash: model.HashCRC, MaxAgeSeconds: c.age(), MaxSeconds: c.span, AllowLaterPosition: c.o.AllowAhead})
 	if sums.Seconds == 0 { // an older release does not say
 		sums.Seconds = c.took.Seconds()
 	}
 	rest := c.took / 2
-	if c.o.Hurry {
+	if c.o.Prefetch {
 		rest /= 2
 	}
 	c.next = time.Now().Add(rest)
@@ -39,15 +39,15 @@ func (c *Comparison) answer(ctx context.Context, walks []model.Walk) (model.Chec
 // askAhead has the primary read what comes next, where somebody waits for the end, and nobody
 // writes: else it would be old by then. The function returned waits for that; good says that
 // this server has read its own rows.
-func (c *Comparison) askAhead(ctx context.Context, left []model.Walk) (wait func(good bool)) {
-	if !c.o.Hurry || c.written || len(left) == 0 {
+func (c *Comparison) askAhead(ctx context.Context, left []model.TableRange) (wait func(good bool)) {
+	if !c.o.Prefetch || c.written || len(left) == 0 {
 		return func(bool) {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan answer, 1)
+	done := make(chan primaryResponse, 1)
 	go func() {
 		sums, err := c.answer(ctx, left)
-		done <- answer{sums, err}
+		done <- primaryResponse{sums, err}
 	}()
 	return func(good bool) {
 		if !good {
@@ -62,8 +62,8 @@ func (c *Comparison) askAhead(ctx context.Context, left []model.Walk) (wait func
 
 // beyond are the walks that are left after an answer. The first goes on behind its own chunks:
 // those of the walks before it may be of the same table.
-func beyond(walks []model.Walk, batch *model.Checksums) []model.Walk {
-	left := slices.Clone(walks[batch.Ended:])
+func beyond(walks []model.TableRange, batch *model.Checksums) []model.TableRange {
+	left := slices.Clone(walks[batch.RangesDone:])
 	for _, chunk := range batch.Chunks {
 		if len(left) > 0 && !left[0].Random && left[0].TableName == chunk.TableName && slices.Equal(left[0].After, chunk.After) {
 			left[0].After = chunk.Upto

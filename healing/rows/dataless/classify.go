@@ -68,7 +68,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 
 	began := time.Now()
 	next, what, err := t.inspect(ctx, obs, &primary, difference{unchecked: unchecked, shared: shared, checked: known.GTIDs})
-	if _, permanent := errors.AsType[*archive.ImpossibleError](err); permanent || errors.Is(err, errHasData) {
+	if _, permanent := errors.AsType[*archive.NotArchivableError](err); permanent || errors.Is(err, errHasData) {
 		t.rejected = rejection{onPrimary, time.Now().Add(max(retryAfterData, retryFactor*time.Since(began)))}
 		return nil // the search for errant transactions reports it
 	}
@@ -85,7 +85,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
 		return nil
 	}
-	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.Few(what))
+	t.o.Logger.Info("found errant GTIDs that change no data; they do not block switchover or failover", "gtids", unchecked, "statements", model.AbbreviateList(what))
 	t.compared = now
 	return t.store(next)
 }
@@ -96,7 +96,7 @@ func (t *Tracker) stillRejected(obs state.Observation, view state.View) bool {
 		return false
 	}
 	onPrimary, _ := splitByWriter(view.Nodes[view.Primary.Node].Executed, obs.ServerUUID)
-	return onPrimary == "" || state.Holds(t.rejected.shared, onPrimary)
+	return onPrimary == "" || state.ContainsGTID(t.rejected.shared, onPrimary)
 }
 
 // primaryState asks the primary. If that is dead, the result has only its last known GTID set. An
@@ -109,7 +109,7 @@ func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.Peer
 		return answer, nil
 	}
 	var last model.PeerState
-	last.Observation.Executed, err = t.o.Server.GTIDUnion(ctx, t.o.LastOfPrimary(), view.Nodes[node].Executed)
+	last.Observation.Executed, err = t.o.Server.GTIDUnion(ctx, t.o.LastPrimaryGTIDs(), view.Nodes[node].Executed)
 	if err == nil && last.Observation.Executed == "" {
 		err = errors.New("the GTID set of the primary " + node + " is not known")
 	}
@@ -130,11 +130,11 @@ var errHasData = errors.New("errant transactions change data")
 func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *model.PeerState, d difference) (v verdict, what []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, mysqld.LogsTimeout)
 	defer cancel()
-	last, err := t.o.Known()
+	last, err := t.o.LastSeen()
 	if err != nil {
 		return v, nil, err
 	}
-	if v.Data, v.Server = last.Data(), obs.ServerUUID; v.Data == "" || last.Observation.ServerUUID != v.Server {
+	if v.DataID, v.ServerUUID = last.DataID(), obs.ServerUUID; v.DataID == "" || last.Observation.ServerUUID != v.ServerUUID {
 		return v, nil, errors.New("mysqld's file paths have not been read yet")
 	}
 	if v.Log, err = logsOf(&last).Newest(); err != nil {
@@ -147,9 +147,9 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	if reference.Executed, err = t.o.Server.GTIDUnion(ctx, foreign, d.shared); err != nil {
 		return v, nil, err
 	}
-	trail := archive.Trail{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, Then: reference, Sets: t.o.Server,
-		Objects: t.o.Server.Objects, AtPrimary: primary.Contents,
-		ObjectsThere: func(ctx context.Context) ([]string, error) {
+	trail := archive.Finder{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, PrimaryAtDetection: reference, Sets: t.o.Server,
+		Objects: t.o.Server.Objects, PrimaryContents: primary.Contents,
+		PrimaryObjects: func(ctx context.Context) ([]string, error) {
 			if !primary.Observation.Reachable {
 				return nil, errors.New("cannot check whether an emptied table is a MEMORY table: the primary is unreachable")
 			}
@@ -167,10 +167,10 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 		return v, nil, err
 	}
 	effect, err := found.Effects(ctx)
-	if err == nil && !effect.Harmless {
+	if err == nil && !effect.Dataless {
 		err = errHasData
 	}
-	return v, effect.What, err
+	return v, effect.Descriptions, err
 }
 
 // splitByWriter divides a GTID set into the part that a server wrote and the rest.
@@ -179,7 +179,7 @@ func splitByWriter(set, server string) (own, foreign string) {
 	for part := range strings.SplitSeq(set, ",") {
 		switch part = strings.TrimSpace(part); {
 		case part == "":
-		case state.WrittenBy(part, server):
+		case state.AllWrittenBy(part, server):
 			owned = append(owned, part)
 		default:
 			others = append(others, part)

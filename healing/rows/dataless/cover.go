@@ -21,8 +21,8 @@ const (
 // no node will ever request the originals.
 func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
 	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
-	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Through == t.acknowledged
-	t.acknowledged = obs.SemiSync.Through
+	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Acknowledged == t.acknowledged
+	t.acknowledged = obs.SemiSync.Acknowledged
 	if stuck || !t.isWritablePrimary(obs) {
 		return nil
 	}
@@ -37,7 +37,7 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 
 func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 	record := t.o.View().Primary
-	return record != nil && record.Node == t.o.Node && record.Server == obs.ServerUUID && !record.Switching() && obs.Writable()
+	return record != nil && record.Node == t.o.Node && record.Server == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
 // coverOnReplica covers the GTIDs without data that the primary wrote while it was a replica.
@@ -46,14 +46,14 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 // rejoins. An empty transaction behind errant ones would prevent their rollback, and one in the
 // binary log after a crash would hide that crash.
 func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
-	if len(obs.Sources) == 0 || view.Primary.Switching() || len(t.toCover(obs, view, view.Primary.Node)) == 0 {
+	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.toCover(obs, view, view.Primary.Node)) == 0 {
 		return nil
 	}
 	return t.cover(ctx, view.Primary.Node, func(ctx context.Context, now, primary state.Observation) (bool, error) {
 		if len(now.Sources) == 0 || now.Writable() || !primary.Writable() {
 			return false, nil
 		}
-		held, err := gtids.Held(ctx, t.o.Server, now)
+		held, err := gtids.ExecutedAndReceived(ctx, t.o.Server, now)
 		if err != nil {
 			return false, err
 		}
@@ -73,7 +73,7 @@ func (t *Tracker) toCover(obs state.Observation, view state.View, nodes ...strin
 	}
 	for _, name := range nodes {
 		n := view.Nodes[name]
-		if name == t.o.Node || !n.Alive || n.Progress != nil || n.Dataless == "" || state.Holds(obs.Executed, n.Dataless) {
+		if name == t.o.Node || !n.Alive || n.Progress != nil || n.Dataless == "" || state.ContainsGTID(obs.Executed, n.Dataless) {
 			continue
 		}
 		if t.o.MayChange(t.o.Node) && t.o.MayChange(name) {
@@ -99,7 +99,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 		return fmt.Errorf("ask %s for its errant GTIDs that change no data: %w", node, err)
 	}
 	set, there := answer.Dataless.GTIDs, answer.Observation
-	if set == "" || !there.Reachable || !state.WrittenBy(set, there.ServerUUID) || !state.Holds(there.Executed, set) {
+	if set == "" || !there.Reachable || !state.AllWrittenBy(set, there.ServerUUID) || !state.ContainsGTID(there.Executed, set) {
 		return nil
 	}
 	return t.o.Exclusively(ctx, func(ctx context.Context) error {
@@ -110,7 +110,7 @@ func (t *Tracker) cover(ctx context.Context, node string, allowed func(ctx conte
 		if ok, err := allowed(ctx, here, there); err != nil || !ok {
 			return err
 		}
-		if err := t.o.Server.CoverGTIDs(ctx, set); err != nil {
+		if err := t.o.Server.InjectEmptyTransactions(ctx, set); err != nil {
 			return err
 		}
 		covered = true

@@ -24,7 +24,7 @@ type cluster struct {
 func newCluster() *cluster {
 	return &cluster{
 		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "a", Executed: "a:1-9"},
-		there: model.PeerState{Dataless: model.Dataless{GTIDs: "b:1"},
+		there: model.PeerState{Dataless: model.DatalessGTIDs{GTIDs: "b:1"},
 			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "b", Executed: "a:1-9,b:1"}},
 		record:  state.PrimaryRecord{Node: "db1", Server: "a"},
 		waiting: func() {},
@@ -43,7 +43,7 @@ type fakeServer struct {
 
 func (s fakeServer) Observe(context.Context) state.Observation { return s.c.here }
 
-func (s fakeServer) CoverGTIDs(_ context.Context, set string) error {
+func (s fakeServer) InjectEmptyTransactions(_ context.Context, set string) error {
 	s.c.covered = set
 	return nil
 }
@@ -53,7 +53,7 @@ func (fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) {
 }
 
 func (fakeServer) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	rest := slices.DeleteFunc(strings.Split(a, ","), func(part string) bool { return state.Holds(b, part) })
+	rest := slices.DeleteFunc(strings.Split(a, ","), func(part string) bool { return state.ContainsGTID(b, part) })
 	return strings.Join(rest, ","), nil
 }
 
@@ -70,7 +70,7 @@ func (c *cluster) view() state.View {
 }
 
 func TestWhenGTIDsAreCovered(t *testing.T) {
-	switching := &state.Switch{Stage: state.StageClosing}
+	switching := &state.RoleChange{Stage: state.StageDemoting}
 	for name, test := range map[string]struct {
 		change func(*cluster)
 		want   string
@@ -86,8 +86,8 @@ func TestWhenGTIDsAreCovered(t *testing.T) {
 		"the primary is paused":          {func(c *cluster) { c.paused = "db1" }, ""},
 		"the replica is paused":          {func(c *cluster) { c.paused = "db2" }, ""},
 		"commits are stuck":              {func(c *cluster) { c.here.SemiSync.Waiting = 3 }, ""},
-		"commits are acknowledged":       {func(c *cluster) { c.here.SemiSync = state.SemiSync{Waiting: 3, Through: 50} }, "b:1"},
-		"a switchover begins meanwhile":  {func(c *cluster) { c.waiting = func() { c.record.Switch = switching } }, ""},
+		"commits are acknowledged":       {func(c *cluster) { c.here.SemiSync = state.SemiSync{Waiting: 3, Acknowledged: 50} }, "b:1"},
+		"a switchover begins meanwhile":  {func(c *cluster) { c.waiting = func() { c.record.RoleChange = switching } }, ""},
 		"it is fenced meanwhile":         {func(c *cluster) { c.waiting = func() { c.here.ReadOnly = true } }, ""},
 		"a former primary":               {func(c *cluster) { c.promoteDB2(); c.here.Sources = nil }, ""},
 		"a replica with errant data":     {func(c *cluster) { c.promoteDB2(); c.here.Sources[0].Retrieved = "c:4" }, ""},

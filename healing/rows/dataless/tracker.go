@@ -22,10 +22,10 @@ import (
 
 // Server is this node's mysqld.
 type Server interface {
-	gtids.Sets
+	gtids.Arithmetic
 	Observe(ctx context.Context) state.Observation
 	Objects(ctx context.Context) ([]mysql.Object, error)
-	CoverGTIDs(ctx context.Context, set string) error
+	InjectEmptyTransactions(ctx context.Context, set string) error
 }
 
 // Peers are the other sidecars.
@@ -36,16 +36,16 @@ type Peers interface {
 
 // Options are a Tracker's collaborators. All are required.
 type Options struct {
-	Node     string
-	StateDir string
-	Fresh    time.Duration // a few probe intervals
-	Server   Server
-	Peers    Peers
-	Known    func() (mysqld.Last, error) // where the server's files are
-	View     func() state.View
-	Members  func() []string
-	// LastOfPrimary is the recorded primary's GTID set from its last lease renewal, or empty.
-	LastOfPrimary func() string
+	Node         string
+	StateDir     string
+	MaxReportAge time.Duration // a few probe intervals
+	Server       Server
+	Peers        Peers
+	LastSeen     func() (mysqld.LastSeen, error) // where the server's files are
+	View         func() state.View
+	Members      func() []string
+	// LastPrimaryGTIDs is the recorded primary's GTID set from its last lease renewal, or empty.
+	LastPrimaryGTIDs func() string
 	// MayChange reports whether resilver may act on a node: it is in mode heal, and the node is not paused.
 	MayChange func(node string) bool
 	// Busy reports whether a rebuild or a row repair is working on this node's server.
@@ -82,8 +82,8 @@ func New(o Options) *Tracker {
 	return t
 }
 
-// Observed passes on the result of a probe, and never blocks. It is for one goroutine.
-func (t *Tracker) Observed(obs state.Observation) {
+// Notify passes on the result of a probe, and never blocks. It is for one goroutine.
+func (t *Tracker) Notify(obs state.Observation) {
 	select {
 	case <-t.observed: // Run has not come to it, and it is outdated
 	default:

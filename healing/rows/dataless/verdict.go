@@ -15,11 +15,11 @@ import (
 // verdict is the content of dataless.json. Other nodes skip its GTIDs, so it must be dropped before
 // the server can give one of them to another transaction. The other fields detect that.
 type verdict struct {
-	model.Dataless
-	Data   string             `json:"data"`   // mysqld.Last.Data
-	Server string             `json:"server"` // server_uuid
-	Last   binlog.Fingerprint `json:"last"`   // of the last transaction
-	Log    string             `json:"log"`    // the newest binary log at the last check
+	model.DatalessGTIDs
+	DataID     string             `json:"data"`   // mysqld.LastSeen.DataID
+	ServerUUID string             `json:"server"` // server_uuid
+	Last       binlog.Fingerprint `json:"last"`   // of the last transaction
+	Log        string             `json:"log"`    // the newest binary log at the last check
 }
 
 func (t *Tracker) path() string { return filepath.Join(t.o.StateDir, "dataless.json") }
@@ -50,22 +50,22 @@ func (t *Tracker) store(v verdict) error {
 
 // Current returns this server's errant GTIDs without data. It does not query the server. If there
 // are any, it reads a few bytes of the binary logs to check that the verdict still applies.
-func (t *Tracker) Current() model.Dataless {
+func (t *Tracker) Current() model.DatalessGTIDs {
 	v := t.stored()
 	if v.GTIDs == "" {
-		return model.Dataless{}
+		return model.DatalessGTIDs{}
 	}
-	last, err := t.o.Known()
+	last, err := t.o.LastSeen()
 	if err != nil {
-		return model.Dataless{}
+		return model.DatalessGTIDs{}
 	}
 	if applies, err := v.applies(&last, t.watching()); err != nil || !applies {
-		return model.Dataless{}
+		return model.DatalessGTIDs{}
 	}
-	return v.Dataless
+	return v.DatalessGTIDs
 }
 
-func logsOf(last *mysqld.Last) binlog.Logs {
+func logsOf(last *mysqld.LastSeen) binlog.Logs {
 	return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false)
 }
 
@@ -73,28 +73,28 @@ func logsOf(last *mysqld.Last) binlog.Logs {
 func (t *Tracker) watching() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return time.Since(t.checkedAt) < t.o.Fresh
+	return time.Since(t.checkedAt) < t.o.MaxReportAge
 }
 
 // applies reports whether the GTIDs still name the transactions that were classified.
-func (v *verdict) applies(last *mysqld.Last, watching bool) (bool, error) {
+func (v *verdict) applies(last *mysqld.LastSeen, watching bool) (bool, error) {
 	logs := logsOf(last)
 	if _, err := logs.Newest(); err != nil { // the files are not known, or not readable
 		return false, err
 	}
-	if last.Data() != v.Data || last.Observation.ServerUUID != v.Server || logs.ResetSince(v.Log) {
+	if last.DataID() != v.DataID || last.Observation.ServerUUID != v.ServerUUID || logs.ResetSince(v.Log) {
 		return false, nil
 	}
 	matches, purged, err := logs.Matches(v.Last)
 	if !purged {
 		return matches, err
 	}
-	if !watching && !logs.GoesOn(v.Log) { // they may have been reset, refilled and purged since
+	if !watching && !logs.ContinuesFrom(v.Log) { // they may have been reset, refilled and purged since
 		return false, nil
 	}
 	// A reset to a higher file number removes the file, too. Only a purge leaves its GTIDs in the head of the logs.
 	head, err := logs.Purged()
-	return err == nil && state.Holds(head, v.Last.GTID), err
+	return err == nil && state.ContainsGTID(head, v.Last.GTID), err
 }
 
 // maintain drops a verdict that no longer applies or that nobody needs, and notes new binary logs.
@@ -103,7 +103,7 @@ func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view stat
 	if v.GTIDs == "" {
 		return nil
 	}
-	last, err := t.o.Known()
+	last, err := t.o.LastSeen()
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (t *Tracker) maintain(ctx context.Context, obs state.Observation, view stat
 	switch {
 	case err != nil:
 		return err
-	case !applies || obs.ServerUUID != v.Server:
+	case !applies || obs.ServerUUID != v.ServerUUID:
 		t.o.Logger.Info("cleared the list of errant GTIDs that change no data, because the datadir or the binary logs were replaced", "gtids", v.GTIDs)
 		t.compared = comparison{}
 		return t.store(verdict{})
@@ -146,7 +146,7 @@ func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.Vie
 			continue
 		}
 		// Gossip leaves out a long set.
-		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.Holds(n.Executed, set) {
+		if n := view.Nodes[name]; !n.Alive || n.Progress != nil || n.Executed != "" && !state.ContainsGTID(n.Executed, set) {
 			return false
 		}
 		answer, err := t.ask(ctx, name)

@@ -35,10 +35,10 @@ type fakeCluster struct {
 	kept    map[change]bool // rows that were removed here, and stand in the file
 	late    int
 	wrong   []string
-	answers func(order model.ChecksumOrder, as model.Checksums) model.Checksums // in place of the primary
-	large   bool                                                                // an answer holds one row
-	started bool                                                                // now and then somebody starts replication while rows are replaced
-	partly  bool                                                                // the log has rows in part
+	answers func(order model.ChecksumRequest, as model.Checksums) model.Checksums // in place of the primary
+	large   bool                                                                  // an answer holds one row
+	started bool                                                                  // now and then somebody starts replication while rows are replaced
+	partly  bool                                                                  // the log has rows in part
 }
 
 var errRow = errors.New("a row is missing, or there already")
@@ -87,7 +87,7 @@ func (c change) on(t rows) error {
 	return nil
 }
 
-func (m *fakeCluster) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
 	for until, _ := strconv.Atoi(position); m.applied < until; m.applied++ {
 		if err := m.log[m.applied].on(m.here); err != nil {
 			return &mysql.ApplierError{Reason: err.Error()}
@@ -102,7 +102,7 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 		return done, mysql.ErrPosition
 	}
 	if m.applied == len(m.log) || m.log[m.applied].on(maps.Clone(m.here)) == nil {
-		return done, mysql.ErrRuns
+		return done, mysql.ErrApplierRunning
 	}
 	c := m.log[m.applied]
 	done.GTID, done.Tables = strconv.Itoa(m.applied), []model.TableName{theTable}
@@ -117,12 +117,12 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 		delete(m.here, key)
 		m.kept[change{fromKey: key, from: value}] = true
 		if done.Removed++; key != c.fromKey && key != c.toKey {
-			done.Doubtful = append(done.Doubtful, m.alone(key))
+			done.Displaced = append(done.Displaced, m.alone(key))
 		}
 	}
 	switch {
 	case missing && m.partly:
-		done.Wanted = []model.Walk{m.alone(c.fromKey)}
+		done.Missing = []model.TableRange{m.alone(c.fromKey)}
 	case missing:
 		m.here[c.fromKey] = c.from
 		done.Added++
@@ -131,15 +131,15 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 }
 
 // alone is the range that ends with a key, and holds none of the other rows here.
-func (m *fakeCluster) alone(key int) model.Walk {
-	w := model.Walk{TableName: theTable, Single: true, Upto: model.Key{strconv.Itoa(key)}}
+func (m *fakeCluster) alone(key int) model.TableRange {
+	w := model.TableRange{TableName: theTable, SingleChunk: true, Upto: model.Key{strconv.Itoa(key)}}
 	if before := m.here.In(nil, model.Key{strconv.Itoa(key - 1)}); len(before) > 0 {
 		w.After = model.Key{strconv.Itoa(before[len(before)-1])}
 	}
 	return w
 }
 
-func (m *fakeCluster) Fill(_ context.Context, want []model.Chunk, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+func (m *fakeCluster) InsertMissingRows(_ context.Context, want []model.Chunk, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
 	for _, c := range want {
 		if len(c.Data) == 0 || *c.Data[len(c.Data)-1][0] != c.Upto[0] {
 			return done, errors.New("the row is gone at the primary")
@@ -154,18 +154,18 @@ func (m *fakeCluster) Fill(_ context.Context, want []model.Chunk, record func(my
 	return done, record(done, "x")
 }
 
-func (m *fakeCluster) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
-	return comparetest.IDs(nil).Trace(ctx, tables)
+func (m *fakeCluster) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
+	return comparetest.IDs(nil).TrackTables(ctx, tables)
 }
 
-func (m *fakeCluster) Openness(context.Context) (mysql.Openness, error) {
-	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
+func (m *fakeCluster) AccessState(context.Context) (mysql.AccessState, error) {
+	return mysql.AccessState{ReadOnly: true, SuperReadOnly: true}, nil
 }
 
 // Observe is a look while the applier runs.
 func (m *fakeCluster) Observe(ctx context.Context) state.Observation {
 	m.write(m.r.IntN(3))
-	_ = m.ApplyTo(ctx, "", strconv.Itoa(len(m.log)), 0)
+	_ = m.ApplyUntil(ctx, "", strconv.Itoa(len(m.log)), 0)
 	return modeltest.Server("db2", "db1", strconv.Itoa(m.applied)).Observation
 }
 
@@ -173,26 +173,26 @@ func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, erro
 	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
 }
 
-func (m *fakeCluster) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	return comparetest.Tables{theTable: m.here}.Sums(chunks), nil
 }
 
 // ask is answered by the primary, in chunks of a few rows, which writes on meanwhile.
-func (m *fakeCluster) ask(_ context.Context, order model.ChecksumOrder) (model.Checksums, error) {
+func (m *fakeCluster) ask(_ context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 	m.write(m.r.IntN(6))
 	out := model.Checksums{Position: strconv.Itoa(len(m.log))}
 	if m.r.IntN(5) == 0 && m.late != len(m.log) { // as on MySQL: the last transaction is in the snapshot, and comes into the set a moment later
 		m.late = len(m.log)
 		out.Position = strconv.Itoa(max(m.applied, m.late-1))
 	}
-	if m.answers != nil && !order.Tables {
+	if m.answers != nil && !order.ListTables {
 		return m.answers(order, out), nil
 	}
-	if order.Data && m.large {
-		order.Walks = order.Walks[:min(len(order.Walks), 1)]
-		for _, w := range order.Walks {
+	if order.WithRows && m.large {
+		order.Ranges = order.Ranges[:min(len(order.Ranges), 1)]
+		for _, w := range order.Ranges {
 			if len(m.there.In(w.After, w.Upto)) > 1 {
-				return out, model.ErrTooLarge
+				return out, model.ErrChunkTooLarge
 			}
 		}
 	}
@@ -201,12 +201,12 @@ func (m *fakeCluster) ask(_ context.Context, order model.ChecksumOrder) (model.C
 	return sums, nil
 }
 
-func (m *fakeCluster) Mend(_ context.Context, _ string, want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
 	if m.applied < len(m.log)-1 {
 		m.wrong = append(m.wrong, fmt.Sprintf("rows of %d are replaced at %d", len(m.log), m.applied))
 	}
 	if m.started && m.r.IntN(4) == 0 {
-		_ = m.ApplyTo(context.Background(), "", strconv.Itoa(len(m.log)), 0)
+		_ = m.ApplyUntil(context.Background(), "", strconv.Itoa(len(m.log)), 0)
 		return done, mysql.ErrPosition
 	}
 	before := maps.Clone(m.here)
@@ -220,6 +220,6 @@ func (m *fakeCluster) Mend(_ context.Context, _ string, want []model.Chunk, surp
 }
 
 func (m *fakeCluster) compare(o compare.Options) *compare.Comparison {
-	o.Ask, o.Lags = m.ask, func() map[string]float64 { return nil }
+	o.QueryPrimary, o.Lags = m.ask, func() map[string]float64 { return nil }
 	return compare.New(o)
 }

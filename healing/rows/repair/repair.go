@@ -35,33 +35,33 @@ const maxNamed = 20
 
 // Options is what a Repair needs.
 type Options struct {
-	Rebuild string
-	Since   state.Stamp // when the fault began
-	Place   datadir.Place
-	Channel string
-	Server  mysqld.Repairer
+	Rebuild     string
+	Since       state.Stamp // when the fault began
+	StagingArea datadir.StagingArea
+	Channel     string
+	Server      mysqld.Repairer
 	// Compare begins a comparison with the primary.
-	Compare func(compare.Options) *compare.Comparison
-	MaxRows int // that may be removed, or written
-	Surplus mysql.Surplus
-	Stall   time.Duration // without progress of the replica
-	// Only is asked before each stop is got over, where not all may be: an error ends it. Nil: all
+	Compare      func(compare.Options) *compare.Comparison
+	MaxRows      int // that may be removed, or written
+	ExtraRows    mysql.ExtraRowPolicy
+	StallTimeout time.Duration // without progress of the replica
+	// MayFix is asked before each stop is got over, where not all may be: an error ends it. Nil: all
 	// may.
-	Only func(context.Context) error
-	// Serve has replication go on, and sees that it does. An *replica.ApplierError means
+	MayFix func(context.Context) error
+	// ResumeReplication has replication go on, and sees that it does. An *replica.ApplierError means
 	// that it has stopped again.
-	Serve     func(context.Context) error
-	Failpoint func(point string)
-	Logger    *slog.Logger
+	ResumeReplication func(context.Context) error
+	Failpoint         func(point string)
+	Logger            *slog.Logger
 }
 
 // Repair is one repair of this node's rows.
 type Repair struct {
 	o       Options
-	note    *note
+	note    *marker
 	touched []model.TableName
 	c       *compare.Comparison
-	out     model.Repaired
+	out     model.RepairSummary
 	bytes   int64 // of rows that the primary sent
 
 	stops int
@@ -71,14 +71,14 @@ type Repair struct {
 
 // New prepares a repair.
 func New(o Options) *Repair {
-	r := &Repair{o: o, note: &note{Rebuild: o.Rebuild, Since: o.Since}}
-	r.c = o.Compare(compare.Options{Mode: "repair", Follow: r.follow, Sums: o.Server.Sums, Patience: o.Stall,
+	r := &Repair{o: o, note: &marker{Rebuild: o.Rebuild, Since: o.Since}}
+	r.c = o.Compare(compare.Options{Mode: "repair", SyncTo: r.follow, Checksums: o.Server.ChecksumChunks, Timeout: o.StallTimeout,
 		Lags: func() map[string]float64 { return nil }}) // a few ranges spare nobody
 	return r
 }
 
-// Done is what was repaired, and how many bytes of rows were sent, so far.
-func (r *Repair) Done() (model.Repaired, int64) {
+// Progress is what was repaired, and how many bytes of rows were sent, so far.
+func (r *Repair) Progress() (model.RepairSummary, int64) {
 	r.out.Tables = namesOf(r.touched[:min(len(r.touched), maxNamed)])
 	return r.out, r.bytes
 }
@@ -106,7 +106,7 @@ func (r *Repair) Run(ctx context.Context) error {
 // complete gives rows that the log has in part, or that were removed for what is unique in
 // another one, the primary's values as of one position. What does not come of it, the
 // comparison finds.
-func (r *Repair) complete(ctx context.Context, ranges []model.Walk) error {
+func (r *Repair) complete(ctx context.Context, ranges []model.TableRange) error {
 	if err := r.replaceAndHalt(ctx, ranges); err != nil {
 		if ctx.Err() != nil {
 			return err
@@ -118,7 +118,7 @@ func (r *Repair) complete(ctx context.Context, ranges []model.Walk) error {
 
 // begin notes what must be undone if this process dies.
 func (r *Repair) begin(ctx context.Context) error {
-	left, err := noted(r.o.Place.Live.Path)
+	left, err := noted(r.o.StagingArea.Live.Path)
 	if err != nil {
 		return err
 	}
@@ -128,17 +128,17 @@ func (r *Repair) begin(ctx context.Context) error {
 	if left != nil {
 		r.note.Tables = left.Tables
 	}
-	open, err := r.o.Server.Openness(ctx)
+	open, err := r.o.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
 	r.note.SuperReadOnly, r.note.At = open.SuperReadOnly || left != nil && left.SuperReadOnly, state.StampOf(time.Now())
-	return r.note.save(r.o.Place.Live.Path)
+	return r.note.save(r.o.StagingArea.Live.Path)
 }
 
 // doubt adds tables to those that are to be compared.
 func (r *Repair) doubt(ctx context.Context, tables []model.TableName) error {
-	traced, err := r.o.Server.Trace(ctx, tables)
+	traced, err := r.o.Server.TrackTables(ctx, tables)
 	if err != nil {
 		return err
 	}
@@ -148,37 +148,37 @@ func (r *Repair) doubt(ctx context.Context, tables []model.TableName) error {
 		}
 	}
 	r.note.add(traced)
-	return r.note.save(r.o.Place.Live.Path)
+	return r.note.save(r.o.StagingArea.Live.Path)
 }
 
 // serve has replication go on, past one stop after the other, and returns which rows may
 // be others than the primary's all the same.
-func (r *Repair) serve(ctx context.Context) (doubtful []model.Walk, err error) {
+func (r *Repair) serve(ctx context.Context) (doubtful []model.TableRange, err error) {
 	for last := ""; ; {
-		if r.o.Only != nil {
-			if err := r.o.Only(ctx); err != nil {
+		if r.o.MayFix != nil {
+			if err := r.o.MayFix(ctx); err != nil {
 				return nil, err
 			}
 		}
 		done, err := r.restoreRows(ctx)
-		if err != nil && !errors.Is(err, mysql.ErrRuns) {
+		if err != nil && !errors.Is(err, mysql.ErrApplierRunning) {
 			return nil, err
 		}
 		if err == nil {
-			if done.GTID == last && done.Mended == (mysql.Mended{}) && len(done.Wanted) == 0 {
+			if done.GTID == last && done.RepairCounts == (mysql.RepairCounts{}) && len(done.Missing) == 0 {
 				return nil, fmt.Errorf("cannot apply %s, although no rows are missing or conflicting", last)
 			}
 			if last, r.stops = done.GTID, r.stops+1; r.stops > maxStops {
 				return nil, fmt.Errorf("the SQL thread stopped more than %d times", maxStops)
 			}
 			r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
-			if err := r.fetch(ctx, done.Wanted); err != nil {
+			if err := r.fetch(ctx, done.Missing); err != nil {
 				return nil, err
 			}
-			doubtful = append(doubtful, slices.Concat(done.Doubtful, done.Wanted)...)
+			doubtful = append(doubtful, slices.Concat(done.Displaced, done.Missing)...)
 		}
 		r.o.Failpoint("repair.restored")
-		err = r.o.Serve(ctx)
+		err = r.o.ResumeReplication(ctx)
 		if _, failed := errors.AsType[*mysql.ApplierError](err); !failed {
 			return doubtful, err
 		}
@@ -189,15 +189,15 @@ func (r *Repair) serve(ctx context.Context) (doubtful []model.Walk, err error) {
 // also be on a row that is only looked into ahead.
 func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 	record := func(done mysql.RestoredRows, text string) error {
-		return errors.Join(r.doubt(ctx, done.Tables), r.keep(done.Mended, text))
+		return errors.Join(r.doubt(ctx, done.Tables), r.keep(done.RepairCounts, text))
 	}
 	ahead := min(aheadFirst<<min(4*r.stops, 20), aheadMost)
-	if r.o.Only != nil {
+	if r.o.MayFix != nil {
 		ahead = 0
 	}
 	for began := time.Now(); ; ahead = 0 {
 		done, err := r.o.Server.RestoreRows(ctx, ahead, record)
-		if !mysql.Passes(err) || time.Since(began) > r.o.Stall {
+		if !mysql.IsTransient(err) || time.Since(began) > r.o.StallTimeout {
 			return done, err
 		}
 		r.o.Logger.Info("cannot restore rows yet; will retry", "reason", err)
@@ -209,21 +209,21 @@ func (r *Repair) restoreRows(ctx context.Context) (mysql.RestoredRows, error) {
 
 // fetch writes rows that the log does not have in full as the primary has them now: they
 // are the same once the replica is there, and are compared then.
-func (r *Repair) fetch(ctx context.Context, wanted []model.Walk) error {
+func (r *Repair) fetch(ctx context.Context, wanted []model.TableRange) error {
 	for len(wanted) > 0 {
 		batch, err := r.c.Fetch(ctx, wanted)
 		if err != nil {
 			return err
 		}
-		if batch.Ended == 0 || batch.Ended > len(wanted) {
+		if batch.RangesDone == 0 || batch.RangesDone > len(wanted) {
 			return errors.New("the primary did not return the rows that have only partial images in the log")
 		}
-		done, err := r.o.Server.Fill(ctx, batch.Chunks, r.keep)
+		done, err := r.o.Server.InsertMissingRows(ctx, batch.Chunks, r.keep)
 		if err != nil {
 			return err
 		}
 		r.out.Added += done.Added
-		wanted = wanted[batch.Ended:]
+		wanted = wanted[batch.RangesDone:]
 	}
 	return nil
 }

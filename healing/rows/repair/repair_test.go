@@ -49,7 +49,7 @@ func broken(seed uint64) *fakeCluster {
 	m.write(30)
 	for range 1000 { // until it stops
 		trial := *m
-		if trial.here = maps.Clone(m.here); trial.ApplyTo(context.Background(), "", strconv.Itoa(len(m.log)), 0) != nil {
+		if trial.here = maps.Clone(m.here); trial.ApplyUntil(context.Background(), "", strconv.Itoa(len(m.log)), 0) != nil {
 			break
 		}
 		m.write(1)
@@ -59,7 +59,7 @@ func broken(seed uint64) *fakeCluster {
 
 func (m *fakeCluster) repair(t *testing.T, dir string, most int) (*Repair, error) {
 	t.Helper()
-	place, err := datadir.PlaceFor(dir, "")
+	place, err := datadir.StagingAreaFor(dir, "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,12 +67,12 @@ func (m *fakeCluster) repair(t *testing.T, dir string, most int) (*Repair, error
 	return r, r.Run(t.Context())
 }
 
-func (m *fakeCluster) options(place datadir.Place, most int) Options {
+func (m *fakeCluster) options(place datadir.StagingArea, most int) Options {
 	return Options{
-		Rebuild: "r1", Place: place, Server: m, Compare: m.compare, MaxRows: most, Stall: time.Minute, Failpoint: func(string) {}, Logger: slog.New(slog.DiscardHandler),
-		Serve: func(ctx context.Context) error {
+		Rebuild: "r1", StagingArea: place, Server: m, Compare: m.compare, MaxRows: most, StallTimeout: time.Minute, Failpoint: func(string) {}, Logger: slog.New(slog.DiscardHandler),
+		ResumeReplication: func(ctx context.Context) error {
 			m.write(m.r.IntN(3))
-			return m.ApplyTo(ctx, "", strconv.Itoa(len(m.log)), 0)
+			return m.ApplyUntil(ctx, "", strconv.Itoa(len(m.log)), 0)
 		},
 	}
 }
@@ -117,7 +117,7 @@ func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
 					t.Logf("seed %d, %d: %v", seed, n, err)
 					return
 				}
-				done, _ := r.Done()
+				done, _ := r.Progress()
 				changed += done.Removed + done.Added
 			}
 			if ended++; len(m.wrong) > 0 {
@@ -135,11 +135,11 @@ func touchesWhatFails(t *testing.T, times int, with func(*fakeCluster)) {
 					stayed++
 				}
 			}
-			if left, err := Left(dir); err != nil || left == nil || changed > 0 && len(left.Traced) == 0 {
+			if left, err := LoadUnverified(dir); err != nil || left == nil || changed > 0 && len(left.Traced) == 0 {
 				t.Fatalf("seed %d, %d: nothing is left to be compared: %+v, %v", seed, n, left, err)
 			}
 		})
-		if err := datadir.ForgetRepair(dir); err != nil {
+		if err := datadir.RemoveRepairMarker(dir); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -169,7 +169,7 @@ func TestTooMuchDiffers(t *testing.T) {
 		m := broken(1)
 		clear(m.here)
 		r, err := m.repair(t, dir, 3)
-		if done, _ := r.Done(); err == nil || !strings.Contains(err.Error(), "repair.max_rows") || done.Removed+done.Added > 4 {
+		if done, _ := r.Progress(); err == nil || !strings.Contains(err.Error(), "repair.max_rows") || done.Removed+done.Added > 4 {
 			t.Errorf("%+v, %v", done, err)
 		}
 	})
@@ -180,11 +180,11 @@ func TestTooMuchDiffers(t *testing.T) {
 func TestOlderNotes(t *testing.T) {
 	dir := place(t)
 	for _, text := range []string{`{"version":1,"rebuild":"r","tables":[{"schema":"s","table":"t"}],"made":["x"],"passing":false}`, "{", `{"version":9}`} {
-		if err := datadir.NoteRepair(dir, []byte(text)); err != nil {
+		if err := datadir.WriteRepairMarker(dir, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		d := Doubt(dir)
-		if d == nil || d.ID != state.HalfRepaired || !strings.Contains(d.Cure(), filepath.Join(dir, datadir.RepairName)) {
+		d := DataCondition(dir)
+		if d == nil || d.ID != state.RepairUnfinished || !strings.Contains(d.Hint(), filepath.Join(dir, datadir.RepairMarkerName)) {
 			t.Errorf("%s: %+v", text, d)
 		}
 		synctest.Test(t, func(t *testing.T) {
@@ -198,26 +198,26 @@ func TestOlderNotes(t *testing.T) {
 // TestBrokenAnswers: a primary that says nothing of a table, or sends another range than it
 // was asked for, has no row changed here.
 func TestBrokenAnswers(t *testing.T) {
-	silent := func(order model.ChecksumOrder, as model.Checksums) model.Checksums {
-		as.Ended = len(order.Walks)
+	silent := func(order model.ChecksumRequest, as model.Checksums) model.Checksums {
+		as.RangesDone = len(order.Ranges)
 		return as
 	}
-	stray := func(order model.ChecksumOrder, as model.Checksums) model.Checksums {
-		for _, w := range order.Walks {
+	stray := func(order model.ChecksumRequest, as model.Checksums) model.Checksums {
+		for _, w := range order.Ranges {
 			as.Chunks = append(as.Chunks, model.Chunk{TableName: w.TableName, Upto: model.Key{"1000"}})
 		}
 		return silent(order, as)
 	}
-	for name, answers := range map[string]func(model.ChecksumOrder, model.Checksums) model.Checksums{"silent": silent, "stray": stray} {
+	for name, answers := range map[string]func(model.ChecksumRequest, model.Checksums) model.Checksums{"silent": silent, "stray": stray} {
 		dir := place(t)
 		synctest.Test(t, func(t *testing.T) {
 			m := broken(2)
 			m.answers = answers
-			place, err := datadir.PlaceFor(dir, "")
+			place, err := datadir.StagingAreaFor(dir, "")
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, err = Replace(t.Context(), m.options(place, 1000), []model.Walk{{TableName: theTable}})
+			_, err = Replace(t.Context(), m.options(place, 1000), []model.TableRange{{TableName: theTable}})
 			if strings.Contains(fmt.Sprint(err), "not requested") != (name == "stray") || len(m.kept) > 0 {
 				t.Errorf("%s: %v, %v", name, err, m.kept)
 			}
@@ -229,26 +229,26 @@ func TestBrokenAnswers(t *testing.T) {
 // compared has others to be compared.
 func TestNewerNoteStays(t *testing.T) {
 	dir := place(t)
-	first := note{Rebuild: "r1", Tables: []model.Traced{{TableName: theTable}}}
+	first := marker{Rebuild: "r1", Tables: []model.TrackedTable{{TableName: theTable}}}
 	if err := first.save(dir); err != nil {
 		t.Fatal(err)
 	}
-	left, err := Left(dir)
+	left, err := LoadUnverified(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	newer := note{Rebuild: "r2", Tables: []model.Traced{{TableName: theTable}, {TableName: model.TableName{Schema: "s", Table: "other"}}}}
+	newer := marker{Rebuild: "r2", Tables: []model.TrackedTable{{TableName: theTable}, {TableName: model.TableName{Schema: "s", Table: "other"}}}}
 	if err := newer.save(dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := left.Compared(); err == nil || Doubt(dir) == nil {
+	if err := left.MarkCompared(); err == nil || DataCondition(dir) == nil {
 		t.Errorf("the newer note is gone: %v", err)
 	}
-	if left, err = Left(dir); err == nil {
-		err = left.Compared()
+	if left, err = LoadUnverified(dir); err == nil {
+		err = left.MarkCompared()
 	}
-	if err != nil || Doubt(dir) != nil {
-		t.Errorf("%v, %+v", err, Doubt(dir))
+	if err != nil || DataCondition(dir) != nil {
+		t.Errorf("%v, %+v", err, DataCondition(dir))
 	}
 }
 
@@ -256,11 +256,11 @@ func TestNewerNoteStays(t *testing.T) {
 func TestNotesOfAReleaseBefore(t *testing.T) {
 	dir := place(t)
 	text := `{"version":2,"rebuild":"r","since":"2026-12-01T00:00:00.000Z","tables":[{"schema":"s","table":"t"}],"differ":[{"schema":"s","table":"t","after":null,"single":true,"upto":["7"],"random":false}],"super_read_only":true}`
-	if err := datadir.NoteRepair(dir, []byte(text)); err != nil {
+	if err := datadir.WriteRepairMarker(dir, []byte(text)); err != nil {
 		t.Fatal(err)
 	}
-	left, err := Left(dir)
-	if d := Doubt(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != state.RowsUnproven {
+	left, err := LoadUnverified(dir)
+	if d := DataCondition(dir); err != nil || len(left.Traced) != 1 || left.At.IsZero() || d == nil || d.ID != state.RowsUnverified {
 		t.Errorf("%+v, %v, %+v", left, err, d)
 	}
 }
@@ -271,14 +271,14 @@ type turns struct {
 	calls int
 }
 
-func (t *turns) Mend(context.Context, string, []model.Chunk, mysql.Surplus, func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (t *turns) RepairRows(context.Context, string, []model.Chunk, mysql.ExtraRowPolicy, func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
 	t.calls++
-	return map[int]mysql.Mended{1: {Removed: 1}, 2: {Added: 1}}[t.calls], nil
+	return map[int]mysql.RepairCounts{1: {Removed: 1}, 2: {Added: 1}}[t.calls], nil
 }
 
 // TestReplaceInTurns: ranges are asked for again until nothing changes any more.
 func TestReplaceInTurns(t *testing.T) {
-	place, err := datadir.PlaceFor(place(t), "")
+	place, err := datadir.StagingAreaFor(place(t), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,8 +286,8 @@ func TestReplaceInTurns(t *testing.T) {
 		m := broken(3)
 		m.here, m.applied = maps.Clone(m.there), len(m.log)
 		o, server := m.options(place, 1000), &turns{fakeCluster: m}
-		o.Server, o.Surplus = server, mysql.RemoveSurplus
-		if done, err := Replace(t.Context(), o, []model.Walk{{TableName: theTable, Single: true}}); err != nil || done.Removed != 1 || done.Added != 1 || server.calls != 3 {
+		o.Server, o.ExtraRows = server, mysql.RemoveExtra
+		if done, err := Replace(t.Context(), o, []model.TableRange{{TableName: theTable, SingleChunk: true}}); err != nil || done.Removed != 1 || done.Added != 1 || server.calls != 3 {
 			t.Errorf("%+v, %v, after %d calls", done, err, server.calls)
 		}
 	})

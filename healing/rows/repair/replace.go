@@ -17,10 +17,10 @@ const maxParted = 3
 
 // replace gives ranges the primary's rows: one by one where they are so large that an
 // answer does not hold those of a range.
-func (r *Repair) replace(ctx context.Context, ranges []model.Walk) error {
+func (r *Repair) replace(ctx context.Context, ranges []model.TableRange) error {
 	for left, parted := ranges, 0; len(left) > 0; {
 		batch, err := r.c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrTooLarge) && parted < maxParted {
+		if errors.Is(err, model.ErrChunkTooLarge) && parted < maxParted {
 			parted++
 			if left, err = r.parts(ctx, left); err == nil {
 				continue
@@ -32,24 +32,24 @@ func (r *Repair) replace(ctx context.Context, ranges []model.Walk) error {
 		for _, c := range batch.Chunks {
 			r.bytes += int64(c.Size())
 			if c.Rows > 0 && len(c.Data) == 0 {
-				return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlder)
+				return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlderRelease)
 			}
-			asked := func(w model.Walk) bool {
+			asked := func(w model.TableRange) bool {
 				return w.TableName == c.TableName && slices.Equal(w.After, c.After) && slices.Equal(w.Upto, c.Upto)
 			}
 			if !slices.ContainsFunc(left, asked) {
 				return fmt.Errorf("the primary sent rows of %s that were not requested", c.TableName)
 			}
 		}
-		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
+		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
 		}
 		if err := r.follow(ctx, batch.Position); err != nil {
 			return err
 		}
 		r.o.Failpoint("repair.mending")
-		done, err := r.o.Server.Mend(ctx, batch.Position, batch.Chunks, r.o.Surplus, r.keep)
-		if errors.Is(err, mysql.ErrInTheWay) {
+		done, err := r.o.Server.RepairRows(ctx, batch.Position, batch.Chunks, r.o.ExtraRows, r.keep)
+		if errors.Is(err, mysql.ErrExtraRowConflict) {
 			r.inTheWay, err = err, nil
 		}
 		if err != nil {
@@ -57,18 +57,18 @@ func (r *Repair) replace(ctx context.Context, ranges []model.Walk) error {
 		}
 		r.o.Failpoint("repair.mended")
 		r.out.Removed, r.out.Added = r.out.Removed+done.Removed, r.out.Added+done.Added
-		left, parted = left[batch.Ended:], 0
+		left, parted = left[batch.RangesDone:], 0
 	}
 	return nil
 }
 
 // parts returns the single rows of ranges that differ.
-func (r *Repair) parts(ctx context.Context, ranges []model.Walk) ([]model.Walk, error) {
-	found, _, err := r.c.Parts(ctx, ranges, 1)
+func (r *Repair) parts(ctx context.Context, ranges []model.TableRange) ([]model.TableRange, error) {
+	found, _, err := r.c.CompareInChunks(ctx, ranges, 1)
 	if err == nil && len(found) > r.o.MaxRows {
 		err = r.tooMuch()
 	}
-	return compare.Walks(found), err
+	return compare.Ranges(found), err
 }
 
 func (r *Repair) tooMuch() error {
@@ -77,24 +77,24 @@ func (r *Repair) tooMuch() error {
 
 // follow has the replica stand at a position.
 func (r *Repair) follow(ctx context.Context, position string) error {
-	return r.o.Server.ApplyTo(ctx, r.o.Channel, position, r.o.Stall)
+	return r.o.Server.ApplyUntil(ctx, r.o.Channel, position, r.o.StallTimeout)
 }
 
 // keep writes down what is about to be replaced, where that is not too much.
-func (r *Repair) keep(rows mysql.Mended, text string) error {
+func (r *Repair) keep(rows mysql.RepairCounts, text string) error {
 	if max(r.out.Removed+rows.Removed, r.out.Added+rows.Added) > r.o.MaxRows {
 		return r.tooMuch()
 	}
 	if text == "" {
 		return nil
 	}
-	f, err := r.o.Place.Replaced(r.o.Rebuild)
+	f, err := r.o.StagingArea.OpenReplacedRows(r.o.Rebuild)
 	if err != nil {
 		return err
 	}
 	r.out.File = f.Name()
 	if st, failed := f.Stat(); failed == nil && st.Size() == 0 {
-		text = mysql.MendedHead + text
+		text = mysql.RepairLogHeader + text
 	}
 	_, err = f.WriteString(text)
 	return errors.Join(err, f.Sync(), f.Close())

@@ -17,8 +17,8 @@ const maxEscapes = 5
 // Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
 // transaction for each answer of the primary. Its applier stands for moments. Release is
 // called afterwards, whatever has come of it.
-func Replace(ctx context.Context, o Options, ranges []model.Walk) (model.Repaired, error) {
-	r, dir := New(o), o.Place.Live.Path
+func Replace(ctx context.Context, o Options, ranges []model.TableRange) (model.RepairSummary, error) {
+	r, dir := New(o), o.StagingArea.Live.Path
 	for _, w := range ranges {
 		if n := len(r.touched); n == 0 || r.touched[n-1] != w.TableName {
 			r.touched = append(r.touched, w.TableName)
@@ -31,7 +31,7 @@ func Replace(ctx context.Context, o Options, ranges []model.Walk) (model.Repaire
 	if err != nil {
 		return r.out, err
 	}
-	open, err := o.Server.Openness(ctx)
+	open, err := o.Server.AccessState(ctx)
 	if err != nil {
 		return r.out, err
 	}
@@ -45,7 +45,7 @@ func Replace(ctx context.Context, o Options, ranges []model.Walk) (model.Repaire
 	for left := ranges; len(left) > 0 && err == nil; left = left[min(atOnce, len(left)):] {
 		err = r.some(ctx, left[:min(atOnce, len(left))])
 	}
-	done, _ := r.Done()
+	done, _ := r.Progress()
 	return done, errors.Join(err, r.inTheWay)
 }
 
@@ -53,27 +53,27 @@ func Replace(ctx context.Context, o Options, ranges []model.Walk) (model.Repaire
 const atOnce = 200
 
 // some replaces ranges, and has the applier go on.
-func (r *Repair) some(ctx context.Context, ranges []model.Walk) error {
-	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.Serve(context.WithoutCancel(ctx)))
+func (r *Repair) some(ctx context.Context, ranges []model.TableRange) error {
+	return errors.Join(r.replaceAndHalt(ctx, ranges), r.o.ResumeReplication(context.WithoutCancel(ctx)))
 }
 
 // replaceAndHalt replaces ranges of a replica that may be ahead of the primary's answer at first. It
 // stands afterwards.
-func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.Walk) (err error) {
+func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) (err error) {
 	for left := maxEscapes; left > 0; left-- {
 		done := r.out.Removed + r.out.Added
 		if err = r.replace(ctx, ranges); errors.Is(err, mysql.ErrPosition) {
 			continue
 		}
-		if err != nil || r.o.Surplus == mysql.KeepSurplus || r.out.Removed+r.out.Added == done {
+		if err != nil || r.o.ExtraRows == mysql.KeepExtra || r.out.Removed+r.out.Added == done {
 			break // else one that is gone now may have been in the way of others
 		}
 	}
 	return err
 }
 
-// Release has a replica go on that Replace had stopped, in an earlier process too.
-func Release(ctx context.Context, server mysqld.Repairer, serve func(context.Context) error, dir string, log *slog.Logger) error {
+// ResumeApplier has a replica go on that Replace had stopped, in an earlier process too.
+func ResumeApplier(ctx context.Context, server mysqld.Repairer, serve func(context.Context) error, dir string, log *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
 	defer cancel()
 	RestoreSuperReadOnly(ctx, server, dir, log)
@@ -83,5 +83,5 @@ func Release(ctx context.Context, server mysqld.Repairer, serve func(context.Con
 	if left, err := noted(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == notePassed) {
 		return err
 	}
-	return datadir.ForgetRepair(dir)
+	return datadir.RemoveRepairMarker(dir)
 }

@@ -34,9 +34,9 @@ func (s *Scanner) requestAfterCrash() {
 
 	released := s.crash.PrimaryUnverified && !crash.PrimaryUnverified // what was held back can be repaired now
 	ownCrash := !crash.Since.IsZero() && !crash.PrimaryUnverified
-	for _, d := range s.is.Differ {
-		if released || ownCrash && d.Soon && time.Since(d.Looked.Time) > crashRepairRetry {
-			d.Looked = state.Stamp{}
+	for _, d := range s.is.Differences {
+		if released || ownCrash && d.Transient && time.Since(d.CheckedAt.Time) > crashRepairRetry {
+			d.CheckedAt = state.Stamp{}
 		}
 	}
 	known := crash.Since.Equal(s.crash.Since)
@@ -48,20 +48,20 @@ func (s *Scanner) requestAfterCrash() {
 	}
 	s.crashAsked = time.Now()
 	s.asked = append(s.asked, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
-	for key := range s.is.Mended { // a row that the crash has lost again has no writer of its own
-		delete(s.is.Mended, key)
+	for key := range s.is.Repaired { // a row that the crash has lost again has no writer of its own
+		delete(s.is.Repaired, key)
 	}
 }
 
-// Equal returns when the comparison began that found all rows equal; zero if there was none.
-func (s *Scanner) Equal() time.Time {
-	if proven := s.Proven(); !proven.IsZero() {
+// EqualSince returns when the comparison began that found all rows equal; zero if there was none.
+func (s *Scanner) EqualSince() time.Time {
+	if proven := s.VerifiedSince(); !proven.IsZero() {
 		return proven.Time
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	comparable := slices.ContainsFunc(s.is.Tables, func(t *table) bool { return t.Left == "" })
-	if comparable || len(s.is.Differ) > 0 {
+	comparable := slices.ContainsFunc(s.is.Tables, func(t *tableState) bool { return t.SkipReason == "" })
+	if comparable || len(s.is.Differences) > 0 {
 		return time.Time{}
 	}
 	return s.heard // the primary has listed nothing that could differ
@@ -71,7 +71,7 @@ func (s *Scanner) Equal() time.Time {
 func (s *Scanner) Unrepairable() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.is.Data == s.o.Data() && slices.ContainsFunc(s.is.Differ, func(d *difference) bool {
-		return !d.Looked.IsZero() && d.Why != "" && !d.Soon
+	return s.is.DataID == s.o.DataID() && slices.ContainsFunc(s.is.Differences, func(d *difference) bool {
+		return !d.CheckedAt.IsZero() && d.Reason != "" && !d.Transient
 	})
 }

@@ -33,15 +33,15 @@ type Copy struct {
 
 // CompareCopy holds a copy's rows against the primary's. It ends at the first that differ, with a
 // *DiffersError; nothing is noted or repaired, and the primary gets no rests beyond a comparison's own.
-func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.Compared, error) {
+func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.ChecksumSummary, error) {
 	set := s.o.Settings()
 	var c *compare.Comparison
 	o := s.comparing(set, of.Primary, compare.Options{
-		Exclude: set.Exclude, Sums: of.Server.Sums,
-		Follow: func(ctx context.Context, position string) error {
-			return of.Server.FollowTo(ctx, of.Channel, position, set.Stall)
+		Exclude: set.Exclude, Checksums: of.Server.ChecksumChunks,
+		SyncTo: func(ctx context.Context, position string) error {
+			return of.Server.ReplicateUntil(ctx, of.Channel, position, set.StallTimeout)
 		},
-		Differ: func(ctx context.Context, found []compare.Difference) error {
+		OnDifference: func(ctx context.Context, found []compare.Difference) error {
 			sure, _, err := c.Pinpoint(ctx, found)
 			if err == nil && len(sure) > 0 {
 				err = &DiffersError{of.Primary, sure}
@@ -49,8 +49,8 @@ func (s *Scanner) CompareCopy(ctx context.Context, of Copy) (model.Compared, err
 			return err
 		},
 	})
-	if o.Mode, o.Patience = of.Mode, set.Stall; of.Replaces {
-		o.Lags = func() map[string]float64 { return s.o.Cluster.View().Lags(s.o.Node, s.o.Fresh) }
+	if o.Mode, o.Timeout = of.Mode, set.StallTimeout; of.Replaces {
+		o.Lags = func() map[string]float64 { return s.o.Cluster.View().Lags(s.o.Node, s.o.MaxReportAge) }
 	}
 	c = compare.New(o)
 	tables, err := c.Tables(ctx)
@@ -67,17 +67,17 @@ func full(ctx context.Context, c *compare.Comparison, tables []model.TableSize) 
 	const times = 3
 	done := map[model.TableName]bool{}
 	for range times {
-		var walks []model.Walk
+		var walks []model.TableRange
 		for _, t := range tables {
 			if !done[t.TableName] {
-				walks = append(walks, model.Walk{TableName: t.TableName})
+				walks = append(walks, model.TableRange{TableName: t.TableName})
 				done[t.TableName] = true
 			}
 		}
 		if len(walks) == 0 {
 			return nil
 		}
-		if err := c.Through(ctx, walks, time.Time{}); err != nil {
+		if err := c.CompareRanges(ctx, walks, time.Time{}); err != nil {
 			return err
 		}
 		var err error
@@ -98,28 +98,28 @@ const smallTable = 1 << 20
 // while, through single chunks: one of each other table, in no order,
 // and more of the large ones.
 func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []model.TableSize) error {
-	var first, once []model.Walk
+	var first, once []model.TableRange
 	total := int64(0)
 	for _, t := range tables {
 		total += t.Bytes
 		if of.First(t.TableName) {
-			first = append(first, model.Walk{TableName: t.TableName})
+			first = append(first, model.TableRange{TableName: t.TableName})
 			continue
 		}
-		once = append(once, model.Walk{TableName: t.TableName, Random: t.Bytes > smallTable})
+		once = append(once, model.TableRange{TableName: t.TableName, Random: t.Bytes > smallTable})
 	}
-	if err := c.Through(ctx, first, time.Time{}); err != nil {
+	if err := c.CompareRanges(ctx, first, time.Time{}); err != nil {
 		return err
 	}
 	until := time.Now().Add(of.Sample)
 	rand.Shuffle(len(once), func(i, j int) { once[i], once[j] = once[j], once[i] })
-	if err := c.Through(ctx, once, until); err != nil {
+	if err := c.CompareRanges(ctx, once, until); err != nil {
 		return err
 	}
 	for total > 0 && time.Now().Before(until) {
 		if more := weighted(tables, total); len(more) == 0 {
 			return nil // all were read as a whole
-		} else if err := c.Through(ctx, more, until); err != nil {
+		} else if err := c.CompareRanges(ctx, more, until); err != nil {
 			return err
 		}
 	}
@@ -127,14 +127,14 @@ func (of *Copy) sample(ctx context.Context, c *compare.Comparison, tables []mode
 }
 
 // weighted picks tables that were read in part, large ones more often.
-func weighted(tables []model.TableSize, total int64) []model.Walk {
-	var out []model.Walk
+func weighted(tables []model.TableSize, total int64) []model.TableRange {
+	var out []model.TableRange
 	for range chunksAtOnce {
 		at := rand.Int64N(total) //nolint:gosec // a sample, no secret
 		for _, t := range tables {
 			if at -= t.Bytes; at < 0 {
 				if t.Bytes > smallTable {
-					out = append(out, model.Walk{TableName: t.TableName, Random: true})
+					out = append(out, model.TableRange{TableName: t.TableName, Random: true})
 				}
 				break
 			}
@@ -153,7 +153,7 @@ type DiffersError struct {
 func (e *DiffersError) Error() string {
 	d := e.ranges[0]
 	text := fmt.Sprintf("differs from the primary %s in table %s, %s: %s on the primary, %s in the clone, at %s",
-		e.primary, d.There.TableName, rangeText(d.There), chunkText(d.There, d.There), chunkText(d.Here, d.There), state.Short(d.Position))
+		e.primary, d.Primary.TableName, rangeText(d.Primary), chunkText(d.Primary, d.Primary), chunkText(d.Local, d.Primary), state.OneLine(d.Position))
 	if more := len(e.ranges) - 1; more > 0 {
 		text += fmt.Sprintf("; and in %d more ranges", more)
 	}
@@ -162,11 +162,11 @@ func (e *DiffersError) Error() string {
 
 func chunkText(c, other model.Chunk) string {
 	switch {
-	case c.Rows == model.ManyRows:
+	case c.Rows == model.TooManyRows:
 		return "many more rows"
 	case c.Rows < 0:
 		return "no such table"
-	case c.Shape != other.Shape:
+	case c.ColumnSignature != other.ColumnSignature:
 		return "different columns"
 	}
 	return fmt.Sprintf("%d rows with checksum %s", c.Rows, c.Sum)

@@ -13,16 +13,16 @@ import (
 )
 
 func TestDifferenceInWords(t *testing.T) {
-	there := model.Chunk{TableName: model.TableName{Schema: "shop", Table: "orders"}, After: model.Key{"10", "0x6162"}, Upto: model.Key{"20", "0xFF"}, Rows: 9, Sum: "123", Shape: "s"}
+	there := model.Chunk{TableName: model.TableName{Schema: "shop", Table: "orders"}, After: model.Key{"10", "0x6162"}, Upto: model.Key{"20", "0xFF"}, Rows: 9, Sum: "123", ColumnSignature: "s"}
 	for _, c := range []struct {
 		here model.Chunk
 		want string
 	}{
-		{model.Chunk{Rows: 8, Sum: "124", Shape: "s"}, "differs from the primary db1 in table shop.orders, keys after (10, \"ab\") up to (20, 0xFF): 9 rows with checksum 123 on the primary, 8 rows with checksum 124 in the clone, at uuid:1-9"},
+		{model.Chunk{Rows: 8, Sum: "124", ColumnSignature: "s"}, "differs from the primary db1 in table shop.orders, keys after (10, \"ab\") up to (20, 0xFF): 9 rows with checksum 123 on the primary, 8 rows with checksum 124 in the clone, at uuid:1-9"},
 		{model.Chunk{Rows: -1}, "no such table in the clone"},
-		{model.Chunk{Shape: "other"}, "different columns in the clone"},
+		{model.Chunk{ColumnSignature: "other"}, "different columns in the clone"},
 	} {
-		err := &DiffersError{"db1", []compare.Difference{{There: there, Here: c.here, Position: "uuid:1-9"}}}
+		err := &DiffersError{"db1", []compare.Difference{{Primary: there, Local: c.here, Position: "uuid:1-9"}}}
 		if !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, want %s", err, c.want)
 		}
@@ -42,14 +42,14 @@ func (nobody) View() state.View { return state.View{} }
 // TestExcludedTablesOfACopy: they may differ between donor and primary, and are not compared. The
 // primary is asked without a lease, which a copy may outlive.
 func TestExcludedTablesOfACopy(t *testing.T) {
-	s := &Scanner{o: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, Stall: time.Minute} }}}
-	s.o.Ask = func(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
-		if node != "db1" || !order.Tables || order.Token != 0 {
+	s := &Scanner{o: Options{Cluster: nobody{}, Logger: slog.New(slog.DiscardHandler), Settings: func() Settings { return Settings{Exclude: []string{"percona"}, StallTimeout: time.Minute} }}}
+	s.o.FetchChecksums = func(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
+		if node != "db1" || !order.ListTables || order.Token != 0 {
 			t.Errorf("%s is asked for %+v", node, order)
 		}
 		return model.Checksums{Tables: []model.TableSize{{TableName: model.TableName{Schema: "percona", Table: "checksums"}}}}, nil
 	}
-	if out, err := s.CompareCopy(t.Context(), Copy{Primary: "db1", Mode: "full"}); err != nil || out.Omitted != 1 || out.Mode != "full" || out.With != "db1" {
+	if out, err := s.CompareCopy(t.Context(), Copy{Primary: "db1", Mode: "full"}); err != nil || out.SkippedCount != 1 || out.Mode != "full" || out.Primary != "db1" {
 		t.Errorf("%+v, %v", out, err)
 	}
 }

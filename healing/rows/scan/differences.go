@@ -16,14 +16,14 @@ import (
 
 // difference is what of a table is not the primary's.
 type difference struct {
-	model.TableDiffer
+	model.TableDiff
 	// Ranges have the rows, a few each; of more than maxRanges the rest is not kept.
-	Ranges []model.Walk     `json:"ranges"`
-	Looked state.Stamp      `json:"looked"` // when they were last judged; absent: not yet
-	Soon   bool             `json:"soon"`   // what keeps them from being repaired passes by itself
-	Mended state.Stamp      `json:"mended"` // when they were repaired; absent: they were not
-	Was    model.RowsDiffer `json:"was"`    // repaired then,
-	WasIn  string           `json:"was_in"` // and kept in this file
+	Ranges           []model.TableRange `json:"ranges"`
+	CheckedAt        state.Stamp        `json:"looked"` // when they were last judged; absent: not yet
+	Transient        bool               `json:"soon"`   // what keeps them from being repaired passes by itself
+	RepairedAt       state.Stamp        `json:"mended"` // when they were repaired; absent: they were not
+	RepairedRows     model.RowDiff      `json:"was"`    // repaired then,
+	RepairedRowsFile string             `json:"was_in"` // and kept in this file
 
 	// Pass is the comparison that has found them: the next one finds them anew. Tries is how often
 	// their repair has failed since.
@@ -35,8 +35,8 @@ type difference struct {
 	Newest uint64   `json:"newest"`
 	// Listed is how many of the surplus rows File gives to the primary.
 	Listed int `json:"listed"`
-	// Alike says that other replicas do not have the primary's rows either.
-	Alike bool `json:"alike"`
+	// OtherReplicasDiffer says that other replicas do not have the primary's rows either.
+	OtherReplicasDiffer bool `json:"alike"`
 
 	removes string // the operator who wants rows removed that only this replica has
 }
@@ -55,22 +55,22 @@ const (
 	onlyAgain   = 6 * time.Hour
 )
 
-func (d *difference) traced() []model.Traced {
-	return []model.Traced{{TableName: d.TableName, IDs: d.IDs, Newest: d.Newest}}
+func (d *difference) traced() []model.TrackedTable {
+	return []model.TrackedTable{{TableName: d.TableName, IDs: d.IDs, MaxTableID: d.Newest}}
 }
 
 // stays says that rows are not the primary's now, as far as is known.
-func (d *difference) stays() bool { return d.Any() || d.Why != "" || d.Looked.IsZero() }
+func (d *difference) stays() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
 // conditions are what a node is in for rows that differ, the gravest last.
-var conditions = []state.ID{state.RowsSurplus, state.RowsAlike, state.RowsDiffer}
+var conditions = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
 
 func (d *difference) gravity() int {
 	id := state.RowsDiffer
-	if d.Missing+d.Other == 0 && !d.More && d.Surplus > 0 {
-		id = state.RowsSurplus
-	} else if d.Alike {
-		id = state.RowsAlike
+	if d.Missing+d.Changed == 0 && !d.Truncated && d.Extra > 0 {
+		id = state.RowsExtra
+	} else if d.OtherReplicasDiffer {
+		id = state.RowsDifferOnSeveral
 	}
 	return slices.Index(conditions, id)
 }
@@ -79,29 +79,29 @@ func (d *difference) gravity() int {
 func (d *difference) due(now time.Time) bool {
 	pause := openAgain
 	switch {
-	case d.Soon:
+	case d.Transient:
 		pause = soonAgain
-	case !d.Mended.IsZero():
+	case !d.RepairedAt.IsZero():
 		pause = mendedAgain
-	case d.Missing+d.Other == 0 && d.Surplus > 0:
+	case d.Missing+d.Changed == 0 && d.Extra > 0:
 		pause = onlyAgain
 	}
-	return now.Sub(d.Looked.Time) >= pause || ahead(d.Looked)
+	return now.Sub(d.CheckedAt.Time) >= pause || ahead(d.CheckedAt)
 }
 
 // found takes up ranges that differed at the first look.
 func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []compare.Difference) error {
 	odd := map[model.TableName]bool{}
 	found = slices.DeleteFunc(found, func(d compare.Difference) bool { // one range tells it of the whole table
-		again := odd[d.There.TableName]
-		odd[d.There.TableName] = again || otherTable(&d)
+		again := odd[d.Primary.TableName]
+		odd[d.Primary.TableName] = again || otherTable(&d)
 		return again
 	})
 	sure, busy, err := c.Pinpoint(ctx, found)
 	if err != nil {
 		return err
 	}
-	traced, err := s.o.Server.Trace(ctx, tablesOf(sure))
+	traced, err := s.o.Server.TrackTables(ctx, tablesOf(sure))
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []comp
 
 func tablesOf(found []compare.Difference) (out []model.TableName) {
 	for i := range found {
-		if name := found[i].There.TableName; !slices.Contains(out, name) {
+		if name := found[i].Primary.TableName; !slices.Contains(out, name) {
 			out = append(out, name)
 		}
 	}
@@ -129,12 +129,12 @@ func tablesOf(found []compare.Difference) (out []model.TableName) {
 
 // otherTable says that this replica does not have the table, or with other columns.
 func otherTable(d *compare.Difference) bool {
-	return d.Here.Rows == -1 || d.Here.Shape != d.There.Shape
+	return d.Local.Rows == -1 || d.Local.ColumnSignature != d.Primary.ColumnSignature
 }
 
 // note adds a range to what differs.
-func (s *stored) note(found *compare.Difference, traced []model.Traced) {
-	name := found.There.TableName
+func (s *persistentState) note(found *compare.Difference, traced []model.TrackedTable) {
+	name := found.Primary.TableName
 	t := s.find(name)
 	if t == nil { // dropped since
 		return
@@ -143,21 +143,21 @@ func (s *stored) note(found *compare.Difference, traced []model.Traced) {
 		t.other = true
 		return
 	}
-	i := slices.IndexFunc(s.Differ, func(d *difference) bool { return d.TableName == name })
+	i := slices.IndexFunc(s.Differences, func(d *difference) bool { return d.TableName == name })
 	if i < 0 {
-		i = len(s.Differ)
-		s.Differ = append(s.Differ, &difference{TableDiffer: model.TableDiffer{TableName: name, Since: state.StampOf(time.Now()), Also: []string{}}})
+		i = len(s.Differences)
+		s.Differences = append(s.Differences, &difference{TableDiff: model.TableDiff{TableName: name, Since: state.StampOf(time.Now()), AlsoOn: []string{}}})
 	}
-	d := s.Differ[i]
-	if i := slices.IndexFunc(traced, func(t model.Traced) bool { return t.TableName == name }); i >= 0 {
-		d.IDs, d.Newest = traced[i].IDs, traced[i].Newest
+	d := s.Differences[i]
+	if i := slices.IndexFunc(traced, func(t model.TrackedTable) bool { return t.TableName == name }); i >= 0 {
+		d.IDs, d.Newest = traced[i].IDs, traced[i].MaxTableID
 	}
 	if !d.Pass.Equal(t.Began.Time) {
-		d.Pass, d.Ranges, d.More, d.Tries = t.Began, nil, false, 0
+		d.Pass, d.Ranges, d.Truncated, d.Tries = t.Began, nil, false, 0
 	}
-	d.Looked, d.More = state.Stamp{}, d.More || len(d.Ranges) == maxRanges
+	d.CheckedAt, d.Truncated = state.Stamp{}, d.Truncated || len(d.Ranges) == maxRanges
 	if len(d.Ranges) < maxRanges {
-		d.Ranges = append(d.Ranges, found.Walk())
+		d.Ranges = append(d.Ranges, found.Range())
 	}
 }
 
@@ -167,8 +167,8 @@ func (s *Scanner) pending() (out []*difference) {
 	defer s.mu.Unlock()
 	now := time.Now()
 	first, _ := s.unprovenTables() // which are compared before
-	for _, d := range s.is.Differ {
-		if !d.due(now) || slices.ContainsFunc(first, func(t *table) bool { return t.TableName == d.TableName }) {
+	for _, d := range s.is.Differences {
+		if !d.due(now) || slices.ContainsFunc(first, func(t *tableState) bool { return t.TableName == d.TableName }) {
 			continue
 		}
 		for _, r := range s.asked {
@@ -191,13 +191,13 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 		}
 		if failed = err; err != nil {
 			s.o.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
-			now.Soon = true
+			now.Transient = true
 		}
 		s.mu.Lock()
 		if now == nil {
-			s.is.Differ = slices.DeleteFunc(s.is.Differ, func(o *difference) bool { return o == d })
+			s.is.Differences = slices.DeleteFunc(s.is.Differences, func(o *difference) bool { return o == d })
 		} else {
-			now.Looked, now.removes = state.StampOf(time.Now()), ""
+			now.CheckedAt, now.removes = state.StampOf(time.Now()), ""
 			*d = *now
 		}
 		s.mu.Unlock()

@@ -12,11 +12,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// examined is what is known of rows that differ, as of now.
-type examined struct {
+// diffAnalysis is what is known of rows that differ, as of now.
+type diffAnalysis struct {
 	node  string // named in advice, which is also shown on other hosts
-	rows  model.RowsDiffer
-	parts []part
+	rows  model.RowDiff
+	parts []diffRange
 	text  string      // both versions, as statements
 	also  []string    // other replicas that differ from it there
 	dark  string      // why it is not known whether others do
@@ -27,21 +27,21 @@ type examined struct {
 	disputed bool
 }
 
-// part is a range that differs.
-type part struct {
-	model.Walk
-	rows  model.RowsDiffer
+// diffRange is a range that differs.
+type diffRange struct {
+	model.TableRange
+	rows  model.RowDiff
 	alike bool // another replica does not have the primary's rows there either
 }
 
 // wrong says that rows are missing, or have other values.
-func (p *part) wrong() bool { return p.rows.Missing+p.rows.Other > 0 }
+func (p *diffRange) wrong() bool { return p.rows.Missing+p.rows.Changed > 0 }
 
 // sum adds up the parts that others have alike, or the rest.
-func (e *examined) sum(alike bool) (out model.RowsDiffer) {
+func (e *diffAnalysis) sum(alike bool) (out model.RowDiff) {
 	for _, p := range e.parts {
 		if p.alike == alike {
-			out = out.And(p.rows)
+			out = out.Add(p.rows)
 		}
 	}
 	return out
@@ -55,25 +55,25 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 		return nil, nil
 	}
 	c := compare.New(s.comparing(set, primary, compare.Options{}))
-	found, busy, err := c.Again(ctx, d.Ranges)
-	if errors.Is(err, model.ErrOtherKey) { // altered since: they are looked for anew
+	found, busy, err := c.Recheck(ctx, d.Ranges)
+	if errors.Is(err, model.ErrPrimaryKeyChanged) { // altered since: they are looked for anew
 		return s.moved(ctx, &d, true)
 	}
 	if err != nil || len(found) == 0 && len(busy) > 0 {
 		return &d, err
 	}
 	if len(found) == 0 {
-		s.o.Logger.Info("rows match the primary", "table", d.String(), "again", !d.Mended.IsZero())
+		s.o.Logger.Info("rows match the primary", "table", d.String(), "again", !d.RepairedAt.IsZero())
 		return s.moved(ctx, &d, false)
 	}
-	d.Ranges = compare.Walks(found)
+	d.Ranges = compare.Ranges(found)
 	now, err := s.settled(ctx, primary, c, d)
 	if len(busy) > 0 && err == nil { // of which nothing can be said yet
 		if now == nil {
 			now, d.Ranges = &d, nil
 		}
-		if now.Ranges, now.Soon = append(now.Ranges, busy...), true; now.Why == "" {
-			now.Why, now.Cure = writtenTo, "wait for resilver to check again"
+		if now.Ranges, now.Transient = append(now.Ranges, busy...), true; now.Reason == "" {
+			now.Reason, now.Hint = writtenTo, "wait for resilver to check again"
 		}
 	}
 	return now, err
@@ -84,20 +84,20 @@ const writtenTo = "the rows were being modified during every check"
 // settled judges ranges that do differ.
 func (s *Scanner) settled(ctx context.Context, primary string, c *compare.Comparison, d difference) (*difference, error) {
 	if len(d.Ranges) <= maxAlone { // another replica may have others of the same range otherwise
-		found, _, err := c.Parts(ctx, d.Ranges, 1)
+		found, _, err := c.CompareInChunks(ctx, d.Ranges, 1)
 		if err != nil {
 			return &d, err
 		}
-		d.Ranges = compare.Walks(found)
+		d.Ranges = compare.Ranges(found)
 	}
-	e := examined{node: s.o.Node, set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
+	e := diffAnalysis{node: s.o.Node, set: s.o.Settings(), disputed: s.o.AfterCrash().PrimaryUnverified}
 	if err := s.read(ctx, c, &d, &e); err != nil {
 		return &d, err
 	}
 	if !e.rows.Any() && e.dark == "" { // they were written meanwhile
 		return s.moved(ctx, &d, false)
 	}
-	if e.dark == "" && e.rows.Missing+e.rows.Other > 0 {
+	if e.dark == "" && e.rows.Missing+e.rows.Changed > 0 {
 		var err error
 		if e.also, e.dark, err = s.others(ctx, primary, e.parts); err != nil {
 			return &d, err
@@ -113,19 +113,19 @@ const maxAlone = 100
 const maxText = 64 << 20
 
 // read has the rows of both sides.
-func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference, e *examined) error {
+func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference, e *diffAnalysis) error {
 	parted := false
 	for left := d.Ranges; len(left) > 0; {
 		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrTooLarge) && !parted { // of the first range: row by row
-			found, _, err := c.Parts(ctx, left[:1], 1)
+		if errors.Is(err, model.ErrChunkTooLarge) && !parted { // of the first range: row by row
+			found, _, err := c.CompareInChunks(ctx, left[:1], 1)
 			if err != nil {
 				return err
 			}
-			left, parted = append(compare.Walks(found), left[1:]...), true
+			left, parted = append(compare.Ranges(found), left[1:]...), true
 			continue
 		}
-		if errors.Is(err, model.ErrTooLarge) || errors.Is(err, model.ErrNoRows) {
+		if errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable) {
 			e.why = err.Error()
 			break
 		}
@@ -136,27 +136,27 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 		if err != nil {
 			return err
 		}
-		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
+		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
 		}
 		parted = false
-		rows, text, err := s.o.Server.Hold(ctx, batch.Chunks)
+		rows, text, err := s.o.Server.DiffRows(ctx, batch.Chunks)
 		if err != nil {
 			e.why = err.Error()
 			break
 		}
 		e.add(batch.Chunks, rows)
 		e.text += text
-		if left = left[batch.Ended:]; (e.over(d) || len(e.text) > maxText) && len(left) > 0 {
-			e.rows.More = true
+		if left = left[batch.RangesDone:]; (e.over(d) || len(e.text) > maxText) && len(left) > 0 {
+			e.rows.Truncated = true
 			break
 		}
 	}
-	e.rows.More = e.rows.More || d.More || e.why != ""
+	e.rows.Truncated = e.rows.Truncated || d.Truncated || e.why != ""
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range e.rows.Keys {
-		if m, there := s.is.Mended[idOf(d.TableName, key)]; there && m.At.After(e.again.Time) {
+		if m, there := s.is.Repaired[idOf(d.TableName, key)]; there && m.At.After(e.again.Time) {
 			e.again = m.At
 		}
 	}
@@ -164,64 +164,64 @@ func (s *Scanner) read(ctx context.Context, c *compare.Comparison, d *difference
 }
 
 // deleteAdvice tells the operator how to remove extra rows without creating errant transactions.
-func (e *examined) deleteAdvice() string {
+func (e *diffAnalysis) deleteAdvice() string {
 	return "keep them, or delete them manually on " + e.node + " after SET sql_log_bin = 0"
 }
 
 // add takes up how rows of ranges differ.
-func (e *examined) add(chunks []model.Chunk, rows []model.RowsDiffer) {
+func (e *diffAnalysis) add(chunks []model.Chunk, rows []model.RowDiff) {
 	for i, r := range rows {
 		c, keys := &chunks[i], append(e.rows.Keys, r.Keys...)
-		e.rows = e.rows.And(r)
+		e.rows = e.rows.Add(r)
 		e.rows.Keys = keys
-		e.parts = append(e.parts, part{Walk: model.Walk{TableName: c.TableName, After: c.After, Upto: c.Upto, Single: true}, rows: r})
+		e.parts = append(e.parts, diffRange{TableRange: model.TableRange{TableName: c.TableName, After: c.After, Upto: c.Upto, SingleChunk: true}, rows: r})
 	}
 }
 
 // surplus says what becomes of rows that only this replica has.
-func (e *examined) surplus(d *difference) (why, cure string) {
-	if cure = e.deleteAdvice(); !e.rows.Over(e.set.MaxRows) {
+func (e *diffAnalysis) surplus(d *difference) (why, cure string) {
+	if cure = e.deleteAdvice(); !e.rows.Exceeds(e.set.MaxRows) {
 		cure = "run `resilver scan --remove-surplus " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to delete them"
 	}
-	if d.Listed > 0 && e.rows.Unread == 0 {
+	if d.Listed > 0 && e.rows.Unsaved == 0 {
 		cure = "to keep them on all nodes, take the statements in " + d.File + " on " + e.node + " and run them on the primary; or " + cure
 	}
 	return "the primary lacks these rows, which may be intentional", cure
 }
 
 // over says that these are more rows than are changed; those that stay do not count.
-func (e *examined) over(d *difference) bool {
+func (e *diffAnalysis) over(d *difference) bool {
 	rows := e.sum(false)
-	if rows.More = e.rows.More; d.removes == "" {
-		rows.Surplus = 0
+	if rows.Truncated = e.rows.Truncated; d.removes == "" {
+		rows.Extra = 0
 	}
-	return rows.Over(e.set.MaxRows)
+	return rows.Exceeds(e.set.MaxRows)
 }
 
 // rebuildAdvice is the fix for differences that row repair cannot handle.
-func (e *examined) rebuildAdvice() string {
+func (e *diffAnalysis) rebuildAdvice() string {
 	return "run `resilver rebuild` on " + e.node + " to clone all data again"
 }
 
 // alike says why rows stay that other replicas do not have as the primary either.
-func (e *examined) alike() (why, cure string) {
+func (e *diffAnalysis) alike() (why, cure string) {
 	return "the same rows also differ from the primary on " + strings.Join(e.also, ", ") + ", so the primary may be wrong",
 		"correct the rows on the primary or, if the primary is right, " + e.rebuildAdvice()
 }
 
 // verdict says why rows are not repaired by themselves, and what ends that; empty: they are.
 // Soon: it passes.
-func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
+func (e *diffAnalysis) verdict(d *difference) (why, cure string, soon bool) {
 	mine := e.sum(false)
 	switch {
 	case e.disputed:
 		return "the primary crashed and may be the one that lost rows", "run `resilver status` to see the commands for choosing which node's rows to keep", true
-	case d.removes != "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && !e.over(d): // whatever others have
+	case d.removes != "" && e.rows.Missing+e.rows.Changed == 0 && e.why == "" && !e.over(d): // whatever others have
 		return "", "", false
-	case d.removes == "" && e.rows.Missing+e.rows.Other == 0 && e.why == "" && e.dark == "":
+	case d.removes == "" && e.rows.Missing+e.rows.Changed == 0 && e.why == "" && e.dark == "":
 		why, cure = e.surplus(d)
 		return why, cure, false
-	case len(e.also) > 0 && mine.Missing+mine.Other == 0 && (d.removes == "" || mine.Surplus == 0):
+	case len(e.also) > 0 && mine.Missing+mine.Changed == 0 && (d.removes == "" || mine.Extra == 0):
 		why, cure = e.alike()
 		return why, cure, false
 	case e.why != "":
@@ -234,20 +234,20 @@ func (e *examined) verdict(d *difference) (why, cure string, soon bool) {
 		return e.dark, "wait for resilver to check again; if a node is permanently gone, run `resilver node remove`", true
 	case d.removes != "":
 		return "", "", false
-	case !e.set.Heals:
+	case !e.set.AutoRepair:
 		return "policy.mode is observe", "run `resilver mode heal`, then run `resilver scan " + quote.Shell(d.TableName.String()) + "` on " + e.node + " to repair the rows immediately", false
 	}
 	return "", "", false
 }
 
 // left is what stays after a repair, and why.
-func (e *examined) left(d *difference) (rows model.RowsDiffer, why, cure string) {
+func (e *diffAnalysis) left(d *difference) (rows model.RowDiff, why, cure string) {
 	rows = e.sum(true)
 	if rows.Any() {
 		why, cure = e.alike()
 	}
 	if d.removes == "" {
-		if rows.Surplus = e.rows.Surplus; why == "" && rows.Surplus > 0 {
+		if rows.Extra = e.rows.Extra; why == "" && rows.Extra > 0 {
 			why, cure = e.surplus(d)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-var excluded = model.LeftOut{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
+var excluded = model.SkippedTable{Table: still.String(), Reason: "matches the verify.exclude pattern s.st*"}
 
 // setExclude is an operator's change of verify.exclude while the sidecar runs.
 func (m *fakeCluster) setExclude(patterns ...string) {
@@ -40,7 +40,7 @@ func TestExcludedTables(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 				m.change(func(here comparetest.Rows) {
-					here[7], here[100], m.set.Every, m.set.Heals = 5000, 1, c.every, false
+					here[7], here[100], m.set.Interval, m.set.AutoRepair = 5000, 1, c.every, false
 					delete(here, 8)
 					if !c.known {
 						m.set.Exclude = []string{"percona", "s.st*"}
@@ -49,12 +49,12 @@ func TestExcludedTables(t *testing.T) {
 				before := maps.Clone(m.nodes["db2"][still])
 				if c.known {
 					later()
-					if d := s.Doubt(); d == nil || d.ID != state.RowsDiffer {
+					if d := s.DataCondition(); d == nil || d.ID != state.RowsDiffer {
 						t.Fatalf("nothing was found: %+v", d)
 					}
 				}
 				m.change(func(comparetest.Rows) {
-					m.set.Heals, m.set.Exclude = true, []string{"percona", "s.st*"}
+					m.set.AutoRepair, m.set.Exclude = true, []string{"percona", "s.st*"}
 					if c.off {
 						m.dark = "db1"
 					}
@@ -64,16 +64,16 @@ func TestExcludedTables(t *testing.T) {
 				})
 				later()
 				is := s.Status()
-				if !slices.Equal(is.LeftOut, []model.LeftOut{excluded}) || len(is.Differ)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.Doubt() != nil {
-					t.Errorf("%+v, %+v", is, s.Doubt())
+				if !slices.Equal(is.Skipped, []model.SkippedTable{excluded}) || len(is.Diffs)+len(is.Failed)+len(is.Repaired) > 0 || is.Tables != 1 || s.DataCondition() != nil {
+					t.Errorf("%+v, %+v", is, s.DataCondition())
 				}
-				if d := s.Unproven(filepath.Join(m.dir, "data")); d != nil {
+				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d != nil {
 					t.Errorf("it is still to be compared: %+v", d)
 				}
 				if !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
 					t.Errorf("rows were changed: %+v", m.history)
 				}
-				m.change(func(comparetest.Rows) { m.set.Every, m.set.Exclude, m.dark = 10*time.Minute, nil, "" })
+				m.change(func(comparetest.Rows) { m.set.Interval, m.set.Exclude, m.dark = 10*time.Minute, nil, "" })
 				later()
 				m.equal(100)
 			})
@@ -84,8 +84,8 @@ func TestExcludedTables(t *testing.T) {
 // TestExcludedMeanwhile: a difference that is about to be repaired is let go of.
 func TestExcludedMeanwhile(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
-		m.change(func(here comparetest.Rows) { here[7], m.set.Every, m.set.Exclude = 5000, 0, []string{"s"} })
-		d := difference{TableDiffer: model.TableDiffer{TableName: still}, Ranges: []model.Walk{{TableName: still, Single: true}}}
+		m.change(func(here comparetest.Rows) { here[7], m.set.Interval, m.set.Exclude = 5000, 0, []string{"s"} })
+		d := difference{TableDiff: model.TableDiff{TableName: still}, Ranges: []model.TableRange{{TableName: still, SingleChunk: true}}}
 		if left, err := s.examine(t.Context(), "db1", d); left != nil || err != nil || m.nodes["db2"][still][7] != 5000 {
 			t.Errorf("%+v, %v", left, err)
 		}
@@ -98,7 +98,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		m.setExclude("s.st*")
 		err := s.Begin(t.Context(), []model.TableName{hot, still}, true, "ana")
-		if no, is := err.(*Refusal); !is || no.Why != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Cure, "resilver config verify.exclude") { //nolint:errorlint // by its contract
+		if no, is := err.(*Refusal); !is || no.Reason != "cannot scan s.still: matches the verify.exclude pattern s.st*" || !strings.Contains(no.Hint, "resilver config verify.exclude") { //nolint:errorlint // by its contract
 			t.Errorf("%v", err)
 		}
 		m.change(func(here comparetest.Rows) { here[7] = 5000 })
@@ -107,7 +107,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if is := s.Status(); is.Asked != 0 || m.nodes["db2"][still][7] != 5000 {
+		if is := s.Status(); is.Requested != 0 || m.nodes["db2"][still][7] != 5000 {
 			t.Errorf("%+v", is)
 		}
 		m.setExclude()
@@ -120,7 +120,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 		m.setExclude("s")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if is := s.Status(); is.Asked != 0 || len(is.LeftOut) != 2 || m.nodes["db2"][still][7] != 5000 {
+		if is := s.Status(); is.Requested != 0 || len(is.Skipped) != 2 || m.nodes["db2"][still][7] != 5000 {
 			t.Errorf("%+v", is)
 		}
 	})
@@ -128,7 +128,7 @@ func TestExcludedIsAskedFor(t *testing.T) {
 
 // TestExcludedBeforeAStart: a later process goes by the settings that it finds.
 func TestExcludedBeforeAStart(t *testing.T) {
-	is := &stored{Mended: map[string]mended{}}
+	is := &persistentState{Repaired: map[string]repairedRow{}}
 	is.exclude([]string{"s.still"})
 	is.listed([]model.TableSize{{TableName: still, Bytes: 7}, {TableName: hot, Bytes: 8}}, nil)
 	for _, c := range []struct {

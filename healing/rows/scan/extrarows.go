@@ -20,25 +20,25 @@ const maxNamed = 20
 // keepFor bounds what a heal waits for.
 const keepFor = 3 * time.Minute
 
-// Keeping is what Keep must know of a rebuild.
-type Keeping struct {
+// ExtraRowsOptions is what Keep must know of a rebuild.
+type ExtraRowsOptions struct {
 	Rebuild, Primary string
-	Answers          bool // the server does
-	// Room is asked before so many bytes are written in all; an error ends it.
-	Room func(bytes int64) error
+	ServerReachable  bool // the server does
+	// CheckSpace is asked before so many bytes are written in all; an error ends it.
+	CheckSpace func(bytes int64) error
 }
 
-// Keep writes down the rows that comparisons have found on this replica and not at the primary,
+// SaveExtraRows writes down the rows that comparisons have found on this replica and not at the primary,
 // before a rebuild copies over them; nil where there are none. Of a server that does not answer
 // they are those that were written down when they were found. What cannot be read is said, and
 // holds up no heal.
 // Those of tables that are not compared, as by verify.exclude, stay in the old datadir alone.
-func (s *Scanner) Keep(ctx context.Context, o Keeping) (*model.OnlyHere, error) {
+func (s *Scanner) SaveExtraRows(ctx context.Context, o ExtraRowsOptions) (*model.ExtraRows, error) {
 	var differ []difference
 	s.mu.Lock()
-	if s.is.Data == s.o.Data() {
-		for _, d := range s.is.Differ {
-			if d.Surplus > 0 || d.More || d.Looked.IsZero() {
+	if s.is.DataID == s.o.DataID() {
+		for _, d := range s.is.Differences {
+			if d.Extra > 0 || d.Truncated || d.CheckedAt.IsZero() {
 				differ = append(differ, *d)
 			}
 		}
@@ -53,41 +53,41 @@ func (s *Scanner) Keep(ctx context.Context, o Keeping) (*model.OnlyHere, error) 
 	}
 	limited, end := context.WithTimeoutCause(ctx, keepFor, fmt.Errorf("read timed out after %s", keepFor))
 	defer end()
-	k := keeper{s: s, place: place, o: o}
+	k := extraRowsWriter{s: s, place: place, o: o}
 	for i := range differ {
 		d, before := &differ[i], k.out.Rows
-		if o.Answers {
+		if o.ServerReachable {
 			err = k.read(limited, d)
 		} else {
 			err = k.copyFound(d)
 		}
-		if err != nil && k.out.Unread == "" {
-			k.out.Unread = d.TableName.String() + ": " + errors.Join(err, context.Cause(limited)).Error()
+		if err != nil && k.out.UnsavedReason == "" {
+			k.out.UnsavedReason = d.TableName.String() + ": " + errors.Join(err, context.Cause(limited)).Error()
 		}
 		if k.out.Rows > before && len(k.out.Tables) < maxNamed {
 			k.out.Tables = append(k.out.Tables, d.TableName.String())
 		}
 	}
-	if err := errors.Join(k.close(), context.Cause(ctx)); err != nil || k.out.Rows == 0 && k.out.Unread == "" {
+	if err := errors.Join(k.close(), context.Cause(ctx)); err != nil || k.out.Rows == 0 && k.out.UnsavedReason == "" {
 		return nil, err
 	}
 	return &k.out, nil
 }
 
-// keeper writes one file.
-type keeper struct {
+// extraRowsWriter writes one file.
+type extraRowsWriter struct {
 	s     *Scanner
-	place datadir.Place
-	o     Keeping
+	place datadir.StagingArea
+	o     ExtraRowsOptions
 	file  *os.File
 	bytes int64
-	out   model.OnlyHere
+	out   model.ExtraRows
 }
 
 // read asks the primary which rows of the ranges it has by now, whatever the replica has applied.
 // What it has behind the last row here is none of them.
-func (k *keeper) read(ctx context.Context, d *difference) error {
-	names, newer, err := k.s.o.Server.Find(ctx, d.traced())
+func (k *extraRowsWriter) read(ctx context.Context, d *difference) error {
+	names, newer, err := k.s.o.Server.FindTrackedTables(ctx, d.traced())
 	for _, name := range append(names, newer...) {
 		if err == nil {
 			err = k.table(ctx, d, name)
@@ -97,56 +97,56 @@ func (k *keeper) read(ctx context.Context, d *difference) error {
 }
 
 // table is the one that has the rows now.
-func (k *keeper) table(ctx context.Context, d *difference, name model.TableName) error {
+func (k *extraRowsWriter) table(ctx context.Context, d *difference, name model.TableName) error {
 	last, err := k.s.o.Server.LastKey(ctx, name)
 	if err != nil || last == nil {
 		return err
 	}
 	ranges := slices.Clone(d.Ranges)
-	if d.More || name != d.TableName {
-		ranges = []model.Walk{{TableName: name}}
+	if d.Truncated || name != d.TableName {
+		ranges = []model.TableRange{{TableName: name}}
 	}
 	for i := range ranges {
 		if ranges[i].Upto == nil {
 			ranges[i].Upto = last
 		}
 	}
-	o := k.s.comparing(k.s.o.Settings(), k.o.Primary, compare.Options{Later: true, Sums: k.s.o.Server.Sums, Follow: func(context.Context, string) error { return nil }})
+	o := k.s.comparing(k.s.o.Settings(), k.o.Primary, compare.Options{AllowAhead: true, Checksums: k.s.o.Server.ChecksumChunks, SyncTo: func(context.Context, string) error { return nil }})
 	o.Lags = func() map[string]float64 { return nil } // this node's own would never end
 	c := compare.New(o)
-	found, _, err := c.Parts(ctx, ranges, 200)
+	found, _, err := c.CompareInChunks(ctx, ranges, 200)
 	if err != nil {
 		return err
 	}
 	parted := false
-	for left := compare.Walks(found); len(left) > 0; {
+	for left := compare.Ranges(found); len(left) > 0; {
 		batch, err := c.Fetch(ctx, left)
-		if errors.Is(err, model.ErrTooLarge) && !parted {
-			fine, _, err := c.Parts(ctx, left[:1], 1)
+		if errors.Is(err, model.ErrChunkTooLarge) && !parted {
+			fine, _, err := c.CompareInChunks(ctx, left[:1], 1)
 			if err != nil {
 				return err
 			}
-			left, parted = slices.Concat(compare.Walks(fine), left[1:]), true
+			left, parted = slices.Concat(compare.Ranges(fine), left[1:]), true
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		if batch.Ended == 0 || batch.Ended > len(left) {
-			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.Ended, len(left))
+		if batch.RangesDone == 0 || batch.RangesDone > len(left) {
+			return fmt.Errorf("the primary returned results for %d ranges, but %d were requested", batch.RangesDone, len(left))
 		}
-		if err := k.s.o.Server.OnlyHere(ctx, batch.Chunks, k.write); err != nil {
+		if err := k.s.o.Server.DumpExtraRows(ctx, batch.Chunks, k.write); err != nil {
 			return err
 		}
-		left, parted = left[batch.Ended:], false
+		left, parted = left[batch.RangesDone:], false
 	}
 	return nil
 }
 
 // copyFound takes over what was written down when the rows were found.
-func (k *keeper) copyFound(d *difference) error {
+func (k *extraRowsWriter) copyFound(d *difference) error {
 	if d.Listed > 0 {
-		text, err := k.place.ReadDiffering(d.File)
+		text, err := k.place.ReadDifferingRows(d.File)
 		if err == nil {
 			err = k.write(d.Listed, text)
 		}
@@ -154,7 +154,7 @@ func (k *keeper) copyFound(d *difference) error {
 			return err
 		}
 	}
-	if d.Listed < d.Surplus || d.More || d.Looked.IsZero() {
+	if d.Listed < d.Extra || d.Truncated || d.CheckedAt.IsZero() {
 		return errors.New("mysqld is unreachable")
 	}
 	return nil
@@ -163,16 +163,16 @@ func (k *keeper) copyFound(d *difference) error {
 // roomFor is how many bytes are written before it is asked for room again.
 const roomFor = 16 << 20
 
-func (k *keeper) write(rows int, text string) (err error) {
+func (k *extraRowsWriter) write(rows int, text string) (err error) {
 	if k.file == nil {
-		if k.file, err = k.place.OnlyHere(k.o.Rebuild); err != nil {
+		if k.file, err = k.place.CreateExtraRows(k.o.Rebuild); err != nil {
 			return err
 		}
 		k.out.File = k.file.Name()
-		text = mysql.OnlyHereHead + text
+		text = mysql.ExtraRowsHeader + text
 	}
 	if after := k.bytes + int64(len(text)); k.bytes == 0 || after/roomFor > k.bytes/roomFor {
-		if err := k.o.Room(max(after, roomFor)); err != nil {
+		if err := k.o.CheckSpace(max(after, roomFor)); err != nil {
 			return err
 		}
 	}
@@ -182,7 +182,7 @@ func (k *keeper) write(rows int, text string) (err error) {
 	return err
 }
 
-func (k *keeper) close() error {
+func (k *extraRowsWriter) close() error {
 	if k.file == nil {
 		return nil
 	}

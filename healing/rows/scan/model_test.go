@@ -43,7 +43,7 @@ type fakeCluster struct {
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
 	anyCase  bool   // of names of tables is the same
-	holding  *model.Holding
+	holding  *model.LeaseInfo
 	history  []model.Record
 	set      Settings
 	dir      string
@@ -53,7 +53,7 @@ type fakeCluster struct {
 
 func newModel(t *testing.T, seed uint64) *fakeCluster {
 	m := &fakeCluster{t: t, r: rand.New(rand.NewPCG(seed, 1)), nodes: map[string]comparetest.Tables{}, dir: t.TempDir(), data: "d1", //nolint:gosec // cases to try, no secret
-		set: Settings{Every: 10 * time.Minute, MaxLag: time.Minute, Stall: time.Minute, MaxRows: 100, Heals: true}}
+		set: Settings{Interval: 10 * time.Minute, MaxLag: time.Minute, StallTimeout: time.Minute, MaxRows: 100, AutoRepair: true}}
 	if err := os.MkdirAll(filepath.Join(m.dir, "data", "mysql"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -69,9 +69,9 @@ func newModel(t *testing.T, seed uint64) *fakeCluster {
 
 // start is that of a sidecar; one ends with its context.
 func (m *fakeCluster) start(ctx context.Context) *Scanner {
-	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, Data: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
-		Datadir: func() string { return filepath.Join(m.dir, "data") },
-		Seen:    func() state.Observation { return m.Observe(ctx) }, Fresh: time.Hour, Cluster: m, Leases: m, Server: m, Ask: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
+	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
+		Datadir:         func() string { return filepath.Join(m.dir, "data") },
+		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -97,10 +97,10 @@ func (m *fakeCluster) write() {
 	}
 }
 
-func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumOrder) (model.Checksums, error) {
+func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumRequest) (model.Checksums, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if order.Primary && node != "db1" {
+	if order.RequirePrimary && node != "db1" {
 		return model.Checksums{}, model.ErrNotPrimary
 	}
 	if node == m.dark {
@@ -109,10 +109,10 @@ func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumOr
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
-	if i := slices.IndexFunc(order.Walks, func(w model.Walk) bool { return m.unread && w.TableName == still }); i == 0 {
+	if i := slices.IndexFunc(order.Ranges, func(w model.TableRange) bool { return m.unread && w.TableName == still }); i == 0 {
 		return model.Checksums{}, errors.New("the table is marked as crashed")
 	} else if i > 0 {
-		order.Walks = order.Walks[:i]
+		order.Ranges = order.Ranges[:i]
 	}
 	out := m.nodes[node].Answer(order, 20, func() bool { return m.r.IntN(9) == 0 })
 	if m.silent {
@@ -125,7 +125,7 @@ func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumOr
 func (m *fakeCluster) View() state.View {
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for name, source := range map[string]string{"db1": "", "db2": "db1", "db3": "db1"} {
-		v.Nodes[name] = state.NodeView{Alive: true, Heard: true, Report: modeltest.Server(name, source, "").Report}
+		v.Nodes[name] = state.NodeView{Alive: true, HasReport: true, Report: modeltest.Server(name, source, "").Report}
 	}
 	return v
 }
@@ -144,7 +144,7 @@ func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, erro
 	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
 }
 
-func (m *fakeCluster) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.r.IntN(3) > 0 {
@@ -153,7 +153,7 @@ func (m *fakeCluster) Sums(_ context.Context, chunks []model.Chunk) ([]model.Chu
 	return m.nodes["db2"].Sums(chunks), nil
 }
 
-func (m *fakeCluster) Hold(_ context.Context, want []model.Chunk) ([]model.RowsDiffer, string, error) {
+func (m *fakeCluster) DiffRows(_ context.Context, want []model.Chunk) ([]model.RowDiff, string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.nodes["db2"].Hold(want), "-- rows\n", nil
@@ -166,8 +166,8 @@ func (m *fakeCluster) LastKey(_ context.Context, t model.TableName) (model.Key, 
 	return model.Key{strconv.Itoa(keys[len(keys)-1])}, nil
 }
 
-// OnlyHere: a statement for each row.
-func (m *fakeCluster) OnlyHere(_ context.Context, there []model.Chunk, write func(int, string) error) error {
+// DumpExtraRows: a statement for each row.
+func (m *fakeCluster) DumpExtraRows(_ context.Context, there []model.Chunk, write func(int, string) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range there {
@@ -188,26 +188,26 @@ func (m *fakeCluster) OnlyHere(_ context.Context, there []model.Chunk, write fun
 	return nil
 }
 
-func (m *fakeCluster) Trace(ctx context.Context, tables []model.TableName) ([]model.Traced, error) {
+func (m *fakeCluster) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ids.Trace(ctx, tables)
+	return m.ids.TrackTables(ctx, tables)
 }
 
-func (m *fakeCluster) Find(ctx context.Context, traced []model.Traced) (found, newer []model.TableName, err error) {
+func (m *fakeCluster) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ids.Find(ctx, traced)
+	return m.ids.FindTrackedTables(ctx, traced)
 }
 
-func (m *fakeCluster) Openness(context.Context) (mysql.Openness, error) {
-	return mysql.Openness{ReadOnly: true, SuperReadOnly: true}, nil
+func (m *fakeCluster) AccessState(context.Context) (mysql.AccessState, error) {
+	return mysql.AccessState{ReadOnly: true, SuperReadOnly: true}, nil
 }
 
-func (m *fakeCluster) CloseForRoot(context.Context) error { return nil }
+func (m *fakeCluster) RestoreSuperReadOnly(context.Context) error { return nil }
 
-// ApplyTo: at first the replica is ahead.
-func (m *fakeCluster) ApplyTo(_ context.Context, _, position string, _ time.Duration) error {
+// ApplyUntil: at first the replica is ahead.
+func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if was := m.stopped; !was {
@@ -222,7 +222,7 @@ func (m *fakeCluster) ApplyTo(_ context.Context, _, position string, _ time.Dura
 	return nil
 }
 
-func (m *fakeCluster) Mend(_ context.Context, _ string, want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (mysql.Mended, error) {
+func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (mysql.RepairCounts, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.stopped || m.holding == nil {
@@ -247,13 +247,13 @@ func (m *fakeCluster) State() model.LeaseState {
 	return model.LeaseState{Lease: m.holding}
 }
 
-func (m *fakeCluster) Acquire(_ context.Context, req model.Request) (model.Lease, error) {
+func (m *fakeCluster) Acquire(_ context.Context, req model.LeaseRequest) (model.Lease, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.holding != nil {
 		return nil, &model.Refusal{Guard: "lease", Reason: "held"}
 	}
-	m.holding = &model.Holding{Holder: "db2", ID: req.ID, Trigger: req.Trigger}
+	m.holding = &model.LeaseInfo{Holder: "db2", ID: req.ID, Trigger: req.Trigger}
 	return m.lease(), nil
 }
 

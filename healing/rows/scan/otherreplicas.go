@@ -17,11 +17,11 @@ const otherLooks = 8
 
 // others finds out which other replicas do not have the primary's rows either that are missing or
 // others here, and marks their parts; if that is not known of one, it says why.
-func (s *Scanner) others(ctx context.Context, primary string, parts []part) (also []string, dark string, err error) {
-	var ranges []model.Walk
+func (s *Scanner) others(ctx context.Context, primary string, parts []diffRange) (also []string, dark string, err error) {
+	var ranges []model.TableRange
 	for _, p := range parts {
 		if p.wrong() {
-			ranges = append(ranges, p.Walk)
+			ranges = append(ranges, p.TableRange)
 		}
 	}
 	view := s.o.Cluster.View()
@@ -34,14 +34,14 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 		if err == nil && len(left) > 0 { // perhaps only in rows that are its own
 			alike, err = s.markAlike(ctx, primary, name, left, parts)
 		}
-		switch other := view.StateOf(name, primary, s.o.Fresh); {
+		switch other := view.StateOf(name, primary, s.o.MaxReportAge); {
 		case ctx.Err() != nil:
 			return nil, "", err
 		case errors.Is(err, errNoTable): // it says nothing of the rows
 		case err != nil:
 			dark = fmt.Sprintf("cannot determine whether the rows on %s match the primary: %s", name, err)
-		case alike && !other.InTime():
-			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Words())
+		case alike && !other.CaughtUp():
+			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because of its state: %s", name, other.Cause().Message())
 		case alike && other.Lag.Behind > s.o.Settings().MaxLag: // on purpose, too
 			dark = fmt.Sprintf("the rows on %s also differ from the primary, possibly because it is %.0f s behind", name, other.Lag.Behind.Seconds())
 		case alike:
@@ -53,24 +53,24 @@ func (s *Scanner) others(ctx context.Context, primary string, parts []part) (als
 
 // differAt asks primary and node for the same ranges until they are the same, and returns those
 // that are not. One of an older release has sums of its own kind.
-func (s *Scanner) differAt(ctx context.Context, primary, node string, left []model.Walk) ([]model.Walk, error) {
+func (s *Scanner) differAt(ctx context.Context, primary, node string, left []model.TableRange) ([]model.TableRange, error) {
 	for try := range otherLooks {
 		if err := retry.Wait(ctx, time.Duration(try)*200*time.Millisecond); err != nil {
 			return nil, err
 		}
-		var differ []model.Walk
+		var differ []model.TableRange
 		for ; len(left) > 0; left = left[min(maxTodo, len(left)):] {
 			some := left[:min(maxTodo, len(left))]
-			here, err := s.sums(ctx, node, model.ChecksumOrder{Hash: model.HashCRC}, some)
+			here, err := s.sums(ctx, node, model.ChecksumRequest{Hash: model.HashCRC}, some)
 			if err != nil {
 				return nil, err
 			}
-			there, err := s.sums(ctx, primary, model.ChecksumOrder{Hash: here[0].Hash, Primary: true}, some)
+			there, err := s.sums(ctx, primary, model.ChecksumRequest{Hash: here[0].Hash, RequirePrimary: true}, some)
 			if err != nil {
 				return nil, err
 			}
 			for i := range some {
-				if !there[i].Same(here[i]) {
+				if !there[i].Equal(here[i]) {
 					differ = append(differ, some[i])
 				}
 			}
@@ -84,11 +84,11 @@ func (s *Scanner) differAt(ctx context.Context, primary, node string, left []mod
 
 // markAlike marks the parts of ranges of whose rows a node lacks some, too. Where they are too
 // large to be sent, ranges that differ are taken for that.
-func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []model.Walk, parts []part) (any bool, err error) {
+func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []model.TableRange, parts []diffRange) (any bool, err error) {
 	have, large := map[string]map[string]bool{}, false
 	for _, name := range []string{primary, node} {
-		chunks, err := s.sums(ctx, name, model.ChecksumOrder{Data: true, Hash: model.HashCRC, Primary: name == primary}, ranges)
-		if large = errors.Is(err, model.ErrTooLarge) || errors.Is(err, model.ErrNoRows); large {
+		chunks, err := s.sums(ctx, name, model.ChecksumRequest{WithRows: true, Hash: model.HashCRC, RequirePrimary: name == primary}, ranges)
+		if large = errors.Is(err, model.ErrChunkTooLarge) || errors.Is(err, model.ErrRowsNotRepairable); large {
 			break
 		}
 		if err != nil {
@@ -103,7 +103,7 @@ func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []
 	}
 	for i := range parts {
 		p := &parts[i]
-		same := func(w model.Walk) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
+		same := func(w model.TableRange) bool { return slices.Equal(w.After, p.After) && slices.Equal(w.Upto, p.Upto) }
 		lacks := func(r model.Row) bool { return have[primary][r.String()] && !have[node][r.String()] }
 		if slices.ContainsFunc(ranges, same) && (large || slices.ContainsFunc(p.rows.Rows, lacks)) {
 			p.alike, any = true, true
@@ -116,17 +116,17 @@ func (s *Scanner) markAlike(ctx context.Context, primary, node string, ranges []
 var errNoTable = errors.New("the table does not exist")
 
 // sums are those of ranges at a node, one each.
-func (s *Scanner) sums(ctx context.Context, node string, order model.ChecksumOrder, ranges []model.Walk) (out []model.Chunk, err error) {
+func (s *Scanner) sums(ctx context.Context, node string, order model.ChecksumRequest, ranges []model.TableRange) (out []model.Chunk, err error) {
 	for i := range ranges {
-		ranges[i].Single = true
+		ranges[i].SingleChunk = true
 	}
 	for len(out) < len(ranges) {
-		order.Walks, order.Later = ranges[len(out):], true
-		is, err := s.o.Ask(ctx, node, order)
+		order.Ranges, order.AllowLaterPosition = ranges[len(out):], true
+		is, err := s.o.FetchChecksums(ctx, node, order)
 		if err != nil {
 			return nil, err
 		}
-		if is.Ended == 0 || is.Ended > len(ranges)-len(out) || len(is.Chunks) != is.Ended {
+		if is.RangesDone == 0 || is.RangesDone > len(ranges)-len(out) || len(is.Chunks) != is.RangesDone {
 			return nil, errNoTable
 		}
 		out = append(out, is.Chunks...)

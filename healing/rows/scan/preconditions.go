@@ -12,9 +12,9 @@ import (
 // off says why this node's rows are not compared, for as long as it is as it is; empty: they
 // are, if anything asks for it.
 func (s *Scanner) off() string {
-	obs := s.o.Seen()
-	switch is := state.Shown(obs); {
-	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary:
+	obs := s.o.LastObservation()
+	switch is := state.FromObservation(obs); {
+	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge).Role == state.RolePrimary:
 		return s.o.Node + " is the primary; only replicas are scanned"
 	case obs.Source() == nil:
 		return s.o.Node + " is not a replica with exactly one source"
@@ -31,14 +31,14 @@ func (s *Scanner) primary() (string, error) {
 	if s.off() != "" {
 		return "", nil
 	}
-	role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh)
+	role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge)
 	if role.Role != state.RoleReplica || role.Primary == "" {
 		return "", errors.New("the primary is not known")
 	}
-	if !state.Shown(s.o.Seen()).Replicates() {
+	if !state.FromObservation(s.o.LastObservation()).Replicates() {
 		return "", errors.New(s.o.Node + " is not replicating")
 	}
-	if s.o.Data() == "" {
+	if s.o.DataID() == "" {
 		return "", errors.New("the datadir of " + s.o.Node + " has not been identified yet")
 	}
 	return role.Primary, s.disturbs()
@@ -52,10 +52,10 @@ func (s *Scanner) disturbs() error {
 	s.mu.Lock()
 	urgent := s.unproven != nil // until then no other node is copied from this one
 	s.mu.Unlock()
-	if l := s.o.Leases.State().InForce(); l != nil && !urgent {
+	if l := s.o.Leases.State().ActiveLease(); l != nil && !urgent {
 		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
 	}
-	if d := repair.Doubt(s.o.Datadir()); d != nil && d.ID == state.HalfRepaired {
+	if d := repair.DataCondition(s.o.Datadir()); d != nil && d.ID == state.RepairUnfinished {
 		return errors.New(d.Detail())
 	}
 	return nil

@@ -23,16 +23,16 @@ func (s *Scanner) repaired(ctx context.Context) error {
 	if dir == "" {
 		return nil
 	}
-	left, err := repair.Left(dir)
+	left, err := repair.LoadUnverified(dir)
 	if err != nil {
 		return err
 	}
-	if left != nil && state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Role == state.RolePrimary { // its rows are the ones that count
-		err, left = left.Compared(), nil
+	if left != nil && state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge).Role == state.RolePrimary { // its rows are the ones that count
+		err, left = left.MarkCompared(), nil
 	}
 	var found, newer []model.TableName
 	if left != nil {
-		if found, newer, err = s.o.Server.Find(ctx, left.Traced); err != nil {
+		if found, newer, err = s.o.Server.FindTrackedTables(ctx, left.Traced); err != nil {
 			return err
 		}
 		left.Tables = slices.Concat(found, newer)
@@ -41,11 +41,11 @@ func (s *Scanner) repaired(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.newer = newer
 	if s.unproven = left; left == nil {
-		s.is.Unproven = nil
+		s.is.Unverified = nil
 		return err
 	}
-	if !slices.Equal(s.is.Unproven, found) { // rows may have come into a table behind its comparison
-		s.is.Unproven, s.is.Moved = found, state.StampOf(time.Now())
+	if !slices.Equal(s.is.Unverified, found) { // rows may have come into a table behind its comparison
+		s.is.Unverified, s.is.Moved = found, state.StampOf(time.Now())
 	}
 	if s.is.Moved.After(left.At.Time) {
 		left.At = s.is.Moved
@@ -56,26 +56,26 @@ func (s *Scanner) repaired(ctx context.Context) error {
 // unprovenTables are those of a repair that were not compared since, and whether they are to be
 // tried now; with the lock. One that the primary does not have is no proof: it may have another
 // name there already.
-func (s *Scanner) unprovenTables() (left, now []*table) {
+func (s *Scanner) unprovenTables() (left, now []*tableState) {
 	if s.unproven == nil {
 		return nil, nil
 	}
 	for _, name := range s.unproven.Tables {
-		if name.ExcludedBy(s.is.Exclude) != "" || slices.Contains(s.local, name) || slices.ContainsFunc(s.is.LeftOut, func(o model.LeftOut) bool { return o.Table == name.String() }) {
+		if name.ExcludedBy(s.is.Exclude) != "" || slices.Contains(s.local, name) || slices.ContainsFunc(s.is.Skipped, func(o model.SkippedTable) bool { return o.Table == name.String() }) {
 			continue
 		}
 		t := s.is.find(name)
 		if t == nil {
-			left = append(left, &table{TableName: name, Failed: "the primary has no table " + name.String(), other: true})
+			left = append(left, &tableState{TableName: name, Failed: "the primary has no table " + name.String(), other: true})
 			continue
 		}
-		if !t.Proven.Before(s.unproven.At.Time) && !ahead(t.Proven) && t.Failed == "" {
+		if !t.VerifiedAt.Before(s.unproven.At.Time) && !ahead(t.VerifiedAt) && t.Failed == "" {
 			continue
 		}
 		if t.Began.Before(s.unproven.At.Time) {
 			t.After = nil
 		}
-		if left = append(left, t); time.Since(t.Aside.Time) > unprovenAgain || ahead(t.Aside) {
+		if left = append(left, t); time.Since(t.DeferredSince.Time) > unprovenAgain || ahead(t.DeferredSince) {
 			now = append(now, t)
 		}
 	}
@@ -107,9 +107,9 @@ func (s *Scanner) localTables(ctx context.Context, primary string) error {
 		return err
 	}
 	o := s.comparing(s.o.Settings(), primary, compare.Options{})
-	now, err := o.Ask(ctx, model.ChecksumOrder{Later: true}) // of no table
+	now, err := o.QueryPrimary(ctx, model.ChecksumRequest{AllowLaterPosition: true}) // of no table
 	if err == nil {
-		err = o.Follow(ctx, now.Position)
+		err = o.SyncTo(ctx, now.Position)
 	}
 	if err == nil {
 		err = s.repaired(ctx)
@@ -145,7 +145,7 @@ func (s *Scanner) settle(ctx context.Context) error {
 	if err := s.save(); err != nil { // before the note goes
 		return err
 	}
-	if err := was.Compared(); err != nil {
+	if err := was.MarkCompared(); err != nil {
 		return err
 	}
 	s.o.Logger.Info("finished scanning the repaired tables", "tables", len(was.Tables))
@@ -158,7 +158,7 @@ func (s *Scanner) settle(ctx context.Context) error {
 // moved ends a difference whose rows are not found to differ any more. Where they are in another
 // table now, as it was renamed or rebuilt, that one is compared like those of a repair.
 func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*difference, error) {
-	names, newer, err := s.o.Server.Find(ctx, d.traced())
+	names, newer, err := s.o.Server.FindTrackedTables(ctx, d.traced())
 	if err != nil {
 		return d, err
 	}
@@ -173,26 +173,26 @@ func (s *Scanner) moved(ctx context.Context, d *difference, rebuilt bool) (*diff
 		return d, compare.ErrRebuilt
 	}
 	s.o.Logger.Info("the differing rows may have moved to another table", "table", d.String())
-	if err := repair.Leave(s.o.Datadir(), d.traced()); err != nil {
+	if err := repair.MarkUnverified(s.o.Datadir(), d.traced()); err != nil {
 		return d, err
 	}
 	return nil, nil //nolint:nilnil // it is found anew
 }
 
-// Unproven is the doubt in rows that were repaired in a datadir, and not compared since; nil for
+// UnverifiedRepairs is the doubt in rows that were repaired in a datadir, and not compared since; nil for
 // none.
-func (s *Scanner) Unproven(dir string) *state.Condition {
-	d := repair.Doubt(dir)
+func (s *Scanner) UnverifiedRepairs(dir string) *state.Condition {
+	d := repair.DataCondition(dir)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d == nil || d.ID != state.RowsUnproven {
+	if d == nil || d.ID != state.RowsUnverified {
 		return d
 	}
 	why := s.why
 	if left, now := s.unprovenTables(); why == "" && len(left) > len(now) {
-		i := slices.IndexFunc(left, func(t *table) bool { return t.Failed != "" })
+		i := slices.IndexFunc(left, func(t *tableState) bool { return t.Failed != "" })
 		if why = left[max(i, 0)].Failed; left[max(i, 0)].other {
-			d.ID = state.RowsUnprovable
+			d.ID = state.RowsUnverifiable
 		}
 	}
 	if why != "" {

@@ -13,9 +13,9 @@ import (
 )
 
 // Refusal is why nothing is compared for an operator, and what ends that.
-type Refusal struct{ Why, Cure string }
+type Refusal struct{ Reason, Hint string }
 
-func (r *Refusal) Error() string { return r.Why }
+func (r *Refusal) Error() string { return r.Reason }
 
 // request is an operator's word that tables are compared now.
 type request struct {
@@ -31,13 +31,13 @@ type request struct {
 }
 
 // take looks up what there is to do.
-func (r *request) take(is *stored) {
+func (r *request) take(is *persistentState) {
 	if r.listed {
 		return
 	}
 	r.listed, r.left = true, map[model.TableName]bool{}
 	for _, t := range is.Tables {
-		if r.names(t.TableName) && (!r.afterCrash || t.Proven.Before(r.at.Time)) {
+		if r.names(t.TableName) && (!r.afterCrash || t.VerifiedAt.Before(r.at.Time)) {
 			r.left[t.TableName], t.After = true, nil
 		}
 	}
@@ -53,8 +53,8 @@ func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removes b
 	if off := s.off(); off != "" {
 		return &Refusal{off, "run `resilver status` to list the replicas, then run the scan on one of them"}
 	}
-	primary := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.Fresh).Primary
-	if primary == "" || s.o.Data() == "" {
+	primary := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge).Primary
+	if primary == "" || s.o.DataID() == "" {
 		return &Refusal{"the primary or the datadir of " + s.o.Node + " has not been identified yet", "run `resilver status` for details"}
 	}
 	s.begin()
@@ -73,14 +73,14 @@ func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removes b
 		s.asked = slices.DeleteFunc(s.asked, func(o *request) bool { return o == r })
 		return err
 	}
-	for _, d := range s.is.Differ {
+	for _, d := range s.is.Differences {
 		if r.left[d.TableName] {
-			d.Looked = state.Stamp{}
+			d.CheckedAt = state.Stamp{}
 		}
 	}
-	for key, m := range s.is.Mended {
+	for key, m := range s.is.Repaired {
 		if r.left[m.Table] {
-			delete(s.is.Mended, key)
+			delete(s.is.Repaired, key)
 		}
 	}
 	select {
@@ -142,8 +142,8 @@ func (s *Scanner) unknown(tables []model.TableName) error {
 
 // todo are the tables that are compared next: those of a repair, what was asked for, or else what
 // is due.
-func (s *Scanner) todo() []*table {
-	every := s.o.Settings().Every
+func (s *Scanner) todo() []*tableState {
+	every := s.o.Settings().Interval
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.asked = slices.DeleteFunc(s.asked, func(r *request) bool { return r.listed && len(r.left) == 0 && !s.postponed(r) }) // and what differed is judged
@@ -173,17 +173,17 @@ func (s *Scanner) todo() []*table {
 // after a repair; with the lock. One that cannot be compared holds up nobody.
 func (s *Scanner) postponed(r *request) bool {
 	first, _ := s.unprovenTables()
-	return slices.ContainsFunc(s.is.Differ, func(d *difference) bool {
-		return d.Looked.IsZero() && r.names(d.TableName) && slices.ContainsFunc(first, func(t *table) bool { return t.TableName == d.TableName && t.Failed == "" })
+	return slices.ContainsFunc(s.is.Differences, func(d *difference) bool {
+		return d.CheckedAt.IsZero() && r.names(d.TableName) && slices.ContainsFunc(first, func(t *tableState) bool { return t.TableName == d.TableName && t.Failed == "" })
 	})
 }
 
 // wanted says that there is something to do.
 func (s *Scanner) wanted() bool {
-	every, now := s.o.Settings().Every, time.Now()
+	every, now := s.o.Settings().Interval, time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.asked) > 0 || s.unproven != nil || slices.ContainsFunc(s.is.Differ, func(d *difference) bool { return d.due(now) }) ||
+	return len(s.asked) > 0 || s.unproven != nil || slices.ContainsFunc(s.is.Differences, func(d *difference) bool { return d.due(now) }) ||
 		every > 0 && (now.Sub(s.heard) > listing(every) || s.is.anyDue(dueBefore(every)))
 }
 
@@ -211,7 +211,7 @@ func (s *Scanner) hurries(every time.Duration) bool {
 
 // overdue says that a table was not compared for longer than it should; with the lock.
 func (s *Scanner) overdue(every time.Duration) bool {
-	return every > 0 && slices.ContainsFunc(s.is.Tables, func(t *table) bool {
-		return !t.Proven.IsZero() && time.Since(t.Proven.Time) > every && t.Left+t.Failed == ""
+	return every > 0 && slices.ContainsFunc(s.is.Tables, func(t *tableState) bool {
+		return !t.VerifiedAt.IsZero() && time.Since(t.VerifiedAt.Time) > every && t.SkipReason+t.Failed == ""
 	})
 }

@@ -29,7 +29,7 @@ func TestOneRule(t *testing.T) {
 		repaired := seed%2 == 0
 		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			if repaired {
-				m.set.Every = 0
+				m.set.Interval = 0
 			} else {
 				later()
 			}
@@ -100,7 +100,7 @@ func (m *fakeCluster) damage(node string) {
 // noteRepair leaves the note of a repair that has just ended.
 func (m *fakeCluster) noteRepair() {
 	text := `{"version":2,"rebuild":"r1","since":"` + state.StampOf(time.Now()).String() + `","tables":[{"schema":"s","table":"still"}]}`
-	if err := datadir.NoteRepair(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
+	if err := datadir.WriteRepairMarker(filepath.Join(m.dir, "data"), []byte(text)); err != nil {
 		m.t.Error(err)
 	}
 }
@@ -111,20 +111,20 @@ func TestRepairedTablesAreProven(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		m.change(func(here comparetest.Rows) {
-			m.set.Every, m.dark, m.holding = 0, "db1", &model.Holding{Holder: "db3"}
+			m.set.Interval, m.dark, m.holding = 0, "db1", &model.LeaseInfo{Holder: "db3"}
 			here[100] = 1
 			m.noteRepair()
 		})
 		later()
-		if d := s.Unproven(dir); d == nil || d.ID != state.RowsUnproven || !strings.Contains(d.Detail(), "db1 does not answer") {
+		if d := s.UnverifiedRepairs(dir); d == nil || d.ID != state.RowsUnverified || !strings.Contains(d.Detail(), "db1 does not answer") {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(comparetest.Rows) { m.dark = "" })
 		later()
-		if d, is := s.Unproven(dir), s.Status(); d != nil || len(is.Differ) != 1 || is.Differ[0].Surplus != 1 {
-			t.Errorf("%+v, %+v", d, is.Differ)
+		if d, is := s.UnverifiedRepairs(dir), s.Status(); d != nil || len(is.Diffs) != 1 || is.Diffs[0].Extra != 1 {
+			t.Errorf("%+v, %+v", d, is.Diffs)
 		}
-		if d := s.Doubt(); d == nil || d.ID != state.RowsSurplus {
+		if d := s.DataCondition(); d == nil || d.ID != state.RowsExtra {
 			t.Errorf("%+v", d)
 		}
 		m.change(func(here comparetest.Rows) { m.holding = nil; delete(here, 7); delete(m.nodes["db3"][still], 7) })
@@ -132,7 +132,7 @@ func TestRepairedTablesAreProven(t *testing.T) {
 			t.Fatal(err)
 		}
 		later()
-		if d := s.Doubt(); d == nil || d.ID != state.RowsAlike {
+		if d := s.DataCondition(); d == nil || d.ID != state.RowsDifferOnSeveral {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -143,11 +143,11 @@ func TestNoteOfALaterTime(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		dir := filepath.Join(m.dir, "data")
 		at := state.StampOf(time.Now().Add(time.Hour)).String()
-		if err := datadir.NoteRepair(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
+		if err := datadir.WriteRepairMarker(dir, []byte(`{"version":2,"rebuild":"r1","since":"`+at+`","at":"`+at+`","tables":[{"schema":"s","table":"still"}]}`)); err != nil {
 			t.Fatal(err)
 		}
 		later()
-		if d := s.Unproven(dir); d != nil {
+		if d := s.UnverifiedRepairs(dir); d != nil {
 			t.Errorf("%+v", d)
 		}
 	})
@@ -160,11 +160,11 @@ func TestKeepBeforeACopy(t *testing.T) {
 		later()
 		room := func(int64) error { return nil }
 		full := func(int64) error { return errors.New("no room") }
-		if kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r0", Primary: "db1", Answers: true, Room: full}); err != nil || kept == nil || !strings.Contains(kept.Unread, "no room") {
+		if kept, err := s.SaveExtraRows(t.Context(), ExtraRowsOptions{Rebuild: "r0", Primary: "db1", ServerReachable: true, CheckSpace: full}); err != nil || kept == nil || !strings.Contains(kept.UnsavedReason, "no room") {
 			t.Errorf("a heal waits for nothing: %+v, %v", kept, err)
 		}
 		for _, answers := range []bool{true, false} {
-			kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r1", Primary: "db1", Answers: answers, Room: room})
+			kept, err := s.SaveExtraRows(t.Context(), ExtraRowsOptions{Rebuild: "r1", Primary: "db1", ServerReachable: answers, CheckSpace: room})
 			if err != nil || kept == nil || kept.Rows != 2 || len(kept.Tables) != 1 {
 				t.Fatalf("answers %t: %+v, %v", answers, kept, err)
 			}
@@ -177,7 +177,7 @@ func TestKeepBeforeACopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		later()
-		if kept, err := s.Keep(t.Context(), Keeping{Rebuild: "r2", Primary: "db1", Answers: true, Room: room}); kept != nil || err != nil {
+		if kept, err := s.SaveExtraRows(t.Context(), ExtraRowsOptions{Rebuild: "r2", Primary: "db1", ServerReachable: true, CheckSpace: room}); kept != nil || err != nil {
 			t.Errorf("there is nothing: %+v, %v", kept, err)
 		}
 	})
@@ -216,10 +216,10 @@ func TestRowsAreFollowed(t *testing.T) {
 						}
 					}
 					m.change(func(here comparetest.Rows) {
-						m.ids, m.set.Every, m.set.Heals = comparetest.IDs{still: 5, hot: 6}, 0, false
+						m.ids, m.set.Interval, m.set.AutoRepair = comparetest.IDs{still: 5, hot: 6}, 0, false
 						delete(here, 7)
 						if repaired {
-							if traced, err := m.ids.Trace(t.Context(), []model.TableName{still}); err != nil || repair.Leave(dir, traced) != nil {
+							if traced, err := m.ids.TrackTables(t.Context(), []model.TableName{still}); err != nil || repair.MarkUnverified(dir, traced) != nil {
 								t.Error(err)
 							}
 							alter()
@@ -230,7 +230,7 @@ func TestRowsAreFollowed(t *testing.T) {
 							t.Fatal(err)
 						}
 						later()
-						if is := s.Status(); len(is.Differ) != 1 || is.Differ[0].TableName != still {
+						if is := s.Status(); len(is.Diffs) != 1 || is.Diffs[0].TableName != still {
 							t.Fatalf("%+v", is)
 						}
 						m.change(func(comparetest.Rows) { alter() })
@@ -241,10 +241,10 @@ func TestRowsAreFollowed(t *testing.T) {
 						want = append(want, c.where)
 					}
 					got := []model.TableName{}
-					for _, d := range s.Status().Differ {
+					for _, d := range s.Status().Diffs {
 						got = append(got, d.TableName)
 					}
-					if d := s.Unproven(dir); d != nil || !slices.Equal(got, want) {
+					if d := s.UnverifiedRepairs(dir); d != nil || !slices.Equal(got, want) {
 						t.Errorf("differ: %v, want %v; %+v", got, want, d)
 					}
 				})
@@ -260,7 +260,7 @@ func TestRemoveAfterARepair(t *testing.T) {
 		gone := model.TableName{Schema: "s", Table: "gone"}
 		m.change(func(here comparetest.Rows) {
 			here[100] = 1
-			if err := repair.Leave(filepath.Join(m.dir, "data"), []model.Traced{{TableName: still}, {TableName: gone}}); err != nil {
+			if err := repair.MarkUnverified(filepath.Join(m.dir, "data"), []model.TrackedTable{{TableName: still}, {TableName: gone}}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -270,11 +270,11 @@ func TestRemoveAfterARepair(t *testing.T) {
 		later()
 		m.change(func(here comparetest.Rows) {
 			if _, is := here[100]; is {
-				t.Errorf("the row is there: %+v", s.is.Differ[0])
+				t.Errorf("the row is there: %+v", s.is.Differences[0])
 			}
 		})
-		if is := s.Status(); is.Asked != 0 {
-			t.Errorf("somebody waits for %d tables", is.Asked)
+		if is := s.Status(); is.Requested != 0 {
+			t.Errorf("somebody waits for %d tables", is.Requested)
 		}
 	})
 }
@@ -291,12 +291,12 @@ func TestNoProofWithoutTheTable(t *testing.T) {
 					m.noteRepair()
 				})
 				later()
-				if d := s.Unproven(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail(), c.says) {
+				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d == nil || !strings.Contains(d.Detail(), c.says) {
 					t.Errorf("%+v", d)
 				}
 				m.change(func(comparetest.Rows) { m.nodes[c.node][still] = rows })
 				later()
-				if d := s.Unproven(filepath.Join(m.dir, "data")); d != nil {
+				if d := s.UnverifiedRepairs(filepath.Join(m.dir, "data")); d != nil {
 					t.Errorf("%+v", d)
 				}
 			})

@@ -24,13 +24,13 @@ import (
 
 // Settings are what an operator has configured; they may change at any time.
 type Settings struct {
-	Every   time.Duration // in which each table is compared once; 0: only when it is asked for
-	MaxRate int64         // bytes of tables in a second; 0: no bound
-	MaxLag  time.Duration // of replicas, beyond which it waits
-	Stall   time.Duration // without progress
-	MaxRows int           // that are repaired
-	Heals   bool          // rows are repaired, and not only reported
-	Exclude []string      // tables that are not compared: watchdog.TableName.ExcludedBy
+	Interval     time.Duration // in which each table is compared once; 0: only when it is asked for
+	MaxRate      int64         // bytes of tables in a second; 0: no bound
+	MaxLag       time.Duration // of replicas, beyond which it waits
+	StallTimeout time.Duration // without progress
+	MaxRows      int           // that are repaired
+	AutoRepair   bool          // rows are repaired, and not only reported
+	Exclude      []string      // tables that are not compared: watchdog.TableName.ExcludedBy
 }
 
 // Server is what is asked of this node's server; see replica.Server.
@@ -38,29 +38,29 @@ type Server interface {
 	mysqld.Repairer
 	Observe(ctx context.Context) state.Observation
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
-	Hold(ctx context.Context, want []model.Chunk) ([]model.RowsDiffer, string, error)
+	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	StartApplier(ctx context.Context) error
 	LastKey(ctx context.Context, t model.TableName) (model.Key, error)
-	OnlyHere(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error
+	DumpExtraRows(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error
 }
 
 // Options is what a Scanner needs.
 type Options struct {
-	Node     string
-	StateDir string
-	Settings func() Settings
-	Data     func() string            // tells this node's data from those that a rebuild brings
-	Datadir  func() string            // of the live server; empty: not known
-	Staging  string                   // rebuild.staging_dir
-	Idle     func() bool              // this node is not being rebuilt
-	Seen     func() state.Observation // the last look at this node's server
-	Fresh    time.Duration
-	Cluster  model.Cluster
-	Leases   model.Leases
-	Server   Server
-	// Ask asks a node for sums of its rows, or for the rows.
-	Ask func(ctx context.Context, node string, order model.ChecksumOrder) (model.Checksums, error)
+	Node            string
+	StateDir        string
+	Settings        func() Settings
+	DataID          func() string            // tells this node's data from those that a rebuild brings
+	Datadir         func() string            // of the live server; empty: not known
+	StagingDir      string                   // rebuild.staging_dir
+	Idle            func() bool              // this node is not being rebuilt
+	LastObservation func() state.Observation // the last look at this node's server
+	MaxReportAge    time.Duration
+	Cluster         model.Cluster
+	Leases          model.Leases
+	Server          Server
+	// FetchChecksums asks a node for sums of its rows, or for the rows.
+	FetchChecksums func(ctx context.Context, node string, order model.ChecksumRequest) (model.Checksums, error)
 	// State asks a node for its present state.
 	State func(ctx context.Context, node string) (model.PeerState, error)
 	// AfterCrash is what crashes ask of the comparison now; it may be nil.
@@ -75,17 +75,17 @@ type Scanner struct {
 	o Options
 
 	mu    sync.Mutex
-	is    *stored
+	is    *persistentState
 	asked []*request // by operators, the oldest first
 	// unproven is what a repair has left to be compared, nil for nothing.
-	unproven *repair.Unproven
+	unproven *repair.Unverified
 	// newer are those of its tables that only may have its rows, and local are tables of this
 	// replica alone.
 	newer, local []model.TableName
 	// stopped says that an operator wants what he has asked for to end.
 	stopped bool
 	now     progress
-	pace    pace
+	pace    readRate
 	why     string    // it does not go on
 	saved   time.Time // by the comparison alone
 	saving  sync.Mutex
@@ -107,8 +107,8 @@ type progress struct {
 
 // New begins with what an earlier process kept.
 func New(o Options) (*Scanner, error) {
-	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.Data == nil || o.Datadir == nil || o.Idle == nil || o.Seen == nil || o.Cluster == nil ||
-		o.Leases == nil || o.Server == nil || o.Ask == nil || o.State == nil || o.Logger == nil {
+	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.DataID == nil || o.Datadir == nil || o.Idle == nil || o.LastObservation == nil || o.Cluster == nil ||
+		o.Leases == nil || o.Server == nil || o.FetchChecksums == nil || o.State == nil || o.Logger == nil {
 		return nil, errors.New("scan: a required dependency is missing")
 	}
 	if o.Failpoint == nil {
@@ -143,7 +143,7 @@ func listing(every time.Duration) time.Duration {
 
 // Run compares until ctx ends.
 func (s *Scanner) Run(ctx context.Context) error {
-	for pause := lookPace; s.wait(ctx, retry.Beat(pause)); {
+	for pause := lookPace; s.wait(ctx, retry.UntilNextTick(pause)); {
 		err := s.look(ctx)
 		s.mu.Lock()
 		why := ""
@@ -159,12 +159,12 @@ func (s *Scanner) Run(ctx context.Context) error {
 }
 
 // place is where the live server's files are, and what is kept of them.
-func (s *Scanner) place() (datadir.Place, error) {
+func (s *Scanner) place() (datadir.StagingArea, error) {
 	dir := s.o.Datadir()
 	if dir == "" {
-		return datadir.Place{}, errors.New("the server's datadir is not known yet")
+		return datadir.StagingArea{}, errors.New("the server's datadir is not known yet")
 	}
-	return datadir.PlaceFor(dir, s.o.Staging)
+	return datadir.StagingAreaFor(dir, s.o.StagingDir)
 }
 
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
@@ -225,11 +225,11 @@ func (s *Scanner) look(ctx context.Context) error {
 
 // begin forgets what was found in other data, and in tables that are excluded by now.
 func (s *Scanner) begin() {
-	data, set := s.o.Data(), s.o.Settings()
+	data, set := s.o.DataID(), s.o.Settings()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if data != "" && s.is.Data != data {
-		s.is, s.heard = &stored{Version: stateVersion, Data: data, Since: state.StampOf(time.Now()), Mended: map[string]mended{}}, time.Time{}
+	if data != "" && s.is.DataID != data {
+		s.is, s.heard = &persistentState{Version: stateVersion, DataID: data, Since: state.StampOf(time.Now()), Repaired: map[string]repairedRow{}}, time.Time{}
 	}
 	s.exclude(set)
 }
@@ -248,7 +248,7 @@ func (s *Scanner) exclude(set Settings) bool {
 // list asks the primary which tables there are, now and then, and for each request.
 func (s *Scanner) list(ctx context.Context, primary string) error {
 	s.mu.Lock()
-	known := time.Since(s.heard) < listing(s.o.Settings().Every)
+	known := time.Since(s.heard) < listing(s.o.Settings().Interval)
 	if s.unproven != nil {
 		known = known && s.heard.After(s.unproven.At.Time) && !(s.absent(s.unproven.Tables) && time.Since(s.heard) > absentAgain)
 	}
@@ -260,12 +260,12 @@ func (s *Scanner) list(ctx context.Context, primary string) error {
 	if known {
 		return nil
 	}
-	all, err := s.o.Ask(ctx, primary, model.ChecksumOrder{Tables: true})
+	all, err := s.o.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true})
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.is.listed(all.Tables, all.LeftOut)
+	s.is.listed(all.Tables, all.Skipped)
 	s.heard, s.local = time.Now(), nil
 	for _, r := range asked {
 		r.take(s.is)

@@ -58,7 +58,7 @@ func TestDifferencesAreRepaired(t *testing.T) {
 	for seed := range uint64(15) {
 		scanned(t, seed, func(t *testing.T, m *fakeCluster, s *Scanner) {
 			later()
-			if is := s.Status(); is.Proven.IsZero() || is.Overdue || len(is.Differ)+len(is.Repaired)+len(m.history) > 0 || s.Doubt() != nil {
+			if is := s.Status(); is.VerifiedAt.IsZero() || is.Overdue || len(is.Diffs)+len(is.Repaired)+len(m.history) > 0 || s.DataCondition() != nil {
 				t.Fatalf("seed %d: nothing differs: %+v", seed, is)
 			}
 			m.change(func(here comparetest.Rows) {
@@ -75,10 +75,10 @@ func TestDifferencesAreRepaired(t *testing.T) {
 			later()
 			m.equal(100, 101)
 			is := s.Status()
-			if len(is.Differ) != 1 || is.Differ[0].Surplus != 2 || is.Differ[0].Missing+is.Differ[0].Other != 0 || !strings.Contains(is.Differ[0].Cure, "--remove-surplus s.still") {
-				t.Fatalf("seed %d: rows that only it has: %+v", seed, is.Differ)
+			if len(is.Diffs) != 1 || is.Diffs[0].Extra != 2 || is.Diffs[0].Missing+is.Diffs[0].Changed != 0 || !strings.Contains(is.Diffs[0].Hint, "--remove-surplus s.still") {
+				t.Fatalf("seed %d: rows that only it has: %+v", seed, is.Diffs)
 			}
-			if d := s.Doubt(); d == nil || !d.ID.Is(state.Differs) || !s.Proven().IsZero() {
+			if d := s.DataCondition(); d == nil || !d.ID.Is(state.ChecksumMismatch) || !s.VerifiedSince().IsZero() {
 				t.Errorf("seed %d: it goes on serving, and gives no copies: %+v", seed, d)
 			}
 			m.change(func(here comparetest.Rows) { here[102] = 3 })
@@ -89,8 +89,8 @@ func TestDifferencesAreRepaired(t *testing.T) {
 			synctest.Wait()
 			m.equal()
 			later()
-			if s.Doubt() != nil || m.stopped || len(m.history) != 2 {
-				t.Errorf("seed %d: afterwards: %+v, %+v", seed, s.Doubt(), m.history)
+			if s.DataCondition() != nil || m.stopped || len(m.history) != 2 {
+				t.Errorf("seed %d: afterwards: %+v, %+v", seed, s.DataCondition(), m.history)
 			}
 		})
 	}
@@ -104,7 +104,7 @@ func TestDifferencesThatStay(t *testing.T) {
 	}{
 		"another replica has the same": {func(m *fakeCluster) { m.nodes["db3"][still][7] = 5001 }, "also differ from the primary on db3"},
 		"another one does not answer":  {func(m *fakeCluster) { m.dark = "db3" }, "db3 does not answer"},
-		"nothing is repaired here":     {func(m *fakeCluster) { m.set.Heals = false }, "observe"},
+		"nothing is repaired here":     {func(m *fakeCluster) { m.set.AutoRepair = false }, "observe"},
 		"there are too many": {func(m *fakeCluster) {
 			m.set.MaxRows = 3
 			for key := range 10 {
@@ -118,10 +118,10 @@ func TestDifferencesThatStay(t *testing.T) {
 				before := maps.Clone(m.nodes["db2"][still])
 				later()
 				is := s.Status()
-				if len(is.Differ) != 1 || !strings.Contains(is.Differ[0].Why, c.want) || is.Differ[0].Cure == "" || !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
-					t.Fatalf("%+v, %+v", is.Differ, m.history)
+				if len(is.Diffs) != 1 || !strings.Contains(is.Diffs[0].Reason, c.want) || is.Diffs[0].Hint == "" || !maps.Equal(before, m.nodes["db2"][still]) || len(m.history) > 0 {
+					t.Fatalf("%+v, %+v", is.Diffs, m.history)
 				}
-				if text, err := os.ReadFile(is.Differ[0].File); err != nil || !strings.Contains(string(text), "-- rows") {
+				if text, err := os.ReadFile(is.Diffs[0].File); err != nil || !strings.Contains(string(text), "-- rows") {
 					t.Errorf("both versions are not kept: %s, %v", text, err)
 				}
 			})
@@ -136,8 +136,8 @@ func TestSurplusEverywhere(t *testing.T) {
 		m.change(func(here comparetest.Rows) { here[100], m.nodes["db3"][still][100] = 1, 1; delete(here, 7) })
 		later()
 		m.equal(100)
-		if is := s.Status(); len(is.Differ) != 1 || is.Differ[0].Surplus != 1 {
-			t.Errorf("%+v", is.Differ)
+		if is := s.Status(); len(is.Diffs) != 1 || is.Diffs[0].Extra != 1 {
+			t.Errorf("%+v", is.Diffs)
 		}
 		if err := s.Begin(t.Context(), nil, true, "ana"); err != nil {
 			t.Fatal(err)
@@ -157,8 +157,8 @@ func TestSomethingWritesHere(t *testing.T) {
 			later()
 		}
 		is := s.Status()
-		if len(is.Differ) != 1 || !strings.Contains(is.Differ[0].Why, "differ again") || len(m.history) != 1 {
-			t.Fatalf("%+v, %+v", is.Differ, m.history)
+		if len(is.Diffs) != 1 || !strings.Contains(is.Diffs[0].Reason, "differ again") || len(m.history) != 1 {
+			t.Fatalf("%+v, %+v", is.Diffs, m.history)
 		}
 		if err := s.Begin(t.Context(), []model.TableName{still}, false, "ana"); err != nil {
 			t.Fatal(err)
@@ -188,7 +188,7 @@ func TestScanGoesOn(t *testing.T) {
 		defer synctest.Wait()
 		defer cancel()
 		s = m.start(ctx)
-		if now := s.Status(); now.Proven != before.Proven || now.Tables != 2 {
+		if now := s.Status(); now.VerifiedAt != before.VerifiedAt || now.Tables != 2 {
 			t.Errorf("%+v, before %+v", now, before)
 		}
 		time.Sleep(10 * time.Second)
@@ -197,7 +197,7 @@ func TestScanGoesOn(t *testing.T) {
 			t.Error("the applier stands still")
 		}
 		m.change(func(comparetest.Rows) { m.data = "d2" })
-		if now := s.Status(); !now.Proven.IsZero() {
+		if now := s.Status(); !now.VerifiedAt.IsZero() {
 			t.Errorf("of other data: %+v", now)
 		}
 	})
@@ -215,7 +215,7 @@ func TestTablesThatCannotBeCompared(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 			synctest.Wait()
 			is := s.Status()
-			if not := append(is.LeftOut, is.Failed...); is.Asked != 0 || len(not) != 1 || not[0].Table != still.String() {
+			if not := append(is.Skipped, is.Failed...); is.Requested != 0 || len(not) != 1 || not[0].Table != still.String() {
 				t.Errorf("%s: %+v", name, is)
 			}
 		})
@@ -226,7 +226,7 @@ func TestTablesThatCannotBeCompared(t *testing.T) {
 func TestWhatIsAskedFor(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, _ *fakeCluster, s *Scanner) {
 		err := s.Begin(t.Context(), []model.TableName{{Schema: "s", Table: "nope"}}, false, "ana")
-		if no, is := errors.AsType[*Refusal](err); !is || !strings.Contains(no.Why, "no such table") || no.Cure == "" || s.Status().Asked != 0 {
+		if no, is := errors.AsType[*Refusal](err); !is || !strings.Contains(no.Reason, "no such table") || no.Hint == "" || s.Status().Requested != 0 {
 			t.Errorf("%v", err)
 		}
 	})
@@ -236,7 +236,7 @@ func TestWhatIsAskedFor(t *testing.T) {
 func TestCaseOfNames(t *testing.T) {
 	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		asked := []model.TableName{{Schema: "S", Table: "Still"}}
-		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Cure != "did you mean "+still.String()+"?" {
+		if no, is := errors.AsType[*Refusal](s.Begin(t.Context(), asked, true, "ana")); !is || no.Hint != "did you mean "+still.String()+"?" {
 			t.Errorf("where case matters: %+v", no)
 		}
 		m.change(func(comparetest.Rows) { m.anyCase = true })

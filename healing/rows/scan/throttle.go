@@ -24,14 +24,14 @@ const (
 // telling is for how many seconds it must have read for their number to say something.
 const telling = 0.2
 
-// pace is how fast the primary reads, in bytes a second.
-type pace struct {
+// readRate is how fast the primary reads, in bytes a second.
+type readRate struct {
 	best, now float64
 }
 
 // after is how long it rests after a batch, beside what a comparison does by itself: for half as
 // long as the primary has read.
-func (p *pace) after(batch model.Checksums, maxRate int64, hurry bool) (rest time.Duration, busy bool) {
+func (p *readRate) after(batch model.Checksums, maxRate int64, hurry bool) (rest time.Duration, busy bool) {
 	usual := float64(share - 1)
 	if hurry {
 		usual = 0.5
@@ -69,7 +69,7 @@ func (i *interruption) Unwrap() error { return i.error }
 func (s *Scanner) rest(ctx context.Context, primary string, batch model.Checksums) error {
 	set := s.o.Settings()
 	s.mu.Lock()
-	pause, busy := s.pace.after(batch, set.MaxRate, s.hurries(set.Every))
+	pause, busy := s.pace.after(batch, set.MaxRate, s.hurries(set.Interval))
 	s.why = ""
 	if busy {
 		s.why = fmt.Sprintf("reads on the primary %s are several times slower than before", primary)
@@ -79,7 +79,7 @@ func (s *Scanner) rest(ctx context.Context, primary string, batch model.Checksum
 		now, err := s.primary()
 		set = s.o.Settings()
 		s.mu.Lock()
-		asked := s.exclude(set) || s.interrupted(set.Every)
+		asked := s.exclude(set) || s.interrupted(set.Interval)
 		s.mu.Unlock()
 		switch {
 		case err == nil && asked:

@@ -26,7 +26,7 @@ func TestPace(t *testing.T) {
 		"much slower":        {[]int64{400, 10, 10, 10, 10}, 0, true, alone, true},
 		"faster than before": {[]int64{100, 400}, 0, true, 0, false},
 	} {
-		var p pace
+		var p readRate
 		var rest time.Duration
 		var busy bool
 		for _, speed := range c.speeds {
@@ -36,7 +36,7 @@ func TestPace(t *testing.T) {
 			t.Errorf("%s: it rests for %s, busy: %t", name, rest, busy)
 		}
 	}
-	var p pace
+	var p readRate
 	p.after(model.Checksums{Seconds: 1, Bytes: 400 * mb}, 0, true)
 	if _, busy := p.after(model.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
 		t.Error("a small table says that the primary is slow")

@@ -16,22 +16,22 @@ import (
 
 // Options is what a Census needs.
 type Options struct {
-	Node    string
-	Every   func() time.Duration // between two looks, about; 0: none is taken
-	Fresh   time.Duration
-	Except  func() []string // schemas and tables that only the primary has, on purpose
-	Data    func() string   // tells this node's data from those that a rebuild brings
-	Server  *mysql.Server
-	Cluster model.Cluster
-	Peers   model.Peers
-	Seen    func() state.Observation // the last look at this node's server
-	Logger  *slog.Logger
+	Node            string
+	Interval        func() time.Duration // between two looks, about; 0: none is taken
+	MaxReportAge    time.Duration
+	PrimaryOnly     func() []string // schemas and tables that only the primary has, on purpose
+	DataID          func() string   // tells this node's data from those that a rebuild brings
+	Server          *mysql.Server
+	Cluster         model.Cluster
+	Peers           model.Peers
+	LastObservation func() state.Observation // the last look at this node's server
+	Logger          *slog.Logger
 }
 
-// Census looks now and then whether this node's server, while it replicates, has
+// Checker looks now and then whether this node's server, while it replicates, has
 // all schemas, tables, indexes and routines that the primary has: what was
 // dropped here alone makes no error until the primary writes to it.
-type Census struct {
+type Checker struct {
 	o Options
 
 	mu      sync.Mutex
@@ -42,11 +42,11 @@ type Census struct {
 }
 
 // New checks the options.
-func New(o Options) (*Census, error) {
-	if o.Node == "" || o.Every == nil || o.Except == nil || o.Data == nil || o.Server == nil || o.Cluster == nil || o.Peers == nil || o.Seen == nil || o.Logger == nil {
+func New(o Options) (*Checker, error) {
+	if o.Node == "" || o.Interval == nil || o.PrimaryOnly == nil || o.DataID == nil || o.Server == nil || o.Cluster == nil || o.Peers == nil || o.LastObservation == nil || o.Logger == nil {
 		return nil, errors.New("schema check: a required dependency is missing")
 	}
-	return &Census{o: o}, nil
+	return &Checker{o: o}, nil
 }
 
 // lookPatience is how long this node may take to have what the primary had.
@@ -60,11 +60,11 @@ const censusShare = 200
 const settingPace = time.Minute
 
 // Run looks until ctx ends; the nodes of a cluster at different times.
-func (c *Census) Run(ctx context.Context) error {
+func (c *Checker) Run(ctx context.Context) error {
 	last, took, part := time.Now(), time.Duration(0), rand.Float64()
 	for {
 		left := settingPace
-		if every := c.o.Every(); every > 0 {
+		if every := c.o.Interval(); every > 0 {
 			left = min(left, max(time.Duration(part*float64(every)), censusShare*took)-time.Since(last))
 		}
 		if left > 0 {
@@ -81,10 +81,10 @@ func (c *Census) Run(ctx context.Context) error {
 	}
 }
 
-func (c *Census) look(ctx context.Context) error {
-	obs := c.o.Seen()
+func (c *Checker) look(ctx context.Context) error {
+	obs := c.o.LastObservation()
 	src := obs.Source()
-	role := state.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.Fresh)
+	role := state.RoleOf(c.o.Cluster.View(), c.o.Node, c.o.MaxReportAge)
 	switch {
 	case role.Role == state.RolePrimary, src != nil && (src.Filters != "" || src.Delay > 0):
 		c.found("", "", nil) // no node is there to measure it by, or it lacks things on purpose
@@ -93,16 +93,16 @@ func (c *Census) look(ctx context.Context) error {
 		src.Receiver.Running != state.ThreadRunning, src.Applier.Running != state.ThreadRunning:
 		return nil // it cannot be told now, and what was found stands
 	}
-	data := c.o.Data()
-	primary := func(ctx context.Context) (model.Structure, error) {
+	data := c.o.DataID()
+	primary := func(ctx context.Context) (model.SchemaSnapshot, error) {
 		is, err := c.o.Peers.Structure(ctx, role.Primary)
-		return is.Without(c.o.Except()), err
+		return is.Without(c.o.PrimaryOnly()), err
 	}
 	first, err := primary(ctx)
 	if err != nil {
 		return err
 	}
-	l := Look{Sets: c.o.Server, Patience: lookPatience, Primary: primary, There: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
+	l := Comparison{Sets: c.o.Server, Timeout: lookPatience, Primary: primary, PrimaryObjects: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
 		obs := c.o.Server.Observe(ctx)
 		if !obs.Reachable {
 			return obs, errors.New(obs.Err)
@@ -117,22 +117,22 @@ func (c *Census) look(ctx context.Context) error {
 	return nil
 }
 
-func (c *Census) found(data, primary string, missing []string) {
+func (c *Checker) found(data, primary string, missing []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(missing) > 0 && len(c.missing) == 0 {
 		c.since = state.StampOf(time.Now())
-		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.Few(missing))
+		c.o.Logger.Warn("schema check: objects on the primary are missing or different on this node", "primary", primary, "missing", model.AbbreviateList(missing))
 	}
 	c.missing, c.data, c.primary = missing, data, primary
 }
 
-// Doubt is what the last look found missing, nil for nothing.
-func (c *Census) Doubt() *state.Condition {
+// DataCondition is what the last look found missing, nil for nothing.
+func (c *Checker) DataCondition() *state.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.missing) == 0 || c.data != c.o.Data() {
+	if len(c.missing) == 0 || c.data != c.o.DataID() {
 		return nil
 	}
-	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: model.Few(c.missing)}
+	return &state.Condition{ID: state.ObjectsMissing, Since: c.since, Node: c.primary, Quoted: model.AbbreviateList(c.missing)}
 }

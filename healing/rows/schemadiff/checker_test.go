@@ -28,13 +28,13 @@ func TestMissingLastsWhileNothingIsKnown(t *testing.T) {
 		{"its server does not answer", nil, true},
 		{"it is filtered", []state.SourceStatus{{Receiver: running, Applier: running, Filters: "shop"}}, false},
 	} {
-		census := &Census{o: Options{Node: "db2", Cluster: alone{}, Data: func() string { return "d1" }, Logger: slog.New(slog.DiscardHandler),
-			Seen: func() state.Observation { return state.Observation{Sources: c.source} }}}
+		census := &Checker{o: Options{Node: "db2", Cluster: alone{}, DataID: func() string { return "d1" }, Logger: slog.New(slog.DiscardHandler),
+			LastObservation: func() state.Observation { return state.Observation{Sources: c.source} }}}
 		census.found("d1", "db1", []string{"table shop.orders is missing"})
 		if err := census.look(t.Context()); err != nil {
 			t.Error(err)
 		}
-		if got := census.Doubt() != nil; got != c.doubted {
+		if got := census.DataCondition() != nil; got != c.doubted {
 			t.Errorf("%s: still in doubt: %t", c.name, got)
 		}
 	}

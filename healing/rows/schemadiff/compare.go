@@ -12,13 +12,13 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Look holds a running replica against the primary.
-type Look struct {
-	Sets     gtids.Sets
-	Patience time.Duration // for the replica to have what the primary had
-	Primary  func(context.Context) (model.Structure, error)
-	There    func(context.Context) (model.Structure, error)
-	Observe  func(context.Context) (state.Observation, error) // the replica
+// Comparison holds a running replica against the primary.
+type Comparison struct {
+	Sets           gtids.Arithmetic
+	Timeout        time.Duration // for the replica to have what the primary had
+	Primary        func(context.Context) (model.SchemaSnapshot, error)
+	PrimaryObjects func(context.Context) (model.SchemaSnapshot, error)
+	Observe        func(context.Context) (state.Observation, error) // the replica
 }
 
 // A lack is believed once so many looks in a row, with pauses, have found the
@@ -30,7 +30,7 @@ const (
 
 // Missing is what the replica lacks of what the primary had in a first look and
 // has still.
-func (l *Look) Missing(ctx context.Context, first model.Structure) (missing []string, err error) {
+func (l *Comparison) Missing(ctx context.Context, first model.SchemaSnapshot) (missing []string, err error) {
 	for i := range looks {
 		if i > 0 {
 			if err := retry.Wait(ctx, lookPause); err != nil {
@@ -40,7 +40,7 @@ func (l *Look) Missing(ctx context.Context, first model.Structure) (missing []st
 		if err := l.caughtUp(ctx, first); err != nil {
 			return nil, err
 		}
-		there, err := l.There(ctx)
+		there, err := l.PrimaryObjects(ctx)
 		if err != nil || len(first.Missing(there)) == 0 {
 			return nil, err
 		}
@@ -48,7 +48,7 @@ func (l *Look) Missing(ctx context.Context, first model.Structure) (missing []st
 		if err != nil {
 			return nil, err
 		}
-		now := first.Settled(later).Missing(there)
+		now := first.Stable(later).Missing(there)
 		if i > 0 {
 			now = slices.DeleteFunc(now, func(what string) bool { return !slices.Contains(missing, what) })
 		}
@@ -60,15 +60,15 @@ func (l *Look) Missing(ctx context.Context, first model.Structure) (missing []st
 }
 
 // caughtUp waits until the replica has all that the primary had executed.
-func (l *Look) caughtUp(ctx context.Context, first model.Structure) error {
-	return retry.Until(ctx, l.Patience, 250*time.Millisecond, func() (bool, error) {
+func (l *Comparison) caughtUp(ctx context.Context, first model.SchemaSnapshot) error {
+	return retry.Until(ctx, l.Timeout, 250*time.Millisecond, func() (bool, error) {
 		replica, err := l.Observe(ctx)
 		if err != nil {
 			return false, err
 		}
-		behind, err := l.Sets.GTIDBeyond(ctx, first.Executed, first.ServerID, replica)
+		behind, err := l.Sets.ErrantGTIDs(ctx, first.Executed, first.ServerID, replica)
 		if err == nil && behind != "" {
-			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Short(behind))
+			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Abbreviate(behind))
 		}
 		return err == nil, err
 	})

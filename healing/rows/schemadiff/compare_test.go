@@ -13,43 +13,43 @@ import (
 )
 
 // upToDate lacks nothing that anybody has executed.
-type upToDate struct{ gtids.Sets }
+type upToDate struct{ gtids.Arithmetic }
 
-func (upToDate) GTIDBeyond(context.Context, string, uint32, state.Observation) (string, error) {
+func (upToDate) ErrantGTIDs(context.Context, string, uint32, state.Observation) (string, error) {
 	return "", nil
 }
 
 // A replica is caught between a DROP and a CREATE in every look, each time of
 // another table: it lacks nothing. One table that is never there is missing.
 func TestOnlyALackThatLastsCounts(t *testing.T) {
-	table := func(name string) model.Definition {
-		return model.Definition{Kind: "table", Schema: "shop", Name: name}
+	table := func(name string) model.SchemaObject {
+		return model.SchemaObject{Kind: "table", Schema: "shop", Name: name}
 	}
-	tables := []model.Definition{table("a"), table("b"), table("c")}
-	is := func(without ...model.Definition) model.Structure {
-		s := model.Structure{Executed: "x", Defined: map[model.Definition]string{}}
+	tables := []model.SchemaObject{table("a"), table("b"), table("c")}
+	is := func(without ...model.SchemaObject) model.SchemaSnapshot {
+		s := model.SchemaSnapshot{Executed: "x", Hashes: map[model.SchemaObject]string{}}
 		for _, d := range tables {
 			if !slices.Contains(without, d) {
-				s.Defined[d] = "1"
+				s.Hashes[d] = "1"
 			}
 		}
 		return s
 	}
 	for _, c := range []struct {
 		name  string
-		lacks func(look int) []model.Definition
+		lacks func(look int) []model.SchemaObject
 		want  []string
 	}{
-		{"another one each time", func(look int) []model.Definition { return tables[look%3 : look%3+1] }, nil},
-		{"always the same", func(int) []model.Definition { return tables[:1] }, []string{"table shop.a is missing"}},
-		{"one of them always", func(look int) []model.Definition { return []model.Definition{tables[0], tables[1+look%2]} }, []string{"table shop.a is missing"}},
-		{"once", func(look int) []model.Definition { return tables[:max(0, 1-look)] }, nil},
+		{"another one each time", func(look int) []model.SchemaObject { return tables[look%3 : look%3+1] }, nil},
+		{"always the same", func(int) []model.SchemaObject { return tables[:1] }, []string{"table shop.a is missing"}},
+		{"one of them always", func(look int) []model.SchemaObject { return []model.SchemaObject{tables[0], tables[1+look%2]} }, []string{"table shop.a is missing"}},
+		{"once", func(look int) []model.SchemaObject { return tables[:max(0, 1-look)] }, nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			look := 0
-			l := Look{Sets: upToDate{}, Patience: time.Second,
-				Primary: func(context.Context) (model.Structure, error) { return is(), nil },
-				There: func(context.Context) (model.Structure, error) {
+			l := Comparison{Sets: upToDate{}, Timeout: time.Second,
+				Primary: func(context.Context) (model.SchemaSnapshot, error) { return is(), nil },
+				PrimaryObjects: func(context.Context) (model.SchemaSnapshot, error) {
 					look++
 					return is(c.lacks(look - 1)...), nil
 				},

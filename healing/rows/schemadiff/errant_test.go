@@ -25,7 +25,7 @@ func (f *follower) View() state.View {
 	defer f.mu.Unlock()
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, ServerUUID: name, Reachable: true, Writable: name == f.primary}}
+		n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, ServerUUID: name, Reachable: true, Writable: name == f.primary}}
 		if !n.Writable {
 			n.Channels, n.SourceUUID = 1, f.primary
 		}
@@ -39,16 +39,16 @@ func (f *follower) View() state.View {
 func TestStraysAreLookedForRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster, looks := &follower{primary: "db1"}, 0
-		var has model.Strays
+		var has model.ErrantTransactions
 		var fails error
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		s, err := NewStrays(StraysOptions{Node: "db2", Every: func() time.Duration { return time.Hour }, Fresh: time.Minute, Data: func() string { return "d" }, Joins: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
-			Seen: func() state.Observation {
+		s, err := NewErrantDetector(ErrantDetectorOptions{Node: "db2", Interval: func() time.Duration { return time.Hour }, MaxReportAge: time.Minute, DataID: func() string { return "d" }, RejoinTarget: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
+			LastObservation: func() state.Observation {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
 				return state.Observation{Sources: []state.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
 			},
-			Find: func(context.Context, state.View, model.Strays) (model.Strays, error) {
+			Find: func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
 				looks++
@@ -66,10 +66,12 @@ func TestStraysAreLookedForRarely(t *testing.T) {
 			doubted bool
 		}{
 			{"the first look", func() {}, 50 * time.Minute, 1, false},
-			{"another source, by which it has some", func() { cluster.primary, has = "db3", model.Strays{GTIDs: "u2:1", What: []string{"a.b (1 row)"}} }, 10 * time.Second, 1, true},
+			{"another source, by which it has some", func() {
+				cluster.primary, has = "db3", model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"a.b (1 row)"}}
+			}, 10 * time.Second, 1, true},
 			{"nobody answers", func() { fails = errors.New("no answer") }, 10 * time.Minute, 9, true},
-			{"they were replayed", func() { fails, has = nil, model.Strays{} }, 10 * time.Minute, 1, false},
-			{"without data", func() { has = model.Strays{GTIDs: "u2:1", What: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
+			{"they were replayed", func() { fails, has = nil, model.ErrantTransactions{} }, 10 * time.Minute, 1, false},
+			{"without data", func() { has = model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"FLUSH"}, Harmless: true} }, time.Hour, 7, false},
 			{"it is the primary itself", func() { cluster.primary = "db2" }, time.Hour, 0, false},
 		} {
 			cluster.mu.Lock()
@@ -79,7 +81,7 @@ func TestStraysAreLookedForRarely(t *testing.T) {
 			time.Sleep(c.after)
 			synctest.Wait()
 			cluster.mu.Lock()
-			if d := s.Doubt(); (d != nil) != c.doubted || looks < c.looks || looks > 2*c.looks {
+			if d := s.DataCondition(); (d != nil) != c.doubted || looks < c.looks || looks > 2*c.looks {
 				t.Errorf("%s: %d looks, doubt %+v", c.name, looks, d)
 			}
 			cluster.mu.Unlock()

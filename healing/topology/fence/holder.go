@@ -35,8 +35,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Orders are the lease that is to be kept.
-type Orders struct {
+// LeaseConfig are the lease that is to be kept.
+type LeaseConfig struct {
 	Node    string           `json:"node"`
 	Epoch   uint64           `json:"epoch"`
 	TTL     time.Duration    `json:"ttl"`
@@ -46,85 +46,85 @@ type Orders struct {
 
 // Member is a node, as far as it is known.
 type Member struct {
-	Name   string `json:"name"`
-	Peer   string `json:"peer"`   // host:port of its sidecar
-	SQL    string `json:"sql"`    // and of its server
-	Server string `json:"server"` // its server_uuid
+	Name        string `json:"name"`
+	SidecarAddr string `json:"peer"`   // host:port of its sidecar
+	MySQLAddr   string `json:"sql"`    // and of its server
+	ServerUUID  string `json:"server"` // its server_uuid
 }
 
-// Beat is how often a lease of that length is renewed.
-func Beat(ttl time.Duration) time.Duration { return min(ttl/7, time.Second) }
+// RenewInterval is how often a lease of that length is renewed.
+func RenewInterval(ttl time.Duration) time.Duration { return min(ttl/7, time.Second) }
 
-func (o *Orders) beat() time.Duration { return Beat(o.TTL) }
+func (o *LeaseConfig) beat() time.Duration { return RenewInterval(o.TTL) }
 
 // The server is closed with a third of the lease left, and killed half a beat before its end; that is
 // also for clocks that run apart.
-func (o *Orders) closeAt() time.Duration { return o.TTL / 3 }
-func (o *Orders) killAt() time.Duration  { return o.beat()/2 + o.TTL/100 }
+func (o *LeaseConfig) closeAt() time.Duration { return o.TTL / 3 }
+func (o *LeaseConfig) killAt() time.Duration  { return o.beat()/2 + o.TTL/100 }
 
 // Node is what a holder reaches: its own server, and the other nodes.
 type Node interface {
 	Observe(ctx context.Context) state.Observation
-	Greets(ctx context.Context) bool
+	ProbeSocket(ctx context.Context) bool
 	Fence(ctx context.Context) error
-	Gone(p service.Identity) bool
+	ProcessExited(p service.Identity) bool
 	Kill(p service.Identity) error
 
-	Renew(ctx context.Context, node, address string, r model.Renewal) error
-	// Knock is nil where the server at an address answers.
-	Knock(ctx context.Context, address string) error
+	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) error
+	// ProbeTCP is nil where the server at an address answers.
+	ProbeTCP(ctx context.Context, address string) error
 }
 
 // Options are what a Holder needs; all but Drained are required.
 type Options struct {
-	Standby bool // it is not the sidecar
-	Node    Node
-	Shared  Shared
-	Clock   func() time.Duration // retry.SinceBoot
-	Closed  func()               // is told that the server was
-	Logger  *slog.Logger
-	// Drained reports whether the clients of a process were disconnected before its shutdown: Files.Drained.
+	Standby  bool // it is not the sidecar
+	Node     Node
+	Store    Store
+	Clock    func() time.Duration // retry.SinceBoot
+	OnFenced func()               // is told that the server was
+	Logger   *slog.Logger
+	// Drained reports whether the clients of a process were disconnected before its shutdown: FileStore.Drained.
 	Drained func(service.Identity) bool
 }
 
-// Holder keeps the lease in one process.
-type Holder struct {
+// LeaseHolder keeps the lease in one process.
+type LeaseHolder struct {
 	o       Options
-	asking  errands
+	asking  taskGroup
 	leaves  atomic.Bool
 	writing sync.Mutex    // of the slot
 	closing chan struct{} // has room for one
 
 	mu         sync.Mutex
-	orders     *Orders
+	orders     *LeaseConfig
 	armed      chan struct{} // is closed when they change
-	own, other Slot
+	own, other HolderState
 	alive      time.Duration // when the server last answered
-	sights     sights
-	shutdown   shutdown
+	sights     observationHistory
+	shutdown   shutdownTracker
 }
 
-// NewHolder goes on with what an earlier process has left.
-func NewHolder(o Options) *Holder {
-	h := &Holder{o: o, armed: make(chan struct{}), closing: make(chan struct{}, 1), alive: o.Clock()}
+// NewLeaseHolder goes on with what an earlier process has left.
+func NewLeaseHolder(o Options) *LeaseHolder {
+	h := &LeaseHolder{o: o, armed: make(chan struct{}), closing: make(chan struct{}, 1), alive: o.Clock()}
 	var err error
-	if h.orders, err = o.Shared.Orders(); err != nil {
+	if h.orders, err = o.Store.LoadLeaseConfig(); err != nil {
 		o.Logger.Warn("cannot read the saved primary lease; it will be acquired again", "error", err)
 	}
-	if h.own, h.other = o.Shared.Read(o.Standby), o.Shared.Read(!o.Standby); h.own.Opening {
-		h.own.Opening, h.own.Opened = false, o.Clock()
+	if h.own, h.other = o.Store.Read(o.Standby), o.Store.Read(!o.Standby); h.own.WritablePending {
+		h.own.WritablePending, h.own.SetWritableAt = false, o.Clock()
 	}
 	return h
 }
 
-// Armed are the orders in force; nil: there is no lease to keep.
-func (h *Holder) Armed() *Orders {
+// ActiveLease are the orders in force; nil: there is no lease to keep.
+func (h *LeaseHolder) ActiveLease() *LeaseConfig {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.orders
 }
 
-func (h *Holder) arm(o *Orders) {
+func (h *LeaseHolder) arm(o *LeaseConfig) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if (o == nil) != (h.orders == nil) {
@@ -136,21 +136,21 @@ func (h *Holder) arm(o *Orders) {
 
 // Arm has both holders keep a lease. The first one needs a majority, watchdog.ErrNoQuorum, as an open
 // server would be closed at once.
-func (h *Holder) Arm(ctx context.Context, o Orders) error {
-	was := h.Armed()
+func (h *LeaseHolder) Arm(ctx context.Context, o LeaseConfig) error {
+	was := h.ActiveLease()
 	if reflect.DeepEqual(was, &o) {
 		return nil
 	}
 	if was == nil {
 		h.mu.Lock()
-		h.sights, h.shutdown = sights{}, shutdown{} // of a time as the primary that is over
+		h.sights, h.shutdown = observationHistory{}, shutdownTracker{} // of a time as the primary that is over
 		h.mu.Unlock()
 		h.look(ctx, &o)
 		if err := h.renew(ctx, &o, true); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(h.note(func(*Slot) {}), h.o.Shared.Order(&o)); err != nil {
+	if err := errors.Join(h.note(func(*HolderState) {}), h.o.Store.SaveLeaseConfig(&o)); err != nil {
 		return fmt.Errorf("save the primary lease: %w", err)
 	}
 	h.arm(&o)
@@ -158,40 +158,40 @@ func (h *Holder) Arm(ctx context.Context, o Orders) error {
 }
 
 // Disarm leaves the server as it is from now on.
-func (h *Holder) Disarm() error {
-	if err := h.o.Shared.Order(nil); err != nil {
+func (h *LeaseHolder) Disarm() error {
+	if err := h.o.Store.SaveLeaseConfig(nil); err != nil {
 		return err
 	}
 	h.arm(nil)
 	return nil
 }
 
-// StandsBy says that the other holder runs.
-func (h *Holder) StandsBy() bool { return h.o.Shared.StandsBy() }
+// StandbyRunning says that the other holder runs.
+func (h *LeaseHolder) StandbyRunning() bool { return h.o.Store.StandbyRunning() }
 
-// Gone says that a process runs no more.
-func (h *Holder) Gone(p service.Identity) bool { return h.o.Node.Gone(p) }
+// ProcessExited says that a process runs no more.
+func (h *LeaseHolder) ProcessExited(p service.Identity) bool { return h.o.Node.ProcessExited(p) }
 
 // note changes what this holder tells the other.
-func (h *Holder) note(change func(*Slot)) error {
+func (h *LeaseHolder) note(change func(*HolderState)) error {
 	h.mu.Lock()
 	change(&h.own)
 	h.mu.Unlock()
 	h.writing.Lock()
 	defer h.writing.Unlock()
 	own, _ := h.slots()
-	return h.o.Shared.Write(h.o.Standby, own)
+	return h.o.Store.Write(h.o.Standby, own)
 }
 
-func (h *Holder) slots() (own, other Slot) {
+func (h *LeaseHolder) slots() (own, other HolderState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.own, h.other
 }
 
 // listen takes in what the other holder tells now.
-func (h *Holder) listen() {
-	if other := h.o.Shared.Read(!h.o.Standby); other != (Slot{}) {
+func (h *LeaseHolder) listen() {
+	if other := h.o.Store.Read(!h.o.Standby); other != (HolderState{}) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.other = other
@@ -199,47 +199,47 @@ func (h *Holder) listen() {
 }
 
 // both is what the two know together.
-func (h *Holder) both() Slot {
+func (h *LeaseHolder) both() HolderState {
 	a, b := h.slots()
-	if b.Looked > a.Looked {
-		a.Looked, a.Shut = b.Looked, b.Shut
+	if b.ObservedAt > a.ObservedAt {
+		a.ObservedAt, a.NotWritable = b.ObservedAt, b.NotWritable
 	}
-	a.Until, a.Opened, a.Fenced, a.Opening = max(a.Until, b.Until), max(a.Opened, b.Opened), max(a.Fenced, b.Fenced), a.Opening || b.Opening
+	a.ExpiresAt, a.SetWritableAt, a.FencedAt, a.WritablePending = max(a.ExpiresAt, b.ExpiresAt), max(a.SetWritableAt, b.SetWritableAt), max(a.FencedAt, b.FencedAt), a.WritablePending || b.WritablePending
 	return a
 }
 
-// MayBeOpen says that no look since the last opening has found the server closed, or gone.
-func (h *Holder) MayBeOpen() bool {
+// MayBeWritable says that no look since the last opening has found the server closed, or gone.
+func (h *LeaseHolder) MayBeWritable() bool {
 	s := h.both()
-	return s.Opening || !s.Shut || s.Looked <= s.Opened
+	return s.WritablePending || !s.NotWritable || s.ObservedAt <= s.SetWritableAt
 }
 
 // Fenced says that a holder has closed the server, and no operator.
-func (h *Holder) Fenced() bool {
+func (h *LeaseHolder) Fenced() bool {
 	h.listen()
 	s := h.both()
-	return s.Fenced > s.Opened
+	return s.FencedAt > s.SetWritableAt
 }
 
-func (h *Holder) left() time.Duration { return h.both().Until - h.o.Clock() }
+func (h *LeaseHolder) left() time.Duration { return h.both().ExpiresAt - h.o.Clock() }
 
-// Open has the server opened, where there is a lease under that alone. open has to ask may last of all:
+// SetWritable has the server opened, where there is a lease under that alone. open has to ask may last of all:
 // however long this process stands still afterwards, the other one takes the server for open.
-func (h *Holder) Open(ctx context.Context, open func(may func() error) error) error {
+func (h *LeaseHolder) SetWritable(ctx context.Context, open func(may func() error) error) error {
 	h.closing <- struct{}{}
-	o := h.Armed()
+	o := h.ActiveLease()
 	<-h.closing // one that was under way has ended
 	if o == nil {
 		err := open(func() error { return nil })
 		if h.Fenced() {
-			_ = h.note(func(s *Slot) { s.Opened = h.o.Clock() }) // it counts in this process all the same
+			_ = h.note(func(s *HolderState) { s.SetWritableAt = h.o.Clock() }) // it counts in this process all the same
 		}
 		return err
 	}
 	if err := h.renew(ctx, o, true); err != nil {
 		return err
 	}
-	noted := h.note(func(s *Slot) { s.Opening = true })
+	noted := h.note(func(s *HolderState) { s.WritablePending = true })
 	asked := h.o.Clock()
 	err := open(func() error {
 		if noted == nil && h.left() <= o.closeAt() {
@@ -247,54 +247,54 @@ func (h *Holder) Open(ctx context.Context, open func(may func() error) error) er
 		}
 		return noted
 	})
-	_ = h.note(func(s *Slot) { // else it is taken for open a while longer
-		if s.Opening, s.Shut, s.Looked = false, false, h.o.Clock(); err == nil {
-			s.Opened = asked
+	_ = h.note(func(s *HolderState) { // else it is taken for open a while longer
+		if s.WritablePending, s.NotWritable, s.ObservedAt = false, false, h.o.Clock(); err == nil {
+			s.SetWritableAt = asked
 		}
 	})
 	return err
 }
 
 // Run keeps the lease whenever there is one, until ctx ends.
-func (h *Holder) Run(ctx context.Context) error {
+func (h *LeaseHolder) Run(ctx context.Context) error {
 	defer h.asking.Wait()
 	var parts sync.WaitGroup
-	if o := h.Armed(); o != nil { // the lease may have run out for no other reason than that nobody asked
+	if o := h.ActiveLease(); o != nil { // the lease may have run out for no other reason than that nobody asked
 		h.look(ctx, o)
-		_ = h.renew(ctx, o, h.MayBeOpen())
+		_ = h.renew(ctx, o, h.MayBeWritable())
 	}
 	parts.Go(func() { h.each(ctx, 1, h.look) })
 	parts.Go(func() { h.each(ctx, 1, h.goOn) })
 	parts.Go(func() { h.each(ctx, 4, h.watch) })
-	for h.o.Standby && retry.Wait(ctx, retry.Beat(time.Second/2)) == nil {
+	for h.o.Standby && retry.Wait(ctx, retry.UntilNextTick(time.Second/2)) == nil {
 		h.takeOrders()
 	}
-	if parts.Wait(); !h.o.Standby && h.Armed() != nil {
+	if parts.Wait(); !h.o.Standby && h.ActiveLease() != nil {
 		h.leaves.Store(true)
-		_ = h.renew(ctx, h.Armed(), h.MayBeOpen()) // the other holder goes on
+		_ = h.renew(ctx, h.ActiveLease(), h.MayBeWritable()) // the other holder goes on
 	}
 	return nil
 }
 
 // takeOrders has the holder that stands by go by those of this moment.
-func (h *Holder) takeOrders() {
+func (h *LeaseHolder) takeOrders() {
 	if !h.o.Standby {
 		return
 	}
-	if o, err := h.o.Shared.Orders(); err == nil {
+	if o, err := h.o.Store.LoadLeaseConfig(); err == nil {
 		h.arm(o)
 	}
 }
 
 // each does something so often a beat, and rests while there is no lease.
-func (h *Holder) each(ctx context.Context, times time.Duration, do func(context.Context, *Orders)) {
+func (h *LeaseHolder) each(ctx context.Context, times time.Duration, do func(context.Context, *LeaseConfig)) {
 	for ctx.Err() == nil {
 		h.mu.Lock()
 		o, changed := h.orders, h.armed
 		h.mu.Unlock()
 		var next <-chan time.Time
 		if o != nil {
-			next = time.After(retry.Beat(o.beat() / times))
+			next = time.After(retry.UntilNextTick(o.beat() / times))
 			do(ctx, o)
 		}
 		select {
@@ -306,17 +306,17 @@ func (h *Holder) each(ctx context.Context, times time.Duration, do func(context.
 }
 
 // rests says that this holder stands by, and the sidecar does the work.
-func (h *Holder) rests(o *Orders) bool {
+func (h *LeaseHolder) rests(o *LeaseConfig) bool {
 	if !h.o.Standby {
 		return false
 	}
 	h.listen()
 	_, sidecar := h.slots()
-	return h.o.Clock()-sidecar.Asked < o.beat()*3/2
+	return h.o.Clock()-sidecar.RenewAttemptedAt < o.beat()*3/2
 }
 
 // look finds out whether the server lives, and whether it is closed.
-func (h *Holder) look(ctx context.Context, o *Orders) {
+func (h *LeaseHolder) look(ctx context.Context, o *LeaseConfig) {
 	if h.rests(o) {
 		return
 	}
@@ -326,25 +326,25 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 	obs := h.o.Node.Observe(first)
 	stop()
 	at := h.o.Clock() - time.Since(obs.At)
-	lives, shut := obs.Trouble != state.TroubleDown, obs.Reachable && !obs.Writable()
+	lives, shut := obs.Failure != state.FailureDown, obs.Reachable && !obs.Writable()
 	stopping := false
 	switch {
-	case obs.Trouble == state.TroubleHung:
-		lives = h.o.Node.Greets(ctx)
-	case !lives && h.o.Node.Gone(o.Process):
+	case obs.Failure == state.FailureHung:
+		lives = h.o.Node.ProbeSocket(ctx)
+	case !lives && h.o.Node.ProcessExited(o.Process):
 		shut = true
 	case !lives: // it may only have lost its socket, or be shutting down
-		err := h.o.Node.Knock(ctx, o.Member(o.Node).SQL)
+		err := h.o.Node.ProbeTCP(ctx, o.Member(o.Node).MySQLAddr)
 		lives, stopping = err == nil, errors.Is(err, syscall.ECONNREFUSED)
-	case h.o.Standby && shut && (!obs.Shut || h.Fenced()): // only a sidecar would open it
+	case h.o.Standby && shut && (!obs.MadeReadOnly || h.Fenced()): // only a sidecar would open it
 		lives = false
 	}
 	drained := (!obs.Reachable || obs.OfflineMode) && h.o.Drained != nil && h.o.Drained(o.Process)
-	mayBeOpen, renewed := h.MayBeOpen(), h.both().Until-o.TTL
+	mayBeOpen, renewed := h.MayBeWritable(), h.both().ExpiresAt-o.TTL
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if obs.Reachable {
-		h.shutdown = shutdown{}
+		h.shutdown = shutdownTracker{}
 	}
 	if h.shutdown.drained = drained; stopping && mayBeOpen {
 		shut = h.shutdown.observe(at, renewed, o.beat(), &h.sights)
@@ -355,18 +355,18 @@ func (h *Holder) look(ctx context.Context, o *Orders) {
 		h.alive = h.o.Clock()
 	}
 	if obs.Reachable {
-		h.sights.add(sight{obs, at})
+		h.sights.add(observation{obs, at})
 	}
-	if (shut || obs.Reachable) && at > h.own.Looked {
-		h.own.Looked, h.own.Shut = at, shut
+	if (shut || obs.Reachable) && at > h.own.ObservedAt {
+		h.own.ObservedAt, h.own.NotWritable = at, shut
 	}
-	if fenced := max(h.own.Fenced, h.other.Fenced); obs.Writable() && fenced > h.own.Opened && at > fenced+o.TTL { // by an operator
-		h.own.Opened = at
+	if fenced := max(h.own.FencedAt, h.other.FencedAt); obs.Writable() && fenced > h.own.SetWritableAt && at > fenced+o.TTL { // by an operator
+		h.own.SetWritableAt = at
 	}
 }
 
 // Member is the one of that name; the zero one where there is none, or no orders.
-func (o *Orders) Member(name string) Member {
+func (o *LeaseConfig) Member(name string) Member {
 	if o == nil {
 		return Member{}
 	}
@@ -377,7 +377,7 @@ func (o *Orders) Member(name string) Member {
 }
 
 // goOn renews the lease. One whose server is gone asks for no time, and only says so.
-func (h *Holder) goOn(ctx context.Context, o *Orders) {
+func (h *LeaseHolder) goOn(ctx context.Context, o *LeaseConfig) {
 	if retry.Wait(ctx, o.beat()/10) != nil || h.rests(o) { // for the look of this beat
 		return
 	}
@@ -385,19 +385,19 @@ func (h *Holder) goOn(ctx context.Context, o *Orders) {
 	h.mu.Lock()
 	lives := h.o.Clock()-h.alive < 2*o.beat()
 	h.mu.Unlock()
-	if err := h.renew(ctx, o, lives || h.MayBeOpen()); err != nil {
+	if err := h.renew(ctx, o, lives || h.MayBeWritable()); err != nil {
 		h.o.Logger.Debug("cannot renew the primary lease", "error", err)
 	}
 }
 
-func (h *Holder) renewal(o *Orders, open bool) (r model.Renewal, attached []string) {
+func (h *LeaseHolder) renewal(o *LeaseConfig, open bool) (r model.LeaseRenewal, attached []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := h.o.Clock()
 	if now-h.sights.last.at < 2*o.beat() {
 		attached = h.sights.last.Attached
 	}
-	return model.Renewal{Epoch: o.Epoch, TTL: o.TTL, Open: open, Leaves: h.leaves.Load(), Silent: now - h.alive, Last: h.sights.told(now),
+	return model.LeaseRenewal{Epoch: o.Epoch, TTL: o.TTL, Writable: open, Stopping: h.leaves.Load(), UnresponsiveFor: now - h.alive, Last: h.sights.told(now),
 		Shutdown: h.shutdown.told()}, attached
 }
 
@@ -407,7 +407,7 @@ func (h *Holder) renewal(o *Orders, open bool) (r model.Renewal, attached []stri
 // then. So where no majority answers it will do that all others are known not to run: their machines
 // refuse the connection, and their servers answer and replicate from this one, which a firewall that
 // refuses would not let be.
-func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
+func (h *LeaseHolder) renew(ctx context.Context, o *LeaseConfig, open bool) error {
 	sent := h.o.Clock()
 	r, attached := h.renewal(o, open)
 	answers := make(chan error, len(o.Members))
@@ -415,10 +415,10 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 		h.asking.Go(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*o.beat()) // all are to hear it, also after a majority has
 			defer cancel()
-			answers <- h.ask(ctx, o, m, r, slices.Contains(attached, m.Server))
+			answers <- h.ask(ctx, o, m, r, slices.Contains(attached, m.ServerUUID))
 		})
 	}
-	_ = h.note(func(s *Slot) { s.Asked = sent }) // the other holder asks too, then
+	_ = h.note(func(s *HolderState) { s.RenewAttemptedAt = sent }) // the other holder asks too, then
 	agreed := 0
 	var against []error
 	for range o.Members {
@@ -433,23 +433,23 @@ func (h *Holder) renew(ctx context.Context, o *Orders, open bool) error {
 		return fmt.Errorf("renew the primary lease: %w: %w", model.ErrNoQuorum, errors.Join(against...))
 	}
 	if open {
-		_ = h.note(func(s *Slot) { s.Until = max(s.Until, sent+o.TTL) }) // the other holder finds out by itself
+		_ = h.note(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sent+o.TTL) }) // the other holder finds out by itself
 	}
 	return nil
 }
 
-// absence is a member whose machine says that its sidecar does not run.
-type absence struct{ Member }
+// sidecarDownError is a member whose machine says that its sidecar does not run.
+type sidecarDownError struct{ Member }
 
-func (a absence) Error() string { return "the sidecar on " + a.Name + " is not running" }
+func (a sidecarDownError) Error() string { return "the sidecar on " + a.Name + " is not running" }
 
-func (h *Holder) ask(ctx context.Context, o *Orders, m Member, r model.Renewal, attached bool) error {
+func (h *LeaseHolder) ask(ctx context.Context, o *LeaseConfig, m Member, r model.LeaseRenewal, attached bool) error {
 	if m.Name == o.Node {
 		return nil
 	}
-	err := h.o.Node.Renew(ctx, m.Name, m.Peer, r)
+	err := h.o.Node.Renew(ctx, m.Name, m.SidecarAddr, r)
 	if attached && errors.Is(err, syscall.ECONNREFUSED) {
-		return absence{m}
+		return sidecarDownError{m}
 	} else if err != nil {
 		return fmt.Errorf("%s: %w", m.Name, err)
 	}
@@ -457,40 +457,40 @@ func (h *Holder) ask(ctx context.Context, o *Orders, m Member, r model.Renewal, 
 }
 
 // allAbsent says that all who have not agreed are absent, and that their servers answer.
-func (h *Holder) allAbsent(ctx context.Context, o *Orders, absent []error) bool {
+func (h *LeaseHolder) allAbsent(ctx context.Context, o *LeaseConfig, absent []error) bool {
 	ctx, cancel := context.WithTimeout(ctx, o.beat())
 	defer cancel()
 	return !slices.ContainsFunc(absent, func(err error) bool {
-		away, is := errors.AsType[absence](err)
-		return !is || h.o.Node.Knock(ctx, away.SQL) != nil
+		away, is := errors.AsType[sidecarDownError](err)
+		return !is || h.o.Node.ProbeTCP(ctx, away.MySQLAddr) != nil
 	})
 }
 
 // watch closes the server in time.
-func (h *Holder) watch(ctx context.Context, o *Orders) {
+func (h *LeaseHolder) watch(ctx context.Context, o *LeaseConfig) {
 	h.mu.Lock()
 	urgent := h.shutdown.urgent
 	h.shutdown.urgent = false
 	h.mu.Unlock()
 	if urgent {
-		h.Close(ctx, "mysqld is shutting down while commits wait for a semi-sync acknowledgement")
+		h.Fence(ctx, "mysqld is shutting down while commits wait for a semi-sync acknowledgement")
 	}
 	if h.left() > o.closeAt() {
 		return
 	}
-	if h.listen(); h.left() <= o.closeAt() && h.MayBeOpen() {
-		h.Close(ctx, "the primary lease was not renewed by a quorum of sidecars")
+	if h.listen(); h.left() <= o.closeAt() && h.MayBeWritable() {
+		h.Fence(ctx, "the primary lease was not renewed by a quorum of sidecars")
 	}
 }
 
-// Close has the server take no writes any more, or kills it before the lease ends.
+// Fence has the server take no writes any more, or kills it before the lease ends.
 // So one that lets no session in, as where all its connections are taken, may be killed though it is well.
-func (h *Holder) Close(ctx context.Context, why string) {
+func (h *LeaseHolder) Fence(ctx context.Context, why string) {
 	h.closing <- struct{}{}
 	defer func() { <-h.closing }()
 	h.takeOrders()
-	o := h.Armed()
-	if h.listen(); o == nil || !h.MayBeOpen() {
+	o := h.ActiveLease()
+	if h.listen(); o == nil || !h.MayBeWritable() {
 		return
 	}
 	began := h.o.Clock()
@@ -499,7 +499,7 @@ func (h *Holder) Close(ctx context.Context, why string) {
 	defer cancel()
 	closed := make(chan error, 1)
 	h.asking.Go(func() { // whose disk may hang
-		_ = h.note(func(s *Slot) { s.Fenced = max(s.Fenced, began) })
+		_ = h.note(func(s *HolderState) { s.FencedAt = max(s.FencedAt, began) })
 	})
 	h.asking.Go(func() { closed <- h.o.Node.Fence(ctx) })
 	var err error
@@ -508,38 +508,38 @@ func (h *Holder) Close(ctx context.Context, why string) {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if h.listen(); err != nil && h.MayBeOpen() || h.both().Opening && h.left() <= o.killAt()+o.beat()/2 {
+	if h.listen(); err != nil && h.MayBeWritable() || h.both().WritablePending && h.left() <= o.killAt()+o.beat()/2 {
 		h.kill(o, why, err)
-	} else if !h.both().Opening {
+	} else if !h.both().WritablePending {
 		h.o.Logger.Warn("fenced the primary (set it read-only)", "reason", why)
 	}
-	shut := err == nil || h.o.Node.Gone(o.Process)
+	shut := err == nil || h.o.Node.ProcessExited(o.Process)
 	h.mu.Lock()
-	if h.own.Fenced = h.o.Clock(); shut && began > h.own.Looked {
-		h.own.Looked, h.own.Shut = began, true
+	if h.own.FencedAt = h.o.Clock(); shut && began > h.own.ObservedAt {
+		h.own.ObservedAt, h.own.NotWritable = began, true
 	}
 	h.mu.Unlock()
-	h.asking.Go(func() { _ = h.note(func(*Slot) {}) })
-	h.o.Closed()
+	h.asking.Go(func() { _ = h.note(func(*HolderState) {}) })
+	h.o.OnFenced()
 }
 
-func (h *Holder) kill(o *Orders, why string, unclosed error) {
-	if h.o.Node.Gone(o.Process) {
+func (h *LeaseHolder) kill(o *LeaseConfig, why string, unclosed error) {
+	if h.o.Node.ProcessExited(o.Process) {
 		return
 	}
 	err := h.o.Node.Kill(o.Process)
 	h.o.Logger.Error("killed the primary because it could not be set read-only safely before the primary lease expired; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
 }
 
-// errands are goroutines that Run waits for. Others may close the server or renew its lease while Run
+// taskGroup are goroutines that Run waits for. Others may close the server or renew its lease while Run
 // ends, which a WaitGroup alone does not allow.
-type errands struct {
+type taskGroup struct {
 	mu      sync.Mutex
 	awaited bool
 	all     sync.WaitGroup
 }
 
-func (e *errands) Go(do func()) {
+func (e *taskGroup) Go(do func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.awaited {
@@ -549,7 +549,7 @@ func (e *errands) Go(do func()) {
 	}
 }
 
-func (e *errands) Wait() {
+func (e *taskGroup) Wait() {
 	e.mu.Lock()
 	e.awaited = true
 	e.mu.Unlock()

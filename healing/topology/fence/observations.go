@@ -7,32 +7,32 @@ import (
 	"resilver/watchdog/state"
 )
 
-// sight is a look at which the server answered.
-type sight struct {
+// observation is a look at which the server answered.
+type observation struct {
 	state.Observation
 	at time.Duration
 }
 
-// sights are those by which the others know what a replica must have, once the primary is dead.
-type sights struct {
-	last sight
+// observationHistory are those by which the others know what a replica must have, once the primary is dead.
+type observationHistory struct {
+	last observation
 	// settled is one whose transactions are all acknowledged: MariaDB names those that wait, too. Where
 	// some always do, settling becomes that after a while.
-	settled, settling sight
+	settled, settling observation
 	flowed            time.Duration // when a commit last got through, or none waited
 }
 
 // settlesIn is longer than any commit waits whose replicas are well.
 const settlesIn = 30 * time.Second
 
-func (s *sights) add(now sight) {
+func (s *observationHistory) add(now observation) {
 	waits := now.SemiSync.On && now.SemiSync.Waiting > 0
-	if !waits || s.last.Reachable && now.SemiSync.Through != s.last.SemiSync.Through {
+	if !waits || s.last.Reachable && now.SemiSync.Acknowledged != s.last.SemiSync.Acknowledged {
 		s.flowed = now.at
 	}
 	switch s.last = now; {
 	case !waits || !s.settled.Reachable:
-		s.settled, s.settling = now, sight{}
+		s.settled, s.settling = now, observation{}
 	case !s.settling.Reachable:
 		s.settling = now
 	case now.at-s.settling.at > settlesIn:
@@ -41,13 +41,13 @@ func (s *sights) add(now sight) {
 }
 
 // stalled reports whether commits waited at the last probe, and none was acknowledged since the one before.
-func (s *sights) stalled() bool { return s.last.at > s.flowed }
+func (s *observationHistory) stalled() bool { return s.last.at > s.flowed }
 
 // told is nil before the first.
-func (s *sights) told(now time.Duration) *model.LastSeen {
+func (s *observationHistory) told(now time.Duration) *model.LastSeen {
 	if !s.last.Reachable {
 		return nil
 	}
 	return &model.LastSeen{Ago: now - s.last.at, Before: s.last.at - s.settled.at, Executed: s.settled.Executed, Replicated: s.settled.Replicated,
-		ServerID: s.last.ServerID, Awaits: !s.last.Writable() || s.last.SemiSync.On && !s.last.SemiSync.Lapsed, Stuck: s.last.at - s.flowed}
+		ServerID: s.last.ServerID, SemiSyncActive: !s.last.Writable() || s.last.SemiSync.On && !s.last.SemiSync.FellBackToAsync, AckWait: s.last.at - s.flowed}
 }

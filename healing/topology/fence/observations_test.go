@@ -10,17 +10,17 @@ import (
 
 // TestSights: what waits for a replica is not named as what one must have, and is known to be stuck.
 func TestSights(t *testing.T) {
-	var s sights
+	var s observationHistory
 	for _, c := range []struct {
 		at               int
 		waiting, through int
 		executed         string
 		stuck            int
 	}{{1, 0, 5, "1", 0}, {2, 1, 5, "1", 1}, {9, 1, 5, "1", 8}, {10, 3, 6, "1", 0}, {40, 3, 7, "2", 0}, {41, 0, 7, "41", 0}} {
-		obs := state.Observation{Reachable: true, Executed: strconv.Itoa(c.at), SemiSync: state.SemiSync{On: true, Waiting: c.waiting, Through: c.through}}
-		s.add(sight{obs, time.Duration(c.at) * time.Second})
+		obs := state.Observation{Reachable: true, Executed: strconv.Itoa(c.at), SemiSync: state.SemiSync{On: true, Waiting: c.waiting, Acknowledged: c.through}}
+		s.add(observation{obs, time.Duration(c.at) * time.Second})
 		told := s.told(time.Duration(c.at) * time.Second)
-		if of := strconv.Itoa(c.at - int(told.Before.Seconds())); told.Executed != c.executed || of != c.executed || int(told.Stuck.Seconds()) != c.stuck || !told.Awaits {
+		if of := strconv.Itoa(c.at - int(told.Before.Seconds())); told.Executed != c.executed || of != c.executed || int(told.AckWait.Seconds()) != c.stuck || !told.SemiSyncActive {
 			t.Errorf("at %d: %+v", c.at, told)
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"resilver/watchdog/model"
 )
 
-// shutdown tracks a writable server that refuses connections while its process still runs.
+// shutdownTracker tracks a writable server that refuses connections while its process still runs.
 //
 // Such a server is not fenced yet. Its shutdown ends the wait for semi-sync acknowledgements, and
 // clients that are still connected then receive an OK for commits that no replica has.
-type shutdown struct {
+type shutdownTracker struct {
 	since   time.Duration // when it was first seen; 0: it was not
 	drained bool          // its clients were disconnected beforehand
 	urgent  bool          // it must be killed now, not only when the lease ends
@@ -19,7 +19,7 @@ type shutdown struct {
 // observe records a probe that found the server shutting down, and reports whether it counts as
 // fenced. If it does not by the end of the lease, it is killed. renewed is when the last successful
 // renewal was sent.
-func (s *shutdown) observe(at, renewed, beat time.Duration, seen *sights) (fenced bool) {
+func (s *shutdownTracker) observe(at, renewed, beat time.Duration, seen *observationHistory) (fenced bool) {
 	if s.since == 0 {
 		s.since = at
 	}
@@ -38,7 +38,7 @@ func (s *shutdown) observe(at, renewed, beat time.Duration, seen *sights) (fence
 }
 
 // told is what the other nodes learn with the next renewal.
-func (s *shutdown) told() model.Shutdown {
+func (s *shutdownTracker) told() model.Shutdown {
 	switch {
 	case s.drained:
 		return model.ShutdownDrained

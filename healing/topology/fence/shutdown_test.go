@@ -9,8 +9,8 @@ import (
 )
 
 func TestShutdownCountsAsFenced(t *testing.T) {
-	flowing := state.SemiSync{On: true, Clients: 2, Wants: 1}
-	stalled := state.SemiSync{On: true, Clients: 2, Wants: 1, Waiting: 3}
+	flowing := state.SemiSync{On: true, Clients: 2, RequiredAcks: 1}
+	stalled := state.SemiSync{On: true, Clients: 2, RequiredAcks: 1, Waiting: 3}
 	for name, c := range map[string]struct {
 		semiSync         state.SemiSync
 		drained, renewed bool
@@ -22,11 +22,11 @@ func TestShutdownCountsAsFenced(t *testing.T) {
 		"drained":         {semiSync: stalled, drained: true, fenced: true},
 		"asynchronous":    {fenced: true},
 	} {
-		var seen sights
+		var seen observationHistory
 		for at := time.Second; at <= 2*time.Second; at += time.Second {
-			seen.add(sight{state.Observation{Reachable: true, SemiSync: c.semiSync}, at})
+			seen.add(observation{state.Observation{Reachable: true, SemiSync: c.semiSync}, at})
 		}
-		s, renewed := shutdown{drained: c.drained}, 2*time.Second
+		s, renewed := shutdownTracker{drained: c.drained}, 2*time.Second
 		if s.observe(3*time.Second, renewed, time.Second, &seen) != c.drained {
 			t.Errorf("%s: only a drained server is fenced at the first probe", name)
 		}
@@ -40,12 +40,12 @@ func TestShutdownCountsAsFenced(t *testing.T) {
 }
 
 func TestDrainedMarkNamesOneProcess(t *testing.T) {
-	f, p := Files{Dir: t.TempDir()}, service.Identity{PID: 7, Ticks: 1}
-	slot := Slot{Until: time.Second}
+	f, p := FileStore{Dir: t.TempDir()}, service.Identity{PID: 7, StartTicks: 1}
+	slot := HolderState{ExpiresAt: time.Second}
 	if err := f.Write(true, slot); err != nil || f.Drained(p) {
 		t.Fatalf("drained without a mark: %v", err)
 	}
-	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(service.Identity{PID: 7, Ticks: 2}) || f.Read(true) != slot {
+	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(service.Identity{PID: 7, StartTicks: 2}) || f.Read(true) != slot {
 		t.Errorf("the mark is wrong, or has changed a slot: %v", err)
 	}
 }

@@ -16,88 +16,88 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Slot is what a holder tells the other one, by the clock of the machine; zero: nothing yet.
-type Slot struct {
-	Until time.Duration // when the lease ends
-	Asked time.Duration // when it last tried to renew that
-	// Looked is when it was last known whether the server takes writes, and Shut that it did not.
-	Looked time.Duration
-	Shut   bool
-	// Opening says that the sidecar may open it any moment; Opened and Fenced are when that was last
+// HolderState is what a holder tells the other one, by the clock of the machine; zero: nothing yet.
+type HolderState struct {
+	ExpiresAt        time.Duration // when the lease ends
+	RenewAttemptedAt time.Duration // when it last tried to renew that
+	// ObservedAt is when it was last known whether the server takes writes, and NotWritable that it did not.
+	ObservedAt  time.Duration
+	NotWritable bool
+	// WritablePending says that the sidecar may open it any moment; SetWritableAt and FencedAt are when that was last
 	// done, and when a holder last closed it.
-	Opening        bool
-	Opened, Fenced time.Duration
+	WritablePending         bool
+	SetWritableAt, FencedAt time.Duration
 }
 
-// Shared is what both holders of a node reach.
-type Shared interface {
-	// Orders are nil where there are none; Order puts others in their place.
-	Orders() (*Orders, error)
-	Order(o *Orders) error
+// Store is what both holders of a node reach.
+type Store interface {
+	// LoadLeaseConfig are nil where there are none; SaveLeaseConfig puts others in their place.
+	LoadLeaseConfig() (*LeaseConfig, error)
+	SaveLeaseConfig(o *LeaseConfig) error
 	// Read gives the zero Slot for one that cannot be read.
-	Read(standby bool) Slot
-	Write(standby bool, s Slot) error
-	// StandsBy says that the other holder runs.
-	StandsBy() bool
+	Read(standby bool) HolderState
+	Write(standby bool, s HolderState) error
+	// StandbyRunning says that the other holder runs.
+	StandbyRunning() bool
 }
 
-// Access is how the holder that stands by reaches server and nodes. It reads no configuration, so
+// StandbyConfig is how the holder that stands by reaches server and nodes. It reads no configuration, so
 // that it goes by the sidecar's, and lives through a broken one.
-type Access struct {
+type StandbyConfig struct {
 	Cluster, Node              string
 	CA, Cert, Key              string
 	Socket, User, PasswordFile string
 	Unit                       string // that listens for the server, where one does
 }
 
-// Files is Shared in state_dir.
-type Files struct {
-	Dir    string
-	Access Access // which the sidecar gives
+// FileStore is Shared in state_dir.
+type FileStore struct {
+	Dir           string
+	StandbyConfig StandbyConfig // which the sidecar gives
 }
 
 // The names of the files. The slots are written in place, which a full disk allows, and never synced:
 // they count for one start of the machine.
 const (
-	OrdersFile = "fence.json"
-	slotsFile  = "fence.lease"
-	slotSize   = 64
+	LeaseConfigFile = "fence.json"
+	slotsFile       = "fence.lease"
+	slotSize        = 64
 )
 
-type stored struct {
-	Orders
-	Access Access `json:"access"`
+type configFile struct {
+	LeaseConfig
+	StandbyConfig StandbyConfig `json:"access"`
 }
 
-func (f Files) load() (s stored, there bool, err error) {
-	there, err = statedir.Load(filepath.Join(f.Dir, OrdersFile), &s)
+func (f FileStore) load() (s configFile, there bool, err error) {
+	there, err = statedir.Load(filepath.Join(f.Dir, LeaseConfigFile), &s)
 	return s, there && err == nil, err
 }
 
-// Orders implements Shared.
-func (f Files) Orders() (*Orders, error) {
+// LoadLeaseConfig implements Shared.
+func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
 	s, there, err := f.load()
 	if !there {
 		return nil, err
 	}
-	return &s.Orders, nil
+	return &s.LeaseConfig, nil
 }
 
-// Given is the Access that came with the orders; false where there are none.
-func (f Files) Given() (Access, bool) {
+// LoadStandbyConfig is the Access that came with the orders; false where there are none.
+func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
 	s, there, _ := f.load() // the sidecar says why
-	return s.Access, there
+	return s.StandbyConfig, there
 }
 
-// Order implements Shared.
-func (f Files) Order(o *Orders) error {
+// SaveLeaseConfig implements Shared.
+func (f FileStore) SaveLeaseConfig(o *LeaseConfig) error {
 	if o == nil {
-		return statedir.Remove(filepath.Join(f.Dir, OrdersFile))
+		return statedir.Remove(filepath.Join(f.Dir, LeaseConfigFile))
 	}
-	return statedir.Store(filepath.Join(f.Dir, OrdersFile), stored{*o, f.Access})
+	return statedir.Store(filepath.Join(f.Dir, LeaseConfigFile), configFile{*o, f.StandbyConfig})
 }
 
-func (f Files) slots(flag int) (*os.File, error) {
+func (f FileStore) slots(flag int) (*os.File, error) {
 	return os.OpenFile(filepath.Join(f.Dir, slotsFile), flag|unix.O_NOFOLLOW, 0o600)
 }
 
@@ -109,10 +109,10 @@ func offset(standby bool) int64 {
 }
 
 // sum is of a slot, in this start of the machine.
-func sum(slot []byte) uint32 { return crc32.ChecksumIEEE(append([]byte(service.Boot()), slot...)) }
+func sum(slot []byte) uint32 { return crc32.ChecksumIEEE(append([]byte(service.BootID()), slot...)) }
 
 // Read implements Shared.
-func (f Files) Read(standby bool) (s Slot) {
+func (f FileStore) Read(standby bool) (s HolderState) {
 	file, err := f.slots(os.O_RDONLY)
 	if err != nil {
 		return s
@@ -129,7 +129,7 @@ func (f Files) Read(standby bool) (s Slot) {
 }
 
 // Write implements Shared.
-func (f Files) Write(standby bool, s Slot) error {
+func (f FileStore) Write(standby bool, s HolderState) error {
 	file, err := f.slots(os.O_WRONLY | os.O_CREATE)
 	if err != nil {
 		return err
@@ -145,11 +145,11 @@ func (f Files) Write(standby bool, s Slot) error {
 const drainedOffset = 2 * slotSize
 
 func drainedMark(p service.Identity) []byte {
-	return binary.BigEndian.AppendUint32(nil, sum(fmt.Appendf(nil, "%d %d", p.PID, p.Ticks)))
+	return binary.BigEndian.AppendUint32(nil, sum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
 }
 
 // MarkDrained records that the clients of a server were disconnected before its shutdown.
-func (f Files) MarkDrained(p service.Identity) error {
+func (f FileStore) MarkDrained(p service.Identity) error {
 	file, err := f.slots(os.O_WRONLY)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (f Files) MarkDrained(p service.Identity) error {
 }
 
 // Drained reports whether MarkDrained was last called for this process.
-func (f Files) Drained(p service.Identity) bool {
+func (f FileStore) Drained(p service.Identity) bool {
 	file, err := f.slots(os.O_RDONLY)
 	if err != nil {
 		return false
@@ -171,23 +171,23 @@ func (f Files) Drained(p service.Identity) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// ErrTaken means that another process stands by already.
-var ErrTaken = errors.New("another standby process is already running for this state_dir")
+// ErrStandbyRunning means that another process stands by already.
+var ErrStandbyRunning = errors.New("another standby process is already running for this state_dir")
 
-// StandBy has StandsBy say yes, until release or the end of this process.
-func (f Files) StandBy() (release func() error, err error) {
+// AcquireStandbyLock has StandbyRunning say yes, until release or the end of this process.
+func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
 	file, err := f.slots(os.O_RDWR | os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
 	if err := unix.FcntlFlock(file.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
-		return nil, errors.Join(fmt.Errorf("%w: %w", ErrTaken, err), file.Close())
+		return nil, errors.Join(fmt.Errorf("%w: %w", ErrStandbyRunning, err), file.Close())
 	}
 	return file.Close, nil
 }
 
-// StandsBy implements Shared.
-func (f Files) StandsBy() bool {
+// StandbyRunning implements Shared.
+func (f FileStore) StandbyRunning() bool {
 	file, err := f.slots(os.O_RDONLY)
 	if err != nil {
 		return false

@@ -22,24 +22,24 @@ const (
 // compare holds what the primary has now against what is remembered, and
 // remembers what it has now where that is no less. Most looks are too soon after
 // another one, and judge nothing.
-func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *model.Loss, judged bool, err error) {
-	was, now := w.is.Primary, sight{Node: n.Node, Server: n.ServerUUID, Executed: n.Executed, Log: n.Log}
-	if r := w.o.Leases.State().Primary; r.Names(n) {
-		now.Reign = r.Since.UnixMilli()
+func (w *Detector) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *model.HistoryLoss, judged bool, err error) {
+	was, now := w.is.Primary, primaryObservation{Node: n.Node, ServerUUID: n.ServerUUID, Executed: n.Executed, Binlog: n.Log}
+	if r := w.o.Leases.State().Primary; r.Matches(n) {
+		now.PrimarySinceMillis = r.Since.UnixMilli()
 	}
-	if was.Reign != 0 && now.Reign > was.Reign { // another was the primary in between, unseen: this one may have been rebuilt
-		was.Server = "earlier " + was.Server
+	if was.PrimarySinceMillis != 0 && now.PrimarySinceMillis > was.PrimarySinceMillis { // another was the primary in between, unseen: this one may have been rebuilt
+		was.ServerUUID = "earlier " + was.ServerUUID
 	}
-	if now.Log == "" && was.Server == now.Server {
-		now.Log = was.Log // not known just now
+	if now.Binlog == "" && was.ServerUUID == now.ServerUUID {
+		now.Binlog = was.Binlog // not known just now
 	}
-	again := was.Server == now.Server && binlog.BegunAgain(was.Log, now.Log)
+	again := was.ServerUUID == now.ServerUUID && binlog.WasReset(was.Binlog, now.Binlog)
 	pace := setsPace
 	if now.Executed == "" {
 		pace = askPace
 	}
 	switch {
-	case was == now && own.Executed == w.is.Own && log == w.is.OwnLog:
+	case was == now && own.Executed == w.is.LocalExecuted && log == w.is.LocalBinlog:
 		return nil, true, nil
 	case was == now: // the primary is idle, but this node was rebuilt or is catching up
 		return nil, true, w.remember(now, own, log)
@@ -48,7 +48,7 @@ func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Obser
 	}
 	w.paced = time.Now()
 	if now.Executed != "" && !again {
-		gone, err := w.o.Server.GTIDGone(ctx, was.Executed, now.Executed)
+		gone, err := w.o.Server.LostGTIDs(ctx, was.Executed, now.Executed)
 		if err != nil {
 			return nil, false, err
 		}
@@ -62,27 +62,27 @@ func (w *Witness) compare(ctx context.Context, n state.NodeView, own state.Obser
 // ownOutdated reports that the remembered GTID set of this node is missing, or may describe the
 // data from before a rebuild. Until it is refreshed, holds cannot recognize a reset of the
 // primary's logs, so the refresh does not wait for the next regular comparison.
-func (w *Witness) ownOutdated(own state.Observation, log string) bool {
-	return own.Executed != "" && (w.is.Own == "" || w.is.OwnLog != log || own.StartedAt.Sub(w.ownStarted).Abs() > time.Second)
+func (w *Detector) ownOutdated(own state.Observation, log string) bool {
+	return own.Executed != "" && (w.is.LocalExecuted == "" || w.is.LocalBinlog != log || own.StartedAt.Sub(w.ownStarted).Abs() > time.Second)
 }
 
 // ask has the primary itself confirm what its report says.
-func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation, log string, again bool) (found *model.Loss, judged bool, err error) {
+func (w *Detector) ask(ctx context.Context, was, now primaryObservation, own state.Observation, log string, again bool) (found *model.HistoryLoss, judged bool, err error) {
 	state, err := w.o.Peers.State(ctx, now.Node)
 	if err != nil {
 		return nil, false, err
 	}
 	is := state.Observation
-	if !is.Reachable || is.ServerUUID != now.Server {
+	if !is.Reachable || is.ServerUUID != now.ServerUUID {
 		return nil, false, errors.New("the primary is unreachable or has been replaced")
 	}
 	now.Executed = is.Executed
-	gone, err := w.o.Server.GTIDGone(ctx, was.Executed, is.Executed)
+	gone, err := w.o.Server.LostGTIDs(ctx, was.Executed, is.Executed)
 	if err == nil && gone == "" && again { // a server that was rebuilt numbers its logs anew, too
 		gone, err = w.o.Server.GTIDSubtract(ctx, was.Executed, is.Purged)
 	}
 	if err == nil && !again { // a writer of long ago, whom this server never heard of, is no loss
-		gone, err = w.o.Server.GTIDBeyond(ctx, gone, 0, is)
+		gone, err = w.o.Server.ErrantGTIDs(ctx, gone, 0, is)
 	}
 	holds := false
 	if err == nil && gone != "" {
@@ -91,11 +91,11 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation
 	if err != nil {
 		return nil, false, err
 	}
-	itself := was.Server == own.ServerUUID // it was the primary: what only it has is its own, and rejoining keeps it
-	if !holds || was.Server != now.Server && (w.o.Policy().Archives() || itself) {
+	itself := was.ServerUUID == own.ServerUUID // it was the primary: what only it has is its own, and rejoining keeps it
+	if !holds || was.ServerUUID != now.ServerUUID && (w.o.Policy().ArchivesErrant() || itself) {
 		return nil, true, w.remember(now, own, log)
 	}
-	if was.Server != now.Server { // it may still apply what it had received
+	if was.ServerUUID != now.ServerUUID { // it may still apply what it had received
 		if w.since.IsZero() {
 			w.since = time.Now()
 		}
@@ -108,14 +108,14 @@ func (w *Witness) ask(ctx context.Context, was, now sight, own state.Observation
 }
 
 // remember takes in what the primary has now.
-func (w *Witness) remember(now sight, own state.Observation, log string) error {
+func (w *Detector) remember(now primaryObservation, own state.Observation, log string) error {
 	w.since, w.ownStarted = time.Time{}, own.StartedAt
-	return w.change(func(t *testimony) { t.Primary, t.Own, t.OwnLog = now, own.Executed, log })
+	return w.change(func(t *persistentState) { t.Primary, t.LocalExecuted, t.LocalBinlog = now, own.Executed, log })
 }
 
 // holds says that this node has something of what the primary lost, or, where
 // its numbers are given again, something from before.
-func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, primary state.Observation) (bool, error) {
+func (w *Detector) holds(ctx context.Context, gone, log string, again bool, own, primary state.Observation) (bool, error) {
 	if primary.ServerUUID == own.ServerUUID {
 		return false, nil // the others tell, see told
 	}
@@ -124,15 +124,15 @@ func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, 
 		return false, err
 	}
 	if again {
-		anew, err := w.o.Server.GTIDGone(ctx, w.is.Own, executed)
-		return executed != "" && w.is.Own != "" && anew == "" && !binlog.BegunAgain(w.is.OwnLog, log), err // or it was begun anew here as well
+		anew, err := w.o.Server.LostGTIDs(ctx, w.is.LocalExecuted, executed)
+		return executed != "" && w.is.LocalExecuted != "" && anew == "" && !binlog.WasReset(w.is.LocalBinlog, log), err // or it was begun anew here as well
 	}
 	for _, src := range own.Sources { // a replica that lags has it still to execute
 		if executed, err = w.o.Server.GTIDUnion(ctx, executed, src.Retrieved); err != nil {
 			return false, err
 		}
 	}
-	beyond, err := w.o.Server.GTIDBeyond(ctx, executed, own.ServerID, primary)
+	beyond, err := w.o.Server.ErrantGTIDs(ctx, executed, own.ServerID, primary)
 	if err != nil || beyond == "" {
 		return false, err
 	}
@@ -145,17 +145,17 @@ func (w *Witness) holds(ctx context.Context, gone, log string, again bool, own, 
 	return false, nil // only what was written here
 }
 
-func lossOf(was, now sight, again bool, gone string) *model.Loss {
-	l := &model.Loss{Primary: now.Node, GTIDs: gtids.Short(gone), Since: state.StampOf(time.Now())}
+func lossOf(was, now primaryObservation, again bool, gone string) *model.HistoryLoss {
+	l := &model.HistoryLoss{Primary: now.Node, GTIDs: gtids.Abbreviate(gone), Since: state.StampOf(time.Now())}
 	switch {
 	case again:
-		l.What, l.GTIDs = givenAgain(now.Node), ""
-	case was.Server == now.Server:
-		l.What = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", now.Node)
+		l.Description, l.GTIDs = givenAgain(now.Node), ""
+	case was.ServerUUID == now.ServerUUID:
+		l.Description = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", now.Node)
 	case was.Node == now.Node:
-		l.What = fmt.Sprintf("%s was replaced by a different server instance", now.Node)
+		l.Description = fmt.Sprintf("%s was replaced by a different server instance", now.Node)
 	default:
-		l.What = fmt.Sprintf("%s replaced %s as primary before it had all transactions", now.Node, was.Node)
+		l.Description = fmt.Sprintf("%s replaced %s as primary before it had all transactions", now.Node, was.Node)
 	}
 	return l
 }

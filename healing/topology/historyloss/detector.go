@@ -22,45 +22,45 @@ import (
 
 // Options is what a Witness needs.
 type Options struct {
-	StateDir string
-	Node     string
-	Interval time.Duration // between two looks
-	Fresh    time.Duration // how old a report may be
+	StateDir     string
+	Node         string
+	Interval     time.Duration // between two looks
+	MaxReportAge time.Duration // how old a report may be
 	// Policy says how long a difference to a new primary must last, and whether what that
 	// lacks is archived where a node that has it is rebuilt: then no operator has to decide.
-	Policy  func() policy.Policy
-	Known   mysqld.Memory // of this node's server
-	Server  Sets
-	Cluster model.Cluster
-	Leases  interface{ State() model.LeaseState }
-	Peers   model.Peers
+	Policy   func() policy.Policy
+	LastSeen mysqld.LastSeenReader // of this node's server
+	Server   GTIDArithmetic
+	Cluster  model.Cluster
+	Leases   interface{ State() model.LeaseState }
+	Peers    model.Peers
 	// Origin asks a node when a transaction of its binary logs was made.
-	Origin func(ctx context.Context, node, gtid string) (model.Origin, error)
+	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	Logger *slog.Logger
 }
 
-// Sets counts GTID sets by this node's server.
-type Sets interface {
+// GTIDArithmetic counts GTID sets by this node's server.
+type GTIDArithmetic interface {
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	// GTIDGone is what a server no longer has of what it had.
-	GTIDGone(ctx context.Context, was, now string) (string, error)
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	// LostGTIDs is what a server no longer has of what it had.
+	LostGTIDs(ctx context.Context, was, now string) (string, error)
 	Executed(ctx context.Context) (string, error)
 }
 
-// Witness remembers, in state_dir/witness.json, what the primary had executed,
+// Detector remembers, in state_dir/witness.json, what the primary had executed,
 // and notices where a primary has less than that: its logs were reset, it was
 // restored from a backup, it lost its last second in a crash, or a replica that
 // lagged took its place. Replication may go on without an error then, past
 // transactions that have the numbers of others.
 //
 // Not noticed is a primary that writes as much as it has lost before the next look, in the same logs.
-type Witness struct {
+type Detector struct {
 	o Options
 
 	mu      sync.Mutex
-	is      testimony
+	is      persistentState
 	primary string // the present one
 
 	paced time.Time // when sets were counted last
@@ -72,15 +72,15 @@ type Witness struct {
 
 	// See otherHistory: what was asked for last, whether that is settled, else when it is
 	// asked for next, and the pause after that.
-	asked  proof
+	asked  verifiedHistory
 	proven bool
 	next   time.Time
 	pause  time.Duration
 }
 
 // New begins with what an earlier process kept.
-func New(o Options) (*Witness, error) {
-	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.Known == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
+func New(o Options) (*Detector, error) {
+	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.LastSeen == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
 		return nil, errors.New("witness: a required dependency is missing")
 	}
 	is, err := loadTestimony(o.StateDir)
@@ -88,12 +88,12 @@ func New(o Options) (*Witness, error) {
 		// As if it had seen nothing: what is seen from now on is remembered.
 		o.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
-	return &Witness{o: o, is: is}, nil
+	return &Detector{o: o, is: is}, nil
 }
 
 // Run looks until ctx ends.
-func (w *Witness) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.Beat(w.o.Interval)) == nil {
+func (w *Detector) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(w.o.Interval)) == nil {
 		if err := w.look(ctx); err != nil && ctx.Err() == nil {
 			w.o.Logger.Debug("cannot check the primary's GTID history", "error", err)
 		}
@@ -101,34 +101,34 @@ func (w *Witness) Run(ctx context.Context) error {
 	return nil
 }
 
-// Doubt is what follows for this node's data, nil for nothing.
-func (w *Witness) Doubt() *state.Condition {
+// DataCondition is what follows for this node's data, nil for nothing.
+func (w *Detector) DataCondition() *state.Condition {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if l := w.is.loss(); l != nil {
-		return l.Doubt(w.primary)
+		return l.DataCondition(w.primary)
 	}
 	return nil
 }
 
-// Data tells this node's data from those that a rebuild brings.
-func (w *Witness) Data() string {
+// DataID tells this node's data from those that a rebuild brings.
+func (w *Detector) DataID() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.is.Data
+	return w.is.DataID
 }
 
 // look is one look at the primary. An operator's decision is taken up after it:
 // it may be about what is only noticed now.
-func (w *Witness) look(ctx context.Context) error {
-	last, err := w.o.Known.Last()
+func (w *Detector) look(ctx context.Context) error {
+	last, err := w.o.LastSeen.LastSeen()
 	if err != nil || last.Datadir == "" || !w.noteData(last) {
 		return err
 	}
 	view := w.o.Cluster.View()
-	name := state.RoleOf(view, w.o.Node, w.o.Fresh).Primary
+	name := state.RoleOf(view, w.o.Node, w.o.MaxReportAge).Primary
 	n, known := view.Nodes[name]
-	if !known || !n.Fresh(w.o.Fresh) || !n.Reachable {
+	if !known || !n.Fresh(w.o.MaxReportAge) || !n.Reachable {
 		return nil
 	}
 	w.mu.Lock()
@@ -154,10 +154,10 @@ func (w *Witness) look(ctx context.Context) error {
 		return err
 	}
 	if found != nil {
-		w.o.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.What, "lacks", found.GTIDs)
+		w.o.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.Description, "lacks", found.GTIDs)
 		own, err := w.o.Server.Executed(ctx)
 		if err == nil {
-			err = w.change(func(t *testimony) { t.Losses[t.Data], t.Own, t.OwnLog = *found, own, log })
+			err = w.change(func(t *persistentState) { t.Losses[t.DataID], t.LocalExecuted, t.LocalBinlog = *found, own, log })
 		}
 		if err != nil {
 			return err
@@ -172,7 +172,7 @@ const goneForGood = 2 * time.Minute
 
 // told takes the others' word for what this node, the primary, has lost: its own
 // memory went with it. It matters once another node takes its place.
-func (w *Witness) told(view state.View) error {
+func (w *Detector) told(view state.View) error {
 	var holders []string
 	all, decided := true, state.Stamp{}
 	if a := w.o.Leases.State().Accepted; a != nil {
@@ -183,8 +183,8 @@ func (w *Witness) told(view state.View) error {
 		if name == w.o.Node {
 			continue
 		}
-		all = all && n.Fresh(w.o.Fresh) && n.Reachable
-		if view.StateOf(name, w.o.Node, w.o.Fresh).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
+		all = all && n.Fresh(w.o.MaxReportAge) && n.Reachable
+		if view.StateOf(name, w.o.Node, w.o.MaxReportAge).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
 			holders = append(holders, name)
 		}
 	}
@@ -196,24 +196,24 @@ func (w *Witness) told(view state.View) error {
 	}
 	switch {
 	case l == nil && len(holders) > 0:
-		return w.change(func(t *testimony) {
-			t.Losses[t.Data] = model.Loss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
-				What: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
+		return w.change(func(t *persistentState) {
+			t.Losses[t.DataID] = model.HistoryLoss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
+				Description: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
 		})
 	case !w.alone.IsZero() && time.Since(w.alone) > goneForGood:
-		return w.change(func(t *testimony) { delete(t.Losses, t.Data) })
+		return w.change(func(t *persistentState) { delete(t.Losses, t.DataID) })
 	}
 	return nil
 }
 
 // settled ends the doubt that a repair has left in the data of this node, which was made the
 // primary in the middle of it, once an operator has said that they count.
-func (w *Witness) settled(dir string) error {
+func (w *Detector) settled(dir string) error {
 	a := w.o.Leases.State().Accepted
 	if a == nil || a.Node != w.o.Node {
 		return nil
 	}
-	ended, err := datadir.ForgetRepairBefore(dir, a.At.Time)
+	ended, err := datadir.RemoveRepairMarkerBefore(dir, a.At.Time)
 	if ended {
 		w.o.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
 	}
@@ -221,38 +221,38 @@ func (w *Witness) settled(dir string) error {
 }
 
 // noteData takes up which data this node has; false where that is not known.
-func (w *Witness) noteData(last mysqld.Last) bool {
-	data := last.Data()
-	if data != "" && data != w.is.Data {
-		return w.change(func(t *testimony) { t.Data, t.Own, t.OwnLog = data, "", "" }) == nil
+func (w *Detector) noteData(last mysqld.LastSeen) bool {
+	data := last.DataID()
+	if data != "" && data != w.is.DataID {
+		return w.change(func(t *persistentState) { t.DataID, t.LocalExecuted, t.LocalBinlog = data, "", "" }) == nil
 	}
 	return data != ""
 }
 
 // decided takes up an operator's decision.
-func (w *Witness) decided() error {
+func (w *Detector) decided() error {
 	a := w.o.Leases.State().Accepted
 	if a == nil || a.At == w.is.Accepted {
 		return nil
 	}
-	return w.change(func(t *testimony) {
-		t.Accepted, t.Primary = a.At, sight{}
-		l, lost := t.Losses[t.Data]
+	return w.change(func(t *persistentState) {
+		t.Accepted, t.Primary = a.At, primaryObservation{}
+		l, lost := t.Losses[t.DataID]
 		switch {
 		case !lost:
 		case a.Node == w.o.Node:
-			delete(t.Losses, t.Data)
+			delete(t.Losses, t.DataID)
 		default:
-			l.Settled = a.String()
-			t.Losses[t.Data] = l
+			l.Resolution = a.String()
+			t.Losses[t.DataID] = l
 		}
 	})
 }
 
 // rebased forgets a loss of another node where this one's own history was begun
 // anew by hand since: it was seen to.
-func (w *Witness) rebased(ctx context.Context, l *model.Loss, log string) error {
-	anew := binlog.BegunAgain(w.is.OwnLog, log)
+func (w *Detector) rebased(ctx context.Context, l *model.HistoryLoss, log string) error {
+	anew := binlog.WasReset(w.is.LocalBinlog, log)
 	if l.Primary == w.o.Node || !anew && time.Since(w.paced) < setsPace {
 		return nil
 	}
@@ -261,12 +261,12 @@ func (w *Witness) rebased(ctx context.Context, l *model.Loss, log string) error 
 	if err != nil {
 		return err
 	}
-	gone, err := w.o.Server.GTIDGone(ctx, w.is.Own, now)
+	gone, err := w.o.Server.LostGTIDs(ctx, w.is.LocalExecuted, now)
 	if err != nil || gone == "" && !anew {
 		return err
 	}
-	return w.change(func(t *testimony) {
-		t.Primary, t.Own, t.OwnLog = sight{}, now, log
-		delete(t.Losses, t.Data)
+	return w.change(func(t *persistentState) {
+		t.Primary, t.LocalExecuted, t.LocalBinlog = primaryObservation{}, now, log
+		delete(t.Losses, t.DataID)
 	})
 }

@@ -29,11 +29,11 @@ func (words) GTIDUnion(_ context.Context, a, b string) (string, error) {
 	return strings.TrimSpace(a + " " + b), nil
 }
 
-func (s words) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+func (s words) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return s.GTIDSubtract(ctx, set, primary.Executed)
 }
 
-func (s words) GTIDGone(ctx context.Context, was, now string) (string, error) {
+func (s words) LostGTIDs(ctx context.Context, was, now string) (string, error) {
 	return s.GTIDSubtract(ctx, was, now)
 }
 
@@ -41,7 +41,7 @@ func (s *words) Executed(context.Context) (string, error) { return s.executed, n
 
 // scene is db2's witness, in a cluster of which the test says what db1 and db3 are.
 type scene struct {
-	*Witness
+	*Detector
 	own     *words
 	view    state.View
 	state   model.PeerState
@@ -49,7 +49,7 @@ type scene struct {
 	datadir string
 	relayed string // received, and not executed yet
 	paths   map[string]string
-	made    func(gtid string) (model.Origin, error) // what the primary says; nil: nobody is asked
+	made    func(gtid string) (model.TransactionOrigin, error) // what the primary says; nil: nobody is asked
 }
 
 func (s *scene) View() state.View { return s.view }
@@ -58,9 +58,9 @@ func (s *scene) Publish(state.Report) {}
 
 func (s *scene) State() model.LeaseState { return s.leases }
 
-func (s *scene) Last() (mysqld.Last, error) {
+func (s *scene) LastSeen() (mysqld.LastSeen, error) {
 	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
-	return mysqld.Last{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
+	return mysqld.LastSeen{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
 }
 
 type peerOf struct {
@@ -78,17 +78,17 @@ func newScene(t *testing.T) *scene {
 	}
 	s.view = state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, Heard: true}
+		n := state.NodeView{Alive: true, HasReport: true}
 		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: "u" + string(rune('1'+i)), Channels: 1, SourceUUID: "u1"}
 		s.view.Nodes[name] = n
 	}
 	s.primary("db1", "u1", "a1 a2 a3", "", "binlog.000007@aa")
-	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, Fresh: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
-		Known: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (model.Origin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
+	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, MaxReportAge: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
+		LastSeen: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Witness = w
+	s.Detector = w
 	s.looks(t)
 	return s
 }
@@ -112,7 +112,7 @@ func (s *scene) looks(t *testing.T) *state.Condition {
 	if err := s.look(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return s.Doubt()
+	return s.DataCondition()
 }
 
 func TestWitnessNoticesLostHistory(t *testing.T) {
@@ -160,13 +160,13 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	lose := func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }
 	s := newScene(t)
 	lose(s)
-	s.leases.Accepted = &model.Accepted{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
+	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
 	// Decided before it was noticed here: noticed all the same.
-	if d := s.looks(t); d == nil || d.ID != state.OtherHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
+	if d := s.looks(t); d == nil || d.ID != state.DiscardedHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", d)
 	}
 	again, err := New(s.o)
-	if err != nil || again.Doubt() == nil {
+	if err != nil || again.DataCondition() == nil {
 		t.Fatalf("after a restart: %v, %v", again, err)
 	}
 	// The rebuild brings other data, and a rollback the old ones.
@@ -190,7 +190,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	s = newScene(t)
 	lose(s)
 	s.looks(t)
-	s.leases.Accepted = &model.Accepted{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
+	s.leases.Accepted = &model.Acceptance{Node: "db2", By: "ann", At: state.StampOf(time.Now())}
 	if d := s.looks(t); d != nil {
 		t.Errorf("accepted, and %+v", d)
 	}
@@ -212,7 +212,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 		t.Fatalf("%+v", d)
 	}
 	says(state.HistoryLost)
-	if d := s.looks(t); d == nil || !strings.Contains(d.Cure(), "`resilver accept db2`") {
+	if d := s.looks(t); d == nil || !strings.Contains(d.Hint(), "`resilver accept db2`") {
 		t.Fatalf("%+v", d)
 	}
 	says("")
@@ -227,11 +227,11 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	says(state.HistoryLost)
 	s.looks(t)
 	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
-	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Cure(), "`resilver accept db3`") {
+	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Hint(), "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
-	s.leases.Accepted = &model.Accepted{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
-	if d := s.looks(t); d == nil || d.ID != state.OtherHistory {
+	s.leases.Accepted = &model.Acceptance{Node: "db3", By: "ann", At: state.StampOf(time.Now())}
+	if d := s.looks(t); d == nil || d.ID != state.DiscardedHistory {
 		t.Errorf("the other one is accepted: %+v", d)
 	}
 }
@@ -277,7 +277,7 @@ func TestPrimaryOnceMore(t *testing.T) {
 // data count, and only if that is said of this node.
 func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 	s := newScene(t)
-	if err := datadir.NoteRepair(s.datadir, []byte("{}")); err != nil {
+	if err := datadir.WriteRepairMarker(s.datadir, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
 	later := state.StampOf(time.Now().Add(time.Minute))
@@ -286,9 +286,9 @@ func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 		ends              bool
 	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
 		s.primary(c.primary, "u"+c.primary[2:], "a1 a2 a3", "", "binlog.000007@aa")
-		s.leases.Accepted = &model.Accepted{Node: c.accepted, By: "ann", At: later}
+		s.leases.Accepted = &model.Acceptance{Node: c.accepted, By: "ann", At: later}
 		s.looks(t)
-		if note, err := datadir.RepairNote(s.datadir); err != nil || (note == nil) != c.ends {
+		if note, err := datadir.ReadRepairMarker(s.datadir); err != nil || (note == nil) != c.ends {
 			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, note, err)
 		}
 	}

@@ -10,10 +10,10 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// NewestLog names the newest binary log of this node's server, for the memory of
+// NewestBinlog names the newest binary log of this node's server, for the memory of
 // the others' witnesses.
-type NewestLog struct {
-	Known mysqld.Memory
+type NewestBinlog struct {
+	LastSeen mysqld.LastSeenReader
 
 	mu      sync.Mutex
 	changed time.Time // of the index that name was read by
@@ -22,8 +22,8 @@ type NewestLog struct {
 
 // Name is empty where it is not known. It is asked for with every report, and
 // looks at the logs only where their index has changed.
-func (l *NewestLog) Name() string {
-	last, err := l.Known.Last()
+func (l *NewestBinlog) Name() string {
+	last, err := l.LastSeen.LastSeen()
 	index := last.Paths["log_bin_index"]
 	if err != nil || index == "" {
 		return ""

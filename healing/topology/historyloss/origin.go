@@ -14,15 +14,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// proof is what was compared: these data with the history that a primary had then.
-type proof struct {
+// verifiedHistory is what was compared: these data with the history that a primary had then.
+type verifiedHistory struct {
 	data, server string
 	log          string // the primary's newest log
 }
 
 // covers says that nothing has begun anew since.
-func (p proof) covers(now proof) bool {
-	return p.data == now.data && p.server == now.server && (p.log != "" || now.log == "") && !binlog.BegunAgain(p.log, now.log)
+func (p verifiedHistory) covers(now verifiedHistory) bool {
+	return p.data == now.data && p.server == now.server && (p.log != "" || now.log == "") && !binlog.WasReset(p.log, now.log)
 }
 
 // The pause before a question is asked again that had no answer, each twice as long: the
@@ -33,8 +33,8 @@ const longestUnanswered = time.Hour
 // while no sidecar ran here, or in the first moment of one. Once for each primary, and each
 // time that its logs begin anew, both say when the oldest transaction was made that this
 // node has of it. What cannot be told is no difference: logs go back only so far.
-func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysqld.Last) *model.Loss {
-	now := proof{w.is.Data, n.ServerUUID, n.Log}
+func (w *Detector) otherHistory(ctx context.Context, n state.NodeView, last mysqld.LastSeen) *model.HistoryLoss {
+	now := verifiedHistory{w.is.DataID, n.ServerUUID, n.Log}
 	if n.Node == w.o.Node {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (w *Witness) otherHistory(ctx context.Context, n state.NodeView, last mysql
 	if w.proven = same; same {
 		return nil
 	}
-	return &model.Loss{Primary: n.Node, What: givenAgain(n.Node), Since: state.StampOf(time.Now())}
+	return &model.HistoryLoss{Primary: n.Node, Description: givenAgain(n.Node), Since: state.StampOf(time.Now())}
 }
 
 // errNoneYet: a primary whose logs were just reset has given no number again so far.
@@ -64,12 +64,12 @@ var errNoneYet = errors.New("the primary's binary logs contain no transaction th
 var errNothingToCompare = errors.New("this node's binary logs contain no transaction from the primary yet")
 
 // sameOrigin says that a transaction that both have was made at one time.
-func (w *Witness) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.Last) (bool, error) {
+func (w *Detector) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.LastSeen) (bool, error) {
 	logs, src := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false), last.Observation.Source()
 	if logs.Basename == "" || src != nil && src.Filters != "" { // none are kept, or the first of a transaction may be left out
 		return true, nil
 	}
-	own, err := logs.First(ctx, func(gtid string) bool { return state.NewestOf(gtid, n.ServerUUID) != "" })
+	own, err := logs.First(ctx, func(gtid string) bool { return state.LastGTIDsOf(gtid, n.ServerUUID) != "" })
 	if err != nil || own.GTID == "" {
 		return false, cmp.Or(err, errNothingToCompare)
 	}

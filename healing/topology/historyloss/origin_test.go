@@ -25,27 +25,27 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		t.Fatal(err)
 	}
 	paths := map[string]string{"log_bin_basename": filepath.Join(dir, "binlog"), "log_bin_index": filepath.Join(dir, "binlog.index")}
-	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return state.NewestOf(gtid, "server-id:1") != "" })
+	own, err := binlog.LogsOf(dir, paths, "log_bin", false).First(t.Context(), func(gtid string) bool { return state.LastGTIDsOf(gtid, "server-id:1") != "" })
 	if err != nil || own.GTID == "" {
 		t.Fatal(own, err)
 	}
 	for name, c := range map[string]struct {
-		says  model.Origin
+		says  model.TransactionOrigin
 		err   error
 		lost  bool
 		again bool // it is asked for again
 	}{
-		"the same":                  {model.Origin{GTID: own.GTID, At: own.At}, nil, false, false},
-		"another of that name":      {model.Origin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
-		"it goes back less far":     {model.Origin{GTID: "0-1-999999", At: 1}, nil, false, false},
-		"it has none yet":           {model.Origin{}, nil, false, true},
-		"it does not answer":        {model.Origin{}, errors.New("no answer"), false, true},
-		"its sidecar does not know": {model.Origin{}, model.ErrOlder, false, true},
+		"the same":                  {model.TransactionOrigin{GTID: own.GTID, At: own.At}, nil, false, false},
+		"another of that name":      {model.TransactionOrigin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
+		"it goes back less far":     {model.TransactionOrigin{GTID: "0-1-999999", At: 1}, nil, false, false},
+		"it has none yet":           {model.TransactionOrigin{}, nil, false, true},
+		"it does not answer":        {model.TransactionOrigin{}, errors.New("no answer"), false, true},
+		"its sidecar does not know": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
 	} {
 		s := newScene(t)
-		s.paths, s.asked = paths, proof{}
+		s.paths, s.asked = paths, verifiedHistory{}
 		asked := 0
-		s.made = func(gtid string) (model.Origin, error) {
+		s.made = func(gtid string) (model.TransactionOrigin, error) {
 			if asked++; gtid != own.GTID {
 				t.Errorf("%s: asked for %s", name, gtid)
 			}

@@ -33,8 +33,8 @@ func TestResetAfterRebuild(t *testing.T) {
 			s.rebuild(t)
 			s.primary("db1", "u1", executed, "", "binlog.000007@aa")
 			s.paced = time.Now()
-			if err := s.look(t.Context()); err != nil || s.Doubt() != nil {
-				t.Fatal(err, s.Doubt())
+			if err := s.look(t.Context()); err != nil || s.DataCondition() != nil {
+				t.Fatal(err, s.DataCondition())
 			}
 			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000001@bb")
 			if s.looks(t) == nil {
@@ -76,8 +76,10 @@ func writeLog(t *testing.T, dir string, row []byte) map[string]string {
 
 func TestEmptyLogProvesNothing(t *testing.T) {
 	s, dir := newScene(t), t.TempDir()
-	s.paths, s.asked = writeLog(t, dir, nil), proof{}
-	s.made = func(gtid string) (model.Origin, error) { return model.Origin{GTID: gtid, At: 1}, nil }
+	s.paths, s.asked = writeLog(t, dir, nil), verifiedHistory{}
+	s.made = func(gtid string) (model.TransactionOrigin, error) {
+		return model.TransactionOrigin{GTID: gtid, At: 1}, nil
+	}
 	s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000007@aa")
 	if d := s.looks(t); d != nil {
 		t.Fatalf("%+v", d)
@@ -91,14 +93,14 @@ func TestEmptyLogProvesNothing(t *testing.T) {
 func TestResetWithinOneSecond(t *testing.T) {
 	for row, lost := range map[string]bool{"old": false, "new": true, "other layout": false} {
 		s, dir := newScene(t), t.TempDir()
-		s.paths, s.asked = writeLog(t, t.TempDir(), []byte("old")), proof{}
+		s.paths, s.asked = writeLog(t, t.TempDir(), []byte("old")), verifiedHistory{}
 		primary := binlog.LogsOf(dir, writeLog(t, dir, []byte(row)), "log_bin", false)
 		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
 			t.Fatal("wrong creation time of the log")
 		}
-		s.made = func(gtid string) (model.Origin, error) {
+		s.made = func(gtid string) (model.TransactionOrigin, error) {
 			digest, err := primary.Digest(t.Context(), gtid)
-			return model.Origin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
+			return model.TransactionOrigin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
 		}
 		s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000001@bb")
 		if d := s.looks(t); (d != nil) != lost {

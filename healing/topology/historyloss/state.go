@@ -15,34 +15,34 @@ import (
 // testimonyVersion is the version of witness.json.
 const testimonyVersion = 1
 
-// testimony is what a Witness keeps.
-type testimony struct {
-	Version int    `json:"version"`
-	Data    string `json:"data"` // which data this node has: a rebuild brings others
-	Own     string `json:"own"`  // what they had executed when the primary was seen last, or the loss
-	OwnLog  string `json:"own_log"`
-	Primary sight  `json:"primary"`
+// persistentState is what a Witness keeps.
+type persistentState struct {
+	Version       int                `json:"version"`
+	DataID        string             `json:"data"` // which data this node has: a rebuild brings others
+	LocalExecuted string             `json:"own"`  // what they had executed when the primary was seen last, or the loss
+	LocalBinlog   string             `json:"own_log"`
+	Primary       primaryObservation `json:"primary"`
 	// Accepted is the last decision of an operator that was taken up.
 	Accepted state.Stamp `json:"accepted"`
 	// Losses are by the data that they concern: a rollback brings old ones back.
-	Losses map[string]model.Loss `json:"losses"`
+	Losses map[string]model.HistoryLoss `json:"losses"`
 }
 
-// sight is a primary as it was seen last.
-type sight struct {
-	Node     string `json:"node"`
-	Server   string `json:"server"` // its server_uuid
-	Executed string `json:"executed"`
-	Log      string `json:"log"` // see binlog.Logs.Newest
-	// Reign is since when the group has had it on record, in milliseconds; 0: not known.
-	Reign int64 `json:"reign,omitempty"`
+// primaryObservation is a primary as it was seen last.
+type primaryObservation struct {
+	Node       string `json:"node"`
+	ServerUUID string `json:"server"` // its server_uuid
+	Executed   string `json:"executed"`
+	Binlog     string `json:"log"` // see binlog.Logs.Newest
+	// PrimarySinceMillis is since when the group has had it on record, in milliseconds; 0: not known.
+	PrimarySinceMillis int64 `json:"reign,omitempty"`
 }
 
 // maxLosses bounds how many old datadirs are remembered.
 const maxLosses = 16
 
-func (t *testimony) loss() *model.Loss {
-	if l, lost := t.Losses[t.Data]; lost {
+func (t *persistentState) loss() *model.HistoryLoss {
+	if l, lost := t.Losses[t.DataID]; lost {
 		return &l
 	}
 	return nil
@@ -50,8 +50,8 @@ func (t *testimony) loss() *model.Loss {
 
 func testimonyPath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
 
-func loadTestimony(stateDir string) (testimony, error) {
-	t := testimony{Version: testimonyVersion, Losses: map[string]model.Loss{}}
+func loadTestimony(stateDir string) (persistentState, error) {
+	t := persistentState{Version: testimonyVersion, Losses: map[string]model.HistoryLoss{}}
 	was := t
 	_, err := statedir.Load(testimonyPath(stateDir), &was)
 	if err == nil && was.Version != testimonyVersion {
@@ -70,12 +70,12 @@ func loadTestimony(stateDir string) (testimony, error) {
 const savePace = 30 * time.Second
 
 // change is kept on disk before it counts, but for sets that have grown.
-func (w *Witness) change(do func(*testimony)) error {
+func (w *Detector) change(do func(*persistentState)) error {
 	next := w.is
 	next.Losses = maps.Clone(w.is.Losses)
 	do(&next)
 	for data := range next.Losses {
-		if len(next.Losses) > maxLosses && data != next.Data {
+		if len(next.Losses) > maxLosses && data != next.DataID {
 			delete(next.Losses, data)
 		}
 	}
@@ -92,8 +92,8 @@ func (w *Witness) change(do func(*testimony)) error {
 }
 
 // steady is all of it but what moves with every transaction.
-func (t testimony) steady() string {
-	t.Own, t.Primary.Executed = "", ""
+func (t persistentState) steady() string {
+	t.LocalExecuted, t.Primary.Executed = "", ""
 	b, err := json.Marshal(t)
 	if err != nil {
 		return err.Error()

@@ -19,8 +19,8 @@ const MaxEvents = 2000
 func (p *planner) checkReplication(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
-	case c.Failed != "":
-		return Finding{Value: "failed", Reason: c.Failed}
+	case c.PromotionFailure != "":
+		return Finding{Value: "failed", Reason: c.PromotionFailure}
 	case c.Observation.Writable():
 		return Finding{Value: "writable", Reason: c.Name + " is already writable", Fix: "run `SET GLOBAL read_only=ON` on " + c.Name}
 	case src == nil && p.Purpose == Failover: // it can still fetch from another replica
@@ -52,9 +52,9 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 
 	stopped := Finding{Value: "stopped", Reason: "the SQL thread on " + c.Name + " is stopped"}
 	switch {
-	case src.Halted() && p.primaryAlive():
+	case src.BothStopped() && p.primaryAlive():
 		stopped.Fix = "run `" + startReplica(obs) + "` on " + c.Name
-	case obs.Flavor == "mariadb" && src.Halted() && c.Received != c.Executed:
+	case obs.Flavor == "mariadb" && src.BothStopped() && c.Received != c.Executed:
 		stopped.Reason = "both replication threads of " + c.Name + " are stopped, and starting either discards its relay log"
 		stopped.Fix = "once the primary is up, run `START ALL SLAVES` on " + c.Name
 	default:
@@ -77,28 +77,28 @@ func forConnection(statement string, obs *state.Observation) string {
 func (p *planner) checkConditions(c *Candidate) Finding {
 	s := c.state
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
-		return found.ID == state.CrashUnverified || found.ID == state.OwnTransactions
+		return found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
 	})
 
 	var against []state.Condition
 	switch p.Purpose {
 	case Switchover:
 		// It has to catch up in a moment, which proves more than waiting for the end of Recovering.
-		against = slices.DeleteFunc(s.Against(state.Read|state.Give|state.Rely|state.Lead|state.Prefer), func(found state.Condition) bool {
+		against = slices.DeleteFunc(s.Blockers(state.Read|state.Donate|state.HoldOnlyCopy|state.Promote|state.PromoteFirst), func(found state.Condition) bool {
 			return found.ID == state.Recovering
 		})
 	case Failover:
-		against = []state.Condition{s.AgainstTakingOver()}
+		against = []state.Condition{s.FailoverBlocker()}
 	case Advice:
-		against = s.Against(state.Read | state.Lead)
+		against = s.Blockers(state.Read | state.Promote)
 	}
 	if len(against) == 0 || against[0].ID == "" {
 		return Finding{}
 	}
 
-	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.Says(against[0])}
+	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.MessageFor(against[0])}
 	if p.primaryAlive() {
-		finding.Fix = cmp.Or(against[0].CureOn(c.Name), "choose another node; see `resilver status` for details")
+		finding.Fix = cmp.Or(against[0].HintOn(c.Name), "choose another node; see `resilver status` for details")
 	}
 	return finding
 }
@@ -127,12 +127,12 @@ func lockHeld(c *Candidate) Finding {
 }
 
 func (p *planner) checkPause(c *Candidate) Finding {
-	if c.PausedBy == "" || p.Order.To == c.Name {
+	if c.PausedBy == "" || p.Request.To == c.Name {
 		return Finding{}
 	}
 	paused := Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
 	if p.Forecast {
-		paused.Fix = model.Pause{Node: c.Name}.Cure()
+		paused.Fix = model.Pause{Node: c.Name}.Hint()
 	}
 	return paused
 }
@@ -142,7 +142,7 @@ func (*planner) checkCrash(c *Candidate) Finding {
 	if crash.ID == "" {
 		return Finding{}
 	}
-	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.Says(crash), Fix: "wait for the checksum comparison to finish, or choose another node"}
+	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.MessageFor(crash), Fix: "wait for the checksum comparison to finish, or choose another node"}
 }
 
 func (*planner) checkProgress(c *Candidate) Finding {
@@ -155,12 +155,12 @@ func (*planner) checkProgress(c *Candidate) Finding {
 func (p *planner) checkLag(c *Candidate) Finding {
 	lag := c.state.Lag.Behind
 	if p.Purpose == Failover && c.Report.LagSeconds != nil { // the server reports none without its source
-		lag = c.Report.Told().Lag.Behind
+		lag = c.Report.ReportedState().Lag.Behind
 	}
 	if lag <= p.MaxLag {
-		return Finding{Value: c.Name + ", " + state.Took(lag) + " behind"}
+		return Finding{Value: c.Name + ", " + state.FormatDuration(lag) + " behind"}
 	}
-	return Finding{Value: "behind", Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.Took(lag), state.Took(p.MaxLag)),
+	return Finding{Value: "behind", Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.FormatDuration(lag), state.FormatDuration(p.MaxLag)),
 		Fix: "wait until " + c.Name + " has caught up"}
 }
 
@@ -170,7 +170,7 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	}
 	finding := Finding{Value: c.Errant, Reason: c.Name + " has errant transactions"}
 	if c.Errant != "" {
-		finding.Reason += ": " + state.Short(c.Errant)
+		finding.Reason += ": " + state.OneLine(c.Errant)
 	}
 	if p.primaryAlive() {
 		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
@@ -209,7 +209,7 @@ func correctPosition(c *Candidate) string {
 
 // others are the servers that have answered, and that would be replicas of a candidate.
 func (p *planner) others(c *Candidate) (nodes []*Node) {
-	for _, other := range p.all.Present() {
+	for _, other := range p.all.Reachable() {
 		if other != c {
 			nodes = append(nodes, &other.Node)
 		}
@@ -240,11 +240,11 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 
 // cannotFollow says why a node could not replicate from a candidate; empty if nothing is known against it.
 func (p *planner) cannotFollow(n *Node, c *Candidate) string {
-	if why := n.CannotFollow[c.Name]; why != "" {
+	if why := n.RepointErrors[c.Name]; why != "" {
 		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, why)
 	}
 	follower := Candidate{Node: *n}
-	if follower.Lacks(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
+	if follower.Missing(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
 		return fmt.Sprintf("%s has purged binary logs that %s needs", c.Name, n.Name)
 	}
 	return ""
@@ -258,7 +258,7 @@ func (p *planner) countsAsFollower(n *Node) bool {
 	}
 	src := n.Observation.Source()
 	applies := src != nil && src.Applier.Running == state.ThreadRunning
-	return !n.Report.Told().Is(state.NeedsCopy) && (p.Purpose != Switchover || n.Follows && applies)
+	return !n.Report.ReportedState().Is(state.NeedsCopy) && (p.Purpose != Switchover || n.WillRepoint && applies)
 }
 
 // checkFetch refuses a replica that would have to fetch transactions, and could not.
@@ -296,9 +296,9 @@ func (p *planner) checkFollowers(c *Candidate) Finding {
 // acknowledgers includes replicas whose applier is stopped, broken or blocked: the receiver acknowledges.
 func (p *planner) acknowledgers(c *Candidate) (names []string) {
 	for _, n := range p.others(c) {
-		enabled := n.Duties.Acknowledging || n.Observation.SemiSync.Replica
+		enabled := n.PrimarySettings.SemiSyncReplicaEnabled || n.Observation.SemiSync.Replica
 		if n == p.Primary.Node { // a switchover enables it there
-			enabled = n.Duties.Acknowledges
+			enabled = n.PrimarySettings.HasSemiSyncReplica
 		}
 		if enabled && p.wouldConnect(n, c) && p.cannotFollow(n, c) == "" {
 			names = append(names, n.Name)
@@ -308,7 +308,7 @@ func (p *planner) acknowledgers(c *Candidate) (names []string) {
 }
 
 func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
-	if n.Follows {
+	if n.WillRepoint {
 		return true
 	}
 	src := n.Observation.Source()
@@ -316,27 +316,27 @@ func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 		return false
 	}
 	// Before a failover, an earlier release does not say whether it would repoint its server.
-	wouldRepoint := src.UUID == p.Primary.Server && src.AutoPosition && src.Applier.Running == state.ThreadRunning
+	wouldRepoint := src.UUID == p.Primary.ServerUUID && src.AutoPosition && src.Applier.Running == state.ThreadRunning
 	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && wouldRepoint
 }
 
 const loadSemiSync = "load both semi-sync plugins on all nodes, with `plugin_load_add` and INSTALL PLUGIN"
 
 func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
-	if p.Primary.Acknowledgers == 0 || c.Duties.Awaits {
+	if p.Primary.RequiredAcks == 0 || c.PrimarySettings.HasSemiSyncSource {
 		return Finding{}
 	}
 	return Finding{Value: "no plugin", Reason: c.Name + " does not have the semi-sync source plugin loaded", Fix: loadSemiSync}
 }
 
 func (p *planner) checkAcknowledgers(c *Candidate) Finding {
-	wanted := p.Primary.Acknowledgers
+	wanted := p.Primary.RequiredAcks
 	if wanted == 0 {
 		return Finding{Value: "off"}
 	}
-	finding := Finding{Value: "acknowledged by " + cmp.Or(strings.Join(c.Acknowledgers, ", "), "nobody")}
-	if len(c.Acknowledgers) < wanted {
-		finding.Reason = fmt.Sprintf("commits on %s would wait: they need %d semi-sync acknowledgement(s), and %d replica(s) would give one", c.Name, wanted, len(c.Acknowledgers))
+	finding := Finding{Value: "acknowledged by " + cmp.Or(strings.Join(c.SemiSyncReplicas, ", "), "nobody")}
+	if len(c.SemiSyncReplicas) < wanted {
+		finding.Reason = fmt.Sprintf("commits on %s would wait: they need %d semi-sync acknowledgement(s), and %d replica(s) would give one", c.Name, wanted, len(c.SemiSyncReplicas))
 		finding.Fix = "connect another replica with semi-sync enabled; on MySQL, " + loadSemiSync
 	}
 	return finding
@@ -345,9 +345,9 @@ func (p *planner) checkAcknowledgers(c *Candidate) Finding {
 func (p *planner) checkEvents(c *Candidate) Finding {
 	primary := p.Primary
 	finding := Finding{Value: strconv.Itoa(primary.Events) + " enabled"}
-	grant := c.Duties.Grant
+	grant := c.PrimarySettings.MissingGrant
 	if primary.Node != nil {
-		grant = cmp.Or(primary.Node.Duties.Grant, grant)
+		grant = cmp.Or(primary.Node.PrimarySettings.MissingGrant, grant)
 	}
 
 	switch {
@@ -356,11 +356,11 @@ func (p *planner) checkEvents(c *Candidate) Finding {
 		finding.Reason, finding.Fix = fmt.Sprintf("resilver can move at most %d scheduled events", MaxEvents), "switch over manually; see docs/failover.md"
 	case grant != "":
 		finding.Reason, finding.Fix = "the sidecar's account lacks the privilege to alter scheduled events, so they would not run on "+c.Name, "run as root on the primary: "+grant
-	case p.Purpose == Switchover && primary.Scheduler != c.Duties.Scheduler:
+	case p.Purpose == Switchover && primary.Scheduler != c.PrimarySettings.Scheduler:
 		finding.Reason = fmt.Sprintf("event_scheduler differs between %s and %s", primary.Name, c.Name)
 		finding.Fix = "set the same value on both nodes, with `SET GLOBAL event_scheduler` and in the option files"
-	case primary.Scheduler && c.Duties.SchedulerFix != "":
-		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", "on "+c.Name+", "+c.Duties.SchedulerFix
+	case primary.Scheduler && c.PrimarySettings.SchedulerFix != "":
+		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", "on "+c.Name+", "+c.PrimarySettings.SchedulerFix
 	}
 	return finding
 }

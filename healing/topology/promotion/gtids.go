@@ -8,22 +8,22 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Sets is GTID set arithmetic.
-type Sets interface {
+// GTIDArithmetic is GTID set arithmetic.
+type GTIDArithmetic interface {
 	Union(a, b string) string
-	// Beyond returns the part of a set that a server lacks. holder is the server_id of the server
-	// that has the set, or 0; see replica.Server.GTIDBeyond.
-	Beyond(set string, holder uint32, server state.Observation) string
+	// Missing returns the part of a set that a server lacks. holder is the server_id of the server
+	// that has the set, or 0; see replica.Server.ErrantGTIDs.
+	Missing(set string, holder uint32, server state.Observation) string
 }
 
-// Lacks returns the part of a set that is not in executed, which is one of this replica's sets.
-func (c *Candidate) Lacks(sets Sets, set, executed string) string {
+// Missing returns the part of a set that is not in executed, which is one of this replica's sets.
+func (c *Candidate) Missing(sets GTIDArithmetic, set, executed string) string {
 	server := state.Observation{Executed: executed, Replicated: c.Observation.Replicated, ServerID: c.Observation.ServerID}
-	return sets.Beyond(set, 0, server)
+	return sets.Missing(set, 0, server)
 }
 
 func (p *planner) subtract(a, b string) string {
-	return p.sets.Beyond(a, 0, state.Observation{Executed: b})
+	return p.sets.Missing(a, 0, state.Observation{Executed: b})
 }
 
 // countTransactions fills in the GTID sets of a replica.
@@ -32,7 +32,7 @@ func (p *planner) countTransactions(c *Candidate) {
 	c.Executed = p.withoutDataless(cmp.Or(c.Skipped.Applied, obs.Executed))
 	if c.Errant = p.errant(c); c.Errant != "" {
 		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
-		earlier := state.WrittenOn(p.Primary.Last.Executed, obs.ServerUUID)
+		earlier := state.WrittenOn(p.Primary.LastSeen.Executed, obs.ServerUUID)
 		c.Executed = p.sets.Union(p.subtract(c.Executed, c.Errant), earlier)
 	}
 
@@ -45,7 +45,7 @@ func (p *planner) countTransactions(c *Candidate) {
 			c.Expected = c.Received
 		}
 	}
-	c.Withholds = p.withholds(c)
+	c.CannotServeReason = p.withholds(c)
 }
 
 // withoutDataless removes the errant GTIDs that change no data, whichever replica wrote them.
@@ -69,18 +69,18 @@ func (p *planner) withoutDataless(set string) string {
 
 // errant returns the transactions with data that a replica has and the primary lacks.
 func (p *planner) errant(c *Candidate) string {
-	last := p.Primary.Last
+	last := p.Primary.LastSeen
 	switch {
 	case last == nil:
 		return ""
 	case p.Purpose == Switchover: // the primary was observed after the replica
-		return p.sets.Beyond(c.Executed, c.Observation.ServerID, *last)
+		return p.sets.Missing(c.Executed, c.Observation.ServerID, *last)
 	}
-	newer := p.sets.Beyond(c.Executed, 0, *last)
+	newer := p.sets.Missing(c.Executed, 0, *last)
 	if c.Diverged {
 		return newer
 	}
-	newer = p.subtract(newer, state.WrittenOn(newer, p.Primary.Server))
+	newer = p.subtract(newer, state.WrittenOn(newer, p.Primary.ServerUUID))
 	return p.subtract(newer, p.fromPrimary(c))
 }
 
@@ -93,7 +93,7 @@ func (p *planner) fromPrimary(c *Candidate) string {
 		return ""
 	}
 	received := src.Retrieved
-	if src.UUID != p.Primary.Server {
+	if src.UUID != p.Primary.ServerUUID {
 		received = p.subtract(received, state.WrittenOn(received, src.UUID))
 	}
 	if obs.Flavor == "mariadb" { // where the receiver's position may begin as the server's own
@@ -104,13 +104,13 @@ func (p *planner) fromPrimary(c *Candidate) string {
 
 // hasErrantData also goes by the replica's own report where the GTIDs do not tell.
 func (p *planner) hasErrantData(c *Candidate) bool {
-	return c.Errant != "" || c.Diverged || p.Primary.Last == nil && c.state.Has(state.OwnTransactions)
+	return c.Errant != "" || c.Diverged || p.Primary.LastSeen == nil && c.state.Has(state.ErrantTransactions)
 }
 
 // withholds says why other replicas must not, or cannot, fetch transactions from this one.
 func (p *planner) withholds(c *Candidate) string {
 	obs := &c.Observation
-	accepted := p.Order.To == c.Name && slices.Contains(p.Order.Override, GuardErrant)
+	accepted := p.Request.To == c.Name && slices.Contains(p.Request.Override, GuardErrant)
 	switch {
 	case p.hasErrantData(c) && !accepted:
 		return "it also has errant transactions"
@@ -127,11 +127,11 @@ func (p *planner) withholds(c *Candidate) string {
 }
 
 func (p *planner) isComplete(c *Candidate) bool {
-	if c.Withholds != "" {
+	if c.CannotServeReason != "" {
 		return false
 	}
-	return !slices.ContainsFunc(p.all.Present(), func(other *Candidate) bool {
-		return other.Withholds == "" && c.Lacks(p.sets, other.Expected, c.Expected) != ""
+	return !slices.ContainsFunc(p.all.Reachable(), func(other *Candidate) bool {
+		return other.CannotServeReason == "" && c.Missing(p.sets, other.Expected, c.Expected) != ""
 	})
 }
 

@@ -36,17 +36,17 @@ type Cluster struct {
 	Forecast bool
 	// MaxLag is verify.max_lag.
 	MaxLag time.Duration
-	// Order is an operator's; its zero value is an automatic decision.
-	Order model.SwitchOrder
+	// Request is an operator's; its zero value is an automatic decision.
+	Request model.SwitchoverRequest
 }
 
 // Primary is the server that is to be replaced.
 type Primary struct {
-	Name, Server, Zone string
-	// Last holds its GTIDs when it was last seen; nil if they are unknown.
-	Last *state.Observation
-	// Acknowledgers is how many replicas a commit waits for; 0 without semi-sync.
-	Acknowledgers int
+	Name, ServerUUID, Zone string
+	// LastSeen holds its GTIDs when it was last seen; nil if they are unknown.
+	LastSeen *state.Observation
+	// RequiredAcks is how many replicas a commit waits for; 0 without semi-sync.
+	RequiredAcks int
 	// Events is how many scheduled events are enabled, and Scheduler whether they run.
 	Events    int
 	Scheduler bool
@@ -57,21 +57,21 @@ type Primary struct {
 // Node is a server as its sidecar describes it.
 type Node struct {
 	Name string
-	// Absent is why the sidecar or its server did not answer. The other fields are empty then.
-	Absent string
+	// UnreachableReason is why the sidecar or its server did not answer. The other fields are empty then.
+	UnreachableReason string
 
 	model.PeerState
 	model.Candidacy
-	Duties model.Duties
+	PrimarySettings model.PrimarySettings
 
-	// Follows says that its sidecar will repoint it to the next primary.
-	Follows bool
-	// CannotFollow holds, by candidate, why it could not replicate from that one, if that was tried.
-	CannotFollow map[string]string
+	// WillRepoint says that its sidecar will repoint it to the next primary.
+	WillRepoint bool
+	// RepointErrors holds, by candidate, why it could not replicate from that one, if that was tried.
+	RepointErrors map[string]string
 	// PausedBy names who has paused resilver on this node alone.
 	PausedBy string
-	// Failed is why an attempt to promote it has just failed.
-	Failed string
+	// PromotionFailure is why an attempt to promote it has just failed.
+	PromotionFailure string
 	// Stalled says that it has transactions to apply, and has not applied one for a while.
 	Stalled bool
 	// Abandoned says that an operator's --lose gives up what it has not applied, because it stays stalled.
@@ -92,14 +92,14 @@ type Candidate struct {
 	Expected string // executed once the applier has done all that it can
 	// Errant are its transactions with data that the primary lacks.
 	Errant string
-	// Withholds is why no other replica can fetch Expected from it; empty if one can.
-	Withholds string
+	// CannotServeReason is why no other replica can fetch Expected from it; empty if one can.
+	CannotServeReason string
 	// NotApplying is why its applier will not bring Executed up to Received.
 	NotApplying Finding
 	// Complete says that Expected includes everything that any replica can pass on.
 	Complete bool
-	// Acknowledgers are the nodes that would acknowledge its commits.
-	Acknowledgers []string
+	// SemiSyncReplicas are the nodes that would acknowledge its commits.
+	SemiSyncReplicas []string
 
 	// BetterLag is set if Advice refuses it only because another replica is better. It is that
 	// replica's lag: a caller who allows less has no better choice.
@@ -117,35 +117,35 @@ type Finding struct {
 }
 
 // Eligible says that no guard refuses it.
-func (c *Candidate) Eligible() bool { return c.Obstacle().Reason == "" }
+func (c *Candidate) Eligible() bool { return c.FirstRefusal().Reason == "" }
 
-// Obstacle is the first guard that refuses it; the zero Finding if none does.
-func (c *Candidate) Obstacle() Finding {
+// FirstRefusal is the first guard that refuses it; the zero Finding if none does.
+func (c *Candidate) FirstRefusal() Finding {
 	if failing := model.Failing(c.Guards); len(failing) > 0 {
-		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Cure}
+		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Hint}
 	}
 	return Finding{}
 }
 
 // Unverified says that its server has crashed and may lack rows that its GTIDs name.
-func (n *Node) Unverified() bool { return n.Report.Told().Has(state.CrashUnverified) }
+func (n *Node) Unverified() bool { return n.Report.ReportedState().Has(state.CrashUnverified) }
 
 // Ranking holds all replicas, the best first. The eligible ones come before all others.
 type Ranking []*Candidate
 
 // Rank judges every replica.
-func Rank(cluster Cluster, sets Sets) Ranking {
+func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 	p := &planner{Cluster: cluster, sets: sets}
 	for _, n := range cluster.Replicas {
 		p.all = append(p.all, &Candidate{Node: n, state: n.State(n.Name, cluster.Primary.Name)})
 	}
 
-	for _, c := range p.all.Present() {
+	for _, c := range p.all.Reachable() {
 		p.countTransactions(c)
 	}
-	for _, c := range p.all.Present() {
+	for _, c := range p.all.Reachable() {
 		c.Complete = p.isComplete(c)
-		c.Acknowledgers = p.acknowledgers(c)
+		c.SemiSyncReplicas = p.acknowledgers(c)
 	}
 	for _, c := range p.all {
 		p.judge(c)
@@ -168,7 +168,7 @@ func Rank(cluster Cluster, sets Sets) Ranking {
 // planner is one call of Rank.
 type planner struct {
 	Cluster
-	sets Sets
+	sets GTIDArithmetic
 	all  Ranking
 }
 
@@ -195,8 +195,8 @@ func penalty(applies bool) int {
 	return 0
 }
 
-// Named returns a replica, or nil if there is none of that name.
-func (r Ranking) Named(name string) *Candidate {
+// ByName returns a replica, or nil if there is none of that name.
+func (r Ranking) ByName(name string) *Candidate {
 	return r.First(func(c *Candidate) bool { return c.Name == name })
 }
 
@@ -208,14 +208,14 @@ func (r Ranking) First(matches func(*Candidate) bool) *Candidate {
 	return nil
 }
 
-// Where returns the replicas that match, in their order.
-func (r Ranking) Where(matches func(*Candidate) bool) Ranking {
+// Filter returns the replicas that match, in their order.
+func (r Ranking) Filter(matches func(*Candidate) bool) Ranking {
 	return slices.DeleteFunc(slices.Clone(r), func(c *Candidate) bool { return !matches(c) })
 }
 
-// Present returns the replicas whose servers have answered.
-func (r Ranking) Present() Ranking {
-	return r.Where(func(c *Candidate) bool { return c.Absent == "" })
+// Reachable returns the replicas whose servers have answered.
+func (r Ranking) Reachable() Ranking {
+	return r.Filter(func(c *Candidate) bool { return c.UnreachableReason == "" })
 }
 
 // Names returns the replicas' names.
@@ -229,7 +229,7 @@ func (r Ranking) Names() (names []string) {
 // Best returns the eligible replicas that share the first place. Which of them is promoted depends
 // only on how far each has come at that moment.
 func (r Ranking) Best() Ranking {
-	return r.Where(func(c *Candidate) bool { return c.Eligible() && slices.Equal(c.rank, r[0].rank) })
+	return r.Filter(func(c *Candidate) bool { return c.Eligible() && slices.Equal(c.rank, r[0].rank) })
 }
 
 // Refused lists the ineligible replicas with their reasons.

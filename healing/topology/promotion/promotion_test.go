@@ -37,7 +37,7 @@ func format(last map[string]int) string {
 
 func (mariadbSets) Union(a, b string) string { return format(parse(a + "," + b)) }
 
-func (mariadbSets) Beyond(set string, _ uint32, server state.Observation) string {
+func (mariadbSets) Missing(set string, _ uint32, server state.Observation) string {
 	rest, has := parse(set), parse(server.Executed)
 	maps.DeleteFunc(rest, func(writer string, n int) bool { return n <= has[writer] })
 	return format(rest)
@@ -47,7 +47,7 @@ const primaryGTIDs = "0-1-100"
 
 func healthy(id int) Node {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
-	n := Node{Name: fmt.Sprint("db", id), Follows: true, Duties: model.Duties{Awaits: true, Acknowledges: true, Acknowledging: true, Scheduler: true}}
+	n := Node{Name: fmt.Sprint("db", id), WillRepoint: true, PrimarySettings: model.PrimarySettings{HasSemiSyncSource: true, HasSemiSyncReplica: true, SemiSyncReplicaEnabled: true, Scheduler: true}}
 	n.Diagnosis.Class, n.Report.Class, n.Report.Reachable = state.ClassHealthy, state.ClassHealthy, true
 	n.Observation = state.Observation{
 		Reachable: true, Flavor: "mariadb", VersionNumber: 101118, ServerUUID: fmt.Sprint("server-id:", id), ReadOnly: true,
@@ -61,7 +61,7 @@ func healthy(id int) Node {
 func rank(purpose Purpose, change func(db2, db3 *Node)) Ranking {
 	db2, db3 := healthy(2), healthy(3)
 	cluster := Cluster{Purpose: purpose, MaxLag: 10 * time.Second, Primary: Primary{
-		Name: "db1", Server: "server-id:1", Last: &state.Observation{Executed: primaryGTIDs}, Acknowledgers: 1, Events: 1, Scheduler: true,
+		Name: "db1", ServerUUID: "server-id:1", LastSeen: &state.Observation{Executed: primaryGTIDs}, RequiredAcks: 1, Events: 1, Scheduler: true,
 	}}
 	if purpose == Switchover {
 		cluster.Primary.Node = new(healthy(1))
@@ -89,7 +89,7 @@ var defects = map[string]struct {
 	want   [3]string // by Purpose: switchover, failover, advice
 }{
 	"none":              {func(_, _ *Node) {}, [3]string{first, first, first}},
-	"no answer":         {func(db2, _ *Node) { *db2 = Node{Name: "db2", Absent: "down"} }, [3]string{refused, refused, refused}},
+	"no answer":         {func(db2, _ *Node) { *db2 = Node{Name: "db2", UnreachableReason: "down"} }, [3]string{refused, refused, refused}},
 	"writable":          {func(db2, _ *Node) { db2.Observation.ReadOnly = false }, [3]string{refused, refused, refused}},
 	"a stopped applier": {func(db2, _ *Node) { source(db2).Applier.Running = state.ThreadStopped }, [3]string{refused, refused, refused}},
 	"a lost source":     {func(db2, _ *Node) { source(db2).Receiver.Running = state.ThreadConnecting }, [3]string{refused, first, first}},
@@ -101,9 +101,9 @@ var defects = map[string]struct {
 	"no binary log":    {func(db2, _ *Node) { db2.Observation.LogBin = false }, [3]string{refused, refused, refused}},
 	"filters":          {func(db2, _ *Node) { source(db2).Filters = "Replicate_Do_DB=shop" }, [3]string{refused, refused, refused}},
 	"a delay":          {func(db2, _ *Node) { source(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
-	"candidate: never": {condition(state.NoCandidate), [3]string{refused, refused, refused}},
+	"candidate: never": {condition(state.NotCandidate), [3]string{refused, refused, refused}},
 	"rows that differ": {condition(state.RowsDiffer), [3]string{refused, refused, refused}},
-	"extra rows":       {condition(state.RowsSurplus), [3]string{refused, first, first}},
+	"extra rows":       {condition(state.RowsExtra), [3]string{refused, first, first}},
 	"a crash":          {condition(state.CrashUnverified), [3]string{refused, second, first}},
 	"a rebuild": {func(db2, _ *Node) {
 		db2.Report.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepStage}
@@ -136,11 +136,11 @@ var defects = map[string]struct {
 		db2.Observation.Purged, db3.Observation.Executed = "0-1-90", "0-1-80"
 		source(db3).Applier.Running = state.ThreadStopped
 	}, [3]string{first, first, refused}},
-	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.Duties.Acknowledging = false }, [3]string{first, second, first}},
-	"no semi-sync plugin":            {func(db2, _ *Node) { db2.Duties.Awaits = false }, [3]string{refused, refused, first}},
-	"a scheduler that is off":        {func(db2, _ *Node) { db2.Duties.Scheduler = false }, [3]string{refused, first, first}},
+	"nobody but itself acknowledges": {func(_, db3 *Node) { db3.PrimarySettings.SemiSyncReplicaEnabled = false }, [3]string{first, second, first}},
+	"no semi-sync plugin":            {func(db2, _ *Node) { db2.PrimarySettings.HasSemiSyncSource = false }, [3]string{refused, refused, first}},
+	"a scheduler that is off":        {func(db2, _ *Node) { db2.PrimarySettings.Scheduler = false }, [3]string{refused, first, first}},
 	"a scheduler that is disabled": {func(db2, _ *Node) {
-		db2.Duties.Scheduler, db2.Duties.SchedulerFix = false, "restart it"
+		db2.PrimarySettings.Scheduler, db2.PrimarySettings.SchedulerFix = false, "restart it"
 	}, [3]string{refused, second, first}},
 	"no progress":      {func(db2, _ *Node) { db2.Stalled = true }, [3]string{first, second, first}},
 	"lag":              {func(db2, _ *Node) { source(db2).Lag.Behind = time.Minute }, [3]string{refused, second, second}},
@@ -157,14 +157,14 @@ func TestWhatEachDefectWeighs(t *testing.T) {
 	for name, c := range defects {
 		for purpose, want := range c.want {
 			ranking := rank(Purpose(purpose), c.change)
-			db2, got := ranking.Named("db2"), second
+			db2, got := ranking.ByName("db2"), second
 			switch {
 			case !db2.Eligible():
 				got = refused
 			case ranking[0] == db2:
 				got = first
 			}
-			obstacle := db2.Obstacle()
+			obstacle := db2.FirstRefusal()
 			if got != want || strings.Contains(obstacle.Reason, "secret") {
 				t.Errorf("%s, purpose %d: db2 is %s, want %s: %+v", name, purpose, got, want, obstacle)
 			}
@@ -178,8 +178,8 @@ func TestWhatEachDefectWeighs(t *testing.T) {
 // TestAdviceAmongFlawedReplicas: two replicas that left it to each other would end all writes.
 func TestAdviceAmongFlawedReplicas(t *testing.T) {
 	for flaw, want := range map[state.ID]struct{ primaryAlive, primaryDead bool }{
-		state.RowsDiffer: {false, true}, state.ObjectsMissing: {false, true}, state.RowsUnproven: {true, true},
-		state.HistoryLost: {false, false}, state.OtherHistory: {false, false}, state.HalfRepaired: {false, false},
+		state.RowsDiffer: {false, true}, state.ObjectsMissing: {false, true}, state.RowsUnverified: {true, true},
+		state.HistoryLost: {false, false}, state.DiscardedHistory: {false, false}, state.RepairUnfinished: {false, false},
 	} {
 		for receiver, eligible := range map[state.Thread]bool{state.ThreadRunning: want.primaryAlive, state.ThreadConnecting: want.primaryDead} {
 			for _, c := range rank(Advice, func(db2, db3 *Node) {
@@ -188,7 +188,7 @@ func TestAdviceAmongFlawedReplicas(t *testing.T) {
 				}
 			}) {
 				if c.Eligible() != eligible {
-					t.Errorf("%s, receiver %s: %s: %+v", flaw, receiver, c.Name, c.Obstacle())
+					t.Errorf("%s, receiver %s: %s: %+v", flaw, receiver, c.Name, c.FirstRefusal())
 				}
 			}
 		}
@@ -202,7 +202,7 @@ func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 			c.change(db2, db3)
 			source(db3).Filters = "Replicate_Do_DB=shop"
 		})
-		if db3 := ranking.Named("db3"); !ranking[0].Eligible() && db3.Obstacle().Value == string(state.Filtered) {
+		if db3 := ranking.ByName("db3"); !ranking[0].Eligible() && db3.FirstRefusal().Value == string(state.Filtered) {
 			t.Errorf("%s: no replica is eligible: %+v", name, ranking.Refused())
 		}
 	}
@@ -212,9 +212,9 @@ func TestAdviceDefersOnlyToAnEligibleReplica(t *testing.T) {
 func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 	db2 := rank(Advice, func(db2, db3 *Node) {
 		source(db2).Filters, source(db3).Lag.Behind = "Replicate_Do_DB=shop", time.Hour
-	}).Named("db2")
+	}).ByName("db2")
 	if db2.Eligible() || db2.BetterLag != time.Hour {
-		t.Errorf("%+v, %s", db2.Obstacle(), db2.BetterLag)
+		t.Errorf("%+v, %s", db2.FirstRefusal(), db2.BetterLag)
 	}
 }
 
@@ -222,11 +222,11 @@ func TestAdviceNamesTheLagOfTheBetterReplica(t *testing.T) {
 // lacks the end of what db2 wrote, and must not count as having everything.
 func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	db2, db3 := healthy(2), healthy(3)
-	db2.Observation.Executed, db2.Dataless = "0-2-51", model.Dataless{GTIDs: "0-2-51", Shared: "0-2-50"}
+	db2.Observation.Executed, db2.Dataless = "0-2-51", model.DatalessGTIDs{GTIDs: "0-2-51", Shared: "0-2-50"}
 	db3.Observation.Executed = "0-2-40"
-	primary := Primary{Name: "db1", Server: "server-id:1", Last: &state.Observation{Executed: "0-2-50"}}
+	primary := Primary{Name: "db1", ServerUUID: "server-id:1", LastSeen: &state.Observation{Executed: "0-2-50"}}
 	ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
-	if a, b := ranking.Named("db2"), ranking.Named("db3"); !a.Eligible() || a.Executed != "0-2-50" || b.Executed != "0-2-40" || b.Complete {
+	if a, b := ranking.ByName("db2"), ranking.ByName("db3"); !a.Eligible() || a.Executed != "0-2-50" || b.Executed != "0-2-40" || b.Complete {
 		t.Errorf("db2 has %s, db3 has %s and is complete: %t", a.Executed, b.Executed, b.Complete)
 	}
 }
@@ -239,11 +239,11 @@ func TestSkippedPositionCountsOnlyWhatWasApplied(t *testing.T) {
 			db2.Observation.Executed, source(db2).Retrieved = "0-1-999999", "0-1-999999"
 			db2.Skipped.Applied = applied
 		})
-		if db2 := ranking.Named("db2"); db2.Eligible() || db2.Complete || db2.Received != applied {
+		if db2 := ranking.ByName("db2"); db2.Eligible() || db2.Complete || db2.Received != applied {
 			t.Errorf("db2 applied %s: eligible %t, complete %t, received %s", applied, db2.Eligible(), db2.Complete, db2.Received)
 		}
-		if db3 := ranking.Named("db3"); !db3.Eligible() || !db3.Complete {
-			t.Errorf("db2 applied %s: db3 is complete: %t, %+v", applied, db3.Complete, db3.Obstacle())
+		if db3 := ranking.ByName("db3"); !db3.Eligible() || !db3.Complete {
+			t.Errorf("db2 applied %s: db3 is complete: %t, %+v", applied, db3.Complete, db3.FirstRefusal())
 		}
 	}
 }
@@ -257,7 +257,7 @@ func TestSkippedPositionFixNamesTheConnection(t *testing.T) {
 			source(db2).Channel = connection
 			db2.Skipped = model.SkippedPosition{Applied: "0-1-90", Correct: "0-1-90"}
 		})
-		if got := ranking.Named("db2").Obstacle().Fix; got != want {
+		if got := ranking.ByName("db2").FirstRefusal().Fix; got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
@@ -268,7 +268,7 @@ func TestUncheckedPositionStillCounts(t *testing.T) {
 	ranking := rank(Failover, func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Skipped.CheckError = "0-1-110", "timeout"
 	})
-	if db2, db3 := ranking.Named("db2"), ranking.Named("db3"); db2.Eligible() || !db2.Complete || db3.Complete {
+	if db2, db3 := ranking.ByName("db2"), ranking.ByName("db3"); db2.Eligible() || !db2.Complete || db3.Complete {
 		t.Errorf("db2: eligible %t, complete %t; db3: complete %t", db2.Eligible(), db2.Complete, db3.Complete)
 	}
 }
@@ -285,7 +285,7 @@ func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 			n.Name = fmt.Sprint("db", id)
 			replicas = append(replicas, n)
 		}
-		cluster := Cluster{Purpose: Purpose(random.IntN(3)), Replicas: replicas, Primary: Primary{Name: "db1", Server: "server-id:1"}}
+		cluster := Cluster{Purpose: Purpose(random.IntN(3)), Replicas: replicas, Primary: Primary{Name: "db1", ServerUUID: "server-id:1"}}
 		want := Rank(cluster, mariadbSets{}).Names()
 		random.Shuffle(len(replicas), func(i, j int) { replicas[i], replicas[j] = replicas[j], replicas[i] })
 		if got := Rank(cluster, mariadbSets{}).Names(); !slices.Equal(got, want) {

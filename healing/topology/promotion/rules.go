@@ -16,43 +16,43 @@ const (
 	GuardErrant    = "own-transactions"
 )
 
-// weight is what a finding means for one purpose.
-type weight int
+// severity is what a finding means for one purpose.
+type severity int
 
 const (
-	ignored weight = iota
+	ignored severity = iota
 	ranksLower
 	refuses
 )
 
-// weights are indexed by Purpose: switchover, failover, advice.
-type weights [3]weight
+// severities are indexed by Purpose: switchover, failover, advice.
+type severities [3]severity
 
 // rule is one check of a replica. Several rules may make up one guard.
 type rule struct {
 	guard   string
-	weights weights
+	weights severities
 	check   func(*planner, *Candidate) Finding
 }
 
 // rules are in the order of their importance for the rank.
 var rules = []rule{
-	{GuardCandidate, weights{ignored, refuses, refuses}, (*planner).checkPosition},
-	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkReplication},
-	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkConditions},
-	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkSettings},
-	{GuardCandidate, weights{refuses, refuses, refuses}, (*planner).checkLock},
-	{GuardCandidate, weights{ignored, refuses, ignored}, (*planner).checkPause},
-	{GuardCandidate, weights{ignored, refuses, ignored}, (*planner).checkFetch},
-	{GuardCandidate, weights{refuses, ranksLower, ignored}, (*planner).checkCrash},
-	{GuardErrant, weights{refuses, refuses, ignored}, (*planner).checkErrant},
-	{"semi-sync", weights{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
-	{"semi-sync", weights{refuses, ranksLower, ignored}, (*planner).checkAcknowledgers},
-	{GuardCandidate, weights{ignored, ranksLower, ignored}, (*planner).checkProgress},
-	{"series", weights{refuses, ranksLower, ignored}, (*planner).checkSeries},
-	{"followers", weights{refuses, ranksLower, refuses}, (*planner).checkFollowers},
-	{"events", weights{refuses, ranksLower, ignored}, (*planner).checkEvents},
-	{GuardCandidate, weights{refuses, ranksLower, ignored}, (*planner).checkLag},
+	{GuardCandidate, severities{ignored, refuses, refuses}, (*planner).checkPosition},
+	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkReplication},
+	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkConditions},
+	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkSettings},
+	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkLock},
+	{GuardCandidate, severities{ignored, refuses, ignored}, (*planner).checkPause},
+	{GuardCandidate, severities{ignored, refuses, ignored}, (*planner).checkFetch},
+	{GuardCandidate, severities{refuses, ranksLower, ignored}, (*planner).checkCrash},
+	{GuardErrant, severities{refuses, refuses, ignored}, (*planner).checkErrant},
+	{"semi-sync", severities{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
+	{"semi-sync", severities{refuses, ranksLower, ignored}, (*planner).checkAcknowledgers},
+	{GuardCandidate, severities{ignored, ranksLower, ignored}, (*planner).checkProgress},
+	{"series", severities{refuses, ranksLower, ignored}, (*planner).checkSeries},
+	{"followers", severities{refuses, ranksLower, refuses}, (*planner).checkFollowers},
+	{"events", severities{refuses, ranksLower, ignored}, (*planner).checkEvents},
+	{GuardCandidate, severities{refuses, ranksLower, ignored}, (*planner).checkLag},
 }
 
 // guards are in the order in which they are shown.
@@ -65,8 +65,8 @@ var guards = []model.Guard{
 	{ID: "events", Want: "same as on the primary"},
 }
 
-// Overridable returns the ids of the guards that an operator may override.
-func Overridable() (ids []string) {
+// OverridableGuards returns the ids of the guards that an operator may override.
+func OverridableGuards() (ids []string) {
 	for _, g := range guards {
 		if g.Overridable {
 			ids = append(ids, g.ID)
@@ -77,8 +77,8 @@ func Overridable() (ids []string) {
 
 // judge applies the rules to one replica.
 func (p *planner) judge(c *Candidate) {
-	if c.Absent != "" {
-		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.Absent, Fix: "start mysqld and resilver on " + c.Name}
+	if c.UnreachableReason != "" {
+		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.UnreachableReason, Fix: "start mysqld and resilver on " + c.Name}
 		c.Guards = []model.Guard{p.verdict(guards[0], c, absent)}
 		c.rank = []int{len(rules)} // after every replica that has answered
 		return
@@ -110,20 +110,20 @@ func (p *planner) judge(c *Candidate) {
 }
 
 func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
-	g.Verdict, g.Value, g.Reason, g.Cure = model.Fail, f.Value, f.Reason, f.Fix
+	g.Verdict, g.Value, g.Reason, g.Hint = model.Fail, f.Value, f.Reason, f.Fix
 
 	// A failover promotes a replica despite a guard only if the operator names it.
-	overridden := g.Overridable && slices.Contains(p.Order.Override, g.ID) && (p.Purpose == Switchover || p.Order.To == c.Name)
+	overridden := g.Overridable && slices.Contains(p.Request.Override, g.ID) && (p.Purpose == Switchover || p.Request.To == c.Name)
 	switch {
 	case f.Reason == "":
 		g.Verdict = model.Pass
 	case overridden:
-		g.Verdict, g.Reason, g.Cure = model.Pass, "overridden: "+f.Reason, ""
+		g.Verdict, g.Reason, g.Hint = model.Pass, "overridden: "+f.Reason, ""
 	case p.Forecast: // the override would be a switchover
 	case g.Overridable && f.Fix == "":
-		g.Cure = "run " + OverrideCommand(c.Name, g.ID)
+		g.Hint = "run " + OverrideCommand(c.Name, g.ID)
 	case g.Overridable:
-		g.Cure += "; or run " + OverrideCommand(c.Name, g.ID)
+		g.Hint += "; or run " + OverrideCommand(c.Name, g.ID)
 	}
 	return g
 }
@@ -137,17 +137,17 @@ func OverrideCommand(node, guard string) string {
 // replica, or the primary while it still has what this one lacks. Two flawed replicas never defer to
 // each other, which would leave the cluster without a primary.
 func (p *planner) deferToFlawless() {
-	flawless := p.all.Where(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.Prefer) == state.Yes })
-	lag := func(c *Candidate) time.Duration { return max(c.state.Lag.Behind, c.Report.Told().Lag.Behind) }
+	flawless := p.all.Filter(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes })
+	lag := func(c *Candidate) time.Duration { return max(c.state.Lag.Behind, c.Report.ReportedState().Lag.Behind) }
 	slices.SortFunc(flawless, func(a, b *Candidate) int { return cmp.Or(cmp.Compare(lag(a), lag(b)), cmp.Compare(a.Name, b.Name)) })
 
-	for _, c := range p.all.Where((*Candidate).Eligible) {
-		flaw := c.state.Flaw()
-		reason := c.Name + ": " + c.state.Says(flaw)
+	for _, c := range p.all.Filter((*Candidate).Eligible) {
+		flaw := c.state.DataDefect()
+		reason := c.Name + ": " + c.state.MessageFor(flaw)
 		switch {
 		case flaw.ID == "":
 			continue
-		case flaw.Is(state.OfData) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
+		case flaw.Is(state.DataFault) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
 			reason += ", and its source has the correct data"
 		case len(flawless) > 0:
 			reason += ": make " + flawless[0].Name + " the primary"

@@ -15,12 +15,12 @@ import (
 
 // Facts are what one decision goes by.
 type Facts struct {
-	Now      time.Time
-	View     state.View
-	Fresh    time.Duration // how old a report may be
-	Own      state.Observation
-	Accepted *model.Accepted
-	Scan     Comparison
+	Now          time.Time
+	View         state.View
+	MaxReportAge time.Duration // how old a report may be
+	Local        state.Observation
+	Accepted     *model.Acceptance
+	Scan         Comparison
 }
 
 // Comparison is what comparing this node's rows with the primary's has shown.
@@ -37,31 +37,31 @@ func (f Facts) isPrimary() bool { return f.View.Primary != nil && f.View.Primary
 // as unverified; without an id if it does not.
 func CrashedPrimary(v state.View) state.Condition {
 	primary := v.Nodes[v.PrimaryElsewhere()]
-	return primary.Told().Get(state.CrashUnverified)
+	return primary.ReportedState().Get(state.CrashUnverified)
 }
 
 // Progress returns the crash with whatever the facts resolve of it.
 func Progress(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
 		crash.PossibleLoss = false // the primary that replaced it is authoritative
-		if f.Scan.EqualSince.After(crash.Noticed.Time) && CrashedPrimary(f.View).ID == "" {
+		if f.Scan.EqualSince.After(crash.DetectedAt.Time) && CrashedPrimary(f.View).ID == "" {
 			crash.Verified = true
 		}
 		return crash
 	}
 
-	if a := f.Accepted; a != nil && a.Node == f.View.Self && a.At.After(crash.Noticed.Time) {
+	if a := f.Accepted; a != nil && a.Node == f.View.Self && a.At.After(crash.DetectedAt.Time) {
 		crash.Verified, crash.PossibleLoss = true, false
 		return crash
 	}
-	if crash.Verified || !f.Own.Writable() {
+	if crash.Verified || !f.Local.Writable() {
 		return crash
 	}
 
 	switch confirmed, possible := f.replicasConfirm(crash); {
 	case confirmed:
 		// After a crash of mysqld alone the binary log is complete, and the replica has applied it.
-		crash.Verified, crash.PossibleLoss = true, crash.Host
+		crash.Verified, crash.PossibleLoss = true, crash.HostCrashed
 	case possible:
 		crash.PossibleLoss = true
 	default: // no data are better than these, and the other nodes need a reference
@@ -77,16 +77,16 @@ const absenceLimit = 10 * time.Minute
 // crash, and whether one still could.
 func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 	for name, n := range f.View.Nodes {
-		told := n.Told()
+		told := n.ReportedState()
 		switch {
 		case name == f.View.Self:
-		case !n.Fresh(f.Fresh) || !n.Reachable:
-			possible = possible || told.Has(state.CrashDispute) || f.Now.Sub(crash.Noticed.Time) < absenceLimit
+		case !n.Fresh(f.MaxReportAge) || !n.Reachable:
+			possible = possible || told.Has(state.CrashDispute) || f.Now.Sub(crash.DetectedAt.Time) < absenceLimit
 		case told.Has(state.CrashUnverified), told.Has(state.Filtered), told.Has(state.Delayed):
 		default:
 			possible = true
-			age := n.Age + n.Time.Sub(n.RowsProven.Time) // as an age, because clocks differ
-			confirmed = confirmed || !n.RowsProven.IsZero() && age < f.Now.Sub(crash.Noticed.Time)
+			age := n.Age + n.Time.Sub(n.RowsVerifiedAt.Time) // as an age, because clocks differ
+			confirmed = confirmed || !n.RowsVerifiedAt.IsZero() && age < f.Now.Sub(crash.DetectedAt.Time)
 		}
 	}
 	return confirmed, possible
@@ -94,9 +94,9 @@ func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 
 // Conditions are those of a node that had this crash; the zero Crash is none.
 func Conditions(crash mysqld.Crash, f Facts) (conditions []state.Condition) {
-	unverified := crash.Data != "" && !crash.Verified
+	unverified := crash.DataID != "" && !crash.Verified
 	about := func(id state.ID) state.Condition {
-		return state.Condition{ID: id, Since: crash.Noticed, Object: crash.Setting, Node: f.View.Self}
+		return state.Condition{ID: id, Since: crash.DetectedAt, Object: crash.Setting, Node: f.View.Self}
 	}
 	if unverified {
 		conditions = append(conditions, about(state.CrashUnverified))
@@ -108,10 +108,10 @@ func Conditions(crash mysqld.Crash, f Facts) (conditions []state.Condition) {
 		return conditions
 	}
 
-	shown := state.Shown(f.Own)
+	shown := state.FromObservation(f.Local)
 	primaryCrashed := CrashedPrimary(f.View).ID != ""
 	switch {
-	case unverified && !primaryCrashed && (f.Scan.Unrepairable || shown.Is(state.Diverged) || shown.Has(state.Errant)):
+	case unverified && !primaryCrashed && (f.Scan.Unrepairable || shown.Is(state.Diverged) || shown.Has(state.StoppedByErrant)):
 		conditions = append(conditions, about(state.CrashDamaged))
 	case !unverified && primaryCrashed && (f.Scan.Differs || shown.Is(state.NeedsCopy)):
 		conditions = append(conditions, state.Condition{ID: state.CrashDispute, Node: f.View.Primary.Node, Object: f.View.Self})

@@ -12,15 +12,15 @@ import (
 
 var (
 	now     = time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
-	crashed = mysqld.Crash{Data: "1:1", Noticed: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
+	crashed = mysqld.Crash{DataID: "1:1", DetectedAt: state.StampOf(now.Add(-time.Minute)), Setting: "sync_binlog=0"}
 )
 
 // factsAt describes a cluster with db1 as its primary, in which these nodes report a crash.
 func factsAt(self string, unverified ...string) Facts {
-	f := Facts{Now: now, Fresh: 5 * time.Second, Own: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: self != "db1"}}
+	f := Facts{Now: now, MaxReportAge: 5 * time.Second, Local: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: self != "db1"}}
 	f.View = state.View{Self: self, Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Time: state.StampOf(now), Reachable: true, Class: state.ClassHealthy}}
+		n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, Time: state.StampOf(now), Reachable: true, Class: state.ClassHealthy}}
 		if slices.Contains(unverified, name) {
 			n.Conditions = []state.Condition{{ID: state.CrashUnverified}}
 		}
@@ -45,13 +45,13 @@ func (f Facts) withScan(c Comparison) Facts {
 func comparedAgo(d time.Duration) func(*state.NodeView) {
 	return func(n *state.NodeView) {
 		n.Time = state.StampOf(now.Add(time.Hour))
-		n.RowsProven = state.StampOf(n.Time.Add(-d))
+		n.RowsVerifiedAt = state.StampOf(n.Time.Add(-d))
 	}
 }
 
 func TestAfterACrash(t *testing.T) {
 	accepted := factsAt("db1")
-	accepted.Accepted = &model.Accepted{Node: "db1", At: state.StampOf(now)}
+	accepted.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(now)}
 	unverified, warned := []state.ID{state.CrashUnverified}, []state.ID{state.CrashUnverified, state.CrashPossibleLoss}
 
 	for name, c := range map[string]struct {
@@ -88,7 +88,7 @@ func TestSoundReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
 	}
 
 	primary := state.State{Role: state.RolePrimary, Direct: true}.With(state.Condition{ID: state.CrashUnverified})
-	if primary.May(state.Give) != state.No || primary.May(state.Write) != state.Yes {
+	if primary.May(state.Donate) != state.No || primary.May(state.Write) != state.Yes {
 		t.Error("a crashed primary must take writes and be no donor")
 	}
 }

@@ -23,9 +23,9 @@ const (
 // Reconnector restarts a receiver that waits for its next retry although the primary is back. By
 // default that wait is 60 s, and a semi-sync primary commits nothing meanwhile.
 type Reconnector struct {
-	Curer *Curer
-	// Seen returns the last probe of this node's server.
-	Seen func() state.Observation
+	Remediator *Remediator
+	// LastObservation returns the last probe of this node's server.
+	LastObservation func() state.Observation
 	// Primary returns the primary's record; nil if that is this node, or if the sidecar must leave
 	// replication alone, as during a pause.
 	Primary func() *state.PrimaryRecord
@@ -54,7 +54,7 @@ func (r *Reconnector) Run(ctx context.Context) error {
 }
 
 func (r *Reconnector) step(ctx context.Context, now time.Time) error {
-	obs := r.Seen()
+	obs := r.LastObservation()
 	if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && now.Sub(r.tried) > longestBackoff {
 		r.backoff = 0
 	}
@@ -62,12 +62,12 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	record := r.Primary()
-	if record == nil || record.Switching() {
+	if record == nil || record.ChangeInProgress() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reconnectLimit)
 	defer cancel()
-	answer, err := r.Curer.Peers.State(ctx, record.Node)
+	answer, err := r.Remediator.Peers.State(ctx, record.Node)
 	primary := answer.Observation
 	if err != nil || !primary.Reachable || primary.ServerUUID != record.Server || !isSource(obs.Source(), primary) {
 		return err
@@ -79,11 +79,11 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 		return nil
 	}
 	r.tried, r.backoff = now, min(max(2*r.backoff, firstBackoff), longestBackoff)
-	if err := r.Curer.answers(ctx); err != nil {
+	if err := r.Remediator.answers(ctx); err != nil {
 		return err
 	}
 	return r.Exclusively(ctx, func(ctx context.Context) error {
-		obs := r.Curer.Server.Observe(ctx)
+		obs := r.Remediator.Server.Observe(ctx)
 		if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
 			return nil
 		}
@@ -119,11 +119,11 @@ func isSource(src *state.SourceStatus, primary state.Observation) bool {
 // primaryHasAll returns an error if the replica has received transactions that the primary has lost
 // in a crash. The replica may hold their only copy. Transactions written on the replica do not count.
 func (r *Reconnector) primaryHasAll(ctx context.Context, obs, primary state.Observation) error {
-	held, err := r.Curer.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
+	held, err := r.Remediator.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
 	if err != nil {
 		return err
 	}
-	missing, err := r.Curer.Server.GTIDSubtract(ctx, held, primary.Logged())
+	missing, err := r.Remediator.Server.GTIDSubtract(ctx, held, primary.Logged())
 	if err != nil {
 		return err
 	}

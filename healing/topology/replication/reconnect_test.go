@@ -27,11 +27,11 @@ func TestReconnect(t *testing.T) {
 		"errant transactions":                  {func(w *world) { w.lacks = "r:1" }, 3},
 		"another source":                       {func(w *world) { w.obs.Sources[0].UUID = "x" }, 0},
 		"the receiver was stopped":             {func(w *world) { w.obs.Sources[0].Receiver.Running = state.ThreadStopped }, 0},
-		"the login is refused":                 {func(w *world) { w.login = mysql.ErrRefused }, 0},
+		"the login is refused":                 {func(w *world) { w.login = mysql.ErrLoginRefused }, 0},
 		"the receiver's login was refused":     {func(w *world) { w.obs.Sources[0].Receiver.Errno = 1045 }, 0},
 		"the TLS handshake was cut short":      {func(w *world) { w.obs.Sources[0].Receiver.Errno = 2026 }, 3},
 		"the key exchange was cut short":       {func(w *world) { w.obs.Sources[0].Receiver.Errno = 2061 }, 3},
-		"a failover":                           {func(w *world) { w.record.Switch = &state.Switch{Stage: state.StageEnding} }, 0},
+		"a failover":                           {func(w *world) { w.record.RoleChange = &state.RoleChange{Stage: state.StageLeaseExpiring} }, 0},
 		"paused":                               {func(w *world) { w.record = nil }, 0},
 		"MySQL keeps its relay logs":           {func(w *world) { w.obs.Sources[0].Applier.Running = state.ThreadStopped }, 3},
 		"MariaDB would discard its relay logs": {func(w *world) {
@@ -48,9 +48,9 @@ func TestReconnect(t *testing.T) {
 		c.change(w)
 		got := 0
 		r := &Reconnector{
-			Curer: &Curer{Server: w.fakeServer, Peers: peers{state: model.PeerState{Observation: w.primary}},
-				Complete: func(c mysql.SourceConfig) mysql.SourceConfig { return c }},
-			Seen: func() state.Observation { return w.obs }, Primary: func() *state.PrimaryRecord { return w.record },
+			Remediator: &Remediator{Server: w.fakeServer, Peers: peers{state: model.PeerState{Observation: w.primary}},
+				WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }},
+			LastObservation: func() state.Observation { return w.obs }, Primary: func() *state.PrimaryRecord { return w.record },
 			Exclusively: func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
 			Reconnect:   func(context.Context) error { got++; return nil }, Logger: slog.New(slog.DiscardHandler),
 		}

@@ -23,35 +23,35 @@ type Server interface {
 	RestartReplica(ctx context.Context) error
 	Refetch(ctx context.Context, channel string, covered func(context.Context) error) error
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	Follow(ctx context.Context, source mysql.SourceConfig) error
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	ReplicateFrom(ctx context.Context, source mysql.SourceConfig) error
 	Repoint(ctx context.Context, source mysql.SourceConfig, o mysql.RepointOptions) error
-	CoverGTIDs(ctx context.Context, set string) error
+	InjectEmptyTransactions(ctx context.Context, set string) error
 }
 
-// Curer carries them out; it is a watchdog.Curer.
-type Curer struct {
+// Remediator carries them out; it is a watchdog.Remediator.
+type Remediator struct {
 	Server Server
 	Peers  model.Peers
-	// Complete adds what the configuration knows of the source's account.
-	Complete func(mysql.SourceConfig) mysql.SourceConfig
+	// WithCredentials adds what the configuration knows of the source's account.
+	WithCredentials func(mysql.SourceConfig) mysql.SourceConfig
 	// Source is what this node replicates with from the primary.
 	Source func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error)
-	// Hidden adds to what only this node has, by the numbers, what the primary's hide.
-	Hidden func(ctx context.Context, own string, primary state.Observation) (string, error)
+	// AddHiddenErrant adds to what only this node has, by the numbers, what the primary's hide.
+	AddHiddenErrant func(ctx context.Context, own string, primary state.Observation) (string, error)
 	// Primary is the node that the group has on record, empty where that is this one, or none.
 	Primary func() string
-	// Opening says that a switch has made that node the primary, whose sidecar is about to open it,
+	// Promoting says that a switch has made that node the primary, whose sidecar is about to open it,
 	// or that in a failover a replica may catch up from it.
-	Opening func(node string) bool
-	// Reopen lets clients in again where a failed rebuild has left the server closed to them.
-	Reopen   func(ctx context.Context) error
-	StateDir string
-	Logger   *slog.Logger
+	Promoting func(node string) bool
+	// RestoreClientAccess lets clients in again where a failed rebuild has left the server closed to them.
+	RestoreClientAccess func(ctx context.Context) error
+	StateDir            string
+	Logger              *slog.Logger
 
-	mu       sync.Mutex // held while the source is changed
-	given    place      // what this server was told to follow last
-	prepared preparation
+	mu       sync.Mutex    // held while the source is changed
+	given    startPosition // what this server was told to follow last
+	prepared preparedSource
 }
 
 // limit bounds the questions before a cure, and coveredLimit those for which
@@ -61,8 +61,8 @@ const (
 	coveredLimit = 10 * time.Second
 )
 
-// Cure tries the rung whose turn it is, if that still holds.
-func (m *Curer) Cure(ctx context.Context, s state.State, source string) error {
+// ApplyRemedy tries the rung whose turn it is, if that still holds.
+func (m *Remediator) ApplyRemedy(ctx context.Context, s state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	obs, err := m.still(ctx, s)
@@ -78,15 +78,15 @@ func (m *Curer) Cure(ctx context.Context, s state.State, source string) error {
 		}
 	}
 	src := obs.Source()
-	restart := (s.Turn.Tries.Restart > 0 || s.Has(state.Stalled)) && !src.Halted()
+	restart := (s.Escalation.Attempts.Restart > 0 || s.Has(state.Stalled)) && !src.BothStopped()
 	covered := func(ctx context.Context) error { return m.covered(ctx, source) }
-	if s.Turn.Rung == state.RungRefetch || fetchesAnew(obs, restart) {
+	if s.Escalation.Remedy == state.RemedyRefetch || fetchesAnew(obs, restart) {
 		if err := covered(ctx); err != nil {
 			return err
 		}
 	}
 	switch {
-	case s.Turn.Rung == state.RungRefetch:
+	case s.Escalation.Remedy == state.RemedyRefetch:
 		return m.Server.Refetch(ctx, src.Channel, covered)
 	case restart:
 		return m.Server.RestartReplica(ctx)
@@ -96,38 +96,38 @@ func (m *Curer) Cure(ctx context.Context, s state.State, source string) error {
 
 // still is what the server shows now, where that is the fault of a state and nobody
 // has taken the node in hand since.
-func (m *Curer) still(ctx context.Context, s state.State) (state.Observation, error) {
+func (m *Remediator) still(ctx context.Context, s state.State) (state.Observation, error) {
 	obs := m.Server.Observe(ctx)
 	src, shows := obs.Source(), s.Fault().ID
 	if shows == state.Stalled { // both threads run
 		shows = ""
 	}
-	switch now := state.Shown(obs).Fault().ID; {
+	switch now := state.FromObservation(obs).Fault().ID; {
 	case src == nil:
-		return obs, fmt.Errorf("%w: the replica does not have exactly one source", model.ErrNotYet)
+		return obs, fmt.Errorf("%w: the replica does not have exactly one source", model.ErrCausePersists)
 	case obs.Writable():
-		return obs, fmt.Errorf("%w: the server is writable", model.ErrNotYet)
+		return obs, fmt.Errorf("%w: the server is writable", model.ErrCausePersists)
 	case now != shows:
-		return obs, fmt.Errorf("%w: the replica's state changed to %q", model.ErrNotYet, now)
+		return obs, fmt.Errorf("%w: the replica's state changed to %q", model.ErrCausePersists, now)
 	case src.StoppedByOperator(time.Since(s.Since.Time)) && !obs.NeverStarted():
-		return obs, fmt.Errorf("%w: an operator has stopped replication", model.ErrNotYet)
+		return obs, fmt.Errorf("%w: an operator has stopped replication", model.ErrCausePersists)
 	}
 	return obs, nil
 }
 
 // answers says whether a receiver that has stopped would get through to its source
 // now. Where that cannot be told from here it is let try.
-func (m *Curer) answers(ctx context.Context) error {
+func (m *Remediator) answers(ctx context.Context) error {
 	c, err := m.Server.SourceConfig(ctx)
 	if errors.Is(err, mysql.ErrSourceInFile) {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
-	err = m.Server.TryLogin(ctx, m.Complete(c))
-	if errors.Is(err, mysql.ErrRefused) || mysql.OutOfReach(err) {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
+	err = m.Server.TryLogin(ctx, m.WithCredentials(c))
+	if errors.Is(err, mysql.ErrLoginRefused) || mysql.IsUnreachable(err) {
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
 	return nil
 }
@@ -136,39 +136,39 @@ func (m *Curer) answers(ctx context.Context) error {
 // replica that goes by GTIDs, where neither thread runs.
 func fetchesAnew(obs state.Observation, restart bool) bool {
 	src := obs.Source()
-	return obs.Flavor == "mariadb" && src.AutoPosition && (src.Halted() || restart && src.Applier.Running == state.ThreadStopped)
+	return obs.Flavor == "mariadb" && src.AutoPosition && (src.BothStopped() || restart && src.Applier.Running == state.ThreadStopped)
 }
 
 // covered says why relay logs must not be thrown away; nil where the source still has
 // all that this node has not applied.
-func (m *Curer) covered(ctx context.Context, source string) error {
+func (m *Remediator) covered(ctx context.Context, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, coveredLimit)
 	defer cancel()
 	obs := m.Server.Observe(ctx)
 	src := obs.Source()
 	if src == nil {
-		return fmt.Errorf("%w: cannot read the replica's status: %s", model.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: cannot read the replica's status: %s", model.ErrCausePersists, obs.Err)
 	}
 	if !src.AutoPosition {
 		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
 	}
 	state, err := m.Peers.State(ctx, source)
 	if err != nil || !state.Observation.Reachable {
-		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", model.ErrNotYet, source, errors.Join(err, errors.New(state.Observation.Err)))
+		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", model.ErrCausePersists, source, errors.Join(err, errors.New(state.Observation.Err)))
 	}
 	if src.UUID != "" && src.UUID != state.Observation.ServerUUID {
 		return fmt.Errorf("the replica's source is %s, not %s, so resilver cannot tell which binary logs it still has", src.UUID, source)
 	}
 	lacks, err := m.Server.GTIDSubtract(ctx, state.Observation.Purged, obs.Executed)
 	if err != nil {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
 	if lacks != "" {
 		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, lacks)
 	}
 	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Logged())
 	if err != nil {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
 	if held != "" {
 		return fmt.Errorf("%s lacks %s, which the relay logs may contain", source, held)

@@ -46,10 +46,10 @@ func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context
 }
 
 func (s *fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
-func (s *fakeServer) GTIDBeyond(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
+func (s *fakeServer) ErrantGTIDs(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
 	return s.GTIDSubtract(context.Background(), set, "")
 }
-func (s *fakeServer) Follow(context.Context, mysql.SourceConfig) error {
+func (s *fakeServer) ReplicateFrom(context.Context, mysql.SourceConfig) error {
 	s.did += "follow"
 	return s.fails
 }
@@ -59,7 +59,7 @@ func (s *fakeServer) Repoint(_ context.Context, _ mysql.SourceConfig, o mysql.Re
 	return s.fails
 }
 
-func (s *fakeServer) CoverGTIDs(_ context.Context, set string) error {
+func (s *fakeServer) InjectEmptyTransactions(_ context.Context, set string) error {
 	if set != "" {
 		s.did += "cover " + set + ", "
 	}
@@ -83,35 +83,35 @@ func TestCure(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		reason state.ID
-		rung   state.Rung
+		rung   state.Remedy
 		tries  int
 		change func(*fakeServer, *model.PeerState)
 		did    string
 		notYet bool
 	}{
-		{"the source is back", away, state.RungRestart, 0, nil, "start", false},
-		{"a start did not help", away, state.RungRestart, 1, nil, "restart", false},
-		{"still away", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
+		{"the source is back", away, state.RemedyRestart, 0, nil, "start", false},
+		{"a start did not help", away, state.RemedyRestart, 1, nil, "restart", false},
+		{"still away", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.login = &net.OpError{Op: "dial", Err: errors.New("refused")}
 		}, "", true},
-		{"still refused", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = mysql.ErrRefused }, "", true},
-		{"not to be told from here", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
-		{"its source is in a file", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.unread = mysql.ErrSourceInFile }, "start", false},
-		{"an operator has stopped it meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
+		{"still refused", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = mysql.ErrLoginRefused }, "", true},
+		{"not to be told from here", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.login = errors.New("TLS options of its own") }, "start", false},
+		{"its source is in a file", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.unread = mysql.ErrSourceInFile }, "start", false},
+		{"an operator has stopped it meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("no", 0), thread("no", 0)
 		}, "", true},
-		{"an operator has stopped the applier meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
-		{"promoted meanwhile", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, "", true},
-		{"MariaDB keeps its relay logs while a thread runs", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
-		{"MariaDB's start throws away what the source lacks", away, state.RungRestart, 0, func(s *fakeServer, _ *model.PeerState) {
+		{"an operator has stopped the applier meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
+		{"promoted meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, "", true},
+		{"MariaDB keeps its relay logs while a thread runs", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
+		{"MariaDB's start throws away what the source lacks", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Flavor, s.lacks, s.obs.Sources[0].Applier = "mariadb", "retrieved", thread("no", 1317)
 		}, "", false},
-		{"relay logs", damaged, state.RungRefetch, 0, nil, "refetch", false},
-		{"the source has purged them", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, "", false},
-		{"the source lacks what they have", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "retrieved" }, "", false},
-		{"positions", damaged, state.RungRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
-		{"another source", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
-		{"the primary is down", damaged, state.RungRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.Reachable = false }, "", true},
+		{"relay logs", damaged, state.RemedyRefetch, 0, nil, "refetch", false},
+		{"the source has purged them", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, "", false},
+		{"the source lacks what they have", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "retrieved" }, "", false},
+		{"positions", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
+		{"another source", damaged, state.RemedyRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
+		{"the primary is down", damaged, state.RemedyRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.Reachable = false }, "", true},
 	} {
 		s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "e", Sources: []state.SourceStatus{{
 			UUID: "p", AutoPosition: true, Retrieved: "retrieved", Receiver: thread("no", 2003), Applier: thread("yes", 0)}}}}
@@ -122,9 +122,9 @@ func TestCure(t *testing.T) {
 		if c.change != nil {
 			c.change(s, &answer)
 		}
-		m := &Curer{Server: s, Peers: peers{state: answer}, Complete: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
-		err := m.Cure(t.Context(), state.State{Turn: state.Turn{Rung: c.rung, Tries: state.Tries{Restart: c.tries}}}.With(state.Condition{ID: c.reason}), "db1")
-		if s.did != c.did || errors.Is(err, model.ErrNotYet) != c.notYet || (err == nil) != (c.did != "") {
+		m := &Remediator{Server: s, Peers: peers{state: answer}, WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
+		err := m.ApplyRemedy(t.Context(), state.State{Escalation: state.Escalation{Remedy: c.rung, Attempts: state.Attempts{Restart: c.tries}}}.With(state.Condition{ID: c.reason}), "db1")
+		if s.did != c.did || errors.Is(err, model.ErrCausePersists) != c.notYet || (err == nil) != (c.did != "") {
 			t.Errorf("%s: did %q, %v", c.name, s.did, err)
 		}
 	}

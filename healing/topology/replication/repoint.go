@@ -16,52 +16,52 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// intent is that a server is about to follow a primary. It is in state_dir from before its
+// pendingRepoint is that a server is about to follow a primary. It is in state_dir from before its
 // source is changed until replication was started: one that is configured, and stopped, looks
 // like an operator's deed.
-type intent struct {
+type pendingRepoint struct {
 	Primary string `json:"primary"`
 	// Repoint is set if a switchover or failover asked for it.
-	Repoint *model.Repointing `json:"repoint,omitempty"`
+	Repoint *model.RepointOptions `json:"repoint,omitempty"`
 }
 
 // isOver says that replication runs again. MySQL's applier never stops while it is repointed.
-func (in intent) isOver(src *state.SourceStatus) bool {
+func (in pendingRepoint) isOver(src *state.SourceStatus) bool {
 	if in.Repoint != nil {
 		return src.Receiver.Running != state.ThreadStopped
 	}
-	return !src.Halted()
+	return !src.BothStopped()
 }
 
-func (m *Curer) intentPath() string { return filepath.Join(m.StateDir, "follow.json") }
+func (m *Remediator) intentPath() string { return filepath.Join(m.StateDir, "follow.json") }
 
-// Follow has this node's server follow the primary. It must be closed, have nothing that the
+// ReplicateFrom has this node's server follow the primary. It must be closed, have nothing that the
 // primary lacks, and lack nothing that the primary has purged. A server that replicates
 // already is left as it is.
-func (m *Curer) Follow(ctx context.Context, primary string) error {
+func (m *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.follow(ctx, intent{Primary: primary})
+	return m.follow(ctx, pendingRepoint{Primary: primary})
 }
 
 // Repoint is Follow for a switchover or failover. It also moves a replica whose applier is stopped,
 // broken or blocked by a lock, so that its receiver acknowledges the new primary's commits.
-func (m *Curer) Repoint(ctx context.Context, primary string, how model.Repointing) error {
+func (m *Remediator) Repoint(ctx context.Context, primary string, how model.RepointOptions) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.follow(ctx, intent{Primary: primary, Repoint: &how})
+	return m.follow(ctx, pendingRepoint{Primary: primary, Repoint: &how})
 }
 
-func (m *Curer) follow(ctx context.Context, in intent) error {
+func (m *Remediator) follow(ctx context.Context, in pendingRepoint) error {
 	primary := in.Primary
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	answer, err := m.Peers.State(ctx, primary)
 	if err != nil {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err)
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
 	source, prepared := m.prepared.source, m.prepared
-	m.prepared = preparation{}
+	m.prepared = preparedSource{}
 	if prepared.server != answer.Observation.ServerUUID || time.Since(prepared.at) > preparedFor {
 		if source, err = m.Source(ctx, &answer); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	obs := m.Server.Observe(ctx)
 	switch src := obs.Source(); {
 	case !obs.Reachable:
-		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
 	case obs.Writable():
 		return errors.New("mysqld is writable")
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
@@ -84,33 +84,33 @@ func (m *Curer) follow(ctx context.Context, in intent) error {
 	if err := m.lostNoneOfItsOwn(ctx, answer.Observation, obs); err != nil {
 		return err
 	}
-	now := place{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
-	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.Shown(obs).Has(state.Ahead) {
+	now := startPosition{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
+	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.FromObservation(obs).Has(state.AheadOfSource) {
 		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", primary)
 	}
 	m.given = now
 	if err := statedir.Store(m.intentPath(), in); err != nil {
-		return fmt.Errorf("%w: %w", model.ErrNotYet, err) // what was begun stays begun
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // what was begun stays begun
 	}
 
 	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
-	if err := m.Server.CoverGTIDs(ctx, answer.Coverable()); err != nil {
+	if err := m.Server.InjectEmptyTransactions(ctx, answer.SkippableGTIDs()); err != nil {
 		return err
 	}
 	if repoints {
 		err = m.Server.Repoint(ctx, source, mysql.RepointOptions{LeaveApplierStopped: in.Repoint.LeaveApplierStopped, HasErrant: errant != ""})
 	} else {
-		err = m.Server.Follow(ctx, source)
+		err = m.Server.ReplicateFrom(ctx, source)
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.done(), m.Reopen(ctx))
+	return errors.Join(m.done(), m.RestoreClientAccess(ctx))
 }
 
-// preparation is a source that was chosen before a switch. During one the others, who know the
+// preparedSource is a source that was chosen before a switch. During one the others, who know the
 // account, have no source to tell of.
-type preparation struct {
+type preparedSource struct {
 	source mysql.SourceConfig
 	server string
 	at     time.Time
@@ -118,8 +118,8 @@ type preparation struct {
 
 const preparedFor = time.Minute
 
-// Prepare says why this node's server could not follow a replica that is to become the primary.
-func (m *Curer) Prepare(ctx context.Context, next string) error {
+// PrepareRepoint says why this node's server could not follow a replica that is to become the primary.
+func (m *Remediator) PrepareRepoint(ctx context.Context, next string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	answer, err := m.Peers.State(ctx, next)
@@ -130,7 +130,7 @@ func (m *Curer) Prepare(ctx context.Context, next string) error {
 	if err != nil {
 		return err
 	}
-	m.prepared = preparation{source, answer.Observation.ServerUUID, time.Now()}
+	m.prepared = preparedSource{source, answer.Observation.ServerUUID, time.Now()}
 	obs := m.Server.Observe(ctx)
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable: " + obs.Err)
@@ -138,8 +138,8 @@ func (m *Curer) Prepare(ctx context.Context, next string) error {
 	return m.nothingPurged(ctx, next, &answer, obs)
 }
 
-// place is where a server began to follow a primary. One that refuses it there would do so again.
-type place struct {
+// startPosition is where a server began to follow a primary. One that refuses it there would do so again.
+type startPosition struct {
 	host             string
 	port             int
 	server, executed string
@@ -147,7 +147,7 @@ type place struct {
 
 // nothingLost asks the primary once more, after this server was observed. It returns the errant GTIDs
 // that the server may keep.
-func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
+func (m *Remediator) nothingLost(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
 	held := obs.Executed
 	for _, src := range obs.Sources { // relay logs go with the old source
 		if held, err = m.Server.GTIDUnion(ctx, held, src.Retrieved); err != nil {
@@ -155,42 +155,42 @@ func (m *Curer) nothingLost(ctx context.Context, primary string, obs state.Obser
 		}
 	}
 
-	opening := m.Opening(primary) // it may be open by the time of its answer
+	opening := m.Promoting(primary) // it may be open by the time of its answer
 	answer, err := m.Peers.State(ctx, primary)
 	source := answer.Observation
 	if err != nil || !source.Writable() && !(source.Reachable && opening) {
-		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrNotYet, primary, errors.Join(err, errors.New(source.Err)))
+		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrCausePersists, primary, errors.Join(err, errors.New(source.Err)))
 	}
 
-	errant, err = m.Server.GTIDBeyond(ctx, held, obs.ServerID, source)
+	errant, err = m.Server.ErrantGTIDs(ctx, held, obs.ServerID, source)
 	if err == nil {
-		errant, err = m.Hidden(ctx, errant, source)
+		errant, err = m.AddHiddenErrant(ctx, errant, source)
 	}
 	if err != nil {
 		return "", err
 	}
-	if errant != "" && !(keepErrant && state.WrittenBy(errant, obs.ServerUUID)) {
+	if errant != "" && !(keepErrant && state.AllWrittenBy(errant, obs.ServerUUID)) {
 		return "", fmt.Errorf("the node has errant transactions that %s lacks: %s", primary, errant)
 	}
 	return errant, m.nothingPurged(ctx, primary, &answer, obs)
 }
 
 // lostNoneOfItsOwn refuses a former primary that only a rebuild makes complete again.
-func (m *Curer) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observation) error {
+func (m *Remediator) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observation) error {
 	if len(obs.Sources) > 0 {
 		return nil
 	}
-	lacks, err := m.Server.GTIDBeyond(ctx, primary.Executed, 0, obs)
-	if why := state.LostOwn(lacks, obs); err == nil && why != "" {
+	lacks, err := m.Server.ErrantGTIDs(ctx, primary.Executed, 0, obs)
+	if why := state.WhyCannotCatchUp(lacks, obs); err == nil && why != "" {
 		return errors.New(why)
 	}
 	return err
 }
 
-func (m *Curer) nothingPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
+func (m *Remediator) nothingPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
 	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
-	if err == nil && lacks != "" && source.Coverable() != "" { // they are covered here, not fetched
-		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.Coverable())
+	if err == nil && lacks != "" && source.SkippableGTIDs() != "" { // they are covered here, not fetched
+		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.SkippableGTIDs())
 	}
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("%s has purged binary logs that the node needs: %s", primary, lacks)
@@ -198,14 +198,14 @@ func (m *Curer) nothingPurged(ctx context.Context, primary string, source *model
 	return err
 }
 
-func (m *Curer) done() error { return statedir.Remove(m.intentPath()) }
+func (m *Remediator) done() error { return statedir.Remove(m.intentPath()) }
 
 // unfinishedPause is between the tries to finish what another process, or a server that died,
 // has left in the middle.
 const unfinishedPause = 5 * time.Second
 
 // Run finishes what was begun, until ctx ends.
-func (m *Curer) Run(ctx context.Context) error {
+func (m *Remediator) Run(ctx context.Context) error {
 	said := ""
 	for {
 		if err := m.finish(ctx); err == nil {
@@ -213,34 +213,34 @@ func (m *Curer) Run(ctx context.Context) error {
 		} else if ctx.Err() == nil && quote.News(&said, err.Error()) { // it may take as long as nobody is the primary
 			m.Logger.Warn("cannot repoint to the primary yet", "error", err)
 		}
-		if retry.Wait(ctx, retry.Beat(unfinishedPause)) != nil {
+		if retry.Wait(ctx, retry.UntilNextTick(unfinishedPause)) != nil {
 			return nil
 		}
 	}
 }
 
-func (m *Curer) finish(ctx context.Context) error {
+func (m *Remediator) finish(ctx context.Context) error {
 	if _, err := os.Stat(m.intentPath()); err != nil {
 		return nil //nolint:nilerr // nothing was begun
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var was intent
+	var was pendingRepoint
 	if found, err := statedir.Load(m.intentPath(), &was); err != nil || !found {
 		return err
 	}
 	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
-		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrNotYet, obs.Err)
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
 	} else if obs.Writable() || obs.Source() != nil && was.isOver(obs.Source()) {
 		return m.done() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
 	primary := m.Primary()
 	if primary == "" {
-		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrNotYet, was.Primary)
+		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, was.Primary)
 	}
-	err := m.follow(ctx, intent{Primary: primary, Repoint: was.Repoint})
-	if err == nil || errors.Is(err, model.ErrNotYet) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrHung) {
+	err := m.follow(ctx, pendingRepoint{Primary: primary, Repoint: was.Repoint})
+	if err == nil || errors.Is(err, model.ErrCausePersists) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStatementTimeout) {
 		return err
 	}
 	return errors.Join(err, m.done())

@@ -13,14 +13,14 @@ import (
 )
 
 // follower is a closed server that was the primary, and its curer.
-func follower(t *testing.T) (*Curer, *fakeServer, *model.PeerState) {
+func follower(t *testing.T) (*Remediator, *fakeServer, *model.PeerState) {
 	s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
 	answer := &model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
-	return &Curer{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), Reopen: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
-		Hidden: func(_ context.Context, own string, _ state.Observation) (string, error) {
+	return &Remediator{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), RestoreClientAccess: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
+		AddHiddenErrant: func(_ context.Context, own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
-		Opening: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
+		Promoting: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
 		Source: func(context.Context, *model.PeerState) (mysql.SourceConfig, error) {
 			return mysql.SourceConfig{Host: "db2"}, nil
 		}}, s, answer
@@ -55,7 +55,7 @@ func TestFollow(t *testing.T) {
 	} {
 		m, s, state := follower(t)
 		c.but(s, state)
-		err := m.Follow(t.Context(), "db2")
+		err := m.ReplicateFrom(t.Context(), "db2")
 		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.lacks == "nothing") {
 			t.Errorf("%s: did %q, %v", name, s.did, err)
 		}
@@ -68,16 +68,16 @@ func TestFollow(t *testing.T) {
 // TestRepoint: a relay log is given up only if the primary has all of it. Only a replica's own errant
 // GTIDs may stay, and the primary's errant GTIDs without data are covered first.
 func TestRepoint(t *testing.T) {
-	keep := model.Repointing{KeepErrant: true}
+	keep := model.RepointOptions{KeepErrant: true}
 	for name, c := range map[string]struct {
-		how             model.Repointing
+		how             model.RepointOptions
 		lacks, dataless string
 		did             string
 	}{
-		"a stopped applier":          {model.Repointing{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
+		"a stopped applier":          {model.RepointOptions{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
 		"more in the relay log":      {keep, "old:9", "", ""},
 		"its own errant GTID":        {keep, "self:1", "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
-		"the same, a former primary": {model.Repointing{}, "self:1", "", ""},
+		"the same, a former primary": {model.RepointOptions{}, "self:1", "", ""},
 		"the primary's dataless":     {keep, "nothing", "p:1", "cover p:1, repoint{LeaveApplierStopped:false HasErrant:false}"},
 	} {
 		m, s, primary := follower(t)
@@ -94,7 +94,7 @@ func TestInterruptedRepointIsFinished(t *testing.T) {
 	m, s, _ := follower(t)
 	s.obs.Sources = []state.SourceStatus{{Receiver: state.ThreadStatus{Running: state.ThreadStopped}}}
 	s.fails = mysql.ErrDown
-	if err := m.Repoint(t.Context(), "db2", model.Repointing{LeaveApplierStopped: true}); err == nil {
+	if err := m.Repoint(t.Context(), "db2", model.RepointOptions{LeaveApplierStopped: true}); err == nil {
 		t.Fatal("it does not fail")
 	}
 	s.did, s.fails = "", nil
@@ -108,18 +108,18 @@ func TestInterruptedRepointIsFinished(t *testing.T) {
 func TestFollowInASwitch(t *testing.T) {
 	m, s, next := follower(t)
 	next.Observation.ReadOnly = true
-	if s.lacks = "purged"; m.Prepare(t.Context(), "db2") == nil {
+	if s.lacks = "purged"; m.PrepareRepoint(t.Context(), "db2") == nil {
 		t.Error("it could follow one that has purged what it lacks")
 	}
 	s.lacks = "nothing"
-	if err := m.Prepare(t.Context(), "db2"); err != nil || s.did != "" {
+	if err := m.PrepareRepoint(t.Context(), "db2"); err != nil || s.did != "" {
 		t.Fatalf("did %q, %v", s.did, err)
 	}
-	m.Opening = func(node string) bool { return node == "db2" }
+	m.Promoting = func(node string) bool { return node == "db2" }
 	m.Source = func(context.Context, *model.PeerState) (mysql.SourceConfig, error) {
 		return mysql.SourceConfig{}, os.ErrNotExist
 	}
-	if err := m.Follow(t.Context(), "db2"); err != nil || s.did != "follow" {
+	if err := m.ReplicateFrom(t.Context(), "db2"); err != nil || s.did != "follow" {
 		t.Errorf("did %q, %v", s.did, err)
 	}
 }
@@ -141,7 +141,7 @@ func TestFollowGoesOn(t *testing.T) {
 	} {
 		m, s, _ := follower(t)
 		s.fails = errors.New("connection lost")
-		if err := m.Follow(t.Context(), "db2"); !errors.Is(err, s.fails) {
+		if err := m.ReplicateFrom(t.Context(), "db2"); !errors.Is(err, s.fails) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		s.fails, s.did = nil, ""
@@ -166,7 +166,7 @@ func TestFollowsOnceWhereItIsRefused(t *testing.T) {
 		Errno: 1236, Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	for _, c := range []struct{ executed, did string }{{"0-1-70", "follow"}, {"0-1-70", ""}, {"0-1-80", "follow"}} {
 		s.obs.Executed, s.did = c.executed, ""
-		if err := m.Follow(t.Context(), "db2"); s.did != c.did || (err == nil) != (c.did != "") {
+		if err := m.ReplicateFrom(t.Context(), "db2"); s.did != c.did || (err == nil) != (c.did != "") {
 			t.Errorf("at %s: did %q, %v", c.executed, s.did, err)
 		}
 	}

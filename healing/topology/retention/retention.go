@@ -15,46 +15,46 @@ import (
 
 // Options is what a Retention needs.
 type Options struct {
-	Node     string
-	Interval time.Duration // between two looks at the others' reports
-	Fresh    time.Duration // how old a report may be
-	Server   Server
-	Cluster  model.Cluster
-	Seen     func() state.Observation // the last look at this node's server
-	Logger   *slog.Logger
+	Node            string
+	Interval        time.Duration // between two looks at the others' reports
+	MaxReportAge    time.Duration // how old a report may be
+	Server          Server
+	Cluster         model.Cluster
+	LastObservation func() state.Observation // the last look at this node's server
+	Logger          *slog.Logger
 }
 
 // Server is this node's.
 type Server interface {
-	// KeepsUntil is when it purges the log that a replica with that set must go on
+	// BinlogPurgeTime is when it purges the log that a replica with that set must go on
 	// in, and for how long it keeps one.
-	KeepsUntil(ctx context.Context, executed string) (time.Time, time.Duration, error)
+	BinlogPurgeTime(ctx context.Context, executed string) (time.Time, time.Duration, error)
 }
 
-// Retention watches the replicas of this node's server while it is the primary.
-type Retention struct {
+// Monitor watches the replicas of this node's server while it is the primary.
+type Monitor struct {
 	o     Options
-	needs map[string]*need // by node; of Run alone
+	needs map[string]*replicaPosition // by node; of Run alone
 
 	mu     sync.Mutex
 	purges map[string]state.Stamp
 }
 
-// need is what is known of one replica.
-type need struct {
+// replicaPosition is what is known of one replica.
+type replicaPosition struct {
 	executed string // the last set that it told: a dead server has no less
 	still    bool
 	asked    time.Time
-	looks    []model.LogNeed // while it is in trouble, those of the last half hour
+	looks    []model.BinlogNeed // while it is in trouble, those of the last half hour
 	lost     time.Time
 }
 
 // New checks the options.
-func New(o Options) (*Retention, error) {
-	if o.Node == "" || o.Interval <= 0 || o.Fresh <= 0 || o.Server == nil || o.Cluster == nil || o.Seen == nil || o.Logger == nil {
+func New(o Options) (*Monitor, error) {
+	if o.Node == "" || o.Interval <= 0 || o.MaxReportAge <= 0 || o.Server == nil || o.Cluster == nil || o.LastObservation == nil || o.Logger == nil {
 		return nil, errors.New("retention: a required dependency is missing")
 	}
-	return &Retention{o: o, needs: map[string]*need{}}, nil
+	return &Monitor{o: o, needs: map[string]*replicaPosition{}}, nil
 }
 
 const (
@@ -68,16 +68,16 @@ const (
 )
 
 // Run looks until ctx ends.
-func (r *Retention) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.Beat(r.o.Interval)) == nil {
+func (r *Monitor) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(r.o.Interval)) == nil {
 		r.look(ctx)
 	}
 	return nil
 }
 
-// Purges is what this node's report says of it: nil where nothing is threatened, or
+// UpcomingPurges is what this node's report says of it: nil where nothing is threatened, or
 // this is not the primary.
-func (r *Retention) Purges() map[string]state.Stamp {
+func (r *Monitor) UpcomingPurges() map[string]state.Stamp {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.purges
@@ -85,16 +85,16 @@ func (r *Retention) Purges() map[string]state.Stamp {
 
 // look goes by the reports, and asks the server where a replica is newly in trouble
 // or was asked about a while ago.
-func (r *Retention) look(ctx context.Context) {
+func (r *Monitor) look(ctx context.Context) {
 	view := r.o.Cluster.View()
 	lost := map[string]time.Time{}
-	switch state.RoleOf(view, r.o.Node, r.o.Fresh).Role {
+	switch state.RoleOf(view, r.o.Node, r.o.MaxReportAge).Role {
 	case state.RoleUnknown:
 		return // for a moment, mostly: what was found stands
 	case state.RoleReplica:
 		clear(r.needs)
 	case state.RolePrimary:
-		for _, name := range state.Followers(view, r.o.Node) {
+		for _, name := range state.ReplicasOf(view, r.o.Node) {
 			if at := r.judge(ctx, view.Nodes[name]); !at.IsZero() {
 				lost[name] = at
 			}
@@ -102,14 +102,14 @@ func (r *Retention) look(ctx context.Context) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.purges = model.Soonest(lost)
+	r.purges = model.EarliestPurges(lost)
 }
 
 // judge is when that replica loses what it needs; zero: not soon.
-func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
+func (r *Monitor) judge(ctx context.Context, n state.NodeView) time.Time {
 	is := r.needs[n.Node]
 	if is == nil {
-		is = &need{}
+		is = &replicaPosition{}
 		r.needs[n.Node] = is
 	}
 	if n.Executed != "" { // it is left out of reports where it is long
@@ -117,7 +117,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	}
 	lag, trouble := r.trouble(n)
 	if !trouble || is.executed == "" {
-		*is = need{executed: is.executed}
+		*is = replicaPosition{executed: is.executed}
 		return is.lost
 	}
 	if still := !lag.Known; still != is.still {
@@ -128,9 +128,9 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 		return is.lost
 	}
 	is.asked = now
-	last := model.LogNeed{At: now, Lag: lag}
+	last := model.BinlogNeed{At: now, Lag: lag}
 	var err error
-	if last.Until, last.Kept, err = r.o.Server.KeepsUntil(ctx, is.executed); err != nil {
+	if last.PurgeAt, last.Retention, err = r.o.Server.BinlogPurgeTime(ctx, is.executed); err != nil {
 		if ctx.Err() == nil {
 			r.o.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged", "replica", n.Node, "error", err)
 		}
@@ -141,7 +141,7 @@ func (r *Retention) judge(ctx context.Context, n state.NodeView) time.Time {
 	}
 	is.looks = append(is.looks, last)
 	was := is.lost
-	switch is.lost = model.LostAt(is.looks[0], last); {
+	switch is.lost = model.PurgeDeadline(is.looks[0], last); {
 	case gone(is.lost) && !gone(was):
 		r.o.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
 	case was.IsZero() && !is.lost.IsZero():
@@ -156,16 +156,16 @@ func gone(at time.Time) bool { return at.Unix() == 0 }
 // trouble says that a replica may need old logs, and how far behind it is; unknown
 // where it stands still. One that is being rebuilt gets what it needs with the copy;
 // one that is connected while its sidecar is silent may be well.
-func (r *Retention) trouble(n state.NodeView) (state.Lag, bool) {
+func (r *Monitor) trouble(n state.NodeView) (state.Lag, bool) {
 	switch {
-	case n.Progress != nil && !n.Progress.Drill():
+	case n.Progress != nil && !n.Progress.IsDrill():
 		return state.Lag{}, false
-	case !n.Fresh(r.o.Fresh):
-		obs := r.o.Seen()
+	case !n.Fresh(r.o.MaxReportAge):
+		obs := r.o.LastObservation()
 		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, n.ServerUUID)
 	case n.LagSeconds == nil:
 		return state.Lag{}, true
 	}
 	lag := state.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
-	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.Fresh).May(state.Count) != state.Yes || lag.Behind > behind
+	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.MaxReportAge).May(state.CountAsServing) != state.Yes || lag.Behind > behind
 }

@@ -31,13 +31,13 @@ type server struct {
 	asked []string
 }
 
-func (s *server) KeepsUntil(_ context.Context, executed string) (time.Time, time.Duration, error) {
+func (s *server) BinlogPurgeTime(_ context.Context, executed string) (time.Time, time.Duration, error) {
 	s.asked = append(s.asked, executed)
 	return s.until, 7 * 24 * time.Hour, nil
 }
 
 func node(name, source string) state.NodeView {
-	n := state.NodeView{Alive: true, Heard: true, Report: state.Report{Node: name, Class: state.ClassHealthy, Reachable: true,
+	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, Class: state.ClassHealthy, Reachable: true,
 		SQLAddress: name + ":3306", ServerUUID: name, Executed: "set of " + name, LagSeconds: new(0.0)}}
 	if source == "" {
 		n.Writable, n.LagSeconds = true, nil
@@ -47,12 +47,12 @@ func node(name, source string) state.NodeView {
 	return n
 }
 
-func world(t *testing.T) (*Retention, *cluster, *server, *state.Observation) {
+func world(t *testing.T) (*Monitor, *cluster, *server, *state.Observation) {
 	t.Helper()
 	c := &cluster{map[string]state.NodeView{"db1": node("db1", ""), "db2": node("db2", "db1"), "db3": node("db3", "db2")}}
 	s, seen := &server{until: time.Now().Add(5 * time.Hour)}, &state.Observation{Reachable: true}
-	r, err := New(Options{Node: "db1", Interval: time.Second, Fresh: 5 * time.Second, Server: s, Cluster: c,
-		Seen: func() state.Observation { return *seen }, Logger: slog.New(slog.DiscardHandler)})
+	r, err := New(Options{Node: "db1", Interval: time.Second, MaxReportAge: 5 * time.Second, Server: s, Cluster: c,
+		LastObservation: func() state.Observation { return *seen }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,8 +65,8 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, c, s, _ := world(t)
 		r.look(t.Context())
-		if len(s.asked) > 0 || r.Purges() != nil {
-			t.Fatalf("all are well, but asked for %v: %v", s.asked, r.Purges())
+		if len(s.asked) > 0 || r.UpcomingPurges() != nil {
+			t.Fatalf("all are well, but asked for %v: %v", s.asked, r.UpcomingPurges())
 		}
 		stop := func(n *state.NodeView) { n.Class, n.LagSeconds, n.Executed = state.ClassStopped, nil, "" }
 		c.change("db2", stop)
@@ -75,16 +75,16 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 			r.look(t.Context())
 			time.Sleep(time.Second)
 		}
-		if len(s.asked) != 1 || s.asked[0] != "set of db2" || !r.Purges()["db2"].Equal(s.until) || len(r.Purges()) != 1 {
-			t.Errorf("asked for %v: %v", s.asked, r.Purges())
+		if len(s.asked) != 1 || s.asked[0] != "set of db2" || !r.UpcomingPurges()["db2"].Equal(s.until) || len(r.UpcomingPurges()) != 1 {
+			t.Errorf("asked for %v: %v", s.asked, r.UpcomingPurges())
 		}
 		r.look(t.Context())
 		if len(s.asked) != 2 {
 			t.Errorf("a minute later asked %d times", len(s.asked))
 		}
 		c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassHealthy, new(0.0) })
-		if r.look(t.Context()); r.Purges() != nil {
-			t.Errorf("it is well again: %v", r.Purges())
+		if r.look(t.Context()); r.UpcomingPurges() != nil {
+			t.Errorf("it is well again: %v", r.UpcomingPurges())
 		}
 	})
 }
@@ -104,16 +104,16 @@ func TestASlowReplicaIsMeasured(t *testing.T) {
 			}
 		}
 		minutes(1, 3600)
-		if r.Purges() != nil {
-			t.Errorf("after one look: %v", r.Purges())
+		if r.UpcomingPurges() != nil {
+			t.Errorf("after one look: %v", r.UpcomingPurges())
 		}
 		minutes(40, 30)
-		if got := r.Purges()["db2"]; got.Before(s.until.Add(time.Hour)) {
+		if got := r.UpcomingPurges()["db2"]; got.Before(s.until.Add(time.Hour)) {
 			t.Errorf("half as fast as the primary, it loses its logs at %s; they are purged at %s", got, s.until)
 		}
 		minutes(40, -60)
-		if r.Purges() != nil {
-			t.Errorf("it catches up: %v", r.Purges())
+		if r.UpcomingPurges() != nil {
+			t.Errorf("it catches up: %v", r.UpcomingPurges())
 		}
 	})
 }
@@ -125,17 +125,17 @@ func TestASilentSidecar(t *testing.T) {
 		seen.Attached = []string{"db2"}
 		r.look(t.Context())
 		c.change("db2", func(n *state.NodeView) { n.Age = time.Hour })
-		if r.look(t.Context()); r.Purges() != nil {
-			t.Errorf("it is connected: %v", r.Purges())
+		if r.look(t.Context()); r.UpcomingPurges() != nil {
+			t.Errorf("it is connected: %v", r.UpcomingPurges())
 		}
 		seen.Attached = nil
-		if r.look(t.Context()); len(r.Purges()) != 1 {
-			t.Errorf("it is not: %v", r.Purges())
+		if r.look(t.Context()); len(r.UpcomingPurges()) != 1 {
+			t.Errorf("it is not: %v", r.UpcomingPurges())
 		}
 		c.change("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
 		c.change("db3", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
-		if r.look(t.Context()); r.Purges() != nil {
-			t.Errorf("this is the primary no more: %v", r.Purges())
+		if r.look(t.Context()); r.UpcomingPurges() != nil {
+			t.Errorf("this is the primary no more: %v", r.UpcomingPurges())
 		}
 	})
 }

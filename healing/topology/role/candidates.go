@@ -13,7 +13,7 @@ import (
 // This file describes the cluster to the promotion planner.
 
 // candidacy takes a lock that cannot be looked for as absent: that alone must not prevent a failover.
-func (k *Keeper) candidacy(ctx context.Context) model.Candidacy {
+func (k *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	lock, err := k.o.Server.PromotionLock(ctx)
 	if err != nil {
 		k.o.Logger.Debug("cannot look for locks that block a promotion", "error", err)
@@ -23,17 +23,17 @@ func (k *Keeper) candidacy(ctx context.Context) model.Candidacy {
 
 // cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate
 // from which candidate.
-func (f *facts) cluster(maxLag time.Duration, order model.SwitchOrder, refusedLogins map[string]map[string]string) promotion.Cluster {
+func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRequest, refusedLogins map[string]map[string]string) promotion.Cluster {
 	own := f.own()
-	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Order: order, Primary: promotion.Primary{
-		Name: f.self, Server: own.Observation.ServerUUID, Zone: own.Report.Zone,
-		Events: len(own.Duties.Events), Scheduler: own.Duties.Scheduler,
+	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Request: order, Primary: promotion.Primary{
+		Name: f.self, ServerUUID: own.Observation.ServerUUID, Zone: own.Report.Zone,
+		Events: len(own.PrimarySettings.Events), Scheduler: own.PrimarySettings.Scheduler,
 	}}
 	if f.primaryNow.Reachable {
-		cluster.Primary.Last = &f.primaryNow
+		cluster.Primary.LastSeen = &f.primaryNow
 	}
-	if own.Duties.SemiSync != nil {
-		cluster.Primary.Acknowledgers = max(1, own.Observation.SemiSync.Wants)
+	if own.PrimarySettings.SemiSync != nil {
+		cluster.Primary.RequiredAcks = max(1, own.Observation.SemiSync.RequiredAcks)
 	}
 
 	for _, name := range f.nodes {
@@ -41,12 +41,12 @@ func (f *facts) cluster(maxLag time.Duration, order model.SwitchOrder, refusedLo
 		if refusedLogins[name] == nil {
 			refusedLogins[name] = map[string]string{}
 		}
-		refusedLogins[name][f.next] = s.Stays
+		refusedLogins[name][f.next] = s.RepointBlocker
 
-		node := promotion.Node{Name: name, PeerState: s.PeerState, Candidacy: s.Candidacy, Duties: s.Duties, Follows: s.Follows, CannotFollow: refusedLogins[name]}
+		node := promotion.Node{Name: name, PeerState: s.PeerState, Candidacy: s.Candidacy, PrimarySettings: s.PrimarySettings, WillRepoint: s.WillRepoint, RepointErrors: refusedLogins[name]}
 		switch {
 		case name != f.self && err != nil:
-			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, Absent: err.Error()})
+			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, UnreachableReason: err.Error()})
 		case name != f.self:
 			cluster.Replicas = append(cluster.Replicas, node)
 		case err == nil:
@@ -57,17 +57,17 @@ func (f *facts) cluster(maxLag time.Duration, order model.SwitchOrder, refusedLo
 }
 
 // cluster describes a failover.
-func (q *inquest) cluster() promotion.Cluster {
+func (q *failoverPlan) cluster() promotion.Cluster {
 	r := q.record
-	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Order: q.order, Primary: promotion.Primary{
-		Name: r.Node, Server: r.Server, Zone: q.view.Nodes[r.Node].Zone,
+	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Request: q.order, Primary: promotion.Primary{
+		Name: r.Node, ServerUUID: r.Server, Zone: q.view.Nodes[r.Node].Zone,
 		Events: len(r.Lease.Events), Scheduler: r.Lease.Scheduler,
 	}}
 	if last := q.last(); last != nil {
-		cluster.Primary.Last = &state.Observation{Executed: last.Executed, Replicated: last.Replicated, ServerID: last.ServerID}
+		cluster.Primary.LastSeen = &state.Observation{Executed: last.Executed, Replicated: last.Replicated, ServerID: last.ServerID}
 	}
 	if r.Lease.SemiSync != nil {
-		cluster.Primary.Acknowledgers = r.Lease.Wants()
+		cluster.Primary.RequiredAcks = r.Lease.RequiredAcks()
 	}
 
 	for _, name := range q.members {
@@ -75,7 +75,7 @@ func (q *inquest) cluster() promotion.Cluster {
 			continue
 		}
 		node := nodeOf(name, q.said[name])
-		node.Failed, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
+		node.PromotionFailure, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
 		node.Abandoned = q.attempt.abandoned[name]
 		if p, paused := q.pause(name); paused && p.Node != "" {
 			node.PausedBy = cmp.Or(p.By, "an operator")
@@ -86,16 +86,16 @@ func (q *inquest) cluster() promotion.Cluster {
 }
 
 // nodeOf takes a sidecar's answer, which is nil if there was none.
-func nodeOf(name string, t *model.Testimony) promotion.Node {
+func nodeOf(name string, t *model.FailoverStatus) promotion.Node {
 	switch {
 	case t == nil:
-		return promotion.Node{Name: name, Absent: "its sidecar is unreachable"}
+		return promotion.Node{Name: name, UnreachableReason: "its sidecar is unreachable"}
 	case !t.Observation.Reachable:
-		return promotion.Node{Name: name, Absent: "mysqld is down or not responding"}
-	case t.Report.Progress != nil && t.Report.Progress.Leaving():
-		return promotion.Node{Name: name, Absent: "a rebuild is replacing its data"}
+		return promotion.Node{Name: name, UnreachableReason: "mysqld is down or not responding"}
+	case t.Report.Progress != nil && t.Report.Progress.OutOfService():
+		return promotion.Node{Name: name, UnreachableReason: "a rebuild is replacing its data"}
 	}
-	return promotion.Node{Name: name, PeerState: t.PeerState, Candidacy: t.Candidacy, Duties: t.Duties, Follows: t.Follows}
+	return promotion.Node{Name: name, PeerState: t.PeerState, Candidacy: t.Candidacy, PrimarySettings: t.PrimarySettings, WillRepoint: t.WillRepoint}
 }
 
 // Advice is the answer to another tool that asks whether to promote this replica.
@@ -104,8 +104,8 @@ type Advice struct {
 	betterLag time.Duration
 }
 
-// Against says why not, to a caller who accepts replicas with up to maxLag; empty if it may.
-func (a Advice) Against(maxLag time.Duration) string {
+// RefusalReason says why not, to a caller who accepts replicas with up to maxLag; empty if it may.
+func (a Advice) RefusalReason(maxLag time.Duration) string {
 	if a.betterLag > maxLag {
 		return ""
 	}
@@ -113,21 +113,21 @@ func (a Advice) Against(maxLag time.Duration) string {
 }
 
 // Advise asks the other replicas, and ranks this one among them.
-func (k *Keeper) Advise(ctx context.Context) Advice {
+func (k *Reconciler) Advise(ctx context.Context) Advice {
 	v := k.o.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}
 	if r := k.record(); r != nil {
-		cluster.Primary = promotion.Primary{Name: r.Node, Server: r.Server}
+		cluster.Primary = promotion.Primary{Name: r.Node, ServerUUID: r.Server}
 	}
 
 	// A node that is gone is not asked: the caller may be waiting to fail it over.
-	replicas := v.Which(func(name string, n state.NodeView) bool {
+	replicas := v.NamesWhere(func(name string, n state.NodeView) bool {
 		return name == k.o.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
 	})
-	answers := each(replicas, func(name string) (model.Testimony, error) {
+	answers := each(replicas, func(name string) (model.FailoverStatus, error) {
 		ctx, cancel := context.WithTimeout(ctx, askLimit)
 		defer cancel()
-		return k.party(name).Testify(ctx)
+		return k.party(name).FailoverStatus(ctx)
 	})
 	for name, a := range answers {
 		if a.err == nil {
@@ -135,12 +135,12 @@ func (k *Keeper) Advise(ctx context.Context) Advice {
 		}
 	}
 
-	c := &counter{sets: k.o.Server, ctx: ctx}
-	self := promotion.Rank(cluster, c).Named(k.o.Node)
+	c := &gtidCalculator{gtidArithmetic: k.o.Server, ctx: ctx}
+	self := promotion.Rank(cluster, c).ByName(k.o.Node)
 	if self == nil || c.err != nil {
 		return Advice{reason: "the replicas cannot be compared now"}
 	}
-	return Advice{reason: self.Obstacle().Reason, betterLag: self.BetterLag}
+	return Advice{reason: self.FirstRefusal().Reason, betterLag: self.BetterLag}
 }
 
 func reasonsOf(findings []promotion.Finding) (reasons []string) {
@@ -150,20 +150,20 @@ func reasonsOf(findings []promotion.Finding) (reasons []string) {
 	return reasons
 }
 
-// sets is a server's GTID arithmetic.
-type sets interface {
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+// gtidArithmetic is a server's GTID arithmetic.
+type gtidArithmetic interface {
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 }
 
-// counter is promotion.Sets by a server. It keeps the first error, after which no result counts.
-type counter struct {
-	sets
+// gtidCalculator is promotion.GTIDArithmetic by a server. It keeps the first error, after which no result counts.
+type gtidCalculator struct {
+	gtidArithmetic
 	ctx context.Context //nolint:containedctx // it lives for one comparison
 	err error
 }
 
-func (c *counter) Union(a, b string) (set string) {
+func (c *gtidCalculator) Union(a, b string) (set string) {
 	if a == "" || b == "" || a == b {
 		return cmp.Or(a, b)
 	}
@@ -173,14 +173,14 @@ func (c *counter) Union(a, b string) (set string) {
 	return set
 }
 
-func (c *counter) Beyond(set string, holder uint32, server state.Observation) (rest string) {
+func (c *gtidCalculator) Missing(set string, holder uint32, server state.Observation) (rest string) {
 	switch {
 	case set == "" || set == server.Executed:
 		return ""
 	case server.Executed == "" && server.Replicated == "":
 		return set
 	case c.err == nil:
-		rest, c.err = c.GTIDBeyond(c.ctx, set, holder, server)
+		rest, c.err = c.ErrantGTIDs(c.ctx, set, holder, server)
 	}
 	return rest
 }

@@ -14,16 +14,16 @@ import (
 // This file decides whether a failover keeps every acknowledged write.
 
 // awaited says that the primary's commits waited for replicas when it was last heard of.
-func (q *inquest) awaited() bool {
+func (q *failoverPlan) awaited() bool {
 	last := q.last()
-	return q.record.Lease.SemiSync != nil && (last == nil || last.Awaits)
+	return q.record.Lease.SemiSync != nil && (last == nil || last.SemiSyncActive)
 }
 
 // acknowledged: a commit is on the primary and on as many replicas as it has waited for. So one of any
 // nodes but that many has it, unless it was only in relay logs, which a restart may cost. What was committed
 // before the last look is known by name.
 // Replicas outside the cluster are not asked: what only such a one has acknowledged is lost unnoticed.
-func (q *inquest) acknowledged() (seen, why, cure string) {
+func (q *failoverPlan) acknowledged() (seen, why, cure string) {
 	if !q.awaited() {
 		return "semi-sync was off", "", ""
 	}
@@ -31,7 +31,7 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 	missing := q.unproven()
 	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
 	switch {
-	case len(missing) >= q.record.Lease.Wants():
+	case len(missing) >= q.record.Lease.RequiredAcks():
 		return seen, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + q.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
 	case q.lacks != "":
 		fixes := slices.DeleteFunc([]string{q.stuck.Fix, "start " + q.record.Node, lose}, func(fix string) bool { return fix == "" })
@@ -41,33 +41,33 @@ func (q *inquest) acknowledged() (seen, why, cure string) {
 }
 
 // missingText gives the size of a loss, which a MariaDB GTID alone does not show.
-func (q *inquest) missingText(gtids string) string {
-	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, q.missing)), state.Short(gtids))
+func (q *failoverPlan) missingText(gtids string) string {
+	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, q.missing)), state.OneLine(gtids))
 }
 
 // unproven names the replicas that cannot show what they have acknowledged.
-func (q *inquest) unproven() []string {
+func (q *failoverPlan) unproven() []string {
 	last := q.last()
-	return q.ranking.Where(func(r *promotion.Candidate) bool {
+	return q.ranking.Filter(func(r *promotion.Candidate) bool {
 		uptime := r.Observation.At.Sub(r.Observation.StartedAt)
-		return r.Absent != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
+		return r.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
 	}).Names()
 }
 
 // failover is what is told of it.
-func (q *inquest) failover() *state.Failover {
-	f := &state.Failover{Cause: state.NoReport, Died: state.StampOf(time.Now().Add(-q.silent())), Lacks: state.Short(q.lacks)}
+func (q *failoverPlan) failover() *state.Failover {
+	f := &state.Failover{Cause: state.SidecarUnreachable, LastAliveAt: state.StampOf(time.Now().Add(-q.silent())), MissingGTIDs: state.OneLine(q.lacks)}
 	f.Missing.Transactions = q.missing
-	if began := q.record.FailedOver(); began != nil && q.record.Stage() == state.StageEnding { // its server may have been killed since
-		f.Cause, f.Died = began.Cause, began.Died
+	if began := q.record.LastFailover(); began != nil && q.record.Stage() == state.StageLeaseExpiring { // its server may have been killed since
+		f.Cause, f.LastAliveAt = began.Cause, began.LastAliveAt
 	} else if q.old != nil {
 		f.Cause = state.ServerDown
-		if q.old.Observation.Trouble == state.TroubleHung {
-			f.Cause = state.NoAnswer
+		if q.old.Observation.Failure == state.FailureHung {
+			f.Cause = state.ProbeTimedOut
 		}
 	}
-	left := q.old == nil && q.count(func(t *model.Testimony) bool { return t.Signs.Left }) > 0
-	if n := q.view.Nodes[q.record.Node]; left || n.Told().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
+	left := q.old == nil && q.count(func(t *model.FailoverStatus) bool { return t.Liveness.SidecarStopped }) > 0
+	if n := q.view.Nodes[q.record.Node]; left || n.ReportedState().Has(state.ShutDown) || q.old != nil && q.old.State(q.record.Node, "").Has(state.ShutDown) {
 		f.Cause = state.ShutDown
 	}
 	if q.reported(model.ShutdownDrained) || q.reported(model.ShutdownUndrained) {
@@ -77,12 +77,12 @@ func (q *inquest) failover() *state.Failover {
 	undrained := f.Cause == state.ShutDown && !q.reported(model.ShutdownDrained)
 	if _, why, _ := q.acknowledged(); why == "" && q.awaited() && !undrained && !q.nextUnverified() && !q.record.Lease.ExposesWaitingCommits() {
 		last := q.last()
-		f.Lossless = q.record.Lease.Holds(last.Stuck + max(0, last.Ago-q.silent()))
+		f.Lossless = q.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-q.silent()))
 	}
 	return f
 }
 
 // reported says that the primary has told at least one node of such a shutdown.
-func (q *inquest) reported(how model.Shutdown) bool {
-	return q.count(func(t *model.Testimony) bool { return t.Signs.Shutdown == how }) > 0
+func (q *failoverPlan) reported(how model.Shutdown) bool {
+	return q.count(func(t *model.FailoverStatus) bool { return t.Liveness.Shutdown == how }) > 0
 }

@@ -13,13 +13,13 @@ import (
 //
 // The primary is asked directly. One that has just lost transactions in a crash refuses its replicas,
 // too, but is read-only, which gossip may not show yet. Those replicas are right, and must be promoted.
-func (k *Keeper) noteDivergence(ctx context.Context, obs *state.Observation) {
+func (k *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation) {
 	n, r, src := k.note, k.record(), obs.Source()
 	switch {
 	case !obs.Reachable:
 	case src == nil || src.Receiver.Running == state.ThreadRunning:
 		n.Diverged = false
-	case !n.Diverged && r != nil && state.Shown(*obs).Has(state.Ahead) && k.o.View().Nodes[r.Node].Writable:
+	case !n.Diverged && r != nil && state.FromObservation(*obs).Has(state.AheadOfSource) && k.o.View().Nodes[r.Node].Writable:
 		ctx, cancel := context.WithTimeout(ctx, askLimit)
 		defer cancel()
 		answer, err := k.o.Peers.State(ctx, r.Node)
@@ -32,8 +32,8 @@ func (k *Keeper) noteDivergence(ctx context.Context, obs *state.Observation) {
 
 // skippedPosition checks a refused replica's position against its binary log. Unlike noteDivergence, it
 // also works if the primary failed before this sidecar saw the refusal.
-func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
-	if obs.Flavor != "mariadb" || k.told.Load().Diverged || !state.Shown(*obs).Has(state.Ahead) {
+func (k *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
+	if obs.Flavor != "mariadb" || k.told.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped
 	}
 
@@ -42,24 +42,24 @@ func (k *Keeper) skippedPosition(ctx context.Context, obs *state.Observation) (s
 		skipped, err = k.o.Server.SkippedPosition(ctx)
 	}
 	if err != nil {
-		return model.SkippedPosition{CheckError: state.Short(err.Error())}
+		return model.SkippedPosition{CheckError: state.OneLine(err.Error())}
 	}
 	return skipped
 }
 
 // logIsConclusive says that the replica has no transactions beyond those in its binary log.
-func (k *Keeper) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
+func (k *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
 	src := obs.Source()
 	if src == nil || src.Filters != "" || !obs.LogBin || !obs.LogUpdates {
 		return false, nil
 	}
 
 	// After a crash the binary log may lack transactions that the tables have.
-	if crash, err := k.o.Unverified(ctx, *obs); err != nil || crash.ID != "" {
+	if crash, err := k.o.CrashUnverified(ctx, *obs); err != nil || crash.ID != "" {
 		return false, err
 	}
 
-	c := &counter{sets: k.o.Server, ctx: ctx}
-	inRelayLog := c.Beyond(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
+	c := &gtidCalculator{gtidArithmetic: k.o.Server, ctx: ctx}
+	inRelayLog := c.Missing(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
 	return inRelayLog == "", c.err
 }

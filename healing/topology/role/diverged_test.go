@@ -19,8 +19,8 @@ func (s shortLogServer) SkippedPosition(context.Context) (model.SkippedPosition,
 	return model.SkippedPosition{Applied: "0-1-90"}, s.err
 }
 
-// GTIDBeyond is only asked about a later position.
-func (shortLogServer) GTIDBeyond(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
+// ErrantGTIDs is only asked about a later position.
+func (shortLogServer) ErrantGTIDs(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
 	return set, nil
 }
 
@@ -55,7 +55,7 @@ func TestShortLogIsNotAlwaysASkip(t *testing.T) {
 		}
 		k := New(Options{
 			Server: shortLogServer{err: c.err},
-			Unverified: func(context.Context, state.Observation) (state.Condition, error) {
+			CrashUnverified: func(context.Context, state.Observation) (state.Condition, error) {
 				return state.Condition{ID: c.crash}, nil
 			},
 		})

@@ -13,8 +13,8 @@ const (
 	abandonLimit = 10 * time.Second
 )
 
-// attempt is what one sidecar remembers between the rounds of a failover.
-type attempt struct {
+// failoverAttempt is what one sidecar remembers between the rounds of a failover.
+type failoverAttempt struct {
 	// forecast says that the primary is alive, and only asks what would happen.
 	forecast bool
 	// abandoned are the stalled replicas that --lose goes on without.
@@ -23,31 +23,31 @@ type attempt struct {
 	failed map[string]string
 	// fenced says that the old primary was fenced before this round's observations were made.
 	fenced   bool
-	progress map[string]progress
+	progress map[string]catchUpProgress
 }
 
-// progress is how far a replica has come in catching up.
-type progress struct {
+// catchUpProgress is how far a replica has come in catching up.
+type catchUpProgress struct {
 	executed string
 	since    time.Time
 	stalled  bool
 }
 
-func newAttempt() *attempt {
-	return &attempt{abandoned: map[string]bool{}, failed: map[string]string{}, progress: map[string]progress{}}
+func newAttempt() *failoverAttempt {
+	return &failoverAttempt{abandoned: map[string]bool{}, failed: map[string]string{}, progress: map[string]catchUpProgress{}}
 }
 
 // observe notes the outcome of a round.
-func (a *attempt) observe(q *inquest, now time.Time) {
-	a.fenced = q.record.Switching() && q.closed()
+func (a *failoverAttempt) observe(q *failoverPlan, now time.Time) {
+	a.fenced = q.record.ChangeInProgress() && q.closed()
 
-	for _, r := range q.ranking.Present() {
+	for _, r := range q.ranking.Reachable() {
 		fetching := r.Name == q.next && !q.applied && len(q.awaits) == 0
 		busy := fetching || r.Executed != r.Received
 		p, known := a.progress[r.Name]
 		switch {
 		case !known || p.executed != r.Executed:
-			p = progress{executed: r.Executed, since: now}
+			p = catchUpProgress{executed: r.Executed, since: now}
 		case !busy && !p.stalled:
 			p.since = now
 		case now.Sub(p.since) >= stallLimit:
@@ -55,14 +55,14 @@ func (a *attempt) observe(q *inquest, now time.Time) {
 		}
 		a.progress[r.Name] = p
 
-		if q.order.Lose && p.stalled && now.Sub(p.since) >= abandonLimit && q.hasUnstalledCandidate() {
+		if q.order.AllowDataLoss && p.stalled && now.Sub(p.since) >= abandonLimit && q.hasUnstalledCandidate() {
 			a.abandoned[r.Name] = true
 		}
 	}
 }
 
 // hasUnstalledCandidate says that the failover could go on without the stalled replicas.
-func (q *inquest) hasUnstalledCandidate() bool {
+func (q *failoverPlan) hasUnstalledCandidate() bool {
 	return q.ranking.First(func(r *promotion.Candidate) bool {
 		return r.Eligible() && !r.Stalled && (q.order.To == "" || q.order.To == r.Name)
 	}) != nil

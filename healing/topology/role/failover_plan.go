@@ -15,19 +15,19 @@ import (
 	"resilver/watchdog/state"
 )
 
-// inquest is what all nodes say of a silent primary and of themselves, and who is to take over by that.
-type inquest struct {
+// failoverPlan is what all nodes say of a silent primary and of themselves, and who is to take over by that.
+type failoverPlan struct {
 	record  *state.PrimaryRecord
-	order   model.SwitchOrder
+	order   model.SwitchoverRequest
 	group   model.LeaseState
 	view    state.View
 	maxLag  time.Duration
 	auto    bool
 	unless  state.Condition
-	attempt *attempt
+	attempt *failoverAttempt
 	members []string
-	said    map[string]*model.Testimony // by the others that have answered
-	old     *model.Testimony            // by its own sidecar; nil: that is silent, too
+	said    map[string]*model.FailoverStatus // by the others that have answered
+	old     *model.FailoverStatus            // by its own sidecar; nil: that is silent, too
 
 	ranking promotion.Ranking
 	awaits  promotion.Ranking // the replicas of which one has to apply its relay log first
@@ -49,13 +49,13 @@ const (
 const majorityCure = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
 
 // verdict has the guards in the order in which they are told.
-func (q *inquest) verdict() model.Switched {
-	out := model.Switched{From: q.record.Node, To: q.next, Failover: q.failover()}
+func (q *failoverPlan) verdict() model.SwitchoverResult {
+	out := model.SwitchoverResult{From: q.record.Node, To: q.next, Failover: q.failover()}
 	for _, c := range []struct {
 		id, want string
 		judge    func() (seen, why, cure string)
 	}{
-		{guardDead, "no response for " + state.Took(q.record.Lease.TTL()), q.dead},
+		{guardDead, "no response for " + state.FormatDuration(q.record.Lease.TTL()), q.dead},
 		{"majority", "a quorum of sidecars", q.majority},
 		{"brakes", "not paused or flapping, or requested by an operator", q.brakes},
 		{guardFenced, "the old primary is down or fenced", q.fenced},
@@ -65,73 +65,73 @@ func (q *inquest) verdict() model.Switched {
 		{"current", "the candidate was up to date shortly before the failure", q.current},
 	} {
 		g := model.Guard{ID: c.id, Want: c.want, Overridable: c.id == guardFenced, Verdict: model.Pass}
-		switch g.Value, g.Reason, g.Cure = c.judge(); {
+		switch g.Value, g.Reason, g.Hint = c.judge(); {
 		case g.Reason == "":
-		case g.Overridable && slices.Contains(q.order.Override, c.id), (c.id == "acknowledged" || c.id == "current") && q.order.Lose:
-			g.Reason, g.Cure = "overridden: "+g.Reason, ""
+		case g.Overridable && slices.Contains(q.order.Override, c.id), (c.id == "acknowledged" || c.id == "current") && q.order.AllowDataLoss:
+			g.Reason, g.Hint = "overridden: "+g.Reason, ""
 		default:
 			g.Verdict = model.Fail
 		}
 		out.Guards = append(out.Guards, g)
 	}
 	if q.order.To == "" && q.next != "" {
-		out.PassedOver = q.ranking.Refused()
+		out.Ineligible = q.ranking.Refused()
 	}
-	if next := q.ranking.Named(q.next); next != nil {
+	if next := q.ranking.ByName(q.next); next != nil {
 		out.Warnings = reasonsOf(next.Drawbacks)
 	}
-	out.Steps = []string{"revoke the primary lease of " + out.From + ", and stop the replicas' I/O threads", "wait until " + q.next + " has applied every available transaction; expected result: " + out.Failover.Kept(out.From),
+	out.Steps = []string{"revoke the primary lease of " + out.From + ", and stop the replicas' I/O threads", "wait until " + q.next + " has applied every available transaction; expected result: " + out.Failover.DataLossMessage(out.From),
 		"record it as the primary, repoint the other nodes to it, and make it writable"}
 	return out
 }
 
 // newest is the least of an age that the others tell.
-func (q *inquest) newest(age func(model.Signs) *time.Duration) (least time.Duration, told bool) {
+func (q *failoverPlan) newest(age func(model.Liveness) *time.Duration) (least time.Duration, told bool) {
 	for _, t := range q.said {
-		if d := age(t.Signs); d != nil && t.Epoch != 0 && (!told || *d < least) {
+		if d := age(t.Liveness); d != nil && t.Epoch != 0 && (!told || *d < least) {
 			least, told = *d, true
 		}
 	}
 	return least, told
 }
 
-func (q *inquest) silent() time.Duration {
-	d, _ := q.newest(func(s model.Signs) *time.Duration { return &s.Silent })
+func (q *failoverPlan) silent() time.Duration {
+	d, _ := q.newest(func(s model.Liveness) *time.Duration { return &s.UnresponsiveFor })
 	return d
 }
 
 // last is the newest that anybody has heard of what the primary had; nil: nothing. One that a switch has
 // recorded, and that has never renewed its lease, has what it took over.
-func (q *inquest) last() (last *model.LastSeen) {
+func (q *failoverPlan) last() (last *model.LastSeen) {
 	for _, t := range q.said {
-		if l := t.Signs.Last; l != nil && (last == nil || l.Ago < last.Ago) {
+		if l := t.Liveness.Last; l != nil && (last == nil || l.Ago < last.Ago) {
 			last = l
 		}
 	}
-	if s := q.record.Switch; last == nil && s != nil && s.Position != "" {
-		return &model.LastSeen{Ago: q.silent(), Executed: s.Position, Awaits: true}
+	if s := q.record.RoleChange; last == nil && s != nil && s.Position != "" {
+		return &model.LastSeen{Ago: q.silent(), Executed: s.Position, SemiSyncActive: true}
 	}
 	return last
 }
 
-func (q *inquest) dead() (seen, why, cure string) {
+func (q *failoverPlan) dead() (seen, why, cure string) {
 	name, silent := q.record.Node, q.silent()
 	if back := q.old != nil && q.old.Observation.Reachable && q.old.Observation.ServerUUID == q.record.Server; back || silent < q.record.Lease.TTL() {
 		return "alive", name + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
 	}
-	return "no response for " + state.Took(silent), "", ""
+	return "no response for " + state.FormatDuration(silent), "", ""
 }
 
 // voters are those of whom it takes a majority. Nodes that were removed as lost while the primary was dead
 // are still in its lease, and count unless an operator makes the failover.
-func (q *inquest) voters() []string {
+func (q *failoverPlan) voters() []string {
 	return slices.DeleteFunc(slices.Clone(q.record.Lease.Members), func(name string) bool {
 		return q.order.By != "" && len(q.group.Members) > 0 && !slices.Contains(q.group.Members, name)
 	})
 }
 
 // count is how many of these have answered so.
-func (q *inquest) count(is func(*model.Testimony) bool) (n int) {
+func (q *failoverPlan) count(is func(*model.FailoverStatus) bool) (n int) {
 	for _, name := range q.voters() {
 		if t := q.said[name]; t != nil && is(t) {
 			n++
@@ -140,8 +140,8 @@ func (q *inquest) count(is func(*model.Testimony) bool) (n int) {
 	return n
 }
 
-func (q *inquest) majority() (seen, why, cure string) {
-	n := q.count(func(*model.Testimony) bool { return true })
+func (q *failoverPlan) majority() (seen, why, cure string) {
+	n := q.count(func(*model.FailoverStatus) bool { return true })
 	if q.old != nil {
 		n++
 	}
@@ -153,21 +153,21 @@ func (q *inquest) majority() (seen, why, cure string) {
 
 // closed says that the old primary takes no writes: by its sidecar's word, or as a majority that
 // renews its lease no more has waited for the end of that.
-func (q *inquest) closed() bool {
-	if q.old != nil && q.old.Closed && q.old.Epoch == q.record.Epoch {
+func (q *failoverPlan) closed() bool {
+	if q.old != nil && q.old.Fenced && q.old.Epoch == q.record.Epoch {
 		return true
 	}
-	over := func(t *model.Testimony) bool { return t.Epoch == q.record.Epoch && t.Signs.Promised == 0 }
+	over := func(t *model.FailoverStatus) bool { return t.Epoch == q.record.Epoch && t.Liveness.LeaseRemaining == 0 }
 	return q.count(over) > len(q.voters())/2
 }
 
 // unaware are the nodes that have yet to do their part in ending the lease.
-func (q *inquest) unaware() (names []string) {
-	if q.old != nil && (q.old.Epoch != q.record.Epoch || !q.old.Closed) {
+func (q *failoverPlan) unaware() (names []string) {
+	if q.old != nil && (q.old.Epoch != q.record.Epoch || !q.old.Fenced) {
 		names = append(names, q.record.Node)
 	}
 	for name, t := range q.said {
-		if r := q.ranking.Named(name); t.Epoch != q.record.Epoch || r != nil && q.mustStop(r) {
+		if r := q.ranking.ByName(name); t.Epoch != q.record.Epoch || r != nil && q.mustStop(r) {
 			names = append(names, name)
 		}
 	}
@@ -175,40 +175,40 @@ func (q *inquest) unaware() (names []string) {
 }
 
 // mustStop says that a replica has yet to stop receiving from the old primary.
-func (q *inquest) mustStop(r *promotion.Candidate) bool {
-	return r.Absent == "" && receivesFrom(q.record.Server, &r.Observation) && !mustKeepReceiving(&r.Observation)
+func (q *failoverPlan) mustStop(r *promotion.Candidate) bool {
+	return r.UnreachableReason == "" && receivesFrom(q.record.Server, &r.Observation) && !mustKeepReceiving(&r.Observation)
 }
 
 // receiving says that what the replicas have may still grow.
-func (q *inquest) receiving() bool { return q.ranking.First(q.mustStop) != nil }
+func (q *failoverPlan) receiving() bool { return q.ranking.First(q.mustStop) != nil }
 
 // keepsReceiving says that a replica's receiver is left running; see mustKeepReceiving.
-func (q *inquest) keepsReceiving() bool {
-	return q.ranking.Present().First(func(r *promotion.Candidate) bool { return receivesFrom(q.record.Server, &r.Observation) }) != nil
+func (q *failoverPlan) keepsReceiving() bool {
+	return q.ranking.Reachable().First(func(r *promotion.Candidate) bool { return receivesFrom(q.record.Server, &r.Observation) }) != nil
 }
 
-func (q *inquest) brakes() (seen, why, cure string) {
+func (q *failoverPlan) brakes() (seen, why, cure string) {
 	const byWord = "run `resilver switch` on any replica to fail over manually"
 	if q.order.By != "" {
 		return "by " + q.order.By, "", ""
 	}
-	if q.record.Stage() == state.StageEnding {
+	if q.record.Stage() == state.StageLeaseExpiring {
 		return "already in progress", "", ""
 	}
 	if !q.auto {
 		return "policy", cmp.Or(q.unless.Object, "policy.failover is never"), byWord
 	}
 	if p, paused := q.pause(q.record.Node); paused {
-		return "paused", "resilver is paused by " + p.By, byWord + "; or " + p.Cure()
+		return "paused", "resilver is paused by " + p.By, byWord + "; or " + p.Hint()
 	}
-	if at := q.record.Lease.Unwhole; !at.IsZero() && time.Since(at.Time) < againAfter {
+	if at := q.record.Lease.DegradedSince; !at.IsZero() && time.Since(at.Time) < againAfter {
 		return "second failover", "there was already a failover at " + at.String() + ", and not every node has rejoined since", byWord
 	}
 	return "none", "", ""
 }
 
 // pause is one that holds for a node.
-func (q *inquest) pause(node string) (model.Pause, bool) {
+func (q *failoverPlan) pause(node string) (model.Pause, bool) {
 	i := slices.IndexFunc(q.group.Pauses, func(p model.Pause) bool { return p.Node == "" || p.Node == node })
 	if i < 0 {
 		return model.Pause{}, false
@@ -218,10 +218,10 @@ func (q *inquest) pause(node string) (model.Pause, bool) {
 
 // fenced refuses where nobody may have been there to close the server: it has answered when both that hold
 // its lease were silent, or no sidecar that runs now has ever heard that it was open under one.
-func (q *inquest) fenced() (seen, why, cure string) {
+func (q *failoverPlan) fenced() (seen, why, cure string) {
 	cure = "start " + q.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
-	greeted, answered := q.newest(func(s model.Signs) *time.Duration { return s.Greeted })
-	renewed, _ := q.newest(func(s model.Signs) *time.Duration { return &s.Unrenewed })
+	greeted, answered := q.newest(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
+	renewed, _ := q.newest(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
 	switch {
 	case q.last() == nil:
 		return "unknown", "no sidecar has reached the primary since starting, so it may still be starting too", cure
@@ -231,18 +231,18 @@ func (q *inquest) fenced() (seen, why, cure string) {
 	return "its lease has expired", "", ""
 }
 
-func (q *inquest) rival() (seen, why, cure string) {
+func (q *failoverPlan) rival() (seen, why, cure string) {
 	for _, name := range slices.Sorted(maps.Keys(q.said)) {
 		obs := &q.said[name].Observation
 		if src := obs.Source(); obs.Writable() && (src == nil || src.Applier.Running == state.ThreadStopped) {
-			c := state.Condition{ID: state.KeptClosed, Node: name}
-			return name, name + " is writable and has no source", c.Cure()
+			c := state.Condition{ID: state.KeptReadOnly, Node: name}
+			return name, name + " is writable and has no source", c.Hint()
 		}
 	}
 	return "none", "", ""
 }
 
-func (q *inquest) candidate() (seen, why, cure string) {
+func (q *failoverPlan) candidate() (seen, why, cure string) {
 	if q.next != "" {
 		return q.next, "", ""
 	}
@@ -252,7 +252,7 @@ func (q *inquest) candidate() (seen, why, cure string) {
 		if q.order.To != "" && r.Name != q.order.To {
 			continue
 		}
-		obstacle := r.Obstacle()
+		obstacle := r.FirstRefusal()
 		if obstacle.Reason == "" {
 			obstacle = promotion.Finding{Reason: r.Name + " lacks transactions of another replica, and none has them all",
 				Fix: "accept the loss with `resilver switch " + quote.Shell(r.Name) + " --lose`"}
@@ -267,22 +267,22 @@ func (q *inquest) candidate() (seen, why, cure string) {
 }
 
 // compare finds who takes over, and with what.
-func (q *inquest) compare(ctx context.Context, by sets) error {
-	c := &counter{sets: by, ctx: ctx}
+func (q *failoverPlan) compare(ctx context.Context, by gtidArithmetic) error {
+	c := &gtidCalculator{gtidArithmetic: by, ctx: ctx}
 	q.ranking = promotion.Rank(q.cluster(), c)
-	complete := q.ranking.Where(func(r *promotion.Candidate) bool { return r.Complete })
+	complete := q.ranking.Filter(func(r *promotion.Candidate) bool { return r.Complete })
 	next := q.ranking.First(func(r *promotion.Candidate) bool { return r.Eligible() && (q.order.To == "" || r.Name == q.order.To) })
 	switch {
 	case next == nil:
 		return c.err
-	case len(complete) == 0 && (q.order.To == "" || !q.order.Lose):
+	case len(complete) == 0 && (q.order.To == "" || !q.order.AllowDataLoss):
 		return c.err
 	case len(complete) == 0: // the operator gives up what the others have
 		complete = promotion.Ranking{next}
 	}
 
 	q.next = next.Name
-	hasAll := func(r *promotion.Candidate) bool { return r.Lacks(c, complete[0].Expected, r.Executed) == "" }
+	hasAll := func(r *promotion.Candidate) bool { return r.Missing(c, complete[0].Expected, r.Executed) == "" }
 	q.applied = hasAll(next)
 	source := complete.First(hasAll)
 	switch {
@@ -301,13 +301,13 @@ func (q *inquest) compare(ctx context.Context, by sets) error {
 }
 
 // findLoss names the transactions that are known to exist, and that the next primary will not get.
-func (q *inquest) findLoss(c *counter, complete *promotion.Candidate) {
+func (q *failoverPlan) findLoss(c *gtidCalculator, complete *promotion.Candidate) {
 	if last := q.last(); last != nil {
-		q.lacks = complete.Lacks(c, q.withoutCovered(c, last.Executed), complete.Expected)
+		q.lacks = complete.Missing(c, q.withoutCovered(c, last.Executed), complete.Expected)
 		q.stuck = promotion.Finding{Reason: "no reachable replica has received them"}
 	}
-	for _, r := range q.ranking.Present() {
-		if more := complete.Lacks(c, r.Received, complete.Expected); more != "" {
+	for _, r := range q.ranking.Reachable() {
+		if more := complete.Missing(c, r.Received, complete.Expected); more != "" {
 			q.lacks, q.stuck = c.Union(q.lacks, more), holding(r)
 		}
 	}
@@ -318,9 +318,9 @@ func (q *inquest) findLoss(c *counter, complete *promotion.Candidate) {
 
 // withoutCovered removes from the primary's GTIDs the empty transactions with which it has covered the
 // replicas' errant GTIDs. The planner leaves those out of every replica's sets.
-func (q *inquest) withoutCovered(c *counter, set string) string {
+func (q *failoverPlan) withoutCovered(c *gtidCalculator, set string) string {
 	for _, t := range q.said {
-		set = c.Beyond(set, 0, state.Observation{Executed: t.Dataless.GTIDs})
+		set = c.Missing(set, 0, state.Observation{Executed: t.Dataless.GTIDs})
 	}
 	return set
 }
@@ -329,7 +329,7 @@ func (q *inquest) withoutCovered(c *counter, set string) string {
 func holding(r *promotion.Candidate) promotion.Finding {
 	why := r.NotApplying
 	if why.Reason == "" {
-		why.Reason = r.Withholds
+		why.Reason = r.CannotServeReason
 		if r.Errant != "" {
 			why.Fix = promotion.OverrideCommand(r.Name, promotion.GuardErrant) + " promotes it with its errant transactions"
 		}
@@ -339,32 +339,32 @@ func holding(r *promotion.Candidate) promotion.Finding {
 }
 
 // condition is what `status` shows while the failover is under way.
-func (q *inquest) condition() state.Condition {
+func (q *failoverPlan) condition() state.Condition {
 	if len(q.awaits) == 0 || q.awaits.First(func(r *promotion.Candidate) bool { return !r.Stalled }) != nil {
 		return state.Condition{ID: state.FailingOver, Source: q.record.Node, Node: q.next}
 	}
 	name := q.awaits[0].Name
-	c := state.Condition{ID: state.NotFailedOver, Source: q.record.Node,
-		Object: name + " has received transactions that no replica has applied, and its SQL thread is stalled",
-		Way:    "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
+	c := state.Condition{ID: state.FailoverBlocked, Source: q.record.Node,
+		Object:     name + " has received transactions that no replica has applied, and its SQL thread is stalled",
+		CustomHint: "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")"}
 	if q.hasUnstalledCandidate() {
-		c.Way += "; or accept the loss with `resilver switch --lose` on any replica"
+		c.CustomHint += "; or accept the loss with `resilver switch --lose` on any replica"
 	}
 	return c
 }
 
 // switchOf is the record of the failover at a stage.
-func (q *inquest) switchOf(stage state.Stage) state.Switch {
-	r, before := q.record, cmp.Or(q.record.Switch, &state.Switch{})
-	s := state.Switch{Begun: r.Epoch, Stage: stage, From: r.Node, FromServer: r.Server, By: q.order.By, Again: r.Switched(),
+func (q *failoverPlan) switchOf(stage state.Stage) state.RoleChange {
+	r, before := q.record, cmp.Or(q.record.RoleChange, &state.RoleChange{})
+	s := state.RoleChange{StartEpoch: r.Epoch, Stage: stage, From: r.Node, FromServer: r.Server, By: q.order.By, FromWasPromoted: r.PromotedByResilver(),
 		Events: r.Lease.Events, SemiSync: r.Lease.SemiSync, Position: before.Position, Failover: q.failover()}
-	if stage == state.StageOpening {
-		s.Begun, s.Again, s.To, s.Position = before.Begun, before.Again, q.next, q.said[q.next].Observation.Executed
+	if stage == state.StagePromoting {
+		s.StartEpoch, s.FromWasPromoted, s.To, s.Position = before.StartEpoch, before.FromWasPromoted, q.next, q.said[q.next].Observation.Executed
 	}
 	for _, name := range q.members { // whose receivers may not say so any more
 		t := q.said[name]
-		if s.SemiSync != nil && (name == r.Node || slices.Contains(before.Acknowledge, name) || t != nil && t.Duties.Acknowledging) {
-			s.Acknowledge = append(s.Acknowledge, name)
+		if s.SemiSync != nil && (name == r.Node || slices.Contains(before.SemiSyncReplicas, name) || t != nil && t.PrimarySettings.SemiSyncReplicaEnabled) {
+			s.SemiSyncReplicas = append(s.SemiSyncReplicas, name)
 		}
 	}
 	return s

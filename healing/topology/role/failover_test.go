@@ -51,15 +51,15 @@ func TestDeaths(t *testing.T) {
 		cause state.ID
 	}{
 		"its server":                    {func(n *node) { n.killServer(away) }, state.ServerDown},
-		"its machine":                   {func(n *node) { n.dies(away) }, state.NoReport},
-		"it is cut off":                 {func(n *node) { n.severed = lasting(away) }, state.NoReport},
-		"it sleeps":                     {func(n *node) { n.asleep = lasting(away) }, state.NoReport},
-		"its server hangs":              {func(n *node) { n.hung = lasting(away) }, state.NoAnswer},
-		"server and sidecar":            {func(n *node) { n.killServer(2 * time.Second); n.killSidecar(away) }, state.NoReport},
-		"cut off, without its sidecar":  {func(n *node) { n.severed = lasting(away); n.killSidecar(away) }, state.NoReport},
-		"cut off, its sidecar frozen":   {func(n *node) { n.severed, n.frozen[0] = lasting(away), lasting(away) }, state.NoReport},
-		"cut off, its standby frozen":   {func(n *node) { n.severed, n.frozen[1] = lasting(away), lasting(away) }, state.NoReport},
-		"cut off, and cannot be closed": {func(n *node) { n.severed, n.stuck = lasting(away), lasting(away) }, state.NoReport},
+		"its machine":                   {func(n *node) { n.dies(away) }, state.SidecarUnreachable},
+		"it is cut off":                 {func(n *node) { n.severed = lasting(away) }, state.SidecarUnreachable},
+		"it sleeps":                     {func(n *node) { n.asleep = lasting(away) }, state.SidecarUnreachable},
+		"its server hangs":              {func(n *node) { n.hung = lasting(away) }, state.ProbeTimedOut},
+		"server and sidecar":            {func(n *node) { n.killServer(2 * time.Second); n.killSidecar(away) }, state.SidecarUnreachable},
+		"cut off, without its sidecar":  {func(n *node) { n.severed = lasting(away); n.killSidecar(away) }, state.SidecarUnreachable},
+		"cut off, its sidecar frozen":   {func(n *node) { n.severed, n.frozen[0] = lasting(away), lasting(away) }, state.SidecarUnreachable},
+		"cut off, its standby frozen":   {func(n *node) { n.severed, n.frozen[1] = lasting(away), lasting(away) }, state.SidecarUnreachable},
+		"cut off, and cannot be closed": {func(n *node) { n.severed, n.stuck = lasting(away), lasting(away) }, state.SidecarUnreachable},
 	} {
 		for _, is := range []setting{{}, {semiSync: true}, {semiSync: true, nodes: 5, wants: 2}} {
 			inLeased(t, is, func(w *world) {
@@ -68,7 +68,7 @@ func TestDeaths(t *testing.T) {
 				next, took := w.opened(db1, away)
 				time.Sleep(time.Second)
 				w.with(func() {
-					f := w.record.FailedOver()
+					f := w.record.LastFailover()
 					if took < after-1500*time.Millisecond || took > after+2*time.Second || f == nil || f.Cause != c.cause || f.Lossless != is.semiSync {
 						w.fail("%s, %+v: %q is open after %s: %+v", name, is, next, took, f)
 					}
@@ -129,44 +129,44 @@ func TestFailoverWaits(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(*world)
 		cure   string
-		order  *model.SwitchOrder
+		order  *model.SwitchoverRequest
 	}{
-		"a pause":           {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "resilver resume", &model.SwitchOrder{}},
-		"no candidate":      {is(state.NoCandidate, 1, 2), "promote a replica manually", nil},
+		"a pause":           {func(w *world) { w.pauses = []model.Pause{{By: "ann"}} }, "resilver resume", &model.SwitchoverRequest{}},
+		"no candidate":      {is(state.NotCandidate, 1, 2), "promote a replica manually", nil},
 		"rows that differ":  {is(state.RowsDiffer, 1, 2), "promote a replica manually", nil},
-		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &model.SwitchOrder{Lose: true}},
+		"a replica is down": {func(w *world) { w.nodes[2].killServer(time.Hour) }, "--lose", &model.SwitchoverRequest{AllowDataLoss: true}},
 		"only filters have it": {func(w *world) {
 			w.nodes[2].filters, w.nodes[1].stalled = "Replicate_Do_DB=shop", time.Now().Add(20*time.Second)
-		}, "--lose", &model.SwitchOrder{Lose: true}},
+		}, "--lose", &model.SwitchoverRequest{AllowDataLoss: true}},
 		"it was unguarded": {func(w *world) { w.nodes[0].killSidecar(time.Hour); w.nodes[0].killStandby(time.Hour) },
-			"--override fenced", &model.SwitchOrder{Override: []string{"fenced"}}},
+			"--override fenced", &model.SwitchoverRequest{Override: []string{"fenced"}}},
 		"a second one": {func(w *world) {
 			next := *w.record // the sidecars read the one that they have without a lock
 			next.Epoch, next.Lease = next.Epoch+1, new(*next.Lease)
-			next.Lease.Unwhole, w.nodes[2].stalled = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
+			next.Lease.DegradedSince, w.nodes[2].stalled = state.StampOf(time.Now()), time.Now().Add(20*time.Second)
 			w.record = &next
 			for _, n := range w.nodes {
 				n.known = &next
 			}
-		}, "`resilver switch`", &model.SwitchOrder{}},
+		}, "`resilver switch`", &model.SwitchoverRequest{}},
 	} {
 		inLeased(t, setting{semiSync: true}, func(w *world) {
 			w.with(func() { c.before(w) })
 			time.Sleep(after)
 			w.with(func() { w.nodes[0].dies(time.Hour) })
 			next, _ := w.opened(nil, time.Minute)
-			says := state.State{Conditions: w.keeperOf("db2").Conditions()}.Get(state.NotFailedOver)
+			says := state.State{Conditions: w.keeperOf("db2").Conditions()}.Get(state.FailoverBlocked)
 			w.with(func() {
-				if next != "" || w.record.Switching() || w.nodes[1].deaf || !strings.Contains(says.Cure(), c.cure) {
-					w.fail("%s: %q is open, the stage is %q, and db2 says: %s -> %s", name, next, w.record.Stage(), says.Words(), says.Cure())
+				if next != "" || w.record.ChangeInProgress() || w.nodes[1].deaf || !strings.Contains(says.Hint(), c.cure) {
+					w.fail("%s: %q is open, the stage is %q, and db2 says: %s -> %s", name, next, w.record.Stage(), says.Message(), says.Hint())
 				}
-				w.overruled = c.order != nil && c.order.Lose
+				w.overruled = c.order != nil && c.order.AllowDataLoss
 			})
 			if c.order == nil {
 				return
 			}
 			c.order.By = "ann"
-			if out, err := w.keeperOf("db2").FailOver(w.life, *c.order); err != nil || out.RestedSeconds == nil || out.Failover.Lossless == c.order.Lose {
+			if out, err := w.keeperOf("db2").FailOver(w.life, *c.order); err != nil || out.WriteDowntimeSeconds == nil || out.Failover.Lossless == c.order.AllowDataLoss {
 				t.Errorf("%s, by an operator: %+v, %v", name, out, err)
 			}
 		})
@@ -190,7 +190,7 @@ func TestFitOneCatchesUp(t *testing.T) {
 	inLeased(t, setting{semiSync: true}, func(w *world) {
 		db2, db3 := w.nodes[1], w.nodes[2]
 		w.with(func() {
-			db2.conditions, db2.slow, db3.stalled = []state.Condition{{ID: state.NoCandidate}}, lasting(30*time.Second), time.Now().Add(after)
+			db2.conditions, db2.slow, db3.stalled = []state.Condition{{ID: state.NotCandidate}}, lasting(30*time.Second), time.Now().Add(after)
 		})
 		time.Sleep(5 * time.Second)
 		w.with(func() { w.nodes[0].dies(time.Minute) })
@@ -245,15 +245,15 @@ func TestCutOffWhileItTakesOver(t *testing.T) {
 	inLeased(t, setting{}, func(w *world) {
 		db2 := w.nodes[1]
 		w.with(func() {
-			w.nodes[2].conditions = []state.Condition{{ID: state.NoCandidate}} // so that its source is the primary again
-			w.trouble = func(n *node) mishap {
+			w.nodes[2].conditions = []state.Condition{{ID: state.NotCandidate}} // so that its source is the primary again
+			w.trouble = func(n *node) injectedFault {
 				if n != db2 || !n.halted || !n.severed.IsZero() {
-					return mishap{}
+					return injectedFault{}
 				}
-				return mishap{name: "is severed", to: func(*world, *node) { db2.severed = lasting(time.Minute) }, lost: true}
+				return injectedFault{name: "is severed", to: func(*world, *node) { db2.severed = lasting(time.Minute) }, lost: true}
 			}
 		})
-		w.running.Go(func() { _, _ = w.switches(model.SwitchOrder{To: "db2"}) })
+		w.running.Go(func() { _, _ = w.switches(model.SwitchoverRequest{To: "db2"}) })
 		time.Sleep(3 * after)
 		if primary := w.settles(); primary != "db1" {
 			t.Errorf("the primary is %s", primary)
@@ -292,7 +292,7 @@ func TestOpenWithoutAMajority(t *testing.T) {
 		db1 := w.nodes[0]
 		w.with(func() { w.nodes[1].dies(time.Minute); w.nodes[2].dies(time.Minute) })
 		time.Sleep(after)
-		if k := w.keeperOf("db1"); !(state.State{Conditions: k.Conditions()}).Has(state.Fenced) || k.Open(w.life, false) == nil || k.Open(w.life, true) != nil {
+		if k := w.keeperOf("db1"); !(state.State{Conditions: k.Conditions()}).Has(state.Fenced) || k.SetWritable(w.life, false) == nil || k.SetWritable(w.life, true) != nil {
 			t.Fatalf("it says %v", k.Conditions())
 		}
 		for range 70 {
@@ -321,7 +321,7 @@ func TestMostAreLostForGood(t *testing.T) {
 					n.dies(time.Hour)
 				}
 			})
-			order := model.SwitchOrder{By: "ann"}
+			order := model.SwitchoverRequest{By: "ann"}
 			if next, _ := w.opened(nil, time.Minute); next != "" {
 				t.Fatalf("of %d, %s is opened without a majority", nodes, next)
 			}
@@ -350,19 +350,19 @@ func TestMostAreLostForGood(t *testing.T) {
 }
 
 // blows are what befalls a node for a while.
-func blows(w *world, n *node, d time.Duration) []mishap {
-	of := func(what string, do func()) mishap {
-		return mishap{name: fmt.Sprint(n.name, " ", what, " for ", d), to: func(*world, *node) { do() }}
+func blows(w *world, n *node, d time.Duration) []injectedFault {
+	of := func(what string, do func()) injectedFault {
+		return injectedFault{name: fmt.Sprint(n.name, " ", what, " for ", d), to: func(*world, *node) { do() }}
 	}
 	// A node whose two holders are both out is not fenced: the others see that only after a while.
 	spare := func(i int, do func()) func() {
 		return func() {
-			if n.sidecar != nil && (process{node: n}).StandsBy() && !n.frozen[i].lasts() {
+			if n.sidecar != nil && (process{node: n}).StandbyRunning() && !n.frozen[i].lasts() {
 				do()
 			}
 		}
 	}
-	return []mishap{
+	return []injectedFault{
 		of("loses its server", func() { n.killServer(d) }), of("dies", func() { n.dies(d) }),
 		of("is severed", func() { n.severed = lasting(d) }), of("is mute", func() { n.mute = lasting(d) }),
 		of("loses its peers", func() { n.cut = time.Now().Add(d) }), of("sleeps", func() { n.asleep = lasting(d) }),
@@ -384,17 +384,17 @@ func TestFailoversAmidMishaps(t *testing.T) {
 		random, pace := rand.New(rand.NewPCG(uint64(seed), 1)), rand.New(rand.NewPCG(uint64(seed), 2))
 		is := []setting{{}, {semiSync: true}, {nodes: 5}, {semiSync: true, nodes: 5, wants: 2}}[seed%4]
 		inLeased(t, is, func(w *world) {
-			blow := func(n *node) mishap {
+			blow := func(n *node) injectedFault {
 				all := blows(w, n, time.Duration(1+random.IntN(30))*time.Second)
 				return all[random.IntN(len(all))]
 			}
-			strike := func(m mishap) { w.story = append(w.story, strings.ToUpper(m.name)); m.to(w, nil) }
+			strike := func(m injectedFault) { w.story = append(w.story, strings.ToUpper(m.name)); m.to(w, nil) }
 			for range 4 {
 				w.with(func() {
-					w.trouble = func(*node) mishap {
+					w.trouble = func(*node) injectedFault {
 						switch dice := random.IntN(300); {
-						case !w.record.Switching() || dice > 5:
-							return mishap{}
+						case !w.record.ChangeInProgress() || dice > 5:
+							return injectedFault{}
 						case dice < 4:
 							return mishaps()[dice]
 						}
@@ -402,7 +402,7 @@ func TestFailoversAmidMishaps(t *testing.T) {
 					}
 				})
 				if pace.IntN(4) == 0 {
-					w.running.Go(func() { _, _ = w.switches(model.SwitchOrder{}) })
+					w.running.Go(func() { _, _ = w.switches(model.SwitchoverRequest{}) })
 					time.Sleep(time.Duration(pace.IntN(1200)) * time.Millisecond)
 				}
 				for i := range 3 {

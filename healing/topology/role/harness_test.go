@@ -28,7 +28,7 @@ type world struct {
 	life                   context.Context
 	nodes                  []*node
 	record                 *state.PrimaryRecord
-	lease                  *model.Holding
+	lease                  *model.LeaseInfo
 	semiSync               bool
 	opens                  bool // policy.open_primary; db1's option file leaves it open otherwise
 	overruled              bool // by an operator, so that two may be open for a moment
@@ -41,7 +41,7 @@ type world struct {
 	born                   time.Time
 	story                  []string
 	// trouble is asked at each step; nil: there is none.
-	trouble func(n *node) mishap
+	trouble func(n *node) injectedFault
 }
 
 // node is a server, and its sidecar.
@@ -67,7 +67,7 @@ type node struct {
 	stalled                    time.Time // until when it receives nothing
 	version                    int
 	conditions                 []state.Condition
-	duties                     func(*model.Duties)
+	duties                     func(*model.PrimarySettings)
 	stays                      error
 	filters                    string
 
@@ -75,7 +75,7 @@ type node struct {
 	sidecar *sidecar  // nil: it does not run
 	cut     time.Time // until when it reaches nobody
 	known   *state.PrimaryRecord
-	note    Note
+	note    PersistentState
 
 	machine
 }
@@ -83,13 +83,13 @@ type node struct {
 // sidecar is one process. One that was killed may run on here, and has no effect.
 type sidecar struct {
 	*node
-	keeper  *Keeper
+	keeper  *Reconciler
 	end     context.CancelFunc
-	witness *fence.Witness
+	witness *fence.LeaseVoter
 }
 
-// mishap is what goes wrong at a step.
-type mishap struct {
+// injectedFault is what goes wrong at a step.
+type injectedFault struct {
 	name  string
 	to    func(w *world, at *node) // with the world's lock
 	pause time.Duration
@@ -250,19 +250,19 @@ func (n *node) startSidecar() {
 	ctx, end := context.WithCancel(n.w.life)
 	s := &sidecar{node: n, end: end}
 	holder := n.newHolder(ctx, false)
-	s.witness = fence.NewWitness(group{s}.Primary)
+	s.witness = fence.NewLeaseVoter(group{s}.Primary)
 	s.keeper = New(Options{
-		Holder: holder, Witness: s.witness, FailsOver: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
-		Unverified: func(context.Context, state.Observation) (c state.Condition, err error) {
+		LeaseHolder: holder, LeaseVoter: s.witness, FailoverAfter: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
+		CrashUnverified: func(context.Context, state.Observation) (c state.Condition, err error) {
 			n.w.with(func() { c = state.State{Conditions: n.conditions}.Get(state.CrashUnverified) })
 			return c, nil
 		},
-		Passive: func() bool { return false }, Leaving: func() bool { return false }, Addresses: func() map[string]string { return nil },
-		Node: n.name, Priority: n.priority, Server: s, Manager: s, Follower: s, Group: group{s}, Peers: peers{s}, View: n.view,
-		Self:  func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
-		Opens: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
-		Look: func() {}, Confirmed: func(time.Time) {}, Note: n.note, Logger: slog.New(slog.DiscardHandler),
-		Keep: func(note Note) {
+		AutoFailoverDisabled: func() bool { return false }, OutOfService: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,
+		Self:            func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
+		AutoSetWritable: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
+		TriggerProbe: func() {}, OnConfirmed: func(time.Time) {}, InitialState: n.note, Logger: slog.New(slog.DiscardHandler),
+		SaveState: func(note PersistentState) {
 			n.w.with(func() {
 				if n.sidecar == s {
 					n.note = note
@@ -274,7 +274,7 @@ func (n *node) startSidecar() {
 	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
 	n.w.running.Go(func() { _ = holder.Run(ctx) })
 	n.w.running.Go(func() {
-		_ = s.witness.Run(ctx, n.name, func(ctx context.Context, node string) bool { return process{n, ctx, false}.Knock(ctx, node) == nil })
+		_ = s.witness.Run(ctx, n.name, func(ctx context.Context, node string) bool { return process{n, ctx, false}.ProbeTCP(ctx, node) == nil })
 	})
 	n.w.running.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
@@ -286,7 +286,7 @@ func (n *node) startSidecar() {
 				}
 				obs = n.look()
 			})
-			s.keeper.Seen(obs)
+			s.keeper.Notify(obs)
 		}
 	})
 }
@@ -302,13 +302,13 @@ func (n *node) inTouch() bool {
 }
 
 // edition is that of this release's reports.
-var edition = new(state.Memory).Report(state.State{}, nil, state.Observation{}, state.Observation{}, time.Time{}).Edition
+var edition = new(state.Memory).Report(state.State{}, nil, state.Observation{}, state.Observation{}, time.Time{}).TableChecksum
 
 func (n *node) view() state.View {
 	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
-			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{Edition: edition, Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
 				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
@@ -317,15 +317,15 @@ func (n *node) view() state.View {
 
 func (n *node) look() state.Observation {
 	if n.down {
-		return state.Observation{At: time.Now(), Err: "down", Trouble: state.TroubleDown}
+		return state.Observation{At: time.Now(), Err: "down", Failure: state.FailureDown}
 	}
 	if !n.runs() {
-		return state.Observation{At: time.Now(), Err: "hung", Trouble: state.TroubleHung}
+		return state.Observation{At: time.Now(), Err: "hung", Failure: state.FailureHung}
 	}
 	obs := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", VersionNumber: n.version, ServerUUID: n.name, StartedAt: n.started,
-		ReadOnly: !n.open, Opened: n.open && n.shut, Shut: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: n.rows.String(),
+		ReadOnly: !n.open, MadeWritable: n.open && n.shut, MadeReadOnly: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: n.rows.String(),
 		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
-	obs.SemiSync = state.SemiSync{On: n.awaits, Wants: n.w.wants, Replica: n.acknowledges && n.receives(),
+	obs.SemiSync = state.SemiSync{On: n.awaits, RequiredAcks: n.w.wants, Replica: n.acknowledges && n.receives(),
 		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
 	if n.mariadb {
 		obs.Flavor = "mariadb"
@@ -356,7 +356,7 @@ func (n *node) peerState(obs state.Observation) (p model.PeerState) {
 
 // step is one thing that a sidecar asks for.
 func (s *sidecar) step(what string, do func() error) (err error) {
-	var m mishap
+	var m injectedFault
 	s.w.with(func() {
 		if s.w.trouble != nil && s.node.sidecar == s {
 			m = s.w.trouble(s.node)
@@ -406,9 +406,9 @@ func (s *sidecar) Observe(context.Context) (obs state.Observation) {
 
 var nightly = state.Event{Schema: "shop", Name: "nightly"}
 
-func (s *sidecar) Duties(context.Context) (d model.Duties, err error) {
+func (s *sidecar) PrimarySettings(context.Context) (d model.PrimarySettings, err error) {
 	err = s.set("reads its duties", func() {
-		if d = (model.Duties{Awaits: true, Acknowledges: true, Acknowledging: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
+		if d = (model.PrimarySettings{HasSemiSyncSource: true, HasSemiSyncReplica: true, SemiSyncReplicaEnabled: s.acknowledges, Scheduler: s.scheduler}); s.awaits {
 			d.SemiSync = map[string]string{"timeout": "60000", "wait_for_replica_count": strconv.Itoa(s.w.wants)}
 		}
 		if s.runsEvent {
@@ -421,7 +421,7 @@ func (s *sidecar) Duties(context.Context) (d model.Duties, err error) {
 	return d, err
 }
 
-func (s *sidecar) GTIDBeyond(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+func (s *sidecar) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return rowsOf(set).without(rowsOf(primary.Executed)).String(), nil
 }
 
@@ -453,7 +453,7 @@ func (s *sidecar) Position(context.Context) (position string, err error) {
 	return position, err
 }
 
-func (s *sidecar) Await(_ context.Context, position string, within time.Duration) error {
+func (s *sidecar) WaitForPosition(_ context.Context, position string, within time.Duration) error {
 	for began, has := time.Now(), false; time.Since(began) < within; time.Sleep(time.Since(began)) {
 		if err := s.set("waits", func() { has = s.rows.hold(rowsOf(position)) }); has || err != nil {
 			return err
@@ -468,7 +468,7 @@ type closed struct {
 	of time.Time
 }
 
-func (s *sidecar) Resign(context.Context) (model.Resigned, error) {
+func (s *sidecar) Demote(context.Context) (model.DemotedPrimary, error) {
 	c := closed{sidecar: s}
 	err := s.set("closes", func() { s.open, s.shut, s.locked, c.of = false, true, true, s.started })
 	if err != nil {
@@ -489,7 +489,7 @@ func (c closed) Position(context.Context) (position string, err error) {
 
 func (c closed) Release(context.Context) { c.w.with(func() { c.locked = false }) }
 
-func (s *sidecar) OpenToWriters(_ context.Context, semiSync map[string]string, may func() error) error {
+func (s *sidecar) SetWritable(_ context.Context, semiSync map[string]string, may func() error) error {
 	var session time.Time
 	if err := s.set("is about to open", func() { session = s.started }); err != nil {
 		return err
@@ -506,7 +506,7 @@ func (s *sidecar) OpenToWriters(_ context.Context, semiSync map[string]string, m
 	})
 }
 
-func (s *sidecar) RunEvents(_ context.Context, events []state.Event, run bool) error {
+func (s *sidecar) SetEventsEnabled(_ context.Context, events []state.Event, run bool) error {
 	return s.sql("alters events", func() error {
 		if len(events) > 0 && s.runsEvent != run {
 			if !s.open && s.w.failsOver == 0 {
@@ -518,7 +518,7 @@ func (s *sidecar) RunEvents(_ context.Context, events []state.Event, run bool) e
 	})
 }
 
-func (s *sidecar) Acknowledge(context.Context) (anew bool, err error) {
+func (s *sidecar) EnableSemiSyncReplica(context.Context) (anew bool, err error) {
 	err = s.sql("acknowledges", func() error {
 		if s.open {
 			return errors.New("it is open")
@@ -561,35 +561,37 @@ func (s *sidecar) Process(context.Context, state.Observation) (p service.Identit
 	return p, err
 }
 
-func (s *sidecar) MayStartClosed(context.Context, state.Observation) (bool, error) { return true, nil }
+func (s *sidecar) CanStartReadOnly(context.Context, state.Observation) (bool, error) {
+	return true, nil
+}
 
-func (s *sidecar) MayLack(time.Time) (may bool) {
+func (s *sidecar) MayHaveLostRows(time.Time) (may bool) {
 	s.w.with(func() { may = s.lossy })
 	return may
 }
 
-func (s *sidecar) StartClosed() error {
+func (s *sidecar) EnableReadOnlyStart() error {
 	return s.step("is to start closed", func() error { s.startsClosed = true; return nil })
 }
 
-func (s *sidecar) StartsClosed() (closed bool) {
+func (s *sidecar) ReadOnlyStartEnabled() (closed bool) {
 	s.w.with(func() { closed = s.startsClosed })
 	return closed
 }
 
-func (s *sidecar) StartAsConfigured() error {
+func (s *sidecar) DisableReadOnlyStart() error {
 	return s.step("is to start as configured", func() error { s.startsClosed = false; return nil })
 }
 
-func (s *sidecar) Prepare(context.Context, string) error {
+func (s *sidecar) PrepareRepoint(context.Context, string) error {
 	return s.sql("prepares", func() error { return s.stays })
 }
 
-func (s *sidecar) Repoint(_ context.Context, primary string, how model.Repointing) error {
+func (s *sidecar) Repoint(_ context.Context, primary string, how model.RepointOptions) error {
 	return s.sql("follows "+primary, func() error {
 		p := s.w.named(primary)
 		if !p.runs() || !p.reaches() || !s.reaches() {
-			return model.ErrNotYet
+			return model.ErrCausePersists
 		}
 		if s.full.lasts() {
 			s.halted = true
@@ -622,7 +624,7 @@ func (g group) State() (s model.LeaseState) {
 	return s
 }
 
-func (g group) Confirm(context.Context) error {
+func (g group) ReadBarrier(context.Context) error {
 	return g.step("confirms", func() error {
 		if !g.inTouch() {
 			return model.ErrNoQuorum
@@ -632,15 +634,15 @@ func (g group) Confirm(context.Context) error {
 	})
 }
 
-func (g group) Advance(_ context.Context, was uint64, next state.PrimaryRecord) error {
+func (g group) UpdatePrimary(_ context.Context, was uint64, next state.PrimaryRecord) error {
 	return g.step(fmt.Sprint("proposes ", next.Node, " ", next.Stage()), func() error {
 		if !g.inTouch() {
 			return model.ErrNoQuorum
 		}
 		if g.known = g.w.record; g.known.Epoch != was {
-			return model.ErrChanged
+			return model.ErrStateChanged
 		}
-		if next.Epoch = was + 1; g.known.Stage() == state.StageEnding && next.Node != g.known.Node {
+		if next.Epoch = was + 1; g.known.Stage() == state.StageLeaseExpiring && next.Node != g.known.Node {
 			g.w.failovers++
 		}
 		g.w.record, g.known = &next, &next
@@ -659,14 +661,14 @@ type (
 	}
 )
 
-func (p peers) Party(node string) model.Party { return party{p.sidecar, p.w.named(node)} }
+func (p peers) Peer(node string) model.Peer { return party{p.sidecar, p.w.named(node)} }
 
 func (p peers) State(ctx context.Context, node string) (model.PeerState, error) {
-	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Keeper) (model.PeerState, error) { return k.o.Self(ctx), nil })
+	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Reconciler) (model.PeerState, error) { return k.o.Self(ctx), nil })
 }
 
 // call is a message there, and one back.
-func call[A any](p party, what string, ask func(*Keeper) (A, error)) (answer A, err error) {
+func call[A any](p party, what string, ask func(*Reconciler) (A, error)) (answer A, err error) {
 	var to *sidecar
 	passes := func() error {
 		if !p.from.reaches() || !p.to.reaches() || to != nil && to != p.to.sidecar {
@@ -685,34 +687,34 @@ func call[A any](p party, what string, ask func(*Keeper) (A, error)) (answer A, 
 	return got, failed
 }
 
-func (p party) Switch(context.Context, model.SwitchOrder) (model.Switched, error) {
-	return model.Switched{}, errors.New("only an operator asks for that")
+func (p party) Switchover(context.Context, model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	return model.SwitchoverResult{}, errors.New("only an operator asks for that")
 }
 
-func (p party) Standing(ctx context.Context, next string) (model.Standing, error) {
-	return call(p, "its standing", func(k *Keeper) (model.Standing, error) { return k.Standing(ctx, next) })
+func (p party) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {
+	return call(p, "its standing", func(k *Reconciler) (model.SwitchoverStatus, error) { return k.SwitchoverStatus(ctx, next) })
 }
 
-func (p party) Await(ctx context.Context, position string, within time.Duration) error {
-	_, err := call(p, "a position", func(k *Keeper) (bool, error) { return true, k.Await(ctx, position, within) })
+func (p party) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
+	_, err := call(p, "a position", func(k *Reconciler) (bool, error) { return true, k.WaitForPosition(ctx, position, within) })
 	return err
 }
 
-func (p party) Move(ctx context.Context) (time.Duration, error) {
-	return call(p, "its part", func(k *Keeper) (time.Duration, error) { return k.Move(ctx) })
+func (p party) Reconcile(ctx context.Context) (time.Duration, error) {
+	return call(p, "its part", func(k *Reconciler) (time.Duration, error) { return k.Reconcile(ctx) })
 }
 
-func (p party) Testify(ctx context.Context) (model.Testimony, error) {
-	return call(p, "its testimony", func(k *Keeper) (model.Testimony, error) { return k.Testify(ctx) })
+func (p party) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
+	return call(p, "its testimony", func(k *Reconciler) (model.FailoverStatus, error) { return k.FailoverStatus(ctx) })
 }
 
-func (p party) Fetch(ctx context.Context, epoch uint64, from string) error {
-	_, err := call(p, "a fetch", func(k *Keeper) (bool, error) { return true, k.Fetch(ctx, epoch, from) })
+func (p party) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
+	_, err := call(p, "a fetch", func(k *Reconciler) (bool, error) { return true, k.CatchUpFrom(ctx, epoch, from) })
 	return err
 }
 
 // keeperOf is that of a node; nil where its sidecar does not run.
-func (w *world) keeperOf(name string) (k *Keeper) {
+func (w *world) keeperOf(name string) (k *Reconciler) {
 	w.with(func() {
 		if s := w.named(name).sidecar; s != nil {
 			k = s.keeper
@@ -722,14 +724,14 @@ func (w *world) keeperOf(name string) (k *Keeper) {
 }
 
 // switches is an operator's order.
-func (w *world) switches(o model.SwitchOrder) (model.Switched, error) {
+func (w *world) switches(o model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	var r *state.PrimaryRecord
 	w.with(func() { r = w.record })
 	k := w.keeperOf(r.Node)
 	if o.Epoch, o.By = r.Epoch, "ann"; k == nil {
-		return model.Switched{}, errLost
+		return model.SwitchoverResult{}, errLost
 	}
-	return k.Switch(w.life, o)
+	return k.Switchover(w.life, o)
 }
 
 // amiss says how the cluster is not whole; empty: it is.
@@ -739,7 +741,7 @@ func (w *world) amiss() string {
 		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != w.semiSync || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
 	})
 	switch {
-	case w.record.Switching():
+	case w.record.ChangeInProgress():
 		return "the switch is at " + string(w.record.Stage())
 	case !p.open || p.source != nil || !p.runsEvent || p.locked:
 		return fmt.Sprintf("%s: open %t, has a source %t, runs the event %t", p.name, p.open, p.source != nil, p.runsEvent)

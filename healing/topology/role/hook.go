@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Told is a role as the program of node.on_role is told it.
-type Told struct {
+// HookState is a role as the program of node.on_role is told it.
+type HookState struct {
 	Role    state.Role `json:"role"`
 	Primary string     `json:"primary"`
 	// Started is when the primary's mysqld was: an address does not outlive a reboot.
@@ -19,26 +19,26 @@ type Told struct {
 	Done bool `json:"done"`
 }
 
-func (t Told) same(o Told) bool {
+func (t HookState) same(o HookState) bool {
 	return t.Role == o.Role && state.SameStart(t.Started.Time, o.Started.Time)
 }
 
-// Program runs the node's own when its server begins to take writes as the primary, and when the
+// Hook runs the node's own when its server begins to take writes as the primary, and when the
 // group holds another for that afterwards. Nothing waits for it.
 // The programs of two nodes run in no order: the new primary's may come before the old one's.
-type Program struct {
+type Hook struct {
 	// Exec runs it once, within its time.
-	Exec func(ctx context.Context, t Told) error
-	// Last is what an earlier process has told; Keep is called with each later one.
-	Last   Told
-	Keep   func(Told)
-	Look   func() // as in Options
-	Logger *slog.Logger
+	Exec func(ctx context.Context, t HookState) error
+	// Last is what an earlier process has told; SaveState is called with each later one.
+	Last         HookState
+	SaveState    func(HookState)
+	TriggerProbe func() // as in Options
+	Logger       *slog.Logger
 
 	once    sync.Once
 	changed chan struct{} // has room for one
 	mu      sync.Mutex
-	want    Told
+	want    HookState
 	ran     state.Condition
 }
 
@@ -50,19 +50,19 @@ const (
 	toldFor = time.Minute
 )
 
-func (p *Program) news() chan struct{} {
+func (p *Hook) news() chan struct{} {
 	p.once.Do(func() { p.changed = make(chan struct{}, 1) })
 	return p.changed
 }
 
-// Seen takes what a pass of the loop has found, and does not wait.
-func (p *Program) Seen(node string, r *state.PrimaryRecord, leads bool, started time.Time) {
-	var want Told
+// Notify takes what a pass of the loop has found, and does not wait.
+func (p *Hook) Notify(node string, r *state.PrimaryRecord, leads bool, started time.Time) {
+	var want HookState
 	switch {
 	case leads:
-		want = Told{Role: state.RolePrimary, Primary: node, Started: state.StampOf(started)}
+		want = HookState{Role: state.RolePrimary, Primary: node, Started: state.StampOf(started)}
 	case r != nil && r.Node != node:
-		want = Told{Role: state.RoleReplica, Primary: r.Node}
+		want = HookState{Role: state.RoleReplica, Primary: r.Node}
 	default: // it may be the primary still
 		return
 	}
@@ -78,7 +78,7 @@ func (p *Program) Seen(node string, r *state.PrimaryRecord, leads bool, started 
 }
 
 // Conditions tell what came of the last run.
-func (p *Program) Conditions() []state.Condition {
+func (p *Hook) Conditions() []state.Condition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.ran.ID == "" || p.ran.ID == state.OnRoleRan && time.Since(p.ran.At.Time) > toldFor {
@@ -88,7 +88,7 @@ func (p *Program) Conditions() []state.Condition {
 }
 
 // Run tells each change until ctx ends, one after the other.
-func (p *Program) Run(ctx context.Context) error {
+func (p *Hook) Run(ctx context.Context) error {
 	var again <-chan time.Time
 	for pause := firstRetry; ; {
 		select {
@@ -106,14 +106,14 @@ func (p *Program) Run(ctx context.Context) error {
 }
 
 // tell runs the program where there is news, and says whether nothing is left to tell.
-func (p *Program) tell(ctx context.Context) bool {
+func (p *Hook) tell(ctx context.Context) bool {
 	p.mu.Lock()
 	want := p.want
 	p.mu.Unlock()
 	if p.Last.Done && p.Last.same(want) || p.Last.Role == "" && want.Role == state.RoleReplica {
 		return true
 	}
-	p.Keep(want) // one that is cut off may have done its work
+	p.SaveState(want) // one that is cut off may have done its work
 	err := p.Exec(ctx, want)
 	if ctx.Err() != nil {
 		return false
@@ -121,10 +121,10 @@ func (p *Program) tell(ctx context.Context) bool {
 	again := p.Last.same(want)
 	want.Done = err == nil
 	p.Last = want
-	p.Keep(want)
+	p.SaveState(want)
 	ran := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
 	if err != nil {
-		ran.ID, ran.Quoted = state.OnRoleFailed, state.Short(err.Error())
+		ran.ID, ran.Quoted = state.OnRoleFailed, state.OneLine(err.Error())
 		p.Logger.Warn("node.on_role hook failed", "role", want.Role, "error", err)
 	} else {
 		p.Logger.Info("node.on_role hook ran", "role", want.Role)
@@ -135,6 +135,6 @@ func (p *Program) tell(ctx context.Context) bool {
 	}
 	p.ran = ran
 	p.mu.Unlock()
-	p.Look()
+	p.TriggerProbe()
 	return want.Done
 }

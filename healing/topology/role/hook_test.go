@@ -19,7 +19,7 @@ func TestProgramIsToldEachChange(t *testing.T) {
 		var mu sync.Mutex
 		var told []state.Role
 		var fails error
-		p := &Program{Keep: func(Told) {}, Look: func() {}, Logger: slog.New(slog.DiscardHandler), Exec: func(_ context.Context, is Told) error {
+		p := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler), Exec: func(_ context.Context, is HookState) error {
 			mu.Lock()
 			defer mu.Unlock()
 			told = append(told, is.Role)
@@ -53,7 +53,7 @@ func TestProgramIsToldEachChange(t *testing.T) {
 				started = time.Now()
 			}
 			for range 10 {
-				p.Seen("db1", &state.PrimaryRecord{Node: c.primary}, c.leads, started)
+				p.Notify("db1", &state.PrimaryRecord{Node: c.primary}, c.leads, started)
 				time.Sleep(time.Second)
 			}
 			synctest.Wait()

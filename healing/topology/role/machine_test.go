@@ -107,8 +107,8 @@ type machine struct {
 	kills         int
 
 	disk    sync.Mutex // of what follows: holders read it wherever they are
-	orders  *fence.Orders
-	slots   [2]fence.Slot
+	orders  *fence.LeaseConfig
+	slots   [2]fence.HolderState
 	standby context.CancelFunc // nil: it does not run
 }
 
@@ -136,7 +136,7 @@ func (n *node) thaws(standby bool) {
 }
 
 func (n *node) process() service.Identity {
-	return service.Identity{Ticks: uint64(n.started.UnixNano())}
+	return service.Identity{StartTicks: uint64(n.started.UnixNano())}
 }
 
 func (w *world) policy() (after time.Duration) {
@@ -144,9 +144,9 @@ func (w *world) policy() (after time.Duration) {
 	return after
 }
 
-func (n *node) newHolder(ctx context.Context, standby bool) *fence.Holder {
+func (n *node) newHolder(ctx context.Context, standby bool) *fence.LeaseHolder {
 	p, drift := process{n, ctx, standby}, float64(int(n.name[2])%3-1)/200 // of its clock
-	return fence.NewHolder(fence.Options{Standby: standby, Node: p, Shared: p, Closed: func() {}, Logger: slog.New(slog.DiscardHandler),
+	return fence.NewLeaseHolder(fence.Options{Standby: standby, Node: p, Store: p, OnFenced: func() {}, Logger: slog.New(slog.DiscardHandler),
 		Clock: func() time.Duration { return time.Hour + time.Duration(float64(time.Since(n.w.born))*(1+drift)) }})
 }
 
@@ -220,7 +220,7 @@ func (p process) Observe(context.Context) (obs state.Observation) {
 	return obs
 }
 
-func (p process) Greets(context.Context) bool { return false }
+func (p process) ProbeSocket(context.Context) bool { return false }
 
 func (p process) Fence(ctx context.Context) error {
 	err := p.does(func() error {
@@ -237,7 +237,7 @@ func (p process) Fence(ctx context.Context) error {
 	return err
 }
 
-func (p process) Gone(id service.Identity) (gone bool) {
+func (p process) ProcessExited(id service.Identity) (gone bool) {
 	p.w.with(func() { gone = p.down || p.process() != id })
 	return gone
 }
@@ -252,7 +252,7 @@ func (p process) Kill(id service.Identity) error {
 	})
 }
 
-func (p process) Renew(_ context.Context, name, _ string, r model.Renewal) error {
+func (p process) Renew(_ context.Context, name, _ string, r model.LeaseRenewal) error {
 	var to *sidecar
 	err := p.does(func() error {
 		n := p.w.named(name)
@@ -275,7 +275,7 @@ func (p process) Renew(_ context.Context, name, _ string, r model.Renewal) error
 	}))
 }
 
-func (p process) Knock(_ context.Context, name string) error {
+func (p process) ProbeTCP(_ context.Context, name string) error {
 	return p.does(func() error {
 		switch n := p.w.named(name); {
 		case n != p.node && (p.severed.lasts() || n.severed.lasts()), !n.down && !n.runs():
@@ -293,21 +293,21 @@ func (p process) onDisk(do func()) {
 	do()
 }
 
-func (p process) Orders() (o *fence.Orders, err error) {
+func (p process) LoadLeaseConfig() (o *fence.LeaseConfig, err error) {
 	p.onDisk(func() { o = p.orders })
 	return o, nil
 }
 
-func (p process) Order(o *fence.Orders) error {
+func (p process) SaveLeaseConfig(o *fence.LeaseConfig) error {
 	return p.does(func() error { p.onDisk(func() { p.orders = o }); return nil })
 }
 
-func (p process) Read(standby bool) (s fence.Slot) {
+func (p process) Read(standby bool) (s fence.HolderState) {
 	p.onDisk(func() { s = p.slots[index(standby)] })
 	return s
 }
 
-func (p process) Write(standby bool, s fence.Slot) error {
+func (p process) Write(standby bool, s fence.HolderState) error {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
 	if p.life.Err() != nil || p.stands(standby) {
@@ -317,7 +317,7 @@ func (p process) Write(standby bool, s fence.Slot) error {
 	return nil
 }
 
-func (p process) StandsBy() (runs bool) {
+func (p process) StandbyRunning() (runs bool) {
 	p.onDisk(func() { runs = p.machine.standby != nil })
 	return runs
 }

@@ -24,7 +24,7 @@ func (w *world) commitsResume(within time.Duration) (primary string) {
 
 // refusal is what a node says of a failover that waits.
 func (w *world) refusal(name string) state.Condition {
-	return state.State{Conditions: w.keeperOf(name).Conditions()}.Get(state.NotFailedOver)
+	return state.State{Conditions: w.keeperOf(name).Conditions()}.Get(state.FailoverBlocked)
 }
 
 func forBothEngines(t *testing.T, test func(w *world)) {
@@ -59,7 +59,7 @@ func TestUnwellReplicaAcknowledges(t *testing.T) {
 
 			primary := w.commitsResume(after + 5*time.Second)
 			w.with(func() {
-				if primary != "db3" || db2.idle != stopped || !w.record.FailedOver().Lossless {
+				if primary != "db3" || db2.idle != stopped || !w.record.LastFailover().Lossless {
 					w.fail("%s: %q commits; the applier of db2 is stopped: %t", name, primary, db2.idle)
 				}
 			})
@@ -88,7 +88,7 @@ func TestRelayLogHasTheOnlyCopy(t *testing.T) {
 			}
 			var discards bool
 			w.with(func() { discards = db2.mariadb && db2.deaf })
-			fix := w.refusal("db3").Cure()
+			fix := w.refusal("db3").Hint()
 			if strings.Contains(fix, "`START REPLICA SQL_THREAD` on db2") == discards || discards && stopsAt < 0 {
 				t.Fatalf("a start would discard the relay log: %t; the fix is: %s", discards, fix)
 			}
@@ -110,11 +110,11 @@ func TestStalledReplicaHasTheOnlyCopy(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		w.with(func() { w.nodes[0].dies(time.Hour) })
 		time.Sleep(2 * after)
-		if c := w.refusal("db3"); !strings.HasPrefix(c.Object, "db2") || !strings.Contains(c.Way, "--lose") {
+		if c := w.refusal("db3"); !strings.HasPrefix(c.Object, "db2") || !strings.Contains(c.CustomHint, "--lose") {
 			t.Fatalf("db3 says %+v", c)
 		}
-		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
-		if err != nil || out.To != "db3" || out.Failover.Lacks == "" {
+		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+		if err != nil || out.To != "db3" || out.Failover.MissingGTIDs == "" {
 			t.Errorf("%+v, %v", out, err)
 		}
 	})
@@ -127,11 +127,11 @@ func TestLoseWaitsForTheOnlyCandidate(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		w.with(func() { w.nodes[0].dies(time.Hour) })
 		time.Sleep(2 * after)
-		if c := w.refusal("db3"); c.ID == "" || strings.Contains(c.Way, "--lose") {
+		if c := w.refusal("db3"); c.ID == "" || strings.Contains(c.CustomHint, "--lose") {
 			t.Errorf("db3 says %+v", c)
 		}
-		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
-		if err != nil || out.RestedSeconds == nil || out.Failover.Lacks != "" {
+		out, err := w.keeperOf("db3").FailOver(w.life, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+		if err != nil || out.WriteDowntimeSeconds == nil || out.Failover.MissingGTIDs != "" {
 			t.Errorf("%+v, %v", out, err)
 		}
 	})
@@ -166,11 +166,11 @@ func TestErrantDataOnAllReplicasNeedsAnOverride(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		w.with(func() { w.nodes[0].dies(time.Hour) })
 		time.Sleep(2 * after)
-		if fix := w.refusal("db2").Cure(); !strings.Contains(fix, "`resilver switch db3 --override own-transactions`") {
+		if fix := w.refusal("db2").Hint(); !strings.Contains(fix, "`resilver switch db3 --override own-transactions`") {
 			t.Fatalf("the fix is: %s", fix)
 		}
 
-		order := model.SwitchOrder{By: "ann", To: "db2", Override: []string{"own-transactions"}}
+		order := model.SwitchoverRequest{By: "ann", To: "db2", Override: []string{"own-transactions"}}
 		if out, err := w.keeperOf("db2").FailOver(w.life, order); err != nil || len(model.Failing(out.Guards)) == 0 {
 			t.Fatalf("db2 is promoted without acknowledged rows: %+v, %v", out, err)
 		}
@@ -219,14 +219,14 @@ func TestLockDuringASwitchover(t *testing.T) {
 	inWorld(t, true, true, func(t *testing.T, w *world) {
 		db1, db2 := w.nodes[0], w.nodes[1]
 		w.with(func() {
-			w.trouble = func(*node) mishap {
+			w.trouble = func(*node) injectedFault {
 				if !db1.open {
 					db2.lock = model.BackupLock
 				}
-				return mishap{}
+				return injectedFault{}
 			}
 		})
-		_, err := w.switches(model.SwitchOrder{To: "db2"})
+		_, err := w.switches(model.SwitchoverRequest{To: "db2"})
 		if primary := w.settles(); err == nil || primary != "db1" {
 			t.Errorf("the primary is %s: %v", primary, err)
 		}

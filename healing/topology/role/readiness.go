@@ -14,13 +14,13 @@ import (
 
 // Readiness says what would happen if the primary died now. It asks the other nodes and ranks them as a
 // failover does. The result is nil unless this node is the primary under policy.failover: auto.
-func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
+func (k *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	r := k.record()
-	if r == nil || r.Node != k.o.Node || r.Switching() {
+	if r == nil || r.Node != k.o.Node || r.ChangeInProgress() {
 		return nil, nil
 	}
 	if c := k.unleased.Load(); c != nil {
-		return &state.Readiness{Reason: c.Object, Fix: c.Way}, nil
+		return &state.Readiness{Reason: c.Object, Fix: c.CustomHint}, nil
 	}
 	if r.Lease == nil {
 		return nil, nil
@@ -28,25 +28,25 @@ func (k *Keeper) Readiness(ctx context.Context) (*state.Readiness, error) {
 
 	forecast := newAttempt()
 	forecast.forecast = true
-	q, err := k.inquire(ctx, r, model.SwitchOrder{}, forecast)
+	q, err := k.inquire(ctx, r, model.SwitchoverRequest{}, forecast)
 	if err != nil {
 		return nil, err
 	}
 	return q.readiness(), nil
 }
 
-func (q *inquest) readiness() *state.Readiness {
+func (q *failoverPlan) readiness() *state.Readiness {
 	for _, check := range []func() promotion.Finding{q.appliesAcknowledged, q.keepsQuorum, q.notHeldBack, q.hasCandidate, q.knowsAcknowledged, q.commitsWouldResume} {
 		if found := check(); found.Reason != "" {
-			return &state.Readiness{Reason: state.Short(found.Reason), Fix: found.Fix}
+			return &state.Readiness{Reason: state.OneLine(found.Reason), Fix: found.Fix}
 		}
 	}
 
-	lease, next := q.record.Lease, q.ranking.Named(q.next)
+	lease, next := q.record.Lease, q.ranking.ByName(q.next)
 	ready := &state.Readiness{Ready: true, Candidates: slices.Sorted(slices.Values(q.ranking.Best().Names()))}
-	ready.Lossless = q.awaited() && lease.Holds(0) && !lease.ExposesWaitingCommits()
-	if holder := q.ranking.Present().First(acknowledgesOnly); holder != nil && q.awaited() {
-		why := cmp.Or(holder.NotApplying.Reason, holder.Withholds)
+	ready.Lossless = q.awaited() && lease.SemiSyncOutlasts(0) && !lease.ExposesWaitingCommits()
+	if holder := q.ranking.Reachable().First(acknowledgesOnly); holder != nil && q.awaited() {
+		why := cmp.Or(holder.NotApplying.Reason, holder.CannotServeReason)
 		ready.Reason = "the failover would have to wait if the last commits had reached only " + holder.Name + ", because " + why
 		ready.Fix = holder.NotApplying.Fix
 	} else if len(next.Drawbacks) > 0 {
@@ -57,10 +57,10 @@ func (q *inquest) readiness() *state.Readiness {
 
 // acknowledgesOnly says that a replica acknowledges commits that it could not pass on.
 func acknowledgesOnly(r *promotion.Candidate) bool {
-	return r.Observation.SemiSync.Replica && (r.NotApplying.Reason != "" || r.Withholds != "")
+	return r.Observation.SemiSync.Replica && (r.NotApplying.Reason != "" || r.CannotServeReason != "")
 }
 
-func (q *inquest) keepsQuorum() promotion.Finding {
+func (q *failoverPlan) keepsQuorum() promotion.Finding {
 	voters := q.voters()
 	silent := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == q.record.Node || q.said[name] != nil })
 	if left := len(voters) - 1 - len(silent); left > len(voters)/2 {
@@ -71,12 +71,12 @@ func (q *inquest) keepsQuorum() promotion.Finding {
 		Fix: "start resilver on " + names + ", or restore the network"}
 }
 
-func (q *inquest) notHeldBack() promotion.Finding {
+func (q *failoverPlan) notHeldBack() promotion.Finding {
 	if p, paused := q.pause(q.record.Node); paused {
-		return promotion.Finding{Reason: "resilver is paused by " + p.By, Fix: p.Cure()}
+		return promotion.Finding{Reason: "resilver is paused by " + p.By, Fix: p.Hint()}
 	}
-	present := q.ranking.Present()
-	if len(present) > 0 && present.First(func(r *promotion.Candidate) bool { return !q.said[r.Name].Passive }) == nil {
+	present := q.ranking.Reachable()
+	if len(present) > 0 && present.First(func(r *promotion.Candidate) bool { return !q.said[r.Name].AutoFailoverDisabled }) == nil {
 		return promotion.Finding{Reason: "no replica would begin it: each has policy.mode: observe or policy.failover: never",
 			Fix: "run `resilver config set policy.mode=heal policy.failover=auto`"}
 	}
@@ -84,20 +84,20 @@ func (q *inquest) notHeldBack() promotion.Finding {
 }
 
 // appliesAcknowledged refuses if every acknowledged commit is only in relay logs that nobody applies.
-func (q *inquest) appliesAcknowledged() promotion.Finding {
-	acknowledging := q.ranking.Present().Where(func(r *promotion.Candidate) bool { return r.Observation.SemiSync.Replica })
-	stuck := acknowledging.Where(acknowledgesOnly)
+func (q *failoverPlan) appliesAcknowledged() promotion.Finding {
+	acknowledging := q.ranking.Reachable().Filter(func(r *promotion.Candidate) bool { return r.Observation.SemiSync.Replica })
+	stuck := acknowledging.Filter(acknowledgesOnly)
 	if !q.awaited() || len(stuck) == 0 || len(stuck) < len(acknowledging) {
 		return promotion.Finding{}
 	}
-	why := cmp.Or(stuck[0].NotApplying.Reason, stuck[0].Withholds)
+	why := cmp.Or(stuck[0].NotApplying.Reason, stuck[0].CannotServeReason)
 	return promotion.Finding{Reason: "no lossless failover is possible: only " + strings.Join(stuck.Names(), ", ") + " acknowledges commits, and " + why,
 		Fix: cmp.Or(stuck[0].NotApplying.Fix, "bring another replica back")}
 }
 
-func (q *inquest) hasCandidate() promotion.Finding {
+func (q *failoverPlan) hasCandidate() promotion.Finding {
 	if _, why, _ := q.candidate(); why != "" {
-		return promotion.Finding{Reason: why, Fix: cmp.Or(q.ranking[0].Obstacle().Fix, "fix a replica; `resilver status` says how")}
+		return promotion.Finding{Reason: why, Fix: cmp.Or(q.ranking[0].FirstRefusal().Fix, "fix a replica; `resilver status` says how")}
 	}
 	if _, why, fix := q.rival(); why != "" {
 		return promotion.Finding{Reason: why, Fix: fix}
@@ -108,13 +108,13 @@ func (q *inquest) hasCandidate() promotion.Finding {
 	return promotion.Finding{}
 }
 
-func (q *inquest) knowsAcknowledged() promotion.Finding {
-	if missing := q.unproven(); q.awaited() && len(missing) >= q.record.Lease.Wants() {
+func (q *failoverPlan) knowsAcknowledged() promotion.Finding {
+	if missing := q.unproven(); q.awaited() && len(missing) >= q.record.Lease.RequiredAcks() {
 		names := strings.Join(missing, ", ")
 		return promotion.Finding{Reason: "it would need --lose: " + names + " is down or was just restarted, and may have acknowledged commits that no other replica has",
 			Fix: "start " + names + " if it is down"}
 	}
-	if at := q.record.Lease.Unwhole; !at.IsZero() && time.Since(at.Time) < againAfter {
+	if at := q.record.Lease.DegradedSince; !at.IsZero() && time.Since(at.Time) < againAfter {
 		return promotion.Finding{Reason: "a second failover is not automatic before " + state.StampOf(at.Add(againAfter)).String() + ", because not every node has replicated since the last one",
 			Fix: "get every replica and the former primary replicating again"}
 	}
@@ -122,7 +122,7 @@ func (q *inquest) knowsAcknowledged() promotion.Finding {
 }
 
 // commitsWouldResume does not count on a receiver that fails now: another source rarely fixes it.
-func (q *inquest) commitsWouldResume() promotion.Finding {
+func (q *failoverPlan) commitsWouldResume() promotion.Finding {
 	fails := func(name string) bool {
 		src := q.said[name].Observation.Source()
 		return src != nil && src.Receiver.Running != state.ThreadRunning && src.Receiver.Errno != 0
@@ -131,8 +131,8 @@ func (q *inquest) commitsWouldResume() promotion.Finding {
 		return promotion.Finding{Reason: q.next + " would have to catch up first, and its I/O thread fails", Fix: "fix " + q.next + "; `resilver status` says how"}
 	}
 
-	acknowledgers := slices.DeleteFunc(slices.Clone(q.ranking.Named(q.next).Acknowledgers), fails)
-	if lease := q.record.Lease; lease.SemiSync == nil || len(acknowledgers) >= lease.Wants() {
+	acknowledgers := slices.DeleteFunc(slices.Clone(q.ranking.ByName(q.next).SemiSyncReplicas), fails)
+	if lease := q.record.Lease; lease.SemiSync == nil || len(acknowledgers) >= lease.RequiredAcks() {
 		return promotion.Finding{}
 	}
 	return promotion.Finding{Reason: q.next + " would be promoted, but too few replicas would acknowledge its commits",

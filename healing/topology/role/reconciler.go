@@ -37,19 +37,19 @@ import (
 // Server is this node's; see replica.Server.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
-	Duties(ctx context.Context) (model.Duties, error)
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	PrimarySettings(ctx context.Context) (model.PrimarySettings, error)
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	PromotionLock(ctx context.Context) (model.Lock, error)
 	SkippedPosition(ctx context.Context) (model.SkippedPosition, error)
 	Position(ctx context.Context) (string, error)
-	Await(ctx context.Context, position string, within time.Duration) error
+	WaitForPosition(ctx context.Context, position string, within time.Duration) error
 
-	Resign(ctx context.Context) (model.Resigned, error)
-	OpenToWriters(ctx context.Context, semiSync map[string]string, may func() error) error
-	RunEvents(ctx context.Context, events []state.Event, run bool) error
+	Demote(ctx context.Context) (model.DemotedPrimary, error)
+	SetWritable(ctx context.Context, semiSync map[string]string, may func() error) error
+	SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error
 	StartScheduler(ctx context.Context) error
-	Acknowledge(ctx context.Context) (anew bool, err error)
+	EnableSemiSyncReplica(ctx context.Context) (anew bool, err error)
 
 	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
@@ -59,132 +59,132 @@ type Server interface {
 	StartApplier(ctx context.Context) error
 }
 
-// Manager starts that server; see mysqld.Instance.
-type Manager interface {
-	MayStartClosed(ctx context.Context, obs state.Observation) (bool, error)
-	StartClosed() error
-	StartsClosed() bool
-	StartAsConfigured() error
-	MayLack(started time.Time) bool
+// ServiceManager starts that server; see mysqld.Instance.
+type ServiceManager interface {
+	CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error)
+	EnableReadOnlyStart() error
+	ReadOnlyStartEnabled() bool
+	DisableReadOnlyStart() error
+	MayHaveLostRows(started time.Time) bool
 	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
 }
 
-// Follower gives it another source; see threads.Curer.
-type Follower interface {
-	Prepare(ctx context.Context, next string) error
-	Repoint(ctx context.Context, primary string, how model.Repointing) error
+// Repointer gives it another source; see threads.Curer.
+type Repointer interface {
+	PrepareRepoint(ctx context.Context, next string) error
+	Repoint(ctx context.Context, primary string, how model.RepointOptions) error
 }
 
-// Group keeps the record; see lease.Node.
-type Group interface {
+// Consensus keeps the record; see lease.Node.
+type Consensus interface {
 	Primary() *state.PrimaryRecord
 	State() model.LeaseState
-	Confirm(ctx context.Context) error
-	Advance(ctx context.Context, was uint64, next state.PrimaryRecord) error
+	ReadBarrier(ctx context.Context) error
+	UpdatePrimary(ctx context.Context, was uint64, next state.PrimaryRecord) error
 	YieldLeadership(ctx context.Context) error
 }
 
 // Peers are the other sidecars; see peer.Client.
 type Peers interface {
 	State(ctx context.Context, node string) (model.PeerState, error)
-	Party(node string) model.Party
+	Peer(node string) model.Peer
 }
 
 // Options are what a Keeper needs. All but Failpoint are required.
 type Options struct {
-	Node     string
-	Priority int // node.priority
-	Server   Server
-	Manager  Manager
-	Follower Follower
-	Group    Group
-	Peers    Peers
-	View     func() state.View
+	Node           string
+	Priority       int // node.priority
+	Server         Server
+	ServiceManager ServiceManager
+	Repointer      Repointer
+	Consensus      Consensus
+	Peers          Peers
+	View           func() state.View
 	// Self is this node's answer to Peers.State.
 	Self func(ctx context.Context) model.PeerState
-	// Opens is policy.open_primary; MaxLag is how far the next primary may be behind.
-	Opens  func() bool
-	MaxLag func() time.Duration
-	// Holder keeps this node's lease as the primary, and Witness has heard of another's. FailsOver is
+	// AutoSetWritable is policy.open_primary; MaxLag is how far the next primary may be behind.
+	AutoSetWritable func() bool
+	MaxLag          func() time.Duration
+	// LeaseHolder keeps this node's lease as the primary, and LeaseVoter has heard of another's. FailoverAfter is
 	// policy.failover_after, or 0 and, where policy.failover is auto all the same, why.
-	Holder    *fence.Holder
-	Witness   *fence.Witness
-	FailsOver func(context.Context) (after time.Duration, unless state.Condition)
-	// Passive says at once that policy.failover or policy.mode keeps this node from beginning a failover.
-	Passive func() bool
-	// Unverified is state.CrashUnverified if the observed server has crashed and may lack rows.
-	Unverified func(context.Context, state.Observation) (state.Condition, error)
-	// Leaving says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
-	Leaving func() bool
+	LeaseHolder   *fence.LeaseHolder
+	LeaseVoter    *fence.LeaseVoter
+	FailoverAfter func(context.Context) (after time.Duration, unless state.Condition)
+	// AutoFailoverDisabled says at once that policy.failover or policy.mode keeps this node from beginning a failover.
+	AutoFailoverDisabled func() bool
+	// CrashUnverified is state.CrashUnverified if the observed server has crashed and may lack rows.
+	CrashUnverified func(context.Context, state.Observation) (state.Condition, error)
+	// OutOfService says that a rebuild has the server in hand: a failover does not wait for that, as a switch does.
+	OutOfService func() bool
 	// Addresses are those of the sidecars that are alive.
 	Addresses func() map[string]string
-	// Look has the loop look now, and Confirmed tells it that the record holds for the mysqld that
+	// TriggerProbe has the loop look now, and OnConfirmed tells it that the record holds for the mysqld that
 	// was started then.
-	Look      func()
-	Confirmed func(started time.Time)
-	// Note is that of an earlier process; Keep is called with each later one.
-	Note      Note
-	Keep      func(Note)
-	Failpoint func(point string)
-	Logger    *slog.Logger
+	TriggerProbe func()
+	OnConfirmed  func(started time.Time)
+	// InitialState is that of an earlier process; SaveState is called with each later one.
+	InitialState PersistentState
+	SaveState    func(PersistentState)
+	Failpoint    func(point string)
+	Logger       *slog.Logger
 }
 
-// Note is what a server does not tell after its next start.
-type Note struct {
-	// Open says that it was last seen open as the primary, Sourced that it had a source left then,
+// PersistentState is what a server does not tell after its next start.
+type PersistentState struct {
+	// WasWritable says that it was last seen open as the primary, HadSource that it had a source left then,
 	// and Async that semi-sync was off.
-	Open    bool `json:"open,omitempty"`
-	Sourced bool `json:"sourced,omitempty"`
-	Async   bool `json:"async,omitempty"`
-	// Held says that somebody has closed it as the primary: a restart does not end that.
-	Held bool `json:"held,omitempty"`
-	// Reopened is the start of mysqld after which this sidecar has opened it, until it is closed.
-	Reopened state.Stamp `json:"reopened,omitzero"`
-	// Opens says that it is opened in a switch that has not ended: an operator may name another meanwhile.
-	Opens bool `json:"opens,omitempty"`
-	// Followed is the last switch in which it had its part as a replica: a chain that is made
+	WasWritable bool `json:"open,omitempty"`
+	HadSource   bool `json:"sourced,omitempty"`
+	Async       bool `json:"async,omitempty"`
+	// ManualReadOnly says that somebody has closed it as the primary: a restart does not end that.
+	ManualReadOnly bool `json:"held,omitempty"`
+	// WritableRestoredFor is the start of mysqld after which this sidecar has opened it, until it is closed.
+	WritableRestoredFor state.Stamp `json:"reopened,omitzero"`
+	// Promoting says that it is opened in a switch that has not ended: an operator may name another meanwhile.
+	Promoting bool `json:"opens,omitempty"`
+	// RepointedEpoch is the last switch in which it had its part as a replica: a chain that is made
 	// afterwards is somebody's plan.
-	Followed uint64 `json:"followed,omitempty"`
-	// Stopped says that a switch has taken its receiver in hand, and Applied that no operator had stopped its applier. Retired
+	RepointedEpoch uint64 `json:"followed,omitempty"`
+	// ReceiverStopped says that a switch has taken its receiver in hand, and ApplierWasRunning that no operator had stopped its applier. EventsDisabledEpoch
 	// is the last failover after which its events were disabled.
-	Applied bool   `json:"applied,omitempty"`
-	Stopped bool   `json:"stopped,omitempty"`
-	Retired uint64 `json:"retired,omitempty"`
-	// Leased is a lease that was given up, until the server is seen open: it is opened as under that.
-	Leased *state.WriteLease `json:"leased,omitempty"`
-	// HandsOver is the epoch of the record on which this node, as a restarted primary, last proposed a successor.
-	HandsOver uint64 `json:"hands_over,omitempty"`
+	ApplierWasRunning   bool   `json:"applied,omitempty"`
+	ReceiverStopped     bool   `json:"stopped,omitempty"`
+	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
+	// ReleasedLease is a lease that was given up, until the server is seen open: it is opened as under that.
+	ReleasedLease *state.WriteLease `json:"leased,omitempty"`
+	// HandoverEpoch is the epoch of the record on which this node, as a restarted primary, last proposed a successor.
+	HandoverEpoch uint64 `json:"hands_over,omitempty"`
 	// Diverged is watchdog.Candidacy.Diverged.
 	Diverged bool `json:"diverged,omitempty"`
-	// Acknowledges is the start of mysqld since which it does as the last switch wants.
-	Acknowledges state.Stamp `json:"acknowledges,omitzero"`
+	// SemiSyncConfiguredFor is the start of mysqld since which it does as the last switch wants.
+	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
 }
 
-// NoteFile is where a note is kept in state_dir.
-const NoteFile = "role.json"
+// StateFile is where a note is kept in state_dir.
+const StateFile = "role.json"
 
-// NoteOf is the note of a server that an earlier release has seen last so.
-func NoteOf(last state.Observation, role state.Role) Note {
+// StateFromLastSeen is the note of a server that an earlier release has seen last so.
+func StateFromLastSeen(last state.Observation, role state.Role) PersistentState {
 	open := last.Writable() && (len(last.Sources) == 0 || role == state.RolePrimary)
-	return Note{Open: open, Sourced: open && len(last.Sources) > 0, Held: last.Reachable && !open && role == state.RolePrimary}
+	return PersistentState{WasWritable: open, HadSource: open && len(last.Sources) > 0, ManualReadOnly: last.Reachable && !open && role == state.RolePrimary}
 }
 
-// Keeper is this node's watchdog.Party.
-type Keeper struct {
+// Reconciler is this node's watchdog.Party.
+type Reconciler struct {
 	o     Options
 	seen  chan state.Observation // has room for one
 	turn  chan struct{}          // has room for one: who changes the server, the record or the note
-	note  Note
-	acted time.Time            // a look from before says nothing any more
-	told  atomic.Pointer[Note] // for who has no turn
+	note  PersistentState
+	acted time.Time                       // a look from before says nothing any more
+	told  atomic.Pointer[PersistentState] // for who has no turn
 	holds atomic.Bool
 	waits atomic.Pointer[state.Condition]
 
 	writable state.Observation // the last one in which the server took writes
-	checked  checkedStart
+	checked  heldStart
 	history  primaryHistory
 
-	examined examined
+	examined leasePrecheck
 	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
 	inquiry  chan struct{}                   // has room for one: who makes a failover here
 	stays    atomic.Pointer[state.Condition] // why a dead one is not
@@ -192,37 +192,37 @@ type Keeper struct {
 }
 
 // New makes a Keeper that does nothing by itself until it runs.
-func New(o Options) *Keeper {
+func New(o Options) *Reconciler {
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
 	}
-	k := &Keeper{o: o, note: o.Note, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
-	k.told.Store(&o.Note)
+	k := &Reconciler{o: o, note: o.InitialState, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
+	k.told.Store(&o.InitialState)
 	return k
 }
 
-// Reopened is that of its Note.
-func (k *Keeper) Reopened() time.Time { return k.told.Load().Reopened.Time }
+// WritableRestoredFor is that of its Note.
+func (k *Reconciler) WritableRestoredFor() time.Time { return k.told.Load().WritableRestoredFor.Time }
 
-// Seen takes a look of the loop's, and does not wait. None is given during a rebuild.
-func (k *Keeper) Seen(obs state.Observation) {
+// Notify takes a look of the loop's, and does not wait. None is given during a rebuild.
+func (k *Reconciler) Notify(obs state.Observation) {
 	select {
 	case k.seen <- obs:
 	default:
 	}
 }
 
-// Holds says that the server is being changed, so that a look at it says nothing.
-func (k *Keeper) Holds() bool { return k.holds.Load() }
+// Busy says that the server is being changed, so that a look at it says nothing.
+func (k *Reconciler) Busy() bool { return k.holds.Load() }
 
 // hold begins that; its end may be called twice.
-func (k *Keeper) hold() (end func()) {
+func (k *Reconciler) hold() (end func()) {
 	k.holds.Store(true)
-	return sync.OnceFunc(func() { k.holds.Store(false); k.waits.Store(nil); k.o.Look() })
+	return sync.OnceFunc(func() { k.holds.Store(false); k.waits.Store(nil); k.o.TriggerProbe() })
 }
 
 // Conditions are what this node waits for.
-func (k *Keeper) Conditions() (out []state.Condition) {
+func (k *Reconciler) Conditions() (out []state.Condition) {
 	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load(), k.noEvents.Load()} {
 		if c != nil {
 			out = append(out, *c)
@@ -241,7 +241,7 @@ const (
 )
 
 // Run does what is due, until ctx ends.
-func (k *Keeper) Run(ctx context.Context) error {
+func (k *Reconciler) Run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() { k.watch(ctx) })
@@ -260,12 +260,12 @@ func (k *Keeper) Run(ctx context.Context) error {
 		case ctx.Err() == nil && quote.News(&said, err.Error()):
 			k.o.Logger.Warn("the role change is not complete yet", "error", err)
 		}
-		_, held := errors.AsType[heldBack](err)
+		_, held := errors.AsType[keepReadOnlyError](err)
 		if held || errors.Is(err, model.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
 			continue
 		}
 		pause := failedPause
-		if k.record().Leased() != nil {
+		if k.record().CurrentLease() != nil {
 			pause = time.Second
 		}
 		if failures++; failures >= 3 && retry.Wait(ctx, pause) != nil {
@@ -275,7 +275,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 }
 
 // inTurn does something once nothing else is being done.
-func (k *Keeper) inTurn(ctx context.Context, do func(context.Context) error) error {
+func (k *Reconciler) inTurn(ctx context.Context, do func(context.Context) error) error {
 	select {
 	case k.turn <- struct{}{}:
 		defer func() { <-k.turn }()
@@ -286,7 +286,7 @@ func (k *Keeper) inTurn(ctx context.Context, do func(context.Context) error) err
 }
 
 // after goes on with a look of the loop's, which tells whether asking the group pays.
-func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
+func (k *Reconciler) after(ctx context.Context, obs state.Observation) error {
 	if obs.At.Before(k.acted) {
 		return nil
 	}
@@ -307,55 +307,55 @@ func (k *Keeper) after(ctx context.Context, obs state.Observation) error {
 	return err
 }
 
-func (k *Keeper) record() *state.PrimaryRecord { return k.o.Group.Primary() }
+func (k *Reconciler) record() *state.PrimaryRecord { return k.o.Consensus.Primary() }
 
-func (k *Keeper) keep(n Note) {
+func (k *Reconciler) keep(n PersistentState) {
 	if n != k.note {
 		k.note = n
 		k.told.Store(&n)
-		k.o.Keep(n)
+		k.o.SaveState(n)
 	}
 }
 
 // remember notes what a look shows.
-func (k *Keeper) remember(r *state.PrimaryRecord, obs *state.Observation) {
+func (k *Reconciler) remember(r *state.PrimaryRecord, obs *state.Observation) {
 	n := k.note
 	switch {
-	case !obs.Reachable, r.Switching():
+	case !obs.Reachable, r.ChangeInProgress():
 		return
 	case r != nil && r.Node != k.o.Node, r == nil && len(obs.Sources) > 0:
-		n.Open, n.Sourced, n.Held, n.Leased = false, false, false, nil
+		n.WasWritable, n.HadSource, n.ManualReadOnly, n.ReleasedLease = false, false, false, nil
 	case obs.Writable():
-		if (!n.Open || n.Leased != nil) && r != nil {
+		if (!n.WasWritable || n.ReleasedLease != nil) && r != nil {
 			k.startAsConfigured()
 		}
-		n.Leased = nil
-		n.Open, n.Sourced, n.Async, n.Held = true, len(obs.Sources) > 0, !obs.SemiSync.On, false
+		n.ReleasedLease = nil
+		n.WasWritable, n.HadSource, n.Async, n.ManualReadOnly = true, len(obs.Sources) > 0, !obs.SemiSync.On, false
 	case k.shut(obs):
-		n.Open, n.Held = false, true
+		n.WasWritable, n.ManualReadOnly = false, true
 	}
-	if obs.Shut {
-		n.Reopened = state.Stamp{}
+	if obs.MadeReadOnly {
+		n.WritableRestoredFor = state.Stamp{}
 	}
-	n.Opens = n.Opens && obs.Writable() && r != nil && r.Node != k.o.Node
-	n.Stopped = n.Stopped && obs.Source() != nil
-	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.Switch.FromServer {
-		n.Followed = r.Switch.Begun
+	n.Promoting = n.Promoting && obs.Writable() && r != nil && r.Node != k.o.Node
+	n.ReceiverStopped = n.ReceiverStopped && obs.Source() != nil
+	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.RoleChange.FromServer {
+		n.RepointedEpoch = r.RoleChange.StartEpoch
 	}
 	k.keep(n)
 }
 
 // shut says that somebody has closed the server on purpose.
-func (k *Keeper) shut(obs *state.Observation) bool {
-	leased := k.o.Holder.Armed() != nil || k.note.Leased != nil
-	return obs.Shut && !(leased && k.o.Holder.Fenced())
+func (k *Reconciler) shut(obs *state.Observation) bool {
+	leased := k.o.LeaseHolder.ActiveLease() != nil || k.note.ReleasedLease != nil
+	return obs.MadeReadOnly && !(leased && k.o.LeaseHolder.Fenced())
 }
 
-func (k *Keeper) startAsConfigured() {
-	if k.o.Holder.Armed() != nil {
+func (k *Reconciler) startAsConfigured() {
+	if k.o.LeaseHolder.ActiveLease() != nil {
 		return
 	}
-	if err := k.o.Manager.StartAsConfigured(); err != nil {
+	if err := k.o.ServiceManager.DisableReadOnlyStart(); err != nil {
 		k.o.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }
@@ -377,63 +377,63 @@ const (
 )
 
 // due is what the record asks of a server that was seen so.
-func (k *Keeper) due(r *state.PrimaryRecord, obs *state.Observation) task {
-	named, ending := r != nil && r.Node == k.o.Node, r.Stage() == state.StageEnding
-	startedClosed := !obs.Writable() && !k.shut(obs) && !k.note.Held && (len(obs.Sources) == 0 || k.note.Sourced)
+func (k *Reconciler) due(r *state.PrimaryRecord, obs *state.Observation) task {
+	named, ending := r != nil && r.Node == k.o.Node, r.Stage() == state.StageLeaseExpiring
+	startedClosed := !obs.Writable() && !k.shut(obs) && !k.note.ManualReadOnly && (len(obs.Sources) == 0 || k.note.HadSource)
 	switch {
-	case named && (r.Stage() == state.StageClosing || ending && obs.Reachable && r.Server == obs.ServerUUID):
+	case named && (r.Stage() == state.StageDemoting || ending && obs.Reachable && r.Server == obs.ServerUUID):
 		return giveUp
-	case r != nil && (ending || !named) && k.o.Holder.Armed() != nil && k.o.Holder.MayBeOpen():
+	case r != nil && (ending || !named) && k.o.LeaseHolder.ActiveLease() != nil && k.o.LeaseHolder.MayBeWritable():
 		return yield
-	case !obs.Reachable, k.o.Leaving():
+	case !obs.Reachable, k.o.OutOfService():
 		return nothing
-	case ending && !named && receivesFrom(r.Server, obs) && !(k.note.Stopped && mustKeepReceiving(obs)):
+	case ending && !named && receivesFrom(r.Server, obs) && !(k.note.ReceiverStopped && mustKeepReceiving(obs)):
 		return stopReceiving
 	case ending:
 		return nothing
-	case named && r.Stage() == state.StageOpening:
+	case named && r.Stage() == state.StagePromoting:
 		return takeOver
-	case r != nil && !named && k.note.Opens && obs.Writable():
+	case r != nil && !named && k.note.Promoting && obs.Writable():
 		return withdraw
-	case named && startedClosed && r.Server == obs.ServerUUID && (r.Switched() || r.Lease != nil || k.note.Leased != nil || k.o.Opens()),
-		r == nil && startedClosed && k.note.Open && k.o.Opens():
+	case named && startedClosed && r.Server == obs.ServerUUID && (r.PromotedByResilver() || r.Lease != nil || k.note.ReleasedLease != nil || k.o.AutoSetWritable()),
+		r == nil && startedClosed && k.note.WasWritable && k.o.AutoSetWritable():
 		return reopen
-	case named, r == nil, r.Stage() == state.StageClosing:
+	case named, r == nil, r.Stage() == state.StageDemoting:
 		return nothing
-	case k.note.Stopped:
+	case k.note.ReceiverStopped:
 		return follow
-	case !r.Switched(), obs.Writable():
+	case !r.PromotedByResilver(), obs.Writable():
 		return nothing
-	case r.FailedOver() != nil && r.Switch.From == k.o.Node && k.note.Retired != r.Switch.Begun:
+	case r.LastFailover() != nil && r.RoleChange.From == k.o.Node && k.note.EventsDisabledEpoch != r.RoleChange.StartEpoch:
 		return retire
-	case len(obs.Sources) == 0 && !obs.Shut && k.o.Manager.MayLack(obs.StartedAt): // the loop finds out whether it has crashed
+	case len(obs.Sources) == 0 && !obs.MadeReadOnly && k.o.ServiceManager.MayHaveLostRows(obs.StartedAt): // the loop finds out whether it has crashed
 		return nothing
-	case r.Switch.GivenUp == "" && k.note.Followed != r.Switch.Begun && leftBehind(r.Switch, obs):
+	case r.RoleChange.AbortReason == "" && k.note.RepointedEpoch != r.RoleChange.StartEpoch && leftBehind(r.RoleChange, obs):
 		return follow
-	case slices.Contains(r.Switch.Acknowledge, k.o.Node) && obs.Source() != nil && !state.SameStart(k.note.Acknowledges.Time, obs.StartedAt):
+	case slices.Contains(r.RoleChange.SemiSyncReplicas, k.o.Node) && obs.Source() != nil && !state.SameStart(k.note.SemiSyncConfiguredFor.Time, obs.StartedAt):
 		return acknowledge
 	}
 	return nothing
 }
 
 // wait tells what keeps a task from being done.
-func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
+func (k *Reconciler) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 	var c state.Condition
-	rival, kept := errors.AsType[rivalError](err)
-	hold, held := errors.AsType[heldBack](err)
+	rival, kept := errors.AsType[splitBrainError](err)
+	hold, held := errors.AsType[keepReadOnlyError](err)
 	switch {
 	case held:
 		c, err = hold.Condition, nil
 	case kept:
-		c, err = state.Condition{ID: state.KeptClosed, Node: string(rival)}, nil
-	case t == reopen && k.o.Holder.Fenced():
+		c, err = state.Condition{ID: state.KeptReadOnly, Node: string(rival)}, nil
+	case t == reopen && k.o.LeaseHolder.Fenced():
 		c.ID = state.Fenced
 	case t == reopen:
-		c.ID = state.Unopened
+		c.ID = state.AwaitingQuorum
 	case t == stopReceiving:
-		c = r.Switch.Condition()
+		c = r.RoleChange.Condition()
 	case t == giveUp, t == takeOver:
-		if c = r.Switch.Condition(); open && err != nil && !errors.Is(err, model.ErrNoQuorum) {
+		if c = r.RoleChange.Condition(); open && err != nil && !errors.Is(err, model.ErrNoQuorum) {
 			c.Object = k.o.Node
 		}
 	default: // the loop names a replica that is left behind
@@ -441,13 +441,13 @@ func (k *Keeper) wait(t task, r *state.PrimaryRecord, open bool, err error) {
 		return
 	}
 	if err != nil {
-		c.Quoted = state.Short(err.Error())
+		c.Quoted = state.OneLine(err.Error())
 	}
 	k.waits.Store(&c)
 }
 
-// Move implements watchdog.Party.
-func (k *Keeper) Move(ctx context.Context) (opened time.Duration, err error) {
+// Reconcile implements watchdog.Party.
+func (k *Reconciler) Reconcile(ctx context.Context) (opened time.Duration, err error) {
 	asked := time.Now()
 	err = k.inTurn(ctx, func(ctx context.Context) error {
 		at, err := k.move(context.WithoutCancel(ctx), true)
@@ -461,7 +461,7 @@ func (k *Keeper) Move(ctx context.Context) (opened time.Duration, err error) {
 
 // move does what is due by a majority's word and a look of this moment, and says when that has opened
 // the server. prompted says that the old primary has just asked all nodes.
-func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err error) {
+func (k *Reconciler) move(ctx context.Context, prompted bool) (opened time.Time, err error) {
 	ctx, cancel := context.WithTimeout(ctx, partLimit)
 	defer cancel()
 	defer func() { k.acted = time.Now() }()
@@ -474,12 +474,12 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	switch {
 	case t == nothing:
 	case t == yield: // for which nobody has to be asked
-		k.o.Holder.Close(ctx, "another node is being promoted")
+		k.o.LeaseHolder.Fence(ctx, "another node is being promoted")
 	case unconfirmed != nil && r != nil: // without a record nobody can have taken its place
 		err = unconfirmed
 	case t == giveUp:
 		why := "it was interrupted: the sidecar of " + k.o.Node + " restarted or lost quorum"
-		if r.FailedOver() != nil {
+		if r.LastFailover() != nil {
 			why = k.o.Node + " is back"
 		}
 		if err = k.giveUp(ctx, r, why); err == nil {
@@ -516,28 +516,28 @@ func (k *Keeper) move(ctx context.Context, prompted bool) (opened time.Time, err
 	return opened, err
 }
 
-func (k *Keeper) confirm(ctx context.Context) error {
+func (k *Reconciler) confirm(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
-	return k.o.Group.Confirm(ctx)
+	return k.o.Consensus.ReadBarrier(ctx)
 }
 
 // advance has the group record the next stage of r's switch, for a node's server, which takes the lease over.
-func (k *Keeper) advance(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.Switch) error {
-	return k.propose(ctx, r, state.PrimaryRecord{Node: node, Server: server, Switch: &s, Lease: r.Lease})
+func (k *Reconciler) advance(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.RoleChange) error {
+	return k.propose(ctx, r, state.PrimaryRecord{Node: node, Server: server, RoleChange: &s, Lease: r.Lease})
 }
 
-func (k *Keeper) propose(ctx context.Context, r *state.PrimaryRecord, next state.PrimaryRecord) error {
+func (k *Reconciler) propose(ctx context.Context, r *state.PrimaryRecord, next state.PrimaryRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
-	return k.o.Group.Advance(ctx, r.Epoch, next)
+	return k.o.Consensus.UpdatePrimary(ctx, r.Epoch, next)
 }
 
 // giveUp has the old primary stay. Where the next one was proposed, the group takes one of the two.
-func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string) error {
-	s := *r.Switch
-	s.Stage, s.GivenUp = state.StageOpening, state.Short(why)
-	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, model.ErrChanged) || k.record().Epoch == r.Epoch {
+func (k *Reconciler) giveUp(ctx context.Context, r *state.PrimaryRecord, why string) error {
+	s := *r.RoleChange
+	s.Stage, s.AbortReason = state.StagePromoting, state.OneLine(why)
+	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, model.ErrStateChanged) || k.record().Epoch == r.Epoch {
 		return err
 	}
 	return nil
@@ -545,34 +545,34 @@ func (k *Keeper) giveUp(ctx context.Context, r *state.PrimaryRecord, why string)
 
 // acknowledge gives a replica the side of semi-sync back that a switch has given it, whatever its
 // option file says.
-func (k *Keeper) acknowledge(ctx context.Context, obs *state.Observation) error {
-	anew, err := k.o.Server.Acknowledge(ctx)
+func (k *Reconciler) acknowledge(ctx context.Context, obs *state.Observation) error {
+	anew, err := k.o.Server.EnableSemiSyncReplica(ctx)
 	if err == nil && anew && obs.Source().Receiver.Running != state.ThreadStopped {
 		defer k.hold()()
 		err = k.o.Server.Reconnect(ctx)
 	}
 	if n := k.note; err == nil {
-		n.Acknowledges = state.StampOf(obs.StartedAt)
+		n.SemiSyncConfiguredFor = state.StampOf(obs.StartedAt)
 		k.keep(n)
 	}
 	return err
 }
 
-// answer is a node's.
-type answer[T any] struct {
+// peerResult is a node's.
+type peerResult[T any] struct {
 	is  T
 	err error
 }
 
 // each asks nodes side by side.
-func each[T any](nodes []string, ask func(node string) (T, error)) map[string]answer[T] {
-	answers := make([]answer[T], len(nodes))
+func each[T any](nodes []string, ask func(node string) (T, error)) map[string]peerResult[T] {
+	answers := make([]peerResult[T], len(nodes))
 	var all sync.WaitGroup
 	for i, node := range nodes {
 		all.Go(func() { answers[i].is, answers[i].err = ask(node) })
 	}
 	all.Wait()
-	out := map[string]answer[T]{}
+	out := map[string]peerResult[T]{}
 	for i, node := range nodes {
 		out[node] = answers[i]
 	}

@@ -18,7 +18,7 @@ import (
 
 // leftBehind says that a server is the old primary, or receives from it. One whose receiver an operator
 // has stopped is moved once that runs again.
-func leftBehind(s *state.Switch, obs *state.Observation) bool {
+func leftBehind(s *state.RoleChange, obs *state.Observation) bool {
 	src := obs.Source()
 	if src == nil {
 		return len(obs.Sources) == 0 && obs.ServerUUID == s.FromServer
@@ -28,9 +28,9 @@ func leftBehind(s *state.Switch, obs *state.Observation) bool {
 }
 
 // wouldFollow says that this sidecar would repoint its server if the recorded primary were replaced.
-func (k *Keeper) wouldFollow(obs *state.Observation) bool {
+func (k *Reconciler) wouldFollow(obs *state.Observation) bool {
 	r := k.record()
-	return r != nil && (k.told.Load().Stopped || leftBehind(&state.Switch{FromServer: r.Server, Failover: r.FailedOver()}, obs))
+	return r != nil && (k.told.Load().ReceiverStopped || leftBehind(&state.RoleChange{FromServer: r.Server, Failover: r.LastFailover()}, obs))
 }
 
 // receivesFrom says that a server's receiver is at that one, or tries to get there: MariaDB does not name
@@ -53,14 +53,14 @@ func stoppedByOperator(applier state.ThreadStatus) bool {
 }
 
 // stopped notes that this sidecar is in charge of the receiver until the server follows a primary.
-func (k *Keeper) stopped(applies bool) {
+func (k *Reconciler) stopped(applies bool) {
 	n := k.note
-	n.Stopped, n.Applied = true, applies || n.Stopped && n.Applied
+	n.ReceiverStopped, n.ApplierWasRunning = true, applies || n.ReceiverStopped && n.ApplierWasRunning
 	k.keep(n)
 }
 
 // stopReceiving has a replica acknowledge nothing more, and keep all that it has received.
-func (k *Keeper) stopReceiving(ctx context.Context, obs *state.Observation) error {
+func (k *Reconciler) stopReceiving(ctx context.Context, obs *state.Observation) error {
 	k.stopped(!stoppedByOperator(obs.Source().Applier))
 	if mustKeepReceiving(obs) {
 		return nil
@@ -68,15 +68,15 @@ func (k *Keeper) stopReceiving(ctx context.Context, obs *state.Observation) erro
 	return k.o.Server.StopReceiver(ctx)
 }
 
-// Fetch implements watchdog.Party.
-func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
+// CatchUpFrom implements watchdog.Party.
+func (k *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
 	return k.inTurn(ctx, func(ctx context.Context) error {
-		if r := k.record(); r.Stage() != state.StageEnding || r.Epoch != epoch {
-			return model.ErrChanged
+		if r := k.record(); r.Stage() != state.StageLeaseExpiring || r.Epoch != epoch {
+			return model.ErrStateChanged
 		}
 		defer k.hold()()
 		k.stopped(true) // whoever is the primary in the end, it is to follow that one
-		if err := k.o.Follower.Repoint(ctx, from, model.Repointing{KeepErrant: true}); err != nil {
+		if err := k.o.Repointer.Repoint(ctx, from, model.RepointOptions{KeepErrant: true}); err != nil {
 			return err
 		}
 		return k.connected(ctx, from, k.o.View().Nodes[from].ServerUUID)
@@ -85,20 +85,20 @@ func (k *Keeper) Fetch(ctx context.Context, epoch uint64, from string) error {
 
 // followOrLeave repoints the server. If it has transactions that the new primary lacks, or cannot follow
 // for another lasting reason, it is left to the loop, which archives what only this server has.
-func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
+func (k *Reconciler) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
 	// An earlier try may have stopped the applier, or cleared its error.
-	applied := k.note.Stopped && k.note.Applied
-	var how model.Repointing
+	applied := k.note.ReceiverStopped && k.note.ApplierWasRunning
+	var how model.RepointOptions
 	if src := obs.Source(); src != nil {
 		how.LeaveApplierStopped = stoppedByOperator(src.Applier) && !applied
-		how.KeepErrant = r.Switch != nil && r.Switch.From != k.o.Node
+		how.KeepErrant = r.RoleChange != nil && r.RoleChange.From != k.o.Node
 	}
 
 	err := errors.New("it is writable")
 	if !obs.Writable() {
 		err = k.follow(ctx, r, obs.StartedAt, how)
 	}
-	if err == nil || !k.note.Stopped && r.FailedOver() == nil || r.Switching() || errors.Is(err, model.ErrNotYet) {
+	if err == nil || !k.note.ReceiverStopped && r.LastFailover() == nil || r.ChangeInProgress() || errors.Is(err, model.ErrCausePersists) {
 		return err
 	}
 	now := k.o.Server.Observe(ctx)
@@ -111,21 +111,21 @@ func (k *Keeper) followOrLeave(ctx context.Context, r *state.PrimaryRecord, obs 
 	}
 	k.o.Logger.Warn("cannot repoint to the new primary yet", "primary", r.Node, "error", err)
 	n := k.note
-	n.Stopped, n.Followed = false, cmp.Or(r.Switch, &state.Switch{}).Begun
+	n.ReceiverStopped, n.RepointedEpoch = false, cmp.Or(r.RoleChange, &state.RoleChange{}).StartEpoch
 	k.keep(n)
 	return nil
 }
 
 // resume starts the threads that this sidecar has stopped, which would look stopped by an operator.
-func (k *Keeper) resume(ctx context.Context, obs *state.Observation, applied bool) error {
+func (k *Reconciler) resume(ctx context.Context, obs *state.Observation, applied bool) error {
 	src := obs.Source()
 	switch {
-	case !k.note.Stopped || src == nil || src.Receiver.Running != state.ThreadStopped:
+	case !k.note.ReceiverStopped || src == nil || src.Receiver.Running != state.ThreadStopped:
 		return nil
-	case obs.Writable() && src.Halted(): // somebody is promoting it
+	case obs.Writable() && src.BothStopped(): // somebody is promoting it
 		return nil
 	case mustKeepReceiving(obs): // a start would discard the relay log
-		if unapplied, err := k.o.Server.GTIDBeyond(ctx, src.Retrieved, 0, *obs); err != nil || unapplied != "" {
+		if unapplied, err := k.o.Server.ErrantGTIDs(ctx, src.Retrieved, 0, *obs); err != nil || unapplied != "" {
 			return err
 		}
 	}
@@ -136,23 +136,23 @@ func (k *Keeper) resume(ctx context.Context, obs *state.Observation, applied boo
 }
 
 // follow has the server that was started then replicate from the primary that a switch has made.
-func (k *Keeper) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time, how model.Repointing) error {
-	s := cmp.Or(r.Switch, &state.Switch{}) // an operator's word may have ended it
-	if slices.Contains(s.Acknowledge, k.o.Node) {
-		if _, err := k.o.Server.Acknowledge(ctx); err != nil {
+func (k *Reconciler) follow(ctx context.Context, r *state.PrimaryRecord, started time.Time, how model.RepointOptions) error {
+	s := cmp.Or(r.RoleChange, &state.RoleChange{}) // an operator's word may have ended it
+	if slices.Contains(s.SemiSyncReplicas, k.o.Node) {
+		if _, err := k.o.Server.EnableSemiSyncReplica(ctx); err != nil {
 			return err
 		}
 	}
 	k.o.Failpoint("switch-follows")
-	if err := k.o.Follower.Repoint(ctx, r.Node, how); err != nil {
+	if err := k.o.Repointer.Repoint(ctx, r.Node, how); err != nil {
 		return fmt.Errorf("repoint to %s: %w", r.Node, err)
 	}
-	k.keep(Note{Followed: s.Begun, Retired: k.note.Retired, Acknowledges: state.StampOf(started)})
+	k.keep(PersistentState{RepointedEpoch: s.StartEpoch, EventsDisabledEpoch: k.note.EventsDisabledEpoch, SemiSyncConfiguredFor: state.StampOf(started)})
 	return k.connected(ctx, r.Node, r.Server)
 }
 
 // connected waits for the receiver: the loop would take one that connects for a fault.
-func (k *Keeper) connected(ctx context.Context, node, server string) error {
+func (k *Reconciler) connected(ctx context.Context, node, server string) error {
 	return retry.Until(ctx, attachLimit, lookPace, func() (bool, error) {
 		obs := k.o.Server.Observe(ctx)
 		if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server {

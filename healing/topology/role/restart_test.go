@@ -47,18 +47,18 @@ func TestRestartedPrimaryThatIsBehindHandsOver(t *testing.T) {
 
 // TestHandOverAmidLostMessages: a proposal that is lost, unanswered or late never leaves two servers writable.
 func TestHandOverAmidLostMessages(t *testing.T) {
-	for _, m := range []mishap{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
+	for _, m := range []injectedFault{{name: "lost", lost: true}, {name: "unanswered", unanswered: true}, {name: "late", late: true}} {
 		for step := range 40 {
 			inLeased(t, setting{semiSync: true}, func(w *world) {
 				db1, steps := w.nodes[0], 0
 				w.with(func() {
 					db1.crashUnverified(2 * time.Second)
-					w.trouble = func(n *node) mishap {
+					w.trouble = func(n *node) injectedFault {
 						if n != db1 || db1.down {
-							return mishap{}
+							return injectedFault{}
 						}
 						if steps++; steps != step {
-							return mishap{}
+							return injectedFault{}
 						}
 						db1.conditions = nil // so that it would rather open itself next
 						return m
@@ -80,15 +80,15 @@ func TestPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
 
 		keeper := w.keeperOf("db1")
 		behind := state.State{Conditions: keeper.Conditions()}.Get(state.PrimaryBehind)
-		if !strings.Contains(behind.Cure(), "`resilver switch db2`") {
+		if !strings.Contains(behind.Hint(), "`resilver switch db2`") {
 			t.Errorf("db1 says %v", keeper.Conditions())
 		}
-		if keeper.Open(w.life, false) == nil {
+		if keeper.SetWritable(w.life, false) == nil {
 			t.Error("resilver open discards transactions")
 		}
 
 		w.with(func() { w.nodes[0].runsEvent = false }) // MySQL runs none while it is read-only
-		if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+		if out, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
 		if next, _ := w.opened(nil, time.Second); next != "db2" {
@@ -107,7 +107,7 @@ func TestSwitchFromAPrimaryThatNobodyOpens(t *testing.T) {
 			w.nodes[0].crashAndForget(2 * time.Second)
 		})
 		time.Sleep(10 * time.Second)
-		if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil {
+		if out, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil {
 			t.Errorf("switch: %+v, %v", out, err)
 		}
 	})
@@ -195,8 +195,8 @@ func TestStaleReplicasNeedAnOperator(t *testing.T) {
 			if !waits {
 				return
 			}
-			out, err := w.keeperOf("db2").FailOver(w.life, model.SwitchOrder{By: "ann", Lose: true})
-			if err != nil || out.RestedSeconds == nil || out.Failover.Lacks == "" {
+			out, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", AllowDataLoss: true})
+			if err != nil || out.WriteDowntimeSeconds == nil || out.Failover.MissingGTIDs == "" {
 				t.Errorf("switch --lose: %+v, %v", out, err)
 			}
 		})

@@ -30,8 +30,8 @@ const (
 	eventsRest = time.Second
 )
 
-// Switch implements watchdog.Party.
-func (k *Keeper) Switch(ctx context.Context, o model.SwitchOrder) (out model.Switched, err error) {
+// Switchover implements watchdog.Party.
+func (k *Reconciler) Switchover(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
 	err = k.inTurn(ctx, func(ctx context.Context) error {
 		defer func() { k.acted = time.Now() }()
 		if err := k.confirm(ctx); err != nil {
@@ -39,14 +39,14 @@ func (k *Keeper) Switch(ctx context.Context, o model.SwitchOrder) (out model.Swi
 		}
 		r := k.record()
 		if r == nil || r.Node != k.o.Node || r.Epoch != o.Epoch {
-			return model.ErrChanged
+			return model.ErrStateChanged
 		}
 		if restarted, handled, err := k.switchRestarted(ctx, r, o); handled {
 			out = restarted
 			return err
 		}
 		f, planned, err := k.plan(ctx, r, o)
-		if out = planned; err != nil || o.Plan || len(model.Failing(out.Guards)) > 0 {
+		if out = planned; err != nil || o.DryRun || len(model.Failing(out.Guards)) > 0 {
 			return err
 		}
 		if err := k.catchUp(ctx, f.next); err != nil {
@@ -61,14 +61,14 @@ func (k *Keeper) Switch(ctx context.Context, o model.SwitchOrder) (out model.Swi
 }
 
 // catchUp waits until little is left for the time without writes.
-func (k *Keeper) catchUp(ctx context.Context, next string) error {
+func (k *Reconciler) catchUp(ctx context.Context, next string) error {
 	for began := time.Now(); ; {
 		position, err := k.o.Server.Position(ctx)
 		if err != nil {
 			return err
 		}
 		asked := time.Now()
-		if err := k.o.Peers.Party(next).Await(ctx, position, catchUpLimit); err != nil {
+		if err := k.o.Peers.Peer(next).WaitForPosition(ctx, position, catchUpLimit); err != nil {
 			return err
 		}
 		took := time.Since(asked)
@@ -76,30 +76,30 @@ func (k *Keeper) catchUp(ctx context.Context, next string) error {
 		case took <= closeBy, time.Since(began) >= catchUpLimit/3 && took <= awaitLimit/2:
 			return nil
 		case time.Since(began) >= catchUpLimit:
-			return fmt.Errorf("%s is still %s behind: try again under a lower write load", next, state.Took(took))
+			return fmt.Errorf("%s is still %s behind: try again under a lower write load", next, state.FormatDuration(took))
 		}
 	}
 }
 
 // make is a switch whose guards have passed.
-func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by string, out *model.Switched) error {
+func (k *Reconciler) make(ctx context.Context, r *state.PrimaryRecord, f *switchoverFacts, by string, out *model.SwitchoverResult) error {
 	s := f.switchOf(r, by)
 	if err := k.advance(ctx, r, r.Node, r.Server, s); err != nil {
 		return fmt.Errorf("%s was not demoted: %w", r.Node, err)
 	}
-	if r = k.record(); r.Stage() != state.StageClosing {
-		return model.ErrChanged
+	if r = k.record(); r.Stage() != state.StageDemoting {
+		return model.ErrStateChanged
 	}
 	k.o.Logger.Info("starting a switchover", "to", s.To, "by", by)
 	k.o.Failpoint("switch-begun")
 	// No other server is to be opened while this one could come up open.
-	if err := errors.Join(k.o.Manager.StartClosed(), k.endEvents(ctx, s.Events)); err != nil {
+	if err := errors.Join(k.o.ServiceManager.EnableReadOnlyStart(), k.endEvents(ctx, s.Events)); err != nil {
 		return k.back(ctx, r, err)
 	}
 	end := k.hold()
 	defer end()
 	rests := time.Now()
-	closed, err := k.o.Server.Resign(ctx)
+	closed, err := k.o.Server.Demote(ctx)
 	if err != nil {
 		return k.back(ctx, r, fmt.Errorf("set %s read-only: %w", r.Node, err))
 	}
@@ -111,8 +111,8 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 		return k.back(ctx, r, err)
 	}
 	k.o.Failpoint("switch-caught-up")
-	s.Stage = state.StageOpening
-	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, model.ErrChanged) {
+	s.Stage = state.StagePromoting
+	if err := k.advance(ctx, r, s.To, f.standings[s.To].is.Observation.ServerUUID, s); errors.Is(err, model.ErrStateChanged) {
 		release()
 		return k.back(ctx, r, errors.New("an operator has chosen a primary in the meantime"))
 	} else if err != nil {
@@ -124,14 +124,14 @@ func (k *Keeper) make(ctx context.Context, r *state.PrimaryRecord, f *facts, by 
 
 // endEvents leaves events to the next primary. A scheduler that starts one at that moment writes its
 // status back (seen on MariaDB 10.11), and read_only would not hold it there.
-func (k *Keeper) endEvents(ctx context.Context, events []state.Event) error {
+func (k *Reconciler) endEvents(ctx context.Context, events []state.Event) error {
 	for tries := 1; ; tries++ {
 		if len(events) > 0 {
-			if err := errors.Join(k.o.Server.RunEvents(ctx, events, false), retry.Wait(ctx, eventsRest)); err != nil {
+			if err := errors.Join(k.o.Server.SetEventsEnabled(ctx, events, false), retry.Wait(ctx, eventsRest)); err != nil {
 				return err
 			}
 		}
-		now, err := k.o.Server.Duties(ctx)
+		now, err := k.o.Server.PrimarySettings(ctx)
 		if err != nil || len(now.Events) == 0 {
 			return err
 		}
@@ -142,14 +142,14 @@ func (k *Keeper) endEvents(ctx context.Context, events []state.Event) error {
 }
 
 // handOver returns all that the closed primary has, once the next one has it, too.
-func (k *Keeper) handOver(ctx context.Context, closed model.Resigned, next string) (string, error) {
+func (k *Reconciler) handOver(ctx context.Context, closed model.DemotedPrimary, next string) (string, error) {
 	position, err := closed.Position(ctx)
 	if err != nil {
 		return "", err
 	}
 	within, cancel := context.WithTimeout(ctx, awaitLimit+askLimit)
 	defer cancel()
-	if err := k.o.Peers.Party(next).Await(within, position, awaitLimit); err != nil {
+	if err := k.o.Peers.Peer(next).WaitForPosition(within, position, awaitLimit); err != nil {
 		return "", err
 	}
 	now, err := closed.Position(ctx)
@@ -161,7 +161,7 @@ func (k *Keeper) handOver(ctx context.Context, closed model.Resigned, next strin
 
 // back opens the old primary again, for which nobody is asked: no other can be recorded. What is left
 // undone here the record has this node do later.
-func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) error {
+func (k *Reconciler) back(ctx context.Context, r *state.PrimaryRecord, why error) error {
 	if now := k.record(); now.Node != r.Node { // by an operator's word, or a failover
 		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", now.Node, why)
 	}
@@ -169,13 +169,13 @@ func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) er
 	k.opens()
 	if now := k.o.Server.Observe(ctx); now.Reachable && !state.SameStart(now.StartedAt, k.writable.StartedAt) {
 		is = "was restarted, and is made writable once it has been checked"
-	} else if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
+	} else if err := k.openServer(ctx, r.RoleChange.SemiSync); err != nil {
 		is = fmt.Sprintf("will be made writable as soon as possible (%v)", err)
-	} else if err := k.o.Server.RunEvents(ctx, r.Switch.Events, true); err != nil {
+	} else if err := k.o.Server.SetEventsEnabled(ctx, r.RoleChange.Events, true); err != nil {
 		k.o.Logger.Warn("cannot re-enable the scheduled events yet", "error", err)
 	}
 	k.holds.Store(false)
-	k.o.Look()
+	k.o.TriggerProbe()
 	k.o.Failpoint("switch-reopened")
 	if err := k.giveUp(ctx, r, why.Error()); err == nil {
 		_, _ = k.move(ctx, true) // or at the next look
@@ -184,27 +184,27 @@ func (k *Keeper) back(ctx context.Context, r *state.PrimaryRecord, why error) er
 }
 
 // forward has all nodes do their parts, side by side.
-func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release func(), out *model.Switched) error {
+func (k *Reconciler) forward(ctx context.Context, f *switchoverFacts, rests time.Time, release func(), out *model.SwitchoverResult) error {
 	asked, nodes := time.Now(), f.answering()
 	moved := each(nodes, func(node string) (time.Duration, error) {
 		if node != k.o.Node {
-			return k.o.Peers.Party(node).Move(ctx)
+			return k.o.Peers.Peer(node).Reconcile(ctx)
 		}
-		if len(f.own().Duties.Privileged) > 0 {
+		if len(f.own().PrimarySettings.Privileged) > 0 {
 			_ = retry.Wait(ctx, linger-time.Since(rests))
 		}
 		release()
 		r := k.record()
 		if r.Stage() == "" || r.Node == k.o.Node { // an operator has named another
-			return 0, model.ErrChanged
+			return 0, model.ErrStateChanged
 		}
-		return 0, k.follow(ctx, r, f.own().Observation.StartedAt, model.Repointing{})
+		return 0, k.follow(ctx, r, f.own().Observation.StartedAt, model.RepointOptions{})
 	})
 	for _, node := range f.nodes {
 		if err := moved[node].err; err != nil && node != f.next {
-			out.Left = append(out.Left, fmt.Sprintf("%s is not repointed yet: %v", node, err))
+			out.Pending = append(out.Pending, fmt.Sprintf("%s is not repointed yet: %v", node, err))
 		} else if !slices.Contains(nodes, node) {
-			out.Left = append(out.Left, node+" will be repointed when it returns")
+			out.Pending = append(out.Pending, node+" will be repointed when it returns")
 		}
 	}
 	next := moved[f.next]
@@ -214,32 +214,32 @@ func (k *Keeper) forward(ctx context.Context, f *facts, rests time.Time, release
 	if next.is == 0 { // it had not waited to be asked
 		next.is = time.Since(asked)
 	}
-	out.RestedSeconds = new((asked.Sub(rests) + next.is).Seconds())
-	k.o.Logger.Info("switchover complete", "to", f.next, "rested", *out.RestedSeconds)
+	out.WriteDowntimeSeconds = new((asked.Sub(rests) + next.is).Seconds())
+	k.o.Logger.Info("switchover complete", "to", f.next, "rested", *out.WriteDowntimeSeconds)
 	return nil
 }
 
-// Standing implements watchdog.Party.
-func (k *Keeper) Standing(ctx context.Context, next string) (s model.Standing, err error) {
+// SwitchoverStatus implements watchdog.Party.
+func (k *Reconciler) SwitchoverStatus(ctx context.Context, next string) (s model.SwitchoverStatus, err error) {
 	if s.PeerState = k.o.Self(ctx); !s.Observation.Reachable {
 		return s, errors.New("mysqld is not responding: " + s.Observation.Err)
 	}
-	if s.Duties, err = k.o.Server.Duties(ctx); err != nil {
+	if s.PrimarySettings, err = k.o.Server.PrimarySettings(ctx); err != nil {
 		return s, err
 	}
-	s.Candidacy, s.Follows = k.candidacy(ctx), k.wouldFollow(&s.Observation)
-	if s.Follows && next != k.o.Node {
-		if err := k.o.Follower.Prepare(ctx, next); err != nil {
-			s.Stays = state.Short(err.Error())
+	s.Candidacy, s.WillRepoint = k.candidacy(ctx), k.wouldFollow(&s.Observation)
+	if s.WillRepoint && next != k.o.Node {
+		if err := k.o.Repointer.PrepareRepoint(ctx, next); err != nil {
+			s.RepointBlocker = state.OneLine(err.Error())
 		}
 	}
 	return s, nil
 }
 
-// Await implements watchdog.Party. It is the last question to the next primary before that is recorded,
+// WaitForPosition implements watchdog.Party. It is the last question to the next primary before that is recorded,
 // so it also fails for a lock that was taken since the plan was made.
-func (k *Keeper) Await(ctx context.Context, position string, within time.Duration) error {
-	err := k.o.Server.Await(ctx, position, min(within, catchUpLimit))
+func (k *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
+	err := k.o.Server.WaitForPosition(ctx, position, min(within, catchUpLimit))
 	if lock := k.candidacy(ctx).Lock; lock.Kind != "" {
 		return errors.New(lock.Describe(k.o.Node))
 	}

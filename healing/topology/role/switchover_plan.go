@@ -18,24 +18,24 @@ import (
 // has seen, or why it refuses and how to fix that.
 var clusterChecks = []struct {
 	id, want string
-	judge    func(f *facts) (seen, why, cure string)
+	judge    func(f *switchoverFacts) (seen, why, cure string)
 }{
-	{"lease", "free", (*facts).lease},
-	{"primary", "writable, with no source", (*facts).primary},
-	{"starts-closed", "read-only after its next start", (*facts).startsClosed},
+	{"lease", "free", (*switchoverFacts).lease},
+	{"primary", "writable, with no source", (*switchoverFacts).primary},
+	{"starts-closed", "read-only after its next start", (*switchoverFacts).startsClosed},
 }
 
-// Overridable are the ids of the guards that an operator may let fail.
-func Overridable() []string { return append(promotion.Overridable(), guardFenced) }
+// OverridableGuards are the ids of the guards that an operator may let fail.
+func OverridableGuards() []string { return append(promotion.OverridableGuards(), guardFenced) }
 
-// facts are what the guards go by.
-type facts struct {
+// switchoverFacts are what the guards go by.
+type switchoverFacts struct {
 	self, next string
 	nodes      []string // all, in order
-	standings  map[string]answer[model.Standing]
+	standings  map[string]peerResult[model.SwitchoverStatus]
 	primaryNow state.Observation // taken after all others, so it has everything that they have received
 	group      model.LeaseState
-	closes     answer[bool] // this server will start closed
+	closes     peerResult[bool] // this server will start closed
 }
 
 // standingLimit bounds the questions to a node, among which is a login at the next primary.
@@ -43,23 +43,23 @@ const standingLimit = 10 * time.Second
 
 // plan chooses the next primary, and judges the switchover to it. Whether the others can log in at a
 // candidate is tried only for the one that is first in the ranking, which may then change.
-func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o model.SwitchOrder) (*facts, model.Switched, error) {
+func (k *Reconciler) plan(ctx context.Context, r *state.PrimaryRecord, o model.SwitchoverRequest) (*switchoverFacts, model.SwitchoverResult, error) {
 	v := k.o.View()
-	replicas := v.Which(func(name string, _ state.NodeView) bool { return name != v.Self })
+	replicas := v.NamesWhere(func(name string, _ state.NodeView) bool { return name != v.Self })
 	if len(replicas) == 0 {
-		none := model.Guard{ID: promotion.GuardCandidate, Want: "a replica", Verdict: model.Fail, Reason: "there is no other node", Cure: "add a replica: docs/install.md"}
-		return nil, model.Switched{From: r.Node, Guards: []model.Guard{none}}, nil
+		none := model.Guard{ID: promotion.GuardCandidate, Want: "a replica", Verdict: model.Fail, Reason: "there is no other node", Hint: "add a replica: docs/install.md"}
+		return nil, model.SwitchoverResult{From: r.Node, Guards: []model.Guard{none}}, nil
 	}
 
-	var f *facts
+	var f *switchoverFacts
 	var ranking promotion.Ranking
 	refusedLogins := map[string]map[string]string{} // by follower, then by candidate
 	tried := map[string]bool{}
 	for next := cmp.Or(o.To, replicas[0]); ; {
 		f = k.gather(ctx, v, next)
-		c := &counter{sets: k.o.Server, ctx: ctx}
+		c := &gtidCalculator{gtidArithmetic: k.o.Server, ctx: ctx}
 		if ranking = promotion.Rank(f.cluster(k.o.MaxLag(), o, refusedLogins), c); c.err != nil {
-			return nil, model.Switched{From: r.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", c.err)
+			return nil, model.SwitchoverResult{From: r.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", c.err)
 		}
 
 		// Lag may change the order at each round, so no node is tried more than twice.
@@ -69,14 +69,14 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o model.Switc
 		tried[next], next = true, ranking[0].Name
 	}
 
-	f.closes.is, f.closes.err = k.o.Manager.MayStartClosed(ctx, f.primaryNow)
-	chosen := ranking.Named(f.next)
+	f.closes.is, f.closes.err = k.o.ServiceManager.CanStartReadOnly(ctx, f.primaryNow)
+	chosen := ranking.ByName(f.next)
 	if chosen == nil { // the order names this node
-		return nil, model.Switched{From: r.Node}, model.ErrChanged
+		return nil, model.SwitchoverResult{From: r.Node}, model.ErrStateChanged
 	}
-	out := model.Switched{From: r.Node, To: f.next, Guards: append(f.judgeCluster(), chosen.Guards...)}
+	out := model.SwitchoverResult{From: r.Node, To: f.next, Guards: append(f.judgeCluster(), chosen.Guards...)}
 	if o.To == "" {
-		out.PassedOver = ranking.Where(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
+		out.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
 	if chosen.Eligible() {
 		out.Steps, out.Warnings = f.steps(), f.warnings()
@@ -84,21 +84,21 @@ func (k *Keeper) plan(ctx context.Context, r *state.PrimaryRecord, o model.Switc
 	return f, out, nil
 }
 
-func (k *Keeper) gather(ctx context.Context, v state.View, next string) *facts {
-	f := &facts{self: k.o.Node, next: next, nodes: v.Names(), group: k.o.Group.State()}
-	f.standings = each(f.nodes, func(node string) (model.Standing, error) {
+func (k *Reconciler) gather(ctx context.Context, v state.View, next string) *switchoverFacts {
+	f := &switchoverFacts{self: k.o.Node, next: next, nodes: v.Names(), group: k.o.Consensus.State()}
+	f.standings = each(f.nodes, func(node string) (model.SwitchoverStatus, error) {
 		ctx, cancel := context.WithTimeout(ctx, standingLimit)
 		defer cancel()
-		return k.party(node).Standing(ctx, next)
+		return k.party(node).SwitchoverStatus(ctx, next)
 	})
 	f.primaryNow = k.o.Server.Observe(ctx)
 	return f
 }
 
-func (f *facts) judgeCluster() (guards []model.Guard) {
+func (f *switchoverFacts) judgeCluster() (guards []model.Guard) {
 	for _, c := range clusterChecks {
 		g := model.Guard{ID: c.id, Want: c.want, Verdict: model.Pass}
-		if g.Value, g.Reason, g.Cure = c.judge(f); g.Reason != "" {
+		if g.Value, g.Reason, g.Hint = c.judge(f); g.Reason != "" {
 			g.Verdict = model.Fail
 		}
 		guards = append(guards, g)
@@ -106,39 +106,39 @@ func (f *facts) judgeCluster() (guards []model.Guard) {
 	return guards
 }
 
-func (f *facts) own() *model.Standing { return new(f.standings[f.self].is) }
+func (f *switchoverFacts) own() *model.SwitchoverStatus { return new(f.standings[f.self].is) }
 
 // which names the nodes that have answered so.
-func (f *facts) which(is func(node string, s *model.Standing) bool) []string {
+func (f *switchoverFacts) which(is func(node string, s *model.SwitchoverStatus) bool) []string {
 	return slices.DeleteFunc(slices.Clone(f.nodes), func(node string) bool {
 		a := f.standings[node]
 		return a.err != nil || !is(node, &a.is)
 	})
 }
 
-func (f *facts) answering() []string {
-	return f.which(func(string, *model.Standing) bool { return true })
+func (f *switchoverFacts) answering() []string {
+	return f.which(func(string, *model.SwitchoverStatus) bool { return true })
 }
 
-func (f *facts) following() []string {
-	return f.which(func(node string, s *model.Standing) bool { return s.Follows && node != f.next })
+func (f *switchoverFacts) following() []string {
+	return f.which(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.next })
 }
 
-func (f *facts) lease() (seen, why, cure string) {
+func (f *switchoverFacts) lease() (seen, why, cure string) {
 	switch g := f.group; {
-	case len(g.Awaited) > 0:
-		return "mixed releases", state.AwaitedText(g.Awaited), "upgrade the sidecars"
-	case len(g.KeptOut) > 0:
-		return "mixed releases", state.KeptOutText(g.KeptOut[0]), "upgrade the sidecars"
-	case g.Primary.Switching():
-		return "a switchover", g.Primary.Switch.Condition().Words(), "wait for it to finish; `resilver status` shows its progress"
+	case len(g.AwaitingUpgrade) > 0:
+		return "mixed releases", state.UpgradePendingMessage(g.AwaitingUpgrade), "upgrade the sidecars"
+	case len(g.Downgraded) > 0:
+		return "mixed releases", state.OutdatedSidecarMessage(g.Downgraded[0]), "upgrade the sidecars"
+	case g.Primary.ChangeInProgress():
+		return "a switchover", g.Primary.RoleChange.Condition().Message(), "wait for it to finish; `resilver status` shows its progress"
 	case g.Lease != nil:
 		return "held", fmt.Sprintf("%s holds the rebuild lease (%s, %s)", g.Lease.Holder, g.Lease.Trigger, g.Lease.ID), "wait for it to finish, or run `resilver cancel` on " + g.Lease.Holder
 	}
 	return "free", "", ""
 }
 
-func (f *facts) primary() (seen, why, cure string) {
+func (f *switchoverFacts) primary() (seen, why, cure string) {
 	switch obs, err := f.own().Observation, f.standings[f.self].err; {
 	case err != nil:
 		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, promote a replica (docs/failover.md)"
@@ -156,7 +156,7 @@ func (f *facts) primary() (seen, why, cure string) {
 
 const startClosed = "add `read_only=ON` (MySQL: `super_read_only=ON`) to the primary's option file, and remove any `read_only` set with `SET PERSIST`"
 
-func (f *facts) startsClosed() (seen, why, cure string) {
+func (f *switchoverFacts) startsClosed() (seen, why, cure string) {
 	switch {
 	case f.closes.err != nil:
 		return "unknown", "cannot determine whether " + f.self + " starts read-only: " + f.closes.err.Error(), "run `resilver doctor` on " + f.self
@@ -167,25 +167,25 @@ func (f *facts) startsClosed() (seen, why, cure string) {
 }
 
 // switchOf is the record of the switch as it begins.
-func (f *facts) switchOf(r *state.PrimaryRecord, by string) state.Switch {
-	own := f.own().Duties
-	s := state.Switch{Begun: r.Epoch, Stage: state.StageClosing, From: r.Node, FromServer: r.Server, To: f.next, By: by, Again: r.Switched(), Events: own.Events, SemiSync: own.SemiSync}
+func (f *switchoverFacts) switchOf(r *state.PrimaryRecord, by string) state.RoleChange {
+	own := f.own().PrimarySettings
+	s := state.RoleChange{StartEpoch: r.Epoch, Stage: state.StageDemoting, From: r.Node, FromServer: r.Server, To: f.next, By: by, FromWasPromoted: r.PromotedByResilver(), Events: own.Events, SemiSync: own.SemiSync}
 	if s.SemiSync == nil {
 		return s
 	}
-	s.Acknowledge = append(f.which(func(_ string, s *model.Standing) bool { return s.Observation.SemiSync.Replica }), f.self)
+	s.SemiSyncReplicas = append(f.which(func(_ string, s *model.SwitchoverStatus) bool { return s.Observation.SemiSync.Replica }), f.self)
 	for _, node := range f.nodes {
-		if f.standings[node].err != nil && r.Switch != nil && slices.Contains(r.Switch.Acknowledge, node) {
-			s.Acknowledge = append(s.Acknowledge, node)
+		if f.standings[node].err != nil && r.RoleChange != nil && slices.Contains(r.RoleChange.SemiSyncReplicas, node) {
+			s.SemiSyncReplicas = append(s.SemiSyncReplicas, node)
 		}
 	}
-	s.Acknowledge = slices.Compact(slices.Sorted(slices.Values(s.Acknowledge)))
+	s.SemiSyncReplicas = slices.Compact(slices.Sorted(slices.Values(s.SemiSyncReplicas)))
 	return s
 }
 
 // steps say what the switch does.
-func (f *facts) steps() []string {
-	own := f.own().Duties
+func (f *switchoverFacts) steps() []string {
+	own := f.own().PrimarySettings
 	steps := []string{"wait until " + f.next + " has caught up, then block new rebuilds"}
 	add := func(is bool, format string, args ...any) {
 		if is {
@@ -207,8 +207,8 @@ func (f *facts) steps() []string {
 }
 
 // warnings name the connected accounts that could go on writing to the old primary.
-func (f *facts) warnings() []string {
-	own := f.own().Duties
+func (f *switchoverFacts) warnings() []string {
+	own := f.own().PrimarySettings
 	if len(own.Privileged) == 0 {
 		return nil
 	}

@@ -25,8 +25,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var seeds = flag.Int("role.seeds", 20, "how many runs of the tests amid mishaps")
 
 // mishaps are all that go wrong.
-func mishaps() []mishap {
-	all := []mishap{
+func mishaps() []injectedFault {
+	all := []injectedFault{
 		{name: "pauses", pause: 20 * time.Second}, {name: "is lost", lost: true}, {name: "is not answered", unanswered: true}, {name: "comes late", late: true},
 		{name: "all are cut off", to: func(w *world, _ *node) {
 			for _, n := range w.nodes {
@@ -35,8 +35,8 @@ func mishaps() []mishap {
 		}},
 	}
 	for i := range 3 {
-		of := func(what string, do func(*node)) mishap {
-			return mishap{name: fmt.Sprintf("db%d %s", i+1, what), to: func(w *world, _ *node) { do(w.nodes[i]) }}
+		of := func(what string, do func(*node)) injectedFault {
+			return injectedFault{name: fmt.Sprintf("db%d %s", i+1, what), to: func(w *world, _ *node) { do(w.nodes[i]) }}
 		}
 		all = append(all,
 			of("loses its sidecar", func(n *node) { n.killSidecar(3 * time.Second) }),
@@ -60,8 +60,8 @@ func TestSwitchWithAMishapAtEachStep(t *testing.T) {
 	for _, newer := range []bool{false, true} { // with semi-sync, and every server starts closed
 		steps, runs, switched := 0, 0, 0
 		inWorld(t, newer, newer, func(t *testing.T, w *world) {
-			w.with(func() { w.trouble = func(*node) mishap { steps++; return mishap{} } })
-			if out, err := w.switches(model.SwitchOrder{To: "db2"}); err != nil || out.RestedSeconds == nil || len(out.Left) > 0 {
+			w.with(func() { w.trouble = func(*node) injectedFault { steps++; return injectedFault{} } })
+			if out, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil || out.WriteDowntimeSeconds == nil || len(out.Pending) > 0 {
 				t.Fatalf("without a mishap: %+v, %v", out, err)
 			}
 			w.with(func() {
@@ -76,18 +76,18 @@ func TestSwitchWithAMishapAtEachStep(t *testing.T) {
 				inWorld(t, newer, newer, func(t *testing.T, w *world) {
 					step := 0
 					w.with(func() {
-						w.trouble = func(*node) mishap {
+						w.trouble = func(*node) injectedFault {
 							if step++; step-1 == at {
 								return m
 							}
-							return mishap{}
+							return injectedFault{}
 						}
 					})
-					out, err := w.switches(model.SwitchOrder{To: "db2"})
+					out, err := w.switches(model.SwitchoverRequest{To: "db2"})
 					primary := w.settles()
 					if runs++; primary == "db2" {
 						switched++
-					} else if out.RestedSeconds != nil {
+					} else if out.WriteDowntimeSeconds != nil {
 						w.with(func() { w.fail("it has said that it has switched (%v)", err) })
 					}
 				})
@@ -111,14 +111,14 @@ func TestSwitchesAmidMishaps(t *testing.T) {
 				var to string
 				w.with(func() {
 					to = fmt.Sprint("db", 1+(slices.Index(w.nodes, w.named(w.record.Node))+1+random.IntN(2))%3)
-					w.trouble = func(*node) mishap {
+					w.trouble = func(*node) injectedFault {
 						if random.IntN(40) > 0 {
-							return mishap{}
+							return injectedFault{}
 						}
 						return all[random.IntN(len(all))]
 					}
 				})
-				_, _ = w.switches(model.SwitchOrder{To: to})
+				_, _ = w.switches(model.SwitchoverRequest{To: to})
 				time.Sleep(30 * time.Second)
 				if w.settles() == to {
 					switched++
@@ -139,16 +139,16 @@ func TestOldPrimaryOpensWithoutAMajority(t *testing.T) {
 	inWorld(t, true, true, func(t *testing.T, w *world) {
 		db1 := w.nodes[0]
 		w.with(func() {
-			w.trouble = func(*node) mishap {
+			w.trouble = func(*node) injectedFault {
 				if !db1.open {
 					db1.cut = time.Now().Add(time.Minute)
 				}
-				return mishap{}
+				return injectedFault{}
 			}
 		})
-		_, err := w.switches(model.SwitchOrder{To: "db2"})
+		_, err := w.switches(model.SwitchoverRequest{To: "db2"})
 		w.with(func() {
-			if err == nil || !db1.open || !db1.runsEvent || w.record.Stage() != state.StageClosing {
+			if err == nil || !db1.open || !db1.runsEvent || w.record.Stage() != state.StageDemoting {
 				w.fail("%v; open %t, runs the event %t", err, db1.open, db1.runsEvent)
 			}
 		})
@@ -169,15 +169,15 @@ func TestOperatorsWordEndsASwitch(t *testing.T) {
 		inWorld(t, false, true, func(t *testing.T, w *world) {
 			step, db3 := 0, w.nodes[2]
 			w.with(func() {
-				w.trouble = func(*node) mishap {
-					if step++; step > at && w.record.Switching() && len(w.which(func(n *node) bool { return n.open })) == 0 {
+				w.trouble = func(*node) injectedFault {
+					if step++; step > at && w.record.ChangeInProgress() && len(w.which(func(n *node) bool { return n.open })) == 0 {
 						w.overruled, db3.open, db3.source = true, true, nil
 						w.record = &state.PrimaryRecord{Node: "db3", Server: "db3", Epoch: w.record.Epoch + 1}
 					}
-					return mishap{}
+					return injectedFault{}
 				}
 			})
-			_, _ = w.switches(model.SwitchOrder{To: "db2"})
+			_, _ = w.switches(model.SwitchoverRequest{To: "db2"})
 			time.Sleep(10 * time.Second)
 			w.with(func() {
 				if open := w.which(func(n *node) bool { return n.open }); !slices.Equal(open, []string{w.record.Node}) {
@@ -193,15 +193,15 @@ func TestOldPrimaryThatMayLackRows(t *testing.T) {
 	inWorld(t, false, true, func(t *testing.T, w *world) {
 		db1 := w.nodes[0]
 		w.with(func() {
-			w.trouble = func(*node) mishap {
+			w.trouble = func(*node) injectedFault {
 				if w.record.Node == "db2" && !db1.lossy {
 					db1.lossy = true
 					db1.killServer(time.Second)
 				}
-				return mishap{}
+				return injectedFault{}
 			}
 		})
-		_, _ = w.switches(model.SwitchOrder{To: "db2"})
+		_, _ = w.switches(model.SwitchoverRequest{To: "db2"})
 		time.Sleep(time.Minute)
 		w.with(func() {
 			if db1.source != nil || !w.nodes[1].open {
@@ -216,39 +216,39 @@ func TestGuardsOfASwitch(t *testing.T) {
 	is := func(id state.ID) func(*world) {
 		return func(w *world) { w.nodes[1].conditions = []state.Condition{{ID: id}} }
 	}
-	duties := func(change func(*model.Duties)) func(*world) {
+	duties := func(change func(*model.PrimarySettings)) func(*world) {
 		return func(w *world) { w.nodes[1].duties = change }
 	}
 	for name, c := range map[string]struct {
 		bring func(*world)
 		guard string
 	}{
-		"a rebuild":            {func(w *world) { w.lease = &model.Holding{Holder: "db3"} }, "lease"},
+		"a rebuild":            {func(w *world) { w.lease = &model.LeaseInfo{Holder: "db3"} }, "lease"},
 		"a closed primary":     {func(w *world) { w.nodes[0].open, w.nodes[0].shut = false, true }, "primary"},
 		"a dead server":        {func(w *world) { w.nodes[1].killServer(time.Hour) }, "candidate"},
 		"stopped replication":  {func(w *world) { w.nodes[1].halted = true }, "candidate"},
 		"rows that differ":     {is(state.RowsDiffer), "candidate"},
-		"rows too many":        {is(state.RowsSurplus), "candidate"},
+		"rows too many":        {is(state.RowsExtra), "candidate"},
 		"a table is missing":   {is(state.ObjectsMissing), "candidate"},
 		"a full disk":          {is(state.DiskFull), "candidate"},
 		"a backup lock":        {func(w *world) { w.nodes[1].lock = model.BackupLock }, "candidate"},
 		"its own transactions": {func(w *world) { w.nodes[1].rows = w.nodes[1].rows.with(rows{{"db2", 9000, 9001}}) }, "own-transactions"},
 		"a newer series":       {func(w *world) { w.nodes[1].version = 100000 }, "series"},
 		"a refused login":      {func(w *world) { w.nodes[2].stays = errors.New("refused") }, "followers"},
-		"no semi-sync":         {duties(func(d *model.Duties) { d.Awaits = false }), "semi-sync"},
-		"no scheduler":         {duties(func(d *model.Duties) { d.Scheduler = false }), "events"},
-		"no right":             {duties(func(d *model.Duties) { d.Grant = "GRANT EVENT" }), "events"},
+		"no semi-sync":         {duties(func(d *model.PrimarySettings) { d.HasSemiSyncSource = false }), "semi-sync"},
+		"no scheduler":         {duties(func(d *model.PrimarySettings) { d.Scheduler = false }), "events"},
+		"no right":             {duties(func(d *model.PrimarySettings) { d.MissingGrant = "GRANT EVENT" }), "events"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, true, true, func(t *testing.T, w *world) {
 				w.with(func() { c.bring(w) })
-				out, err := w.switches(model.SwitchOrder{To: "db2"})
+				out, err := w.switches(model.SwitchoverRequest{To: "db2"})
 				failing := model.Failing(out.Guards)
-				if err != nil || len(failing) != 1 || failing[0].ID != c.guard || failing[0].Cure == "" {
+				if err != nil || len(failing) != 1 || failing[0].ID != c.guard || failing[0].Hint == "" {
 					t.Fatalf("%+v, %v", failing, err)
 				}
-				out, _ = w.switches(model.SwitchOrder{To: "db2", Plan: true, Override: Overridable()})
-				if passes := len(model.Failing(out.Guards)) == 0; passes != slices.Contains(Overridable(), c.guard) {
+				out, _ = w.switches(model.SwitchoverRequest{To: "db2", DryRun: true, Override: OverridableGuards()})
+				if passes := len(model.Failing(out.Guards)) == 0; passes != slices.Contains(OverridableGuards(), c.guard) {
 					t.Errorf("overridden: %+v", out.Guards)
 				}
 				w.with(func() {
@@ -267,8 +267,8 @@ func TestSwitchTakesOneThatFits(t *testing.T) {
 	inWorld(t, false, false, func(t *testing.T, w *world) {
 		db1, db2 := w.nodes[0], w.nodes[1]
 		w.with(func() { db2.killSidecar(time.Minute) })
-		out, err := w.switches(model.SwitchOrder{})
-		if err != nil || out.To != "db3" || len(out.PassedOver) != 1 || !strings.HasPrefix(strings.Join(out.Left, ""), "db2") {
+		out, err := w.switches(model.SwitchoverRequest{})
+		if err != nil || out.To != "db3" || len(out.Ineligible) != 1 || !strings.HasPrefix(strings.Join(out.Pending, ""), "db2") {
 			t.Fatalf("%+v, %v", out, err)
 		}
 		w.settles()
@@ -292,7 +292,7 @@ func TestWhoOpensAPrimaryThatWasStartedClosed(t *testing.T) {
 		operator bool // `resilver open --no-majority` does
 	}{
 		"confirmed":   {func(*world) {}, "", true, true},
-		"no majority": {alone, state.Unopened, false, true},
+		"no majority": {alone, state.AwaitingQuorum, false, true},
 		"no record yet": {func(w *world) {
 			alone(w)
 			w.record, w.nodes[0].known, w.nodes[1].known, w.nodes[2].known = nil, nil, nil, nil
@@ -302,7 +302,7 @@ func TestWhoOpensAPrimaryThatWasStartedClosed(t *testing.T) {
 		"closed by hand":    {func(w *world) { w.nodes[0].open, w.nodes[0].shut = false, true }, "", false, true},
 		"another promoted": {func(w *world) {
 			w.after(4*time.Second, func() { n := w.nodes[1]; n.rows, n.source, n.open, n.shut = w.nodes[0].rows, nil, true, true })
-		}, state.KeptClosed, false, false},
+		}, state.KeptReadOnly, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, false, true, func(t *testing.T, w *world) {
@@ -316,10 +316,10 @@ func TestWhoOpensAPrimaryThatWasStartedClosed(t *testing.T) {
 				if waits := (state.State{Conditions: k.Conditions()}); open != c.opens || waits.Has(c.waits) != (c.waits != "") {
 					t.Errorf("open %t, waits for %+v", open, waits.Conditions)
 				}
-				if c.waits == state.Unopened && k.Open(t.Context(), false) == nil {
+				if c.waits == state.AwaitingQuorum && k.SetWritable(t.Context(), false) == nil {
 					t.Error("it is opened though nobody has said that no majority will come")
 				}
-				err := k.Open(t.Context(), true)
+				err := k.SetWritable(t.Context(), true)
 				if w.with(func() { open = db1.open }); open != c.operator || (err == nil) != open {
 					t.Errorf("on an operator's word: open %t, %v", open, err)
 				}

@@ -25,8 +25,8 @@ const (
 )
 
 // takeOver opens the server that a switch has named, and ends the switch.
-func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, prompted bool) (opened time.Time, err error) {
-	s := *r.Switch
+func (k *Reconciler) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, prompted bool) (opened time.Time, err error) {
+	s := *r.RoleChange
 	if obs.ServerUUID != r.Server {
 		return opened, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(s.From))
 	}
@@ -35,13 +35,13 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 			return opened, err
 		}
 	}
-	if s.GivenUp != "" { // it stays the primary, and may have crashed meanwhile
+	if s.AbortReason != "" { // it stays the primary, and may have crashed meanwhile
 		if err := k.checkRestart(ctx, r, obs); err != nil {
 			return opened, err
 		}
 	}
 	if opened, err = k.open(ctx, r, obs); err == nil {
-		err = k.o.Server.RunEvents(ctx, s.Events, true)
+		err = k.o.Server.SetEventsEnabled(ctx, s.Events, true)
 	}
 	if err != nil {
 		return opened, err
@@ -51,72 +51,72 @@ func (k *Keeper) takeOver(ctx context.Context, r *state.PrimaryRecord, obs *stat
 	s.Stage, s.Position, s.Events = state.StageDone, "", nil
 	if s.Failover != nil {
 		s.Failover = new(*s.Failover)
-		s.Failover.Opened = state.StampOf(cmp.Or(opened, time.Now()))
-		s.Failover.PromotedAt = r.Switch.Position
+		s.Failover.WritableAt = state.StampOf(cmp.Or(opened, time.Now()))
+		s.Failover.PromotedAt = r.RoleChange.Position
 	}
 	if err = k.advance(ctx, r, r.Node, r.Server, s); err == nil {
 		k.logPromotion(s)
 		n := k.note
-		n.Open, n.Held, n.Sourced, n.Async, n.Opens, n.Stopped = true, false, false, s.SemiSync == nil, false, false
+		n.WasWritable, n.ManualReadOnly, n.HadSource, n.Async, n.Promoting, n.ReceiverStopped = true, false, false, s.SemiSync == nil, false, false
 		k.keep(n)
 	}
-	k.o.Look()
+	k.o.TriggerProbe()
 	return opened, err
 }
 
 // logPromotion puts the role change into the new primary's log: another node may have coordinated it.
-func (k *Keeper) logPromotion(s state.Switch) {
-	if s.GivenUp != "" {
+func (k *Reconciler) logPromotion(s state.RoleChange) {
+	if s.AbortReason != "" {
 		return
 	}
 	if s.Failover == nil {
 		k.o.Logger.Info("promoted to primary by a switchover", "from", s.From, "by", s.By)
 		return
 	}
-	k.o.Logger.Warn("promoted to primary by a failover", "from", s.From, "write_downtime", s.Failover.Rested(),
-		"data_loss", s.Failover.DataLoss(), "detail", s.Failover.Kept(s.From))
+	k.o.Logger.Warn("promoted to primary by a failover", "from", s.From, "write_downtime", s.Failover.WriteDowntime(),
+		"data_loss", s.Failover.DataLoss(), "detail", s.Failover.DataLossMessage(s.From))
 }
 
 // startScheduler lets the primary's events run on, although this server's option file may turn the
 // scheduler off, as is usual on replicas. A failure does not keep clients from writing.
-func (k *Keeper) startScheduler(ctx context.Context, r *state.PrimaryRecord) {
-	if lease := r.Leased(); lease == nil || !lease.Scheduler {
+func (k *Reconciler) startScheduler(ctx context.Context, r *state.PrimaryRecord) {
+	if lease := r.CurrentLease(); lease == nil || !lease.Scheduler {
 		return
 	}
 	if err := k.o.Server.StartScheduler(ctx); err != nil {
 		k.o.Logger.Error("scheduled events do not run: cannot start the event scheduler", "error", err)
-		k.noEvents.Store(&state.Condition{ID: state.EventsStopped, Node: k.o.Node, Quoted: state.Short(err.Error())})
+		k.noEvents.Store(&state.Condition{ID: state.EventsStopped, Node: k.o.Node, Quoted: state.OneLine(err.Error())})
 	}
 }
 
 // opens notes that the server is about to be opened in a switch.
-func (k *Keeper) opens() {
+func (k *Reconciler) opens() {
 	n := k.note
-	n.Opens = true
+	n.Promoting = true
 	k.keep(n)
 }
 
 // withdraw closes it again. The loop would take it for one that is being promoted.
-func (k *Keeper) withdraw(ctx context.Context) error {
-	closed, err := k.o.Server.Resign(ctx)
+func (k *Reconciler) withdraw(ctx context.Context) error {
+	closed, err := k.o.Server.Demote(ctx)
 	if err != nil {
 		return fmt.Errorf("set mysqld read-only, because an operator chose another primary: %w", err)
 	}
 	closed.Release(ctx)
-	k.keep(Note{})
-	k.o.Look()
+	k.keep(PersistentState{})
+	k.o.TriggerProbe()
 	return nil
 }
 
 // open is all of takeOver that load balancers wait for; it says since when writers do not.
-func (k *Keeper) open(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (opened time.Time, err error) {
+func (k *Reconciler) open(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (opened time.Time, err error) {
 	defer k.hold()()
 	if !obs.Writable() {
 		k.opens()
-		if err := k.ready(ctx, r.Switch, obs); err != nil {
+		if err := k.ready(ctx, r.RoleChange, obs); err != nil {
 			return opened, err
 		}
-		if err := k.openServer(ctx, r.Switch.SemiSync); err != nil {
+		if err := k.openServer(ctx, r.RoleChange.SemiSync); err != nil {
 			return opened, err
 		}
 		opened = time.Now()
@@ -130,14 +130,14 @@ func (k *Keeper) open(ctx context.Context, r *state.PrimaryRecord, obs *state.Ob
 
 // openServer is the one way to that. The record is looked at last of all, as what came before may have
 // taken a while: who learns of a failover and then asks this node hears that it may be open, or it is not opened.
-func (k *Keeper) openServer(ctx context.Context, semiSync map[string]string) error {
+func (k *Reconciler) openServer(ctx context.Context, semiSync map[string]string) error {
 	n := k.note
-	n.Acknowledges = state.Stamp{} // it is given that side anew where it becomes a replica
+	n.SemiSyncConfiguredFor = state.Stamp{} // it is given that side anew where it becomes a replica
 	k.keep(n)
-	return k.o.Holder.Open(ctx, func(leased func() error) error {
-		return k.o.Server.OpenToWriters(ctx, semiSync, func() error {
-			if r := k.record(); r != nil && (r.Node != k.o.Node || r.Stage() == state.StageEnding) {
-				return model.ErrChanged
+	return k.o.LeaseHolder.SetWritable(ctx, func(leased func() error) error {
+		return k.o.Server.SetWritable(ctx, semiSync, func() error {
+			if r := k.record(); r != nil && (r.Node != k.o.Node || r.Stage() == state.StageLeaseExpiring) {
+				return model.ErrStateChanged
 			}
 			return leased()
 		})
@@ -145,9 +145,9 @@ func (k *Keeper) openServer(ctx context.Context, semiSync map[string]string) err
 }
 
 // ready has the server stand where the old primary stood, with replicas that acknowledge.
-func (k *Keeper) ready(ctx context.Context, s *state.Switch, obs *state.Observation) error {
+func (k *Reconciler) ready(ctx context.Context, s *state.RoleChange, obs *state.Observation) error {
 	// It had all that, unless its machine has crashed since.
-	if err := k.o.Server.Await(ctx, s.Position, awaitLimit); err != nil {
+	if err := k.o.Server.WaitForPosition(ctx, s.Position, awaitLimit); err != nil {
 		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
 	}
 	if len(obs.Sources) > 0 {
@@ -160,14 +160,14 @@ func (k *Keeper) ready(ctx context.Context, s *state.Switch, obs *state.Observat
 	if s.SemiSync != nil {
 		_ = retry.Until(ctx, attachLimit, lookPace, func() (bool, error) {
 			now := k.o.Server.Observe(ctx)
-			return !now.Reachable || now.SemiSync.Clients >= s.Wants(), nil
+			return !now.Reachable || now.SemiSync.Clients >= s.RequiredAcks(), nil
 		})
 	}
 	return nil
 }
 
 // reopen opens a primary that was started closed; r is nil before the group has a record.
-func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
+func (k *Reconciler) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
 	defer k.hold()()
 	if len(obs.Sources) > 0 { // it was left, and has started with the server
 		if err := k.o.Server.StopReplica(ctx); err != nil {
@@ -175,72 +175,72 @@ func (k *Keeper) reopen(ctx context.Context, r *state.PrimaryRecord, obs *state.
 		}
 	}
 	n := k.note
-	if !obs.Writable() && !obs.Shut {
-		n.Reopened = state.StampOf(obs.StartedAt)
+	if !obs.Writable() && !obs.MadeReadOnly {
+		n.WritableRestoredFor = state.StampOf(obs.StartedAt)
 		k.keep(n)
 	}
 	if err := k.openServer(ctx, k.semiSyncOf(r)); err != nil {
 		return err
 	}
 	k.startScheduler(ctx, r)
-	k.o.Confirmed(obs.StartedAt)
+	k.o.OnConfirmed(obs.StartedAt)
 	k.o.Logger.Info("made the primary writable")
 	return nil
 }
 
 // semiSyncOf returns the semi-sync settings that the recorded primary had before it was fenced or
 // restarted, either of which may have turned them off; nil if it had none.
-func (k *Keeper) semiSyncOf(r *state.PrimaryRecord) map[string]string {
-	if lease := cmp.Or(r.Leased(), k.note.Leased); lease != nil {
+func (k *Reconciler) semiSyncOf(r *state.PrimaryRecord) map[string]string {
+	if lease := cmp.Or(r.CurrentLease(), k.note.ReleasedLease); lease != nil {
 		return lease.SemiSync
 	}
 	if r.Stage() != "" && !k.note.Async {
-		return r.Switch.SemiSync
+		return r.RoleChange.SemiSync
 	}
 	return nil
 }
 
-// errRival is that of every rivalError.
+// errRival is that of every splitBrainError.
 var errRival = errors.New("another server may have been promoted")
 
-// rivalError names a node whose server somebody has opened.
-type rivalError string
+// splitBrainError names a node whose server somebody has opened.
+type splitBrainError string
 
-func (e rivalError) Error() string {
-	c := state.Condition{ID: state.KeptClosed, Node: string(e)}
-	return c.Words() + ": " + c.Cure()
+func (e splitBrainError) Error() string {
+	c := state.Condition{ID: state.KeptReadOnly, Node: string(e)}
+	return c.Message() + ": " + c.Hint()
 }
 
-func (rivalError) Unwrap() error { return errRival }
+func (splitBrainError) Unwrap() error { return errRival }
 
 // askLimit is how long writers wait for a node that may be gone.
 const askLimit = time.Second
 
 // unrivalled asks the others whether a person or a tool has promoted one, of which the group does not
 // know yet. One that was the primary before, and has just stayed open, is closed once this one serves.
-func (k *Keeper) unrivalled(ctx context.Context) error {
+func (k *Reconciler) unrivalled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	v, group := k.o.View(), k.o.Group.State()
-	others := v.Which(func(name string, n state.NodeView) bool {
-		replaced := group.Primary.FailedOver() != nil && name == group.Primary.Switch.From && n.Epoch <= group.Primary.Switch.Begun
+	v, group := k.o.View(), k.o.Consensus.State()
+	others := v.NamesWhere(func(name string, n state.NodeView) bool {
+		replaced := group.Primary.LastFailover() != nil && name == group.Primary.RoleChange.From && n.Epoch <= group.Primary.RoleChange.StartEpoch
 		return name != k.o.Node && n.Alive && !replaced
 	})
 	said := each(others, func(name string) (model.PeerState, error) { return k.o.Peers.State(ctx, name) })
 	for _, name := range others {
 		obs, report := said[name].is.Observation, said[name].is.Report
-		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().Halted()
-		rival := free && (obs.Opened && (report.Promoted || !slices.Contains(group.Former, obs.ServerUUID)) || obs.Writable() && group.Primary == nil)
+		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().BothStopped()
+		rival := free && (obs.MadeWritable && (report.Promoted || !slices.Contains(group.FormerPrimaries, obs.ServerUUID)) || obs.Writable() && group.Primary == nil)
 		if heard := v.Nodes[name]; rival || !obs.Reachable && heard.Writable && heard.Promoted {
-			return rivalError(name)
+			return splitBrainError(name)
 		}
 	}
 	return nil
 }
 
-// Open opens this node's server as the primary on an operator's word, which may stand in for that
+// SetWritable opens this node's server as the primary on an operator's word, which may stand in for that
 // of a majority.
-func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
+func (k *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 	return k.inTurn(ctx, func(ctx context.Context) error {
 		defer func() { k.acted = time.Now() }()
 		unconfirmed := k.confirm(ctx)
@@ -256,12 +256,12 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 			return no("the primary is %s; to promote this node, run `resilver switch %s`", r.Node, quote.Shell(k.o.Node))
 		case !obs.Reachable:
 			return no("mysqld is not responding: start it")
-		case len(obs.Sources) > 0 && !k.note.Sourced && !r.Switching():
+		case len(obs.Sources) > 0 && !k.note.HadSource && !r.ChangeInProgress():
 			return no("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
 		case unconfirmed != nil && !noMajority:
 			return no("there is no quorum to confirm the primary: start the unreachable sidecars; if you are sure that no other node was promoted, run `resilver open --no-majority`")
-		case r.Stage() == state.StageClosing, r.Stage() == state.StageEnding:
-			return no("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", r.Switch.Condition().Words())
+		case r.Stage() == state.StageDemoting, r.Stage() == state.StageLeaseExpiring:
+			return no("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", r.RoleChange.Condition().Message())
 		}
 		if err := k.unrivalled(ctx); err != nil {
 			return no("%v", err)
@@ -274,13 +274,13 @@ func (k *Keeper) Open(ctx context.Context, noMajority bool) error {
 			r, err = k.armFor(ctx, r, &obs)
 		}
 		if noMajority && (unconfirmed != nil || err != nil) { // it is armed again once a majority is back
-			err = k.o.Holder.Disarm()
+			err = k.o.LeaseHolder.Disarm()
 		}
 		if err != nil {
 			return err
 		}
-		if r.Stage() == state.StageOpening {
-			k.o.Confirmed(obs.StartedAt)
+		if r.Stage() == state.StagePromoting {
+			k.o.OnConfirmed(obs.StartedAt)
 			_, err := k.open(ctx, r, &obs)
 			return err
 		}

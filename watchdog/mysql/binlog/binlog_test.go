@@ -202,7 +202,7 @@ func TestChannels(t *testing.T) {
 }
 
 func TestSetIsShort(t *testing.T) {
-	s := &set{}
+	s := &gtidSetBuilder{}
 	for _, gtid := range []string{"a:1", "a:2", "a:4", "a:3", "a:t:1", "b:7"} {
 		if err := s.add(gtid); err != nil {
 			t.Fatal(err)
@@ -214,7 +214,7 @@ func TestSetIsShort(t *testing.T) {
 	if err := s.add("ANONYMOUS"); err == nil {
 		t.Error("a transaction without an id was taken")
 	}
-	m := &set{mariadb: true}
+	m := &gtidSetBuilder{mariadb: true}
 	for _, gtid := range []string{"0-1-9", "0-1-3", "1-1-1"} {
 		if err := m.add(gtid); err != nil {
 			t.Fatal(err)

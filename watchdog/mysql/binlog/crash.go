@@ -29,7 +29,7 @@ func (l Logs) Crashed(ctx context.Context, own func(gtid string) bool, closed fu
 	}
 	var unread error
 	for i := len(files) - 2; i >= 0; i-- { // the last one is open
-		whole, err := rowlog.Closed(files[i])
+		whole, err := rowlog.ClosedCleanly(files[i])
 		if errors.Is(err, rowlog.ErrEncrypted) {
 			whole, err = closed(ctx, filepath.Base(files[i]))
 		}
@@ -62,7 +62,7 @@ func begunAt(path string) (time.Time, error) {
 	if _, err := io.ReadFull(f, head); err != nil {
 		return time.Time{}, err
 	}
-	if errors.Is(rowlog.Begins(head[:len(rowlog.Magic)]), rowlog.ErrEncrypted) {
+	if errors.Is(rowlog.CheckMagic(head[:len(rowlog.Magic)]), rowlog.ErrEncrypted) {
 		var file unix.Statx_t
 		if unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &file) != nil || file.Mask&unix.STATX_BTIME == 0 {
 			return time.Unix(0, 0), nil

@@ -21,9 +21,9 @@ func closeLog(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	stop := make([]byte, 19)
-	stop[rowlog.TypeAt] = 3
-	binary.LittleEndian.PutUint32(stop[rowlog.LengthAt:], 19)
-	binary.LittleEndian.PutUint32(stop[rowlog.EndAt:], uint32(len(b)+19))
+	stop[rowlog.TypeOffset] = 3
+	binary.LittleEndian.PutUint32(stop[rowlog.LengthOffset:], 19)
+	binary.LittleEndian.PutUint32(stop[rowlog.EndPosOffset:], uint32(len(b)+19))
 	if err := os.WriteFile(path, append(b, stop...), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -13,18 +13,18 @@ import (
 
 // Effect is what a transaction does, as its own events tell.
 type Effect struct {
-	// What names the tables whose rows it changes, as "rows in schema.table", and
+	// Descriptions names the tables whose rows it changes, as "rows in schema.table", and
 	// its other statements by their kind and what they are about; never values.
-	What []string
-	// Harmless says that it changes neither rows nor definitions, but for the tables
+	Descriptions []string
+	// Dataless says that it changes neither rows nor definitions, but for the tables
 	// in Emptied. Whatever is not known to be so is not.
-	Harmless bool
+	Dataless bool
 	// Emptied are the tables that statements take every row of. That is nothing where
 	// no restart keeps their rows either.
 	Emptied []Table
-	// Removes says that it makes nothing: all that it does is maintenance, or to take
+	// OnlyRemoves says that it makes nothing: all that it does is maintenance, or to take
 	// something away.
-	Removes bool
+	OnlyRemoves bool
 	// Partial says that it may have changed more than the logs tell.
 	Partial bool
 }
@@ -36,9 +36,9 @@ type Table struct{ Schema, Table string }
 // server with this server_id. Each is looked at as bytes: a tool's text could not
 // be told from a statement's.
 func Describe(t Transaction, self uint32) (Effect, error) {
-	src := source{}
+	src := fileCache{}
 	defer src.close()
-	d := effects{harmless: true}
+	d := effectCollector{harmless: true}
 	format := func(e event) { d.checksum = checksumBytes(e.body) }
 	err := src.events(t.Format, format)
 	for i := 0; i < len(t.Events) && err == nil; i++ {
@@ -55,22 +55,22 @@ func Describe(t Transaction, self uint32) (Effect, error) {
 		d.harmless = false
 		d.add("changes that binlog_ignore_db or binlog_do_db may have filtered out")
 	}
-	return Effect{What: d.what, Harmless: d.harmless, Emptied: d.emptied, Removes: !d.makes, Partial: partial}, nil
+	return Effect{Descriptions: d.what, Dataless: d.harmless, Emptied: d.emptied, OnlyRemoves: !d.makes, Partial: partial}, nil
 }
 
 // events shows each event of a stretch, with its body where that is short enough.
-func (s *source) events(p Part, show func(event)) error {
+func (s *fileCache) events(p FileRange, show func(event)) error {
 	if err := s.open(p.File); err != nil {
 		return err
 	}
-	r := bufio.NewReader(io.NewSectionReader(s.f, p.At, p.Length))
+	r := bufio.NewReader(io.NewSectionReader(s.f, p.Offset, p.Length))
 	for at := int64(0); at < p.Length; {
-		h := make([]byte, rowlog.HeadSize)
+		h := make([]byte, rowlog.HeaderSize)
 		if _, err := io.ReadFull(r, h); err != nil {
 			return err
 		}
-		e := event{at: p.At + at, length: int64(binary.LittleEndian.Uint32(h[rowlog.LengthAt:])), kind: h[rowlog.TypeAt], server: binary.LittleEndian.Uint32(h[rowlog.ServerAt:])}
-		rest := e.length - rowlog.HeadSize
+		e := event{at: p.Offset + at, length: int64(binary.LittleEndian.Uint32(h[rowlog.LengthOffset:])), kind: h[rowlog.TypeOffset], server: binary.LittleEndian.Uint32(h[rowlog.ServerIDOffset:])}
+		rest := e.length - rowlog.HeaderSize
 		if rest < 0 || at+e.length > p.Length {
 			return fmt.Errorf("%s: no valid event at position %d", p.File, e.at)
 		}
@@ -89,8 +89,8 @@ func (s *source) events(p Part, show func(event)) error {
 	return nil
 }
 
-// effects gathers what the events of one transaction do.
-type effects struct {
+// effectCollector gathers what the events of one transaction do.
+type effectCollector struct {
 	checksum int
 	what     []string
 	harmless bool
@@ -103,7 +103,7 @@ type effects struct {
 	grouped bool
 }
 
-func (d *effects) event(e event) {
+func (d *effectCollector) event(e event) {
 	switch e.kind {
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 		d.server = e.server
@@ -127,10 +127,10 @@ func (d *effects) event(e event) {
 	}
 }
 
-func (d *effects) harmful() { d.harmless, d.makes = false, true }
+func (d *effectCollector) harmful() { d.harmless, d.makes = false, true }
 
-func (d *effects) statement(e event) {
-	g := grouping{checksum: d.checksum}
+func (d *effectCollector) statement(e event) {
+	g := transactionAssembler{checksum: d.checksum}
 	text, known := g.statement(e)
 	if known && (text == "BEGIN" || commits(text) || strings.HasPrefix(text, "XA START ") || strings.HasPrefix(text, "XA END ")) {
 		d.grouped = true
@@ -153,7 +153,7 @@ func (d *effects) statement(e event) {
 	d.add(kindOf(text, schema))
 }
 
-func (d *effects) add(what string) {
+func (d *effectCollector) add(what string) {
 	if !slices.Contains(d.what, what) {
 		d.what = append(d.what, what)
 	}

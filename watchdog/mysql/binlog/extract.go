@@ -13,7 +13,7 @@ import (
 // log of their own, which the engine's tool replays: that format, and then
 // every event as it is in its file, byte by byte, the checksum included.
 func Extract(w io.Writer, list []Transaction) error {
-	src := source{}
+	src := fileCache{}
 	defer src.close()
 	if _, err := io.WriteString(w, rowlog.Magic); err != nil {
 		return err
@@ -36,10 +36,10 @@ func Extract(w io.Writer, list []Transaction) error {
 	return nil
 }
 
-// source keeps the file open that was read last.
-type source struct{ f *os.File }
+// fileCache keeps the file open that was read last.
+type fileCache struct{ f *os.File }
 
-func (s *source) open(path string) error {
+func (s *fileCache) open(path string) error {
 	if s.f != nil && s.f.Name() == path {
 		return nil
 	}
@@ -51,21 +51,21 @@ func (s *source) open(path string) error {
 	return err
 }
 
-func (s *source) copy(w io.Writer, p Part) error {
+func (s *fileCache) copy(w io.Writer, p FileRange) error {
 	if err := s.open(p.File); err != nil {
 		return err
 	}
-	n, err := io.Copy(w, io.NewSectionReader(s.f, p.At, p.Length))
+	n, err := io.Copy(w, io.NewSectionReader(s.f, p.Offset, p.Length))
 	if err == nil && n != p.Length {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		return fmt.Errorf("copy from %s at %d: %w", p.File, p.At, err)
+		return fmt.Errorf("copy from %s at %d: %w", p.File, p.Offset, err)
 	}
 	return nil
 }
 
-func (s *source) close() {
+func (s *fileCache) close() {
 	if s.f != nil {
 		_ = s.f.Close()
 		s.f = nil

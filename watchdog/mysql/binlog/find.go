@@ -9,10 +9,10 @@ import (
 
 // Query says which transactions are looked for.
 type Query struct {
-	Want func(gtid string) bool
-	// Settled says that none of them is before a file that begins with that
+	Match func(gtid string) bool
+	// NoneBefore says that none of them is before a file that begins with that
 	// set of all before it.
-	Settled func(ctx context.Context, head string) (bool, error)
+	NoneBefore func(ctx context.Context, head string) (bool, error)
 }
 
 // Find looks for transactions in a log, and returns those that are whole in it,
@@ -24,14 +24,14 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 	if err != nil {
 		return nil, false, fmt.Errorf("list logs: %w", err)
 	}
-	var scans []scan
+	var scans []fileSummary
 	for i := len(files) - 1; i >= 0 && !settled; i-- {
-		s, err := look(files[i], l.Relay, i == len(files)-1, q.Want)
+		s, err := look(files[i], l.Relay, i == len(files)-1, q.Match)
 		if err == nil {
 			err = ctx.Err()
 		}
 		if err == nil && s.head != nil {
-			settled, err = q.Settled(ctx, *s.head)
+			settled, err = q.NoneBefore(ctx, *s.head)
 		}
 		if err != nil {
 			return nil, false, err
@@ -44,8 +44,8 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 }
 
 // group goes through the same bytes once more, forward.
-func group(scans []scan, relay bool) ([]Transaction, error) {
-	g := grouping{}
+func group(scans []fileSummary, relay bool) ([]Transaction, error) {
+	g := transactionAssembler{}
 	for _, s := range scans {
 		g.file, g.names = s.file, s.names
 		if _, err := walk(s.file, relay, s.ext.end, g.event); err != nil {
@@ -62,7 +62,7 @@ func Check(flavor, path string) (set string, n int, err error) {
 	if err != nil {
 		return "", 0, err
 	}
-	whole, err := group([]scan{s}, true)
+	whole, err := group([]fileSummary{s}, true)
 	switch {
 	case err != nil:
 		return "", 0, err

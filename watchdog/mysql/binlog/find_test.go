@@ -11,8 +11,8 @@ import (
 
 // all looks for everything, back to the first file.
 var all = Query{
-	Want:    func(string) bool { return true },
-	Settled: func(context.Context, string) (bool, error) { return false, nil },
+	Match:      func(string) bool { return true },
+	NoneBefore: func(context.Context, string) (bool, error) { return false, nil },
 }
 
 // TestExtractAndCheck: every transaction of real logs, taken out one by one and
@@ -69,11 +69,11 @@ func TestFindGoesBackOnlyAsFarAsNeeded(t *testing.T) {
 		write(t, filepath.Join(dir, "binlog.000001"), []byte("damaged"))
 		write(t, filepath.Join(dir, "binlog.index"), []byte("./binlog.000001\n./binlog.000002\n"))
 		q := all
-		q.Settled = func(context.Context, string) (bool, error) { return true, nil }
+		q.NoneBefore = func(context.Context, string) (bool, error) { return true, nil }
 		if _, settled, err := logsIn(dir, false).Find(t.Context(), q); err != nil || !settled {
 			t.Errorf("%s: settled %t, %v", c.flavor, settled, err)
 		}
-		q.Settled = func(context.Context, string) (bool, error) { return false, nil }
+		q.NoneBefore = func(context.Context, string) (bool, error) { return false, nil }
 		if list, _, err := logsIn(dir, false).Find(t.Context(), q); err == nil {
 			t.Errorf("%s: %d transactions of a damaged log", c.flavor, len(list))
 		}
@@ -111,7 +111,7 @@ func TestWithin(t *testing.T) {
 		{"mysql", "", "", nil, []string{own + ":1"}},
 		{"mariadb", "0-2-9,3-1-4", "0-2-7,0-1-100", []string{"0-2-8", "0-2-9", "3-1-1", "3-1-4"}, []string{"0-2-7", "0-2-10", "0-1-8", "3-2-1", "x"}},
 	} {
-		is, err := Within(c.flavor, c.set, c.but)
+		is, err := SetMatcher(c.flavor, c.set, c.but)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +127,7 @@ func TestWithin(t *testing.T) {
 		}
 	}
 	for flavor, set := range map[string]string{"mysql": own + ":1-", "mariadb": "0-1-x"} {
-		if _, err := Within(flavor, set, ""); err == nil {
+		if _, err := SetMatcher(flavor, set, ""); err == nil {
 			t.Errorf("%s was taken", set)
 		}
 	}
@@ -155,7 +155,7 @@ func TestUnbroken(t *testing.T) {
 		"a domain from its beginning":     {"1-1-2", "", "0-1-15", list("1-1-1", "1-1-2"), true},
 		"nothing was received for itself": {"", "", "", nil, true},
 	} {
-		if err := Unbroken(c.set, c.known, c.applied, c.found); (err == nil) != c.ok {
+		if err := Contiguous(c.set, c.known, c.applied, c.found); (err == nil) != c.ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 type Fingerprint struct {
 	GTID   string `json:"gtid"`
 	File   string `json:"file"` // without its directory
-	At     int64  `json:"at"`
+	Offset int64  `json:"at"`
 	Length int64  `json:"length"`
 	SHA256 string `json:"sha256"`
 }
@@ -28,26 +28,26 @@ type Fingerprint struct {
 func FingerprintOf(t Transaction) (Fingerprint, error) {
 	part := t.Events[0]
 	sum, err := digestOf(part)
-	return Fingerprint{GTID: t.GTID, File: filepath.Base(part.File), At: part.At, Length: part.Length, SHA256: sum}, err
+	return Fingerprint{GTID: t.GTID, File: filepath.Base(part.File), Offset: part.Offset, Length: part.Length, SHA256: sum}, err
 }
 
 // Matches reports whether the logs still hold the transaction. purged means that its file is gone.
 func (l Logs) Matches(f Fingerprint) (matches, purged bool, err error) {
-	sum, err := digestOf(Part{filepath.Join(filepath.Dir(l.at(l.Basename)), f.File), f.At, f.Length})
+	sum, err := digestOf(FileRange{filepath.Join(filepath.Dir(l.at(l.Basename)), f.File), f.Offset, f.Length})
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, true, nil
 	}
 	return err == nil && sum == f.SHA256, false, err
 }
 
-func digestOf(p Part) (string, error) {
+func digestOf(p FileRange) (string, error) {
 	f, err := safefile.Open(p.File)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
 	sum := sha256.New()
-	if _, err := io.Copy(sum, io.NewSectionReader(f, p.At, p.Length)); err != nil {
+	if _, err := io.Copy(sum, io.NewSectionReader(f, p.Offset, p.Length)); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(sum.Sum(nil)), nil

@@ -42,7 +42,7 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
-	s := &set{mariadb: flavor == "mariadb"}
+	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
 	for i := len(files) - 1; i >= 0; i-- {
 		var wrong error
 		one, err := look(files[i], l.Relay, i == len(files)-1, func(gtid string) bool {

@@ -8,7 +8,7 @@ import (
 
 // SetOf is the set of transactions, as a list for a server of the flavour.
 func SetOf(flavor string, list []Transaction) (string, error) {
-	s := &set{mariadb: flavor == "mariadb"}
+	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
 	for _, t := range list {
 		if err := s.add(t.GTID); err != nil {
 			return "", err
@@ -17,10 +17,10 @@ func SetOf(flavor string, list []Transaction) (string, error) {
 	return s.String(), nil
 }
 
-// Within tells the transactions of a set that a server wrote down. On MariaDB
+// SetMatcher tells the transactions of a set that a server wrote down. On MariaDB
 // a number stands for all before it of the same writer, so there it is those
 // after the last that but has of that writer.
-func Within(flavor, set, but string) (func(gtid string) bool, error) {
+func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
 		return withinMariaDB(set, but)
 	}
@@ -74,12 +74,12 @@ func withinMariaDB(set, but string) (func(gtid string) bool, error) {
 	}, nil
 }
 
-// Unbroken says whether the transactions of a set of MariaDB that came from
+// Contiguous says whether the transactions of a set of MariaDB that came from
 // other servers are all there: of each writer every number after the last that
 // is known elsewhere, or, of one known only here, after what is applied.
 // Who wrote the numbers in between is not known, so that a gap is no proof of
 // anything.
-func Unbroken(set, known, applied string, found []Transaction) error {
+func Contiguous(set, known, applied string, found []Transaction) error {
 	want, err := lastOf(set)
 	if err != nil {
 		return err

@@ -10,8 +10,8 @@ import (
 	"resilver/watchdog/mysql/rowlog"
 )
 
-// scan is what one file tells.
-type scan struct {
+// fileSummary is what one file tells.
+type fileSummary struct {
 	file  string
 	ext   extent
 	names map[int64]string // the wanted transactions, by where they begin
@@ -19,8 +19,8 @@ type scan struct {
 }
 
 // look reads the names of a log's transactions. Only the last file of a log may be cut off.
-func look(path string, relay, last bool, want func(gtid string) bool) (scan, error) {
-	s, sums := scan{file: path, names: map[int64]string{}}, false
+func look(path string, relay, last bool, want func(gtid string) bool) (fileSummary, error) {
+	s, sums := fileSummary{file: path, names: map[int64]string{}}, false
 	var err error
 	s.ext, err = walk(path, relay, math.MaxInt64, func(e event) error {
 		if sums && !e.sealed && e.kind != rowlog.FormatEvent { // that one changes as the log is closed
@@ -30,7 +30,7 @@ func look(path string, relay, last bool, want func(gtid string) bool) (scan, err
 		case rowlog.FormatEvent:
 			sums = checksumBytes(e.body) > 0
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
-			name := rowlog.Name(e.kind, e.server, e.body)
+			name := rowlog.ParseGTID(e.kind, e.server, e.body)
 			if name == "" {
 				return fmt.Errorf("the transaction at position %d has no GTID", e.at)
 			}

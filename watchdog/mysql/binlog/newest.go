@@ -44,9 +44,9 @@ func begun(path string) (string, error) {
 	return filepath.Base(path) + "@" + hex.EncodeToString(head[4:]), nil
 }
 
-// GoesOn says that a log that was the newest is still there, so that the logs
+// ContinuesFrom says that a log that was the newest is still there, so that the logs
 // were not reset since: a transaction is what it was then.
-func (l Logs) GoesOn(newest string) bool {
+func (l Logs) ContinuesFrom(newest string) bool {
 	name, _, _ := strings.Cut(newest, "@")
 	is, err := begun(filepath.Join(filepath.Dir(l.at(l.Basename)), name))
 	return err == nil && is == newest
@@ -60,11 +60,11 @@ func (l Logs) ResetSince(newest string) bool {
 		return is != newest
 	}
 	now, err := l.Newest()
-	return err == nil && BegunAgain(newest, now)
+	return err == nil && WasReset(newest, now)
 }
 
-// BegunAgain says that logs were numbered anew between two answers of Newest.
-func BegunAgain(was, now string) bool {
+// WasReset says that logs were numbered anew between two answers of Newest.
+func WasReset(was, now string) bool {
 	wasFile, wasBegun, ok1 := strings.Cut(was, "@")
 	nowFile, nowBegun, ok2 := strings.Cut(now, "@")
 	before, err1 := number(wasFile)

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// set collects transactions one by one and writes them down shortly, as a list
+// gtidSetBuilder collects transactions one by one and writes them down shortly, as a list
 // that a server of the flavour reads. It only gathers: comparing is for those
 // who know what a set is.
-type set struct {
+type gtidSetBuilder struct {
 	mariadb bool
 	lists   []string          // lists, as a log's head has them
 	runs    map[string][]span // by what stands before the number
@@ -21,7 +21,7 @@ type set struct {
 type span struct{ first, last uint64 }
 
 // add takes one transaction, as source:7, source:tag:7, or domain-server-7.
-func (s *set) add(gtid string) error {
+func (s *gtidSetBuilder) add(gtid string) error {
 	sep := ":"
 	if s.mariadb {
 		sep = "-"
@@ -57,13 +57,13 @@ func cutNumber(gtid, sep string) (writer string, n uint64, err error) {
 }
 
 // addList takes a whole list.
-func (s *set) addList(list string) {
+func (s *gtidSetBuilder) addList(list string) {
 	if list != "" {
 		s.lists = append(s.lists, list)
 	}
 }
 
-func (s *set) String() string {
+func (s *gtidSetBuilder) String() string {
 	parts := slices.Clone(s.lists)
 	for _, of := range slices.Sorted(maps.Keys(s.runs)) {
 		spans := s.runs[of]

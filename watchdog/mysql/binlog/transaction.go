@@ -14,34 +14,34 @@ func bounds(kind byte) bool {
 	return slices.Contains([]byte{rowlog.FormatEvent, rowlog.QueryEvent, rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.PreviousGTIDsEvent, rowlog.GTIDListEvent}, kind)
 }
 
-// Part is a stretch of a file.
-type Part struct {
-	File       string
-	At, Length int64
+// FileRange is a stretch of a file.
+type FileRange struct {
+	File           string
+	Offset, Length int64
 }
 
 // Transaction is one transaction that is whole in a log.
 type Transaction struct {
 	GTID   string
-	Format Part   // the event that says how its events are written
-	Events []Part // more than one where a relay log ended in the middle of it
+	Format FileRange   // the event that says how its events are written
+	Events []FileRange // more than one where a relay log ended in the middle of it
 }
 
 func (t *Transaction) add(file string, e event) {
-	if last := len(t.Events) - 1; last >= 0 && t.Events[last].File == file && t.Events[last].At+t.Events[last].Length == e.at {
+	if last := len(t.Events) - 1; last >= 0 && t.Events[last].File == file && t.Events[last].Offset+t.Events[last].Length == e.at {
 		t.Events[last].Length += e.length
 		return
 	}
-	t.Events = append(t.Events, Part{file, e.at, e.length})
+	t.Events = append(t.Events, FileRange{file, e.at, e.length})
 }
 
-// grouping puts the events of a log's files, in their order, together to
+// transactionAssembler puts the events of a log's files, in their order, together to
 // transactions. One that is cut off is dropped: either it comes again, or it
 // will be missed.
-type grouping struct {
+type transactionAssembler struct {
 	file     string
 	names    map[int64]string // the wanted transactions of the file, by where they begin
-	format   Part
+	format   FileRange
 	checksum int // bytes at the end of each event
 
 	open   *Transaction // a wanted one that has not ended
@@ -52,10 +52,10 @@ type grouping struct {
 	found  []Transaction
 }
 
-func (g *grouping) event(e event) error {
+func (g *transactionAssembler) event(e event) error {
 	switch e.kind {
 	case rowlog.FormatEvent:
-		g.format, g.checksum = Part{g.file, e.at, e.length}, checksumBytes(e.body)
+		g.format, g.checksum = FileRange{g.file, e.at, e.length}, checksumBytes(e.body)
 	case rowlog.StopEvent, rowlog.RotateEvent, rowlog.HeartbeatEvent, rowlog.Heartbeat2Event, rowlog.PreviousGTIDsEvent, rowlog.CheckpointEvent, rowlog.GTIDListEvent:
 	case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent, rowlog.AnonymousEvent:
 		g.begin(e)
@@ -65,7 +65,7 @@ func (g *grouping) event(e event) error {
 	return nil
 }
 
-func (g *grouping) begin(e event) {
+func (g *transactionAssembler) begin(e event) {
 	g.open, g.ended, g.inside = nil, false, false
 	g.maria = e.kind == rowlog.MariaDBGTIDEvent
 	g.alone = g.maria && isStandalone(e)
@@ -82,7 +82,7 @@ func isStandalone(e event) bool {
 	return len(e.body) > flagsAt && e.body[flagsAt]&standalone != 0
 }
 
-func (g *grouping) inner(e event) error {
+func (g *transactionAssembler) inner(e event) error {
 	if g.ended { // it did not end where it was taken to
 		return fmt.Errorf("the event at position %d is outside any transaction", e.at)
 	}
@@ -98,7 +98,7 @@ func (g *grouping) inner(e event) error {
 }
 
 // ends says that e is the last event of a transaction.
-func (g *grouping) ends(e event) bool {
+func (g *transactionAssembler) ends(e event) bool {
 	switch e.kind {
 	case rowlog.XIDEvent, rowlog.XAPrepareEvent:
 		return true
@@ -125,7 +125,7 @@ func commits(text string) bool { return text == "COMMIT" || text == "ROLLBACK" }
 
 // statement is the text of a query event: after the thread, the time, the
 // lengths of the schema's name and of the status, and these two.
-func (g *grouping) statement(e event) (text string, known bool) {
+func (g *transactionAssembler) statement(e event) (text string, known bool) {
 	const schemaAt, statusAt, fixed = 8, 11, 13
 	if len(e.body) < fixed {
 		return "", false

@@ -22,7 +22,7 @@ func (l Logs) CrashedSince(ctx context.Context, newest string, closed func(ctx c
 		}
 
 		previous := files[i-1]
-		whole, err := rowlog.Closed(previous)
+		whole, err := rowlog.ClosedCleanly(previous)
 		if errors.Is(err, rowlog.ErrEncrypted) {
 			whole, err = closed(ctx, filepath.Base(previous))
 		}

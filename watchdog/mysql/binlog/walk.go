@@ -68,51 +68,51 @@ func events(r *bufio.Reader, size int64, relay bool, show func(event) error) (ex
 	if _, err := io.ReadFull(r, head); err != nil {
 		return e, err
 	}
-	if err := rowlog.Begins(head); err != nil {
+	if err := rowlog.CheckMagic(head); err != nil {
 		return e, err
 	}
 	for e.end < size {
 		left := size - e.end
-		if left < rowlog.HeadSize {
+		if left < rowlog.HeaderSize {
 			e.torn = true
 			return e, nil
 		}
-		h := make([]byte, rowlog.HeadSize)
+		h := make([]byte, rowlog.HeaderSize)
 		if _, err := io.ReadFull(r, h); err != nil {
 			return e, err
 		}
-		length := int64(binary.LittleEndian.Uint32(h[rowlog.LengthAt:]))
-		ends := binary.LittleEndian.Uint32(h[rowlog.EndAt:])
+		length := int64(binary.LittleEndian.Uint32(h[rowlog.LengthOffset:]))
+		ends := binary.LittleEndian.Uint32(h[rowlog.EndPosOffset:])
 		if within = within && ends == 0; within {
 			ends = before + uint32(length)
 		}
 		follows := ends == uint32(e.end+length) || relay && before != 0 && ends == before+uint32(length)
 		switch {
-		case h[rowlog.TypeAt] == rowlog.StartEncryptionEvent:
+		case h[rowlog.TypeOffset] == rowlog.StartEncryptionEvent:
 			return e, rowlog.ErrEncrypted
-		case length < rowlog.HeadSize || length > rowlog.LargestEvent || h[rowlog.TypeAt] == 0,
-			e.last == 0 && h[rowlog.TypeAt] != rowlog.FormatEvent,
+		case length < rowlog.HeaderSize || length > rowlog.MaxEventSize || h[rowlog.TypeOffset] == 0,
+			e.last == 0 && h[rowlog.TypeOffset] != rowlog.FormatEvent,
 			!follows && (!relay || length > left):
 			return e, fmt.Errorf("no valid event at position %d", e.end)
 		}
 		if length > left {
-			if within && names(r, before+rowlog.HeadSize) {
+			if within && names(r, before+rowlog.HeaderSize) {
 				return e, fmt.Errorf("the event at position %d claims to extend past the end of the log, but other events follow it", e.end)
 			}
 			e.torn = true
 			return e, nil
 		}
-		seen := event{at: e.end, length: length, kind: h[rowlog.TypeAt], server: binary.LittleEndian.Uint32(h[rowlog.ServerAt:])}
+		seen := event{at: e.end, length: length, kind: h[rowlog.TypeOffset], server: binary.LittleEndian.Uint32(h[rowlog.ServerIDOffset:])}
 		if err := seen.read(r, h); err != nil {
 			return e, err
 		}
 		if err := show(seen); err != nil {
 			return e, err
 		}
-		switch h[rowlog.TypeAt] {
+		switch h[rowlog.TypeOffset] {
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 			e.gtids++
-			within = h[rowlog.TypeAt] == rowlog.MariaDBGTIDEvent
+			within = h[rowlog.TypeOffset] == rowlog.MariaDBGTIDEvent
 		}
 		e.last, e.end, before = e.end, e.end+length, ends
 	}
@@ -123,7 +123,7 @@ func events(r *bufio.Reader, size int64, relay bool, show func(event) error) (ex
 func (e *event) read(r io.Reader, header []byte) error {
 	sum := crc32.NewIEEE()
 	_, _ = sum.Write(header)
-	rest, tail := e.length-rowlog.HeadSize, make([]byte, min(crc32.Size, e.length-rowlog.HeadSize))
+	rest, tail := e.length-rowlog.HeaderSize, make([]byte, min(crc32.Size, e.length-rowlog.HeaderSize))
 	if bounds(e.kind) && rest <= shown {
 		e.body = make([]byte, rest)
 		if _, err := io.ReadFull(r, e.body); err != nil {
@@ -145,12 +145,12 @@ func (e *event) read(r io.Reader, header []byte) error {
 // a file, which begins at a position.
 func names(r *bufio.Reader, at uint32) bool {
 	for ; ; at++ {
-		h, err := r.Peek(rowlog.HeadSize)
+		h, err := r.Peek(rowlog.HeaderSize)
 		if err != nil {
 			return false
 		}
-		length := binary.LittleEndian.Uint32(h[rowlog.LengthAt:])
-		if h[rowlog.TypeAt] != 0 && length >= rowlog.HeadSize && binary.LittleEndian.Uint32(h[rowlog.EndAt:]) == at+length {
+		length := binary.LittleEndian.Uint32(h[rowlog.LengthOffset:])
+		if h[rowlog.TypeOffset] != 0 && length >= rowlog.HeaderSize && binary.LittleEndian.Uint32(h[rowlog.EndPosOffset:]) == at+length {
 			return true
 		}
 		if _, err := r.Discard(1); err != nil {

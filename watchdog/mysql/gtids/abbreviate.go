@@ -4,8 +4,8 @@ import (
 	"strings"
 )
 
-// Short is as much of a set as a record of history may carry.
-func Short(set string) string {
+// Abbreviate is as much of a set as a record of history may carry.
+func Abbreviate(set string) string {
 	const most = 1000
 	if len(set) <= most {
 		return set

@@ -25,7 +25,7 @@ func (letters) GTIDSubtract(_ context.Context, a, b string) (string, error) {
 
 func (letters) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
 
-func (l letters) GTIDBeyond(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+func (l letters) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
 	return l.GTIDSubtract(ctx, set, primary.Executed)
 }
 
@@ -42,9 +42,9 @@ func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
 			reads++
 			return model.PeerState{Observation: state.Observation{Executed: "abc"}}, nil
 		}
-		claims := []*Claim{{Set: "ab"}, {Set: "abcx"}, {Set: "abc"}, {Set: "axy"}, {Set: "?"}}
+		claims := []*ErrantCheck{{Set: "ab"}, {Set: "abcx"}, {Set: "abc"}, {Set: "axy"}, {Set: "?"}}
 		began := time.Now()
-		Beyond(t.Context(), letters{}, claims, state.Observation{Executed: "ab"}, patience, again)
+		FindErrant(t.Context(), letters{}, claims, state.Observation{Executed: "ab"}, patience, again)
 		if took := time.Since(began); took < patience || took > patience+time.Second {
 			t.Errorf("it took %s, want %s once", took, patience)
 		}
@@ -52,14 +52,14 @@ func TestDifferencesAreConfirmedAtOnce(t *testing.T) {
 			t.Errorf("the primary was read %d times, want at most %d", reads, most)
 		}
 		for i, want := range []string{"", "x", "", "xy", ""} {
-			if claims[i].Diff != want || (claims[i].Err != nil) != (claims[i].Set == "?") {
-				t.Errorf("%s: %q, %v; want %q", claims[i].Set, claims[i].Diff, claims[i].Err, want)
+			if claims[i].Errant != want || (claims[i].Err != nil) != (claims[i].Set == "?") {
+				t.Errorf("%s: %q, %v; want %q", claims[i].Set, claims[i].Errant, claims[i].Err, want)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		short := []*Claim{{Set: "ab"}, {Set: "ax"}}
-		Beyond(ctx, letters{}, short, state.Observation{Executed: "ab"}, patience, again)
+		short := []*ErrantCheck{{Set: "ab"}, {Set: "ax"}}
+		FindErrant(ctx, letters{}, short, state.Observation{Executed: "ab"}, patience, again)
 		if short[0].Err != nil || !errors.Is(short[1].Err, context.DeadlineExceeded) {
 			t.Errorf("cut short: %v and %v", short[0].Err, short[1].Err)
 		}

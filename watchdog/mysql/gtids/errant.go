@@ -10,32 +10,32 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Claim is what a server holds, by its server_id, and what of that the primary
+// ErrantCheck is what a server holds, by its server_id, and what of that the primary
 // turned out not to have.
-type Claim struct {
-	Set  string
-	ID   uint32
-	Diff string
-	Err  error
+type ErrantCheck struct {
+	Set      string
+	ServerID uint32
+	Errant   string
+	Err      error
 }
 
 // errantRule is GTIDBeyond of a server.
 type errantRule interface {
-	GTIDBeyond(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 }
 
-// Beyond finds what of each claim the primary does not have, even after the
+// FindErrant finds what of each claim the primary does not have, even after the
 // primary was read again for up to patience: a difference that passes was only
 // a race between two reads. All are confirmed at once, by the same reads.
-func Beyond(ctx context.Context, rule errantRule, claims []*Claim, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
+func FindErrant(ctx context.Context, rule errantRule, claims []*ErrantCheck, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
 	deadline := time.Now().Add(patience)
 	for _, c := range claims {
-		c.Diff = c.Set
+		c.Errant = c.Set
 	}
 	for {
-		var open []*Claim
+		var open []*ErrantCheck
 		for _, c := range claims {
-			if c.Diff, c.Err = rule.GTIDBeyond(ctx, c.Diff, c.ID, primary); c.Err == nil && c.Diff != "" {
+			if c.Errant, c.Err = rule.ErrantGTIDs(ctx, c.Errant, c.ServerID, primary); c.Err == nil && c.Errant != "" {
 				open = append(open, c)
 			}
 		}

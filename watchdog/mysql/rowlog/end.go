@@ -14,10 +14,10 @@ import (
 // next file.
 const longestEnd = 4 << 10
 
-// Closed says that a server has closed a log itself: one whose last event is another was open
+// ClosedCleanly says that a server has closed a log itself: one whose last event is another was open
 // when the server crashed, or still is. Of an encrypted one of MySQL's only its server can tell:
 // that is ErrEncrypted.
-func Closed(path string) (bool, error) {
+func ClosedCleanly(path string) (bool, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
 		return false, err
@@ -27,7 +27,7 @@ func Closed(path string) (bool, error) {
 	if _, err := f.ReadAt(head, 0); err != nil {
 		return false, nil //nolint:nilerr // made, and nothing was written yet
 	}
-	if err := Begins(head); err != nil {
+	if err := CheckMagic(head); err != nil {
 		return false, fmt.Errorf("%s: %w", path, err)
 	}
 	info, err := f.Stat()
@@ -41,10 +41,10 @@ func Closed(path string) (bool, error) {
 	if format := encryptedFormat(f); format != nil {
 		return closedEncrypted(format, tail, filepath.Base(path)), nil
 	}
-	for at := range max(0, len(tail)-HeadSize+1) {
+	for at := range max(0, len(tail)-HeaderSize+1) {
 		head := tail[at:]
-		if (head[TypeAt] == StopEvent || head[TypeAt] == RotateEvent) && binary.LittleEndian.Uint32(head[LengthAt:]) == uint32(len(head)) &&
-			binary.LittleEndian.Uint32(head[EndAt:]) == uint32(info.Size()) { //nolint:gosec // servers write no more of it either
+		if (head[TypeOffset] == StopEvent || head[TypeOffset] == RotateEvent) && binary.LittleEndian.Uint32(head[LengthOffset:]) == uint32(len(head)) &&
+			binary.LittleEndian.Uint32(head[EndPosOffset:]) == uint32(info.Size()) { //nolint:gosec // servers write no more of it either
 			return true, nil
 		}
 	}
@@ -56,11 +56,11 @@ func Closed(path string) (bool, error) {
 func encryptedFormat(f io.ReaderAt) []byte {
 	start := make([]byte, longestEnd)
 	n, _ := f.ReadAt(start, int64(len(Magic))) // what is not there says nothing
-	if n < HeadSize {
+	if n < HeaderSize {
 		return nil
 	}
-	length := int(binary.LittleEndian.Uint32(start[LengthAt:]))
-	if length < HeadSize || length+HeadSize > n || start[length+TypeAt] != StartEncryptionEvent {
+	length := int(binary.LittleEndian.Uint32(start[LengthOffset:]))
+	if length < HeaderSize || length+HeaderSize > n || start[length+TypeOffset] != StartEncryptionEvent {
 		return nil
 	}
 	return start[:length]
@@ -72,16 +72,16 @@ func encryptedFormat(f io.ReaderAt) []byte {
 func closedEncrypted(format, tail []byte, name string) bool {
 	const inUse = 1
 	summed := format[len(format)-checksumSize-1] != 0 // the algorithm
-	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(EndLengths(name, summed), func(length int) bool {
-		return length <= len(tail) && int(binary.LittleEndian.Uint32(tail[len(tail)-length+LengthAt:])) == length
+	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(FinalEventLengths(name, summed), func(length int) bool {
+		return length <= len(tail) && int(binary.LittleEndian.Uint32(tail[len(tail)-length+LengthOffset:])) == length
 	})
 }
 
-// EndLengths are the lengths that the event can have by which a server closes the log of a name,
+// FinalEventLengths are the lengths that the event can have by which a server closes the log of a name,
 // with a checksum or without: it stops, or names the next log, which may have one more digit.
-func EndLengths(name string, summed bool) []int {
+func FinalEventLengths(name string, summed bool) []int {
 	const position = 8
-	stop := HeadSize
+	stop := HeaderSize
 	if summed {
 		stop += checksumSize
 	}

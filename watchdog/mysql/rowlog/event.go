@@ -18,15 +18,15 @@ const Magic = "\xfebin"
 // The frame of every event (MySQL and MariaDB alike, version 4 of the format):
 // timestamp 4, type 1, server id 4, length 4, end position 4, flags 2.
 const (
-	HeadSize     = 19
-	TypeAt       = 4
-	ServerAt     = 5
-	LengthAt     = 9
-	EndAt        = 13
-	flagsAt      = 17
-	checksumSize = 4
-	// LargestEvent is max_allowed_packet of a replica at most, and what is around a row.
-	LargestEvent = 1<<30 + 1<<20
+	HeaderSize     = 19
+	TypeOffset     = 4
+	ServerIDOffset = 5
+	LengthOffset   = 9
+	EndPosOffset   = 13
+	flagsAt        = 17
+	checksumSize   = 4
+	// MaxEventSize is max_allowed_packet of a replica at most, and what is around a row.
+	MaxEventSize = 1<<30 + 1<<20
 )
 
 // Types of events. MariaDB's begin at 160.
@@ -79,8 +79,8 @@ func Compressed(kind byte) string {
 // ErrEncrypted means that a log can be read by its server alone.
 var ErrEncrypted = errors.New("it is encrypted")
 
-// Begins says by a file's first bytes whether it is a log that can be read.
-func Begins(head []byte) error {
+// CheckMagic says by a file's first bytes whether it is a log that can be read.
+func CheckMagic(head []byte) error {
 	switch string(head) {
 	case Magic:
 		return nil
@@ -110,7 +110,7 @@ func readFile(path string, at int64, show func(event) error, kinds ...byte) erro
 	defer f.Close()
 	head := make([]byte, len(Magic))
 	if _, err = io.ReadFull(f, head); err == nil {
-		err = Begins(head)
+		err = CheckMagic(head)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
@@ -130,19 +130,19 @@ func readFile(path string, at int64, show func(event) error, kinds ...byte) erro
 }
 
 func readEvents(r *bufio.Reader, left int64, show func(event) error, kinds []byte) error {
-	for left >= HeadSize {
-		head, err := r.Peek(HeadSize)
+	for left >= HeaderSize {
+		head, err := r.Peek(HeaderSize)
 		if err != nil {
 			return err
 		}
-		length := int64(binary.LittleEndian.Uint32(head[LengthAt:]))
-		if length < HeadSize || length > LargestEvent {
+		length := int64(binary.LittleEndian.Uint32(head[LengthOffset:]))
+		if length < HeaderSize || length > MaxEventSize {
 			return fmt.Errorf("invalid event size of %d bytes", length)
 		}
 		if left -= length; left < 0 {
 			return nil
 		}
-		if len(kinds) > 0 && !slices.Contains(kinds, head[TypeAt]) {
+		if len(kinds) > 0 && !slices.Contains(kinds, head[TypeOffset]) {
 			if _, err := r.Discard(int(length)); err != nil {
 				return err
 			}
@@ -163,8 +163,8 @@ func readEvents(r *bufio.Reader, left int64, show func(event) error, kinds []byt
 // one relay log, so that the beginning of the file does not tell. A format always has one,
 // made before the event was marked as that of a file in use.
 func eventOf(whole []byte) event {
-	if n := len(whole) - checksumSize; n >= HeadSize && (whole[TypeAt] == FormatEvent || crc32.ChecksumIEEE(whole[:n]) == binary.LittleEndian.Uint32(whole[n:])) {
+	if n := len(whole) - checksumSize; n >= HeaderSize && (whole[TypeOffset] == FormatEvent || crc32.ChecksumIEEE(whole[:n]) == binary.LittleEndian.Uint32(whole[n:])) {
 		whole = whole[:n]
 	}
-	return event{kind: whole[TypeAt], server: binary.LittleEndian.Uint32(whole[ServerAt:]), head: whole[:HeadSize], body: whole[HeadSize:]}
+	return event{kind: whole[TypeOffset], server: binary.LittleEndian.Uint32(whole[ServerIDOffset:]), head: whole[:HeaderSize], body: whole[HeaderSize:]}
 }

@@ -49,15 +49,15 @@ func TestRead(t *testing.T) {
 			"(a statement)",
 		}
 		var got []string
-		err := Read(Place{File: path}, func(tx *Transaction) (bool, error) {
+		err := Read(Position{File: path}, func(tx *Transaction) (bool, error) {
 			var all []string
 			for _, c := range tx.Changes {
 				all = append(all, told(c.Before)+" > "+told(c.After))
 			}
-			if tx.Cut != "" {
-				all = append(all, "("+tx.Cut+")")
+			if tx.TruncatedReason != "" {
+				all = append(all, "("+tx.TruncatedReason+")")
 			}
-			if tx.GTID == "" || !tx.Ends {
+			if tx.GTID == "" || !tx.Complete {
 				t.Errorf("%+v", tx)
 			}
 			got = append(got, strings.Join(all, "; "))
@@ -91,7 +91,7 @@ func TestDamaged(t *testing.T) {
 			if err := os.WriteFile(file, b, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			err := Read(Place{File: file}, func(tx *Transaction) (bool, error) {
+			err := Read(Position{File: file}, func(tx *Transaction) (bool, error) {
 				for _, c := range tx.Changes {
 					_ = told(c.Before) + told(c.After)
 				}

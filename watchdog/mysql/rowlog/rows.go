@@ -18,8 +18,8 @@ type Image struct {
 
 func bit(set []byte, n int) bool { return set[n/8]>>(n%8)&1 == 1 }
 
-// Lacks are the columns that it does not have, or not as a whole.
-func (i *Image) Lacks() (columns []int) {
+// MissingColumns are the columns that it does not have, or not as a whole.
+func (i *Image) MissingColumns() (columns []int) {
 	for n := range i.Table.Columns {
 		if !bit(i.has, n) || i.diffs {
 			columns = append(columns, n)

@@ -92,7 +92,7 @@ func (c *cursor) number() int {
 	b := make([]byte, 8)
 	copy(b, c.take(size[first]))
 	n := binary.LittleEndian.Uint64(b)
-	if n > LargestEvent {
+	if n > MaxEventSize {
 		c.bad = true
 		return 0
 	}

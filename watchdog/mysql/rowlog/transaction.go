@@ -16,32 +16,32 @@ import (
 type Transaction struct {
 	GTID    string // as its server writes it
 	Changes []Change
-	// Cut says why the changes are not all there are: behind them is a statement, or
+	// TruncatedReason says why the changes are not all there are: behind them is a statement, or
 	// something that is not known here; empty: they are all.
-	Cut string
-	// Ends says that the log has its end.
-	Ends bool
+	TruncatedReason string
+	// Complete says that the log has its end.
+	Complete bool
 	// Prepared says that another transaction commits it or rolls it back (XA).
 	Prepared bool
 }
 
-// Whole says that the log has in full what was there before: of a row in part it does not
+// HasFullImages says that the log has in full what was there before: of a row in part it does not
 // tell which values were taken.
-func (t *Transaction) Whole() bool {
-	return !slices.ContainsFunc(t.Changes, func(c Change) bool { return c.Before != nil && len(c.Before.Lacks()) > 0 })
+func (t *Transaction) HasFullImages() bool {
+	return !slices.ContainsFunc(t.Changes, func(c Change) bool { return c.Before != nil && len(c.Before.MissingColumns()) > 0 })
 }
 
-// Place is where an event begins in a log.
-type Place struct {
-	File string
-	At   int64
+// Position is where an event begins in a log.
+type Position struct {
+	File   string
+	Offset int64
 }
 
 // Read shows the transactions of a relay log from a place on, through the newest file, for
 // as long as more is wanted. It ends before one that is still being written.
-func Read(from Place, show func(*Transaction) (more bool, err error)) error {
+func Read(from Position, show func(*Transaction) (more bool, err error)) error {
 	r := reader{show: show, tables: map[uint64]*Table{}}
-	for path, at := from.File, from.At; path != "" && !r.over; path, at = next(path), 0 {
+	for path, at := from.File, from.Offset; path != "" && !r.over; path, at = next(path), 0 {
 		if err := readFile(path, at, r.take); err != nil {
 			return err
 		}
@@ -100,12 +100,12 @@ func (r *reader) take(e event) error {
 	case QueryEvent:
 		return r.statement(e)
 	case PayloadEvent: // its end is in it too
-		r.now.Cut = Compressed(e.kind)
+		r.now.TruncatedReason = Compressed(e.kind)
 		return r.end()
 	}
-	if r.now.Cut == "" {
+	if r.now.TruncatedReason == "" {
 		if err := r.rows(e); err != nil {
-			r.now.Cut = err.Error()
+			r.now.TruncatedReason = err.Error()
 		}
 	}
 	return nil
@@ -120,7 +120,7 @@ func (r *reader) end() error {
 	if r.now == nil {
 		return nil
 	}
-	r.now.Ends = true
+	r.now.Complete = true
 	more, err := r.show(r.now)
 	if r.now = nil; err == nil && !more {
 		r.over, err = true, errDone
@@ -157,8 +157,8 @@ func (r *reader) statement(e event) error {
 		return err
 	case strings.HasPrefix(text, "COMMIT"):
 		return r.end()
-	case !frames(text) && r.now.Cut == "": // also the end of a transaction in two phases, whose rows are locked until then
-		r.now.Cut = "a statement"
+	case !frames(text) && r.now.TruncatedReason == "": // also the end of a transaction in two phases, whose rows are locked until then
+		r.now.TruncatedReason = "a statement"
 	}
 	return nil
 }
@@ -183,11 +183,11 @@ func frames(text string) bool {
 	return word == "BEGIN" || word == "COMMIT" || word == "SAVEPOINT" || strings.HasPrefix(text, "XA START") || strings.HasPrefix(text, "XA END")
 }
 
-func gtidOf(e event) string { return Name(e.kind, e.server, e.body) }
+func gtidOf(e event) string { return ParseGTID(e.kind, e.server, e.body) }
 
-// Name is that of a transaction by the event that begins it, as its server writes it; empty
+// ParseGTID is that of a transaction by the event that begins it, as its server writes it; empty
 // where that event is shorter than it says.
-func Name(kind byte, server uint32, body []byte) (name string) {
+func ParseGTID(kind byte, server uint32, body []byte) (name string) {
 	c := &cursor{rest: body}
 	switch kind {
 	case GTIDEvent:

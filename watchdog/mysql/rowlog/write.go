@@ -16,9 +16,9 @@ const (
 	cascadesLogged  = 16
 )
 
-// Format is the event that a session must be given before any rows, from a log of the same
+// FormatDescription is the event that a session must be given before any rows, from a log of the same
 // server.
-func Format(path string) (text string, err error) {
+func FormatDescription(path string) (text string, err error) {
 	err = readFile(path, 0, func(e event) error {
 		whole := e.bytes()
 		whole[flagsAt] = 0
@@ -92,7 +92,7 @@ func written(changes []Change) []byte {
 		}
 	}
 	whole := append(append([]byte(nil), t.event.head...), body...)
-	whole[TypeAt] = kind
+	whole[TypeOffset] = kind
 	return whole
 }
 
@@ -115,6 +115,6 @@ func lengthText(n int) []byte {
 }
 
 func encode(whole []byte) string {
-	binary.LittleEndian.PutUint32(whole[LengthAt:], uint32(len(whole))) //nolint:gosec // at most a gigabyte
+	binary.LittleEndian.PutUint32(whole[LengthOffset:], uint32(len(whole))) //nolint:gosec // at most a gigabyte
 	return base64.StdEncoding.EncodeToString(whole)
 }

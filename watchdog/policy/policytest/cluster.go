@@ -28,7 +28,7 @@ func OnApplier(errno int, message string) func(*state.Observation) {
 }
 
 func Down(o *state.Observation) {
-	*o = state.Observation{Trouble: state.TroubleDown, Err: "connection refused"}
+	*o = state.Observation{Failure: state.FailureDown, Err: "connection refused"}
 }
 
 // worker is how MySQL words a worker's error.
@@ -48,14 +48,14 @@ type assessed struct {
 	Lag   state.Lag
 }
 
-func assess(m state.Memory, in state.Looks, at time.Time) (assessed, state.Memory) {
+func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memory) {
 	s, m := state.Assess(m, in, at)
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
 // once assesses a server that was never seen before.
 func Once(obs state.Observation, doubts ...state.Condition) assessed {
-	d, _ := assess(state.Memory{}, state.Looks{Own: obs, Doubts: doubts}, Now)
+	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: doubts}, Now)
 	return d
 }
 
@@ -68,13 +68,13 @@ func Agreed() state.View {
 
 func Promote(v state.View, name string) {
 	Change(v, name, func(n *state.NodeView) {
-		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.Halted = true, true, 0, "", "", false
+		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.BothStopped = true, true, 0, "", "", false
 	})
 }
 
 func AttachTo(v state.View, name, source string) {
 	Change(v, name, func(n *state.NodeView) {
-		n.Writable, n.Promoted, n.Halted = false, false, false
+		n.Writable, n.Promoted, n.BothStopped = false, false, false
 		n.Channels, n.SourceAddress, n.SourceUUID = 1, v.Nodes[source].SQLAddress, "uuid-"+source
 	})
 }
@@ -88,7 +88,7 @@ func Returned() (state.View, model.LeaseState, state.Observation) {
 	})
 	Change(v, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", v.Nodes["db2"].SQLAddress })
 	v.Self, v.Primary = "db1", &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
-	return v, model.LeaseState{Quorum: true, Primary: v.Primary, Former: []string{"uuid-db0", "uuid-db1"}},
+	return v, model.LeaseState{Quorum: true, Primary: v.Primary, FormerPrimaries: []string{"uuid-db0", "uuid-db1"}},
 		state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
 
@@ -98,7 +98,7 @@ var Now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 func Cluster() state.View {
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
-		n := state.NodeView{Alive: true, Heard: true}
+		n := state.NodeView{Alive: true, HasReport: true}
 		n.Report = state.Report{
 			Node: name, Health: state.HealthHealthy, Class: state.ClassHealthy, Reachable: true, MayDonate: true,
 			SQLAddress: fmt.Sprintf("10.0.0.%d:3306", i+1), ServerUUID: "uuid-" + name, Flavor: "mysql", Version: "9.7.4",

@@ -16,11 +16,11 @@ func InState(id state.ID) state.State {
 	if id != "" {
 		s = s.With(state.Condition{ID: id, Since: s.Since, GTID: "uuid-db1:101"})
 	}
-	s.Turn.Cures = id.Cures()
-	if len(s.Turn.Cures) > 0 {
-		s.Turn.Rung = s.Turn.Cures[0]
-	} else if !s.InTime() {
-		s.Turn.Rung = state.RungWait
+	s.Escalation.Remedies = id.Remedies()
+	if len(s.Escalation.Remedies) > 0 {
+		s.Escalation.Remedy = s.Escalation.Remedies[0]
+	} else if !s.CaughtUp() {
+		s.Escalation.Remedy = state.RemedyWait
 	}
 	return s
 }
@@ -31,7 +31,7 @@ func Well(obs state.Observation) *model.PeerState {
 }
 
 // none is a question asked and no obstacle found.
-var None = policy.Answer{Asked: true}
+var None = policy.CheckResult{Checked: true}
 
 // broken is db2 with a row missing for long enough, all facts gathered and
 // good: it would act.
@@ -50,8 +50,8 @@ func Broken() policy.Input {
 		Lease:  model.LeaseState{Quorum: true, ClusterID: "c"},
 		Policy: DefaultPolicy(),
 		Facts: &policy.Facts{
-			Self: self, Primary: Well(primary), Free: 100, Need: 10, Methods: []string{"clone", "xtrabackup"},
-			Errant: None, Local: policy.Local{Asked: true}, Staging: None, Memory: None, Closed: None, NextID: policy.NextID{ID: 2, By: policy.ByOptionFiles}, Closable: policy.Closable{Answer: None}, Account: None, Service: None, Encrypted: None, Engines: None,
+			Self: self, Primary: Well(primary), FreeBytes: 100, RequiredBytes: 10, Methods: []string{"clone", "xtrabackup"},
+			Errant: None, LocalObjects: policy.LocalObjects{Checked: true}, Staging: None, Memory: None, StartsReadOnly: None, NextServerID: policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, OfflineBlockers: policy.OfflineBlockers{CheckResult: None}, Account: None, Service: None, Encrypted: None, Engines: None,
 			Donors: []policy.DonorFacts{
 				{Node: "db1", State: Well(primary), Missing: None, Errant: None, Purged: None},
 				{Node: "db3", State: Well(ReplicaObservation()), Missing: None, Errant: None, Purged: None},
@@ -62,7 +62,7 @@ func Broken() policy.Input {
 
 // dead is that server dead, and known.
 func Dead(in *policy.Input) {
-	in.Facts.Down = &policy.Down{Since: Now.Add(-time.Minute), Dead: None}
+	in.Facts.Down = &policy.DownServer{Since: Now.Add(-time.Minute), Dead: None}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
 	in.State = InState(state.ServerDown)
 	Change(in.View, "db2", func(n *state.NodeView) { n.Reachable = false })
@@ -73,5 +73,5 @@ func Dead(in *policy.Input) {
 func DefaultPolicy() policy.Policy {
 	c := config.Default()
 	c.Policy.Follow, c.Policy.ErrantConfirm = config.FollowNever, 0
-	return policy.Policy{Policy: c.Policy, Donor: c.Donor, Fresh: 5 * time.Second}
+	return policy.Policy{Policy: c.Policy, Donor: c.Donor, MaxReportAge: 5 * time.Second}
 }

@@ -19,7 +19,7 @@ type Refusal struct {
 }
 
 func Refusals() []Refusal {
-	held := &model.Holding{ID: "other", Holder: "db3", Donor: "db1", Token: 7}
+	held := &model.LeaseInfo{ID: "other", Holder: "db3", Donor: "db1", Token: 7}
 	return []Refusal{
 		{"observe", func(in *policy.Input) { in.Policy.Mode = config.ModeObserve }, "mode"},
 		{"excluded", func(in *policy.Input) { in.Policy.Exclude = true }, "node-excluded"},
@@ -40,8 +40,8 @@ func Refusals() []Refusal {
 		}, ""},
 		{"replica attached", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-x"} }, "no-replicas-attached"},
 		{"configuration", func(in *policy.Input) { in.State = InState(state.Configuration) }, "fixable-by-rebuild"},
-		{"a copy for nothing", func(in *policy.Input) { in.Facts.Milder = policy.AnswerOf("a temporary table", nil) }, "fixable-by-rebuild"},
-		{"perhaps for nothing", func(in *policy.Input) { in.Facts.Milder = policy.AnswerOf("", errors.New("no answer")) }, "fixable-by-rebuild"},
+		{"a copy for nothing", func(in *policy.Input) { in.Facts.AlternativeFix = policy.CheckResultOf("a temporary table", nil) }, "fixable-by-rebuild"},
+		{"perhaps for nothing", func(in *policy.Input) { in.Facts.AlternativeFix = policy.CheckResultOf("", errors.New("no answer")) }, "fixable-by-rebuild"},
 		{"just broken", func(in *policy.Input) { in.State.Since = state.StampOf(Now.Add(-time.Second)) }, "broken-long-enough"},
 		{"systemic", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
@@ -59,20 +59,20 @@ func Refusals() []Refusal {
 		}, "not-systemic"},
 		{"systemic, by transactions that no replica can get", func(in *policy.Input) { // as after a dump was restored at the primary
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
-			in.Facts.Unlogged = policy.AnswerOf("uuid-x:1-7", nil) // only the replicas may have what it has replaced
+			in.Facts.Unlogged = policy.CheckResultOf("uuid-x:1-7", nil) // only the replicas may have what it has replaced
 		}, "not-systemic"},
 		{"systemic, and whether it lacks such is not known", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
-			in.Facts.Unlogged = policy.AnswerOf("", errors.New("no answer"))
+			in.Facts.Unlogged = policy.CheckResultOf("", errors.New("no answer"))
 		}, "not-systemic"},
 		{"systemic, by rows that are as the primary's already", func(in *policy.Input) { // as after a lost one was brought back there
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
 			in.Facts.Self.Sources[0].AutoPosition = true
-			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = InState(state.DuplicateKey), true, policy.AnswerOf("", nil)
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = InState(state.DuplicateKey), true, policy.CheckResultOf("", nil)
 		}, ""},
 		{"systemic, by such rows, which cannot be repaired", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
-			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = InState(state.DuplicateKey), true, policy.AnswerOf("a trigger", nil)
+			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = InState(state.DuplicateKey), true, policy.CheckResultOf("a trigger", nil)
 		}, "not-systemic"},
 		{"systemic, by other rows", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
@@ -91,7 +91,7 @@ func Refusals() []Refusal {
 		{"breaker", func(in *policy.Input) { in.Lease.Breaker.Open = true }, "breaker"},
 		{"no other node left", func(in *policy.Input) {
 			in.Policy.KeepServing = 2
-			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Behind })
+			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Reason = state.ClassLagging, state.Lagging })
 		}, "keep-serving"},
 		{"node budget", func(in *policy.Input) {
 			in.Lease.Attempts = AttemptsOf(
@@ -103,47 +103,47 @@ func Refusals() []Refusal {
 			in.Lease.Attempts = AttemptsOf(slices.Repeat([]model.Record{{Node: "db3", Started: state.StampOf(Now.Add(-time.Minute))}}, 3)...)
 		}, "budget-cluster"},
 		{"given back", func(in *policy.Input) {
-			in.Lease.Attempts = AttemptsOf(slices.Repeat([]model.Record{{Node: "db2", Untouched: true, Outcome: model.Cancelled, Started: state.StampOf(Now), Ended: state.StampOf(Now)}}, 5)...)
+			in.Lease.Attempts = AttemptsOf(slices.Repeat([]model.Record{{Node: "db2", NotAttempted: true, Outcome: model.Cancelled, Started: state.StampOf(Now), Ended: state.StampOf(Now)}}, 5)...)
 		}, ""},
 		{"cooldown", func(in *policy.Input) {
 			in.Lease.Attempts = AttemptsOf(model.Record{Node: "db2", Outcome: model.Healed, Started: state.StampOf(Now.Add(-9 * time.Minute)), Ended: state.StampOf(Now.Add(-8 * time.Minute))})
 		}, "cooldown"},
 		{"size", func(in *policy.Input) { in.Policy.MaxBytes, in.Facts.DataBytes = 1, 2 }, "size"},
-		{"errant", func(in *policy.Input) { in.Facts.Errant.Text = "uuid-db2:1" }, "errant"},
-		{"objects made here", func(in *policy.Input) { in.Facts.Local.Objects = []string{"table shop.mine (InnoDB)"} }, ""},
-		{"objects unknown", func(in *policy.Input) { in.Facts.Local.Err = "denied" }, "local-objects"},
-		{"objects not asked", func(in *policy.Input) { in.Facts.Local.Asked = false }, "local-objects"},
+		{"errant", func(in *policy.Input) { in.Facts.Errant.Problem = "uuid-db2:1" }, "errant"},
+		{"objects made here", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table shop.mine (InnoDB)"} }, ""},
+		{"objects unknown", func(in *policy.Input) { in.Facts.LocalObjects.Err = "denied" }, "local-objects"},
+		{"objects not asked", func(in *policy.Input) { in.Facts.LocalObjects.Checked = false }, "local-objects"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant.Err = "statement hangs" }, "errant"},
 		{"errant, to be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", policy.AnswerOf("", nil)
+			in.Policy.Errant, in.Facts.Errant.Problem, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", policy.CheckResultOf("", nil)
 		}, ""},
-		{"errant, archive not asked", func(in *policy.Input) { in.Policy.Errant, in.Facts.Errant.Text = config.ErrantArchive, "uuid-db2:1" }, "errant"},
+		{"errant, archive not asked", func(in *policy.Input) { in.Policy.Errant, in.Facts.Errant.Problem = config.ErrantArchive, "uuid-db2:1" }, "errant"},
 		{"errant, archive unknown", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive.Err = config.ErrantArchive, "uuid-db2:1", "no tool"
+			in.Policy.Errant, in.Facts.Errant.Problem, in.Facts.Archive.Err = config.ErrantArchive, "uuid-db2:1", "no tool"
 		}, "errant"},
 		{"errant, archive impossible", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Errant.Text, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", policy.AnswerOf("purged", nil)
+			in.Policy.Errant, in.Facts.Errant.Problem, in.Facts.Archive = config.ErrantArchive, "uuid-db2:1", policy.CheckResultOf("purged", nil)
 		}, "errant"},
 		{"errant unknown, to be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Errant.Err, in.Facts.Archive = config.ErrantArchive, "statement hangs", policy.AnswerOf("", nil)
+			in.Policy.Errant, in.Facts.Errant.Err, in.Facts.Archive = config.ErrantArchive, "statement hangs", policy.CheckResultOf("", nil)
 		}, "errant"},
 		{"archived against the policy", func(in *policy.Input) {
-			in.Facts.Errant.Text, in.Facts.Archive = "uuid-db2:1", policy.AnswerOf("", nil)
+			in.Facts.Errant.Problem, in.Facts.Archive = "uuid-db2:1", policy.CheckResultOf("", nil)
 		}, "errant"},
-		{"disk", func(in *policy.Input) { in.Facts.Free = 1 }, "disk-space"},
-		{"memory", func(in *policy.Input) { in.Facts.Memory = policy.Answer{Asked: true, Text: "too little"} }, "memory"},
+		{"disk", func(in *policy.Input) { in.Facts.FreeBytes = 1 }, "disk-space"},
+		{"memory", func(in *policy.Input) { in.Facts.Memory = policy.CheckResult{Checked: true, Problem: "too little"} }, "memory"},
 		{"disk unknown", func(in *policy.Input) { in.Facts.SpaceErr = "statfs" }, "disk-space"},
-		{"staging", func(in *policy.Input) { in.Facts.Staging.Text = "mount point" }, "staging-place"},
-		{"open boot", func(in *policy.Input) { in.Facts.Closed.Text = "read_only" }, "starts-read-only"},
-		{"encrypted", func(in *policy.Input) { in.Facts.Encrypted.Text = "t" }, "encryption"},
-		{"myisam", func(in *policy.Input) { in.Facts.Engines.Text = "t" }, "engines"},
+		{"staging", func(in *policy.Input) { in.Facts.Staging.Problem = "mount point" }, "staging-place"},
+		{"open boot", func(in *policy.Input) { in.Facts.StartsReadOnly.Problem = "read_only" }, "starts-read-only"},
+		{"encrypted", func(in *policy.Input) { in.Facts.Encrypted.Problem = "t" }, "encryption"},
+		{"myisam", func(in *policy.Input) { in.Facts.Engines.Problem = "t" }, "engines"},
 		{"retention", func(in *policy.Input) {
-			in.Facts.Donors[1].Purged.Text = "u:1-9"
+			in.Facts.Donors[1].Purged.Problem = "u:1-9"
 			in.Policy.Donor.Primary = config.PrimaryNever
 		}, "retention donor"},
-		{"no service", func(in *policy.Input) { in.Facts.Service.Text = "the supervisor does not answer" }, "service"},
-		{"no account", func(in *policy.Input) { in.Facts.Account.Text = "no password" }, "source-account"},
-		{"never asked", func(in *policy.Input) { in.Facts.Closed = policy.Answer{} }, "starts-read-only"},
+		{"no service", func(in *policy.Input) { in.Facts.Service.Problem = "the supervisor does not answer" }, "service"},
+		{"no account", func(in *policy.Input) { in.Facts.Account.Problem = "no password" }, "source-account"},
+		{"never asked", func(in *policy.Input) { in.Facts.StartsReadOnly = policy.CheckResult{} }, "starts-read-only"},
 		{"a drained node does not serve", func(in *policy.Input) {
 			in.Policy.KeepServing = 2
 			Change(in.View, "db3", func(n *state.NodeView) { n.Offline = true })
@@ -160,18 +160,18 @@ func Refusals() []Refusal {
 		{"no method", func(in *policy.Input) { in.Facts.Methods = nil }, "versions"},
 		{"a wished method that does not fit", func(in *policy.Input) { in.Method = "mariabackup" }, "versions"},
 		{"primary says no", func(in *policy.Input) { in.Facts.Primary.Observation.ReadOnly = true }, "primary-alive"},
-		{"primary may lack rows that are here", func(in *policy.Input) { in.Facts.Primary.Diagnosis.Reason = state.HalfRepaired }, "primary-alive"},
+		{"primary may lack rows that are here", func(in *policy.Input) { in.Facts.Primary.Diagnosis.Reason = state.RepairUnfinished }, "primary-alive"},
 		{"primary does not answer", func(in *policy.Input) { in.Facts.PrimaryErr = "timeout" }, "donor primary-alive"},
 		{"last acknowledging replica", func(in *policy.Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Clients: 1, RequiredAcks: 1}
 		}, "semi-sync"},
 		{"the last one, to which nobody listens any more", func(in *policy.Input) {
 			in.Facts.Self.SemiSync.Replica = true
-			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Lapsed: true, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, FellBackToAsync: true, RequiredAcks: 1}
 		}, ""},
 		{"configured to acknowledge, and broken", func(in *policy.Input) {
-			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, Wants: 1}
+			in.Facts.Primary.Observation.SemiSync = state.SemiSync{On: true, RequiredAcks: 1}
 		}, ""},
 		{"dead, and an operator asked", func(in *policy.Input) { Dead(in); in.Manual = true }, ""},
 		{"dead, by policy", Dead, "fixable-by-rebuild"},
@@ -181,29 +181,29 @@ func Refusals() []Refusal {
 		}, "fixable-by-rebuild"},
 		{"died under the copy", func(in *policy.Input) {
 			Dead(in)
-			in.State, in.Underway = InState(state.RowMissing), true
+			in.State, in.PastPreflight = InState(state.RowMissing), true
 		}, ""},
 		{"died under the copy, or was stopped on purpose", func(in *policy.Input) {
 			Dead(in)
-			in.State, in.Underway, in.Facts.Down.Untold = InState(state.RowMissing), true, true
+			in.State, in.PastPreflight, in.Facts.Down.StopCauseUnknown = InState(state.RowMissing), true, true
 		}, "server"},
 		{"dead, and its manager cannot tell why, but an operator asked", func(in *policy.Input) {
 			Dead(in)
-			in.Manual, in.Facts.Down.Untold = true, true
+			in.Manual, in.Facts.Down.StopCauseUnknown = true, true
 		}, ""},
 		{"down and not certainly dead", func(in *policy.Input) {
 			Dead(in)
 			in.Manual, in.Facts.Down.Dead.Err = true, "its manager runs it"
-			in.Facts.Errant, in.Facts.Staging, in.Facts.Account = policy.Answer{}, policy.Answer{}, policy.Answer{} // the server answers no question
+			in.Facts.Errant, in.Facts.Staging, in.Facts.Account = policy.CheckResult{}, policy.CheckResult{}, policy.CheckResult{} // the server answers no question
 		}, "server"},
 		{"dead, and was writable", func(in *policy.Input) {
 			Dead(in)
-			in.Manual, in.Facts.Down.Dead.Text = true, "it was writable when it was last seen"
+			in.Manual, in.Facts.Down.Dead.Problem = true, "it was writable when it was last seen"
 		}, "server"},
-		{"never asked whether it is dead", func(in *policy.Input) { in.Manual, in.Facts.Down = true, &policy.Down{} }, "server"},
+		{"never asked whether it is dead", func(in *policy.Input) { in.Manual, in.Facts.Down = true, &policy.DownServer{} }, "server"},
 		{"dead with errant transactions", func(in *policy.Input) {
 			Dead(in)
-			in.Manual, in.Facts.Errant.Text = true, "uuid-db2:1"
+			in.Manual, in.Facts.Errant.Problem = true, "uuid-db2:1"
 		}, "errant"},
 		{"dead with two channels", func(in *policy.Input) {
 			Dead(in)
@@ -222,7 +222,7 @@ func Refusals() []Refusal {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels = 0 })
 		}, "role-known not-primary"},
 		{"dead, and nothing is known of it", func(in *policy.Input) {
-			in.Manual, in.Facts.Down = true, &policy.Down{Dead: policy.Answer{Err: "no earlier look"}}
+			in.Manual, in.Facts.Down = true, &policy.DownServer{Dead: policy.CheckResult{Err: "no earlier look"}}
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID, n.ServerUUID = 0, "", "", "" })
 		}, "role-known not-primary server"},
 		{"donor is itself", func(in *policy.Input) { in.From = "db2" }, "donor"},

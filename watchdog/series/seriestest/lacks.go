@@ -27,7 +27,7 @@ var statements = func() map[string]bool {
 	out := map[string]bool{}
 	for _, flavor := range series.Flavors {
 		for _, version := range series.Versions(flavor) {
-			for _, s := range series.Words(flavor, version, series.Statement) {
+			for _, s := range series.Keywords(flavor, version, series.Statement) {
 				out[strings.ToUpper(s)] = true
 			}
 		}
@@ -76,7 +76,7 @@ func Lacks(flavor string, version int, text string, names ...string) []string {
 	tables := table.FindAllString(text, -1)
 	for _, m := range tables {
 		kinds = append(kinds, strings.ToLower(m))
-		if len(series.Words(flavor, version, strings.ToLower(m))) == 0 {
+		if len(series.Keywords(flavor, version, strings.ToLower(m))) == 0 {
 			out = append(out, m)
 		}
 	}
@@ -111,7 +111,7 @@ func Newer(version int, text string) []string {
 var later = sync.OnceValue(func() map[int][]string {
 	out, versions := map[int][]string{}, series.Versions("mysql")
 	for _, kind := range []string{series.Statement, series.Privilege, series.Variable, series.Syntax, series.Function} {
-		for _, w := range series.Words("mysql", slices.Max(versions), kind) {
+		for _, w := range series.Keywords("mysql", slices.Max(versions), kind) {
 			for of := slices.Min(versions) / 100; !series.Has("mysql", of*100, kind, w); of++ {
 				out[of] = append(out[of], w)
 			}
@@ -127,7 +127,7 @@ func Tags(flavor string, version int) bool {
 
 // ResetLogs is the statement by which a server forgets its binary logs and its GTIDs.
 func ResetLogs(flavor string, version int) string {
-	return series.Say(flavor, version, "RESET BINARY LOGS AND GTIDS", "RESET MASTER")
+	return series.FirstSupported(flavor, version, "RESET BINARY LOGS AND GTIDS", "RESET MASTER")
 }
 
 // Number reads a version such as 9.7.4-2 as 90704; 0 where it is none.

@@ -23,8 +23,8 @@ import (
 	"resilver/watchdog/sys/safefile"
 )
 
-// HalfWritten begins the name of a file until it is whole.
-const HalfWritten = ".resilver-"
+// TempPrefix begins the name of a file until it is whole.
+const TempPrefix = ".resilver-"
 
 // Info is what lstat(2) says of an entry.
 type Info struct{ unix.Stat_t }
@@ -138,7 +138,7 @@ func (d *Dir) Open(name string) (f *os.File, err error) {
 // Append opens a regular file to add to it.
 func (d *Dir) Append(name string) (f *os.File, err error) {
 	err = d.user.do(func() error {
-		f, err = safefile.AnyAt(d.file, name, os.O_WRONLY|os.O_APPEND)
+		f, err = safefile.OpenAnyOwnerAt(d.file, name, os.O_WRONLY|os.O_APPEND)
 		return err
 	})
 	return f, err
@@ -180,7 +180,7 @@ func (d *Dir) Write(name string, data []byte, mode uint32) error {
 
 // replace writes nothing into what had the name: that may have others.
 func (d *Dir) replace(name string, mode uint32, fill func(*os.File) error) error {
-	half := HalfWritten + rand.Text()
+	half := TempPrefix + rand.Text()
 	f, err := d.Create(half, 0o600)
 	if err != nil {
 		return at("create", d.Join(name), err)
@@ -259,8 +259,8 @@ func (d *Dir) rename(name string, to *Dir, as string, how uint) error {
 	return nil
 }
 
-// Copying says how a tree is copied.
-type Copying struct {
+// CopyOptions says how a tree is copied.
+type CopyOptions struct {
 	To   *Dir   // nil: it is only read
 	As   string // its name there
 	Sync bool   // each file and directory
@@ -271,11 +271,11 @@ type Copying struct {
 // Copy copies an entry with all that is in it, for the owner of the directory that it lies
 // in, and without set-user-ID. It refuses what does not belong in a copy of a datadir: symbolic
 // links, special files, and other file systems.
-func (d *Dir) Copy(ctx context.Context, name string, c Copying) error {
+func (d *Dir) Copy(ctx context.Context, name string, c CopyOptions) error {
 	return d.copy(ctx, name, ".", c)
 }
 
-func (d *Dir) copy(ctx context.Context, name, path string, c Copying) error {
+func (d *Dir) copy(ctx context.Context, name, path string, c CopyOptions) error {
 	info, err := d.Stat(name)
 	if err == nil {
 		err = d.alien(name, info)
@@ -311,7 +311,7 @@ func (d *Dir) copy(ctx context.Context, name, path string, c Copying) error {
 // copyEach is how many bytes are copied between two looks at the context.
 const copyEach = 16 << 20
 
-func (d *Dir) copyFile(ctx context.Context, name, path string, mode uint32, c Copying) error {
+func (d *Dir) copyFile(ctx context.Context, name, path string, mode uint32, c CopyOptions) error {
 	from, err := d.Open(name)
 	if err != nil {
 		return err

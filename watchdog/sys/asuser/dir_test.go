@@ -172,7 +172,7 @@ func TestCopyTakesNoStrangers(t *testing.T) {
 		from, err := dir.Mkdir("from", 0o700, dir.Owner())
 		must(t, err, put(secret, from.Join("x")))
 		from.Close()
-		if err := dir.Copy(t.Context(), "from", Copying{To: dir, As: "to"}); err == nil {
+		if err := dir.Copy(t.Context(), "from", CopyOptions{To: dir, As: "to"}); err == nil {
 			t.Errorf("%s: copied", kind)
 		}
 	}
@@ -183,7 +183,7 @@ func TestCopyTakesNoStrangers(t *testing.T) {
 func TestCopiedFileIsNoProgramOfOurs(t *testing.T) {
 	dir, secret := theirs(t)
 	must(t, dir.Write("from", []byte("#!/bin/sh"), 0o755), os.Chmod(dir.Join("from"), 0o755|os.ModeSetuid|os.ModeSetgid), os.Link(dir.Join("from"), secret+"2"))
-	must(t, dir.Copy(t.Context(), "from", Copying{To: dir, As: "to"}))
+	must(t, dir.Copy(t.Context(), "from", CopyOptions{To: dir, As: "to"}))
 	if to, err := dir.Stat("to"); err != nil || to.Mode&0o7777 != 0o755 || to.Size != 9 {
 		t.Errorf("the copy is %+v, %v", to, err)
 	}

@@ -20,8 +20,8 @@ const labelAttribute = "security.selinux"
 
 // Owner is what all files of a server have alike.
 type Owner struct {
-	UID, GID uint32
-	Label    string // SELinux's; empty: it is left as it is
+	UID, GID     uint32
+	SELinuxLabel string `json:"Label"` // SELinux's; empty: it is left as it is
 }
 
 // Owner is whose the entry is.
@@ -38,10 +38,10 @@ func (d *Dir) orRoot(work func() error) error {
 }
 
 // OpenAny opens a regular file, whoever's it is, for a caller that passes none of its bytes on
-// to that user: see regular.AnyAt.
+// to that user: see regular.OpenAnyOwnerAt.
 func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
 	var i Info
-	f, err := safefile.AnyAt(d.file, name, flags)
+	f, err := safefile.OpenAnyOwnerAt(d.file, name, flags)
 	if err == nil {
 		if err = unix.Fstat(int(f.Fd()), &i.Stat_t); err != nil {
 			_ = f.Close()
@@ -75,7 +75,7 @@ func (d *Dir) fit(name string, mode uint32, owner Owner) (*Dir, error) {
 		}
 	}
 	if err == nil {
-		err = sub.Dress(owner, mode)
+		err = sub.SetOwnerAndMode(owner, mode)
 	}
 	if err != nil {
 		sub.Close()
@@ -84,9 +84,9 @@ func (d *Dir) fit(name string, mode uint32, owner Owner) (*Dir, error) {
 	return sub, nil
 }
 
-// Dress gives the directory itself to an owner, who works in it from now on, with a mode that
+// SetOwnerAndMode gives the directory itself to an owner, who works in it from now on, with a mode that
 // may be more than permissions.
-func (d *Dir) Dress(owner Owner, mode uint32) error {
+func (d *Dir) SetOwnerAndMode(owner Owner, mode uint32) error {
 	err := owner.give(d.file)
 	if err == nil && d.Mode&0o7777 != mode {
 		err = at("change mode", d.Path, unix.Fchmod(int(d.file.Fd()), mode))
@@ -95,9 +95,9 @@ func (d *Dir) Dress(owner Owner, mode uint32) error {
 	return errors.Join(err, unix.Fstat(int(d.file.Fd()), &d.Stat_t))
 }
 
-// Give gives entries to an owner, with all that is in them, and refuses what Copy does, and
+// ChownTree gives entries to an owner, with all that is in them, and refuses what Copy does, and
 // hard links. It ends with ctx; what was given until then stays so, and a second call does the rest.
-func (d *Dir) Give(ctx context.Context, owner Owner, names ...string) error {
+func (d *Dir) ChownTree(ctx context.Context, owner Owner, names ...string) error {
 	for _, name := range names {
 		if err := context.Cause(ctx); err != nil {
 			return err
@@ -106,7 +106,7 @@ func (d *Dir) Give(ctx context.Context, owner Owner, names ...string) error {
 		if err == nil && info.IsDir() {
 			err = With(d.Join(name), func(sub *Dir) error {
 				names, err := sub.Names()
-				return errors.Join(err, sub.Give(ctx, owner, names...))
+				return errors.Join(err, sub.ChownTree(ctx, owner, names...))
 			})
 		}
 		if err != nil {
@@ -123,7 +123,7 @@ func (d *Dir) give(owner Owner, name string) (Info, error) {
 		return info, err
 	}
 	defer f.Close()
-	if info.IsFile() && safefile.Linked(f, &info.Stat_t) { // it may be somebody else's
+	if info.IsFile() && safefile.HardLinked(f, &info.Stat_t) { // it may be somebody else's
 		return info, fmt.Errorf("%s has %d hard links, which are not allowed in a clone", f.Name(), max(info.Nlink, 2))
 	}
 	if err := d.alien(name, info); err != nil {
@@ -153,7 +153,7 @@ func (d *Dir) OwnerOf(name string) (Owner, error) {
 	}
 	defer f.Close()
 	owner := info.Owner()
-	owner.Label, err = labelOf(f)
+	owner.SELinuxLabel, err = labelOf(f)
 	return owner, err
 }
 
@@ -164,13 +164,13 @@ func (o Owner) give(f *os.File) error {
 	if err == nil && (st.Uid != o.UID || st.Gid != o.GID) {
 		err = unix.Fchownat(int(f.Fd()), "", int(o.UID), int(o.GID), unix.AT_EMPTY_PATH)
 	}
-	if err != nil || o.Label == "" {
+	if err != nil || o.SELinuxLabel == "" {
 		return at("change owner", f.Name(), err)
 	}
-	if has, err := labelOf(f); err != nil || has == o.Label {
+	if has, err := labelOf(f); err != nil || has == o.SELinuxLabel {
 		return err
 	}
-	return at("set SELinux label", f.Name(), unix.Setxattr(procPath(f), labelAttribute, []byte(o.Label), 0))
+	return at("set SELinux label", f.Name(), unix.Setxattr(procPath(f), labelAttribute, []byte(o.SELinuxLabel), 0))
 }
 
 func labelOf(f *os.File) (string, error) {

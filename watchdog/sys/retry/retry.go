@@ -17,9 +17,9 @@ func Wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Beat is how long it is until the clock shows a multiple of pace: loops that go by it wake
+// UntilNextTick is how long it is until the clock shows a multiple of pace: loops that go by it wake
 // the process together, and to be woken is most of what an idle one costs.
-func Beat(pace time.Duration) time.Duration {
+func UntilNextTick(pace time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(pace).Add(pace).Sub(now)
 }

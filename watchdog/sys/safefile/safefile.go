@@ -27,9 +27,9 @@ func Open(path string) (*os.File, error) {
 	return within(os.OpenFile, path, unix.O_NOFOLLOW, true)
 }
 
-// Follow is Open for a file that an administrator may have put behind a symbolic
+// OpenFollowingLinks is Open for a file that an administrator may have put behind a symbolic
 // link, which counts as one more name of it.
-func Follow(path string) (*os.File, error) { return within(os.OpenFile, path, 0, true) }
+func OpenFollowingLinks(path string) (*os.File, error) { return within(os.OpenFile, path, 0, true) }
 
 // OpenAt opens the file name of dir for reading. It follows no symbolic link, and
 // refuses a hard link to a file that those who write to dir may not read.
@@ -37,20 +37,20 @@ func OpenAt(dir *os.File, name string) (*os.File, error) {
 	return open(dir, name, unix.O_RDONLY|unix.O_NOFOLLOW, true)
 }
 
-// AnyAt is OpenAt of anybody's file, with flags of open(2), for a caller that passes
+// OpenAnyOwnerAt is OpenAt of anybody's file, with flags of open(2), for a caller that passes
 // none of its bytes on: it locks, syncs or parses it, or copies it with its owner
 // and mode. One that writes asks first whose it is, and whether it is Linked.
-func AnyAt(dir *os.File, name string, flags int) (*os.File, error) {
+func OpenAnyOwnerAt(dir *os.File, name string, flags int) (*os.File, error) {
 	return open(dir, name, flags|unix.O_NOFOLLOW, false)
 }
 
-// maxSetting bounds what ReadSetting reads, in bytes: the authorities of a
+// maxSetting bounds what ReadConfigFile reads, in bytes: the authorities of a
 // distribution have a twentieth of it.
 const maxSetting = 4 << 20
 
-// ReadSetting reads an option file, a certificate or a key that a server names,
+// ReadConfigFile reads an option file, a certificate or a key that a server names,
 // to be parsed and not shown. It may be anybody's, and behind symbolic links.
-func ReadSetting(path string) ([]byte, error) {
+func ReadConfigFile(path string) ([]byte, error) {
 	f, err := within(os.OpenFile, path, 0, false)
 	if err != nil {
 		return nil, err
@@ -89,10 +89,10 @@ func Tail(f *os.File, most int64) string {
 	return string(end)
 }
 
-// Linked says whether an open file, of which st was asked, has another name than the
+// HardLinked says whether an open file, of which st was asked, has another name than the
 // one that it was opened by. The count alone does not tell: whoever planted that
 // name may have removed it since.
-func Linked(f *os.File, st *unix.Stat_t) bool {
+func HardLinked(f *os.File, st *unix.Stat_t) bool {
 	if st.Nlink != 1 {
 		return st.Nlink > 1
 	}
@@ -135,7 +135,7 @@ func open(dir *os.File, name string, flags int, guarded bool) (*os.File, error) 
 		return nil, fmt.Errorf("%s is a symbolic link", path)
 	case kind != unix.S_IFREG:
 		return nil, fmt.Errorf("%s is not a regular file", path)
-	case guarded && closedTo(&parent, &st) && (Linked(found, &st) || !named(dir, name, &st)):
+	case guarded && closedTo(&parent, &st) && (HardLinked(found, &st) || !named(dir, name, &st)):
 		return nil, fmt.Errorf("%s is a link to a file of uid %d that users who can write to the directory may not read: remove the link", path, st.Uid)
 	}
 	// Without O_NONBLOCK it would wait for the holder of a lease, too (fcntl(2)).

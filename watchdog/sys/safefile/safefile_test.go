@@ -36,9 +36,9 @@ func readers(t *testing.T, path string) map[string]func() ([]byte, error) {
 	return map[string]func() ([]byte, error){
 		"ReadFile":    func() ([]byte, error) { return ReadFile(path, 10) },
 		"OpenAt":      func() ([]byte, error) { return all(OpenAt(dir, name)) },
-		"Follow":      func() ([]byte, error) { return all(Follow(path)) },
-		"AnyAt":       func() ([]byte, error) { return all(AnyAt(dir, name, os.O_RDONLY)) },
-		"ReadSetting": func() ([]byte, error) { return ReadSetting(path) },
+		"Follow":      func() ([]byte, error) { return all(OpenFollowingLinks(path)) },
+		"AnyAt":       func() ([]byte, error) { return all(OpenAnyOwnerAt(dir, name, os.O_RDONLY)) },
+		"ReadSetting": func() ([]byte, error) { return ReadConfigFile(path) },
 	}
 }
 
@@ -136,8 +136,8 @@ func TestLinkTakenAwayAgain(t *testing.T) {
 	defer link.Close()
 	var st unix.Stat_t
 	must(t, os.Remove(file+"2"), unix.Stat(file, &st))
-	if Linked(own, &st) || !Linked(link, &st) {
-		t.Errorf("linked by its own name: %t, by the one that is gone: %t", Linked(own, &st), Linked(link, &st))
+	if HardLinked(own, &st) || !HardLinked(link, &st) {
+		t.Errorf("linked by its own name: %t, by the one that is gone: %t", HardLinked(own, &st), HardLinked(link, &st))
 	}
 }
 

@@ -16,11 +16,11 @@ const (
 	trialTime = 10 * time.Second
 )
 
-// Full says that a write has failed for want of room, on the disk or within a quota.
-func Full(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+// IsDiskFull says that a write has failed for want of room, on the disk or within a quota.
+func IsDiskFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// Room is how a state directory takes writes.
-type Room struct {
+// DiskStatus is how a state directory takes writes.
+type DiskStatus struct {
 	Path string
 	// Err is why a file could not be written, os.ErrDeadlineExceeded where the disk gave no answer.
 	Err error
@@ -29,12 +29,12 @@ type Room struct {
 	FreeInodes, Inodes uint64
 }
 
-// Try writes a file into dir and removes it. The numbers of a file system alone do not
+// ProbeWrite writes a file into dir and removes it. The numbers of a file system alone do not
 // tell: they know nothing of a quota, nor of the blocks that are kept for root.
-func Try(dir string) Room {
-	tried := make(chan Room, 1)
+func ProbeWrite(dir string) DiskStatus {
+	tried := make(chan DiskStatus, 1)
 	go func() { // no call to a disk can be interrupted
-		r := Room{Path: dir, Err: trial(dir)}
+		r := DiskStatus{Path: dir, Err: trial(dir)}
 		var fs unix.Statfs_t
 		if unix.Statfs(dir, &fs) == nil {
 			r.Free, r.Size = int64(fs.Bavail)*int64(fs.Frsize), int64(fs.Blocks)*int64(fs.Frsize)
@@ -46,7 +46,7 @@ func Try(dir string) Room {
 	case r := <-tried:
 		return r
 	case <-time.After(trialTime):
-		return Room{Path: dir, Err: os.ErrDeadlineExceeded}
+		return DiskStatus{Path: dir, Err: os.ErrDeadlineExceeded}
 	}
 }
 

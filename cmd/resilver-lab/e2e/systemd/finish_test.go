@@ -26,8 +26,8 @@ func (m *machine) half(step state.Step, done bool) {
 	m.sql("UPDATE t.w SET w = 'old'")
 	m.drives("kill")
 	m.mark(live)
-	j := journal.Journal{Version: 1, Step: step, Done: done, Label: journal.Label{Staged: m.ref(staging + "/new"), Record: model.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}, Replaced: journal.Replaced{Live: m.ref(live)}}}
-	j.Was = datadir.Dir{Ref: j.Live}
+	j := journal.Journal{Version: 1, Step: step, Done: done, CopyInfo: journal.CopyInfo{Staged: m.ref(staging + "/new"), Record: model.Record{ID: "r1", Node: "db1", Started: state.StampOf(time.Now())}, OldServer: journal.OldServer{Live: m.ref(live)}}}
+	j.DatadirInfo = datadir.Dir{Ref: j.Live}
 	m.save(j)
 }
 
@@ -134,7 +134,7 @@ func guardRefuses(m *machine) {
 	if !r.Refused {
 		m.t.Errorf("our own start: %q", r.Error)
 	}
-	if st := m.drives("status").Status; st.Running || st.Refused == "" || st.GaveUp {
+	if st := m.drives("status").Status; st.Running || st.StartRefusal == "" || st.GaveUp {
 		m.t.Errorf("refused, the server is %+v", st)
 	}
 	if got := m.show(unit, "ActiveState"); got != "inactive" {

@@ -49,7 +49,7 @@ func records(m *machine) []model.Record {
 	all, _ := ask[[]model.Record](m, "history")
 	var out []model.Record
 	for _, r := range all {
-		if r.Node == m.name && !r.Ended.IsZero() && !r.CopyWaits {
+		if r.Node == m.name && !r.Ended.IsZero() && !r.CopyPending {
 			out = append(out, r)
 		}
 	}

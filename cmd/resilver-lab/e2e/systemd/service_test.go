@@ -66,7 +66,7 @@ func units(m *machine) {
 	}
 	m.sh("systemctl restart " + unit)
 	m.answers()
-	if st := m.drives("status").Status; !st.Running || st.PID == 0 || st.Deaths != 0 || st.Refused != "" || st.Held || st.GaveUp {
+	if st := m.drives("status").Status; !st.Running || st.PID == 0 || st.Crashes != 0 || st.StartRefusal != "" || st.StartInhibited || st.GaveUp {
 		m.t.Errorf("a healthy server is %+v", st)
 	}
 }
@@ -74,12 +74,12 @@ func units(m *machine) {
 // startsClosed: the distribution's unit starts a server closed to writers while a rebuild
 // wants that, and by its option files afterwards.
 func startsClosed(m *machine) {
-	if !m.drives("status").Status.Closes {
+	if !m.drives("status").Status.SupportsReadOnlyStart {
 		m.t.Error("the unit is not known to start the server closed")
 	}
-	file := service.ClosedPath(stateDir)
+	file := service.ReadOnlyEnvPath(stateDir)
 	for _, c := range []struct{ command, readOnly string }{
-		{"mkdir -p " + stateDir + " && echo " + strings.TrimSpace(service.ClosedText) + " > " + file, "1"},
+		{"mkdir -p " + stateDir + " && echo " + strings.TrimSpace(service.ReadOnlyEnv) + " > " + file, "1"},
 		{"rm " + file, "0"},
 	} {
 		m.sh(c.command + " && systemctl reset-failed " + unit + " && systemctl restart " + unit)
@@ -104,7 +104,7 @@ func socketUnit(m *machine) {
 		m.t.Error("a client reached a server")
 	}
 	m.stays(unit, down, time.Second)
-	if st := m.drives("status").Status; !st.Held || st.Running {
+	if st := m.drives("status").Status; !st.StartInhibited || st.Running {
 		m.t.Errorf("the ended server is %+v", st)
 	}
 	// The hold and what was stopped with it outlive the process that did it:
@@ -117,7 +117,7 @@ func socketUnit(m *machine) {
 	if got := m.show(unit, "MainPID"); got == pid || got == "0" {
 		m.t.Errorf("the process is %s, it was %s", got, pid)
 	}
-	if st := m.drives("status").Status; st.Held {
+	if st := m.drives("status").Status; st.StartInhibited {
 		m.t.Error("still held")
 	}
 	m.sh("systemctl disable --now mariadb.socket; systemctl restart " + unit)
@@ -228,24 +228,24 @@ func otherProcess(m *machine) {
 func deaths(m *machine) {
 	m.sh("kill -9 $(systemctl show --value --property MainPID " + unit + ")")
 	m.wait("a restart is pending", func() bool { return m.show(unit, "SubState") == "auto-restart" })
-	if st := m.drives("status").Status; st.Running || st.Deaths != 1 || st.GaveUp || st.LastExit != "signal: killed" {
+	if st := m.drives("status").Status; st.Running || st.Crashes != 1 || st.GaveUp || st.LastExit != "signal: killed" {
 		m.t.Errorf("before the restart: %+v", st)
 	}
 	m.wait("it was restarted", func() bool { return m.show(unit, "ActiveState") == "active" })
-	if st := m.drives("status").Status; !st.Running || st.Deaths != 1 || st.GaveUp {
+	if st := m.drives("status").Status; !st.Running || st.Crashes != 1 || st.GaveUp {
 		m.t.Errorf("after the restart: %+v", st)
 	}
 	m.must(m.Write(m.t.Context(), "/etc/mysql/mariadb.conf.d/99-test.cnf", "644", "[mariadbd]\nno_such_option=1\n"))
 	m.drives("kill")
 	m.drive("start") // the process exists for a moment, which may be missed
 	m.wait("it gave up", func() bool { return m.show(unit, "ActiveState") == "failed" })
-	if st := m.drives("status").Status; st.Running || !st.GaveUp || st.Deaths != 1 || !strings.HasPrefix(st.LastExit, "exit status ") {
+	if st := m.drives("status").Status; st.Running || !st.GaveUp || st.Crashes != 1 || !strings.HasPrefix(st.LastExit, "exit status ") {
 		m.t.Errorf("with an option that it does not know: %+v", st)
 	}
 	m.sh("rm /etc/mysql/mariadb.conf.d/99-test.cnf")
 	m.drives("start")
 	m.answers()
-	if st := m.drives("status").Status; st.Deaths != 0 || st.GaveUp {
+	if st := m.drives("status").Status; st.Crashes != 0 || st.GaveUp {
 		m.t.Errorf("well again: %+v", st)
 	}
 }

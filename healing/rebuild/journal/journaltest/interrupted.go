@@ -13,15 +13,15 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Half is a rebuild that stands where its machine went away.
-type Half struct {
+// Interrupted is a rebuild that stands where its machine went away.
+type Interrupted struct {
 	State string
 	J     *journal.Journal
 }
 
 // New makes a live datadir and a staged copy, told apart by a file which
 // in each.
-func New(t *testing.T, step state.Step, done bool) Half {
+func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
@@ -42,16 +42,16 @@ func New(t *testing.T, step state.Step, done bool) Half {
 			t.Fatal(err)
 		}
 	}
-	h := Half{State: filepath.Join(base, "state")}
+	h := Interrupted{State: filepath.Join(base, "state")}
 	if err := os.Mkdir(h.State, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	h.J = &journal.Journal{Step: step, Done: done, Label: journal.Label{Staged: refs[1], Record: model.Record{ID: "r1"}, Replaced: journal.Replaced{Live: refs[0], Was: datadir.Dir{Ref: refs[0]}}}}
+	h.J = &journal.Journal{Step: step, Done: done, CopyInfo: journal.CopyInfo{Staged: refs[1], Record: model.Record{ID: "r1"}, OldServer: journal.OldServer{Live: refs[0], DatadirInfo: datadir.Dir{Ref: refs[0]}}}}
 	return h
 }
 
 // Save writes the journal.
-func (h Half) Save(t *testing.T) {
+func (h Interrupted) Save(t *testing.T) {
 	t.Helper()
 	if err := h.J.Save(h.State, time.Now()); err != nil {
 		t.Fatal(err)
@@ -59,7 +59,7 @@ func (h Half) Save(t *testing.T) {
 }
 
 // Load reads the journal back.
-func (h Half) Load(t *testing.T) *journal.Journal {
+func (h Interrupted) Load(t *testing.T) *journal.Journal {
 	t.Helper()
 	j, err := journal.Load(h.State)
 	if err != nil {
@@ -69,7 +69,7 @@ func (h Half) Load(t *testing.T) *journal.Journal {
 }
 
 // Live is which data lies at the datadir's path.
-func (h Half) Live(t *testing.T) string {
+func (h Interrupted) Live(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(h.J.Live.Path, "which"))
 	if err != nil {
@@ -78,16 +78,16 @@ func (h Half) Live(t *testing.T) string {
 	return string(text)
 }
 
-// Place is the staging area beside the datadir.
-func (h Half) Place(t *testing.T) datadir.Place {
+// StagingArea is the staging area beside the datadir.
+func (h Interrupted) StagingArea(t *testing.T) datadir.StagingArea {
 	t.Helper()
-	p, err := datadir.PlaceFor(h.J.Live.Path, "")
-	h.Do(t, err)
+	p, err := datadir.StagingAreaFor(h.J.Live.Path, "")
+	h.Must(t, err)
 	return p
 }
 
-// Do ends the test at the first error.
-func (h Half) Do(t *testing.T, errs ...error) {
+// Must ends the test at the first error.
+func (h Interrupted) Must(t *testing.T, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

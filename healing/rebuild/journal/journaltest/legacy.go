@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// KeepsAll reads a file of the first release, in which every field is set, into
+// AssertRoundTrip reads a file of the first release, in which every field is set, into
 // what reads it now, and wants each of its values back from there, but for those
 // at the paths that are translated.
-func KeepsAll(t *testing.T, released string, into any, translated ...string) {
+func AssertRoundTrip(t *testing.T, released string, into any, translated ...string) {
 	t.Helper()
 	text, err := os.ReadFile(released)
 	if err == nil {

@@ -5,10 +5,10 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Hold says how the rows of each range differ from an answer's, as replica.Server.Hold does.
-func (ts Tables) Hold(want []model.Chunk) (out []model.RowsDiffer) {
+// Hold says how the rows of each range differ from an answer's, as replica.Server.DiffRows does.
+func (ts Tables) Hold(want []model.Chunk) (out []model.RowDiff) {
 	for _, c := range want {
-		t, d := ts[c.TableName], model.RowsDiffer{}
+		t, d := ts[c.TableName], model.RowDiff{}
 		for _, r := range c.Data {
 			key, value := Row(r)
 			here, is := t[key]
@@ -16,27 +16,27 @@ func (ts Tables) Hold(want []model.Chunk) (out []model.RowsDiffer) {
 			case !is:
 				d.Missing++
 			case here != value:
-				d.Other++
+				d.Changed++
 			default:
 				continue
 			}
 			d.Keys, d.Rows = append(d.Keys, keyOf(key)), append(d.Rows, r)
 		}
-		d.Surplus = len(t.In(c.After, c.Upto)) - len(c.Data) + d.Missing
+		d.Extra = len(t.In(c.After, c.Upto)) - len(c.Data) + d.Missing
 		out = append(out, d)
 	}
 	return out
 }
 
 // Mend gives ranges the rows of an answer once it is recorded how many change, as
-// replica.Server.Mend does.
-func (ts Tables) Mend(want []model.Chunk, surplus mysql.Surplus, record func(mysql.Mended, string) error) (done mysql.Mended, err error) {
+// replica.Server.RepairRows does.
+func (ts Tables) Mend(want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
 	for _, d := range ts.Hold(want) {
-		if done.Added, done.Removed = done.Added+d.Missing+d.Other, done.Removed+d.Other; surplus == mysql.RemoveSurplus {
-			done.Removed += d.Surplus
+		if done.Added, done.Removed = done.Added+d.Missing+d.Changed, done.Removed+d.Changed; surplus == mysql.RemoveExtra {
+			done.Removed += d.Extra
 		}
 	}
-	if done != (mysql.Mended{}) {
+	if done != (mysql.RepairCounts{}) {
 		err = record(done, "-- rows\n")
 	}
 	if err != nil {
@@ -45,7 +45,7 @@ func (ts Tables) Mend(want []model.Chunk, surplus mysql.Surplus, record func(mys
 	for _, c := range want {
 		t := ts[c.TableName]
 		for _, key := range t.In(c.After, c.Upto) {
-			if surplus == mysql.RemoveSurplus {
+			if surplus == mysql.RemoveExtra {
 				delete(t, key)
 			}
 		}

@@ -53,7 +53,7 @@ func Row(r model.Row) (key, value int) {
 // Tables are those of a server.
 type Tables map[model.TableName]Rows
 
-// Sums are those of the same ranges here, as replica.Server.Sums has them.
+// Sums are those of the same ranges here, as replica.Server.ChecksumChunks has them.
 func (ts Tables) Sums(chunks []model.Chunk) (out []model.Chunk) {
 	for _, c := range chunks {
 		own := ts[c.TableName].Chunk(c.TableName, c.After, c.Upto, false)
@@ -67,25 +67,25 @@ func (ts Tables) Sums(chunks []model.Chunk) (out []model.Chunk) {
 
 // Answer goes along the walks of an order in chunks of so many rows, and stops before the end
 // where stops says so.
-func (ts Tables) Answer(order model.ChecksumOrder, most int, stops func() bool) (out model.Checksums) {
-	if order.Rows > 0 {
-		most = min(most, order.Rows)
+func (ts Tables) Answer(order model.ChecksumRequest, most int, stops func() bool) (out model.Checksums) {
+	if order.MaxRows > 0 {
+		most = min(most, order.MaxRows)
 	}
-	if order.Tables {
+	if order.ListTables {
 		for name := range ts {
 			out.Tables = append(out.Tables, model.TableSize{TableName: name})
 		}
 		slices.SortFunc(out.Tables, func(a, b model.TableSize) int { return strings.Compare(a.String(), b.String()) })
 	}
-	for _, w := range order.Walks {
+	for _, w := range order.Ranges {
 		t, there := ts[w.TableName]
 		for after := w.After; there; {
 			keys, upto := t.In(after, w.Upto), w.Upto
-			last := w.Single || len(keys) < most
+			last := w.SingleChunk || len(keys) < most
 			if !last {
 				upto = keyOf(keys[most-1])
 			}
-			out.Chunks = append(out.Chunks, t.Chunk(w.TableName, after, upto, order.Data))
+			out.Chunks = append(out.Chunks, t.Chunk(w.TableName, after, upto, order.WithRows))
 			if after = upto; last {
 				break
 			}
@@ -93,7 +93,7 @@ func (ts Tables) Answer(order model.ChecksumOrder, most int, stops func() bool) 
 				return out
 			}
 		}
-		if out.Ended++; stops() {
+		if out.RangesDone++; stops() {
 			return out
 		}
 	}

@@ -28,7 +28,7 @@ type Result struct {
 
 func main() {
 	var unit, state string
-	var id service.Identify
+	var id service.ProcessLocator
 	flag.StringVar(&unit, "unit", "mysql.service", "")
 	flag.StringVar(&state, "state", "/var/lib/resilver", "")
 	flag.StringVar(&id.Datadir, "datadir", "/var/lib/mysql", "")
@@ -59,7 +59,7 @@ func main() {
 	}
 }
 
-func do(ctx context.Context, s *service.Systemd, id service.Identify, state, word string, r *Result) (err error) {
+func do(ctx context.Context, s *service.Systemd, id service.ProcessLocator, state, word string, r *Result) (err error) {
 	switch word {
 	case "check":
 		return s.Check(ctx)
@@ -67,10 +67,10 @@ func do(ctx context.Context, s *service.Systemd, id service.Identify, state, wor
 		r.Status, err = s.Status(ctx)
 		return err
 	case "person":
-		_, r.Person, err = s.Person(ctx)
+		_, r.Person, err = s.OperatorActive(ctx)
 		return err
 	case "hold":
-		return s.Hold(ctx)
+		return s.InhibitStart(ctx)
 	case "start":
 		return s.Start(ctx)
 	case "kill", "shutdown":
@@ -79,11 +79,11 @@ func do(ctx context.Context, s *service.Systemd, id service.Identify, state, wor
 			return err
 		}
 		defer p.Close()
-		return s.End(ctx, p, service.How(word))
+		return s.Stop(ctx, p, service.StopMode(word))
 	case "prove": // guard staging-place: the exchange works from here
-		place, err := datadir.PlaceFor(id.Datadir, "")
+		place, err := datadir.StagingAreaFor(id.Datadir, "")
 		if err == nil {
-			err = place.ProveExchange()
+			err = place.VerifyExchange()
 		}
 		return err
 	case "lock": // as a running sidecar
@@ -97,7 +97,7 @@ func do(ctx context.Context, s *service.Systemd, id service.Identify, state, wor
 }
 
 // find waits for what identifies a server that has just been started.
-func find(ctx context.Context, s *service.Systemd, id service.Identify) (*service.Process, error) {
+func find(ctx context.Context, s *service.Systemd, id service.ProcessLocator) (*service.Process, error) {
 	for {
 		p, err := service.FindProcess(ctx, id)
 		if err == nil {
