@@ -58,6 +58,20 @@ type Healer interface {
 	Wiped() *model.Wiped
 }
 
+// ReadOnlyEnforcer sets the server read-only if it must not be writable; see role.ReadOnlyEnforcer.
+type ReadOnlyEnforcer interface {
+	Enforce(ctx context.Context, tasks *sync.WaitGroup)
+	// Outlook is called with the loop's lock held.
+	Outlook() state.Condition
+}
+
+// PrimaryConfirmer confirms the primary record with a quorum after mysqld starts; see role.Confirmer.
+type PrimaryConfirmer interface {
+	Confirm(ctx context.Context, tasks *sync.WaitGroup, startedAt time.Time)
+	// Confirmed is called with the loop's lock held.
+	Confirmed(startedAt time.Time) bool
+}
+
 // LoopOptions is what the loop needs.
 type LoopOptions struct {
 	Node       string
@@ -77,10 +91,8 @@ type LoopOptions struct {
 	// whenever one was tried or ended, and must not wait for anything. It may be nil.
 	SavedRemedies model.RemedyHistory
 	SaveRemedies  func(model.RemedyHistory)
-	// Confirmed is the start of mysqld since which the group has confirmed who the primary
-	// is; SaveConfirmed is called with each later one, and may be nil.
-	Confirmed     time.Time
-	SaveConfirmed func(time.Time)
+	Enforcer      ReadOnlyEnforcer
+	Confirmer     PrimaryConfirmer
 	// VerifiedSeries is asked at first and after each rebuild what these have shown; it may be nil.
 	VerifiedSeries func() model.VerifiedSeries
 	// SavedObservation is the last observation of an earlier process in which the
@@ -115,13 +127,6 @@ type LoopOptions struct {
 	NoData func() bool
 	// FirstStart is what a container's first start does now, as state.Inputs has it; it may be nil.
 	FirstStart func() state.Condition
-	// SetReadOnly closes the server to writers, and ends the sessions of those who could write; it
-	// is bounded. One that a statement has opened stays open, unless opened says that it was so
-	// before. It is called where a condition Closes.
-	SetReadOnly func(ctx context.Context, opened bool) error
-	// SetReplicaReadOnly sets a writable replica read-only, if the recorded primary itself answers
-	// that it is writable and still agrees at the last moment. It reports whether it did, and may be nil.
-	SetReplicaReadOnly func(ctx context.Context, primary *state.PrimaryRecord, still func() bool) (bool, error)
 
 	Logger *slog.Logger
 }
@@ -132,30 +137,27 @@ type Loop struct {
 	seq uint64
 	now chan struct{} // has room for one: a pass is wanted before its time
 
-	mu            sync.Mutex
-	confirmations primaryConfirmation
-	memory        state.Memory
-	obs           state.Observation
-	epoch         uint64 // of the primary's record before that
-	state         state.State
-	lastSeen      state.Observation // the last one in which the server answered,
-	lastState     state.State       // and what it was then
-	decision      model.Decision
-	proven        model.VerifiedSeries
-	warned        string // of a series that is not proven, once given
-	seenEnd       state.Stamp
-	attempting    bool
-	notBefore     time.Time
-	givenUp       int    // rebuilds in a row that ended cancelled
-	laidAside     int    // times in a row that a copy was not placed
-	gaveUp        string // why the last of them did
-	cures         model.RemedyHistory
-	purged        state.Stamp // when the primary's logs that this node needs are purged
-	waiting       time.Time   // since when a donor has to be waited for; zero: none has
-	former        formerPrimaryState
-	protecting    bool            // an attempt to set a writable replica read-only is under way
-	upstream      state.Condition // a fault whose cause is upstream, by all that servers say,
-	asked         time.Time       // and when they said so
+	mu         sync.Mutex
+	memory     state.Memory
+	obs        state.Observation
+	epoch      uint64 // of the primary's record before that
+	state      state.State
+	lastSeen   state.Observation // the last one in which the server answered,
+	lastState  state.State       // and what it was then
+	decision   model.Decision
+	proven     model.VerifiedSeries
+	warned     string // of a series that is not proven, once given
+	seenEnd    state.Stamp
+	attempting bool
+	notBefore  time.Time
+	givenUp    int    // rebuilds in a row that ended cancelled
+	laidAside  int    // times in a row that a copy was not placed
+	gaveUp     string // why the last of them did
+	cures      model.RemedyHistory
+	purged     state.Stamp     // when the primary's logs that this node needs are purged
+	waiting    time.Time       // since when a donor has to be waited for; zero: none has
+	upstream   state.Condition // a fault whose cause is upstream, by all that servers say,
+	asked      time.Time       // and when they said so
 }
 
 // NewLoop checks the options.
@@ -165,7 +167,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 		return nil, errors.New("watchdog loop: no node name")
 	case o.Interval <= 0 || o.Timeout <= 0:
 		return nil, errors.New("watchdog loop: interval and timeout must be positive")
-	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Remediator == nil || o.Logger == nil:
+	case o.Policy == nil || o.Limits == nil || o.Prober == nil || o.Cluster == nil || o.Leases == nil || o.Gatherer == nil || o.Healer == nil || o.Remediator == nil || o.Enforcer == nil || o.Confirmer == nil || o.Logger == nil:
 		return nil, errors.New("watchdog loop: a dependency is missing")
 	}
 	if o.VerifiedSeries == nil {
@@ -173,7 +175,7 @@ func NewLoop(o LoopOptions) (*Loop, error) {
 	}
 	remembered := o.SavedObservation
 	remembered.StartedAt = time.Time{} // it may have been started anew since
-	l := &Loop{o: o, now: make(chan struct{}, 1), memory: state.RestoreMemory(remembered), confirmations: primaryConfirmation{started: o.Confirmed}, lastSeen: remembered, proven: o.VerifiedSeries(), cures: o.SavedRemedies, seq: uint64(time.Now().UnixMilli())}
+	l := &Loop{o: o, now: make(chan struct{}, 1), memory: state.RestoreMemory(remembered), lastSeen: remembered, proven: o.VerifiedSeries(), cures: o.SavedRemedies, seq: uint64(time.Now().UnixMilli())}
 	l.state = state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotProbedYet})
 	if l.lastState = l.state; remembered.Reachable {
 		l.lastState = state.FromObservation(remembered)
@@ -206,7 +208,7 @@ func (l *Loop) TriggerProbe() {
 
 // pass is one round: observe, assess, tell, decide, and perhaps act.
 func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
-	held, record := l.held(), l.o.Leases.State().Primary
+	held, record := l.Busy(), l.o.Leases.State().Primary
 	probe, cancel := context.WithTimeout(ctx, l.o.Timeout)
 	obs := l.o.Prober.Observe(probe)
 	cancel()
@@ -214,13 +216,12 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 		return
 	}
 	now := time.Now()
-	if held = held || l.held(); !held { // else its threads say nothing
+	if held = held || l.Busy(); !held { // else its threads say nothing
 		l.assess(obs, record, now)
 	}
 	l.o.Cluster.Publish(l.Report())
-	l.confirm(ctx, attempts)
-	l.closeFormer(ctx, attempts)
-	l.protectReplica(ctx, attempts)
+	l.confirmPrimary(ctx, attempts)
+	l.o.Enforcer.Enforce(ctx, attempts)
 	d := l.decideCheaply(now)
 	if l.o.OnObservation != nil {
 		l.mu.Lock()
@@ -244,7 +245,7 @@ func (l *Loop) pass(ctx context.Context, attempts *sync.WaitGroup) {
 
 func (l *Loop) noData() bool { return l.o.NoData != nil && l.o.NoData() }
 
-func (l *Loop) held() bool { return l.o.Busy != nil && l.o.Busy() }
+func (l *Loop) Busy() bool { return l.o.Busy != nil && l.o.Busy() }
 
 // looks is all that is known beside a look at the server, but for what the loop itself remembers.
 func (l *Loop) looks(obs state.Observation) state.Inputs {
@@ -319,8 +320,8 @@ func (l *Loop) logChange(before state.State) {
 	l.o.Logger.Log(context.Background(), level, "diagnosis", "class", s.Cause().Class, "reason", s.Cause().Reason, "detail", s.Describe().Detail, "was", before.Cause().Class, "since", s.Since.String())
 }
 
-// lookAgain is the state by a look of this moment, right before something is done. Nothing is kept of it.
-func (l *Loop) lookAgain(ctx context.Context) (state.Observation, state.State) {
+// Reassess is the state by a look of this moment, right before something is done. Nothing is kept of it.
+func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
 	obs := l.o.Prober.Observe(ctx)
 	in := l.looks(obs)
 	l.mu.Lock()
@@ -397,4 +398,12 @@ func (l *Loop) State() state.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state
+}
+
+// RecordReadOnly notes that resilver has set the server read-only after this observation. If it is
+// made writable again before the next probe, that still counts as a promotion.
+func (l *Loop) RecordReadOnly(before state.Observation) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.memory.RecordReadOnly(before)
 }

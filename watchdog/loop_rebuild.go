@@ -98,7 +98,7 @@ func (l *Loop) Evaluate(ctx context.Context, w policy.RebuildRequest) (model.Dec
 		// mysqld has started since the last probe. With that probe's cause on record, the
 		// rebuild would count as one for a dead server and be cancelled once replication runs.
 		probe, cancel := context.WithTimeout(ctx, l.o.Timeout)
-		_, in.State = l.lookAgain(probe)
+		_, in.State = l.Reassess(probe)
 		cancel()
 	}
 	in.Facts, in.RebuildRequest = &facts, w

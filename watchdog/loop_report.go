@@ -1,6 +1,8 @@
 package watchdog
 
 import (
+	"context"
+	"sync"
 	"time"
 
 	"resilver/watchdog/model"
@@ -54,7 +56,7 @@ func (l *Loop) Serving() state.Serving {
 	if recorded {
 		group = l.o.Leases.State()
 	}
-	held := l.held()
+	held := l.Busy()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := state.Serving{Node: l.o.Node, Now: time.Now(), MaxAge: l.o.Policy().MaxReportAge, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
@@ -62,10 +64,40 @@ func (l *Loop) Serving() state.Serving {
 		s.Observation, s.State = l.lastSeen, l.lastState
 	}
 	if recorded {
-		s.State = s.State.With(l.outdated(view, group)...)
+		s.State = s.State.With(l.staleRecordConditionsLocked(view, group)...)
 	}
 	if recorded && held {
 		s.State = s.State.With(state.Condition{ID: state.ChangingReadOnly})
 	}
 	return s.Refreshed(l.obs.Failure, progress)
+}
+
+// confirmPrimary has the primary record confirmed for the current run of mysqld.
+func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
+	l.mu.Lock()
+	startedAt := l.serverStartLocked()
+	l.mu.Unlock()
+
+	l.o.Confirmer.Confirm(ctx, tasks, startedAt)
+}
+
+// serverStartLocked returns when mysqld started. It is zero if no probe of this process has succeeded:
+// a server at max_connections may have run for months, or may have just restarted.
+func (l *Loop) serverStartLocked() time.Time {
+	if l.obs.Reachable {
+		return l.obs.StartedAt
+	}
+	return l.lastSeen.StartedAt
+}
+
+// staleRecordConditionsLocked returns the reasons why writers must not be sent to this node, although
+// its copy of the primary record names it.
+func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.LeaseState) []state.Condition {
+	switch {
+	case cluster.Refused != "":
+		return []state.Condition{{ID: state.Removed}}
+	case !l.o.Confirmer.Confirmed(l.serverStartLocked()):
+		return []state.Condition{{ID: state.PrimaryUnconfirmed}}
+	}
+	return l.memory.RestartConditions(view, l.obs.At, l.o.Policy().MaxReportAge)
 }

@@ -6,8 +6,10 @@ import (
 	"log/slog"
 	"sync"
 	"testing"
+	"time"
 
 	"resilver/config"
+	"resilver/healing/topology/role"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
@@ -39,8 +41,33 @@ func (f *formerLoop) Observe(context.Context) state.Observation { return f.obs }
 
 func (f *formerLoop) loop(p policy.Policy) *Loop {
 	p.MaxReportAge = Broken().Policy.MaxReportAge
-	return &Loop{o: LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler),
-		SetReadOnly: func(context.Context, bool) error { f.closed++; return f.close() }}}
+	opts := LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
+	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.closed++; return f.close() })
+	l := &Loop{o: opts}
+	enforcer.Loop = l
+	return l
+}
+
+// addRoleParts completes opts with the real enforcer and confirmer. The caller sets the enforcer's Loop.
+// The recorded primary always answers that it is writable.
+func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) error) *role.ReadOnlyEnforcer {
+	enforcer := &role.ReadOnlyEnforcer{
+		Node:        opts.Node,
+		Consensus:   opts.Leases,
+		Policy:      opts.Policy,
+		View:        opts.Cluster.View,
+		Rebuild:     opts.Healer.Progress,
+		SetReadOnly: setReadOnly,
+		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
+		PeerState: func(context.Context, string) (model.PeerState, error) {
+			return model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: opts.Leases.State().Primary.Server}}, nil
+		},
+		PeerTimeout: time.Second,
+		Logger:      opts.Logger,
+	}
+	opts.Enforcer = enforcer
+	opts.Confirmer = role.NewConfirmer(role.ConfirmerOptions{Consensus: opts.Leases, Logger: opts.Logger})
+	return enforcer
 }
 
 // look is one look of the loop, and the end of what it began.
@@ -48,7 +75,7 @@ func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
 	l.assess(f.obs, nil, Now)
-	l.closeFormer(t.Context(), &attempts)
+	l.o.Enforcer.Enforce(t.Context(), &attempts)
 	attempts.Wait()
 	return l.Diagnosis()
 }
@@ -91,10 +118,15 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
 	f.view, f.lease, f.obs = Returned()
 	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
+	f.look(t, l)
 	l.assess(f.obs, nil, Now)
 	f.obs.MadeWritable = true
-	if err := l.closeNow(t.Context()); err != nil || f.closed > 0 {
-		t.Errorf("closed %d times, %v", f.closed, err)
+
+	var tasks sync.WaitGroup
+	l.o.Enforcer.Enforce(t.Context(), &tasks)
+	tasks.Wait()
+	if failure := l.o.Enforcer.Outlook().Quoted; failure != "" || f.closed > 0 {
+		t.Errorf("closed %d times, %v", f.closed, failure)
 	}
 }
 

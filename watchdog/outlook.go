@@ -27,7 +27,7 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 		c = state.Condition{ID: state.RejoinBlocked, Node: c.Node, Object: "errant", CustomHint: policy.RejoinHint(l.o.Node, c.Node)}
 	case c.ID != "":
 	case s.Is(state.NeedsReadOnly):
-		c = l.closing()
+		c = l.o.Enforcer.Outlook()
 	case s.MainCondition().ID == "" && s.CaughtUp():
 		c = l.unproven(state.DrillRequired, &l.obs)
 	case s.MainCondition().Is(state.Dead) && !s.HasHostFault() && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
@@ -42,17 +42,6 @@ func (l *Loop) outlook(now time.Time) []state.Condition {
 		logs = policy.PurgeWarning(l.purged, s, l.obs.Source(), now)
 	}
 	return slices.DeleteFunc([]state.Condition{c, byWord, logs}, func(c state.Condition) bool { return c.ID == "" })
-}
-
-// closing is what becomes of a former primary that accepts writes; without an id: nothing.
-func (l *Loop) closing() state.Condition {
-	switch p := l.o.Policy(); {
-	case p.FormerPrimary != config.FormerPrimaryReadOnly || p.ObserveOnly():
-		return state.Condition{}
-	case l.former.waits != "":
-		return state.Condition{ID: state.ReadOnlyPending, Quoted: state.OneLine(l.former.waits)}
-	}
-	return state.Condition{ID: state.SettingReadOnly}
 }
 
 // prospect says when a node that is not well is cured, or what keeps it from that; without an id

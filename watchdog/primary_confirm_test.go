@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/topology/role"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
@@ -25,7 +26,7 @@ func (f *formerLoop) answers(t *testing.T, l *Loop) string {
 	var attempts sync.WaitGroup
 	f.obs.At = time.Now()
 	l.assess(f.obs, nil, Now)
-	l.confirm(t.Context(), &attempts)
+	l.confirmPrimary(t.Context(), &attempts)
 	attempts.Wait()
 	s := l.Serving()
 	return s.WhyNotPrimary()
@@ -47,7 +48,9 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 		t.Errorf("and mysqld is started: %q", no)
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
-		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, Confirmed: Now, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
+		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{},
+		Enforcer: l.o.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: Now, Logger: l.o.Logger}),
+		SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,6 +111,7 @@ func TestPromotionOutlivesTheSidecar(t *testing.T) {
 		Promote(f.view, "db2")
 		f.view.Primary = &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
 		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Limits: old.o.Limits,
+			Enforcer: old.o.Enforcer, Confirmer: old.o.Confirmer,
 			Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
 		if err != nil {
 			t.Fatal(err)

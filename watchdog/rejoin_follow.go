@@ -10,7 +10,7 @@ import (
 
 // joinsStill looks once more: somebody may have stopped replication, or opened the server.
 func (l *Loop) joinsStill(ctx context.Context) bool {
-	_, s := l.lookAgain(ctx)
+	_, s := l.Reassess(ctx)
 	return s.Escalation.RepointTo != ""
 }
 

@@ -83,14 +83,17 @@ func newSuccession(nodes int, machines, archives bool) *succession {
 
 func (n *heirServer) sidecar() {
 	policy := successionPolicy.WithArchive(n.archives)
-	n.loop, _ = NewLoop(LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
+	opts := LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Remediator: n, SavedObservation: n.lastSeen, BootTime: n.began, SaveObservation: func(o state.Observation, _ state.Role) { n.lastSeen = o },
-		SetReadOnly: func(_ context.Context, opened bool) error {
-			if n.open = n.opened && !opened; n.open {
-				return errors.New("a statement has opened it")
-			}
-			return nil
-		}, Logger: slog.New(slog.DiscardHandler)})
+		Logger: slog.New(slog.DiscardHandler)}
+	enforcer := addRoleParts(&opts, func(_ context.Context, opened bool) error {
+		if n.open = n.opened && !opened; n.open {
+			return errors.New("a statement has opened it")
+		}
+		return nil
+	})
+	n.loop, _ = NewLoop(opts)
+	enforcer.Loop = n.loop
 }
 
 func (s *succession) node(name string) *heirServer {

@@ -1,7 +1,6 @@
 package watchdog
 
 import (
-	"context"
 	"sync"
 	"testing"
 	"time"
@@ -42,13 +41,13 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		var p policy.Policy
 		c.but(f, &p)
 		l, set := f.loop(p), false
-		l.o.SetReplicaReadOnly = func(_ context.Context, _ *state.PrimaryRecord, still func() bool) (bool, error) {
-			set = still()
-			return set, nil
+		f.close = func() error {
+			set = true
+			return nil
 		}
 		var attempts sync.WaitGroup
 		l.assess(f.obs, nil, Now)
-		l.protectReplica(t.Context(), &attempts)
+		l.o.Enforcer.Enforce(t.Context(), &attempts)
 		attempts.Wait()
 		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {
 			t.Errorf("%s: set read-only: %t, in state %+v", name, set, s)

@@ -21,6 +21,7 @@ import (
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/retention"
+	"resilver/healing/topology/role"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -174,10 +175,15 @@ func (s *Sidecar) isolation() *model.Isolation {
 }
 
 func (s *Sidecar) buildLease() error {
+	discovery := &role.Discovery{
+		View:         func() state.View { return s.gossip.View() }, // gossip is built later
+		MaxReportAge: s.maxReportAge(),
+	}
+
 	node, err := consensus.New(consensus.Options{
 		Name: s.cfg.Node.Name, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
 		Stream: s.port.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
-		Members: s.members, NextPrimary: s.nextPrimary, Call: s.port.Client().Call, Logger: s.o.Logger, Registerer: s.metrics.others,
+		Members: s.members, NextPrimary: discovery.NextPrimary, Call: s.port.Client().Call, Logger: s.o.Logger, Registerer: s.metrics.others,
 	})
 	if err != nil {
 		return fmt.Errorf("raft: %w", err)
@@ -246,24 +252,50 @@ func (s *Sidecar) buildRecorder() (err error) {
 }
 
 func (s *Sidecar) buildLoop() (err error) {
-	last, _ := s.known.LastSeen() // why it is lost has been said
+	last, _ := s.known.LastSeen() // the recorder has logged the error
+	enforcer := s.newReadOnlyEnforcer()
+
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
-		Node: s.cfg.Node.Name, Zone: s.cfg.Node.Zone, MayDonate: s.cfg.Node.Donor,
-		Interval: s.cfg.Probe.Interval, Timeout: s.cfg.Probe.Timeout, Policy: s.policy,
-		Limits: s.limits,
-		Prober: crashProber{mysqld.NewProber(s.instance), s}, Cluster: s.gossip, Leases: s.leases, Gatherer: s.healer, Healer: s.healer,
-		Remediator: s.curer, SavedRemedies: loadState[model.RemedyHistory](s, keptCures), SaveRemedies: func(c model.RemedyHistory) { s.saveState(keptCures, c) },
-		Confirmed: loadState[state.Stamp](s, keptConfirmed).Time, SaveConfirmed: func(started time.Time) { s.saveState(keptConfirmed, state.StampOf(started)) },
-		VerifiedSeries: s.instance.VerifiedSeries,
-		BootTime:       sandbox.InitStartTime(), SavedObservation: last.Observation, SaveObservation: s.known.Notify, OnObservation: s.onObservation, DataConditions: s.dataConditions, CurrentBinlog: (&historyloss.NewestBinlog{LastSeen: s.known}).Name,
+		Node:      s.cfg.Node.Name,
+		Zone:      s.cfg.Node.Zone,
+		MayDonate: s.cfg.Node.Donor,
+		Interval:  s.cfg.Probe.Interval,
+		Timeout:   s.cfg.Probe.Timeout,
+		BootTime:  sandbox.InitStartTime(),
+
+		Policy:     s.policy,
+		Limits:     s.limits,
+		Prober:     crashProber{mysqld.NewProber(s.instance), s},
+		Cluster:    s.gossip,
+		Leases:     s.leases,
+		Gatherer:   s.healer,
+		Healer:     s.healer,
+		Remediator: s.curer,
+		Enforcer:   enforcer,
+		Confirmer:  s.confirmer,
+		Logger:     s.o.Logger,
+
+		SavedRemedies:    loadState[model.RemedyHistory](s, keptCures),
+		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(keptCures, history) },
+		SavedObservation: last.Observation,
+		SaveObservation:  s.known.Notify,
+		OnObservation:    s.onObservation,
+
 		Busy:                func() bool { return s.scanner.ApplierPaused() || s.role.Busy() },
-		WritableRestoredFor: s.role.WritableRestoredFor,
-		Readiness:           s.readiness.Load,
+		DataConditions:      s.dataConditions,
 		RoleConditions:      s.roleConditions,
-		RowsVerifiedAt:      s.scanner.VerifiedSince, UpcomingPurges: s.retention.UpcomingPurges, Dataless: s.dataless,
-		NoData: func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }, SetReadOnly: s.server.SetReadOnly, Logger: s.o.Logger,
-		FirstStart: s.firstStartCondition, SetReplicaReadOnly: s.setReplicaReadOnly,
+		FirstStart:          s.firstStartCondition,
+		NoData:              func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) },
+		WritableRestoredFor: s.role.WritableRestoredFor,
+		VerifiedSeries:      s.instance.VerifiedSeries,
+
+		CurrentBinlog:  (&historyloss.NewestBinlog{LastSeen: s.known}).Name,
+		Readiness:      s.readiness.Load,
+		UpcomingPurges: s.retention.UpcomingPurges,
+		RowsVerifiedAt: s.scanner.VerifiedSince,
+		Dataless:       s.dataless,
 	})
+	enforcer.Loop = s.loop
 	return err
 }
 

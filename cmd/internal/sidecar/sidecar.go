@@ -94,6 +94,8 @@ type Sidecar struct {
 	leads       bool                                        // it took writes as the primary at the last look
 	loop        *watchdog.Loop
 	role        *role.Reconciler
+	confirmer   *role.Confirmer
+	dispatcher  *role.Dispatcher
 	onRole      *role.Hook
 	holder      *fence.LeaseHolder
 	promises    *fence.LeaseVoter
@@ -118,7 +120,6 @@ type Sidecar struct {
 	once        sync.Once             // closes it
 	comparing   chan struct{}         // one question for checksums at a time
 	answers     checksumCache
-	silent      primaryProbe
 	cores       procLimiter
 	began       time.Time   // when it began to serve
 	resumed     atomic.Bool // what an earlier process left is taken up

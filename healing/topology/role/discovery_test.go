@@ -1,4 +1,4 @@
-package sidecar
+package role
 
 import (
 	"net"
@@ -23,7 +23,7 @@ func TestASilentPrimaryIsAsked(t *testing.T) {
 				_ = conn.Close()
 			}
 		}()
-		var p primaryProbe
+		var p Discovery
 		if !p.responds(l.Addr().String()) {
 			t.Errorf("it lives, and is taken for dead: %q", refusal)
 		}
@@ -31,7 +31,7 @@ func TestASilentPrimaryIsAsked(t *testing.T) {
 		if !p.responds(l.Addr().String()) {
 			t.Error("it is asked again at once")
 		}
-		if p = (primaryProbe{}); p.responds(l.Addr().String()) {
+		if p = (Discovery{}); p.responds(l.Addr().String()) {
 			t.Error("it is dead, and is taken for alive")
 		}
 	}

@@ -1,0 +1,109 @@
+package role
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// confirmationTimeout allows for slow disks: a quorum must write the read barrier to its Raft logs.
+const confirmationTimeout = 10 * time.Second
+
+// ConsensusReader reads this node's copy of the Raft state.
+type ConsensusReader interface {
+	State() model.LeaseState
+	// ReadBarrier returns once that copy includes everything that a quorum had committed.
+	ReadBarrier(ctx context.Context) error
+}
+
+// ConfirmerOptions configures a Confirmer.
+type ConfirmerOptions struct {
+	Consensus ConsensusReader
+	// Saved is the start time of mysqld that the previous sidecar process had confirmed.
+	Saved time.Time
+	// Save persists each later one. It may be nil.
+	Save   func(startedAt time.Time)
+	Logger *slog.Logger
+}
+
+// Confirmer tracks whether a quorum has confirmed the primary record since mysqld started. A host
+// that was down may have missed its own replacement, so until then the health checks do not send
+// writers to it.
+//
+// Its methods identify a run of mysqld by its start time, which is zero if unknown.
+type Confirmer struct {
+	opts ConfirmerOptions
+
+	mu             sync.Mutex
+	confirmedStart time.Time
+	confirmedOnce  bool // since this sidecar process started
+	inFlight       bool
+}
+
+// NewConfirmer returns a Confirmer that continues from the saved confirmation.
+func NewConfirmer(opts ConfirmerOptions) *Confirmer {
+	return &Confirmer{opts: opts, confirmedStart: opts.Saved}
+}
+
+// Confirm asks the quorum in the background, unless this run of mysqld is already confirmed. Replicas
+// ask too, so that they can serve writes as soon as they are promoted.
+func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedAt time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.inFlight || c.confirmedLocked(startedAt) {
+		return
+	}
+
+	c.inFlight = true
+	tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, confirmationTimeout)
+		defer cancel()
+
+		if err := c.opts.Consensus.ReadBarrier(ctx); err != nil {
+			c.opts.Logger.Debug("could not confirm the primary with the cluster", "error", err)
+		} else {
+			c.MarkConfirmed(startedAt)
+		}
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.inFlight = false
+	})
+}
+
+// MarkConfirmed records that a quorum or an operator has confirmed the primary record for this run
+// of mysqld.
+func (c *Confirmer) MarkConfirmed(startedAt time.Time) {
+	startKnown := !startedAt.IsZero()
+
+	c.mu.Lock()
+	c.confirmedOnce = true
+	if startKnown {
+		c.confirmedStart = startedAt
+	}
+	c.mu.Unlock()
+
+	if startKnown && c.opts.Save != nil {
+		c.opts.Save(startedAt)
+	}
+}
+
+// Confirmed reports whether the primary record is confirmed for this run of mysqld. If the start time
+// is unknown, only a confirmation by this sidecar process counts.
+func (c *Confirmer) Confirmed(startedAt time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.confirmedLocked(startedAt)
+}
+
+func (c *Confirmer) confirmedLocked(startedAt time.Time) bool {
+	if startedAt.IsZero() {
+		return c.confirmedOnce
+	}
+	return state.SameStart(c.confirmedStart, startedAt)
+}

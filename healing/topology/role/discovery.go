@@ -1,0 +1,61 @@
+package role
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// primaryProbeTTL is how long Discovery reuses the result of a probe. The Raft leader calls
+// NextPrimary continuously.
+const primaryProbeTTL = 5 * time.Second
+
+// Discovery finds a primary that resilver did not promote: the cluster's first one, or one that an
+// operator or another tool promoted.
+type Discovery struct {
+	View         func() state.View
+	MaxReportAge time.Duration
+
+	mu        sync.Mutex
+	address   string // of the last probe
+	probedAt  time.Time
+	responded bool
+}
+
+// NextPrimary returns the record that the Raft leader should commit, or nil to keep the current one.
+//
+// [state.NextPrimary] infers it from gossip. An unreachable sidecar does not prove that its mysqld is
+// down, so the recorded primary is probed directly before a server without replicas replaces it.
+func (d *Discovery) NextPrimary(members []string) *state.PrimaryRecord {
+	view := d.View()
+	next := state.NextPrimary(view, members, d.MaxReportAge)
+
+	address := view.PrimaryAddressToProbe(next, d.MaxReportAge)
+	if address == "" {
+		return next
+	}
+	if d.responds(address) {
+		return nil
+	}
+
+	// The probe may have taken seconds, so the first view is outdated.
+	return state.NextPrimary(d.View(), members, d.MaxReportAge)
+}
+
+// responds reports whether a mysqld answers at the address, even if only with an error.
+func (d *Discovery) responds(address string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if d.address == address && time.Since(d.probedAt) < primaryProbeTTL {
+		return d.responded
+	}
+
+	d.responded = mysql.ProbeTCP(context.Background(), address) == nil
+	d.address = address
+	d.probedAt = time.Now()
+	return d.responded
+}

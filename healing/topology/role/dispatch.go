@@ -1,0 +1,193 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// dispatchTimeout limits the checks that decide where a request goes.
+	dispatchTimeout = 10 * time.Second
+	// dispatchPeerTimeout limits asking the primary's sidecar whether its mysqld responds.
+	dispatchPeerTimeout = 2 * time.Second
+)
+
+// Dispatcher handles an operator's `resilver switch`, which may be run on any node. It forwards a
+// switchover to the primary's sidecar. If the primary is down, it runs a failover from this node.
+type Dispatcher struct {
+	Node      string
+	Local     *Reconciler
+	Server    Server
+	Consensus Consensus
+	Peers     Peers
+	View      func() state.View
+	// LastObservation returns the result of the last probe of this node's server.
+	LastObservation func() state.Observation
+
+	ProbeInterval time.Duration
+	MaxReportAge  time.Duration
+}
+
+// peerAnswerError is an error that another sidecar returned, as opposed to a failure to reach it.
+type peerAnswerError interface {
+	error
+	Answer() string
+}
+
+// Switchover moves the primary role as requested. A refusal is not an error: the result then contains
+// failing guards.
+func (d *Dispatcher) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	var result model.SwitchoverResult
+	err := retry.Until(ctx, 3*d.ProbeInterval, d.ProbeInterval/2, func() (final bool, err error) {
+		result, err = d.dispatch(ctx, req)
+		return !d.shouldRetry(result, err), err
+	})
+
+	refused := err == nil && !req.DryRun && len(model.Failing(result.Guards)) > 0
+	if !refused && result.WriteDowntimeSeconds != nil {
+		d.waitForGossip(ctx, result)
+	}
+	return result, err
+}
+
+// shouldRetry reports whether an attempt may have failed only because the primary has just changed or
+// been recorded. For a moment after that, gossip still shows the previous topology.
+func (d *Dispatcher) shouldRetry(result model.SwitchoverResult, err error) bool {
+	primary := d.Consensus.Primary()
+	switch {
+	case primary == nil:
+		return false
+	case errors.Is(err, model.ErrStateChanged):
+		// The record also changes when the previous switchover completes.
+		return primary.Node == result.From
+	case err != nil:
+		return false
+	}
+
+	changedRecently := primary.ChangeInProgress() || time.Since(primary.Since.Time).Abs() < d.MaxReportAge
+	return changedRecently && len(model.Failing(result.Guards)) > 0
+}
+
+// dispatch makes one attempt.
+func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	checkCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
+	defer cancel()
+
+	if err := d.Consensus.ReadBarrier(checkCtx); err != nil {
+		return model.SwitchoverResult{}, err
+	}
+	cluster := d.Consensus.State()
+	primary := cluster.Primary
+
+	switch {
+	case len(cluster.AwaitingUpgrade) > 0:
+		return refusedRequest(req, "lease", state.UpgradePendingMessage(cluster.AwaitingUpgrade), "upgrade the sidecars"), nil
+	case primary == nil:
+		return refusedRequest(req, "primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why"), nil
+	case primary.Lease != nil && d.primaryDown(checkCtx, primary) && primary.Node != req.To:
+		return d.failOver(ctx, primary, req)
+	case primary.Node == req.To && !primary.ChangeInProgress():
+		return model.SwitchoverResult{From: primary.Node, To: primary.Node}, nil
+	}
+
+	var coordinator model.Peer = d.Local
+	remote := primary.Node != d.Node
+	if remote {
+		if _, err := d.Peers.State(checkCtx, primary.Node); err != nil {
+			reason := "a switchover needs the primary's sidecar, which is unreachable: " + err.Error()
+			hint := "start resilver on " + primary.Node + "; if that host has failed, promote a replica (docs/failover.md)"
+			return refusedRequest(req, "primary", reason, hint), nil
+		}
+		coordinator = d.Peers.Peer(primary.Node)
+	}
+
+	req.Epoch = primary.Epoch
+	result, err := coordinator.Switchover(ctx, req)
+	result.From = primary.Node
+
+	if answer, ok := errors.AsType[peerAnswerError](err); ok {
+		return result, answer
+	}
+	if err != nil && remote && !req.DryRun {
+		// The connection failed, so the outcome is unknown.
+		err = fmt.Errorf("the switchover will complete or roll back automatically, see `resilver status`: %w", err)
+	}
+	return result, err
+}
+
+// primaryDown is a quick check that only selects between switchover and failover. The failover has its
+// own, stricter guards.
+func (d *Dispatcher) primaryDown(ctx context.Context, primary *state.PrimaryRecord) bool {
+	if primary.Node == d.Node {
+		return d.Server.Observe(ctx).Failure == state.FailureDown || primary.Stage() == state.StageLeaseExpiring
+	}
+	if d.Local.PrimaryUnresponsive() {
+		return true
+	}
+	if mysql.ProbeTCP(ctx, d.View().Nodes[primary.Node].SQLAddress) == nil {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, dispatchPeerTimeout)
+	defer cancel()
+
+	peer, err := d.Peers.State(ctx, primary.Node)
+	return err != nil || !peer.Observation.Reachable
+}
+
+// failOver runs a manual failover. It needs a working local server, which does the GTID arithmetic.
+func (d *Dispatcher) failOver(ctx context.Context, primary *state.PrimaryRecord, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	if primary.Node == d.Node || !d.LastObservation().Reachable {
+		reason := "the primary has failed, and mysqld on " + d.Node + " is not responding"
+		result := refusedRequest(req, "primary", reason, "run this command on a working replica")
+		result.From = primary.Node
+		return result, nil
+	}
+	return d.Local.FailOver(ctx, req)
+}
+
+// waitForGossip waits briefly until gossip shows the new topology, so that the operator's next
+// `resilver status` does.
+func (d *Dispatcher) waitForGossip(ctx context.Context, result model.SwitchoverResult) {
+	_ = retry.Until(ctx, 2*d.ProbeInterval, 20*time.Millisecond, func() (bool, error) {
+		view := d.View()
+		outdated := view.NamesWhere(func(name string, node state.NodeView) bool {
+			return node.Fresh(d.MaxReportAge) && node.Reachable && showsOldTopology(view, name, result)
+		})
+
+		// Nodes that could not be repointed would keep this waiting.
+		replicasDone := len(outdated) == 0 || len(result.Pending) > 0
+		return view.PrimaryAvailable(d.MaxReportAge) && replicasDone, nil
+	})
+}
+
+// showsOldTopology reports whether a node's gossip report predates the role change.
+func showsOldTopology(view state.View, name string, result model.SwitchoverResult) bool {
+	node := view.Nodes[name]
+	promoted := name == result.To
+	demoted := name == result.From && result.Failover == nil
+
+	switch {
+	case node.Writable != promoted:
+		return true
+	case promoted && node.Channels > 0:
+		return true
+	case demoted && node.Channels == 0:
+		return true
+	}
+	return state.SourceName(view, name) == result.From
+}
+
+func refusedRequest(req model.SwitchoverRequest, guard, reason, hint string) model.SwitchoverResult {
+	return model.SwitchoverResult{
+		To:     req.To,
+		Guards: []model.Guard{{ID: guard, Verdict: model.Fail, Reason: reason, Hint: hint}},
+	}
+}

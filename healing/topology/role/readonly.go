@@ -1,0 +1,157 @@
+package role
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+const (
+	// formerPrimaryProbes is how many consecutive probes must find a former primary writable before
+	// it is set read-only.
+	formerPrimaryProbes = 2
+	// enforceTimeout limits one attempt to set the server read-only.
+	enforceTimeout = time.Minute
+)
+
+// ProbeLoop is what a ReadOnlyEnforcer uses of watchdog.Loop.
+type ProbeLoop interface {
+	State() state.State
+	Reassess(ctx context.Context) (state.Observation, state.State)
+	RecordReadOnly(before state.Observation)
+	Busy() bool
+	TriggerProbe()
+}
+
+// ReadOnlyEnforcer sets this node's server read-only if it is writable while another node is the
+// primary. That happens to a former primary that restarts writable, and to a replica on which someone
+// has turned read_only off. All exported fields are required.
+type ReadOnlyEnforcer struct {
+	Node      string
+	Loop      ProbeLoop
+	Consensus ConsensusReader
+	Policy    func() policy.Policy
+	View      func() state.View
+	// Rebuild returns the rebuild or drill that is running on this node, or nil.
+	Rebuild func() *state.Progress
+
+	// SetReadOnly sets the server read-only and disconnects the sessions that could write. A statement
+	// that made the server writable may be a promotion, so the server stays writable after one, unless
+	// madeWritable says that the caller has already taken it into account.
+	SetReadOnly func(ctx context.Context, madeWritable bool) error
+	// Exclusively is [Reconciler.Exclusively].
+	Exclusively func(ctx context.Context, do func(context.Context) error) error
+	// PeerState asks another sidecar for its current state, and PeerTimeout limits that.
+	PeerState   func(ctx context.Context, node string) (model.PeerState, error)
+	PeerTimeout time.Duration
+
+	Logger *slog.Logger
+
+	// The loop calls Outlook with its own lock held, so Loop must not be called with mu held.
+	mu              sync.Mutex
+	writableProbes  int    // consecutive probes that found a writable former primary
+	lastError       string // why the last attempt left the former primary writable
+	formerInFlight  bool
+	replicaInFlight bool
+}
+
+// Enforce is called after each probe. Setting read_only may have to wait for a transaction or a lock,
+// so it runs in the background. If it fails, the next call tries again.
+func (e *ReadOnlyEnforcer) Enforce(ctx context.Context, tasks *sync.WaitGroup) {
+	e.enforceOnFormerPrimary(ctx, tasks)
+	e.enforceOnReplica(ctx, tasks)
+}
+
+// Outlook returns the condition that tells operators what will happen to a writable former primary.
+// It is zero if the policy leaves the server writable.
+func (e *ReadOnlyEnforcer) Outlook() state.Condition {
+	if !e.enabledForFormerPrimary() {
+		return state.Condition{}
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if e.lastError != "" {
+		return state.Condition{ID: state.ReadOnlyPending, Quoted: state.OneLine(e.lastError)}
+	}
+	return state.Condition{ID: state.SettingReadOnly}
+}
+
+func (e *ReadOnlyEnforcer) enabledForFormerPrimary() bool {
+	p := e.Policy()
+	return p.FormerPrimary == config.FormerPrimaryReadOnly && !p.ObserveOnly()
+}
+
+func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sync.WaitGroup) {
+	rebuild := e.Rebuild()
+	rebuilding := rebuild != nil && !rebuild.IsDrill()
+	current := e.Loop.State()
+	enabled := e.enabledForFormerPrimary()
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if !current.Is(state.NeedsReadOnly) || rebuilding {
+		e.writableProbes = 0
+		e.lastError = ""
+		return
+	}
+
+	e.writableProbes++
+	if !enabled {
+		if e.writableProbes == formerPrimaryProbes {
+			description := current.DescribeNode(e.Node)
+			e.Logger.Warn("former primary is writable", "detail", description.Detail, "way_out", description.Hint)
+		}
+		return
+	}
+	if e.formerInFlight || e.writableProbes < formerPrimaryProbes {
+		return
+	}
+
+	e.formerInFlight = true
+	tasks.Go(func() {
+		err := e.setFormerPrimaryReadOnly(ctx)
+
+		e.mu.Lock()
+		defer e.mu.Unlock()
+
+		e.formerInFlight = false
+		e.lastError = ""
+		if err != nil {
+			e.lastError = err.Error()
+			e.Logger.Warn("former primary is writable and could not be set read-only yet", "error", err)
+		}
+	})
+}
+
+// setFormerPrimaryReadOnly first brings the primary record up to date and probes the server again:
+// a sidecar that has just started may still have an older primary on record.
+func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
+	defer cancel()
+
+	if err := e.Consensus.ReadBarrier(ctx); err != nil {
+		return fmt.Errorf("confirm the primary with the cluster: %w", err)
+	}
+	obs, current := e.Loop.Reassess(ctx)
+	primary := current.Find(state.NeedsReadOnly).Node
+	if primary == "" {
+		return nil
+	}
+
+	if err := e.SetReadOnly(ctx, obs.MadeWritable); err != nil {
+		return err
+	}
+	e.Loop.RecordReadOnly(obs)
+	e.Logger.Warn("set the former primary read-only after it became writable again", "primary", primary)
+	return nil
+}

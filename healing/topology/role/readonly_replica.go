@@ -1,0 +1,114 @@
+package role
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"resilver/watchdog/state"
+)
+
+func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.WaitGroup) {
+	if e.conflictingPrimary(e.Loop.State()) == nil {
+		return
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+
+	if e.replicaInFlight {
+		return
+	}
+
+	e.replicaInFlight = true
+	tasks.Go(func() {
+		if err := e.setReplicaReadOnly(ctx); err != nil {
+			e.Logger.Warn("replica is writable and could not be set read-only yet", "error", err)
+		}
+
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.replicaInFlight = false
+	})
+}
+
+// conflictingPrimary returns the primary record if this node is a writable replica that may be set
+// read-only, and otherwise nil. People and other tools promote a replica by making it writable, so
+// resilver interferes only while another node is writable under the primary lease.
+func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.PrimaryRecord {
+	if !current.Has(state.WritableReplica) {
+		return nil
+	}
+
+	cluster := e.Consensus.State()
+	p := e.Policy()
+	rebuild := e.Rebuild()
+	primary := cluster.Primary
+
+	leasedByOther := primary.CurrentLease() != nil && !primary.ChangeInProgress() && primary.Node != e.Node
+	if !leasedByOther || !cluster.Quorum || !e.View().PrimaryAvailable(p.MaxReportAge) {
+		return nil
+	}
+
+	paused := cluster.PausedOn(e.Node) || cluster.PausedOn(primary.Node)
+	if p.ObserveOnly() || paused {
+		return nil
+	}
+
+	outOfService := rebuild != nil && rebuild.OutOfService()
+	if e.Loop.Busy() || outOfService {
+		return nil
+	}
+	return primary
+}
+
+// setReplicaReadOnly first checks everything again at its source: the primary record and the pauses
+// with the quorum, the primary with its sidecar, and the local server with a probe.
+func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
+	defer cancel()
+
+	if err := e.Consensus.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	primary := e.conflictingPrimary(e.Loop.State())
+	if primary == nil {
+		return nil
+	}
+	writable, err := e.primaryIsWritable(ctx, primary)
+	if err != nil || !writable {
+		return err
+	}
+
+	changed := false
+	err = e.Exclusively(ctx, func(stepCtx context.Context) error {
+		_, current := e.Loop.Reassess(ctx)
+		latest := e.conflictingPrimary(current)
+		if latest == nil || latest.Epoch != primary.Epoch {
+			return nil
+		}
+
+		err := e.SetReadOnly(stepCtx, true)
+		changed = err == nil
+		return err
+	})
+
+	if changed {
+		e.Logger.Warn("set this replica read-only because it was writable while another node is the primary", "primary", primary.Node)
+		e.Loop.TriggerProbe()
+	}
+	return err
+}
+
+// primaryIsWritable asks the primary directly: gossip may not show yet that someone has set it
+// read-only in order to promote this replica.
+func (e *ReadOnlyEnforcer) primaryIsWritable(ctx context.Context, primary *state.PrimaryRecord) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.PeerTimeout)
+	defer cancel()
+
+	peer, err := e.PeerState(ctx, primary.Node)
+	if err != nil {
+		return false, fmt.Errorf("ask %s whether it is writable: %w", primary.Node, err)
+	}
+	return peer.Observation.Writable() && peer.Observation.ServerUUID == primary.Server, nil
+}
