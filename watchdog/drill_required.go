@@ -3,37 +3,60 @@ package watchdog
 import (
 	"time"
 
+	"resilver/config/quote"
 	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
-// unproven is that outlook, where a copy would not heal this replica by itself yet; else it has no id.
-func (l *Loop) unproven(id state.ID, obs *state.Observation) state.Condition {
-	if _, waits := l.proven.UnverifiedReason(obs); !waits || id == state.DrillRequired && obs.Source() == nil {
+// failedDrillBackoff is how long a failed drill prevents an automatic one. It is long because each
+// drill is a full copy.
+const failedDrillBackoff = 7 * 24 * time.Hour
+
+// NeedsDrill reports whether this replica should start a drill now. On some release series, automatic
+// rebuilds stay disabled until a drill has shown that a clone starts on this node.
+func (l *Loop) NeedsDrill() bool {
+	verified := callOptional(l.opts.VerifiedSeries)
+	last := model.LastDrill(l.opts.Leases.State().History, l.opts.Node)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.verifiedSeries = verified
+	failedRecently := last != nil && last.Outcome == model.Failed && time.Since(last.Ended.Time) < failedDrillBackoff
+	required := l.unverifiedConditionLocked(state.DrillRequired, &l.obs).ID != ""
+	return required && !failedRecently
+}
+
+// UnverifiedReason returns [model.VerifiedSeries.UnverifiedReason] for this node's server.
+func (l *Loop) UnverifiedReason() (reason string, blocksRebuilds bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.verifiedSeries.UnverifiedReason(&l.lastReachable)
+}
+
+// unverifiedConditionLocked returns a condition with this ID if the server's release series needs a
+// drill before automatic rebuilds, and otherwise the zero Condition.
+func (l *Loop) unverifiedConditionLocked(id state.ID, obs *state.Observation) state.Condition {
+	if _, blocksRebuilds := l.verifiedSeries.UnverifiedReason(obs); !blocksRebuilds {
 		return state.Condition{}
+	}
+	if id == state.DrillRequired && obs.Source() == nil {
+		return state.Condition{} // only replicas run drills
 	}
 	return state.Condition{ID: id, Object: series.Name(obs.Flavor, obs.VersionNumber)}
 }
 
-// provesAgain is how long this node leaves a drill alone that it began by itself and that
-// failed: each is a whole copy.
-const provesAgain = 7 * 24 * time.Hour
+// warnIfUnverifiedLocked logs once that this replica's release series has not had a drill.
+func (l *Loop) warnIfUnverifiedLocked() {
+	if l.obs.Source() == nil {
+		return // the primary is never rebuilt
+	}
 
-// NeedsDrill says that this node needs a drill before a copy can heal it, and may begin
-// one by itself.
-func (l *Loop) NeedsDrill() bool {
-	proven, last := l.o.VerifiedSeries(), model.LastDrill(l.o.Leases.State().History, l.o.Node)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.proven = proven
-	failed := last != nil && last.Outcome == model.Failed && time.Since(last.Ended.Time) < provesAgain
-	return l.unproven(state.DrillRequired, &l.obs).ID != "" && !failed
-}
-
-// UnverifiedReason is what Proven.UnverifiedReason says of this node's server.
-func (l *Loop) UnverifiedReason() (what string, waits bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.proven.UnverifiedReason(&l.lastSeen)
+	reason, _ := l.verifiedSeries.UnverifiedReason(&l.obs)
+	changed := quote.News(&l.unverifiedWarning, reason)
+	if changed && reason != "" {
+		l.opts.Logger.Warn("no clone has been test-started on this node with this server version",
+			"detail", reason+": run "+model.DrillHint+" on "+l.opts.Node+" before a real rebuild is needed")
+	}
 }

@@ -44,10 +44,10 @@ func TestNewerServers(t *testing.T) {
 			}
 		}
 		var log bytes.Buffer
-		l := &Loop{o: LoopOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
+		l := &Loop{opts: LoopOptions{Logger: slog.New(slog.NewTextHandler(&log, nil))}}
 		for range 3 {
 			l.obs = in.Facts.Self
-			l.remember()
+			l.recordReachableLocked()
 		}
 		if got := strings.Count(log.String(), "level=WARN"); (got == 1) != (c.like != "") || got > 1 {
 			t.Errorf("%s: %d warnings: %s", c.version, got, log.String())
@@ -61,12 +61,12 @@ func TestNewerServers(t *testing.T) {
 func TestWantsProof(t *testing.T) {
 	var proven model.VerifiedSeries
 	leases := &pastAlone{}
-	l := &Loop{o: LoopOptions{Node: "db2", Policy: Fixed(policy.Policy{}), VerifiedSeries: func() model.VerifiedSeries { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
+	l := &Loop{opts: LoopOptions{Node: "db2", Policy: Fixed(policy.Policy{}), VerifiedSeries: func() model.VerifiedSeries { return proven }, Leases: leases}, obs: state.Observation{Flavor: "mysql", VersionNumber: 80042}}
 	if l.NeedsDrill() {
 		t.Error("the primary wants a drill")
 	}
 	l.obs.Sources = []state.SourceStatus{{}}
-	if o := said(l); !l.NeedsDrill() || o.Hint != "run "+model.DrillHint+" on "+l.o.Node || !strings.Contains(o.Plain, "MySQL 8.0") {
+	if o := said(l); !l.NeedsDrill() || o.Hint != "run "+model.DrillHint+" on "+l.opts.Node || !strings.Contains(o.Plain, "MySQL 8.0") {
 		t.Errorf("it says %+v", o)
 	}
 	for ago, wants := range map[time.Duration]bool{time.Hour: false, 8 * 24 * time.Hour: true} {
@@ -75,7 +75,7 @@ func TestWantsProof(t *testing.T) {
 			t.Errorf("%s after a drill that failed: wants one %t", ago, !wants)
 		}
 	}
-	l.lastSeen, l.state = l.obs, InState(state.RowMissing)
+	l.lastReachable, l.state = l.obs, InState(state.RowMissing)
 	if o := said(l); !strings.Contains(o.Plain, "must be started manually") || !strings.Contains(o.Hint, "resilver rebuild") {
 		t.Errorf("of a broken node it says %+v", o)
 	}

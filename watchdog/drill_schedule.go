@@ -11,101 +11,112 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
-// Schedule says when something is due next; the zero time is never.
+const (
+	// drillTick limits how late a change of the schedule or of the clock is noticed.
+	drillTick = time.Minute
+	// drillRetryInterval separates the attempts of a drill that has to wait, usually for another
+	// node's drill that is due at the same time.
+	drillRetryInterval = time.Minute
+)
+
+// Schedule says when something is due next. The zero time means never.
 type Schedule interface {
 	Next(after time.Time) time.Time
 }
 
-// DrillScheduler begins a drill whenever one is due.
+// DrillScheduler starts a drill whenever one is due.
 type DrillScheduler struct {
 	Schedule Schedule
-	By       string      // whose schedule it is, for the history
-	Needed   func() bool // says whether it is still needed; nil: always
-	// RetryTimeout is how long one that cannot begin is tried again; 0: until the next is due.
+	// By names the schedule in the history.
+	By string
+	// Needed reports whether a drill is still needed. If it is nil, one always is.
+	Needed func() bool
+	// RetryTimeout is how long a drill that cannot start is retried. Zero means until the next is due.
 	RetryTimeout time.Duration
-	Evaluate     func(ctx context.Context, w policy.RebuildRequest) (model.Decision, RebuildPlan)
-	Begin        func(ctx context.Context, o RebuildPlan) (model.Record, error)
-	Logger       *slog.Logger
+
+	Evaluate func(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan)
+	Begin    func(ctx context.Context, plan RebuildPlan) (model.Record, error)
+	Logger   *slog.Logger
 }
 
-const (
-	// drillTick bounds how late another schedule, or a clock that was set, is noticed.
-	drillTick = time.Minute
-	// drillPause is between tries of a drill that waits, as a rule for another
-	// node's that is due at the same time.
-	drillPause = time.Minute
-)
-
-// Run begins drills until ctx ends. One whose time passed while no sidecar ran
-// is not made up for.
+// Run starts drills until ctx ends. A drill that was due while no sidecar ran is skipped.
 func (d DrillScheduler) Run(ctx context.Context) error {
 	for {
 		due := d.Schedule.Next(time.Now())
-		left := drillTick // the schedule may change, and so may the clock
+		wait := drillTick
 		if !due.IsZero() {
-			left = min(left, time.Until(due))
+			wait = min(wait, time.Until(due))
 		}
-		if !pause(ctx, left) {
+		if retry.Wait(ctx, wait) != nil {
 			return nil
 		}
-		if due.IsZero() || time.Now().Before(due) {
-			continue
-		}
-		next := d.Schedule.Next(due)
-		if d.RetryTimeout > 0 {
-			next = due.Add(d.RetryTimeout)
-		}
-		for said := ""; (d.Needed == nil || d.Needed()) && d.try(ctx, &said); {
-			wait := drillPause + rand.N(drillPause/4)
-			if !next.IsZero() && !time.Now().Add(wait).Before(next) || !pause(ctx, wait) {
-				break
-			}
+
+		if !due.IsZero() && !time.Now().Before(due) {
+			d.startWithRetries(ctx, due)
 		}
 	}
 }
 
-// try begins a drill, or says whether to try again: where a guard may pass in a
-// while. A node that is broken, or is no replica, is skipped this time. What it
-// waits for is logged once.
-func (d DrillScheduler) try(ctx context.Context, said *string) (again bool) {
-	decision, order := d.Evaluate(ctx, policy.RebuildRequest{Drill: true})
+func (d DrillScheduler) startWithRetries(ctx context.Context, due time.Time) {
+	deadline := d.Schedule.Next(due)
+	if d.RetryTimeout > 0 {
+		deadline = due.Add(d.RetryTimeout)
+	}
+
+	var loggedGuards string
+	for d.Needed == nil || d.Needed() {
+		if again := d.tryStart(ctx, &loggedGuards); !again {
+			return
+		}
+
+		wait := drillRetryInterval + rand.N(drillRetryInterval/4)
+		pastDeadline := !deadline.IsZero() && !time.Now().Add(wait).Before(deadline)
+		if pastDeadline || retry.Wait(ctx, wait) != nil {
+			return
+		}
+	}
+}
+
+// tryStart starts a drill, or reports whether another try may succeed soon. A node that is broken or
+// is not a replica skips this drill. loggedGuards prevents logging the same wait twice.
+func (d DrillScheduler) tryStart(ctx context.Context, loggedGuards *string) (again bool) {
+	decision, plan := d.Evaluate(ctx, policy.RebuildRequest{Drill: true})
 	failing := model.Failing(decision.Guards)
+
 	if decision.WouldAct {
-		order.Trigger, order.By = state.TriggerDrill, d.By
-		rec, err := d.Begin(ctx, order)
-		var no *model.Refusal
-		switch {
-		case err == nil:
-			d.Logger.Info("drill started", "id", rec.ID, "donor", rec.Donor, "token", rec.Token)
+		plan.Trigger = state.TriggerDrill
+		plan.By = d.By
+		record, err := d.Begin(ctx, plan)
+		if err == nil {
+			d.Logger.Info("drill started", "id", record.ID, "donor", record.Donor, "token", record.Token)
 			return false
-		case !errors.As(err, &no):
+		}
+
+		refusal, refused := errors.AsType[*model.Refusal](err)
+		if !refused {
 			d.Logger.Warn("could not start the drill", "error", err)
 			return ctx.Err() == nil
 		}
-		failing = []model.Guard{{ID: no.Guard, Verdict: model.Fail, Reason: no.Reason}}
+		failing = []model.Guard{{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason}}
 	}
-	if again = len(failing) > 0 && !slices.ContainsFunc(failing, func(g model.Guard) bool { return !policy.WorthWaiting(g) }); again {
-		if ids := policy.IDsOf(failing); ids != *said {
+
+	ids := policy.IDsOf(failing)
+	permanent := slices.ContainsFunc(failing, func(g model.Guard) bool { return !policy.WorthWaiting(g) })
+	if len(failing) > 0 && !permanent {
+		if ids != *loggedGuards {
 			d.Logger.Info("drill is waiting for safety checks", "guards", ids, "reason", failing[0].Reason)
-			*said = ids
+			*loggedGuards = ids
 		}
 		return true
 	}
-	level := slog.LevelWarn
-	if slices.ContainsFunc(failing, func(g model.Guard) bool { return g.ID == "not-primary" && g.Verdict == model.Fail }) {
-		level = slog.LevelInfo // the same schedule on every node
-	}
-	d.Logger.Log(ctx, level, "drill skipped", "guards", policy.IDsOf(failing), "reason", policy.FirstReason(failing))
-	return false
-}
 
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
+	level := slog.LevelWarn
+	if refusedAsPrimary(failing) {
+		level = slog.LevelInfo // expected, because all nodes have the same schedule
 	}
+	d.Logger.Log(ctx, level, "drill skipped", "guards", ids, "reason", policy.FirstReason(failing))
+	return false
 }

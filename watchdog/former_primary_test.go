@@ -43,7 +43,7 @@ func (f *formerLoop) loop(p policy.Policy) *Loop {
 	p.MaxReportAge = Broken().Policy.MaxReportAge
 	opts := LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
 	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.closed++; return f.close() })
-	l := &Loop{o: opts}
+	l := &Loop{opts: opts}
 	enforcer.Loop = l
 	return l
 }
@@ -75,7 +75,7 @@ func (f *formerLoop) look(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
 	l.assess(f.obs, nil, Now)
-	l.o.Enforcer.Enforce(t.Context(), &attempts)
+	l.opts.Enforcer.Enforce(t.Context(), &attempts)
 	attempts.Wait()
 	return l.Diagnosis()
 }
@@ -123,9 +123,9 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 	f.obs.MadeWritable = true
 
 	var tasks sync.WaitGroup
-	l.o.Enforcer.Enforce(t.Context(), &tasks)
+	l.opts.Enforcer.Enforce(t.Context(), &tasks)
 	tasks.Wait()
-	if failure := l.o.Enforcer.Outlook().Quoted; failure != "" || f.closed > 0 {
+	if failure := l.opts.Enforcer.Outlook().Quoted; failure != "" || f.closed > 0 {
 		t.Errorf("closed %d times, %v", f.closed, failure)
 	}
 }

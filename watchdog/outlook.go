@@ -10,102 +10,155 @@ import (
 	"resilver/watchdog/state"
 )
 
-// This file finds what becomes of a node. The words are those of package state's table.
+// outlookLocked returns the node's outlook: conditions that tell operators what resilver will do next,
+// or why it will not. They are only displayed. Their messages are in the condition table of package state.
+//
+// In this file, a zero Condition means that there is nothing to say.
+func (l *Loop) outlookLocked(now time.Time) []state.Condition {
+	next := l.nextActionLocked(now)
 
-// outlook is that of the present state and decision, of what was given up, and of logs that are
-// about to be purged.
-func (l *Loop) outlook(now time.Time) []state.Condition {
-	s := l.state
-	c := prospect(s, l.decision, l.o.Policy().BrokenFor, l.o.Node)
-	switch {
-	case l.decision.PendingCopyID != "" && !s.Is(state.NeedsReadOnly):
-		c = unless(model.Failing(l.decision.Guards), state.Condition{ID: state.SwapBlocked}, state.Condition{ID: state.RebuildImminent})
-	case c.ID == state.RebuildImminent && l.gaveUp != "" && now.Before(l.notBefore):
-		c = state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.OneLine(l.gaveUp)}
-	case c.ID == state.RepointScheduled && !l.decision.FullyEvaluated && s.Has(state.ErrantTransactions) && l.o.Policy().Errant != config.ErrantArchive:
-		// The check that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
-		c = state.Condition{ID: state.RejoinBlocked, Node: c.Node, Object: "errant", CustomHint: policy.RejoinHint(l.o.Node, c.Node)}
-	case c.ID != "":
-	case s.Is(state.NeedsReadOnly):
-		c = l.o.Enforcer.Outlook()
-	case s.MainCondition().ID == "" && s.CaughtUp():
-		c = l.unproven(state.DrillRequired, &l.obs)
-	case s.MainCondition().Is(state.Dead) && !s.HasHostFault() && l.lastSeen.Reachable && len(l.lastSeen.Sources) == 0:
-		c.ID = state.DownWithoutSource
+	var manualOnly state.Condition
+	if l.state.Escalation.Remedy == state.RemedyRebuild && next.Is(state.Temporary) {
+		manualOnly = l.unverifiedConditionLocked(state.ManualRebuildOnly, &l.lastReachable)
 	}
-	var byWord state.Condition
-	if s.Escalation.Remedy == state.RemedyRebuild && c.Is(state.Temporary) {
-		byWord = l.unproven(state.ManualRebuildOnly, &l.lastSeen)
+
+	binlogs := l.decision.Unlogged
+	if binlogs.ID == "" {
+		binlogs = policy.PurgeWarning(l.purgeDeadline, l.state, l.obs.Source(), now)
 	}
-	logs := l.decision.Unlogged
-	if logs.ID == "" {
-		logs = policy.PurgeWarning(l.purged, s, l.obs.Source(), now)
-	}
-	return slices.DeleteFunc([]state.Condition{c, byWord, logs}, func(c state.Condition) bool { return c.ID == "" })
+
+	outlook := []state.Condition{next, manualOnly, binlogs}
+	return slices.DeleteFunc(outlook, func(c state.Condition) bool { return c.ID == "" })
 }
 
-// prospect says when a node that is not well is cured, or what keeps it from that; without an id
-// where nothing is done by itself. The decision may be a pass older than the state.
-func prospect(s state.State, d model.Decision, brokenFor time.Duration, node string) state.Condition {
-	turn := s.Escalation
-	primary := slices.ContainsFunc(d.Guards, func(g model.Guard) bool { return g.ID == "not-primary" && g.Verdict == model.Fail })
+// nextActionLocked refines remedyOutlook with what only the loop knows, such as its backoff.
+func (l *Loop) nextActionLocked(now time.Time) state.Condition {
+	current := l.state
+	if l.decision.PendingCopyID != "" && !current.Is(state.NeedsReadOnly) {
+		return blockedOrScheduled(model.Failing(l.decision.Guards),
+			state.Condition{ID: state.SwapBlocked},
+			state.Condition{ID: state.RebuildImminent})
+	}
+
+	p := l.opts.Policy()
+	next := remedyOutlook(current, l.decision, p.BrokenFor, l.opts.Node)
+
+	backingOff := l.cancelReason != "" && now.Before(l.notBefore)
+	errantWillBlock := current.Has(state.ErrantTransactions) && p.Errant != config.ErrantArchive
+	hadNoSource := l.lastReachable.Reachable && len(l.lastReachable.Sources) == 0
+
 	switch {
-	case turn.Remedy == state.RemedyRepoint && d.Remedy.NeedsPreflight():
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.RejoinBlocked, Node: turn.RepointTo}, state.Condition{ID: state.RepointScheduled, Node: turn.RepointTo, At: turn.Due})
-	case turn.Remedy == state.RemedyRepoint:
+	case next.ID == state.RebuildImminent && backingOff:
+		return state.Condition{ID: state.RetryScheduled, At: state.StampOf(l.notBefore), Quoted: state.OneLine(l.cancelReason)}
+
+	case next.ID == state.RepointScheduled && !l.decision.FullyEvaluated && errantWillBlock:
+		// The guard that will refuse runs only after policy.broken_for. Do not promise a rejoin until then.
+		hint := policy.RejoinHint(l.opts.Node, next.Node)
+		return state.Condition{ID: state.RejoinBlocked, Node: next.Node, Object: "errant", CustomHint: hint}
+
+	case next.ID != "":
+		return next
+
+	case current.Is(state.NeedsReadOnly):
+		return l.opts.Enforcer.Outlook()
+
+	case current.MainCondition().ID == "" && current.CaughtUp():
+		return l.unverifiedConditionLocked(state.DrillRequired, &l.obs)
+
+	case current.MainCondition().Is(state.Dead) && !current.HasHostFault() && hadNoSource:
+		return state.Condition{ID: state.DownWithoutSource}
+	}
+	return state.Condition{}
+}
+
+// remedyOutlook says when the next automatic remedy is due, or what blocks it. The decision may be one
+// pass older than the state; if the two disagree, the result is state.Undecided.
+func remedyOutlook(current state.State, decision model.Decision, brokenFor time.Duration, node string) state.Condition {
+	escalation := current.Escalation
+	mainCondition := current.MainCondition().ID
+	isPrimary := current.Role == state.RolePrimary
+	failing := model.Failing(decision.Guards)
+
+	switch {
+	case escalation.Remedy == state.RemedyRepoint && decision.Remedy.NeedsPreflight():
+		return blockedOrScheduled(failing,
+			state.Condition{ID: state.RejoinBlocked, Node: escalation.RepointTo},
+			state.Condition{ID: state.RepointScheduled, Node: escalation.RepointTo, At: escalation.Due})
+
+	case escalation.Remedy == state.RemedyRepoint:
 		return state.Condition{ID: state.Undecided}
-	case s.Role == state.RolePrimary && s.MainCondition().ID == state.RepairUnfinished:
+
+	case isPrimary && mainCondition == state.RepairUnfinished:
 		return state.Condition{ID: state.RepairAtPrimary, Node: node}
-	case s.Replicates(), s.WasPrimary(), s.Has(state.NotProbedYet), s.MainCondition().ID == state.HistoryLost:
+
+	case current.Replicates(), current.WasPrimary(), current.Has(state.NotProbedYet), mainCondition == state.HistoryLost:
 		return state.Condition{}
-	case primary, s.Role == state.RolePrimary && s.Has(state.NoSource):
-		return state.Condition{ID: atPrimary(s)}
-	case d.Remedy == state.RemedyRebuild:
-		return rebuilt(s, d, brokenFor)
-	case d.Remedy == state.RemedyRestart && turn.Remedy == d.Remedy:
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.RecoveryBlocked}, state.Condition{ID: state.RestartScheduled, At: turn.Due})
-	case d.Remedy == state.RemedyRefetch && turn.Remedy == d.Remedy:
-		return unless(model.Failing(d.Guards), state.Condition{ID: state.RecoveryBlocked}, state.Condition{ID: state.RefetchScheduled, At: turn.Due})
-	case turn.Remedy == state.RemedyRebuild, turn.Remedy.Lightweight():
+
+	case refusedAsPrimary(decision.Guards), isPrimary && current.Has(state.NoSource):
+		return state.Condition{ID: primaryOutlook(current)}
+
+	case decision.Remedy == state.RemedyRebuild:
+		return rebuildOutlook(current, decision, brokenFor)
+
+	case decision.Remedy == state.RemedyRestart && escalation.Remedy == decision.Remedy:
+		return blockedOrScheduled(failing,
+			state.Condition{ID: state.RecoveryBlocked},
+			state.Condition{ID: state.RestartScheduled, At: escalation.Due})
+
+	case decision.Remedy == state.RemedyRefetch && escalation.Remedy == decision.Remedy:
+		return blockedOrScheduled(failing,
+			state.Condition{ID: state.RecoveryBlocked},
+			state.Condition{ID: state.RefetchScheduled, At: escalation.Due})
+
+	case escalation.Remedy == state.RemedyRebuild, escalation.Remedy.Lightweight():
 		return state.Condition{ID: state.Undecided}
 	}
 	return state.Condition{}
 }
 
-// atPrimary is the outlook of a primary that is not well. Where its own way may name a rebuild,
-// another one stands for it.
-func atPrimary(s state.State) state.ID {
+// primaryOutlook returns the outlook of an unhealthy primary. state.NeverRebuilt keeps the hint of the
+// fault itself. The others replace it, because it may suggest a rebuild.
+func primaryOutlook(current state.State) state.ID {
+	probeInconclusive := current.MainCondition().Is(state.Unresponsive) && !current.Is(state.Dead)
+
 	switch {
-	case s.HasHostFault(), s.MainCondition().Is(state.Unresponsive) && !s.Is(state.Dead):
+	case current.HasHostFault(), probeInconclusive:
 		return state.NeverRebuilt
-	case s.Has(state.NoSource) && s.Explained(): // resilver keeps it read-only, and that condition has the fix
+	case current.Has(state.NoSource) && current.Explained(): // resilver keeps it read-only, and says why
 		return state.NeverRebuilt
-	case s.Has(state.NoSource):
+	case current.Has(state.NoSource):
 		return state.PrimaryReadOnly
 	}
 	return state.PrimaryUnhealthy
 }
 
-// rebuilt says when a copy is made, or why not.
-func rebuilt(s state.State, d model.Decision, brokenFor time.Duration) state.Condition {
-	failing := cheap(d.Guards)
-	if d.FullyEvaluated {
-		failing = model.Failing(d.Guards)
+// rebuildOutlook says when the node will be rebuilt, or which guard prevents that.
+func rebuildOutlook(current state.State, decision model.Decision, brokenFor time.Duration) state.Condition {
+	failing := failingCheapGuards(decision.Guards)
+	if decision.FullyEvaluated {
+		failing = model.Failing(decision.Guards)
 	}
 	if len(failing) == 0 {
 		return state.Condition{ID: state.RebuildImminent}
 	}
-	return unless(failing, state.Condition{ID: state.RebuildBlocked}, state.Condition{ID: state.RebuildScheduled, At: state.StampOf(s.Since.Add(brokenFor))})
+
+	return blockedOrScheduled(failing,
+		state.Condition{ID: state.RebuildBlocked},
+		state.Condition{ID: state.RebuildScheduled, At: state.StampOf(current.Since.Add(brokenFor))})
 }
 
-// unless is what is due, unless a guard refuses that does not pass in any case: then it is the
-// refusal by the first of these.
-func unless(failing []model.Guard, refusal, due state.Condition) state.Condition {
+// blockedOrScheduled returns scheduled if the action only has to wait for policy.broken_for. Otherwise
+// it returns blocked, with the details of the first other failing guard.
+func blockedOrScheduled(failing []model.Guard, blocked, scheduled state.Condition) state.Condition {
 	failing = slices.DeleteFunc(failing, func(g model.Guard) bool { return g.ID == "broken-long-enough" })
 	if len(failing) == 0 {
-		return due
+		return scheduled
 	}
-	g := failing[0]
-	refusal.Object, refusal.Quoted, refusal.CustomHint, refusal.N = g.ID, state.OneLine(g.Reason), g.Hint, len(failing)-1
-	return refusal
+
+	first := failing[0]
+	blocked.Object = first.ID
+	blocked.Quoted = state.OneLine(first.Reason)
+	blocked.CustomHint = first.Hint
+	blocked.N = len(failing) - 1
+	return blocked
 }

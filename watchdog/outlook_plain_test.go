@@ -83,7 +83,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, model.Breaker{Open: true, Reason: message}, []model.Pause{{By: message, Reason: message}}
 		look("facts", in, Seen(OnApplier(1032, message)))
 	}
-	l := &Loop{o: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), gaveUp: message, notBefore: Now.Add(time.Minute)}
+	l := &Loop{opts: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), cancelReason: message, notBefore: Now.Add(time.Minute)}
 	if o := said(l); quotes(o) || !strings.Contains(o.Detail, "bob") {
 		t.Errorf("given up: %+v", o)
 	}

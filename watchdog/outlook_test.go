@@ -17,11 +17,13 @@ func line(s state.Description) string { return strings.TrimSuffix(s.Detail+" -> 
 
 // looping is a loop that has come to that decision.
 func looping(in policy.Input, d model.Decision) *Loop {
-	return &Loop{o: LoopOptions{Node: in.View.Self, Policy: Fixed(in.Policy)}, state: in.State, decision: d}
+	return &Loop{opts: LoopOptions{Node: in.View.Self, Policy: Fixed(in.Policy)}, state: in.State, decision: d}
 }
 
 // said is what `status` says of a loop's node.
-func said(l *Loop) state.Description { return l.state.DescribeNode(l.o.Node, l.outlook(Now)...) }
+func said(l *Loop) state.Description {
+	return l.state.DescribeNode(l.opts.Node, l.outlookLocked(Now)...)
+}
 
 // TestOutlook: `status` says in one line what is wrong with a node, why it is not being
 // rebuilt, and what ends that.
@@ -74,7 +76,7 @@ func TestOutlook(t *testing.T) {
 		last = state.Observation{}
 		c.spoil(&in)
 		l := looping(in, policy.Decide(in, Now))
-		l.lastSeen = last
+		l.lastReachable = last
 		if got := line(said(l)); !regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(c.want), "…", ".*") + "$").MatchString(got) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
@@ -125,11 +127,11 @@ func TestCopiesForNothingAreRareAfterTheFirst(t *testing.T) {
 		{1, true, 1 << 30, "", 10 * time.Minute},       // the network was cut again
 		{1, true, 1 << 30, "it died", 4 * time.Second}, // the next donor gets its turn
 	} {
-		if got := pauseAfter(model.Record{NotAttempted: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
+		if got := backoffAfter(model.Record{NotAttempted: c.untouched, Bytes: c.bytes, DonorFault: c.fault}, c.before, 10*time.Minute); got != c.want {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
-	l := &Loop{o: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), gaveUp: "a session is in the way", notBefore: Now.Add(time.Minute)}
+	l := &Loop{opts: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), cancelReason: "a session is in the way", notBefore: Now.Add(time.Minute)}
 	if got, want := line(said(l)), "replication stopped at a missing row; resilver will retry at "+state.StampOf(l.notBefore).String()+", because the last rebuild was aborted: a session is in the way"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}

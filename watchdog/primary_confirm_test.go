@@ -47,9 +47,9 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 	if no := f.answers(t, l); !strings.Contains(no, "no quorum") {
 		t.Errorf("and mysqld is started: %q", no)
 	}
-	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.o.Logger, Policy: l.o.Policy, Limits: l.o.Limits,
+	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.opts.Logger, Policy: l.opts.Policy, Limits: l.opts.Limits,
 		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{},
-		Enforcer: l.o.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: Now, Logger: l.o.Logger}),
+		Enforcer: l.opts.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: Now, Logger: l.opts.Logger}),
 		SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 		but  func(f *formerLoop)
 		want string
 	}{
-		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.MadeWritable, l.o.WritableRestoredFor = true, Fixed(f.obs.StartedAt) }, "db2"},
+		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt) }, "db2"},
 		"another was opened":             {func(*formerLoop) {}, "db2"},
 		"one had been open for long":     {func(f *formerLoop) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
 		"none was":                       {func(f *formerLoop) { f.view = Agreed() }, ""},
@@ -110,8 +110,8 @@ func TestPromotionOutlivesTheSidecar(t *testing.T) {
 		f.lease.FormerPrimaries = []string{"uuid-db1"}
 		Promote(f.view, "db2")
 		f.view.Primary = &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
-		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.o.Logger, Policy: old.o.Policy, Limits: old.o.Limits,
-			Enforcer: old.o.Enforcer, Confirmer: old.o.Confirmer,
+		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.opts.Logger, Policy: old.opts.Policy, Limits: old.opts.Limits,
+			Enforcer: old.opts.Enforcer, Confirmer: old.opts.Confirmer,
 			Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
 		if err != nil {
 			t.Fatal(err)

@@ -37,7 +37,7 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 	} {
 		f := &formerLoop{view: Cluster(), lease: model.LeaseState{Quorum: true}}
 		l := f.loop(Broken().Policy)
-		l.o.Node, l.o.Gatherer, l.o.Healer = "db2", observedOnly{f}, observedOnly{f}
+		l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", observedOnly{f}, observedOnly{f}
 		l.assess(down, nil, Now)
 
 		f.obs = c.server

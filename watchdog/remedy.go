@@ -10,52 +10,97 @@ import (
 	"resilver/watchdog/state"
 )
 
-// cure tries the cure whose turn it is, where that needs no copy.
-func (l *Loop) cure(ctx context.Context, d model.Decision) {
-	s, view := l.State(), l.o.Cluster.View()
-	err := l.o.Remediator.ApplyRemedy(ctx, s, view.Nodes[state.SourceName(view, l.o.Node)].Node)
+// applyLightweightRemedy restarts replication or refetches the relay log.
+func (l *Loop) applyLightweightRemedy(ctx context.Context, remedy state.Remedy) {
+	current := l.State()
+	view := l.opts.Cluster.View()
+	source := view.Nodes[state.SourceName(view, l.opts.Node)].Node
+
+	err := l.opts.Remediator.ApplyRemedy(ctx, current, source)
 	now := time.Now()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.attempting = false
 	if errors.Is(err, model.ErrCausePersists) {
-		l.memory.Postpone(s.Fault().ID, now.Add(patience(s, now)))
-		l.o.Logger.Debug("recovery step postponed", "rung", d.Remedy, "reason", err)
+		l.memory.Postpone(current.Fault().ID, now.Add(causeRecheckDelay(current, now)))
+		l.opts.Logger.Debug("recovery step postponed", "rung", remedy, "reason", err)
 		return
 	}
-	cause := s.Cause()
-	l.memory.RecordAttempt(d.Remedy, now)
-	l.cures = l.cures.WithAttempt(l.o.Node, d.Remedy, cause, err, now)
-	l.keepCures()
-	l.o.Logger.Info("recovery step attempted", "rung", d.Remedy, "class", cause.Class, "reason", cause.Reason, "error", err)
+
+	cause := current.Cause()
+	l.memory.RecordAttempt(remedy, now)
+	l.remedies = l.remedies.WithAttempt(l.opts.Node, remedy, cause, err, now)
+	l.saveRemediesLocked()
+	l.opts.Logger.Info("recovery step attempted", "rung", remedy, "class", cause.Class, "reason", cause.Reason, "error", err)
 }
 
-// patience is the pause before the next look for the cause of a fault. A login that is
-// refused may lock the account, so that it is tried more rarely.
-func patience(s state.State, now time.Time) time.Duration {
-	if !s.Fault().Is(state.LoginFault) {
-		return firstPause
+// causeRecheckDelay returns how long to wait before checking again whether a fault's cause has gone.
+// Failed logins can lock the account, so they are retried less and less often.
+func causeRecheckDelay(current state.State, now time.Time) time.Duration {
+	if !current.Fault().Is(state.LoginFault) {
+		return minBackoff
 	}
-	return max(time.Minute, min(now.Sub(s.Since.Time), longestPause))
+
+	faultAge := now.Sub(current.Since.Time)
+	return max(time.Minute, min(faultAge, maxBackoff))
 }
 
-// settleCure is called with each new state.
-func (l *Loop) settleCure(now time.Time) {
-	if after := l.cures.WithOutcome(l.state, now); len(after) > 0 && after[0].Outcome != l.cures[0].Outcome {
-		l.cures = after
-		l.keepCures()
+// repointIfStillNeeded probes once more first: during the evaluation, an operator may have stopped
+// replication or made the server writable.
+func (l *Loop) repointIfStillNeeded(ctx context.Context, plan RebuildPlan) {
+	_, current := l.Reassess(ctx)
+	if current.Escalation.RepointTo == "" {
+		return
+	}
+
+	if err := l.Repoint(ctx, plan); err != nil {
+		l.opts.Logger.Warn("could not repoint to the primary yet", "primary", plan.Primary, "error", err)
 	}
 }
 
-func (l *Loop) keepCures() {
-	if l.o.SaveRemedies != nil {
-		l.o.SaveRemedies(slices.Clone(l.cures))
+// Repoint makes this node replicate from the primary. The plan must come from Evaluate.
+func (l *Loop) Repoint(ctx context.Context, plan RebuildPlan) error {
+	cause := l.State().Cause() // read first: the next probe may find the server between two sources
+
+	err := l.opts.Remediator.ReplicateFrom(ctx, plan.Primary)
+	now := time.Now()
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.remedies = l.remedies.WithAttempt(l.opts.Node, state.RemedyRepoint, cause, err, now)
+	l.remedies[0].Trigger = plan.Trigger
+	l.remedies[0].By = plan.By
+	l.saveRemediesLocked()
+
+	if err != nil {
+		l.notBefore = now.Add(model.RepointRetryDelay)
+		return err
+	}
+	l.opts.Logger.Info("now replicating from the primary", "primary", plan.Primary)
+	return nil
+}
+
+// recordRemedyOutcomeLocked completes the record of the last remedy once the state shows its outcome.
+func (l *Loop) recordRemedyOutcomeLocked(now time.Time) {
+	updated := l.remedies.WithOutcome(l.state, now)
+	if len(updated) > 0 && updated[0].Outcome != l.remedies[0].Outcome {
+		l.remedies = updated
+		l.saveRemediesLocked()
 	}
 }
 
-// Remedies are those of this node, newest first.
+func (l *Loop) saveRemediesLocked() {
+	if l.opts.SaveRemedies != nil {
+		l.opts.SaveRemedies(slices.Clone(l.remedies))
+	}
+}
+
+// Remedies returns this node's restarts, refetches and repoints, newest first.
 func (l *Loop) Remedies() model.RemedyHistory {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.cures)
+	return slices.Clone(l.remedies)
 }

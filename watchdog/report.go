@@ -9,67 +9,80 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Report is what this node tells the others now.
+// Report returns this node's current gossip report.
 func (l *Loop) Report() state.Report {
-	progress, log := l.o.Healer.Progress(), ""
-	if l.o.CurrentBinlog != nil {
-		log = l.o.CurrentBinlog()
-	}
-	var purges map[string]state.Stamp
-	if l.o.UpcomingPurges != nil {
-		purges = l.o.UpcomingPurges()
-	}
-	var proven state.Stamp
-	if l.o.RowsVerifiedAt != nil {
-		proven = l.o.RowsVerifiedAt()
-	}
-	var dataless model.DatalessGTIDs
-	if l.o.Dataless != nil {
-		dataless = l.o.Dataless()
-	}
-	noData := l.noData()
+	// These may call the loop, so they run before it is locked.
+	rebuild := l.opts.Healer.Progress()
+	binlog := callOptional(l.opts.CurrentBinlog)
+	purges := callOptional(l.opts.UpcomingPurges)
+	rowsVerifiedAt := callOptional(l.opts.RowsVerifiedAt)
+	dataless := callOptional(l.opts.Dataless)
+	noData := callOptional(l.opts.NoData)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.seq++
-	r := l.memory.Report(l.state, progress, l.obs, l.lastSeen, time.Now())
-	r.Node, r.Seq, r.Zone, r.MayDonate = l.o.Node, l.seq, l.o.Zone, l.o.MayDonate
-	r.Log, r.Purges, r.NoData, r.Epoch = log, purges, noData && !r.Reachable, l.epoch
-	r.Dataless = state.LastGTIDsOf(dataless.GTIDs, r.ServerUUID)
-	if l.o.Readiness != nil {
-		r.Readiness = l.o.Readiness()
+
+	l.reportSeq++
+	report := l.memory.Report(l.state, rebuild, l.obs, l.lastReachable, time.Now())
+	report.Node = l.opts.Node
+	report.Seq = l.reportSeq
+	report.Zone = l.opts.Zone
+	report.MayDonate = l.opts.MayDonate
+	report.Epoch = l.epoch
+
+	report.Log = binlog
+	report.Purges = purges
+	report.NoData = noData && !report.Reachable
+	report.Dataless = state.LastGTIDsOf(dataless.GTIDs, report.ServerUUID)
+	report.Readiness = callOptional(l.opts.Readiness)
+
+	if rebuild == nil {
+		report.Outlook = l.outlookLocked(time.Now())
 	}
-	if progress == nil {
-		r.Outlook = l.outlook(time.Now())
+	if report.Channels == 1 {
+		report.RowsVerifiedAt = rowsVerifiedAt
 	}
-	if r.Channels == 1 {
-		r.RowsVerifiedAt = proven
-	}
-	return r
+	return report
 }
 
-// Serving judges by the last look at which the server answered, unless it is down. A
-// look that takes too long under heavy load, or an account of the watchdog's own that
-// is refused, says nothing of what clients find.
+// Serving returns what the health checks need to decide whether clients may use this node.
 func (l *Loop) Serving() state.Serving {
-	view, progress, group := l.o.Cluster.View(), l.o.Healer.Progress(), model.LeaseState{}
-	recorded := view.Primary.Matches(view.Nodes[l.o.Node])
-	if recorded {
-		group = l.o.Leases.State()
+	view := l.opts.Cluster.View()
+	rebuild := l.opts.Healer.Progress()
+	recordedPrimary := view.Primary.Matches(view.Nodes[l.opts.Node])
+	var cluster model.LeaseState
+	if recordedPrimary {
+		cluster = l.opts.Leases.State()
 	}
-	held := l.Busy()
+	busy := l.Busy()
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	s := state.Serving{Node: l.o.Node, Now: time.Now(), MaxAge: l.o.Policy().MaxReportAge, MaxLag: l.o.Limits().MaxLag, Observation: l.obs, State: l.state, View: view}
+
+	serving := state.Serving{
+		Node:        l.opts.Node,
+		Now:         time.Now(),
+		MaxAge:      l.opts.Policy().MaxReportAge,
+		MaxLag:      l.opts.Limits().MaxLag,
+		Observation: l.obs,
+		State:       l.state,
+		View:        view,
+	}
+
+	// A probe that timed out under load, or whose login was refused, says nothing about what clients
+	// experience. Unless the server is down, go by the last successful one.
 	if l.state.Is(state.Unresponsive) && !l.state.Is(state.Dead) {
-		s.Observation, s.State = l.lastSeen, l.lastState
+		serving.Observation = l.lastReachable
+		serving.State = l.lastReachableState
 	}
-	if recorded {
-		s.State = s.State.With(l.staleRecordConditionsLocked(view, group)...)
+
+	if recordedPrimary {
+		serving.State = serving.State.With(l.staleRecordConditionsLocked(view, cluster)...)
+		if busy {
+			serving.State = serving.State.With(state.Condition{ID: state.ChangingReadOnly})
+		}
 	}
-	if recorded && held {
-		s.State = s.State.With(state.Condition{ID: state.ChangingReadOnly})
-	}
-	return s.Refreshed(l.obs.Failure, progress)
+	return serving.Refreshed(l.obs.Failure, rebuild)
 }
 
 // confirmPrimary has the primary record confirmed for the current run of mysqld.
@@ -78,7 +91,7 @@ func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	startedAt := l.serverStartLocked()
 	l.mu.Unlock()
 
-	l.o.Confirmer.Confirm(ctx, tasks, startedAt)
+	l.opts.Confirmer.Confirm(ctx, tasks, startedAt)
 }
 
 // serverStartLocked returns when mysqld started. It is zero if no probe of this process has succeeded:
@@ -87,7 +100,7 @@ func (l *Loop) serverStartLocked() time.Time {
 	if l.obs.Reachable {
 		return l.obs.StartedAt
 	}
-	return l.lastSeen.StartedAt
+	return l.lastReachable.StartedAt
 }
 
 // staleRecordConditionsLocked returns the reasons why writers must not be sent to this node, although
@@ -96,8 +109,8 @@ func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.LeaseS
 	switch {
 	case cluster.Refused != "":
 		return []state.Condition{{ID: state.Removed}}
-	case !l.o.Confirmer.Confirmed(l.serverStartLocked()):
+	case !l.opts.Confirmer.Confirmed(l.serverStartLocked()):
 		return []state.Condition{{ID: state.PrimaryUnconfirmed}}
 	}
-	return l.memory.RestartConditions(view, l.obs.At, l.o.Policy().MaxReportAge)
+	return l.memory.RestartConditions(view, l.obs.At, l.opts.Policy().MaxReportAge)
 }

@@ -40,7 +40,7 @@ func TestPurgesAreTold(t *testing.T) {
 		if got := strings.Join(policy.Decide(in, Now).Warnings, "|"); got != c.want {
 			t.Errorf("%s: plan warns %q, want %q", name, got, c.want)
 		}
-		l := &Loop{o: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purged: model.PurgedAt(in.View, "db2", in.Policy.MaxReportAge)}
+		l := &Loop{opts: LoopOptions{Policy: Fixed(in.Policy)}, state: in.State, obs: in.Facts.Self, purgeDeadline: model.PurgedAt(in.View, "db2", in.Policy.MaxReportAge)}
 		if got := said(l).Detail; !strings.HasSuffix(got, c.want) {
 			t.Errorf("%s: status says %q, want %q", name, got, c.want)
 		}

@@ -31,7 +31,7 @@ func TestServing(t *testing.T) {
 				nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
-		l.o.DataConditions, l.o.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
+		l.opts.DataConditions, l.opts.Healer = Fixed(a.Doubts), &formerLoop{copying: a.Progress}
 		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
@@ -116,7 +116,7 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 		change(nodes)
 	}
 	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
-	l := &Loop{o: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
+	l := &Loop{opts: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
 	l.obs = Seen(func(o *state.Observation) {
 		o.At = time.Now()
@@ -150,7 +150,7 @@ func TestServingWithoutAnAnswer(t *testing.T) {
 				n.Reachable, n.Writable = false, false
 				nodes[node] = n
 			})
-			l.lastSeen.At = time.Now().Add(-c.since)
+			l.lastReachable.At = time.Now().Add(-c.since)
 			l.assess(state.Observation{At: time.Now(), Failure: c.trouble}, nil, time.Now())
 			return l.Serving()
 		}
@@ -216,7 +216,7 @@ func TestFlawedReplicaServesReads(t *testing.T) {
 		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.DiscardedHistory: true,
 	} {
 		l := pairOf("db2", nil)
-		l.o.DataConditions = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
+		l.opts.DataConditions = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
 		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
 			obs.Sources = slices.Clone(obs.Sources)

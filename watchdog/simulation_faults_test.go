@@ -17,7 +17,7 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 	s := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), now: Now, changed: Now, next: Now.Add(time.Hour), reports: map[string]state.NodeView{}, count: map[string]int{}}
 	for i := range simNodes {
 		name := fmt.Sprintf("db%d", i+1)
-		n := &simServer{sim: s, name: name, started: Now, Loop: Loop{o: LoopOptions{Node: name, MayDonate: true, Policy: Fixed(simPolicy), Healer: &formerLoop{}}}}
+		n := &simServer{sim: s, name: name, started: Now, Loop: Loop{opts: LoopOptions{Node: name, MayDonate: true, Policy: Fixed(simPolicy), Healer: &formerLoop{}}}}
 		if s.nodes = append(s.nodes, n); i > 0 {
 			n.source = s.nodes[0]
 			n.start()
@@ -190,7 +190,7 @@ func (n *simServer) mend(r state.Remedy, primary string) {
 	}
 	away := n.has(simCut) || n.source.has(simCut) || n.source.has(simDown)
 	if n.receiver.Running != state.ThreadRunning && (away || n.has(simRefused)) || r == state.RemedyRefetch && (away || n.source.has(simHung) || n.source.name != primary) {
-		n.memory.Postpone(n.state.Fault().ID, s.now.Add(patience(n.state, s.now)))
+		n.memory.Postpone(n.state.Fault().ID, s.now.Add(causeRecheckDelay(n.state, s.now)))
 		return
 	}
 	s.count[string(r)]++

@@ -207,7 +207,7 @@ func (n *simServer) report() state.NodeView {
 		v.Age = time.Minute
 	}
 	if n.obs = n.observe(); n.obs.Reachable {
-		n.lastSeen = n.obs
+		n.lastReachable = n.obs
 	}
 	v.Report = n.Report()
 	return v

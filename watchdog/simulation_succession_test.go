@@ -129,7 +129,7 @@ func (s *succession) pass(ctx context.Context) {
 			continue
 		}
 		var attempts sync.WaitGroup
-		n.loop.pass(ctx, &attempts)
+		n.loop.runOnce(ctx, &attempts)
 		attempts.Wait()
 		if serving := n.loop.Serving(); serving.WhyNotPrimary() == "" && !n.down && n.open {
 			takes = append(takes, n.name)

@@ -157,7 +157,7 @@ func (n *simServer) look() {
 	n.looked = s.now
 	view := s.view(n.name)
 	ownRole := state.RoleOf(view, n.name, simPolicy.MaxReportAge)
-	looks := state.Inputs{Current: n.observe(), LastReachable: n.lastSeen, View: view, Cluster: state.ClusterRecord{FormerPrimaries: s.former}, Limits: state.Limits{MaxReportAge: simPolicy.MaxReportAge, MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}}
+	looks := state.Inputs{Current: n.observe(), LastReachable: n.lastReachable, View: view, Cluster: state.ClusterRecord{FormerPrimaries: s.former}, Limits: state.Limits{MaxReportAge: simPolicy.MaxReportAge, MaxLag: 30 * time.Second, StableAfter: 10 * time.Second}}
 	n.state, n.memory = state.Assess(n.memory, looks, s.now)
 	if r := n.state.Escalation.Remedy; r == state.RemedyNone || r == state.RemedyWait {
 		return
@@ -207,7 +207,7 @@ func (n *simServer) judged() {
 		limit += time.Minute
 	}
 	if n.slow { // nobody can tell whether the cause is gone, but by another try
-		limit += max(time.Minute, min(n.free.Sub(n.ill), longestPause))
+		limit += max(time.Minute, min(n.free.Sub(n.ill), maxBackoff))
 	}
 	if waits := s.now.Sub(n.free); waits > limit {
 		s.t.Errorf("%s: %s stands still since %s, since %s nothing hinders it (slow: %t, real: %q), which may last %s; refused by %q: %+v", s.now, n.name, n.ill, n.free, n.slow, n.real, limit, n.refused, n.state)

@@ -1,0 +1,139 @@
+package watchdog
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"resilver/config"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// assess updates the node's state from an observation. primary is the primary record as it was
+// before the probe, so that a report never claims a newer epoch than its observation reflects.
+func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now time.Time) {
+	// Only this goroutine writes lastRebuildEnd, so it may read it without the lock.
+	lastRebuild := l.opts.Healer.Last()
+	rebuildEnded := lastRebuild.Outcome != "" && lastRebuild.Ended != l.lastRebuildEnd
+	var verified model.VerifiedSeries
+	if rebuildEnded {
+		verified = callOptional(l.opts.VerifiedSeries)
+	}
+	inputs := l.assessmentInputs(obs)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if rebuildEnded {
+		l.verifiedSeries = verified
+		l.recordRebuildEndLocked(lastRebuild, now)
+	}
+
+	previous := l.state
+	inputs.LastReachable = l.lastReachable
+	l.state, l.memory = state.Assess(l.memory, inputs, now)
+
+	// The assessed lag is more reliable than the one that the server reports.
+	if obs.Source() != nil && l.state.Lag.Known {
+		obs.Sources[0].Lag = l.state.Lag
+	}
+	l.obs = obs
+	l.purgeDeadline = model.PurgedAt(inputs.View, l.opts.Node, inputs.MaxReportAge)
+	if primary != nil {
+		l.epoch = primary.Epoch
+	}
+
+	if obs.Reachable {
+		l.recordReachableLocked()
+	}
+	l.logStateChangeLocked(previous)
+	l.recordRemedyOutcomeLocked(now)
+}
+
+// Reassess probes the server now and returns its state, without storing either. It is the last check
+// before an action.
+func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
+	obs := l.opts.Prober.Observe(ctx)
+	inputs := l.assessmentInputs(obs)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	inputs.LastReachable = l.lastReachable
+	current, _ := state.Assess(l.memory, inputs, time.Now())
+	return obs, current
+}
+
+// RecordReadOnly notes that resilver has set the server read-only after this observation. If it is
+// made writable again before the next probe, that still counts as a promotion.
+func (l *Loop) RecordReadOnly(before state.Observation) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.memory.RecordReadOnly(before)
+}
+
+// assessmentInputs collects the inputs of [state.Assess] that come from other components. It must be
+// called without the lock, because those may call the loop.
+func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
+	p := l.opts.Policy()
+	inputs := state.Inputs{
+		Current:        obs,
+		View:           l.opts.Cluster.View(),
+		Cluster:        l.opts.Leases.State().Group(l.opts.Node),
+		BootedAt:       l.opts.BootTime,
+		Limits:         l.opts.Limits(),
+		DataConditions: callOptional(l.opts.DataConditions),
+	}
+	inputs.MaxReportAge = p.MaxReportAge
+	inputs.AutoRepoint = p.Follow == config.FollowAuto && !p.ObserveOnly()
+	inputs.RepointAfter = p.BrokenFor
+
+	if l.opts.WritableRestoredFor != nil && state.SameStart(l.opts.WritableRestoredFor(), obs.StartedAt) {
+		inputs.Current.MadeWritable = false
+	}
+	inputs.RoleConditions = callOptional(l.opts.RoleConditions)
+	inputs.FirstStart = callOptional(l.opts.FirstStart)
+
+	wiped := l.opts.Healer.Wiped()
+	switch {
+	case obs.Reachable:
+		if obs.OfflineMode {
+			inputs.LeftOfflineBy = l.opts.Healer.LeftOfflineBy(obs.Datadir)
+		}
+	case callOptional(l.opts.NoData):
+		inputs.Empty.ID = state.NoData
+	case wiped != nil:
+		inputs.Empty = wiped.Condition()
+	}
+	return inputs
+}
+
+// recordReachableLocked keeps the result of a successful probe for the time when the server is down.
+func (l *Loop) recordReachableLocked() {
+	l.lastReachable = l.obs
+	l.lastReachableState = l.state
+	l.warnIfUnverifiedLocked()
+
+	if l.opts.SaveObservation != nil {
+		l.opts.SaveObservation(l.obs, l.state.Role)
+	}
+}
+
+func (l *Loop) logStateChangeLocked(previous state.State) {
+	current := l.state
+	if current.MainCondition().ID == previous.MainCondition().ID && current.Fault().ID == previous.Fault().ID {
+		return
+	}
+
+	level := slog.LevelWarn
+	if current.Replicates() || current.Has(state.NoData) || current.Has(state.Starting) {
+		level = slog.LevelInfo
+	}
+	l.opts.Logger.Log(context.Background(), level, "diagnosis",
+		"class", current.Cause().Class,
+		"reason", current.Cause().Reason,
+		"detail", current.Describe().Detail,
+		"was", previous.Cause().Class,
+		"since", current.Since.String())
+}

@@ -1,0 +1,147 @@
+package watchdog
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+const (
+	// upstreamRecheckInterval is how long servers are not queried again about a fault whose cause was
+	// found to be upstream.
+	upstreamRecheckInterval = 10 * time.Minute
+	// maxDonorWait is how long a rebuild waits for a replica to become an eligible donor, before it
+	// clones the primary if the policy allows that.
+	maxDonorWait = 10 * time.Minute
+)
+
+// RebuildPlan is a decision together with everything else that [Healer.Begin] needs.
+type RebuildPlan struct {
+	Trigger   string // one of the state.Trigger constants
+	By        string // who asked for it
+	Cause     state.Cause
+	Decision  model.Decision
+	Primary   string
+	BackupDir string // where a backup is stored
+	policy.RebuildRequest
+}
+
+// decideWithoutFacts decides from gossip and Raft state alone. That is enough for lightweight remedies,
+// and tells for the others whether querying servers is worthwhile.
+func (l *Loop) decideWithoutFacts(now time.Time) model.Decision {
+	input := l.policyInput()
+	decision := policy.Decide(input, now)
+
+	// A pending copy has its own guards, which Evaluate checks. Only a lightweight remedy goes first.
+	lightweightDue := decision.Remedy.Lightweight() && decision.WouldAct
+	if id := l.opts.Healer.PendingCopyID(); id != "" && !lightweightDue {
+		return model.Decision{Remedy: state.RemedyRebuild, PendingCopyID: id}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.decision.PendingCopyID != "" {
+		l.decision = decision
+	}
+	if !decision.Remedy.NeedsPreflight() {
+		l.donorWaitSince = time.Time{}
+	}
+
+	// A full evaluation tells operators more, so it stays on display while it would be repeated.
+	leadsToEvaluation := decision.Remedy.NeedsPreflight() && len(failingCheapGuards(decision.Guards)) == 0
+	if l.attempting || leadsToEvaluation && l.decision.FullyEvaluated {
+		return decision
+	}
+
+	if input.UpstreamFault {
+		decision.Unlogged = l.decision.Unlogged // only a full evaluation finds this
+	}
+	l.decision = decision
+	return decision
+}
+
+// Evaluate gathers the facts from servers and disks, and decides with all guards. The plan can be
+// carried out if the decision's WouldAct is set.
+func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.Decision, RebuildPlan) {
+	if id := l.opts.Healer.PendingCopyID(); id != "" {
+		decision := l.opts.Healer.EvaluatePendingCopy(ctx, id, req, l.State())
+		return decision, RebuildPlan{Decision: decision, RebuildRequest: req}
+	}
+
+	needsRepoint := l.State().Escalation.RepointTo != ""
+	if needsRepoint && !req.Rollback && !req.WipeFirst && !req.Provision {
+		req.Rejoin = true
+	}
+
+	// Most rejoins need no copy, so try first without the facts that only a copy needs.
+	if req.AvoidsCopy() && !req.RowsOnly {
+		withoutCopy := req
+		withoutCopy.RowsOnly = true
+		decision, plan := l.Evaluate(ctx, withoutCopy)
+		if decision.Remedy == state.RemedyRepoint || decision.Flashback {
+			return decision, plan
+		}
+	}
+
+	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
+	input := l.policyInput()
+	if req.Manual && facts.Self.Reachable && input.State.Is(state.Dead) {
+		// mysqld has started since the last probe. With that probe's cause on record, the
+		// rebuild would count as one for a dead server and be cancelled once replication runs.
+		probeCtx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
+		_, input.State = l.Reassess(probeCtx)
+		cancel()
+	}
+
+	input.Facts = &facts
+	input.RebuildRequest = req
+	input.Policy = input.Policy.WithArchive(req.Archive)
+	input.Override = input.Overrides() // the Raft leader checks some guards again when it grants the lease
+
+	decision := policy.Decide(input, time.Now())
+	return decision, RebuildPlan{
+		Decision:       decision,
+		RebuildRequest: input.RebuildRequest,
+		Primary:        input.LocalRole().Primary,
+		Cause:          input.State.Cause(),
+	}
+}
+
+// policyInput returns the input of [policy.Decide] for an automatic decision, without facts.
+func (l *Loop) policyInput() policy.Input {
+	l.mu.Lock()
+	current := l.state
+	donorWaitExpired := !l.donorWaitSince.IsZero() && time.Since(l.donorWaitSince) > maxDonorWait
+	upstream := current.Fault().Same(l.upstreamFault) && time.Since(l.upstreamCheckedAt) < upstreamRecheckInterval
+	l.mu.Unlock()
+
+	return policy.Input{
+		State:            current,
+		RebuildRequest:   policy.RebuildRequest{Rejoin: current.Escalation.RepointTo != ""},
+		UpstreamFault:    upstream,
+		DonorWaitExpired: donorWaitExpired,
+		Wiped:            l.opts.Healer.Wiped(),
+		View:             l.opts.Cluster.View(),
+		Lease:            l.opts.Leases.State(),
+		Policy:           l.opts.Policy(),
+	}
+}
+
+// failingCheapGuards returns the failing guards that can be evaluated without querying a server.
+func failingCheapGuards(guards []model.Guard) []model.Guard {
+	return slices.DeleteFunc(model.Failing(guards), func(g model.Guard) bool {
+		return !policy.SpecOf(g.ID).Cheap
+	})
+}
+
+// refusedAsPrimary reports whether the guards found that this node is the primary.
+func refusedAsPrimary(guards []model.Guard) bool {
+	return slices.ContainsFunc(guards, func(g model.Guard) bool {
+		return g.ID == "not-primary" && g.Verdict == model.Fail
+	})
+}
