@@ -57,7 +57,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 				t.Errorf("%s: %+v", what, o)
 			}
 			for _, g := range model.Failing(d.Guards) {
-				if o := in.State.Describe(unless([]model.Guard{g}, state.Condition{ID: state.RebuildBlocked}, state.Condition{})); quotes(o) {
+				if o := in.State.Describe(blockedOrScheduled([]model.Guard{g}, state.Condition{ID: state.RebuildBlocked}, state.Condition{})); quotes(o) {
 					t.Errorf("%s: guard %s: %+v", what, g.ID, o)
 				}
 			}

@@ -5,160 +5,185 @@ import (
 	"time"
 )
 
-// Inputs is all that is known of this node at one pass.
+// Inputs is the input to one pass of [Assess].
 type Inputs struct {
 	Current Observation
-	// LastReachable is the last look before at which the server answered, maybe of an earlier process.
+	// LastReachable is the previous observation in which mysqld answered. An earlier sidecar process may have made it.
 	LastReachable Observation
 	View          View
 	Cluster       ClusterRecord
-	// DataConditions are the conditions that were found in its data, though it may replicate without an
-	// error: by healing/rows/schemadiff, healing/rows/scan and healing/topology/historyloss.
+	// DataConditions are data problems found by the schema check, row scans and history loss detection. Replication may
+	// run without an error despite them.
 	DataConditions []Condition
-	// RoleConditions are the conditions that healing/topology/role tells.
+	// RoleConditions are the conditions that package role reports.
 	RoleConditions []Condition
-	// LeftOfflineBy is the id of a rebuild that failed and left the server closed to clients.
+	// LeftOfflineBy is the id of a failed rebuild that left offline_mode on.
 	LeftOfflineBy string
-	// Empty is why a server that does not answer has no data: NoData or WipedFirst; else it has no id.
+	// Empty is [NoData] or [WipedFirst] if an unreachable server has no data, and zero otherwise.
 	Empty Condition
-	// FirstStart is Starting while the first start of a container is under way; else it has no id.
+	// FirstStart is [Starting] during a container's first start, and zero otherwise.
 	FirstStart Condition
-	// BootedAt is when this machine was started, or the container that it is; zero: not known.
+	// BootedAt is when the host or container started, or zero if unknown.
 	BootedAt time.Time
 	Limits
 }
 
-// Limits are what this node's own sidecar measures it by.
+// Limits are the settings by which a sidecar assesses its own node.
 type Limits struct {
-	// MaxReportAge is how old a report may be and still count.
+	// MaxReportAge is the maximum age of a usable report.
 	MaxReportAge time.Duration
-	// MaxLag is how far a healthy replica may be behind; a configured delay
-	// is added to it. Zero or less: lag is not judged.
+	// MaxLag is the lag allowed on top of any configured delay. Zero or less disables the lag check.
 	MaxLag time.Duration
-	// StableAfter is how long both threads must have run for a fault to be over
-	// where nothing is applied that would prove it sooner.
+	// StableAfter is how long both threads must run to end a fault, unless applied transactions confirm recovery
+	// sooner.
 	StableAfter time.Duration
-	// ErrorRemedies are the cures that an operator has set for error numbers.
+	// ErrorRemedies maps error numbers to the remedies set in policy.errors.
 	ErrorRemedies map[int]Remedy
-	// AutoRepoint says that a node which was left behind follows the primary by itself, after RepointAfter.
-	AutoRepoint  bool
+	// AutoRepoint enables automatic repointing of a node that a change of primary left behind.
+	AutoRepoint bool
+	// RepointAfter is the delay before such a node is repointed.
 	RepointAfter time.Duration
 }
 
-// ClusterRecord is what the group has on record, as far as it says what this node is.
+// ClusterRecord is the part of the Raft state that affects this node's assessment.
 type ClusterRecord struct {
 	Quorum          bool
 	Primary         *PrimaryRecord
-	FormerPrimaries []string // the ids of all servers that were the primary before
-	// Rejoined says that this node was the primary before, though its server has got another id
-	// since: it has when it was rebuilt to follow the next one.
+	FormerPrimaries []string // server UUIDs of all former primaries
+	// Rejoined marks this node as a former primary whose server UUID changed when it was rebuilt as a replica.
 	Rejoined bool
-	// RewindUnfinished says that its last rebuild took back what only it had, and did not come to its
-	// end: its server follows nobody since, maybe by another id.
+	// RewindUnfinished means that the last rebuild rolled back errant transactions but did not finish. The server has
+	// had no source since, and its UUID may have changed.
 	RewindUnfinished bool
 }
 
-// Memory is what Assess must know of the past. The zero Memory is that of a server never seen
-// before.
+// Memory is what [Assess] carries from one pass to the next. The zero value suits a server never seen before.
 type Memory struct {
 	replication faultMemory
-	was         []Condition // of the last pass
-	run         run
+	previous    []Condition // conditions of the previous pass
+	uptime      uptime
 	promotion   promotion
 	stranded    stranded
 	ackWait     ackWait
-	catchingUp  bool // from a healed rebuild until the replica is in time
+	catchingUp  bool // true from a successful rebuild until the replica has caught up
 }
 
-// RestoreMemory is what is left of an earlier process, which saw its server last so.
-func RestoreMemory(seen Observation) (m Memory) {
-	if src := seen.Source(); src != nil {
-		m.replication.behind.before = src.Lag.Behind
+// RestoreMemory restores a Memory from the last observation of an earlier sidecar process.
+func RestoreMemory(last Observation) Memory {
+	var m Memory
+	if src := last.Source(); src != nil {
+		m.replication.backlog.initialLag = src.Lag.Behind
 	}
-	m.promotion = promotion{closed: seen.Reachable && !seen.Writable(), below: seen.Attached}
+	m.promotion = promotion{seenAsReplica: last.Reachable && !last.Writable(), earlierReplicas: last.Attached}
 	return m
 }
 
-// RecordRebuild notes that the server has a new copy, of which the old fault is not.
-func (m *Memory) RecordRebuild() { m.replication, m.was, m.catchingUp = faultMemory{}, nil, true }
-
-// RecordReadOnly notes that the server, as it was seen, has been closed to writers: it may be promoted
-// again before the next look.
-func (m *Memory) RecordReadOnly(obs Observation) {
-	m.promotion = promotion{closed: true, below: obs.Attached}
+// RecordRebuild forgets earlier faults, which do not apply to the newly cloned data.
+func (m *Memory) RecordRebuild() {
+	m.replication = faultMemory{}
+	m.previous = nil
+	m.catchingUp = true
 }
 
-// Assess says what this node is. It is pure: keep the Memory that it returns, and hand it in with
-// the next looks.
-func Assess(was Memory, in Inputs, now time.Time) (State, Memory) {
-	m := was
-	m.run = m.run.next(&in.LastReachable, &in.Current, in.BootedAt)
-	m.promotion.follow(in.View, in.Cluster.FormerPrimaries, &in.Current, in.MaxReportAge)
+// RecordReadOnly records that the server has been set read-only, because it may be promoted again before the next
+// probe can see that.
+func (m *Memory) RecordReadOnly(obs Observation) {
+	m.promotion = promotion{seenAsReplica: true, earlierReplicas: obs.Attached}
+}
+
+// Assess computes this node's state. It is pure: pass the returned Memory to the next call.
+func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
+	m := before
+	m.uptime = m.uptime.next(&in.LastReachable, &in.Current, in.BootedAt)
+	m.promotion.update(in.View, in.Cluster.FormerPrimaries, &in.Current, in.MaxReportAge)
 	m.stranded = m.stranded.next(&in)
 
-	role := RoleOf(in.View, in.View.Self, in.MaxReportAge)
-	seen, left := in.Current.leading(role.Role)
-	if left != nil {
-		m.replication.fault = Stamp{}
-	}
-	s := m.replication.assess(&seen, primaryFacts(in.View, role), in.Limits, now)
-	s.Role, s.sourced = role.Role, len(seen.Sources) > 0
-	if left != nil {
-		s = s.With(Condition{ID: LeftoverSource, Source: left.Address()}.at(&in.Current))
-	}
-	s = s.With(in.found(s.Role)...).With(m.station(&in, s.Role, now)...)
+	s := m.assessReplication(&in, now)
+	s = s.With(in.sidecarConditions(s.Role)...)
+	s = s.With(m.topologyConditions(&in, s.Role, now)...)
 	s = s.With(in.writableReplica(s)...)
+
 	m.ackWait = m.ackWait.next(&in.Current, now)
 	s = s.With(m.ackWait.conditions(&in.Current, s.Role, now)...)
 
-	if m.catchingUp = m.catchingUp && !s.CaughtUp(); m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
+	m.catchingUp = m.catchingUp && !s.CaughtUp()
+	if m.catchingUp && (s.Replicates() || s.class() == ClassUnknown) {
 		s = s.With(Condition{ID: CatchingUp})
 	}
+
 	for i, c := range s.Conditions {
 		if c.Since.IsZero() {
-			s.Conditions[i].Since = m.began(c, now)
+			s.Conditions[i].Since = m.conditionSince(c, now)
 		}
 	}
-	m.was = s.Conditions
-	if station := (State{Conditions: was.was}).Find(between); !in.Current.Reachable && station.ID != "" {
-		m.was = append(slices.Clip(m.was), station) // a look that fails does not begin the wait to follow anew
+	m.previous = s.Conditions
+
+	// A failed probe must not restart the delay before repointing.
+	misplaced := State{Conditions: before.previous}.Find(betweenRoles)
+	if !in.Current.Reachable && misplaced.ID != "" {
+		m.previous = append(slices.Clip(m.previous), misplaced)
 	}
-	return m.replication.turn(s, &in), m
+
+	return m.replication.withEscalation(s, &in), m
 }
 
-// found are the conditions that the sidecar has found beside the server. A primary cannot differ
-// from itself: of its doubts only those count that would stop a replica.
-func (in *Inputs) found(role Role) (is []Condition) {
-	for _, d := range in.DataConditions {
-		if role != RolePrimary || d.ID.isFault() {
-			is = append(is, d)
+// assessReplication returns the node's role and the conditions of mysqld and its replication.
+func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
+	verdict := RoleOf(in.View, in.View.Self, in.MaxReportAge)
+	obs, leftover := in.Current.withoutLeftoverSource(verdict.Role)
+	if leftover != nil {
+		m.replication.faultSince = Stamp{}
+	}
+
+	s := m.replication.assess(&obs, primaryFacts(in.View, verdict), in.Limits, now)
+	s.Role = verdict.Role
+	s.hasSource = len(obs.Sources) > 0
+	if leftover != nil {
+		s = s.With(Condition{ID: LeftoverSource, Source: leftover.Address()}.withDialect(&in.Current))
+	}
+	return s
+}
+
+// sidecarConditions returns the applicable conditions that other parts of the sidecar found. The primary
+// cannot differ from itself, so it keeps only the data conditions that would stop a replica.
+func (in *Inputs) sidecarConditions(role Role) []Condition {
+	var found []Condition
+	for _, c := range in.DataConditions {
+		if role != RolePrimary || c.ID.isFault() {
+			found = append(found, c)
 		}
 	}
-	for _, d := range in.RoleConditions {
-		if d.ID == Fenced && in.Current.Writable() { // the fence has not taken effect yet, or is over
+
+	for _, c := range in.RoleConditions {
+		if c.ID == Fenced && in.Current.Writable() { // the fence has not taken effect yet, or is over
 			continue
 		}
-		if in.Current.Reachable || !d.Is(explains) {
-			is = append(is, d)
+		if in.Current.Reachable || !c.Is(replacesReason) {
+			found = append(found, c)
 		}
 	}
+
+	unconfigured := !in.Current.Writable() && len(in.Current.Sources) == 0
 	switch {
 	case in.Current.Reachable && in.Current.OfflineMode && in.LeftOfflineBy != "":
-		is = append(is, Condition{ID: LeftOffline, Object: in.LeftOfflineBy})
+		found = append(found, Condition{ID: LeftOffline, Object: in.LeftOfflineBy})
 	case !in.Current.Reachable && in.Empty.ID != "":
-		is = append(is, in.Empty)
-	case in.FirstStart.ID != "" && (!in.Current.Reachable || !in.Current.Writable() && len(in.Current.Sources) == 0):
-		is = append(is, in.FirstStart)
+		found = append(found, in.Empty)
+	case in.FirstStart.ID != "" && (!in.Current.Reachable || unconfigured):
+		found = append(found, in.FirstStart)
 	}
-	return is
+	return found
 }
 
-// began is since when the node has been in a condition. To be left behind by one primary is one,
-// whatever its source does meanwhile.
-func (m *Memory) began(c Condition, now time.Time) Stamp {
-	behind := func(c Condition) bool { return c.Is(between) && c.ID.Remedies() != nil }
-	if i := slices.IndexFunc(m.was, func(o Condition) bool { return o.Node == c.Node && (o.ID == c.ID || behind(o) && behind(c)) }); i >= 0 {
-		return m.was[i].Since
+// conditionSince returns when the node entered c. All conditions that call for repointing to the same primary
+// count as one, whatever happens to the old source meanwhile.
+func (m *Memory) conditionSince(c Condition, now time.Time) Stamp {
+	needsRepoint := func(c Condition) bool { return c.Is(betweenRoles) && c.ID.Remedies() != nil }
+	for _, previous := range m.previous {
+		continues := previous.ID == c.ID || needsRepoint(previous) && needsRepoint(c)
+		if continues && previous.Node == c.Node {
+			return previous.Since
+		}
 	}
 	return StampOf(now)
 }

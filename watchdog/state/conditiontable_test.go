@@ -64,13 +64,13 @@ func TestGravityIsTheOrderOfTheLines(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines := regexp.MustCompile(`= (?:is|next)\("([^"]+)"`).FindAllSubmatch(source, -1)
-	if len(lines) != len(table) || len(gravities) != len(table) {
-		t.Fatalf("%d lines, %d rows, of %d ids", len(lines), len(table), len(gravities))
+	lines := regexp.MustCompile(`= register\(conditionSpec\{\s+id: +"([^"]+)"`).FindAllSubmatch(source, -1)
+	if len(lines) != len(conditionTable) || len(severities) != len(conditionTable) {
+		t.Fatalf("%d lines, %d rows, of %d ids", len(lines), len(conditionTable), len(severities))
 	}
 	for i, line := range lines {
-		if id := ID(line[1]); id.gravity() != i {
-			t.Errorf("%s stands in line %d of the table, and has place %d", id, i, id.gravity())
+		if id := ID(line[1]); id.severity() != i {
+			t.Errorf("%s stands in line %d of the table, and has place %d", id, i, id.severity())
 		}
 	}
 }
@@ -78,23 +78,23 @@ func TestGravityIsTheOrderOfTheLines(t *testing.T) {
 // TestRowsAreWhole: nothing that a receiver or a setting says leads to a copy, but for logs that
 // the source has no more and files of this node that are damaged; and traits go with the class.
 func TestRowsAreWhole(t *testing.T) {
-	for _, r := range table {
-		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != same && r.reason != unsaid && r.reason.reason() != r.reason {
+	for _, r := range conditionTable {
+		if r.class != noClass && !slices.Contains(Classes(), r.class) || r.reason != sameAsID && r.reason != noReason && r.reason.reason() != r.reason {
 			t.Errorf("%s is offered as %s (%s)", r.id, r.class, r.reason)
 		}
 		if r.id.Is(NeedsCopy) != r.class.NeedsRebuild() || r.id.Is(LoginFault) != (r.class == ClassCredential) || r.id.Is(Dead) && r.class != ClassUnreachable {
 			t.Errorf("%s is %s, and its traits say otherwise", r.id, r.class)
 		}
-		if i := slices.Index(r.cures, RemedyRebuild); i >= 0 && i != len(r.cures)-1 {
-			t.Errorf("%s: a copy is the last cure: %v", r.id, r.cures)
+		if i := slices.Index(r.remedies, RemedyRebuild); i >= 0 && i != len(r.remedies)-1 {
+			t.Errorf("%s: a copy is the last cure: %v", r.id, r.remedies)
 		}
 		if !r.id.Is(ThreadFault) {
 			continue
 		}
-		if copies := slices.Contains(r.cures, RemedyRebuild); copies != (r.class.NeedsRebuild() || r.class == ClassRelayLog) || r.way == "" {
-			t.Errorf("%s is %s; a copy may cure it: %t, else %q", r.id, r.class, copies, r.way)
+		if copies := slices.Contains(r.remedies, RemedyRebuild); copies != (r.class.NeedsRebuild() || r.class == ClassRelayLog) || r.hint == "" {
+			t.Errorf("%s is %s; a copy may cure it: %t, else %q", r.id, r.class, copies, r.hint)
 		}
-		if r.forbids&unfed != unfed {
+		if r.forbids&forbiddenWithoutSource != forbiddenWithoutSource {
 			t.Errorf("%s leaves data to a replica that does not replicate", r.id)
 		}
 	}

@@ -4,57 +4,62 @@ import (
 	"slices"
 )
 
-// FromObservation is the state that one look at a server shows by itself, without the past and the others.
+// FromObservation returns the state that a single observation implies, without history or other nodes' reports.
 func FromObservation(obs Observation) State {
-	return State{Role: RoleUnknown, Direct: true}.With(look(&obs)...)
+	return State{Role: RoleUnknown, Direct: true}.With(observedConditions(&obs)...)
 }
 
-// look finds the conditions that one observation shows.
-func look(obs *Observation) []Condition {
+// observedConditions returns the conditions that a single observation shows.
+func observedConditions(obs *Observation) []Condition {
 	if !obs.Reachable {
-		return unanswered(obs)
+		return unreachableConditions(obs)
 	}
-	var is []Condition
+
+	var found []Condition
 	if obs.OfflineMode {
-		is = append(is, Condition{ID: Offline})
+		found = append(found, Condition{ID: Offline})
 	}
 	if obs.AtMaxConnections() {
-		is = append(is, Condition{ID: ConnectionsExhausted})
+		found = append(found, Condition{ID: ConnectionsExhausted})
 	}
-	if slices.ContainsFunc(obs.Sources, func(src SourceStatus) bool { return standsStill(obs.Flavor, &src) }) {
-		is = append(is, Condition{ID: NotReplicating})
+	if slices.ContainsFunc(obs.Sources, func(src SourceStatus) bool { return replicationStopped(obs.Flavor, &src) }) {
+		found = append(found, Condition{ID: NotReplicating})
 	}
+
 	switch {
 	case obs.Flavor != mysql && obs.Flavor != mariadb:
-		return append(is, Condition{ID: UnsupportedFlavor, Object: obs.Flavor})
+		return append(found, Condition{ID: UnsupportedFlavor, Object: obs.Flavor})
 	case obs.GroupMember:
-		return append(is, Condition{ID: GroupMember})
+		return append(found, Condition{ID: GroupMember})
 	case len(obs.Sources) > 1:
-		return append(is, Condition{ID: MultiSource, N: len(obs.Sources)})
+		return append(found, Condition{ID: MultiSource, N: len(obs.Sources)})
 	case len(obs.Sources) == 1:
-		return append(is, replication(obs)...)
+		return append(found, replicaConditions(obs)...)
 	case !obs.Writable():
-		return append(is, Condition{ID: NoSource})
+		return append(found, Condition{ID: NoSource})
 	}
-	if disks := obs.Host.disks(); len(disks) > 0 {
-		is = append(append(is, disks...), Condition{ID: CommitsWaitForDisk})
+	if disks := obs.Host.diskConditions(); len(disks) > 0 {
+		found = append(found, disks...)
+		found = append(found, Condition{ID: CommitsWaitForDisk})
 	}
-	return is
+	return found
 }
 
-// unanswered is why a server does not answer, as far as its machine tells.
-func unanswered(obs *Observation) []Condition {
-	c, disks := Condition{ID: obs.Failure.condition(), Quoted: OneLine(obs.Err)}, obs.Host.disks()
+// unreachableConditions explains why mysqld does not answer, using what its host reports.
+func unreachableConditions(obs *Observation) []Condition {
+	c := Condition{ID: obs.Failure.condition(), Quoted: OneLine(obs.Err)}
+	disks := obs.Host.diskConditions()
+
 	switch {
 	case len(disks) > 0 && c.Is(Dead):
 		c = Condition{ID: DownForDisk}
 	case c.Is(Dead):
-		c = obs.Host.managed(c)
+		c = obs.Host.explainDown(c)
 	}
 	return append(disks, c)
 }
 
-// condition is that of a server that could not be looked at.
+// condition returns the condition for a failed probe.
 func (t ProbeFailure) condition() ID {
 	switch t {
 	case FailureDown:
@@ -71,69 +76,81 @@ func (t ProbeFailure) condition() ID {
 	return ProbeFailed
 }
 
-// replication finds the conditions of a replica of one source.
-func replication(obs *Observation) []Condition {
+// replicaConditions returns the conditions of a replica with exactly one source.
+func replicaConditions(obs *Observation) []Condition {
 	src := obs.Source()
-	is := threads(obs.Flavor, src)
-	for i, c := range is {
-		if is[i] = c.at(obs); c.ID == Ownership {
-			is[i].Path = obs.Datadir
+	found := threadFaults(obs.Flavor, src)
+	for i, c := range found {
+		found[i] = c.withDialect(obs)
+		if c.ID == Ownership {
+			found[i].Path = obs.Datadir
 		}
 	}
-	if len(is) > 0 {
-		fault := &is[0]
+
+	if len(found) > 0 {
+		fault := &found[0]
 		if fault.ID == ThreadsStopped && obs.NeverStarted() {
-			fault.ID, fault.Thread = NotStarted, receiver
+			fault.ID = NotStarted
+			fault.Thread = receiver
 		}
-		t := src.thread(fault.Thread)
-		if disks := obs.Host.disks(); len(disks) > 0 && fault.Is(FileFault) {
-			is = append(is, disks...) // nothing helps before there is room
-		} else if t.waitsForRoom() || t.Running == ThreadConnecting && fault.ID != Connecting {
-			is = append(is, Condition{ID: ThreadRetrying})
+
+		thread := src.thread(fault.Thread)
+		reconnecting := thread.Running == ThreadConnecting && fault.ID != Connecting
+		disks := obs.Host.diskConditions()
+		switch {
+		case len(disks) > 0 && fault.Is(FileFault):
+			found = append(found, disks...) // no remedy works until the disk is fixed
+		case thread.waitsForDiskSpace() || reconnecting:
+			found = append(found, Condition{ID: ThreadRetrying})
 		}
 	}
+
 	if src.Filters != "" {
-		is = append(is, Condition{ID: Filtered, Quoted: OneLine(src.Filters)})
+		found = append(found, Condition{ID: Filtered, Quoted: OneLine(src.Filters)})
 	}
 	if src.Delay > 0 {
-		is = append(is, Condition{ID: Delayed, Span: SecondsOf(src.Delay)})
+		found = append(found, Condition{ID: Delayed, Span: SecondsOf(src.Delay)})
 	}
-	return is
+	return found
 }
 
-// threads are the faults of the two threads, the graver first.
-func threads(flavor string, src *SourceStatus) []Condition {
-	rx, ap := threadFault(flavor, receiver, &src.Receiver), threadFault(flavor, applier, &src.Applier)
+// threadFaults returns the faults of the two replication threads, the more severe first.
+func threadFaults(flavor string, src *SourceStatus) []Condition {
+	ioFault := threadFault(flavor, receiver, &src.Receiver)
+	sqlFault := threadFault(flavor, applier, &src.Applier)
 	switch {
-	case rx.ID == "" && ap.ID == "":
+	case ioFault.ID == "" && sqlFault.ID == "":
 		return nil
-	case rx.ID == ReceiverStopped && ap.ID == ApplierStopped:
+	case ioFault.ID == ReceiverStopped && sqlFault.ID == ApplierStopped:
 		return []Condition{{ID: ThreadsStopped, Thread: receiver}}
-	case ap.ID == "" || ap.ID == rx.ID:
-		return []Condition{rx}
-	case rx.ID == "":
-		return []Condition{ap}
-	case ap.ID.gravity() > rx.ID.gravity():
-		return []Condition{ap, rx}
+	case sqlFault.ID == "" || sqlFault.ID == ioFault.ID:
+		return []Condition{ioFault}
+	case ioFault.ID == "":
+		return []Condition{sqlFault}
+	case sqlFault.ID.severity() > ioFault.ID.severity():
+		return []Condition{sqlFault, ioFault}
 	}
-	return []Condition{rx, ap}
+	return []Condition{ioFault, sqlFault}
 }
 
-// threadFault judges one thread by its own state and error; without an id where it runs.
-func threadFault(flavor string, at place, t *ThreadStatus) Condition {
-	c := Condition{Thread: at, Errno: t.Errno, GTID: t.GTID, Quoted: OneLine(t.Message)}
+// threadFault classifies one thread by its state and error. It returns the zero Condition for a working
+// thread.
+func threadFault(flavor string, kind threadKind, t *ThreadStatus) Condition {
+	c := Condition{Thread: kind, Errno: t.Errno, GTID: t.GTID, Quoted: OneLine(t.Message)}
 	switch {
-	case t.waitsForRoom():
-		c.ID, c.Quoted = Resource, OneLine(t.State)
+	case t.waitsForDiskSpace():
+		c.ID = Resource
+		c.Quoted = OneLine(t.State)
 	case t.Running == ThreadRunning:
 		return Condition{}
 	case t.Running == ThreadUnknown:
 		c.ID = Unrecognised
 	case t.failed():
-		c.ID = recognise(flavor, at, t.Errno, t.Message)
+		c.ID = classifyError(flavor, kind, t.Errno, t.Message)
 	case t.Running == ThreadConnecting:
-		c.ID, c.Quoted = Connecting, OneLine(t.State)
-	case at == receiver:
+		c.ID = Connecting
+		c.Quoted = OneLine(t.State)
+	case kind == receiver:
 		c.ID = ReceiverStopped
 	default:
 		c.ID = ApplierStopped
@@ -141,8 +158,8 @@ func threadFault(flavor string, at place, t *ThreadStatus) Condition {
 	return c
 }
 
-func (s *SourceStatus) thread(at place) *ThreadStatus {
-	if at == applier {
+func (s *SourceStatus) thread(kind threadKind) *ThreadStatus {
+	if kind == applier {
 		return &s.Applier
 	}
 	return &s.Receiver
@@ -150,44 +167,44 @@ func (s *SourceStatus) thread(at place) *ThreadStatus {
 
 func (t *ThreadStatus) failed() bool { return t.Errno != 0 || t.Message != "" }
 
-func (t *ThreadStatus) waitsForRoom() bool { return t.State != "" && resourceText.MatchString(t.State) }
+func (t *ThreadStatus) waitsForDiskSpace() bool {
+	return t.State != "" && resourceText.MatchString(t.State)
+}
 
-// standsStill says that replication would not run even if its source were there: after some
-// attempts to reach that, MySQL's receiver gives up.
-func standsStill(flavor string, src *SourceStatus) bool {
+// replicationStopped reports whether replication has stopped for a reason other than an unreachable source.
+// MySQL's I/O thread stops when its connection attempts run out, which does not count.
+func replicationStopped(flavor string, src *SourceStatus) bool {
 	switch {
 	case src.Applier.Running != ThreadRunning:
 		return true
 	case src.Receiver.Running == ThreadStopped:
-		return !threadFault(flavor, receiver, &src.Receiver).Is(cutOff)
+		return !threadFault(flavor, receiver, &src.Receiver).Is(sourceLost)
 	}
 	return src.Receiver.Running != ThreadRunning && src.Receiver.Running != ThreadConnecting
 }
 
-// receiving is the fault of the receiver alone, whatever that of the applier is.
-func (o *Observation) receiving() Condition {
+// receiverFault returns the I/O thread's fault, ignoring the SQL thread.
+func (o *Observation) receiverFault() Condition {
 	if src := o.Source(); src != nil {
 		return threadFault(o.Flavor, receiver, &src.Receiver)
 	}
 	return Condition{}
 }
 
-// LoginError is how the source refuses the account of this replica now, in the words of its
-// receiver; empty where it does not.
+// LoginError returns the I/O thread's error if it cannot log in to the source, or "".
 func LoginError(obs Observation) string {
-	if c := obs.receiving(); c.Is(LoginFault) {
+	if c := obs.receiverFault(); c.Is(LoginFault) {
 		return c.Detail()
 	}
 	return ""
 }
 
-// AccountRefused says that the source has rejected the receiver's account. A failed TLS handshake or
+// AccountRefused reports whether the source has rejected the receiver's account. A failed TLS handshake or
 // key exchange does not count: a source that shuts down in the middle of one causes the same error.
 func AccountRefused(obs Observation) bool {
-	c := obs.receiving()
+	c := obs.receiverFault()
 	return c.Is(LoginFault) && c.ID != TLS && c.ID != Authentication
 }
 
-// Disconnected says that the receiver does not get through to its source, or has
-// given up after it did not.
-func Disconnected(obs Observation) bool { return obs.receiving().Is(cutOff) }
+// Disconnected reports whether the I/O thread cannot reach its source, or has given up trying.
+func Disconnected(obs Observation) bool { return obs.receiverFault().Is(sourceLost) }

@@ -4,23 +4,23 @@ import (
 	"fmt"
 )
 
-// This file is what a state is offered as to programs that know classes and
-// reasons. Only the breaker goes by these, as records keep nothing else: see Cause.Same.
+// This file summarises a state as class, reason and health for other programs. Only the circuit breaker
+// decides by class and reason, because records store nothing else. See [Cause.Same].
 
-// Class is what kind of state a replica is in.
+// Class is the broad category of a replica's state.
 type Class string
 
 // The classes.
 const (
 	ClassHealthy    Class = "healthy"
 	ClassLagging    Class = "lagging"
-	ClassTransient  Class = "transient"  // a lost connection, a lock: it heals with its cause
+	ClassTransient  Class = "transient"  // a lost connection or a lock; clears with its cause
 	ClassCredential Class = "credential" // account or password refused by the source
-	ClassDivergent  Class = "divergent"  // the applier met data that is not the source's
+	ClassDivergent  Class = "divergent"  // the SQL thread found data that differs from the source's
 	ClassPurged     Class = "purged"     // the source no longer has the logs this node needs
-	ClassErrant     Class = "errant"     // the applier stands behind a transaction of this server's own (MariaDB)
-	ClassStopped    Class = "stopped"    // threads off without an error: taken for a deliberate stop
-	// What this server's own files, disk and settings do to replication.
+	ClassErrant     Class = "errant"     // an errant transaction blocks the SQL thread (MariaDB)
+	ClassStopped    Class = "stopped"    // threads stopped without an error, presumably on purpose
+	// The next three are caused by the server's own files, disk and settings.
 	ClassRelayLog      Class = "relay-log"
 	ClassResource      Class = "resource"
 	ClassConfiguration Class = "configuration"
@@ -28,21 +28,23 @@ const (
 	ClassUnknown       Class = "unknown"
 )
 
-// NeedsRebuild says that the class is cured by a rebuild, and mostly by nothing milder.
+// NeedsRebuild reports whether a rebuild fixes faults of this class. Usually nothing less does.
 func (c Class) NeedsRebuild() bool {
 	return c == ClassDivergent || c == ClassPurged || c == ClassErrant
 }
 
-// Classes are all classes, for metrics and for checking configuration.
+// Classes returns all classes, for metrics and configuration validation.
 func Classes() []Class {
-	return []Class{ClassHealthy, ClassLagging, ClassTransient, ClassCredential, ClassDivergent,
-		ClassPurged, ClassErrant, ClassStopped, ClassRelayLog, ClassResource, ClassConfiguration, ClassUnreachable, ClassUnknown}
+	return []Class{
+		ClassHealthy, ClassLagging, ClassTransient, ClassCredential, ClassDivergent, ClassPurged, ClassErrant,
+		ClassStopped, ClassRelayLog, ClassResource, ClassConfiguration, ClassUnreachable, ClassUnknown,
+	}
 }
 
-// Health is one word for the status table.
+// Health is a node's one-word summary in the status table.
 type Health string
 
-// The words of the status table.
+// The values of Health.
 const (
 	HealthHealthy     Health = "healthy"
 	HealthLagging     Health = "lagging"
@@ -61,38 +63,42 @@ func (c Class) health() Health {
 	return HealthBroken
 }
 
-// class is that of its fault; empty before the first look.
+// class returns the class of the node's fault. It is empty before the first probe.
 func (s State) class() Class {
 	if fault := s.Fault(); fault.ID != "" {
-		return fault.ID.row().class
+		return fault.ID.spec().class
 	}
 	return ClassHealthy
 }
 
-// Health is the severity of the gravest condition that has one.
+// Health returns the health implied by the most severe condition that affects it.
 func (s State) Health() Health {
 	for _, c := range s.Conditions {
-		switch r := c.ID.row(); {
-		case s.spares(c):
-		case r.health != byClass:
-			return r.health
-		case r.class != noClass:
-			return r.class.health()
+		if s.exemptFrom(c) {
+			continue
+		}
+
+		spec := c.ID.spec()
+		if spec.health != healthFromClass {
+			return spec.health
+		}
+		if spec.class != noClass {
+			return spec.class.health()
 		}
 	}
 	return HealthHealthy
 }
 
-// Cause is what a record keeps of the state.
+// Cause returns the summary of the state that a history record stores.
 func (s State) Cause() Cause {
 	c := Cause{Class: s.class(), Reason: s.MainCondition().ID.reason(), Since: s.Since}
-	if !s.deciding().Is(DataFault | between) {
+	if !s.decidingCondition().Is(DataFault | betweenRoles) {
 		c.GTID = s.Find(ThreadFault).GTID
 	}
 	return c
 }
 
-// Message are its class, and its reason where that says more: "divergent (row-missing)", "purged".
+// Message returns the class, plus the reason if that differs: "divergent (row-missing)", "purged".
 func (c Cause) Message() string {
 	if c.Reason == "" || string(c.Reason) == string(c.Class) {
 		return string(c.Class)
@@ -100,7 +106,7 @@ func (c Cause) Message() string {
 	return fmt.Sprintf("%s (%s)", c.Class, c.Reason)
 }
 
-// Cause is why a rebuild was begun.
+// Cause is the fault for which a rebuild was started.
 type Cause struct {
 	Class  Class `json:"class" tell:"always,all"`
 	Reason ID    `json:"reason" tell:"always,all"`
@@ -111,53 +117,66 @@ type Cause struct {
 	Since Stamp `json:"since"`
 }
 
-// Same says that two causes are the same fault, whenever each began.
+// Same reports whether two causes are the same fault, ignoring their start times.
 func (c Cause) Same(o Cause) bool {
 	return c.Class == o.Class && c.Reason == o.Reason && c.GTID == o.GTID
 }
 
-// Diagnosis is a state as `plan` shows it, and as sidecars of earlier releases go by it.
+// Diagnosis is a state as `resilver plan` shows it. Sidecars of older releases base their decisions on it.
 type Diagnosis struct {
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason" tell:"always"`
 	Detail string `json:"detail" tell:"always"` // it may quote the server
-	Hint   string `json:"cure" tell:"always"`   // what ends it where nothing is done by itself
+	Hint   string `json:"cure" tell:"always"`   // the manual fix, if there is no automatic one
 	Since  Stamp  `json:"since"`
-	// Escalation is what is tried against the fault, in which order.
+	// Escalation lists the remedies for the fault in escalation order.
 	Escalation string `json:"ladder" tell:"always"`
 	Evidence   struct {
 		GTID string `json:"gtid"`
 	} `json:"evidence" tell:"-"`
 }
 
-// Diagnose is the diagnosis of a state with that outlook. What guards refuse, a plan says itself.
+// Diagnose summarises a state and its outlook. It omits failed safety checks, which the plan lists
+// separately.
 func Diagnose(node string, s State, outlook []Condition) Diagnosis {
-	if (State{Conditions: outlook}).Is(refusal) {
+	if (State{Conditions: outlook}).Is(blockedByGuard) {
 		outlook = []Condition{{ID: Undecided}}
 	}
-	c := s.Cause()
-	d := Diagnosis{Class: c.Class, Reason: c.Reason, Detail: s.Describe().Detail, Hint: s.DescribeNode(node, outlook...).Hint, Since: s.Since, Escalation: s.Escalation.Summary()}
-	switch d.Evidence.GTID = c.GTID; {
-	case d.Detail != "" || !s.CaughtUp():
-	case s.sourced:
-		d.Detail = Condition{ID: HealthyReplica}.Message()
-	default:
-		d.Detail = Condition{ID: HealthyPrimary}.Message()
+
+	cause := s.Cause()
+	d := Diagnosis{
+		Class:      cause.Class,
+		Reason:     cause.Reason,
+		Detail:     s.Describe().Detail,
+		Hint:       s.DescribeNode(node, outlook...).Hint,
+		Since:      s.Since,
+		Escalation: s.Escalation.Summary(),
+	}
+	d.Evidence.GTID = cause.GTID
+
+	if d.Detail == "" && s.CaughtUp() {
+		healthy := HealthyPrimary
+		if s.hasSource {
+			healthy = HealthyReplica
+		}
+		d.Detail = Condition{ID: healthy}.Message()
 	}
 	return d
 }
 
-// ConditionDoc is what the manual says of a condition.
+// ConditionDoc is the manual's entry for a condition.
 type ConditionDoc struct {
-	ID, Reason ID // the reason is empty where it gives none
-	Class      Class
-	Remedies   []Remedy
+	ID       ID
+	Reason   ID // empty if the condition has none
+	Class    Class
+	Remedies []Remedy
 }
 
-// ConditionDocs are the manual's rows, the graver the later.
-func ConditionDocs() (out []ConditionDoc) {
-	for _, r := range table {
-		out = append(out, ConditionDoc{r.id, r.id.reason(), r.class, r.cures})
+// ConditionDocs returns the manual's entries, from least to most severe.
+func ConditionDocs() []ConditionDoc {
+	var entries []ConditionDoc
+	for _, spec := range conditionTable {
+		entries = append(entries, ConditionDoc{ID: spec.id, Reason: spec.id.reason(), Class: spec.class, Remedies: spec.remedies})
 	}
-	return out
+	return entries
 }

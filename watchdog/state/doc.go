@@ -1,21 +1,20 @@
-// Package state says what a node is: its role, its health, and all conditions that it is in.
-// Assess makes that one value of a look at the server, the reports of the others, the group's
-// record and a Memory. Who decides asks the value what it forbids (State.May) or which cure has
-// its turn; class and reason are made of it for who speaks, and decide nothing.
+// Package state determines a node's role, health and conditions.
 //
-// Where to look:
-//   - state.go: the value, and what can be asked of it. conditiontable.go has a line for each
-//     condition: what it forbids, which cures it has, as what it is offered, and its words.
-//   - assess.go: the pass. look.go: what one look shows, with errortable.go and errors_*.go for
-//     the numbers of errors, and surroundings.go for disks and managers. fault.go and lag.go: what
-//     it means after the looks before. between.go: a server between two roles. ladder.go: which
-//     cure has its turn.
-//   - report.go: what a node tells the others; view.go: the cluster by these reports; told.go:
-//     the state of another node, heard or asked, also of an earlier release.
-//   - role.go, primary.go, promotion.go: who the primary is, by reports and by the group's record.
-//   - serving.go: what load balancers are told; writes.go: where writes go; words.go: a state
-//     in words; diagnosis.go: as class, reason and health.
+// [Assess] builds a [State] from an observation of mysqld, the other nodes' reports, the Raft record and a
+// [Memory] of earlier passes. Decisions ask the state what the node may be used for ([State.May]) and which
+// remedy is next. Class, reason and health are derived for display, metrics and records.
 //
-// All of it is pure: values in, value out, no I/O and no clock but the now that it is given. It
-// weighs no guard and chooses no donor: that is package watchdog.
+// The package does no I/O and reads no clock. It does not evaluate safety checks or choose donors; package
+// watchdog does. Of this module it imports only config/quote and config/size.
+//
+// Start with state.go, condition.go and conditiontable.go. Then:
+//   - assess.go runs one pass.
+//   - detect.go interprets one observation, using errortable.go, errors_*.go and host.go.
+//   - fault.go and lag.go track faults and lag over time, and escalation.go picks the next remedy.
+//   - topology.go detects servers that are out of place after a change of primary.
+//   - report.go, view.go and peer.go exchange states between sidecars, including older releases.
+//   - role.go, primary.go and promotion.go determine the primary.
+//   - rolechange.go and failover.go define the records of switchovers and failovers.
+//   - serving.go answers load balancers, and writes.go explains where writes go.
+//   - message.go renders a state as text, and diagnosis.go as class, reason and health.
 package state

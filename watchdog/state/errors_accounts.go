@@ -1,25 +1,85 @@
 package state
 
-// accountErrors are of appliers that met other accounts and rights than the source's.
+// accountErrors are SQL thread errors caused by accounts or privileges that differ from the source's.
 var accountErrors = []errorRow{
-	{applier, either, 1396, "", AccountMismatch, observed, "an account to create already exists, or one to alter or drop is missing"},
-	{applier, mysql, 1410, "", AccountMismatch, observed, "the account of a GRANT is missing"},
-	{applier, mariadb, 1133, "", AccountMismatch, observed, "the account of a GRANT is missing"},
-	{applier, either, 1141, "", AccountMismatch, observed, "a privilege to revoke is missing"},
-	{applier, either, 1147, "", AccountMismatch, observed, "a privilege on a table to revoke is missing"},
-	{applier, either, 1403, "", AccountMismatch, observed, "a privilege on a procedure to revoke is missing"},
-	{applier, either, 1269, "", AccountMismatch, observed, "the account of a REVOKE is missing"},
-	{applier, either, 1449, "", AccountMismatch, listed, "the definer of a view or stored program is missing"},
-	{applier, mysql, 3162, "", AccountMismatch, listed, "an account is missing"},
-	{applier, mysql, 3163, "", AccountMismatch, listed, "an account to create already exists"},
-	{applier, mysql, 3523, "", AccountMismatch, observed, "a role is missing"},
-	{applier, mysql, 3530, "", AccountMismatch, listed, "a role was not granted on the replica"},
-	{applier, mysql, 4006, "", AccountMismatch, listed, "an account to drop is a definer on the replica"},
-	{applier, mariadb, 1959, "", AccountMismatch, observed, "a role is missing"},
-	{applier, mariadb, 1961, "", AccountMismatch, listed, "a role cannot be granted on the replica"},
-	{applier, mariadb, 1962, "", AccountMismatch, listed, "a role cannot be revoked on the replica"},
-	{applier, mariadb, 1973, "", AccountMismatch, listed, "an account to create already exists"},
-	{applier, mariadb, 1974, "", AccountMismatch, listed, "an account to drop is missing"},
-	{applier, mariadb, 1975, "", AccountMismatch, listed, "a role to create already exists"},
-	{applier, mariadb, 1976, "", AccountMismatch, listed, "a role to drop is missing"},
+	{
+		errno: 1396, thread: applier, engine: anyEngine, reason: AccountMismatch, reproduced: true,
+		description: "an account to create already exists, or one to alter or drop is missing",
+	},
+	{
+		errno: 1410, thread: applier, engine: mysql, reason: AccountMismatch, reproduced: true,
+		description: "the account of a GRANT is missing",
+	},
+	{
+		errno: 1133, thread: applier, engine: mariadb, reason: AccountMismatch, reproduced: true,
+		description: "the account of a GRANT is missing",
+	},
+	{
+		errno: 1141, thread: applier, engine: anyEngine, reason: AccountMismatch, reproduced: true,
+		description: "a privilege to revoke is missing",
+	},
+	{
+		errno: 1147, thread: applier, engine: anyEngine, reason: AccountMismatch, reproduced: true,
+		description: "a privilege on a table to revoke is missing",
+	},
+	{
+		errno: 1403, thread: applier, engine: anyEngine, reason: AccountMismatch, reproduced: true,
+		description: "a privilege on a procedure to revoke is missing",
+	},
+	{
+		errno: 1269, thread: applier, engine: anyEngine, reason: AccountMismatch, reproduced: true,
+		description: "the account of a REVOKE is missing",
+	},
+	{
+		errno: 1449, thread: applier, engine: anyEngine, reason: AccountMismatch,
+		description: "the definer of a view or stored program is missing",
+	},
+	{
+		errno: 3162, thread: applier, engine: mysql, reason: AccountMismatch,
+		description: "an account is missing",
+	},
+	{
+		errno: 3163, thread: applier, engine: mysql, reason: AccountMismatch,
+		description: "an account to create already exists",
+	},
+	{
+		errno: 3523, thread: applier, engine: mysql, reason: AccountMismatch, reproduced: true,
+		description: "a role is missing",
+	},
+	{
+		errno: 3530, thread: applier, engine: mysql, reason: AccountMismatch,
+		description: "a role was not granted on the replica",
+	},
+	{
+		errno: 4006, thread: applier, engine: mysql, reason: AccountMismatch,
+		description: "an account to drop is a definer on the replica",
+	},
+	{
+		errno: 1959, thread: applier, engine: mariadb, reason: AccountMismatch, reproduced: true,
+		description: "a role is missing",
+	},
+	{
+		errno: 1961, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "a role cannot be granted on the replica",
+	},
+	{
+		errno: 1962, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "a role cannot be revoked on the replica",
+	},
+	{
+		errno: 1973, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "an account to create already exists",
+	},
+	{
+		errno: 1974, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "an account to drop is missing",
+	},
+	{
+		errno: 1975, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "a role to create already exists",
+	},
+	{
+		errno: 1976, thread: applier, engine: mariadb, reason: AccountMismatch,
+		description: "a role to drop is missing",
+	},
 }

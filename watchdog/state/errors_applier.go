@@ -1,100 +1,370 @@
 package state
 
-// applierErrors are of appliers that stopped for another reason than the data: one
-// that passes, their files, or this server.
+// applierErrors are SQL thread errors unrelated to data drift: transient failures, damaged files, and the
+// replica's own resources and settings.
 var applierErrors = []errorRow{
-	{applier, either, 1205, "", LockWait, observed, "a local session holds a row lock until the retries run out"},
-	{applier, either, 1213, "", LockWait, observed, "a deadlock with a local session"},
-	{applier, either, 1020, "", LockWait, listed, "a local session changed the row concurrently"},
-	{applier, either, 1206, "", LockWait, listed, "the lock table is full"},
-	{applier, either, 1614, "", LockWait, listed, "a deadlock with a local session"},
-	{applier, either, 1613, "", LockWait, listed, "an XA transaction took too long"},
-	{applier, either, 1689, "", LockWait, listed, "a wait for a lock was interrupted"},
-	{applier, mysql, 3058, "", LockWait, listed, "a deadlock with a local session"},
-	{applier, mysql, 3572, "", LockWait, listed, "a NOWAIT lock was unavailable"},
-	{applier, either, 1297, "", LockWait, listed, "a storage engine has a temporary error"},
-	{applier, either, 1412, "", LockWait, listed, "the table definition changed concurrently"},
+	{
+		errno: 1205, thread: applier, engine: anyEngine, reason: LockWait, reproduced: true,
+		description: "a local session holds a row lock until the retries run out",
+	},
+	{
+		errno: 1213, thread: applier, engine: anyEngine, reason: LockWait, reproduced: true,
+		description: "a deadlock with a local session",
+	},
+	{
+		errno: 1020, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "a local session changed the row concurrently",
+	},
+	{
+		errno: 1206, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "the lock table is full",
+	},
+	{
+		errno: 1614, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "a deadlock with a local session",
+	},
+	{
+		errno: 1613, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "an XA transaction took too long",
+	},
+	{
+		errno: 1689, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "a wait for a lock was interrupted",
+	},
+	{
+		errno: 3058, thread: applier, engine: mysql, reason: LockWait,
+		description: "a deadlock with a local session",
+	},
+	{
+		errno: 3572, thread: applier, engine: mysql, reason: LockWait,
+		description: "a NOWAIT lock was unavailable",
+	},
+	{
+		errno: 1297, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "a storage engine has a temporary error",
+	},
+	{
+		errno: 1412, thread: applier, engine: anyEngine, reason: LockWait,
+		description: "the table definition changed concurrently",
+	},
 
-	{applier, mysql, 1756, "", ApplierKilled, observed, "KILL of the coordinator or a worker"},
-	{applier, either, 1317, "", ApplierKilled, observed, "KILL of a worker"},
-	{applier, mariadb, 1927, "", ApplierKilled, observed, "KILL of the SQL thread"},
-	{applier, mariadb, 1964, "", ApplierKilled, observed, "an earlier transaction was interrupted"},
-	{applier, either, 3030, "", ApplierKilled, listed, "an earlier transaction was interrupted"},
-	{applier, either, 1053, "", Interrupted, listed, "the server was shutting down"},
-	{applier, either, 1158, "", Interrupted, listed, "a storage engine lost its connection"},
-	{applier, either, 1159, "", Interrupted, listed, "a storage engine lost its connection"},
-	{applier, either, 1160, "", Interrupted, listed, "a storage engine lost its connection"},
-	{applier, either, 1161, "", Interrupted, listed, "a storage engine lost its connection"},
-	{applier, either, 1429, "", Interrupted, listed, "a storage engine cannot reach another server"},
-	{applier, either, 2013, "", Interrupted, listed, "a storage engine lost its connection"},
-	{applier, mariadb, 12701, "", Interrupted, listed, "Spider cannot reach another server"},
-	{applier, mariadb, 1969, "", Interrupted, listed, "the statement took longer than max_statement_time"},
-	{applier, mariadb, 4192, "", Interrupted, listed, "an event took longer than slave_max_statement_time"},
-	{applier, mysql, 3024, "", Interrupted, listed, "the statement took longer than max_execution_time"},
-	{applier, mysql, 3100, "", Interrupted, listed, "a plugin refused the commit, as semi-sync does while it stops"},
-	{applier, mysql, 3101, "", Interrupted, listed, "a plugin had the transaction rolled back"},
+	{
+		errno: 1756, thread: applier, engine: mysql, reason: ApplierKilled, reproduced: true,
+		description: "KILL of the coordinator or a worker",
+	},
+	{
+		errno: 1317, thread: applier, engine: anyEngine, reason: ApplierKilled, reproduced: true,
+		description: "KILL of a worker",
+	},
+	{
+		errno: 1927, thread: applier, engine: mariadb, reason: ApplierKilled, reproduced: true,
+		description: "KILL of the SQL thread",
+	},
+	{
+		errno: 1964, thread: applier, engine: mariadb, reason: ApplierKilled, reproduced: true,
+		description: "an earlier transaction was interrupted",
+	},
+	{
+		errno: 3030, thread: applier, engine: anyEngine, reason: ApplierKilled,
+		description: "an earlier transaction was interrupted",
+	},
+	{
+		errno: 1053, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "the server was shutting down",
+	},
+	{
+		errno: 1158, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine lost its connection",
+	},
+	{
+		errno: 1159, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine lost its connection",
+	},
+	{
+		errno: 1160, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine lost its connection",
+	},
+	{
+		errno: 1161, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine lost its connection",
+	},
+	{
+		errno: 1429, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine cannot reach another server",
+	},
+	{
+		errno: 2013, thread: applier, engine: anyEngine, reason: Interrupted,
+		description: "a storage engine lost its connection",
+	},
+	{
+		errno: 12701, thread: applier, engine: mariadb, reason: Interrupted,
+		description: "Spider cannot reach another server",
+	},
+	{
+		errno: 1969, thread: applier, engine: mariadb, reason: Interrupted,
+		description: "the statement took longer than max_statement_time",
+	},
+	{
+		errno: 4192, thread: applier, engine: mariadb, reason: Interrupted,
+		description: "an event took longer than slave_max_statement_time",
+	},
+	{
+		errno: 3024, thread: applier, engine: mysql, reason: Interrupted,
+		description: "the statement took longer than max_execution_time",
+	},
+	{
+		errno: 3100, thread: applier, engine: mysql, reason: Interrupted,
+		description: "a plugin refused the commit, as semi-sync does while it stops",
+	},
+	{
+		errno: 3101, thread: applier, engine: mysql, reason: Interrupted,
+		description: "a plugin had the transaction rolled back",
+	},
 
-	{applier, either, 1114, "", Resource, observed, "the disk or the table is full"},
-	{applier, either, 1021, "", Resource, listed, "the disk is full"},
-	{applier, either, 1026, "", Resource, listed, "a file cannot be written"},
-	{applier, either, 1037, "", Resource, listed, "out of memory"},
-	{applier, either, 1038, "", Resource, listed, "out of memory for sorting"},
-	{applier, either, 1041, "", Resource, listed, "out of memory"},
-	{applier, either, 1135, "", Resource, listed, "no thread can be created"},
-	{applier, either, 1197, "", Configuration, listed, "max_binlog_cache_size is smaller than the source's"},
-	{applier, either, 1705, "", Configuration, listed, "max_binlog_stmt_cache_size is smaller than the source's"},
-	{applier, mysql, 3675, "", Resource, listed, "the disk is full"},
+	{
+		errno: 1114, thread: applier, engine: anyEngine, reason: Resource, reproduced: true,
+		description: "the disk or the table is full",
+	},
+	{
+		errno: 1021, thread: applier, engine: anyEngine, reason: Resource,
+		description: "the disk is full",
+	},
+	{
+		errno: 1026, thread: applier, engine: anyEngine, reason: Resource,
+		description: "a file cannot be written",
+	},
+	{
+		errno: 1037, thread: applier, engine: anyEngine, reason: Resource,
+		description: "out of memory",
+	},
+	{
+		errno: 1038, thread: applier, engine: anyEngine, reason: Resource,
+		description: "out of memory for sorting",
+	},
+	{
+		errno: 1041, thread: applier, engine: anyEngine, reason: Resource,
+		description: "out of memory",
+	},
+	{
+		errno: 1135, thread: applier, engine: anyEngine, reason: Resource,
+		description: "no thread can be created",
+	},
+	{
+		errno: 1197, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "max_binlog_cache_size is smaller than the source's",
+	},
+	{
+		errno: 1705, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "max_binlog_stmt_cache_size is smaller than the source's",
+	},
+	{
+		errno: 3675, thread: applier, engine: mysql, reason: Resource,
+		description: "the disk is full",
+	},
 
-	{applier, either, 1812, "", TablespaceMissing, observed, "a table's file is missing or cannot be read"},
-	{applier, either, 1814, "", TablespaceMissing, listed, "a table's file was discarded"},
-	{applier, mariadb, 1030, "194", TablespaceMissing, observed, "a table's file is missing or cannot be read"},
-	{applier, either, 1877, "", TableCorrupt, observed, "a page of a table is corrupt"},
-	{applier, either, 1034, "", TableCorrupt, listed, "an index file is corrupt"},
-	{applier, either, 1035, "", TableCorrupt, listed, "an index file is corrupt"},
-	{applier, either, 1194, "", TableCorrupt, listed, "a table is marked as crashed"},
-	{applier, either, 1195, "", TableCorrupt, listed, "a table is marked as crashed"},
-	{applier, either, 1712, "", TableCorrupt, listed, "an index is corrupt"},
-	{applier, either, 1817, "", TableCorrupt, listed, "an index is corrupt"},
-	{applier, either, 1728, "", TableCorrupt, listed, "a system table is corrupt"},
-	{applier, mariadb, 1942, "", PositionTable, observed, "mysql.gtid_slave_pos cannot be written"},
-	{applier, mariadb, 1946, "", PositionTable, listed, "mysql.gtid_slave_pos cannot be read"},
-	{applier, mariadb, 1940, "", PositionTable, listed, "mysql.gtid_slave_pos cannot be read"},
+	{
+		errno: 1812, thread: applier, engine: anyEngine, reason: TablespaceMissing, reproduced: true,
+		description: "a table's file is missing or cannot be read",
+	},
+	{
+		errno: 1814, thread: applier, engine: anyEngine, reason: TablespaceMissing,
+		description: "a table's file was discarded",
+	},
+	{
+		errno: 1030, thread: applier, engine: mariadb, reason: TablespaceMissing, reproduced: true,
+		text:        "194",
+		description: "a table's file is missing or cannot be read",
+	},
+	{
+		errno: 1877, thread: applier, engine: anyEngine, reason: TableCorrupt, reproduced: true,
+		description: "a page of a table is corrupt",
+	},
+	{
+		errno: 1034, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "an index file is corrupt",
+	},
+	{
+		errno: 1035, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "an index file is corrupt",
+	},
+	{
+		errno: 1194, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "a table is marked as crashed",
+	},
+	{
+		errno: 1195, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "a table is marked as crashed",
+	},
+	{
+		errno: 1712, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "an index is corrupt",
+	},
+	{
+		errno: 1817, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "an index is corrupt",
+	},
+	{
+		errno: 1728, thread: applier, engine: anyEngine, reason: TableCorrupt,
+		description: "a system table is corrupt",
+	},
+	{
+		errno: 1942, thread: applier, engine: mariadb, reason: PositionTable, reproduced: true,
+		description: "mysql.gtid_slave_pos cannot be written",
+	},
+	{
+		errno: 1946, thread: applier, engine: mariadb, reason: PositionTable,
+		description: "mysql.gtid_slave_pos cannot be read",
+	},
+	{
+		errno: 1940, thread: applier, engine: mariadb, reason: PositionTable,
+		description: "mysql.gtid_slave_pos cannot be read",
+	},
 
-	{applier, mysql, 13121, "", RelayLog, observed, "a relay log is corrupt or gone"},
-	{applier, mariadb, 1594, "", RelayLog, observed, "a relay log is corrupt or gone"},
-	{applier, mysql, 3649, "", RelayLog, listed, "a part of a JSON value arrived corrupt"},
-	{applier, mysql, 13117, "log", RelayLog, observed, "a relay log or its index is missing"},
-	{applier, mariadb, 1593, "log", RelayLog, observed, "a relay log is missing"},
-	{applier, mysql, 13124, "", RelayLog, observed, "the relay log metadata cannot be read"},
-	{applier, either, 1872, "", RelayLog, observed, "the relay log metadata cannot be read"},
-	{applier, either, 1871, "", RelayLog, listed, "the source connection metadata cannot be read"},
-	{applier, either, 1201, "", RelayLog, observed, "the source connection metadata cannot be read"},
-	{applier, either, 1380, "", RelayLog, listed, "the relay log position does not exist"},
-	{applier, either, 1610, "", RelayLog, listed, "an event in the relay log is corrupt"},
-	{applier, either, 1744, "", RelayLog, listed, "an event in the relay log is corrupt"},
-	{applier, mysql, 1803, "", RelayLog, listed, "parallel workers were at different positions when mysqld crashed"},
+	{
+		errno: 13121, thread: applier, engine: mysql, reason: RelayLog, reproduced: true,
+		description: "a relay log is corrupt or gone",
+	},
+	{
+		errno: 1594, thread: applier, engine: mariadb, reason: RelayLog, reproduced: true,
+		description: "a relay log is corrupt or gone",
+	},
+	{
+		errno: 3649, thread: applier, engine: mysql, reason: RelayLog,
+		description: "a part of a JSON value arrived corrupt",
+	},
+	{
+		errno: 13117, thread: applier, engine: mysql, reason: RelayLog, reproduced: true,
+		text:        "log",
+		description: "a relay log or its index is missing",
+	},
+	{
+		errno: 1593, thread: applier, engine: mariadb, reason: RelayLog, reproduced: true,
+		text:        "log",
+		description: "a relay log is missing",
+	},
+	{
+		errno: 13124, thread: applier, engine: mysql, reason: RelayLog, reproduced: true,
+		description: "the relay log metadata cannot be read",
+	},
+	{
+		errno: 1872, thread: applier, engine: anyEngine, reason: RelayLog, reproduced: true,
+		description: "the relay log metadata cannot be read",
+	},
+	{
+		errno: 1871, thread: applier, engine: anyEngine, reason: RelayLog,
+		description: "the source connection metadata cannot be read",
+	},
+	{
+		errno: 1201, thread: applier, engine: anyEngine, reason: RelayLog, reproduced: true,
+		description: "the source connection metadata cannot be read",
+	},
+	{
+		errno: 1380, thread: applier, engine: anyEngine, reason: RelayLog,
+		description: "the relay log position does not exist",
+	},
+	{
+		errno: 1610, thread: applier, engine: anyEngine, reason: RelayLog,
+		description: "an event in the relay log is corrupt",
+	},
+	{
+		errno: 1744, thread: applier, engine: anyEngine, reason: RelayLog,
+		description: "an event in the relay log is corrupt",
+	},
+	{
+		errno: 1803, thread: applier, engine: mysql, reason: RelayLog,
+		description: "parallel workers were at different positions when mysqld crashed",
+	},
 
-	{applier, either, 1064, "", FeatureMissing, listed, "the replica is too old for a statement"},
-	{applier, either, 1115, "", FeatureMissing, listed, "the replica lacks a character set"},
-	{applier, either, 1273, "", FeatureMissing, listed, "the replica lacks a collation"},
-	{applier, either, 1193, "", FeatureMissing, listed, "the replica lacks a variable"},
-	{applier, either, 1126, "", FeatureMissing, listed, "the replica lacks a library"},
-	{applier, either, 1286, "", FeatureMissing, listed, "the replica lacks a storage engine"},
-	{applier, either, 1289, "", FeatureMissing, listed, "the replica lacks a feature"},
-	{applier, either, 1298, "", FeatureMissing, listed, "the replica lacks a time zone"},
-	{applier, either, 1524, "", FeatureMissing, listed, "the replica lacks a plugin"},
-	{applier, mariadb, 4182, "", FeatureMissing, listed, "the replica has a storage engine turned off"},
-	{applier, mariadb, 4185, "", FeatureMissing, listed, "the replica lacks a plugin for compression"},
-	{applier, either, 1290, "", Configuration, listed, "an option of the replica forbids the statement"},
-	{applier, either, 1874, "", Configuration, listed, "innodb_read_only or innodb_force_recovery is set on the replica"},
-	{applier, mysql, 1881, "", Configuration, listed, "innodb_force_recovery is set on the replica"},
-	{applier, either, 1755, "", Configuration, listed, "an event cannot be applied in parallel; set one worker"},
-	{applier, mysql, 1864, "", Configuration, listed, "an event is larger than replica_pending_jobs_size_max"},
-	{applier, either, 1153, "", Configuration, listed, "an event is larger than max_allowed_packet"},
-	{applier, mysql, 3098, "", Configuration, listed, "a plugin rejects the table"},
-	{applier, mysql, 3750, "", Configuration, listed, "sql_require_primary_key is set on the replica"},
-	{applier, mysql, 13149, "", Configuration, listed, "the source writes transactions without GTIDs"},
-	{applier, mysql, 13150, "", Configuration, listed, "gtid_mode is off on the replica"},
-	{applier, either, 1142, "", Configuration, listed, "PRIVILEGE_CHECKS_USER lacks a privilege"},
-	{applier, either, 1227, "", Configuration, listed, "PRIVILEGE_CHECKS_USER lacks a privilege"},
+	{
+		errno: 1064, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica is too old for a statement",
+	},
+	{
+		errno: 1115, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a character set",
+	},
+	{
+		errno: 1273, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a collation",
+	},
+	{
+		errno: 1193, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a variable",
+	},
+	{
+		errno: 1126, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a library",
+	},
+	{
+		errno: 1286, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a storage engine",
+	},
+	{
+		errno: 1289, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a feature",
+	},
+	{
+		errno: 1298, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a time zone",
+	},
+	{
+		errno: 1524, thread: applier, engine: anyEngine, reason: FeatureMissing,
+		description: "the replica lacks a plugin",
+	},
+	{
+		errno: 4182, thread: applier, engine: mariadb, reason: FeatureMissing,
+		description: "the replica has a storage engine turned off",
+	},
+	{
+		errno: 4185, thread: applier, engine: mariadb, reason: FeatureMissing,
+		description: "the replica lacks a plugin for compression",
+	},
+	{
+		errno: 1290, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "an option of the replica forbids the statement",
+	},
+	{
+		errno: 1874, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "innodb_read_only or innodb_force_recovery is set on the replica",
+	},
+	{
+		errno: 1881, thread: applier, engine: mysql, reason: Configuration,
+		description: "innodb_force_recovery is set on the replica",
+	},
+	{
+		errno: 1755, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "an event cannot be applied in parallel; set one worker",
+	},
+	{
+		errno: 1864, thread: applier, engine: mysql, reason: Configuration,
+		description: "an event is larger than replica_pending_jobs_size_max",
+	},
+	{
+		errno: 1153, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "an event is larger than max_allowed_packet",
+	},
+	{
+		errno: 3098, thread: applier, engine: mysql, reason: Configuration,
+		description: "a plugin rejects the table",
+	},
+	{
+		errno: 3750, thread: applier, engine: mysql, reason: Configuration,
+		description: "sql_require_primary_key is set on the replica",
+	},
+	{
+		errno: 13149, thread: applier, engine: mysql, reason: Configuration,
+		description: "the source writes transactions without GTIDs",
+	},
+	{
+		errno: 13150, thread: applier, engine: mysql, reason: Configuration,
+		description: "gtid_mode is off on the replica",
+	},
+	{
+		errno: 1142, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "PRIVILEGE_CHECKS_USER lacks a privilege",
+	},
+	{
+		errno: 1227, thread: applier, engine: anyEngine, reason: Configuration,
+		description: "PRIVILEGE_CHECKS_USER lacks a privilege",
+	},
 }

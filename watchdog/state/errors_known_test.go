@@ -12,7 +12,7 @@ import (
 func TestErrorsAreServers(t *testing.T) {
 	for _, r := range errorTable() {
 		engines := []string{r.engine}
-		if r.engine == either {
+		if r.engine == anyEngine {
 			engines = []string{mysql, mariadb}
 		}
 		for _, engine := range engines {

@@ -7,62 +7,53 @@ import (
 	"strings"
 )
 
-// place is the thread that an error stands at. MySQL's coordinator and its
-// workers are one place, the applier.
-type place string
+// threadKind says where an error occurred. The receiver is the I/O thread. The applier is the SQL thread,
+// including MySQL's coordinator and workers.
+type threadKind string
 
 const (
-	receiver place = "receiver"
-	applier  place = "applier"
-	server   place = "server"
+	receiver threadKind = "receiver"
+	applier  threadKind = "applier"
+	server   threadKind = "server"
 )
 
-// The engines, as Observation.Flavor names them. An error of both has neither.
+// The values of [Observation.Flavor]. anyEngine marks an error that both engines have.
 const (
-	either  = ""
-	mysql   = "mysql"
-	mariadb = "mariadb"
+	anyEngine = ""
+	mysql     = "mysql"
+	mariadb   = "mariadb"
 )
 
-// Where a line of the error tables comes from.
-const (
-	observed = true  // the fault was brought about on a real server, and this number read
-	listed   = false // from the servers' own lists of errors, and of one kind with those seen
-)
-
-// errorRow is one error of a replication thread, and what it means. The first
-// that fits counts.
+// errorRow maps a replication error to a condition. The first matching row wins.
 type errorRow struct {
-	at     place
+	thread threadKind
 	engine string
 	errno  int
-	// text tells apart the meanings of one number. It is a part of the message that
-	// the servers do not translate, and empty where the number says enough.
+	// text distinguishes errors that share a number. It is an untranslated part of the message, or empty if the
+	// number is enough.
 	text   string
 	reason ID
-	seen   bool
-	when   string // what brings it about, for the manual
+	// reproduced is true if the error was provoked on a real server. The other rows come from the servers' error
+	// lists and resemble reproduced ones.
+	reproduced  bool
+	description string // the cause, for the manual
 }
 
-// errorTable is all that is known, of appliers and receivers.
+// errorTable returns all known replication errors in matching order.
 func errorTable() []errorRow {
-	var all []errorRow
-	for _, part := range [][]errorRow{rowErrors, definitionErrors, accountErrors, applierErrors, sourceErrors, receiverErrors} {
-		all = append(all, part...)
-	}
-	return all
+	return slices.Concat(rowErrors, definitionErrors, accountErrors, applierErrors, sourceErrors, receiverErrors)
 }
 
 var errorsByNumber = func() map[int][]errorRow {
-	by := map[int][]errorRow{}
+	index := map[int][]errorRow{}
 	for _, r := range errorTable() {
-		by[r.errno] = append(by[r.errno], r)
+		index[r.errno] = append(index[r.errno], r)
 	}
-	return by
+	return index
 }()
 
-// Texts of the operating system's errors: wrong ownership imitates missing tables
-// and damaged files, and a full disk imitates anything.
+// Operating system errors inside a message. Wrong file ownership looks like a missing table or a corrupt
+// file, and a full disk can look like any error.
 var (
 	ownershipText = regexp.MustCompile(`(?i)permission denied|must be writable|os error: 81\b|` +
 		`(errno|errcode|os errno|error)(:| number| -)? 13\b`)
@@ -70,26 +61,28 @@ var (
 		`(errno|errcode|os errno|error)(:| number| -)? 28\b`)
 )
 
-// rowOfError is the line of an error, nil where there is none.
-func rowOfError(engine string, at place, errno int, message string) *errorRow {
-	for i, r := range errorsByNumber[errno] {
-		if r.at == at && (r.engine == either || r.engine == engine) && strings.Contains(message, r.text) {
+// lookupError returns the first matching row, or nil.
+func lookupError(engine string, thread threadKind, errno int, message string) *errorRow {
+	for i, row := range errorsByNumber[errno] {
+		engineMatches := row.engine == anyEngine || row.engine == engine
+		if row.thread == thread && engineMatches && strings.Contains(message, row.text) {
 			return &errorsByNumber[errno][i]
 		}
 	}
 	return nil
 }
 
-// recognise gives an error of a replication thread its reason. It goes by the
-// number: messages are written in the language that the server is set to.
-func recognise(engine string, at place, errno int, message string) ID {
+// classifyError returns the condition for a replication error. It relies on the error number, because servers
+// localise their messages.
+func classifyError(engine string, thread threadKind, errno int, message string) ID {
 	reason := Unrecognised
-	if row := rowOfError(engine, at, errno, message); row != nil {
+	if row := lookupError(engine, thread, errno, message); row != nil {
 		reason = row.reason
 	}
 	if !reason.Is(FileFault) {
-		return reason // the message quotes statements, and with them the users' words
+		return reason // the message may quote user data that looks like an operating system error
 	}
+
 	switch {
 	case ownershipText.MatchString(message):
 		return Ownership
@@ -99,10 +92,10 @@ func recognise(engine string, at place, errno int, message string) ID {
 	return reason
 }
 
-// namedTable is a table in an error's message, which every language quotes alike.
+// namedTable matches 'schema.table', which is quoted the same way in every message language.
 var namedTable = regexp.MustCompile(`'([^' .]+\.[^' ]+)'`)
 
-// TableInError is the table that an error names, as schema.table; empty for none.
+// TableInError returns the schema.table that an error message names, or "".
 func TableInError(message string) string {
 	if m := namedTable.FindStringSubmatch(message); m != nil {
 		return m[1]
@@ -110,33 +103,46 @@ func TableInError(message string) string {
 	return ""
 }
 
-// changesRows is how appliers frame the error of a statement that changes rows, as
-// opposed to a row event or a definition. No language changes that part.
-var changesRows = regexp.MustCompile(`(?is) on query\. Default database: '.*?'\. Query: '\s*(?:/\*.*?\*/\s*)*(?:insert|replace|update|delete|load)\b`)
+// dmlErrorText matches the untranslated text around the error of a DML statement, as opposed to a row event
+// or DDL.
+var dmlErrorText = regexp.MustCompile(`(?is) on query\. Default database: '.*?'\. Query: '\s*(?:/\*.*?\*/\s*)*(?:insert|replace|update|delete|load)\b`)
 
-// IsDMLStatementError says that an applier stands at a statement that changes rows: only such
-// ones name temporary tables.
-func IsDMLStatementError(message string) bool { return changesRows.MatchString(message) }
+// IsDMLStatementError reports whether the SQL thread failed at a DML statement. Only such statements refer to
+// temporary tables.
+func IsDMLStatementError(message string) bool { return dmlErrorText.MatchString(message) }
 
-// ErrorDoc is what the manual says of an error number.
+// ErrorDoc is the manual's entry for a replication error.
 type ErrorDoc struct {
 	Errno       int
 	Thread      string // receiver | applier
 	Engine      string // empty: both
-	Text        string // what the message holds, where the number alone does not tell
+	Text        string // part of the message, if the number is ambiguous
 	Description string
 	Reason      ID
-	Observed    bool // brought about on a real server
+	Observed    bool // reproduced on a real server
 }
 
-// ErrorDocs are the manual's rows, by number.
+// ErrorDocs returns the manual's entries, sorted by error number.
 func ErrorDocs() []ErrorDoc {
-	var out []ErrorDoc
-	for _, r := range errorTable() {
-		out = append(out, ErrorDoc{r.errno, string(r.at), r.engine, r.text, r.when, r.reason, r.seen})
+	var entries []ErrorDoc
+	for _, row := range errorTable() {
+		entries = append(entries, ErrorDoc{
+			Errno:       row.errno,
+			Thread:      string(row.thread),
+			Engine:      row.engine,
+			Text:        row.text,
+			Description: row.description,
+			Reason:      row.reason,
+			Observed:    row.reproduced,
+		})
 	}
-	slices.SortStableFunc(out, func(a, b ErrorDoc) int {
-		return cmp.Or(cmp.Compare(a.Errno, b.Errno), strings.Compare(a.Thread, b.Thread), strings.Compare(a.Engine, b.Engine))
+
+	slices.SortStableFunc(entries, func(a, b ErrorDoc) int {
+		return cmp.Or(
+			cmp.Compare(a.Errno, b.Errno),
+			strings.Compare(a.Thread, b.Thread),
+			strings.Compare(a.Engine, b.Engine),
+		)
 	})
-	return out
+	return entries
 }

@@ -10,13 +10,13 @@ import (
 func TestErrorTable(t *testing.T) {
 	lines := map[string]bool{}
 	for _, r := range errorTable() {
-		key := fmt.Sprint(r.at, r.engine, r.errno, r.text)
-		if lines[key] || r.engine != either && lines[fmt.Sprint(r.at, either, r.errno, r.text)] {
-			t.Errorf("%d at the %s, %q, is there twice", r.errno, r.at, r.text)
+		key := fmt.Sprint(r.thread, r.engine, r.errno, r.text)
+		if lines[key] || r.engine != anyEngine && lines[fmt.Sprint(r.thread, anyEngine, r.errno, r.text)] {
+			t.Errorf("%d at the %s, %q, is there twice", r.errno, r.thread, r.text)
 		}
 		lines[key] = true
-		if !r.reason.Is(ThreadFault) || r.when == "" {
-			t.Errorf("%d at the %s: reason %q, %q", r.errno, r.at, r.reason, r.when)
+		if !r.reason.Is(ThreadFault) || r.description == "" {
+			t.Errorf("%d at the %s: reason %q, %q", r.errno, r.thread, r.reason, r.description)
 		}
 	}
 }
@@ -33,7 +33,7 @@ func TestDamagedLogsAreCopied(t *testing.T) {
 	} {
 		for engine, errno := range map[string]int{mysql: 13114, mariadb: 1236} {
 			message := "Got fatal error 1236 from source when reading data from binary log: '" + text + "; the first event '' at 4'"
-			if got := recognise(engine, receiver, errno, message); got != want {
+			if got := classifyError(engine, receiver, errno, message); got != want {
 				t.Errorf("%s, %s: %s, want %s", engine, text, got, want)
 			}
 		}

@@ -3,232 +3,268 @@ package state
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"time"
 )
 
-// How often a cure is tried before the next one has its turn, and how long the
-// tries wait: the first for a fault that clears by itself, each further one twice as
-// long. The last cure of a fault that no copy ends is tried for as long as it lasts.
+// A remedy is tried a limited number of times before the next one. The initial backoff gives the fault time
+// to clear, and doubles with each attempt. If a fault has no rebuild among its remedies, the last remedy
+// repeats indefinitely.
 const (
-	restartTries = 2
-	refetchTries = 2
-	firstCure    = 5 * time.Second
-	longestCure  = 2 * time.Minute
+	maxRestarts    = 2
+	maxRefetches   = 2
+	initialBackoff = 5 * time.Second
+	maxBackoff     = 2 * time.Minute
 )
 
-// Attempts are the cures that were tried against the present fault.
+// Attempts records the remedies attempted for the current fault.
 type Attempts struct {
-	Restart, Refetch int
-	Last             Stamp
-	// PostponedUntil then nobody looks again whether the cause of this fault is gone. Another
-	// one does not wait for that.
+	Restart int
+	Refetch int
+	Last    Stamp
+	// PostponedUntil is when to check again whether the cause of [Attempts.PostponedFault] has cleared. Other faults do not wait for
+	// it.
 	PostponedUntil Stamp
 	PostponedFault ID
 }
 
-// of is how often a cure was tried, and how often it is before the next one.
-func (t Attempts) of(r Remedy) (times, limit int) {
+// countAndLimit returns how often r was tried, and after how many attempts the next remedy takes over.
+func (t Attempts) countAndLimit(r Remedy) (count, limit int) {
 	switch r {
 	case RemedyRestart:
-		return t.Restart, restartTries
+		return t.Restart, maxRestarts
 	case RemedyRefetch:
-		return t.Refetch, refetchTries
+		return t.Refetch, maxRefetches
 	}
 	return 0, 1
 }
 
-// climb is the mildest of the cures that is not used up, and when it is due.
-func (t Attempts) climb(cures []Remedy, since time.Time) (Remedy, Stamp) {
-	for i, r := range cures {
-		times, limit := t.of(r)
-		if times >= limit && i < len(cures)-1 {
+// nextRemedy returns the first remedy with attempts left, or else the last one. Only restarts and refetches
+// have a due time.
+func (t Attempts) nextRemedy(remedies []Remedy, faultSince time.Time) (Remedy, Stamp) {
+	for i, remedy := range remedies {
+		count, limit := t.countAndLimit(remedy)
+		if count >= limit && i < len(remedies)-1 {
 			continue
 		}
-		if !r.Lightweight() {
-			return r, Stamp{}
+		if !remedy.Lightweight() {
+			return remedy, Stamp{}
 		}
-		from := since
+
+		from := faultSince
 		if t.Last.After(from) {
 			from = t.Last.Time
 		}
-		return r, StampOf(from.Add(min(firstCure<<min(times, 10), longestCure)))
+		backoff := min(initialBackoff<<min(count, 10), maxBackoff)
+		return remedy, StampOf(from.Add(backoff))
 	}
 	return RemedyWait, Stamp{}
 }
 
-// due is when a mild cure of a fault is tried that has its turn at a time.
-func (t Attempts) due(fault ID, turn Stamp) Stamp {
-	if t.PostponedFault == fault && !turn.IsZero() && t.PostponedUntil.After(turn.Time) {
+// afterPostponement delays a due time if the remedy for this fault was postponed beyond it.
+func (t Attempts) afterPostponement(fault ID, due Stamp) Stamp {
+	if t.PostponedFault == fault && !due.IsZero() && t.PostponedUntil.After(due.Time) {
 		return t.PostponedUntil
 	}
-	return turn
+	return due
 }
 
-// afterStall is when a receiver that was started anew is started again, each time twice as
-// late: a single event of a large row shows only once all of it is there.
-func (t Attempts) afterStall(turn Stamp) Stamp {
+// afterStall returns when to restart a stalled I/O thread again. The wait doubles each time, because a large
+// row event shows no progress until it has arrived completely.
+func (t Attempts) afterStall(due Stamp) Stamp {
 	if n := t.Restart + t.Refetch; n > 0 {
 		return StampOf(t.Last.Add(stallAfter << min(n, 7)))
 	}
-	return turn
+	return due
 }
 
-// Escalation is where a node stands on the ladder.
+// Escalation is a node's position in the escalation order.
 type Escalation struct {
-	// Remedies are what may end the fault without an operator, mildest first, Attempts how
-	// often each was tried. Remedy is the one whose turn it is, Due when it is tried.
-	Remedies []Remedy
+	Remedies []Remedy // all automatic remedies for the fault, least invasive first
 	Attempts Attempts
-	Remedy   Remedy
-	Due      Stamp
-	// RepointTo is the primary, where the server is to follow it and does not, by itself or not.
+	Remedy   Remedy // the next remedy
+	Due      Stamp  // when to try it
+	// RepointTo names the primary if the server needs repointing to it, whether automatically or manually.
 	RepointTo string
 }
 
-// deciding is the condition that says what is done; one without an id where nothing is to do.
-func (s State) deciding() Condition {
+// decidingCondition returns the condition that determines the remedy, or the zero Condition if there is
+// nothing to do.
+func (s State) decidingCondition() Condition {
 	return s.first(func(c Condition) bool {
-		return (c.ID.isFault() || c.ID.Remedies() != nil || c.Is(holds)) && !s.spares(c)
+		affectsRemedy := c.ID.isFault() || c.ID.Remedies() != nil || c.Is(blocksRemedies)
+		return affectsRemedy && !s.exemptFrom(c)
 	})
 }
 
-// setCures are the conditions that the values of policy.errors lead to.
-var setCures = map[Remedy]ID{RemedyWait: PolicyWait, RemedyRestart: PolicyRestart, RemedyRefetch: PolicyRefetch, RemedyRebuild: PolicyRebuild}
-
-// setCure finds what an operator has said of the cure of a fault: by policy.errors, or by
-// stopping a thread, which is then not started.
-func (m *faultMemory) setCure(s State, fault Condition, obs *Observation, errors map[int]Remedy, now time.Time) (is []Condition) {
-	// These two are read from the text of whatever number.
-	if id := setCures[errors[fault.Errno]]; id != "" && fault.Errno != 0 && fault.ID != Ownership && fault.ID != Resource {
-		is = append(is, Condition{ID: id, Errno: fault.Errno})
-	}
-	cures := s.With(is...).deciding().ID.Remedies()
-	if len(cures) > 0 && cures[0].Lightweight() && !obs.NeverStarted() && obs.Source().StoppedByOperator(now.Sub(m.fault.Time)) {
-		is = append(is, Condition{ID: StoppedByOperator})
-	}
-	return is
+// policyConditions maps the values of policy.errors to conditions.
+var policyConditions = map[Remedy]ID{
+	RemedyWait:    PolicyWait,
+	RemedyRestart: PolicyRestart,
+	RemedyRefetch: PolicyRefetch,
+	RemedyRebuild: PolicyRebuild,
 }
 
-// turn finds the cure whose turn it is, and since when it is called for.
-func (m *faultMemory) turn(s State, in *Inputs) State {
-	c := s.deciding()
-	cures := c.ID.Remedies()
+// operatorOverrides returns the conditions by which an operator overrides a fault's remedies: an entry in
+// policy.errors, or a manually stopped thread, which resilver does not restart.
+func (m *faultMemory) operatorOverrides(
+	s State, fault Condition, obs *Observation, policy map[int]Remedy, now time.Time,
+) []Condition {
+	var overrides []Condition
+
+	// Operating system errors are recognised by their text, so a policy for the number does not apply.
+	osError := fault.ID == Ownership || fault.ID == Resource
+	id := policyConditions[policy[fault.Errno]]
+	if id != "" && fault.Errno != 0 && !osError {
+		overrides = append(overrides, Condition{ID: id, Errno: fault.Errno})
+	}
+
+	remedies := s.With(overrides...).decidingCondition().ID.Remedies()
+	wouldRestart := len(remedies) > 0 && remedies[0].Lightweight()
+	if wouldRestart && !obs.NeverStarted() && obs.Source().StoppedByOperator(now.Sub(m.faultSince.Time)) {
+		overrides = append(overrides, Condition{ID: StoppedByOperator})
+	}
+	return overrides
+}
+
+// withEscalation sets the state's next remedy, and the time since which it has been needed.
+func (m *faultMemory) withEscalation(s State, in *Inputs) State {
+	c := s.decidingCondition()
+	remedies := c.ID.Remedies()
+
 	switch {
-	case s.CaughtUp() && cures == nil:
+	case s.CaughtUp() && remedies == nil:
 		s.Escalation = Escalation{Remedy: RemedyNone}
+
 	case c.Is(DataFault):
-		s.Since, s.Escalation.Remedies = c.Since, cures
-		s.Escalation.Remedy, _ = Attempts{}.climb(cures, c.Since.Time)
-	case c.Is(between) && !in.AutoRepoint:
-		s.Since, s.Escalation = c.Since, Escalation{Remedy: RemedyWait, RepointTo: c.Node}
-	case c.Is(between):
-		wait := in.RepointAfter
-		if len(ReplicasOf(in.View, in.View.Self)) > 0 { // these go first, or they would be left in a chain
-			wait *= 2
+		s.Since = c.Since
+		s.Escalation.Remedies = remedies
+		s.Escalation.Remedy, _ = Attempts{}.nextRemedy(remedies, c.Since.Time)
+
+	case c.Is(betweenRoles) && !in.AutoRepoint:
+		s.Since = c.Since
+		s.Escalation = Escalation{Remedy: RemedyWait, RepointTo: c.Node}
+
+	case c.Is(betweenRoles):
+		delay := in.RepointAfter
+		if len(ReplicasOf(in.View, in.View.Self)) > 0 {
+			delay *= 2 // this node's replicas must be repointed first, or they would stay chained to it
 		}
-		s.Since, s.Escalation = c.Since, Escalation{Remedies: cures, Remedy: RemedyRepoint, Due: StampOf(c.Since.Add(wait)), RepointTo: c.Node}
+		s.Since = c.Since
+		s.Escalation = Escalation{Remedies: remedies, Remedy: RemedyRepoint, Due: StampOf(c.Since.Add(delay)), RepointTo: c.Node}
+
 	default:
-		rung, due := m.tries.climb(cures, m.fault.Time)
-		if due = m.tries.due(s.Fault().ID, due); s.Fault().ID == Stalled {
-			due = m.tries.afterStall(due)
+		remedy, due := m.attempts.nextRemedy(remedies, m.faultSince.Time)
+		due = m.attempts.afterPostponement(s.Fault().ID, due)
+		if s.Fault().ID == Stalled {
+			due = m.attempts.afterStall(due)
 		}
-		s.Escalation = Escalation{Remedies: cures, Attempts: m.tries, Remedy: rung, Due: due}
+		s.Escalation = Escalation{Remedies: remedies, Attempts: m.attempts, Remedy: remedy, Due: due}
 	}
 	return s
 }
 
-// RecordAttempt notes that a cure has just been tried.
+// RecordAttempt records an attempt of a remedy.
 func (m *Memory) RecordAttempt(r Remedy, now time.Time) {
 	switch r {
 	case RemedyRestart:
-		m.replication.tries.Restart++
+		m.replication.attempts.Restart++
 	case RemedyRefetch:
-		m.replication.tries.Refetch++
+		m.replication.attempts.Refetch++
 	}
-	m.replication.tries.Last = StampOf(now)
+	m.replication.attempts.Last = StampOf(now)
 }
 
-// Postpone notes that the cause of a fault was still there.
+// Postpone delays the next attempt because the cause of the fault is still present.
 func (m *Memory) Postpone(fault ID, until time.Time) {
-	m.replication.tries.PostponedFault, m.replication.tries.PostponedUntil = fault, StampOf(until)
+	m.replication.attempts.PostponedFault = fault
+	m.replication.attempts.PostponedUntil = StampOf(until)
 }
 
-// Summary says in words what is tried against a fault, in which order; empty where
-// nothing is.
-func (d Escalation) Summary() (text string) {
-	for i, r := range d.Remedies {
+// Summary lists the remedies in order, with their attempt counts. It returns "" if there are none.
+func (t Escalation) Summary() (text string) {
+	for i, r := range t.Remedies {
 		if i > 0 {
 			text += ", then "
 		}
 		text += string(r)
-		if times, _ := d.Attempts.of(r); times > 0 {
-			text += fmt.Sprintf(" (tried %d times)", times)
+		if count, _ := t.Attempts.countAndLimit(r); count > 0 {
+			text += fmt.Sprintf(" (tried %d times)", count)
 		}
 	}
 	return text
 }
 
-// Lightweight says that a rung needs no copy, and so neither lease nor donor.
-func (r Remedy) Lightweight() bool { return slices.Contains([]Remedy{RemedyRestart, RemedyRefetch}, r) }
+// Lightweight reports whether the remedy is a restart or a refetch, which need no clone, lease or donor.
+func (r Remedy) Lightweight() bool { return r == RemedyRestart || r == RemedyRefetch }
 
-// NeedsPreflight says that servers are asked before a rung is climbed.
+// NeedsPreflight reports whether the servers must be queried before the remedy is applied.
 func (r Remedy) NeedsPreflight() bool { return r == RemedyRebuild || r == RemedyRepoint }
 
-// StoppedByOperator says, of a fault that has lasted for so long, that one of the
-// threads has stopped without having had to: without an error, or with attempts left
-// to reach its source.
-func (s *SourceStatus) StoppedByOperator(lasted time.Duration) bool {
+// StoppedByOperator reports whether a thread was stopped deliberately: it has no error, or it had connection
+// attempts left. faultAge is how long the fault has lasted.
+func (s *SourceStatus) StoppedByOperator(faultAge time.Duration) bool {
 	for _, t := range []*ThreadStatus{&s.Receiver, &s.Applier} {
 		if t.Running == ThreadStopped && t.Errno == 0 && t.Message == "" {
 			return true
 		}
 	}
-	return s.Receiver.Running == ThreadStopped && attemptsLeft(s.Receiver.Message, lasted)
+	return s.Receiver.Running == ThreadStopped && attemptsLeft(s.Receiver.Message, faultAge)
 }
 
-// How receivers count their attempts to connect; neither text is ever translated.
-// MySQL says which attempt the last one was, MariaDB only how long all would take.
+// The untranslated retry counters in an I/O thread error. MySQL gives the number of the last attempt. MariaDB
+// gives only the retry interval and limit.
 var (
-	attemptOf = regexp.MustCompile(` This was attempt (\d+)/(\d+), `)
-	retriesOf = regexp.MustCompile(` retry-time: (\d+) +maximum-retries: (\d+) `)
+	mysqlAttemptText   = regexp.MustCompile(` This was attempt (\d+)/(\d+), `)
+	mariadbRetriesText = regexp.MustCompile(` retry-time: (\d+) +maximum-retries: (\d+) `)
 )
 
-// attemptsLeft says that a receiver that has tried for so long had not given up.
-func attemptsLeft(message string, lasted time.Duration) bool {
-	number := func(text string) int { n, _ := strconv.Atoi(text); return n }
-	if m := attemptOf.FindStringSubmatch(message); m != nil {
-		return number(m[1]) < number(m[2])
+// attemptsLeft reports whether the I/O thread had connection attempts left after retrying for faultAge.
+func attemptsLeft(message string, faultAge time.Duration) bool {
+	if match := mysqlAttemptText.FindStringSubmatch(message); match != nil {
+		attempt, _ := strconv.Atoi(match[1])
+		limit, _ := strconv.Atoi(match[2])
+		return attempt < limit
 	}
-	if m := retriesOf.FindStringSubmatch(message); m != nil {
-		return lasted < time.Duration(number(m[1])*(number(m[2])-1))*time.Second
+
+	if match := mariadbRetriesText.FindStringSubmatch(message); match != nil {
+		intervalSeconds, _ := strconv.Atoi(match[1])
+		limit, _ := strconv.Atoi(match[2])
+		return faultAge < time.Duration(intervalSeconds*(limit-1))*time.Second
 	}
 	return false
 }
 
-// Remedy is one step of the healing ladder.
+// Remedy is a recovery action.
 type Remedy string
 
-// The rungs, from the mildest cure.
+// The remedies, least invasive first.
 const (
 	RemedyNone    Remedy = ""
-	RemedyWait    Remedy = "wait"            // an operator's work, or passes by itself
+	RemedyWait    Remedy = "wait"            // wait for an operator, or for the fault to clear
 	RemedyRestart Remedy = "restart-threads" // start replication again
-	RemedyRefetch Remedy = "refetch"         // have the relay logs sent anew
-	RemedyRepoint Remedy = "follow"          // have it follow the primary, where its source is gone
+	RemedyRefetch Remedy = "refetch"         // discard the relay logs and fetch them again
+	RemedyRepoint Remedy = "follow"          // repoint a replica that has lost its source to the primary
 	RemedyRebuild Remedy = "rebuild"
-	// RemedyRollback is not on the ladder: only an operator asks for it.
+	// RemedyRollback is never automatic. Only an operator requests it.
 	RemedyRollback Remedy = "rollback"
 )
 
-// What the rungs do that need no copy.
+// Descriptions of remedies, shared with the condition table.
 const (
-	restarting = "resilver restarts replication"
-	refetching = "resilver refetches the relay logs"
+	msgRestart = "resilver restarts replication"
+	msgRefetch = "resilver refetches the relay logs"
 )
 
-// Message say what a rung does that needs no copy; empty for all others.
+// Message describes a restart, refetch or repoint. It returns "" for other remedies.
 func (r Remedy) Message() string {
-	return map[Remedy]string{RemedyRestart: restarting, RemedyRefetch: refetching, RemedyRepoint: "resilver repoints it to the primary"}[r]
+	switch r {
+	case RemedyRestart:
+		return msgRestart
+	case RemedyRefetch:
+		return msgRefetch
+	case RemedyRepoint:
+		return "resilver repoints it to the primary"
+	}
+	return ""
 }

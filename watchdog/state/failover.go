@@ -5,40 +5,42 @@ import (
 	"time"
 )
 
-// WriteLease is the terms on which a primary is open under policy.failover: auto. The primary has them
-// recorded itself, once it keeps to them: no other is ever failed over. They hold all that the others
-// cannot ask it any more then.
+// WriteLease holds the terms under which a primary is writable with policy.failover: auto. The primary
+// records them once it enforces them, and only such a primary is failed over. They include everything that
+// the other nodes need to know and cannot ask a failed primary.
 type WriteLease struct {
-	// FailoverAfter is policy.failover_after, and Members are all nodes, a majority of which renews the lease.
+	// FailoverAfter is policy.failover_after.
 	FailoverAfter time.Duration `json:"after"`
-	Members       []string      `json:"members"`
-	// Events and SemiSync are as in Switch.
+	// Members lists all nodes. A quorum of them renews the lease.
+	Members []string `json:"members"`
+	// Events and SemiSync have the same meaning as in [RoleChange].
 	Events   []Event           `json:"events,omitempty"`
 	SemiSync map[string]string `json:"semi_sync,omitempty"`
-	// Scheduler says that the primary's event scheduler runs those events.
+	// Scheduler is true if the primary's event scheduler is running.
 	Scheduler bool `json:"scheduler,omitempty"`
-	// DegradedSince is when the failover was after which not all nodes have followed yet; absent: they have.
+	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary. Then it is zero.
 	DegradedSince Stamp `json:"unwhole,omitzero"`
 }
 
-// TTL is how long a renewal lasts. What is left of After is for comparing the replicas.
+// TTL returns how long a renewal is valid. The rest of [WriteLease.FailoverAfter] is left for comparing the replicas.
 func (l *WriteLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
 
-// RequiredAcks is how many replicas have to acknowledge a commit, where semi-sync is on.
-func (l *WriteLease) RequiredAcks() int { return wants(l.SemiSync) }
+// RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
+func (l *WriteLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 
-// SemiSyncOutlasts says that semi-sync keeps a primary that is cut off from acknowledging anything by itself until
-// its lease has ended, though a commit has waited so long before.
+// SemiSyncOutlasts reports whether a partitioned primary keeps waiting for semi-sync until its lease expires, rather
+// than acknowledging commits alone. waited is how long a commit had already been waiting.
 func (l *WriteLease) SemiSyncOutlasts(waited time.Duration) bool {
-	ms, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
-	return ms > float64((l.TTL()+waited).Milliseconds()) && l.SemiSync["wait_no_replica"] != "OFF"
+	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
+	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
+	return outlastsLease && l.SemiSync["wait_no_replica"] != "OFF"
 }
 
-// ExposesWaitingCommits says that other sessions see a commit before a replica has it. A client that
+// ExposesWaitingCommits reports whether other sessions see a commit before a replica has it. A client that
 // retries an idempotent write then receives an OK at once, for a row that a failover can lose.
 func (l *WriteLease) ExposesWaitingCommits() bool { return l.SemiSync["wait_point"] == "AFTER_COMMIT" }
 
-// CurrentLease is the record's lease, nil without one or without a record.
+// CurrentLease returns the primary's lease, or nil. p may be nil.
 func (p *PrimaryRecord) CurrentLease() *WriteLease {
 	if p == nil {
 		return nil
@@ -46,26 +48,26 @@ func (p *PrimaryRecord) CurrentLease() *WriteLease {
 	return p.Lease
 }
 
-// Failover is what a switch tells beyond a planned one, where the old primary has had no part in it.
+// Failover holds the details of a role change in which the old primary took no part.
 type Failover struct {
-	// Cause is the condition that it was in, and LastAliveAt its last sign of life.
+	// Cause is the old primary's condition, and [Failover.LastAliveAt] its last sign of life.
 	Cause       ID    `json:"cause" tell:"all"`
 	LastAliveAt Stamp `json:"died"`
-	// Lossless says that the next primary has all that was acknowledged. Else MissingGTIDs is what it is
-	// known to lack; what else the old one had not sent shows when that is back.
+	// Lossless is true if the new primary has every acknowledged write. Otherwise [Failover.MissingGTIDs] holds the
+	// GTIDs known to be missing. Any others are found when the old primary returns.
 	Lossless     bool   `json:"lossless"`
 	MissingGTIDs string `json:"lacks" tell:"always,all"`
-	// WritableAt is when the next primary took writes; absent before.
+	// WritableAt is when the new primary became writable, and zero until then.
 	WritableAt Stamp `json:"opened"`
 	// PromotedAt is the GTID set of the new primary when it was promoted; empty from older releases.
 	PromotedAt string `json:"promoted_at,omitempty" tell:"-"`
-	// Missing starts as a count of Lacks, and is replaced when the former primary returns.
+	// Missing starts as a count of [Failover.MissingGTIDs], and is replaced when the former primary returns.
 	Missing Missing `json:"missing,omitzero" tell:"all"`
 	// AckedBy is the operator who has acknowledged the data loss.
 	AckedBy string `json:"acked_by,omitempty" tell:"all"`
 }
 
-// LastFailover is what the last switch tells as a failover, nil where it is none.
+// LastFailover returns the details of the last role change if it was a failover, or nil.
 func (p *PrimaryRecord) LastFailover() *Failover {
 	if p.Stage() == "" {
 		return nil
@@ -73,10 +75,11 @@ func (p *PrimaryRecord) LastFailover() *Failover {
 	return p.RoleChange.Failover
 }
 
-// WriteDowntime is how long it was from the last sign of life to the opening.
+// WriteDowntime returns the write downtime, from the old primary's last sign of life until the new one became
+// writable.
 func (f *Failover) WriteDowntime() time.Duration { return max(0, f.WritableAt.Sub(f.LastAliveAt.Time)) }
 
-// CauseMessage says what became of the old primary.
+// CauseMessage describes how the old primary failed.
 func (f *Failover) CauseMessage(node string) string {
 	switch f.Cause {
 	case ShutDown:
@@ -91,34 +94,37 @@ func (f *Failover) CauseMessage(node string) string {
 	return "mysqld on " + node + " crashed"
 }
 
-// FailoverBlocker is the gravest condition that keeps a node from taking a dead primary's place; one
-// without an id where there is none. That it has no source any more, and is behind, goes without
-// saying then, and what it has of its own is asked anew.
+// FailoverBlocker returns the most severe condition that disqualifies the node from replacing a failed
+// primary, or the zero Condition. Lag and the loss of the source are expected at that point. The failover
+// queries errant transactions itself.
 func (s State) FailoverBlocker() Condition {
 	for _, c := range s.Blockers(Promote | PromoteFirst) {
-		ofTheDeath := c.Thread == receiver || c.ID == ReceiverStopped || c.ID == NotReplicating || c.ID == NoSource || c.Is(cutOff) || c.Is(between) && !c.Is(NeedsReadOnly)
-		if !ofTheDeath {
+		notReceiving := c.Thread == receiver || c.ID == ReceiverStopped || c.Is(sourceLost)
+		notReplicating := c.ID == NotReplicating || c.ID == NoSource
+		misplaced := c.Is(betweenRoles) && !c.Is(NeedsReadOnly)
+		if !notReceiving && !notReplicating && !misplaced {
 			return c
 		}
 	}
-	return s.first(func(c Condition) bool { return c.Is(HostFault) })
+	return s.Find(HostFault)
 }
 
-// whyNoFailover is what a node says of a dead primary that is not replaced; without an id where none does.
-func (v View) whyNoFailover(fresh time.Duration) Condition {
+// whyNoFailover returns the first node's explanation of why the failed primary is not replaced, starting with
+// this node. It returns the zero Condition if no node reports one.
+func (v View) whyNoFailover(maxAge time.Duration) Condition {
 	for _, name := range append([]string{v.Self}, v.Names()...) {
 		n := v.Nodes[name]
-		if c := n.ReportedState().Get(FailoverBlocked); c.ID != "" && n.Fresh(fresh) && c.Source == v.Primary.Node {
+		if c := n.ReportedState().Get(FailoverBlocked); c.ID != "" && n.Fresh(maxAge) && c.Source == v.Primary.Node {
 			return c
 		}
 	}
 	return Condition{}
 }
 
-// TriggerFailover is of the history's record of one. It has held no lease, and is in no budget.
+// TriggerFailover marks a failover in the history. It takes no rebuild lease and counts against no budget.
 const TriggerFailover = "failover"
 
-// StartFenceHint says how to start the fence process on a node.
+// StartFenceHint returns instructions for starting the fence process on a node.
 func StartFenceHint(node string) string {
 	return "on " + node + ", run `systemctl start resilver-fence`; without systemd, restart `resilver supervise` or run `resilver fence` beside the sidecar"
 }

@@ -15,9 +15,9 @@ const (
 // Missing counts the former primary's transactions that its successor did not get.
 type Missing struct {
 	Transactions int64 `json:"transactions"`
-	// Compared says that the former primary has returned and its GTIDs were counted.
+	// Compared is true if the former primary has returned and its GTIDs were counted.
 	Compared bool `json:"compared"`
-	// Exact says that it had lost nothing itself. Otherwise Transactions is a lower bound.
+	// Exact is true if the former primary lost nothing in its crash. Otherwise Transactions is a lower bound.
 	Exact bool `json:"exact"`
 }
 
@@ -34,30 +34,30 @@ func (f *Failover) DataLoss() DataLoss {
 	return LossPossible
 }
 
-// NeedsAck says that data was or may have been lost, and no operator has acknowledged that.
+// NeedsAck reports whether data was or may have been lost, and no operator has acknowledged that.
 func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedBy == "" }
 
 // CountMissing compares the returned former primary with its successor at the time of the promotion.
-// durable says that no crash can have cost it transactions. ok is false if its data is not what it
+// durable means that no crash can have cost it transactions. ok is false if its data is not what it
 // had when it failed, as after a restore.
 func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
 	f := s.Failover
 	if f.PromotedAt == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
 		return missing, false
 	}
-	for _, extra := range lackedBy(f.PromotedAt, former.Executed) {
-		if !isOf(extra.source, s.FromServer) {
+	for _, extra := range missingFrom(f.PromotedAt, former.Executed) {
+		if !belongsTo(extra.source, s.FromServer) {
 			return missing, false
 		}
 	}
 
 	count := CountBeyond(former.Executed, f.PromotedAt)
-	hasReplicated := len(lackedBy(former.Executed, WrittenOn(f.PromotedAt, s.FromServer))) == 0
+	hasReplicated := len(missingFrom(former.Executed, WrittenOn(f.PromotedAt, s.FromServer))) == 0
 	intact := durable && hasReplicated && count >= f.Missing.Transactions && f.Cause != PrimaryBehind
 	return Missing{Transactions: max(count, f.Missing.Transactions), Compared: true, Exact: intact}, true
 }
 
-// DataLossMessage says what became of the last transactions of the former primary.
+// DataLossMessage describes whether the former primary's last transactions survived the failover.
 func (f *Failover) DataLossMessage(former string) string {
 	if f.Lossless {
 		return f.losslessText(former)
@@ -96,7 +96,7 @@ func (f *Failover) losslessText(former string) string {
 	return text
 }
 
-// TransactionCount is a number of transactions in words.
+// TransactionCount formats n as "1 transaction" or "n transactions".
 func TransactionCount(n int64) string {
 	if n == 1 {
 		return "1 transaction"

@@ -2,86 +2,90 @@ package state
 
 import "time"
 
-// stableAfterConnecting is Limits.StableAfter for a fault in which the receiver did nothing
-// worse than connect to its source: it is connected, and there was nothing else.
+// stableAfterConnecting caps [Limits.StableAfter] if the only fault was that the I/O thread was connecting.
 const stableAfterConnecting = 3 * time.Second
 
-// provingMoves is how often the executed set must have grown, between probes
-// that found both threads running, to prove that a fault is over. One is not
-// enough: parallel workers apply a little before they fail again.
-const provingMoves = 2
+// advancesToRecover is how often the executed GTID set must advance, with both threads running, to confirm
+// recovery. Once is not enough: parallel workers apply a few transactions before they fail again.
+const advancesToRecover = 2
 
-// faultMemory is what is remembered of a server's replication; a rebuilt server starts without.
+// faultMemory tracks a server's replication across probes. A rebuild resets it.
 //
-// A fault is one as long as it lasts: threads that run for a moment after START, a server that
-// restarts, or an error that alternates with another do not begin it anew. It is over when
-// transactions are proven to be applied again, or when both threads have run for Limits.StableAfter,
-// or for 3 s where the receiver had only to connect; until then it is recovering.
+// A fault continues through threads that run briefly after START REPLICA, restarts of mysqld and alternating
+// errors. It ends once transactions are being applied again, or both threads have run for [Limits.StableAfter].
+// Until then the node is [Recovering].
 type faultMemory struct {
-	class     Class     // of the last look, and
-	began     Stamp     // since when it has been that
-	fault     Stamp     // when the present fault began, absent: none
-	curable   Stamp     // when, within the fault, a rebuild was first called for
-	failed    bool      // within the fault, a thread failed or was stopped: the receiver was not only on its way to its source
-	stoppedAt stopPoint // at what the applier stands in the fault
-	tries     Attempts  // what was tried against it
-	executed  string
+	class      Class // at the last probe
+	classSince Stamp
 
-	clean      Stamp // since when both threads run again, within a fault
-	cleanMoves int
+	faultSince        Stamp // zero if there is no fault
+	needsRebuildSince Stamp // when this fault first called for a rebuild
+	failed            bool  // a thread failed or was stopped, rather than merely connecting
+	stoppedAt         stopPoint
+	attempts          Attempts
+	executed          string // GTID set at the last successful probe
 
-	behind  behind
-	flow    flow
-	stalled bool
+	runningSince Stamp // when both threads resumed during this fault
+	advances     int   // how often executed has changed since then
+
+	backlog  backlog
+	activity activity
+	stalled  bool
 }
 
-// assess is the state of a server and its replication, by a look and those before it.
+// assess returns the state of mysqld and its replication, given this observation and the earlier ones.
 func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limits, now time.Time) State {
-	moved := m.follow(obs, primary, now)
+	advanced := m.trackProgress(obs, primary, now)
 	s := FromObservation(*obs)
 	if obs.Source() != nil && s.CaughtUp() {
-		s = s.With(m.lagging(obs, primary, now, limits.MaxLag)...)
+		s = s.With(m.lagConditions(obs, primary, now, limits.MaxLag)...)
 	}
-	switch fault := s.Find(ThreadFault); {
+
+	fault := s.Find(ThreadFault)
+	switch {
 	case fault.ID != "":
-		m.enter(fault, obs, now)
-		s = s.With(m.setCure(s, fault, obs, limits.ErrorRemedies, now)...)
-	case !s.Replicates(): // not seen: an open fault stays open, and nothing is proven
-		m.clean, m.cleanMoves = Stamp{}, 0
-	case obs.Writable() && len(obs.Sources) == 0: // it has taken the place of the source that it had lost
-		m.end()
-	case m.proving(moved, now, limits.StableAfter):
+		m.recordFault(fault, obs, now)
+		s = s.With(m.operatorOverrides(s, fault, obs, limits.ErrorRemedies, now)...)
+	case !s.Replicates(): // the threads were not observed, so any fault continues
+		m.resetRecovery()
+	case obs.Writable() && len(obs.Sources) == 0: // promoted in place of its lost source
+		m.clearFault()
+	case m.stillRecovering(advanced, now, limits.StableAfter):
 		s = s.With(Condition{ID: Recovering})
 	}
+
 	if class := s.class(); m.class != class {
-		m.class, m.began = class, StampOf(now)
+		m.class = class
+		m.classSince = StampOf(now)
 	}
 	s.Lag = m.lag(obs, primary, now)
-	return m.dated(s, now)
+	return m.withStartTimes(s, now)
 }
 
-// dated says since when. A fault that a rebuild cures counts from when it was first seen as
-// such: an hour without a source must not make the first second of divergence an old one.
-func (m *faultMemory) dated(s State, now time.Time) State {
+// withStartTimes sets Since on the state and its faults. A fault that needs a rebuild counts from when it
+// first needed one, so that an hour without a source does not make a new divergence look an hour old.
+func (m *faultMemory) withStartTimes(s State, now time.Time) State {
 	fault := s.Find(ThreadFault)
-	rung, _ := m.tries.climb(s.deciding().ID.Remedies(), m.fault.Time)
-	curable := s.Fault().Is(NeedsCopy) || rung == RemedyRebuild
-	if curable && m.curable.IsZero() {
-		m.curable = StampOf(now)
+	remedy, _ := m.attempts.nextRemedy(s.decidingCondition().ID.Remedies(), m.faultSince.Time)
+	needsRebuild := s.Fault().Is(NeedsCopy) || remedy == RemedyRebuild
+	if needsRebuild && m.needsRebuildSince.IsZero() {
+		m.needsRebuildSince = StampOf(now)
 	}
+
 	switch {
-	case curable:
-		s.Since = m.curable
+	case needsRebuild:
+		s.Since = m.needsRebuildSince
 	case fault.ID != "" || s.Has(Recovering):
-		s.Since = m.fault
+		s.Since = m.faultSince
 	default:
-		s.Since = m.began
+		s.Since = m.classSince
 	}
+
 	for i, c := range s.Conditions {
 		switch {
-		case c.Is(ThreadFault) && c.ID != fault.ID: // of the other thread
+		case c.Is(ThreadFault) && c.ID != fault.ID: // the other thread's fault
 			if !c.Is(NeedsCopy) {
-				s.Conditions[i].Since = m.fault
+				s.Conditions[i].Since = m.faultSince
 			}
 		case c.ID.isFault():
 			s.Conditions[i].Since = s.Since
@@ -90,65 +94,83 @@ func (m *faultMemory) dated(s State, now time.Time) State {
 	return s
 }
 
-// follow keeps how this server's set and the primary's move.
-func (m *faultMemory) follow(obs *Observation, primary PrimaryFacts, now time.Time) (moved bool) {
+// trackProgress records the GTID positions of this server and the primary. It reports whether this server's
+// has changed.
+func (m *faultMemory) trackProgress(obs *Observation, primary PrimaryFacts, now time.Time) bool {
 	if !obs.Reachable {
 		return false
 	}
-	moved = m.executed != "" && m.executed != obs.Executed
+
+	advanced := m.executed != "" && m.executed != obs.Executed
 	m.executed = obs.Executed
-	m.behind, m.flow = m.behind.follow(obs, primary, now), m.flow.follow(obs, moved, now)
-	m.stalled = m.stalled && !moved
-	return moved
+	m.backlog = m.backlog.next(obs, primary, now)
+	m.activity = m.activity.next(obs, advanced, now)
+	m.stalled = m.stalled && !advanced
+	return advanced
 }
 
-// enter opens a fault, or goes on with the one that is open.
-func (m *faultMemory) enter(fault Condition, obs *Observation, now time.Time) {
+// recordFault starts a new fault or continues the current one.
+func (m *faultMemory) recordFault(fault Condition, obs *Observation, now time.Time) {
 	stopped := stopPointOf(fault, obs)
 	if m.stoppedAt.passed(stopped, obs) {
-		m.end()
+		m.clearFault()
 	}
-	if m.fault.IsZero() {
-		m.fault, m.failed = StampOf(now), false
+
+	if m.faultSince.IsZero() {
+		m.faultSince = StampOf(now)
+		m.failed = false
 	}
-	if stopped.at != "" {
+	if stopped.transaction != "" {
 		m.stoppedAt = stopped
 	}
 	m.failed = m.failed || fault.ID != Connecting
-	m.clean, m.cleanMoves = Stamp{}, 0
+	m.resetRecovery()
 }
 
-// proving says that a fault is open whose end is not proven yet; it closes
-// the fault when it is.
-func (m *faultMemory) proving(moved bool, now time.Time, stable time.Duration) bool {
-	if m.fault.IsZero() {
+// stillRecovering records a probe that found both threads running, and reports whether recovery from a fault
+// is still unconfirmed. Once it is confirmed, the fault is cleared.
+func (m *faultMemory) stillRecovering(advanced bool, now time.Time, stableAfter time.Duration) bool {
+	if m.faultSince.IsZero() {
 		return false
 	}
-	if m.clean.IsZero() {
-		m.clean = StampOf(now)
-	} else if moved {
-		m.cleanMoves++
+
+	if m.runningSince.IsZero() {
+		m.runningSince = StampOf(now)
+	} else if advanced {
+		m.advances++
 	}
+
 	if !m.failed {
-		stable = min(stable, stableAfterConnecting)
+		stableAfter = min(stableAfter, stableAfterConnecting)
 	}
-	if m.cleanMoves < provingMoves && now.Sub(m.clean.Time) < stable {
+	if m.advances < advancesToRecover && now.Sub(m.runningSince.Time) < stableAfter {
 		return true
 	}
-	m.end()
+
+	m.clearFault()
 	return false
 }
 
-func (m *faultMemory) end() {
-	m.fault, m.curable, m.clean, m.failed = Stamp{}, Stamp{}, Stamp{}, false
-	m.cleanMoves, m.stoppedAt, m.tries = 0, stopPoint{}, Attempts{}
+func (m *faultMemory) clearFault() {
+	m.faultSince = Stamp{}
+	m.needsRebuildSince = Stamp{}
+	m.failed = false
+	m.stoppedAt = stopPoint{}
+	m.attempts = Attempts{}
+	m.resetRecovery()
 }
 
-// stopPoint is where an applier has stopped in a fault, so that one that was mended is told
-// from one that only shows another of its errors.
+// resetRecovery discards the evidence of recovery collected so far.
+func (m *faultMemory) resetRecovery() {
+	m.runningSince = Stamp{}
+	m.advances = 0
+}
+
+// stopPoint is where the SQL thread stopped. It distinguishes a new fault after a fix from another error of
+// the same fault.
 type stopPoint struct {
-	at       string // the transaction that it failed at; on MariaDB, which does not name it, the error itself
-	executed string // MariaDB: what was applied then
+	transaction string // the failed GTID; on MariaDB, which does not report it, the error message
+	executed    string // MariaDB only: the executed GTIDs at that time
 }
 
 func stopPointOf(fault Condition, obs *Observation) stopPoint {
@@ -156,19 +178,19 @@ func stopPointOf(fault Condition, obs *Observation) stopPoint {
 	case fault.Thread != applier:
 		return stopPoint{}
 	case obs.Flavor == mariadb && obs.Source().Applier.Message != "":
-		return stopPoint{obs.Source().Applier.Message, obs.Executed}
+		return stopPoint{transaction: obs.Source().Applier.Message, executed: obs.Executed}
 	}
-	return stopPoint{at: fault.GTID}
+	return stopPoint{transaction: fault.GTID}
 }
 
-// passed says that the applier has got past where it stood, and stands at another
-// transaction now: that is another fault.
+// passed reports whether the SQL thread got past s and then stopped at another transaction, which is a new
+// fault.
 func (s stopPoint) passed(now stopPoint, obs *Observation) bool {
 	switch {
-	case s.at == "" || now.at == "" || s.at == now.at:
+	case s.transaction == "" || now.transaction == "" || s.transaction == now.transaction:
 		return false
 	case obs.Flavor == mariadb:
 		return s.executed != now.executed
 	}
-	return ContainsGTID(obs.Executed, s.at)
+	return ContainsGTID(obs.Executed, s.transaction)
 }

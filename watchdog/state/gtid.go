@@ -7,24 +7,23 @@ import (
 	"strings"
 )
 
-// span is some transactions of one source: of a MySQL server and perhaps a tag, as uuid or
-// uuid:tag, or of a MariaDB server in a domain, as domain-server. The last of them is high.
-type span struct {
-	source    string
-	between   string // what stands before a number there
-	low, high int64
+// gtidInterval is a range of transactions from one originating server.
+type gtidInterval struct {
+	source    string // MySQL: uuid or uuid:tag. MariaDB: domain-server_id
+	separator string // between the source and a sequence number
+	low       int64
+	high      int64 // inclusive
 }
 
-// spans reads a set as a server of either kind writes it. MariaDB names only the last
-// transaction of each source.
-func spans(set string) iter.Seq[span] {
-	return func(yield func(span) bool) {
+// gtidIntervals parses a MySQL or MariaDB GTID set. MariaDB lists only the last transaction of each source.
+func gtidIntervals(set string) iter.Seq[gtidInterval] {
+	return func(yield func(gtidInterval) bool) {
 		for part := range strings.SplitSeq(set, ",") {
 			part = strings.TrimSpace(part)
 			uuid, rest, ofMySQL := strings.Cut(part, ":")
 			if !ofMySQL {
 				i := strings.LastIndexByte(part, '-')
-				if n, err := strconv.ParseInt(part[i+1:], 10, 64); i > 0 && err == nil && !yield(span{part[:i], "-", 0, n}) {
+				if n, err := strconv.ParseInt(part[i+1:], 10, 64); i > 0 && err == nil && !yield(gtidInterval{part[:i], "-", 0, n}) {
 					return
 				}
 				continue
@@ -33,7 +32,7 @@ func spans(set string) iter.Seq[span] {
 			for piece := range strings.SplitSeq(rest, ":") {
 				low, high, isRange := strings.Cut(piece, "-")
 				from, err := strconv.ParseInt(low, 10, 64)
-				if err != nil { // a tag, which holds for the intervals after it
+				if err != nil { // a tag, which applies to the intervals after it
 					source = uuid + ":" + piece
 					continue
 				}
@@ -41,7 +40,7 @@ func spans(set string) iter.Seq[span] {
 				if isRange {
 					to, _ = strconv.ParseInt(high, 10, 64)
 				}
-				if !yield(span{source, ":", from, to}) {
+				if !yield(gtidInterval{source, ":", from, to}) {
 					return
 				}
 			}
@@ -49,44 +48,47 @@ func spans(set string) iter.Seq[span] {
 	}
 }
 
-// ContainsGTID says that a set has one transaction; never one without a name.
+// ContainsGTID reports whether set contains gtid. It is false for an empty gtid.
 func ContainsGTID(set, gtid string) bool {
-	for range spans(gtid) {
-		return len(lackedBy(set, gtid)) == 0
+	for range gtidIntervals(gtid) {
+		return len(missingFrom(set, gtid)) == 0
 	}
 	return false
 }
 
-// lackedBy are those of some transactions that a set does not have.
-func lackedBy(set, gtids string) (lacked []span) {
-	for s := range spans(gtids) {
-		lacked = append(lacked, s)
+// missingFrom returns the intervals of gtids whose last transaction is not in set.
+func missingFrom(set, gtids string) (missing []gtidInterval) {
+	for s := range gtidIntervals(gtids) {
+		missing = append(missing, s)
 	}
-	for s := range spans(set) {
-		lacked = slices.DeleteFunc(lacked, func(w span) bool {
-			return s.low <= w.high && w.high <= s.high && strings.EqualFold(s.source, w.source)
+
+	for s := range gtidIntervals(set) {
+		missing = slices.DeleteFunc(missing, func(wanted gtidInterval) bool {
+			return s.low <= wanted.high && wanted.high <= s.high && strings.EqualFold(s.source, wanted.source)
 		})
-		if len(lacked) == 0 {
+		if len(missing) == 0 {
 			return nil
 		}
 	}
-	return lacked
+	return missing
 }
 
-// reaches says that who had written one of these last had written the other before.
-func reaches(now, was string) bool {
-	for w := range spans(was) {
-		if !slices.ContainsFunc(slices.Collect(spans(now)), func(n span) bool { return n.source == w.source && n.high >= w.high }) {
+// isAtOrAfter reports whether a server's current position has reached its previous one for every source.
+func isAtOrAfter(current, previous string) bool {
+	for wanted := range gtidIntervals(previous) {
+		if !slices.ContainsFunc(slices.Collect(gtidIntervals(current)), func(n gtidInterval) bool {
+			return n.source == wanted.source && n.high >= wanted.high
+		}) {
 			return false
 		}
 	}
 	return true
 }
 
-// LastGTIDsOf are the last transactions in a set that a server has written itself, of each tag or
-// domain, joined by commas. Who has them has what that server had.
+// LastGTIDsOf returns the last GTIDs in set that originated on server, per tag or domain, joined by commas. A
+// replica that has them has caught up with that server.
 func LastGTIDsOf(set, server string) string {
-	return lastOf(set, func(source string) bool { return isOf(source, server) })
+	return lastGTIDs(set, func(source string) bool { return belongsTo(source, server) })
 }
 
 // WhyCannotCatchUp says why a server cannot get the transactions that it lacks by replication; empty if it
@@ -99,17 +101,17 @@ func WhyCannotCatchUp(lacks string, server Observation) string {
 	return ""
 }
 
-// AllWrittenBy says that a server has written all of some transactions itself.
+// AllWrittenBy reports whether every transaction in set originated on server.
 func AllWrittenBy(set, server string) bool {
-	for s := range spans(set) {
-		if !isOf(s.source, server) {
+	for s := range gtidIntervals(set) {
+		if !belongsTo(s.source, server) {
 			return false
 		}
 	}
 	return true
 }
 
-// WrittenOn returns the part of a set that a server has written itself.
+// WrittenOn returns the part of set that originated on server.
 func WrittenOn(set, server string) string {
 	var parts []string
 	for part := range strings.SplitSeq(set, ",") {
@@ -120,8 +122,8 @@ func WrittenOn(set, server string) string {
 	return strings.Join(parts, ",")
 }
 
-// isOf says that the source of some transactions is a server.
-func isOf(source, server string) bool {
+// belongsTo reports whether a GTID source denotes server, which is an [Observation.ServerUUID].
+func belongsTo(source, server string) bool {
 	if id, ofMariaDB := strings.CutPrefix(server, "server-id:"); ofMariaDB {
 		return strings.HasSuffix(source, "-"+id)
 	}
@@ -129,12 +131,12 @@ func isOf(source, server string) bool {
 	return strings.EqualFold(uuid, server)
 }
 
-// lastOf are the last transactions of those sources. Where numbers are missing, that is the
-// one before the first gap too: MySQL goes on there.
-func lastOf(set string, of func(source string) bool) string {
-	first, last := map[string]span{}, map[string]span{}
-	for s := range spans(set) {
-		if !of(s.source) {
+// lastGTIDs returns the last GTID of each selected source. If a source has gaps, it also returns the GTID
+// before the first gap, because MySQL continues numbering there.
+func lastGTIDs(set string, include func(source string) bool) string {
+	first, last := map[string]gtidInterval{}, map[string]gtidInterval{}
+	for s := range gtidIntervals(set) {
+		if !include(s.source) {
 			continue
 		}
 		if _, seen := first[s.source]; !seen {
@@ -144,43 +146,46 @@ func lastOf(set string, of func(source string) bool) string {
 			last[s.source] = s
 		}
 	}
+
 	var out []string
 	for source, s := range last {
 		for _, n := range slices.Compact([]int64{first[source].high, s.high}) {
-			out = append(out, source+s.between+strconv.FormatInt(n, 10))
+			out = append(out, source+s.separator+strconv.FormatInt(n, 10))
 		}
 	}
+
 	slices.Sort(out)
 	return strings.Join(out, ",")
 }
 
-// hasAll says that this server has executed all of some transactions, but for those that it
-// passes over on purpose.
+// hasAll reports whether the server has executed all of gtids, except those that it is configured to skip.
 func (o *Observation) hasAll(gtids string) bool {
-	return !slices.ContainsFunc(lackedBy(o.Executed, gtids), func(w span) bool { return !o.isPast(w) })
+	return !slices.ContainsFunc(missingFrom(o.Executed, gtids), func(wanted gtidInterval) bool { return !o.isPast(wanted) })
 }
 
-// isPast says that a replica of MariaDB has come past a transaction in its domain, or leaves
-// it out. One that keeps no log knows only the last of each domain, whoever wrote it; and one
-// of which it has nothing may have been tidied away.
-func (o *Observation) isPast(w span) bool {
+// isPast reports whether a MariaDB replica has passed a transaction in its domain, or filters it out. A
+// replica without a binary log knows only the last GTID of each domain, whichever server wrote it. A domain
+// that it does not know may have been deleted, and counts as passed.
+func (o *Observation) isPast(wanted gtidInterval) bool {
 	if o.Flavor != mariadb || o.Replicated == "" {
 		return false
 	}
-	domain, server, _ := strings.Cut(w.source, "-")
-	if src := o.Source(); src != nil && src.leavesOut(domain, server) {
+
+	domain, server, _ := strings.Cut(wanted.source, "-")
+	if src := o.Source(); src != nil && src.filtersOut(domain, server) {
 		return true
 	}
-	for s := range spans(o.Replicated) {
+
+	for s := range gtidIntervals(o.Replicated) {
 		if strings.HasPrefix(s.source, domain+"-") {
-			return s.high >= w.high
+			return s.high >= wanted.high
 		}
 	}
 	return true
 }
 
-// pending says that this server has received what it has not applied yet.
-func (o *Observation) pending() bool {
+// hasUnapplied reports whether the server has received transactions that it has not applied yet.
+func (o *Observation) hasUnapplied() bool {
 	src := o.Source()
-	return src != nil && src.Retrieved != "" && !o.hasAll(lastOf(src.Retrieved, func(string) bool { return true }))
+	return src != nil && src.Retrieved != "" && !o.hasAll(lastGTIDs(src.Retrieved, func(string) bool { return true }))
 }

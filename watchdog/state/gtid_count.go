@@ -12,9 +12,9 @@ func CountBeyond(set, other string) int64 {
 }
 
 func countIntervals(set, other string) (count int64) {
-	for s := range spans(set) {
+	for s := range gtidIntervals(set) {
 		count += s.high - s.low + 1
-		for o := range spans(other) {
+		for o := range gtidIntervals(other) {
 			if strings.EqualFold(s.source, o.source) {
 				count -= max(0, min(s.high, o.high)-max(s.low, o.low)+1)
 			}
@@ -27,12 +27,13 @@ func countIntervals(set, other string) (count int64) {
 // share a domain's sequence, so the difference between one server's numbers would be too high.
 func countSequences(set, other string) (count int64) {
 	reached := map[string]int64{}
-	for o := range spans(other) {
+	for o := range gtidIntervals(other) {
 		reached[o.source] = max(reached[o.source], o.high)
 	}
 
-	lastShared, lastMissing := map[string]int64{}, map[string]int64{}
-	for s := range spans(set) {
+	lastShared := map[string]int64{}
+	lastMissing := map[string]int64{}
+	for s := range gtidIntervals(set) {
 		domain, _, _ := strings.Cut(s.source, "-")
 		lastShared[domain] = max(lastShared[domain], min(s.high, reached[s.source]))
 		if s.high > reached[s.source] {

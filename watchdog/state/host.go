@@ -4,34 +4,35 @@ import (
 	"strings"
 )
 
-// HostStatus are what file systems and the manager of a server tell of it while it does
-// not answer, or while a thread stands at something that a disk can bring about.
+// HostStatus is what file systems and the service manager report. It is collected when mysqld does not
+// answer, or when a disk could be causing a fault.
 type HostStatus struct {
-	Disks []Disk // those that may be why
-	// Service is what its manager says; nil where it was not asked, or does not answer.
+	Disks []Disk // file systems that may be the cause
+	// Service is nil if the service manager was not queried or did not answer.
 	Service *ServiceStatus
 }
 
 // Disk is a file system that the server cannot write to.
 type Disk struct {
-	Path         string   // a directory of the server's on it
-	Contents     []string // what the server keeps there, such as relay logs
-	Free, Size   int64    // in bytes, for who is not root
-	NoInodes     bool     // it takes no further file
+	Path         string   // one of mysqld's directories on the file system
+	Contents     []string // what mysqld stores there, such as relay logs
+	Free         int64    // bytes available to users other than root
+	Size         int64    // bytes
+	NoInodes     bool
 	ReadOnly     bool
-	Unresponsive bool // it does not even say how much is free
+	Unresponsive bool // even the query for free space hangs
 }
 
-// ServiceStatus is a server that does not answer, as its manager sees it.
+// ServiceStatus is the service manager's view of a mysqld that does not answer.
 type ServiceStatus struct {
-	PID            int    // of the process that runs all the same; 0: none
-	Held           bool   // resilver keeps it down, for a rebuild
-	ShutdownReason string `json:"Left"`    // how an operator has shut it down, empty: nobody did
-	StartRefusal   string `json:"Refused"` // why it is not let start
-	OutOfMemory    bool   // the kernel killed it for want of memory
-	Crashes        int    `json:"Deaths"` // how often in a row it ended soon after its start
+	PID            int    // 0 if no process is running
+	Held           bool   // resilver keeps mysqld stopped for a rebuild
+	ShutdownReason string `json:"Left"`    // how an operator shut it down, if one did
+	StartRefusal   string `json:"Refused"` // why a pre-start check fails
+	OutOfMemory    bool   // killed by the kernel's out-of-memory killer
+	Crashes        int    `json:"Deaths"` // consecutive exits shortly after starting
 	LastExit       string
-	LoggedErrors   string `json:"Said"` // the errors that it logged after its last start
+	LoggedErrors   string `json:"Said"` // errors logged since the last start
 }
 
 func (d *Disk) condition() Condition {
@@ -44,46 +45,54 @@ func (d *Disk) condition() Condition {
 	case d.NoInodes:
 		c.ID = NoInodes
 	default:
-		c.Free, c.Size = d.Free, d.Size
+		c.Free = d.Free
+		c.Size = d.Size
 	}
 	return c
 }
 
-// disks are the conditions of the file systems, one for each.
-func (s *HostStatus) disks() (is []Condition) {
-	for i := 0; s != nil && i < len(s.Disks); i++ {
-		is = append(is, s.Disks[i].condition())
+// diskConditions returns one condition per faulty file system. s may be nil.
+func (s *HostStatus) diskConditions() []Condition {
+	if s == nil {
+		return nil
 	}
-	return is
+
+	var found []Condition
+	for _, disk := range s.Disks {
+		found = append(found, disk.condition())
+	}
+	return found
 }
 
-// managed is the condition of a server that is down, by what its manager says.
-func (s *HostStatus) managed(down Condition) Condition {
+// explainDown refines the condition of a server that is down with the service manager's status. s may be nil.
+func (s *HostStatus) explainDown(down Condition) Condition {
 	if s == nil || s.Service == nil {
 		return down
 	}
-	switch m := s.Service; {
-	case m.StartRefusal != "":
-		return Condition{ID: StartRefused, Quoted: OneLine(m.StartRefusal)}
-	case m.OutOfMemory:
+
+	service := s.Service
+	switch {
+	case service.StartRefusal != "":
+		return Condition{ID: StartRefused, Quoted: OneLine(service.StartRefusal)}
+	case service.OutOfMemory:
 		return Condition{ID: OutOfMemory}
-	case m.PID == 0 && m.Held:
+	case service.PID == 0 && service.Held:
 		return Condition{ID: StoppedForRebuild}
-	case m.PID == 0 && m.ShutdownReason != "":
-		return Condition{ID: ShutDown, Object: m.ShutdownReason}
-	case m.Crashes > 1:
-		return Condition{ID: ServerCrashed, Object: m.LastExit, N: m.Crashes, Quoted: OneLine(m.LoggedErrors)}
-	case m.PID != 0:
-		down.ID, down.N = NotListening, m.PID
-	case m.LastExit != "":
-		return Condition{ID: ServerCrashed, Object: m.LastExit, Quoted: OneLine(m.LoggedErrors)}
+	case service.PID == 0 && service.ShutdownReason != "":
+		return Condition{ID: ShutDown, Object: service.ShutdownReason}
+	case service.Crashes > 1:
+		return Condition{ID: ServerCrashed, Object: service.LastExit, N: service.Crashes, Quoted: OneLine(service.LoggedErrors)}
+	case service.PID != 0:
+		down.ID = NotListening
+		down.N = service.PID
+	case service.LastExit != "":
+		return Condition{ID: ServerCrashed, Object: service.LastExit, Quoted: OneLine(service.LoggedErrors)}
 	}
 	return down
 }
 
-// NeedsHostStatus says that what surrounds the server may tell more than it does itself: it is
-// down, or hangs, or a thread stands at what a full disk can bring about. A primary has no
-// thread that would show it: only its clients wait.
+// NeedsHostStatus reports whether the host should be queried: mysqld is down or hung, or a thread has an error that
+// a full disk can cause. It is always true for a primary, where a full disk only shows as waiting clients.
 func (o *Observation) NeedsHostStatus() bool {
 	if !o.Reachable {
 		return o.Failure == FailureDown || o.Failure == FailureHung
@@ -91,6 +100,6 @@ func (o *Observation) NeedsHostStatus() bool {
 	if o.Source() == nil {
 		return o.Writable()
 	}
-	faults := threads(o.Flavor, o.Source())
+	faults := threadFaults(o.Flavor, o.Source())
 	return len(faults) > 0 && faults[0].Is(FileFault)
 }

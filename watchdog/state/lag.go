@@ -6,191 +6,216 @@ import (
 	"time"
 )
 
-// PrimaryFacts is what is known of the primary: its own report, some seconds
-// old. Empty where there is none.
+// PrimaryFacts is the primary's position according to its last report, which is a few seconds old. It is zero
+// if there is no such report.
 type PrimaryFacts struct {
 	Node      string
-	Server    string // its server_uuid
-	LastGTIDs string // see LastGTIDsOf
-	// Intermediate is the source that a replica of a replica has, and SourceLag how far that is
-	// behind itself.
+	Server    string // server_uuid
+	LastGTIDs string // see [LastGTIDsOf]
+	// Intermediate is this replica's direct source if that is not the primary.
 	Intermediate string
-	SourceLag    Lag
+	// SourceLag is the lag of that intermediate source.
+	SourceLag Lag
 }
 
-// primaryFacts is what the reports say of where the primary stands, and of the way to it.
-func primaryFacts(v View, s RoleVerdict) PrimaryFacts {
-	n, ok := v.Nodes[s.Primary]
-	if !ok || !n.Reachable || n.Node == v.Self {
+// primaryFacts extracts the primary's position and any intermediate source from the reports.
+func primaryFacts(v View, verdict RoleVerdict) PrimaryFacts {
+	primary, ok := v.Nodes[verdict.Primary]
+	if !ok || !primary.Reachable || primary.Node == v.Self {
 		return PrimaryFacts{}
 	}
-	p := PrimaryFacts{Node: n.Node, Server: n.ServerUUID, LastGTIDs: cmp.Or(n.LastGTIDs, LastGTIDsOf(n.Executed, n.ServerUUID))}
-	if source := SourceName(v, v.Self); source != n.Node {
-		p.Intermediate = source
+
+	facts := PrimaryFacts{
+		Node:      primary.Node,
+		Server:    primary.ServerUUID,
+		LastGTIDs: cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID)),
+	}
+	if source := SourceName(v, v.Self); source != primary.Node {
+		facts.Intermediate = source
 		if lag := v.Nodes[source].LagSeconds; lag != nil {
-			p.SourceLag = Lag{Behind: time.Duration(*lag * float64(time.Second)), Known: true}
+			facts.SourceLag = Lag{Behind: time.Duration(*lag * float64(time.Second)), Known: true}
 		}
 	}
-	return p
+	return facts
 }
 
-// behind is what the primary had written, some seconds ago each, and this server has not
-// executed yet. The server's own estimate is that of its applier: 0 wherever nothing more
-// arrives, whatever the reason.
-type behind struct {
-	server string // the primary's server_uuid
-	newest string // what it had written last
-	taken  string // the last of that which was taken into lacks
-	lacks  []sight
-	// before is how far this server was behind as an earlier process saw it last.
-	before time.Duration
+// backlog measures lag from samples of the primary's position that this server has not reached yet. The
+// server's own estimate covers only the SQL thread, and is 0 whenever nothing arrives, whatever the cause.
+type backlog struct {
+	server      string           // the primary's server_uuid
+	newest      string           // the primary's latest position
+	lastSampled string           // the position last added to samples
+	samples     []positionSample // oldest first
+	initialLag  time.Duration    // the lag last seen by an earlier sidecar process
 }
 
-// sight is what the primary had written last at a time.
-type sight struct {
+// positionSample is the primary's position at a point in time.
+type positionSample struct {
 	newest string
 	at     time.Time
 }
 
-// mostSights bounds what is remembered of a long way back. It is thinned out then: a
-// replica that is hours behind need not be told to the second.
-const mostSights = 64
+// maxSamples bounds the backlog, which is thinned out beyond it. A lag of hours need not be exact to the
+// second.
+const maxSamples = 64
 
-// follow takes in what the primary had, and drops what this server has by now.
-func (b behind) follow(obs *Observation, p PrimaryFacts, now time.Time) behind {
+// next samples the primary's position and drops the samples that this server has reached.
+func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) backlog {
 	src := obs.Source()
 	if src == nil {
-		return behind{}
+		return backlog{}
 	}
-	if p.LastGTIDs != "" {
-		b = b.sees(p, src.AutoPosition, now)
+
+	if primary.LastGTIDs != "" {
+		b = b.withSample(primary, src.AutoPosition, now)
 	}
-	for len(b.lacks) > 0 && obs.hasAll(b.lacks[0].newest) {
-		b.lacks = b.lacks[1:]
+	for len(b.samples) > 0 && obs.hasAll(b.samples[0].newest) {
+		b.samples = b.samples[1:]
 	}
-	if len(b.lacks) > mostSights {
-		thin := b.lacks[:0:0]
-		for i := 0; i < len(b.lacks); i += 2 {
-			thin = append(thin, b.lacks[i])
+
+	if len(b.samples) > maxSamples {
+		var thinned []positionSample
+		for i := 0; i < len(b.samples); i += 2 {
+			thinned = append(thinned, b.samples[i])
 		}
-		b.lacks = thin
+		b.samples = thinned
 	}
 	return b
 }
 
-// sees takes in one sight. With another primary, and one whose numbers went back, all begins
-// anew. What is lacked at the first look was lacked before; but a replica that goes by
-// positions may never have been told of it.
-func (b behind) sees(p PrimaryFacts, byGTID bool, now time.Time) behind {
-	at := now
+// withSample adds the primary's position. It starts over if the primary has changed or its GTIDs went
+// backwards.
+func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Time) backlog {
+	sampledAt := now
 	switch {
 	case b.server == "":
-		if b.server = p.Server; !byGTID {
-			b.taken = p.LastGTIDs
+		// Transactions missing at the first probe were already missing before, so backdate the sample. Skip it for
+		// file-and-position replication, where the replica may never receive those GTIDs.
+		b.server = primary.Server
+		sampledAt = now.Add(-b.initialLag)
+		if !autoPosition {
+			b.lastSampled = primary.LastGTIDs
 		}
-		at = now.Add(-b.before)
-	case p.Server != b.server || !reaches(p.LastGTIDs, b.newest):
-		b = behind{server: p.Server}
+	case primary.Server != b.server || !isAtOrAfter(primary.LastGTIDs, b.newest):
+		b = backlog{server: primary.Server}
 	}
-	b.newest = p.LastGTIDs
-	if p.LastGTIDs != b.taken && b.due(now) {
-		b.taken, b.lacks = p.LastGTIDs, append(slices.Clip(b.lacks), sight{p.LastGTIDs, at})
+
+	b.newest = primary.LastGTIDs
+	if primary.LastGTIDs != b.lastSampled && b.sampleDue(now) {
+		b.lastSampled = primary.LastGTIDs
+		b.samples = append(slices.Clip(b.samples), positionSample{newest: primary.LastGTIDs, at: sampledAt})
 	}
 	return b
 }
 
-// due says that a sight is far enough from the last one, as seen over all that is lacked.
-func (b behind) due(now time.Time) bool {
-	n := len(b.lacks)
-	return n == 0 || now.Sub(b.lacks[n-1].at) >= now.Sub(b.lacks[0].at)/mostSights
+// sampleDue reports whether to take another sample. The interval grows with the lag.
+func (b backlog) sampleDue(now time.Time) bool {
+	n := len(b.samples)
+	return n == 0 || now.Sub(b.samples[n-1].at) >= now.Sub(b.samples[0].at)/maxSamples
 }
 
-// lag is for how long the primary has had what this server lacks; 0 where it has all that
-// is known of.
-func (b behind) lag(now time.Time) time.Duration {
-	if len(b.lacks) == 0 {
+// lag returns the age of the oldest position that this server has not reached, or 0.
+func (b backlog) lag(now time.Time) time.Duration {
+	if len(b.samples) == 0 {
 		return 0
 	}
-	return now.Sub(b.lacks[0].at)
+	return now.Sub(b.samples[0].at)
 }
 
-// stallAfter is how long nothing arrives, though the source has more, before that is a
-// fault. A receiver notices a dead connection by itself within a minute by default.
+// stallAfter is how long a replica may receive nothing from a source that is ahead before that is a fault. By
+// default the I/O thread itself notices a dead connection within a minute.
 const stallAfter = 30 * time.Second
 
-// flow is when something was received last, and when something was applied.
-type flow struct {
-	read              string
-	received, applied time.Time
+// activity records when the replica last received and last applied something.
+type activity struct {
+	readPosition string
+	received     time.Time
+	applied      time.Time
 }
 
-func (f flow) follow(obs *Observation, moved bool, now time.Time) flow {
+func (a activity) next(obs *Observation, advanced bool, now time.Time) activity {
 	src := obs.Source()
 	if src == nil {
-		return flow{}
+		return activity{}
 	}
-	if f.received.IsZero() || src.Read != f.read || moved {
-		f.read, f.received = src.Read, now
+
+	if a.received.IsZero() || src.Read != a.readPosition || advanced {
+		a.readPosition = src.Read
+		a.received = now
 	}
-	if f.applied.IsZero() || moved {
-		f.applied = now
+	if a.applied.IsZero() || advanced {
+		a.applied = now
 	}
-	return f
+	return a
 }
 
-// stalls says that the threads run, and nothing comes although the source has more. What
-// was received and not applied yet, as behind a lock or within a long transaction, is no
-// stall, nor is a source that lacks it itself. Connecting anew alone does not end one.
-func (m *faultMemory) stalls(obs *Observation, p PrimaryFacts, now time.Time) bool {
-	lag := m.behind.lag(now)
-	if p.Intermediate != "" {
-		lag -= p.SourceLag.Behind
+// detectStall reports whether the running threads receive nothing although the source is ahead. It is not a
+// stall if received transactions wait for a lock or a long transaction, or if the source itself lags.
+// Reconnecting alone does not end a stall.
+func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now time.Time) bool {
+	lag := m.backlog.lag(now)
+	if primary.Intermediate != "" {
+		lag -= primary.SourceLag.Behind
 	}
-	if lag <= 0 || p.Intermediate != "" && !p.SourceLag.Known || obs.pending() {
+
+	sourceStopped := primary.Intermediate != "" && !primary.SourceLag.Known
+	if lag <= 0 || sourceStopped || obs.hasUnapplied() {
 		m.stalled = false
 		return false
 	}
-	m.stalled = m.stalled || lag >= stallAfter && now.Sub(m.flow.received) >= stallAfter
+
+	if lag >= stallAfter && now.Sub(m.activity.received) >= stallAfter {
+		m.stalled = true
+	}
 	return m.stalled
 }
 
-// lag is how old the data are that this server has: by its own estimate, by what the
-// primary had, and by what its source says of itself.
+// lag returns the largest of the server's own estimate, the backlog's age and the intermediate source's lag.
 func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	src := obs.Source()
 	if src == nil || !src.Lag.Known {
 		return Lag{}
 	}
-	return Lag{Behind: max(src.Lag.Behind, m.behind.lag(now), p.SourceLag.Behind), Known: true}
+	return Lag{Behind: max(src.Lag.Behind, m.backlog.lag(now), p.SourceLag.Behind), Known: true}
 }
 
-// lagging finds the condition of a replica whose threads run, if it has one.
-func (m *faultMemory) lagging(obs *Observation, p PrimaryFacts, now time.Time, most time.Duration) []Condition {
-	limit, lag := most+obs.Source().Delay, m.lag(obs, p, now).Behind
-	still := min(now.Sub(m.flow.applied), lag)
+// lagConditions returns the lag or stall condition, if any, of a replica whose threads are running.
+func (m *faultMemory) lagConditions(obs *Observation, primary PrimaryFacts, now time.Time, maxLag time.Duration) []Condition {
+	if maxLag <= 0 {
+		return nil
+	}
+	if m.detectStall(obs, primary, now) {
+		stalledFor := min(now.Sub(m.activity.received), m.backlog.lag(now))
+		return []Condition{{ID: Stalled, Thread: receiver, Span: SecondsOf(stalledFor)}}
+	}
+
+	limit := maxLag + obs.Source().Delay
+	lag := m.lag(obs, primary, now).Behind
+	if lag <= limit {
+		return nil
+	}
+
+	sinceApplied := min(now.Sub(m.activity.applied), lag)
 	c := Condition{ID: Lagging, Lag: SecondsOf(lag), Limit: SecondsOf(limit)}
 	switch {
-	case most <= 0:
-		return nil
-	case m.stalls(obs, p, now):
-		c = Condition{ID: Stalled, Thread: receiver, Span: SecondsOf(min(now.Sub(m.flow.received), m.behind.lag(now)))}
-	case lag <= limit:
-		return nil
-	case p.Intermediate != "" && !p.SourceLag.Known:
-		c.ID, c.Source = SourceNotReplicating, p.Intermediate
-	case p.SourceLag.Behind > limit:
-		c.Source, c.Span = p.Intermediate, SecondsOf(p.SourceLag.Behind)
-	case still > limit && obs.pending():
-		c.ID, c.Span = NoProgress, SecondsOf(still)
+	case primary.Intermediate != "" && !primary.SourceLag.Known:
+		c.ID = SourceNotReplicating
+		c.Source = primary.Intermediate
+	case primary.SourceLag.Behind > limit:
+		c.Source = primary.Intermediate
+		c.Span = SecondsOf(primary.SourceLag.Behind)
+	case sinceApplied > limit && obs.hasUnapplied():
+		c.ID = NoProgress
+		c.Span = SecondsOf(sinceApplied)
 	}
 	return []Condition{c}
 }
 
-// Lags are how far the replicas but one are behind, in seconds, where they replicate.
-func (v View) Lags(except string, fresh time.Duration) map[string]float64 {
+// Lags returns the lag in seconds of every replicating node other than except.
+func (v View) Lags(except string, maxAge time.Duration) map[string]float64 {
 	out := map[string]float64{}
 	for name, n := range v.Nodes {
-		if name != except && n.Fresh(fresh) && n.LagSeconds != nil {
+		if name != except && n.Fresh(maxAge) && n.LagSeconds != nil {
 			out[name] = *n.LagSeconds
 		}
 	}

@@ -118,19 +118,19 @@ func TestBehindThroughAReplica(t *testing.T) {
 
 // TestBehindForLong: what is remembered of hours is bounded, and the oldest is kept.
 func TestBehindForLong(t *testing.T) {
-	var b behind
+	var b backlog
 	obs := seen()
 	for at := range 10000 {
-		b = b.follow(&obs, PrimaryFacts{Server: "u", LastGTIDs: fmt.Sprintf("u:%d", 11+at)}, clock(at))
+		b = b.next(&obs, PrimaryFacts{Server: "u", LastGTIDs: fmt.Sprintf("u:%d", 11+at)}, clock(at))
 	}
-	if len(b.lacks) > mostSights || b.lag(clock(10000)) != 10000*time.Second {
-		t.Errorf("%d sights, %s behind", len(b.lacks), b.lag(clock(10000)))
+	if len(b.samples) > maxSamples || b.lag(clock(10000)) != 10000*time.Second {
+		t.Errorf("%d sights, %s behind", len(b.samples), b.lag(clock(10000)))
 	}
 	having(5000)(&obs)
-	if b = b.follow(&obs, PrimaryFacts{Server: "u", LastGTIDs: "u:10010"}, clock(10000)); b.lag(clock(10000)) > 5100*time.Second || b.lag(clock(10000)) < 4000*time.Second {
+	if b = b.next(&obs, PrimaryFacts{Server: "u", LastGTIDs: "u:10010"}, clock(10000)); b.lag(clock(10000)) > 5100*time.Second || b.lag(clock(10000)) < 4000*time.Second {
 		t.Errorf("half-way it is %s behind", b.lag(clock(10000)))
 	}
-	if b = b.follow(&obs, PrimaryFacts{Server: "v", LastGTIDs: "v:1"}, clock(10001)); b.lag(clock(10002)) != time.Second {
+	if b = b.next(&obs, PrimaryFacts{Server: "v", LastGTIDs: "v:1"}, clock(10001)); b.lag(clock(10002)) != time.Second {
 		t.Errorf("behind a new primary by %s", b.lag(clock(10002)))
 	}
 }

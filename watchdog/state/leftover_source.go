@@ -6,46 +6,49 @@ import (
 	"resilver/config/quote"
 )
 
-// A failover by hand often leaves the old source configured on the new primary.
-// Its replicas then seem to stand in a circle, or below a server that is gone.
+// A manual failover often leaves the old source configured on the new primary. The topology then looks
+// circular, or seems to start at a server that no longer exists.
 
-// leftOver says that n is the primary, and its source is configured from before it
-// became that: its own threads are stopped, and the server that it names is
-// read-only and follows it. Where that one's threads are stopped too, either may be
-// the primary, unless a rebuild has stopped them.
-func leftOver(n, source NodeView) bool {
-	follows := !source.BothStopped || source.Progress != nil && !source.Progress.IsDrill()
-	return n.Writable && n.BothStopped && n.Channels == 1 && source.Reachable && !source.Writable && follows && pointsTo(n, source) && pointsTo(source, n)
+// isLeftoverSource reports whether n is the primary and source remains configured from before its promotion:
+// n's threads are stopped, and source is a read-only replica of n. If source's threads are stopped too,
+// either could be the primary, unless a rebuild stopped them.
+func isLeftoverSource(n, source NodeView) bool {
+	looksPromoted := n.Writable && n.BothStopped && n.Channels == 1
+	sourceRebuilding := source.Progress != nil && !source.Progress.IsDrill()
+	sourceIsReplica := source.Reachable && !source.Writable && (!source.BothStopped || sourceRebuilding)
+	return looksPromoted && sourceIsReplica && pointsTo(n, source) && pointsTo(source, n)
 }
 
-// headed says that n is the primary by what the group has agreed on, and only has a
-// source left from before.
-func (v View) headed(n NodeView) bool { return v.Primary.Matches(n) && n.Writable && n.BothStopped }
+// isPrimaryWithLeftover reports whether n is the recorded primary, writable, with a stopped channel still
+// configured.
+func (v View) isPrimaryWithLeftover(n NodeView) bool {
+	return v.Primary.Matches(n) && n.Writable && n.BothStopped
+}
 
-// heads says that n replicates from nothing.
-func (v View) heads(n NodeView) bool {
-	if n.Channels == 0 || v.headed(n) {
+// isRoot reports whether n has no source, not counting a leftover one.
+func (v View) isRoot(n NodeView) bool {
+	if n.Channels == 0 || v.isPrimaryWithLeftover(n) {
 		return true
 	}
 	for _, other := range v.Nodes {
-		if other.Node != n.Node && leftOver(n, other) {
+		if other.Node != n.Node && isLeftoverSource(n, other) {
 			return true
 		}
 	}
 	return false
 }
 
-// ifPrimary names the statement that ends the doubt about a writable node that has
-// a source.
-func ifPrimary(n NodeView) string {
+// detachHint returns a message suffix that says how to remove the source of a writable node, or "" if n is
+// read-only.
+func detachHint(n NodeView) string {
 	if !n.Writable {
 		return ""
 	}
-	return fmt.Sprintf("; if %s is the primary, run on %[1]s: %s", n.Node, detach(n))
+	return fmt.Sprintf("; if %s is the primary, run on %[1]s: %s", n.Node, detachSQL(n))
 }
 
-// detach are the statements that end a node's replication for good.
-func detach(n NodeView) string {
+// detachSQL returns the statements that remove n's replication channel.
+func detachSQL(n NodeView) string {
 	name := ""
 	if n.Flavor == mariadb && n.Channel != "" {
 		name = " " + quote.Literal(n.Channel)
@@ -53,9 +56,9 @@ func detach(n NodeView) string {
 	return "STOP REPLICA" + name + "; RESET REPLICA" + name + " ALL"
 }
 
-// leading is the observation of the primary without a source that was left
-// configured on it, and is not its fault.
-func (o Observation) leading(role Role) (_ Observation, left *SourceStatus) {
+// withoutLeftoverSource splits a leftover channel off the primary's observation, so that its stopped threads
+// do not count as a fault.
+func (o Observation) withoutLeftoverSource(role Role) (_ Observation, leftover *SourceStatus) {
 	src := o.Source()
 	if role != RolePrimary || src == nil || !o.Writable() || !src.BothStopped() {
 		return o, nil

@@ -71,7 +71,7 @@ func TestPrimaryIsWellDespiteItsOldSource(t *testing.T) {
 	obs.ReadOnly, obs.SuperReadOnly = false, false
 	obs.Sources[0].Receiver.Running, obs.Sources[0].Applier.Running = ThreadStopped, ThreadStopped
 	for role, want := range map[Role]Class{RolePrimary: ClassHealthy, RoleReplica: ClassStopped, RoleUnknown: ClassStopped} {
-		seen, left := obs.leading(role)
+		seen, left := obs.withoutLeftoverSource(role)
 		d, _ := diagnose(Memory{}, seen, PrimaryFacts{}, now, Limits{})
 		if d.Class != want || (left != nil) != (role == RolePrimary) {
 			t.Errorf("%s: %+v, left over: %v", role, d, left)
@@ -85,7 +85,7 @@ func TestForgettingNamesTheConnection(t *testing.T) {
 		{"mysql", "", "RESET REPLICA ALL"}, {"mysql", "x", "RESET REPLICA ALL"},
 		{"mariadb", "", "RESET REPLICA ALL"}, {"mariadb", "it's", "RESET REPLICA 'it''s' ALL"}, {"mariadb", "a`b", "RESET REPLICA 'NAME' ALL"},
 	} {
-		if got := (Condition{ID: LeftoverSource}).at(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Hint(); got != "run `"+c.want+"` on the affected node" {
+		if got := (Condition{ID: LeftoverSource}).withDialect(&Observation{Flavor: c.flavor, Sources: []SourceStatus{{Channel: c.channel}}}).Hint(); got != "run `"+c.want+"` on the affected node" {
 			t.Errorf("%s, %q: %s", c.flavor, c.channel, got)
 		}
 	}

@@ -13,18 +13,18 @@ import (
 	"resilver/config/size"
 )
 
-// This file puts conditions into words, by the table. Whoever speaks of a node prints these.
+// This file renders the templates of the condition table. All output about a node's state uses it.
 
-// Message say what is so, and quote nobody: whoever asks may read them.
+// Message returns the condition's message. It never quotes a server, so unauthenticated clients may see it.
 func (c Condition) Message() string {
-	words := c.fill(c.ID.row().words, c.argument, described)
+	message := c.render(c.ID.spec().message, c.argument, messageDefaults)
 	if c.Errno != 0 && c.Thread != "" {
-		words += fmt.Sprintf(": %s error %d", cmp.Or(threadNames[c.Thread], string(c.Thread)), c.Errno)
+		message += fmt.Sprintf(": %s error %d", cmp.Or(threadNames[c.Thread], string(c.Thread)), c.Errno)
 	}
-	return words
+	return message
 }
 
-// Detail is Words with what is quoted, for operators.
+// Detail returns the message followed by the quoted output. It is for operators only.
 func (c Condition) Detail() string {
 	if c.Quoted == "" {
 		return c.Message()
@@ -32,54 +32,64 @@ func (c Condition) Detail() string {
 	return c.Message() + ": " + OneLine(c.Quoted)
 }
 
-// Hint is what an operator does about it, with commands between backquotes; empty for nothing.
-// Use CureOn if the node is known.
+// Hint returns the fix, with commands in backquotes, or "". Use [Condition.HintOn] if the node is known.
 func (c Condition) Hint() string { return c.HintOn("") }
 
-// HintOn is Cure for the node that has the condition. It names that node as the host of each command.
+// HintOn is like [Condition.Hint], but names node as the host on which to run the commands.
 func (c Condition) HintOn(node string) string {
 	argument := func(name string) string {
 		if name == "self" {
 			return cmp.Or(node, "the affected node")
 		}
-		return c.inCommand(name)
+		return c.quotedArgument(name)
 	}
-	return c.fill(c.ID.row().way, argument, nil)
+	return c.render(c.ID.spec().hint, argument, nil)
 }
 
 // threadNames are the names that both engines use in SHOW REPLICA STATUS.
-var threadNames = map[place]string{receiver: "I/O thread", applier: "SQL thread"}
+var threadNames = map[threadKind]string{receiver: "I/O thread", applier: "SQL thread"}
 
-// The places in the table's words.
+// The template syntax. See [Condition.render].
 var (
-	dialects  = regexp.MustCompile(`<([^|>]*)\|([^>]*)>`)
-	optional  = regexp.MustCompile(`\[([^\]]*)\]`)
-	arguments = regexp.MustCompile(`\{(\w+)\}`)
+	dialectPattern     = regexp.MustCompile(`<([^|>]*)\|([^>]*)>`)
+	optionalPattern    = regexp.MustCompile(`\[([^\]]*)\]`)
+	placeholderPattern = regexp.MustCompile(`\{(\w+)\}`)
 )
 
-var described = map[string]string{"node": "another node", "source": "another server", "lag": "too far"}
+// messageDefaults stand in for missing arguments in messages.
+var messageDefaults = map[string]string{"node": "another node", "source": "another server", "lag": "too far"}
 
-// fill puts arguments into their places. {node} is one, [a part] is left out where an argument in
-// it is absent, and of <this|that> MySQL has the first, MariaDB the second. An argument that is
-// absent elsewhere, as from an earlier release, is described, or else named in capitals.
-func (c Condition) fill(text string, argument func(name string) string, absent map[string]string) string {
+// render expands a template:
+//
+//	{name}           an argument
+//	[text]           omitted if an argument in it is empty
+//	<mysql|mariadb>  the text for the server's flavour
+//
+// A required argument may be empty, as in a report from an older release. It is then replaced by its default,
+// or by its name in capitals.
+func (c Condition) render(text string, argument func(name string) string, defaults map[string]string) string {
 	dialect := "$1"
 	if c.MariaDB {
 		dialect = "$2"
 	}
-	text = optional.ReplaceAllStringFunc(dialects.ReplaceAllString(text, dialect), func(part string) string {
-		if slices.ContainsFunc(arguments.FindAllStringSubmatch(part, -1), func(m []string) bool { return argument(m[1]) == "" }) {
-			return ""
+	text = dialectPattern.ReplaceAllString(text, dialect)
+
+	text = optionalPattern.ReplaceAllStringFunc(text, func(part string) string {
+		for _, match := range placeholderPattern.FindAllStringSubmatch(part, -1) {
+			if argument(match[1]) == "" {
+				return ""
+			}
 		}
 		return part[1 : len(part)-1]
 	})
-	return arguments.ReplaceAllStringFunc(text, func(place string) string {
-		name := place[1 : len(place)-1]
-		return cmp.Or(argument(name), absent[name], strings.ToUpper(name))
+
+	return placeholderPattern.ReplaceAllStringFunc(text, func(placeholder string) string {
+		name := placeholder[1 : len(placeholder)-1]
+		return cmp.Or(argument(name), defaults[name], strings.ToUpper(name))
 	})
 }
 
-// argument is the one of that name in words, empty where it is absent.
+// argument formats the named template argument, or returns "" if it is not set.
 func (c Condition) argument(name string) string {
 	switch {
 	case name == "n" && c.N != 0:
@@ -91,15 +101,30 @@ func (c Condition) argument(name string) string {
 	case name == "size" && c.Size != 0:
 		return size.Text(c.Size)
 	}
-	return map[string]string{
-		"node": c.Node, "source": c.Source, "object": c.Object, "step": string(c.Step), "path": c.Path, "by": c.By, "at": c.At.String(),
-		"lag": c.Lag.String(), "limit": c.Limit.String(), "span": c.Span.String(), "gtid": c.GTID, "channel": c.Channel, "way": c.CustomHint,
-	}[name]
+
+	values := map[string]string{
+		"node":    c.Node,
+		"source":  c.Source,
+		"object":  c.Object,
+		"step":    string(c.Step),
+		"path":    c.Path,
+		"by":      c.By,
+		"at":      c.At.String(),
+		"lag":     c.Lag.String(),
+		"limit":   c.Limit.String(),
+		"span":    c.Span.String(),
+		"gtid":    c.GTID,
+		"channel": c.Channel,
+		"way":     c.CustomHint,
+	}
+	return values[name]
 }
 
-// inCommand is an argument as a shell or a server takes it. A backquote would end the command.
-func (c Condition) inCommand(name string) string {
-	switch text := c.argument(name); {
+// quotedArgument quotes an argument for a shell, or a channel name for SQL. A channel name with a backquote
+// is replaced, because it would end the command in the hint.
+func (c Condition) quotedArgument(name string) string {
+	text := c.argument(name)
+	switch {
 	case text == "", name == "way":
 		return text
 	case name != "channel":
@@ -111,75 +136,90 @@ func (c Condition) inCommand(name string) string {
 	}
 }
 
-// MessageFor is Words of one of its conditions, with the reason under which the manual has that.
+// MessageFor returns c's message with the reason under which the manual lists it.
 func (s State) MessageFor(c Condition) string {
-	switch reason := c.ID.reason(); {
+	reason := c.ID.reason()
+	switch {
 	case c.ID == NotReplicating:
 		return c.Message() + ": " + s.Cause().Message()
-	case reason != unsaid && c.ID != SidecarUnreachable:
+	case reason != noReason && c.ID != SidecarUnreachable:
 		return fmt.Sprintf("%s (%s)", c.Message(), reason)
 	}
 	return c.Message()
 }
 
-// Displayed are the conditions of which a node's one line tells: the chief one, and those that this
-// does not account for.
+// Displayed returns the conditions for the node's status line: the main one, and those that it does not account
+// for.
 func (s State) Displayed() []Condition {
-	chief := cmp.Or(s.Get(SidecarUnreachable), s.Find(explains), s.MainCondition())
-	if chief.ID == "" {
+	main := s.Get(SidecarUnreachable)
+	if main.ID == "" {
+		main = s.Find(replacesReason)
+	}
+	if main.ID == "" {
+		main = s.MainCondition()
+	}
+	if main.ID == "" {
 		return nil
 	}
-	spoken := []Condition{chief}
+
+	displayed := []Condition{main}
 	for _, c := range s.Conditions {
-		if c != chief && (c.Is(DataFault) || c.ID == WritableReplica || c.ID == SemiSyncWait || chief.Is(HostFault) && (c.Is(HostFault) || c == s.Find(ThreadFault))) {
-			spoken = append(spoken, c)
+		alwaysShown := c.Is(DataFault) || c.ID == WritableReplica || c.ID == SemiSyncWait
+		partOfHostFault := main.Is(HostFault) && (c.Is(HostFault) || c == s.Find(ThreadFault))
+		if c != main && (alwaysShown || partOfHostFault) {
+			displayed = append(displayed, c)
 		}
 	}
-	return spoken
+	return displayed
 }
 
-// Explained says that a condition such as Fenced is reported in place of the reason.
-func (s State) Explained() bool { return s.Is(explains) }
+// Explained reports whether a condition such as Fenced is reported in place of the reason.
+func (s State) Explained() bool { return s.Is(replacesReason) }
 
-// Description are what is said of a node that is not well, in one line and its cure.
+// Description is the status line of an unhealthy node, with the fix.
 type Description struct {
-	// Detail is what went wrong, and what becomes of it. It may quote a server, and so a row.
+	// Detail says what went wrong and what happens next. It may quote a server, and so contain row data.
 	Detail string `json:"detail,omitempty" tell:"always,plain"`
-	// Plain is as much of that as quotes nobody.
+	// Plain is Detail without quoted output.
 	Plain string `json:"plain,omitempty" tell:"-"`
-	// Hint is what ends it: words and names of our own, commands between backquotes.
+	// Hint is the fix, with commands in backquotes. It never quotes a server.
 	Hint string `json:"cure,omitempty" tell:"always,all"`
 }
 
-// Describe words a state, and its outlook.
+// Describe renders the state and its outlook.
 func (s State) Describe(outlook ...Condition) Description { return s.DescribeNode("", outlook...) }
 
-// DescribeNode is Say with the node's name in the fix.
+// DescribeNode is like [State.Describe], but names the node in the fix.
 func (s State) DescribeNode(node string, outlook ...Condition) Description {
-	spoken := s.Displayed()
+	displayed := s.Displayed()
 	var detail, plain []string
-	for _, c := range slices.Concat(spoken, outlook) {
-		detail, plain = append(detail, c.Detail()), append(plain, c.Message())
+	for _, c := range slices.Concat(displayed, outlook) {
+		detail = append(detail, c.Detail())
+		plain = append(plain, c.Message())
 	}
-	said := Description{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
-	if len(spoken) > 0 && (spoken[0].needsHand() || !(State{Conditions: outlook}).Is(Temporary)) {
-		said.Hint = spoken[0].HintOn(node)
+	text := Description{Detail: strings.Join(detail, "; "), Plain: strings.Join(plain, "; ")}
+
+	automatic := State{Conditions: outlook}.Is(Temporary)
+	if len(displayed) > 0 && (displayed[0].needsOperator() || !automatic) {
+		text.Hint = displayed[0].HintOn(node)
 	}
 	for _, c := range outlook {
-		said.Hint = cmp.Or(c.HintOn(node), said.Hint)
+		if hint := c.HintOn(node); hint != "" {
+			text.Hint = hint
+		}
 	}
-	return said
+	return text
 }
 
-// needsHand says that its way is worth telling though the sidecar is at work on it: replication is
-// only tried again until somebody has mended the cause, or a copy can be spared.
-func (c Condition) needsHand() bool {
-	cures := c.ID.Remedies()
-	return c.Is(DataFault) || len(cures) > 0 && cures[len(cures)-1].Lightweight() && !c.Is(restarts)
+// needsOperator reports whether the hint is useful even during automatic recovery. Either a manual fix can
+// avoid a rebuild, or the sidecar merely retries until someone fixes the cause.
+func (c Condition) needsOperator() bool {
+	remedies := c.ID.Remedies()
+	onlyRetries := len(remedies) > 0 && remedies[len(remedies)-1].Lightweight()
+	return c.Is(DataFault) || onlyRetries && !c.Is(autoRestarted)
 }
 
-// HostFaultHint is what ends a condition that the server's machine tells, where a rebuild does not;
-// empty where there is none.
+// HostFaultHint returns the fix for a host fault that a rebuild would not solve, or "".
 func (s State) HostFaultHint(node string) string {
 	if c := s.Find(HostFault); c.ID != ServerCrashed {
 		return c.HintOn(node)
@@ -187,11 +227,11 @@ func (s State) HostFaultHint(node string) string {
 	return ""
 }
 
-// HasHostFault says that HostFaultHint has a fix.
+// HasHostFault reports whether [State.HostFaultHint] has a fix.
 func (s State) HasHostFault() bool { return s.HostFaultHint("") != "" }
 
-// Hint is what ends the trouble of a server that cannot be looked at, where it is not
-// known to be dead: else a rebuild can make it anew.
+// Hint returns the fix for a server that cannot be probed but is not known to be dead. A dead one can be
+// rebuilt instead.
 func (t ProbeFailure) Hint(node string) string {
 	if t == FailureDown || t == FailureNone {
 		return Condition{ID: MaybeAlive}.HintOn(node)
@@ -199,38 +239,43 @@ func (t ProbeFailure) Hint(node string) string {
 	return Condition{ID: t.condition()}.HintOn(node)
 }
 
-// maxQuoted bounds what is quoted, in bytes: messages quote statements.
+// maxQuoted limits quoted output, in bytes, because error messages can contain whole statements.
 const maxQuoted = 400
 
-// OneLine makes one short line of a message.
+// OneLine collapses text to one line of at most maxQuoted bytes.
 func OneLine(text string) string {
-	if text = strings.Join(strings.Fields(text), " "); len(text) > maxQuoted {
+	text = strings.Join(strings.Fields(text), " ")
+	if len(text) > maxQuoted {
 		text = strings.ToValidUTF8(text[:maxQuoted-len("…")], "") + "…"
 	}
 	return text
 }
 
-// aside is what servers say around what went wrong: where in which log, and all that it
-// might come from.
-var aside = regexp.MustCompile(`\. The possible reasons are: [^;]*|Worker \d+ failed executing transaction '[^']*' at [^;]*; |, Error_code: \d+|; handler error \w+|; the event's \w+ log [^;]*`)
+// boilerplate matches the parts of a server error that say little, such as log positions and lists of
+// possible causes.
+var boilerplate = regexp.MustCompile(`\. The possible reasons are: [^;]*|Worker \d+ failed executing transaction '[^']*' at [^;]*; |, Error_code: \d+|; handler error \w+|; the event's \w+ log [^;]*`)
 
-// Abbreviate is a message in about so many bytes: without what is aside, and then without its middle.
-func Abbreviate(text string, most int) string {
-	if text = aside.ReplaceAllString(text, ""); len(text) <= most {
+// Abbreviate shortens a message to about maxBytes. It removes boilerplate first, and then the middle.
+func Abbreviate(text string, maxBytes int) string {
+	text = boilerplate.ReplaceAllString(text, "")
+	if len(text) <= maxBytes {
 		return text
 	}
-	head, tail := text[:most/2], text[len(text)-most/2:]
-	if i := strings.LastIndexByte(head, ' '); i > 0 { // between words, where there are some
+
+	head := text[:maxBytes/2]
+	tail := text[len(text)-maxBytes/2:]
+	if i := strings.LastIndexByte(head, ' '); i > 0 { // cut at a word boundary if possible
 		head = head[:i]
 	}
+
 	tail = tail[strings.IndexByte(tail, ' ')+1:]
 	return strings.TrimSpace(strings.ToValidUTF8(head, "") + " … " + strings.ToValidUTF8(tail, ""))
 }
 
-// Seconds are a span of time that goes into words: whole ones, and none where it is absent.
+// Seconds is a duration in whole seconds, for messages. Zero means not set.
 type Seconds int64
 
-// SecondsOf rounds a span, and never to none.
+// SecondsOf rounds d to seconds. A positive duration gives at least 1.
 func SecondsOf(d time.Duration) Seconds {
 	if d <= 0 {
 		return 0
@@ -245,12 +290,15 @@ func (s Seconds) String() string {
 	return FormatDuration(time.Duration(s) * time.Second)
 }
 
-// FormatDuration is a duration for people, such as 1.2s, 48s, 3m12s, 2h05m.
+// FormatDuration formats a duration for display, such as 1.2s, 48s, 3m12s or 2h05m.
 func FormatDuration(d time.Duration) string {
-	if d = max(0, d); d < 10*time.Second && d%time.Second != 0 {
+	d = max(0, d)
+	if d < 10*time.Second && d%time.Second != 0 {
 		return fmt.Sprintf("%.1fs", d.Seconds())
 	}
-	switch d = d.Round(time.Second); {
+
+	d = d.Round(time.Second)
+	switch {
 	case d < time.Minute:
 		return fmt.Sprintf("%ds", d/time.Second)
 	case d%time.Hour == 0:

@@ -16,14 +16,14 @@ func full(id ID) Condition {
 // TestEveryRowHasWords: all places in them are those of arguments, and nobody is quoted.
 func TestEveryRowHasWords(t *testing.T) {
 	left := regexp.MustCompile(`[]{}<>|[]|bob`)
-	for _, r := range table {
+	for _, r := range conditionTable {
 		for _, c := range []Condition{{ID: r.id}, {ID: r.id, MariaDB: true}, full(r.id)} {
 			if text := c.Message() + c.Hint(); c.Message() == "" || left.MatchString(text) || strings.Count(text, "`")%2 != 0 {
 				t.Errorf("%s says %q -> %q", r.id, c.Message(), c.Hint())
 			}
 		}
 		c := full(r.id)
-		for _, place := range arguments.FindAllStringSubmatch(r.words+r.way, -1) {
+		for _, place := range placeholderPattern.FindAllStringSubmatch(r.message+r.hint, -1) {
 			if c.argument(place[1]) == "" && place[1] != "self" {
 				t.Errorf("%s has a place for %s, which is no argument", r.id, place[0])
 			}
@@ -31,7 +31,7 @@ func TestEveryRowHasWords(t *testing.T) {
 		if c.Detail() != c.Message()+": bob" {
 			t.Errorf("%s tells an operator %q", r.id, c.Detail())
 		}
-		if r.id.isFault() && r.way == "" && !r.id.Is(late|NeedsCopy) && r.reason != unsaid {
+		if r.id.isFault() && r.hint == "" && !r.id.Is(lagOnly|NeedsCopy) && r.reason != noReason {
 			t.Errorf("%s names nothing that ends it", r.id)
 		}
 	}
@@ -72,7 +72,7 @@ func TestTheSameWordsOnEveryNode(t *testing.T) {
 
 // TestWhatIsSaidOfASilentNode: not what it was about to do, but what is wrong with its data.
 func TestWhatIsSaidOfASilentNode(t *testing.T) {
-	r := Report{TableChecksum: edition, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuildImminent}}, Description: Description{Detail: "old"}}.AsUnreachable()
+	r := Report{TableChecksum: tableChecksum, Conditions: []Condition{{ID: RowMissing}, {ID: RowsDiffer}}, Outlook: []Condition{{ID: RebuildImminent}}, Description: Description{Detail: "old"}}.AsUnreachable()
 	if want := (Condition{ID: SidecarUnreachable}).Message() + "; " + (Condition{ID: RowsDiffer}).Message(); r.Describe().Detail != want || r.Health != HealthUnreachable || r.Reason != SidecarUnreachable {
 		t.Errorf("%+v, %+v", r, r.Describe())
 	}
@@ -81,7 +81,7 @@ func TestWhatIsSaidOfASilentNode(t *testing.T) {
 // TestFixesNameTheHost: status prints every node's problems on every host.
 func TestFixesNameTheHost(t *testing.T) {
 	vague := regexp.MustCompile(`\b(here|there|this node|affected node|SELF)\b`)
-	for _, r := range table {
+	for _, r := range conditionTable {
 		c := full(r.id)
 		if text := c.Message() + "; " + c.HintOn("db2"); vague.MatchString(text) {
 			t.Errorf("%s says %q", r.id, text)

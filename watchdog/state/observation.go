@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Thread is the state of a replication thread as the server words it.
+// Thread is the running state of a replication thread, as in SHOW REPLICA STATUS.
 type Thread string
 
 // The states of a replication thread. MySQL's applier knows only yes and no.
@@ -18,10 +18,10 @@ const (
 	ThreadUnknown    Thread = "unknown"
 )
 
-// ThreadStatus is one replication thread with the error it last stopped at.
+// ThreadStatus is the state and last error of a replication thread.
 type ThreadStatus struct {
 	Running Thread
-	State   string // the server's own words of what it is doing
+	State   string // the server's description of the current activity
 	Errno   int    // 0: none
 	Message string // the most detailed text: on MySQL that of the failing worker
 	Since   Stamp  // the server's time of the error; absent on MariaDB
@@ -40,8 +40,8 @@ type SourceStatus struct {
 	Applier      ThreadStatus
 	Retrieved    string        // GTIDs received by this channel
 	Read         string        // how far the receiver has read in the source's log
-	Log          string        // the source's binary log that the applier stands in
-	Lag          Lag           // the server's own estimate; where a Loop has seen it, what gossip shows, if that is more
+	Log          string        // the source's binary log that the SQL thread is applying
+	Lag          Lag           // the server's estimate; the watchdog loop raises it if gossip shows more lag
 	Delay        time.Duration // configured SOURCE_DELAY
 	AutoPosition bool
 	Filters      string // replication filters in one line, empty: none
@@ -50,9 +50,8 @@ type SourceStatus struct {
 // Address is the source as this replica dials it, host:port.
 func (s *SourceStatus) Address() string { return fmt.Sprintf("%s:%d", s.Host, s.Port) }
 
-// leavesOut says that a replica of MariaDB is told to pass over what a server writes in a
-// domain.
-func (s *SourceStatus) leavesOut(domain, server string) bool {
+// filtersOut reports whether a MariaDB replica's filters skip the transactions of a server in a domain.
+func (s *SourceStatus) filtersOut(domain, server string) bool {
 	for filter := range strings.SplitSeq(s.Filters, "; ") {
 		name, list, _ := strings.Cut(filter, "=")
 		ids := strings.FieldsFunc(list, func(r rune) bool { return r < '0' || r > '9' })
@@ -74,57 +73,54 @@ func (s *SourceStatus) leavesOut(domain, server string) bool {
 	return false
 }
 
-// BothStopped says that both threads are stopped, with or without an error.
+// BothStopped reports whether both threads are stopped, with or without an error.
 func (s *SourceStatus) BothStopped() bool {
 	return s.Receiver.Running == ThreadStopped && s.Applier.Running == ThreadStopped
 }
 
-// Observation is what one probe saw of one mysqld. A field that could not be
-// read makes the whole observation unreachable, with Err saying why: there is
-// no half-known server.
+// Observation is the result of one probe of mysqld. It is never partial: if any field cannot be read,
+// Reachable is false and Err says why.
 type Observation struct {
 	At        time.Time
 	Reachable bool
 	Err       string       // why it is not reachable, in one line
 	Failure   ProbeFailure `json:"Trouble"`
-	// Host is what its machine tells of a server that does not, see Puzzling; nil: not asked.
+	// Host is the host's status, or nil if it was not queried. See [Observation.NeedsHostStatus].
 	Host *HostStatus `json:"-"`
 
 	Flavor        string // mysql | mariadb
 	Version       string
 	VersionNumber int // 9.7.4 is 90704
 	ServerID      uint32
-	ServerUUID    string // MariaDB has none: there it is server-id:<server_id>
-	Address       string // host:port under which replicas find it, as far as it knows itself
+	ServerUUID    string // on MariaDB, which has no UUID: server-id:<server_id>
+	Address       string // host:port at which the server expects replicas to reach it
 	Datadir       string
 	StartedAt     time.Time
 
 	ReadOnly      bool // read_only
-	SuperReadOnly bool // MariaDB has none: there it is read_only, which some accounts get past
+	SuperReadOnly bool // on MariaDB this is read_only, which privileged accounts bypass
 	OfflineMode   bool // never on MariaDB
-	// MadeWritable says that it is writable because a statement made it so, and not since its
-	// start: somebody has promoted it.
+	// MadeWritable is true if a statement made the server writable after it started, which indicates a promotion.
 	MadeWritable bool `json:"Opened"`
-	// MadeReadOnly says that it is read-only because a statement made it so, and not since its start.
+	// MadeReadOnly is true if a statement made the server read-only after it started.
 	MadeReadOnly bool `json:"Shut,omitempty"`
-	// Connections are taken now of MaxConnections; both are 0 where that is not known.
-	Connections, MaxConnections int
-	// StartsReplica: replication starts with the server (skip_replica_start is off), and
-	// nobody has stopped or changed it since. MariaDB does not tell.
+	// Connections is the number in use. It and MaxConnections are 0 if unknown.
+	Connections    int
+	MaxConnections int
+	// StartsReplica is true if skip_replica_start is off and nobody has stopped or changed replication since
+	// mysqld started. MariaDB does not expose this.
 	StartsReplica bool
 	LogBin        bool
 	LogFormat     string // binlog_format; empty: not known
-	LogUpdates    bool   // what is replicated is in its own binary log too
+	LogUpdates    bool   // replicated transactions are written to the binary log
 	GroupMember   bool   // Group Replication or Galera is on
 
 	Executed string
 	Purged   string
-	// Replicated is MariaDB's gtid_slave_pos: the last transaction of each
-	// domain that came by replication, also where it comes from no more. Empty
-	// on MySQL.
+	// Replicated is MariaDB's gtid_slave_pos: the last replicated GTID of each domain, including domains that
+	// are no longer replicated. It is empty on MySQL.
 	Replicated string
-	// Domain is MariaDB's gtid_domain_id, in which it numbers what is written there. Empty
-	// on MySQL, and from a sidecar of an older release.
+	// Domain is MariaDB's gtid_domain_id for local writes. It is empty on MySQL and from older sidecars.
 	Domain string
 
 	Sources  []SourceStatus // configured channels, empty: no source configuration
@@ -133,26 +129,25 @@ type Observation struct {
 	Bytes    int64 // size of data and indexes, a slow-moving estimate; 0: unknown
 }
 
-// SemiSync is the source's side of semi-synchronous replication.
+// SemiSync is a server's semi-synchronous replication status.
 type SemiSync struct {
-	On              bool
-	FellBackToAsync bool `json:"Lapsed"` // on, but the source goes on without acknowledgements until a replica gives them again
-	Clients         int  // replicas that acknowledge now
+	On              bool // the source side is enabled
+	FellBackToAsync bool `json:"Lapsed"` // enabled, but asynchronous until a replica acknowledges again
+	Clients         int  // connected semi-sync replicas
 	RequiredAcks    int  `json:"Wants"` // rpl_semi_sync_source_wait_for_replica_count
-	Replica         bool // this server's own receiver acknowledges
-	// Waiting commits do for that now, and Acknowledged have got it since the server's start.
-	Waiting      int `json:",omitempty"`
-	Acknowledged int `json:"Through,omitempty"`
-	// SkipsWait says that commits do not wait while too few replicas are connected (wait_no_replica=OFF).
+	Replica         bool // this server's I/O thread sends acknowledgements
+	Waiting         int  `json:",omitempty"`        // commits now waiting for an acknowledgement
+	Acknowledged    int  `json:"Through,omitempty"` // commits acknowledged since mysqld started
+	// SkipsWait is true if commits do not wait while too few replicas are connected (wait_no_replica=OFF).
 	SkipsWait bool `json:",omitempty"`
-	// SourceVariable and ReplicaVariable are the server's names for the variables that enable the two
-	// sides; empty if the plugin is not loaded. ReplicaEnabled is the value of the second one, which
-	// takes effect when the receiver connects.
-	SourceVariable  string `json:"SourceSwitch,omitempty"`
+	// SourceVariable names the variable that enables the source side. It is empty if the plugin is not loaded.
+	SourceVariable string `json:"SourceSwitch,omitempty"`
+	// ReplicaVariable is the same for the replica side.
 	ReplicaVariable string `json:"ReplicaSwitch,omitempty"`
-	ReplicaEnabled  bool   `json:",omitempty"`
-	// Pending are GTIDs that MySQL has logged and may have sent to replicas, but that Executed omits
-	// because their commits were waiting. Empty on MariaDB, whose Executed includes them.
+	// ReplicaEnabled is that variable's value, which takes effect when the I/O thread connects.
+	ReplicaEnabled bool `json:",omitempty"`
+	// Pending are GTIDs that MySQL has logged and may have sent to replicas, but that Executed omits because
+	// their commits were waiting. Empty on MariaDB, whose Executed includes them.
 	Pending string `json:",omitempty"`
 }
 
@@ -165,16 +160,16 @@ func (o *Observation) Logged() string {
 	return o.Executed + "," + o.SemiSync.Pending
 }
 
-// BothThreadsRunning says that the server answers, and both threads of its one source run.
+// BothThreadsRunning reports whether the server is reachable and both threads of its only channel are running.
 func (o *Observation) BothThreadsRunning() bool {
 	src := o.Source()
 	return o.Reachable && src != nil && src.Receiver.Running == ThreadRunning && src.Applier.Running == ThreadRunning
 }
 
-// Writable says that ordinary clients can write here.
+// Writable reports whether ordinary clients can write here.
 func (o *Observation) Writable() bool { return o.Reachable && !o.ReadOnly && !o.SuperReadOnly }
 
-// Source is the only channel, nil where there is none or more than one.
+// Source returns the replication channel if there is exactly one, or nil.
 func (o *Observation) Source() *SourceStatus {
 	if len(o.Sources) != 1 {
 		return nil
@@ -182,40 +177,40 @@ func (o *Observation) Source() *SourceStatus {
 	return &o.Sources[0]
 }
 
-// ProbeFailure is why an observation could not be made. Only a server that is down
-// is unreachable; every other trouble leaves its state unknown.
+// ProbeFailure is the reason why a probe failed. Only [FailureDown] gives the class unreachable; the others leave
+// the server's state unknown.
 type ProbeFailure string
 
-// The troubles.
+// The ways in which a probe can fail.
 const (
 	FailureNone   ProbeFailure = ""
 	FailureDown   ProbeFailure = "down"   // nothing listens, or the connection broke
-	FailureHung   ProbeFailure = "hung"   // a statement did not end in time
-	FailureDenied ProbeFailure = "denied" // the watchdog's own account was refused
-	FailureFull   ProbeFailure = "full"   // it has as many connections as it may
-	// FailureUnsupported is a server that is not supported, for its version or a setting.
+	FailureHung   ProbeFailure = "hung"   // a query timed out
+	FailureDenied ProbeFailure = "denied" // the sidecar's login was rejected
+	FailureFull   ProbeFailure = "full"   // max_connections is reached
+	// FailureUnsupported means that the server's version or one of its settings is unsupported.
 	FailureUnsupported ProbeFailure = "version"
 	FailureOther       ProbeFailure = "other"
 )
 
-// NeverStarted tells threads that did not come up with their server, as with damaged
-// relay logs, from threads that an operator has stopped.
+// NeverStarted reports whether the threads failed to start with mysqld, for example because of corrupt relay
+// logs, as opposed to being stopped by an operator.
 func (o *Observation) NeverStarted() bool {
 	return o.StartsReplica && o.Source() != nil && o.Source().BothStopped()
 }
 
-// forCopy is how many connections a copy of a server takes at least: CLONE has a
-// second one for its acknowledgements, and mariadb-backup one that ends queries.
-const forCopy = 2
+// cloneConnections is the minimum that a clone needs on the donor. CLONE uses a second connection for
+// acknowledgements, and mariadb-backup one to kill queries.
+const cloneConnections = 2
 
-// AtMaxConnections says that no client gets in.
+// AtMaxConnections reports whether max_connections is reached.
 func (o *Observation) AtMaxConnections() bool {
 	return o.MaxConnections > 0 && o.Connections >= o.MaxConnections
 }
 
-// WhyNoCloneConnections says that a copy would get no connections; empty: it would.
+// WhyNoCloneConnections returns a message if too few connections are free for a clone, or "".
 func (o *Observation) WhyNoCloneConnections() string {
-	if o.MaxConnections == 0 || o.Connections+forCopy <= o.MaxConnections {
+	if o.MaxConnections == 0 || o.Connections+cloneConnections <= o.MaxConnections {
 		return ""
 	}
 	return fmt.Sprintf("has no connection left for a clone: %d of max_connections=%d are in use", o.Connections, o.MaxConnections)

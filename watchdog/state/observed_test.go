@@ -84,8 +84,8 @@ func TestRecordedFaults(t *testing.T) {
 // brought about.
 func TestRecordedIsObserved(t *testing.T) {
 	for _, r := range recordedFaults(t) {
-		for at, thread := range map[place]ThreadStatus{receiver: r.Receiver, applier: r.Applier} {
-			if row := rowOfError(r.Engine, at, thread.Errno, thread.Message); thread.Message != "" && (row == nil || !row.seen) {
+		for at, thread := range map[threadKind]ThreadStatus{receiver: r.Receiver, applier: r.Applier} {
+			if row := lookupError(r.Engine, at, thread.Errno, thread.Message); thread.Message != "" && (row == nil || !row.reproduced) {
 				t.Errorf("%s: %d at the %s of %s is not said to be observed: %s", r.Fault, thread.Errno, at, r.Engine, thread.Message)
 			}
 		}

@@ -5,43 +5,46 @@ import (
 	"time"
 )
 
-// This file is the door by which the states of other nodes, and of the past, come in: classes
-// and reasons become conditions here.
+// This file reconstructs states from other nodes' reports and from stored records. That includes converting
+// classes and reasons back to conditions.
 
-// StateOf is a node's state by gossip, for one who takes that node for the primary; empty: he
-// does not know which it is.
-func (v View) StateOf(name, primary string, fresh time.Duration) State {
+// StateOf returns a node's state according to gossip. primary is the node that the caller regards as the
+// primary, or "" if it does not know.
+func (v View) StateOf(name, primary string, maxAge time.Duration) State {
 	n := v.Nodes[name]
 	s := n.ReportedState()
-	if !n.Fresh(fresh) {
+	if !n.Fresh(maxAge) {
 		s = s.With(Condition{ID: SidecarUnreachable})
 	}
 	if primary == "" {
-		s.Role = RoleOf(v, name, fresh).Role
+		s.Role = RoleOf(v, name, maxAge).Role
 		return s
 	}
-	return s.as(name, primary, v.leads(n, fresh))
+	return s.withRole(name, primary, v.isWritableRoot(n, maxAge))
 }
 
-// as is the state of a node beside a primary; open: it accepts writes, and follows nobody.
-func (s State) as(name, primary string, open bool) State {
+// withRole sets the node's role relative to primary. writableRoot means that the node is writable and does
+// not replicate.
+func (s State) withRole(name, primary string, writableRoot bool) State {
 	if name == primary {
 		s.Role = RolePrimary
 		return s
 	}
-	if s.Role = RoleReplica; !open {
+	if !writableRoot {
+		s.Role = RoleReplica
 		return s
 	}
+
 	s.Role = RoleUnknown
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(c Condition) bool { return c.ID == SecondWriter })
 	return s.With(Condition{ID: SecondWriter, Node: primary})
 }
 
-// ReportedState is the state that a report tells, however old that is, and without a role.
+// ReportedState returns the state in the report, regardless of its age. The role is left unknown.
 func (r *Report) ReportedState() State {
 	s := State{Role: RoleUnknown, Since: r.Since}.With(r.Conditions...)
 	if len(r.Conditions) == 0 {
-		s = r.offered()
+		s = r.legacyState()
 	}
 	if i := slices.IndexFunc(s.Conditions, func(c Condition) bool { return c.Is(ThreadFault) }); i >= 0 {
 		s.Conditions[i].GTID = r.FaultGTID
@@ -56,23 +59,26 @@ func (r *Report) ReportedState() State {
 // them would take to forbid everything.
 func (r Report) withoutWarnings() Report {
 	warnings := []ID{WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute}
-	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool { return slices.Contains(warnings, c.ID) })
+	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
+		return slices.Contains(warnings, c.ID)
+	})
 	if slices.Contains(warnings, r.Reason) {
 		r.Reason = State{Conditions: r.Conditions}.Cause().Reason
 	}
 	return r
 }
 
-// offered is the state by a report that lists no conditions: of a node that is well, or of an
-// earlier release.
-func (r *Report) offered() State {
+// legacyState returns the state for a report without conditions, which comes from a healthy node or an older
+// release.
+func (r *Report) legacyState() State {
 	s := FromClassAndReason(r.Class, r.Reason, r.Since)
-	if doubt := named(noClass, r.DataDefect); doubt != "" && !s.Has(doubt) {
+	if doubt := conditionForReason(noClass, r.DataDefect); doubt != "" && !s.Has(doubt) {
 		s = s.With(Condition{ID: doubt})
 	}
 	if r.Offline {
 		s = s.With(Condition{ID: Offline})
 	}
+
 	switch {
 	case r.Reachable || s.Is(Unresponsive):
 		return s
@@ -82,28 +88,27 @@ func (r *Report) offered() State {
 	return s.With(Condition{ID: ServerDown, Since: r.Since})
 }
 
-// FromClassAndReason is the state that a class and a reason stand for, as earlier releases tell them, and
-// as records keep them.
+// FromClassAndReason reconstructs a state from a class and reason, as older releases report them and records store them.
 func FromClassAndReason(class Class, reason ID, since Stamp) State {
 	s := State{Role: RoleUnknown, Since: since}
-	if id := named(class, reason); id != "" {
+	if id := conditionForReason(class, reason); id != "" {
 		s = s.With(Condition{ID: id, Since: since})
 	}
-	if id := behindDisk[class]; id != "" && s.Is(HostFault) {
+	if id := diskEffects[class]; id != "" && s.Is(HostFault) {
 		s = s.With(Condition{ID: id, Since: since})
 	}
-	if id := hidden[class]; id != "" && s.class() != class {
+	if id := classDefaults[class]; id != "" && s.class() != class {
 		s = s.With(Condition{ID: id, Since: since})
 	}
-	if fault := s.Find(ThreadFault); fault.ID != "" && !fault.Is(cutOff) {
+	if fault := s.Find(ThreadFault); fault.ID != "" && !fault.Is(sourceLost) {
 		s = s.With(Condition{ID: NotReplicating, Since: since})
 	}
 	return s
 }
 
-// named is the condition that is offered as a reason. Where the reason is also that of a thread's
-// fault, the class tells them apart.
-func named(class Class, reason ID) ID {
+// conditionForReason returns the condition behind a reason. The class resolves reasons that two conditions
+// share.
+func conditionForReason(class Class, reason ID) ID {
 	switch {
 	case reason == StoppedByErrant && class != ClassErrant:
 		return ErrantTransactions
@@ -113,82 +118,124 @@ func named(class Class, reason ID) ID {
 	return reason
 }
 
-// behindDisk are the conditions that a disk has brought about, of which only the class tells.
-var behindDisk = map[Class]ID{ClassHealthy: CommitsWaitForDisk, ClassResource: Resource, ClassUnreachable: ServerDown}
-
-// hidden are the conditions that stand for a class of which the reason does not tell, as another
-// condition took its place.
-var hidden = map[Class]ID{
-	noClass: NotProbedYet, ClassLagging: Lagging, ClassTransient: SourceUnreachable, ClassCredential: AccessDenied,
-	ClassDivergent: ResultMismatch, ClassPurged: Purged, ClassErrant: StoppedByErrant, ClassStopped: ThreadsStopped,
-	ClassRelayLog: RelayLog, ClassResource: Resource, ClassConfiguration: Configuration,
-	ClassUnreachable: ServerDown, ClassUnknown: Unrecognised,
+// diskEffects gives the effect of a disk fault on mysqld, which only the class conveys.
+var diskEffects = map[Class]ID{
+	ClassHealthy:     CommitsWaitForDisk,
+	ClassResource:    Resource,
+	ClassUnreachable: ServerDown,
 }
 
-// FromPeer is the state of a node which was asked itself, for one who takes that node for the primary.
-// What a look shows by itself is taken from the one that was made for the asker; the rest is as
-// its sidecar knew it a moment before.
+// classDefaults gives a representative condition for each class. It is used if the reason came from a
+// different condition than the class.
+var classDefaults = map[Class]ID{
+	noClass:            NotProbedYet,
+	ClassLagging:       Lagging,
+	ClassTransient:     SourceUnreachable,
+	ClassCredential:    AccessDenied,
+	ClassDivergent:     ResultMismatch,
+	ClassPurged:        Purged,
+	ClassErrant:        StoppedByErrant,
+	ClassStopped:       ThreadsStopped,
+	ClassRelayLog:      RelayLog,
+	ClassResource:      Resource,
+	ClassConfiguration: Configuration,
+	ClassUnreachable:   ServerDown,
+	ClassUnknown:       Unrecognised,
+}
+
+// FromPeer returns the state of a directly queried node. primary is the node that the caller regards as the
+// primary. Observable conditions come from obs, which was made for this query, and the rest from the
+// sidecar's last pass.
 func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) State {
-	if len(r.Conditions) == 0 {
-		r.Class, r.Reason, r.Since, r.Reachable = d.Class, d.Reason, d.Since, true
-	}
-	r.FaultGTID = d.Evidence.GTID
-	was, role := r.ReportedState(), RoleReplica
-	if i := slices.Index(was.Conditions, was.MainCondition()); i >= 0 && !r.SameTable() && was.MainCondition().Is(DataFault) {
-		was.Conditions[i].Quoted = d.Detail
-	}
+	reported := r.stateWithDiagnosis(d)
+
+	role := RoleReplica
 	if name == primary {
 		role = RolePrimary
 	}
-	seen, _ := obs.leading(role)
-	s := FromObservation(seen)
+	current, _ := obs.withoutLeftoverSource(role)
+	s := FromObservation(current)
 	for i, c := range s.Conditions {
-		s.Conditions[i].Since = was.began(c, StampOf(obs.At))
+		s.Conditions[i].Since = reported.conditionSince(c, StampOf(obs.At))
 	}
-	if was.Is(ThreadFault|Unresponsive) && !s.Is(ThreadFault|Unresponsive) { // nobody has seen yet how far it is behind
-		s = s.With(Condition{ID: Recovering, Since: was.Since})
+
+	// If a fault has cleared since the last pass, the lag has not been assessed yet.
+	if reported.Is(ThreadFault|Unresponsive) && !s.Is(ThreadFault|Unresponsive) {
+		s = s.With(Condition{ID: Recovering, Since: reported.Since})
 	}
-	for _, c := range was.Conditions { // threads that run for a moment do not end what takes a copy
-		if !c.Is(shown) || c.Is(NeedsCopy) && !s.Has(c.ID) {
+	for _, c := range reported.Conditions {
+		// Threads that run briefly do not clear a fault that needs a rebuild.
+		if !c.Is(observable) || c.Is(NeedsCopy) && !s.Has(c.ID) {
 			s = s.With(c)
 		}
 	}
-	if s.Since, s.Lag = was.Since, (Lag{}); obs.Source() != nil && obs.Source().Lag.Known {
-		s.Lag = Lag{Behind: max(obs.Source().Lag.Behind, was.Lag.Behind), Known: true}
+
+	s.Since = reported.Since
+	s.Lag = Lag{}
+	if src := obs.Source(); src != nil && src.Lag.Known {
+		s.Lag = Lag{Behind: max(src.Lag.Behind, reported.Lag.Behind), Known: true}
 	}
-	return s.as(name, primary, primary != "" && obs.Writable() && (len(obs.Sources) == 0 || obs.Sources[0].BothStopped()))
+
+	writableRoot := obs.Writable() && (len(obs.Sources) == 0 || obs.Sources[0].BothStopped())
+	return s.withRole(name, primary, primary != "" && writableRoot)
 }
 
-// began is since when a node has been in a condition, by its state before; else now.
-func (s State) began(c Condition, now Stamp) Stamp {
-	if was := s.first(func(o Condition) bool {
-		return o.ID == c.ID || o.Is(Unresponsive) && c.Is(Unresponsive)
-	}); was.ID != "" {
-		return was.Since
+// stateWithDiagnosis returns the reported state, completed with details that older releases send only in
+// their diagnosis.
+func (r Report) stateWithDiagnosis(d Diagnosis) State {
+	if len(r.Conditions) == 0 {
+		r.Class = d.Class
+		r.Reason = d.Reason
+		r.Since = d.Since
+		r.Reachable = true
+	}
+	r.FaultGTID = d.Evidence.GTID
+
+	s := r.ReportedState()
+	i := slices.Index(s.Conditions, s.MainCondition())
+	if i >= 0 && !r.SameTable() && s.MainCondition().Is(DataFault) {
+		s.Conditions[i].Quoted = d.Detail
+	}
+	return s
+}
+
+// conditionSince returns when c began according to the earlier state s, or now if c is new.
+func (s State) conditionSince(c Condition, now Stamp) Stamp {
+	earlier := s.first(func(other Condition) bool {
+		return other.ID == c.ID || other.Is(Unresponsive) && c.Is(Unresponsive)
+	})
+	if earlier.ID != "" {
+		return earlier.Since
 	}
 	return now
 }
 
-// State is the one that a rebuild was begun for, as far as its record tells.
+// State reconstructs the state that triggered a rebuild, as far as the record allows.
 func (c Cause) State() State {
 	r := Report{Class: c.Class, Reason: c.Reason, Since: c.Since, FaultGTID: c.GTID, Reachable: true}
 	return r.ReportedState()
 }
 
-// NeedsCopy says that a node is in a condition which only a copy ends, by its last report.
+// NeedsCopy reports whether the node's last report has a condition that only a rebuild fixes.
 func (v View) NeedsCopy(name string) bool {
 	n := v.Nodes[name]
 	s := n.ReportedState()
 	if v.Primary.Matches(n) {
 		s.Role = RolePrimary
 	}
-	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.spares(c) }).ID != ""
+	return s.first(func(c Condition) bool { return c.Is(NeedsCopy) && !s.exemptFrom(c) }).ID != ""
 }
 
-// AsUnreachable is what is left of a report that is not fresh: what was found in its data still holds.
+// AsUnreachable marks a stale report as unreachable. It keeps the conditions, because findings about the node's
+// data remain valid.
 func (r Report) AsUnreachable() Report {
 	s := State{Conditions: r.Conditions}.With(Condition{ID: SidecarUnreachable})
-	r.Health, r.Reason, r.Conditions, r.TableChecksum = s.Health(), SidecarUnreachable, s.Conditions, edition
-	r.Progress, r.Outlook, r.Description = nil, nil, Description{}
+	r.Health = s.Health()
+	r.Reason = SidecarUnreachable
+	r.Conditions = s.Conditions
+	r.TableChecksum = tableChecksum
+	r.Progress = nil
+	r.Outlook = nil
+	r.Description = Description{}
 	return r
 }

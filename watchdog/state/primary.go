@@ -9,81 +9,96 @@ import (
 	"resilver/config/quote"
 )
 
-// PrimaryRecord is the server that the group holds for the primary. It outlives crashes,
-// and does not change because another server accepts writes, too.
+// PrimaryRecord is the Raft record of which server is the primary. It survives crashes, and does not change
+// merely because a second server becomes writable.
 type PrimaryRecord struct {
 	Node   string `json:"node"`
 	Server string `json:"server"` // its server_uuid
 	Since  Stamp  `json:"since"`
-	By     string `json:"by,omitempty"` // the operator who said so; empty: the group found it
-	// Epoch tells it from every other record, and is larger than that of all before it.
+	By     string `json:"by,omitempty"` // the operator who chose it; empty if detected automatically
+	// Epoch identifies the record, and increases with every new one.
 	Epoch uint64 `json:"index"`
-	// RoleChange is the one under way, or the one by which this server is the primary; nil: none.
+	// RoleChange is the role change that is in progress or that made this server the primary, if any.
 	RoleChange *RoleChange `json:"switch,omitempty"`
-	// Lease is nil where it is not failed over. With one no promotion by others moves the record.
+	// Lease is nil unless automatic failover is active. With a lease, external promotions do not change the
+	// record.
 	Lease *WriteLease `json:"lease,omitempty"`
 }
 
-// Matches says that the record is of this node's server.
+// Matches reports whether n's server is the recorded primary. p may be nil.
 func (p *PrimaryRecord) Matches(n NodeView) bool {
 	return p != nil && n.Node == p.Node && (n.ServerUUID == p.Server || n.ServerUUID == "")
 }
 
-// NextPrimary is the server that the group should hold for the primary from now on, nil
-// where nothing is to change. members are all nodes of the group.
+// NextPrimary returns the record that should replace the current one, or nil to keep it. members lists all
+// nodes of the Raft cluster.
 //
-// The first one is found by the roles. After that only a server that an operator or a
-// tool has promoted takes the place of another: an old primary that comes back accepts
-// writes as well, but has done so since its start. One that never stopped keeps its place for
-// as long as a server follows it, or none has followed the other.
-func NextPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
+// The first primary is derived from the topology. After that, only a server that an operator or tool has
+// promoted can replace it. A returning former primary does not qualify, because it has been writable since it
+// started. A primary that never stopped keeps its role while it has a replica, or while the promoted server
+// has none.
+func NextPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord {
 	if v.Primary == nil {
-		return firstPrimary(v, members, fresh)
+		return firstPrimary(v, members, maxAge)
 	}
 	if v.Primary.ChangeInProgress() {
 		return nil
 	}
-	was := v.Nodes[v.Primary.Node]
-	if was.Fresh(fresh) && was.Reachable && was.Writable && !v.Primary.Matches(was) && v.feeds(was, fresh) {
-		return recordOf(was) // the same node, whose server has got another id
+
+	current := v.Nodes[v.Primary.Node]
+	writable := current.Fresh(maxAge) && current.Reachable && current.Writable
+	if writable && !v.Primary.Matches(current) && v.hasWorkingReplica(current, maxAge) {
+		return recordOf(current) // same node, new server UUID
 	}
-	if v.Primary.By != "" && v.PrimaryAvailable(fresh) {
-		if len(v.followersNow(was, fresh)) > 0 {
-			return recordOf(was) // what an operator said has come true: from now on it may be left again
+
+	// An operator's choice is pinned until it has a replica. It then becomes an ordinary, replaceable record.
+	if v.Primary.By != "" && v.PrimaryAvailable(maxAge) {
+		if len(v.liveReplicas(current, maxAge)) > 0 {
+			return recordOf(current)
 		}
 		return nil
 	}
-	next := v.NamesWhere(func(_ string, n NodeView) bool {
-		// A look from before a switch shows the old primary open, and followed.
-		return v.opened(n, fresh) == ExternallyPromoted && (v.Primary.RoleChange == nil || n.Epoch >= v.Primary.Epoch)
+
+	promoted := v.NamesWhere(func(_ string, n NodeView) bool {
+		// A report from before a role change still shows the old primary as writable and with replicas.
+		upToDate := v.Primary.RoleChange == nil || n.Epoch >= v.Primary.Epoch
+		return v.classifyPromotion(n, maxAge) == ExternallyPromoted && upToDate
 	})
-	if len(next) != 1 || v.Primary.Lease != nil {
+	if len(promoted) != 1 || v.Primary.Lease != nil {
 		return nil
 	}
-	return recordOf(v.Nodes[next[0]])
+	return recordOf(v.Nodes[promoted[0]])
 }
 
-// PrimaryAddressToProbe is the address of the recorded primary's server where its sidecar is silent, and next
-// would take its place though nobody follows that, or a replica still goes on by the old one: only
-// the server itself can say that it lives.
-func (v View) PrimaryAddressToProbe(next *PrimaryRecord, fresh time.Duration) (address string) {
+// PrimaryAddressToProbe returns the recorded primary's SQL address if it must be probed before next replaces it, or "".
+// That applies if its sidecar is unreachable, and either next has no replicas or the old primary still has a
+// working one. Only mysqld itself can then show that it is alive.
+func (v View) PrimaryAddressToProbe(next *PrimaryRecord, maxAge time.Duration) (address string) {
 	if next == nil || v.Primary == nil || next.Node == v.Primary.Node {
 		return ""
 	}
-	was := v.Nodes[v.Primary.Node]
-	if was.Fresh(fresh) || len(v.followersNow(v.Nodes[next.Node], fresh)) > 0 && !v.feeds(was, fresh) {
+
+	current := v.Nodes[v.Primary.Node]
+	if current.Fresh(maxAge) {
 		return ""
 	}
-	return was.SQLAddress
+
+	replicasMoved := len(v.liveReplicas(v.Nodes[next.Node], maxAge)) > 0 && !v.hasWorkingReplica(current, maxAge)
+	if replicasMoved {
+		return ""
+	}
+	return current.SQLAddress
 }
 
-// firstPrimary is the one node that has the role, once every member was heard.
-func firstPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord {
-	if len(members) == 0 || slices.ContainsFunc(members, func(name string) bool { n := v.Nodes[name]; return !n.HasReport }) {
+// firstPrimary returns a record for the only writable primary once every member has reported, or nil.
+func firstPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord {
+	neverReported := func(name string) bool { return !v.Nodes[name].HasReport }
+	if len(members) == 0 || slices.ContainsFunc(members, neverReported) {
 		return nil
 	}
+
 	primaries := v.NamesWhere(func(name string, n NodeView) bool {
-		return n.Writable && RoleOf(v, name, fresh).Role == RolePrimary
+		return n.Writable && RoleOf(v, name, maxAge).Role == RolePrimary
 	})
 	if len(primaries) != 1 || v.Nodes[primaries[0]].ServerUUID == "" {
 		return nil
@@ -93,19 +108,20 @@ func firstPrimary(v View, members []string, fresh time.Duration) *PrimaryRecord 
 
 func recordOf(n NodeView) *PrimaryRecord { return &PrimaryRecord{Node: n.Node, Server: n.ServerUUID} }
 
-// promoted says that a statement has opened the node's server to writers, and that it
-// follows nobody. A source may be left configured, with its threads stopped.
-func (v View) promoted(n NodeView, fresh time.Duration) bool {
-	return n.Fresh(fresh) && n.Reachable && n.Writable && n.Promoted && n.ServerUUID != "" && (n.Channels == 0 || n.Channels == 1 && n.BothStopped)
+// promoted reports whether a statement has made n writable and n does not replicate. A stopped channel may
+// remain configured.
+func (v View) promoted(n NodeView, maxAge time.Duration) bool {
+	writable := n.Fresh(maxAge) && n.Reachable && n.Writable
+	notReplicating := n.Channels == 0 || n.Channels == 1 && n.BothStopped
+	return writable && notReplicating && n.Promoted && n.ServerUUID != ""
 }
 
-// leads says that a node accepts writes and follows nobody.
-func (v View) leads(n NodeView, fresh time.Duration) bool {
-	return n.Fresh(fresh) && n.Reachable && n.Writable && (n.Channels == 0 || n.BothStopped)
+// isWritableRoot reports whether n is writable and does not replicate.
+func (v View) isWritableRoot(n NodeView, maxAge time.Duration) bool {
+	return n.Fresh(maxAge) && n.Reachable && n.Writable && (n.Channels == 0 || n.BothStopped)
 }
 
-// PrimaryElsewhere is the node that the group has on record, empty where that is this one, or
-// none.
+// PrimaryElsewhere returns the recorded primary's name if it is another node, or "".
 func (v View) PrimaryElsewhere() string {
 	if v.Primary == nil || v.Primary.Node == v.Self {
 		return ""
@@ -113,94 +129,100 @@ func (v View) PrimaryElsewhere() string {
 	return v.Primary.Node
 }
 
-// WritablePrimaries names the nodes that are the primary now, whatever this one is itself: the server
-// that the group has on record, if it accepts writes, and no other. Before there is a
-// record these are all that accept writes.
-func (v View) WritablePrimaries(fresh time.Duration) []string {
+// WritablePrimaries returns the recorded primary if it is writable, regardless of this node's role. Before a primary is
+// recorded, it returns all writable nodes.
+func (v View) WritablePrimaries(maxAge time.Duration) []string {
 	return v.NamesWhere(func(_ string, n NodeView) bool {
-		return n.Fresh(fresh) && n.Writable && (v.Primary == nil || v.Primary.Matches(n))
+		return n.Fresh(maxAge) && n.Writable && (v.Primary == nil || v.Primary.Matches(n))
 	})
 }
 
-// PrimaryAvailable says that the recorded primary is there, and accepts writes.
-func (v View) PrimaryAvailable(fresh time.Duration) bool {
+// PrimaryAvailable reports whether the recorded primary accepts writes, or is presumed to (see
+// [NodeView.ProbeInconclusive]).
+func (v View) PrimaryAvailable(maxAge time.Duration) bool {
 	if v.Primary == nil {
 		return false
 	}
 	n := v.Nodes[v.Primary.Node]
-	return v.Primary.Matches(n) && (v.leads(n, fresh) || n.ProbeInconclusive(fresh))
+	return v.Primary.Matches(n) && (v.isWritableRoot(n, maxAge) || n.ProbeInconclusive(maxAge))
 }
 
-// ProbeInconclusive says that a server does not answer its sidecar, which says nothing of its clients:
-// it has no connection left, refuses the account, or is slow for a moment.
-func (n *NodeView) ProbeInconclusive(fresh time.Duration) bool {
-	if !n.Fresh(fresh) || n.Reachable {
+// ProbeInconclusive reports whether the probe fails in a way that need not affect clients: mysqld has no free
+// connection, rejects the sidecar's account, or is briefly slow.
+func (n *NodeView) ProbeInconclusive(maxAge time.Duration) bool {
+	if !n.Fresh(maxAge) || n.Reachable {
 		return false
 	}
 	s := n.ReportedState()
 	hangs := s.Has(ProbeTimedOut) || s.Is(HostFault)
-	return !s.Is(Dead) && (!hangs || n.Time.Sub(n.Since.Time) < fresh)
+	return !s.Is(Dead) && (!hangs || n.Time.Sub(n.Since.Time) < maxAge)
 }
 
-// followersNow are the servers that answer and replicate from n by what they say now.
-func (v View) followersNow(n NodeView, fresh time.Duration) []string {
+// liveReplicas returns the reachable nodes whose fresh reports name n as their source.
+func (v View) liveReplicas(n NodeView, maxAge time.Duration) []string {
 	return v.NamesWhere(func(_ string, other NodeView) bool {
-		return other.Node != n.Node && other.Fresh(fresh) && other.Reachable && pointsTo(other, n) && !(other.Writable && other.BothStopped)
+		live := other.Fresh(maxAge) && other.Reachable
+		looksPromoted := other.Writable && other.BothStopped
+		return other.Node != n.Node && live && pointsTo(other, n) && !looksPromoted
 	})
 }
 
-// feeds says that a replica goes on by what n sends it.
-func (v View) feeds(n NodeView, fresh time.Duration) bool {
-	return slices.ContainsFunc(v.followersNow(n, fresh), func(name string) bool {
-		follower := v.Nodes[name]
-		return follower.ReportedState().Replicates()
+// hasWorkingReplica reports whether any node is successfully replicating from n.
+func (v View) hasWorkingReplica(n NodeView, maxAge time.Duration) bool {
+	return slices.ContainsFunc(v.liveReplicas(n, maxAge), func(name string) bool {
+		replica := v.Nodes[name]
+		return replica.ReportedState().Replicates()
 	})
 }
 
-// heirAfter is how long a primary must be gone before a server takes its place that nobody
-// follows yet: its replicas may have been forgotten. One that was opened as long before that is
-// no new primary.
-const heirAfter = 20 * time.Second
+// takeoverDelay is how long the primary must be down before a promoted server without replicas replaces it;
+// the operator may have forgotten to repoint them. A server made writable more than this long before the
+// failure does not count as promoted.
+const takeoverDelay = 20 * time.Second
 
-// goneFor is for how long the primary has been down, or its machine gone, as far as is known.
-func (v View) goneFor(was NodeView, fresh time.Duration) time.Duration {
-	since, now := was.GoneSince, v.Nodes[v.Self].Time // both by this node's clock
-	if was.Alive && was.Fresh(fresh) && was.ReportedState().Is(Dead) {
-		since, now = was.Since, was.Time // both by its own
+// downtime returns how long n's mysqld or host has been down, or 0 if unknown. Clocks differ, so both ends of
+// the interval come from the same node.
+func (v View) downtime(n NodeView, maxAge time.Duration) time.Duration {
+	since := n.GoneSince
+	now := v.Nodes[v.Self].Time
+	if n.Alive && n.Fresh(maxAge) && n.ReportedState().Is(Dead) {
+		since = n.Since
+		now = n.Time
 	}
+
 	if since.IsZero() {
 		return 0
 	}
 	return now.Sub(since.Time)
 }
 
-// alone says that no other server of the cluster answers.
-func (v View) alone(n NodeView, fresh time.Duration) bool {
+// isOnlyReachable reports whether no server other than n answers.
+func (v View) isOnlyReachable(n NodeView, maxAge time.Duration) bool {
 	return len(v.NamesWhere(func(_ string, other NodeView) bool {
-		return other.Node != n.Node && other.Fresh(fresh) && other.Reachable
+		return other.Node != n.Node && other.Fresh(maxAge) && other.Reachable
 	})) == 0
 }
 
-// CheckAcceptable says whether an operator may make the node the primary on record, and what
-// to do first where not: load balancers send all writes there from then on.
-func CheckAcceptable(v View, node string, fresh time.Duration) error {
+// CheckAcceptable checks whether an operator may record node as the primary, after which load balancers send it
+// all writes. The error says what to do first.
+func CheckAcceptable(v View, node string, maxAge time.Duration) error {
 	n := v.Nodes[node]
 	switch {
-	case !n.Fresh(fresh):
+	case !n.Fresh(maxAge):
 		return fmt.Errorf("the sidecar of %s is unreachable: run `systemctl start resilver` on %[1]s first", node)
 	case !n.Reachable || n.ServerUUID == "":
 		return fmt.Errorf("mysqld on %s is not responding: start it first", node)
 	case n.Channels > 0 && !n.BothStopped:
-		return fmt.Errorf("%s replicates from %s; to make it the primary, first run on %[1]s: %[3]s; SET GLOBAL read_only=OFF", node, SourceName(v, node), detach(n))
+		return fmt.Errorf("%s replicates from %s; to make it the primary, first run on %[1]s: %[3]s; SET GLOBAL read_only=OFF", node, SourceName(v, node), detachSQL(n))
 	case !n.Writable:
 		return fmt.Errorf("%s is read-only; to make it the primary, first run on %[1]s: SET GLOBAL read_only=OFF", node)
 	}
 	return nil
 }
 
-// OtherWriterUUIDs are the ids of the servers that accept writes and follow nobody, beside a node's.
-func (v View) OtherWriterUUIDs(node string, fresh time.Duration) (ids []string) {
-	for _, name := range v.openBeside(node, fresh) {
+// OtherWriterUUIDs returns the UUIDs of the servers, other than node's, that are writable and do not replicate.
+func (v View) OtherWriterUUIDs(node string, maxAge time.Duration) (ids []string) {
+	for _, name := range v.otherWriters(node, maxAge) {
 		if id := v.Nodes[name].ServerUUID; id != "" {
 			ids = append(ids, id)
 		}
@@ -208,11 +230,11 @@ func (v View) OtherWriterUUIDs(node string, fresh time.Duration) (ids []string) 
 	return ids
 }
 
-func (v View) openBeside(node string, fresh time.Duration) (names []string) {
-	return v.NamesWhere(func(name string, n NodeView) bool { return name != node && v.leads(n, fresh) })
+func (v View) otherWriters(node string, maxAge time.Duration) (names []string) {
+	return v.NamesWhere(func(name string, n NodeView) bool { return name != node && v.isWritableRoot(n, maxAge) })
 }
 
-// UpgradePendingMessage says who keeps the group from the rules of this release, and what ends that.
+// UpgradePendingMessage explains which members delay the cluster upgrade, and how to fix that.
 func UpgradePendingMessage(members []string) string {
 	var remove []string
 	for _, m := range members {
@@ -222,7 +244,7 @@ func UpgradePendingMessage(members []string) string {
 		strings.Join(members, ", "), strings.Join(remove, ", "))
 }
 
-// OutdatedSidecarMessage says why a member takes no part in the group, and what ends that.
+// OutdatedSidecarMessage explains that a member is too old to take part in Raft, and how to fix that.
 func OutdatedSidecarMessage(member string) string {
 	return "the sidecar of " + member + " runs an older release that cannot read the cluster's Raft log: upgrade it"
 }

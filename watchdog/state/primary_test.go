@@ -314,10 +314,10 @@ func TestReplicaThatIsLookedAfter(t *testing.T) {
 		v, r := agreed(), promotion{}
 		attachTo(v, "db3", "db2")
 		obs := Observation{Reachable: true, ServerUUID: "uuid-db2", ReadOnly: true, Sources: make([]SourceStatus, 1), Attached: []string{"uuid-db3"}}
-		r.promotes(v, nil, &obs, fresh)
+		r.detect(v, nil, &obs, fresh)
 		obs.ReadOnly, obs.MadeWritable = false, true
 		c.happens(v, &obs)
-		if got := r.promotes(v, nil, &obs, fresh); got != c.want {
+		if got := r.detect(v, nil, &obs, fresh); got != c.want {
 			t.Errorf("%s: promoted is %t", name, got)
 		}
 	}

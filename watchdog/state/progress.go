@@ -2,48 +2,46 @@ package state
 
 import "slices"
 
-// Step is one of the twelve of a rebuild.
+// Step is a step of a rebuild.
 type Step string
 
-// The twelve steps, in order.
+// The steps of a full rebuild, in order.
 const (
-	StepPreflight  Step = "preflight"  // the guards once more, under the lease
-	StepQuarantine Step = "quarantine" // room is made, and what only this node has is saved; the old data stay live
-	StepStage      Step = "stage"      // the copy, beside the live data
-	StepPrepare    Step = "prepare"    // the log of a physical backup is applied
-	StepChown      Step = "own"        // it gets its owner, and this node's files
-	StepTestStart  Step = "rehearse"   // a private server boots it
-	StepStop       Step = "stop"       // the live server is closed and ended
-	StepSwap       Step = "swap"       // copy and live data change places
-	StepStart      Step = "start"      // the new server boots, closed
-	StepAttach     Step = "attach"     // it is pointed at its source
-	StepVerify     Step = "verify"     // it replicates, and is opened
-	StepSettle     Step = "settle"     // the old data go into quarantine, and the lease is released
+	StepPreflight  Step = "preflight"  // repeat the safety checks under the lease
+	StepQuarantine Step = "quarantine" // free disk space and archive errant data; the old datadir stays live
+	StepStage      Step = "stage"      // clone the donor next to the live datadir
+	StepPrepare    Step = "prepare"    // apply the redo log of a physical backup
+	StepChown      Step = "own"        // set file ownership and add this node's own files
+	StepTestStart  Step = "rehearse"   // test-start the clone with a temporary mysqld
+	StepStop       Step = "stop"       // block clients and stop the live server
+	StepSwap       Step = "swap"       // exchange the clone and the live datadir
+	StepStart      Step = "start"      // start mysqld, still out of service
+	StepAttach     Step = "attach"     // configure the replication source
+	StepVerify     Step = "verify"     // check replication and return the server to service
+	StepSettle     Step = "settle"     // quarantine the old datadir and release the lease
 )
 
-// StepKeep is what a backup has after rehearse: the copy is left where backups
-// go.
+// StepKeep follows [StepTestStart] in a backup. It stores the clone in the backup directory.
 const StepKeep Step = "keep"
 
-// Steps are the twelve steps in order.
+// Steps returns the steps of a full rebuild in order.
 func Steps() []Step {
 	return []Step{StepPreflight, StepQuarantine, StepStage, StepPrepare, StepChown, StepTestStart,
 		StepStop, StepSwap, StepStart, StepAttach, StepVerify, StepSettle}
 }
 
-// StepRepair is what a rebuild by itself may have after preflight: rows that differ are
-// replaced, and where that is enough nothing is copied.
+// StepRepair may follow [StepPreflight] in an automatic rebuild. It replaces differing rows. If that is
+// enough, nothing is cloned.
 const StepRepair Step = "repair"
 
-// StepRewind is what a rebuild has after quarantine that copies nothing: the live server takes
-// back what only it has done.
+// StepRewind follows [StepQuarantine] in a rebuild without a clone. It rolls back errant transactions on the
+// live server.
 const StepRewind Step = "rewind"
 
-// StepWipe is what a rebuild that wipes first has after quarantine: the live
-// server is closed and ended, and its data are removed.
+// StepWipe follows [StepQuarantine] with --wipe-first. It blocks clients, stops mysqld and deletes its data.
 const StepWipe Step = "wipe"
 
-// Progress is a rebuild under way.
+// Progress describes a running rebuild.
 type Progress struct {
 	ID         string   `json:"id" tell:"all"`
 	Trigger    string   `json:"trigger" tell:"all"`
@@ -54,14 +52,14 @@ type Progress struct {
 	BytesTotal int64    `json:"bytes_total"`
 	Rate       float64  `json:"rate"` // bytes per second
 	ETASeconds *float64 `json:"eta_seconds"`
-	// WaitingFor names what the rebuild waits for now, empty where it gets on.
+	// WaitingFor says what the rebuild is waiting for, if anything.
 	WaitingFor string `json:"waits,omitempty" tell:"status"`
-	// Hint is what ends that, where it does not pass by itself.
+	// Hint tells the operator how to end a wait that will not end automatically.
 	Hint string `json:"cure,omitempty" tell:"all"`
 }
 
-// OutOfService says that the server is about to be ended, or is not verified yet: from the
-// rehearsal on, so that load balancers have the time to send their clients elsewhere.
+// OutOfService reports whether the server is about to be stopped or is not verified yet. It is true from the
+// test-start on, to give load balancers time to drain the node.
 func (p *Progress) OutOfService() bool {
 	switch {
 	case p.IsDrill():
@@ -69,12 +67,12 @@ func (p *Progress) OutOfService() bool {
 	case p.Trigger == TriggerRollback, p.Step == StepWipe:
 		return true
 	case p.Step == StepStop && p.WaitingFor != "":
-		return false // the live server is left alone while a guard is asked again
+		return false // the live server keeps serving while a safety check is retried
 	}
 	return slices.Index(Steps(), p.Step) >= slices.Index(Steps(), StepTestStart)
 }
 
-// What begins a rebuild.
+// The triggers of a rebuild.
 const (
 	TriggerAuto   = "auto"
 	TriggerManual = "manual"
@@ -82,19 +80,17 @@ const (
 	TriggerBackup = "backup"
 )
 
-// IsDrill says that the trigger begins a drill: the steps up to rehearse, without
-// touching the live server. A backup is a drill whose copy is kept.
+// IsDrill reports whether trigger starts a test rebuild, which ends after [StepTestStart] and does not touch the
+// live server. A backup is a drill that keeps its clone.
 func IsDrill(trigger string) bool { return trigger == TriggerDrill || trigger == TriggerBackup }
 
-// IsDrill says that a drill is under way, during which the node serves.
+// IsDrill reports whether a drill is running. The node keeps serving during a drill. p may be nil.
 func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 
-// TriggerRollback is the way back to the datadir that this node's last rebuild set
-// aside; only an operator takes it.
+// TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
 const TriggerRollback = "rollback"
 
-// TriggerScan is the repair of rows that a comparison with the primary has found. Nothing is
-// copied, and the server goes on serving. The lease machine, which has no rules of its own for
-// it, so that all releases judge alike, takes it for a rebuild that came to nothing: its charge
-// is given back, and it ends as Passed.
+// TriggerScan repairs rows that a scan found to differ from the primary's. Nothing is cloned, and the server
+// keeps serving. So that all releases agree, the lease state machine has no special rules for it. It counts
+// as a rebuild that was not needed: the budget is refunded and the outcome is Passed.
 const TriggerScan = "scan"

@@ -5,143 +5,168 @@ import (
 	"time"
 )
 
-// promotion is what this node remembers to know whether its own server is being promoted; by
-// that each node's report says so, and NextPrimary goes by the reports. It tells a server that is being promoted from others that a statement has opened: one
-// whose place another has taken meanwhile, and a replica that is looked after.
+// promotion detects whether this node's server is being promoted externally. The result goes into the node's
+// report, which [NextPrimary] uses. Being made writable is not enough: the server may have been replaced
+// since, or be a replica under maintenance.
 type promotion struct {
-	closed   bool     // it was seen closed, or replicating, since it last was the primary
-	below    []string // who replicated from it then
-	open     bool     // it accepted writes at the last look, and no other had taken its place
-	beside   bool     // it has accepted writes since before another took its place
-	promoted bool     // at the last look a statement had opened it to make it the primary
+	seenAsReplica   bool     // seen read-only or replicating since it was last the primary
+	earlierReplicas []string // UUIDs of its replicas at that time
+	wasWritable     bool     // writable at the last probe, and not yet replaced
+	superseded      bool     // continuously writable since before another server replaced it
+	promoted        bool     // the result at the last probe
 }
 
-// follow goes on with a look. former are the ids of the servers that were the primary before.
-func (r *promotion) follow(v View, former []string, obs *Observation, fresh time.Duration) {
-	r.promoted = r.promotes(v, former, obs, fresh)
+// update processes an observation. former lists the server UUIDs of former primaries.
+func (p *promotion) update(v View, former []string, obs *Observation, maxAge time.Duration) {
+	p.promoted = p.detect(v, former, obs, maxAge)
 }
 
-func (r *promotion) promotes(v View, former []string, obs *Observation, fresh time.Duration) bool {
-	is, was := v.Primary != nil && v.Primary.Server == obs.ServerUUID, slices.Contains(former, obs.ServerUUID)
-	if obs.Writable() && was && r.open {
-		r.closed, r.beside = false, true
-	}
-	if obs.Reachable {
-		r.open, r.beside = obs.Writable() && !was, r.beside && obs.Writable() && was
-	}
-	switch replicates := func(s SourceStatus) bool { return s.Receiver.Running == ThreadRunning }; {
-	case !obs.Reachable:
+// detect updates the history and reports whether the server is being promoted.
+func (p *promotion) detect(v View, former []string, obs *Observation, maxAge time.Duration) bool {
+	if !obs.Reachable {
 		return false
-	case !obs.Writable(), !is && slices.ContainsFunc(obs.Sources, replicates):
-		r.closed, r.below = true, obs.Attached
-		return false
-	case is:
-		r.closed = false
-	case len(obs.Sources) > 0 && v.PrimaryAvailable(fresh) && !r.gains(obs):
-		return false // its threads are stopped for a while, and its own replicas stay
 	}
-	return obs.MadeWritable && (r.closed || !was)
+
+	isPrimary := v.Primary != nil && v.Primary.Server == obs.ServerUUID
+	isFormer := slices.Contains(former, obs.ServerUUID)
+	if obs.Writable() && isFormer && p.wasWritable {
+		p.seenAsReplica = false
+		p.superseded = true
+	}
+	p.wasWritable = obs.Writable() && !isFormer
+	p.superseded = p.superseded && obs.Writable() && isFormer
+
+	receiving := slices.ContainsFunc(obs.Sources, func(src SourceStatus) bool {
+		return src.Receiver.Running == ThreadRunning
+	})
+	switch {
+	case !obs.Writable(), !isPrimary && receiving:
+		p.seenAsReplica = true
+		p.earlierReplicas = obs.Attached
+		return false
+	case isPrimary:
+		p.seenAsReplica = false
+	case len(obs.Sources) > 0 && v.PrimaryAvailable(maxAge) && !p.gainedReplica(obs):
+		return false // maintenance: replication is paused, and no replica was repointed here
+	}
+	return obs.MadeWritable && (p.seenAsReplica || !isFormer)
 }
 
-// overtaken says that a server which a statement has opened is not being promoted: another has
-// taken its place since, or an operator has named that one.
-func (r *promotion) overtaken(l ClusterRecord) bool {
-	return r.beside || !r.closed && l.Primary != nil && l.Primary.By != ""
+// isSuperseded reports whether, since this server was made writable, another has replaced it or been accepted
+// by an operator.
+func (p *promotion) isSuperseded(cluster ClusterRecord) bool {
+	chosenByOperator := cluster.Primary != nil && cluster.Primary.By != ""
+	return p.superseded || !p.seenAsReplica && chosenByOperator
 }
 
-// gains says that another replica has come since it was closed.
-func (r *promotion) gains(obs *Observation) bool {
-	return r.closed && slices.ContainsFunc(obs.Attached, func(id string) bool { return !slices.Contains(r.below, id) })
+// gainedReplica reports whether a new replica has connected since this server was last a replica itself.
+func (p *promotion) gainedReplica(obs *Observation) bool {
+	isNew := func(uuid string) bool { return !slices.Contains(p.earlierReplicas, uuid) }
+	return p.seenAsReplica && slices.ContainsFunc(obs.Attached, isNew)
 }
 
-// run is what of a server's present run others have to know: where two servers accept writes,
-// who was opened in whose absence tells a promotion from a replica that is looked after.
-type run struct {
-	started time.Time
-	before  time.Time // since when it was down before that; zero: not known
-	opened  time.Time // when a statement had it accept writes; zero: none has
-	down    time.Time // since when it is; zero: it is not
+// uptime is the timeline of the current mysqld process. If two servers are writable, it shows whether one was
+// made writable while the other was down, which distinguishes a promotion from maintenance.
+type uptime struct {
+	started      time.Time
+	previousStop time.Time // start of the preceding downtime; zero if unknown
+	madeWritable time.Time // zero unless a statement made the server writable
+	downSince    time.Time // zero while the server is up
 }
 
-// SameStart says that two looks tell of one start of a server, which they count in whole seconds.
+// SameStart reports whether two start times belong to the same mysqld process. They vary slightly, because
+// uptime is counted in whole seconds.
 func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 
-// next goes on with a look at the server, whose last answer was last. Its machine began when
-// nothing could have outlived that: a sidecar that was silent says nothing of its server.
-func (r run) next(last, obs *Observation, began time.Time) run {
+// next processes an observation. last is the previous one in which mysqld answered. A gap in observations
+// counts as downtime only if the host booted during it, since mysqld can run without its sidecar.
+func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 	if !obs.Reachable {
-		if obs.Failure == FailureDown && r.down.IsZero() {
-			r.down = obs.At
+		if obs.Failure == FailureDown && u.downSince.IsZero() {
+			u.downSince = obs.At
 		}
-		return r
+		return u
 	}
-	first := r.started.IsZero() // of this process
-	if !SameStart(obs.StartedAt, r.started) {
-		before := r.down
-		if first && !last.At.IsZero() && last.At.Before(began) {
-			before = last.At
+
+	firstProbe := u.started.IsZero() // of this sidecar process
+	if !SameStart(obs.StartedAt, u.started) {
+		stoppedAt := u.downSince
+		if firstProbe && !last.At.IsZero() && last.At.Before(bootedAt) {
+			stoppedAt = last.At
 		}
-		if r = (run{started: obs.StartedAt}); before.Before(obs.StartedAt) {
-			r.before = before
+
+		u = uptime{started: obs.StartedAt}
+		if stoppedAt.Before(obs.StartedAt) {
+			u.previousStop = stoppedAt
 		}
 	}
-	r.down = time.Time{}
+	u.downSince = time.Time{}
+
 	switch {
 	case !obs.MadeWritable:
-		r.opened = time.Time{}
-	case r.opened.IsZero() && first: // nobody saw it
-		r.opened = r.started
-	case r.opened.IsZero():
-		r.opened = obs.At
+		u.madeWritable = time.Time{}
+	case u.madeWritable.IsZero() && firstProbe: // the change was not observed, so assume the earliest time
+		u.madeWritable = u.started
+	case u.madeWritable.IsZero():
+		u.madeWritable = obs.At
 	}
-	return r
+	return u
 }
 
-// away says that the server had run before, and was down for a while.
-func (r run) away() bool { return !r.before.IsZero() }
+// restarted reports whether the server is known to have been down before its current start.
+func (u uptime) restarted() bool { return !u.previousStop.IsZero() }
 
-// tell notes it in a report, as ages: clocks differ.
-func (r run) tell(out *Report, now time.Time) {
-	if r.started.IsZero() {
+// addTo writes the timeline into a report as durations, because the nodes' clocks differ.
+func (u uptime) addTo(report *Report, now time.Time) {
+	if u.started.IsZero() {
 		return
 	}
-	out.UptimeSeconds = now.Sub(r.started).Seconds()
-	if r.away() {
-		out.DowntimeSeconds = r.started.Sub(r.before).Seconds()
+
+	report.UptimeSeconds = now.Sub(u.started).Seconds()
+	if u.restarted() {
+		report.DowntimeSeconds = u.started.Sub(u.previousStop).Seconds()
 	}
-	if !r.opened.IsZero() {
-		out.WritableSeconds = now.Sub(r.opened).Seconds()
+	if !u.madeWritable.IsZero() {
+		report.WritableSeconds = now.Sub(u.madeWritable).Seconds()
 	}
 }
 
-// ago is how long ago something was by now that was so many seconds ago when n told it.
+// ago converts an age in n's report to the current age.
 func (n *NodeView) ago(seconds float64) time.Duration {
 	return n.Age + time.Duration(seconds*float64(time.Second))
 }
 
-// justBack is for how long a server that has come back gives way to one that a statement has
-// opened meanwhile. Who has served longer than that stays.
-const justBack = time.Minute
+// restartWindow is how long a restarted primary yields to a server that was promoted during its downtime.
+// After that it keeps its role.
+const restartWindow = time.Minute
 
-// RestartConditions finds that the server, as it was seen at that time, has just come back, and that a
-// statement has opened another meanwhile; one that was open before is no new primary.
-func (m *Memory) RestartConditions(v View, at time.Time, fresh time.Duration) []Condition {
-	if !m.run.opened.IsZero() || !m.run.away() || at.Sub(m.run.started) >= justBack {
+// RestartConditions returns [JustRestarted] if this server had just restarted at the given time, and another has been
+// promoted since it went down. A server that was writable before then does not count.
+func (m *Memory) RestartConditions(v View, at time.Time, maxAge time.Duration) []Condition {
+	if !m.uptime.madeWritable.IsZero() || !m.uptime.restarted() || at.Sub(m.uptime.started) >= restartWindow {
 		return nil
 	}
-	opened := v.NamesWhere(func(name string, n NodeView) bool {
-		return name != v.Self && v.promoted(n, fresh) && n.WritableSeconds > 0 && n.ago(n.WritableSeconds) <= at.Sub(m.run.before)
+
+	promoted := v.NamesWhere(func(name string, n NodeView) bool {
+		return name != v.Self && v.promoted(n, maxAge) && n.WritableSeconds > 0 && n.ago(n.WritableSeconds) <= at.Sub(m.uptime.previousStop)
 	})
-	if len(opened) == 0 {
+	if len(promoted) == 0 {
 		return nil
 	}
-	return []Condition{{ID: JustRestarted, Node: opened[0]}}
+	return []Condition{{ID: JustRestarted, Node: promoted[0]}}
 }
 
-// inAbsenceOf says that a statement has opened n while was did not run, which has just come back and
-// accepts writes as it is started.
-func (n *NodeView) inAbsenceOf(was NodeView) bool {
-	const apart = 3 * time.Second // both are told by looks, and in whole seconds
-	opened, started := n.ago(n.WritableSeconds)+apart, was.ago(was.UptimeSeconds)
-	return n.WritableSeconds > 0 && was.WritableSeconds == 0 && was.DowntimeSeconds > 0 && started < justBack && opened >= started && opened <= started+apart+time.Duration(was.DowntimeSeconds*float64(time.Second))
+// promotedDuringDowntimeOf reports whether n was made writable while primary was down, and primary has just
+// restarted without being promoted again.
+func (n *NodeView) promotedDuringDowntimeOf(primary NodeView) bool {
+	const tolerance = 3 * time.Second // both times come from periodic probes, in whole seconds
+
+	sinceStart := primary.ago(primary.UptimeSeconds)
+	justRestarted := primary.WritableSeconds == 0 && primary.DowntimeSeconds > 0 && sinceStart < restartWindow
+
+	sincePromotion := n.ago(n.WritableSeconds) + tolerance
+	downtime := time.Duration(primary.DowntimeSeconds * float64(time.Second))
+	duringDowntime := sincePromotion >= sinceStart && sincePromotion <= sinceStart+tolerance+downtime
+
+	return n.WritableSeconds > 0 && justRestarted && duringDowntime
 }

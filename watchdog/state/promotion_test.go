@@ -23,12 +23,12 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 	} {
 		var r promotion
 		v, former := agreed(), []string{"uuid-db1"}
-		r.promotes(v, nil, &open, time.Minute)
+		r.detect(v, nil, &open, time.Minute)
 		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
 		for _, obs := range c.since {
-			r.promotes(v, former, &obs, time.Minute)
+			r.detect(v, former, &obs, time.Minute)
 		}
-		if got := r.promotes(v, former, &open, time.Minute); got != c.want {
+		if got := r.detect(v, former, &open, time.Minute); got != c.want {
 			t.Errorf("%s: promoted is %t", name, got)
 		}
 	}
@@ -55,13 +55,13 @@ func TestOvertaken(t *testing.T) {
 		v := agreed()
 		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2", By: c.by}
 		for _, obs := range c.before {
-			r.promotes(v, nil, &obs, time.Minute)
+			r.detect(v, nil, &obs, time.Minute)
 		}
 		promoted := false
 		for _, obs := range c.since {
-			promoted = r.promotes(v, former, &obs, time.Minute)
+			promoted = r.detect(v, former, &obs, time.Minute)
 		}
-		if got := r.overtaken(ClusterRecord{Primary: v.Primary}); got != c.want || got && promoted {
+		if got := r.isSuperseded(ClusterRecord{Primary: v.Primary}); got != c.want || got && promoted {
 			t.Errorf("%s: overtaken %t, promoted %t", name, got, promoted)
 		}
 	}

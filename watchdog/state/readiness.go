@@ -7,13 +7,13 @@ import (
 
 // Readiness is the primary's forecast of a failover, made by the planner that would carry it out.
 type Readiness struct {
-	// Ready says that a replica would be promoted automatically, and would be able to commit.
+	// Ready is true if a replica would be promoted automatically, and would be able to commit.
 	Ready bool `json:"ready"`
-	// Candidates share the first place: the one that has received most would be promoted.
+	// Candidates are the replicas tied for first place. The one that has received most would be promoted.
 	Candidates []string `json:"candidates,omitempty" tell:"all"`
-	// Lossless says that semi-sync would keep every acknowledged write.
+	// Lossless is true if semi-sync would keep every acknowledged write.
 	Lossless bool `json:"lossless"`
-	// Reason is why it is not ready, or a reservation if it is.
+	// Reason says why failover is not ready. If Ready is true, it is a caveat.
 	Reason string `json:"reason,omitempty" tell:"all"`
 	Fix    string `json:"fix,omitempty" tell:"all"`
 }
@@ -23,6 +23,7 @@ func (r *Readiness) Summary() string {
 	if !r.Ready {
 		return "NOT READY: " + r.Reason
 	}
+
 	text := "ready, " + strings.Join(r.Candidates, " or ") + " would be promoted"
 	if r.Lossless {
 		text += " without data loss"
@@ -35,12 +36,13 @@ func (r *Readiness) Summary() string {
 	return text
 }
 
-// Readiness is what the recorded primary last reported; nil if it reports none, or is not heard.
-func (v View) Readiness(fresh time.Duration) *Readiness {
+// Readiness returns the recorded primary's forecast. It is nil unless that node is writable and has a fresh
+// report with one.
+func (v View) Readiness(maxAge time.Duration) *Readiness {
 	if v.Primary == nil {
 		return nil
 	}
-	if n := v.Nodes[v.Primary.Node]; n.Fresh(fresh) && n.Writable {
+	if n := v.Nodes[v.Primary.Node]; n.Fresh(maxAge) && n.Writable {
 		return n.Readiness
 	}
 	return nil

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Report is what a sidecar tells the others of its node, by gossip: short,
-// and only a hint. Nothing that destroys data rests on it alone.
+// Report is the short status that a sidecar gossips about its node. It is only a hint: no destructive action
+// relies on it alone.
 type Report struct {
 	Node   string `json:"node"`
-	Seq    uint64 `json:"seq"` // grows with each report of one incarnation
+	Seq    uint64 `json:"seq"` // increases with each report of one sidecar process
 	Time   Stamp  `json:"time"`
 	Zone   string `json:"zone,omitempty"`
 	Health Health `json:"health"`
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason,omitempty"`
-	// Conditions are all that it is in, but for what Progress tells; Outlook is what becomes of it,
-	// and TableChecksum the table that has their words. Earlier releases go by Class and Reason, and by
-	// DataDefect: what keeps its data from leading, where Reason tells of another thing.
+	// Conditions omits the conditions that Progress implies. Outlook says what will happen next.
+	// [Report.TableChecksum] identifies the sender's condition table. Older releases use Class, Reason and
+	// [Report.DataDefect] instead. The last is a data problem that affects promotion, which Reason may hide.
 	Conditions    []Condition `json:"is,omitempty"`
 	Outlook       []Condition `json:"next,omitempty"`
 	TableChecksum uint32      `json:"table,omitempty"`
@@ -28,77 +28,99 @@ type Report struct {
 	LagSeconds    *float64    `json:"lag"`
 	Version       string      `json:"version,omitempty"`
 	Flavor        string      `json:"flavor,omitempty"`
-	Description               // for sidecars with another table, or none, and where conditions are too long: see Forms
+	Description               // rendered text, for other releases or if space is short; see [Report.Variants]
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
 	ServerUUID string `json:"uuid,omitempty"`
-	// Source of its single channel: empty without one.
+	// The source fields are empty unless the node has exactly one channel.
 	SourceAddress string `json:"source,omitempty"`
 	SourceUUID    string `json:"source_uuid,omitempty"`
 	Channels      int    `json:"channels,omitempty"`
-	Channel       string `json:"channel,omitempty"` // the name of that one
+	Channel       string `json:"channel,omitempty"` // name of the only channel
 	BothStopped   bool   `json:"halted,omitempty"`  // both threads of that channel are stopped
 	Writable      bool   `json:"writable,omitempty"`
-	Promoted      bool   `json:"opened,omitempty"` // a statement has opened it to make it the primary
-	// Epoch is that of the group's record of the primary before the server was looked at.
+	Promoted      bool   `json:"opened,omitempty"` // a statement made it writable in order to promote it
+	// Epoch is the [PrimaryRecord.Epoch] read before the probe.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// UptimeSeconds is for how many seconds the server has run, DowntimeSeconds for how many it had not answered before
-	// that, and WritableSeconds since when a statement has had it accept writes. 0: not known, or not so.
+	// UptimeSeconds is mysqld's uptime, [Report.DowntimeSeconds] the preceding downtime, and [Report.WritableSeconds] the time since a statement
+	// made it writable. All are in seconds, and 0 if unknown or not applicable.
 	UptimeSeconds   float64 `json:"up,omitempty"`
 	DowntimeSeconds float64 `json:"away,omitempty"`
 	WritableSeconds float64 `json:"open,omitempty"`
-	Offline         bool    `json:"offline,omitempty"` // offline_mode is on: clients are sent away
+	Offline         bool    `json:"offline,omitempty"` // offline_mode is on
 	Reachable       bool    `json:"reachable,omitempty"`
 	MayDonate       bool    `json:"donor,omitempty"`
-	// Executed may be left out where it is long; ask the node instead. LastGTIDs is there in
-	// its place, see LastGTIDsOf.
+	// Executed is replaced by [Report.LastGTIDs] (see [LastGTIDsOf]) if it is too long. Query the node for the full
+	// set.
 	Executed  string    `json:"gtid,omitempty"`
 	LastGTIDs string    `json:"newest,omitempty"`
-	Log       string    `json:"log,omitempty"` // its newest binary log, and when that was begun
+	Log       string    `json:"log,omitempty"` // the newest binary log and its creation time
 	Progress  *Progress `json:"rebuild,omitempty"`
-	// Purges says, at the primary, which nodes will soon no longer find in its binary
-	// logs what they lack, and when: see PurgeDeadline.
+	// Purges is set by the primary. It maps nodes to the time at which binary logs that they need will expire.
 	Purges map[string]Stamp `json:"purges,omitempty"`
-	// RowsVerifiedAt is since when all rows of a replica are known to be the primary's;
-	// absent: they are not.
+	// RowsVerifiedAt is the time as of which all the replica's rows are verified against the primary's, or zero.
 	RowsVerifiedAt Stamp `json:"rows_proven,omitzero"`
 	// Dataless names the last of this server's errant GTIDs without data. It only prompts other
 	// nodes to ask for the whole set.
 	Dataless string `json:"dataless,omitempty"`
 	// Readiness is the primary's forecast of a failover.
 	Readiness *Readiness `json:"readiness,omitempty"`
-	// NoData says that there is no server's data on this node yet: it waits for FirstStart.
+	// NoData is true while the node has no datadir and is waiting for its first start.
 	NoData bool `json:"no_data,omitempty"`
 	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
 }
 
-// Report tells the others of a state, and of the look that it was made of. A server that does not
-// answer keeps the source that it was last seen with, so that it still counts as a replica; but it
-// is not reachable, and not writable.
+// Report builds the gossip report for a state and its observation. An unreachable server keeps its last known
+// identity and source, so that it still counts as a replica, but is never reported as writable.
 func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now time.Time) Report {
-	known, cause := obs, s.Cause()
+	lastKnown := obs
 	if !obs.Reachable {
-		known = last
+		lastKnown = last
 	}
+
+	cause := s.Cause()
 	r := Report{
-		Time: StampOf(now), Health: s.WithProgress(progress).Health(), Class: cause.Class, Reason: cause.Reason, DataDefect: s.DataDefect().ID, Since: s.Since,
-		Conditions: s.Conditions, TableChecksum: edition, FaultGTID: cause.GTID, LagSeconds: s.Lag.Seconds(), Progress: progress,
-		Version: known.Version, Flavor: known.Flavor, SQLAddress: known.Address, ServerUUID: known.ServerUUID, Channels: len(known.Sources),
-		Writable: obs.Writable(), Promoted: m.promotion.promoted, Offline: obs.OfflineMode, Reachable: obs.Reachable, Executed: obs.Executed,
+		Time:          StampOf(now),
+		Health:        s.WithProgress(progress).Health(),
+		Class:         cause.Class,
+		Reason:        cause.Reason,
+		DataDefect:    s.DataDefect().ID,
+		Since:         s.Since,
+		Conditions:    s.Conditions,
+		TableChecksum: tableChecksum,
+		FaultGTID:     cause.GTID,
+		LagSeconds:    s.Lag.Seconds(),
+		Progress:      progress,
+
+		Version:    lastKnown.Version,
+		Flavor:     lastKnown.Flavor,
+		SQLAddress: lastKnown.Address,
+		ServerUUID: lastKnown.ServerUUID,
+		Channels:   len(lastKnown.Sources),
+
+		Writable:  obs.Writable(),
+		Promoted:  m.promotion.promoted,
+		Offline:   obs.OfflineMode,
+		Reachable: obs.Reachable,
+		Executed:  obs.Executed,
 	}
+
 	if obs.Reachable {
-		m.run.tell(&r, r.Time.Time)
+		m.uptime.addTo(&r, r.Time.Time)
 		r.SemiSync = semiSyncReport(s, &obs)
 	}
-	if src := known.Source(); src != nil {
-		r.SourceAddress, r.SourceUUID, r.Channel, r.BothStopped = src.Address(), src.UUID, src.Channel, obs.Reachable && src.BothStopped()
+	if src := lastKnown.Source(); src != nil {
+		r.SourceAddress = src.Address()
+		r.SourceUUID = src.UUID
+		r.Channel = src.Channel
+		r.BothStopped = obs.Reachable && src.BothStopped()
 	}
 	return r
 }
 
-// Describe is what a report says of its node: sentences as they have come, else its conditions in words.
-// A rebuild under way says all by its progress.
+// Describe returns the text that came with the report, or else renders its conditions. It renders nothing during a
+// rebuild, which Progress describes.
 func (r *Report) Describe() Description {
 	if !r.SameTable() || r.Description != (Description{}) || r.Progress != nil {
 		return r.Description
@@ -106,70 +128,105 @@ func (r *Report) Describe() Description {
 	return State{Conditions: r.Conditions}.DescribeNode(r.Node, r.Outlook...)
 }
 
-// SameTable says that the sidecar which made it has this table of conditions.
-func (r *Report) SameTable() bool { return r.TableChecksum == edition }
+// SameTable reports whether the sender has the same condition table as this sidecar.
+func (r *Report) SameTable() bool { return r.TableChecksum == tableChecksum }
 
-// Abbreviated is the report with no more than about so many bytes of each thing that it quotes.
-func (r Report) Abbreviated(most int) Report {
-	for _, list := range []*[]Condition{&r.Conditions, &r.Outlook} {
-		*list = slices.Clone(*list)
-		for i, c := range *list {
-			(*list)[i].Quoted = Abbreviate(c.Quoted, most)
-		}
-	}
+// Abbreviated returns a copy of the report with each quoted message cut to about maxBytes.
+func (r Report) Abbreviated(maxBytes int) Report {
+	r.Conditions = abbreviateQuotes(r.Conditions, maxBytes)
+	r.Outlook = abbreviateQuotes(r.Outlook, maxBytes)
 	return r
 }
 
-// inSentences is the report with sentences in the place of its outlook, and of what makes its
-// conditions long.
-func (r Report) inSentences() Report {
-	r.Description, r.Outlook, r.Conditions = r.Describe(), nil, slices.Clone(r.Conditions)
+func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
+	conditions = slices.Clone(conditions)
+	for i, c := range conditions {
+		conditions[i].Quoted = Abbreviate(c.Quoted, maxBytes)
+	}
+	return conditions
+}
+
+// prerendered returns a copy in which rendered text replaces the outlook and the long arguments of
+// conditions.
+func (r Report) prerendered() Report {
+	r.Description = r.Describe()
+	r.Outlook = nil
+	r.Conditions = slices.Clone(r.Conditions)
 	for i := range r.Conditions {
-		r.Conditions[i].Quoted, r.Conditions[i].CustomHint = "", ""
+		r.Conditions[i].Quoted = ""
+		r.Conditions[i].CustomHint = ""
 	}
 	return r.withoutWarnings()
 }
 
-// Variants are the report as gossip may send it, with less and less in them: it has to fit into a
-// packet, or its node counts as silent. With sentences it is for a cluster in which somebody cannot
-// word its conditions.
-func (r Report) Variants(sentences bool) iter.Seq[Report] {
+// reportSizes are the first ways to shorten a report, in order of preference.
+var reportSizes = []struct {
+	quotedBytes  int
+	keepExecuted bool
+}{
+	{quotedBytes: maxQuoted, keepExecuted: true},
+	{quotedBytes: maxQuoted / 2, keepExecuted: true},
+	{quotedBytes: maxQuoted},
+	{quotedBytes: maxQuoted / 2},
+	{quotedBytes: maxQuoted / 5},
+	{quotedBytes: 0},
+}
+
+// Variants yields ever shorter variants of the report. One must fit into a gossip packet, or the node appears
+// unreachable. Set prerender if some sidecar has a different condition table.
+func (r Report) Variants(prerender bool) iter.Seq[Report] {
 	return func(yield func(Report) bool) {
-		var form Report
-		for _, keeps := range []struct {
-			quoted   int
-			executed bool
-		}{{maxQuoted, true}, {maxQuoted / 2, true}, {maxQuoted, false}, {maxQuoted / 2, false}, {maxQuoted / 5, false}, {0, false}} {
-			if form = r; keeps.quoted < maxQuoted {
-				form = r.Abbreviated(keeps.quoted)
+		var variant Report
+		for _, size := range reportSizes {
+			variant = r
+			if size.quotedBytes < maxQuoted {
+				variant = r.Abbreviated(size.quotedBytes)
 			}
-			if !keeps.executed {
-				form.LastGTIDs, form.Executed = LastGTIDsOf(r.Executed, r.ServerUUID), ""
+			if !size.keepExecuted {
+				variant.LastGTIDs = LastGTIDsOf(r.Executed, r.ServerUUID)
+				variant.Executed = ""
 			}
-			if sentences {
-				form = form.inSentences()
+			if prerender {
+				variant = variant.prerendered()
 			}
-			if !yield(form) {
+			if !yield(variant) {
 				return
 			}
 		}
-		// Words go before conditions do, by which the others decide; class and reason tell the gravest.
-		chief := r
-		chief.Conditions, chief.Outlook = []Condition{State{Conditions: r.Conditions}.MainCondition()}, r.Outlook[:min(1, len(r.Outlook))]
-		said := chief.Describe()
-		form.Conditions, form.Outlook = nil, nil
-		for _, c := range r.Conditions {
-			form.Conditions = append(form.Conditions, Condition{ID: c.ID, Since: c.Since})
-		}
-		if r.Readiness != nil {
-			form.Readiness = &Readiness{Ready: r.Readiness.Ready, Lossless: r.Readiness.Lossless, Candidates: r.Readiness.Candidates, Reason: Abbreviate(r.Readiness.Reason, maxQuoted/5)}
-		}
-		for _, form.Description = range []Description{{Detail: said.Plain, Hint: said.Hint}, {Detail: said.Plain}, {}} {
-			if !yield(form) {
-				return
-			}
-		}
-		form.Conditions = nil
-		yield(form)
+
+		r.yieldMinimal(variant, yield)
 	}
+}
+
+// yieldMinimal shortens variant further. It drops text before conditions, because peers decide by the
+// conditions. In the last variant, only class and reason convey the most severe one.
+func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
+	mainOnly := r
+	mainOnly.Conditions = []Condition{State{Conditions: r.Conditions}.MainCondition()}
+	mainOnly.Outlook = r.Outlook[:min(1, len(r.Outlook))]
+	summary := mainOnly.Describe()
+
+	variant.Outlook = nil
+	variant.Conditions = nil
+	for _, c := range r.Conditions {
+		variant.Conditions = append(variant.Conditions, Condition{ID: c.ID, Since: c.Since})
+	}
+	if r.Readiness != nil {
+		variant.Readiness = &Readiness{
+			Ready:      r.Readiness.Ready,
+			Lossless:   r.Readiness.Lossless,
+			Candidates: r.Readiness.Candidates,
+			Reason:     Abbreviate(r.Readiness.Reason, maxQuoted/5),
+		}
+	}
+
+	for _, text := range []Description{{Detail: summary.Plain, Hint: summary.Hint}, {Detail: summary.Plain}, {}} {
+		variant.Description = text
+		if !yield(variant) {
+			return
+		}
+	}
+
+	variant.Conditions = nil
+	yield(variant)
 }

@@ -8,113 +8,124 @@ import (
 	"time"
 )
 
-// RoleVerdict is the role of a node with the primary that it was judged by.
+// RoleVerdict is a node's role, with the primary that it relates to.
 type RoleVerdict struct {
 	Role    Role
-	Primary string // the primary's node name; empty where it is not known
-	Why     string // in one line: what the role rests on, or what is missing
+	Primary string // node name; empty if unknown
+	Why     string // one line with the evidence for the role, or what is missing
 }
 
-// RoleOf judges a node's role from the reports, and from what the group has agreed on.
-// Only this node's report and the primary's must be fresh. Two writable nodes before the
-// group knows its primary, a source outside the cluster, a silent primary: everything
-// that leaves a doubt is RoleUnknown.
+func unknownRole(why string) RoleVerdict { return RoleVerdict{Role: RoleUnknown, Why: why} }
+
+func primaryRole(node, why string) RoleVerdict {
+	return RoleVerdict{Role: RolePrimary, Primary: node, Why: why}
+}
+
+func replicaRole(primary, why string) RoleVerdict {
+	return RoleVerdict{Role: RoleReplica, Primary: primary, Why: why}
+}
+
+// RoleOf determines a node's role from the reports and the recorded primary. Only the reports of that node
+// and the primary must be fresh. Any doubt gives [RoleUnknown], such as two writable nodes before a primary
+// is recorded, a source outside the cluster, or an unreachable primary.
 //
-// Who asks for the primary beside a node that has no role for the moment, as in the middle of
-// its own rebuild, takes View.WritablePrimaries.
-func RoleOf(v View, node string, fresh time.Duration) RoleVerdict {
+// To find the primary from a node that temporarily has no role, as during its rebuild, use [View.WritablePrimaries].
+func RoleOf(v View, node string, maxAge time.Duration) RoleVerdict {
 	n, ok := v.Nodes[node]
-	if !ok || !n.Fresh(fresh) {
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no recent status from %s", node)}
+	if !ok || !n.Fresh(maxAge) {
+		return unknownRole(fmt.Sprintf("no recent status from %s", node))
 	}
 	if v.Primary != nil {
-		return v.roleByRecord(n, fresh)
+		return v.roleByRecord(n, maxAge)
 	}
-	if w := v.NamesWhere(func(_ string, n NodeView) bool { return n.Fresh(fresh) && n.Writable }); len(w) > 1 {
-		return RoleVerdict{RoleUnknown, "", "several nodes are writable: " + strings.Join(w, ", ")}
+
+	writable := v.NamesWhere(func(_ string, n NodeView) bool { return n.Fresh(maxAge) && n.Writable })
+	if len(writable) > 1 {
+		return unknownRole("several nodes are writable: " + strings.Join(writable, ", "))
 	}
-	followers := followersOf(v, n)
+
+	replicas := configuredReplicas(v, n)
 	switch {
-	case v.heads(n) && len(followers) > 0:
-		return RoleVerdict{RolePrimary, node, "it is the source of " + strings.Join(followers, ", ")}
-	case n.Writable && len(followers) > 0:
-		return RoleVerdict{RolePrimary, node, "writable, and the source of " + strings.Join(followers, ", ")}
-	case n.Writable && v.heads(n):
-		return RoleVerdict{RolePrimary, node, "writable, with no source"}
-	case v.heads(n):
-		return RoleVerdict{RoleUnknown, "", "read-only, with no source"}
+	case v.isRoot(n) && len(replicas) > 0:
+		return primaryRole(node, "it is the source of "+strings.Join(replicas, ", "))
+	case n.Writable && len(replicas) > 0:
+		return primaryRole(node, "writable, and the source of "+strings.Join(replicas, ", "))
+	case n.Writable && v.isRoot(n):
+		return primaryRole(node, "writable, with no source")
+	case v.isRoot(n):
+		return unknownRole("read-only, with no source")
 	}
-	return sourceChain(v, n, fresh)
+	return roleByChain(v, n, maxAge)
 }
 
-// roleByRecord is a node's role where the group knows which server is the primary. A server
-// that accepts writes and follows nobody is never a replica, whatever the group says.
-func (v View) roleByRecord(n NodeView, fresh time.Duration) RoleVerdict {
-	followers := followersOf(v, n)
+// roleByRecord determines n's role once a primary is recorded. A writable server that does not replicate is
+// never a replica, whatever the record says.
+func (v View) roleByRecord(n NodeView, maxAge time.Duration) RoleVerdict {
+	replicas := configuredReplicas(v, n)
 	switch {
 	case v.Primary.Matches(n) && (n.Channels == 0 || n.Writable):
-		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
+		return primaryRole(n.Node, "the recorded primary since "+v.Primary.Since.String())
 	case n.Channels == 0 && n.Writable:
-		return RoleVerdict{RoleUnknown, "", "it is writable and has no source, but the primary is " + v.Primary.Node}
-	case n.Channels == 0 && len(followers) > 0:
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it is the source of %s, but the primary is %s", strings.Join(followers, ", "), v.Primary.Node)}
+		return unknownRole("it is writable and has no source, but the primary is " + v.Primary.Node)
+	case n.Channels == 0 && len(replicas) > 0:
+		return unknownRole(fmt.Sprintf("it is the source of %s, but the primary is %s", strings.Join(replicas, ", "), v.Primary.Node))
 	case n.Channels == 0:
-		return RoleVerdict{RoleUnknown, "", "read-only, with no source"}
+		return unknownRole("read-only, with no source")
 	case n.Writable && n.BothStopped:
-		return RoleVerdict{RoleUnknown, "", "it is writable and not replicating, but the primary is " + v.Primary.Node}
+		return unknownRole("it is writable and not replicating, but the primary is " + v.Primary.Node)
 	}
-	s := sourceChain(v, n, fresh)
-	if s.Role == RoleReplica && !v.Primary.Matches(v.Nodes[s.Primary]) {
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("it replicates from %s, but the primary is %s", s.Primary, v.Primary.Node)}
+
+	verdict := roleByChain(v, n, maxAge)
+	if verdict.Role == RoleReplica && !v.Primary.Matches(v.Nodes[verdict.Primary]) {
+		return unknownRole(fmt.Sprintf("it replicates from %s, but the primary is %s", verdict.Primary, v.Primary.Node))
 	}
-	return s
+	return verdict
 }
 
-// sourceChain follows n's source to the end, which must be one other node
-// that is alive, fresh and writable.
-func sourceChain(v View, n NodeView, fresh time.Duration) RoleVerdict {
-	at := n
+// roleByChain walks up n's replication chain. n is a replica if the chain ends at another node that is
+// reachable and writable by a fresh report.
+func roleByChain(v View, n NodeView, maxAge time.Duration) RoleVerdict {
+	current := n
 	for range v.Nodes {
-		next, ok := sourceOf(v, at)
+		next, ok := sourceOf(v, current)
 		if !ok {
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s's source %s is not a node of this cluster", at.Node, at.SourceAddress) + ifPrimary(at)}
+			return unknownRole(fmt.Sprintf("%s's source %s is not a node of this cluster", current.Node, current.SourceAddress) + detachHint(current))
 		}
 		if next.Node == n.Node {
-			return RoleVerdict{RoleUnknown, "", "its replication chain is circular" + ifPrimary(at)}
+			return unknownRole("its replication chain is circular" + detachHint(current))
 		}
-		if !v.heads(next) {
-			at = next
+		if !v.isRoot(next) {
+			current = next
 			continue
 		}
 		switch {
-		case !next.Fresh(fresh):
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("no recent status from %s, the top of its replication chain; is its sidecar down?", next.Node)}
+		case !next.Fresh(maxAge):
+			return unknownRole(fmt.Sprintf("no recent status from %s, the top of its replication chain; is its sidecar down?", next.Node))
 		case !next.Reachable:
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("mysqld on %s, the top of its replication chain, is not responding", next.Node)}
+			return unknownRole(fmt.Sprintf("mysqld on %s, the top of its replication chain, is not responding", next.Node))
 		case !next.Writable:
-			return RoleVerdict{RoleUnknown, "", fmt.Sprintf("%s, the top of its replication chain, is not writable", next.Node)}
+			return unknownRole(fmt.Sprintf("%s, the top of its replication chain, is not writable", next.Node))
 		}
-		return RoleVerdict{RoleReplica, next.Node, fmt.Sprintf("replicates from %s, which is up and writable", next.Node)}
+		return replicaRole(next.Node, fmt.Sprintf("replicates from %s, which is up and writable", next.Node))
 	}
-	return RoleVerdict{RoleUnknown, "", "its replication chain contains a loop"}
+	return unknownRole("its replication chain contains a loop")
 }
 
-// sourceOf finds the node that n replicates from: by server_uuid once it has
-// been connected, else by the address it dials.
+// sourceOf finds the cluster node that n replicates from.
 func sourceOf(v View, n NodeView) (NodeView, bool) {
 	for _, name := range v.Names() {
-		if other := v.Nodes[name]; other.Node != n.Node && v.follows(n, other) {
+		if other := v.Nodes[name]; other.Node != n.Node && v.replicatesFrom(n, other) {
 			return other, true
 		}
 	}
 	return NodeView{}, false
 }
 
-// SourceName is whom a node replicates from: a node, or the address of one that is
-// none of this cluster; empty for a node that follows nobody.
+// SourceName returns the node name of a node's source, its address if it is outside the cluster, or "" if
+// there is no source.
 func SourceName(v View, node string) string {
 	n := v.Nodes[node]
-	if v.heads(n) {
+	if v.isRoot(n) {
 		return ""
 	}
 	if source, ok := sourceOf(v, n); ok {
@@ -123,59 +134,69 @@ func SourceName(v View, node string) string {
 	return n.SourceAddress
 }
 
-func (v View) follows(n, source NodeView) bool {
-	return pointsTo(n, source) && !v.headed(n) && !leftOver(n, source)
+// replicatesFrom is like pointsTo, but ignores a source left over from before a promotion.
+func (v View) replicatesFrom(n, source NodeView) bool {
+	return pointsTo(n, source) && !v.isPrimaryWithLeftover(n) && !isLeftoverSource(n, source)
 }
 
-// pointsTo says that n's one source is configured to be that node.
+// pointsTo reports whether source is n's configured source. It matches by server UUID once n has connected,
+// and otherwise by address.
 func pointsTo(n, source NodeView) bool {
 	if n.Channels == 0 || !source.HasReport {
 		return false
 	}
-	if n.SourceUUID != "" && source.ServerUUID != "" && (n.SourceUUID == source.ServerUUID || source.Flavor != mariadb) {
-		return n.SourceUUID == source.ServerUUID
-	} // MariaDB's server_id can be changed while it runs; its replicas hear of that when they connect anew
+
+	if n.SourceUUID != "" && source.ServerUUID != "" {
+		if n.SourceUUID == source.ServerUUID {
+			return true
+		}
+		// A mismatch is inconclusive on MariaDB: server_id can change at run time, and replicas learn of that only
+		// when they reconnect.
+		if source.Flavor != mariadb {
+			return false
+		}
+	}
 	return n.SourceAddress != "" && n.SourceAddress == source.SQLAddress
 }
 
-// ReplicasOf names the nodes that are configured to replicate from this one, as
-// far as any of them was heard.
-func ReplicasOf(v View, node string) []string { return followersOf(v, v.Nodes[node]) }
+// ReplicasOf returns the nodes whose last report names node as their source.
+func ReplicasOf(v View, node string) []string { return configuredReplicas(v, v.Nodes[node]) }
 
-// followersOf names the nodes that are configured to replicate from n,
-// however old their reports are: an old sign of being a source still counts.
-func followersOf(v View, n NodeView) []string {
+// configuredReplicas returns the nodes configured to replicate from n. Stale reports count, because any
+// evidence that n is a source matters.
+func configuredReplicas(v View, n NodeView) []string {
 	return v.NamesWhere(func(_ string, other NodeView) bool {
-		return other.Node != n.Node && other.HasReport && v.follows(other, n)
+		return other.Node != n.Node && other.HasReport && v.replicatesFrom(other, n)
 	})
 }
 
-// NamesWhere names the nodes of which is holds, in order.
-func (v View) NamesWhere(is func(name string, n NodeView) bool) []string {
-	return slices.DeleteFunc(v.Names(), func(name string) bool { return !is(name, v.Nodes[name]) })
+// NamesWhere returns the sorted names of the nodes that match.
+func (v View) NamesWhere(match func(name string, n NodeView) bool) []string {
+	return slices.DeleteFunc(v.Names(), func(name string) bool { return !match(name, v.Nodes[name]) })
 }
 
-// Names are those of all nodes, in order.
+// Names returns the sorted names of all nodes.
 func (v View) Names() []string { return slices.Sorted(maps.Keys(v.Nodes)) }
 
-// A server lists a replica's dump thread for up to a minute after that one has left it, so
-// that the replica's own word counts.
+// A source lists a replica's dump thread for up to a minute after the replica has disconnected. The next two
+// functions therefore trust the replica's own status.
 
-// ConnectedToOtherThan says that a replica is connected to another source than the server of that id.
+// ConnectedToOtherThan reports whether the replica is connected to a source other than the server with this UUID.
 func (o *Observation) ConnectedToOtherThan(uuid string) bool {
 	src := o.Source()
-	return o.Reachable && uuid != "" && src != nil && src.UUID != "" && src.UUID != uuid && src.Receiver.Running == ThreadRunning
+	connected := o.Reachable && src != nil && src.Receiver.Running == ThreadRunning
+	return connected && uuid != "" && src.UUID != "" && src.UUID != uuid
 }
 
-// ConnectedReplicas names who replicates from the server that was looked at, by its own list,
-// and by fresh reports of those who have left it.
-func ConnectedReplicas(v View, obs Observation, fresh time.Duration) (out []string) {
+// ConnectedReplicas returns the replicas that the observed server lists, except those whose fresh reports show
+// that they have left it.
+func ConnectedReplicas(v View, obs Observation, maxAge time.Duration) (out []string) {
 	for _, uuid := range obs.Attached {
 		name := nodeByUUID(v, uuid)
 		n := v.Nodes[name]
 		elsewhere := n.Channels == 1 && !n.BothStopped && n.SourceUUID != "" && n.SourceUUID != obs.ServerUUID
 		promoted := n.Channels == 0 && v.Primary.Matches(n)
-		left := n.Fresh(fresh) && n.Reachable && obs.ServerUUID != "" && (elsewhere || promoted)
+		left := n.Fresh(maxAge) && n.Reachable && obs.ServerUUID != "" && (elsewhere || promoted)
 		if !left && !slices.Contains(out, name) {
 			out = append(out, name)
 		}
@@ -183,24 +204,24 @@ func ConnectedReplicas(v View, obs Observation, fresh time.Duration) (out []stri
 	return out
 }
 
-// RoleForRejoin is the role of a node that is to follow the primary on record.
-func (v View) RoleForRejoin(s RoleVerdict, fresh time.Duration) RoleVerdict {
+// RoleForRejoin returns the role that this node has for the purpose of repointing it to the recorded primary.
+func (v View) RoleForRejoin(verdict RoleVerdict, maxAge time.Duration) RoleVerdict {
 	n := v.Nodes[v.Self]
 	switch {
-	case s.Role == RolePrimary:
-		return s
+	case verdict.Role == RolePrimary:
+		return verdict
 	case v.Primary == nil:
-		return RoleVerdict{RoleUnknown, "", "the cluster has not agreed on a primary yet: " + s.Why}
-	case !n.Fresh(fresh) || !n.Reachable:
-		return RoleVerdict{RoleUnknown, "", "no recent status of its mysqld"}
+		return unknownRole("the cluster has not agreed on a primary yet: " + verdict.Why)
+	case !n.Fresh(maxAge) || !n.Reachable:
+		return unknownRole("no recent status of its mysqld")
 	case v.Primary.Matches(n):
-		return RoleVerdict{RolePrimary, n.Node, "the recorded primary since " + v.Primary.Since.String()}
+		return primaryRole(n.Node, "the recorded primary since "+v.Primary.Since.String())
 	case n.Writable:
-		return RoleVerdict{RoleUnknown, "", "it is writable, but the primary is " + v.Primary.Node}
-	case !v.PrimaryAvailable(fresh):
-		return RoleVerdict{RoleUnknown, "", fmt.Sprintf("the primary %s is unreachable or read-only", v.Primary.Node)}
+		return unknownRole("it is writable, but the primary is " + v.Primary.Node)
+	case !v.PrimaryAvailable(maxAge):
+		return unknownRole(fmt.Sprintf("the primary %s is unreachable or read-only", v.Primary.Node))
 	}
-	return RoleVerdict{RoleReplica, v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since)}
+	return replicaRole(v.Primary.Node, fmt.Sprintf("it should replicate from %s, the recorded primary since %s", v.Primary.Node, v.Primary.Since))
 }
 
 func nodeByUUID(v View, uuid string) string {

@@ -5,56 +5,56 @@ import (
 	"strconv"
 )
 
-// Stage is how far a switch has come.
+// Stage is the phase of a switchover or failover.
 type Stage string
 
-// The stages. Each is a record of its own, and follows on the one before or not at all.
+// Each stage is a separate Raft record, which commits only on top of the preceding one.
 const (
-	// StageDemoting: the record names the old primary, whose sidecar closes it. Nobody else
-	// proposes the next one.
+	// StageDemoting starts a switchover. The record names the old primary, whose sidecar sets it read-only. Only
+	// that sidecar may propose the next record.
 	StageDemoting Stage = "closing"
-	// StageLeaseExpiring stands for that in a failover: the record names the old primary, whose lease nobody
-	// renews any more. Any node proposes the next one; the old one does so too, where it is back.
+	// StageLeaseExpiring starts a failover. The record names the old primary, whose lease is no longer renewed. Any
+	// node may propose the next record, including the old primary if it returns.
 	StageLeaseExpiring Stage = "ending"
-	// StagePromoting: the old one is closed, or the switch was given up. The sidecar of the node
-	// that the record names opens its server.
+	// StagePromoting means that the old primary accepts no more writes, or that the change was aborted. The
+	// sidecar of the node in the record makes its server writable.
 	StagePromoting Stage = "opening"
 	StageDone      Stage = "done"
 )
 
-// RoleChange is a change of the primary that resilver makes itself. It is part of the group's record,
-// and has all that a sidecar needs to do its part after a crash.
+// RoleChange is a switchover or failover performed by resilver. It is part of the [PrimaryRecord], and holds
+// everything that a sidecar needs to resume after a crash.
 type RoleChange struct {
-	// StartEpoch tells it from all others: the epoch of the record before it.
+	// StartEpoch is the epoch of the preceding record, and identifies this role change.
 	StartEpoch uint64 `json:"begun"`
 	Stage      Stage  `json:"stage"`
 	From       string `json:"from"`
 	FromServer string `json:"from_server"`
 	To         string `json:"to"`
 	By         string `json:"by"`
-	// AbortReason is why From stays the primary; empty: it does not.
+	// AbortReason is why the change was aborted, leaving From as the primary. It is empty otherwise.
 	AbortReason string `json:"given_up,omitempty"`
-	// FromWasPromoted says that an earlier one had made From the primary.
+	// FromWasPromoted is true if an earlier role change had made From the primary.
 	FromWasPromoted bool `json:"again,omitempty"`
-	// Position is all that From had when it was closed, and Events are those that it ran. Both
-	// are left out once it is done.
+	// Position is From's GTID set once it was read-only, and Events are the scheduled events that it ran. Both
+	// are cleared when the change is done.
 	Position string  `json:"position,omitempty"`
 	Events   []Event `json:"events,omitempty"`
-	// SemiSync is how the primary waits for acknowledgements, by the ends of the names of its
-	// variables; nil: it does not. SemiSyncReplicas are the nodes that give them while they are replicas.
+	// SemiSync holds the primary's semi-sync settings by variable name suffix, or nil if semi-sync is off.
+	// [RoleChange.SemiSyncReplicas] lists the nodes that acknowledge commits while they are replicas.
 	SemiSync         map[string]string `json:"semi_sync,omitempty"`
 	SemiSyncReplicas []string          `json:"acknowledge,omitempty"`
-	// Failover is nil in a planned one.
+	// Failover is nil in a switchover.
 	Failover *Failover `json:"failover,omitempty"`
 }
 
-// Event is one of a server's scheduler.
+// Event identifies a scheduled event.
 type Event struct {
 	Schema string `json:"schema"`
 	Name   string `json:"name"`
 }
 
-// Stage is that of the last switch, where the record goes back to one; else it is empty.
+// Stage returns the stage of the record's role change, or "" if there is none. p may be nil.
 func (p *PrimaryRecord) Stage() Stage {
 	if p == nil || p.RoleChange == nil {
 		return ""
@@ -62,16 +62,16 @@ func (p *PrimaryRecord) Stage() Stage {
 	return p.RoleChange.Stage
 }
 
-// ChangeInProgress says that a switch is under way: no rebuild begins, and only an operator's word
-// moves the record elsewhere.
+// ChangeInProgress reports whether a role change is in progress. Meanwhile no rebuild starts, and only an operator
+// can record a different primary.
 func (p *PrimaryRecord) ChangeInProgress() bool { return p.Stage() != "" && p.Stage() != StageDone }
 
-// PromotedByResilver says that a switch has made this server the primary.
+// PromotedByResilver reports whether a switchover or failover made this server the primary.
 func (p *PrimaryRecord) PromotedByResilver() bool {
 	return p.Stage() != "" && (p.RoleChange.To == p.Node || p.RoleChange.FromWasPromoted)
 }
 
-// Condition is that of a node which has a part in the switch left to do.
+// Condition returns the condition of a node that still has work to do in the role change.
 func (s *RoleChange) Condition() Condition {
 	if s.Failover != nil {
 		return Condition{ID: FailingOver, Source: s.From, Node: s.To}
@@ -79,15 +79,15 @@ func (s *RoleChange) Condition() Condition {
 	return Condition{ID: SwitchingOver, Source: s.From, Node: s.To}
 }
 
-// RequiredAcks is how many replicas have to acknowledge a commit, where semi-sync is on.
-func (s *RoleChange) RequiredAcks() int { return wants(s.SemiSync) }
+// RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
+func (s *RoleChange) RequiredAcks() int { return requiredAcks(s.SemiSync) }
 
-func wants(semiSync map[string]string) int {
-	n, _ := strconv.Atoi(semiSync["wait_for_replica_count"]) // MariaDB has none
+func requiredAcks(semiSync map[string]string) int {
+	n, _ := strconv.Atoi(semiSync["wait_for_replica_count"]) // MariaDB has no such variable
 	return max(n, 1)
 }
 
-// Outcome says what a switch has come to that is done.
+// Outcome describes a finished role change. The text follows the primary's name.
 func (s *RoleChange) Outcome() string {
 	if s.Failover != nil && s.AbortReason != "" {
 		return "stays the primary: it recovered before a replica was promoted"
@@ -98,16 +98,20 @@ func (s *RoleChange) Outcome() string {
 	return fmt.Sprintf("is the primary now: switchover from %s, requested by %s", s.From, s.By)
 }
 
-// AfterRoleChange is the view in which the old primary is closed, as it is by the record, though its
-// report from before has not been replaced yet.
+// AfterRoleChange marks the old primary read-only, as the record implies, if its report predates the role change.
+// It modifies v.Nodes in place.
 func (v View) AfterRoleChange() View {
 	if v.Primary.Stage() == "" {
 		return v
 	}
+
 	from := v.Primary.RoleChange.From
-	if n := v.Nodes[from]; n.Writable && n.Epoch < v.Primary.Epoch && from != v.Primary.Node && from != v.Self {
-		n.Writable, n.Promoted = false, false
-		v.Nodes[from] = n
+	old := v.Nodes[from]
+	outdated := old.Writable && old.Epoch < v.Primary.Epoch
+	if outdated && from != v.Primary.Node && from != v.Self {
+		old.Writable = false
+		old.Promoted = false
+		v.Nodes[from] = old
 	}
 	return v
 }

@@ -12,22 +12,26 @@ import (
 // reconnects needs less.
 const ackWaitLimit = 3 * time.Second
 
-// ackWait follows a source whose commits are blocked. The zero value is one whose commits are not.
+// ackWait tracks how long a source's commits have been blocked. It is zero while they are not.
 type ackWait struct {
 	since        time.Time
-	acknowledged int // SemiSync.Acknowledged at that time
+	acknowledged int // [SemiSync.Acknowledged] at that time
 }
 
-// TooFewReplicas says that the next commit will wait, even if none does now.
+// TooFewReplicas reports whether the next commit will wait, even if none does now.
 func (s SemiSync) TooFewReplicas() bool {
 	return s.On && !s.FellBackToAsync && !s.SkipsWait && s.Clients < s.RequiredAcks
 }
 
 func (w ackWait) next(obs *Observation, now time.Time) ackWait {
-	switch sync := obs.SemiSync; {
+	sync := obs.SemiSync
+	active := obs.Writable() && sync.On && !sync.FellBackToAsync
+	blocked := sync.Waiting != 0 || sync.TooFewReplicas()
+
+	switch {
 	case !obs.Reachable && obs.Failure != FailureDown: // a failed probe says nothing about commits
 		return w
-	case !obs.Writable() || !sync.On || sync.FellBackToAsync || sync.Waiting == 0 && !sync.TooFewReplicas():
+	case !active || !blocked:
 		return ackWait{}
 	case w.since.IsZero() || sync.Acknowledged != w.acknowledged:
 		return ackWait{since: now, acknowledged: sync.Acknowledged}
@@ -48,20 +52,25 @@ func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condit
 type SemiSyncReport struct {
 	Blocked bool `json:"blocked,omitempty"` // this primary has SemiSyncWait
 	TooFew  bool `json:"too_few,omitempty"` // and fewer semi-sync replicas than it waits for
-	// Off says that this replica will not acknowledge until the replica side is enabled and its
+	// Off is true if this replica will not acknowledge until the replica side is enabled and its
 	// receiver reconnects. NoPlugin says that it lacks the plugin for that.
 	Off      bool `json:"off,omitempty"`
 	NoPlugin bool `json:"no_plugin,omitempty"`
-	// OldNames says that the variables are called master and slave, as on MariaDB and with MySQL's
+	// OldNames is true if the variables are called master and slave, as on MariaDB and with MySQL's
 	// older plugins.
 	OldNames bool `json:"old_names,omitempty"`
 }
 
 func semiSyncReport(s State, obs *Observation) SemiSyncReport {
-	sync, src := obs.SemiSync, obs.Source()
+	sync := obs.SemiSync
+	src := obs.Source()
 	switch {
 	case s.Has(SemiSyncWait):
-		return SemiSyncReport{Blocked: true, TooFew: sync.TooFewReplicas(), OldNames: strings.Contains(sync.SourceVariable, "master")}
+		return SemiSyncReport{
+			Blocked:  true,
+			TooFew:   sync.TooFewReplicas(),
+			OldNames: strings.Contains(sync.SourceVariable, "master"),
+		}
 	case src == nil || sync.Replica:
 		return SemiSyncReport{}
 	case sync.ReplicaVariable == "":
@@ -87,7 +96,7 @@ func (r SemiSyncReport) enableReplicaSide() string {
 }
 
 // withBlockedCommits adds to w that the primary's commits are blocked, if they are, and how to fix that.
-func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
+func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 	primary := v.Nodes[w.Node]
 	if !primary.SemiSync.Blocked {
 		return w
@@ -96,11 +105,14 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 	released := false
 	for _, name := range v.NamesWhere(func(name string, _ NodeView) bool { return name != w.Node }) {
 		n := v.Nodes[name]
-		switch why, fix := v.whyNoAck(n, primary, fresh), release(n, primary); {
+		why := v.whyNoAck(n, primary, maxAge)
+		fix := releaseCommitsHint(n, primary)
+		switch {
 		case why != "":
 			fixes = append(fixes, name+" "+why)
 		case fix != "" && !released:
-			fixes, released = slices.Insert(fixes, 0, fix), true
+			fixes = slices.Insert(fixes, 0, fix)
+			released = true
 		case fix == "":
 			fixes = append(fixes, name+" is connected: if it does not acknowledge, check its disk and network")
 		}
@@ -119,19 +131,19 @@ func (v View) withBlockedCommits(w Writes, fresh time.Duration) Writes {
 
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
 // text continues a sentence that begins with the node's name. It is empty if nothing is known.
-func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
+func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 	s := n.ReportedState()
 	run := func(quotedCommand string) string { return fmt.Sprintf("run `%s` on %s", quotedCommand, n.Node) }
 	connection := Condition{} // MariaDB's statements must name the connection
 	if n.Flavor == mariadb {
 		connection.Channel = n.Channel
 	}
-	sql := func(text string) string { return connection.fill(text, connection.inCommand, nil) }
+	sql := func(text string) string { return connection.render(text, connection.quotedArgument, nil) }
 	source, sourceIsMember := sourceOf(v, n)
 	receiverFault := s.first(func(c Condition) bool { return c.Thread == receiver })
 
 	switch {
-	case !n.Fresh(fresh):
+	case !n.Fresh(maxAge):
 		return "is unreachable: start its host, mysqld and sidecar, or restore the network"
 	case s.Has(Rebuilding):
 		return "is being rebuilt or rejoined, and can acknowledge afterwards"
@@ -163,16 +175,17 @@ func (v View) whyNoAck(n, primary NodeView, fresh time.Duration) string {
 	return ""
 }
 
-// gtidsAhead is by how many sequence numbers a MariaDB node's own transactions are ahead of the
-// primary's in the same domain. Such a node is not rejoined: see replica.Reissuable.
+// gtidsAhead returns by how many sequence numbers a MariaDB node's errant transactions exceed the primary's
+// in the same domain. Such a node is not rejoined: see replica.Reissuable.
 func gtidsAhead(n, primary NodeView) (most int64) {
 	if n.Flavor != mariadb || primary.Executed == "" {
 		return 0
 	}
-	for own := range spans(LastGTIDsOf(n.Executed, n.ServerUUID)) {
+
+	for own := range gtidIntervals(LastGTIDsOf(n.Executed, n.ServerUUID)) {
 		domain, _, _ := strings.Cut(own.source, "-")
 		ahead := own.high
-		for s := range spans(primary.Executed) {
+		for s := range gtidIntervals(primary.Executed) {
 			if strings.HasPrefix(s.source, domain+"-") {
 				ahead = min(ahead, own.high-s.high)
 			}
@@ -182,12 +195,12 @@ func gtidsAhead(n, primary NodeView) (most int64) {
 	return most
 }
 
-// release is the fix for commits that stay blocked although enough semi-sync replicas are connected;
+// releaseCommitsHint is the fix for commits that stay blocked although enough semi-sync replicas are connected;
 // empty if none is known. A replica that reconnects does not acknowledge what it had received before,
 // but its acknowledgement of a later commit releases the earlier ones. On MariaDB no later commit can
 // be logged once a second commit group waits, so semi-sync must be turned off for a moment. That is
 // advised only if the replica has all waiting commits. (Tried on MySQL 9.7 and MariaDB 10.11.)
-func release(n, primary NodeView) string {
+func releaseCommitsHint(n, primary NodeView) string {
 	const why = "a replica does not acknowledge commits that it received before it reconnected"
 	newest := cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID))
 	switch {

@@ -59,7 +59,7 @@ func blockedCluster(flavor string, change func(db2 *Observation)) View {
 	node := func(name string, s State, obs Observation) NodeView {
 		r := new(Memory).Report(s, nil, obs, obs, time.Now())
 		r.Node = name
-		return NodeView{Report: r.inSentences(), Alive: true, HasReport: true} // as beside an older release
+		return NodeView{Report: r.prerendered(), Alive: true, HasReport: true} // as beside an older release
 	}
 	return View{Self: "db2", Primary: &PrimaryRecord{Node: "db1", Server: primary.ServerUUID}, Nodes: map[string]NodeView{
 		"db1": node("db1", State{Role: RolePrimary}.With(Condition{ID: SemiSyncWait}), primary),
@@ -107,7 +107,7 @@ func TestBlockedCommitsNameAFixForEachReplica(t *testing.T) {
 
 func TestSemiSyncWaitForbidsNothing(t *testing.T) {
 	s := State{Role: RolePrimary, Direct: true}.With(Condition{ID: SemiSyncWait})
-	if s.May(everything) != Yes || s.Health() != HealthBroken {
-		t.Errorf("it forbids %v, with health %s", s.Blockers(everything), s.Health())
+	if s.May(allUses) != Yes || s.Health() != HealthBroken {
+		t.Errorf("it forbids %v, with health %s", s.Blockers(allUses), s.Health())
 	}
 }

@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// Serving is what is known of this node when a load balancer asks whether to send
-// clients to it. Its answers are in words of our own: who asks may be anybody, and a
-// server's message may hold data.
+// Serving holds the data for answering a load balancer's health check. The answers never quote mysqld,
+// because callers are unauthenticated and error messages may contain row data.
 type Serving struct {
 	Node        string
 	Now         time.Time
@@ -20,61 +19,69 @@ type Serving struct {
 	View        View
 }
 
-// Refreshed completes it by what has come about since the last pass; trouble is why the server has not
-// answered since the look that it goes by.
-func (s Serving) Refreshed(trouble ProbeFailure, progress *Progress) Serving {
+// Refreshed returns s updated with what has happened since the last pass. failure is why the probes after
+// s.Observation have failed, if they have.
+func (s Serving) Refreshed(failure ProbeFailure, progress *Progress) Serving {
 	s.OwnRole = roleForWriters(s.View, s.Node, s.MaxAge, s.Observation.Writable())
 	s.State.Role = s.OwnRole.Role
 	s.State = s.State.WithProgress(progress)
+
 	if s.State.Role == RolePrimary && !s.Observation.Writable() {
 		s.State = s.State.With(Condition{ID: ReadOnly})
 	}
-	if trouble == FailureFull {
+	if failure == FailureFull {
 		s.State = s.State.With(Condition{ID: ConnectionsExhausted})
 	}
-	// With any other trouble it does answer, if not what it was asked.
-	if s.Observation.Reachable && s.age() > s.MaxAge && (trouble == FailureNone || trouble == FailureHung) {
+
+	// With any other failure the probe did get a response, if only an error.
+	noResponse := failure == FailureNone || failure == FailureHung
+	if s.Observation.Reachable && s.age() > s.MaxAge && noResponse {
 		s.State = s.State.With(Condition{ID: ObservationStale, Span: SecondsOf(s.age())})
 	}
 	return s
 }
 
-// roleForWriters is RoleOf for who wants to write, and this node is as writable as it was
-// last seen. Where others are replicas that can be written to by mistake, writes still
-// belong to the primary: without this, one read_only that is off would end them all.
-func roleForWriters(v View, node string, fresh time.Duration, writable bool) RoleVerdict {
+// roleForWriters is [RoleOf] for routing writes; writable is the node's last observed state. It ignores
+// replicas that are writable by mistake, so that read_only=OFF on one replica does not stop all writes.
+func roleForWriters(v View, node string, maxAge time.Duration, writable bool) RoleVerdict {
 	nodes := maps.Clone(v.Nodes)
 	for name, n := range nodes {
-		n.Writable = name == node && writable || name != node && n.Writable && (v.Primary != nil || !v.isLeaf(n))
+		switch {
+		case name == node:
+			n.Writable = writable
+		case n.Writable && v.Primary == nil && v.isLeaf(n):
+			n.Writable = false
+		}
 		nodes[name] = n
 	}
+
 	v.Nodes = nodes
-	return RoleOf(v, node, fresh)
+	return RoleOf(v, node, maxAge)
 }
 
-// isLeaf says that n is a mere replica, writable or not: it replicates from a node of the
-// cluster, and nobody from it. Its threads were not stopped, by which everybody begins
-// who makes another node the primary.
+// isLeaf reports whether n, writable or not, replicates from a cluster node and has no replicas. Its threads
+// must not be stopped, because every promotion starts by stopping them.
 func (v View) isLeaf(n NodeView) bool {
-	_, follows := sourceOf(v, n)
-	return follows && !n.BothStopped && len(followersOf(v, n)) == 0
+	_, hasSource := sourceOf(v, n)
+	return hasSource && !n.BothStopped && len(configuredReplicas(v, n)) == 0
 }
 
-// WhyNotPrimary says why writes should not be sent here; empty: they may.
+// WhyNotPrimary returns why the node should not receive writes, or "" if it may.
 func (s *Serving) WhyNotPrimary() string {
-	if no := s.State.WhyNot(Write); no != "" || s.State.Role == RolePrimary {
-		return no
+	if reason := s.State.WhyNot(Write); reason != "" || s.State.Role == RolePrimary {
+		return reason
 	}
 	return "not the primary: " + s.OwnRole.Why
 }
 
-// WhyNotReplica says why reads should not be sent here, if they may be as old as
-// limit; empty: they may.
+// WhyNotReplica returns why the node should not receive reads that tolerate lag up to limit, or "" if it may.
 func (s *Serving) WhyNotReplica(limit time.Duration) string {
-	if no := s.State.WhyNot(Read); no != "" {
-		return no
+	if reason := s.State.WhyNot(Read); reason != "" {
+		return reason
 	}
-	switch lag := s.Lag(); {
+
+	lag := s.Lag()
+	switch {
 	case s.State.Role == RolePrimary || len(s.Observation.Sources) == 0:
 		return "not a replica"
 	case !lag.Known:
@@ -85,8 +92,7 @@ func (s *Serving) WhyNotReplica(limit time.Duration) string {
 	return ""
 }
 
-// DataDefect says what is wrong with this replica's data, which would be everybody's if it became
-// the primary; empty: nothing that is known.
+// DataDefect describes a known data problem that promoting this replica would spread to the cluster, or returns "".
 func (s *Serving) DataDefect() string {
 	if c := s.State.DataDefect(); c.ID != "" {
 		return s.State.MessageFor(c)
@@ -94,26 +100,26 @@ func (s *Serving) DataDefect() string {
 	return ""
 }
 
-// receiver is the fault of the receiver, as long as it has lasted.
-func (s *Serving) receiver() Condition {
+// receiverFault returns the I/O thread's fault, including its start time.
+func (s *Serving) receiverFault() Condition {
 	return s.State.first(func(c Condition) bool { return c.Thread == receiver && c.ID != Stalled })
 }
 
-// Lag is how old what a client reads here may be. While the source is away, all
-// replicas lose it at once: what they have received stays as good as it was then, and
-// ages from then on.
+// Lag returns how stale a read from this node may be. A failed source affects all replicas at once, so their
+// lag does not become unknown. It grows from the time of the disconnect.
 func (s *Serving) Lag() Lag {
 	var worst Lag
 	if s.age() > s.MaxAge {
 		return worst
 	}
+
 	for _, src := range s.Observation.Sources {
 		lag := src.Lag
 		if src.Receiver.Running != ThreadRunning {
-			if !lag.Known { // what waits to be applied counts, too, and MariaDB does not tell it then
+			if !lag.Known { // a known lag covers unapplied relay logs, but MariaDB reports none in this state
 				lag = Lag{Behind: src.Delay, Known: true}
 			}
-			if since := cmp.Or(s.receiver().Since, s.State.Since); !since.IsZero() {
+			if since := cmp.Or(s.receiverFault().Since, s.State.Since); !since.IsZero() {
 				lag.Behind = max(lag.Behind, s.Now.Sub(since.Time))
 			}
 		}

@@ -9,8 +9,8 @@ import (
 // stampLayout is RFC 3339 in UTC with exactly three decimals.
 const stampLayout = "2006-01-02T15:04:05.000Z"
 
-// Stamp is an instant as resilver writes it everywhere: RFC 3339 in UTC with
-// exactly three decimals. The zero Stamp is absent, null in JSON.
+// Stamp is a timestamp in resilver's format: RFC 3339 in UTC with exactly three decimals. The zero Stamp is
+// null in JSON.
 type Stamp struct{ time.Time }
 
 // StampOf returns t as a Stamp, cut to the millisecond.
@@ -28,7 +28,7 @@ func (s Stamp) String() string {
 	return s.UTC().Format(stampLayout)
 }
 
-// MarshalJSON writes the instant, or null where it is absent.
+// MarshalJSON writes the timestamp, or null if it is zero.
 func (s Stamp) MarshalJSON() ([]byte, error) {
 	if s.IsZero() {
 		return []byte("null"), nil
@@ -46,6 +46,7 @@ func (s *Stamp) UnmarshalJSON(b []byte) error {
 		*s = Stamp{}
 		return nil
 	}
+
 	t, err := time.Parse(time.RFC3339, *text)
 	if err != nil {
 		return fmt.Errorf("read a time: %w", err)
@@ -54,14 +55,13 @@ func (s *Stamp) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// Lag is how far a replica is behind its source. Unknown is a state of its
-// own: it is never zero.
+// Lag is how far a replica is behind its source. An unknown lag must not be treated as zero.
 type Lag struct {
 	Behind time.Duration
 	Known  bool
 }
 
-// Seconds returns the lag in seconds, nil where it is unknown.
+// Seconds returns the lag in seconds, or nil if it is unknown.
 func (l Lag) Seconds() *float64 {
 	if !l.Known {
 		return nil

@@ -4,92 +4,95 @@ import (
 	"slices"
 )
 
-// State is what a node is. Assess makes that of this node, once a pass; View.StateOf and
-// PeerState.State make those of the others. Who decides goes by May, by traits and by Turn;
-// class, reason and health are for who speaks (words.go).
+// State is a node's role and conditions. [Assess] computes it for this node on each pass, and [View.StateOf]
+// and [FromPeer] for other nodes. Decisions use [State.May], traits and [State.Escalation]. Class, reason and health
+// are for display.
 type State struct {
 	Role Role
-	// Conditions are all that is not as it should be, the gravest first.
+	// Conditions lists everything abnormal about the node, most severe first.
 	Conditions []Condition
-	// Since is when that began which Turn is about; of a node that is well, since when it is.
+	// Since is when the problem that [State.Escalation] addresses began, or when the node became healthy.
 	Since Stamp
-	// Lag is how far it is behind; unknown where replication stands still. Who asks has the limit.
+	// Lag is unknown while replication is stopped. Callers apply their own limit.
 	Lag Lag
-	// Escalation is the cure whose turn it is; only the node itself knows that.
+	// Escalation holds the next remedy. It is set only for the local node.
 	Escalation Escalation
-	// Direct says that the node has told this itself, just now. Gossip alone destroys nothing.
-	Direct  bool
-	sourced bool // its server has a source; only the node itself knows that
+	// Direct is true if the state has just come from the node itself. Gossip alone never justifies destroying
+	// data.
+	Direct bool
+
+	hasSource bool // set only for the local node
 }
 
-// Condition is one thing that is so of a node, with the arguments that its words have places for.
+// Condition is one fact about a node, with the arguments for its message and hint. An empty ID means no
+// condition.
 type Condition struct {
 	ID    ID    `json:"id" tell:"all"`
 	Since Stamp `json:"since,omitzero"`
 
-	Node   string `json:"node,omitempty" tell:"all"`   // the primary, or who may be that
-	Source string `json:"source,omitempty" tell:"all"` // whom it replicates from
-	Object string `json:"object,omitempty" tell:"all"` // what it is about: a rebuild, its trigger, a guard
-	Step   Step   `json:"step,omitempty" tell:"all"`   // of that rebuild
+	Node   string `json:"node,omitempty" tell:"all"`   // the actual or presumed primary
+	Source string `json:"source,omitempty" tell:"all"` // the replication source
+	Object string `json:"object,omitempty" tell:"all"` // the subject, such as a rebuild, trigger or guard
+	Step   Step   `json:"step,omitempty" tell:"all"`   // the rebuild's current step
 	Path   string `json:"path,omitempty" tell:"all"`
-	By     string `json:"by,omitempty" tell:"all"` // the operator who wanted it
+	By     string `json:"by,omitempty" tell:"all"` // the requesting operator
 	At     Stamp  `json:"at,omitzero"`
-	// Lag is how far it is behind, Limit how far it may be, and Span how long something else takes.
+	// Lag and Limit are the actual and allowed replication lag. Span is any other duration.
 	Lag   Seconds `json:"lag_seconds,omitempty"`
 	Limit Seconds `json:"limit_seconds,omitempty"`
 	Span  Seconds `json:"span_seconds,omitempty"`
 	N     int     `json:"n,omitempty"`
 	Free  int64   `json:"free_bytes,omitempty"`
 	Size  int64   `json:"size_bytes,omitempty"`
-	// Thread is the one that stands, at an error with that number, in that transaction.
-	Thread place  `json:"thread,omitempty" tell:"all"`
-	Errno  int    `json:"errno,omitempty"`
-	GTID   string `json:"gtid,omitempty" tell:"all"`
-	// MariaDB says that statements are to be in its dialect, and Channel which connection they
-	// have to name there: without it they succeed, and do nothing (tried on 10.11).
+	// Thread, Errno and GTID identify a stopped thread, its error and the failed transaction.
+	Thread threadKind `json:"thread,omitempty" tell:"all"`
+	Errno  int        `json:"errno,omitempty"`
+	GTID   string     `json:"gtid,omitempty" tell:"all"`
+	// MariaDB selects that SQL dialect for hints. Channel is the connection that MariaDB statements must name:
+	// without it they succeed but do nothing (tested on 10.11).
 	MariaDB bool   `json:"mariadb,omitempty"`
 	Channel string `json:"channel,omitempty" tell:"all"`
-	// CustomHint is what a guard, or the comparison of rows, names as the end of this very case.
+	// CustomHint is a case-specific fix supplied by a safety check or row scan.
 	CustomHint string `json:"way,omitempty" tell:"all"`
-	// Quoted is what a server or a tool says, or names of tables. It may hold rows, and is for
-	// operators only.
+	// Quoted holds server or tool output, or table names. It may contain row data, so only operators may see it.
 	Quoted string `json:"quoted,omitempty"`
 }
 
-// at is the condition with what its statements need at that server.
-func (c Condition) at(obs *Observation) Condition {
-	if c.MariaDB = obs.Flavor == mariadb; c.MariaDB && obs.Source() != nil {
+// withDialect returns c with the flavour and channel that SQL in its hint needs on this server.
+func (c Condition) withDialect(obs *Observation) Condition {
+	c.MariaDB = obs.Flavor == mariadb
+	if c.MariaDB && obs.Source() != nil {
 		c.Channel = obs.Source().Channel
 	}
 	return c
 }
 
-// Is says that it has one of these traits.
+// Is reports whether the condition has any of the traits in t.
 func (c Condition) Is(t Trait) bool { return c.ID.Is(t) }
 
-// Same says that two are one fault, seen at two looks.
+// Same reports whether two conditions are the same occurrence of a fault.
 func (c Condition) Same(o Condition) bool {
 	return c.ID == o.ID && c.Errno == o.Errno && c.GTID == o.GTID && c.Since.Equal(o.Since.Time)
 }
 
-// With is the state with further conditions.
+// With returns the state with conditions added, sorted by severity.
 func (s State) With(more ...Condition) State {
 	if len(more) > 0 {
 		s.Conditions = slices.Concat(s.Conditions, more)
-		slices.SortStableFunc(s.Conditions, func(a, b Condition) int { return b.ID.gravity() - a.ID.gravity() })
+		slices.SortStableFunc(s.Conditions, func(a, b Condition) int { return b.ID.severity() - a.ID.severity() })
 	}
 	return s
 }
 
-// WithProgress is the state of a node whose sidecar has come so far with a rebuild or a drill, which
-// goes on between two passes.
+// WithProgress adds the conditions of a running rebuild or drill, which progresses between passes. p may be nil.
 func (s State) WithProgress(p *Progress) State {
-	if p == nil || p.IsDrill() && p.Step == StepSettle { // all that is left is to remove its copy, without the lease
+	if p == nil || p.IsDrill() && p.Step == StepSettle { // the drill has released the lease and only deletes its clone
 		return s
 	}
 	if p.IsDrill() {
 		return s.With(Condition{ID: Drilling})
 	}
+
 	s = s.With(Condition{ID: Rebuilding, Object: p.Trigger, Step: p.Step})
 	if p.OutOfService() {
 		return s.With(Condition{ID: Swapping, Object: p.Trigger, Step: p.Step})
@@ -97,136 +100,139 @@ func (s State) WithProgress(p *Progress) State {
 	return s
 }
 
-// first is the gravest condition of which is holds; one without an id where there is none.
-func (s State) first(is func(Condition) bool) Condition {
-	if i := slices.IndexFunc(s.Conditions, is); i >= 0 {
+// first returns the most severe matching condition, or the zero Condition.
+func (s State) first(match func(Condition) bool) Condition {
+	if i := slices.IndexFunc(s.Conditions, match); i >= 0 {
 		return s.Conditions[i]
 	}
 	return Condition{}
 }
 
-// Find is the gravest condition that has one of these traits; one without an id where there is none.
+// Find returns the most severe condition with any of the traits in t, or the zero Condition.
 func (s State) Find(t Trait) Condition { return s.first(func(c Condition) bool { return c.Is(t) }) }
 
-// Is says that a condition has one of these traits.
+// Is reports whether any condition has any of the traits in t.
 func (s State) Is(t Trait) bool { return s.Find(t).ID != "" }
 
-// Get is that condition; one without an id where the node is not in it.
+// Get returns the condition with this id, or the zero Condition.
 func (s State) Get(id ID) Condition { return s.first(func(c Condition) bool { return c.ID == id }) }
 
-// Has says that the node is in that condition.
+// Has reports whether the node has the condition.
 func (s State) Has(id ID) bool { return s.Get(id).ID != "" }
 
-// MainCondition is the condition that is offered as the reason, and that a lease is granted for; one
-// without an id where the node is well. What allows more than usual goes by this one alone.
+// MainCondition returns the condition that supplies the node's reason, or the zero Condition if it is healthy. A
+// rebuild lease is granted for this condition, and rules that relax a safety check consider no other.
 func (s State) MainCondition() Condition {
-	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid })
+	return s.first(func(c Condition) bool { return c.ID.reason() != noReason })
 }
 
-// Fault is the gravest condition that keeps it from replicating, or from doing so in time; one
-// without an id where there is none.
+// Fault returns the most severe condition that stops or delays replication, or the zero Condition.
 func (s State) Fault() Condition {
-	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.spares(c) })
+	return s.first(func(c Condition) bool { return c.ID.isFault() && !s.exemptFrom(c) })
 }
 
-// spares says that a condition changes neither a node's class nor what is done to it. The primary
-// serves, and is never rebuilt, whatever was found in its data; and a server without a source
-// has no replication that a disk could hold up.
-func (s State) spares(c Condition) bool {
-	return s.Role == RolePrimary && c.Is(DataFault) || c.Is(HostFault) && s.Has(CommitsWaitForDisk)
+// exemptFrom reports whether c affects neither the node's class nor its remedy. The primary keeps serving and
+// is never rebuilt, whatever is found in its data. A server without a source has no replication for a disk
+// fault to block.
+func (s State) exemptFrom(c Condition) bool {
+	if s.Role == RolePrimary && c.Is(DataFault) {
+		return true
+	}
+	return c.Is(HostFault) && s.Has(CommitsWaitForDisk)
 }
 
-// Replicates says that both threads run, or that there is none to run; it may be behind.
-func (s State) Replicates() bool { return s.CaughtUp() || s.Fault().Is(late) }
+// Replicates reports whether both threads run, or the node needs none. It may lag.
+func (s State) Replicates() bool { return s.CaughtUp() || s.Fault().Is(lagOnly) }
 
-// CaughtUp says that it replicates, and is no further behind than its own sidecar allows.
+// CaughtUp reports whether the node replicates within the lag limit of its own sidecar.
 func (s State) CaughtUp() bool { return s.Fault().ID == "" }
 
-// DataDefect is what is wrong with its data, which would be everybody's if it became the primary; one
-// without an id where nothing is known to be.
+// DataDefect returns a known data problem that promoting the node would spread to the cluster, or the zero
+// Condition.
 func (s State) DataDefect() Condition {
 	return s.first(func(c Condition) bool {
-		return (c.Is(DataFault) || c.ID == Filtered || c.ID == Delayed) && c.ID.row().forbids&(Promote|PromoteFirst) != 0
+		affectsData := c.Is(DataFault) || c.ID == Filtered || c.ID == Delayed
+		return affectsData && c.ID.spec().forbids&(Promote|PromoteFirst) != 0
 	})
 }
 
-// Divergence is the condition in which its data are not its source's, for a cause that may be
-// upstream; one without an id where there is none, or an operator has given these data up.
+// Divergence returns a condition in which the node's data differs from its source's, possibly for an upstream
+// cause. It returns the zero Condition if there is none, or an operator has discarded the node's history.
 func (s State) Divergence() Condition {
 	if s.Has(DiscardedHistory) {
 		return Condition{}
 	}
-	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.spares(c) })
+	return s.first(func(c Condition) bool { return c.Is(Diverged) && !s.exemptFrom(c) })
 }
 
-// OnlyMissingData says that nothing is known of it but that it lacks something: it has nothing that its
-// source has not.
+// OnlyMissingData reports whether the node's known problems involve at most missing data, and no data that its
+// source lacks.
 func (s State) OnlyMissingData() bool {
-	return s.first(func(c Condition) bool { return c.ID.reason() != unsaid && !c.Is(lacking) }).ID == ""
+	return s.first(func(c Condition) bool { return c.ID.reason() != noReason && !c.Is(noExtraData) }).ID == ""
 }
 
-// Purged says that its source can no longer give it what it lacks.
+// Purged reports whether the source can no longer send the binary logs that the node needs.
 func (s State) Purged() bool { return s.Has(Purged) || s.Has(SourceBinlogCorrupt) }
 
-// WasPrimary says that the server was the primary before another, and does not follow that.
+// WasPrimary reports whether the node is a former primary that has not rejoined as a read-only replica.
 func (s State) WasPrimary() bool { return s.Has(FormerPrimary) || s.Is(NeedsReadOnly) }
 
 // Eligibility is the answer to whether a node may be used for something.
 type Eligibility int
 
-// The three answers. Whatever is done to data wants Yes.
+// The results of [State.May]. Any action that changes data requires Yes.
 const (
 	NotKnown Eligibility = iota
 	No
 	Yes
 )
 
-// Blockers are the conditions that forbid one of these uses, the gravest first.
-func (s State) Blockers(u Use) (out []Condition) {
+// Blockers returns the conditions that forbid any of the uses in u, most severe first.
+func (s State) Blockers(u Use) (blockers []Condition) {
 	for _, c := range s.Conditions {
 		if s.forbidden(c)&u != 0 {
-			out = append(out, c)
+			blockers = append(blockers, c)
 		}
 	}
-	if !s.Direct && SecondHand.row().forbids&u != 0 {
-		out = append(out, Condition{ID: SecondHand})
+	if !s.Direct && SecondHand.spec().forbids&u != 0 {
+		blockers = append(blockers, Condition{ID: SecondHand})
 	}
-	return out
+	return blockers
 }
 
-// forbidden is what a condition forbids this node. The primary's data are those that the others
-// are held against, so that it gives what it has for as long as its server can.
+// forbidden returns the uses that c forbids for this node. The primary is the source of truth, so it remains
+// a valid donor as long as its mysqld can serve a clone.
 func (s State) forbidden(c Condition) Use {
-	forbids := c.ID.row().forbids
+	forbids := c.ID.spec().forbids
 	switch {
-	case s.Role != RolePrimary, c.Is(Unresponsive | ofServer):
+	case s.Role != RolePrimary, c.Is(Unresponsive | appliesToPrimary):
 		return forbids
-	case c.Is(NeedsReadOnly): // its record or the asker's is out of date
+	case c.Is(NeedsReadOnly): // the node or the caller has an outdated primary record
 		return forbids & (CountAsServing | HoldOnlyCopy)
-	case c.Is(between):
+	case c.Is(betweenRoles):
 		return forbids & HoldOnlyCopy
-	case s.spares(c):
+	case s.exemptFrom(c):
 		return forbids & (HoldOnlyCopy | Promote)
 	}
 	return forbids &^ Donate
 }
 
-// May says whether the node may be used for all of these.
+// May says whether the node is eligible for all the uses in u.
 func (s State) May(u Use) Eligibility {
-	against := s.Blockers(u)
+	blockers := s.Blockers(u)
 	switch {
-	case len(against) == 0:
+	case len(blockers) == 0:
 		return Yes
-	case slices.ContainsFunc(against, func(c Condition) bool { return !c.Is(unsure) }):
+	case slices.ContainsFunc(blockers, func(c Condition) bool { return !c.Is(uncertain) }):
 		return No
 	}
 	return NotKnown
 }
 
-// WhyNot says why May is not Yes, in words that quote nobody; empty where it is.
+// WhyNot explains why [State.May] is not Yes, or returns "". The text never quotes a server.
 func (s State) WhyNot(u Use) string {
-	if against := s.Blockers(u); len(against) > 0 {
-		return s.MessageFor(against[0])
+	if blockers := s.Blockers(u); len(blockers) > 0 {
+		return s.MessageFor(blockers[0])
 	}
 	return ""
 }

@@ -168,8 +168,8 @@ func TestWhoAsksGoesByTheNewestLook(t *testing.T) {
 // TestEarlierReleasesAreUnderstood: each class and reason that a node can offer comes back as they
 // were, and allows no more than the node's own conditions.
 func TestEarlierReleasesAreUnderstood(t *testing.T) {
-	for _, r := range table {
-		if r.id.reason() == unsaid || r.id == SidecarUnreachable {
+	for _, r := range conditionTable {
+		if r.id.reason() == noReason || r.id == SidecarUnreachable {
 			continue
 		}
 		own := State{Role: RoleReplica, Direct: true}.With(Condition{ID: r.id})

@@ -9,7 +9,7 @@ import (
 // Once that node rejoins, the two look like a chain that an operator has set up, and such a chain
 // is left alone. Without this memory, a replica that was down or slow to start would stay in it.
 type stranded struct {
-	below string // the former primary's node; empty: the replica is not stranded
+	source string // the former primary's node; empty: the replica is not stranded
 }
 
 // next also works while this node's server is down, because its report keeps the last known source.
@@ -17,6 +17,7 @@ func (s stranded) next(in *Inputs) stranded {
 	v := in.View
 	self := v.Nodes[v.Self]
 	source, known := sourceOf(v, self)
+	wasPrimary := slices.Contains(in.Cluster.FormerPrimaries, source.ServerUUID)
 
 	switch {
 	case !in.AutoRepoint, self.Channels == 0:
@@ -25,14 +26,14 @@ func (s stranded) next(in *Inputs) stranded {
 		return s
 	case v.Primary.Matches(source):
 		return stranded{}
-	case slices.Contains(in.Cluster.FormerPrimaries, source.ServerUUID) && v.PrimaryAvailable(in.MaxReportAge) && source.readOnlyWithoutSource(in.MaxReportAge):
-		return stranded{below: source.Node}
-	case source.Node != s.below:
+	case wasPrimary && v.PrimaryAvailable(in.MaxReportAge) && source.readOnlyWithoutSource(in.MaxReportAge):
+		return stranded{source: source.Node}
+	case source.Node != s.source:
 		return stranded{}
 	}
 	return s
 }
 
-func (n *NodeView) readOnlyWithoutSource(fresh time.Duration) bool {
-	return n.Fresh(fresh) && n.Reachable && n.Channels == 0 && !n.Writable
+func (n *NodeView) readOnlyWithoutSource(maxAge time.Duration) bool {
+	return n.Fresh(maxAge) && n.Reachable && n.Channels == 0 && !n.Writable
 }

@@ -6,27 +6,30 @@ import (
 	"time"
 )
 
-// This file finds where a server stands that is between two roles. What is not certain is none
-// of these conditions: nothing is done then.
+// This file detects servers that are out of place in the replication topology. In case of doubt it reports no
+// condition, so that resilver takes no action.
 
-// station finds the condition of this node's server, if it has one.
-func (m *Memory) station(in *Inputs, role Role, now time.Time) []Condition {
-	v, obs := in.View, &in.Current
-	var c Condition
-	switch {
-	case !obs.Reachable, obs.GroupMember, !in.Cluster.Quorum:
+// topologyConditions returns at most one condition, which says how this node is out of place.
+func (m *Memory) topologyConditions(in *Inputs, role Role, now time.Time) []Condition {
+	v := in.View
+	obs := &in.Current
+	if !obs.Reachable || obs.GroupMember || !in.Cluster.Quorum {
 		return nil
-	case obs.Writable():
-		c = v.open(in.Cluster, obs, m.promotion.overtaken(in.Cluster), in.MaxReportAge)
-	default:
-		c = v.shut(in.Cluster, obs, m.stranded, now.Sub(m.replication.fault.Time), in.MaxReportAge)
+	}
+
+	var c Condition
+	if obs.Writable() {
+		c = v.writableFormerPrimary(in.Cluster, obs, m.promotion.isSuperseded(in.Cluster), in.MaxReportAge)
+	} else {
+		c = v.leftBehind(in.Cluster, obs, m.stranded, now.Sub(m.replication.faultSince.Time), in.MaxReportAge)
 	}
 	if c.ID == "" {
-		c = v.astray(obs, in.MaxReportAge)
+		c = v.outsideTopology(obs, in.MaxReportAge)
 	}
 	if c.ID == "" && obs.Writable() && role != RolePrimary && v.Primary != nil {
-		c = Condition{ID: v.opened(v.Nodes[v.Self], in.MaxReportAge), Node: v.Primary.Node}
+		c = Condition{ID: v.classifyPromotion(v.Nodes[v.Self], in.MaxReportAge), Node: v.Primary.Node}
 	}
+
 	if c.ID == "" {
 		return nil
 	}
@@ -37,37 +40,53 @@ func (m *Memory) station(in *Inputs, role Role, now time.Time) []Condition {
 // another node. It leaves out a server that is about to be recorded as the primary, and a former
 // primary, which has its own condition.
 func (in *Inputs) writableReplica(s State) []Condition {
-	r, obs := in.View.Primary, &in.Current
-	if r == nil || r.Node == in.View.Self || r.ChangeInProgress() || !obs.Writable() || len(obs.Sources) == 0 || obs.GroupMember || s.Has(ExternallyPromoted) || s.Is(NeedsReadOnly) {
+	primary := in.View.Primary
+	if primary == nil || primary.Node == in.View.Self || primary.ChangeInProgress() {
 		return nil
 	}
-	return []Condition{Condition{ID: WritableReplica, Node: r.Node}.at(obs)}
+
+	obs := &in.Current
+	if !obs.Writable() || len(obs.Sources) == 0 || obs.GroupMember {
+		return nil
+	}
+	if s.Has(ExternallyPromoted) || s.Is(NeedsReadOnly) {
+		return nil
+	}
+	return []Condition{Condition{ID: WritableReplica, Node: primary.Node}.withDialect(obs)}
 }
 
-// astray is the condition of a server that somebody may have left so on purpose.
-func (v View) astray(obs *Observation, fresh time.Duration) Condition {
-	if !v.PrimaryAvailable(fresh) || v.Primary.Node == v.Self {
+// outsideTopology detects a server that does not replicate from the primary, possibly on purpose.
+func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition {
+	if !v.PrimaryAvailable(maxAge) || v.Primary.Node == v.Self {
 		return Condition{}
 	}
-	s := Condition{Node: v.Primary.Node}
-	if obs.Source() == nil {
-		if len(obs.Sources) == 0 && !obs.Writable() && obs.Executed != "" { // an empty one is to be provisioned
-			s.ID = Unattached
+
+	c := Condition{Node: v.Primary.Node}
+	src := obs.Source()
+	if src == nil {
+		hasData := obs.Executed != "" // an empty server needs provisioning instead
+		if len(obs.Sources) == 0 && !obs.Writable() && hasData {
+			c.ID = Unattached
 		}
-	} else if v.Primary.RoleChange != nil && obs.Source().UUID == v.Primary.Server { // its report is of the look before
-		return Condition{}
-	} else if head, known := v.headOf(v.Nodes[v.Self]); known && !v.Primary.Matches(head) {
-		s.ID, s.Source = OtherSource, head.Node
+		return c
 	}
-	return s
+
+	if v.Primary.RoleChange != nil && src.UUID == v.Primary.Server {
+		return Condition{} // already repointed; the node's report is one observation behind
+	}
+	if root, known := v.chainRoot(v.Nodes[v.Self]); known && !v.Primary.Matches(root) {
+		c.ID = OtherSource
+		c.Source = root.Node
+	}
+	return c
 }
 
-// headOf is the node at which a replica's chain of sources ends; false where it leaves the
-// cluster, or is a circle.
-func (v View) headOf(n NodeView) (NodeView, bool) {
+// chainRoot returns the top of n's replication chain, or false if the chain is circular or leaves the
+// cluster.
+func (v View) chainRoot(n NodeView) (NodeView, bool) {
 	for range v.Nodes {
 		next, ok := sourceOf(v, n)
-		if !ok || v.heads(next) {
+		if !ok || v.isRoot(next) {
 			return next, ok
 		}
 		n = next
@@ -75,106 +94,153 @@ func (v View) headOf(n NodeView) (NodeView, bool) {
 	return NodeView{}, false
 }
 
-// open is the condition of a server that accepts writes. It is to be closed where it was the primary
-// before, or stood beside the one that an operator has named, and the other is alive and writable;
-// whether anybody follows that yet says nothing, as its replicas may be off, or still follow this
-// one. A server that a statement has opened is being promoted, whatever it was before, unless it is
-// overtaken.
-func (v View) open(l ClusterRecord, obs *Observation, overtaken bool, fresh time.Duration) Condition {
-	if obs.MadeWritable && !overtaken || !succeeded(v, l, obs) {
+// writableFormerPrimary detects a writable server that must be set read-only: a former primary, or one that
+// was writable when an operator accepted another node.
+//
+// The recorded primary must be up and writable. It need not have replicas, which may be down or still point
+// here. A server that a statement made writable counts as being promoted, unless it is superseded.
+func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, superseded bool, maxAge time.Duration) Condition {
+	beingPromoted := obs.MadeWritable && !superseded
+	if beingPromoted || !wasReplaced(v, cluster, obs) || len(obs.Sources) > 1 {
 		return Condition{}
 	}
-	if src := obs.Source(); src != nil && src.UUID != l.Primary.Server { // else its option file is still a primary's
-		if head, known := v.headOf(v.Nodes[v.Self]); !known || !l.Primary.Matches(head) {
+
+	// A server that has rejoined starts writable if its option file is still that of a primary. One that
+	// replicates from outside the primary's chain is left alone.
+	if src := obs.Source(); src != nil && src.UUID != cluster.Primary.Server {
+		if root, known := v.chainRoot(v.Nodes[v.Self]); !known || !cluster.Primary.Matches(root) {
 			return Condition{}
 		}
-	} else if len(obs.Sources) > 1 {
+	}
+
+	primary := v.Nodes[cluster.Primary.Node]
+	if primary.ServerUUID != cluster.Primary.Server || !v.isWritableRoot(primary, maxAge) {
 		return Condition{}
 	}
-	primary := v.Nodes[l.Primary.Node]
-	if primary.ServerUUID != l.Primary.Server || !v.leads(primary, fresh) {
-		return Condition{}
-	}
+
 	if obs.MadeWritable {
-		return Condition{ID: SupersededWritable, Node: primary.Node}.at(obs)
+		return Condition{ID: SupersededWritable, Node: primary.Node}.withDialect(obs)
 	}
-	return Condition{ID: RestartedWritable, Node: primary.Node}.at(obs)
+	return Condition{ID: RestartedWritable, Node: primary.Node}.withDialect(obs)
 }
 
-// succeeded says that the group holds another node for the primary, and this node's server for one
-// that was it before.
-func succeeded(v View, l ClusterRecord, obs *Observation) bool {
-	return l.Primary != nil && l.Primary.Node != v.Self && l.Primary.Server != "" && l.Primary.Server != obs.ServerUUID &&
-		obs.ServerUUID != "" && (slices.Contains(l.FormerPrimaries, obs.ServerUUID) || l.Rejoined)
+// wasReplaced reports whether this server is a former primary and another node is the recorded one.
+func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
+	primary := cluster.Primary
+	if primary == nil || primary.Node == v.Self {
+		return false
+	}
+	if primary.Server == "" || obs.ServerUUID == "" || primary.Server == obs.ServerUUID {
+		return false
+	}
+	return slices.Contains(cluster.FormerPrimaries, obs.ServerUUID) || cluster.Rejoined
 }
 
-// shut is the condition of a server that accepts no writes. A chain of replicas that works is
-// somebody's plan, and replication that an operator has stopped stays so.
-func (v View) shut(l ClusterRecord, obs *Observation, left stranded, lasted time.Duration, fresh time.Duration) Condition {
-	if len(obs.Sources) > 1 || !v.PrimaryAvailable(fresh) || v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+// leftBehind detects a read-only server that should be repointed to the primary. It leaves alone a working
+// replication chain, which is presumably intended, and replication that an operator has stopped.
+func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded, faultAge, maxAge time.Duration) Condition {
+	if len(obs.Sources) > 1 || !v.PrimaryAvailable(maxAge) {
 		return Condition{}
 	}
+	if v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+		return Condition{}
+	}
+
 	src := obs.Source()
 	if src == nil {
-		if slices.Contains(l.FormerPrimaries, obs.ServerUUID) || l.RewindUnfinished {
+		if slices.Contains(cluster.FormerPrimaries, obs.ServerUUID) || cluster.RewindUnfinished {
 			return Condition{ID: FormerPrimary, Node: v.Primary.Node}
 		}
 		return Condition{}
 	}
-	s := v.below(l, src, left, fresh)
-	if s.ID != Detached && !obs.NeverStarted() && src.StoppedByOperator(lasted) {
+
+	c := v.sourceCondition(cluster, src, stuck, maxAge)
+	if c.ID != Detached && !obs.NeverStarted() && src.StoppedByOperator(faultAge) {
 		return Condition{}
 	}
-	return s
+	return c
 }
 
-// below is the condition of a replica by its source, from which it may get nothing more: that is
-// another primary's replica, or the primary, or only out of reach where it has none.
-func (v View) below(l ClusterRecord, src *SourceStatus, left stranded, fresh time.Duration) Condition {
-	source, known := sourceOf(v, v.Nodes[v.Self])
-	receives := src.Receiver.Running == ThreadRunning
-	former := slices.Contains(l.FormerPrimaries, src.UUID)
-	s := Condition{Node: v.Primary.Node, Source: source.Node}
+// sourceCondition says why this replica can expect nothing more from its source. The ID is empty if the
+// source is usable, or may merely be unreachable from here.
+func (v View) sourceCondition(cluster ClusterRecord, src *SourceStatus, stuck stranded, maxAge time.Duration) Condition {
+	source, isMember := sourceOf(v, v.Nodes[v.Self])
+	receiving := src.Receiver.Running == ThreadRunning
+	wasPrimary := slices.Contains(cluster.FormerPrimaries, src.UUID)
+
+	c := Condition{Node: v.Primary.Node, Source: source.Node}
 	switch {
 	case src.detached():
-		s.ID = Detached
-	case !src.AutoPosition:
-	case !known:
-		if former && !receives {
-			s.ID, s.Source = SourceRemoved, src.Address()
+		c.ID = Detached
+	case !src.AutoPosition: // repointing needs GTID auto-positioning
+	case !isMember:
+		if wasPrimary && !receiving {
+			c.ID = SourceRemoved
+			c.Source = src.Address()
 		}
 	case v.Primary.Matches(source):
-		if !receives && threadFault(source.Flavor, receiver, &src.Receiver).ID == AheadOfSource {
-			s.ID = AheadOfPrimary
+		if !receiving && threadFault(source.Flavor, receiver, &src.Receiver).ID == AheadOfSource {
+			c.ID = AheadOfPrimary
 		}
-	case !receives && (!source.Fresh(fresh) && !source.Alive || source.Fresh(fresh) && source.ReportedState().Is(Dead)):
-		s.ID = Orphaned
-	case former && source.readOnlyWithoutSource(fresh), source.Node == left.below:
-		s.ID = SourceDemoted
+	case !receiving && source.isDown(maxAge):
+		c.ID = Orphaned
+	case wasPrimary && source.readOnlyWithoutSource(maxAge), source.Node == stuck.source:
+		c.ID = SourceDemoted
 	}
-	return s
+	return c
 }
 
-// opened says of any node whether a statement has opened it, and if so whether that made it the
-// next primary, by what the reports say.
-func (v View) opened(n NodeView, fresh time.Duration) ID {
-	if v.Primary.Matches(n) || !v.promoted(n, fresh) {
+// isDown reports whether the node says that mysqld is down, or has dropped out of gossip.
+func (n *NodeView) isDown(maxAge time.Duration) bool {
+	if n.Fresh(maxAge) {
+		return n.ReportedState().Is(Dead)
+	}
+	return !n.Alive
+}
+
+// classifyPromotion judges a node that a statement has made writable, using the reports. It returns [ExternallyPromoted] if
+// the node replaces the recorded primary, [SecondWriter] if it does not, and "" for any other node.
+func (v View) classifyPromotion(n NodeView, maxAge time.Duration) ID {
+	if v.Primary.Matches(n) || !v.promoted(n, maxAge) {
 		return ""
 	}
-	was, followed := v.Nodes[v.Primary.Node], len(v.followersNow(n, fresh)) > 0
-	gone := v.goneFor(was, fresh)
-	beside := n.WritableSeconds > 0 && n.ago(n.WritableSeconds) > gone+heirAfter // it may lack all that was written since
-	takes := followed || !beside && (v.alone(n, fresh) || n.Channels == 0 && gone >= heirAfter && !v.feeds(was, fresh))
-	if v.PrimaryAvailable(fresh) { // its replicas may have found it again before the others heard of n
-		came := v.Nodes[v.Self].Time.Add(-was.ago(was.UptimeSeconds)) // before the record, if an operator has named it since
-		takes = followed && len(v.followersNow(was, fresh)) == 0 || n.Channels == 0 && n.inAbsenceOf(was) && !v.Primary.Since.After(came)
-	}
-	if takes {
+	if v.replacesPrimary(n, maxAge) {
 		return ExternallyPromoted
 	}
 	return SecondWriter
 }
 
-// detached says that a failover tool has taken a replica off its source: orchestrator writes
-// such an address.
+// replacesPrimary reports whether the externally promoted node n should become the recorded primary.
+func (v View) replacesPrimary(n NodeView, maxAge time.Duration) bool {
+	primary := v.Nodes[v.Primary.Node]
+	hasReplicas := len(v.liveReplicas(n, maxAge)) > 0
+
+	if v.PrimaryAvailable(maxAge) {
+		if hasReplicas && len(v.liveReplicas(primary, maxAge)) == 0 {
+			return true
+		}
+
+		// Replicas may have reconnected to the restarted primary before the sidecars learned of n's promotion. A
+		// record newer than the restart means that an operator has confirmed the primary since.
+		restartedAt := v.Nodes[v.Self].Time.Add(-primary.ago(primary.UptimeSeconds))
+		return n.Channels == 0 && n.promotedDuringDowntimeOf(primary) && !v.Primary.Since.After(restartedAt)
+	}
+
+	if hasReplicas {
+		return true
+	}
+
+	// A node made writable well before the primary failed may lack everything written in between.
+	downtime := v.downtime(primary, maxAge)
+	if n.WritableSeconds > 0 && n.ago(n.WritableSeconds) > downtime+takeoverDelay {
+		return false
+	}
+	if v.isOnlyReachable(n, maxAge) {
+		return true
+	}
+	return n.Channels == 0 && downtime >= takeoverDelay && !v.hasWorkingReplica(primary, maxAge)
+}
+
+// detached reports whether a failover tool has detached the replica. orchestrator does so by prefixing the
+// source's host name with "//".
 func (s *SourceStatus) detached() bool { return strings.HasPrefix(s.Host, "//") }

@@ -45,7 +45,7 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 		}
 	}
 	v, l, obs = returned()
-	if obs.MadeWritable = true; closesFor(v, l, obs, Memory{promotion: promotion{beside: true}}) != "db2" {
+	if obs.MadeWritable = true; closesFor(v, l, obs, Memory{promotion: promotion{superseded: true}}) != "db2" {
 		t.Error("a statement had opened it before another took its place, and it stays open")
 	}
 	for name, but := range map[string]func(v View, l *ClusterRecord, obs *Observation){

@@ -25,7 +25,7 @@ func TestWhatIsToldOfARun(t *testing.T) {
 		"closed again":                    {[]*Observation{look(0, -50, false), look(5, -50, false), look(7, -50, true), look(9, -50, false)}, 59, 0, 0},
 		"the clock of its start wavers":   {[]*Observation{look(0, -50, false), look(5, -50, false), look(7, -49, false)}, 57, 0, 0},
 	} {
-		var r run
+		var r uptime
 		last := c.looks[0]
 		for _, obs := range c.looks[1:] {
 			if r = r.next(last, obs, at(1)); obs.Reachable {
@@ -33,7 +33,7 @@ func TestWhatIsToldOfARun(t *testing.T) {
 			}
 		}
 		var told Report
-		if r.tell(&told, c.looks[len(c.looks)-1].At); told.UptimeSeconds != c.up || told.DowntimeSeconds != c.away || told.WritableSeconds != c.open {
+		if r.addTo(&told, c.looks[len(c.looks)-1].At); told.UptimeSeconds != c.up || told.DowntimeSeconds != c.away || told.WritableSeconds != c.open {
 			t.Errorf("%s: up %.0f, away %.0f, open %.0f", name, told.UptimeSeconds, told.DowntimeSeconds, told.WritableSeconds)
 		}
 	}

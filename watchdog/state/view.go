@@ -4,11 +4,11 @@ import (
 	"time"
 )
 
-// Role is what a node is in the cluster.
+// Role is a node's replication role.
 type Role string
 
-// The roles. Everything that cannot be established is unknown, and an unknown
-// node is treated like a primary: nothing is done to it.
+// A role that cannot be established is unknown. Such a node is protected like a primary: resilver does not
+// touch it.
 const (
 	RolePrimary Role = "primary"
 	RoleReplica Role = "replica"
@@ -19,20 +19,19 @@ const (
 type NodeView struct {
 	Report
 	Address   string        // gossip address, host:port
-	Alive     bool          // a live member by gossip
-	GoneSince Stamp         // since when it is none, where that is known
-	Age       time.Duration // since its report arrived; only meaningful where Heard
-	HasReport bool          // a report has arrived at all
+	Alive     bool          // gossip considers the node alive
+	GoneSince Stamp         // when it stopped being alive, if known
+	Age       time.Duration // time since its report arrived, if there is one
+	HasReport bool          // at least one report has arrived
 }
 
-// Fresh says that the node is alive and its report no older than max.
+// Fresh reports whether the node is alive and its report no older than max.
 func (n *NodeView) Fresh(max time.Duration) bool { return n.Alive && n.HasReport && n.Age <= max }
 
 // View is the cluster as this sidecar sees it, its own node included.
 type View struct {
 	Self  string
 	Nodes map[string]NodeView
-	// Primary is the server that the group holds for the primary, as this sidecar knows
-	// it; nil where the group has not agreed on one yet.
+	// Primary is this sidecar's copy of the Raft record, or nil if no primary is recorded yet.
 	Primary *PrimaryRecord
 }
