@@ -59,28 +59,28 @@ func TestNothingQuotedIsOpen(t *testing.T) {
 	var s Status
 	name(reflect.ValueOf(&s).Elem(), "")
 	var conditions string
-	for argument := range strings.FieldsSeq("By Channel GTID ID Node Object Path Source Step Thread Way") {
+	for argument := range strings.FieldsSeq("By Channel GTID ID Node Object Path Source Step Thread CustomHint") {
 		conditions += " Nodes.Conditions." + argument + " Nodes.Outlook." + argument
 	}
 	if got, want := shown(t, PublicJSON(s)), slices.Sorted(strings.FieldsSeq(conditions+`
 		Cluster Failover.Candidates Failover.Fix Failover.Reason Leader Lease.Donor Lease.Holder Lease.ID Lease.Phase Lease.Trigger Node
-		Nodes.Address Nodes.Cure Nodes.DonorState Nodes.Drill.Cure Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
+		Nodes.Address Nodes.Hint Nodes.DonorState Nodes.Drill.Hint Nodes.Drill.ID Nodes.Drill.Outcome Nodes.Drill.Trigger
 		Nodes.GTIDExecuted Nodes.Health Nodes.Name Nodes.Plain Nodes.Reason
-		Nodes.Rebuild.Cure Nodes.Rebuild.Donor Nodes.Rebuild.ID Nodes.Rebuild.Method Nodes.Rebuild.Step Nodes.Rebuild.Trigger
+		Nodes.Rebuild.Hint Nodes.Rebuild.Donor Nodes.Rebuild.ID Nodes.Rebuild.Method Nodes.Rebuild.Step Nodes.Rebuild.Trigger
 		Nodes.Role Nodes.Source Nodes.Version
-		Paused.By Paused.Node Paused.Reason Pauses.By Pauses.Node Pauses.Reason Reached
-		RecentFailovers.AckedBy RecentFailovers.DataLoss RecentFailovers.Death RecentFailovers.Fix RecentFailovers.From
-		RecentFailovers.ID RecentFailovers.Kept RecentFailovers.Lacks RecentFailovers.To
-		Unheard Unreached Verdict.Failover Verdict.State Verdict.Summary Writes.Cure Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
+		Paused.By Paused.Node Paused.Reason Pauses.By Pauses.Node Pauses.Reason Reachable
+		RecentFailovers.AckedBy RecentFailovers.DataLoss RecentFailovers.CauseMessage RecentFailovers.Fix RecentFailovers.From
+		RecentFailovers.ID RecentFailovers.DataLossMessage RecentFailovers.MissingGTIDs RecentFailovers.To
+		NeverSeen Unreachable Verdict.Failover Verdict.State Verdict.Summary Writes.Hint Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)
 	}
 	var r model.Record
 	name(reflect.ValueOf(&r).Elem(), "")
-	if got, want := shown(t, PublicJSON([]model.Record{r})), strings.Fields(`
-		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Compared.Mode Compared.Position Compared.With Donor
-		Failover.AckedBy Failover.DataLoss Failover.Death Failover.From Failover.Kept Failover.Lacks
-		Guards.Cure Guards.ID Guards.Verdict Guards.Want Held.With ID Method Node OnlyHere.File Outcome Repaired.File Repaired.Followers Repaired.From Repaired.Unlogged
-		Steps.Name Trigger`); !slices.Equal(got, want) {
+	if got, want := shown(t, PublicJSON([]model.Record{r})), slices.Sorted(strings.FieldsSeq(`
+		Archive.GTIDs Archive.Path Backup By Cause.Class Cause.GTID Cause.Reason Checksum.Mode Checksum.Position Checksum.Primary Donor
+		Failover.AckedBy Failover.DataLoss Failover.CauseMessage Failover.From Failover.DataLossMessage Failover.MissingGTIDs
+		Guards.Hint Guards.ID Guards.Verdict Guards.Want SchemaCheck.Primary ID Method Node ExtraRows.File Outcome Repaired.File Repaired.Replicas Repaired.From Repaired.Unlogged
+		Steps.Name Trigger`)); !slices.Equal(got, want) {
 		t.Errorf("the open history has\n%s\nwant\n%s", got, want)
 	}
 }

@@ -137,7 +137,8 @@ func sources(t *testing.T, dir string) (list []code, names []string) {
 			}
 			return
 		}
-		if !sql.MatchString(text) {
+		// Package binlog only recognises statements in logs, and sends none.
+		if !sql.MatchString(text) || strings.Contains(at, "/binlog/") {
 			return
 		}
 		name := nameOf(d)
