@@ -4,10 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -85,38 +84,17 @@ func (ss *session) commitEmpty(ctx context.Context, gtid string) error {
 
 // eachGTID visits every GTID of a MySQL set until visit fails.
 func eachGTID(set string, visit func(gtid string) error) error {
-	for ofServer := range strings.SplitSeq(set, ",") {
-		uuid, parts, _ := strings.Cut(ofServer, ":")
-		prefix := uuid
-		for part := range strings.SplitSeq(parts, ":") {
-			if gtidTag.MatchString(part) {
-				prefix = uuid + ":" + part
-				continue
-			}
-			first, last, err := intervalBounds(part)
-			if err != nil {
+	intervals, err := gtidset.Parse(set)
+	if err != nil {
+		return err
+	}
+
+	for _, interval := range intervals {
+		for n := interval.First; n <= interval.Last; n++ {
+			if err := visit(interval.GTID(n)); err != nil {
 				return err
-			}
-			for n := first; n <= last; n++ {
-				if err := visit(prefix + ":" + strconv.FormatUint(n, 10)); err != nil {
-					return err
-				}
 			}
 		}
 	}
 	return nil
-}
-
-// intervalBounds parses "7" or "7-9".
-func intervalBounds(interval string) (first, last uint64, err error) {
-	from, to, isRange := strings.Cut(interval, "-")
-	if !isRange {
-		to = from
-	}
-	first, firstErr := strconv.ParseUint(from, 10, 63)
-	last, lastErr := strconv.ParseUint(to, 10, 63)
-	if firstErr != nil || lastErr != nil {
-		return 0, 0, fmt.Errorf("%q is not an interval of GTIDs", interval)
-	}
-	return first, last, nil
 }

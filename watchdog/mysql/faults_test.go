@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -304,7 +305,7 @@ func TestPurged(t *testing.T) {
 		t.Errorf("purged %q", purged)
 	}
 	missing, err := lab.replica.own.GTIDSubtract(t.Context(), after, before)
-	if err != nil || !isGTID(missing) {
+	if err != nil || !gtidset.IsSingleMySQL(missing) {
 		t.Fatal(missing, err)
 	}
 	lab.replica.must(t, "SET GLOBAL super_read_only=OFF", "SET GTID_NEXT='"+missing+"'", row,

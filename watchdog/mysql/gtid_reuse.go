@@ -32,13 +32,7 @@ func ReusableGTIDs(set, copied string, self state.Observation) (string, error) {
 	if err := (mySQL{}).wholeSet(set); err != nil {
 		return "", err
 	}
-	var out []string
-	for one := range strings.SplitSeq(set, ",") {
-		if source, _, _ := strings.Cut(one, ":"); strings.EqualFold(source, self.ServerUUID) && source != "" {
-			out = append(out, one)
-		}
-	}
-	return strings.Join(out, ","), nil
+	return state.WrittenOn(set, self.ServerUUID), nil
 }
 
 // AdvanceSequenceHint says how a MariaDB primary comes to have numbered as far as a set that is

@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
+
+	"resilver/watchdog/gtidset"
 )
 
 // domainServer is one server in one replication domain of MariaDB.
@@ -27,29 +28,27 @@ type mariaDBGTIDSet map[domainServer]uint64
 // parseGTIDs reads a list of domain-server-number; of one writer the largest
 // number counts. Anything else than a whole list is refused.
 func parseGTIDs(text string) (mariaDBGTIDSet, error) {
-	g := mariaDBGTIDSet{}
-	if text = oneLine(text); text == "" {
-		return g, nil
+	text = oneLine(text)
+	list, ok := gtidset.ParseMariaDB(text)
+	if !ok {
+		return nil, fmt.Errorf("%q is not a gtid set", text)
 	}
-	for _, one := range strings.Split(text, ",") {
-		w, n, ok := parseGTID(one)
-		if !ok {
-			return nil, fmt.Errorf("%q is not a gtid set", text)
-		}
-		g[w] = max(g[w], n)
+
+	set := mariaDBGTIDSet{}
+	for _, gtid := range list {
+		source := domainServer{gtid.Domain, gtid.ServerID}
+		set[source] = max(set[source], gtid.Sequence)
 	}
-	return g, nil
+	return set, nil
 }
 
+// parseGTID parses exactly one GTID.
 func parseGTID(text string) (domainServer, uint64, bool) {
-	parts := strings.Split(text, "-")
-	if len(parts) != 3 {
+	list, _ := gtidset.ParseMariaDB(text)
+	if len(list) != 1 {
 		return domainServer{}, 0, false
 	}
-	domain, err1 := strconv.ParseUint(parts[0], 10, 32)
-	server, err2 := strconv.ParseUint(parts[1], 10, 32)
-	n, err3 := strconv.ParseUint(parts[2], 10, 64)
-	return domainServer{uint32(domain), uint32(server)}, n, err1 == nil && err2 == nil && err3 == nil
+	return domainServer{list[0].Domain, list[0].ServerID}, list[0].Sequence, true
 }
 
 func (g mariaDBGTIDSet) String() string {

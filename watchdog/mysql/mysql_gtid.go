@@ -3,9 +3,8 @@ package mysql
 import (
 	"context"
 	"fmt"
-	"regexp"
-	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -48,30 +47,11 @@ func (mySQL) past(_ context.Context, _ *session, position, _ string) (string, er
 	return position, nil
 }
 
-// A set is source:interval:…:tag:interval:… joined by commas.
-var (
-	gtidSource   = regexp.MustCompile(`^[0-9a-fA-F-]{32,36}$`)
-	gtidInterval = regexp.MustCompile(`^[0-9]+(-[0-9]+)?$`)
-	gtidTag      = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,31}$`)
-)
-
 // wholeSet refuses a set that was cut off. The server would read a source
 // without a number as nothing (seen on 9.7), and nothing is part of any set.
 func (mySQL) wholeSet(set string) error {
-	if set == "" {
-		return nil
-	}
-	for _, of := range strings.Split(set, ",") {
-		source, rest, _ := strings.Cut(of, ":")
-		ok, open := gtidSource.MatchString(source), false // open: a tag waits for its numbers
-		for _, p := range strings.Split(rest, ":") {
-			tag := gtidTag.MatchString(p)
-			ok = ok && (gtidInterval.MatchString(p) || tag && !open)
-			open = tag
-		}
-		if !ok || open {
-			return fmt.Errorf("%q is not a gtid set", set)
-		}
+	if set != "" && !gtidset.ValidMySQL(set) {
+		return fmt.Errorf("%q is not a gtid set", set)
 	}
 	return nil
 }

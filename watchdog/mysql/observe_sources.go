@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -146,7 +147,7 @@ func refine(t *state.ThreadStatus, place, channel string, details []errorDetail)
 		}
 		if id := failedGTID(d.message); id != "" {
 			t.GTID = id
-		} else if isGTID(d.applying) {
+		} else if gtidset.IsSingleMySQL(d.applying) {
 			t.GTID = d.applying
 		}
 		return
@@ -155,16 +156,11 @@ func refine(t *state.ThreadStatus, place, channel string, details []errorDetail)
 
 // A worker names the transaction it failed at; so does the coordinator's
 // generic text, in the same words. Tagged ones read uuid:tag:number.
-var (
-	failedAt = regexp.MustCompile(`failed executing transaction '([^']+)'`)
-	oneGTID  = regexp.MustCompile(`^[0-9a-fA-F-]{36}:([a-z_][a-z0-9_]*:)?[0-9]+$`)
-)
+var failedAt = regexp.MustCompile(`failed executing transaction '([^']+)'`)
 
 func failedGTID(message string) string {
-	if m := failedAt.FindStringSubmatch(message); m != nil && isGTID(m[1]) {
+	if m := failedAt.FindStringSubmatch(message); m != nil && gtidset.IsSingleMySQL(m[1]) {
 		return m[1]
 	}
 	return ""
 }
-
-func isGTID(text string) bool { return oneGTID.MatchString(text) }

@@ -5,7 +5,7 @@
 // remedy is next. Class, reason and health are derived for display, metrics and records.
 //
 // The package does no I/O and reads no clock. It does not evaluate safety checks or choose donors; package
-// watchdog does. Of this module it imports only config/quote and config/size.
+// policy does. Of this module it may import only gtidset and the subpackages of config.
 //
 // Start with state.go, condition.go and conditiontable.go. Then:
 //   - assess.go runs one pass.

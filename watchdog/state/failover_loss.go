@@ -46,7 +46,7 @@ func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Mis
 		return missing, false
 	}
 	for _, extra := range missingFrom(f.PromotedAt, former.Executed) {
-		if !belongsTo(extra.source, s.FromServer) {
+		if !belongsTo(extra.Source, s.FromServer) {
 			return missing, false
 		}
 	}

@@ -1,22 +1,22 @@
 package state
 
-import "strings"
+import "resilver/watchdog/gtidset"
 
 // CountBeyond counts the transactions of a GTID set that another set lacks. For MariaDB both must be
 // complete GTID states, and the count assumes that sequence numbers have no gaps.
 func CountBeyond(set, other string) int64 {
-	if strings.Contains(set, ":") {
+	if gtidset.IsMySQL(set) {
 		return countIntervals(set, other)
 	}
 	return countSequences(set, other)
 }
 
 func countIntervals(set, other string) (count int64) {
-	for s := range gtidIntervals(set) {
-		count += s.high - s.low + 1
-		for o := range gtidIntervals(other) {
-			if strings.EqualFold(s.source, o.source) {
-				count -= max(0, min(s.high, o.high)-max(s.low, o.low)+1)
+	for s := range gtidset.Intervals(set) {
+		count += int64(s.Last - s.First + 1)
+		for o := range gtidset.Intervals(other) {
+			if s.Source.Equal(o.Source) {
+				count -= max(0, int64(min(s.Last, o.Last))-int64(max(s.First, o.First))+1)
 			}
 		}
 	}
@@ -26,23 +26,23 @@ func countIntervals(set, other string) (count int64) {
 // countSequences counts from the last transaction of each domain that both sets have. All servers
 // share a domain's sequence, so the difference between one server's numbers would be too high.
 func countSequences(set, other string) (count int64) {
-	reached := map[string]int64{}
-	for o := range gtidIntervals(other) {
-		reached[o.source] = max(reached[o.source], o.high)
+	reached := map[gtidset.Source]uint64{}
+	for o := range gtidset.Intervals(other) {
+		reached[o.Source] = max(reached[o.Source], o.Last)
 	}
 
-	lastShared := map[string]int64{}
-	lastMissing := map[string]int64{}
-	for s := range gtidIntervals(set) {
-		domain, _, _ := strings.Cut(s.source, "-")
-		lastShared[domain] = max(lastShared[domain], min(s.high, reached[s.source]))
-		if s.high > reached[s.source] {
-			lastMissing[domain] = max(lastMissing[domain], s.high)
+	lastShared := map[string]uint64{}
+	lastMissing := map[string]uint64{}
+	for s := range gtidset.Intervals(set) {
+		domain := s.Source.Domain()
+		lastShared[domain] = max(lastShared[domain], min(s.Last, reached[s.Source]))
+		if s.Last > reached[s.Source] {
+			lastMissing[domain] = max(lastMissing[domain], s.Last)
 		}
 	}
 
 	for domain, last := range lastMissing {
-		count += max(1, last-lastShared[domain])
+		count += max(1, int64(last)-int64(lastShared[domain]))
 	}
 	return count
 }

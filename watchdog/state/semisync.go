@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"resilver/watchdog/gtidset"
 )
 
 // ackWaitLimit is how long commits may be blocked before that is reported. A replica that
@@ -182,12 +184,12 @@ func gtidsAhead(n, primary NodeView) (most int64) {
 		return 0
 	}
 
-	for own := range gtidIntervals(LastGTIDsOf(n.Executed, n.ServerUUID)) {
-		domain, _, _ := strings.Cut(own.source, "-")
-		ahead := own.high
-		for s := range gtidIntervals(primary.Executed) {
-			if strings.HasPrefix(s.source, domain+"-") {
-				ahead = min(ahead, own.high-s.high)
+	for own := range gtidset.Intervals(LastGTIDsOf(n.Executed, n.ServerUUID)) {
+		domain := own.Source.Domain()
+		ahead := int64(own.Last)
+		for s := range gtidset.Intervals(primary.Executed) {
+			if s.Source.Domain() == domain {
+				ahead = min(ahead, int64(own.Last)-int64(s.Last))
 			}
 		}
 		most = max(most, ahead)

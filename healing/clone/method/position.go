@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"resilver/healing/clone/tool"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/sys/asuser"
 )
 
@@ -97,30 +98,25 @@ func shorten(text string) string {
 	return text
 }
 
-var (
-	mariadbGTID = regexp.MustCompile(`^(\d{1,10})-\d{1,10}-\d{1,20}$`)
-	mysqlGTID   = regexp.MustCompile(`^[0-9A-Fa-f]{8}(-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}(:[a-z_][a-z0-9_]{0,31}|:\d{1,19}(-\d{1,19})?)+$`)
-)
-
 // validGTID says, by the tool, whether a text can be a GTID set. It goes into
 // SQL later.
 var validGTID = map[tool.Name]func(string) error{
 	tool.Mariabackup: func(set string) error {
-		domains := map[string]bool{}
-		for part := range strings.SplitSeq(set, ",") {
-			m := mariadbGTID.FindStringSubmatch(part)
-			if m == nil || domains[m[1]] {
-				return fmt.Errorf("%q is not a GTID position", shorten(set))
-			}
-			domains[m[1]] = true
+		list, _ := gtidset.ParseMariaDB(set)
+		domains := map[uint32]bool{}
+		for _, gtid := range list {
+			domains[gtid.Domain] = true
+		}
+
+		// A position has exactly one GTID per domain.
+		if len(list) == 0 || len(domains) != len(list) {
+			return fmt.Errorf("%q is not a GTID position", shorten(set))
 		}
 		return nil
 	},
 	tool.Xtrabackup: func(set string) error {
-		for part := range strings.SplitSeq(set, ",") {
-			if !mysqlGTID.MatchString(part) {
-				return fmt.Errorf("%q is not a GTID set", shorten(set))
-			}
+		if !gtidset.ValidMySQL(set) {
+			return fmt.Errorf("%q is not a GTID set", shorten(set))
 		}
 		return nil
 	},

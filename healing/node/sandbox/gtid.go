@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+
+	"resilver/watchdog/gtidset"
 )
 
 // SubsetFunc asks a server whether all of a is in b.
@@ -114,17 +115,14 @@ func holds(a, b map[uint32]uint64) bool {
 // lastOfDomains is the largest sequence number of each domain in a list of
 // domain-server-sequence.
 func lastOfDomains(set string) (map[uint32]uint64, error) {
-	out := map[uint32]uint64{}
-	for one := range strings.SplitSeq(set, ",") {
-		if set == "" {
-			break
-		}
-		var domain, server uint32
-		var n uint64
-		if _, err := fmt.Sscanf(one, "%d-%d-%d", &domain, &server, &n); err != nil || fmt.Sprintf("%d-%d-%d", domain, server, n) != one {
-			return nil, fmt.Errorf("GTID check: %q is not a position", set)
-		}
-		out[domain] = max(out[domain], n)
+	list, ok := gtidset.ParseMariaDB(set)
+	if !ok {
+		return nil, fmt.Errorf("GTID check: %q is not a position", set)
 	}
-	return out, nil
+
+	last := map[uint32]uint64{}
+	for _, gtid := range list {
+		last[gtid.Domain] = max(last[gtid.Domain], gtid.Sequence)
+	}
+	return last, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
@@ -190,10 +191,15 @@ func splitByWriter(set, server string) (own, foreign string) {
 
 // sameDomains returns the GTIDs of a MariaDB set in whose domains another set has one.
 func sameDomains(set, other string) string {
+	domains := map[string]bool{}
+	for gtid := range gtidset.Intervals(other) {
+		domains[gtid.Source.Domain()] = true
+	}
+
 	var kept []string
-	for gtid := range strings.SplitSeq(set, ",") {
-		if domain, _, ok := strings.Cut(gtid, "-"); ok && strings.Contains(","+other, ","+domain+"-") {
-			kept = append(kept, gtid)
+	for gtid := range gtidset.Intervals(set) {
+		if domains[gtid.Source.Domain()] {
+			kept = append(kept, gtid.GTID(gtid.Last))
 		}
 	}
 	return strings.Join(kept, ",")

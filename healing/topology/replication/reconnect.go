@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"strings"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -127,8 +127,8 @@ func (r *Reconnector) primaryHasAll(ctx context.Context, obs, primary state.Obse
 	if err != nil {
 		return err
 	}
-	for part := range strings.SplitSeq(missing, ",") {
-		if part = strings.TrimSpace(part); part != "" && !writtenOn(obs, part) {
+	for part := range gtidset.Elements(missing) {
+		if !writtenOn(obs, part) {
 			return fmt.Errorf("the primary lacks %s, which this replica has received", part)
 		}
 	}
@@ -138,8 +138,8 @@ func (r *Reconnector) primaryHasAll(ctx context.Context, obs, primary state.Obse
 // writtenOn says that one element of a GTID set originates from this server.
 func writtenOn(obs state.Observation, gtids string) bool {
 	if obs.Flavor == "mariadb" {
-		fields := strings.Split(gtids, "-") // domain, server_id, sequence number
-		return len(fields) == 3 && fields[1] == strconv.FormatUint(uint64(obs.ServerID), 10)
+		list, _ := gtidset.ParseMariaDB(gtids)
+		return len(list) == 1 && list[0].ServerID == obs.ServerID
 	}
 	return strings.HasPrefix(gtids, obs.ServerUUID+":")
 }

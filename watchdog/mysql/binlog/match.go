@@ -2,8 +2,10 @@ package binlog
 
 import (
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
+
+	"resilver/watchdog/gtidset"
 )
 
 // SetOf is the set of transactions, as a list for a server of the flavour.
@@ -24,38 +26,14 @@ func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 	if flavor == "mariadb" {
 		return withinMariaDB(set, but)
 	}
-	runs := map[string][]span{}
-	for one := range eachOf(set) {
-		parts := strings.Split(strings.ToLower(one), ":")
-		of := parts[0]
-		for _, p := range parts[1:] {
-			if p == "" || p[0] < '0' || p[0] > '9' { // a tag; intervals of it follow
-				of = parts[0] + ":" + p
-				continue
-			}
-			from, to, more := strings.Cut(p, "-")
-			if !more {
-				to = from
-			}
-			first, err1 := strconv.ParseUint(from, 10, 64)
-			last, err2 := strconv.ParseUint(to, 10, 64)
-			if err1 != nil || err2 != nil {
-				return nil, fmt.Errorf("%q is not a GTID set", set)
-			}
-			runs[of] = append(runs[of], span{first, last})
-		}
+
+	intervals, err := gtidset.Parse(strings.ToLower(set))
+	if err != nil {
+		return nil, err
 	}
 	return func(gtid string) bool {
-		of, n, err := cutNumber(strings.ToLower(gtid), ":")
-		if err != nil {
-			return false
-		}
-		for _, s := range runs[of] {
-			if n >= s.first && n <= s.last {
-				return true
-			}
-		}
-		return false
+		source, n, err := gtidset.Cut(gtid)
+		return err == nil && slices.ContainsFunc(intervals, func(i gtidset.Interval) bool { return i.Contains(source, n) })
 	}, nil
 }
 
@@ -69,7 +47,7 @@ func withinMariaDB(set, but string) (func(gtid string) bool, error) {
 		return nil, err
 	}
 	return func(gtid string) bool {
-		of, n, err := cutNumber(gtid, "-")
+		of, n, err := gtidset.Cut(gtid)
 		return err == nil && n > before[of] && n <= last[of]
 	}, nil
 }
@@ -89,23 +67,21 @@ func Contiguous(set, known, applied string, found []Transaction) error {
 		return err
 	}
 	upTo := map[string]uint64{} // by domain
-	for one := range eachOf(applied) {
-		of, n, err := cutNumber(one, "-")
+	for one := range gtidset.Elements(applied) {
+		of, n, err := gtidset.Cut(one)
 		if err != nil {
 			return err
 		}
-		domain, _, _ := strings.Cut(of, "-")
-		upTo[domain] = n
+		upTo[of.Domain()] = n
 	}
 	there := map[string]bool{}
 	for _, t := range found {
 		there[t.GTID] = true
 	}
 	for of, last := range want {
-		domain, _, _ := strings.Cut(of, "-")
 		from := elsewhere[of]
 		if from == 0 {
-			from = upTo[domain]
+			from = upTo[of.Domain()]
 		}
 		for n := from + 1; n <= last; n++ {
 			if gtid := fmt.Sprintf("%s-%d", of, n); !there[gtid] {
@@ -117,25 +93,14 @@ func Contiguous(set, known, applied string, found []Transaction) error {
 }
 
 // lastOf is the last number of each writer in a set of MariaDB.
-func lastOf(set string) (map[string]uint64, error) {
-	out := map[string]uint64{}
-	for one := range eachOf(set) {
-		of, n, err := cutNumber(one, "-")
+func lastOf(set string) (map[gtidset.Source]uint64, error) {
+	out := map[gtidset.Source]uint64{}
+	for one := range gtidset.Elements(set) {
+		of, n, err := gtidset.Cut(one)
 		if err != nil {
 			return nil, err
 		}
 		out[of] = max(out[of], n)
 	}
 	return out, nil
-}
-
-// eachOf are the parts of a set.
-func eachOf(set string) func(yield func(string) bool) {
-	return func(yield func(string) bool) {
-		for one := range strings.SplitSeq(set, ",") {
-			if one = strings.TrimSpace(one); one != "" && !yield(one) {
-				return
-			}
-		}
-	}
 }

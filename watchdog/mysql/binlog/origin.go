@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -25,9 +26,9 @@ func (l Logs) First(ctx context.Context, by func(gtid string) bool) (rowlog.Orig
 // Origin finds a transaction by its name. Where the logs do not have it, it is the first one
 // of that server that they have.
 func (l Logs) Origin(ctx context.Context, gtid string) (rowlog.Origin, error) {
-	source, number := parted(gtid)
-	by := func(gtid string) bool { of, _ := parted(gtid); return of == source }
-	later := func(o rowlog.Origin) bool { _, n := parted(o.GTID); return n > number }
+	source, number, _ := gtidset.Cut(gtid)
+	by := func(gtid string) bool { of, _, _ := gtidset.Cut(gtid); return of == source }
+	later := func(o rowlog.Origin) bool { _, n, _ := gtidset.Cut(o.GTID); return n > number }
 	return l.back(ctx, by, later, func(is string) bool { return is == gtid })
 }
 
@@ -101,15 +102,4 @@ func firstIn(ctx context.Context, path string, wanted func(gtid string) bool, mo
 		return n < most && ctx.Err() == nil
 	})
 	return found, n, cmp.Or(err, ctx.Err())
-}
-
-// parted is who wrote a transaction of either engine, and its number; nobody wrote what is
-// none.
-func parted(gtid string) (source string, number uint64) {
-	sep := "-"
-	if strings.Contains(gtid, ":") {
-		sep = ":"
-	}
-	source, number, _ = cutNumber(gtid, sep)
-	return source, number
 }

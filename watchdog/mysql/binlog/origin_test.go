@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -61,7 +62,7 @@ func TestOrigin(t *testing.T) {
 		"0-1-12": "0-1-12", "0-1-10": "0-1-10", "0-3-13": "0-3-13", "0-1-3": "0-1-5", "0-9-1": "", "0-8-4": "",
 	} {
 		got, err := l.Origin(t.Context(), gtid)
-		if _, number := parted(want); err != nil || got != (rowlog.Origin{GTID: want, At: int64(number) * 1e6}) {
+		if _, number, _ := gtidset.Cut(want); err != nil || got != (rowlog.Origin{GTID: want, At: int64(number) * 1e6}) {
 			t.Errorf("%s: %+v, %v; want %s", gtid, got, err, want)
 		}
 	}

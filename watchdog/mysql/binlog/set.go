@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
+
+	"resilver/watchdog/gtidset"
 )
 
 // gtidSetBuilder collects transactions one by one and writes them down shortly, as a list
@@ -13,8 +14,8 @@ import (
 // who know what a set is.
 type gtidSetBuilder struct {
 	mariadb bool
-	lists   []string          // lists, as a log's head has them
-	runs    map[string][]span // by what stands before the number
+	lists   []string                  // lists, as a log's head has them
+	runs    map[gtidset.Source][]span // by what stands before the number
 }
 
 // span are numbers from first through last.
@@ -22,16 +23,12 @@ type span struct{ first, last uint64 }
 
 // add takes one transaction, as source:7, source:tag:7, or domain-server-7.
 func (s *gtidSetBuilder) add(gtid string) error {
-	sep := ":"
-	if s.mariadb {
-		sep = "-"
-	}
-	writer, n, err := cutNumber(gtid, sep)
+	writer, n, err := gtidset.Cut(gtid)
 	if err != nil {
 		return err
 	}
 	if s.runs == nil {
-		s.runs = map[string][]span{}
+		s.runs = map[gtidset.Source][]span{}
 	}
 	of := s.runs[writer]
 	switch last := len(of) - 1; {
@@ -44,16 +41,6 @@ func (s *gtidSetBuilder) add(gtid string) error {
 	}
 	s.runs[writer] = of
 	return nil
-}
-
-// cutNumber cuts an id at its last number.
-func cutNumber(gtid, sep string) (writer string, n uint64, err error) {
-	i := strings.LastIndex(gtid, sep)
-	n, err = strconv.ParseUint(gtid[i+1:], 10, 64)
-	if i < 0 || err != nil {
-		return "", 0, fmt.Errorf("%q is not a GTID", gtid)
-	}
-	return gtid[:i], n, nil
 }
 
 // addList takes a whole list.
@@ -71,7 +58,7 @@ func (s *gtidSetBuilder) String() string {
 			parts = append(parts, fmt.Sprintf("%s-%d", of, spans[0].last))
 			continue
 		}
-		text := of
+		text := string(of)
 		for _, sp := range spans {
 			if text += fmt.Sprintf(":%d", sp.first); sp.last > sp.first {
 				text += fmt.Sprintf("-%d", sp.last)

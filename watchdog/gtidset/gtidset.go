@@ -1,0 +1,225 @@
+// Package gtidset owns the syntax of GTIDs and GTID sets, for both engines:
+//
+//	MySQL    uuid:1-5:9:tag:1-2,uuid:7    intervals per server, optionally per tag
+//	MariaDB  0-1-100,1-2-7                domain-server_id-sequence, the last of each source
+//
+// It only parses. Package mysql compares sets, and on MySQL leaves that to a server. This package
+// imports nothing from this module.
+package gtidset
+
+import (
+	"fmt"
+	"iter"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Source is the part of a GTID before its number: uuid or uuid:tag on MySQL, and domain-server_id on
+// MariaDB.
+type Source string
+
+// UUID returns the server_uuid of a MySQL source.
+func (s Source) UUID() string {
+	uuid, _, _ := strings.Cut(string(s), ":")
+	return uuid
+}
+
+// Domain returns the replication domain of a MariaDB source.
+func (s Source) Domain() string {
+	domain, _, _ := strings.Cut(string(s), "-")
+	return domain
+}
+
+// ServerID returns the server_id of a MariaDB source.
+func (s Source) ServerID() string {
+	_, id, _ := strings.Cut(string(s), "-")
+	return id
+}
+
+// Equal compares two sources as a server does, ignoring case.
+func (s Source) Equal(other Source) bool {
+	return strings.EqualFold(string(s), string(other))
+}
+
+// Interval is a range of transactions from one source. In a MariaDB set, a GTID stands for all earlier
+// ones of its source, so First is 0.
+type Interval struct {
+	Source  Source
+	First   uint64
+	Last    uint64 // inclusive
+	MariaDB bool
+}
+
+// Contains reports whether the interval includes a transaction.
+func (i Interval) Contains(source Source, number uint64) bool {
+	return i.First <= number && number <= i.Last && i.Source.Equal(source)
+}
+
+// GTID formats the transaction of the interval's source that has this number.
+func (i Interval) GTID(number uint64) string {
+	separator := ":"
+	if i.MariaDB {
+		separator = "-"
+	}
+	return string(i.Source) + separator + strconv.FormatUint(number, 10)
+}
+
+// IsMySQL reports whether a GTID or a non-empty set has MySQL's syntax.
+func IsMySQL(text string) bool {
+	return strings.Contains(text, ":")
+}
+
+// Cut splits a single GTID of either engine into its source and its number.
+func Cut(gtid string) (Source, uint64, error) {
+	separator := "-"
+	if IsMySQL(gtid) {
+		separator = ":"
+	}
+
+	at := strings.LastIndex(gtid, separator)
+	number, err := strconv.ParseUint(gtid[at+1:], 10, 64)
+	if at <= 0 || err != nil {
+		return "", 0, fmt.Errorf("%q is not a GTID", gtid)
+	}
+	return Source(gtid[:at]), number, nil
+}
+
+// Elements returns the non-empty comma-separated parts of a set, without surrounding whitespace.
+func Elements(set string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for element := range strings.SplitSeq(set, ",") {
+			element = strings.TrimSpace(element)
+			if element != "" && !yield(element) {
+				return
+			}
+		}
+	}
+}
+
+// Parse returns the intervals of a set of either engine, in the order of the text. It does not check the
+// form of the sources; ValidMySQL and ParseMariaDB do.
+func Parse(set string) ([]Interval, error) {
+	var all []Interval
+	for element := range Elements(set) {
+		intervals, ok := parseElement(element)
+		if !ok {
+			return nil, fmt.Errorf("%q is not a GTID set", set)
+		}
+		all = append(all, intervals...)
+	}
+	return all, nil
+}
+
+// Intervals is Parse for callers that cannot fail. It skips what it cannot read, except that an interval
+// with an unreadable end has Last 0, which no MySQL set contains.
+func Intervals(set string) iter.Seq[Interval] {
+	return func(yield func(Interval) bool) {
+		for element := range Elements(set) {
+			intervals, _ := parseElement(element)
+			for _, interval := range intervals {
+				if !yield(interval) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// parseElement returns the readable intervals of one element, and whether all of it was readable.
+func parseElement(element string) (intervals []Interval, ok bool) {
+	if !IsMySQL(element) {
+		source, number, err := Cut(element)
+		if err != nil {
+			return nil, false
+		}
+		return []Interval{{Source: source, Last: number, MariaDB: true}}, true
+	}
+
+	uuid, fields, _ := strings.Cut(element, ":")
+	source := Source(uuid)
+	afterTag := false
+	ok = true
+
+	for field := range strings.SplitSeq(fields, ":") {
+		firstText, lastText, isRange := strings.Cut(field, "-")
+		first, err := parseMySQLNumber(firstText)
+		if err != nil {
+			// A tag applies to the intervals after it, and needs at least one.
+			ok = ok && !afterTag && tagPattern.MatchString(field)
+			source = Source(uuid + ":" + field)
+			afterTag = true
+			continue
+		}
+
+		last := first
+		if isRange {
+			last, err = parseMySQLNumber(lastText)
+			ok = ok && err == nil
+		}
+		intervals = append(intervals, Interval{Source: source, First: first, Last: last})
+		afterTag = false
+	}
+	return intervals, ok && !afterTag
+}
+
+// parseMySQLNumber parses a transaction number, which MySQL stores as a signed 64-bit integer.
+func parseMySQLNumber(text string) (uint64, error) {
+	number, err := strconv.ParseUint(text, 10, 63)
+	if err != nil {
+		return 0, err
+	}
+	return number, nil
+}
+
+var (
+	uuidPattern = regexp.MustCompile(`^[0-9a-fA-F-]{32,36}$`)
+	tagPattern  = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,31}$`)
+)
+
+// ValidMySQL reports whether text is a complete, non-empty MySQL set without whitespace. Such a text is
+// safe inside an SQL string.
+func ValidMySQL(text string) bool {
+	for element := range strings.SplitSeq(text, ",") {
+		intervals, ok := parseElement(element)
+		if !ok || intervals[0].MariaDB || !uuidPattern.MatchString(intervals[0].Source.UUID()) {
+			return false
+		}
+	}
+	return true
+}
+
+// IsSingleMySQL reports whether text is exactly one MySQL GTID.
+func IsSingleMySQL(text string) bool {
+	if !ValidMySQL(text) {
+		return false
+	}
+	intervals, _ := Parse(text)
+	return intervals[0].GTID(intervals[0].First) == text
+}
+
+// MariaDBGTID is one transaction of MariaDB.
+type MariaDBGTID struct {
+	Domain   uint32
+	ServerID uint32
+	Sequence uint64
+}
+
+// ParseMariaDB parses a complete MariaDB list without whitespace. The empty text is the empty list. A
+// text that it accepts is safe inside an SQL string.
+func ParseMariaDB(text string) (list []MariaDBGTID, ok bool) {
+	if text == "" {
+		return nil, true
+	}
+
+	for element := range strings.SplitSeq(text, ",") {
+		source, sequence, err := Cut(element)
+		domain, domainErr := strconv.ParseUint(source.Domain(), 10, 32)
+		serverID, serverErr := strconv.ParseUint(source.ServerID(), 10, 32)
+		if IsMySQL(element) || err != nil || domainErr != nil || serverErr != nil {
+			return nil, false
+		}
+		list = append(list, MariaDBGTID{Domain: uint32(domain), ServerID: uint32(serverID), Sequence: sequence})
+	}
+	return list, true
+}
