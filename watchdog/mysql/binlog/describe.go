@@ -1,8 +1,6 @@
 package binlog
 
 import (
-	"bufio"
-	"encoding/binary"
 	"fmt"
 	"io"
 	"slices"
@@ -63,28 +61,24 @@ func (s *fileCache) events(p FileRange, show func(event)) error {
 	if err := s.open(p.File); err != nil {
 		return err
 	}
-	r := bufio.NewReader(io.NewSectionReader(s.f, p.Offset, p.Length))
-	for at := int64(0); at < p.Length; {
-		h := make([]byte, rowlog.HeaderSize)
-		if _, err := io.ReadFull(r, h); err != nil {
+
+	r := rowlog.NewEventReader(io.NewSectionReader(s.f, p.Offset, p.Length), p.Length)
+	for r.Remaining() > 0 {
+		at := p.Offset + p.Length - r.Remaining()
+		header, err := r.Peek()
+		if err != nil {
 			return err
 		}
-		e := event{at: p.Offset + at, length: int64(binary.LittleEndian.Uint32(h[rowlog.LengthOffset:])), kind: h[rowlog.TypeOffset], server: binary.LittleEndian.Uint32(h[rowlog.ServerIDOffset:])}
-		rest := e.length - rowlog.HeaderSize
-		if rest < 0 || at+e.length > p.Length {
-			return fmt.Errorf("%s: no valid event at position %d", p.File, e.at)
+		if !header.ValidLength() || header.Length > r.Remaining() {
+			return fmt.Errorf("%s: no valid event at position %d", p.File, at)
 		}
-		if rest <= shown && (bounds(e.kind) || e.kind == rowlog.TableMapEvent || e.kind == rowlog.XAPrepareEvent) {
-			e.body, rest = make([]byte, rest), 0
-			if _, err := io.ReadFull(r, e.body); err != nil {
-				return err
-			}
-		}
-		if _, err := io.CopyN(io.Discard, r, rest); err != nil {
+
+		withBody := bounds(header.Type) || header.Type == rowlog.TableMapEvent || header.Type == rowlog.XAPrepareEvent
+		e, err := readEvent(r, header, at, withBody)
+		if err != nil {
 			return err
 		}
 		show(e)
-		at += e.length
 	}
 	return nil
 }

@@ -1,11 +1,7 @@
 package binlog
 
 import (
-	"bufio"
-	"bytes"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"io"
 
 	"resilver/watchdog/mysql/rowlog"
@@ -32,14 +28,14 @@ type event struct {
 	sealed bool
 }
 
-// shown bounds the bodies that are looked into.
+// shown is the size of the largest body that is kept in memory.
 const shown = 1 << 20
 
-// walk follows the events' lengths through the first bytes of a file, up to
-// limit, and shows each event, for as long as that is no error. Each names its own end, by which a length gone
-// wrong is told from an event that a crash cut off; those in a relay log that
-// came from the source name their end there, one after the other. MariaDB's from
-// 11.4 on name none within a transaction (binlog_legacy_event_pos).
+// walk passes each event in the first limit bytes of a file to show, until that fails.
+//
+// Each event records its own end position, which distinguishes a corrupt length from an event that a
+// crash cut off. In a relay log, events from the source record their consecutive positions in the
+// source's log. MariaDB 11.4 and later record none inside a transaction (binlog_legacy_event_pos).
 func walk(path string, relay bool, limit int64, show func(event) error) (extent, error) {
 	f, err := safefile.Open(path)
 	if err != nil {
@@ -50,111 +46,109 @@ func walk(path string, relay bool, limit int64, show func(event) error) (extent,
 	if err != nil {
 		return extent{}, err
 	}
-	e, err := events(bufio.NewReader(f), min(info.Size(), limit), relay, show)
+	e, err := events(f, min(info.Size(), limit), relay, show)
 	if err != nil {
 		return extent{}, fmt.Errorf("%s: %w", path, err)
 	}
 	return e, nil
 }
 
-func events(r *bufio.Reader, size int64, relay bool, show func(event) error) (extent, error) {
+func events(file io.Reader, size int64, relay bool, show func(event) error) (extent, error) {
 	e := extent{end: int64(len(rowlog.Magic))}
-	before := uint32(0) // the end that the event before names
-	within := false     // a transaction of MariaDB's has begun, and no event named its end since
 	if size < e.end {
-		return extent{torn: true}, nil // made, and nothing written yet
+		return extent{torn: true}, nil // created, but not written yet
 	}
-	head := make([]byte, len(rowlog.Magic))
-	if _, err := io.ReadFull(r, head); err != nil {
+	if err := rowlog.ReadMagic(file); err != nil {
 		return e, err
 	}
-	if err := rowlog.CheckMagic(head); err != nil {
-		return e, err
-	}
-	for e.end < size {
-		left := size - e.end
-		if left < rowlog.HeaderSize {
-			e.torn = true
-			return e, nil
-		}
-		h := make([]byte, rowlog.HeaderSize)
-		if _, err := io.ReadFull(r, h); err != nil {
+
+	var previousEnd uint32 // the end position that the previous event recorded
+	omitsEnd := false      // inside a MariaDB transaction whose events record no end position
+
+	r := rowlog.NewEventReader(file, size-e.end)
+	for r.Remaining() >= rowlog.HeaderSize {
+		header, err := r.Peek()
+		if err != nil {
 			return e, err
 		}
-		length := int64(binary.LittleEndian.Uint32(h[rowlog.LengthOffset:]))
-		ends := binary.LittleEndian.Uint32(h[rowlog.EndPosOffset:])
-		if within = within && ends == 0; within {
-			ends = before + uint32(length)
+
+		end := header.EndPos
+		omitsEnd = omitsEnd && end == 0
+		if omitsEnd {
+			end = previousEnd + uint32(header.Length)
 		}
-		follows := ends == uint32(e.end+length) || relay && before != 0 && ends == before+uint32(length)
+		continuesSourceLog := relay && previousEnd != 0 && end == previousEnd+uint32(header.Length)
+		endMatches := end == uint32(e.end+header.Length) || continuesSourceLog
+		incomplete := header.Length > r.Remaining()
+
 		switch {
-		case h[rowlog.TypeOffset] == rowlog.StartEncryptionEvent:
+		case header.Type == rowlog.StartEncryptionEvent:
 			return e, rowlog.ErrEncrypted
-		case length < rowlog.HeaderSize || length > rowlog.MaxEventSize || h[rowlog.TypeOffset] == 0,
-			e.last == 0 && h[rowlog.TypeOffset] != rowlog.FormatEvent,
-			!follows && (!relay || length > left):
+		case !header.ValidLength(), header.Type == 0,
+			e.last == 0 && header.Type != rowlog.FormatEvent,
+			!endMatches && (!relay || incomplete):
 			return e, fmt.Errorf("no valid event at position %d", e.end)
-		}
-		if length > left {
-			if within && names(r, before+rowlog.HeaderSize) {
-				return e, fmt.Errorf("the event at position %d claims to extend past the end of the log, but other events follow it", e.end)
-			}
+		case incomplete && omitsEnd && laterEventExists(r, previousEnd):
+			return e, fmt.Errorf("the event at position %d claims to extend past the end of the log, but other events follow it", e.end)
+		case incomplete:
 			e.torn = true
 			return e, nil
 		}
-		seen := event{at: e.end, length: length, kind: h[rowlog.TypeOffset], server: binary.LittleEndian.Uint32(h[rowlog.ServerIDOffset:])}
-		if err := seen.read(r, h); err != nil {
+
+		current, err := readEvent(r, header, e.end, bounds(header.Type))
+		if err != nil {
 			return e, err
 		}
-		if err := show(seen); err != nil {
+		if err := show(current); err != nil {
 			return e, err
 		}
-		switch h[rowlog.TypeOffset] {
+
+		switch header.Type {
 		case rowlog.GTIDEvent, rowlog.TaggedGTIDEvent, rowlog.MariaDBGTIDEvent:
 			e.gtids++
-			within = h[rowlog.TypeOffset] == rowlog.MariaDBGTIDEvent
+			omitsEnd = header.Type == rowlog.MariaDBGTIDEvent
 		}
-		e.last, e.end, before = e.end, e.end+length, ends
+		e.last = e.end
+		e.end += header.Length
+		previousEnd = end
 	}
+
+	e.torn = r.Remaining() > 0
 	return e, nil
 }
 
-// read reads what follows the header.
-func (e *event) read(r io.Reader, header []byte) error {
-	sum := crc32.NewIEEE()
-	_, _ = sum.Write(header)
-	rest, tail := e.length-rowlog.HeaderSize, make([]byte, min(crc32.Size, e.length-rowlog.HeaderSize))
-	if bounds(e.kind) && rest <= shown {
-		e.body = make([]byte, rest)
-		if _, err := io.ReadFull(r, e.body); err != nil {
-			return err
-		}
-		r = bytes.NewReader(e.body)
+// readEvent consumes the event at a position. It keeps the body if that is wanted and small enough.
+func readEvent(r *rowlog.EventReader, header rowlog.Header, at int64, withBody bool) (event, error) {
+	e := event{at: at, length: header.Length, kind: header.Type, server: header.ServerID}
+
+	if !withBody || header.Length-rowlog.HeaderSize > shown {
+		var err error
+		e.sealed, err = r.Verify(header)
+		return e, err
 	}
-	if _, err := io.CopyN(sum, r, rest-int64(len(tail))); err != nil {
-		return err
+
+	raw, err := r.Read(header)
+	if err != nil {
+		return e, err
 	}
-	if _, err := io.ReadFull(r, tail); err != nil {
-		return err
-	}
-	e.sealed = len(tail) == crc32.Size && sum.Sum32() == binary.LittleEndian.Uint32(tail)
-	return nil
+	e.body = raw[rowlog.HeaderSize:]
+	e.sealed = rowlog.HasChecksum(raw)
+	return e, nil
 }
 
-// names says whether an event that names its end begins anywhere in the rest of
-// a file, which begins at a position.
-func names(r *bufio.Reader, at uint32) bool {
-	for ; ; at++ {
-		h, err := r.Peek(rowlog.HeaderSize)
+// laterEventExists searches the rest of the file, after the header at a position, for an event whose
+// length and end position agree.
+func laterEventExists(r *rowlog.EventReader, at uint32) bool {
+	for step := int64(rowlog.HeaderSize); r.Skip(step) == nil; step = 1 {
+		at += uint32(step)
+
+		header, err := r.Peek()
 		if err != nil {
 			return false
 		}
-		length := binary.LittleEndian.Uint32(h[rowlog.LengthOffset:])
-		if h[rowlog.TypeOffset] != 0 && length >= rowlog.HeaderSize && binary.LittleEndian.Uint32(h[rowlog.EndPosOffset:]) == at+length {
+		if header.Type != 0 && header.Length >= rowlog.HeaderSize && header.EndPos == at+uint32(header.Length) {
 			return true
 		}
-		if _, err := r.Discard(1); err != nil {
-			return false
-		}
 	}
+	return false
 }

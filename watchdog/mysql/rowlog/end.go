@@ -1,7 +1,6 @@
 package rowlog
 
 import (
-	"encoding/binary"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -42,9 +41,10 @@ func ClosedCleanly(path string) (bool, error) {
 		return closedEncrypted(format, tail, filepath.Base(path)), nil
 	}
 	for at := range max(0, len(tail)-HeaderSize+1) {
-		head := tail[at:]
-		if (head[TypeOffset] == StopEvent || head[TypeOffset] == RotateEvent) && binary.LittleEndian.Uint32(head[LengthOffset:]) == uint32(len(head)) &&
-			binary.LittleEndian.Uint32(head[EndPosOffset:]) == uint32(info.Size()) { //nolint:gosec // servers write no more of it either
+		header := ParseHeader(tail[at:])
+		closesLog := header.Type == StopEvent || header.Type == RotateEvent
+		endsFile := header.Length == int64(len(tail)-at) && header.EndPos == uint32(info.Size()) // the field has 32 bits
+		if closesLog && endsFile {
 			return true, nil
 		}
 	}
@@ -59,7 +59,7 @@ func encryptedFormat(f io.ReaderAt) []byte {
 	if n < HeaderSize {
 		return nil
 	}
-	length := int(binary.LittleEndian.Uint32(start[LengthOffset:]))
+	length := int(ParseHeader(start).Length)
 	if length < HeaderSize || length+HeaderSize > n || start[length+TypeOffset] != StartEncryptionEvent {
 		return nil
 	}
@@ -73,7 +73,7 @@ func closedEncrypted(format, tail []byte, name string) bool {
 	const inUse = 1
 	summed := format[len(format)-checksumSize-1] != 0 // the algorithm
 	return format[flagsAt]&inUse == 0 && slices.ContainsFunc(FinalEventLengths(name, summed), func(length int) bool {
-		return length <= len(tail) && int(binary.LittleEndian.Uint32(tail[len(tail)-length+LengthOffset:])) == length
+		return length <= len(tail) && int(ParseHeader(tail[len(tail)-length:]).Length) == length
 	})
 }
 

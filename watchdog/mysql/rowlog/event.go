@@ -1,11 +1,8 @@
 package rowlog
 
 import (
-	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 
@@ -90,6 +87,15 @@ func CheckMagic(head []byte) error {
 	return errors.New("not a binary log")
 }
 
+// ReadMagic consumes the first bytes of a log and checks them.
+func ReadMagic(r io.Reader) error {
+	head := make([]byte, len(Magic))
+	if _, err := io.ReadFull(r, head); err != nil {
+		return err
+	}
+	return CheckMagic(head)
+}
+
 // errDone ends the reading of a file without an error.
 var errDone = errors.New("enough was read")
 
@@ -108,11 +114,7 @@ func readFile(path string, at int64, show func(event) error, kinds ...byte) erro
 		return err
 	}
 	defer f.Close()
-	head := make([]byte, len(Magic))
-	if _, err = io.ReadFull(f, head); err == nil {
-		err = CheckMagic(head)
-	}
-	if err != nil {
+	if err := ReadMagic(f); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	at = max(at, int64(len(Magic)))
@@ -123,48 +125,48 @@ func readFile(path string, at int64, show func(event) error, kinds ...byte) erro
 	if _, err := f.Seek(at, io.SeekStart); err != nil {
 		return err
 	}
-	if err := readEvents(bufio.NewReaderSize(f, 1<<18), info.Size()-at, show, kinds); err != nil && !errors.Is(err, errDone) {
+	if err := readEvents(NewEventReader(f, info.Size()-at), show, kinds); err != nil && !errors.Is(err, errDone) {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return nil
 }
 
-func readEvents(r *bufio.Reader, left int64, show func(event) error, kinds []byte) error {
-	for left >= HeaderSize {
-		head, err := r.Peek(HeaderSize)
-		if err != nil {
+func readEvents(r *EventReader, show func(event) error, kinds []byte) error {
+	for r.Remaining() >= HeaderSize {
+		header, err := r.Peek()
+		switch {
+		case err != nil:
 			return err
-		}
-		length := int64(binary.LittleEndian.Uint32(head[LengthOffset:]))
-		if length < HeaderSize || length > MaxEventSize {
-			return fmt.Errorf("invalid event size of %d bytes", length)
-		}
-		if left -= length; left < 0 {
+		case !header.ValidLength():
+			return fmt.Errorf("invalid event size of %d bytes", header.Length)
+		case header.Length > r.Remaining():
 			return nil
 		}
-		if len(kinds) > 0 && !slices.Contains(kinds, head[TypeOffset]) {
-			if _, err := r.Discard(int(length)); err != nil {
+
+		if len(kinds) > 0 && !slices.Contains(kinds, header.Type) {
+			if err := r.Skip(header.Length); err != nil {
 				return err
 			}
 			continue
 		}
-		whole := make([]byte, length)
-		if _, err := io.ReadFull(r, whole); err != nil {
+
+		raw, err := r.Read(header)
+		if err != nil {
 			return err
 		}
-		if err := show(eventOf(whole)); err != nil {
+		if err := show(eventOf(header, raw)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eventOf takes the checksum off an event that has one. Events of several servers are in
-// one relay log, so that the beginning of the file does not tell. A format always has one,
-// made before the event was marked as that of a file in use.
-func eventOf(whole []byte) event {
-	if n := len(whole) - checksumSize; n >= HeaderSize && (whole[TypeOffset] == FormatEvent || crc32.ChecksumIEEE(whole[:n]) == binary.LittleEndian.Uint32(whole[n:])) {
-		whole = whole[:n]
+// eventOf removes the checksum of an event that has one. A format description always has one, but it
+// does not match while the file is marked as in use.
+func eventOf(header Header, raw []byte) event {
+	isFormat := header.Type == FormatEvent && len(raw) >= HeaderSize+checksumSize
+	if isFormat || HasChecksum(raw) {
+		raw = raw[:len(raw)-checksumSize]
 	}
-	return event{kind: whole[TypeOffset], server: binary.LittleEndian.Uint32(whole[ServerIDOffset:]), head: whole[:HeaderSize], body: whole[HeaderSize:]}
+	return event{kind: header.Type, server: header.ServerID, head: raw[:HeaderSize], body: raw[HeaderSize:]}
 }

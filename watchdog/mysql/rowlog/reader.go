@@ -1,0 +1,104 @@
+package rowlog
+
+import (
+	"bufio"
+	"encoding/binary"
+	"hash/crc32"
+	"io"
+)
+
+// Header is the fixed part at the start of every event.
+type Header struct {
+	Type     byte
+	ServerID uint32 // of the server that first wrote the event
+	Length   int64  // of the whole event
+	EndPos   uint32 // where the event claims to end
+}
+
+// ParseHeader decodes the first HeaderSize bytes of b.
+func ParseHeader(b []byte) Header {
+	return Header{
+		Type:     b[TypeOffset],
+		ServerID: binary.LittleEndian.Uint32(b[ServerIDOffset:]),
+		Length:   int64(binary.LittleEndian.Uint32(b[LengthOffset:])),
+		EndPos:   binary.LittleEndian.Uint32(b[EndPosOffset:]),
+	}
+}
+
+// ValidLength reports whether a server could have written an event of this length.
+func (h Header) ValidLength() bool {
+	return HeaderSize <= h.Length && h.Length <= MaxEventSize
+}
+
+// EventReader splits a binary log or relay log into events. For each event, call Peek and then one of
+// Read, Verify and Skip. In between, check Header.ValidLength and Remaining: only the caller knows
+// whether an incomplete event means damage, a crash, or a write in progress.
+type EventReader struct {
+	r         *bufio.Reader
+	remaining int64
+}
+
+// maxReadBuffer is the read size for large logs.
+const maxReadBuffer = 256 << 10
+
+// NewEventReader reads the next size bytes of r, which must be at the start of an event.
+func NewEventReader(r io.Reader, size int64) *EventReader {
+	buffer := max(HeaderSize, min(size, maxReadBuffer))
+	return &EventReader{r: bufio.NewReaderSize(r, int(buffer)), remaining: size}
+}
+
+// Remaining returns the number of bytes from the start of the next event to the end.
+func (r *EventReader) Remaining() int64 {
+	return r.remaining
+}
+
+// Peek returns the header of the next event without consuming it.
+func (r *EventReader) Peek() (Header, error) {
+	b, err := r.r.Peek(HeaderSize)
+	if err != nil {
+		return Header{}, err
+	}
+	return ParseHeader(b), nil
+}
+
+// Read consumes the event and returns all of it, with header and checksum.
+func (r *EventReader) Read(h Header) ([]byte, error) {
+	r.remaining -= h.Length
+
+	event := make([]byte, h.Length)
+	_, err := io.ReadFull(r.r, event)
+	return event, err
+}
+
+// Verify consumes the event without keeping it in memory, and returns what HasChecksum would.
+func (r *EventReader) Verify(h Header) (hasChecksum bool, err error) {
+	if h.Length < HeaderSize+checksumSize {
+		return false, r.Skip(h.Length)
+	}
+	r.remaining -= h.Length
+
+	sum := crc32.NewIEEE()
+	if _, err := io.CopyN(sum, r.r, h.Length-checksumSize); err != nil {
+		return false, err
+	}
+	var stored [checksumSize]byte
+	if _, err := io.ReadFull(r.r, stored[:]); err != nil {
+		return false, err
+	}
+	return sum.Sum32() == binary.LittleEndian.Uint32(stored[:]), nil
+}
+
+// Skip consumes n bytes: the length of an event, or fewer when searching a damaged log.
+func (r *EventReader) Skip(n int64) error {
+	r.remaining -= n
+
+	_, err := r.r.Discard(int(n))
+	return err
+}
+
+// HasChecksum reports whether an event ends with the checksum of the rest. A relay log holds events of
+// several servers, so the start of the file does not tell whether checksums are enabled.
+func HasChecksum(event []byte) bool {
+	n := len(event) - checksumSize
+	return n >= HeaderSize && crc32.ChecksumIEEE(event[:n]) == binary.LittleEndian.Uint32(event[n:])
+}
