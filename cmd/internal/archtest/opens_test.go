@@ -14,7 +14,7 @@ import (
 // kernel's files, a directory, or a file that they make.
 var (
 	opensByPath = regexp.MustCompile(`\b(os\.(Open|Create|Truncate)|(os|root|area|dir)\.(ReadFile|WriteFile)|\w+\.(OpenFile|OpenRoot)|tls\.LoadX509KeyPair)\(`)
-	harmless    = regexp.MustCompile(`"/proc/|procFile\(|O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
+	harmless    = regexp.MustCompile(`"/proc/|\bPath\(pid, |O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
 )
 
 // ownFiles are the sources whose files lie in state_dir or /run, where only root writes.

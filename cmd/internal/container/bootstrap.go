@@ -4,17 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -92,7 +91,6 @@ const lookPace = 200 * time.Millisecond
 
 // runs says that a process runs that program by now: an entrypoint becomes its server.
 func runs(pid int, program string) bool {
-	words, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-	first, _, _ := strings.Cut(string(words), "\x00")
-	return err == nil && filepath.Base(first) == filepath.Base(program)
+	args, err := proc.Args(pid)
+	return err == nil && filepath.Base(args[0]) == filepath.Base(program)
 }

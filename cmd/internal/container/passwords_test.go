@@ -18,6 +18,7 @@ import (
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/testtier"
 )
@@ -105,9 +106,9 @@ func TestNoPasswordForFile(t *testing.T) {
 		if has, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", status.PID)); !strings.Contains(string(has), "MYSQL_USER=app") || strings.Contains(string(has), password) {
 			t.Errorf("its environment is %q, %v", has, err)
 		}
-		born, err := sandbox.UniquePIDOf(status.PID)
+		born, err := proc.RecordOf(status.PID)
 		must(t, err)
-		_, err = born.Kill()
+		_, err = born.Identity().KillAndWait()
 		must(t, err)
 	}
 }

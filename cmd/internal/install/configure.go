@@ -16,6 +16,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
 	"resilver/config/quote"
+	"resilver/watchdog/sys/proc"
 )
 
 // replicationFile has the password of the account that an empty server is to replicate with.
@@ -199,7 +200,7 @@ func (p *planner) stage(name, content string) (path string, err error) {
 	f := os.NewFile(uintptr(fd), name)
 	p.staged = append(p.staged, f)
 	_, err = f.WriteString(content)
-	return fmt.Sprintf("/proc/self/fd/%d", fd), errors.Join(err, f.Chmod(0o600))
+	return proc.FDPath(fd), errors.Join(err, f.Chmod(0o600))
 }
 
 // clusterAddresses are where a configuration says that the nodes are.

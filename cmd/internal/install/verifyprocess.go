@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"resilver/watchdog/sys/proc"
 )
 
 // ordinaryUsers have ids from here on, as login.defs(5) has it; programs of the machine
@@ -17,7 +19,7 @@ const ordinaryUsers = 1000
 // vouch says why a process may be anybody's: every user can start a program that is named
 // mysqld, and it would be told the password of the server's root.
 func (p Process) vouch(ctx context.Context, pid int) error {
-	dir := "/proc/" + strconv.Itoa(pid)
+	dir := proc.Path(pid, "")
 	program, err := os.Stat(dir + "/exe") // the file itself, whatever its name leads to now
 	if err != nil {
 		return fmt.Errorf("inspect the binary of process %d: %w", pid, err)

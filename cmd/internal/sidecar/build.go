@@ -16,7 +16,6 @@ import (
 	"resilver/gossip/consensus"
 	"resilver/gossip/peer"
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/historyloss"
@@ -26,6 +25,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -261,7 +261,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		MayDonate: s.cfg.Node.Donor,
 		Interval:  s.cfg.Probe.Interval,
 		Timeout:   s.cfg.Probe.Timeout,
-		BootTime:  sandbox.InitStartTime(),
+		BootTime:  proc.InitStartTime(),
 
 		Policy:     s.policy,
 		Limits:     s.limits,

@@ -18,6 +18,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -41,8 +42,8 @@ func (f fenceTarget) Observe(ctx context.Context) state.Observation {
 	return f.Server.Observe(ctx)
 }
 
-func (fenceTarget) ProcessExited(p service.Identity) bool { return p.Exited() }
-func (fenceTarget) Kill(p service.Identity) error         { return p.Kill() }
+func (fenceTarget) ProcessExited(p proc.Identity) bool { return p.Exited() }
+func (fenceTarget) Kill(p proc.Identity) error         { return p.Kill() }
 func (fenceTarget) ProbeTCP(ctx context.Context, address string) error {
 	return mysql.ProbeTCP(ctx, address)
 }

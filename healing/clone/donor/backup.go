@@ -133,9 +133,9 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	}
 	defer func() { _ = r.Close() }()
 	stop := context.AfterFunc(ctx, p.Kill)
-	rec.Process = p.UniquePID
+	rec.Process = p.Record
 	if err = b.d.note(rec); err == nil {
-		b.d.o.Logger.Info("backup tool started", "tool", b.tool, "pid", p.UniquePID.PID)
+		b.d.o.Logger.Info("backup tool started", "tool", b.tool, "pid", p.Record.PID)
 		err = b.send(ctx, conn, r, p)
 	} else {
 		err = b.refuse(ctx, conn, err)

@@ -22,8 +22,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/sandbox"
 	"resilver/watchdog/model"
+	"resilver/watchdog/sys/proc"
 )
 
 // scripted is a donor whose tool is a script.
@@ -277,13 +277,13 @@ func TestRestoreAfterCrash(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = sleeper.Process.Kill() }()
-	born, err := sandbox.UniquePIDOf(sleeper.Process.Pid)
+	born, err := proc.RecordOf(sleeper.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
 	no := errors.New("not now")
 	d := scriptedDonor(t, endless, nil)
-	record := func(p sandbox.UniquePID) {
+	record := func(p proc.Record) {
 		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
 		if err != nil {
 			t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -41,7 +41,7 @@ func DialAs(ctx context.Context, name, socket string) (net.Conn, error) {
 		return nil, err
 	}
 	var conn net.Conn
-	err = sandbox.OnThread(func() (err error) {
+	err = proc.OnDisposableThread(func() (err error) {
 		conn, err = connectAs(ctx, uid, gid, socket)
 		return err
 	})

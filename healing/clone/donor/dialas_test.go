@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/unixhttp"
 )
 
@@ -149,7 +149,7 @@ func TestDialAsRefusedIDs(t *testing.T) {
 		uid, gid uint32
 		rights   bool
 	}{"no right to": {1, 1, false}, "uid unchanged": {unchanged, 1, true}, "gid unchanged": {1, unchanged, true}} {
-		err := sandbox.OnThread(func() error {
+		err := proc.OnDisposableThread(func() error {
 			if !c.rights {
 				none := [2]unix.CapUserData{}
 				if err := unix.Capset(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &none[0]); err != nil {

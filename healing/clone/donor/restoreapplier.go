@@ -13,7 +13,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -26,8 +26,8 @@ const (
 
 // backupRecord is what must be known of a backup under way if this process dies.
 type backupRecord struct {
-	Tool    tool.Name         `json:"tool"`
-	Process sandbox.UniquePID `json:"process"`
+	Tool    tool.Name   `json:"tool"`
+	Process proc.Record `json:"process"`
 	// StopsApplier says that the tool may stop the server's applier, which ran.
 	StopsApplier bool `json:"restore"`
 }
@@ -110,7 +110,7 @@ func (d *Donor) restore(ctx context.Context) error {
 		d.o.Logger.Warn("cannot read the record of an earlier backup", "error", err)
 		r = backupRecord{StopsApplier: true}
 	}
-	killed, err := r.Process.Kill()
+	killed, err := r.Process.Identity().KillAndWait()
 	if err != nil {
 		return fmt.Errorf("kill an earlier backup: %w", err)
 	}

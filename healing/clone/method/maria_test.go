@@ -24,6 +24,7 @@ import (
 	"resilver/healing/clone/method"
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -264,7 +265,7 @@ func recordedPID(state string) (int, error) {
 		return 0, err
 	}
 	var r struct {
-		Process sandbox.UniquePID `json:"process"`
+		Process proc.Record `json:"process"`
 	}
 	if err := json.Unmarshal(text, &r); err != nil {
 		return 0, err

@@ -7,15 +7,14 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"resilver/watchdog/sys/proc"
 
-	"resilver/healing/node/sandbox"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -62,16 +61,16 @@ type Command struct {
 // Process is a running program. It has a process group of its own, and dies
 // with this process.
 type Process struct {
-	UniquePID sandbox.UniquePID
-	name      string
-	log       *stderrBuffer
-	child     *sandbox.Child
-	err       error // how it ended; read after it is gone
+	Record proc.Record
+	name   string
+	log    *stderrBuffer
+	child  *proc.Child
+	err    error // how it ended; read after it is gone
 }
 
 // Start returns once the process exists. The caller waits for it.
 func (o Command) Start() (*Process, error) {
-	p := &Process{name: o.Argv[0], log: &stderrBuffer{}, child: &sandbox.Child{Done: make(chan struct{})}}
+	p := &Process{name: o.Argv[0], log: &stderrBuffer{}}
 	cmd := exec.Command(o.Argv[0], o.Argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}
@@ -79,18 +78,26 @@ func (o Command) Start() (*Process, error) {
 		cmd.Stdin = o.Stdin
 	}
 	cmd.Stdout, cmd.Stderr = o.Stdout, p.log
-	cmd.WaitDelay = sandbox.PipeGrace
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	cmd.WaitDelay = proc.PipeGrace
+
+	opts := proc.ChildOptions{
+		OnStart: func(pid int) (err error) {
+			p.Record, err = proc.RecordOf(pid)
+			return err
+		},
+		OnExit: func(err error) { p.err = err },
+	}
 	if os.Geteuid() == 0 {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: o.UID, Gid: o.GID}
+		opts.Credential = &syscall.Credential{Uid: o.UID, Gid: o.GID}
 	} else if uint32(os.Geteuid()) != o.UID {
 		return nil, fmt.Errorf("start %s: only root can run it as uid %d", p.name, o.UID)
 	}
-	started := make(chan error, 1)
-	go p.own(cmd, started)
-	if err := <-started; err != nil {
+
+	child, err := proc.Start(cmd, opts)
+	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", p.name, err)
 	}
+	p.child = child
 	return p, nil
 }
 
@@ -110,29 +117,6 @@ func (o Command) run(ctx context.Context, limit time.Duration) (*Process, error)
 		return nil, err
 	}
 	return p, p.Wait(ctx)
-}
-
-// own starts the process and reaps it. The kernel sends the parent-death
-// signal when the thread that forked ends, so that thread stays until then.
-func (p *Process) own(cmd *exec.Cmd, started chan<- error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
-		started <- err
-		return
-	}
-	p.child.PID = cmd.Process.Pid
-	// Until it is reaped, the kernel knows also one that has ended already.
-	born, err := sandbox.UniquePIDOf(p.child.PID)
-	if err != nil {
-		p.Kill()
-		started <- errors.Join(err, cmd.Wait())
-		return
-	}
-	p.UniquePID = born
-	started <- nil
-	p.err = p.child.Reap(cmd)
-	close(p.child.Done)
 }
 
 // Done is closed once the process is gone.

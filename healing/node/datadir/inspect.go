@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
 )
 
 // Dir is a datadir as it was found.
@@ -68,28 +68,19 @@ func linkedDirs(dir *asuser.Dir) (out []string, err error) {
 
 // mountedAt says whether path itself is a mount point of this process, and which are below it.
 func mountedAt(path string) (self bool, below []string, err error) {
-	info, err := os.ReadFile("/proc/self/mountinfo")
-	if err != nil {
-		return false, nil, fmt.Errorf("read the mount points: %w", err)
-	}
-	return mountsIn(string(info), path)
+	mounts, err := proc.Mounts()
+	self, below = mountsIn(mounts, path)
+	return self, below, err
 }
 
-// mountsIn reads the fifth field of each line of a mountinfo file
-// (proc(5)), in which blanks are written as octal escapes.
-func mountsIn(info, path string) (self bool, below []string, err error) {
-	blanks := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-	for line := range strings.Lines(info) {
-		fields := strings.Fields(line)
-		if len(fields) < 5 {
-			return false, nil, fmt.Errorf("read the mount points: line %q is too short", line)
-		}
-		switch point := blanks.Replace(fields[4]); {
-		case point == path:
+func mountsIn(mounts []proc.Mount, path string) (self bool, below []string) {
+	for _, mount := range mounts {
+		switch {
+		case mount.Point == path:
 			self = true
-		case Within(point, path):
-			below = append(below, point)
+		case Within(mount.Point, path):
+			below = append(below, mount.Point)
 		}
 	}
-	return self, below, nil
+	return self, below
 }

@@ -6,11 +6,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
 )
 
 // InUseError says that a process has a datadir open.
@@ -89,7 +89,7 @@ func holder(dir *asuser.Dir) (pid int, held bool, err error) {
 // hasOpen fails where /proc shows that process pid does not have the file
 // open. Where it cannot be read nothing is known, and the lock stands alone.
 func hasOpen(pid int, file Ref) error {
-	fds := filepath.Join("/proc", strconv.Itoa(pid), "fd")
+	fds := proc.Path(pid, "fd")
 	entries, err := os.ReadDir(fds)
 	if err != nil {
 		if errors.Is(err, fs.ErrPermission) {

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"testing"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -110,13 +112,14 @@ func TestMountPoints(t *testing.T) {
 		t.Errorf("/proc is not found to be a mount point: %v", err)
 	}
 	const info = "22 1 0:21 / / rw - ext4 /dev/a rw\n23 22 0:21 /x /var/lib/my\\040sql rw - ext4 /dev/b rw\n24 22 0:21 / /var/lib/mysql/#innodb_redo rw - ext4 /dev/b rw\n"
-	if self, below, err := mountsIn(info, "/var/lib/my sql"); !self || below != nil {
+	mounts, err := proc.ParseMounts(info)
+	if self, below := mountsIn(mounts, "/var/lib/my sql"); !self || below != nil {
 		t.Errorf("path with a blank: %v %v, %v", self, below, err)
 	}
-	if self, below, err := mountsIn(info, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
+	if self, below := mountsIn(mounts, "/var/lib/mysql"); self || !slices.Equal(below, []string{"/var/lib/mysql/#innodb_redo"}) {
 		t.Errorf("redo on a mount of its own: %v %v, %v", self, below, err)
 	}
-	if _, _, err := mountsIn("what\n", "/"); err == nil {
+	if _, err := proc.ParseMounts("what\n"); err == nil {
 		t.Error("a line that is not understood gave no error")
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -79,7 +79,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	d.mu.Lock()
 	previous := d.record.Run
 	d.mu.Unlock()
-	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == service.BootID() {
+	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == proc.BootID() {
 		d.followSettings(obs)
 		if obs.Writable() {
 			d.update(func(r *crashRecord) { r.Intact = true })
@@ -96,7 +96,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		return err
 	}
 	logs := binlog.LogsOf(obs.Datadir, paths, "log_bin", false)
-	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: service.BootID(), Durability: *flushes}
+	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: proc.BootID(), Durability: *flushes}
 	run.DataID = (&LastSeen{Datadir: obs.Datadir, Paths: paths}).DataID()
 	run.Log, _ = logs.Newest() // without binary logs there is none
 

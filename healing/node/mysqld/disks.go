@@ -1,7 +1,6 @@
 package mysqld
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 const (
@@ -131,18 +131,16 @@ func lookAt(path string) dirUsage {
 // readOnly goes by the file system itself: one that is writable may be mounted read-only
 // in the namespace that systemd has made for this process (ProtectSystem=).
 func readOnly(mount uint64) bool {
-	table, err := os.ReadFile("/proc/self/mountinfo")
-	return err == nil && mountedReadOnly(string(table), strconv.FormatUint(mount, 10))
+	mounts, err := proc.Mounts()
+	return err == nil && mountedReadOnly(mounts, strconv.FormatUint(mount, 10))
 }
 
-// mountedReadOnly reads the last field of a mount's line in mountinfo (proc(5)): the options
-// of the file system. After an error ext4 says ro, or emergency_ro.
-func mountedReadOnly(table, mount string) bool {
-	for line := range strings.Lines(table) {
-		fields := strings.Fields(line)
-		if len(fields) > 0 && fields[0] == mount {
-			options := strings.Split(fields[len(fields)-1], ",")
-			return slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
+// mountedReadOnly checks the options of a mount's file system. After an error, ext4 shows ro or
+// emergency_ro there.
+func mountedReadOnly(mounts []proc.Mount, id string) bool {
+	for _, mount := range mounts {
+		if mount.ID == id {
+			return slices.Contains(mount.FSOptions, "ro") || slices.Contains(mount.FSOptions, "emergency_ro")
 		}
 	}
 	return false

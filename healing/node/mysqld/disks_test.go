@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"resilver/watchdog/sys/proc"
 )
 
 // TestPlacesOf: relative paths lie in the datadir, and tmpdir is a list.
@@ -24,8 +26,12 @@ func TestReadOnlyFileSystem(t *testing.T) {
 	const table = "36 35 8:1 / /srv ro,relatime shared:1 - ext4 /dev/sda1 rw,errors=remount-ro\n" +
 		"37 35 8:2 / /data rw,relatime - ext4 /dev/sda2 ro,errors=remount-ro\n" +
 		"38 35 8:3 / /more rw - ext4 /dev/sda3 rw,emergency_ro\n"
+	mounts, err := proc.ParseMounts(table)
+	if err != nil {
+		t.Fatal(err)
+	}
 	for mount, want := range map[string]bool{"36": false, "37": true, "38": true, "39": false} {
-		if got := mountedReadOnly(table, mount); got != want {
+		if got := mountedReadOnly(mounts, mount); got != want {
 			t.Errorf("mount %s: read-only %t", mount, got)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"resilver/healing/node/service"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // Instance is this node's server, running or dead.
@@ -56,10 +57,10 @@ func (m *Instance) PID(ctx context.Context, obs state.Observation) (int, error) 
 }
 
 // Process is the live server's.
-func (m *Instance) Process(ctx context.Context, obs state.Observation) (service.Identity, error) {
+func (m *Instance) Process(ctx context.Context, obs state.Observation) (proc.Identity, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
-		return service.Identity{}, err
+		return proc.Identity{}, err
 	}
 	defer p.Close()
 	return p.Identity(), nil

@@ -2,10 +2,10 @@ package mysqld
 
 import (
 	"context"
-	"fmt"
 	"os"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // OtherNetwork: the server reaches its source from another network than this
@@ -24,7 +24,7 @@ func (m *Instance) OtherNetwork(ctx context.Context, self state.Observation, dea
 // /proc/PID/ns/net wants CAP_SYS_PTRACE; this file is one for each namespace,
 // and open to all (tried on Linux 6.18).
 func sameNetwork(pid int) bool {
-	theirs, err := os.Stat(fmt.Sprintf("/proc/%d/net/dev", pid))
+	theirs, err := os.Stat(proc.Path(pid, "net/dev"))
 	if err != nil {
 		return false
 	}

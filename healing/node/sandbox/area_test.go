@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -100,13 +102,13 @@ func TestEndOrphansKillsNobodyElse(t *testing.T) {
 	cmd.Dir = elsewhere
 	check(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	born, err := UniquePIDOf(cmd.Process.Pid)
+	born, err := proc.RecordOf(cmd.Process.Pid)
 	check(t, err)
 	check(t, os.Symlink(elsewhere, filepath.Join(area, "x")))
 	check(t, os.MkdirAll(filepath.Join(area, nameWork, roleScratch), 0o700))
 	record := filepath.Join(area, nameWork, roleScratch, recordName)
 	for _, datadir := range []string{filepath.Join(area, "x"), elsewhere, area + "/../" + filepath.Base(elsewhere)} {
-		b, err := json.Marshal(processRecord{UniquePID: born, Datadir: datadir})
+		b, err := json.Marshal(processRecord{Record: born, Datadir: datadir})
 		check(t, err)
 		check(t, os.WriteFile(record, b, 0o600))
 		if n, err := KillOrphans(area); n != 0 || err == nil {

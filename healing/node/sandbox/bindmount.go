@@ -5,10 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
+
+	"resilver/watchdog/sys/proc"
 
 	"golang.org/x/sys/unix"
 )
@@ -34,7 +35,7 @@ func directories(covers []BindMount) []string {
 // CAP_SYS_ADMIN, and Linux 5.12.
 func CheckBindMount() error {
 	checkCover.Do(func() {
-		checkCoverErr = OnThread(func() error { return enclose(nil, nil) })
+		checkCoverErr = proc.OnDisposableThread(func() error { return enclose(nil, nil) })
 	})
 	return checkCoverErr
 }
@@ -43,25 +44,6 @@ var (
 	checkCover    sync.Once
 	checkCoverErr error
 )
-
-// OnThread runs f on a thread of its own, which ends with it, so that no other
-// code runs with what is done to it. It is never the process's first thread:
-// the system shows that one's mounts and ids as the process's. A child with a
-// parent-death signal whose thread was not kept would end with it.
-func OnThread(f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // for good: a goroutine that ends locked takes its thread along
-		if unix.Gettid() != unix.Getpid() {
-			done <- f()
-			return
-		}
-		err := OnThread(f)
-		runtime.UnlockOSThread()
-		done <- err
-	}()
-	return <-done
-}
 
 // enclose puts the calling thread, and what it starts, into a mount namespace
 // in which each cover is in its place, and nothing can be written to but
@@ -106,7 +88,7 @@ func place(c BindMount, from *os.File) error {
 		return err
 	}
 	defer over.Close()
-	if err := unix.Mount(procPath(from), procPath(over), "", unix.MS_BIND, ""); err != nil {
+	if err := unix.Mount(proc.FDPath(from.Fd()), proc.FDPath(over.Fd()), "", unix.MS_BIND, ""); err != nil {
 		return err
 	}
 	return setReadOnly(c.Target, false)
@@ -130,7 +112,7 @@ func ensurePath(path string) (*os.File, error) {
 	if dir, err = openPath(path); err != nil {
 		return nil, err
 	}
-	if err := os.Chmod(procPath(dir), 0o755); err != nil { // what may be in its place by now is not changed
+	if err := os.Chmod(proc.FDPath(dir.Fd()), 0o755); err != nil { // what may be in its place by now is not changed
 		_ = dir.Close()
 		return nil, err
 	}
@@ -154,8 +136,6 @@ func openPath(path string) (*os.File, error) {
 	}
 	return os.NewFile(uintptr(fd), path), nil
 }
-
-func procPath(f *os.File) string { return fmt.Sprintf("/proc/self/fd/%d", f.Fd()) }
 
 // setReadOnly changes the mounts at and below a path, or lets one be written to.
 func setReadOnly(path string, on bool) error {

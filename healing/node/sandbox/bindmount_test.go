@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -14,7 +15,7 @@ import (
 func shellIn(t *testing.T, covers []BindMount, writable []string, script string) string {
 	t.Helper()
 	var out []byte
-	err := OnThread(func() error {
+	err := proc.OnDisposableThread(func() error {
 		if err := enclose(covers, writable); err != nil {
 			return err
 		}
@@ -77,7 +78,7 @@ func TestInvariant16Covers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []BindMount{{path("link"), path("a/new")}, {path("ext"), path("link")}, {path("victim"), path("none")}} {
-		if err := OnThread(func() error { return enclose([]BindMount{c}, nil) }); err == nil {
+		if err := proc.OnDisposableThread(func() error { return enclose([]BindMount{c}, nil) }); err == nil {
 			t.Errorf("%+v was mounted", c)
 		}
 	}

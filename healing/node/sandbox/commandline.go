@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
 )
 
 // CommandLine is how the live mysqld is run: what is before its options, its
@@ -46,12 +46,10 @@ func (p CommandLine) argv(options ...[]string) []string {
 
 // command runs the program for an answer; ctx bounds it.
 func (p CommandLine) command(ctx context.Context, options ...[]string) *exec.Cmd {
-	argv := p.argv(options...)
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Dir, cmd.Env = "/", []string{"LC_ALL=C"}
-	cmd.WaitDelay = PipeGrace
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Credential: p.credential()}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd := proc.Command(ctx, p.argv(options...))
+	cmd.Dir = "/"
+	cmd.Env = []string{"LC_ALL=C"}
+	cmd.SysProcAttr.Credential = p.credential()
 	return cmd
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"unsafe"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -34,7 +36,7 @@ var ErrNoConfinement = errors.New("the temporary mysqld is isolated only by its 
 // outside of the staging area. That needs Linux 5.19 with Landlock, and a
 // sandbox that allows its calls.
 func CheckConfined() error {
-	checkConfined.Do(func() { checkConfinedErr = OnThread(func() error { return confine(nil) }) })
+	checkConfined.Do(func() { checkConfinedErr = proc.OnDisposableThread(func() error { return confine(nil) }) })
 	return checkConfinedErr
 }
 

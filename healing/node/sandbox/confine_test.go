@@ -15,6 +15,7 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -36,7 +37,7 @@ func TestInvariant16Confined(t *testing.T) {
 	}
 	before := listing(t, filepath.Join(base, "live"))
 	var out []byte
-	err := OnThread(func() error {
+	err := proc.OnDisposableThread(func() error {
 		if err := confine([]string{filepath.Join(base, "area")}); err != nil {
 			return err
 		}

@@ -20,6 +20,7 @@ import (
 
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -197,8 +198,8 @@ func asRoot(t *testing.T) func(socket string) (*mysql.Server, error) {
 
 // alive says whether a process exists and is no zombie.
 func alive(pid int) bool {
-	_, dying, err := startTicks(pid)
-	return err == nil && !dying
+	stat, err := proc.ReadStat(pid)
+	return err == nil && !stat.Dying()
 }
 
 func eventually(t *testing.T, limit time.Duration, what string, check func() bool) {

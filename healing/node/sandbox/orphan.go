@@ -7,12 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"resilver/watchdog/sys/asuser"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -23,17 +21,17 @@ const maxRecord = 64 << 10
 
 // processRecord is the record of a private server.
 type processRecord struct {
-	UniquePID
+	proc.Record
 	Datadir string `json:"datadir"`
 }
 
 // record writes down which process was started, for KillOrphans.
 func (w *workDir) record(pid int) error {
-	born, err := UniquePIDOf(pid)
+	born, err := proc.RecordOf(pid)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(processRecord{UniquePID: born, Datadir: w.place.Datadir})
+	b, err := json.Marshal(processRecord{Record: born, Datadir: w.place.Datadir})
 	if err != nil {
 		return fmt.Errorf("record the process: %w", err)
 	}
@@ -91,20 +89,21 @@ func endOrphan(area string, record []byte) (bool, error) {
 	if json.Unmarshal(record, &b) != nil {
 		return false, nil
 	}
-	fd, lives, err := b.open()
-	if err != nil || !lives {
+	handle, found, err := b.Identity().Find()
+	if !found {
 		return false, err
 	}
-	defer func() { _ = unix.Close(fd) }()
+	defer handle.Close()
+
 	if err := worksIn(b.PID, area, b.Datadir); err != nil {
 		// One that is dying has no directory any more, but its last threads
 		// may still write.
-		if _, dying, again := startTicks(b.PID); dying || errors.Is(again, fs.ErrNotExist) {
-			return false, awaitPidfd(fd, b.PID)
+		if stat, statErr := proc.ReadStat(b.PID); stat.Dying() || proc.IsGone(statErr) {
+			return false, handle.WaitForDying()
 		}
 		return false, err
 	}
-	return true, killPidfd(fd, b.PID)
+	return true, handle.KillAndWait()
 }
 
 // worksIn checks that a process has the datadir, which must be directly in
@@ -131,7 +130,7 @@ func worksIn(pid int, area, datadir string) error {
 // shown to CAP_SYS_PTRACE only, which a container's root and resilver.service
 // lack, or to that user: then it is looked at with that user's ids.
 func workdir(pid int) (info fs.FileInfo, err error) {
-	process := "/proc/" + strconv.Itoa(pid)
+	process := proc.Path(pid, "")
 	info, err = os.Stat(process + "/cwd")
 	if !errors.Is(err, fs.ErrPermission) {
 		return info, err

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"resilver/watchdog/sys/proc"
 )
 
 const readyInterval = 50 * time.Millisecond
@@ -16,7 +18,7 @@ const readyInterval = 50 * time.Millisecond
 // Server is a running private mysqld. It dies with this process.
 type Server struct {
 	launchSpec
-	child *Child
+	child *proc.Child
 	out   *tailBuffer
 
 	err  error  // how it ended; read after it is gone
@@ -37,22 +39,27 @@ type launchSpec struct {
 // run starts a private mysqld and returns once the process exists. The caller
 // ends it.
 func run(l launchSpec) (*Server, error) {
-	s := &Server{launchSpec: l, out: &tailBuffer{}, child: &Child{Done: make(chan struct{})}}
+	s := &Server{launchSpec: l, out: &tailBuffer{}}
 	cmd := exec.Command(l.argv[0], l.argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C", "TMPDIR=" + l.work.place.tmp()}
 	cmd.Stdout, cmd.Stderr = s.out, s.out
-	cmd.WaitDelay = PipeGrace
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: l.work.prog.credential()}
-	started := make(chan error, 1)
-	go s.own(cmd, started)
-	if err := <-started; err != nil {
-		err = fmt.Errorf("start the temporary mysqld (%s): %w", l.role, err)
-		if s.child.PID != 0 {
-			err = errors.Join(err, s.Kill())
+	cmd.WaitDelay = proc.PipeGrace
+
+	child, err := proc.Start(cmd, proc.ChildOptions{
+		Credential:    l.work.prog.credential(),
+		PrepareThread: s.seal,
+		OnStart:       s.work.record,
+		OnExit:        s.onExit,
+	})
+	if err != nil {
+		if cmd.Process == nil {
+			s.cleanUp() // otherwise onExit does
 		}
-		return nil, err
+		return nil, fmt.Errorf("start the temporary mysqld (%s): %w", l.role, err)
 	}
+	s.child = child
+
 	l.logger.Info("temporary mysqld started", "server", l.role, "pid", s.child.PID, "confined", CheckConfined() == nil)
 	if err := CheckConfined(); err != nil {
 		l.logger.Warn("the temporary mysqld runs without a kernel sandbox", "error", err)
@@ -60,22 +67,11 @@ func run(l launchSpec) (*Server, error) {
 	return s, nil
 }
 
-// own starts the process and reaps it.
-func (s *Server) own(cmd *exec.Cmd, started chan<- error) {
-	ended := make(chan struct{})
-	if err := s.fork(cmd, ended); err != nil {
-		s.cleanUp()
-		started <- err
-		return
-	}
-	s.child.PID = cmd.Process.Pid
-	started <- s.work.record(s.child.PID) // as long as it is there, be it as a zombie
-	<-ended
-	s.err = s.child.Reap(cmd)
+func (s *Server) onExit(err error) {
+	s.err = err
 	s.last = s.readLog()
 	s.work.forget()
 	s.cleanUp()
-	close(s.child.Done)
 }
 
 func (s *Server) cleanUp() {
@@ -83,32 +79,6 @@ func (s *Server) cleanUp() {
 	if s.after != nil {
 		s.after()
 	}
-}
-
-// fork starts the process on a thread that is sealed with it, and closes ended
-// once it has ended. The kernel sends the parent-death signal when the thread
-// that forked ends, so that thread stays until then.
-func (s *Server) fork(cmd *exec.Cmd, ended chan<- struct{}) error {
-	started := make(chan error, 1)
-	start := func() error {
-		err := cmd.Start()
-		started <- err
-		if err == nil {
-			awaitExit(cmd.Process.Pid)
-			close(ended)
-		}
-		return err
-	}
-	go func() {
-		_ = OnThread(func() error {
-			if err := s.seal(); err != nil {
-				started <- err
-				return err
-			}
-			return start()
-		})
-	}()
-	return <-started
 }
 
 // seal keeps the calling thread, and the server that it starts, from writing

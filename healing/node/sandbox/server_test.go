@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"resilver/watchdog/sys/proc"
 )
 
 func background() context.Context { return context.Background() }
@@ -139,15 +141,15 @@ func TestEndOrphans(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = victim.Process.Kill(); _ = victim.Wait() }()
-	ticks, _, err := startTicks(victim.Process.Pid)
+	recorded, err := proc.RecordOf(victim.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
-	forge(func(f *processRecord) { f.PID, f.Start = victim.Process.Pid, ticks })
+	forge(func(f *processRecord) { f.PID, f.Start = victim.Process.Pid, recorded.Start })
 	if n, err := KillOrphans(o.StagingArea); n != 0 || err == nil {
 		t.Errorf("a process elsewhere: %d, %v", n, err)
 	}
-	forge(func(f *processRecord) { f.PID, f.Start, f.Datadir = victim.Process.Pid, ticks, "/tmp" })
+	forge(func(f *processRecord) { f.PID, f.Start, f.Datadir = victim.Process.Pid, recorded.Start, "/tmp" })
 	if n, err := KillOrphans(o.StagingArea); n != 0 || err == nil {
 		t.Errorf("a datadir elsewhere: %d, %v", n, err)
 	}

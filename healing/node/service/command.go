@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
+
+	"resilver/watchdog/sys/proc"
 )
 
 // CommandOptions make a Command. Each command is a list of arguments whose
@@ -172,20 +172,15 @@ func Run(ctx context.Context, argv, env []string, timeout time.Duration) error {
 func runBounded(ctx context.Context, argv, env []string, timeout time.Duration, start func(*exec.Cmd) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	runtime.LockOSThread() // Pdeathsig goes by the thread
-	defer runtime.UnlockOSThread()
-	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+
+	cmd := proc.Command(ctx, argv)
 	cmd.Env = append([]string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL=C"}, env...)
 	cmd.Dir = "/"
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = pipeDelay
 	var out tailBuffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	err := start(cmd)
-	if err == nil {
-		err = cmd.Wait()
-	}
+
+	err := proc.Run(cmd, start)
 	if err == nil || errors.Is(err, exec.ErrWaitDelay) && ctx.Err() == nil { // it has left a server that holds its output
 		return nil
 	}

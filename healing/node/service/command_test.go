@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -41,8 +43,8 @@ func fakeManager(args []string) int {
 	pidFile := filepath.Join(dir, "manager.pid")
 	data, _ := os.ReadFile(pidFile)
 	pid, _ := strconv.Atoi(string(data))
-	stat, err := readStat(pid)
-	running := pid != 0 && err == nil && stat.state != 'Z'
+	stat, err := proc.ReadStat(pid)
+	running := pid != 0 && err == nil && stat.State != 'Z'
 	switch verb {
 	case "start":
 		if running {

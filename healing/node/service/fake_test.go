@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/sys/proc"
+
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 )
@@ -269,7 +271,7 @@ func exists(path string) bool {
 }
 
 func alive(pid int) bool {
-	_, err := readStat(pid)
+	_, err := proc.ReadStat(pid)
 	return err == nil
 }
 

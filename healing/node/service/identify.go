@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 	"resilver/watchdog/sys/unixhttp"
 )
@@ -141,7 +142,7 @@ func readPIDFile(path string) (int, error) {
 	if err != nil || pid <= 1 {
 		return 0, fmt.Errorf("%s contains no process id", path)
 	}
-	if _, err := readStat(pid); errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+	if _, err := proc.ReadStat(pid); proc.IsGone(err) {
 		return 0, nil
 	} else if err != nil {
 		return 0, err
@@ -198,7 +199,7 @@ func visible(pid int) (int, error) {
 // isServer says whether process pid is a mysqld by its command line, as process
 // 1 of a container may be.
 func isServer(pid int) bool {
-	args, err := argsOf(pid)
+	args, err := proc.Args(pid)
 	if err == nil {
 		_, err = SplitCommandLine(args)
 	}
@@ -246,7 +247,7 @@ func lockOn(path string) (pid int, held bool, err error) {
 // worksIn says whether the working directory of process pid is the datadir,
 // which mysqld makes it. Where that cannot be read, it says yes.
 func worksIn(pid int, datadir string) bool {
-	cwd, err := os.Stat(procFile(pid, "cwd"))
+	cwd, err := os.Stat(proc.Path(pid, "cwd"))
 	if err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -165,8 +167,8 @@ func TestR17ZombieIsNotGone(t *testing.T) {
 	p := s.find(t)
 	must(t, p.end(Kill))
 	waitFor(t, "the process to end", func() bool {
-		stat, err := readStat(p.PID)
-		return err == nil && stat.state == 'Z'
+		stat, err := proc.ReadStat(p.PID)
+		return err == nil && stat.State == 'Z'
 	})
 	short, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"time"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -52,7 +53,7 @@ func fileBehind(f *os.File) string {
 	if f == nil {
 		return ""
 	}
-	path, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", f.Fd()))
+	path, err := os.Readlink(proc.FDPath(f.Fd()))
 	if err != nil {
 		return ""
 	}

@@ -1,18 +1,14 @@
 package service
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
 	"time"
+
+	"resilver/watchdog/sys/proc"
 
 	"golang.org/x/sys/unix"
 )
@@ -28,7 +24,7 @@ type Process struct {
 	// them.
 	Sockets []string
 
-	pidfd int
+	handle proc.Handle
 }
 
 // CommandLine is a command line cut after the word that names the server.
@@ -40,11 +36,11 @@ type CommandLine struct {
 // openProcess opens process pid. What is read from /proc is its own, because
 // the pidfd is opened first and still leads to a process afterwards.
 func openProcess(pid int) (*Process, error) {
-	fd, err := unix.PidfdOpen(pid, 0)
+	handle, err := proc.Open(pid)
 	if err != nil {
-		return nil, fmt.Errorf("open process %d: %w", pid, err)
+		return nil, err
 	}
-	p := &Process{PID: pid, pidfd: fd}
+	p := &Process{PID: pid, handle: handle}
 	if err := p.read(); err != nil {
 		_ = p.Close()
 		return nil, fmt.Errorf("read process %d: %w", pid, err)
@@ -53,35 +49,22 @@ func openProcess(pid int) (*Process, error) {
 }
 
 func (p *Process) read() error {
-	stat, err := readStat(p.PID)
+	stat, err := proc.ReadStat(p.PID)
 	if err != nil {
 		return err
 	}
-	p.StartTicks = stat.ticks
-	if p.Args, err = argsOf(p.PID); err != nil {
+	p.StartTicks = stat.StartTicks
+	if p.Args, err = proc.Args(p.PID); err != nil {
 		return err
 	}
-	if p.UID, p.GID, err = readOwner(p.PID); err != nil {
+	if p.UID, p.GID, err = proc.Owner(p.PID); err != nil {
 		return err
 	}
-	return p.signal(0)
+	return p.handle.CheckExists()
 }
 
-// argsOf is the command line of process pid.
-func argsOf(pid int) ([]string, error) {
-	cmdline, err := os.ReadFile(procFile(pid, "cmdline"))
-	return strings.Split(strings.TrimSuffix(string(cmdline), "\x00"), "\x00"), err
-}
-
-// Close gives the pidfd back. The process is left alone.
-func (p *Process) Close() error {
-	if p.pidfd <= 0 { // the runtime keeps 0 to 2 open
-		return nil
-	}
-	err := unix.Close(p.pidfd)
-	p.pidfd = -1
-	return err
-}
+// Close releases the pidfd and leaves the process alone.
+func (p *Process) Close() error { return p.handle.Close() }
 
 // CommandLine cuts the command line after the server's own word.
 func (p *Process) CommandLine() (CommandLine, error) { return SplitCommandLine(p.Args) }
@@ -100,44 +83,28 @@ func SplitCommandLine(args []string) (CommandLine, error) {
 	return CommandLine{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
 }
 
-func (p *Process) signal(sig unix.Signal) error {
-	return unix.PidfdSendSignal(p.pidfd, sig, nil, 0)
-}
-
 // end sends the signal of how; a process that has ended already is fine.
 func (p *Process) end(how StopMode) error {
 	sig := unix.SIGTERM
 	if how == Kill {
 		sig = unix.SIGKILL
 	}
-	if err := p.signal(sig); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("send %s to process %d: %w", unix.SignalName(sig), p.PID, err)
-	}
-	return nil
+	return p.handle.Signal(sig)
 }
 
 // WaitForExit waits until the process has ended and its parent has reaped it. While
 // it is a zombie, its pid is taken, and a new mysqld aborts when it finds that
 // pid in a socket's lock file.
 func (p *Process) WaitForExit(ctx context.Context) error {
-	for {
-		fds := []unix.PollFd{{Fd: int32(p.pidfd), Events: unix.POLLIN}}
-		n, err := unix.Poll(fds, 100)
-		if err != nil && !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("wait for process %d: %w", p.PID, err)
-		}
-		if n > 0 {
-			break
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("wait for process %d to exit: %w", p.PID, ctx.Err())
-		}
+	if err := p.handle.Wait(ctx); err != nil {
+		return err
 	}
+
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		stat, err := readStat(p.PID)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && stat.ticks != p.StartTicks {
+		stat, err := proc.ReadStat(p.PID)
+		if proc.IsGone(err) || err == nil && stat.StartTicks != p.StartTicks {
 			return nil
 		}
 		if err != nil {
@@ -145,111 +112,13 @@ func (p *Process) WaitForExit(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("process %d has exited, but its parent %d has not reaped it: %w", p.PID, stat.parent, ctx.Err())
+			return fmt.Errorf("process %d has exited, but its parent %d has not reaped it: %w", p.PID, stat.Parent, ctx.Err())
 		case <-tick.C:
 		}
 	}
 }
 
-type procStat struct {
-	state  byte
-	parent int
-	ticks  uint64
-}
-
-// readStat reads /proc/PID/stat. The process's name is in parentheses and may
-// hold anything, so the fields are counted from the last one.
-func readStat(pid int) (procStat, error) {
-	data, err := os.ReadFile(procFile(pid, "stat"))
-	if err != nil {
-		return procStat{}, err
-	}
-	_, rest, _ := strings.Cut(string(data[bytes.LastIndexByte(data, ')')+1:]), " ")
-	fields := strings.Fields(rest)
-	if len(fields) < 20 {
-		return procStat{}, fmt.Errorf("%s is too short", procFile(pid, "stat"))
-	}
-	parent, err := strconv.Atoi(fields[1])
-	if err != nil {
-		return procStat{}, err
-	}
-	ticks, err := strconv.ParseUint(fields[19], 10, 64)
-	if err != nil {
-		return procStat{}, err
-	}
-	return procStat{state: fields[0][0], parent: parent, ticks: ticks}, nil
-}
-
-// readOwner reads effective uid and gid from /proc/PID/status.
-func readOwner(pid int) (uid, gid uint32, err error) {
-	data, err := os.ReadFile(procFile(pid, "status"))
-	if err != nil {
-		return 0, 0, err
-	}
-	found := 0
-	for line := range strings.Lines(string(data)) {
-		fields := strings.Fields(line)
-		if len(fields) < 3 || fields[0] != "Uid:" && fields[0] != "Gid:" {
-			continue
-		}
-		n, err := strconv.ParseUint(fields[2], 10, 32)
-		if err != nil {
-			return 0, 0, err
-		}
-		if fields[0] == "Uid:" {
-			uid = uint32(n)
-		} else {
-			gid = uint32(n)
-		}
-		found++
-	}
-	if found != 2 {
-		return 0, 0, fmt.Errorf("%s lists no owner", procFile(pid, "status"))
-	}
-	return uid, gid, nil
-}
-
-func procFile(pid int, name string) string {
-	return filepath.Join("/proc", strconv.Itoa(pid), name)
-}
-
-// Identity tells a process from all others that this machine has run, and will.
-type Identity struct {
-	BootID     string `json:"boot"`
-	PID        int    `json:"pid"`
-	StartTicks uint64 `json:"ticks"`
-}
-
-// Identity is that of the process.
-func (p *Process) Identity() Identity {
-	return Identity{BootID: BootID(), PID: p.PID, StartTicks: p.StartTicks}
-}
-
-// BootID tells this start of the machine from others; empty where the kernel does not.
-func BootID() string { return boot() }
-
-var boot = sync.OnceValue(func() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	return strings.TrimSpace(string(id))
-})
-
-// Exited says that the process runs no more.
-func (i Identity) Exited() bool {
-	stat, err := readStat(i.PID)
-	return i.BootID != BootID() || errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) || err == nil && (stat.ticks != i.StartTicks || stat.state == 'Z')
-}
-
-// Kill ends it past its manager, who takes that for a crash. One that is gone is fine.
-func (i Identity) Kill() error {
-	fd, err := unix.PidfdOpen(i.PID, 0)
-	if err == nil {
-		defer func() { _ = unix.Close(fd) }()
-	}
-	if i.Exited() { // asked afterwards: the number may be another's by now
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("open process %d: %w", i.PID, err)
-	}
-	return (&Process{PID: i.PID, pidfd: fd}).end(Kill)
+// Identity returns what distinguishes the process from a later one with the same PID.
+func (p *Process) Identity() proc.Identity {
+	return proc.Identity{BootID: proc.BootID(), PID: p.PID, StartTicks: p.StartTicks}
 }

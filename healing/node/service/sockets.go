@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -38,7 +39,7 @@ func removeSocket(ctx context.Context, path string, pid int) error {
 		return err
 	}
 	defer dir.Close()
-	path = fmt.Sprintf("/proc/self/fd/%d/%s", dir.Fd(), filepath.Base(path))
+	path = proc.FDPath(dir.Fd()) + "/" + filepath.Base(path)
 	info, err := os.Lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

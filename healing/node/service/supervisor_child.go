@@ -6,13 +6,12 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
-	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"resilver/watchdog/sys/proc"
 )
 
 // exitRestart is the status with which mysqld ends after RESTART; it wants to
@@ -36,12 +35,8 @@ type childExit struct {
 	lived   time.Duration
 }
 
-// spawn starts mysqld in a process group of its own. It is bound to this
-// process by PR_SET_PDEATHSIG: the kernel sends the signal when the *thread*
-// that forked ends, so that thread is locked and stays until the child has
-// been reaped. The kernel forgets the setting when the child changes its user
-// (prctl(2)), which is why the credential is set here and not by mysqld's
-// --user.
+// spawn starts mysqld so that it dies with this process. The user is set here, because mysqld's own
+// --user would undo that.
 func spawn(o *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
 	if ReadOnlyStartEnabled(o.ReadOnlyEnvFile) {
@@ -49,7 +44,6 @@ func spawn(o *SupervisorOptions) (*child, error) {
 	}
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
 	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: o.Credential}
 	if o.Stdin != nil {
 		in, err := filledPipe(o.Stdin(), o.Credential)
 		if err != nil {
@@ -58,26 +52,20 @@ func spawn(o *SupervisorOptions) (*child, error) {
 		defer func() { _ = in.Close() }()
 		cmd.Stdin = in
 	}
-	c := &child{done: make(chan childExit, 1)}
-	started := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its child
-		c.started = time.Now()
-		if err := cmd.Start(); err != nil {
-			started <- err
-			return
-		}
-		c.pid, c.process = cmd.Process.Pid, cmd.Process
-		stat, err := readStat(c.pid)
-		c.ticks = stat.ticks
-		started <- err
-		c.done <- c.reap(cmd)
-	}()
-	if err := <-started; err != nil {
-		if c.process != nil {
-			_ = c.process.Kill()
-			<-c.done
-		}
+
+	c := &child{started: time.Now(), done: make(chan childExit, 1)}
+	_, err := proc.Start(cmd, proc.ChildOptions{
+		Credential: o.Credential,
+		OnStart: func(pid int) error {
+			stat, err := proc.ReadStat(pid)
+			c.pid = pid
+			c.ticks = stat.StartTicks
+			c.process = cmd.Process
+			return err
+		},
+		OnExit: func(error) { c.done <- c.exitOf(cmd.ProcessState) },
+	})
+	if err != nil {
 		return nil, fmt.Errorf("start mysqld: %w", err)
 	}
 	return c, nil
@@ -102,18 +90,7 @@ func filledPipe(text string, reader *syscall.Credential) (*os.File, error) {
 	return r, nil
 }
 
-// reap waits for the child, ends what is left of its process group while the
-// child's pid still cannot be another process's, and collects it.
-func (c *child) reap(cmd *exec.Cmd) childExit {
-	for {
-		err := unix.Waitid(unix.P_PID, c.pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		if !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
-	_ = unix.Kill(-c.pid, unix.SIGKILL)
-	_ = cmd.Wait() // how it ended is in ProcessState
-	state := cmd.ProcessState
+func (c *child) exitOf(state *os.ProcessState) childExit {
 	return childExit{
 		text:    state.String(),
 		clean:   state.ExitCode() == 0,

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/sys/proc"
 )
 
 // start asks the guard and starts mysqld. After an error the next attempt is
@@ -120,7 +121,7 @@ func (s *Supervisor) hold() {
 // another manager's.
 func (s *Supervisor) stop(r stopRequest) error {
 	if s.child == nil {
-		if stat, err := readStat(r.PID); err == nil && stat.ticks == r.StartTicks {
+		if stat, err := proc.ReadStat(r.PID); err == nil && stat.StartTicks == r.StartTicks {
 			return fmt.Errorf("%w: asked to stop process %d, but the supervisor is not running mysqld", ErrOtherProcess, r.PID)
 		}
 		s.hold()

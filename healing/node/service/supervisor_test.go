@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"resilver/watchdog/sys/proc"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -453,7 +455,7 @@ func reapOrphans() {
 		if err != nil {
 			continue
 		}
-		if stat, err := readStat(pid); err == nil && stat.parent == os.Getpid() && stat.state == 'Z' {
+		if stat, err := proc.ReadStat(pid); err == nil && stat.Parent == os.Getpid() && stat.State == 'Z' {
 			_, _ = unix.Wait4(pid, nil, unix.WNOHANG, nil)
 		}
 	}

@@ -207,7 +207,7 @@ func (s *Systemd) owns(ctx context.Context, c *dbus.Conn, p *Process) error {
 	if err != nil {
 		return err
 	}
-	if err := p.signal(0); errors.Is(err, unix.ESRCH) {
+	if err := p.handle.CheckExists(); errors.Is(err, unix.ESRCH) {
 		if u.pid != 0 && u.pid != p.PID {
 			return fmt.Errorf("%w: asked to stop process %d, but %s runs process %d", ErrOtherProcess, p.PID, u.id, u.pid)
 		}

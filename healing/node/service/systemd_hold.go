@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"resilver/watchdog/sys/proc"
+
 	"github.com/google/renameio/v2"
 )
 
@@ -116,11 +118,11 @@ func liftHold(path string) error {
 // bootID names this boot of the machine, or of the container with a process 1
 // of its own.
 func bootID() (string, error) {
-	first, err := readStat(1)
+	first, err := proc.ReadStat(1)
 	if err != nil {
 		return "", fmt.Errorf("read the boot id: %w", err)
 	}
-	return fmt.Sprintf("%s-%d", BootID(), first.ticks), nil
+	return fmt.Sprintf("%s-%d", proc.BootID(), first.StartTicks), nil
 }
 
 // HoldPath is the hold file in a state directory.

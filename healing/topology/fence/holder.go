@@ -29,19 +29,19 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
 // LeaseConfig are the lease that is to be kept.
 type LeaseConfig struct {
-	Node    string           `json:"node"`
-	Epoch   uint64           `json:"epoch"`
-	TTL     time.Duration    `json:"ttl"`
-	Process service.Identity `json:"process"` // of the server; a later one starts closed
-	Members []Member         `json:"members"` // this node among them
+	Node    string        `json:"node"`
+	Epoch   uint64        `json:"epoch"`
+	TTL     time.Duration `json:"ttl"`
+	Process proc.Identity `json:"process"` // of the server; a later one starts closed
+	Members []Member      `json:"members"` // this node among them
 }
 
 // Member is a node, as far as it is known.
@@ -67,8 +67,8 @@ type Node interface {
 	Observe(ctx context.Context) state.Observation
 	ProbeSocket(ctx context.Context) bool
 	Fence(ctx context.Context) error
-	ProcessExited(p service.Identity) bool
-	Kill(p service.Identity) error
+	ProcessExited(p proc.Identity) bool
+	Kill(p proc.Identity) error
 
 	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) error
 	// ProbeTCP is nil where the server at an address answers.
@@ -84,7 +84,7 @@ type Options struct {
 	OnFenced func()               // is told that the server was
 	Logger   *slog.Logger
 	// Drained reports whether the clients of a process were disconnected before its shutdown: FileStore.Drained.
-	Drained func(service.Identity) bool
+	Drained func(proc.Identity) bool
 }
 
 // LeaseHolder keeps the lease in one process.
@@ -170,7 +170,7 @@ func (h *LeaseHolder) Disarm() error {
 func (h *LeaseHolder) StandbyRunning() bool { return h.o.Store.StandbyRunning() }
 
 // ProcessExited says that a process runs no more.
-func (h *LeaseHolder) ProcessExited(p service.Identity) bool { return h.o.Node.ProcessExited(p) }
+func (h *LeaseHolder) ProcessExited(p proc.Identity) bool { return h.o.Node.ProcessExited(p) }
 
 // note changes what this holder tells the other.
 func (h *LeaseHolder) note(change func(*HolderState)) error {

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 func TestShutdownCountsAsFenced(t *testing.T) {
@@ -40,12 +40,12 @@ func TestShutdownCountsAsFenced(t *testing.T) {
 }
 
 func TestDrainedMarkNamesOneProcess(t *testing.T) {
-	f, p := FileStore{Dir: t.TempDir()}, service.Identity{PID: 7, StartTicks: 1}
+	f, p := FileStore{Dir: t.TempDir()}, proc.Identity{PID: 7, StartTicks: 1}
 	slot := HolderState{ExpiresAt: time.Second}
 	if err := f.Write(true, slot); err != nil || f.Drained(p) {
 		t.Fatalf("drained without a mark: %v", err)
 	}
-	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(service.Identity{PID: 7, StartTicks: 2}) || f.Read(true) != slot {
+	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(proc.Identity{PID: 7, StartTicks: 2}) || f.Read(true) != slot {
 		t.Errorf("the mark is wrong, or has changed a slot: %v", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"resilver/healing/node/service"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -109,7 +109,7 @@ func offset(standby bool) int64 {
 }
 
 // sum is of a slot, in this start of the machine.
-func sum(slot []byte) uint32 { return crc32.ChecksumIEEE(append([]byte(service.BootID()), slot...)) }
+func sum(slot []byte) uint32 { return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...)) }
 
 // Read implements Shared.
 func (f FileStore) Read(standby bool) (s HolderState) {
@@ -144,12 +144,12 @@ func (f FileStore) Write(standby bool, s HolderState) error {
 // drainedOffset is where the slots file names the process whose clients were disconnected for a shutdown.
 const drainedOffset = 2 * slotSize
 
-func drainedMark(p service.Identity) []byte {
+func drainedMark(p proc.Identity) []byte {
 	return binary.BigEndian.AppendUint32(nil, sum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
 }
 
 // MarkDrained records that the clients of a server were disconnected before its shutdown.
-func (f FileStore) MarkDrained(p service.Identity) error {
+func (f FileStore) MarkDrained(p proc.Identity) error {
 	file, err := f.slots(os.O_WRONLY)
 	if err != nil {
 		return err
@@ -159,7 +159,7 @@ func (f FileStore) MarkDrained(p service.Identity) error {
 }
 
 // Drained reports whether MarkDrained was last called for this process.
-func (f FileStore) Drained(p service.Identity) bool {
+func (f FileStore) Drained(p proc.Identity) bool {
 	file, err := f.slots(os.O_RDONLY)
 	if err != nil {
 		return false

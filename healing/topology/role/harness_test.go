@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // world is modelled servers and their group, around real Keepers. Whatever one of these asks
@@ -556,7 +556,7 @@ func (s *sidecar) StartApplier(context.Context) error {
 	return s.set("starts both threads", func() { s.startsThread(); s.halted, s.deaf, s.idle = false, false, false })
 }
 
-func (s *sidecar) Process(context.Context, state.Observation) (p service.Identity, err error) {
+func (s *sidecar) Process(context.Context, state.Observation) (p proc.Identity, err error) {
 	err = s.set("finds its process", func() { p = s.process() })
 	return p, err
 }

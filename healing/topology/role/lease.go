@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/promotion"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // This file has the primary take the write lease, and give it up. It keeps to one before that is
@@ -33,7 +33,7 @@ const (
 // leasePrecheck is what was found out of the server since its start.
 type leasePrecheck struct {
 	started, at time.Time
-	process     service.Identity
+	process     proc.Identity
 	against     state.Condition // a lease; without an id: nothing
 	dutiesAt    time.Time       // when its duties were read
 }

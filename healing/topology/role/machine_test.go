@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // rows are a set of transactions, in order and joined where they can be.
@@ -135,8 +135,8 @@ func (n *node) thaws(standby bool) {
 	}
 }
 
-func (n *node) process() service.Identity {
-	return service.Identity{StartTicks: uint64(n.started.UnixNano())}
+func (n *node) process() proc.Identity {
+	return proc.Identity{StartTicks: uint64(n.started.UnixNano())}
 }
 
 func (w *world) policy() (after time.Duration) {
@@ -237,12 +237,12 @@ func (p process) Fence(ctx context.Context) error {
 	return err
 }
 
-func (p process) ProcessExited(id service.Identity) (gone bool) {
+func (p process) ProcessExited(id proc.Identity) (gone bool) {
 	p.w.with(func() { gone = p.down || p.process() != id })
 	return gone
 }
 
-func (p process) Kill(id service.Identity) error {
+func (p process) Kill(id proc.Identity) error {
 	return p.does(func() error {
 		if p.process() == id && !p.down {
 			p.w.story, p.kills = append(p.w.story, p.name+" is killed"), p.kills+1

@@ -27,10 +27,10 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -66,7 +66,7 @@ type ServiceManager interface {
 	ReadOnlyStartEnabled() bool
 	DisableReadOnlyStart() error
 	MayHaveLostRows(started time.Time) bool
-	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
+	Process(ctx context.Context, obs state.Observation) (proc.Identity, error)
 }
 
 // Repointer gives it another source; see threads.Curer.

@@ -16,10 +16,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -74,7 +74,7 @@ func (d *Dir) look() error {
 		return at("open directory", d.Path, err)
 	}
 	d.file = os.NewFile(uintptr(fd), d.Path) // by which errors name it
-	if real, err := os.Readlink(procPath(d.file)); err != nil {
+	if real, err := os.Readlink(proc.FDPath(d.file.Fd())); err != nil {
 		return fmt.Errorf("cannot resolve %s: check that /proc is mounted", d.Path) // not as if it were missing
 	} else if real != d.Path {
 		return fmt.Errorf("%s resolves to %s: the path must not contain a symbolic link", d.Path, real)
@@ -366,7 +366,3 @@ func at(op, path string, err error) error {
 	}
 	return &fs.PathError{Op: op, Path: path, Err: err}
 }
-
-// procPath names an open file for the system calls that take no descriptor, or not one that
-// was opened with O_PATH.
-func procPath(f *os.File) string { return "/proc/self/fd/" + strconv.Itoa(int(f.Fd())) }

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -170,12 +171,12 @@ func (o Owner) give(f *os.File) error {
 	if has, err := labelOf(f); err != nil || has == o.SELinuxLabel {
 		return err
 	}
-	return at("set SELinux label", f.Name(), unix.Setxattr(procPath(f), labelAttribute, []byte(o.SELinuxLabel), 0))
+	return at("set SELinux label", f.Name(), unix.Setxattr(proc.FDPath(f.Fd()), labelAttribute, []byte(o.SELinuxLabel), 0))
 }
 
 func labelOf(f *os.File) (string, error) {
 	buf := make([]byte, 4096)
-	n, err := unix.Getxattr(procPath(f), labelAttribute, buf)
+	n, err := unix.Getxattr(proc.FDPath(f.Fd()), labelAttribute, buf)
 	if errors.Is(err, unix.ENODATA) || errors.Is(err, unix.ENOTSUP) {
 		return "", nil
 	}

@@ -16,8 +16,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
+
+	"resilver/watchdog/sys/proc"
 
 	"golang.org/x/sys/unix"
 )
@@ -96,11 +97,9 @@ func HardLinked(f *os.File, st *unix.Stat_t) bool {
 	if st.Nlink != 1 {
 		return st.Nlink > 1
 	}
-	name, err := os.Readlink(procPath(int(f.Fd())))
+	name, err := os.Readlink(proc.FDPath(int(f.Fd())))
 	return err != nil || strings.HasSuffix(name, " (deleted)")
 }
-
-func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // within opens the directory of path by openFile, and in it the file, for reading.
 func within(openFile func(string, int, fs.FileMode) (*os.File, error), path string, flags int, guarded bool) (*os.File, error) {
@@ -139,7 +138,7 @@ func open(dir *os.File, name string, flags int, guarded bool) (*os.File, error) 
 		return nil, fmt.Errorf("%s is a link to a file of uid %d that users who can write to the directory may not read: remove the link", path, st.Uid)
 	}
 	// Without O_NONBLOCK it would wait for the holder of a lease, too (fcntl(2)).
-	fd, err = unix.Open(procPath(fd), flags&^unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	fd, err = unix.Open(proc.FDPath(fd), flags&^unix.O_NOFOLLOW|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if errors.Is(err, unix.ENOENT) { // which callers would take for a file that is not there
 		err = errors.New("/proc is not mounted")
 	}

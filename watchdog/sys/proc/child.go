@@ -1,0 +1,203 @@
+package proc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"runtime"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// killTimeout is how long a killed process gets to exit. One in uninterruptible sleep may take longer.
+	killTimeout = 30 * time.Second
+	// PipeGrace is the usual exec.Cmd.WaitDelay: how long output is still read from grandchildren that
+	// outlive their parent.
+	PipeGrace = 2 * time.Second
+)
+
+// ChildOptions configures Start. All fields are optional.
+type ChildOptions struct {
+	// Credential is the child's user. A child that changes its user itself loses the parent-death
+	// signal (prctl(2)).
+	Credential *syscall.Credential
+	// PrepareThread restricts the thread that forks, and so the child. The thread is not used again.
+	PrepareThread func() error
+	// OnStart runs before the child can be reaped, so its PID is valid even if it has already exited.
+	// If OnStart fails, the child is killed.
+	OnStart func(pid int) error
+	// OnExit receives the result of exec.Cmd.Wait before Done is closed. It may run before Start returns.
+	OnExit func(err error)
+}
+
+// Child is a process in its own process group. It is killed when this process dies, and the rest of its
+// group is killed when it exits.
+type Child struct {
+	PID  int
+	Done <-chan struct{} // closed once the process has been reaped
+
+	mu     sync.Mutex
+	exited bool // the PID may be reused from now on
+}
+
+// Start starts cmd as a Child and reaps it in the background.
+func Start(cmd *exec.Cmd, opts ChildOptions) (*Child, error) {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL, Credential: opts.Credential}
+	exited, err := fork(cmd, opts.PrepareThread)
+	if err != nil {
+		return nil, err
+	}
+
+	done := make(chan struct{})
+	child := &Child{PID: cmd.Process.Pid, Done: done}
+	if opts.OnStart != nil {
+		err = opts.OnStart(child.PID)
+	}
+
+	go func() {
+		defer close(done)
+
+		<-exited
+		result := child.reap(cmd)
+		if opts.OnExit != nil {
+			opts.OnExit(result)
+		}
+	}()
+
+	if err != nil {
+		return nil, errors.Join(err, child.Kill())
+	}
+	return child, nil
+}
+
+// fork starts cmd, and returns a channel that is closed once it has exited. The kernel sends the
+// parent-death signal when the forking thread ends, not the process, so that thread is kept until then.
+func fork(cmd *exec.Cmd, prepareThread func() error) (<-chan struct{}, error) {
+	started := make(chan error, 1)
+	exited := make(chan struct{})
+
+	onThread := onLockedThread
+	if prepareThread != nil {
+		onThread = OnDisposableThread
+	}
+
+	go func() {
+		defer close(exited)
+
+		err := onThread(func() error {
+			if prepareThread != nil {
+				if err := prepareThread(); err != nil {
+					return err
+				}
+			}
+			if err := cmd.Start(); err != nil {
+				return err
+			}
+
+			started <- nil
+			waitWithoutReaping(cmd.Process.Pid)
+			return nil
+		})
+		if err != nil {
+			started <- err
+		}
+	}()
+	return exited, <-started
+}
+
+func waitWithoutReaping(pid int) {
+	for {
+		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
+		if !errors.Is(err, unix.EINTR) {
+			return
+		}
+	}
+}
+
+// reap kills the rest of the process group first, while the zombie still reserves the group's ID.
+func (c *Child) reap(cmd *exec.Cmd) error {
+	c.mu.Lock()
+	c.exited = true
+	_ = syscall.Kill(-c.PID, syscall.SIGKILL)
+	c.mu.Unlock()
+
+	return cmd.Wait()
+}
+
+// Signal may be called at any time. SIGKILL goes to the whole group.
+func (c *Child) Signal(sig syscall.Signal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.exited {
+		return
+	}
+	if sig == syscall.SIGKILL {
+		_ = syscall.Kill(-c.PID, sig)
+	}
+	_ = syscall.Kill(c.PID, sig)
+}
+
+// Kill kills the child and waits until it has been reaped. It may be called more than once.
+func (c *Child) Kill() error {
+	c.Signal(syscall.SIGKILL)
+
+	select {
+	case <-c.Done:
+		return nil
+	case <-time.After(killTimeout):
+		return fmt.Errorf("process %d still exists %s after it was killed", c.PID, killTimeout)
+	}
+}
+
+// Command returns a short-lived command in its own process group, which is killed when ctx ends. Unlike a
+// Child's group, it survives a normal exit: an operator's start script leaves mysqld running in it.
+func Command(ctx context.Context, argv []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	cmd.WaitDelay = PipeGrace
+	return cmd
+}
+
+// Run runs a Command so that it is killed when this process dies. start is exec.Cmd.Start or a wrapper.
+func Run(cmd *exec.Cmd, start func(*exec.Cmd) error) error {
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+
+	return onLockedThread(func() error {
+		if err := start(cmd); err != nil {
+			return err
+		}
+		return cmd.Wait()
+	})
+}
+
+func onLockedThread(f func() error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	return f()
+}
+
+// OnDisposableThread runs f on a thread that ends with it, so that f may change the thread's user or
+// namespaces. That is never the main thread, whose user and mounts /proc shows as those of the process.
+func OnDisposableThread(f func() error) error {
+	result := make(chan error)
+	go func() {
+		runtime.LockOSThread() // a goroutine that ends locked ends its thread
+		if unix.Gettid() != unix.Getpid() {
+			result <- f()
+			return
+		}
+
+		// Occupy the main thread, so that the next goroutine gets another.
+		err := OnDisposableThread(f)
+		runtime.UnlockOSThread()
+		result <- err
+	}()
+	return <-result
+}

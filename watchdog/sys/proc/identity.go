@@ -1,0 +1,116 @@
+package proc
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// Identity distinguishes a process from all others that this host has run or will run. Its JSON form is
+// stored with the primary lease.
+type Identity struct {
+	BootID     string `json:"boot"`
+	PID        int    `json:"pid"`
+	StartTicks uint64 `json:"ticks"`
+}
+
+// Record is the other stored form of an Identity, used for backup tools and temporary servers. Earlier
+// releases read both forms, so neither can change.
+type Record struct {
+	PID   int    `json:"pid"`
+	Start string `json:"start"`
+	Boot  string `json:"boot"`
+}
+
+// RecordOf returns the Record of an existing process.
+func RecordOf(pid int) (Record, error) {
+	stat, err := ReadStat(pid)
+	if err != nil {
+		return Record{}, fmt.Errorf("read process %d: %w", pid, err)
+	}
+
+	boot, err := readBootID()
+	return Record{PID: pid, Start: strconv.FormatUint(stat.StartTicks, 10), Boot: boot}, err
+}
+
+// Identity converts the record. An empty or malformed one identifies no process.
+func (r Record) Identity() Identity {
+	ticks, err := strconv.ParseUint(r.Start, 10, 64)
+	if err != nil {
+		return Identity{}
+	}
+	return Identity{BootID: r.Boot, PID: r.PID, StartTicks: ticks}
+}
+
+// Exited reports whether the process is known to have exited. A zombie has.
+func (i Identity) Exited() bool {
+	stat, err := ReadStat(i.PID)
+	switch {
+	case i.BootID != BootID():
+		return true
+	case err != nil:
+		return IsGone(err)
+	}
+	return stat.StartTicks != i.StartTicks || stat.State == 'Z'
+}
+
+// Kill sends SIGKILL unless the process is known to have exited, and does not wait. Fencing uses it, and
+// must kill when in doubt.
+func (i Identity) Kill() error {
+	handle, err := Open(i.PID)
+	defer handle.Close()
+
+	// Check after opening: otherwise the PID could be reused in between.
+	if i.Exited() {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return handle.Signal(unix.SIGKILL)
+}
+
+// Find opens the process only if it is certainly the identified one, and never process 1. It also finds
+// a zombie, whose other threads may still be writing.
+func (i Identity) Find() (handle Handle, found bool, err error) {
+	if i.PID <= 1 {
+		return Handle{}, false, nil
+	}
+	boot, err := readBootID()
+	if err != nil || boot != i.BootID {
+		return Handle{}, false, err
+	}
+
+	handle, err = Open(i.PID)
+	if errors.Is(err, unix.ESRCH) {
+		return Handle{}, false, nil
+	}
+	if err != nil {
+		return Handle{}, false, err
+	}
+
+	// Check after opening: otherwise the PID could be reused in between.
+	stat, err := ReadStat(i.PID)
+	if err == nil && stat.StartTicks == i.StartTicks {
+		return handle, true, nil
+	}
+
+	_ = handle.Close()
+	if err != nil && !IsGone(err) {
+		return Handle{}, false, fmt.Errorf("read process %d: %w", i.PID, err)
+	}
+	return Handle{}, false, nil
+}
+
+// KillAndWait kills the process if Find finds it, and waits until it has exited.
+func (i Identity) KillAndWait() (found bool, err error) {
+	handle, found, err := i.Find()
+	if !found {
+		return false, err
+	}
+	defer handle.Close()
+
+	return true, handle.KillAndWait()
+}
