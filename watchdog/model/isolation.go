@@ -14,8 +14,8 @@ import (
 // leader's silence for up to 12 s, and may need a second round to elect another;
 // a node that no member answers has no election to wait for, only restarts.
 const (
-	electionMax = 20 * time.Second
-	aloneMax    = 3 * time.Second
+	electionGracePeriod = 20 * time.Second
+	aloneGracePeriod    = 3 * time.Second
 )
 
 // Isolation is what a node knows of the others while it is out of touch with its group.
@@ -47,10 +47,10 @@ func IsolationOf(v state.View, l LeaseState, now time.Time) *Isolation {
 			}
 		}
 	}
-	patience := electionMax
+	patience := electionGracePeriod
 	switch alone := len(c.Reachable) == 0 && len(c.Unreachable) > 0; {
 	case alone:
-		patience, c.Since = aloneMax, earlier(l.LeaderLastSeen, gone)
+		patience, c.Since = aloneGracePeriod, earlier(l.LeaderLastSeen, gone)
 	case !l.Quorum:
 		c.Since = l.LeaderLastSeen
 	}

@@ -13,13 +13,13 @@ import (
 // them. The newest may still be open.
 type RemedyHistory []Record
 
-// maxCures bounds what is kept.
-const maxCures = 20
+// maxRemedyRecords bounds what is kept.
+const maxRemedyRecords = 20
 
 // WithAttempt notes a try. Tries of one rung against one fault are one record.
 func (c RemedyHistory) WithAttempt(node string, r state.Remedy, cause state.Cause, err error, now time.Time) RemedyHistory {
 	if len(c) == 0 || c[0].Outcome != "" || c[0].Method != string(r) {
-		c = slices.Insert(c.ended(Failed, "", now), 0, Record{
+		c = slices.Insert(c.finishLatest(Failed, "", now), 0, Record{
 			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: state.TriggerAuto, By: "resilver",
 			Cause:  cause,
 			Method: string(r), Started: state.StampOf(now), NotAttempted: true,
@@ -28,11 +28,11 @@ func (c RemedyHistory) WithAttempt(node string, r state.Remedy, cause state.Caus
 	if c[0].Error = ""; err != nil {
 		c[0].Error = err.Error()
 	}
-	return c[:min(len(c), maxCures)]
+	return c[:min(len(c), maxRemedyRecords)]
 }
 
-// ended closes the newest record, where it is open.
-func (c RemedyHistory) ended(r Result, why string, now time.Time) RemedyHistory {
+// finishLatest closes the newest record, where it is open.
+func (c RemedyHistory) finishLatest(r Result, why string, now time.Time) RemedyHistory {
 	if len(c) == 0 || c[0].Outcome != "" {
 		return c
 	}
@@ -51,13 +51,13 @@ func (c RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
 	case len(c) == 0 || c[0].Outcome != "":
 		return c
 	case s.Replicates():
-		return c.ended(Healed, "", now)
+		return c.finishLatest(Healed, "", now)
 	case c[0].Method == string(state.RemedyRepoint) && now.Sub(c[0].Started.Time) < RepointRetryDelay: // it was seen while its source was changed
 		return c
 	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Escalation.Remedy) == c[0].Method:
 		return c
 	}
-	return c.ended(Failed, state.OneLine(s.Describe().Detail), now)
+	return c.finishLatest(Failed, state.OneLine(s.Describe().Detail), now)
 }
 
 // Remediator carries out cures that need no copy: package healing/topology/replication.

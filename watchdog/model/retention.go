@@ -41,14 +41,14 @@ func PurgeDeadline(first, last BinlogNeed) time.Time {
 	return last.At.Add(time.Duration(float64(left) / loses))
 }
 
-// mostPurges is how many nodes a report names: it must fit into a packet.
-const mostPurges = 6
+// maxReportedPurges is how many nodes a report names: it must fit into a packet.
+const maxReportedPurges = 6
 
 // EarliestPurges are those of at that come first, as a report tells them; nil for none.
 func EarliestPurges(at map[string]time.Time) map[string]state.Stamp {
 	var out map[string]state.Stamp
 	nodes := slices.SortedFunc(maps.Keys(at), func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), cmp.Compare(a, b)) })
-	for _, node := range nodes[:min(len(nodes), mostPurges)] {
+	for _, node := range nodes[:min(len(nodes), maxReportedPurges)] {
 		if out == nil {
 			out = map[string]state.Stamp{}
 		}

@@ -14,7 +14,7 @@ func TestSoonestPurges(t *testing.T) {
 		all[fmt.Sprintf("db%d", i)] = now.Add(time.Duration(20-i) * time.Hour)
 	}
 	got := EarliestPurges(all)
-	if len(got) != mostPurges || got["db19"].IsZero() || !got["db1"].IsZero() {
+	if len(got) != maxReportedPurges || got["db19"].IsZero() || !got["db1"].IsZero() {
 		t.Errorf("%v", got)
 	}
 	if got := EarliestPurges(nil); got != nil {

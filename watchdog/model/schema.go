@@ -86,15 +86,15 @@ func (s SchemaSnapshot) Stable(later SchemaSnapshot) SchemaSnapshot {
 func (s SchemaSnapshot) Missing(there SchemaSnapshot) []string {
 	alike := s.Flavor == there.Flavor && s.VersionNumber/100 == there.VersionNumber/100
 	var out []string
-	paired := s.paired(there, alike)
+	paired := s.matchUnnamedKeys(there, alike)
 	for d, hash := range s.Hashes {
 		has, ok := there.Hashes[d]
-		if s.unnamed(d) {
+		if s.isUnnamedKey(d) {
 			has, ok = hash, paired[d]
 		}
 		switch {
 		case slices.Contains(s.BinlogIgnoreDB, d.Schema), len(s.BinlogDoDB) > 0 && !slices.Contains(s.BinlogDoDB, d.Schema):
-		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.said(d, there):
+		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.parentMissing(d, there):
 		case ok:
 			out = append(out, d.String()+" has a different definition")
 		default:
@@ -105,18 +105,18 @@ func (s SchemaSnapshot) Missing(there SchemaSnapshot) []string {
 	return out
 }
 
-// madeUp is what MariaDB calls a foreign key that was given no name: TABLE_ibfk_N, and from
+// generatedKeyName is what MariaDB calls a foreign key that was given no name: TABLE_ibfk_N, and from
 // 12.1 on N. Older names stay in an upgrade, and from then on when their table is renamed,
 // so servers of one series differ too.
-var madeUp = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
+var generatedKeyName = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
 
-func (s SchemaSnapshot) unnamed(d SchemaObject) bool {
-	return s.Flavor == "mariadb" && d.Kind == "constraint" && madeUp.MatchString(d.Name)
+func (s SchemaSnapshot) isUnnamedKey(d SchemaObject) bool {
+	return s.Flavor == "mariadb" && d.Kind == "constraint" && generatedKeyName.MatchString(d.Name)
 }
 
-// paired are the foreign keys without a name for each of which the same table has one there.
+// matchUnnamedKeys are the foreign keys without a name for each of which the same table has one there.
 // The closest are paired first, so that the one that is left over is the one that is missing.
-func (s SchemaSnapshot) paired(there SchemaSnapshot, alike bool) map[SchemaObject]bool {
+func (s SchemaSnapshot) matchUnnamedKeys(there SchemaSnapshot, alike bool) map[SchemaObject]bool {
 	out, theirs := map[SchemaObject]bool{}, there.unnamedKeys()
 	for table, keys := range s.unnamedKeys() {
 		left := theirs[table]
@@ -139,7 +139,7 @@ func (s SchemaSnapshot) paired(there SchemaSnapshot, alike bool) map[SchemaObjec
 func (s SchemaSnapshot) unnamedKeys() map[[2]string][]SchemaObject {
 	out := map[[2]string][]SchemaObject{}
 	for d := range s.Hashes {
-		if table := [2]string{d.Schema, d.Table}; s.unnamed(d) {
+		if table := [2]string{d.Schema, d.Table}; s.isUnnamedKey(d) {
 			out[table] = append(out[table], d)
 		}
 	}
@@ -149,9 +149,9 @@ func (s SchemaSnapshot) unnamedKeys() map[[2]string][]SchemaObject {
 	return out
 }
 
-// said says that the schema or table that a definition belongs to is missing as
+// parentMissing says that the schema or table that a definition belongs to is missing as
 // well, and stands for it.
-func (s SchemaSnapshot) said(d SchemaObject, there SchemaSnapshot) bool {
+func (s SchemaSnapshot) parentMissing(d SchemaObject, there SchemaSnapshot) bool {
 	schema, table := SchemaObject{Kind: "schema", Schema: d.Schema}, SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Table}
 	for _, owner := range []SchemaObject{schema, table} {
 		_, here := s.Hashes[owner]

@@ -60,8 +60,8 @@ type RebuildRequest struct {
 	Override []string // ids of overridable guards that may fail
 }
 
-// method is the wished method, else the first that fits; empty for none.
-func (in Input) method() string {
+// cloneMethod is the wished method, else the first that fits; empty for none.
+func (in Input) cloneMethod() string {
 	fit := in.Facts.Methods
 	switch {
 	case slices.Contains(fit, in.Method):
@@ -82,86 +82,86 @@ func Decide(in Input, now time.Time) model.Decision {
 		return decideRollback(in, now)
 	}
 	ownRole := in.LocalRole()
-	d := model.Decision{Remedy: rungFor(in)}
-	d.Donors = judgeDonors(in, ownRole, now)
+	d := model.Decision{Remedy: chooseRemedy(in)}
+	d.Donors = rankDonors(in, ownRole, now)
 	if len(d.Donors) > 0 && d.Donors[0].Eligible {
 		d.Donor = d.Donors[0].Name
 	}
 	if in.Facts != nil {
-		d.Method, d.Bytes, d.FullyEvaluated, d.Warnings = in.method(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
-		d.Unlogged, d.HasErrant = in.unloggedAt(ownRole.Primary), in.Facts.own()
-		d.AlreadyHasRows = in.already() && len(systemic(in, now)) > 0
-		if d.RepairRows, d.CopyReason = in.repairs(); d.CopyReason != "" {
+		d.Method, d.Bytes, d.FullyEvaluated, d.Warnings = in.cloneMethod(), in.Facts.DataBytes, true, in.warnings(ownRole.Primary, now)
+		d.Unlogged, d.HasErrant = in.unloggedCondition(ownRole.Primary), in.Facts.hasErrant()
+		d.AlreadyHasRows = in.rowsAlreadyMatch() && len(systemicPeers(in, now)) > 0
+		if d.RepairRows, d.CopyReason = in.canRepairRows(); d.CopyReason != "" {
 			d.Warnings = append(d.Warnings, "a full rebuild is needed because row repair is not possible: "+d.CopyReason)
 		}
 		var why string
-		if d.Flashback, why = in.rewinds(); why != "" {
+		if d.Flashback, why = in.canFlashback(); why != "" {
 			d.Warnings = append(d.Warnings, "a full rebuild is needed: "+why)
 		}
 	}
-	g := guards{in: in, now: now, ownRole: ownRole}
+	g := evaluator{in: in, now: now, localRole: ownRole}
 	if (d.Remedy.Lightweight() || d.Remedy == state.RemedyRepoint) && ownRole.Role != state.RolePrimary {
-		if g.mild(); d.Remedy == state.RemedyRepoint {
-			g.follows()
+		if g.checkLightweightRemedy(); d.Remedy == state.RemedyRepoint {
+			g.checkRepoint()
 		}
-		d.Guards, d.Donors, d.Donor = g.out, nil, ""
+		d.Guards, d.Donors, d.Donor = g.results, nil, ""
 		d.WouldAct = len(model.Failing(d.Guards)) == 0
 		return d
 	}
 	if ownRole.Role == state.RolePrimary {
-		g.role() // which refuses: nothing else matters
-		d.Guards = g.out
+		g.checkRole() // which refuses: nothing else matters
+		d.Guards = g.results
 		return d
 	}
-	g.settings()
+	g.checkSettings()
 	switch {
 	case in.Drill:
-		g.role()
-		g.drill()
+		g.checkRole()
+		g.checkDrill()
 	case !in.Provision: // guard provision replaces both
-		g.role()
-		g.fault()
+		g.checkRole()
+		g.checkFault()
 	}
-	g.cluster()
-	g.bounds()
-	g.server()
-	if in.Facts == nil || in.Facts.known() {
-		g.donors(d.Donors)
-		g.facts()
+	g.checkCluster()
+	g.checkLimits()
+	g.checkServer()
+	if in.Facts == nil || in.Facts.serverKnown() {
+		g.checkDonors(d.Donors)
+		g.checkFacts()
 	}
-	g.wipesFirst(d.Donors)
-	g.provisions()
-	d.Guards = overridden(g.out, in.Overrides())
+	g.checkWipeFirst(d.Donors)
+	g.checkProvision()
+	d.Guards = applyOverrides(g.results, in.Overrides())
 	switch { // no lease is without a donor
 	case d.RepairRows:
-		d.Guards, d.Donor = spared(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
+		d.Guards, d.Donor = waiveCopyGuards(d.Guards, "for row repair"), cmp.Or(d.Donor, ownRole.Primary)
 	case d.Flashback:
 		but := []string{"service", "source-account"}
 		if in.Facts.Self.Flavor == "mysql" { // which is started anew
 			but = append(but, "server-id")
 		}
-		if in.wantsProof() != "" {
+		if in.drillRequiredReason() != "" {
 			but = append(but, "versions")
 		}
-		d.Guards, d.Donor = spared(d.Guards, "without a clone", but...), cmp.Or(d.Donor, ownRole.Primary)
+		d.Guards, d.Donor = waiveCopyGuards(d.Guards, "without a clone", but...), cmp.Or(d.Donor, ownRole.Primary)
 	}
 	d.WouldAct = d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
 	return d
 }
 
-func rungFor(in Input) state.Remedy {
+func chooseRemedy(in Input) state.Remedy {
 	switch {
 	case in.AvoidsCopy() && in.Wiped == nil && (in.Manual || in.State.Escalation.Remedy == state.RemedyRepoint):
-		return in.wayBack()
+		return in.rejoinRemedy()
 	case in.Manual || in.Drill || in.Wiped != nil:
 		return state.RemedyRebuild
 	}
 	return in.State.Escalation.Remedy
 }
 
-// overridden lets the overridable guards of ids pass; the reason keeps what they
+// applyOverrides lets the overridable guards of ids pass; the reason keeps what they
 // found.
-func overridden(gs []model.Guard, ids []string) []model.Guard {
+func applyOverrides(gs []model.Guard, ids []string) []model.Guard {
 	for i := range gs {
 		g := &gs[i]
 		if g.Verdict != model.Pass && g.Overridable && slices.Contains(ids, g.ID) {
@@ -172,26 +172,26 @@ func overridden(gs []model.Guard, ids []string) []model.Guard {
 	return gs
 }
 
-// asksFirst says that the servers may know more of a fault that several replicas have.
-func (in Input) asksFirst() bool {
-	return in.Facts == nil && !in.UpstreamFault && (in.State.MainCondition().Is(state.RowFault) || in.unlogged())
+// systemicNeedsFacts says that the servers may know more of a fault that several replicas have.
+func (in Input) systemicNeedsFacts() bool {
+	return in.Facts == nil && !in.UpstreamFault && (in.State.MainCondition().Is(state.RowFault) || in.lacksUnloggedTransactions())
 }
 
-// already says that the primary has come to what this replica had all the time: whoever brings
+// rowsAlreadyMatch says that the primary has come to what this replica had all the time: whoever brings
 // back there what was lost, or removes what was too much, stops all replicas alike, and nothing
 // upstream is wrong. That holds for the repair of these rows, and for no copy.
-func (in Input) already() bool {
-	repairs, _ := in.repairs()
+func (in Input) rowsAlreadyMatch() bool {
+	repairs, _ := in.canRepairRows()
 	return repairs && in.Facts.AlreadyHasRows
 }
 
-// systemic names the other replicas that diverged within the window around
+// systemicPeers names the other replicas that diverged within the window around
 // this node's own fault, or at the same transaction: one cause upstream, which
 // no rebuild cures, however long ago it was. A purged replica is alone with
 // its fault.
-func systemic(in Input, now time.Time) []string {
+func systemicPeers(in Input, now time.Time) []string {
 	own := in.State.Divergence()
-	if own.ID == "" || in.asksFirst() {
+	if own.ID == "" || in.systemicNeedsFacts() {
 		return nil // or servers may say more
 	}
 	mine := own.Since.Time
@@ -256,6 +256,6 @@ func LocalRoleOf(v state.View, w RebuildRequest, p Policy) state.RoleVerdict {
 	if !w.Provision {
 		return s
 	}
-	primary, why := primaryBeside(v, p)
+	primary, why := primaryForProvisioning(v, p)
 	return state.RoleVerdict{Role: state.RoleUnknown, Primary: primary, Why: why}
 }

@@ -11,20 +11,20 @@ import (
 	"resilver/watchdog/state"
 )
 
-// judgeDonors says of every other node whether it can be copied from, best
+// rankDonors says of every other node whether it can be copied from, best
 // first; where the operator chose one, of that alone, by the same rules. One that
 // is left alone for an earlier fault serves where an operator asks for the
 // rebuild and no other fits.
-func judgeDonors(in Input, ownRole state.RoleVerdict, now time.Time) []model.Candidate {
-	out := judgeAll(in, ownRole, now, true)
+func rankDonors(in Input, ownRole state.RoleVerdict, now time.Time) []model.Candidate {
+	out := evaluateDonors(in, ownRole, now, true)
 	if in.Manual && !slices.ContainsFunc(out, func(c model.Candidate) bool { return c.Eligible }) {
-		out = judgeAll(in, ownRole, now, false)
+		out = evaluateDonors(in, ownRole, now, false)
 	}
 	return out
 }
 
-// judgeAll judges them; faults says that earlier ones count.
-func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) []model.Candidate {
+// evaluateDonors judges them; faults says that earlier ones count.
+func evaluateDonors(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) []model.Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
 		for _, d := range in.Facts.Donors {
@@ -38,11 +38,11 @@ func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) [
 		}
 		w := donorEvaluation{in: in, now: now, primary: ownRole.Primary}
 		if faults && in.From != name {
-			w.earlier(name)
+			w.checkBackoff(name)
 		}
-		out = append(out, w.judge(in.View.Nodes[name], facts[name]))
+		out = append(out, w.evaluate(in.View.Nodes[name], facts[name]))
 	}
-	demotePrimary(in, out, ownRole.Primary)
+	applyPrimaryDonorPolicy(in, out, ownRole.Primary)
 	sort.SliceStable(out, func(i, j int) bool {
 		if out[i].Eligible != out[j].Eligible {
 			return out[i].Eligible
@@ -52,9 +52,9 @@ func judgeAll(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) [
 	return out
 }
 
-// demotePrimary applies donor.primary: the primary is no donor while a
+// applyPrimaryDonorPolicy applies donor.primary: the primary is no donor while a
 // replica fits, or merely has to be waited for, which nobody does for ever.
-func demotePrimary(in Input, cs []model.Candidate, primary string) {
+func applyPrimaryDonorPolicy(in Input, cs []model.Candidate, primary string) {
 	replica := ""
 	for _, c := range cs {
 		if c.Name != primary && (c.Eligible || c.TemporarilyIneligible && !in.DonorWaitExpired) {
@@ -76,8 +76,8 @@ func demotePrimary(in Input, cs []model.Candidate, primary string) {
 	}
 }
 
-// backuping says what the lease has the node do, empty for nothing.
-func backuping(l model.LeaseState, node string) string {
+// busyReason says what the lease has the node do, empty for nothing.
+func busyReason(l model.LeaseState, node string) string {
 	switch {
 	case l.Lease == nil:
 		return ""
@@ -89,13 +89,13 @@ func backuping(l model.LeaseState, node string) string {
 	return ""
 }
 
-// begunBytes is from when on a copy had begun: to log in takes some, too.
-const begunBytes = 1 << 20
+// cloneStartedBytes is from when on a copy had begun: to log in takes some, too.
+const cloneStartedBytes = 1 << 20
 
-// leftAlone is until when a donor is not copied from, and why: for half an hour after a copy that came
+// donorBackoff is until when a donor is not copied from, and why: for half an hour after a copy that came
 // to nothing by its fault, for a minute where that passes by itself, and twice as long with each in a
 // row. A copy of it that was good since clears it.
-func leftAlone(history []model.Record, donor string) (until time.Time, why string) {
+func donorBackoff(history []model.Record, donor string) (until time.Time, why string) {
 	inRow := 0
 	for _, r := range slices.Backward(history) { // the oldest first
 		alone, longest := 30*time.Minute, 24*time.Hour
@@ -104,7 +104,7 @@ func leftAlone(history []model.Record, donor string) (until time.Time, why strin
 			continue
 		case r.Outcome == model.Healed || r.Outcome == model.Passed:
 			until, why, inRow = time.Time{}, "", 0
-		case r.DonorFaultTransient && r.Bytes >= begunBytes: // the copy itself may be what ends its server
+		case r.DonorFaultTransient && r.Bytes >= cloneStartedBytes: // the copy itself may be what ends its server
 			alone = time.Minute
 		case r.DonorFaultTransient:
 			alone, longest = time.Minute, 10*time.Minute
@@ -120,10 +120,10 @@ func leftAlone(history []model.Record, donor string) (until time.Time, why strin
 	return until, why
 }
 
-// failedLast says that this node's last rebuild failed with that donor: any
+// lastRebuildFailedWith says that this node's last rebuild failed with that donor: any
 // other that fits comes first then. Drills say nothing here, neither one that
 // failed nor one that passed since.
-func failedLast(in Input, donor string) bool {
+func lastRebuildFailedWith(in Input, donor string) bool {
 	for _, r := range in.Lease.History {
 		if r.Node == in.View.Self && !r.Ended.IsZero() && model.IsRebuildTrigger(r.Trigger) && r.Trigger != state.TriggerScan {
 			return r.Donor == donor && r.Outcome == model.Failed

@@ -19,12 +19,12 @@ func DrillBlocker(v state.View, fresh time.Duration) string {
 	if s := self.ReportedState(); !s.Replicates() {
 		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", v.Self, cmp.Or(string(self.Class), "not diagnosed yet"))
 	}
-	return needsLease(v)
+	return leaseNeededReason(v)
 }
 
-// needsLease names a node that may need the lease for a rebuild, empty for none;
+// leaseNeededReason names a node that may need the lease for a rebuild, empty for none;
 // this one does not count where it is being rebuilt.
-func needsLease(v state.View) string {
+func leaseNeededReason(v state.View) string {
 	for _, name := range v.Names() {
 		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
 			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, n.Class)
@@ -33,8 +33,8 @@ func needsLease(v state.View) string {
 	return ""
 }
 
-// drill replaces the guards about the fault.
-func (g *guards) drill() {
+// checkDrill replaces the guards about the fault.
+func (g *evaluator) checkDrill() {
 	why := DrillBlocker(g.in.View, g.in.Policy.MaxReportAge)
-	g.add("drill", why == "", orText(why), why)
+	g.require("drill", why == "", textOrNone(why), why)
 }

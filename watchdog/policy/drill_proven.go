@@ -1,8 +1,8 @@
 package policy
 
-// wantsProof says what a drill has to show before anything is done by itself that copies
+// drillRequiredReason says what a drill has to show before anything is done by itself that copies
 // data or takes them back; empty for nothing.
-func (in Input) wantsProof() string {
+func (in Input) drillRequiredReason() string {
 	what, waits := in.Facts.VerifiedSeries.UnverifiedReason(&in.Facts.Self)
 	if !waits || in.Manual || in.Drill || in.Wiped != nil {
 		return ""

@@ -8,28 +8,28 @@ import (
 	"resilver/watchdog/state"
 )
 
-// errant are the transactions that only this node has, with what they do where
+// describeErrant are the transactions that only this node has, with what they do where
 // that is known; empty for none.
-func (f *Facts) errant() string {
+func (f *Facts) describeErrant() string {
 	if s := f.ErrantTransactions; s.GTIDs != "" && s.Err == "" && (f.Errant.Problem == s.GTIDs || f.Errant.Problem == "" && s.Discardable()) {
 		return s.Describe()
 	}
 	return f.Errant.Problem
 }
 
-// onlyHere: guard errant where nothing is archived. Transactions without data
+// checkNoErrantData: guard errant where nothing is archived. Transactions without data
 // are no obstacle.
-func (g *guards) onlyHere() {
+func (g *evaluator) checkNoErrantData() {
 	f := g.in.Facts
-	guard := g.answer("errant", f.Errant)
+	guard := g.fromResult("errant", f.Errant)
 	if guard.Verdict == model.Unknown || f.ErrantTransactions.GTIDs == "" {
 		return
 	}
 	if guard.Verdict == model.Pass {
-		guard.Value = f.errant()
+		guard.Value = f.describeErrant()
 		return
 	}
-	guard.Reason = g.node() + " has errant transactions: " + f.errant()
+	guard.Reason = g.node() + " has errant transactions: " + f.describeErrant()
 	switch {
 	case f.ErrantTransactions.Err != "":
 		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + f.ErrantTransactions.Err
@@ -37,16 +37,16 @@ func (g *guards) onlyHere() {
 		guard.Reason += "; " + f.ErrantTransactions.BlockReason
 		guard.Hint = cmp.Or(f.ErrantTransactions.Hint, guard.Hint)
 	case g.in.Rejoin:
-		guard.Hint = RejoinHint(g.node(), g.ownRole.Primary)
+		guard.Hint = RejoinHint(g.node(), g.localRole.Primary)
 	case g.in.Rollback:
 		guard.Hint = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
 	}
 }
 
-// curable says that a copy cures the fault. An applier that stands behind a
+// fixableByRebuild says that a copy cures the fault. An applier that stands behind a
 // transaction of this server's own is cured by one only where such transactions
 // were found, so that guard errant judges them; else more is wrong than is known.
-func (g *guards) curable() bool {
+func (g *evaluator) fixableByRebuild() bool {
 	s, f := g.in.State, g.in.Facts
 	if g.in.Rejoin {
 		return true
@@ -54,10 +54,10 @@ func (g *guards) curable() bool {
 	if s.Fault().ID != state.StoppedByErrant || f == nil || f.Errant.UnknownReason() != "" {
 		return s.Escalation.Remedy == state.RemedyRebuild
 	}
-	return f.errant() != ""
+	return f.describeErrant() != ""
 }
 
-const noneErrant = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
+const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
 
 // RejoinHint is the advice for a node that errant transactions keep from rejoining.
 func RejoinHint(node, primary string) string {

@@ -3,12 +3,12 @@ package policy
 // The tests are in package policy_test, because their fixtures in policytest import this package.
 
 const (
-	BegunBytes         = begunBytes
-	AtPlanAndPreflight = first
+	BegunBytes         = cloneStartedBytes
+	AtPlanAndPreflight = atStart
 )
 
 var (
 	GuardTable = guardTable
-	Systemic   = systemic
-	Unlinked   = unlinked
+	Systemic   = systemicPeers
+	Unlinked   = replaceLinks
 )

@@ -21,7 +21,7 @@ type Facts struct {
 	PrimaryErr         string
 	Errant             CheckResult              // GTIDs of this node that the primary does not have
 	ErrantTransactions model.ErrantTransactions // what these do, and those without data
-	Unlogged           CheckResult              // what the primary can give to no replica, and this node lacks: see Input.unlogged
+	Unlogged           CheckResult              // what the primary can give to no replica, and this node lacks: see Input.lacksUnloggedTransactions
 	Archive            CheckResult              // why these cannot be archived; asked only where the policy is to
 	LocalObjects       LocalObjects             // what was made by SQL here alone
 	Quarantined        QuarantinedDatadir       // what a rollback would go back to; asked for one alone
@@ -88,18 +88,18 @@ func (a CheckResult) UnknownReason() string {
 
 // namedCheck is what an Answer is about.
 type namedCheck struct {
-	what string
+	name string
 	CheckResult
 }
 
-// obstacle is the first that is found or not known, empty where there is none.
-func obstacle(topics ...namedCheck) (why string, known bool) {
+// firstProblem is the first that is found or not known, empty where there is none.
+func firstProblem(topics ...namedCheck) (why string, known bool) {
 	for _, t := range topics {
 		if open := t.UnknownReason(); open != "" {
-			return fmt.Sprintf("the check for %q was inconclusive: %s", t.what, open), false
+			return fmt.Sprintf("the check for %q was inconclusive: %s", t.name, open), false
 		}
 		if t.Problem != "" {
-			return t.what + ": " + t.Problem, true
+			return t.name + ": " + t.Problem, true
 		}
 	}
 	return "", true
@@ -116,8 +116,8 @@ type DownServer struct {
 	StopCauseUnknown bool
 }
 
-// known says that there are facts of this node's own server.
-func (f *Facts) known() bool {
+// serverKnown says that there are facts of this node's own server.
+func (f *Facts) serverKnown() bool {
 	return f.Down == nil || f.Down.Dead.UnknownReason() == "" && f.Down.Dead.Problem == ""
 }
 
@@ -128,7 +128,7 @@ func (in Input) warnings(primary string, now time.Time) (out []string) {
 	if f.Down != nil {
 		source = nil // as it was last seen
 	}
-	if c := cmp.Or(in.unloggedAt(primary), PurgeWarning(model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge), in.State, source, now)); c.ID != "" {
+	if c := cmp.Or(in.unloggedCondition(primary), PurgeWarning(model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge), in.State, source, now)); c.ID != "" {
 		out = append(out, c.Detail())
 	}
 	if f.Extensions.Err != "" {

@@ -40,7 +40,7 @@ func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time
 	}
 	lacks := func(name string) bool { n := v.Nodes[name]; return n.Fresh(fresh) && n.NoData }
 	starts := func(name string) bool { n := v.Nodes[name]; return n.ReportedState().Has(state.Starting) }
-	silent := silentOf(v, l, fresh)
+	silent := unreachableNodes(v, l, fresh)
 	switch has := v.NamesWhere(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
 	case len(leaders) > 1:
 		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(leaders, ", "))
@@ -53,9 +53,9 @@ func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time
 	case len(has) > 0:
 		return wait("%[1]s may have the data but is not the primary yet; if this persists, run `resilver status` on %[1]s to see why", strings.Join(has, ", "))
 	case len(silent)+len(unheard) > 0:
-		return wait("the database is initialized once all nodes are up: %s", notYet(silent, unheard, l))
+		return wait("the database is initialized once all nodes are up: %s", describeMissingNodes(silent, unheard, l))
 	case !l.Quorum || len(l.Members) == 0 || !slices.Contains(l.Members, v.Self):
-		return wait(noGroup)
+		return wait(reasonRaftForming)
 	case !lacks(v.Self):
 		return wait("%s already has data", v.Self)
 	}
@@ -71,7 +71,7 @@ func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time
 // none, as it would wait like this one. Which of several are wanted only a person knows.
 func AdoptionOf(v state.View, l model.LeaseState, unheard []string, fresh time.Duration) FirstStart {
 	leaders := slices.DeleteFunc(v.WritablePrimaries(fresh), func(name string) bool { return name == v.Self })
-	silent := silentOf(v, l, fresh)
+	silent := unreachableNodes(v, l, fresh)
 	rivals := v.NamesWhere(func(name string, n state.NodeView) bool {
 		return name != v.Self && n.Fresh(fresh) && !n.NoData && !n.Reachable
 	})
@@ -87,20 +87,20 @@ func AdoptionOf(v state.View, l model.LeaseState, unheard []string, fresh time.D
 			"Choose one node, empty the datadirs of the others (run `find /var/lib/mysql -mindepth 1 -delete` in their containers) and restart those containers. "+
 			"Note that Docker copies the image's datadir into every new volume", strings.Join(rivals, ", "))}
 	case len(silent)+len(unheard) > 0:
-		return FirstStart{state.RoleUnknown, "the cluster adopts the data of " + v.Self + " once all nodes are up and no other has data: " + notYet(silent, unheard, l)}
+		return FirstStart{state.RoleUnknown, "the cluster adopts the data of " + v.Self + " once all nodes are up and no other has data: " + describeMissingNodes(silent, unheard, l)}
 	case !l.Quorum || !slices.Contains(l.Members, v.Self):
-		return FirstStart{state.RoleUnknown, noGroup}
+		return FirstStart{state.RoleUnknown, reasonRaftForming}
 	}
 	return FirstStart{state.RolePrimary, "no other node has pre-existing data"}
 }
 
-// noGroup lasts where a node that is left belongs to a group whose majority is lost.
-const noGroup = "the sidecars are forming the Raft cluster, which takes a few seconds. If this persists, most nodes of an earlier cluster have lost their state_dir or are permanently gone: " +
+// reasonRaftForming lasts where a node that is left belongs to a group whose majority is lost.
+const reasonRaftForming = "the sidecars are forming the Raft cluster, which takes a few seconds. If this persists, most nodes of an earlier cluster have lost their state_dir or are permanently gone: " +
 	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
-// silentOf are the nodes that say nothing now, those among them that were never heard but are
+// unreachableNodes are the nodes that say nothing now, those among them that were never heard but are
 // members of the group.
-func silentOf(v state.View, l model.LeaseState, fresh time.Duration) []string {
+func unreachableNodes(v state.View, l model.LeaseState, fresh time.Duration) []string {
 	silent := v.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(fresh) })
 	for _, member := range l.Members {
 		if _, known := v.Nodes[member]; !known {
@@ -110,9 +110,9 @@ func silentOf(v state.View, l model.LeaseState, fresh time.Duration) []string {
 	return silent
 }
 
-// notYet names the nodes that are waited for, and what ends that where one is lost for good: a
+// describeMissingNodes names the nodes that are waited for, and what ends that where one is lost for good: a
 // member is taken out of the group, and any other out of the list that has it.
-func notYet(silent, unheard []string, l model.LeaseState) string {
+func describeMissingNodes(silent, unheard []string, l model.LeaseState) string {
 	way := "remove it from RESILVER_CLUSTER_JOIN on all other nodes and restart them"
 	if i := slices.IndexFunc(silent, func(name string) bool { return slices.Contains(l.Members, name) }); i >= 0 {
 		way = "run `resilver node remove " + quote.Shell(silent[i]) + "`"

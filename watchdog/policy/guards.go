@@ -11,58 +11,58 @@ import (
 	"resilver/watchdog/state"
 )
 
-// guards collects the verdicts of one decision.
-type guards struct {
-	in      Input
-	now     time.Time
-	ownRole state.RoleVerdict
-	out     []model.Guard
+// evaluator collects the verdicts of one decision.
+type evaluator struct {
+	in        Input
+	now       time.Time
+	localRole state.RoleVerdict
+	results   []model.Guard
 }
 
 // node is the name of the node being checked.
-func (g *guards) node() string { return g.in.View.Self }
+func (g *evaluator) node() string { return g.in.View.Self }
 
-// add returns the guard, so that a decision can say more exactly what it wants,
+// require returns the guard, so that a decision can say more exactly what it wants,
 // or what ends a refusal.
-func (g *guards) add(id string, ok bool, value, reason string) *model.Guard {
+func (g *evaluator) require(id string, ok bool, value, reason string) *model.Guard {
 	if ok {
 		return g.pass(id, value)
 	}
-	return g.put(id, model.Fail, value, reason)
+	return g.record(id, model.Fail, value, reason)
 }
 
-func (g *guards) pass(id, value string) *model.Guard { return g.put(id, model.Pass, value, "") }
+func (g *evaluator) pass(id, value string) *model.Guard { return g.record(id, model.Pass, value, "") }
 
-func (g *guards) unknown(id, reason string) *model.Guard {
-	return g.put(id, model.Unknown, "unknown", reason)
+func (g *evaluator) unknown(id, reason string) *model.Guard {
+	return g.record(id, model.Unknown, "unknown", reason)
 }
 
-func (g *guards) put(id string, v model.Verdict, value, reason string) *model.Guard {
+func (g *evaluator) record(id string, v model.Verdict, value, reason string) *model.Guard {
 	row := SpecOf(id)
 	cure := ""
 	if v != model.Pass {
 		cure = GuardHintForNode(id, g.node())
 	}
-	g.out = append(g.out, model.Guard{id, v, value, row.Want, reason, row.Overridable, cure})
-	return &g.out[len(g.out)-1]
+	g.results = append(g.results, model.Guard{id, v, value, row.Want, reason, row.Overridable, cure})
+	return &g.results[len(g.results)-1]
 }
 
-// answer turns an Answer into a guard: its text is the obstacle.
-func (g *guards) answer(id string, a CheckResult) *model.Guard {
+// fromResult turns an Answer into a guard: its text is the obstacle.
+func (g *evaluator) fromResult(id string, a CheckResult) *model.Guard {
 	if why := a.UnknownReason(); why != "" {
 		return g.unknown(id, why)
 	}
-	return g.add(id, a.Problem == "", orText(a.Problem), a.Problem)
+	return g.require(id, a.Problem == "", textOrNone(a.Problem), a.Problem)
 }
 
-// settings: what configuration and operators say of rebuilds.
-func (g *guards) settings() {
-	g.mode()
-	g.add("node-excluded", !g.in.Policy.Exclude, fmt.Sprint(g.in.Policy.Exclude), "node.rebuild is false on "+g.node())
-	g.paused()
+// checkSettings: what configuration and operators say of rebuilds.
+func (g *evaluator) checkSettings() {
+	g.checkMode()
+	g.require("node-excluded", !g.in.Policy.Exclude, fmt.Sprint(g.in.Policy.Exclude), "node.rebuild is false on "+g.node())
+	g.checkPaused()
 }
 
-func (g *guards) mode() {
+func (g *evaluator) checkMode() {
 	mode := "heal"
 	if g.in.Policy.ObserveOnly() {
 		mode = "observe"
@@ -71,30 +71,30 @@ func (g *guards) mode() {
 	if w := g.in.Policy.ObserveReason; w != "" {
 		why = "heal mode was requested, but takes effect on " + g.node() + " only once `resilver doctor` passes: " + w
 	}
-	if guard := g.add("mode", !g.in.Policy.ObserveOnly() || g.in.Manual, mode, why); guard.Verdict == model.Fail && g.in.Policy.ObserveReason != "" {
+	if guard := g.require("mode", !g.in.Policy.ObserveOnly() || g.in.Manual, mode, why); guard.Verdict == model.Fail && g.in.Policy.ObserveReason != "" {
 		guard.Hint = "on " + g.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
 }
 
-// mild are the conditions of a cure that needs no copy: it must be certain that this
+// checkLightweightRemedy are the conditions of a cure that needs no copy: it must be certain that this
 // node is a replica, or a promoted server would follow its old source again.
-func (g *guards) mild() {
-	g.mode()
-	g.paused()
-	g.known()
+func (g *evaluator) checkLightweightRemedy() {
+	g.checkMode()
+	g.checkPaused()
+	g.checkIsReplica()
 	d, since := g.in.State.Escalation, g.in.State.Since
-	wait := g.add("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, seconds(g.now.Sub(since.Time)), "the fault may be transient")
+	wait := g.require("broken-long-enough", !g.now.Before(d.Due.Time) || g.in.Manual, formatSeconds(g.now.Sub(since.Time)), "the fault may be transient")
 	wait.Want = "until " + d.Due.String()
 	if wait.Verdict != model.Pass {
 		wait.Hint = model.WaitHint(d.Due)
 	}
 }
 
-// known: this node is a replica.
-func (g *guards) known() {
-	s := g.ownRole
+// checkIsReplica: this node is a replica.
+func (g *evaluator) checkIsReplica() {
+	s := g.localRole
 	if now := g.in.Recheck; now != nil && now.Self.Writable() { // which gossip may not have yet
-		g.add("not-primary", false, "writable", g.node()+" is writable and may have been promoted").Hint = "if it was not promoted, set `read_only` on " + g.node()
+		g.require("not-primary", false, "writable", g.node()+" is writable and may have been promoted").Hint = "if it was not promoted, set `read_only` on " + g.node()
 		return
 	}
 	if s.Role == state.RoleUnknown {
@@ -107,10 +107,10 @@ func (g *guards) known() {
 		return
 	}
 	g.pass("role-known", string(s.Role))
-	g.add("not-primary", s.Role == state.RoleReplica, string(s.Role), g.node()+" is the primary: "+s.Why)
+	g.require("not-primary", s.Role == state.RoleReplica, string(s.Role), g.node()+" is the primary: "+s.Why)
 }
 
-func (g *guards) paused() {
+func (g *evaluator) checkPaused() {
 	const id = "paused"
 	i := slices.IndexFunc(g.in.Lease.Pauses, func(p model.Pause) bool { return p.Node == "" || p.Node == g.in.View.Self })
 	if i < 0 {
@@ -119,26 +119,26 @@ func (g *guards) paused() {
 	}
 	p := g.in.Lease.Pauses[i]
 	pause := fmt.Sprintf("paused by %s: %s", p.By, p.Reason)
-	g.add(id, false, pause, pause).Hint = p.Hint()
+	g.require(id, false, pause, pause).Hint = p.Hint()
 }
 
-func (g *guards) role() {
-	g.known()
-	if g.in.Drill || g.ownRole.Role == state.RolePrimary {
+func (g *evaluator) checkRole() {
+	g.checkIsReplica()
+	if g.in.Drill || g.localRole.Role == state.RolePrimary {
 		return // the server stays up
 	}
-	attached := g.attached()
-	guard := g.add("no-replicas-attached", len(attached) == 0, orNone(attached), "rebuilding "+g.node()+" would disconnect its replicas: "+strings.Join(attached, ", "))
+	attached := g.attachedReplicas()
+	guard := g.require("no-replicas-attached", len(attached) == 0, listOrNone(attached), "rebuilding "+g.node()+" would disconnect its replicas: "+strings.Join(attached, ", "))
 	if guard.Verdict == model.Pass || !g.in.Rejoin {
 		return
 	}
 	if n, is := g.in.View.Nodes[attached[0]]; is && n.Alive { // these follow the primary first
-		guard.Hint = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], g.ownRole.Primary)
+		guard.Hint = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], g.localRole.Primary)
 	}
 }
 
-// attached names who replicates from this node, by what either side says.
-func (g *guards) attached() []string {
+// attachedReplicas names who replicates from this node, by what either side says.
+func (g *evaluator) attachedReplicas() []string {
 	out := state.ReplicasOf(g.in.View, g.in.View.Self)
 	if g.in.Facts != nil {
 		out = append(out, state.ConnectedReplicas(g.in.View, g.in.Facts.Self, g.in.Policy.MaxReportAge)...)
@@ -150,19 +150,19 @@ func (g *guards) attached() []string {
 	return slices.Compact(out)
 }
 
-func (g *guards) fault() {
+func (g *evaluator) checkFault() {
 	s, down := g.in.State, g.in.Facts != nil && g.in.Facts.Down != nil
 	class := cmp.Or(string(s.Cause().Class), "not diagnosed yet")
 	why := "a rebuild would not fix this: " + cmp.Or(s.Cause().Message(), class)
 	if s.Fault().ID == state.StoppedByErrant {
-		why = noneErrant
+		why = reasonNoErrantFound
 	}
-	lost := down && !g.in.Facts.known() // whether it is dead is not known, and `resilver rebuild` refuses, too
+	lost := down && !g.in.Facts.serverKnown() // whether it is dead is not known, and `resilver rebuild` refuses, too
 	way := s.HostFaultHint(g.node())
 	if !lost && (down || s.Is(state.Dead)) && way == "" {
 		why = "resilver does not rebuild automatically while mysqld is down; run `resilver rebuild` on " + g.node()
 	}
-	fixable := g.add("fixable-by-rebuild", g.curable() && (!down || g.in.PastPreflight) || g.in.Manual || g.in.Wiped != nil, class, why)
+	fixable := g.require("fixable-by-rebuild", g.fixableByRebuild() && (!down || g.in.PastPreflight) || g.in.Manual || g.in.Wiped != nil, class, why)
 	if lost && fixable.Verdict != model.Pass {
 		fixable.Hint = g.in.Facts.Self.Failure.Hint(g.node())
 	}
@@ -170,23 +170,23 @@ func (g *guards) fault() {
 		fixable.Hint = way
 	}
 	if f := g.in.Facts; f != nil && fixable.Verdict == model.Pass && f.AlternativeFix != (CheckResult{}) && !g.in.Manual && !g.in.PastPreflight {
-		g.milder(fixable, f.AlternativeFix)
+		g.applyAlternativeFix(fixable, f.AlternativeFix)
 	}
 	lasted := time.Duration(0)
 	if !s.Since.IsZero() && s.Escalation.Remedy != state.RemedyNone {
 		lasted = g.now.Sub(s.Since.Time)
 	}
-	long := g.add("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, seconds(lasted), "the fault may be transient")
-	long.Want = seconds(g.in.Policy.BrokenFor)
+	long := g.require("broken-long-enough", lasted >= g.in.Policy.BrokenFor || g.in.Manual || g.in.Wiped != nil, formatSeconds(lasted), "the fault may be transient")
+	long.Want = formatSeconds(g.in.Policy.BrokenFor)
 	if long.Verdict != model.Pass {
 		long.Hint = model.WaitHint(state.StampOf(g.now.Add(g.in.Policy.BrokenFor - lasted)))
 	}
-	others := systemic(g.in, g.now)
-	g.add("not-systemic", len(others) == 0 || g.in.already(), orNone(others), "other replicas also diverged, so the cause is upstream: "+strings.Join(others, ", "))
+	others := systemicPeers(g.in, g.now)
+	g.require("not-systemic", len(others) == 0 || g.in.rowsAlreadyMatch(), listOrNone(others), "other replicas also diverged, so the cause is upstream: "+strings.Join(others, ", "))
 }
 
-// milder: a copy that would be for nothing is not made.
-func (g *guards) milder(fixable *model.Guard, a CheckResult) {
+// applyAlternativeFix: a copy that would be for nothing is not made.
+func (g *evaluator) applyAlternativeFix(fixable *model.Guard, a CheckResult) {
 	switch {
 	case a.UnknownReason() != "":
 		fixable.Verdict, fixable.Reason, fixable.Hint = model.Unknown, a.UnknownReason(), GuardHintForNode(fixable.ID, g.node())
@@ -195,9 +195,9 @@ func (g *guards) milder(fixable *model.Guard, a CheckResult) {
 	}
 }
 
-// server: whether this node's own server is known. Where it is not, the guards
+// checkServer: whether this node's own server is known. Where it is not, the guards
 // that rest on it are left out: one cause is reported once.
-func (g *guards) server() {
+func (g *evaluator) checkServer() {
 	f := g.in.Facts
 	if f == nil {
 		return
@@ -208,27 +208,27 @@ func (g *guards) server() {
 	case d == nil:
 		g.pass(id, "responding")
 	case d.Dead.UnknownReason() != "":
-		g.unknown(id, d.words()+": "+d.Dead.UnknownReason()).Hint = cmp.Or(g.in.State.HostFaultHint(g.node()), f.Self.Failure.Hint(g.node()))
+		g.unknown(id, d.describe()+": "+d.Dead.UnknownReason()).Hint = cmp.Or(g.in.State.HostFaultHint(g.node()), f.Self.Failure.Hint(g.node()))
 		return
 	case d.StopCauseUnknown && !g.in.Manual && g.in.Wiped == nil:
-		g.add(id, false, d.words(), d.words()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+g.node())
+		g.require(id, false, d.describe(), d.describe()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+g.node())
 	default:
-		if dead := g.add(id, d.Dead.Problem == "", d.words(), d.words()+": "+d.Dead.Problem); dead.Verdict != model.Pass {
+		if dead := g.require(id, d.Dead.Problem == "", d.describe(), d.describe()+": "+d.Dead.Problem); dead.Verdict != model.Pass {
 			dead.Hint = cmp.Or(g.in.State.HostFaultHint(g.node()), state.FailureDown.Hint(g.node()))
 		}
 		seen = ", as last seen"
 	}
-	if !f.known() {
+	if !f.serverKnown() {
 		return
 	}
-	g.channels(seen)
+	g.checkChannels(seen)
 	if src := f.Self.Source(); src != nil {
-		g.add("not-delayed", src.Delay == 0, seconds(src.Delay)+seen, g.node()+" is a delayed replica (SOURCE_DELAY)")
-		g.add("same-filters", src.Filters == "", orText(src.Filters)+seen, "a clone would include data that the replication filters on "+g.node()+" exclude")
+		g.require("not-delayed", src.Delay == 0, formatSeconds(src.Delay)+seen, g.node()+" is a delayed replica (SOURCE_DELAY)")
+		g.require("same-filters", src.Filters == "", textOrNone(src.Filters)+seen, "a clone would include data that the replication filters on "+g.node()+" exclude")
 	}
 }
 
-func (g *guards) channels(seen string) {
+func (g *evaluator) checkChannels(seen string) {
 	f := g.in.Facts
 	n := len(f.Self.Sources)
 	why := g.node() + " has several replication channels, and a rebuild restores only one"
@@ -236,30 +236,30 @@ func (g *guards) channels(seen string) {
 		why = g.node() + " has no replication source and may have been promoted"
 	}
 	if !g.in.Provision { // guard provision wants none
-		g.add("single-source", n == 1 || n == 0 && g.in.Rejoin, fmt.Sprint(n)+seen, why)
+		g.require("single-source", n == 1 || n == 0 && g.in.Rejoin, fmt.Sprint(n)+seen, why)
 	}
-	g.add("asynchronous", !f.Self.GroupMember, fmt.Sprint(f.Self.GroupMember)+seen, g.node()+" is a Group Replication or Galera member")
+	g.require("asynchronous", !f.Self.GroupMember, fmt.Sprint(f.Self.GroupMember)+seen, g.node()+" is a Group Replication or Galera member")
 }
 
-// words say since when the server is down.
-func (d *DownServer) words() string {
+// describe say since when the server is down.
+func (d *DownServer) describe() string {
 	if d.Since.IsZero() {
 		return "mysqld is not responding"
 	}
 	return "mysqld is not responding, last seen " + state.StampOf(d.Since).String()
 }
 
-func (g *guards) cluster() {
-	g.lease()
+func (g *evaluator) checkCluster() {
+	g.checkLease()
 	b, value := g.in.Lease.Breaker, "closed"
 	if b.Open {
 		value = "open"
 	}
-	g.add("breaker", !b.Open, value, "the circuit breaker blocks rebuilds until you run `resilver ack`: "+b.Reason)
-	g.keepServing()
+	g.require("breaker", !b.Open, value, "the circuit breaker blocks rebuilds until you run `resilver ack`: "+b.Reason)
+	g.checkKeepServing()
 }
 
-func (g *guards) lease() {
+func (g *evaluator) checkLease() {
 	l := g.in.Lease
 	if !l.Quorum {
 		why := model.ErrNoQuorum.Error()
@@ -278,28 +278,28 @@ func (g *guards) lease() {
 		if l.Primary.ChangeInProgress() {
 			held, free = l.Primary.RoleChange.Condition().Message(), false
 		}
-		if guard := g.add("lease", free, held, held); guard.Verdict != model.Pass {
+		if guard := g.require("lease", free, held, held); guard.Verdict != model.Pass {
 			guard.Hint = "wait: this clears automatically when that operation finishes"
 		}
 	}
 }
 
-func (g *guards) keepServing() {
-	serving := g.serving()
-	g.add("keep-serving", len(serving) >= g.in.Policy.KeepServing, orNone(serving),
+func (g *evaluator) checkKeepServing() {
+	serving := g.servingNodes()
+	g.require("keep-serving", len(serving) >= g.in.Policy.KeepServing, listOrNone(serving),
 		"too few healthy nodes would remain").Want = fmt.Sprintf("at least %d other nodes", g.in.Policy.KeepServing)
 }
 
-// serving names the other nodes that are healthy and in service.
-func (g *guards) serving() []string {
+// servingNodes names the other nodes that are healthy and in service.
+func (g *evaluator) servingNodes() []string {
 	return g.in.View.NamesWhere(func(name string, _ state.NodeView) bool {
-		return name != g.in.View.Self && g.in.View.StateOf(name, g.ownRole.Primary, g.in.Policy.MaxReportAge).May(state.CountAsServing) == state.Yes
+		return name != g.in.View.Self && g.in.View.StateOf(name, g.localRole.Primary, g.in.Policy.MaxReportAge).May(state.CountAsServing) == state.Yes
 	})
 }
 
-func orNone(list []string) string { return orText(strings.Join(list, ", ")) }
+func listOrNone(list []string) string { return textOrNone(strings.Join(list, ", ")) }
 
-func orText(s string) string {
+func textOrNone(s string) string {
 	if s == "" {
 		return "none"
 	}
@@ -321,4 +321,4 @@ func FirstReason(gs []model.Guard) string {
 	return ""
 }
 
-func seconds(d time.Duration) string { return d.Round(time.Second).String() }
+func formatSeconds(d time.Duration) string { return d.Round(time.Second).String() }

@@ -9,18 +9,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-// bounds: how often, and how much, may be copied.
-func (g *guards) bounds() {
+// checkLimits: how often, and how much, may be copied.
+func (g *evaluator) checkLimits() {
 	if !g.in.Drill && !g.in.Provision { // which are not charged
-		g.budgets()
+		g.checkRateLimits()
 	}
 	if f, p := g.in.Facts, g.in.Policy; f != nil && p.MaxBytes > 0 {
-		g.add("size", f.DataBytes <= int64(p.MaxBytes) || g.in.Manual, size.Text(f.DataBytes),
+		g.require("size", f.DataBytes <= int64(p.MaxBytes) || g.in.Manual, size.Text(f.DataBytes),
 			"the clone would exceed policy.max_bytes; run `resilver rebuild` on "+g.node()).Want = "at most " + size.Text(int64(p.MaxBytes))
 	}
 }
 
-func (g *guards) budgets() {
+func (g *evaluator) checkRateLimits() {
 	l, self := g.in.Lease, g.in.View.Self
 	attempts, now := l.Attempts, g.now
 	if l.Clock.After(now) {
@@ -32,9 +32,9 @@ func (g *guards) budgets() {
 	for _, b := range attempts.RateLimits(g.in.Policy.Limits(), self, now) {
 		value := fmt.Sprint(b.Used)
 		if b.Guard == "cooldown" {
-			value = orText(b.Until.String())
+			value = textOrNone(b.Until.String())
 		}
-		rule := g.add(b.Guard, !b.Exhausted, value, b.Message(self))
+		rule := g.require(b.Guard, !b.Exhausted, value, b.Message(self))
 		switch b.Guard {
 		case "budget-node":
 			rule.Want = fmt.Sprintf("fewer than %d per day", b.Max)

@@ -34,45 +34,45 @@ type Recheck struct {
 // EvaluateGuards returns the guards that are asked at these moments. Without Facts they are those that
 // Recheck, gossip and raft answer.
 func EvaluateGuards(at GuardStage, in Input, now time.Time) []model.Guard {
-	g := guards{in: in, now: now, ownRole: in.LocalRole()}
+	g := evaluator{in: in, now: now, localRole: in.LocalRole()}
 	if in.Recheck != nil {
 		g.recheck()
 	}
 	switch {
 	case in.Facts != nil, at&AtResume != 0:
-		g.out = append(g.out, Decide(in, now).Guards...)
+		g.results = append(g.results, Decide(in, now).Guards...)
 	case !in.Provision: // which has no role
-		g.role()
+		g.checkRole()
 	}
 	if s := in.Recheck; in.Provision && s != nil && len(s.Self.Attached) > 0 { // the facts are older, and closing drops them
-		g.add("provision", false, "refused", "other servers replicate from "+g.node()+": "+model.AbbreviateList(s.Self.Attached))
+		g.require("provision", false, "refused", "other servers replicate from "+g.node()+": "+model.AbbreviateList(s.Self.Attached))
 	}
-	return slices.DeleteFunc(overridden(g.out, in.Overrides()), func(g model.Guard) bool { return SpecOf(g.ID).CheckedAt&at == 0 })
+	return slices.DeleteFunc(applyOverrides(g.results, in.Overrides()), func(g model.Guard) bool { return SpecOf(g.ID).CheckedAt&at == 0 })
 }
 
-func (g *guards) recheck() {
+func (g *evaluator) recheck() {
 	s := g.in.Recheck
-	g.answer("copy", s.Copy)
+	g.fromResult("copy", s.Copy)
 	primary := s.PrimaryChanged
-	if primary == CheckResultOf("", nil) && g.ownRole.Primary != s.Primary {
-		primary.Err = "cannot tell which node " + g.node() + " should replicate from: " + cmp.Or(g.ownRole.Why, "it may be "+g.ownRole.Primary)
+	if primary == CheckResultOf("", nil) && g.localRole.Primary != s.Primary {
+		primary.Err = "cannot tell which node " + g.node() + " should replicate from: " + cmp.Or(g.localRole.Why, "it may be "+g.localRole.Primary)
 	}
 	if s.ObserveErr != nil {
-		g.add("server", false, "not responding", s.ObserveErr.Error())
-		g.answer("same-primary", primary)
+		g.require("server", false, "not responding", s.ObserveErr.Error())
+		g.fromResult("same-primary", primary)
 		return
 	}
-	g.answer("same-server", s.otherServer())
+	g.fromResult("same-server", s.serverChange())
 	if runs := s.Self.BothThreadsRunning(); s.Unnecessary && !s.Forced && !runs {
 		g.unknown("still-broken", g.node()+" currently has no fault that a rebuild would fix").Hint = "wait for the fault to recur, for example after `START REPLICA`; or, on " + g.node() + ", " + PendingCopyHint
 	} else {
-		g.add("still-broken", s.Forced || !runs, fmt.Sprint(!runs), ReasonReplicationResumed)
+		g.require("still-broken", s.Forced || !runs, fmt.Sprint(!runs), ReasonReplicationResumed)
 	}
-	if g.answer("same-primary", primary); s.PrimaryChanged != CheckResultOf("", nil) {
+	if g.fromResult("same-primary", primary); s.PrimaryChanged != CheckResultOf("", nil) {
 		return // there is nothing to hold the sets against
 	}
-	g.answer("copy-fits", s.Incompatible)
-	if lost := g.answer("nothing-lost", s.LostTransactions); lost.Verdict == model.Fail {
+	g.fromResult("copy-fits", s.Incompatible)
+	if lost := g.fromResult("nothing-lost", s.LostTransactions); lost.Verdict == model.Fail {
 		lost.Reason = g.node() + " has transactions that neither the clone nor the primary has: " + lost.Reason
 		lost.Hint = GuardHintForNode("errant", g.node())
 	}
@@ -84,8 +84,8 @@ const PendingCopyHint = "run `resilver rebuild` to swap the clone in, or `resilv
 // ReasonReplicationResumed is why a rebuild is given up that nobody has asked for.
 const ReasonReplicationResumed = "replication is running again"
 
-// otherServer is how the server is not the one that was found.
-func (s *Recheck) otherServer() CheckResult {
+// serverChange is how the server is not the one that was found.
+func (s *Recheck) serverChange() CheckResult {
 	why, src := "", s.Self.Source()
 	switch {
 	case s.Self.ServerUUID != s.UUID:

@@ -2,10 +2,10 @@ package policy
 
 import "fmt"
 
-// semiSync: the primary's commits must not wait for this node's acknowledgements.
+// checkSemiSync: the primary's commits must not wait for this node's acknowledgements.
 // Who acknowledges now counts, not who is configured to: a replica whose receiver
 // has stopped takes nothing away, nor does any where the primary goes on alone.
-func (g *guards) semiSync() {
+func (g *evaluator) checkSemiSync() {
 	const id = "semi-sync"
 	p := g.in.Facts.Primary
 	if p == nil {
@@ -28,6 +28,6 @@ func (g *guards) semiSync() {
 		g.pass(id, value)
 		return
 	}
-	guard := g.add(id, false, fmt.Sprintf("%d other semi-sync replicas", left), "without "+g.node()+", commits on the primary would block until the semi-sync timeout")
+	guard := g.require(id, false, fmt.Sprintf("%d other semi-sync replicas", left), "without "+g.node()+", commits on the primary would block until the semi-sync timeout")
 	guard.Want = fmt.Sprintf("at least %d", s.RequiredAcks)
 }

@@ -14,11 +14,11 @@ type OfflineBlockers struct {
 	SessionIDs []uint64 // the sessions whose end would end it, as far as they are known
 }
 
-// closable: the old server serves until nothing is in the way, and no copy is
+// checkOfflineBlockers: the old server serves until nothing is in the way, and no copy is
 // made for nothing.
-func (g *guards) closable() {
+func (g *evaluator) checkOfflineBlockers() {
 	c := g.in.Facts.OfflineBlockers
-	guard := g.answer("closable", c.CheckResult)
+	guard := g.fromResult("closable", c.CheckResult)
 	if guard.Verdict != model.Fail {
 		return
 	}

@@ -20,9 +20,9 @@ const (
 	ByPersisted   OptionSource = "mysqld-auto.cnf"
 )
 
-// serverID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
+// checkServerID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
 // must stay; on MySQL any will do that is free.
-func (g *guards) serverID() {
+func (g *evaluator) checkServerID() {
 	const name = "server-id"
 	f := g.in.Facts
 	next, now := f.NextServerID, f.Self.ServerID
@@ -31,20 +31,20 @@ func (g *guards) serverID() {
 		return
 	}
 	why := ""
-	switch other := g.hasID(next.ID); {
+	switch other := g.serverIDOwner(next.ID); {
 	case next.ID == 0:
 		why = "which disables replication"
-	case g.primaryHas(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
+	case g.primaryHasServerID(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
 		why = "which is already used by " + other
 	case next.ID != now && f.Self.Flavor == "mariadb":
 		why = fmt.Sprintf("but its current server_id is %d", now)
 	}
-	guard := g.add(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.Source, g.node(), next.ID, why))
+	guard := g.require(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.Source, g.node(), next.ID, why))
 	if why == "" {
 		return
 	}
 	id := fmt.Sprint(now)
-	free := now != 0 && g.hasID(now) == ""
+	free := now != 0 && g.serverIDOwner(now) == ""
 	if !free {
 		id = "N"
 	}
@@ -66,19 +66,19 @@ func (g *guards) serverID() {
 	if !free {
 		guard.Hint += "; choose an N that no other server uses"
 	}
-	if next.ID != 0 && g.hasID(next.ID) == "" && f.Down == nil {
+	if next.ID != 0 && g.serverIDOwner(next.ID) == "" && f.Down == nil {
 		guard.Hint += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
 	}
 }
 
-func (g *guards) primaryHas(id uint32) bool {
+func (g *evaluator) primaryHasServerID(id uint32) bool {
 	p := g.in.Facts.Primary
 	return p != nil && p.Observation.Reachable && p.Observation.ServerID == id
 }
 
-// hasID names another node that has answered with that server_id; empty for none.
-func (g *guards) hasID(id uint32) string {
-	if g.primaryHas(id) {
+// serverIDOwner names another node that has answered with that server_id; empty for none.
+func (g *evaluator) serverIDOwner(id uint32) string {
+	if g.primaryHasServerID(id) {
 		return "the primary"
 	}
 	for _, d := range g.in.Facts.Donors {

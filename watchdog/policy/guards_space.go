@@ -21,60 +21,60 @@ type OldDatadir struct {
 	UniqueDataReason string
 }
 
-// space: the copy has room beside the live data. Where it has not, old data that
+// checkDiskSpace: the copy has room beside the live data. Where it has not, old data that
 // take room are named: the copy would fit, but for them.
-func (g *guards) space() {
+func (g *evaluator) checkDiskSpace() {
 	const id = "disk-space"
 	f := g.in.Facts
 	if f.SpaceErr != "" {
 		g.unknown(id, f.SpaceErr)
 		return
 	}
-	room := f.room(g.in.RebuildRequest)
+	room := f.availableBytes(g.in.RebuildRequest)
 	value := size.Text(f.FreeBytes) + " free" + f.SpaceAt
 	if room != f.FreeBytes {
 		value = size.Text(room) + " free after wiping the datadir"
 	}
 	why := "not enough free space on " + g.node() + " for a clone next to the datadir: " + size.Text(f.RequiredBytes-room) + " more is needed"
-	for _, old := range few(f.OldDatadirs) {
-		why += "; " + old.words(g.now)
+	for _, old := range listedDatadirs(f.OldDatadirs) {
+		why += "; " + old.describe(g.now)
 	}
-	guard := g.add(id, room >= f.RequiredBytes, value, why)
+	guard := g.require(id, room >= f.RequiredBytes, value, why)
 	guard.Want = "at least " + size.Text(f.RequiredBytes)
-	if guard.Verdict == model.Fail && enough(f.OldDatadirs, f.RequiredBytes-room) {
-		guard.Hint = cureOfKept(f.OldDatadirs, g.node())
+	if guard.Verdict == model.Fail && mayFreeEnough(f.OldDatadirs, f.RequiredBytes-room) {
+		guard.Hint = removeOldDatadirsHint(f.OldDatadirs, g.node())
 	}
 }
 
-// enough says that these old data, once they are removed, may leave what is wanted:
+// mayFreeEnough says that these old data, once they are removed, may leave what is wanted:
 // else nobody is told to remove them.
-func enough(kept []OldDatadir, wanted int64) bool {
+func mayFreeEnough(kept []OldDatadir, wanted int64) bool {
 	more := false
-	for _, old := range few(kept) {
+	for _, old := range listedDatadirs(kept) {
 		wanted -= old.Bytes
 		more = more || old.SizeIncomplete
 	}
 	return wanted <= 0 || more
 }
 
-func (o OldDatadir) words(now time.Time) string {
+func (o OldDatadir) describe(now time.Time) string {
 	takes := size.Text(o.Bytes)
 	if o.SizeIncomplete {
 		takes = "more than " + takes
 	}
-	words := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, ageText(now.Sub(o.Since)), takes)
+	words := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, formatAge(now.Sub(o.Since)), takes)
 	if o.UniqueDataReason != "" {
 		words += " and may hold the only copy of some data: " + o.UniqueDataReason
 	}
 	return words
 }
 
-// cureOfKept names what removes the old data that are in the way, now and the
+// removeOldDatadirsHint names what removes the old data that are in the way, now and the
 // next time.
-func cureOfKept(kept []OldDatadir, node string) string {
+func removeOldDatadirsHint(kept []OldDatadir, node string) string {
 	var paths []string
 	sole := ""
-	for _, old := range few(kept) {
+	for _, old := range listedDatadirs(kept) {
 		paths = append(paths, old.Path)
 		if old.UniqueDataReason != "" {
 			sole += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
@@ -84,11 +84,11 @@ func cureOfKept(kept []OldDatadir, node string) string {
 		quote.Shell(paths...), node, sole)
 }
 
-// few are the first of many: a line must stay one.
-func few(kept []OldDatadir) []OldDatadir { return kept[:min(len(kept), 3)] }
+// listedDatadirs are the first of many: a line must stay one.
+func listedDatadirs(kept []OldDatadir) []OldDatadir { return kept[:min(len(kept), 3)] }
 
-// ageText is an age in the largest unit that says something.
-func ageText(d time.Duration) string {
+// formatAge is an age in the largest unit that says something.
+func formatAge(d time.Duration) string {
 	n, unit := int(d.Hours()/24), "days"
 	switch {
 	case d < 2*time.Minute:

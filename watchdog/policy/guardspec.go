@@ -34,7 +34,7 @@ const (
 	BeforeOffline                        // the live server, maybe hours after preflight
 	AfterOffline                         // when nothing can change there any more
 
-	first = AtPlan | AtPreflight
+	atStart = AtPlan | AtPreflight
 )
 
 // String lists them, for the manual.
@@ -52,11 +52,11 @@ func (m GuardStage) String() string {
 type resolution int
 
 const (
-	whenMended resolution = iota // somebody has to act
-	partly                       // some of what the guard names passes shortly by itself, the rest does not
-	shortly                      // passes by itself, and is worth waiting for
-	atOnce                       // is about sets that move on other nodes, and may need a moment to fit
-	someday                      // passes by itself, at its time
+	byOperator    resolution = iota // somebody has to act
+	sometimesSoon                   // some of what the guard names passes shortly by itself, the rest does not
+	soon                            // passes by itself, and is worth waiting for
+	withinSeconds                   // is about sets that move on other nodes, and may need a moment to fit
+	onSchedule                      // passes by itself, at its time
 )
 
 // SpecOf is the guard's row; of an unknown one, a row that allows nothing.
@@ -102,7 +102,7 @@ func RetryTimeout(g model.Guard) time.Duration {
 	switch {
 	case WorthWaiting(g):
 		return GuardRetryTimeout
-	case SpecOf(g.ID).Clears == atOnce:
+	case SpecOf(g.ID).Clears == withinSeconds:
 		return 5 * time.Second
 	}
 	return 0
@@ -111,13 +111,13 @@ func RetryTimeout(g model.Guard) time.Duration {
 // WorthWaiting says that a guard which does not pass may do so in a while by itself.
 func WorthWaiting(g model.Guard) bool {
 	ends := SpecOf(g.ID).Clears
-	return g.Verdict == model.Unknown || ends == partly || ends == shortly
+	return g.Verdict == model.Unknown || ends == sometimesSoon || ends == soon
 }
 
 // ClearsAutomatically says that a guard's refusal needs nobody to end it.
 func ClearsAutomatically(g model.Guard) bool {
 	ends := SpecOf(g.ID).Clears
-	return g.Verdict == model.Fail && (ends == shortly || ends == someday)
+	return g.Verdict == model.Fail && (ends == soon || ends == onSchedule)
 }
 
 // GuardDoc is what the manual says of a guard.

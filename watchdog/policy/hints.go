@@ -16,7 +16,7 @@ func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNod
 // GuardHintForNode is GuardHint with the name of the node, because the advice is also shown on other hosts.
 func GuardHintForNode(id, node string) string {
 	row := SpecOf(id)
-	cure := unlinked(row.Hint)
+	cure := replaceLinks(row.Hint)
 	if row.Overridable && !row.SkippedIfManual {
 		cure += model.OverrideHint(id, "{node}")
 	}
@@ -26,9 +26,9 @@ func GuardHintForNode(id, node string) string {
 // withNode fills in the {node} placeholder of a fix.
 func withNode(fix, node string) string { return strings.ReplaceAll(fix, "{node}", node) }
 
-func unlinked(text string) string {
-	return link.ReplaceAllStringFunc(text, func(found string) string {
-		part := link.FindStringSubmatch(found)
+func replaceLinks(text string) string {
+	return markdownLink.ReplaceAllStringFunc(text, func(found string) string {
+		part := markdownLink.FindStringSubmatch(found)
 		words, page := part[1], "docs/"+part[2]
 		switch {
 		case part[2] == "":
@@ -40,4 +40,4 @@ func unlinked(text string) string {
 	})
 }
 
-var link = regexp.MustCompile(`\[([^\]]+)\]\(([^)#]*)(?:#[^)]*)?\)`)
+var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)#]*)(?:#[^)]*)?\)`)

@@ -15,29 +15,29 @@ type ProvisionFacts struct {
 	UserObjects CheckResult
 }
 
-// provisions guards the one kind of rebuild whose server is no replica. It
+// checkProvision guards the one kind of rebuild whose server is no replica. It
 // replaces the guards of role and fault, which an empty server has neither of.
 // It cannot be overridden, and what is not known fails it.
-func (g *guards) provisions() {
+func (g *evaluator) checkProvision() {
 	if !g.in.Provision || g.in.Facts == nil {
 		return
 	}
 	const id = "provision"
-	why, known := g.unprovisionable(g.in.Facts)
+	why, known := g.provisionBlocker(g.in.Facts)
 	if !known {
 		g.unknown(id, why)
 		return
 	}
-	value := "empty; the primary is " + g.ownRole.Primary
+	value := "empty; the primary is " + g.localRole.Primary
 	if why != "" {
 		value = "refused"
 	}
-	g.add(id, why == "", value, why)
+	g.require(id, why == "", value, why)
 }
 
-// unprovisionable is why this node may not be made a replica, empty where it may;
+// provisionBlocker is why this node may not be made a replica, empty where it may;
 // known is false where that could not be found out.
-func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
+func (g *evaluator) provisionBlocker(f *Facts) (why string, known bool) {
 	switch {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback || g.in.WipeFirst:
 		return "--provision requires a manual rebuild and cannot be combined with --wipe-first", true
@@ -49,20 +49,20 @@ func (g *guards) unprovisionable(f *Facts) (why string, known bool) {
 		return g.node() + " replicates from " + f.Self.Sources[0].Address() + "; rebuild a replica without --provision", true
 	case len(f.Self.Attached) > 0:
 		return "other servers replicate from " + g.node() + ": " + strings.Join(f.Self.Attached, ", "), true
-	case g.ownRole.Primary == "":
-		return g.ownRole.Why, false
+	case g.localRole.Primary == "":
+		return g.localRole.Why, false
 	}
-	return obstacle(
+	return firstProblem(
 		namedCheck{"the server is not empty", f.Provision.UserObjects},
 		namedCheck{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + g.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", f.Errant})
 }
 
-// primaryBeside is the one node that an empty one may follow, or why there is
+// primaryForProvisioning is the one node that an empty one may follow, or why there is
 // none. RoleOf would take an empty writable server for a second primary, and so
 // all roles for unknown; the others are therefore judged without this node. Any
 // sign that this node is in use counts, by server or by address, in reports
 // however old.
-func primaryBeside(v state.View, p Policy) (primary, why string) {
+func primaryForProvisioning(v state.View, p Policy) (primary, why string) {
 	self, ok := v.Nodes[v.Self]
 	if !ok || !self.Fresh(p.MaxReportAge) {
 		return "", "no recent status report from " + v.Self
@@ -83,11 +83,11 @@ func primaryBeside(v state.View, p Policy) (primary, why string) {
 		}
 		rest.Nodes[name] = n
 	}
-	return onlyPrimary(rest, p)
+	return solePrimary(rest, p)
 }
 
-// onlyPrimary is the one node that is the writable primary of all these.
-func onlyPrimary(rest state.View, p Policy) (primary, why string) {
+// solePrimary is the one node that is the writable primary of all these.
+func solePrimary(rest state.View, p Policy) (primary, why string) {
 	var found, doubts []string
 	for _, name := range rest.Names() {
 		if s := state.RoleOf(rest, name, p.MaxReportAge); s.Role == state.RolePrimary {
@@ -97,21 +97,21 @@ func onlyPrimary(rest state.View, p Policy) (primary, why string) {
 		}
 	}
 	if len(found) != 1 {
-		return "", fmt.Sprintf("found %d primaries among the other nodes, expected one (%s)", len(found), orText(strings.Join(append(found, doubts...), " | ")))
+		return "", fmt.Sprintf("found %d primaries among the other nodes, expected one (%s)", len(found), textOrNone(strings.Join(append(found, doubts...), " | ")))
 	}
 	n := rest.Nodes[found[0]]
 	switch {
 	case !n.Reachable || !n.Writable || n.Channels > 0:
 		return "", n.Node + " has replicas, but is not writable or is itself a replica"
-	case !established(rest, n, p):
+	case !primaryIsCertain(rest, n, p):
 		return "", fmt.Sprintf("%s has no known replicas, so another node may be the primary", n.Node)
 	}
 	return n.Node, ""
 }
 
-// established says that the primary is certain: a live node follows it, or all
+// primaryIsCertain says that the primary is certain: a live node follows it, or all
 // nodes are alive and none follows another (a new cluster).
-func established(rest state.View, primary state.NodeView, p Policy) bool {
+func primaryIsCertain(rest state.View, primary state.NodeView, p Policy) bool {
 	present := func(name string) bool { n := rest.Nodes[name]; return n.Fresh(p.MaxReportAge) }
 	if slices.ContainsFunc(state.ReplicasOf(rest, primary.Node), present) {
 		return true

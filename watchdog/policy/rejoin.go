@@ -18,20 +18,20 @@ type RejoinFacts struct {
 // AvoidsCopy says that a copy is made only where nothing less does.
 func (w RebuildRequest) AvoidsCopy() bool { return w.Rejoin && (!w.Manual || w.Archive) }
 
-// own says that this node has transactions that the primary lacks, with data or without.
-func (f *Facts) own() bool { return f.Errant.Problem != "" || f.ErrantTransactions.GTIDs != "" }
+// hasErrant says that this node has transactions that the primary lacks, with data or without.
+func (f *Facts) hasErrant() bool { return f.Errant.Problem != "" || f.ErrantTransactions.GTIDs != "" }
 
-// wayBack is how this node comes to follow the primary: it simply does, or it is rebuilt.
-func (in Input) wayBack() state.Remedy {
-	if f := in.Facts; f != nil && f.Errant.UnknownReason() == "" && (f.own() || f.Rejoin.Purged.Problem != "" || f.Rejoin.Crash.Problem != "") {
+// rejoinRemedy is how this node comes to follow the primary: it simply does, or it is rebuilt.
+func (in Input) rejoinRemedy() state.Remedy {
+	if f := in.Facts; f != nil && f.Errant.UnknownReason() == "" && (f.hasErrant() || f.Rejoin.Purged.Problem != "" || f.Rejoin.Crash.Problem != "") {
 		return state.RemedyRebuild
 	}
 	return state.RemedyRepoint
 }
 
-// rewinds says whether the rebuild copies nothing, but takes back what only this node has, and
+// canFlashback says whether the rebuild copies nothing, but takes back what only this node has, and
 // if not, why.
-func (in Input) rewinds() (yes bool, whyNot string) {
+func (in Input) canFlashback() (yes bool, whyNot string) {
 	f := in.Facts
 	if f == nil || !in.AvoidsCopy() || f.Errant.UnknownReason() != "" {
 		return false, ""
@@ -44,7 +44,7 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.LocalRole().Primary, in.View.Self, j.Purged.Problem)
 	case j.Crash.Problem != "":
 		return false, j.Crash.Problem
-	case !f.own():
+	case !f.hasErrant():
 		return false, ""
 	case j.Crash.UnknownReason() != "":
 		return false, j.Crash.UnknownReason()
@@ -58,16 +58,16 @@ func (in Input) rewinds() (yes bool, whyNot string) {
 	return true, ""
 }
 
-// withoutCopy is the way home of a server whose tables are in doubt, and that cannot be given a copy.
-const withoutCopy = "if encryption prevents a clone, point {node} at the primary manually, then compare its rows with `resilver scan`"
+// manualRejoinHint is the way home of a server whose tables are in doubt, and that cannot be given a copy.
+const manualRejoinHint = "if encryption prevents a clone, point {node} at the primary manually, then compare its rows with `resilver scan`"
 
-// follows are the guards of a node that simply follows the primary from now on.
-func (g *guards) follows() {
+// checkRepoint are the guards of a node that simply follows the primary from now on.
+func (g *evaluator) checkRepoint() {
 	f := g.in.Facts
-	if f == nil || g.ownRole.Role == state.RoleUnknown { // of which nothing else can be said
+	if f == nil || g.localRole.Role == state.RoleUnknown { // of which nothing else can be said
 		return
 	}
-	g.primaryAlive()
+	g.checkPrimaryAlive()
 	for _, a := range []CheckResult{f.Errant, f.Rejoin.Purged, f.Rejoin.Crash} {
 		if open := a.UnknownReason(); open != "" {
 			switch guard := g.unknown("errant", open); a {
@@ -75,10 +75,10 @@ func (g *guards) follows() {
 				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild"
 			case f.Errant:
 			default:
-				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(withoutCopy, g.node())
+				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(manualRejoinHint, g.node())
 			}
 			break
 		}
 	}
-	g.answer("source-account", f.Account)
+	g.fromResult("source-account", f.Account)
 }

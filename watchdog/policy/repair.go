@@ -7,9 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// repairs says whether rows are repaired before anything is copied, and for a fault of
+// canRepairRows says whether rows are repaired before anything is copied, and for a fault of
 // rows why not. An operator who asks for a rebuild gets a copy.
-func (in Input) repairs() (yes bool, whyNot string) {
+func (in Input) canRepairRows() (yes bool, whyNot string) {
 	f := in.Facts
 	if f == nil || in.Manual || in.Drill || in.Wiped != nil || !in.State.MainCondition().Is(state.RowFault) || !f.Repair.Checked {
 		return false, ""
@@ -32,10 +32,10 @@ func (in Input) repairs() (yes bool, whyNot string) {
 	return true, ""
 }
 
-// spared lets guards pass that are about what a copy takes, which single rows do not; the
+// waiveCopyGuards lets guards pass that are about what a copy takes, which single rows do not; the
 // reason keeps what they found. Where the rows cannot be repaired, these guards are asked
 // again before anything is copied.
-func spared(gs []model.Guard, why string, but ...string) []model.Guard {
+func waiveCopyGuards(gs []model.Guard, why string, but ...string) []model.Guard {
 	for i := range gs {
 		if g := &gs[i]; g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy && !slices.Contains(but, g.ID) {
 			g.Verdict, g.Hint = model.Pass, ""

@@ -26,43 +26,43 @@ type QuarantinedDatadir struct {
 // budgets, cooldown, breaker and the fault do not matter. All that the present
 // server has must reach the old one by replication.
 func decideRollback(in Input, now time.Time) model.Decision {
-	g := guards{in: in, now: now, ownRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
-	g.settings()
-	g.role()
-	g.lease()
-	g.keepServing()
+	g := evaluator{in: in, now: now, localRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
+	g.checkSettings()
+	g.checkRole()
+	g.checkLease()
+	g.checkKeepServing()
 	if f := in.Facts; f != nil {
 		if f.Down != nil {
-			g.add("server", false, f.Down.words(), f.Down.words()+"; start it, or run `resilver rebuild` on "+g.node()).Want = "responding"
+			g.require("server", false, f.Down.describe(), f.Down.describe()+"; start it, or run `resilver rebuild` on "+g.node()).Want = "responding"
 		} else {
-			g.rollback()
+			g.checkRollbackFacts()
 		}
 	}
-	d := model.Decision{Remedy: state.RemedyRollback, FullyEvaluated: in.Facts != nil, Guards: overridden(g.out, in.Override)}
+	d := model.Decision{Remedy: state.RemedyRollback, FullyEvaluated: in.Facts != nil, Guards: applyOverrides(g.results, in.Override)}
 	d.WouldAct = in.Facts != nil && len(model.Failing(d.Guards)) == 0
 	return d
 }
 
-// rollback: the guards that only servers and disks can answer.
-func (g *guards) rollback() {
+// checkRollbackFacts: the guards that only servers and disks can answer.
+func (g *evaluator) checkRollbackFacts() {
 	f := g.in.Facts
 	g.pass("server", "responding").Want = "responding"
-	g.channels("")
-	g.primaryAlive()
-	g.onlyHere()
-	g.localLost()
-	g.aside()
-	g.retained()
-	g.answer("service", f.Service)
+	g.checkChannels("")
+	g.checkPrimaryAlive()
+	g.checkNoErrantData()
+	g.checkNoLocalObjects()
+	g.checkOldDatadir()
+	g.checkRollbackRetention()
+	g.fromResult("service", f.Service)
 	if f.Quarantined.ID != "" { // else guard old-datadir says why there is none to come up
-		g.serverID()
+		g.checkServerID()
 	}
-	g.semiSync()
+	g.checkSemiSync()
 }
 
-// retained: a rollback has no donor that could have what the primary has purged.
-func (g *guards) retained() {
-	guard := g.answer("retention", g.in.Facts.Quarantined.Purged)
+// checkRollbackRetention: a rollback has no donor that could have what the primary has purged.
+func (g *evaluator) checkRollbackRetention() {
+	guard := g.fromResult("retention", g.in.Facts.Quarantined.Purged)
 	guard.Want = "the primary still has the binary logs that the old datadir needs"
 	switch guard.Verdict {
 	case model.Fail:
@@ -73,37 +73,37 @@ func (g *guards) retained() {
 	}
 }
 
-func (g *guards) aside() {
+func (g *evaluator) checkOldDatadir() {
 	const id = "old-datadir"
 	a := g.in.Facts.Quarantined
 	if a.Usable.UnknownReason() != "" || a.Usable.Problem != "" {
-		g.answer(id, a.Usable)
+		g.fromResult(id, a.Usable)
 		return
 	}
-	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", a.ID, a.Since, orText(a.Behind))
+	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", a.ID, a.Since, textOrNone(a.Behind))
 	if a.Errant != "" {
 		value += "; it has errant transactions: " + a.Errant
 	}
 	g.pass(id, value)
 }
 
-// localLost: objects made on this node alone would not come to the old datadir by
+// checkNoLocalObjects: objects made on this node alone would not come to the old datadir by
 // replication, and go out of service.
-func (g *guards) localLost() {
+func (g *evaluator) checkNoLocalObjects() {
 	const id, want = "local-objects", "none"
 	l := g.in.Facts.LocalObjects
 	if !l.Checked || l.Err != "" {
-		g.unknown(id, orText(l.Err)).Want = want
+		g.unknown(id, textOrNone(l.Err)).Want = want
 		return
 	}
-	some := firstOf(l.Objects)
-	g.add(id, len(l.Objects) == 0, some, "a rollback would remove objects that exist only on "+g.node()+" from service: "+some).Want = want
+	some := abbreviateObjects(l.Objects)
+	g.require(id, len(l.Objects) == 0, some, "a rollback would remove objects that exist only on "+g.node()+" from service: "+some).Want = want
 }
 
-// firstOf names the first of many objects.
-func firstOf(objects []string) string {
+// abbreviateObjects names the first of many objects.
+func abbreviateObjects(objects []string) string {
 	const most = 20
-	value := orNone(slices.Clone(objects[:min(len(objects), most)]))
+	value := listOrNone(slices.Clone(objects[:min(len(objects), most)]))
 	if more := len(objects) - most; more > 0 {
 		value += fmt.Sprintf(" and %d more", more)
 	}

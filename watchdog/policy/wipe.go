@@ -26,10 +26,10 @@ func (in Input) Overrides() []string {
 	return append(slices.Clone(in.Override), "keep-serving", "budget-node", "budget-cluster", "cooldown", "size")
 }
 
-// wipesFirst guards the one kind of rebuild that may leave this node without
+// checkWipeFirst guards the one kind of rebuild that may leave this node without
 // data. It cannot be overridden, and what is not known fails it.
 // It does not ask whether old data and copy would both fit: the operator's word is enough.
-func (g *guards) wipesFirst(cs []model.Candidate) {
+func (g *evaluator) checkWipeFirst(cs []model.Candidate) {
 	if !g.in.WipeFirst {
 		return
 	}
@@ -38,30 +38,30 @@ func (g *guards) wipesFirst(cs []model.Candidate) {
 	if f == nil {
 		return
 	}
-	if why := g.unwipeable(f); why != "" {
-		g.add(id, false, "refused", why)
+	if why := g.wipeBlocker(f); why != "" {
+		g.require(id, false, "refused", why)
 		return
 	}
-	healthy, not := g.reliedOn()
+	healthy, not := g.nodesWithCompleteData()
 	donor := slices.IndexFunc(cs, func(c model.Candidate) bool { return c.Eligible })
 	why := ""
 	switch {
 	case len(healthy) < 2:
-		why = "fewer than two other nodes report that they are healthy with complete data: " + orNone(healthy)
-	case !slices.Contains(healthy, g.ownRole.Primary):
-		why = fmt.Sprintf("the primary %s does not report that it is healthy with complete data", orText(g.ownRole.Primary))
+		why = "fewer than two other nodes report that they are healthy with complete data: " + listOrNone(healthy)
+	case !slices.Contains(healthy, g.localRole.Primary):
+		why = fmt.Sprintf("the primary %s does not report that it is healthy with complete data", textOrNone(g.localRole.Primary))
 	case donor < 0 || !slices.Contains(healthy, cs[donor].Name):
 		why = "no eligible donor reports that it is healthy with complete data"
 	}
 	if why != "" && len(not) > 0 {
 		why += "; " + strings.Join(not, "; ")
 	}
-	g.add(id, why == "", strings.Join(healthy, ", ")+" are healthy with complete data", why)
+	g.require(id, why == "", strings.Join(healthy, ", ")+" are healthy with complete data", why)
 }
 
-// unwipeable is why this node's data may not be removed; empty where they may.
-func (g *guards) unwipeable(f *Facts) string {
-	attached := g.attached()
+// wipeBlocker is why this node's data may not be removed; empty where they may.
+func (g *evaluator) wipeBlocker(f *Facts) string {
+	attached := g.attachedReplicas()
 	switch {
 	case !g.in.Manual || g.in.Drill || g.in.Rollback:
 		return "--wipe-first requires a manual rebuild"
@@ -69,16 +69,16 @@ func (g *guards) unwipeable(f *Facts) string {
 		return g.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + g.node() + " without --wipe-first"
 	case f.Down != nil || !f.Self.Reachable:
 		return "mysqld is not responding, so resilver cannot check for data that exists only on " + g.node()
-	case g.ownRole.Role != state.RoleReplica:
-		return g.node() + " is not confirmed to be a replica: " + g.ownRole.Why
-	case g.in.Recheck != nil && (f.SpaceErr != "" || f.room(g.in.RebuildRequest) < f.RequiredBytes): // guard disk-space is not asked of a closed server
+	case g.localRole.Role != state.RoleReplica:
+		return g.node() + " is not confirmed to be a replica: " + g.localRole.Why
+	case g.in.Recheck != nil && (f.SpaceErr != "" || f.availableBytes(g.in.RebuildRequest) < f.RequiredBytes): // guard disk-space is not asked of a closed server
 		return "there would not be enough space for the clone"
 	case f.Self.Writable():
 		return g.node() + " is writable"
 	case len(attached) > 0:
 		return "other servers replicate from " + g.node() + ": " + strings.Join(attached, ", ")
 	}
-	why, _ := obstacle(
+	why, _ := firstProblem(
 		namedCheck{"errant transactions that would be lost", f.Errant},
 		namedCheck{"objects that exist only on " + g.node() + " and would be lost", CheckResult{Checked: f.LocalObjects.Checked, Err: f.LocalObjects.Err, Problem: strings.Join(f.LocalObjects.Objects, ", ")}},
 		namedCheck{"datadir layout", f.Wipe.Layout},
@@ -86,13 +86,13 @@ func (g *guards) unwipeable(f *Facts) string {
 	return why
 }
 
-// reliedOn are the other nodes that have all data and serve them, by what their own sidecars
+// nodesWithCompleteData are the other nodes that have all data and serve them, by what their own sidecars
 // answered just now; not says why each of the rest does not count.
-func (g *guards) reliedOn() (healthy, not []string) {
+func (g *evaluator) nodesWithCompleteData() (healthy, not []string) {
 	for _, d := range g.in.Facts.Donors {
-		why := "did not respond: " + orText(d.Err)
+		why := "did not respond: " + textOrNone(d.Err)
 		if d.State != nil && d.Err == "" { // it must have all of the primary's now
-			why = d.State.State(d.Node, g.ownRole.Primary).WhyNot(state.HoldOnlyCopy | state.CountAsServing)
+			why = d.State.State(d.Node, g.localRole.Primary).WhyNot(state.HoldOnlyCopy | state.CountAsServing)
 		}
 		switch {
 		case d.Node == g.in.View.Self:
@@ -105,9 +105,9 @@ func (g *guards) reliedOn() (healthy, not []string) {
 	return healthy, not
 }
 
-// room is what will be free for the copy: with the live data's bytes, where they
+// availableBytes is what will be free for the copy: with the live data's bytes, where they
 // are removed first.
-func (f *Facts) room(w RebuildRequest) int64 {
+func (f *Facts) availableBytes(w RebuildRequest) int64 {
 	if w.WipeFirst && f.SpaceAt == "" {
 		return f.FreeBytes + f.Wipe.Bytes
 	}
