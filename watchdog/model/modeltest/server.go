@@ -1,5 +1,5 @@
-// Package modeltest has servers for tests: what is told of one that is well, and how it reckons
-// with sets of GTIDs.
+// Package modeltest provides test fixtures: the responses of healthy nodes, and GTID set arithmetic without a
+// server.
 package modeltest
 
 import (
@@ -7,8 +7,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Server is what db1 to db9 tell of themselves: both threads of a replica run, and one without a
-// source is the primary, and accepts writes.
+// Server returns the response of a healthy node named db1 to db9. With a source it is a replica with both threads
+// running. Without one it is the writable primary.
 func Server(name, source, executed string) model.PeerState {
 	id, address, primary := name[2:], name+":3306", source == ""
 	r := state.Report{Node: name, Health: state.HealthHealthy, Class: state.ClassHealthy, Version: "9.7.4", Flavor: "mysql", SQLAddress: address, ServerUUID: "u" + id, Reachable: true, Writable: primary, MayDonate: true, Executed: executed}

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// Run are transactions of one server, from First through Last.
+// Run is an inclusive interval of one server's transaction numbers.
 type Run struct {
 	Source      string
 	First, Last uint64
 }
 
-// Runs are those of a set, as MySQL writes it.
+// Runs parses a MySQL GTID set. It panics on malformed input.
 func Runs(set string) (out []Run) {
 	for one := range strings.SplitSeq(set, ",") {
 		source, spans, _ := strings.Cut(strings.TrimSpace(one), ":")
@@ -33,7 +33,7 @@ func Runs(set string) (out []Run) {
 	return out
 }
 
-// Subtract is what of a is not in b, as a server says it.
+// Subtract returns the GTIDs of a that are not in b, like GTID_SUBTRACT.
 func Subtract(a, b string) string {
 	var left []Run
 	but := Runs(b)
@@ -44,14 +44,14 @@ func Subtract(a, b string) string {
 			}
 		}
 	}
-	return written(left)
+	return formatSet(left)
 }
 
-// Union is what is in a or b.
-func Union(a, b string) string { return written(append(Runs(a), Runs(b)...)) }
+// Union returns the GTIDs that are in a or b.
+func Union(a, b string) string { return formatSet(append(Runs(a), Runs(b)...)) }
 
-// written has each server once, and as few runs as there can be.
-func written(runs []Run) (out string) {
+// formatSet formats a GTID set with each server listed once and adjacent intervals merged.
+func formatSet(runs []Run) (out string) {
 	slices.SortFunc(runs, func(a, b Run) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.First, b.First)) })
 	for i := 0; i < len(runs); {
 		r := runs[i]

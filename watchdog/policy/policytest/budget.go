@@ -6,7 +6,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-// attemptsOf counts these rebuilds, newest first, as the lease machine would have done.
+// AttemptsOf counts the given rebuilds, newest first, as the Raft state machine would.
 func AttemptsOf(history ...model.Record) model.Attempts {
 	a := model.Attempts{Nodes: map[string]model.NodeAttempts{}}
 	for i, r := range slices.Backward(history) {

@@ -8,7 +8,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// seen builds the observation of a healthy replica, changed by each change.
+// Seen returns the observation of a healthy replica with the given changes applied.
 func Seen(changes ...func(*state.Observation)) state.Observation {
 	o := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, SuperReadOnly: true, Executed: "u:1-10",
 		Sources: []state.SourceStatus{{Host: "db1", Port: 3306, AutoPosition: true, Lag: state.Lag{Known: true},
@@ -20,6 +20,7 @@ func Seen(changes ...func(*state.Observation)) state.Observation {
 	return o
 }
 
+// OnApplier returns a change for [Seen] that stops the applier with an error.
 func OnApplier(errno int, message string) func(*state.Observation) {
 	return func(o *state.Observation) {
 		o.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: errno, Message: message, GTID: "u:11"}
@@ -27,21 +28,22 @@ func OnApplier(errno int, message string) func(*state.Observation) {
 	}
 }
 
+// Down is a change for [Seen] that makes mysqld refuse connections.
 func Down(o *state.Observation) {
 	*o = state.Observation{Failure: state.FailureDown, Err: "connection refused"}
 }
 
-// worker is how MySQL words a worker's error.
+// Worker formats text as MySQL reports an applier worker's error.
 func Worker(text string) string {
 	return "Worker 1 failed executing transaction 'u:11' at source log , end_log_pos 442; " + text
 }
 
-// dump is how MySQL words the last word of the source's dump thread.
+// Dump formats text as MySQL reports a fatal error of the source's binlog dump thread.
 func Dump(text string) string {
 	return "Got fatal error 1236 from source when reading data from binary log: '" + text + "'"
 }
 
-// assessed is a state with what is said of it.
+// assessed is a state with its diagnosis.
 type assessed struct {
 	state.Diagnosis
 	State state.State
@@ -53,25 +55,27 @@ func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memo
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
-// once assesses a server that was never seen before.
+// Once assesses a server from a single observation, with no earlier ones.
 func Once(obs state.Observation, doubts ...state.Condition) assessed {
 	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: doubts}, Now)
 	return d
 }
 
-// What happens to the nodes of cluster(), whose primary db1 the group has recorded.
+// Agreed returns [Cluster] with db1 recorded in Raft as the primary.
 func Agreed() state.View {
 	v := Cluster()
 	v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1", Since: state.StampOf(Now)}
 	return v
 }
 
+// Promote makes a node writable and removes its source, as a manual promotion does.
 func Promote(v state.View, name string) {
 	Change(v, name, func(n *state.NodeView) {
 		n.Writable, n.Promoted, n.Channels, n.SourceAddress, n.SourceUUID, n.BothStopped = true, true, 0, "", "", false
 	})
 }
 
+// AttachTo makes a node a read-only replica of source.
 func AttachTo(v state.View, name, source string) {
 	Change(v, name, func(n *state.NodeView) {
 		n.Writable, n.Promoted, n.BothStopped = false, false, false
@@ -79,8 +83,8 @@ func AttachTo(v state.View, name, source string) {
 	})
 }
 
-// returned is db1, the primary until a statement opened db2, which db3 follows by now. It
-// was started again, and accepts writes.
+// Returned returns the cluster as seen by the former primary db1, which has restarted and is writable. Meanwhile
+// db2 was promoted manually, and db3 replicates from it.
 func Returned() (state.View, model.LeaseState, state.Observation) {
 	v := Cluster()
 	Change(v, "db2", func(n *state.NodeView) {
@@ -92,9 +96,10 @@ func Returned() (state.View, model.LeaseState, state.Observation) {
 		state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
 
+// Now is the current time in all fixtures.
 var Now = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
-// cluster is db1 the primary with two replicas, all healthy, seen from db2.
+// Cluster returns db2's view of a healthy cluster: the primary db1 and the replicas db2 and db3.
 func Cluster() state.View {
 	v := state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
@@ -113,6 +118,7 @@ func Cluster() state.View {
 	return v
 }
 
+// Change applies f to one node of the view, in place, and returns the view.
 func Change(v state.View, name string, f func(*state.NodeView)) state.View {
 	n := v.Nodes[name]
 	f(&n)
@@ -120,6 +126,7 @@ func Change(v state.View, name string, f func(*state.NodeView)) state.View {
 	return v
 }
 
+// ReplicaObservation returns the observation of a healthy replica in [Cluster].
 func ReplicaObservation() state.Observation {
 	return state.Observation{
 		At: Now, Reachable: true, Flavor: "mysql", Version: "9.7.4", VersionNumber: 90704, Executed: "uuid-db1:1-100",

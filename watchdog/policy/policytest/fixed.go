@@ -1,4 +1,4 @@
 package policytest
 
-// fixed is a setting that does not change.
+// Fixed returns a getter for a setting that never changes.
 func Fixed[T any](v T) func() T { return func() T { return v } }

@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// inState is a replica that has been in a condition for two minutes, at the mildest of its cures;
-// without one it is well.
+// InState returns the state of a replica that has had the condition for two minutes and is at its first remedy. An
+// empty id gives a healthy replica.
 func InState(id state.ID) state.State {
 	s := state.State{Role: state.RoleReplica, Direct: true, Since: state.StampOf(Now.Add(-2 * time.Minute))}
 	if id != "" {
@@ -25,16 +25,16 @@ func InState(id state.ID) state.State {
 	return s
 }
 
-// well is what a node answers that is, by that look at its server.
+// Well returns the response of a healthy node with the given observation.
 func Well(obs state.Observation) *model.PeerState {
 	return &model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: model.Contents{Bytes: 1}}
 }
 
-// none is a question asked and no obstacle found.
+// None is a check that ran and found no problem.
 var None = policy.CheckResult{Checked: true}
 
-// broken is db2 with a row missing for long enough, all facts gathered and
-// good: it would act.
+// Broken returns an input for which every guard passes: db2 has been stopped on a missing row for long enough, and
+// all facts are gathered.
 func Broken() policy.Input {
 	v := Cluster()
 	Change(v, "db2", func(n *state.NodeView) {
@@ -60,7 +60,7 @@ func Broken() policy.Input {
 	}
 }
 
-// dead is that server dead, and known.
+// Dead changes the input from [Broken] so that db2's mysqld is confirmed dead.
 func Dead(in *policy.Input) {
 	in.Facts.Down = &policy.DownServer{Since: Now.Add(-time.Minute), Dead: None}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
@@ -68,8 +68,8 @@ func Dead(in *policy.Input) {
 	Change(in.View, "db2", func(n *state.NodeView) { n.Reachable = false })
 }
 
-// defaultPolicy is that of a file which sets nothing, but that it follows no primary by itself
-// and takes a difference in GTIDs at once.
+// DefaultPolicy returns the default policy, except that replicas are never repointed automatically and errant GTIDs
+// count without a confirmation delay.
 func DefaultPolicy() policy.Policy {
 	c := config.Default()
 	c.Policy.Follow, c.Policy.ErrantConfirm = config.FollowNever, 0

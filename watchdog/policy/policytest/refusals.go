@@ -11,13 +11,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// refusal spoils one thing in what broken is; exactly the wanted guards must fail.
+// Refusal is a test case that changes one thing in [Broken]. Exactly the guards in Want must then fail.
 type Refusal struct {
 	Name  string
 	Spoil func(*policy.Input)
 	Want  string
 }
 
+// Refusals returns the test cases for the guards of a rebuild.
 func Refusals() []Refusal {
 	held := &model.LeaseInfo{ID: "other", Holder: "db3", Donor: "db1", Token: 7}
 	return []Refusal{
@@ -57,15 +58,15 @@ func Refusals() []Refusal {
 		{"systemic by history", func(in *policy.Input) {
 			in.Lease.History = []model.Record{{Node: "db3", Cause: state.Cause{Class: state.ClassDivergent}, Started: state.StampOf(Now.Add(-time.Minute))}}
 		}, "not-systemic"},
-		{"systemic, by transactions that no replica can get", func(in *policy.Input) { // as after a dump was restored at the primary
+		{"systemic, by transactions that no replica can get", func(in *policy.Input) { // a dump was restored on the primary
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
-			in.Facts.Unlogged = policy.CheckResultOf("uuid-x:1-7", nil) // only the replicas may have what it has replaced
+			in.Facts.Unlogged = policy.CheckResultOf("uuid-x:1-7", nil) // only the replicas may have the tables that the dump replaced
 		}, "not-systemic"},
 		{"systemic, and whether it lacks such is not known", func(in *policy.Input) {
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
 			in.Facts.Unlogged = policy.CheckResultOf("", errors.New("no answer"))
 		}, "not-systemic"},
-		{"systemic, by rows that are as the primary's already", func(in *policy.Input) { // as after a lost one was brought back there
+		{"systemic, by rows that are as the primary's already", func(in *policy.Input) { // a lost row was restored on the primary
 			Change(in.View, "db3", func(n *state.NodeView) { n.Class, n.Since = state.ClassDivergent, state.StampOf(Now.Add(-time.Minute)) })
 			in.Facts.Self.Sources[0].AutoPosition = true
 			in.State, in.Facts.AlreadyHasRows, in.Facts.Repair = InState(state.DuplicateKey), true, policy.CheckResultOf("", nil)
@@ -194,7 +195,7 @@ func Refusals() []Refusal {
 		{"down and not certainly dead", func(in *policy.Input) {
 			Dead(in)
 			in.Manual, in.Facts.Down.Dead.Err = true, "its manager runs it"
-			in.Facts.Errant, in.Facts.Staging, in.Facts.Account = policy.CheckResult{}, policy.CheckResult{}, policy.CheckResult{} // the server answers no question
+			in.Facts.Errant, in.Facts.Staging, in.Facts.Account = policy.CheckResult{}, policy.CheckResult{}, policy.CheckResult{} // mysqld cannot be queried
 		}, "server"},
 		{"dead, and was writable", func(in *policy.Input) {
 			Dead(in)
