@@ -10,170 +10,209 @@ import (
 	"resilver/watchdog/state"
 )
 
-// restartGracePeriod is how long a server that went away is taken to be restarting.
+// restartGracePeriod is how long an unresponsive server is assumed to be restarting.
 const restartGracePeriod = time.Minute
 
-// donorEvaluation collects what speaks against one candidate.
+// donorEvaluation collects the reasons why one candidate cannot be the donor.
 type donorEvaluation struct {
 	in         Input
 	now        time.Time
-	primary    string // who that is
+	primary    string // node name
 	reasons    []string
-	persistent bool // one of the reasons does not pass by itself
+	persistent bool // at least one reason does not clear automatically
 }
 
-// reject is a reason that lasts until somebody mends it, or for long.
-func (w *donorEvaluation) reject(format string, args ...any) {
-	w.rejectForNow(format, args...)
-	w.persistent = true
+// reject adds a reason that needs an operator, or lasts long.
+func (d *donorEvaluation) reject(format string, args ...any) {
+	d.rejectForNow(format, args...)
+	d.persistent = true
 }
 
-// rejectForNow is a reason that passes by itself, and soon.
-func (w *donorEvaluation) rejectForNow(format string, args ...any) {
-	w.reasons = append(w.reasons, fmt.Sprintf(format, args...))
+// rejectForNow adds a reason that is expected to clear soon.
+func (d *donorEvaluation) rejectForNow(format string, args ...any) {
+	d.reasons = append(d.reasons, fmt.Sprintf(format, args...))
 }
 
-// checkBackoff: a donor by whose fault a copy came to nothing is left alone for a while.
-func (w *donorEvaluation) checkBackoff(donor string) {
-	if until, why := donorBackoff(w.in.Lease.History, donor); until.After(w.now) {
-		w.reject("not used as a donor until %s: %s", state.StampOf(until), why)
+// checkBackoff rejects a donor that recently caused a clone to fail.
+func (d *donorEvaluation) checkBackoff(donor string) {
+	if until, why := donorBackoff(d.in.Lease.History, donor); until.After(d.now) {
+		d.reject("not used as a donor until %s: %s", state.StampOf(until), why)
 	}
 }
 
-// evaluate applies the donor rule of docs/guards.md to one node. What the node says
-// itself is newer than what gossip has of it.
-func (w *donorEvaluation) evaluate(n state.NodeView, f DonorFacts) model.Candidate {
-	c := model.Candidate{Name: n.Node}
-	if f.State != nil && f.State.Report.Node == n.Node {
-		n.Report, n.Age, n.HasReport = f.State.Report, 0, true
+// evaluate applies the donor selection rules of docs/guards.md to one node. The node's direct response takes
+// precedence over gossip, because it is newer.
+func (d *donorEvaluation) evaluate(node state.NodeView, facts DonorFacts) model.Candidate {
+	candidate := model.Candidate{Name: node.Node}
+	if facts.State != nil && facts.State.Report.Node == node.Node {
+		node.Report = facts.State.Report
+		node.Age = 0
+		node.HasReport = true
 	}
-	s := w.in.View.StateOf(n.Node, w.primary, w.in.Policy.MaxReportAge)
-	switch w.checkReport(n); {
-	case !n.Fresh(w.in.Policy.MaxReportAge):
-	case w.in.Facts == nil: // gossip can only say no
-		w.checkConditions(s)
-	case w.checkResponded(f):
-		s = f.State.State(n.Node, w.primary)
-		w.checkResponse(n, s, f)
+
+	current := d.in.View.StateOf(node.Node, d.primary, d.in.Policy.MaxReportAge)
+	d.checkReport(node)
+	switch {
+	case !node.Fresh(d.in.Policy.MaxReportAge): // already rejected as unreachable
+	case d.in.Facts == nil: // gossip can rule a donor out, but cannot confirm it
+		d.checkConditions(current)
+	case d.checkResponded(facts):
+		current = facts.State.State(node.Node, d.primary)
+		d.checkResponse(node, current, facts)
 	}
-	c.Reasons = append([]string{}, w.reasons...)
-	c.Eligible = len(w.reasons) == 0
-	c.TemporarilyIneligible = len(w.reasons) > 0 && !w.persistent
-	if !c.Eligible || w.in.Facts == nil {
-		return c
+
+	candidate.Reasons = append([]string{}, d.reasons...)
+	candidate.Eligible = len(d.reasons) == 0
+	candidate.TemporarilyIneligible = len(d.reasons) > 0 && !d.persistent
+	if !candidate.Eligible || d.in.Facts == nil {
+		return candidate
 	}
-	c.Score = donorScore(s, n.Zone != "" && n.Zone == w.in.View.Nodes[w.in.View.Self].Zone)
-	if lastRebuildFailedWith(w.in, n.Node) {
-		c.Score -= 1000
+
+	sameZone := node.Zone != "" && node.Zone == d.in.View.Nodes[d.in.View.Self].Zone
+	candidate.Score = donorScore(current, sameZone)
+	if lastRebuildFailedWith(d.in, node.Node) {
+		candidate.Score -= 1000
 	}
-	return c
+
+	return candidate
 }
 
-// checkReport judges by what gossip and raft say.
-func (w *donorEvaluation) checkReport(n state.NodeView) {
-	if !n.Fresh(w.in.Policy.MaxReportAge) {
-		w.reject("%s", state.Condition{ID: state.SidecarUnreachable}.Message())
+// checkReport checks what gossip and Raft know about the candidate.
+func (d *donorEvaluation) checkReport(node state.NodeView) {
+	if !node.Fresh(d.in.Policy.MaxReportAge) {
+		d.reject("%s", state.Condition{ID: state.SidecarUnreachable}.Message())
 		return
 	}
-	if !n.MayDonate {
-		w.reject("configured never to be a donor")
+
+	if !node.MayDonate {
+		d.reject("configured never to be a donor")
 	}
-	if slices.Contains(w.in.Lease.Downgraded, n.Node) { // it cannot check the token
-		w.reject("%s", state.OutdatedSidecarMessage(n.Node))
+
+	// A downgraded sidecar cannot validate the lease token.
+	if slices.Contains(d.in.Lease.Downgraded, node.Node) {
+		d.reject("%s", state.OutdatedSidecarMessage(node.Node))
 	}
-	if busy := busyReason(w.in.Lease, n.Node); busy != "" {
-		w.rejectForNow("%s", busy)
+
+	if busy := busyReason(d.in.Lease, node.Node); busy != "" {
+		d.rejectForNow("%s", busy)
 	}
 }
 
-// checkResponded says that the candidate has, and that there is something to hold its answer against.
-func (w *donorEvaluation) checkResponded(f DonorFacts) bool {
+// checkResponded reports whether the candidate responded and there are facts to compare its response with.
+// Otherwise it rejects the candidate.
+func (d *donorEvaluation) checkResponded(facts DonorFacts) bool {
 	switch {
-	case f.Err != "":
-		w.reject("did not respond: %s", f.Err)
-	case f.State == nil:
-		w.reject("was not queried")
-	case !w.in.Facts.serverKnown() || w.in.Facts.PrimaryErr != "":
-		w.reject("cannot be evaluated until the other safety checks pass")
+	case facts.Err != "":
+		d.reject("did not respond: %s", facts.Err)
+	case facts.State == nil:
+		d.reject("was not queried")
+	case !d.in.Facts.serverKnown() || d.in.Facts.PrimaryErr != "":
+		d.reject("cannot be evaluated until the other safety checks pass")
 	default:
 		return true
 	}
+
 	return false
 }
 
-// checkConditions notes the conditions that keep a node from giving a copy, of several of one kind the
-// gravest. A server that is restarted is back in a moment, or not at all.
-func (w *donorEvaluation) checkConditions(s state.State) {
-	for _, c := range s.Blockers(state.Donate) {
-		says := s.MessageFor(c)
-		if c.Quoted != "" && !c.Is(state.ThreadFault|state.HostFault) { // which `status` has, and a record need not keep
-			says += ": " + c.Quoted
+// checkConditions adds the conditions that forbid donating. Of several replication thread faults it reports only
+// the most severe.
+func (d *donorEvaluation) checkConditions(current state.State) {
+	for _, c := range current.Blockers(state.Donate) {
+		explainedByThreadFault := c.ID == state.NotReplicating && current.Is(state.ThreadFault)
+		lesserThreadFault := c.Is(state.ThreadFault) && c != current.Find(state.ThreadFault)
+		if c.ID == state.SecondHand || explainedByThreadFault || lesserThreadFault {
+			continue
 		}
-		switch soon := c.Is(state.Unresponsive|state.Temporary) && !c.Is(state.DataFault) && w.now.Sub(c.Since.Time) <= restartGracePeriod; {
-		case c.ID == state.SecondHand, c.ID == state.NotReplicating && s.Is(state.ThreadFault), c.Is(state.ThreadFault) && c != s.Find(state.ThreadFault):
-		case soon:
-			w.rejectForNow("%s", says)
-		default:
-			w.reject("%s", says)
+
+		// `resilver status` shows the details of thread and host faults, so the history need not store them.
+		message := current.MessageFor(c)
+		if c.Quoted != "" && !c.Is(state.ThreadFault|state.HostFault) {
+			message += ": " + c.Quoted
+		}
+
+		// A restarting server returns quickly or not at all.
+		transient := c.Is(state.Unresponsive|state.Temporary) && !c.Is(state.DataFault)
+		if transient && d.now.Sub(c.Since.Time) <= restartGracePeriod {
+			d.rejectForNow("%s", message)
+		} else {
+			d.reject("%s", message)
 		}
 	}
 }
 
-// checkResponse judges the candidate's own answer.
-func (w *donorEvaluation) checkResponse(n state.NodeView, s state.State, f DonorFacts) {
-	w.checkConditions(s)
-	obs, contents := f.State.Observation, f.State.Contents
+// checkResponse checks the candidate's direct response.
+func (d *donorEvaluation) checkResponse(node state.NodeView, current state.State, facts DonorFacts) {
+	d.checkConditions(current)
+
+	obs := facts.State.Observation
 	if !obs.Reachable {
-		w.persistent = w.persistent || s.Role != state.RolePrimary && n.Channels == 0 // a former primary would be no donor then either
+		// A former primary is not worth waiting for: it will still be ineligible when it returns.
+		if current.Role != state.RolePrimary && node.Channels == 0 {
+			d.persistent = true
+		}
 		return
 	}
-	self := w.in.Facts.Self
+
+	self := d.in.Facts.Self
 	if obs.Executed == "" {
-		w.reject("is empty: it has executed no transactions")
+		d.reject("is empty: it has executed no transactions")
 	}
+
 	if obs.Flavor != self.Flavor || obs.VersionNumber/100 != self.VersionNumber/100 {
-		w.reject("runs %s %s, but %s runs %s %s", obs.Flavor, obs.Version, w.in.View.Self, self.Flavor, self.Version)
+		d.reject("runs %s %s, but %s runs %s %s", obs.Flavor, obs.Version, d.in.View.Self, self.Flavor, self.Version)
 	}
-	switch m := w.in.cloneMethod(); {
-	case s.Is(state.DataFault) && s.May(state.Donate) == state.No: // which it says here, too, for earlier releases
+
+	contents := facts.State.Contents
+	method := d.in.cloneMethod()
+	switch {
+	case current.Is(state.DataFault) && current.May(state.Donate) == state.No:
+		// Already rejected. The candidate repeats the fault in contents.Err for older releases.
 	case contents.Err != "":
-		w.rejectForNow("its tables could not be inspected: %s", contents.Err)
-	case m == "clone" || m == "mariabackup":
-		for _, lack := range contents.MissingForClone {
-			w.reject("%s", lack)
+		d.rejectForNow("its tables could not be inspected: %s", contents.Err)
+	case method == "clone" || method == "mariabackup":
+		for _, missing := range contents.MissingForClone {
+			d.reject("%s", missing)
 		}
 	}
-	if full := obs.WhyNoCloneConnections(); full != "" {
-		w.rejectForNow("%s", full)
+
+	if reason := obs.WhyNoCloneConnections(); reason != "" {
+		d.rejectForNow("%s", reason)
 	}
-	if held := contents.Engines; len(held) > 0 && !slices.Contains(w.in.Override, "engines") {
-		w.reject("has tables that would be empty in a clone: %s", strings.Join(held, ", "))
+
+	if tables := contents.Engines; len(tables) > 0 && !slices.Contains(d.in.Override, "engines") {
+		d.reject("has tables that would be empty in a clone: %s", strings.Join(tables, ", "))
 	}
-	switch most := w.in.Policy.Donor.MaxLag; {
-	case s.Role == state.RolePrimary || s.May(state.Donate) != state.Yes:
-	case !s.Lag.Known:
-		w.reject("its replication lag is unknown")
-	case s.Lag.Behind > most:
-		w.reject("lags by %s; the limit is %s", s.Lag.Behind, most)
+
+	maxLag := d.in.Policy.Donor.MaxLag
+	switch {
+	case current.Role == state.RolePrimary || current.May(state.Donate) != state.Yes: // lag is irrelevant
+	case !current.Lag.Known:
+		d.reject("its replication lag is unknown")
+	case current.Lag.Behind > maxLag:
+		d.reject("lags by %s; the limit is %s", current.Lag.Behind, maxLag)
 	}
-	w.checkGTIDs(f)
+
+	d.checkGTIDs(facts)
 }
 
-// checkGTIDs judges what it has executed: it may only have to catch up.
-func (w *donorEvaluation) checkGTIDs(f DonorFacts) {
-	if !w.in.Drill { // which loses nothing
-		w.applyResult(f.Missing, "lacks transactions that "+w.in.View.Self+" needs", w.rejectForNow)
+// checkGTIDs checks the candidate's executed GTIDs. Missing transactions are a temporary reason, because the
+// candidate may only have to catch up.
+func (d *donorEvaluation) checkGTIDs(facts DonorFacts) {
+	if !d.in.Drill { // a drill replaces no data, so it cannot lose transactions
+		d.applyResult(facts.Missing, "lacks transactions that "+d.in.View.Self+" needs", d.rejectForNow)
 	}
-	if f.Node != w.primary {
-		w.applyResult(f.Purged, "lacks transactions that the primary has purged", w.reject)
-		w.applyResult(f.Errant, "has errant transactions", w.reject)
+	if facts.Node != d.primary {
+		d.applyResult(facts.Purged, "lacks transactions that the primary has purged", d.reject)
+		d.applyResult(facts.Errant, "has errant transactions", d.reject)
 	}
 }
 
-func (w *donorEvaluation) applyResult(a CheckResult, what string, say func(string, ...any)) {
-	if a.UnknownReason() != "" {
-		w.reject("cannot tell whether it %s: %s", what, a.UnknownReason())
-	} else if a.Problem != "" {
-		say("%s: %s", what, a.Problem)
+// applyResult passes a problem to onProblem. An inconclusive check always rejects the candidate.
+func (d *donorEvaluation) applyResult(result CheckResult, description string, onProblem func(string, ...any)) {
+	if result.UnknownReason() != "" {
+		d.reject("cannot tell whether it %s: %s", description, result.UnknownReason())
+	} else if result.Problem != "" {
+		onProblem("%s: %s", description, result.Problem)
 	}
 }

@@ -11,128 +11,157 @@ import (
 	"resilver/watchdog/state"
 )
 
-// rankDonors says of every other node whether it can be copied from, best
-// first; where the operator chose one, of that alone, by the same rules. One that
-// is left alone for an earlier fault serves where an operator asks for the
-// rebuild and no other fits.
-func rankDonors(in Input, ownRole state.RoleVerdict, now time.Time) []model.Candidate {
-	out := evaluateDonors(in, ownRole, now, true)
-	if in.Manual && !slices.ContainsFunc(out, func(c model.Candidate) bool { return c.Eligible }) {
-		out = evaluateDonors(in, ownRole, now, false)
+// rankDonors evaluates every other node as a donor and returns them best first. If the operator chose a donor, only
+// that node is evaluated, by the same rules. A manual rebuild may use a donor that is in backoff if no other is
+// eligible.
+func rankDonors(in Input, localRole state.RoleVerdict, now time.Time) []model.Candidate {
+	candidates := evaluateDonors(in, localRole, now, true)
+	if in.Manual && !slices.ContainsFunc(candidates, func(c model.Candidate) bool { return c.Eligible }) {
+		candidates = evaluateDonors(in, localRole, now, false)
 	}
-	return out
+	return candidates
 }
 
-// evaluateDonors judges them; faults says that earlier ones count.
-func evaluateDonors(in Input, ownRole state.RoleVerdict, now time.Time, faults bool) []model.Candidate {
+// evaluateDonors is one pass of [rankDonors]. Backoff never applies to a donor that the operator chose.
+func evaluateDonors(in Input, localRole state.RoleVerdict, now time.Time, applyBackoff bool) []model.Candidate {
 	facts := map[string]DonorFacts{}
 	if in.Facts != nil {
-		for _, d := range in.Facts.Donors {
-			facts[d.Node] = d
+		for _, donor := range in.Facts.Donors {
+			facts[donor.Node] = donor
 		}
 	}
-	var out []model.Candidate
+
+	var candidates []model.Candidate
 	for _, name := range in.View.Names() {
 		if name == in.View.Self || (in.From != "" && name != in.From) {
 			continue
 		}
-		w := donorEvaluation{in: in, now: now, primary: ownRole.Primary}
-		if faults && in.From != name {
-			w.checkBackoff(name)
+		eval := donorEvaluation{in: in, now: now, primary: localRole.Primary}
+		if applyBackoff && in.From != name {
+			eval.checkBackoff(name)
 		}
-		out = append(out, w.evaluate(in.View.Nodes[name], facts[name]))
+		candidates = append(candidates, eval.evaluate(in.View.Nodes[name], facts[name]))
 	}
-	applyPrimaryDonorPolicy(in, out, ownRole.Primary)
-	sort.SliceStable(out, func(i, j int) bool {
-		if out[i].Eligible != out[j].Eligible {
-			return out[i].Eligible
+
+	applyPrimaryDonorPolicy(in, candidates, localRole.Primary)
+	sort.SliceStable(candidates, func(i, j int) bool {
+		if candidates[i].Eligible != candidates[j].Eligible {
+			return candidates[i].Eligible
 		}
-		return out[i].Score > out[j].Score
+		return candidates[i].Score > candidates[j].Score
 	})
-	return out
+	return candidates
 }
 
-// applyPrimaryDonorPolicy applies donor.primary: the primary is no donor while a
-// replica fits, or merely has to be waited for, which nobody does for ever.
-func applyPrimaryDonorPolicy(in Input, cs []model.Candidate, primary string) {
+// applyPrimaryDonorPolicy applies donor.primary. As the last resort, the primary is ineligible while a replica is
+// eligible, or is expected to be and the wait for it has not expired.
+func applyPrimaryDonorPolicy(in Input, candidates []model.Candidate, primary string) {
 	replica := ""
-	for _, c := range cs {
-		if c.Name != primary && (c.Eligible || c.TemporarilyIneligible && !in.DonorWaitExpired) {
+	for _, c := range candidates {
+		worthWaiting := c.TemporarilyIneligible && !in.DonorWaitExpired
+		if c.Name != primary && (c.Eligible || worthWaiting) {
 			replica = c.Name
 		}
 	}
-	for i := range cs {
-		if cs[i].Name != primary {
+
+	for i := range candidates {
+		if candidates[i].Name != primary {
 			continue
 		}
 		switch {
 		case in.Policy.Donor.Primary == config.PrimaryNever:
-			cs[i].Eligible, cs[i].TemporarilyIneligible = false, false
-			cs[i].Reasons = append(cs[i].Reasons, "is the primary (donor.primary: never)")
+			candidates[i].Eligible = false
+			candidates[i].TemporarilyIneligible = false
+			candidates[i].Reasons = append(candidates[i].Reasons, "is the primary (donor.primary: never)")
 		case in.Policy.Donor.Primary == config.PrimaryLastResort && replica != "" && in.From == "":
-			cs[i].Eligible = false
-			cs[i].Reasons = append(cs[i].Reasons, fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
+			candidates[i].Eligible = false
+			candidates[i].Reasons = append(candidates[i].Reasons,
+				fmt.Sprintf("is the primary, which is the donor of last resort; %s is preferred", replica))
 		}
 	}
 }
 
-// busyReason says what the lease has the node do, empty for nothing.
-func busyReason(l model.LeaseState, node string) string {
+// InvalidDonorReason returns why the donor that the operator chose can never be one, whatever its state. It returns
+// "" if the choice is valid or there is none.
+func InvalidDonorReason(view state.View, from string) string {
+	_, known := view.Nodes[from]
 	switch {
-	case l.Lease == nil:
+	case from == "":
 		return ""
-	case l.Lease.Donor == node:
-		return fmt.Sprintf("is BACKUPING for %s", l.Lease.Holder)
-	case l.Lease.Holder == node:
-		return "is being rebuilt"
+	case from == view.Self:
+		return from + ": a node cannot be its own donor"
+	case !known:
+		return from + ": no such node in the cluster; `resilver status` lists the nodes"
 	}
+
 	return ""
 }
 
-// cloneStartedBytes is from when on a copy had begun: to log in takes some, too.
-const cloneStartedBytes = 1 << 20
-
-// donorBackoff is until when a donor is not copied from, and why: for half an hour after a copy that came
-// to nothing by its fault, for a minute where that passes by itself, and twice as long with each in a
-// row. A copy of it that was good since clears it.
-func donorBackoff(history []model.Record, donor string) (until time.Time, why string) {
-	inRow := 0
-	for _, r := range slices.Backward(history) { // the oldest first
-		alone, longest := 30*time.Minute, 24*time.Hour
-		switch {
-		case r.Donor != donor || r.Method == model.MethodRepair:
-			continue
-		case r.Outcome == model.Healed || r.Outcome == model.Passed:
-			until, why, inRow = time.Time{}, "", 0
-		case r.DonorFaultTransient && r.Bytes >= cloneStartedBytes: // the copy itself may be what ends its server
-			alone = time.Minute
-		case r.DonorFaultTransient:
-			alone, longest = time.Minute, 10*time.Minute
-		}
-		if r.DonorFault == "" {
-			continue
-		}
-		if end := r.Ended.Add(min(alone<<min(inRow, 12), longest)); end.After(until) {
-			until, why = end, r.DonorFault
-		}
-		inRow++
+// busyReason describes the node's part in the current rebuild, or returns "" if it has none.
+func busyReason(leases model.LeaseState, node string) string {
+	switch {
+	case leases.Lease == nil:
+		return ""
+	case leases.Lease.Donor == node:
+		return fmt.Sprintf("is BACKUPING for %s", leases.Lease.Holder)
+	case leases.Lease.Holder == node:
+		return "is being rebuilt"
 	}
-	return until, why
+
+	return ""
 }
 
-// lastRebuildFailedWith says that this node's last rebuild failed with that donor: any
-// other that fits comes first then. Drills say nothing here, neither one that
-// failed nor one that passed since.
+// cloneStartedBytes is the traffic from which a clone counts as started. Logging in alone transfers some bytes.
+const cloneStartedBytes = 1 << 20
+
+// donorBackoff returns until when a donor is not used, and why. The backoff is 30 minutes after a clone that failed
+// because of the donor, or one minute if the fault was transient. It doubles with each consecutive failure, and a
+// successful clone resets it.
+func donorBackoff(history []model.Record, donor string) (until time.Time, reason string) {
+	failures := 0
+	for _, rec := range slices.Backward(history) { // oldest first
+		base, limit := 30*time.Minute, 24*time.Hour
+		switch {
+		case rec.Donor != donor || rec.Method == model.MethodRepair:
+			continue
+		case rec.Outcome == model.Healed || rec.Outcome == model.Passed:
+			until = time.Time{}
+			reason = ""
+			failures = 0
+		case rec.DonorFaultTransient && rec.Bytes >= cloneStartedBytes:
+			// The clone itself may be what crashes the donor, so keep the long limit.
+			base = time.Minute
+		case rec.DonorFaultTransient:
+			base, limit = time.Minute, 10*time.Minute
+		}
+		if rec.DonorFault == "" {
+			continue
+		}
+
+		backoff := min(base<<min(failures, 12), limit)
+		if end := rec.Ended.Add(backoff); end.After(until) {
+			until = end
+			reason = rec.DonorFault
+		}
+		failures++
+	}
+
+	return until, reason
+}
+
+// lastRebuildFailedWith reports whether the local node's last rebuild failed with this donor, in which case any
+// other eligible donor is preferred. Drills are ignored, whether they passed or failed.
 func lastRebuildFailedWith(in Input, donor string) bool {
-	for _, r := range in.Lease.History {
-		if r.Node == in.View.Self && !r.Ended.IsZero() && model.IsRebuildTrigger(r.Trigger) && r.Trigger != state.TriggerScan {
-			return r.Donor == donor && r.Outcome == model.Failed
+	for _, rec := range in.Lease.History {
+		isRebuild := model.IsRebuildTrigger(rec.Trigger) && rec.Trigger != state.TriggerScan
+		if rec.Node == in.View.Self && !rec.Ended.IsZero() && isRebuild {
+			return rec.Donor == donor && rec.Outcome == model.Failed
 		}
 	}
 	return false
 }
 
-// donorScore prefers replicas, then the same zone, then little lag; 0 to 200.
+// donorScore rates a donor from 0 to 200. It prefers replicas, then the same zone, then low lag.
 func donorScore(s state.State, sameZone bool) float64 {
 	if s.Role == state.RolePrimary {
 		return 1

@@ -8,33 +8,47 @@ import (
 	"resilver/watchdog/state"
 )
 
-// DrillBlocker is why no drill may begin or go on: this node is the primary or does
-// not replicate, or another node needs the lease for a rebuild. Empty where none
-// of that is so.
-func DrillBlocker(v state.View, fresh time.Duration) string {
-	if s := state.RoleOf(v, v.Self, fresh); s.Role == state.RolePrimary {
-		return v.Self + " is the primary: " + s.Why
+// DrillBlocker returns why a drill may not start or continue, or "" if it may: the local node is the primary or is
+// not replicating, or a node needs the lease for a rebuild.
+func DrillBlocker(view state.View, maxAge time.Duration) string {
+	if s := state.RoleOf(view, view.Self, maxAge); s.Role == state.RolePrimary {
+		return view.Self + " is the primary: " + s.Why
 	}
-	self := v.Nodes[v.Self]
+
+	self := view.Nodes[view.Self]
 	if s := self.ReportedState(); !s.Replicates() {
-		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", v.Self, cmp.Or(string(self.Class), "not diagnosed yet"))
+		class := cmp.Or(string(self.Class), "not diagnosed yet")
+		return fmt.Sprintf("%s is %s; a drill needs a replica with working replication", view.Self, class)
 	}
-	return leaseNeededReason(v)
+
+	return leaseNeededReason(view)
 }
 
-// leaseNeededReason names a node that may need the lease for a rebuild, empty for none;
-// this one does not count where it is being rebuilt.
-func leaseNeededReason(v state.View) string {
-	for _, name := range v.Names() {
-		if n := v.Nodes[name]; n.Alive && v.NeedsCopy(name) && (name != v.Self || n.Progress == nil) {
-			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, n.Class)
+// leaseNeededReason describes a node that may need the rebuild lease, or returns "". The local node is ignored
+// while its own job is running.
+func leaseNeededReason(view state.View) string {
+	for _, name := range view.Names() {
+		node := view.Nodes[name]
+		ownJobRunning := name == view.Self && node.Progress != nil
+		if node.Alive && view.NeedsCopy(name) && !ownJobRunning {
+			return fmt.Sprintf("%s is %s and may need the rebuild lease", name, node.Class)
 		}
 	}
 	return ""
 }
 
-// checkDrill replaces the guards about the fault.
-func (g *evaluator) checkDrill() {
-	why := DrillBlocker(g.in.View, g.in.Policy.MaxReportAge)
-	g.require("drill", why == "", textOrNone(why), why)
+// checkDrill evaluates the drill guard, which replaces the fault guards.
+func (e *evaluator) checkDrill() {
+	reason := DrillBlocker(e.in.View, e.in.Policy.MaxReportAge)
+	e.require("drill", reason == "", textOrNone(reason), reason)
+}
+
+// drillRequiredReason returns why a drill must pass before resilver clones or flashes back automatically, or "" if
+// no drill is required.
+func (in Input) drillRequiredReason() string {
+	reason, needsDrill := in.Facts.VerifiedSeries.UnverifiedReason(&in.Facts.Self)
+	if !needsDrill || in.Manual || in.Drill || in.Wiped != nil {
+		return ""
+	}
+	return reason
 }

@@ -8,58 +8,86 @@ import (
 	"resilver/watchdog/state"
 )
 
-// describeErrant are the transactions that only this node has, with what they do where
-// that is known; empty for none.
+// hasErrant reports whether the local node has errant transactions, even ones that change no data.
+func (f *Facts) hasErrant() bool { return f.Errant.Problem != "" || f.ErrantTransactions.GTIDs != "" }
+
+// describeErrant returns the errant GTIDs, with their contents if known, or "" if there are none.
 func (f *Facts) describeErrant() string {
-	if s := f.ErrantTransactions; s.GTIDs != "" && s.Err == "" && (f.Errant.Problem == s.GTIDs || f.Errant.Problem == "" && s.Discardable()) {
-		return s.Describe()
+	txns := f.ErrantTransactions
+	contentsKnown := txns.GTIDs != "" && txns.Err == ""
+	onlyDiscardable := f.Errant.Problem == "" && txns.Discardable()
+	if contentsKnown && (f.Errant.Problem == txns.GTIDs || onlyDiscardable) {
+		return txns.Describe()
 	}
 	return f.Errant.Problem
 }
 
-// checkNoErrantData: guard errant where nothing is archived. Transactions without data
-// are no obstacle.
-func (g *evaluator) checkNoErrantData() {
-	f := g.in.Facts
-	guard := g.fromResult("errant", f.Errant)
-	if guard.Verdict == model.Unknown || f.ErrantTransactions.GTIDs == "" {
+// checkErrant evaluates the errant guard: errant transactions block a rebuild unless they can be archived.
+func (e *evaluator) checkErrant() {
+	const id = "errant"
+	facts := e.in.Facts
+	errant := facts.describeErrant()
+	if e.in.State.MainCondition().ID == state.DiscardedHistory && facts.Errant.UnknownReason() == "" {
+		e.pass(id, textOrNone(errant)+", discarded by an operator")
 		return
 	}
+
+	aheadOfSource := e.in.State.Has(state.AheadOfSource) && facts.Errant.Problem != ""
+	if aheadOfSource && !e.in.Manual && !state.AllWrittenBy(facts.Errant.Problem, facts.Self.ServerUUID) {
+		guard := e.require(id, false, errant,
+			e.node()+" has replicated transactions that its source lacks, so the source may have lost them: "+errant)
+		guard.Hint = fmt.Sprintf("run `resilver rejoin` on %[1]s to archive them and replicate from %[2]s without them, or promote %[1]s", e.node(), e.localRole.Primary)
+		return
+	}
+
+	if !e.in.Policy.ArchivesErrant() || facts.Errant.UnknownReason() != "" || facts.Errant.Problem == "" {
+		e.checkNoErrantData()
+		return
+	}
+
+	const want = "no errant transactions, or all can be archived"
+	if why := facts.Archive.UnknownReason(); why != "" {
+		e.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", errant, why)).Want = want
+		return
+	}
+
+	guard := e.require(id, facts.Archive.Problem == "", errant+", to be archived",
+		fmt.Sprintf("%s cannot be archived: %s", errant, facts.Archive.Problem))
+	guard.Want = want
+	if guard.Verdict != model.Pass && facts.ErrantTransactions.Hint != "" {
+		guard.Hint = facts.ErrantTransactions.Hint
+	}
+}
+
+// checkNoErrantData evaluates the errant guard when nothing is archived. Transactions that change no data pass.
+func (e *evaluator) checkNoErrantData() {
+	facts := e.in.Facts
+	guard := e.fromResult("errant", facts.Errant)
+	if guard.Verdict == model.Unknown || facts.ErrantTransactions.GTIDs == "" {
+		return
+	}
+
 	if guard.Verdict == model.Pass {
-		guard.Value = f.describeErrant()
+		guard.Value = facts.describeErrant()
 		return
 	}
-	guard.Reason = g.node() + " has errant transactions: " + f.describeErrant()
+
+	guard.Reason = e.node() + " has errant transactions: " + facts.describeErrant()
 	switch {
-	case f.ErrantTransactions.Err != "":
-		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + f.ErrantTransactions.Err
-	case f.ErrantTransactions.BlockReason != "" && f.ErrantTransactions.Harmless: // data would be refused all the same
-		guard.Reason += "; " + f.ErrantTransactions.BlockReason
-		guard.Hint = cmp.Or(f.ErrantTransactions.Hint, guard.Hint)
-	case g.in.Rejoin:
-		guard.Hint = RejoinHint(g.node(), g.localRole.Primary)
-	case g.in.Rollback:
-		guard.Hint = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + g.node() + "; see docs/errant.md"
+	case facts.ErrantTransactions.Err != "":
+		guard.Reason += "; their contents are unknown, so resilver assumes that they change data: " + facts.ErrantTransactions.Err
+	case facts.ErrantTransactions.BlockReason != "" && facts.ErrantTransactions.Harmless:
+		// The block reason matters only for harmless transactions. Data changes are refused anyway.
+		guard.Reason += "; " + facts.ErrantTransactions.BlockReason
+		guard.Hint = cmp.Or(facts.ErrantTransactions.Hint, guard.Hint)
+	case e.in.Rejoin:
+		guard.Hint = RejoinHint(e.node(), e.localRole.Primary)
+	case e.in.Rollback:
+		guard.Hint = "replay them on the primary with their original GTIDs (MySQL), or run `resilver rebuild` on " + e.node() + "; see docs/errant.md"
 	}
 }
 
-// fixableByRebuild says that a copy cures the fault. An applier that stands behind a
-// transaction of this server's own is cured by one only where such transactions
-// were found, so that guard errant judges them; else more is wrong than is known.
-func (g *evaluator) fixableByRebuild() bool {
-	s, f := g.in.State, g.in.Facts
-	if g.in.Rejoin {
-		return true
-	}
-	if s.Fault().ID != state.StoppedByErrant || f == nil || f.Errant.UnknownReason() != "" {
-		return s.Escalation.Remedy == state.RemedyRebuild
-	}
-	return f.describeErrant() != ""
-}
-
-const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
-
-// RejoinHint is the advice for a node that errant transactions keep from rejoining.
+// RejoinHint returns the hint for a node that cannot rejoin because of errant transactions.
 func RejoinHint(node, primary string) string {
 	return fmt.Sprintf("run `resilver rejoin` on %s to archive them for replay, roll them back and replicate from %s; `policy.errant: archive` does this automatically", node, primary)
 }

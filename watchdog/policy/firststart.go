@@ -11,111 +11,132 @@ import (
 	"resilver/watchdog/state"
 )
 
-// FirstStart is what becomes of a node whose server has no data at all yet, or data that are not
-// known to be the cluster's.
+// FirstStart is the decision for a node that has no data yet, or data that is not known to belong to the cluster.
 type FirstStart struct {
-	Role   state.Role `json:"as"`                   // primary: it makes or has the cluster's first data; replica: another has them; unknown: neither yet
-	Reason string     `json:"reason" tell:"always"` // what the role rests on, or what is waited for
+	// Role is primary if the node creates or provides the cluster's initial data, replica if another node has the
+	// data, and unknown while the node must wait.
+	Role state.Role `json:"as"`
+	// Reason explains the role, or what the node is waiting for.
+	Reason string `json:"reason" tell:"always"`
 }
 
-// ReasonDataAppeared is why a server does not start that has got data while it waited for some: nobody
-// but their user knows when they are complete.
+// ReasonDataAppeared explains why mysqld is not started on files that appeared while the node was waiting. Only the
+// user knows when they are complete.
 const ReasonDataAppeared = "files appeared in its datadir while it was waiting; restart its container once they are complete"
 
-// ByFirstStart has asked for the copy by which a new container becomes a replica. Its trigger is
-// an operator's, as its guards are.
+// ByFirstStart is the requester of the clone that turns a new container into a replica. That rebuild has the
+// trigger and guards of a manual one.
 const ByFirstStart = "its container's first start"
 
-// FirstStartOf decides that for this node. New data are made only where there cannot be any:
-// the group never had a primary, and all its members, and all that a join list names, are
-// there and say that they have none either. Unheard are those of the list that are not. The
-// first of them by name makes the data; all others wait for them.
-func FirstStartOf(v state.View, l model.LeaseState, unheard []string, fresh time.Duration) FirstStart {
-	leaders := slices.DeleteFunc(v.WritablePrimaries(fresh), func(name string) bool { return name == v.Self })
-	if len(leaders) == 1 {
-		return FirstStart{state.RoleReplica, leaders[0] + " is the primary"}
+// FirstStartOf decides the role of a local node that has no data. notJoined lists the entries of the join list that
+// have not responded.
+//
+// A new database is initialized only if no data can exist: the cluster never had a primary, and every member and
+// every node in a join list is up and reports no data. The first node in name order initializes it, and the others
+// wait.
+func FirstStartOf(view state.View, raft model.LeaseState, notJoined []string, maxAge time.Duration) FirstStart {
+	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
+	if len(writable) == 1 {
+		return FirstStart{Role: state.RoleReplica, Reason: writable[0] + " is the primary"}
 	}
+
 	wait := func(format string, args ...any) FirstStart {
-		return FirstStart{state.RoleUnknown, fmt.Sprintf(format, args...)}
+		return FirstStart{Role: state.RoleUnknown, Reason: fmt.Sprintf(format, args...)}
 	}
-	lacks := func(name string) bool { n := v.Nodes[name]; return n.Fresh(fresh) && n.NoData }
-	starts := func(name string) bool { n := v.Nodes[name]; return n.ReportedState().Has(state.Starting) }
-	silent := unreachableNodes(v, l, fresh)
-	switch has := v.NamesWhere(func(name string, n state.NodeView) bool { return n.Fresh(fresh) && !n.NoData }); {
-	case len(leaders) > 1:
-		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(leaders, ", "))
-	case v.Primary != nil && len(has)+len(silent) == 0:
+
+	isEmpty := func(name string) bool {
+		n := view.Nodes[name]
+		return n.Fresh(maxAge) && n.NoData
+	}
+	isStarting := func(name string) bool {
+		n := view.Nodes[name]
+		return n.ReportedState().Has(state.Starting)
+	}
+	unreachable := unreachableNodes(view, raft, maxAge)
+	withData := view.NamesWhere(func(name string, n state.NodeView) bool { return n.Fresh(maxAge) && !n.NoData })
+
+	switch {
+	case len(writable) > 1:
+		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(writable, ", "))
+	case view.Primary != nil && len(withData)+len(unreachable) == 0:
 		return wait("no node has data any more; restore a backup into one volume, or also remove the state_dir volumes to start from scratch")
-	case v.Primary != nil:
-		return wait("the primary was %s; start it, or promote a replica by running `SET GLOBAL read_only=OFF` on it; resilver does not initialize a new database", v.Primary.Node)
-	case len(has) == 1 && starts(has[0]):
-		return wait("%s is starting for the first time and is not the primary yet", has[0])
-	case len(has) > 0:
-		return wait("%[1]s may have the data but is not the primary yet; if this persists, run `resilver status` on %[1]s to see why", strings.Join(has, ", "))
-	case len(silent)+len(unheard) > 0:
-		return wait("the database is initialized once all nodes are up: %s", describeMissingNodes(silent, unheard, l))
-	case !l.Quorum || len(l.Members) == 0 || !slices.Contains(l.Members, v.Self):
+	case view.Primary != nil:
+		return wait("the primary was %s; start it, or promote a replica by running `SET GLOBAL read_only=OFF` on it; resilver does not initialize a new database", view.Primary.Node)
+	case len(withData) == 1 && isStarting(withData[0]):
+		return wait("%s is starting for the first time and is not the primary yet", withData[0])
+	case len(withData) > 0:
+		return wait("%[1]s may have the data but is not the primary yet; if this persists, run `resilver status` on %[1]s to see why", strings.Join(withData, ", "))
+	case len(unreachable)+len(notJoined) > 0:
+		return wait("the database is initialized once all nodes are up: %s", describeMissingNodes(unreachable, notJoined, raft))
+	case !raft.Quorum || len(raft.Members) == 0 || !slices.Contains(raft.Members, view.Self):
 		return wait(reasonRaftForming)
-	case !lacks(v.Self):
-		return wait("%s already has data", v.Self)
+	case !isEmpty(view.Self):
+		return wait("%s already has data", view.Self)
 	}
-	if first := v.Names()[0]; first != v.Self {
+
+	if first := view.Names()[0]; first != view.Self {
 		return wait("%s initializes the database", first)
 	}
-	return FirstStart{state.RolePrimary, "no node has data, and " + v.Self + " is first in name order"}
+
+	return FirstStart{Role: state.RolePrimary, Reason: "no node has data, and " + view.Self + " is first in name order"}
 }
 
-// AdoptionOf decides that for a node with data from before there was a cluster: moved in by a
-// user, or copied by Docker from the image into the new volume, as into those of all other nodes.
-// They become the cluster's only where no other node may have such, too: whose server runs has
-// none, as it would wait like this one. Which of several are wanted only a person knows.
-func AdoptionOf(v state.View, l model.LeaseState, unheard []string, fresh time.Duration) FirstStart {
-	leaders := slices.DeleteFunc(v.WritablePrimaries(fresh), func(name string) bool { return name == v.Self })
-	silent := unreachableNodes(v, l, fresh)
-	rivals := v.NamesWhere(func(name string, n state.NodeView) bool {
-		return name != v.Self && n.Fresh(fresh) && !n.NoData && !n.Reachable
+// AdoptionOf decides the role of a local node whose data predates the cluster. A user may have moved it in, or
+// Docker may have copied it from the image, as it does into every node's new volume.
+//
+// The cluster adopts the data only if no other node may have such data too, because only a person can choose
+// between them. A node whose mysqld is running has none: otherwise it would be waiting like this one.
+func AdoptionOf(view state.View, raft model.LeaseState, notJoined []string, maxAge time.Duration) FirstStart {
+	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
+	unreachable := unreachableNodes(view, raft, maxAge)
+	othersWithData := view.NamesWhere(func(name string, n state.NodeView) bool {
+		return name != view.Self && n.Fresh(maxAge) && !n.NoData && !n.Reachable
 	})
+
 	switch {
-	case len(leaders) > 0:
-		return FirstStart{state.RoleReplica, strings.Join(leaders, ", ") + " is already writable"}
-	case v.Primary != nil && v.Primary.Node != v.Self:
-		return FirstStart{state.RoleReplica, "the primary was " + v.Primary.Node}
-	case v.Primary != nil:
-		return FirstStart{state.RolePrimary, v.Self + " was the primary"}
-	case len(rivals) > 0:
-		return FirstStart{state.RoleUnknown, fmt.Sprintf("%s may also have data, and mysqld starts only when exactly one node has data. "+
+	case len(writable) > 0:
+		return FirstStart{Role: state.RoleReplica, Reason: strings.Join(writable, ", ") + " is already writable"}
+	case view.Primary != nil && view.Primary.Node != view.Self:
+		return FirstStart{Role: state.RoleReplica, Reason: "the primary was " + view.Primary.Node}
+	case view.Primary != nil:
+		return FirstStart{Role: state.RolePrimary, Reason: view.Self + " was the primary"}
+	case len(othersWithData) > 0:
+		return FirstStart{Role: state.RoleUnknown, Reason: fmt.Sprintf("%s may also have data, and mysqld starts only when exactly one node has data. "+
 			"Choose one node, empty the datadirs of the others (run `find /var/lib/mysql -mindepth 1 -delete` in their containers) and restart those containers. "+
-			"Note that Docker copies the image's datadir into every new volume", strings.Join(rivals, ", "))}
-	case len(silent)+len(unheard) > 0:
-		return FirstStart{state.RoleUnknown, "the cluster adopts the data of " + v.Self + " once all nodes are up and no other has data: " + describeMissingNodes(silent, unheard, l)}
-	case !l.Quorum || !slices.Contains(l.Members, v.Self):
-		return FirstStart{state.RoleUnknown, reasonRaftForming}
+			"Note that Docker copies the image's datadir into every new volume", strings.Join(othersWithData, ", "))}
+	case len(unreachable)+len(notJoined) > 0:
+		return FirstStart{Role: state.RoleUnknown, Reason: "the cluster adopts the data of " + view.Self + " once all nodes are up and no other has data: " +
+			describeMissingNodes(unreachable, notJoined, raft)}
+	case !raft.Quorum || !slices.Contains(raft.Members, view.Self):
+		return FirstStart{Role: state.RoleUnknown, Reason: reasonRaftForming}
 	}
-	return FirstStart{state.RolePrimary, "no other node has pre-existing data"}
+
+	return FirstStart{Role: state.RolePrimary, Reason: "no other node has pre-existing data"}
 }
 
-// reasonRaftForming lasts where a node that is left belongs to a group whose majority is lost.
+// reasonRaftForming is normally brief. It persists if a surviving node belongs to a Raft cluster that has lost its
+// quorum for good.
 const reasonRaftForming = "the sidecars are forming the Raft cluster, which takes a few seconds. If this persists, most nodes of an earlier cluster have lost their state_dir or are permanently gone: " +
 	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
-// unreachableNodes are the nodes that say nothing now, those among them that were never heard but are
-// members of the group.
-func unreachableNodes(v state.View, l model.LeaseState, fresh time.Duration) []string {
-	silent := v.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(fresh) })
-	for _, member := range l.Members {
-		if _, known := v.Nodes[member]; !known {
-			silent = append(silent, member)
+// unreachableNodes returns the nodes without a recent report, including Raft members that gossip has never seen.
+func unreachableNodes(view state.View, raft model.LeaseState, maxAge time.Duration) []string {
+	unreachable := view.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(maxAge) })
+	for _, member := range raft.Members {
+		if _, known := view.Nodes[member]; !known {
+			unreachable = append(unreachable, member)
 		}
 	}
-	return silent
+	return unreachable
 }
 
-// describeMissingNodes names the nodes that are waited for, and what ends that where one is lost for good: a
-// member is taken out of the group, and any other out of the list that has it.
-func describeMissingNodes(silent, unheard []string, l model.LeaseState) string {
-	way := "remove it from RESILVER_CLUSTER_JOIN on all other nodes and restart them"
-	if i := slices.IndexFunc(silent, func(name string) bool { return slices.Contains(l.Members, name) }); i >= 0 {
-		way = "run `resilver node remove " + quote.Shell(silent[i]) + "`"
+// describeMissingNodes lists the nodes that are awaited, and says what to do if one is permanently lost: remove a
+// Raft member from the cluster, and any other node from the join list.
+func describeMissingNodes(unreachable, notJoined []string, raft model.LeaseState) string {
+	hint := "remove it from RESILVER_CLUSTER_JOIN on all other nodes and restart them"
+	isMember := func(name string) bool { return slices.Contains(raft.Members, name) }
+	if i := slices.IndexFunc(unreachable, isMember); i >= 0 {
+		hint = "run `resilver node remove " + quote.Shell(unreachable[i]) + "`"
 	}
-	return strings.Join(append(silent, unheard...), ", ") + " not up yet; if a node is permanently lost, " + way
+	return strings.Join(append(unreachable, notJoined...), ", ") + " not up yet; if a node is permanently lost, " + hint
 }

@@ -9,43 +9,155 @@ import (
 	"resilver/watchdog/state"
 )
 
-// checkLimits: how often, and how much, may be copied.
-func (g *evaluator) checkLimits() {
-	if !g.in.Drill && !g.in.Provision { // which are not charged
-		g.checkRateLimits()
+// checkSettings evaluates the guards by which configuration and operators disable rebuilds.
+func (e *evaluator) checkSettings() {
+	e.checkMode()
+	excluded := e.in.Policy.Exclude
+	e.require("node-excluded", !excluded, fmt.Sprint(excluded), "node.rebuild is false on "+e.node())
+	e.checkPaused()
+}
+
+// checkMode requires heal mode or a manual request.
+func (e *evaluator) checkMode() {
+	mode := "heal"
+	if e.in.Policy.ObserveOnly() {
+		mode = "observe"
 	}
-	if f, p := g.in.Facts, g.in.Policy; f != nil && p.MaxBytes > 0 {
-		g.require("size", f.DataBytes <= int64(p.MaxBytes) || g.in.Manual, size.Text(f.DataBytes),
-			"the clone would exceed policy.max_bytes; run `resilver rebuild` on "+g.node()).Want = "at most " + size.Text(int64(p.MaxBytes))
+
+	reason := "policy.mode is observe, so automatic healing is off"
+	if blocker := e.in.Policy.ObserveReason; blocker != "" {
+		reason = "heal mode was requested, but takes effect on " + e.node() + " only once `resilver doctor` passes: " + blocker
+	}
+
+	guard := e.require("mode", !e.in.Policy.ObserveOnly() || e.in.Manual, mode, reason)
+	if guard.Verdict == model.Fail && e.in.Policy.ObserveReason != "" {
+		guard.Hint = "on " + e.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
 	}
 }
 
-func (g *evaluator) checkRateLimits() {
-	l, self := g.in.Lease, g.in.View.Self
-	attempts, now := l.Attempts, g.now
-	if l.Clock.After(now) {
-		now = l.Clock // by which the group's leader counts
+// checkPaused requires that neither the cluster nor the local node is paused.
+func (e *evaluator) checkPaused() {
+	const id = "paused"
+	i := slices.IndexFunc(e.in.Lease.Pauses, func(p model.Pause) bool { return p.Node == "" || p.Node == e.in.View.Self })
+	if i < 0 {
+		e.pass(id, "no")
+		return
 	}
-	if i := slices.IndexFunc(l.History, func(r model.Record) bool { return r.ID == g.in.OwnRebuildID }); i >= 0 {
-		attempts = attempts.Without(l.History[i].Token)
+
+	p := e.in.Lease.Pauses[i]
+	message := fmt.Sprintf("paused by %s: %s", p.By, p.Reason)
+	e.require(id, false, message, message).Hint = p.Hint()
+}
+
+// checkCluster evaluates the guards on the state of the rest of the cluster.
+func (e *evaluator) checkCluster() {
+	e.checkLease()
+
+	breaker := e.in.Lease.Breaker
+	value := "closed"
+	if breaker.Open {
+		value = "open"
 	}
-	for _, b := range attempts.RateLimits(g.in.Policy.Limits(), self, now) {
-		value := fmt.Sprint(b.Used)
-		if b.Guard == "cooldown" {
-			value = textOrNone(b.Until.String())
+
+	e.require("breaker", !breaker.Open, value, "the circuit breaker blocks rebuilds until you run `resilver ack`: "+breaker.Reason)
+	e.checkKeepServing()
+}
+
+// checkLease requires a quorum, and that no other rebuild and no role change is in progress.
+func (e *evaluator) checkLease() {
+	raft := e.in.Lease
+	if !raft.Quorum {
+		reason := model.ErrNoQuorum.Error()
+		if isolation := model.IsolationOf(e.in.View, raft, e.now); isolation != nil {
+			reason = isolation.String()
 		}
-		rule := g.require(b.Guard, !b.Exhausted, value, b.Message(self))
-		switch b.Guard {
+		e.unknown("lease", reason)
+		return
+	}
+
+	status := "free"
+	free := raft.Lease == nil || raft.Lease.ID == e.in.OwnRebuildID
+	if !free {
+		status = fmt.Sprintf("rebuild lease held by %s since %s", raft.Lease.Holder, raft.Lease.Since)
+		if state.IsDrill(raft.Lease.Trigger) {
+			status += ", for a " + raft.Lease.Trigger
+		}
+	}
+	if raft.Primary.ChangeInProgress() {
+		status = raft.Primary.RoleChange.Condition().Message()
+		free = false
+	}
+
+	guard := e.require("lease", free, status, status)
+	if guard.Verdict != model.Pass {
+		guard.Hint = "wait: this clears automatically when that operation finishes"
+	}
+}
+
+// checkKeepServing requires that enough other nodes stay in service (invariant 8).
+func (e *evaluator) checkKeepServing() {
+	serving := e.servingNodes()
+	guard := e.require("keep-serving", len(serving) >= e.in.Policy.KeepServing, listOrNone(serving),
+		"too few healthy nodes would remain")
+	guard.Want = fmt.Sprintf("at least %d other nodes", e.in.Policy.KeepServing)
+}
+
+// servingNodes returns the other nodes that are healthy and in service.
+func (e *evaluator) servingNodes() []string {
+	return e.in.View.NamesWhere(func(name string, _ state.NodeView) bool {
+		return name != e.in.View.Self &&
+			e.in.View.StateOf(name, e.localRole.Primary, e.in.Policy.MaxReportAge).May(state.CountAsServing) == state.Yes
+	})
+}
+
+// checkLimits evaluates the limits on how often and how much resilver may clone.
+func (e *evaluator) checkLimits() {
+	if !e.in.Drill && !e.in.Provision { // neither is charged to the budgets
+		e.checkRateLimits()
+	}
+
+	facts := e.in.Facts
+	maxBytes := int64(e.in.Policy.MaxBytes)
+	if facts != nil && e.in.Policy.MaxBytes > 0 {
+		guard := e.require("size", facts.DataBytes <= maxBytes || e.in.Manual, size.Text(facts.DataBytes),
+			"the clone would exceed policy.max_bytes; run `resilver rebuild` on "+e.node())
+		guard.Want = "at most " + size.Text(maxBytes)
+	}
+}
+
+// checkRateLimits evaluates the node budget, the cluster budget and the cooldown.
+func (e *evaluator) checkRateLimits() {
+	raft := e.in.Lease
+	self := e.in.View.Self
+
+	now := e.now
+	if raft.Clock.After(now) {
+		now = raft.Clock // the Raft leader counts by this clock
+	}
+
+	// A rebuild's own charge must not block it.
+	attempts := raft.Attempts
+	if i := slices.IndexFunc(raft.History, func(r model.Record) bool { return r.ID == e.in.OwnRebuildID }); i >= 0 {
+		attempts = attempts.Without(raft.History[i].Token)
+	}
+
+	for _, limit := range attempts.RateLimits(e.in.Policy.Limits(), self, now) {
+		value := fmt.Sprint(limit.Used)
+		if limit.Guard == "cooldown" {
+			value = textOrNone(limit.Until.String())
+		}
+		guard := e.require(limit.Guard, !limit.Exhausted, value, limit.Message(self))
+		switch limit.Guard {
 		case "budget-node":
-			rule.Want = fmt.Sprintf("fewer than %d per day", b.Max)
+			guard.Want = fmt.Sprintf("fewer than %d per day", limit.Max)
 		case "budget-cluster":
-			rule.Want = fmt.Sprintf("fewer than %d per hour", b.Max)
+			guard.Want = fmt.Sprintf("fewer than %d per hour", limit.Max)
 		}
-		setWaitHint(rule, b.Until, self)
+		setWaitHint(guard, limit.Until, self)
 	}
 }
 
-// setWaitHint says when the refusal of an overridable guard passes by itself.
+// setWaitHint tells the operator when a failing guard clears, and how to override it before then.
 func setWaitHint(g *model.Guard, at state.Stamp, node string) {
 	if g.Verdict != model.Pass && !at.IsZero() {
 		g.Hint = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", model.WaitHint(at), g.ID, node)

@@ -10,96 +10,117 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Recheck is how a server and its primary stand by what a rebuild has found, once that is about to
-// replace the server's data. It is little, and quickly asked: the server may be closed meanwhile.
+// Recheck compares the local server and its primary with what a rebuild found at its start, just before the rebuild
+// replaces the data. It is small and quick to gather, because the server may be offline meanwhile.
 type Recheck struct {
-	// Self is the server as it answers, or as it was last seen, without the replicas that say
-	// themselves that they have left it.
+	// Self is the server's response or last known state. It omits replicas that report that they have left the
+	// server.
 	Self state.Observation
-	// ObserveErr is why that is not known; then neither is what rests on it.
+	// ObserveErr is why Self is unknown. Everything that depends on Self is then unknown too.
 	ObserveErr error
-	// UUID and Source are what it was found with, the latter an address, empty for none; Primary
-	// is the node that was that.
-	UUID, Source, Primary string
-	Forced                bool // although its replication runs, or did when it was last seen
-	Unnecessary           bool // by the node's present state, which is asked for a copy that has waited
 
-	Copy             CheckResult // why the copy cannot be used, whatever the cluster does
-	Changed          CheckResult // in what else the server is not as it was found
-	PrimaryChanged   CheckResult // by which node the primary was; not known while that does not answer
-	Incompatible     CheckResult // why the data that are to come do not fit the primary's
-	LostTransactions CheckResult // the transactions that would be gone with the server's data; asked once it is closed
+	UUID        string // the server's UUID at the start
+	Source      string // its source's address at the start; empty for none
+	Primary     string // the primary's node name at the start
+	Forced      bool   // rebuild even if replication is running, or was when last seen
+	Unnecessary bool   // the node's current state needs no rebuild; only checked for a pending clone
+
+	Copy             CheckResult // why the clone is unusable, regardless of the cluster
+	Changed          CheckResult // how else the server has changed
+	PrimaryChanged   CheckResult // how the primary has changed; unknown while it does not respond
+	Incompatible     CheckResult // why the new data is incompatible with the primary's
+	LostTransactions CheckResult // what would be lost with the old data; checked once the server is offline
 }
 
-// EvaluateGuards returns the guards that are asked at these moments. Without Facts they are those that
-// Recheck, gossip and raft answer.
-func EvaluateGuards(at GuardStage, in Input, now time.Time) []model.Guard {
-	g := evaluator{in: in, now: now, localRole: in.LocalRole()}
+// EvaluateGuards returns the guards of the given stages. Without [Facts], it returns only those that [Recheck],
+// gossip and Raft can answer.
+func EvaluateGuards(stages GuardStage, in Input, now time.Time) []model.Guard {
+	e := evaluator{in: in, now: now, localRole: in.LocalRole()}
 	if in.Recheck != nil {
-		g.recheck()
+		e.recheck()
 	}
+
 	switch {
-	case in.Facts != nil, at&AtResume != 0:
-		g.results = append(g.results, Decide(in, now).Guards...)
-	case !in.Provision: // which has no role
-		g.checkRole()
+	case in.Facts != nil, stages&AtResume != 0:
+		e.results = append(e.results, Decide(in, now).Guards...)
+	case !in.Provision: // an empty server has no role
+		e.checkRole()
 	}
-	if s := in.Recheck; in.Provision && s != nil && len(s.Self.Attached) > 0 { // the facts are older, and closing drops them
-		g.require("provision", false, "refused", "other servers replicate from "+g.node()+": "+model.AbbreviateList(s.Self.Attached))
+
+	// The facts predate the recheck, and going offline disconnects any replicas.
+	recheck := in.Recheck
+	if in.Provision && recheck != nil && len(recheck.Self.Attached) > 0 {
+		e.require("provision", false, "refused",
+			"other servers replicate from "+e.node()+": "+model.AbbreviateList(recheck.Self.Attached))
 	}
-	return slices.DeleteFunc(applyOverrides(g.results, in.Overrides()), func(g model.Guard) bool { return SpecOf(g.ID).CheckedAt&at == 0 })
+
+	guards := applyOverrides(e.results, in.Overrides())
+	return slices.DeleteFunc(guards, func(guard model.Guard) bool { return SpecOf(guard.ID).CheckedAt&stages == 0 })
 }
 
-func (g *evaluator) recheck() {
-	s := g.in.Recheck
-	g.fromResult("copy", s.Copy)
-	primary := s.PrimaryChanged
-	if primary == CheckResultOf("", nil) && g.localRole.Primary != s.Primary {
-		primary.Err = "cannot tell which node " + g.node() + " should replicate from: " + cmp.Or(g.localRole.Why, "it may be "+g.localRole.Primary)
+// recheck evaluates the guards that detect changes since the rebuild started.
+func (e *evaluator) recheck() {
+	latest := e.in.Recheck
+	e.fromResult("copy", latest.Copy)
+	primary := latest.PrimaryChanged
+	if primary == CheckResultOf("", nil) && e.localRole.Primary != latest.Primary {
+		primary.Err = "cannot tell which node " + e.node() + " should replicate from: " +
+			cmp.Or(e.localRole.Why, "it may be "+e.localRole.Primary)
 	}
-	if s.ObserveErr != nil {
-		g.require("server", false, "not responding", s.ObserveErr.Error())
-		g.fromResult("same-primary", primary)
+
+	if latest.ObserveErr != nil {
+		e.require("server", false, "not responding", latest.ObserveErr.Error())
+		e.fromResult("same-primary", primary)
 		return
 	}
-	g.fromResult("same-server", s.serverChange())
-	if runs := s.Self.BothThreadsRunning(); s.Unnecessary && !s.Forced && !runs {
-		g.unknown("still-broken", g.node()+" currently has no fault that a rebuild would fix").Hint = "wait for the fault to recur, for example after `START REPLICA`; or, on " + g.node() + ", " + PendingCopyHint
+
+	e.fromResult("same-server", latest.serverChange())
+
+	running := latest.Self.BothThreadsRunning()
+	if latest.Unnecessary && !latest.Forced && !running {
+		guard := e.unknown("still-broken", e.node()+" currently has no fault that a rebuild would fix")
+		guard.Hint = "wait for the fault to recur, for example after `START REPLICA`; or, on " + e.node() + ", " + PendingCopyHint
 	} else {
-		g.require("still-broken", s.Forced || !runs, fmt.Sprint(!runs), ReasonReplicationResumed)
+		e.require("still-broken", latest.Forced || !running, fmt.Sprint(!running), ReasonReplicationResumed)
 	}
-	if g.fromResult("same-primary", primary); s.PrimaryChanged != CheckResultOf("", nil) {
-		return // there is nothing to hold the sets against
+
+	e.fromResult("same-primary", primary)
+	if latest.PrimaryChanged != CheckResultOf("", nil) {
+		return // there is no primary to compare the GTID sets with
 	}
-	g.fromResult("copy-fits", s.Incompatible)
-	if lost := g.fromResult("nothing-lost", s.LostTransactions); lost.Verdict == model.Fail {
-		lost.Reason = g.node() + " has transactions that neither the clone nor the primary has: " + lost.Reason
-		lost.Hint = GuardHintForNode("errant", g.node())
+
+	e.fromResult("copy-fits", latest.Incompatible)
+	if lost := e.fromResult("nothing-lost", latest.LostTransactions); lost.Verdict == model.Fail {
+		lost.Reason = e.node() + " has transactions that neither the clone nor the primary has: " + lost.Reason
+		lost.Hint = GuardHintForNode("errant", e.node())
 	}
 }
 
-// PendingCopyHint is what an operator can do about a copy that waits.
+// PendingCopyHint tells the operator what to do with a finished clone that is waiting to be swapped in.
 const PendingCopyHint = "run `resilver rebuild` to swap the clone in, or `resilver cancel` to discard it"
 
-// ReasonReplicationResumed is why a rebuild is given up that nobody has asked for.
+// ReasonReplicationResumed is why an automatic rebuild is abandoned when the fault has cleared.
 const ReasonReplicationResumed = "replication is running again"
 
-// serverChange is how the server is not the one that was found.
-func (s *Recheck) serverChange() CheckResult {
-	why, src := "", s.Self.Source()
+// serverChange reports how the server differs from the one that the rebuild started on.
+func (r *Recheck) serverChange() CheckResult {
+	change := ""
+	source := r.Self.Source()
 	switch {
-	case s.Self.ServerUUID != s.UUID:
-		why = "a different mysqld is now listening on the socket"
-	case s.Source == "" && len(s.Self.Sources) > 0:
-		why = fmt.Sprintf("mysqld now replicates from %s", s.Self.Sources[0].Address())
-	case s.Source == "":
-	case src == nil:
-		why = fmt.Sprintf("mysqld now has %d replication sources instead of one and may have been promoted", len(s.Self.Sources))
-	case src.Address() != s.Source:
-		why = fmt.Sprintf("the replication source is now %s instead of %s", src.Address(), s.Source)
+	case r.Self.ServerUUID != r.UUID:
+		change = "a different mysqld is now listening on the socket"
+	case r.Source == "" && len(r.Self.Sources) > 0:
+		change = fmt.Sprintf("mysqld now replicates from %s", r.Self.Sources[0].Address())
+	case r.Source == "": // it had no source and still has none
+	case source == nil:
+		change = fmt.Sprintf("mysqld now has %d replication sources instead of one and may have been promoted", len(r.Self.Sources))
+	case source.Address() != r.Source:
+		change = fmt.Sprintf("the replication source is now %s instead of %s", source.Address(), r.Source)
 	}
-	if why != "" {
-		return CheckResultOf(why, nil)
+
+	if change != "" {
+		return CheckResultOf(change, nil)
 	}
-	return s.Changed
+
+	return r.Changed
 }

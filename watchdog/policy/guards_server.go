@@ -1,34 +1,97 @@
 package policy
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
-// OfflineBlockers is what would keep this node's server from being closed, or be cut off
-// with it.
-type OfflineBlockers struct {
-	CheckResult
-	SessionIDs []uint64 // the sessions whose end would end it, as far as they are known
+// checkServer requires that the local server's state is known, and checks its replication setup. If the state is
+// unknown, the guards that depend on it are omitted, so that one cause is reported once.
+func (e *evaluator) checkServer() {
+	facts := e.in.Facts
+	if facts == nil {
+		return
+	}
+
+	const id = "server"
+	suffix := ""
+	down := facts.Down
+	switch {
+	case down == nil:
+		e.pass(id, "responding")
+	case down.Dead.UnknownReason() != "":
+		guard := e.unknown(id, down.describe()+": "+down.Dead.UnknownReason())
+		guard.Hint = cmp.Or(e.in.State.HostFaultHint(e.node()), facts.Self.Failure.Hint(e.node()))
+		return
+	case down.StopCauseUnknown && !e.in.Manual && e.in.Wiped == nil:
+		e.require(id, false, down.describe(),
+			down.describe()+", and the service manager cannot tell a crash from a deliberate stop; run `resilver rebuild` on "+e.node())
+	default:
+		guard := e.require(id, down.Dead.Problem == "", down.describe(), down.describe()+": "+down.Dead.Problem)
+		if guard.Verdict != model.Pass {
+			guard.Hint = cmp.Or(e.in.State.HostFaultHint(e.node()), state.FailureDown.Hint(e.node()))
+		}
+		suffix = ", as last seen"
+	}
+
+	if !facts.serverKnown() {
+		return
+	}
+
+	e.checkChannels(suffix)
+	if source := facts.Self.Source(); source != nil {
+		e.require("not-delayed", source.Delay == 0, formatSeconds(source.Delay)+suffix,
+			e.node()+" is a delayed replica (SOURCE_DELAY)")
+		e.require("same-filters", source.Filters == "", textOrNone(source.Filters)+suffix,
+			"a clone would include data that the replication filters on "+e.node()+" exclude")
+	}
 }
 
-// checkOfflineBlockers: the old server serves until nothing is in the way, and no copy is
-// made for nothing.
-func (g *evaluator) checkOfflineBlockers() {
-	c := g.in.Facts.OfflineBlockers
-	guard := g.fromResult("closable", c.CheckResult)
+// checkChannels requires a single asynchronous replication channel. suffix is appended to the guards' values.
+func (e *evaluator) checkChannels(suffix string) {
+	facts := e.in.Facts
+	channels := len(facts.Self.Sources)
+	reason := e.node() + " has several replication channels, and a rebuild restores only one"
+	if channels == 0 {
+		reason = e.node() + " has no replication source and may have been promoted"
+	}
+
+	if !e.in.Provision { // the provision guard requires that there is no channel
+		e.require("single-source", channels == 1 || channels == 0 && e.in.Rejoin, fmt.Sprint(channels)+suffix, reason)
+	}
+
+	e.require("asynchronous", !facts.Self.GroupMember, fmt.Sprint(facts.Self.GroupMember)+suffix,
+		e.node()+" is a Group Replication or Galera member")
+}
+
+// OfflineBlockers describes the sessions that would block taking the local server offline, or be interrupted by it.
+type OfflineBlockers struct {
+	CheckResult
+	SessionIDs []uint64 // the blocking sessions, as far as they are known
+}
+
+// checkOfflineBlockers evaluates the closable guard. The server stays in service until nothing blocks taking it
+// offline, and no clone is made that could not be swapped in.
+func (e *evaluator) checkOfflineBlockers() {
+	blockers := e.in.Facts.OfflineBlockers
+	guard := e.fromResult("closable", blockers.CheckResult)
 	if guard.Verdict != model.Fail {
 		return
 	}
-	if len(c.SessionIDs) == 0 {
-		guard.Hint = "wait for the backup on " + g.node() + " to finish, or stop it; mysqld does not report which session holds the lock, so do not kill sessions by guessing"
+
+	if len(blockers.SessionIDs) == 0 {
+		guard.Hint = "wait for the backup on " + e.node() + " to finish, or stop it; mysqld does not report which session holds the lock, so do not kill sessions by guessing"
 		return
 	}
-	kills := make([]string, len(c.SessionIDs))
-	for i, id := range c.SessionIDs {
+
+	kills := make([]string, len(blockers.SessionIDs))
+	for i, id := range blockers.SessionIDs {
 		kills[i] = fmt.Sprintf("`KILL %d`", id)
 	}
-	guard.Hint = "wait for it to finish, or run " + strings.Join(kills, ", ") + " on " + g.node()
+
+	guard.Hint = "wait for it to finish, or run " + strings.Join(kills, ", ") + " on " + e.node()
 }

@@ -2,89 +2,113 @@ package policy
 
 import "fmt"
 
-// NextServerID is the server_id with which this node's server comes up the next time.
+// NextServerID is the server_id that the local server will have after a restart. The zero value was never queried.
 type NextServerID struct {
 	ID uint32
-	// Source is what gives it, and has to be changed for another one.
+	// Source is where the value is set, and so where it must be changed.
 	Source OptionSource
-	Err    string // why it is not known; the zero NextServerID was never asked
+	Err    string // why it is unknown
 }
 
-// OptionSource is a place that a server has an option from.
+// OptionSource is a place from which mysqld reads an option.
 type OptionSource string
 
-// Each of these counts over those before it.
+// The option sources. Each overrides those before it.
 const (
-	ByOptionFiles OptionSource = "its option files" // also where they say nothing
+	ByOptionFiles OptionSource = "its option files" // also if the option is not set anywhere
 	ByCommandLine OptionSource = "its command line"
 	ByPersisted   OptionSource = "mysqld-auto.cnf"
 )
 
-// checkServerID: SET GLOBAL ends with the process. MariaDB is known by its server_id, so there it
-// must stay; on MySQL any will do that is free.
-func (g *evaluator) checkServerID() {
-	const name = "server-id"
-	f := g.in.Facts
-	next, now := f.NextServerID, f.Self.ServerID
+// checkServerID requires a usable server_id after the restart, which discards a value set with SET GLOBAL. MariaDB
+// servers are identified by their server_id, so it must not change. On MySQL any unused one will do.
+func (e *evaluator) checkServerID() {
+	const id = "server-id"
+	facts := e.in.Facts
+	next := facts.NextServerID
 	if next.Source == "" {
-		g.unknown(name, CheckResult{Err: next.Err}.UnknownReason())
+		e.unknown(id, CheckResult{Err: next.Err}.UnknownReason())
 		return
 	}
-	why := ""
-	switch other := g.serverIDOwner(next.ID); {
-	case next.ID == 0:
-		why = "which disables replication"
-	case g.primaryHasServerID(next.ID), other != "" && (next.ID != now || f.Self.Flavor == "mariadb"): // MySQL tells its replicas apart by uuid
-		why = "which is already used by " + other
-	case next.ID != now && f.Self.Flavor == "mariadb":
-		why = fmt.Sprintf("but its current server_id is %d", now)
-	}
-	guard := g.require(name, why == "", fmt.Sprint(next.ID), fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.Source, g.node(), next.ID, why))
-	if why == "" {
-		return
-	}
-	id := fmt.Sprint(now)
-	free := now != 0 && g.serverIDOwner(now) == ""
-	if !free {
-		id = "N"
-	}
+
+	owner := e.serverIDOwner(next.ID)
+	changes := next.ID != facts.Self.ServerID
+	mariaDB := facts.Self.Flavor == "mariadb"
+	// MySQL tells replicas apart by UUID, so two of them may keep a server_id that they already share.
+	duplicate := owner != "" && (changes || mariaDB)
+
+	problem := ""
 	switch {
-	case next.Source == ByPersisted && g.in.Rollback:
-		guard.Hint = "that server_id is persisted in the old datadir; run `resilver rebuild` on " + g.node() + " to clone from a donor instead"
-		return
-	case next.Source == ByPersisted && f.Down != nil:
-		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
+	case next.ID == 0:
+		problem = "which disables replication"
+	case e.primaryHasServerID(next.ID) || duplicate:
+		problem = "which is already used by " + owner
+	case changes && mariaDB:
+		problem = fmt.Sprintf("but its current server_id is %d", facts.Self.ServerID)
+	}
+
+	reason := fmt.Sprintf("according to %s, %s would restart with server_id %d, %s", next.Source, e.node(), next.ID, problem)
+	guard := e.require(id, problem == "", fmt.Sprint(next.ID), reason)
+	if problem != "" {
+		guard.Hint = e.serverIDHint()
+	}
+}
+
+// serverIDHint says how to make a usable server_id persistent, depending on where it is set.
+func (e *evaluator) serverIDHint() string {
+	next := e.in.Facts.NextServerID
+	if next.Source == ByPersisted && e.in.Rollback {
+		return "that server_id is persisted in the old datadir; run `resilver rebuild` on " + e.node() + " to clone from a donor instead"
+	}
+
+	down := e.in.Facts.Down != nil
+	current := e.in.Facts.Self.ServerID
+	currentUsable := current != 0 && e.serverIDOwner(current) == ""
+	id := "N"
+	if currentUsable {
+		id = fmt.Sprint(current)
+	}
+
+	hint := "on " + e.node()
+	switch {
+	case next.Source == ByPersisted && down:
+		hint += ", add `server_id=" + id + "` to the option file and remove server_id from mysqld-auto.cnf in the datadir"
 	case next.Source == ByPersisted:
-		guard.Hint = "on " + g.node() + ", run `SET PERSIST server_id=" + id + "`"
+		hint += ", run `SET PERSIST server_id=" + id + "`"
 	case next.Source == ByCommandLine:
-		guard.Hint = "on " + g.node() + ", add `--server_id=" + id + "` to mysqld's command line and restart it"
-	case free || f.Down != nil:
-		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
+		hint += ", add `--server_id=" + id + "` to mysqld's command line and restart it"
+	case currentUsable || down:
+		hint += ", add `server_id=" + id + "` to the option file, after any other server_id line; no restart is needed"
 	default:
-		guard.Hint = "on " + g.node() + ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
+		hint += ", add `server_id=" + id + "` to the option file, after any other server_id line, and run `SET GLOBAL server_id=" + id + "`"
 	}
-	if !free {
-		guard.Hint += "; choose an N that no other server uses"
+
+	if !currentUsable {
+		hint += "; choose an N that no other server uses"
 	}
-	if next.ID != 0 && g.serverIDOwner(next.ID) == "" && f.Down == nil {
-		guard.Hint += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
+	if next.ID != 0 && e.serverIDOwner(next.ID) == "" && !down {
+		hint += fmt.Sprintf("; or revert with `SET GLOBAL server_id=%d`", next.ID)
 	}
+	return hint
 }
 
-func (g *evaluator) primaryHasServerID(id uint32) bool {
-	p := g.in.Facts.Primary
-	return p != nil && p.Observation.Reachable && p.Observation.ServerID == id
+func (e *evaluator) primaryHasServerID(id uint32) bool {
+	primary := e.in.Facts.Primary
+	return primary != nil && primary.Observation.Reachable && primary.Observation.ServerID == id
 }
 
-// serverIDOwner names another node that has answered with that server_id; empty for none.
-func (g *evaluator) serverIDOwner(id uint32) string {
-	if g.primaryHasServerID(id) {
+// serverIDOwner names another node that responded with the server_id, or returns "".
+func (e *evaluator) serverIDOwner(id uint32) string {
+	if e.primaryHasServerID(id) {
 		return "the primary"
 	}
-	for _, d := range g.in.Facts.Donors {
-		if d.Node != g.in.View.Self && d.State != nil && d.State.Observation.Reachable && d.State.Observation.ServerID == id {
-			return d.Node
+
+	for _, donor := range e.in.Facts.Donors {
+		responded := donor.State != nil && donor.State.Observation.Reachable
+		if donor.Node != e.in.View.Self && responded && donor.State.Observation.ServerID == id {
+			return donor.Node
 		}
 	}
+
 	return ""
 }

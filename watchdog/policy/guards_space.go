@@ -9,85 +9,97 @@ import (
 	"resilver/watchdog/model"
 )
 
-// OldDatadir is a directory of data that a rebuild has set aside, and what it
-// takes of the file system that lacks room.
+// OldDatadir is a datadir that a rebuild has quarantined on the file system that is short of space.
 type OldDatadir struct {
 	Path           string
 	Since          time.Time
 	Bytes          int64
-	SizeIncomplete bool // it takes more than Bytes: it was not measured to its end
-	// UniqueDataReason is why it may be the only place of some data, empty where nothing
-	// speaks for that.
+	SizeIncomplete bool // measuring stopped early, so Bytes is a lower bound
+	// UniqueDataReason is why it may hold the only copy of some data; empty if nothing suggests that.
 	UniqueDataReason string
 }
 
-// checkDiskSpace: the copy has room beside the live data. Where it has not, old data that
-// take room are named: the copy would fit, but for them.
-func (g *evaluator) checkDiskSpace() {
+// checkDiskSpace requires space for the clone next to the live data. A failure lists the old datadirs that take up
+// space.
+func (e *evaluator) checkDiskSpace() {
 	const id = "disk-space"
-	f := g.in.Facts
-	if f.SpaceErr != "" {
-		g.unknown(id, f.SpaceErr)
+	facts := e.in.Facts
+	if facts.SpaceErr != "" {
+		e.unknown(id, facts.SpaceErr)
 		return
 	}
-	room := f.availableBytes(g.in.RebuildRequest)
-	value := size.Text(f.FreeBytes) + " free" + f.SpaceAt
-	if room != f.FreeBytes {
-		value = size.Text(room) + " free after wiping the datadir"
+
+	available := facts.availableBytes(e.in.RebuildRequest)
+	value := size.Text(facts.FreeBytes) + " free" + facts.SpaceAt
+	if available != facts.FreeBytes {
+		value = size.Text(available) + " free after wiping the datadir"
 	}
-	why := "not enough free space on " + g.node() + " for a clone next to the datadir: " + size.Text(f.RequiredBytes-room) + " more is needed"
-	for _, old := range listedDatadirs(f.OldDatadirs) {
-		why += "; " + old.describe(g.now)
+
+	reason := "not enough free space on " + e.node() + " for a clone next to the datadir: " +
+		size.Text(facts.RequiredBytes-available) + " more is needed"
+	for _, old := range listedDatadirs(facts.OldDatadirs) {
+		reason += "; " + old.describe(e.now)
 	}
-	guard := g.require(id, room >= f.RequiredBytes, value, why)
-	guard.Want = "at least " + size.Text(f.RequiredBytes)
-	if guard.Verdict == model.Fail && mayFreeEnough(f.OldDatadirs, f.RequiredBytes-room) {
-		guard.Hint = removeOldDatadirsHint(f.OldDatadirs, g.node())
+
+	guard := e.require(id, available >= facts.RequiredBytes, value, reason)
+	guard.Want = "at least " + size.Text(facts.RequiredBytes)
+	if guard.Verdict == model.Fail && mayFreeEnough(facts.OldDatadirs, facts.RequiredBytes-available) {
+		guard.Hint = removeOldDatadirsHint(facts.OldDatadirs, e.node())
 	}
 }
 
-// mayFreeEnough says that these old data, once they are removed, may leave what is wanted:
-// else nobody is told to remove them.
-func mayFreeEnough(kept []OldDatadir, wanted int64) bool {
-	more := false
-	for _, old := range listedDatadirs(kept) {
-		wanted -= old.Bytes
-		more = more || old.SizeIncomplete
+// availableBytes returns the space available for the clone, including what --wipe-first frees.
+func (f *Facts) availableBytes(req RebuildRequest) int64 {
+	if req.WipeFirst && f.SpaceAt == "" {
+		return f.FreeBytes + f.Wipe.Bytes
 	}
-	return wanted <= 0 || more
+	return f.FreeBytes
+}
+
+// mayFreeEnough reports whether removing the listed datadirs may free the needed bytes. Otherwise the operator is
+// not advised to remove them.
+func mayFreeEnough(datadirs []OldDatadir, needed int64) bool {
+	sizeIncomplete := false
+	for _, old := range listedDatadirs(datadirs) {
+		needed -= old.Bytes
+		sizeIncomplete = sizeIncomplete || old.SizeIncomplete
+	}
+	return needed <= 0 || sizeIncomplete
 }
 
 func (o OldDatadir) describe(now time.Time) string {
-	takes := size.Text(o.Bytes)
+	usage := size.Text(o.Bytes)
 	if o.SizeIncomplete {
-		takes = "more than " + takes
+		usage = "more than " + usage
 	}
-	words := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, formatAge(now.Sub(o.Since)), takes)
+
+	text := fmt.Sprintf("old datadir %s, kept for %s, uses %s", o.Path, formatAge(now.Sub(o.Since)), usage)
 	if o.UniqueDataReason != "" {
-		words += " and may hold the only copy of some data: " + o.UniqueDataReason
+		text += " and may hold the only copy of some data: " + o.UniqueDataReason
 	}
-	return words
+
+	return text
 }
 
-// removeOldDatadirsHint names what removes the old data that are in the way, now and the
-// next time.
-func removeOldDatadirsHint(kept []OldDatadir, node string) string {
+// removeOldDatadirsHint says how to remove the old datadirs now, and how to have that done automatically.
+func removeOldDatadirsHint(datadirs []OldDatadir, node string) string {
 	var paths []string
-	sole := ""
-	for _, old := range listedDatadirs(kept) {
+	warnings := ""
+	for _, old := range listedDatadirs(datadirs) {
 		paths = append(paths, old.Path)
 		if old.UniqueDataReason != "" {
-			sole += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
+			warnings += fmt.Sprintf("; check first, because %s may hold the only copy of some data", quote.Shell(old.Path))
 		}
 	}
+
 	return fmt.Sprintf("run `rm -rf %s` on %s if you do not need to roll back (docs/files.md)%s. With `quarantine.keep_last: false`, resilver removes old datadirs once the node has been healthy for a day",
-		quote.Shell(paths...), node, sole)
+		quote.Shell(paths...), node, warnings)
 }
 
-// listedDatadirs are the first of many: a line must stay one.
-func listedDatadirs(kept []OldDatadir) []OldDatadir { return kept[:min(len(kept), 3)] }
+// listedDatadirs returns the first few datadirs, so that a message fits on one line.
+func listedDatadirs(datadirs []OldDatadir) []OldDatadir { return datadirs[:min(len(datadirs), 3)] }
 
-// formatAge is an age in the largest unit that says something.
+// formatAge formats an age in the largest unit of which it has at least two.
 func formatAge(d time.Duration) string {
 	n, unit := int(d.Hours()/24), "days"
 	switch {
@@ -98,5 +110,6 @@ func formatAge(d time.Duration) string {
 	case d < 48*time.Hour:
 		n, unit = int(d.Hours()), "hours"
 	}
+
 	return fmt.Sprintf("%d %s", n, unit)
 }

@@ -1,100 +1,101 @@
 package policy
 
 import (
-	"slices"
 	"strings"
 	"time"
 
 	"resilver/watchdog/model"
 )
 
-// GuardSpec is what is fixed about a guard, whatever it finds.
+// GuardSpec is the static definition of a guard.
 type GuardSpec struct {
 	ID              string
-	Want            string     // what it asks for; a decision that knows the limit says that instead
-	Overridable     bool       // an operator may let it fail
-	SkippedIfManual bool       // his rebuild passes it without that
-	Cheap           bool       // gossip and raft answer it: while it fails, no server is asked
-	CheckedAt       GuardStage // when
-	InvalidatesCopy bool       // where it fails, a finished copy is of no use any more
-	OnlyForCopy     bool       // about what a copy takes: room, a donor that has all of it, a server that can be exchanged
-	Clears          resolution // of a refusal
-	PassesIf        string     // when it lets a rebuild begin, for the manual
-	Hint            string     // what ends a refusal, for the manual; an override is said by itself
+	Want            string     // the expected value; a decision that knows the actual limit shows that instead
+	Overridable     bool       // an operator may override a failure
+	SkippedIfManual bool       // a manual rebuild passes without an override
+	Cheap           bool       // needs only gossip and Raft; no server is queried while it fails
+	CheckedAt       GuardStage // the stages that evaluate it
+	InvalidatesCopy bool       // a failure makes a finished clone useless
+	OnlyForCopy     bool       // only a clone needs it: disk space, a complete donor, a swappable datadir
+	Clears          resolution // how a failure ends
+	PassesIf        string     // the pass condition, for the manual
+	Hint            string     // how to fix a failure, for the manual; the override command is added automatically
 }
 
-// GuardStage is when a guard is asked; several of them are a set.
+// GuardStage is a bit set of the points in a rebuild at which a guard is evaluated.
 type GuardStage uint8
 
-// The moments, in their order.
+// The stages, in chronological order.
 const (
-	AtPlan        GuardStage = 1 << iota // before a lease is asked for
-	AtPreflight                          // in preflight
-	AtResume                             // before a lease is asked for again, for a copy that has waited
-	BeforeOffline                        // the live server, maybe hours after preflight
-	AfterOffline                         // when nothing can change there any more
+	AtPlan        GuardStage = 1 << iota // before the lease is requested
+	AtPreflight                          // in the preflight step
+	AtResume                             // before the lease is requested again for a pending clone
+	BeforeOffline                        // before the server goes offline, possibly hours after preflight
+	AfterOffline                         // once nothing can change on the server
 
 	atStart = AtPlan | AtPreflight
 )
 
-// String lists them, for the manual.
-func (m GuardStage) String() string {
-	var out []string
+// String lists the stages as the manual names them.
+func (s GuardStage) String() string {
+	var names []string
 	for i, name := range []string{"plan", "lease", "after a wait", "before going offline", "offline"} {
-		if m&(1<<i) != 0 {
-			out = append(out, name)
+		if s&(1<<i) != 0 {
+			names = append(names, name)
 		}
 	}
-	return strings.Join(out, ", ")
+	return strings.Join(names, ", ")
 }
 
-// resolution says what a guard's refusal waits for.
+// resolution says how a guard's failure ends.
 type resolution int
 
 const (
-	byOperator    resolution = iota // somebody has to act
-	sometimesSoon                   // some of what the guard names passes shortly by itself, the rest does not
-	soon                            // passes by itself, and is worth waiting for
-	withinSeconds                   // is about sets that move on other nodes, and may need a moment to fit
-	onSchedule                      // passes by itself, at its time
+	byOperator    resolution = iota // someone has to act
+	sometimesSoon                   // some causes clear soon, others need an operator
+	soon                            // clears automatically and is worth waiting for
+	withinSeconds                   // compares GTID sets that are advancing on other nodes
+	onSchedule                      // clears automatically at a known time
 )
 
-// SpecOf is the guard's row; of an unknown one, a row that allows nothing.
+// SpecOf returns the definition of a guard. An unknown id gets a definition that allows nothing.
 func SpecOf(id string) GuardSpec {
-	for _, r := range guardTable {
-		if r.ID == id {
-			return r
+	for _, spec := range guardTable {
+		if spec.ID == id {
+			return spec
 		}
 	}
 	return GuardSpec{ID: id}
 }
 
-func idsWhere(is func(GuardSpec) bool) []string {
-	var out []string
-	for _, r := range guardTable {
-		if is(r) {
-			out = append(out, r.ID)
+func idsWhere(match func(GuardSpec) bool) []string {
+	var ids []string
+	for _, spec := range guardTable {
+		if match(spec) {
+			ids = append(ids, spec.ID)
 		}
 	}
-	return out
+	return ids
 }
 
-// GuardIDs are the names of all guards.
+// GuardIDs returns the ids of all guards.
 func GuardIDs() []string { return idsWhere(func(GuardSpec) bool { return true }) }
 
-// Overridable are the names of the guards that an operator may let fail.
-func Overridable() []string { return idsWhere(func(r GuardSpec) bool { return r.Overridable }) }
+// Overridable returns the ids of the guards that an operator may override.
+func Overridable() []string { return idsWhere(func(spec GuardSpec) bool { return spec.Overridable }) }
 
-// InvalidatingGuard is the first of these guards for which a finished copy is of no use any more; nil: none is.
-// What is merely not known costs no copy.
-func InvalidatingGuard(gs []model.Guard) *model.Guard {
-	if i := slices.IndexFunc(gs, func(g model.Guard) bool { return g.Verdict == model.Fail && SpecOf(g.ID).InvalidatesCopy }); i >= 0 {
-		return &gs[i]
+// InvalidatingGuard returns the first guard whose failure makes a finished clone useless, or nil. An inconclusive
+// guard never discards a clone.
+func InvalidatingGuard(guards []model.Guard) *model.Guard {
+	for i, guard := range guards {
+		if guard.Verdict == model.Fail && SpecOf(guard.ID).InvalidatesCopy {
+			return &guards[i]
+		}
 	}
 	return nil
 }
 
-// GuardRetryTimeout is how long a job asks what is not known, or may pass by itself soon.
+// GuardRetryTimeout is how long a job retries a guard that is inconclusive or may clear soon.
 const GuardRetryTimeout = 30 * time.Second
 
 // RetryTimeout returns how long a job re-evaluates a guard that does not pass.
@@ -108,30 +109,39 @@ func RetryTimeout(g model.Guard) time.Duration {
 	return 0
 }
 
-// WorthWaiting says that a guard which does not pass may do so in a while by itself.
+// WorthWaiting reports whether a guard that does not pass may do so soon without an operator.
 func WorthWaiting(g model.Guard) bool {
-	ends := SpecOf(g.ID).Clears
-	return g.Verdict == model.Unknown || ends == sometimesSoon || ends == soon
+	clears := SpecOf(g.ID).Clears
+	return g.Verdict == model.Unknown || clears == sometimesSoon || clears == soon
 }
 
-// ClearsAutomatically says that a guard's refusal needs nobody to end it.
+// ClearsAutomatically reports whether a guard has failed for a reason that needs no operator.
 func ClearsAutomatically(g model.Guard) bool {
-	ends := SpecOf(g.ID).Clears
-	return g.Verdict == model.Fail && (ends == soon || ends == onSchedule)
+	clears := SpecOf(g.ID).Clears
+	return g.Verdict == model.Fail && (clears == soon || clears == onSchedule)
 }
 
-// GuardDoc is what the manual says of a guard.
+// GuardDoc is a guard's row in the manual.
 type GuardDoc struct {
-	ID, PassesWhen, Hint string
-	Overridable          bool
-	Stages               GuardStage
+	ID          string
+	PassesWhen  string
+	Hint        string
+	Overridable bool
+	Stages      GuardStage
 }
 
-// GuardDocs are the manual's rows, in the order of `plan`.
+// GuardDocs returns the manual's rows in the order of `resilver plan`.
 func GuardDocs() []GuardDoc {
-	var out []GuardDoc
-	for _, r := range guardTable {
-		out = append(out, GuardDoc{r.ID, r.PassesIf, withNode(r.Hint, model.AffectedNode), r.Overridable, r.CheckedAt})
+	var docs []GuardDoc
+	for _, spec := range guardTable {
+		docs = append(docs, GuardDoc{
+			ID:          spec.ID,
+			PassesWhen:  spec.PassesIf,
+			Hint:        withNode(spec.Hint, model.AffectedNode),
+			Overridable: spec.Overridable,
+			Stages:      spec.CheckedAt,
+		})
 	}
-	return out
+
+	return docs
 }

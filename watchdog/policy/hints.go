@@ -8,36 +8,38 @@ import (
 	"resilver/watchdog/model"
 )
 
-// GuardHint says what ends a guard's refusal, in words for a terminal: those of the
-// manual, with the names of its pages in the place of links, and the override
-// where there is one.
+// GuardHint returns how to fix a failing guard, as text for a terminal. It is the manual's text with page names
+// instead of links, followed by the override command if there is one.
 func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
-// GuardHintForNode is GuardHint with the name of the node, because the advice is also shown on other hosts.
+// GuardHintForNode is [GuardHint] with the name of the node, because hints are also shown on other hosts.
 func GuardHintForNode(id, node string) string {
-	row := SpecOf(id)
-	cure := replaceLinks(row.Hint)
-	if row.Overridable && !row.SkippedIfManual {
-		cure += model.OverrideHint(id, "{node}")
+	spec := SpecOf(id)
+	hint := replaceLinks(spec.Hint)
+	if spec.Overridable && !spec.SkippedIfManual {
+		hint += model.OverrideHint(id, "{node}")
 	}
-	return withNode(cure, node)
+	return withNode(hint, node)
 }
 
-// withNode fills in the {node} placeholder of a fix.
-func withNode(fix, node string) string { return strings.ReplaceAll(fix, "{node}", node) }
+// withNode fills in the {node} placeholder of a hint.
+func withNode(hint, node string) string { return strings.ReplaceAll(hint, "{node}", node) }
 
+// replaceLinks replaces the Markdown links in text with the paths of the pages that they point to.
 func replaceLinks(text string) string {
-	return markdownLink.ReplaceAllStringFunc(text, func(found string) string {
-		part := markdownLink.FindStringSubmatch(found)
-		words, page := part[1], "docs/"+part[2]
+	return markdownLink.ReplaceAllStringFunc(text, func(link string) string {
+		groups := markdownLink.FindStringSubmatch(link)
+		label := groups[1]
+		page := "docs/" + groups[2]
 		switch {
-		case part[2] == "":
+		case groups[2] == "":
 			page = "docs/guards.md"
-		case words == path.Base(part[2]):
+		case label == path.Base(groups[2]):
 			return page
 		}
-		return words + " (" + page + ")"
+		return label + " (" + page + ")"
 	})
 }
 
+// markdownLink captures a link's label and its page without the anchor.
 var markdownLink = regexp.MustCompile(`\[([^\]]+)\]\(([^)#]*)(?:#[^)]*)?\)`)

@@ -7,32 +7,36 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Policy is what the operator allows: the keys of policy and donor as config/policy.go and
-// config/config.go have them, and what else a decision needs of this node. All times are wall time.
+// Policy is the configuration that decisions depend on: the policy and donor sections, and a few settings of the
+// local node. All durations are wall time.
 type Policy struct {
 	config.Policy
 	Donor         config.Donor
-	ObserveReason string        // why a node that was told to heal only observes, until that is mended
-	Exclude       bool          // this node is never rebuilt (node.rebuild: false)
-	RepairRows    bool          // single rows may be repaired in place of a copy
-	MaxReportAge  time.Duration // how old a report may be and still count
+	ObserveReason string        // why heal mode was requested but is not in effect yet
+	Exclude       bool          // never rebuild this node (node.rebuild: false)
+	RepairRows    bool          // row repair may replace a full rebuild
+	MaxReportAge  time.Duration // older gossip reports are stale
 }
 
-// ObserveOnly says that it is only said what would be done.
+// ObserveOnly reports whether resilver only reports what it would do.
 func (p Policy) ObserveOnly() bool { return p.Mode == config.ModeObserve || p.ObserveReason != "" }
 
-// ArchivesErrant says that transactions which only this node has are archived, not refused.
+// ArchivesErrant reports whether errant transactions are archived instead of blocking a rebuild.
 func (p Policy) ArchivesErrant() bool { return p.Errant == config.ErrantArchive }
 
-// WithArchive is the policy of one who has asked for that, if he has, whatever the key says.
-func (p Policy) WithArchive(asked bool) Policy {
-	if asked {
+// WithArchive returns p with policy.errant forced to archive if the operator requested that.
+func (p Policy) WithArchive(requested bool) Policy {
+	if requested {
 		p.Errant = config.ErrantArchive
 	}
 	return p
 }
 
-// Limits are the keys that bound rebuilds, as they travel with a request for the lease.
+// Limits returns the rebuild rate limits in the form that a lease request carries.
 func (p Policy) Limits() model.Budget {
-	return model.Budget{NodePerDay: p.Budget.NodePerDay, ClusterPerHour: p.Budget.ClusterPerHour, Cooldown: p.Cooldown}
+	return model.Budget{
+		NodePerDay:     p.Budget.NodePerDay,
+		ClusterPerHour: p.Budget.ClusterPerHour,
+		Cooldown:       p.Cooldown,
+	}
 }

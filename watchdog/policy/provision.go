@@ -8,115 +8,130 @@ import (
 	"resilver/watchdog/state"
 )
 
-// ProvisionFacts are the facts for a rebuild that makes a replica of an empty node.
+// ProvisionFacts holds the facts for turning an empty server into a replica.
 type ProvisionFacts struct {
-	// UserObjects is all on this server that neither its initialisation nor
-	// `resilver grants` made.
+	// UserObjects lists everything on the server that neither its initialization nor `resilver grants` created.
 	UserObjects CheckResult
 }
 
-// checkProvision guards the one kind of rebuild whose server is no replica. It
-// replaces the guards of role and fault, which an empty server has neither of.
-// It cannot be overridden, and what is not known fails it.
-func (g *evaluator) checkProvision() {
-	if !g.in.Provision || g.in.Facts == nil {
+// checkProvision guards the only kind of rebuild that runs on a server that is not a replica. It replaces the role
+// and fault guards, because an empty server has neither. It cannot be overridden, and anything unknown blocks it.
+func (e *evaluator) checkProvision() {
+	if !e.in.Provision || e.in.Facts == nil {
 		return
 	}
+
 	const id = "provision"
-	why, known := g.provisionBlocker(g.in.Facts)
+	reason, known := e.provisionBlocker(e.in.Facts)
 	if !known {
-		g.unknown(id, why)
+		e.unknown(id, reason)
 		return
 	}
-	value := "empty; the primary is " + g.localRole.Primary
-	if why != "" {
+
+	value := "empty; the primary is " + e.localRole.Primary
+	if reason != "" {
 		value = "refused"
 	}
-	g.require(id, why == "", value, why)
+
+	e.require(id, reason == "", value, reason)
 }
 
-// provisionBlocker is why this node may not be made a replica, empty where it may;
-// known is false where that could not be found out.
-func (g *evaluator) provisionBlocker(f *Facts) (why string, known bool) {
+// provisionBlocker returns why the local node may not be provisioned, or "" if it may. known is false if that could
+// not be determined.
+func (e *evaluator) provisionBlocker(facts *Facts) (reason string, known bool) {
 	switch {
-	case !g.in.Manual || g.in.Drill || g.in.Rollback || g.in.WipeFirst:
+	case !e.in.Manual || e.in.Drill || e.in.Rollback || e.in.WipeFirst:
 		return "--provision requires a manual rebuild and cannot be combined with --wipe-first", true
-	case g.in.Wiped != nil:
-		return g.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + g.node() + " without --provision", true
-	case f.Down != nil || !f.Self.Reachable:
+	case e.in.Wiped != nil:
+		return e.in.Wiped.Condition().Message() + "; run `resilver rebuild` on " + e.node() + " without --provision", true
+	case facts.Down != nil || !facts.Self.Reachable:
 		return "mysqld is not responding, so resilver cannot check that it is empty", true
-	case len(f.Self.Sources) > 0:
-		return g.node() + " replicates from " + f.Self.Sources[0].Address() + "; rebuild a replica without --provision", true
-	case len(f.Self.Attached) > 0:
-		return "other servers replicate from " + g.node() + ": " + strings.Join(f.Self.Attached, ", "), true
-	case g.localRole.Primary == "":
-		return g.localRole.Why, false
+	case len(facts.Self.Sources) > 0:
+		return e.node() + " replicates from " + facts.Self.Sources[0].Address() + "; rebuild a replica without --provision", true
+	case len(facts.Self.Attached) > 0:
+		return "other servers replicate from " + e.node() + ": " + strings.Join(facts.Self.Attached, ", "), true
+	case e.localRole.Primary == "":
+		return e.localRole.Why, false
 	}
+
 	return firstProblem(
-		namedCheck{"the server is not empty", f.Provision.UserObjects},
-		namedCheck{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + g.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", f.Errant})
+		namedCheck{"the server is not empty", facts.Provision.UserObjects},
+		namedCheck{"errant transactions (if they are not needed, run RESET BINARY LOGS AND GTIDS on " + e.node() + ", or RESET MASTER on MySQL 8.0 and MariaDB)", facts.Errant})
 }
 
-// primaryForProvisioning is the one node that an empty one may follow, or why there is
-// none. RoleOf would take an empty writable server for a second primary, and so
-// all roles for unknown; the others are therefore judged without this node. Any
-// sign that this node is in use counts, by server or by address, in reports
-// however old.
-func primaryForProvisioning(v state.View, p Policy) (primary, why string) {
-	self, ok := v.Nodes[v.Self]
+// primaryForProvisioning returns the node that an empty local server may replicate from, or why there is none.
+//
+// [state.RoleOf] would take an empty writable server for a second primary and report all roles as unknown, so the
+// other nodes are evaluated without the local one. Any sign that the local server is in use, by UUID or by address,
+// blocks provisioning, however old the report is.
+func primaryForProvisioning(view state.View, p Policy) (primary, reason string) {
+	self, ok := view.Nodes[view.Self]
 	if !ok || !self.Fresh(p.MaxReportAge) {
-		return "", "no recent status report from " + v.Self
+		return "", "no recent status report from " + view.Self
 	}
+
 	if self.Channels > 0 {
-		return "", v.Self + " reports a replication source, " + self.SourceAddress
+		return "", view.Self + " reports a replication source, " + self.SourceAddress
 	}
-	rest := state.View{Nodes: map[string]state.NodeView{}}
-	for _, name := range v.Names() {
-		n := v.Nodes[name]
+
+	others := state.View{Nodes: map[string]state.NodeView{}}
+	for _, name := range view.Names() {
+		node := view.Nodes[name]
+		sourceByUUID := node.SourceUUID != "" && node.SourceUUID == self.ServerUUID
+		sourceByAddress := node.SourceAddress != "" && node.SourceAddress == self.SQLAddress
+
 		switch {
-		case name == v.Self:
+		case name == view.Self:
 			continue
-		case n.HasReport && n.ServerUUID != "" && n.ServerUUID == self.ServerUUID:
-			return "", fmt.Sprintf("%s has the same server_uuid, %s; give each server a unique one (on MariaDB a unique server_id, also in the option file)", name, n.ServerUUID)
-		case n.HasReport && n.Channels > 0 && (n.SourceUUID != "" && n.SourceUUID == self.ServerUUID || n.SourceAddress != "" && n.SourceAddress == self.SQLAddress):
-			return "", name + " is configured to replicate from " + v.Self
+		case node.HasReport && node.ServerUUID != "" && node.ServerUUID == self.ServerUUID:
+			return "", fmt.Sprintf("%s has the same server_uuid, %s; give each server a unique one (on MariaDB a unique server_id, also in the option file)", name, node.ServerUUID)
+		case node.HasReport && node.Channels > 0 && (sourceByUUID || sourceByAddress):
+			return "", name + " is configured to replicate from " + view.Self
 		}
-		rest.Nodes[name] = n
+		others.Nodes[name] = node
 	}
-	return solePrimary(rest, p)
+
+	return solePrimary(others, p)
 }
 
-// solePrimary is the one node that is the writable primary of all these.
-func solePrimary(rest state.View, p Policy) (primary, why string) {
-	var found, doubts []string
-	for _, name := range rest.Names() {
-		if s := state.RoleOf(rest, name, p.MaxReportAge); s.Role == state.RolePrimary {
-			found = append(found, name)
+// solePrimary returns the only writable primary in the view, or why there is none.
+func solePrimary(view state.View, p Policy) (primary, reason string) {
+	var primaries, rejected []string
+	for _, name := range view.Names() {
+		if role := state.RoleOf(view, name, p.MaxReportAge); role.Role == state.RolePrimary {
+			primaries = append(primaries, name)
 		} else {
-			doubts = append(doubts, name+": "+s.Why)
+			rejected = append(rejected, name+": "+role.Why)
 		}
 	}
-	if len(found) != 1 {
-		return "", fmt.Sprintf("found %d primaries among the other nodes, expected one (%s)", len(found), textOrNone(strings.Join(append(found, doubts...), " | ")))
+
+	if len(primaries) != 1 {
+		return "", fmt.Sprintf("found %d primaries among the other nodes, expected one (%s)",
+			len(primaries), textOrNone(strings.Join(append(primaries, rejected...), " | ")))
 	}
-	n := rest.Nodes[found[0]]
+
+	node := view.Nodes[primaries[0]]
 	switch {
-	case !n.Reachable || !n.Writable || n.Channels > 0:
-		return "", n.Node + " has replicas, but is not writable or is itself a replica"
-	case !primaryIsCertain(rest, n, p):
-		return "", fmt.Sprintf("%s has no known replicas, so another node may be the primary", n.Node)
+	case !node.Reachable || !node.Writable || node.Channels > 0:
+		return "", node.Node + " has replicas, but is not writable or is itself a replica"
+	case !primaryIsCertain(view, node, p):
+		return "", fmt.Sprintf("%s has no known replicas, so another node may be the primary", node.Node)
 	}
-	return n.Node, ""
+
+	return node.Node, ""
 }
 
-// primaryIsCertain says that the primary is certain: a live node follows it, or all
-// nodes are alive and none follows another (a new cluster).
-func primaryIsCertain(rest state.View, primary state.NodeView, p Policy) bool {
-	present := func(name string) bool { n := rest.Nodes[name]; return n.Fresh(p.MaxReportAge) }
-	if slices.ContainsFunc(state.ReplicasOf(rest, primary.Node), present) {
+// primaryIsCertain reports whether a live node replicates from the primary or, as in a new cluster, all nodes are
+// alive and none has a source.
+func primaryIsCertain(view state.View, primary state.NodeView, p Policy) bool {
+	alive := func(name string) bool {
+		node := view.Nodes[name]
+		return node.Fresh(p.MaxReportAge)
+	}
+	if slices.ContainsFunc(state.ReplicasOf(view, primary.Node), alive) {
 		return true
 	}
-	return !slices.ContainsFunc(rest.Names(), func(name string) bool {
-		return !present(name) || rest.Nodes[name].Channels > 0
+	return !slices.ContainsFunc(view.Names(), func(name string) bool {
+		return !alive(name) || view.Nodes[name].Channels > 0
 	})
 }

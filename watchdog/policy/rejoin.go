@@ -2,83 +2,103 @@ package policy
 
 import (
 	"fmt"
-	"slices"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// RejoinFacts are the facts of a node that is to follow the primary.
+// RejoinFacts holds the facts for a node that is to rejoin as a replica of the primary.
 type RejoinFacts struct {
-	Purged CheckResult // what it lacks, and the primary has purged
-	Crash  CheckResult // why its tables may not be what it has executed
-	Undo   CheckResult // why its own transactions cannot be taken back; asked where it has some
+	Purged CheckResult // transactions that it lacks and the primary has purged
+	Crash  CheckResult // why its tables may not match its executed GTIDs
+	Undo   CheckResult // why its errant transactions cannot be rolled back; only checked if it has some
 }
 
-// AvoidsCopy says that a copy is made only where nothing less does.
-func (w RebuildRequest) AvoidsCopy() bool { return w.Rejoin && (!w.Manual || w.Archive) }
+// AvoidsCopy reports whether the request is a rejoin that clones only as a last resort. A manual request without
+// Archive asks for a clone.
+func (r RebuildRequest) AvoidsCopy() bool { return r.Rejoin && (!r.Manual || r.Archive) }
 
-// hasErrant says that this node has transactions that the primary lacks, with data or without.
-func (f *Facts) hasErrant() bool { return f.Errant.Problem != "" || f.ErrantTransactions.GTIDs != "" }
-
-// rejoinRemedy is how this node comes to follow the primary: it simply does, or it is rebuilt.
+// rejoinRemedy returns whether repointing the node is enough, or it must be rebuilt.
 func (in Input) rejoinRemedy() state.Remedy {
-	if f := in.Facts; f != nil && f.Errant.UnknownReason() == "" && (f.hasErrant() || f.Rejoin.Purged.Problem != "" || f.Rejoin.Crash.Problem != "") {
+	facts := in.Facts
+	if facts == nil || facts.Errant.UnknownReason() != "" {
+		return state.RemedyRepoint
+	}
+	if facts.hasErrant() || facts.Rejoin.Purged.Problem != "" || facts.Rejoin.Crash.Problem != "" {
 		return state.RemedyRebuild
 	}
 	return state.RemedyRepoint
 }
 
-// canFlashback says whether the rebuild copies nothing, but takes back what only this node has, and
-// if not, why.
-func (in Input) canFlashback() (yes bool, whyNot string) {
-	f := in.Facts
-	if f == nil || !in.AvoidsCopy() || f.Errant.UnknownReason() != "" {
+// canFlashback reports whether the rebuild can roll back the errant transactions instead of cloning. whyNot is set
+// if a rejoin needs a clone.
+func (in Input) canFlashback() (ok bool, whyNot string) {
+	facts := in.Facts
+	if facts == nil || !in.AvoidsCopy() || facts.Errant.UnknownReason() != "" {
 		return false, ""
 	}
-	j := f.Rejoin
-	switch last := slices.IndexFunc(in.Lease.History, func(r model.Record) bool {
-		return r.Node == in.View.Self && r.ID != in.OwnRebuildID && r.ReplacesData()
-	}); {
-	case j.Purged.Problem != "":
-		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s", in.LocalRole().Primary, in.View.Self, j.Purged.Problem)
-	case j.Crash.Problem != "":
-		return false, j.Crash.Problem
-	case !f.hasErrant():
+
+	rejoin := facts.Rejoin
+	switch {
+	case rejoin.Purged.Problem != "":
+		return false, fmt.Sprintf("%s has purged binary logs that %s needs: %s",
+			in.LocalRole().Primary, in.View.Self, rejoin.Purged.Problem)
+	case rejoin.Crash.Problem != "":
+		return false, rejoin.Crash.Problem
+	case !facts.hasErrant():
 		return false, ""
-	case j.Crash.UnknownReason() != "":
-		return false, j.Crash.UnknownReason()
-	case j.Undo.UnknownReason() != "":
-		return false, j.Undo.UnknownReason()
-	case j.Undo.Problem != "":
-		return false, "the errant transactions cannot be rolled back: " + j.Undo.Problem
-	case last >= 0 && in.Lease.History[last].Method == model.MethodRewind && in.Lease.History[last].Outcome != model.Healed && !in.Lease.History[last].NotAttempted:
-		return false, "an earlier rollback of the errant transactions failed: " + state.OneLine(in.Lease.History[last].Error)
+	case rejoin.Crash.UnknownReason() != "":
+		return false, rejoin.Crash.UnknownReason()
+	case rejoin.Undo.UnknownReason() != "":
+		return false, rejoin.Undo.UnknownReason()
+	case rejoin.Undo.Problem != "":
+		return false, "the errant transactions cannot be rolled back: " + rejoin.Undo.Problem
 	}
+
+	last, found := in.previousRebuild()
+	if found && last.Method == model.MethodRewind && last.Outcome != model.Healed && !last.NotAttempted {
+		return false, "an earlier rollback of the errant transactions failed: " + state.OneLine(last.Error)
+	}
+
 	return true, ""
 }
 
-// manualRejoinHint is the way home of a server whose tables are in doubt, and that cannot be given a copy.
+// previousRebuild returns the local node's latest rebuild or rollback other than the one being evaluated.
+func (in Input) previousRebuild() (model.Record, bool) {
+	for _, rec := range in.Lease.History {
+		if rec.Node == in.View.Self && rec.ID != in.OwnRebuildID && rec.ReplacesData() {
+			return rec, true
+		}
+	}
+	return model.Record{}, false
+}
+
+// manualRejoinHint says how to rejoin a server whose tables are suspect and that cannot be cloned.
 const manualRejoinHint = "if encryption prevents a clone, point {node} at the primary manually, then compare its rows with `resilver scan`"
 
-// checkRepoint are the guards of a node that simply follows the primary from now on.
-func (g *evaluator) checkRepoint() {
-	f := g.in.Facts
-	if f == nil || g.localRole.Role == state.RoleUnknown { // of which nothing else can be said
+// checkRepoint evaluates the guards for rejoining a node by only repointing it to the primary.
+func (e *evaluator) checkRepoint() {
+	facts := e.in.Facts
+	if facts == nil || e.localRole.Role == state.RoleUnknown { // without a role nothing else can be evaluated
 		return
 	}
-	g.checkPrimaryAlive()
-	for _, a := range []CheckResult{f.Errant, f.Rejoin.Purged, f.Rejoin.Crash} {
-		if open := a.UnknownReason(); open != "" {
-			switch guard := g.unknown("errant", open); a {
-			case f.Rejoin.Purged:
-				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild"
-			case f.Errant:
+
+	e.checkPrimaryAlive()
+
+	// The first inconclusive check is reported under the errant guard.
+	for _, result := range []CheckResult{facts.Errant, facts.Rejoin.Purged, facts.Rejoin.Crash} {
+		if reason := result.UnknownReason(); reason != "" {
+			guard := e.unknown("errant", reason)
+			switch result {
+			case facts.Rejoin.Purged:
+				guard.Hint = "run `resilver rebuild` on " + e.node() + " for a full rebuild"
+			case facts.Errant: // the guard's default hint applies
 			default:
-				guard.Hint = "run `resilver rebuild` on " + g.node() + " for a full rebuild; " + withNode(manualRejoinHint, g.node())
+				guard.Hint = "run `resilver rebuild` on " + e.node() + " for a full rebuild; " + withNode(manualRejoinHint, e.node())
 			}
 			break
 		}
 	}
-	g.fromResult("source-account", f.Account)
+
+	e.fromResult("source-account", facts.Account)
 }

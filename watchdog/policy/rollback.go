@@ -2,110 +2,114 @@ package policy
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// QuarantinedDatadir is the quarantined datadir that a rollback would go back to.
+// QuarantinedDatadir is the old datadir that a rollback would restore.
 type QuarantinedDatadir struct {
-	ID    string // of the rebuild that set it aside
-	Since state.Stamp
-	// Usable is why it cannot be used again.
-	Usable CheckResult
-	// Purged is what the primary has purged of what it lacks; Behind is all
-	// that it lacks; Own is what it has and the primary lacks.
-	Purged CheckResult
-	Behind string
-	Errant string
+	ID     string // the rebuild that quarantined it
+	Since  state.Stamp
+	Usable CheckResult // its problem is why the datadir cannot be used
+	Purged CheckResult // transactions that it lacks and the primary has purged
+	Behind string      // all transactions that it lacks
+	Errant string      // transactions that it has and the primary lacks
 }
 
-// decideRollback judges a rollback. It copies nothing and is never automatic, so
-// budgets, cooldown, breaker and the fault do not matter. All that the present
-// server has must reach the old one by replication.
+// decideRollback evaluates a rollback. A rollback clones nothing and is never automatic, so the budgets, cooldown,
+// circuit breaker and fault are irrelevant. Everything on the current server must be able to reach the old datadir
+// through replication.
 func decideRollback(in Input, now time.Time) model.Decision {
-	g := evaluator{in: in, now: now, localRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
-	g.checkSettings()
-	g.checkRole()
-	g.checkLease()
-	g.checkKeepServing()
-	if f := in.Facts; f != nil {
-		if f.Down != nil {
-			g.require("server", false, f.Down.describe(), f.Down.describe()+"; start it, or run `resilver rebuild` on "+g.node()).Want = "responding"
+	e := evaluator{in: in, now: now, localRole: state.RoleOf(in.View, in.View.Self, in.Policy.MaxReportAge)}
+	e.checkSettings()
+	e.checkRole()
+	e.checkLease()
+	e.checkKeepServing()
+
+	if facts := in.Facts; facts != nil {
+		if facts.Down != nil {
+			guard := e.require("server", false, facts.Down.describe(),
+				facts.Down.describe()+"; start it, or run `resilver rebuild` on "+e.node())
+			guard.Want = "responding"
 		} else {
-			g.checkRollbackFacts()
+			e.checkRollbackFacts()
 		}
 	}
-	d := model.Decision{Remedy: state.RemedyRollback, FullyEvaluated: in.Facts != nil, Guards: applyOverrides(g.results, in.Override)}
+
+	d := model.Decision{
+		Remedy:         state.RemedyRollback,
+		FullyEvaluated: in.Facts != nil,
+		Guards:         applyOverrides(e.results, in.Override),
+	}
 	d.WouldAct = in.Facts != nil && len(model.Failing(d.Guards)) == 0
 	return d
 }
 
-// checkRollbackFacts: the guards that only servers and disks can answer.
-func (g *evaluator) checkRollbackFacts() {
-	f := g.in.Facts
-	g.pass("server", "responding").Want = "responding"
-	g.checkChannels("")
-	g.checkPrimaryAlive()
-	g.checkNoErrantData()
-	g.checkNoLocalObjects()
-	g.checkOldDatadir()
-	g.checkRollbackRetention()
-	g.fromResult("service", f.Service)
-	if f.Quarantined.ID != "" { // else guard old-datadir says why there is none to come up
-		g.checkServerID()
+// checkRollbackFacts evaluates the rollback guards that need responses from servers and disks.
+func (e *evaluator) checkRollbackFacts() {
+	facts := e.in.Facts
+	e.pass("server", "responding").Want = "responding"
+	e.checkChannels("")
+	e.checkPrimaryAlive()
+	e.checkNoErrantData()
+	e.checkNoLocalObjects()
+	e.checkOldDatadir()
+	e.checkRollbackRetention()
+	e.fromResult("service", facts.Service)
+	if facts.Quarantined.ID != "" { // otherwise the old-datadir guard reports that there is nothing to start
+		e.checkServerID()
 	}
-	g.checkSemiSync()
+
+	e.checkSemiSync()
 }
 
-// checkRollbackRetention: a rollback has no donor that could have what the primary has purged.
-func (g *evaluator) checkRollbackRetention() {
-	guard := g.fromResult("retention", g.in.Facts.Quarantined.Purged)
+// checkRollbackRetention requires that the old datadir can catch up from the primary's binary logs. A rollback has
+// no donor that could supply purged transactions.
+func (e *evaluator) checkRollbackRetention() {
+	guard := e.fromResult("retention", e.in.Facts.Quarantined.Purged)
 	guard.Want = "the primary still has the binary logs that the old datadir needs"
 	switch guard.Verdict {
 	case model.Fail:
 		guard.Reason = "the primary has purged transactions that the old datadir lacks: " + guard.Reason
-		guard.Hint = "run `resilver rebuild` on " + g.node() + " instead; this old datadir can no longer catch up"
+		guard.Hint = "run `resilver rebuild` on " + e.node() + " instead; this old datadir can no longer catch up"
 	case model.Unknown:
-		guard.Hint = "fix the problem reported by this check or by old-datadir, then retry `resilver rollback` on " + g.node()
+		guard.Hint = "fix the problem reported by this check or by old-datadir, then retry `resilver rollback` on " + e.node()
 	}
 }
 
-func (g *evaluator) checkOldDatadir() {
+// checkOldDatadir requires a usable quarantined datadir.
+func (e *evaluator) checkOldDatadir() {
 	const id = "old-datadir"
-	a := g.in.Facts.Quarantined
-	if a.Usable.UnknownReason() != "" || a.Usable.Problem != "" {
-		g.fromResult(id, a.Usable)
+	old := e.in.Facts.Quarantined
+	if old.Usable.UnknownReason() != "" || old.Usable.Problem != "" {
+		e.fromResult(id, old.Usable)
 		return
 	}
-	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", a.ID, a.Since, textOrNone(a.Behind))
-	if a.Errant != "" {
-		value += "; it has errant transactions: " + a.Errant
+
+	value := fmt.Sprintf("from rebuild %s, kept since %s; transactions to fetch: %s", old.ID, old.Since, textOrNone(old.Behind))
+	if old.Errant != "" {
+		value += "; it has errant transactions: " + old.Errant
 	}
-	g.pass(id, value)
+
+	e.pass(id, value)
 }
 
-// checkNoLocalObjects: objects made on this node alone would not come to the old datadir by
-// replication, and go out of service.
-func (g *evaluator) checkNoLocalObjects() {
-	const id, want = "local-objects", "none"
-	l := g.in.Facts.LocalObjects
-	if !l.Checked || l.Err != "" {
-		g.unknown(id, textOrNone(l.Err)).Want = want
+// checkNoLocalObjects refuses a rollback if objects exist only on the local node. Replication would not bring them
+// to the old datadir, so they would go out of service.
+func (e *evaluator) checkNoLocalObjects() {
+	const id = "local-objects"
+	const want = "none"
+
+	local := e.in.Facts.LocalObjects
+	if !local.Checked || local.Err != "" {
+		e.unknown(id, textOrNone(local.Err)).Want = want
 		return
 	}
-	some := abbreviateObjects(l.Objects)
-	g.require(id, len(l.Objects) == 0, some, "a rollback would remove objects that exist only on "+g.node()+" from service: "+some).Want = want
-}
 
-// abbreviateObjects names the first of many objects.
-func abbreviateObjects(objects []string) string {
-	const most = 20
-	value := listOrNone(slices.Clone(objects[:min(len(objects), most)]))
-	if more := len(objects) - most; more > 0 {
-		value += fmt.Sprintf(" and %d more", more)
-	}
-	return value
+	names := abbreviateObjects(local.Objects)
+	guard := e.require(id, len(local.Objects) == 0, names,
+		"a rollback would remove objects that exist only on "+e.node()+" from service: "+names)
+	guard.Want = want
 }

@@ -1,26 +1,62 @@
 package policy
 
 import (
+	"fmt"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// PurgeWarning is what follows from that for a node in this state, with this source; it has no id
-// where it has come to it already.
-func PurgeWarning(at state.Stamp, s state.State, src *state.SourceStatus, now time.Time) state.Condition {
-	going, gone := state.BinlogsExpiring, state.BinlogsPurged
-	if src != nil && src.Receiver.Running == state.ThreadRunning {
-		going, gone = state.UnappliedExpiring, state.UnappliedPurged
+// warnings returns the risks that block nothing but that an operator should know about.
+func (in Input) warnings(primary string, now time.Time) []string {
+	var warnings []string
+	facts := in.Facts
+
+	source := facts.Self.Source()
+	if facts.Down != nil {
+		source = nil // the last seen thread state no longer applies
 	}
-	switch left := at.Sub(now); {
-	case at.IsZero() || s.Purged():
+	binlogs := in.unloggedCondition(primary)
+	if binlogs.ID == "" {
+		purgeAt := model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge)
+		binlogs = PurgeWarning(purgeAt, in.State, source, now)
+	}
+	if binlogs.ID != "" {
+		warnings = append(warnings, binlogs.Detail())
+	}
+
+	if facts.Extensions.Err != "" {
+		warnings = append(warnings, "the clone keeps the donor's plugins, because those installed on "+in.View.Self+
+			" could not be listed: "+facts.Extensions.Err)
+	}
+
+	if facts.Primary != nil {
+		if format := facts.Primary.Observation.LogFormat; format != "" && format != "ROW" {
+			warnings = append(warnings, fmt.Sprintf("%s logs statements (binlog_format=%s): replicas can lack rows without reporting an error, and can stop on temporary tables after a restart; set binlog_format=ROW to prevent both", primary, format))
+		}
+	}
+	return warnings
+}
+
+// PurgeWarning returns the condition for a replica whose primary purges binary logs that it needs at purgeAt. The
+// Unix epoch means that they are already purged. The condition is zero if no purge is due, or if the replica is
+// already diagnosed as purged.
+func PurgeWarning(purgeAt state.Stamp, s state.State, source *state.SourceStatus, now time.Time) state.Condition {
+	expiring, purged := state.BinlogsExpiring, state.BinlogsPurged
+	if source != nil && source.Receiver.Running == state.ThreadRunning {
+		expiring, purged = state.UnappliedExpiring, state.UnappliedPurged
+	}
+
+	remaining := purgeAt.Sub(now)
+	switch {
+	case purgeAt.IsZero() || s.Purged():
 		return state.Condition{}
-	case at.Unix() <= 0:
-		return state.Condition{ID: gone}
-	case left >= 2*time.Minute:
-		return state.Condition{ID: going, At: at, Span: state.SecondsOf(left.Truncate(time.Minute))}
+	case purgeAt.Unix() <= 0:
+		return state.Condition{ID: purged}
+	case remaining >= 2*time.Minute:
+		return state.Condition{ID: expiring, At: purgeAt, Span: state.SecondsOf(remaining.Truncate(time.Minute))}
 	default:
-		return state.Condition{ID: going, At: at, Span: state.SecondsOf(left)}
+		return state.Condition{ID: expiring, At: purgeAt, Span: state.SecondsOf(remaining)}
 	}
 }

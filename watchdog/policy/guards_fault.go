@@ -1,0 +1,124 @@
+package policy
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// checkLightweightRemedy evaluates the guards of a remedy that needs no clone. The node must be confirmed as a
+// replica, or a promoted server could be made to replicate from its old source again.
+func (e *evaluator) checkLightweightRemedy() {
+	e.checkMode()
+	e.checkPaused()
+	e.checkIsReplica()
+
+	due := e.in.State.Escalation.Due
+	brokenFor := e.now.Sub(e.in.State.Since.Time)
+	ok := !e.now.Before(due.Time) || e.in.Manual
+	guard := e.require("broken-long-enough", ok, formatSeconds(brokenFor), "the fault may be transient")
+	guard.Want = "until " + due.String()
+	if guard.Verdict != model.Pass {
+		guard.Hint = model.WaitHint(due)
+	}
+}
+
+// checkFault evaluates whether the node's fault justifies a rebuild.
+func (e *evaluator) checkFault() {
+	e.checkFixableByRebuild()
+	e.checkBrokenLongEnough()
+
+	peers := systemicPeers(e.in, e.now)
+	e.require("not-systemic", len(peers) == 0 || e.in.rowsAlreadyMatch(), listOrNone(peers),
+		"other replicas also diverged, so the cause is upstream: "+strings.Join(peers, ", "))
+}
+
+const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local transaction, but resilver found no errant transactions"
+
+// checkFixableByRebuild limits automatic rebuilds to faults that a clone fixes (invariant 6).
+func (e *evaluator) checkFixableByRebuild() {
+	current := e.in.State
+	facts := e.in.Facts
+	down := facts != nil && facts.Down != nil
+	// If mysqld is not confirmed dead, `resilver rebuild` refuses too and must not be suggested.
+	unconfirmed := down && !facts.serverKnown()
+	hostHint := current.HostFaultHint(e.node())
+
+	class := cmp.Or(string(current.Cause().Class), "not diagnosed yet")
+	reason := "a rebuild would not fix this: " + cmp.Or(current.Cause().Message(), class)
+	if current.Fault().ID == state.StoppedByErrant {
+		reason = reasonNoErrantFound
+	}
+	if !unconfirmed && (down || current.Is(state.Dead)) && hostHint == "" {
+		reason = "resilver does not rebuild automatically while mysqld is down; run `resilver rebuild` on " + e.node()
+	}
+
+	fixable := e.fixableByRebuild() && (!down || e.in.PastPreflight)
+	guard := e.require("fixable-by-rebuild", fixable || e.in.Manual || e.in.Wiped != nil, class, reason)
+	if guard.Verdict != model.Pass {
+		switch {
+		case hostHint != "":
+			guard.Hint = hostHint
+		case unconfirmed:
+			guard.Hint = facts.Self.Failure.Hint(e.node())
+		}
+		return
+	}
+
+	alternativeChecked := facts != nil && facts.AlternativeFix != (CheckResult{})
+	if alternativeChecked && !e.in.Manual && !e.in.PastPreflight {
+		e.applyAlternativeFix(guard, facts.AlternativeFix)
+	}
+}
+
+// fixableByRebuild reports whether a clone fixes the fault. An applier that stopped on a conflict with a local
+// transaction qualifies only if errant transactions were found, so that the errant guard can evaluate them.
+// Otherwise something unknown is wrong.
+func (e *evaluator) fixableByRebuild() bool {
+	current := e.in.State
+	facts := e.in.Facts
+	if e.in.Rejoin {
+		return true
+	}
+
+	if current.Fault().ID != state.StoppedByErrant || facts == nil || facts.Errant.UnknownReason() != "" {
+		return current.Escalation.Remedy == state.RemedyRebuild
+	}
+
+	return facts.describeErrant() != ""
+}
+
+// applyAlternativeFix withdraws the guard's pass if a clone would, or might, be pointless.
+func (e *evaluator) applyAlternativeFix(guard *model.Guard, alternative CheckResult) {
+	switch {
+	case alternative.UnknownReason() != "":
+		guard.Verdict = model.Unknown
+		guard.Reason = alternative.UnknownReason()
+	case alternative.Problem != "":
+		guard.Verdict = model.Fail
+		guard.Reason = alternative.Problem
+	default:
+		return
+	}
+	guard.Hint = GuardHintForNode(guard.ID, e.node())
+}
+
+// checkBrokenLongEnough delays an automatic rebuild by policy.broken_for, in case the fault is transient.
+func (e *evaluator) checkBrokenLongEnough() {
+	current := e.in.State
+	var brokenFor time.Duration
+	if !current.Since.IsZero() && current.Escalation.Remedy != state.RemedyNone {
+		brokenFor = e.now.Sub(current.Since.Time)
+	}
+
+	required := e.in.Policy.BrokenFor
+	ok := brokenFor >= required || e.in.Manual || e.in.Wiped != nil
+	guard := e.require("broken-long-enough", ok, formatSeconds(brokenFor), "the fault may be transient")
+	guard.Want = formatSeconds(required)
+	if guard.Verdict != model.Pass {
+		guard.Hint = model.WaitHint(state.StampOf(e.now.Add(required - brokenFor)))
+	}
+}

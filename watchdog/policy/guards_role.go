@@ -1,0 +1,72 @@
+package policy
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// checkRole requires that the local node is a replica and has no replicas itself.
+func (e *evaluator) checkRole() {
+	e.checkIsReplica()
+	if e.in.Drill || e.localRole.Role == state.RolePrimary {
+		return // mysqld stays up, so its replicas are unaffected
+	}
+
+	attached := e.attachedReplicas()
+	guard := e.require("no-replicas-attached", len(attached) == 0, listOrNone(attached),
+		"rebuilding "+e.node()+" would disconnect its replicas: "+strings.Join(attached, ", "))
+	if guard.Verdict == model.Pass || !e.in.Rejoin {
+		return
+	}
+
+	// In a rejoin, replicas that have a sidecar are repointed to the primary first.
+	if replica, ok := e.in.View.Nodes[attached[0]]; ok && replica.Alive {
+		guard.Hint = fmt.Sprintf("wait until %s replicates from %s, or run `resilver rejoin` on %[1]s to repoint it", attached[0], e.localRole.Primary)
+	}
+}
+
+// checkIsReplica evaluates the role-known and not-primary guards (invariant 1).
+func (e *evaluator) checkIsReplica() {
+	role := e.localRole
+	// Gossip may not show yet that the server has become writable.
+	if recheck := e.in.Recheck; recheck != nil && recheck.Self.Writable() {
+		guard := e.require("not-primary", false, "writable", e.node()+" is writable and may have been promoted")
+		guard.Hint = "if it was not promoted, set `read_only` on " + e.node()
+		return
+	}
+
+	if role.Role == state.RoleUnknown {
+		hint := GuardHintForNode("role-known", e.node())
+		self := e.in.View.Nodes[e.in.View.Self]
+		maxAge := e.in.Policy.MaxReportAge
+		if self.Writable && e.in.View.PrimaryAvailable(maxAge) && !e.in.View.Primary.Matches(self) {
+			hint = e.in.View.SecondWriterHint(self, maxAge)
+		}
+		e.unknown("role-known", role.Why).Hint = hint
+		e.unknown("not-primary", role.Why).Hint = hint
+		return
+	}
+
+	e.pass("role-known", string(role.Role))
+	e.require("not-primary", role.Role == state.RoleReplica, string(role.Role), e.node()+" is the primary: "+role.Why)
+}
+
+// attachedReplicas returns the servers that replicate from the local node, according to either side.
+func (e *evaluator) attachedReplicas() []string {
+	replicas := state.ReplicasOf(e.in.View, e.in.View.Self)
+	if e.in.Facts != nil {
+		replicas = append(replicas, state.ConnectedReplicas(e.in.View, e.in.Facts.Self, e.in.Policy.MaxReportAge)...)
+	}
+
+	// The recheck's list is based on the replicas' direct responses.
+	if recheck := e.in.Recheck; recheck != nil && len(replicas) == 0 {
+		replicas = append(replicas, recheck.Self.Attached...)
+	}
+
+	slices.Sort(replicas)
+	return slices.Compact(replicas)
+}

@@ -1,0 +1,105 @@
+package policy
+
+import (
+	"slices"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// Input is everything that a decision depends on.
+type Input struct {
+	State  state.State
+	View   state.View
+	Lease  model.LeaseState
+	Policy Policy
+	// Facts is nil until the facts are gathered. Guards that need them are omitted until then.
+	Facts *Facts
+	// Wiped is set if --wipe-first has removed the node's data.
+	Wiped *model.Wiped
+	// Recheck is nil until a rebuild has finished its preflight.
+	Recheck *Recheck
+
+	RebuildRequest
+
+	// OwnRebuildID identifies the rebuild that is being evaluated. Its own lease and budget charge do not block it.
+	OwnRebuildID string
+	// PastPreflight means that mysqld responded during this rebuild's preflight. The clone is still wanted if
+	// mysqld has died since.
+	PastPreflight bool
+	// DonorWaitExpired means that resilver has waited long enough for a replica to become eligible as the donor,
+	// and may use the primary.
+	DonorWaitExpired bool
+	// UpstreamFault means that the servers were just queried about this same fault, and its cause is upstream.
+	UpstreamFault bool
+}
+
+// RebuildRequest holds the options of a rebuild. The zero value is an automatic rebuild.
+type RebuildRequest struct {
+	// Manual means that an operator requested the rebuild. The guards that substitute for an operator's judgement
+	// pass: mode, broken-long-enough, fixable-by-rebuild and size.
+	Manual bool
+	// Drill makes and test-starts a clone that never goes live.
+	Drill bool
+	// Rollback restores the datadir that the last rebuild quarantined, instead of cloning.
+	Rollback bool
+	// WipeFirst removes the live data before cloning. It is never automatic, and adds the wipe-first guard.
+	WipeFirst bool
+	// Provision turns an empty server into a replica. It is never automatic, and the provision guard replaces the
+	// role and fault guards.
+	Provision bool
+	// Rejoin is set for a node that should replicate from the recorded primary and does not yet. See
+	// [RebuildRequest.AvoidsCopy] for whether it is cloned.
+	Rejoin bool
+	// Archive archives errant transactions regardless of policy.errant.
+	Archive bool
+	// RowsOnly rules out a clone, so facts that only a clone needs are not gathered.
+	RowsOnly bool
+
+	From     string   // the requested donor; empty for the best one
+	Method   string   // the requested clone method; empty for the first compatible one
+	Override []string // ids of overridable guards that are allowed to fail
+}
+
+// Overrides returns the ids of the overridden guards. A wiped node also overrides the guards that protect the data
+// it no longer has. The circuit breaker still applies, because it opened for a failure after the wipe.
+func (in Input) Overrides() []string {
+	if in.Wiped == nil {
+		return in.Override
+	}
+	return append(slices.Clone(in.Override), "keep-serving", "budget-node", "budget-cluster", "cooldown", "size")
+}
+
+// cloneMethod returns the requested method or, if none was requested, the first compatible one. It returns "" if
+// that method is incompatible or there is none.
+func (in Input) cloneMethod() string {
+	compatible := in.Facts.Methods
+	switch {
+	case slices.Contains(compatible, in.Method):
+		return in.Method
+	case in.Method != "" || len(compatible) == 0:
+		return ""
+	}
+	return compatible[0]
+}
+
+// LocalRole returns the local node's role and primary; see [LocalRoleOf].
+func (in Input) LocalRole() state.RoleVerdict {
+	return LocalRoleOf(in.View, in.RebuildRequest, in.Policy)
+}
+
+// LocalRoleOf returns the local node's role and primary for a request. A node that is being provisioned has no role
+// yet, and its primary is the node that it will replicate from.
+func LocalRoleOf(view state.View, req RebuildRequest, p Policy) state.RoleVerdict {
+	role := state.RoleOf(view, view.Self, p.MaxReportAge)
+	if req.Rejoin {
+		return view.RoleForRejoin(role, p.MaxReportAge)
+	}
+
+	if !req.Provision {
+		return role
+	}
+
+	primary, why := primaryForProvisioning(view, p)
+	return state.RoleVerdict{Role: state.RoleUnknown, Primary: primary, Why: why}
+}

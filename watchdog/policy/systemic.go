@@ -1,0 +1,137 @@
+package policy
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// systemicPeers describes the other replicas that diverged at the same GTID as the local node, or within
+// policy.systemic_window of it. Such faults share an upstream cause that no rebuild fixes, however long ago they
+// began (invariant 7). Purged binary logs do not count: that fault concerns one replica only.
+func systemicPeers(in Input, now time.Time) []string {
+	local := in.State.Divergence()
+	if local.ID == "" || in.systemicNeedsFacts() {
+		return nil
+	}
+
+	search := systemicSearch{in: in, now: now, gtid: local.GTID, since: local.Since.Time, found: map[string]string{}}
+	if search.since.IsZero() {
+		search.since = now // the fault was just detected
+	}
+
+	primary := in.LocalRole().Primary
+	for name, node := range in.View.Nodes {
+		if node.HasReport {
+			search.addState(name, in.View.StateOf(name, primary, in.Policy.MaxReportAge))
+		}
+	}
+	if in.Facts != nil { // direct responses are newer than gossip
+		for _, donor := range in.Facts.Donors {
+			if donor.State != nil {
+				search.addState(donor.Node, donor.State.State(donor.Node, primary))
+			}
+		}
+	}
+	for _, rec := range in.Lease.History {
+		search.addRebuild(rec)
+	}
+
+	peers := make([]string, 0, len(search.found))
+	for _, name := range in.View.Names() {
+		if search.found[name] != "" {
+			peers = append(peers, search.found[name])
+		}
+	}
+	return peers
+}
+
+// systemicSearch collects the nodes whose divergence coincides with that of the local node.
+type systemicSearch struct {
+	in    Input
+	now   time.Time
+	gtid  string            // where the local node diverged
+	since time.Time         // when the local node diverged
+	found map[string]string // descriptions by node name
+}
+
+// addState adds a node if its current divergence coincides with the local one.
+func (s *systemicSearch) addState(node string, current state.State) {
+	fault := current.Divergence()
+	if fault.ID == "" || node == s.in.View.Self {
+		return
+	}
+
+	sameGTID := fault.GTID != "" && fault.GTID == s.gtid
+	if sameGTID || s.withinWindow(node, fault.Since) {
+		s.found[node] = fmt.Sprintf("%s (%s since %s)", node, fault.ID, fault.Since)
+	}
+}
+
+// addRebuild adds a node that was rebuilt for a coinciding divergence, unless it is already listed.
+func (s *systemicSearch) addRebuild(rec model.Record) {
+	fault := rec.Cause.State().Divergence()
+	if fault.ID == "" || rec.Node == s.in.View.Self {
+		return
+	}
+
+	since := cmp.Or(fault.Since, rec.Started)
+	if s.withinWindow(rec.Node, since) && s.found[rec.Node] == "" {
+		s.found[rec.Node] = fmt.Sprintf("%s (%s since %s, rebuild started %s)", rec.Node, fault.ID, since, rec.Started)
+	}
+}
+
+// withinWindow reports whether t, read from the given node's clock, is within policy.systemic_window of the local
+// fault.
+func (s *systemicSearch) withinWindow(node string, t state.Stamp) bool {
+	distance := t.Sub(s.since)
+
+	peer := s.in.View.Nodes[node]
+	if peer.Fresh(s.in.Policy.MaxReportAge) && !peer.Time.IsZero() {
+		// A clock that is skewed now may have been correct at t, so try with and without the correction.
+		if skew := peer.Time.Add(peer.Age).Sub(s.now); skew.Abs() > model.MaxSkew {
+			distance = min(distance.Abs(), (distance - skew).Abs())
+		}
+	}
+	return distance.Abs() <= s.in.Policy.SystemicWindow
+}
+
+// systemicNeedsFacts reports whether the servers must be queried before a fault on several replicas is declared
+// systemic, because they may explain it.
+func (in Input) systemicNeedsFacts() bool {
+	if in.Facts != nil || in.UpstreamFault {
+		return false
+	}
+	return in.State.MainCondition().Is(state.RowFault) || in.lacksUnloggedTransactions()
+}
+
+// rowsAlreadyMatch reports whether the failed transaction only brings the primary to the rows that this replica
+// already has. Restoring lost rows or deleting extra rows on the primary stops all replicas at once, although
+// nothing is wrong upstream. This exempts row repair from the not-systemic guard, but never a clone.
+func (in Input) rowsAlreadyMatch() bool {
+	repairable, _ := in.canRepairRows()
+	return repairable && in.Facts.AlreadyHasRows
+}
+
+// lacksUnloggedTransactions reports whether the primary has transactions that are in no binary log, and that the
+// local node has neither executed nor received.
+//
+// Loading a default mysqldump causes this: its rows are not logged, and `SET GTID_PURGED` marks them as executed.
+// All replicas then break at the next write to those tables. A clone fixes each of them, but only an operator knows
+// whether that is right: the dump may have replaced tables that only the replicas still have.
+func (in Input) lacksUnloggedTransactions() bool {
+	purgedAt := model.PurgedAt(in.View, in.View.Self, in.Policy.MaxReportAge)
+	return !purgedAt.IsZero() && purgedAt.Unix() <= 0
+}
+
+// unloggedCondition returns the condition for such transactions. It is zero if there are none, or if the node is
+// already diagnosed as purged.
+func (in Input) unloggedCondition(primary string) state.Condition {
+	if in.Facts == nil || in.Facts.Unlogged.Problem == "" || in.State.Purged() {
+		return state.Condition{}
+	}
+	return state.Condition{ID: state.Unlogged, Node: primary, Quoted: in.Facts.Unlogged.Problem}
+}
