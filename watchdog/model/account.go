@@ -1,17 +1,17 @@
 package model
 
-// ReplicationAccount is the one by which a server replicates. Members alone are told of it, over the
-// authenticated port.
+// ReplicationAccount is the account that a server replicates with. It is sent only to cluster members, over the
+// authenticated peer port.
 type ReplicationAccount struct {
 	User     string `json:"user"`
-	Password string `json:"password"` //nolint:gosec // this is where it is told
-	// TLS is that of its connection, or of the last one that it had; nil where nothing is
-	// known of one, and from older releases.
+	Password string `json:"password"` //nolint:gosec // this message exists to carry the password
+	// TLS holds the settings of the current or last connection. It is nil if they are unknown or the sender is an
+	// older release.
 	TLS *SourceTLS `json:"tls,omitempty"`
 }
 
-// SourceTLS is how a replica protects the connection to its source. Paths are those that
-// the server has; a relative one begins in its datadir.
+// SourceTLS holds the TLS settings of a replica's connection to its source. Paths are as mysqld sees them; relative
+// paths start in its datadir.
 type SourceTLS struct {
 	TLS             bool    `json:"tls"`
 	TLSVerify       bool    `json:"tls_verify"`
@@ -23,21 +23,24 @@ type SourceTLS struct {
 	TLSCRL          string  `json:"tls_crl"`
 	TLSCRLPath      string  `json:"tls_crl_path"`
 	TLSVersion      string  `json:"tls_version"`
-	TLSCiphersuites *string `json:"tls_ciphersuites"` // nil: the server's default
+	TLSCiphersuites *string `json:"tls_ciphersuites"` // nil for the server's default
 }
 
-// Strength orders settings by what they ask of a source: 0 is nothing, 1 that it encrypts,
-// and one more each for a certificate of a CA, and for one that is verified to be its own.
+// Strength ranks settings by what they require of the source: 0 for nothing, 1 for encryption, and one more each
+// for a CA-signed certificate and for verifying the source's identity.
 func (t SourceTLS) Strength() int {
 	if !t.TLS {
 		return 0
 	}
+
 	strength := 1
 	if t.TLSCA != "" || t.TLSCAPath != "" {
 		strength++
 	}
+
 	if t.TLSVerify {
 		strength++
 	}
+
 	return strength
 }

@@ -8,53 +8,60 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Attempts are the attempts at healing that count, as the group keeps them: for
-// longer than its history. Its leader and the guards both go by them.
+// Budget holds the rebuild rate limits. It is sent with each lease request, because the Raft leader does not apply
+// its own configuration.
+type Budget struct {
+	NodePerDay     int           `json:"node_per_day"`
+	ClusterPerHour int           `json:"cluster_per_hour"`
+	Cooldown       time.Duration `json:"cooldown"` // after a rebuild of the node; doubles with each failure
+}
+
+// Attempts tracks the healing attempts that count against the rate limits. Raft keeps them longer than the history.
+// The Raft leader and the guards both use them.
 type Attempts struct {
 	Charges []BudgetCharge          `json:"charges"` // oldest first
 	Nodes   map[string]NodeAttempts `json:"nodes"`
 }
 
-// BudgetCharge is one rebuild on the budgets.
+// BudgetCharge is one rebuild counted against the budgets.
 type BudgetCharge struct {
 	Token uint64 `json:"token"`
 	Node  string `json:"node"`
-	At    int64  `json:"at"` // in milliseconds since 1970, as all times here
+	At    int64  `json:"at"` // Unix milliseconds, like all integer times in this file
 }
 
-// NodeAttempts is what cooldown and breaker need to know of one node's rebuilds.
+// NodeAttempts is the per-node state of the cooldown and the circuit breaker.
 type NodeAttempts struct {
-	ConsecutiveFailures int          `json:"fails"`  // failed in a row
-	LastEnded           int64        `json:"ended"`  // end of the last one that counts
-	HealedCause         *state.Cause `json:"healed"` // what its last rebuild healed, until ack
+	ConsecutiveFailures int          `json:"fails"`
+	LastEnded           int64        `json:"ended"`  // end of the last counted attempt
+	HealedCause         *state.Cause `json:"healed"` // the fault that the last rebuild healed, until ack
 }
 
-// maxCharges bounds what is kept.
+// maxCharges limits the number of stored charges.
 const maxCharges = 1024
 
-// IsHealAttempt says that this is one at healing.
-func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
+const day = 24 * time.Hour
 
-// Charge puts a rebuild on the budgets, where it is an attempt.
-func (a *Attempts) Charge(c BudgetCharge, attempt bool) {
+// Charge drops expired charges, and adds c if the rebuild is a healing attempt.
+func (a *Attempts) Charge(c BudgetCharge, isAttempt bool) {
 	a.Charges = slices.DeleteFunc(a.Charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
-	if attempt {
+	if isAttempt {
 		a.Charges = append(a.Charges, c)
 	}
-	if n := len(a.Charges) - maxCharges; n > 0 {
-		a.Charges = slices.Delete(a.Charges, 0, n)
+	if excess := len(a.Charges) - maxCharges; excess > 0 {
+		a.Charges = slices.Delete(a.Charges, 0, excess)
 	}
 }
 
-// Refund takes the charge of a rebuild off the budgets, where that was no attempt. Only
-// its sidecar can say so: one that dies in each copy says nothing, and meets its budget.
+// Refund removes the charge of a rebuild that turned out not to be an attempt. Only the node's own sidecar can
+// report that, so a sidecar that crashes during every clone still exhausts its budget.
 func (a *Attempts) Refund(rec Record) {
 	if rec.NotAttempted && !rec.CopyPending {
 		a.Charges = a.Without(rec.Token).Charges
 	}
 }
 
-// MoveCharge has the charge of one token stand for another one.
+// MoveCharge transfers a charge from one lease token to another.
 func (a *Attempts) MoveCharge(from, to uint64) {
 	if i := slices.IndexFunc(a.Charges, func(c BudgetCharge) bool { return c.Token == from }); i >= 0 {
 		a.Charges = slices.Clone(a.Charges)
@@ -62,95 +69,104 @@ func (a *Attempts) MoveCharge(from, to uint64) {
 	}
 }
 
-// Without is the same without one charge.
+// Without returns a copy of a without the charge of the given token.
 func (a Attempts) Without(token uint64) Attempts {
 	a.Charges = slices.DeleteFunc(slices.Clone(a.Charges), func(c BudgetCharge) bool { return c.Token == token })
 	return a
 }
 
-// RecordOutcome counts how a rebuild ended, at that time. A drill or a rollback is no attempt, nor
-// is what was cancelled.
+// RecordOutcome updates a node's state for a rebuild that ended at the given time. Drills, rollbacks and cancelled
+// rebuilds are not attempts.
 func (a *Attempts) RecordOutcome(rec Record, at int64) {
-	n, cause := a.Nodes[rec.Node], rec.Cause
+	node := a.Nodes[rec.Node]
+	cause := rec.Cause
 	if rec.IsRollback() && rec.Outcome == RolledBack {
-		n.HealedCause = nil // what that rebuild healed is to be expected again
+		node.HealedCause = nil // the healed fault is expected to return with the old data
 	}
+
 	if rec.IsHealAttempt() {
 		switch rec.Outcome {
 		case Healed:
-			n.ConsecutiveFailures, n.LastEnded, n.HealedCause = 0, at, &cause
+			node.ConsecutiveFailures = 0
+			node.LastEnded = at
+			node.HealedCause = &cause
 		case Failed, RolledBack:
-			n.ConsecutiveFailures, n.LastEnded = n.ConsecutiveFailures+1, at
+			node.ConsecutiveFailures++
+			node.LastEnded = at
 		}
 	}
-	if n != a.Nodes[rec.Node] {
-		a.Nodes[rec.Node] = n
+
+	if node != a.Nodes[rec.Node] {
+		a.Nodes[rec.Node] = node
 	}
 }
 
-// RateLimit is one bound on rebuilds, and how much of it is used.
+// RateLimit is one limit on rebuilds and its current usage.
 type RateLimit struct {
 	Guard     string      // budget-node, budget-cluster or cooldown
-	Used, Max int         // rebuilds, of the budgets
-	Until     state.Stamp // when it lets a rebuild begin, as far as that is known
-	Exhausted bool        // none may begin now
+	Used      int         // rebuilds counted; budgets only
+	Max       int         // rebuilds allowed; budgets only
+	Until     state.Stamp // when the next rebuild may start, if known
+	Exhausted bool        // no rebuild may start now
 }
 
-// Message say how far a bound on rebuilds of node is used.
-func (b RateLimit) Message(node string) string {
-	switch b.Guard {
+// Message describes the limit's usage for the given node.
+func (l RateLimit) Message(node string) string {
+	switch l.Guard {
 	case "budget-node":
-		return fmt.Sprintf("%d of %d allowed rebuilds of %s started within the last day", b.Used, b.Max, node)
+		return fmt.Sprintf("%d of %d allowed rebuilds of %s started within the last day", l.Used, l.Max, node)
 	case "budget-cluster":
-		return fmt.Sprintf("%d of %d allowed rebuilds started in the cluster within the last hour", b.Used, b.Max)
+		return fmt.Sprintf("%d of %d allowed rebuilds started in the cluster within the last hour", l.Used, l.Max)
 	}
-	return fmt.Sprintf("%s is in its rebuild cooldown until %s", node, b.Until)
+	return fmt.Sprintf("%s is in its rebuild cooldown until %s", node, l.Until)
 }
 
-const day = 24 * time.Hour
-
-// RateLimits say whether a rebuild of node may begin at the time now.
+// RateLimits returns the node budget, the cluster budget and the cooldown for a rebuild of node that starts now.
 func (a Attempts) RateLimits(b Budget, node string, now time.Time) []RateLimit {
-	wait := RateLimit{Guard: "cooldown"}
-	if n := a.Nodes[node]; n.LastEnded != 0 {
-		pause := cooldown(b.Cooldown, n.ConsecutiveFailures)
-		wait.Until = state.StampOf(time.UnixMilli(n.LastEnded).Add(pause))
-		wait.Exhausted = time.Duration(now.UnixMilli()-n.LastEnded)*time.Millisecond < pause
+	cooldownLimit := RateLimit{Guard: "cooldown"}
+	if past := a.Nodes[node]; past.LastEnded != 0 {
+		delay := cooldown(b.Cooldown, past.ConsecutiveFailures)
+		cooldownLimit.Until = state.StampOf(time.UnixMilli(past.LastEnded).Add(delay))
+		cooldownLimit.Exhausted = time.Duration(now.UnixMilli()-past.LastEnded)*time.Millisecond < delay
 	}
+
 	return []RateLimit{
 		a.budget("budget-node", node, day, b.NodePerDay, now),
 		a.budget("budget-cluster", "", time.Hour, b.ClusterPerHour, now),
-		wait,
+		cooldownLimit,
 	}
 }
 
-// budget counts the charges within the last while, of one node or of all.
-func (a Attempts) budget(guard, node string, while time.Duration, most int, now time.Time) RateLimit {
-	b := RateLimit{Guard: guard, Max: most}
-	var at []int64
+// budget counts the charges within the window, for one node or, if node is empty, for all.
+func (a Attempts) budget(guard, node string, window time.Duration, allowed int, now time.Time) RateLimit {
+	limit := RateLimit{Guard: guard, Max: allowed}
+	var times []int64
 	for _, c := range a.Charges {
-		if (node == "" || c.Node == node) && c.within(while, now.UnixMilli()) {
-			at = append(at, c.At)
+		if (node == "" || c.Node == node) && c.within(window, now.UnixMilli()) {
+			times = append(times, c.At)
 		}
 	}
-	b.Used = len(at)
-	if b.Exhausted = b.Used >= most; b.Exhausted && most > 0 {
-		slices.Sort(at)
-		b.Until = state.StampOf(time.UnixMilli(at[len(at)-most]).Add(while))
+
+	limit.Used = len(times)
+	limit.Exhausted = limit.Used >= allowed
+	if limit.Exhausted && allowed > 0 {
+		slices.Sort(times)
+		limit.Until = state.StampOf(time.UnixMilli(times[len(times)-allowed]).Add(window))
 	}
-	return b
+
+	return limit
 }
 
-func (c BudgetCharge) within(while time.Duration, now int64) bool {
-	return c.At > now-while.Milliseconds()
+func (c BudgetCharge) within(window time.Duration, now int64) bool {
+	return c.At > now-window.Milliseconds()
 }
 
-// MaxCooldown is where a node's cooldown stops growing.
+// MaxCooldown caps the growth of a node's cooldown.
 const MaxCooldown = 7 * day
 
-// cooldown is base, doubled by each failure in a row up to MaxCooldown.
-func cooldown(base time.Duration, fails int) time.Duration {
-	for range fails {
+// cooldown returns base, doubled for each consecutive failure up to [MaxCooldown].
+func cooldown(base time.Duration, failures int) time.Duration {
+	for range failures {
 		if base >= MaxCooldown {
 			break
 		}

@@ -6,186 +6,151 @@ import (
 	"strings"
 )
 
-// ErrChunkTimeout means that a chunk was not read in time: ask for a smaller one.
+// ErrChunkTimeout means that a chunk was not read in time. The caller should request a smaller one.
 var ErrChunkTimeout = errors.New("timed out reading a chunk")
 
-// ErrChunkTooLarge means that one answer does not hold the rows of a chunk: ask for fewer.
+// ErrChunkTooLarge means that a chunk's rows do not fit in one response. The caller should request fewer.
 var ErrChunkTooLarge = errors.New("the rows are too large for one response")
 
-// ErrPrimaryKeyChanged means that a table has no such range: it was altered since.
+// ErrPrimaryKeyChanged means that a key range is no longer valid, because the table was altered.
 var ErrPrimaryKeyChanged = errors.New("the table's primary key has changed")
 
-// ErrRowsNotRepairable means that the rows of a table cannot be told or written one by one.
+// ErrRowsNotRepairable means that a table's rows cannot be transferred or written individually.
 var ErrRowsNotRepairable = errors.New("rows cannot be repaired")
 
-// ErrNotPrimary means that a node was asked as the primary, and accepts no writes.
+// ErrNotPrimary means that a request for the primary reached a read-only node.
 var ErrNotPrimary = errors.New("the queried node is not the primary")
 
-// TableName is a table of a user schema.
-type TableName struct {
-	Schema string `json:"schema"`
-	Table  string `json:"table"`
-}
-
-func (t TableName) String() string { return t.Schema + "." + t.Table }
-
-// TrackedTable is a table whose rows are found again after it was renamed, exchanged with a partition,
-// or rebuilt.
-type TrackedTable struct {
-	TableName
-	// IDs are InnoDB's, of the table or its partitions: they stay with the rows. None: an older
-	// release has noted the table.
-	IDs []uint64 `json:"ids,omitempty"`
-	// MaxTableID is the highest id of all tables at that time. What is rebuilt gets a higher one.
-	MaxTableID uint64 `json:"newest,omitempty"`
-}
-
-// Key is a value of a table's primary key, or of its first columns, as the
-// checksum functions of `watchdog/mysql` write it: numbers and times as text,
-// strings as 0x and the hexadecimal digits of their bytes.
+// Key is a primary key value, or a prefix of its columns, as encoded by the checksum functions of watchdog/mysql:
+// numbers and times as text, strings as 0x followed by their bytes in hexadecimal.
 type Key []string
 
-// TableRange is a way through a table's rows in the order of the primary key, chunk
-// by chunk.
+// TableRange is a range of rows to read chunk by chunk, in primary key order.
 type TableRange struct {
 	TableName
-	After       Key  `json:"after"`  // begin after this key; nil: at the first row
-	SingleChunk bool `json:"single"` // all of it in one chunk
-	Upto        Key  `json:"upto"`   // end with this key; nil: with the last row
-	Random      bool `json:"random"` // one chunk that begins somewhere
+	After       Key  `json:"after"`  // exclusive; nil to start at the first row
+	SingleChunk bool `json:"single"` // read the whole range as one chunk
+	Upto        Key  `json:"upto"`   // inclusive; nil to end at the last row
+	Random      bool `json:"random"` // read one chunk from a random start
 }
 
-// Chunk is a range of a table's rows and what they come to.
+// Chunk is a range of rows with its checksum.
 type Chunk struct {
 	TableName
-	After Key `json:"after"` // exclusive; nil: from the first row
-	Upto  Key `json:"upto"`  // inclusive; nil: to the last row
-	// Rows is their number, -1 where the table is not there, and Sum the sum of
-	// a hash of each, by the function Hash.
-	Rows int64  `json:"rows"`
+	After Key `json:"after"` // exclusive; nil if it starts at the first row
+	Upto  Key `json:"upto"`  // inclusive; nil if it ends at the last row
+	// Rows is the row count, -1 if the table does not exist, or [TooManyRows].
+	Rows int64 `json:"rows"`
+	// Sum is the sum of the row hashes, computed with the function that Hash names.
 	Sum  string `json:"sum"`
 	Hash string `json:"hash,omitempty"`
-	// ColumnSignature stands for the columns that went into it, and the key.
+	// ColumnSignature identifies the hashed columns and the key.
 	ColumnSignature string `json:"shape"`
-	// Data are the rows themselves, where they were asked for.
+	// Data holds the rows, if they were requested.
 	Data []Row `json:"data,omitempty"`
 }
 
-// HashCRC is a function for Chunk.Hash, a fast one. With it go keys of all kinds that have an
-// order, and MySQL's generated ones, shown or not. HashLegacy is the same function by its name
-// in the release before, which knows fewer of these; without a name it is a slow one.
+// Values of [Chunk.Hash]. The empty name selects a slow hash function.
 const (
-	HashCRC    = "crc32 2"
+	// HashCRC is a fast hash. It implies support for all ordered key types and for MySQL's generated primary keys,
+	// visible or not.
+	HashCRC = "crc32 2"
+	// HashLegacy is the same function as named by the previous release, which supports fewer key types.
 	HashLegacy = "crc32"
 )
 
-// TooManyRows is Chunk.Rows of a range that has so many more rows than the primary's that they
-// were not read in time.
+// TooManyRows is the [Chunk.Rows] of a range that has so many more rows than on the primary that reading timed out.
 const TooManyRows = -2
 
-// Size is about how many bytes its rows have on their way.
+// Size returns the approximate transfer size of the chunk's rows in bytes.
 func (c *Chunk) Size() (n int) {
 	for _, row := range c.Data {
-		for _, v := range row {
-			if v != nil {
-				n += len(*v)
+		for _, value := range row {
+			if value != nil {
+				n += len(*value)
 			}
 		}
 	}
 	return n
 }
 
-// Row is one row of a table: the values of the columns that can be written to, in
-// their order, each as a Key has it; nil: NULL.
+// Equal reports whether two chunks of the same range have the same contents.
+func (c Chunk) Equal(other Chunk) bool {
+	return c.Rows == other.Rows && c.Sum == other.Sum && c.Hash == other.Hash && c.ColumnSignature == other.ColumnSignature
+}
+
+// Row holds the values of a row's writable columns in table order, encoded as in [Key]. nil is NULL.
 type Row []*string
 
-// String tells a row from all others.
+// String returns an encoding that differs for any two different rows.
 func (r Row) String() string {
 	var b strings.Builder
-	for _, v := range r {
-		if v == nil {
+	for _, value := range r {
+		if value == nil {
 			b.WriteString("-;")
 		} else {
-			fmt.Fprintf(&b, "%d:%s;", len(*v), *v)
+			fmt.Fprintf(&b, "%d:%s;", len(*value), *value)
 		}
 	}
+
 	return b.String()
 }
 
-// Equal says that two chunks of the same range hold the same.
-func (c Chunk) Equal(o Chunk) bool {
-	return c.Rows == o.Rows && c.Sum == o.Sum && c.Hash == o.Hash && c.ColumnSignature == o.ColumnSignature
-}
-
-// ChecksumRequest asks a node, under the lease, for chunks as of one position.
+// ChecksumRequest asks a node, under the lease, for chunk checksums as of one GTID position.
 type ChecksumRequest struct {
 	ClusterID  string       `json:"cluster_id"`
 	Token      uint64       `json:"token"`
-	ListTables bool         `json:"tables"` // only which tables there are
-	Ranges     []TableRange `json:"walks"`  // in order, as far as time allows
-	MaxRows    int          `json:"rows"`   // in a chunk, at most; 0: as the node sees fit
-	WithRows   bool         `json:"data"`   // with the rows themselves
+	ListTables bool         `json:"tables"` // only list the tables
+	Ranges     []TableRange `json:"walks"`  // read in order until time runs out
+	MaxRows    int          `json:"rows"`   // per chunk; 0 lets the node choose
+	WithRows   bool         `json:"data"`   // include the rows
 	Hash       string       `json:"hash,omitempty"`
-	// MaxAgeSeconds says that sums will do which were read for another node, in the last so many seconds.
+	// MaxAgeSeconds allows reusing checksums up to this age that were computed for another node.
 	MaxAgeSeconds float64 `json:"age,omitempty"`
-	// RequirePrimary has a node refuse that accepts no writes: who asks may not have heard yet that
-	// another one is the primary.
+	// RequirePrimary makes a read-only node refuse. The caller may not know yet that the primary has changed.
 	RequirePrimary bool `json:"primary,omitempty"`
-	// AllowLaterPosition says that the position may be a later one than the chunks are as of: to know that
-	// exactly costs a server more than to read them.
+	// AllowLaterPosition allows a position later than the chunks' snapshot. Determining the exact position costs
+	// the server more than reading the chunks.
 	AllowLaterPosition bool `json:"later,omitempty"`
-	// MaxSeconds is for how many seconds chunks are begun; 0: as the node sees fit.
+	// MaxSeconds is how long the node keeps starting new chunks; 0 lets the node choose.
 	MaxSeconds float64 `json:"span,omitempty"`
 }
 
-// Checksums is the answer.
+// Checksums is the response to a [ChecksumRequest].
 type Checksums struct {
-	Position string  `json:"position"` // the executed set that the chunks are as of
+	Position string  `json:"position"` // the executed GTID set of the chunks' snapshot
 	Chunks   []Chunk `json:"chunks"`
-	// Seconds is how long the reading took, and Bytes about how much was read; 0: an older
-	// release does not say.
+	// Seconds and Bytes are the duration and approximate volume of the read. Older releases send 0.
 	Seconds float64 `json:"seconds,omitempty"`
 	Bytes   int64   `json:"bytes,omitempty"`
-	// RangesDone counts the walks that are through, from the first on.
+	// RangesDone is the number of leading ranges that were read completely.
 	RangesDone int `json:"ended"`
-	// Tables are those that can be compared, and Skipped those that cannot.
+	// Tables lists the tables that can be compared, and Skipped the others.
 	Tables  []TableSize    `json:"tables"`
 	Skipped []SkippedTable `json:"left_out"`
 }
 
-// TableSize is a table and about how much it holds.
-type TableSize struct {
-	TableName
-	Bytes int64 `json:"bytes"`
-}
-
-// SkippedTable is a table that was not compared.
-type SkippedTable struct {
-	Table  string `json:"table"`
-	Reason string `json:"reason"`
-}
-
-// ChecksumSummary is what of a copy was compared with the primary, as history keeps
-// it.
+// ChecksumSummary records in the history how much of a clone was compared with the primary.
 type ChecksumSummary struct {
 	Mode         string         `json:"mode" tell:"all"` // sample | full
-	Primary      string         `json:"with" tell:"all"` // the primary's node
+	Primary      string         `json:"with" tell:"all"` // node name
 	Tables       int            `json:"tables"`
 	Chunks       int            `json:"chunks"`
 	Rows         int64          `json:"rows"`
-	Position     string         `json:"position" tell:"all"` // of the last comparison
+	Position     string         `json:"position" tell:"all"` // GTID position of the last comparison
 	Skipped      []SkippedTable `json:"left_out"`            // the first ten
-	SkippedCount int            `json:"omitted"`             // how many were left out in all
+	SkippedCount int            `json:"omitted"`             // the total
 }
 
-// Skip notes a table that is not compared.
-func (c *ChecksumSummary) Skip(o SkippedTable) {
+// Skip records a table that is not compared.
+func (c *ChecksumSummary) Skip(table SkippedTable) {
 	c.SkippedCount++
 	if len(c.Skipped) < 10 {
-		c.Skipped = append(c.Skipped, o)
+		c.Skipped = append(c.Skipped, table)
 	}
 }
 
 func (c *ChecksumSummary) String() string {
-	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped", c.Rows, c.Chunks, c.Tables, c.Primary, c.Mode, c.SkippedCount)
+	return fmt.Sprintf("%d rows in %d chunks of %d tables match %s (%s); %d tables skipped",
+		c.Rows, c.Chunks, c.Tables, c.Primary, c.Mode, c.SkippedCount)
 }

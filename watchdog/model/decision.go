@@ -1,12 +1,34 @@
 package model
 
 import (
+	"fmt"
 	"slices"
 
 	"resilver/watchdog/state"
 )
 
-// Verdict is a guard's answer. Unknown counts as fail.
+// Decision says which remedy is due for a node, whether it may run, and why.
+type Decision struct {
+	Remedy            state.Remedy
+	WouldAct          bool // every guard of the remedy passes
+	Guards            []Guard
+	Donors            []Candidate
+	Donor             string // the best eligible candidate
+	Warnings          []string
+	Method            string
+	RepairRows        bool            // row repair is tried first and may make a clone unnecessary
+	AlreadyHasRows    bool            // the rows already match the primary; touch no others, as other replicas stopped too
+	HasErrant         bool            // the node has transactions that the primary lacks
+	Flashback         bool            // roll back the errant transactions and repoint, instead of cloning
+	CopyReason        string          // why a row fault still needs a clone; empty for other faults
+	Bytes             int64           // estimated size of the clone; 0 if unknown
+	Unlogged          state.Condition // set if the primary has transactions that it cannot send to any replica
+	PendingCopyID     string          // the rebuild whose finished clone is swapped in instead of a new one
+	CopyInvalidatedBy *Guard          // the guard because of which that clone is discarded, if any
+	FullyEvaluated    bool            // all facts were gathered; false for the first, cheap evaluation
+}
+
+// Verdict is the result of a guard. [Unknown] blocks an action just as [Fail] does.
 type Verdict string
 
 // The verdicts.
@@ -16,8 +38,7 @@ const (
 	Unknown Verdict = "unknown"
 )
 
-// Guard is one condition that must hold before an action, with what was seen
-// and what was wanted.
+// Guard is an evaluated safety check, with the observed and the expected value.
 type Guard struct {
 	ID          string  `json:"id" tell:"all"`
 	Verdict     Verdict `json:"verdict" tell:"all"`
@@ -25,44 +46,41 @@ type Guard struct {
 	Want        string  `json:"want" tell:"all"`
 	Reason      string  `json:"reason" tell:"record"`
 	Overridable bool    `json:"overridable"`
-	// Hint is what ends the refusal: a command, a setting, or that it passes by
-	// itself, and when. Empty where the guard passes.
+	// Hint says how to fix a failure: a command, a setting, or when it clears automatically. It is empty if the
+	// guard passes.
 	Hint string `json:"cure" tell:"all"`
-}
-
-// Candidate is one possible donor and why it does or does not fit.
-type Candidate struct {
-	Name     string   `json:"name"`
-	Score    float64  `json:"score"`
-	Eligible bool     `json:"fit"`
-	Reasons  []string `json:"reasons" tell:"always"`
-	// TemporarilyIneligible says that only a passing condition keeps it from being fit, such
-	// as a backup it is serving.
-	TemporarilyIneligible bool `json:"-"`
-}
-
-// Decision is what is to be done now and why.
-type Decision struct {
-	Remedy            state.Remedy
-	WouldAct          bool // every guard of the rung passes
-	Guards            []Guard
-	Donors            []Candidate
-	Donor             string // the best fitting candidate
-	Warnings          []string
-	Method            string
-	RepairRows        bool            // single rows are repaired first, and maybe nothing is copied
-	AlreadyHasRows    bool            // they are as the primary has them by now, and no others may be touched: other replicas stand alike
-	HasErrant         bool            // this node has transactions that the primary lacks
-	Flashback         bool            // nothing is copied: what only this node has is taken back, and it follows the primary
-	CopyReason        string          // why a fault of single rows costs a copy all the same; empty for others
-	Bytes             int64           // estimate of the copy, 0: unknown
-	Unlogged          state.Condition // that the primary has what it can give to no replica; without an id where it has not
-	PendingCopyID     string          // the id of the rebuild whose finished copy waits: nothing is copied, but that is placed
-	CopyInvalidatedBy *Guard          // for which that copy is given up; nil: it is not
-	FullyEvaluated    bool            // all facts were asked for; else it is a first, cheap look
 }
 
 // Failing returns the guards that do not pass.
 func Failing(guards []Guard) []Guard {
 	return slices.DeleteFunc(slices.Clone(guards), func(g Guard) bool { return g.Verdict == Pass })
+}
+
+// Candidate is a node that was evaluated as a donor or for promotion, with the reasons if it is ineligible.
+type Candidate struct {
+	Name     string   `json:"name"`
+	Score    float64  `json:"score"`
+	Eligible bool     `json:"fit"`
+	Reasons  []string `json:"reasons" tell:"always"`
+	// TemporarilyIneligible means that all reasons are transient, such as a backup in progress.
+	TemporarilyIneligible bool `json:"-"`
+}
+
+// AffectedNode replaces the node name in a hint if none is available, as in the manual.
+const AffectedNode = "the affected node"
+
+// BreakerHint tells the operator how to close the circuit breaker.
+const BreakerHint = "find the cause in `resilver history`, then run `resilver ack`"
+
+// WaitHint returns the hint for a failure that clears automatically, with the time if it is known.
+func WaitHint(at state.Stamp) string {
+	if at.IsZero() {
+		return "wait: this clears automatically"
+	}
+	return fmt.Sprintf("wait: this clears automatically at %s", at)
+}
+
+// OverrideHint returns a suffix for a hint that says how to skip a guard on a node.
+func OverrideHint(id, node string) string {
+	return fmt.Sprintf("; to skip this check, run `resilver rebuild --override %s` on %s", id, node)
 }

@@ -1,48 +1,57 @@
 package model
 
-import (
-	"resilver/watchdog/state"
-)
+import "resilver/watchdog/state"
 
-// ErrantTransactions are the transactions that only this node has, by what they do. The zero
-// ErrantTransactions were not looked into: there are none, or nobody asked.
+// ErrantTransactions describes the contents of the transactions that only the local node has. The zero value means
+// that there are none, or that they were not inspected.
 type ErrantTransactions struct {
 	GTIDs string
-	// Changes names the tables whose rows they change, and their other statements; of
-	// harmless ones all that they do.
+	// Changes lists the tables whose rows they change, and their other statements. For harmless transactions it
+	// lists everything they do.
 	Changes []string
-	// Harmless says that none changes rows or definitions, as FLUSH and ANALYZE
-	// TABLE do not.
+	// Harmless means that none changes rows or definitions. Examples are FLUSH and ANALYZE TABLE.
 	Harmless bool
-	// BlockReason is why harmless ones are an obstacle all the same: numbers of this
-	// server would be given twice. Hint is what ends that.
-	BlockReason, Hint string
-	Err               string // why it is not known what they do: then they count as data
+	// BlockReason is why harmless transactions still block a rebuild: the server's GTIDs would be reused.
+	BlockReason string
+	// Hint says how to fix BlockReason.
+	Hint string
+	// Err is why the contents are unknown. The transactions are then assumed to change data.
+	Err string
 }
 
-// Discardable says that these may be left behind with the old datadir. Facts.Errant
-// does not name them then.
-func (s ErrantTransactions) Discardable() bool {
-	return s.GTIDs != "" && s.Harmless && s.BlockReason == "" && s.Err == ""
+// Discardable reports whether the transactions may be left behind with the old datadir. If so, policy.Facts.Errant
+// does not list them.
+func (t ErrantTransactions) Discardable() bool {
+	return t.GTIDs != "" && t.Harmless && t.BlockReason == "" && t.Err == ""
 }
 
-func (s ErrantTransactions) Describe() string {
-	what := AbbreviateList(s.Changes)
-	if s.Harmless {
-		what = "no data changes (" + what + ")"
+// Describe returns the GTIDs with a summary of their changes.
+func (t ErrantTransactions) Describe() string {
+	summary := AbbreviateList(t.Changes)
+	if t.Harmless {
+		summary = "no data changes (" + summary + ")"
 	}
-	return s.GTIDs + ": " + what
+	return t.GTIDs + ": " + summary
 }
 
-// DataCondition is what follows for a replica that replicates with them: nothing is done by itself,
-// and reads go on. nil where there are none with data.
-func (s ErrantTransactions) DataCondition(primary string, since state.Stamp) *state.Condition {
-	if s.GTIDs == "" || s.Harmless && s.Err == "" {
+// DataCondition returns the condition of a replica that keeps replicating with these transactions, or nil if they
+// change no data. The condition triggers no automatic action, and the replica keeps serving reads.
+func (t ErrantTransactions) DataCondition(primary string, since state.Stamp) *state.Condition {
+	if t.GTIDs == "" || t.Harmless && t.Err == "" {
 		return nil
 	}
-	what := s.Describe()
-	if s.Err != "" {
-		what = s.GTIDs + "; their contents are unknown: " + s.Err
+	detail := t.Describe()
+	if t.Err != "" {
+		detail = t.GTIDs + "; their contents are unknown: " + t.Err
 	}
-	return &state.Condition{ID: state.ErrantTransactions, Since: since, Node: primary, Quoted: what}
+	return &state.Condition{ID: state.ErrantTransactions, Since: since, Node: primary, Quoted: detail}
+}
+
+// DatalessGTIDs are transactions that a server wrote as a replica and that change no data, such as FLUSH SLOW LOGS.
+// They are errant, but no other node needs them.
+type DatalessGTIDs struct {
+	GTIDs string `json:"gtids,omitempty"`
+	// Shared is set on MariaDB, where a GTID implies all earlier ones of the same server. It is the last of those
+	// that the primary also has, and so what remains for this server once GTIDs is removed.
+	Shared string `json:"shared,omitempty"`
 }

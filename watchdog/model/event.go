@@ -2,28 +2,28 @@ package model
 
 import "resilver/watchdog/state"
 
-// EventKind says what an Event is about: a closed set, for programs.
+// EventKind is the subject of an [Event]. The set is fixed, so that scripts can rely on it.
 type EventKind string
 
-// The kinds.
+// The event kinds.
 const (
-	EventHealth  EventKind = "health"  // how a node is, and what becomes of it
-	EventPrimary EventKind = "primary" // which node it is
-	EventOnRole  EventKind = "on-role" // a node's own program has run
-	EventSidecar EventKind = "sidecar" // it was started again, and saw nothing before
-	EventQuorum  EventKind = "quorum"  // a node is cut off from its group, or in touch again
+	EventHealth  EventKind = "health"  // a node's health, and what is done about it
+	EventPrimary EventKind = "primary" // which node is the primary
+	EventOnRole  EventKind = "on-role" // the node.on_role hook has run
+	EventSidecar EventKind = "sidecar" // the sidecar restarted and has no earlier observations
+	EventQuorum  EventKind = "quorum"  // a node became isolated, or reconnected
 	EventBreaker EventKind = "breaker"
 	EventPause   EventKind = "pause"
 	EventAccept  EventKind = "accept"
-	EventRebuild EventKind = "rebuild" // a rebuild, drill, backup, rollback or cure begins or ends
+	EventRebuild EventKind = "rebuild" // a rebuild, drill, backup, rollback or other remedy started or ended
 )
 
-// Event is one thing that was noticed, decided or done in the cluster.
+// Event is something that resilver observed, decided or did in the cluster.
 type Event struct {
 	Time state.Stamp `json:"time"`
-	Node string      `json:"node,omitempty" tell:"always"` // empty: the whole cluster
+	Node string      `json:"node,omitempty" tell:"always"` // empty for the whole cluster
 	Kind EventKind   `json:"kind"`
-	Text string      `json:"text"`                         // for people, in one line
-	Hint string      `json:"cure,omitempty" tell:"always"` // what ends it, commands between backquotes
-	ID   string      `json:"id,omitempty" tell:"always"`   // of the rebuild that it is about
+	Text string      `json:"text"`                         // one human-readable line
+	Hint string      `json:"cure,omitempty" tell:"always"` // how to fix it, with commands in backquotes
+	ID   string      `json:"id,omitempty" tell:"always"`   // the related rebuild
 }

@@ -7,19 +7,32 @@ import (
 	"resilver/watchdog/state"
 )
 
-// HistoryLoss is history that went backwards: the primary lacks what a primary once
-// had, and this node may hold it still.
+// HistoryLoss means that the primary lacks transactions that a primary once had. The local node may still have
+// them.
 type HistoryLoss struct {
-	Primary     string      `json:"primary"` // its node
+	Primary     string      `json:"primary"` // node name
 	Description string      `json:"what"`
-	GTIDs       string      `json:"gtids"` // what is lost there, the first of them; empty: its numbers are given again
+	GTIDs       string      `json:"gtids"` // the first lost GTIDs; empty if the primary is reusing them
 	Since       state.Stamp `json:"since"`
-	// Resolution is the operator's decision that another node's data count; empty
-	// before it.
+	// Resolution describes the operator's decision that another node is the source of truth. It is empty until
+	// then.
 	Resolution string `json:"settled"`
 }
 
-// Acceptance is an operator's decision, after a loss, that the data of a node count.
+// DataCondition returns the node's condition after the loss. Nothing is rebuilt until an operator decides, because
+// the node may have the only copy of what the primary lost. currentPrimary is empty if unknown.
+func (l *HistoryLoss) DataCondition(currentPrimary string) *state.Condition {
+	detail := l.Description
+	if l.GTIDs != "" {
+		detail += ", and lacks " + l.GTIDs
+	}
+	if l.Resolution != "" {
+		return &state.Condition{ID: state.DiscardedHistory, Since: l.Since, Quoted: detail + "; " + l.Resolution}
+	}
+	return &state.Condition{ID: state.HistoryLost, Since: l.Since, Node: cmp.Or(currentPrimary, l.Primary), Quoted: detail}
+}
+
+// Acceptance is an operator's decision, after a [HistoryLoss], that a node is the source of truth.
 type Acceptance struct {
 	Node string      `json:"node"`
 	By   string      `json:"by"`
@@ -30,16 +43,12 @@ func (a *Acceptance) String() string {
 	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }
 
-// DataCondition is what follows from a loss. Until an operator has decided nothing is
-// rebuilt: these data may be the only copy of what the primary lost. now is the
-// present primary, empty where that is not known.
-func (l *HistoryLoss) DataCondition(now string) *state.Condition {
-	what := l.Description
-	if l.GTIDs != "" {
-		what += ", and lacks " + l.GTIDs
-	}
-	if l.Resolution != "" {
-		return &state.Condition{ID: state.DiscardedHistory, Since: l.Since, Quoted: what + "; " + l.Resolution}
-	}
-	return &state.Condition{ID: state.HistoryLost, Since: l.Since, Node: cmp.Or(now, l.Primary), Quoted: what}
+// TransactionOrigin is a GTID with its original commit time. Two transactions with the same GTID and different
+// times belong to different histories.
+type TransactionOrigin struct {
+	GTID string `json:"gtid"`
+	At   int64  `json:"at"` // microseconds, by the clock of the originating server
+	// Digest identifies the transaction's content. It is set only if At is too coarse to rule out
+	// a reset of the binary logs; older releases never set it.
+	Digest string `json:"digest,omitempty"`
 }

@@ -10,57 +10,63 @@ import (
 	"resilver/watchdog/state"
 )
 
-// How long a node is out of touch before it says so. Raft's followers bear a
-// leader's silence for up to 12 s, and may need a second round to elect another;
-// a node that no member answers has no election to wait for, only restarts.
+// Grace periods before a node reports that it is isolated.
 const (
+	// electionGracePeriod covers an election: Raft followers tolerate an unresponsive leader for up to 12 s, and
+	// may need a second round to elect another.
 	electionGracePeriod = 20 * time.Second
-	aloneGracePeriod    = 3 * time.Second
+	// aloneGracePeriod applies if no member responds. There is no election to wait for then, only restarts.
+	aloneGracePeriod = 3 * time.Second
 )
 
-// Isolation is what a node knows of the others while it is out of touch with its group.
+// Isolation is what a node knows about the others while it is partitioned from the cluster.
 type Isolation struct {
 	Since       state.Stamp
-	LeaderKnown bool     // raft still knows a leader
-	Reachable   []string // the others that gossip reaches
+	LeaderKnown bool     // Raft still knows a leader
+	Reachable   []string // the other nodes that gossip reaches
 	Unreachable []string
-	Refused     string // why the others do not answer, where they say it, or why it cannot follow them
+	Refused     string // why the others reject this node, or why it cannot apply their Raft state
 }
 
-// IsolationOf says since when no leader answers this node, or none of the others does;
-// nil while it is in touch, and in a new cluster that never had a leader.
-func IsolationOf(v state.View, l LeaseState, now time.Time) *Isolation {
-	c := &Isolation{LeaderKnown: l.Quorum, Refused: cmp.Or(l.Refused, l.InvalidReason)}
-	var gone state.Stamp // when the last of the others went
-	others := slices.Concat(slices.Collect(maps.Keys(v.Nodes)), l.Voters)
+// IsolationOf describes since when the local node has reached no Raft leader, or no other node at all. It returns
+// nil if the node is connected, or if the cluster is new and has never had a leader.
+func IsolationOf(view state.View, raft LeaseState, now time.Time) *Isolation {
+	iso := &Isolation{LeaderKnown: raft.Quorum, Refused: cmp.Or(raft.Refused, raft.InvalidReason)}
+	var lastPeerLost state.Stamp
+	others := slices.Concat(slices.Collect(maps.Keys(view.Nodes)), raft.Voters)
 	slices.Sort(others)
 	for _, name := range slices.Compact(others) {
-		n := v.Nodes[name]
+		node := view.Nodes[name]
 		switch {
-		case name == v.Self:
-		case n.Alive:
-			c.Reachable = append(c.Reachable, name)
+		case name == view.Self:
+		case node.Alive:
+			iso.Reachable = append(iso.Reachable, name)
 		default:
-			c.Unreachable = append(c.Unreachable, name)
-			if n.GoneSince.After(gone.Time) {
-				gone = n.GoneSince
+			iso.Unreachable = append(iso.Unreachable, name)
+			if node.GoneSince.After(lastPeerLost.Time) {
+				lastPeerLost = node.GoneSince
 			}
 		}
 	}
-	patience := electionGracePeriod
-	switch alone := len(c.Reachable) == 0 && len(c.Unreachable) > 0; {
+
+	grace := electionGracePeriod
+	alone := len(iso.Reachable) == 0 && len(iso.Unreachable) > 0
+	switch {
 	case alone:
-		patience, c.Since = aloneGracePeriod, earlier(l.LeaderLastSeen, gone)
-	case !l.Quorum:
-		c.Since = l.LeaderLastSeen
+		grace = aloneGracePeriod
+		iso.Since = earlier(raft.LeaderLastSeen, lastPeerLost)
+	case !raft.Quorum:
+		iso.Since = raft.LeaderLastSeen
 	}
-	if c.Since.IsZero() || now.Sub(c.Since.Time) < patience {
+
+	if iso.Since.IsZero() || now.Sub(iso.Since.Time) < grace {
 		return nil
 	}
-	return c
+
+	return iso
 }
 
-// earlier is the earlier of two times that may be absent.
+// earlier returns the earlier of two times, ignoring a zero one.
 func earlier(a, b state.Stamp) state.Stamp {
 	if a.IsZero() || !b.IsZero() && b.Before(a.Time) {
 		return b
@@ -68,20 +74,24 @@ func earlier(a, b state.Stamp) state.Stamp {
 	return a
 }
 
-func (c *Isolation) String() string {
-	who := "no Raft leader is reachable"
-	if c.LeaderKnown {
-		who = "no other sidecar is reachable"
+func (iso *Isolation) String() string {
+	problem := "no Raft leader is reachable"
+	if iso.LeaderKnown {
+		problem = "no other sidecar is reachable"
 	}
-	if c.Refused != "" {
-		return "isolated since " + c.Since.String() + ": " + c.Refused
+
+	if iso.Refused != "" {
+		return "isolated since " + iso.Since.String() + ": " + iso.Refused
 	}
-	var ways []string
-	if len(c.Reachable) > 0 {
-		ways = append(ways, "reachable: "+strings.Join(c.Reachable, ", "))
+
+	var peers []string
+	if len(iso.Reachable) > 0 {
+		peers = append(peers, "reachable: "+strings.Join(iso.Reachable, ", "))
 	}
-	if len(c.Unreachable) > 0 {
-		ways = append(ways, "unreachable: "+strings.Join(c.Unreachable, ", "))
+
+	if len(iso.Unreachable) > 0 {
+		peers = append(peers, "unreachable: "+strings.Join(iso.Unreachable, ", "))
 	}
-	return "isolated since " + c.Since.String() + ": " + who + "; rebuilds are blocked; " + strings.Join(ways, ", ")
+
+	return "isolated since " + iso.Since.String() + ": " + problem + "; rebuilds are blocked; " + strings.Join(peers, ", ")
 }

@@ -2,46 +2,45 @@ package model
 
 import "resilver/watchdog/state"
 
-// PeerCheck is a node's answer to another one that checks the way to it.
+// PeerCheck is a node's response to a connectivity check by another node.
 type PeerCheck struct {
-	ReceivedAt state.Stamp `json:"asked"`   // its clock, as the question came
-	Time       state.Stamp `json:"time"`    // its clock, as it answered
-	Release    string      `json:"release"` // of its resilver
-	PortChecks []PortCheck `json:"ways"`    // back to the asker
-	// Settings are global variables of its server, by name; Err is why they are
-	// not known.
+	ReceivedAt state.Stamp `json:"asked"`   // the responder's clock when the request arrived
+	Time       state.Stamp `json:"time"`    // the responder's clock when it responded
+	Release    string      `json:"release"` // the responder's resilver release
+	PortChecks []PortCheck `json:"ways"`    // from the responder back to the caller
+	// Settings holds global variables of the responder's mysqld by name. Err is why they are unknown.
 	Settings map[string]string `json:"settings"`
 	Err      string            `json:"err"`
 }
 
-// LoginResult is what came of logging in at another node's server as a replica of it would.
+// LoginResult is the result of a test login to another node's mysqld with the replication account.
 type LoginResult struct {
 	Outcome LoginOutcome `json:"outcome"`
 	User    string       `json:"user"`
-	Reason  string       `json:"why"` // it was not let in
+	Reason  string       `json:"why"` // why the login failed
 }
 
-// LoginOutcome is how a Login ended. One that is not known counts as LoginUntested.
+// LoginOutcome classifies a [LoginResult]. An unrecognized value counts as [LoginUntested].
 type LoginOutcome string
 
-// The outcomes of a Login.
+// The outcomes of a test login.
 const (
 	LoginOK          LoginOutcome = "in"
 	LoginRefused     LoginOutcome = "refused"
-	LoginUnreachable LoginOutcome = "unreached" // nor would the node's server get through
-	LoginUntested    LoginOutcome = "untried"   // nothing was learnt
+	LoginUnreachable LoginOutcome = "unreached" // the node's mysqld could not connect either
+	LoginUntested    LoginOutcome = "untried"   // inconclusive
 )
 
-// PortCheck is the way from one node to a port of another, as it was tried.
+// PortCheck is the result of connecting from one node to a port of another.
 type PortCheck struct {
 	Port      string `json:"port"`    // peer | gossip
 	Net       string `json:"net"`     // tcp | udp
-	Address   string `json:"address"` // that was dialled, host:port
-	Connected bool   `json:"open"`    // a connection came about, whatever was said over it
-	Err       string `json:"err"`     // empty: the other sidecar answered
+	Address   string `json:"address"` // the dialled host:port
+	Connected bool   `json:"open"`    // a connection was established, even if the exchange failed
+	Err       string `json:"err"`     // empty if the other sidecar responded
 }
 
-// The ports of a Way.
+// Values of [PortCheck.Port].
 const (
 	PortPeer   = "peer"
 	PortGossip = "gossip"

@@ -2,12 +2,37 @@ package model
 
 import (
 	"context"
+	"errors"
 
 	"resilver/watchdog/state"
 )
 
-// PeerState is a node's answer to a direct question: probed for the asker,
-// never from memory.
+// Cluster is the local node's access to gossip.
+type Cluster interface {
+	View() state.View
+	Publish(state.Report)
+}
+
+// Peers queries other sidecars directly, over the mutual TLS port.
+type Peers interface {
+	// State makes the node probe its mysqld now.
+	State(ctx context.Context, node string) (PeerState, error)
+	// Objects returns the names of all database objects on the node.
+	Objects(ctx context.Context, node string) ([]string, error)
+	// Structure returns the definitions of those objects, or [ErrOlderRelease] if the node's sidecar does not
+	// support the request.
+	Structure(ctx context.Context, node string) (SchemaSnapshot, error)
+	// GTIDSubtract makes the node's mysqld compute a minus b.
+	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
+	// ErrantGTIDs makes the node's mysqld compute which GTIDs of set the primary lacks. id is the server_id of the
+	// server that has set.
+	ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
+}
+
+// ErrOlderRelease means that a node's sidecar is too old to support the request.
+var ErrOlderRelease = errors.New("its sidecar runs an older release")
+
+// PeerState is a node's response to a direct query. It comes from a new probe, never from a cache.
 type PeerState struct {
 	Report      state.Report      `json:"report"`
 	Observation state.Observation `json:"observation"`
@@ -17,42 +42,29 @@ type PeerState struct {
 	Dataless    DatalessGTIDs     `json:"dataless,omitzero"`
 }
 
-// State is that of the node with that name, for one who takes that node for the primary.
+// State returns the state of the responding node, given its name and the node that the caller regards as the
+// primary.
 func (p *PeerState) State(name, primary string) state.State {
 	return state.FromPeer(p.Report, p.Diagnosis, &p.Observation, name, primary)
 }
 
-// Contents is what a server holds that bears on how it can be copied.
+// SkippableGTIDs returns the GTIDs that a replica of this node covers with empty transactions instead of
+// replicating them. MariaDB cannot skip a GTID in this way.
+func (p *PeerState) SkippableGTIDs() string {
+	if p.Observation.Flavor == "mariadb" {
+		return ""
+	}
+	return p.Dataless.GTIDs
+}
+
+// Contents describes the data on a server, as far as it affects cloning.
 type Contents struct {
-	Bytes               int64    `json:"bytes"`     // data and indexes; 0: unknown
+	Bytes               int64    `json:"bytes"`     // data and indexes; 0 if unknown
 	Encrypted           []string `json:"encrypted"` // encrypted tablespaces
-	ExternalTablespaces []string `json:"scattered"` // tablespaces and tables at paths of their own
-	Engines             []string `json:"engines"`   // user tables of other engines than InnoDB, as schema.table (engine)
-	MissingForClone     []string `json:"lacks"`     // what it lacks to be cloned, one line each
-	Err                 string   `json:"err"`       // why it is not known
-	// MemoryTables are the user tables of engine MEMORY; nil: its sidecar is of an older release.
+	ExternalTablespaces []string `json:"scattered"` // tablespaces and tables with their own paths
+	Engines             []string `json:"engines"`   // non-InnoDB user tables, as "schema.table (engine)"
+	MissingForClone     []string `json:"lacks"`     // unmet prerequisites for cloning, one line each
+	Err                 string   `json:"err"`       // why the contents are unknown
+	// MemoryTables lists the user tables with the MEMORY engine. Older releases send nil.
 	MemoryTables []TableName `json:"memory"`
-}
-
-// Cluster is the gossip around this node.
-type Cluster interface {
-	View() state.View
-	Publish(state.Report)
-}
-
-// Peers asks other sidecars directly, over the mutual TLS port.
-type Peers interface {
-	// State asks the named node to probe its mysqld now.
-	State(ctx context.Context, node string) (PeerState, error)
-	// Objects asks the named node for the names of all that was made by SQL on its
-	// server.
-	Objects(ctx context.Context, node string) ([]string, error)
-	// Structure asks the named node how all of that is defined; ErrOlderRelease where its
-	// sidecar cannot say.
-	Structure(ctx context.Context, node string) (SchemaSnapshot, error)
-	// GTIDSubtract asks the named node's server for a minus b.
-	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
-	// ErrantGTIDs asks the named node's server what of set, held by the server
-	// with that id, is not in what primary has.
-	ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
 }

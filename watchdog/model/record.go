@@ -3,6 +3,7 @@ package model
 import (
 	"crypto/rand"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -10,79 +11,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Result is how a rebuild ended.
-type Result string
-
-// The results.
-const (
-	Healed     Result = "healed"
-	Failed     Result = "failed"
-	Cancelled  Result = "cancelled"
-	RolledBack Result = "rolled-back"
-	Passed     Result = "passed" // of a drill: the copy would have done
-)
-
-// Results are all results.
-func Results() []Result { return []Result{Healed, Failed, Cancelled, RolledBack, Passed} }
-
-// NewID names a rebuild: when it began, and a few letters against twins.
-func NewID(now time.Time) string {
-	return now.UTC().Format("20060102-150405") + "-" + rand.Text()[:6]
-}
-
-// NextAction says where more is told of a rebuild that came to nothing.
-func (r *Record) NextAction() string {
-	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
-}
-
-// CopiesNothing says that rows were repaired or taken back instead: its donor was only reserved.
-func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodRewind }
-
-// StepTime is how long a step took.
-type StepTime struct {
-	Name    state.Step `json:"name" tell:"all"`
-	Seconds float64    `json:"seconds"`
-}
-
-// Archive is where what existed only on a node is kept, beside its old datadir.
-type Archive struct {
-	Path         string `json:"path" tell:"all"`
-	GTIDs        string `json:"gtids" tell:"all"` // the first of them, where there are very many
-	Transactions int    `json:"transactions"`
-	Bytes        int64  `json:"bytes"`
-	Objects      int    `json:"objects"` // made by SQL there alone, with their definitions
-}
-
-// Extensions is what schema mysql of a node says of that node alone: plugins, MySQL's
-// components, foreign servers. A copy brings the donor's.
-type Extensions struct {
-	Kept []string `json:"kept"` // as it was before the copy
-	// Replaced is what the donor's stands in place of, and why; empty for nothing.
-	Replaced string `json:"foreign"`
-}
-
-// ExtraRows are rows that the primary did not have, and that a copy has taken the place of.
-type ExtraRows struct {
-	Rows   int      `json:"rows"`
-	Tables []string `json:"tables"`          // the first of them
-	File   string   `json:"file" tell:"all"` // gives them to the primary, where it is run there; nothing prunes it
-	// UnsavedReason is why some stand in the old datadir alone; empty: none do.
-	UnsavedReason string `json:"unread" tell:"history"`
-}
-
-func (o *ExtraRows) String() string {
-	var parts []string
-	if o.Rows > 0 {
-		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, saved in %s", FormatRowCount(o.Rows), AbbreviateList(o.Tables), o.File))
-	}
-	if o.UnsavedReason != "" {
-		parts = append(parts, "some rows may exist only in the old datadir: "+o.UnsavedReason)
-	}
-	return strings.Join(parts, "; ")
-}
-
-// Record is one rebuild as history keeps it. Started is the grant, Ended the
-// release; Outcome is empty while it runs.
+// Record is the history entry of a rebuild, or of another operation that Trigger names.
 type Record struct {
 	ID            string      `json:"id" tell:"all"`
 	Node          string      `json:"node" tell:"all"`
@@ -92,53 +21,180 @@ type Record struct {
 	Donor         string      `json:"donor" tell:"always,all"`
 	Method        string      `json:"method" tell:"always,all"`
 	Token         uint64      `json:"token"`
-	Started       state.Stamp `json:"started"`
-	Ended         state.Stamp `json:"ended"`
-	Outcome       Result      `json:"outcome" tell:"always,all"`
+	Started       state.Stamp `json:"started"`                   // when the lease was granted
+	Ended         state.Stamp `json:"ended"`                     // when the lease was released
+	Outcome       Result      `json:"outcome" tell:"always,all"` // empty while running
 	Error         string      `json:"error" tell:"always,history"`
 	Bytes         int64       `json:"bytes"`
-	OutageSeconds *float64    `json:"outage_seconds"` // for which its clients were shut out
+	OutageSeconds *float64    `json:"outage_seconds"` // downtime for the node's clients
 	Steps         []StepTime  `json:"steps" tell:"always,all"`
 	Guards        []Guard     `json:"guards" tell:"always,all"`
-	// Provisioning says that an empty server was made a replica, which is no attempt at healing.
+	// Provisioning means that an empty server was made a replica, which is not a healing attempt.
 	Provisioning bool `json:"joins,omitempty"`
-	// Expired says that its lease has, and its holder has not told since how it went.
+	// Expired means that the lease expired and its holder has not reported the outcome since.
 	Expired bool `json:"expired,omitempty" tell:"-"`
-	// Backup is the directory that a backup was left in.
+	// Backup is the directory that a backup was written to.
 	Backup string `json:"backup,omitempty" tell:"always,all"`
-	// Archive is what existed only on the node, nil where nothing did.
+	// Archive describes the data that existed only on the node; nil if there was none.
 	Archive *Archive `json:"archive,omitempty" tell:"always,all"`
-	// ExtraRows are the rows that comparisons had found on this replica alone, nil for none.
+	// ExtraRows describes the rows that scans had found only on this replica; nil if there were none.
 	ExtraRows *ExtraRows `json:"only_here,omitempty" tell:"always,all"`
-	// Checksum is what of the copy was held against the primary, nil where
-	// nothing was.
+	// Checksum summarizes the comparison of the clone's rows with the primary; nil if none ran.
 	Checksum *ChecksumSummary `json:"compared,omitempty" tell:"always,all"`
-	// SchemaCheck is what of the copy's structure was held against the primary's, nil
-	// where it did not come to that.
+	// SchemaCheck summarizes the comparison of the clone's schema with the primary; nil if that was not reached.
 	SchemaCheck *SchemaCheck `json:"held,omitempty" tell:"always,all"`
-	// Repaired is what was repaired instead of a copy, or before one; nil where nothing
-	// was tried.
+	// Repaired summarizes the row repair tried instead of, or before, a clone; nil if none was tried.
 	Repaired *RepairSummary `json:"repaired,omitempty" tell:"always,all"`
-	// LostSettings names what statements had set on the old server, and the new one does
-	// not have: no file keeps it. Where that could not be read it is "not known".
+	// LostSettings lists runtime settings of the old server that the new one lacks because no file stores them. It
+	// is "not known" if they could not be read.
 	LostSettings []string `json:"lost,omitempty" tell:"always"`
-	// Extensions is what the node has kept of its schema mysql, nil where it had nothing
-	// of its own there.
+	// Extensions describes what the node kept of its mysql schema; nil if it had nothing node-specific there.
 	Extensions *Extensions `json:"own,omitempty" tell:"always"`
-	// Failover is what became of the primary whose place the node took, nil in all other records.
+	// Failover is set only in the record of a failover, in which Node is the new primary.
 	Failover *FailoverSummary `json:"failover,omitempty" tell:"always,all"`
-	// DonorFault is why the copy came to nothing by its donor, which is left
-	// alone for a while.
+	// DonorFault is set if the clone failed because of the donor, which is then avoided for a while.
 	DonorFault string `json:"donor_fault,omitempty" tell:"always,history"`
-	// DonorFaultTransient says that this passes by itself, such as a restart: the while is a
-	// short one.
+	// DonorFaultTransient means that the fault clears automatically, as a restart does, so the backoff is short.
 	DonorFaultTransient bool `json:"donor_passes,omitempty" tell:"-"`
-	// NotAttempted says that this was no attempt: given up before stage, for its donor's
-	// fault, for the network, or because its sidecar was told to end. Its charge on the
-	// budgets is given back. Of a sidecar that died it is never said.
+	// NotAttempted means that the rebuild was abandoned before the stage step because of the donor, the network or
+	// a sidecar shutdown. Its budget charge is refunded. It is never set after a sidecar crash.
 	NotAttempted bool `json:"untouched"`
-	// CopyPending says that its copy is finished, and lies on its node until it can be put in place.
-	// The same rebuild goes on then, on the charge that it has. It is Cancelled and Untouched
-	// meanwhile, by which a leader of an earlier release lets it go on, too.
+	// CopyPending means that the finished clone is stored on the node until it can be swapped in. The same rebuild
+	// then resumes on its existing charge. Meanwhile the record is [Cancelled] and NotAttempted, so that a Raft
+	// leader of an older release also lets it resume.
 	CopyPending bool `json:"copy_waits"`
+}
+
+// NewID returns a rebuild id: the start time, and a random suffix to avoid collisions.
+func NewID(now time.Time) string {
+	return now.UTC().Format("20060102-150405") + "-" + rand.Text()[:6]
+}
+
+// MethodRepair is the method of a rebuild that repaired rows instead of cloning.
+const MethodRepair = "repair"
+
+// MethodRewind is the method of a rebuild that rolled back errant transactions (flashback) instead of cloning.
+const MethodRewind = "rewind"
+
+// Result is the outcome of a rebuild.
+type Result string
+
+// The results.
+const (
+	Healed     Result = "healed"
+	Failed     Result = "failed"
+	Cancelled  Result = "cancelled"
+	RolledBack Result = "rolled-back"
+	Passed     Result = "passed" // a drill's clone was usable
+)
+
+// Results returns all results.
+func Results() []Result { return []Result{Healed, Failed, Cancelled, RolledBack, Passed} }
+
+// Result returns the outcome to show to users, for whom a scan's repair that passed has healed the node.
+func (r *Record) Result() Result {
+	if r.Trigger == state.TriggerScan && r.Outcome == Passed {
+		return Healed
+	}
+	return r.Outcome
+}
+
+// NextAction tells the operator where to find the details of a failed rebuild.
+func (r *Record) NextAction() string {
+	return "run `resilver history " + quote.Shell(r.ID) + "` for details"
+}
+
+// IsDrill reports whether the record describes a drill.
+func (r *Record) IsDrill() bool { return state.IsDrill(r.Trigger) }
+
+// IsRollback reports whether the record describes a rollback.
+func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
+
+// IsHealAttempt reports whether the record describes an attempt to heal a node.
+func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
+
+// CopiesNothing reports whether the rebuild was a row repair or flashback, whose donor was only reserved.
+func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodRewind }
+
+// ReplacesData reports whether the record describes a rebuild or rollback. Drills, scan repairs and failovers do
+// not replace a node's data.
+func (r *Record) ReplacesData() bool {
+	return !r.IsDrill() && r.Trigger != state.TriggerScan && r.Failover == nil
+}
+
+// IsRebuildTrigger reports whether the trigger starts a rebuild: an operation that takes a donor, is charged to the
+// budgets, and whose failures count.
+func IsRebuildTrigger(trigger string) bool {
+	return !state.IsDrill(trigger) && trigger != state.TriggerRollback
+}
+
+// LastDrill returns the node's newest drill that passed or failed, or nil if the history has none.
+func LastDrill(history []Record, node string) *Record {
+	i := slices.IndexFunc(history, func(r Record) bool {
+		return r.Node == node && r.IsDrill() && (r.Outcome == Passed || r.Outcome == Failed)
+	})
+	if i < 0 {
+		return nil
+	}
+	return &history[i]
+}
+
+// StepTime is the duration of a rebuild step.
+type StepTime struct {
+	Name    state.Step `json:"name" tell:"all"`
+	Seconds float64    `json:"seconds"`
+}
+
+// Archive describes the saved copy of what existed only on a node. It is stored next to the old datadir.
+type Archive struct {
+	Path         string `json:"path" tell:"all"`
+	GTIDs        string `json:"gtids" tell:"all"` // truncated if there are very many
+	Transactions int    `json:"transactions"`
+	Bytes        int64  `json:"bytes"`
+	Objects      int    `json:"objects"` // local objects, saved with their definitions
+}
+
+// Extensions describes the node-specific contents of the mysql schema: plugins, MySQL components and foreign
+// servers. A clone contains those of the donor.
+type Extensions struct {
+	// Kept lists the entries that are as they were before the clone.
+	Kept []string `json:"kept"`
+	// Replaced says which entries the donor's have replaced, and why; empty if none.
+	Replaced string `json:"foreign"`
+}
+
+// ExtraRows describes rows that the primary did not have and that a clone has removed from a replica.
+type ExtraRows struct {
+	Rows   int      `json:"rows"`
+	Tables []string `json:"tables"`          // the first few
+	File   string   `json:"file" tell:"all"` // SQL that inserts the rows on the primary; never pruned
+	// UnsavedReason is why some rows exist only in the old datadir; empty if all were saved.
+	UnsavedReason string `json:"unread" tell:"history"`
+}
+
+func (r *ExtraRows) String() string {
+	var parts []string
+	if r.Rows > 0 {
+		parts = append(parts, fmt.Sprintf("%s of %s that the primary did not have, saved in %s",
+			FormatRowCount(r.Rows), AbbreviateList(r.Tables), r.File))
+	}
+
+	if r.UnsavedReason != "" {
+		parts = append(parts, "some rows may exist only in the old datadir: "+r.UnsavedReason)
+	}
+
+	return strings.Join(parts, "; ")
+}
+
+// Wiped records that an operator removed a node's data before cloning (--wipe-first). resilver rebuilds the node
+// until it has data again, whatever its fault is.
+type Wiped struct {
+	Rebuild string      `json:"rebuild"`
+	By      string      `json:"by"`
+	Since   state.Stamp `json:"since"`
+}
+
+// Condition returns the condition of the wiped node.
+func (w *Wiped) Condition() state.Condition {
+	return state.Condition{ID: state.WipedFirst, At: w.Since, By: w.By, Object: w.Rebuild}
 }

@@ -9,65 +9,82 @@ import (
 	"resilver/watchdog/state"
 )
 
-// RemedyHistory are the cures of this node that needed no copy, newest first, as history has
-// them. The newest may still be open.
-type RemedyHistory []Record
-
-// maxRemedyRecords bounds what is kept.
-const maxRemedyRecords = 20
-
-// WithAttempt notes a try. Tries of one rung against one fault are one record.
-func (c RemedyHistory) WithAttempt(node string, r state.Remedy, cause state.Cause, err error, now time.Time) RemedyHistory {
-	if len(c) == 0 || c[0].Outcome != "" || c[0].Method != string(r) {
-		c = slices.Insert(c.finishLatest(Failed, "", now), 0, Record{
-			ID: now.UTC().Format("20060102T150405") + "-" + string(r), Node: node, Trigger: state.TriggerAuto, By: "resilver",
-			Cause:  cause,
-			Method: string(r), Started: state.StampOf(now), NotAttempted: true,
-		})
-	}
-	if c[0].Error = ""; err != nil {
-		c[0].Error = err.Error()
-	}
-	return c[:min(len(c), maxRemedyRecords)]
-}
-
-// finishLatest closes the newest record, where it is open.
-func (c RemedyHistory) finishLatest(r Result, why string, now time.Time) RemedyHistory {
-	if len(c) == 0 || c[0].Outcome != "" {
-		return c
-	}
-	c = slices.Clone(c)
-	c[0].Outcome, c[0].Ended = r, state.StampOf(now)
-	if why != "" || r == Healed {
-		c[0].Error = why
-	}
-	return c
-}
-
-// WithOutcome says what came of the last cure: replication is well again, or something
-// else is wrong, or is tried.
-func (c RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
-	switch {
-	case len(c) == 0 || c[0].Outcome != "":
-		return c
-	case s.Replicates():
-		return c.finishLatest(Healed, "", now)
-	case c[0].Method == string(state.RemedyRepoint) && now.Sub(c[0].Started.Time) < RepointRetryDelay: // it was seen while its source was changed
-		return c
-	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Escalation.Remedy) == c[0].Method:
-		return c
-	}
-	return c.finishLatest(Failed, state.OneLine(s.Describe().Detail), now)
-}
-
-// Remediator carries out cures that need no copy: package healing/topology/replication.
+// Remediator applies the remedies that need no clone. Package healing/topology/replication implements it.
 type Remediator interface {
-	// ApplyRemedy tries the rung whose turn it is in a state of this node, which replicates from the node
-	// source. ErrCausePersists: its cause is still there, so that nothing was tried.
+	// ApplyRemedy tries the remedy that is due in state s of the local node, which replicates from the node source.
+	// It returns [ErrCausePersists], without trying, if the fault's cause is still present.
 	ApplyRemedy(ctx context.Context, s state.State, source string) error
-	// ReplicateFrom has this node follow the primary, where nothing stands in the way of that.
+	// ReplicateFrom repoints the local node to the primary, if nothing prevents that.
 	ReplicateFrom(ctx context.Context, primary string) error
 }
 
-// ErrCausePersists means that the cause of a fault is still there.
+// ErrCausePersists means that the cause of a fault is still present.
 var ErrCausePersists = errors.New("the cause of the fault persists")
+
+// RepointRetryDelay is the delay after a failed attempt to repoint a node.
+const RepointRetryDelay = 15 * time.Second
+
+// RemedyHistory lists the local node's remedies that needed no clone, newest first. The newest may have no outcome
+// yet.
+type RemedyHistory []Record
+
+// maxRemedyRecords limits the length of a [RemedyHistory].
+const maxRemedyRecords = 20
+
+// WithAttempt records an attempt. Repeated attempts of one remedy for one fault share a record.
+func (h RemedyHistory) WithAttempt(
+	node string, remedy state.Remedy, cause state.Cause, err error, now time.Time,
+) RemedyHistory {
+	if len(h) == 0 || h[0].Outcome != "" || h[0].Method != string(remedy) {
+		h = slices.Insert(h.finishLatest(Failed, "", now), 0, Record{
+			ID:           now.UTC().Format("20060102T150405") + "-" + string(remedy),
+			Node:         node,
+			Trigger:      state.TriggerAuto,
+			By:           "resilver",
+			Cause:        cause,
+			Method:       string(remedy),
+			Started:      state.StampOf(now),
+			NotAttempted: true,
+		})
+	}
+
+	h[0].Error = ""
+	if err != nil {
+		h[0].Error = err.Error()
+	}
+
+	return h[:min(len(h), maxRemedyRecords)]
+}
+
+// finishLatest sets the outcome of the newest record if it has none.
+func (h RemedyHistory) finishLatest(outcome Result, reason string, now time.Time) RemedyHistory {
+	if len(h) == 0 || h[0].Outcome != "" {
+		return h
+	}
+
+	h = slices.Clone(h)
+	h[0].Outcome = outcome
+	h[0].Ended = state.StampOf(now)
+	if reason != "" || outcome == Healed {
+		h[0].Error = reason
+	}
+
+	return h
+}
+
+// WithOutcome derives the latest remedy's outcome from the node's state. The remedy has healed the node if
+// replication works, and has failed if a different fault or remedy has followed.
+func (h RemedyHistory) WithOutcome(s state.State, now time.Time) RemedyHistory {
+	switch {
+	case len(h) == 0 || h[0].Outcome != "":
+		return h
+	case s.Replicates():
+		return h.finishLatest(Healed, "", now)
+	case h[0].Method == string(state.RemedyRepoint) && now.Sub(h[0].Started.Time) < RepointRetryDelay:
+		return h // the observation may date from while the source was being changed
+	case s.Fault().ID == state.Recovering || s.Is(state.Dead) || string(s.Escalation.Remedy) == h[0].Method:
+		return h
+	}
+
+	return h.finishLatest(Failed, state.OneLine(s.Describe().Detail), now)
+}

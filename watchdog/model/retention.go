@@ -9,59 +9,65 @@ import (
 	"resilver/watchdog/state"
 )
 
-// BinlogNeed is one look at what a replica that is not well needs of the primary's
-// binary logs.
+// BinlogNeed is one observation of an unhealthy replica's dependence on the primary's binary logs.
 type BinlogNeed struct {
 	At        time.Time
-	PurgeAt   time.Time     // when the log that it must go on in is purged; zero: nothing threatens it
+	PurgeAt   time.Time     // when the next log that the replica needs is purged; zero if no purge is due
 	Retention time.Duration // how long the primary keeps a log
-	Lag       state.Lag     // unknown: it stands still
+	Lag       state.Lag     // unknown if the replica has stopped
 }
 
-// PurgeDeadline is when a replica will no longer find what it lacks in the primary's logs,
-// judged by the last look at it and an earlier one; zero while that need not be
-// told: there is more than a day left, or half of what the primary keeps. One that
-// stands still loses a second each second, one that is slow as much as its lag grows.
+// PurgeDeadline estimates from two observations when the primary will purge a binary log that the replica still
+// needs. It returns zero while no warning is due: more than a day, or more than half the retention, remains.
+//
+// A stopped replica loses one second of its margin per second. A slow one loses it as fast as its lag grows.
 func PurgeDeadline(first, last BinlogNeed) time.Time {
-	left := last.PurgeAt.Sub(last.At)
-	if last.PurgeAt.IsZero() || left <= 0 {
+	margin := last.PurgeAt.Sub(last.At)
+	if last.PurgeAt.IsZero() || margin <= 0 {
 		return last.PurgeAt
 	}
-	loses := 1.0
+
+	lossRate := 1.0
 	if last.Lag.Known {
-		passed := last.At.Sub(first.At)
-		if passed <= 0 || !first.Lag.Known {
-			return time.Time{} // one look tells no rate
+		elapsed := last.At.Sub(first.At)
+		if elapsed <= 0 || !first.Lag.Known {
+			return time.Time{} // a rate needs two observations
 		}
-		loses = min(1, float64(last.Lag.Behind-first.Lag.Behind)/float64(passed))
+		lossRate = min(1, float64(last.Lag.Behind-first.Lag.Behind)/float64(elapsed))
 	}
-	if told := min(24*time.Hour, last.Retention/2); float64(left) >= float64(told)*loses {
+
+	warnWithin := min(24*time.Hour, last.Retention/2)
+	if float64(margin) >= float64(warnWithin)*lossRate {
 		return time.Time{}
 	}
-	return last.At.Add(time.Duration(float64(left) / loses))
+
+	return last.At.Add(time.Duration(float64(margin) / lossRate))
 }
 
-// maxReportedPurges is how many nodes a report names: it must fit into a packet.
+// maxReportedPurges limits the nodes listed in a gossip report, which must fit in one packet.
 const maxReportedPurges = 6
 
-// EarliestPurges are those of at that come first, as a report tells them; nil for none.
-func EarliestPurges(at map[string]time.Time) map[string]state.Stamp {
-	var out map[string]state.Stamp
-	nodes := slices.SortedFunc(maps.Keys(at), func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), cmp.Compare(a, b)) })
+// EarliestPurges returns the earliest deadlines, by node, for a gossip report. It returns nil if there are none.
+func EarliestPurges(deadlines map[string]time.Time) map[string]state.Stamp {
+	var earliest map[string]state.Stamp
+	nodes := slices.SortedFunc(maps.Keys(deadlines), func(a, b string) int {
+		return cmp.Or(deadlines[a].Compare(deadlines[b]), cmp.Compare(a, b))
+	})
 	for _, node := range nodes[:min(len(nodes), maxReportedPurges)] {
-		if out == nil {
-			out = map[string]state.Stamp{}
+		if earliest == nil {
+			earliest = map[string]state.Stamp{}
 		}
-		out[node] = state.StampOf(at[node].Truncate(time.Second))
+		earliest[node] = state.StampOf(deadlines[node].Truncate(time.Second))
 	}
-	return out
+
+	return earliest
 }
 
-// PurgedAt is when the logs that a node needs are purged, as its primary tells;
-// absent where nothing threatens them.
-func PurgedAt(v state.View, node string, fresh time.Duration) state.Stamp {
-	primary := v.Nodes[state.RoleOf(v, node, fresh).Primary]
-	if !primary.Fresh(fresh) || primary.Node == node {
+// PurgedAt returns when the binary logs that a node needs are purged, as reported by its primary. It returns zero
+// if no purge is due.
+func PurgedAt(view state.View, node string, maxAge time.Duration) state.Stamp {
+	primary := view.Nodes[state.RoleOf(view, node, maxAge).Primary]
+	if !primary.Fresh(maxAge) || primary.Node == node {
 		return state.Stamp{}
 	}
 	return primary.Purges[node]

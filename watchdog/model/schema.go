@@ -1,179 +1,198 @@
 package model
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 )
 
-// ErrOlderRelease means that a node's sidecar is of an older release, and does not know
-// the question.
-var ErrOlderRelease = errors.New("its sidecar runs an older release")
-
-// SchemaObject is something that was made by SQL.
+// SchemaObject identifies a database object.
 type SchemaObject struct {
-	Kind   string `json:"k"` // schema, table, view, sequence, index, constraint, trigger, event, or a kind of routine
+	Kind   string `json:"k"` // schema, table, view, sequence, index, constraint, trigger, event, or a routine type
 	Schema string `json:"s"`
-	Table  string `json:"t,omitempty"` // of an index, a constraint or a trigger
+	Table  string `json:"t,omitempty"` // set for an index, constraint or trigger
 	Name   string `json:"n,omitempty"` // empty for a schema
 }
 
-func (d SchemaObject) String() string {
-	text := d.Kind + " " + d.Schema
-	if d.Table != "" && d.Kind != "trigger" {
-		text += "." + d.Table
+func (o SchemaObject) String() string {
+	text := o.Kind + " " + o.Schema
+	if o.Table != "" && o.Kind != "trigger" {
+		text += "." + o.Table
 	}
-	if d.Name != "" {
-		text += "." + d.Name
+	if o.Name != "" {
+		text += "." + o.Name
 	}
 	return text
 }
 
-// SchemaSnapshot is what was made by SQL in user schemas, each with a hash of its
-// definition; that of a table has eight digits for each of its columns.
+// SchemaSnapshot lists the objects in a server's user schemas.
 type SchemaSnapshot struct {
 	Flavor        string
 	VersionNumber int
 	ServerID      uint32
-	// Executed is what the server had executed once all of it was read.
+	// Executed is the server's executed GTID set after the snapshot was read.
 	Executed string
-	// BinlogDoDB are the schemas that its binary log is limited to, where there are
-	// any, and BinlogIgnoreDB those that it leaves out: replicas need not have these.
-	BinlogDoDB     []string                `json:"Logged"`
-	BinlogIgnoreDB []string                `json:"Unlogged"`
-	Hashes         map[SchemaObject]string `json:"Defined"`
+	// BinlogDoDB and BinlogIgnoreDB are the server's binary log filters. Replicas need not have the schemas that
+	// these filter out.
+	BinlogDoDB     []string `json:"Logged"`
+	BinlogIgnoreDB []string `json:"Unlogged"`
+	// Hashes holds a hash of each definition. A table's hash has eight digits per column.
+	Hashes map[SchemaObject]string `json:"Defined"`
 }
 
-// Without leaves out what an operator has named: a schema, or a table of one,
-// with all that belongs to it.
+// Without returns the snapshot without the named schemas and tables (schema.table), and their objects.
 func (s SchemaSnapshot) Without(names []string) SchemaSnapshot {
 	if len(names) == 0 {
 		return s
 	}
+
 	all := s.Hashes
 	s.Hashes = map[SchemaObject]string{}
-	for d, hash := range all {
-		table := d.Table
+	for object, hash := range all {
+		table := object.Table
 		if table == "" {
-			table = d.Name
+			table = object.Name
 		}
-		if !slices.Contains(names, d.Schema) && !slices.Contains(names, d.Schema+"."+table) {
-			s.Hashes[d] = hash
+		if !slices.Contains(names, object.Schema) && !slices.Contains(names, object.Schema+"."+table) {
+			s.Hashes[object] = hash
 		}
 	}
+
 	return s
 }
 
-// Stable is what two looks at the same server found the same.
+// Stable returns the objects that are unchanged in a later snapshot of the same server.
 func (s SchemaSnapshot) Stable(later SchemaSnapshot) SchemaSnapshot {
-	both := map[SchemaObject]string{}
-	for d, hash := range s.Hashes {
-		if now, there := later.Hashes[d]; there && now == hash {
-			both[d] = hash
+	unchanged := map[SchemaObject]string{}
+	for object, hash := range s.Hashes {
+		if laterHash, exists := later.Hashes[object]; exists && laterHash == hash {
+			unchanged[object] = hash
 		}
 	}
-	s.Hashes = both
+	s.Hashes = unchanged
 	return s
 }
 
-// Missing is what another server lacks of s, or has in another form; what it has
-// beyond that is its own affair, as are columns after those that s has. Servers of
-// different release series word the same definition differently, so there only a
-// lack counts.
-// A table that was altered there before the primary's cannot be told from one that is wrong, and counts.
-func (s SchemaSnapshot) Missing(there SchemaSnapshot) []string {
-	alike := s.Flavor == there.Flavor && s.VersionNumber/100 == there.VersionNumber/100
-	var out []string
-	paired := s.matchUnnamedKeys(there, alike)
-	for d, hash := range s.Hashes {
-		has, ok := there.Hashes[d]
-		if s.isUnnamedKey(d) {
-			has, ok = hash, paired[d]
+// Missing describes the objects of s that the other server lacks or defines differently. Extra objects and extra
+// trailing columns on the other server are allowed.
+//
+// Release series format the same definition differently, so across series only absent objects count. A table that
+// was altered on the other server ahead of the primary is reported, because it looks the same as a wrong one.
+func (s SchemaSnapshot) Missing(other SchemaSnapshot) []string {
+	sameSeries := s.Flavor == other.Flavor && s.VersionNumber/100 == other.VersionNumber/100
+	matchedKeys := s.matchUnnamedKeys(other, sameSeries)
+
+	var problems []string
+	for object, hash := range s.Hashes {
+		if s.filteredFromBinlog(object.Schema) {
+			continue
 		}
+
+		otherHash, exists := other.Hashes[object]
+		if s.isUnnamedKey(object) {
+			otherHash = hash
+			exists = matchedKeys[object]
+		}
+		compatible := otherHash == hash || object.Kind == "table" && strings.HasPrefix(otherHash, hash)
+
 		switch {
-		case slices.Contains(s.BinlogIgnoreDB, d.Schema), len(s.BinlogDoDB) > 0 && !slices.Contains(s.BinlogDoDB, d.Schema):
-		case ok && (!alike || has == hash || d.Kind == "table" && strings.HasPrefix(has, hash)), !ok && s.parentMissing(d, there):
-		case ok:
-			out = append(out, d.String()+" has a different definition")
-		default:
-			out = append(out, d.String()+" is missing")
+		case exists && sameSeries && !compatible:
+			problems = append(problems, object.String()+" has a different definition")
+		case !exists && !s.parentMissing(object, other):
+			problems = append(problems, object.String()+" is missing")
 		}
 	}
-	slices.Sort(out)
-	return out
+
+	slices.Sort(problems)
+	return problems
 }
 
-// generatedKeyName is what MariaDB calls a foreign key that was given no name: TABLE_ibfk_N, and from
-// 12.1 on N. Older names stay in an upgrade, and from then on when their table is renamed,
-// so servers of one series differ too.
+// filteredFromBinlog reports whether the server's binary log filters leave the schema out.
+func (s SchemaSnapshot) filteredFromBinlog(schema string) bool {
+	if slices.Contains(s.BinlogIgnoreDB, schema) {
+		return true
+	}
+	return len(s.BinlogDoDB) > 0 && !slices.Contains(s.BinlogDoDB, schema)
+}
+
+// generatedKeyName matches the names that MariaDB gives to unnamed foreign keys: TABLE_ibfk_N, or just N since
+// 12.1. Old names survive an upgrade, and after it also a table rename, so even servers of one series can differ.
 var generatedKeyName = regexp.MustCompile(`^(.+_ibfk_)?[0-9]+$`)
 
-func (s SchemaSnapshot) isUnnamedKey(d SchemaObject) bool {
-	return s.Flavor == "mariadb" && d.Kind == "constraint" && generatedKeyName.MatchString(d.Name)
+func (s SchemaSnapshot) isUnnamedKey(object SchemaObject) bool {
+	return s.Flavor == "mariadb" && object.Kind == "constraint" && generatedKeyName.MatchString(object.Name)
 }
 
-// matchUnnamedKeys are the foreign keys without a name for each of which the same table has one there.
-// The closest are paired first, so that the one that is left over is the one that is missing.
-func (s SchemaSnapshot) matchUnnamedKeys(there SchemaSnapshot, alike bool) map[SchemaObject]bool {
-	out, theirs := map[SchemaObject]bool{}, there.unnamedKeys()
+// matchUnnamedKeys returns the unnamed foreign keys that have a counterpart in the same table on the other server.
+// The closest matches are paired first, so that the key left over is the one that is really missing.
+func (s SchemaSnapshot) matchUnnamedKeys(other SchemaSnapshot, sameSeries bool) map[SchemaObject]bool {
+	rules := []func(ours, theirs SchemaObject) bool{
+		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] && ours == theirs },
+		func(ours, theirs SchemaObject) bool { return s.Hashes[ours] == other.Hashes[theirs] },
+		func(_, _ SchemaObject) bool { return !sameSeries },
+	}
+
+	matched := map[SchemaObject]bool{}
+	otherKeys := other.unnamedKeys()
 	for table, keys := range s.unnamedKeys() {
-		left := theirs[table]
-		for _, fits := range []func(d, o SchemaObject) bool{
-			func(d, o SchemaObject) bool { return s.Hashes[d] == there.Hashes[o] && d == o },
-			func(d, o SchemaObject) bool { return s.Hashes[d] == there.Hashes[o] },
-			func(_, _ SchemaObject) bool { return !alike },
-		} {
-			for _, d := range keys {
-				if i := slices.IndexFunc(left, func(o SchemaObject) bool { return fits(d, o) }); i >= 0 && !out[d] {
-					out[d], left = true, slices.Delete(left, i, i+1)
+		unpaired := otherKeys[table]
+		for _, rule := range rules {
+			for _, key := range keys {
+				i := slices.IndexFunc(unpaired, func(theirs SchemaObject) bool { return rule(key, theirs) })
+				if i >= 0 && !matched[key] {
+					matched[key] = true
+					unpaired = slices.Delete(unpaired, i, i+1)
 				}
 			}
 		}
 	}
-	return out
+	return matched
 }
 
-// unnamedKeys are the foreign keys without a name, by schema and table, in a fixed order.
+// unnamedKeys returns the unnamed foreign keys by schema and table, in a stable order.
 func (s SchemaSnapshot) unnamedKeys() map[[2]string][]SchemaObject {
-	out := map[[2]string][]SchemaObject{}
-	for d := range s.Hashes {
-		if table := [2]string{d.Schema, d.Table}; s.isUnnamedKey(d) {
-			out[table] = append(out[table], d)
+	byTable := map[[2]string][]SchemaObject{}
+	for object := range s.Hashes {
+		if s.isUnnamedKey(object) {
+			table := [2]string{object.Schema, object.Table}
+			byTable[table] = append(byTable[table], object)
 		}
 	}
-	for _, keys := range out {
+
+	for _, keys := range byTable {
 		slices.SortFunc(keys, func(a, b SchemaObject) int { return strings.Compare(a.Name, b.Name) })
 	}
-	return out
+
+	return byTable
 }
 
-// parentMissing says that the schema or table that a definition belongs to is missing as
-// well, and stands for it.
-func (s SchemaSnapshot) parentMissing(d SchemaObject, there SchemaSnapshot) bool {
-	schema, table := SchemaObject{Kind: "schema", Schema: d.Schema}, SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Table}
-	for _, owner := range []SchemaObject{schema, table} {
-		_, here := s.Hashes[owner]
-		_, has := there.Hashes[owner]
-		if owner != d && here && !has {
+// parentMissing reports whether the other server also lacks the object's schema or table. Only the parent is
+// reported then.
+func (s SchemaSnapshot) parentMissing(object SchemaObject, other SchemaSnapshot) bool {
+	schema := SchemaObject{Kind: "schema", Schema: object.Schema}
+	table := SchemaObject{Kind: "table", Schema: object.Schema, Name: object.Table}
+	for _, parent := range []SchemaObject{schema, table} {
+		_, inSnapshot := s.Hashes[parent]
+		_, inOther := other.Hashes[parent]
+		if parent != object && inSnapshot && !inOther {
 			return true
 		}
 	}
+
 	return false
 }
 
-// SchemaCheck is what of a copy's structure was held against the primary's, as history
-// keeps it.
+// SchemaCheck records in the history how a clone's schema was compared with the primary's.
 type SchemaCheck struct {
-	Primary string `json:"with" tell:"all"`        // the primary's node
-	Objects int    `json:"objects"`                // how many of the primary's the copy had to have
-	Skipped string `json:"skipped" tell:"history"` // why nothing was held against it; empty: it was
+	Primary string `json:"with" tell:"all"`        // node name
+	Objects int    `json:"objects"`                // how many of the primary's objects the clone had to have
+	Skipped string `json:"skipped" tell:"history"` // why the check was skipped; empty if it ran
 }
 
-func (h *SchemaCheck) String() string {
-	if h.Skipped != "" {
-		return fmt.Sprintf("not compared with %s: %s", h.Primary, h.Skipped)
+func (c *SchemaCheck) String() string {
+	if c.Skipped != "" {
+		return fmt.Sprintf("not compared with %s: %s", c.Primary, c.Skipped)
 	}
-	return fmt.Sprintf("has all %d schemas, tables, indexes and routines of %s", h.Objects, h.Primary)
+	return fmt.Sprintf("has all %d schemas, tables, indexes and routines of %s", c.Objects, c.Primary)
 }

@@ -1,17 +1,18 @@
 package model
 
-// Secrets is what a node in a container says of the secrets that its keys are made of. Each is
-// named by the fingerprint of its authority.
+// Secrets is a container node's report on the cluster secrets that its keys are derived from. Each secret is
+// identified by the fingerprint of its CA.
 type Secrets struct {
-	Valid   []string `json:"valid"` // those that it accepts, the oldest first
-	Active  string   `json:"uses"`  // of these, the one that its certificate is made of
+	Valid   []string `json:"valid"` // the secrets that the node accepts, oldest first
+	Active  string   `json:"uses"`  // the valid secret that its certificate is derived from
 	Revoked []string `json:"ended"`
-	// Revoking says that an operator is ending all older ones here: who has the one in use is to use it.
+	// Revoking means that an operator is revoking all older secrets on this node. Every node that has the active
+	// secret should switch to it.
 	Revoking bool `json:"ends"`
-	// Password is the fingerprint of the replication account's, where that is an operator's own.
-	Password string `json:"password"` //nolint:gosec // no password
-	// Pending is what is still made of an ended one here, in words.
+	// Password is the fingerprint of the replication password, if the operator has set one.
+	Password string `json:"password"` //nolint:gosec // only a fingerprint
+	// Pending describes what on this node is still derived from a revoked secret.
 	Pending []string `json:"pending"`
-	// AccountDiffers says that its server has not the replication account of the oldest.
+	// AccountDiffers means that the node's mysqld lacks the replication account derived from the oldest secret.
 	AccountDiffers bool `json:"account_differs"`
 }

@@ -7,24 +7,26 @@ import (
 	"resilver/watchdog/state"
 )
 
-// VerifiedSeries are the series of servers, such as MySQL 8.0, on which a copy was rehearsed on
-// this node, each with the id of the drill or rebuild.
+// VerifiedSeries maps each release series, such as MySQL 8.0, on which the local node has test-started a clone to
+// the id of that drill or rebuild.
 type VerifiedSeries map[string]string
 
-// UnverifiedReason says that no copy was ever rehearsed here on the server's series, where the tests
-// of this release do not run on that; empty where neither is so. Waits: nobody's data are
-// touched by themselves before that.
-func (p VerifiedSeries) UnverifiedReason(o *state.Observation) (what string, waits bool) {
-	name := series.Name(o.Flavor, o.VersionNumber)
-	known, takenFor := series.SupportOf(o.Flavor, o.VersionNumber)
-	if o.Flavor == "" || p[name] != "" || known == series.Tested {
+// UnverifiedReason returns a message if the server's release series is neither covered by resilver's tests nor
+// verified on this node, and "" otherwise. needsDrill means that resilver must not change data automatically until
+// the series is verified.
+func (v VerifiedSeries) UnverifiedReason(obs *state.Observation) (reason string, needsDrill bool) {
+	name := series.Name(obs.Flavor, obs.VersionNumber)
+	support, treatedAs := series.SupportOf(obs.Flavor, obs.VersionNumber)
+	if obs.Flavor == "" || v[name] != "" || support == series.Tested {
 		return "", false
 	}
-	if takenFor != 0 {
-		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", o.Version, series.Number(takenFor)), false
+
+	if treatedAs != 0 {
+		return fmt.Sprintf("%s is newer than this resilver release knows and is treated as %s", obs.Version, series.Number(treatedAs)), false
 	}
-	return "rebuilds are untested on " + name, known == series.Unverified
+
+	return "rebuilds are untested on " + name, support == series.Unverified
 }
 
-// DrillHint ends that.
+// DrillHint is the command that verifies a release series.
 const DrillHint = "`resilver drill --follow`"

@@ -2,42 +2,42 @@ package model
 
 import "resilver/watchdog/state"
 
-// Where the value of a key comes from.
+// Values of [Setting.From].
 const (
 	FromDefault = "default"
-	FromSetup   = "setup"   // a line in the node's file that `resilver setup` wrote
-	FromFile    = "file"    // the node's own file, by somebody's choice
-	FromCluster = "cluster" // set for all nodes
+	FromSetup   = "setup"   // written to the node's file by `resilver setup`
+	FromFile    = "file"    // written to the node's file by a user
+	FromCluster = "cluster" // set cluster-wide
 )
 
-// Setting is a key of the configuration, as it holds at a node.
+// Setting is a configuration key with its effective value on a node.
 type Setting struct {
 	Path  string      `json:"path"`
-	Value string      `json:"value"` // as in YAML
+	Value string      `json:"value"` // in YAML syntax
 	From  string      `json:"from"`
-	Line  int         `json:"line,omitempty"` // of the node's file
-	By    string      `json:"by,omitempty"`   // who has set it for all nodes
+	Line  int         `json:"line,omitempty"` // in the node's file
+	By    string      `json:"by,omitempty"`   // who set it cluster-wide
 	At    state.Stamp `json:"at,omitzero"`
-	// Refused is why this node cannot have what was set for all nodes.
+	// Refused is why the node cannot apply the cluster-wide value.
 	Refused string `json:"refused,omitempty"`
 }
 
-// Settings are the keys of a node that can change while its sidecar runs.
+// Settings holds a node's configuration keys that can change while its sidecar runs.
 type Settings struct {
 	File    string    `json:"file"`
 	Keys    []Setting `json:"keys"`
-	Version uint64    `json:"version"` // of what was set for all nodes
-	// ObserveReason is why a node that was told to heal does not yet; empty: it does, or was not.
+	Version uint64    `json:"version"` // of the cluster-wide settings
+	// ObserveReason is why heal mode was requested but is not in effect yet; otherwise it is empty.
 	ObserveReason string `json:"waits,omitempty"`
-	// Checking says that its first examination has not ended yet.
+	// Checking means that the node's first doctor run has not finished.
 	Checking bool `json:"examining,omitempty"`
 }
 
-// Key is one of them; the zero Setting where this node's release does not know it.
+// Key returns the setting with the given path, or the zero value if the node's release does not know it.
 func (s *Settings) Key(path string) Setting {
-	for _, k := range s.Keys {
-		if k.Path == path {
-			return k
+	for _, setting := range s.Keys {
+		if setting.Path == path {
+			return setting
 		}
 	}
 	return Setting{}

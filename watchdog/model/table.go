@@ -5,27 +5,56 @@ import (
 	"strings"
 )
 
-// ExcludedBy is the first of the patterns of verify.exclude that a table matches; empty: none
-// does. A pattern names schemas, or tables as schema.table, by the letters that the server has
-// for them; * stands for any text, and ? for one character.
+// TableName identifies a table in a user schema.
+type TableName struct {
+	Schema string `json:"schema"`
+	Table  string `json:"table"`
+}
+
+func (t TableName) String() string { return t.Schema + "." + t.Table }
+
+// ExcludedBy returns the first verify.exclude pattern that matches the table, or "". A pattern is a schema or
+// schema.table, spelled as the server stores it. * matches any text and ? one character.
 func (t TableName) ExcludedBy(patterns []string) string {
 	for _, pattern := range patterns {
-		schema, table, of := strings.Cut(pattern, ".")
-		if matches(schema, t.Schema) && (!of || matches(table, t.Table)) {
+		schema, table, hasTable := strings.Cut(pattern, ".")
+		if matches(schema, t.Schema) && (!hasTable || matches(table, t.Table)) {
 			return pattern
 		}
 	}
 	return ""
 }
 
-// matches has no path in mind: a name may have a slash.
+// matches is [path.Match] without the special meaning of slashes, which are valid in SQL names.
 func matches(pattern, name string) bool {
-	const other = "\x00" // in no name
-	ok, err := path.Match(pattern, strings.ReplaceAll(name, "/", other))
-	return ok && err == nil // config has seen to the latter
+	const placeholder = "\x00" // occurs in no name
+	ok, err := path.Match(pattern, strings.ReplaceAll(name, "/", placeholder))
+	return ok && err == nil // package config has validated the pattern
 }
 
-// Exclusion says of a table that a pattern of verify.exclude has it left out.
+// Exclusion records that the table is skipped because of a verify.exclude pattern.
 func (t TableName) Exclusion(pattern string) SkippedTable {
 	return SkippedTable{Table: t.String(), Reason: "matches the verify.exclude pattern " + pattern}
+}
+
+// TrackedTable identifies a table's rows even after a rename, a partition exchange or a table rebuild.
+type TrackedTable struct {
+	TableName
+	// IDs are the InnoDB ids of the table or its partitions, which stay with the rows. Older releases recorded
+	// none.
+	IDs []uint64 `json:"ids,omitempty"`
+	// MaxTableID was the highest id of any table at the time. A table that is rebuilt later gets a higher one.
+	MaxTableID uint64 `json:"newest,omitempty"`
+}
+
+// TableSize is a table with its approximate size.
+type TableSize struct {
+	TableName
+	Bytes int64 `json:"bytes"`
+}
+
+// SkippedTable is a table that was not compared.
+type SkippedTable struct {
+	Table  string `json:"table"`
+	Reason string `json:"reason"`
 }

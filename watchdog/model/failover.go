@@ -1,0 +1,132 @@
+package model
+
+import (
+	"fmt"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// LeaseRenewal is the primary's request to extend the primary lease, and also its heartbeat. See package
+// healing/topology/fence.
+type LeaseRenewal struct {
+	Epoch uint64        `json:"epoch"` // of the primary record that the sender acts on
+	TTL   time.Duration `json:"ttl"`
+	// Writable means that the primary may accept writes. A sidecar that agrees lets no other server become writable
+	// for TTL.
+	Writable bool `json:"open"`
+	// Stopping means that the sidecar was told to stop, for example because its host or container is shutting down.
+	Stopping bool `json:"leaves,omitempty"`
+	// UnresponsiveFor is the time since the primary's mysqld last responded.
+	UnresponsiveFor time.Duration `json:"silent"`
+	// Last is its state at that time; nil if it has not responded since the sidecar started.
+	Last *LastSeen `json:"last,omitempty"`
+	// Shutdown is empty unless mysqld is known to be shutting down, or to have shut down.
+	Shutdown Shutdown `json:"shutdown,omitempty"`
+}
+
+// Shutdown says how a writable primary was shut down.
+type Shutdown string
+
+const (
+	// ShutdownDrained means that its clients were disconnected first.
+	ShutdownDrained Shutdown = "drained"
+	// ShutdownUndrained means that clients may have received an OK for commits that no replica has.
+	ShutdownUndrained Shutdown = "undrained"
+)
+
+// LastSeen is the last known state of a primary.
+type LastSeen struct {
+	Ago time.Duration `json:"ago"` // age of the observation
+	// Before is how much earlier Executed and Replicated were read. None of their transactions was still waiting
+	// for a semi-sync acknowledgement.
+	Before     time.Duration `json:"before,omitempty"`
+	Executed   string        `json:"executed"`
+	Replicated string        `json:"replicated,omitempty"`
+	ServerID   uint32        `json:"server_id"`
+	// SemiSyncActive means that commits waited for replicas.
+	SemiSyncActive bool `json:"awaits"`
+	// AckWait is the longest that a commit may have been waiting by then.
+	AckWait time.Duration `json:"stuck,omitempty"`
+}
+
+// Liveness is what a sidecar knows about whether the recorded primary is alive. It uses durations instead of
+// timestamps, because clocks differ.
+type Liveness struct {
+	// LeaseRemaining is how much longer this sidecar's vote allows the primary to be writable.
+	LeaseRemaining time.Duration `json:"promised"`
+	// UnresponsiveFor is the time since mysqld was last known to be alive, and SinceRenewal the time since the last
+	// lease renewal. Without such an event, both count from when this sidecar started listening.
+	UnresponsiveFor time.Duration `json:"silent"`
+	SinceRenewal    time.Duration `json:"unrenewed"`
+	// SidecarStopped means that the primary's sidecar was told to stop shortly before mysqld was last known to be
+	// alive.
+	SidecarStopped bool `json:"left,omitempty"`
+	// SinceProbeReply is the time since mysqld last answered a direct probe; nil if it has not since the last
+	// renewal.
+	SinceProbeReply *time.Duration `json:"greeted,omitempty"`
+	Last            *LastSeen      `json:"last,omitempty"`
+	// Shutdown comes from the last renewal.
+	Shutdown Shutdown `json:"shutdown,omitempty"`
+}
+
+// FailoverStatus is a node's report when the primary is unreachable.
+type FailoverStatus struct {
+	PeerState
+	// Epoch is the epoch of the node's primary record, read before all other fields.
+	Epoch           uint64          `json:"epoch"`
+	Liveness        Liveness        `json:"signs"`
+	PrimarySettings PrimarySettings `json:"duties"`
+	// Candidacy and WillRepoint are as in [SwitchoverStatus]. Older releases send neither.
+	Candidacy   Candidacy `json:"candidacy,omitzero"`
+	WillRepoint bool      `json:"follows,omitempty"`
+	// AutoFailoverDisabled means that this sidecar's policy does not let it start a failover.
+	AutoFailoverDisabled bool `json:"passive,omitempty"`
+	// Fenced is set by the old primary: its mysqld accepts no writes, and nothing is allowed to make it writable.
+	Fenced bool `json:"closed"`
+	// ChecksCrashes is false if the node's release does not report [state.CrashUnverified].
+	ChecksCrashes bool `json:"checks_crashes,omitempty"`
+	// EarlierExecuted is what the primary had executed well before it was last seen; empty if unknown.
+	EarlierExecuted string `json:"earlier,omitempty"`
+}
+
+// FailoverSummary describes a failover in the history.
+type FailoverSummary struct {
+	From string `json:"from" tell:"all"`
+	// Lossless and MissingGTIDs are as in [state.Failover].
+	Lossless     bool   `json:"lossless"`
+	MissingGTIDs string `json:"lacks" tell:"always,all"`
+	// CauseMessage and DataLossMessage are the explanations shown to users.
+	CauseMessage    string `json:"death" tell:"all"`
+	DataLossMessage string `json:"kept" tell:"all"`
+	// DataLoss also considers Missing, which is counted when the former primary returns.
+	DataLoss state.DataLoss `json:"data_loss" tell:"all"`
+	Missing  state.Missing  `json:"missing" tell:"all"`
+	AckedBy  string         `json:"acked_by" tell:"always,all"`
+}
+
+// FailoverRecord returns the history record of a completed failover.
+func FailoverRecord(change state.RoleChange) Record {
+	f := change.Failover
+	return Record{
+		ID:            fmt.Sprintf("%s-failover-%d", f.LastAliveAt.UTC().Format("20060102-150405"), change.StartEpoch),
+		Node:          change.To,
+		Trigger:       state.TriggerFailover,
+		By:            change.By,
+		Cause:         state.State{}.With(state.Condition{ID: f.Cause}).Cause(),
+		Started:       f.LastAliveAt,
+		Ended:         f.WritableAt,
+		Outcome:       Healed,
+		OutageSeconds: new(f.WriteDowntime().Seconds()),
+		Failover: &FailoverSummary{
+			From:            change.From,
+			Lossless:        f.Lossless,
+			MissingGTIDs:    f.MissingGTIDs,
+			CauseMessage:    f.CauseMessage(change.From),
+			DataLossMessage: f.DataLossMessage(change.From),
+			DataLoss:        f.DataLoss(),
+			Missing:         f.Missing,
+			AckedBy:         f.AckedBy,
+		},
+	}
+}

@@ -1,0 +1,126 @@
+package model
+
+import (
+	"slices"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/state"
+)
+
+// MaxSkew is the largest clock difference between nodes that is not corrected for.
+const MaxSkew = time.Minute
+
+// LeaseState is the local copy of the Raft document. It serves for display and for deciding whether to request the
+// lease; only the leader's response authorizes an action. The times of pauses and attempts are converted to the
+// local clock, however wrong that or the leader's clock is.
+type LeaseState struct {
+	ClusterID      string
+	Quorum         bool   // a Raft leader is known
+	Leader         string // node name; empty if unknown
+	IsLeader       bool
+	Refused        string      // why the other nodes reject this one, if they do
+	InvalidReason  string      // why the local copy differs from the committed state, if it does
+	LeaderLastSeen state.Stamp // by the local clock; zero if never
+
+	Lease *LeaseInfo
+	// ExpiredAt is when Lease must have expired by the local clock. It is set only if no leader is known that could
+	// confirm the expiry.
+	ExpiredAt state.Stamp
+
+	Pauses   []Pause // latest end first
+	Breaker  Breaker
+	History  []Record    // newest first, of limited length
+	Attempts Attempts    // includes attempts that have left History
+	Accepted *Acceptance // the last decision after a [HistoryLoss], if any
+
+	Primary         *state.PrimaryRecord // the recorded primary; nil until there is one
+	FormerPrimaries []string             // server ids of all earlier primaries
+	Failovers       []state.RoleChange   // the most recent ones, newest first
+
+	AwaitingUpgrade []string // members that keep the cluster from using this release's rules
+	Downgraded      []string // members that returned to an older release after the cluster adopted those rules
+	LastToken       uint64
+	Clock           time.Time // the cluster's time as of its last command
+	Voters          []string
+	Members         []string // includes the voters
+	Applied         uint64
+}
+
+// ActiveLease returns the rebuild lease, or nil if there is none or it must have expired.
+func (s LeaseState) ActiveLease() *LeaseInfo {
+	if !s.ExpiredAt.IsZero() {
+		return nil
+	}
+	return s.Lease
+}
+
+// PausedOn reports whether the node or the whole cluster is paused.
+func (s LeaseState) PausedOn(node string) bool {
+	return slices.ContainsFunc(s.Pauses, func(p Pause) bool { return p.Node == "" || p.Node == node })
+}
+
+// Group returns the part of the Raft state that is needed to assess the given node.
+func (s LeaseState) Group(node string) state.ClusterRecord {
+	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
+	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries}
+	record.Rejoined = slices.ContainsFunc(s.History, func(r Record) bool {
+		return replacesNodeData(r) && r.Outcome == Healed && r.Cause.State().WasPrimary()
+	})
+	if i := slices.IndexFunc(s.History, replacesNodeData); i >= 0 {
+		last := s.History[i]
+		record.RewindUnfinished = last.Method == MethodRewind && last.Outcome != Healed && last.Outcome != ""
+	}
+
+	return record
+}
+
+// Pause blocks new rebuilds in the cluster or on one node.
+type Pause struct {
+	By     string      `json:"by" tell:"always,all"`
+	Reason string      `json:"reason" tell:"always,all"`
+	Until  state.Stamp `json:"until"`                  // zero: until `resilver resume`
+	Node   string      `json:"node" tell:"always,all"` // empty for the whole cluster
+}
+
+// Same reports whether two pauses are the same apart from their end. The user alone would not distinguish them,
+// because most operators are root.
+func (p *Pause) Same(other Pause) bool {
+	return p.Node == other.Node && p.By == other.By && p.Reason == other.Reason
+}
+
+// Hint says how to end the pause.
+func (p Pause) Hint() string {
+	hint := "run `resilver resume` on any node"
+	if p.Node != "" {
+		hint = "run `resilver resume --node " + quote.Shell(p.Node) + "` on any node"
+	}
+	if !p.Until.IsZero() {
+		hint += ", or " + WaitHint(p.Until)
+	}
+	return hint
+}
+
+// Breaker is the circuit breaker. While open, it blocks all rebuilds until an operator runs `resilver ack`.
+type Breaker struct {
+	Open   bool        `json:"open"`
+	Reason string      `json:"reason" tell:"always,status"`
+	Since  state.Stamp `json:"since"`
+}
+
+// Hint says how to close the circuit breaker. It is empty if the breaker is closed.
+func (b Breaker) Hint() string {
+	if !b.Open {
+		return ""
+	}
+	return BreakerHint + OverrideHint("breaker", AffectedNode)
+}
+
+// Removal is an operator's decision to remove a node from the cluster. Certificates issued to the node before then
+// are no longer accepted.
+type Removal struct {
+	Node    string      `json:"node"`
+	By      string      `json:"by"`
+	At      state.Stamp `json:"at"`
+	Address string      `json:"address"` // gossip host:port as in cluster.join; empty if unknown
+}
