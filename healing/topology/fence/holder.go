@@ -55,12 +55,12 @@ type Member struct {
 // RenewInterval is how often a lease of that length is renewed.
 func RenewInterval(ttl time.Duration) time.Duration { return min(ttl/7, time.Second) }
 
-func (o *LeaseConfig) beat() time.Duration { return RenewInterval(o.TTL) }
+func (o *LeaseConfig) interval() time.Duration { return RenewInterval(o.TTL) }
 
 // The server is closed with a third of the lease left, and killed half a beat before its end; that is
 // also for clocks that run apart.
-func (o *LeaseConfig) closeAt() time.Duration { return o.TTL / 3 }
-func (o *LeaseConfig) killAt() time.Duration  { return o.beat()/2 + o.TTL/100 }
+func (o *LeaseConfig) fenceMargin() time.Duration { return o.TTL / 3 }
+func (o *LeaseConfig) killMargin() time.Duration  { return o.interval()/2 + o.TTL/100 }
 
 // Node is what a holder reaches: its own server, and the other nodes.
 type Node interface {
@@ -89,26 +89,26 @@ type Options struct {
 
 // LeaseHolder keeps the lease in one process.
 type LeaseHolder struct {
-	o       Options
-	asking  taskGroup
-	leaves  atomic.Bool
-	writing sync.Mutex    // of the slot
-	closing chan struct{} // has room for one
+	opts      Options
+	tasks     taskGroup
+	stopping  atomic.Bool
+	writeMu   sync.Mutex    // of the slot
+	fenceLock chan struct{} // has room for one
 
-	mu         sync.Mutex
-	orders     *LeaseConfig
-	armed      chan struct{} // is closed when they change
-	own, other HolderState
-	alive      time.Duration // when the server last answered
-	sights     observationHistory
-	shutdown   shutdownTracker
+	mu           sync.Mutex
+	lease        *LeaseConfig
+	armedChanged chan struct{} // is closed when they change
+	own, other   HolderState
+	lastAlive    time.Duration // when the server last answered
+	history      observationHistory
+	shutdown     shutdownTracker
 }
 
 // NewLeaseHolder goes on with what an earlier process has left.
 func NewLeaseHolder(o Options) *LeaseHolder {
-	h := &LeaseHolder{o: o, armed: make(chan struct{}), closing: make(chan struct{}, 1), alive: o.Clock()}
+	h := &LeaseHolder{opts: o, armedChanged: make(chan struct{}), fenceLock: make(chan struct{}, 1), lastAlive: o.Clock()}
 	var err error
-	if h.orders, err = o.Store.LoadLeaseConfig(); err != nil {
+	if h.lease, err = o.Store.LoadLeaseConfig(); err != nil {
 		o.Logger.Warn("cannot read the saved primary lease; it will be acquired again", "error", err)
 	}
 	if h.own, h.other = o.Store.Read(o.Standby), o.Store.Read(!o.Standby); h.own.WritablePending {
@@ -121,17 +121,17 @@ func NewLeaseHolder(o Options) *LeaseHolder {
 func (h *LeaseHolder) ActiveLease() *LeaseConfig {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.orders
+	return h.lease
 }
 
-func (h *LeaseHolder) arm(o *LeaseConfig) {
+func (h *LeaseHolder) setLease(o *LeaseConfig) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if (o == nil) != (h.orders == nil) {
-		close(h.armed)
-		h.armed = make(chan struct{})
+	if (o == nil) != (h.lease == nil) {
+		close(h.armedChanged)
+		h.armedChanged = make(chan struct{})
 	}
-	h.orders = o
+	h.lease = o
 }
 
 // Arm has both holders keep a lease. The first one needs a majority, watchdog.ErrNoQuorum, as an open
@@ -143,64 +143,64 @@ func (h *LeaseHolder) Arm(ctx context.Context, o LeaseConfig) error {
 	}
 	if was == nil {
 		h.mu.Lock()
-		h.sights, h.shutdown = observationHistory{}, shutdownTracker{} // of a time as the primary that is over
+		h.history, h.shutdown = observationHistory{}, shutdownTracker{} // of a time as the primary that is over
 		h.mu.Unlock()
-		h.look(ctx, &o)
+		h.probe(ctx, &o)
 		if err := h.renew(ctx, &o, true); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(h.note(func(*HolderState) {}), h.o.Store.SaveLeaseConfig(&o)); err != nil {
+	if err := errors.Join(h.publish(func(*HolderState) {}), h.opts.Store.SaveLeaseConfig(&o)); err != nil {
 		return fmt.Errorf("save the primary lease: %w", err)
 	}
-	h.arm(&o)
+	h.setLease(&o)
 	return nil
 }
 
 // Disarm leaves the server as it is from now on.
 func (h *LeaseHolder) Disarm() error {
-	if err := h.o.Store.SaveLeaseConfig(nil); err != nil {
+	if err := h.opts.Store.SaveLeaseConfig(nil); err != nil {
 		return err
 	}
-	h.arm(nil)
+	h.setLease(nil)
 	return nil
 }
 
 // StandbyRunning says that the other holder runs.
-func (h *LeaseHolder) StandbyRunning() bool { return h.o.Store.StandbyRunning() }
+func (h *LeaseHolder) StandbyRunning() bool { return h.opts.Store.StandbyRunning() }
 
 // ProcessExited says that a process runs no more.
-func (h *LeaseHolder) ProcessExited(p proc.Identity) bool { return h.o.Node.ProcessExited(p) }
+func (h *LeaseHolder) ProcessExited(p service.Identity) bool { return h.opts.Node.ProcessExited(p) }
 
-// note changes what this holder tells the other.
-func (h *LeaseHolder) note(change func(*HolderState)) error {
+// publish changes what this holder tells the other.
+func (h *LeaseHolder) publish(change func(*HolderState)) error {
 	h.mu.Lock()
 	change(&h.own)
 	h.mu.Unlock()
-	h.writing.Lock()
-	defer h.writing.Unlock()
-	own, _ := h.slots()
-	return h.o.Store.Write(h.o.Standby, own)
+	h.writeMu.Lock()
+	defer h.writeMu.Unlock()
+	own, _ := h.states()
+	return h.opts.Store.Write(h.opts.Standby, own)
 }
 
-func (h *LeaseHolder) slots() (own, other HolderState) {
+func (h *LeaseHolder) states() (own, other HolderState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.own, h.other
 }
 
-// listen takes in what the other holder tells now.
-func (h *LeaseHolder) listen() {
-	if other := h.o.Store.Read(!h.o.Standby); other != (HolderState{}) {
+// readOther takes in what the other holder tells now.
+func (h *LeaseHolder) readOther() {
+	if other := h.opts.Store.Read(!h.opts.Standby); other != (HolderState{}) {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		h.other = other
 	}
 }
 
-// both is what the two know together.
-func (h *LeaseHolder) both() HolderState {
-	a, b := h.slots()
+// combinedState is what the two know together.
+func (h *LeaseHolder) combinedState() HolderState {
+	a, b := h.states()
 	if b.ObservedAt > a.ObservedAt {
 		a.ObservedAt, a.NotWritable = b.ObservedAt, b.NotWritable
 	}
@@ -210,45 +210,45 @@ func (h *LeaseHolder) both() HolderState {
 
 // MayBeWritable says that no look since the last opening has found the server closed, or gone.
 func (h *LeaseHolder) MayBeWritable() bool {
-	s := h.both()
+	s := h.combinedState()
 	return s.WritablePending || !s.NotWritable || s.ObservedAt <= s.SetWritableAt
 }
 
 // Fenced says that a holder has closed the server, and no operator.
 func (h *LeaseHolder) Fenced() bool {
-	h.listen()
-	s := h.both()
+	h.readOther()
+	s := h.combinedState()
 	return s.FencedAt > s.SetWritableAt
 }
 
-func (h *LeaseHolder) left() time.Duration { return h.both().ExpiresAt - h.o.Clock() }
+func (h *LeaseHolder) remaining() time.Duration { return h.combinedState().ExpiresAt - h.opts.Clock() }
 
 // SetWritable has the server opened, where there is a lease under that alone. open has to ask may last of all:
 // however long this process stands still afterwards, the other one takes the server for open.
 func (h *LeaseHolder) SetWritable(ctx context.Context, open func(may func() error) error) error {
-	h.closing <- struct{}{}
+	h.fenceLock <- struct{}{}
 	o := h.ActiveLease()
-	<-h.closing // one that was under way has ended
+	<-h.fenceLock // one that was under way has ended
 	if o == nil {
 		err := open(func() error { return nil })
 		if h.Fenced() {
-			_ = h.note(func(s *HolderState) { s.SetWritableAt = h.o.Clock() }) // it counts in this process all the same
+			_ = h.publish(func(s *HolderState) { s.SetWritableAt = h.opts.Clock() }) // it counts in this process all the same
 		}
 		return err
 	}
 	if err := h.renew(ctx, o, true); err != nil {
 		return err
 	}
-	noted := h.note(func(s *HolderState) { s.WritablePending = true })
-	asked := h.o.Clock()
+	noted := h.publish(func(s *HolderState) { s.WritablePending = true })
+	asked := h.opts.Clock()
 	err := open(func() error {
-		if noted == nil && h.left() <= o.closeAt() {
+		if noted == nil && h.remaining() <= o.fenceMargin() {
 			return fmt.Errorf("%w: the primary lease has expired", model.ErrNoQuorum)
 		}
 		return noted
 	})
-	_ = h.note(func(s *HolderState) { // else it is taken for open a while longer
-		if s.WritablePending, s.NotWritable, s.ObservedAt = false, false, h.o.Clock(); err == nil {
+	_ = h.publish(func(s *HolderState) { // else it is taken for open a while longer
+		if s.WritablePending, s.NotWritable, s.ObservedAt = false, false, h.opts.Clock(); err == nil {
 			s.SetWritableAt = asked
 		}
 	})
@@ -257,44 +257,44 @@ func (h *LeaseHolder) SetWritable(ctx context.Context, open func(may func() erro
 
 // Run keeps the lease whenever there is one, until ctx ends.
 func (h *LeaseHolder) Run(ctx context.Context) error {
-	defer h.asking.Wait()
+	defer h.tasks.Wait()
 	var parts sync.WaitGroup
 	if o := h.ActiveLease(); o != nil { // the lease may have run out for no other reason than that nobody asked
-		h.look(ctx, o)
+		h.probe(ctx, o)
 		_ = h.renew(ctx, o, h.MayBeWritable())
 	}
-	parts.Go(func() { h.each(ctx, 1, h.look) })
-	parts.Go(func() { h.each(ctx, 1, h.goOn) })
-	parts.Go(func() { h.each(ctx, 4, h.watch) })
-	for h.o.Standby && retry.Wait(ctx, retry.UntilNextTick(time.Second/2)) == nil {
-		h.takeOrders()
+	parts.Go(func() { h.repeatWhileArmed(ctx, 1, h.probe) })
+	parts.Go(func() { h.repeatWhileArmed(ctx, 1, h.heartbeat) })
+	parts.Go(func() { h.repeatWhileArmed(ctx, 4, h.fenceIfDue) })
+	for h.opts.Standby && retry.Wait(ctx, retry.UntilNextTick(time.Second/2)) == nil {
+		h.reloadLease()
 	}
-	if parts.Wait(); !h.o.Standby && h.ActiveLease() != nil {
-		h.leaves.Store(true)
+	if parts.Wait(); !h.opts.Standby && h.ActiveLease() != nil {
+		h.stopping.Store(true)
 		_ = h.renew(ctx, h.ActiveLease(), h.MayBeWritable()) // the other holder goes on
 	}
 	return nil
 }
 
-// takeOrders has the holder that stands by go by those of this moment.
-func (h *LeaseHolder) takeOrders() {
-	if !h.o.Standby {
+// reloadLease has the holder that stands by go by those of this moment.
+func (h *LeaseHolder) reloadLease() {
+	if !h.opts.Standby {
 		return
 	}
-	if o, err := h.o.Store.LoadLeaseConfig(); err == nil {
-		h.arm(o)
+	if o, err := h.opts.Store.LoadLeaseConfig(); err == nil {
+		h.setLease(o)
 	}
 }
 
-// each does something so often a beat, and rests while there is no lease.
-func (h *LeaseHolder) each(ctx context.Context, times time.Duration, do func(context.Context, *LeaseConfig)) {
+// repeatWhileArmed does something so often a beat, and rests while there is no lease.
+func (h *LeaseHolder) repeatWhileArmed(ctx context.Context, times time.Duration, do func(context.Context, *LeaseConfig)) {
 	for ctx.Err() == nil {
 		h.mu.Lock()
-		o, changed := h.orders, h.armed
+		o, changed := h.lease, h.armedChanged
 		h.mu.Unlock()
 		var next <-chan time.Time
 		if o != nil {
-			next = time.After(retry.UntilNextTick(o.beat() / times))
+			next = time.After(retry.UntilNextTick(o.interval() / times))
 			do(ctx, o)
 		}
 		select {
@@ -305,57 +305,57 @@ func (h *LeaseHolder) each(ctx context.Context, times time.Duration, do func(con
 	}
 }
 
-// rests says that this holder stands by, and the sidecar does the work.
-func (h *LeaseHolder) rests(o *LeaseConfig) bool {
-	if !h.o.Standby {
+// standbyIdle says that this holder stands by, and the sidecar does the work.
+func (h *LeaseHolder) standbyIdle(o *LeaseConfig) bool {
+	if !h.opts.Standby {
 		return false
 	}
-	h.listen()
-	_, sidecar := h.slots()
-	return h.o.Clock()-sidecar.RenewAttemptedAt < o.beat()*3/2
+	h.readOther()
+	_, sidecar := h.states()
+	return h.opts.Clock()-sidecar.RenewAttemptedAt < o.interval()*3/2
 }
 
-// look finds out whether the server lives, and whether it is closed.
-func (h *LeaseHolder) look(ctx context.Context, o *LeaseConfig) {
-	if h.rests(o) {
+// probe finds out whether the server lives, and whether it is closed.
+func (h *LeaseHolder) probe(ctx context.Context, o *LeaseConfig) {
+	if h.standbyIdle(o) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, 4*o.beat())
+	ctx, cancel := context.WithTimeout(ctx, 4*o.interval())
 	defer cancel()
-	first, stop := context.WithTimeout(ctx, 2*o.beat())
-	obs := h.o.Node.Observe(first)
+	first, stop := context.WithTimeout(ctx, 2*o.interval())
+	obs := h.opts.Node.Observe(first)
 	stop()
-	at := h.o.Clock() - time.Since(obs.At)
+	at := h.opts.Clock() - time.Since(obs.At)
 	lives, shut := obs.Failure != state.FailureDown, obs.Reachable && !obs.Writable()
 	stopping := false
 	switch {
 	case obs.Failure == state.FailureHung:
-		lives = h.o.Node.ProbeSocket(ctx)
-	case !lives && h.o.Node.ProcessExited(o.Process):
+		lives = h.opts.Node.ProbeSocket(ctx)
+	case !lives && h.opts.Node.ProcessExited(o.Process):
 		shut = true
 	case !lives: // it may only have lost its socket, or be shutting down
-		err := h.o.Node.ProbeTCP(ctx, o.Member(o.Node).MySQLAddr)
+		err := h.opts.Node.ProbeTCP(ctx, o.Member(o.Node).MySQLAddr)
 		lives, stopping = err == nil, errors.Is(err, syscall.ECONNREFUSED)
-	case h.o.Standby && shut && (!obs.MadeReadOnly || h.Fenced()): // only a sidecar would open it
+	case h.opts.Standby && shut && (!obs.MadeReadOnly || h.Fenced()): // only a sidecar would open it
 		lives = false
 	}
-	drained := (!obs.Reachable || obs.OfflineMode) && h.o.Drained != nil && h.o.Drained(o.Process)
-	mayBeOpen, renewed := h.MayBeWritable(), h.both().ExpiresAt-o.TTL
+	drained := (!obs.Reachable || obs.OfflineMode) && h.opts.Drained != nil && h.opts.Drained(o.Process)
+	mayBeOpen, renewed := h.MayBeWritable(), h.combinedState().ExpiresAt-o.TTL
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if obs.Reachable {
 		h.shutdown = shutdownTracker{}
 	}
 	if h.shutdown.drained = drained; stopping && mayBeOpen {
-		shut = h.shutdown.observe(at, renewed, o.beat(), &h.sights)
+		shut = h.shutdown.observe(at, renewed, o.interval(), &h.history)
 	} else if stopping {
 		shut = true
 	}
 	if lives {
-		h.alive = h.o.Clock()
+		h.lastAlive = h.opts.Clock()
 	}
 	if obs.Reachable {
-		h.sights.add(observation{obs, at})
+		h.history.add(observation{obs, at})
 	}
 	if (shut || obs.Reachable) && at > h.own.ObservedAt {
 		h.own.ObservedAt, h.own.NotWritable = at, shut
@@ -376,29 +376,29 @@ func (o *LeaseConfig) Member(name string) Member {
 	return Member{}
 }
 
-// goOn renews the lease. One whose server is gone asks for no time, and only says so.
-func (h *LeaseHolder) goOn(ctx context.Context, o *LeaseConfig) {
-	if retry.Wait(ctx, o.beat()/10) != nil || h.rests(o) { // for the look of this beat
+// heartbeat renews the lease. One whose server is gone asks for no time, and only says so.
+func (h *LeaseHolder) heartbeat(ctx context.Context, o *LeaseConfig) {
+	if retry.Wait(ctx, o.interval()/10) != nil || h.standbyIdle(o) { // for the look of this beat
 		return
 	}
-	h.listen()
+	h.readOther()
 	h.mu.Lock()
-	lives := h.o.Clock()-h.alive < 2*o.beat()
+	lives := h.opts.Clock()-h.lastAlive < 2*o.interval()
 	h.mu.Unlock()
 	if err := h.renew(ctx, o, lives || h.MayBeWritable()); err != nil {
-		h.o.Logger.Debug("cannot renew the primary lease", "error", err)
+		h.opts.Logger.Debug("cannot renew the primary lease", "error", err)
 	}
 }
 
-func (h *LeaseHolder) renewal(o *LeaseConfig, open bool) (r model.LeaseRenewal, attached []string) {
+func (h *LeaseHolder) renewalRequest(o *LeaseConfig, open bool) (r model.LeaseRenewal, attached []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now := h.o.Clock()
-	if now-h.sights.last.at < 2*o.beat() {
-		attached = h.sights.last.Attached
+	now := h.opts.Clock()
+	if now-h.history.last.at < 2*o.interval() {
+		attached = h.history.last.Attached
 	}
-	return model.LeaseRenewal{Epoch: o.Epoch, TTL: o.TTL, Writable: open, Stopping: h.leaves.Load(), UnresponsiveFor: now - h.alive, Last: h.sights.told(now),
-		Shutdown: h.shutdown.told()}, attached
+	return model.LeaseRenewal{Epoch: o.Epoch, TTL: o.TTL, Writable: open, Stopping: h.stopping.Load(), UnresponsiveFor: now - h.lastAlive, Last: h.history.report(now),
+		Shutdown: h.shutdown.report()}, attached
 }
 
 // renew asks all others, and returns once the lease is longer.
@@ -408,17 +408,17 @@ func (h *LeaseHolder) renewal(o *LeaseConfig, open bool) (r model.LeaseRenewal, 
 // refuse the connection, and their servers answer and replicate from this one, which a firewall that
 // refuses would not let be.
 func (h *LeaseHolder) renew(ctx context.Context, o *LeaseConfig, open bool) error {
-	sent := h.o.Clock()
-	r, attached := h.renewal(o, open)
+	sent := h.opts.Clock()
+	r, attached := h.renewalRequest(o, open)
 	answers := make(chan error, len(o.Members))
 	for _, m := range o.Members {
-		h.asking.Go(func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*o.beat()) // all are to hear it, also after a majority has
+		h.tasks.Go(func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*o.interval()) // all are to hear it, also after a majority has
 			defer cancel()
-			answers <- h.ask(ctx, o, m, r, slices.Contains(attached, m.ServerUUID))
+			answers <- h.requestVote(ctx, o, m, r, slices.Contains(attached, m.ServerUUID))
 		})
 	}
-	_ = h.note(func(s *HolderState) { s.RenewAttemptedAt = sent }) // the other holder asks too, then
+	_ = h.publish(func(s *HolderState) { s.RenewAttemptedAt = sent }) // the other holder asks too, then
 	agreed := 0
 	var against []error
 	for range o.Members {
@@ -429,11 +429,11 @@ func (h *LeaseHolder) renew(ctx context.Context, o *LeaseConfig, open bool) erro
 			break
 		}
 	}
-	if agreed <= len(o.Members)/2 && !h.allAbsent(ctx, o, against) {
+	if agreed <= len(o.Members)/2 && !h.onlySidecarsDown(ctx, o, against) {
 		return fmt.Errorf("renew the primary lease: %w: %w", model.ErrNoQuorum, errors.Join(against...))
 	}
 	if open {
-		_ = h.note(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sent+o.TTL) }) // the other holder finds out by itself
+		_ = h.publish(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sent+o.TTL) }) // the other holder finds out by itself
 	}
 	return nil
 }
@@ -443,11 +443,11 @@ type sidecarDownError struct{ Member }
 
 func (a sidecarDownError) Error() string { return "the sidecar on " + a.Name + " is not running" }
 
-func (h *LeaseHolder) ask(ctx context.Context, o *LeaseConfig, m Member, r model.LeaseRenewal, attached bool) error {
+func (h *LeaseHolder) requestVote(ctx context.Context, o *LeaseConfig, m Member, r model.LeaseRenewal, attached bool) error {
 	if m.Name == o.Node {
 		return nil
 	}
-	err := h.o.Node.Renew(ctx, m.Name, m.SidecarAddr, r)
+	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, r)
 	if attached && errors.Is(err, syscall.ECONNREFUSED) {
 		return sidecarDownError{m}
 	} else if err != nil {
@@ -456,18 +456,18 @@ func (h *LeaseHolder) ask(ctx context.Context, o *LeaseConfig, m Member, r model
 	return nil
 }
 
-// allAbsent says that all who have not agreed are absent, and that their servers answer.
-func (h *LeaseHolder) allAbsent(ctx context.Context, o *LeaseConfig, absent []error) bool {
-	ctx, cancel := context.WithTimeout(ctx, o.beat())
+// onlySidecarsDown says that all who have not agreed are absent, and that their servers answer.
+func (h *LeaseHolder) onlySidecarsDown(ctx context.Context, o *LeaseConfig, absent []error) bool {
+	ctx, cancel := context.WithTimeout(ctx, o.interval())
 	defer cancel()
 	return !slices.ContainsFunc(absent, func(err error) bool {
 		away, is := errors.AsType[sidecarDownError](err)
-		return !is || h.o.Node.ProbeTCP(ctx, away.MySQLAddr) != nil
+		return !is || h.opts.Node.ProbeTCP(ctx, away.MySQLAddr) != nil
 	})
 }
 
-// watch closes the server in time.
-func (h *LeaseHolder) watch(ctx context.Context, o *LeaseConfig) {
+// fenceIfDue closes the server in time.
+func (h *LeaseHolder) fenceIfDue(ctx context.Context, o *LeaseConfig) {
 	h.mu.Lock()
 	urgent := h.shutdown.urgent
 	h.shutdown.urgent = false
@@ -475,10 +475,10 @@ func (h *LeaseHolder) watch(ctx context.Context, o *LeaseConfig) {
 	if urgent {
 		h.Fence(ctx, "mysqld is shutting down while commits wait for a semi-sync acknowledgement")
 	}
-	if h.left() > o.closeAt() {
+	if h.remaining() > o.fenceMargin() {
 		return
 	}
-	if h.listen(); h.left() <= o.closeAt() && h.MayBeWritable() {
+	if h.readOther(); h.remaining() <= o.fenceMargin() && h.MayBeWritable() {
 		h.Fence(ctx, "the primary lease was not renewed by a quorum of sidecars")
 	}
 }
@@ -486,49 +486,49 @@ func (h *LeaseHolder) watch(ctx context.Context, o *LeaseConfig) {
 // Fence has the server take no writes any more, or kills it before the lease ends.
 // So one that lets no session in, as where all its connections are taken, may be killed though it is well.
 func (h *LeaseHolder) Fence(ctx context.Context, why string) {
-	h.closing <- struct{}{}
-	defer func() { <-h.closing }()
-	h.takeOrders()
+	h.fenceLock <- struct{}{}
+	defer func() { <-h.fenceLock }()
+	h.reloadLease()
 	o := h.ActiveLease()
-	if h.listen(); o == nil || !h.MayBeWritable() {
+	if h.readOther(); o == nil || !h.MayBeWritable() {
 		return
 	}
-	began := h.o.Clock()
+	began := h.opts.Clock()
 	// One that comes too late, as on a machine that slept, still gets a moment: a kill costs a recovery.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(min(h.left(), o.closeAt())-o.killAt(), o.beat()/4))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), max(min(h.remaining(), o.fenceMargin())-o.killMargin(), o.interval()/4))
 	defer cancel()
 	closed := make(chan error, 1)
-	h.asking.Go(func() { // whose disk may hang
-		_ = h.note(func(s *HolderState) { s.FencedAt = max(s.FencedAt, began) })
+	h.tasks.Go(func() { // whose disk may hang
+		_ = h.publish(func(s *HolderState) { s.FencedAt = max(s.FencedAt, began) })
 	})
-	h.asking.Go(func() { closed <- h.o.Node.Fence(ctx) })
+	h.tasks.Go(func() { closed <- h.opts.Node.Fence(ctx) })
 	var err error
 	select {
 	case err = <-closed:
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
-	if h.listen(); err != nil && h.MayBeWritable() || h.both().WritablePending && h.left() <= o.killAt()+o.beat()/2 {
+	if h.readOther(); err != nil && h.MayBeWritable() || h.combinedState().WritablePending && h.remaining() <= o.killMargin()+o.interval()/2 {
 		h.kill(o, why, err)
-	} else if !h.both().WritablePending {
-		h.o.Logger.Warn("fenced the primary (set it read-only)", "reason", why)
+	} else if !h.combinedState().WritablePending {
+		h.opts.Logger.Warn("fenced the primary (set it read-only)", "reason", why)
 	}
-	shut := err == nil || h.o.Node.ProcessExited(o.Process)
+	shut := err == nil || h.opts.Node.ProcessExited(o.Process)
 	h.mu.Lock()
-	if h.own.FencedAt = h.o.Clock(); shut && began > h.own.ObservedAt {
+	if h.own.FencedAt = h.opts.Clock(); shut && began > h.own.ObservedAt {
 		h.own.ObservedAt, h.own.NotWritable = began, true
 	}
 	h.mu.Unlock()
-	h.asking.Go(func() { _ = h.note(func(*HolderState) {}) })
-	h.o.OnFenced()
+	h.tasks.Go(func() { _ = h.publish(func(*HolderState) {}) })
+	h.opts.OnFenced()
 }
 
 func (h *LeaseHolder) kill(o *LeaseConfig, why string, unclosed error) {
-	if h.o.Node.ProcessExited(o.Process) {
+	if h.opts.Node.ProcessExited(o.Process) {
 		return
 	}
-	err := h.o.Node.Kill(o.Process)
-	h.o.Logger.Error("killed the primary because it could not be set read-only safely before the primary lease expired; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
+	err := h.opts.Node.Kill(o.Process)
+	h.opts.Logger.Error("killed the primary because it could not be set read-only safely before the primary lease expired; it restarts read-only", "reason", why, "pid", o.Process.PID, "error", errors.Join(unclosed, err))
 }
 
 // taskGroup are goroutines that Run waits for. Others may close the server or renew its lease while Run

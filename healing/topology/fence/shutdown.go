@@ -37,8 +37,8 @@ func (s *shutdownTracker) observe(at, renewed, beat time.Duration, seen *observa
 	return seen.last.Reachable && !seen.last.SemiSync.On && at-s.since >= 2*beat
 }
 
-// told is what the other nodes learn with the next renewal.
-func (s *shutdownTracker) told() model.Shutdown {
+// report is what the other nodes learn with the next renewal.
+func (s *shutdownTracker) report() model.Shutdown {
 	switch {
 	case s.drained:
 		return model.ShutdownDrained

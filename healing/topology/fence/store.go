@@ -97,30 +97,32 @@ func (f FileStore) SaveLeaseConfig(o *LeaseConfig) error {
 	return statedir.Store(filepath.Join(f.Dir, LeaseConfigFile), configFile{*o, f.StandbyConfig})
 }
 
-func (f FileStore) slots(flag int) (*os.File, error) {
+func (f FileStore) openSlots(flag int) (*os.File, error) {
 	return os.OpenFile(filepath.Join(f.Dir, slotsFile), flag|unix.O_NOFOLLOW, 0o600)
 }
 
-func offset(standby bool) int64 {
+func slotOffset(standby bool) int64 {
 	if standby {
 		return slotSize
 	}
 	return 0
 }
 
-// sum is of a slot, in this start of the machine.
-func sum(slot []byte) uint32 { return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...)) }
+// checksum is of a slot, in this start of the machine.
+func checksum(slot []byte) uint32 {
+	return crc32.ChecksumIEEE(append([]byte(service.BootID()), slot...))
+}
 
 // Read implements Shared.
 func (f FileStore) Read(standby bool) (s HolderState) {
-	file, err := f.slots(os.O_RDONLY)
+	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
 		return s
 	}
 	defer func() { _ = file.Close() }()
 	b := make([]byte, slotSize)
 	for range 3 { // it may be being written
-		if _, err := file.ReadAt(b, offset(standby)); err == nil && binary.BigEndian.Uint32(b) == sum(b[4:]) {
+		if _, err := file.ReadAt(b, slotOffset(standby)); err == nil && binary.BigEndian.Uint32(b) == checksum(b[4:]) {
 			_, _ = binary.Decode(b[4:], binary.BigEndian, &s) // there is room
 			break
 		}
@@ -130,27 +132,27 @@ func (f FileStore) Read(standby bool) (s HolderState) {
 
 // Write implements Shared.
 func (f FileStore) Write(standby bool, s HolderState) error {
-	file, err := f.slots(os.O_WRONLY | os.O_CREATE)
+	file, err := f.openSlots(os.O_WRONLY | os.O_CREATE)
 	if err != nil {
 		return err
 	}
 	b := make([]byte, slotSize)
 	_, _ = binary.Encode(b[4:], binary.BigEndian, s) // there is room
-	binary.BigEndian.PutUint32(b, sum(b[4:]))
-	_, err = file.WriteAt(b, offset(standby))
+	binary.BigEndian.PutUint32(b, checksum(b[4:]))
+	_, err = file.WriteAt(b, slotOffset(standby))
 	return errors.Join(err, file.Close())
 }
 
 // drainedOffset is where the slots file names the process whose clients were disconnected for a shutdown.
 const drainedOffset = 2 * slotSize
 
-func drainedMark(p proc.Identity) []byte {
-	return binary.BigEndian.AppendUint32(nil, sum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
+func drainedMark(p service.Identity) []byte {
+	return binary.BigEndian.AppendUint32(nil, checksum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
 }
 
 // MarkDrained records that the clients of a server were disconnected before its shutdown.
-func (f FileStore) MarkDrained(p proc.Identity) error {
-	file, err := f.slots(os.O_WRONLY)
+func (f FileStore) MarkDrained(p service.Identity) error {
+	file, err := f.openSlots(os.O_WRONLY)
 	if err != nil {
 		return err
 	}
@@ -159,8 +161,8 @@ func (f FileStore) MarkDrained(p proc.Identity) error {
 }
 
 // Drained reports whether MarkDrained was last called for this process.
-func (f FileStore) Drained(p proc.Identity) bool {
-	file, err := f.slots(os.O_RDONLY)
+func (f FileStore) Drained(p service.Identity) bool {
+	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
 		return false
 	}
@@ -176,7 +178,7 @@ var ErrStandbyRunning = errors.New("another standby process is already running f
 
 // AcquireStandbyLock has StandbyRunning say yes, until release or the end of this process.
 func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
-	file, err := f.slots(os.O_RDWR | os.O_CREATE)
+	file, err := f.openSlots(os.O_RDWR | os.O_CREATE)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +190,7 @@ func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
 
 // StandbyRunning implements Shared.
 func (f FileStore) StandbyRunning() bool {
-	file, err := f.slots(os.O_RDONLY)
+	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
 		return false
 	}

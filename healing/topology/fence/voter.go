@@ -17,16 +17,16 @@ type LeaseVoter struct {
 	record  func() *state.PrimaryRecord
 	started time.Time
 
-	mu       sync.Mutex
-	promised time.Time // until when, to whomever
-	of       string    // the node that the rest is about
-	alive    time.Time
-	renewed  time.Time
-	greeted  time.Time
-	left     time.Time
-	last     *model.LastSeen
-	lastAt   time.Time
-	shutdown model.Shutdown
+	mu               sync.Mutex
+	promisedUntil    time.Time // until when, to whomever
+	primary          string    // the node that the rest is about
+	aliveAt          time.Time
+	renewedAt        time.Time
+	probeReplyAt     time.Time
+	sidecarStoppedAt time.Time
+	lastSeen         *model.LastSeen
+	lastSeenAt       time.Time
+	shutdown         model.Shutdown
 }
 
 // NewLeaseVoter is to be called once the sidecar's port is open.
@@ -34,8 +34,8 @@ func NewLeaseVoter(record func() *state.PrimaryRecord) *LeaseVoter {
 	return &LeaseVoter{record: record, started: time.Now()}
 }
 
-// shutdownTakes is how long a server may outlive its sidecar where both are shut down.
-const shutdownTakes = 30 * time.Second
+// maxShutdownTime is how long a server may outlive its sidecar where both are shut down.
+const maxShutdownTime = 30 * time.Second
 
 // withDrift is a time as another machine may count it: one per cent is a hundred times a bad quartz.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }
@@ -54,28 +54,28 @@ func (w *LeaseVoter) Renew(node string, q model.LeaseRenewal) error {
 	case r.Stage() == state.StageLeaseExpiring: // what it tells still counts: a server that answers may be one that nobody will open
 		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
-	if until := now.Add(withDrift(q.TTL)); q.Writable && refused == nil && until.After(w.promised) {
-		w.promised = until
+	if until := now.Add(withDrift(q.TTL)); q.Writable && refused == nil && until.After(w.promisedUntil) {
+		w.promisedUntil = until
 	}
-	w.about(node)
-	w.renewed, w.greeted, w.shutdown = now, time.Time{}, q.Shutdown
+	w.trackPrimary(node)
+	w.renewedAt, w.probeReplyAt, w.shutdown = now, time.Time{}, q.Shutdown
 	if q.Stopping {
-		w.left = now
+		w.sidecarStoppedAt = now
 	}
-	if alive := now.Add(-q.UnresponsiveFor); alive.After(w.alive) {
-		w.alive = alive
+	if alive := now.Add(-q.UnresponsiveFor); alive.After(w.aliveAt) {
+		w.aliveAt = alive
 	}
-	if q.Last != nil && now.Add(-q.Last.Ago).After(w.lastAt) {
-		w.last, w.lastAt = q.Last, now.Add(-q.Last.Ago)
+	if q.Last != nil && now.Add(-q.Last.Ago).After(w.lastSeenAt) {
+		w.lastSeen, w.lastSeenAt = q.Last, now.Add(-q.Last.Ago)
 	}
 	return refused
 }
 
-// about begins anew for another primary.
-func (w *LeaseVoter) about(node string) {
-	if now := time.Now(); node != w.of {
-		w.left, w.shutdown = time.Time{}, ""
-		w.of, w.alive, w.renewed, w.greeted, w.last, w.lastAt = node, now, now, time.Time{}, nil, time.Time{}
+// trackPrimary begins anew for another primary.
+func (w *LeaseVoter) trackPrimary(node string) {
+	if now := time.Now(); node != w.primary {
+		w.sidecarStoppedAt, w.shutdown = time.Time{}, ""
+		w.primary, w.aliveAt, w.renewedAt, w.probeReplyAt, w.lastSeen, w.lastSeenAt = node, now, now, time.Time{}, nil, time.Time{}
 	}
 }
 
@@ -86,19 +86,19 @@ func (w *LeaseVoter) Liveness() (s model.Liveness, epoch uint64) {
 	defer w.mu.Unlock()
 	r := w.record()
 	if r.CurrentLease() == nil {
-		w.of = ""
+		w.primary = ""
 		return s, 0
 	}
-	w.about(r.Node)
-	s.LeaseRemaining = max(0, time.Until(w.promised), withDrift(r.Lease.TTL())-time.Since(w.started))
-	s.UnresponsiveFor, s.SinceRenewal = time.Since(w.alive), time.Since(w.renewed)
-	s.SidecarStopped, s.Shutdown = w.alive.Sub(w.left) < shutdownTakes, w.shutdown
-	if !w.greeted.IsZero() {
-		s.SinceProbeReply = new(time.Since(w.greeted))
+	w.trackPrimary(r.Node)
+	s.LeaseRemaining = max(0, time.Until(w.promisedUntil), withDrift(r.Lease.TTL())-time.Since(w.started))
+	s.UnresponsiveFor, s.SinceRenewal = time.Since(w.aliveAt), time.Since(w.renewedAt)
+	s.SidecarStopped, s.Shutdown = w.aliveAt.Sub(w.sidecarStoppedAt) < maxShutdownTime, w.shutdown
+	if !w.probeReplyAt.IsZero() {
+		s.SinceProbeReply = new(time.Since(w.probeReplyAt))
 	}
-	if w.last != nil {
-		s.Last = new(*w.last)
-		s.Last.Ago = time.Since(w.lastAt)
+	if w.lastSeen != nil {
+		s.Last = new(*w.lastSeen)
+		s.Last.Ago = time.Since(w.lastSeenAt)
 	}
 	return s, r.Epoch
 }
@@ -116,16 +116,16 @@ func (w *LeaseVoter) Run(ctx context.Context, self string, knock func(ctx contex
 			continue
 		}
 		if asked := time.Now(); knock(ctx, r.Node) {
-			w.heard(r.Node, asked)
+			w.recordProbeReply(r.Node, asked)
 		}
 	}
 	return nil
 }
 
-func (w *LeaseVoter) heard(node string, asked time.Time) {
+func (w *LeaseVoter) recordProbeReply(node string, asked time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.of == node && asked.After(w.renewed) {
-		w.alive, w.greeted = time.Now(), asked
+	if w.primary == node && asked.After(w.renewedAt) {
+		w.aliveAt, w.probeReplyAt = time.Now(), asked
 	}
 }

@@ -207,9 +207,9 @@ func correctPosition(c *Candidate) string {
 	return forConnection("STOP REPLICA", &c.Observation) + "; " + set + "; " + startReplica(&c.Observation)
 }
 
-// others are the servers that have answered, and that would be replicas of a candidate.
-func (p *planner) others(c *Candidate) (nodes []*Node) {
-	for _, other := range p.all.Reachable() {
+// futureReplicas are the servers that have answered, and that would be replicas of a candidate.
+func (p *planner) futureReplicas(c *Candidate) (nodes []*Node) {
+	for _, other := range p.candidates.Reachable() {
 		if other != c {
 			nodes = append(nodes, &other.Node)
 		}
@@ -226,7 +226,7 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Number(own.VersionNumber/100)}
 
 	var older []string
-	for _, other := range p.others(c) {
+	for _, other := range p.futureReplicas(c) {
 		if obs := &other.Observation; obs.Flavor != own.Flavor || obs.VersionNumber/100 < own.VersionNumber/100 {
 			older = append(older, other.Name)
 		}
@@ -238,8 +238,8 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 	return finding
 }
 
-// cannotFollow says why a node could not replicate from a candidate; empty if nothing is known against it.
-func (p *planner) cannotFollow(n *Node, c *Candidate) string {
+// cannotReplicateReason says why a node could not replicate from a candidate; empty if nothing is known against it.
+func (p *planner) cannotReplicateReason(n *Node, c *Candidate) string {
 	if why := n.RepointErrors[c.Name]; why != "" {
 		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, why)
 	}
@@ -250,9 +250,9 @@ func (p *planner) cannotFollow(n *Node, c *Candidate) string {
 	return ""
 }
 
-// countsAsFollower leaves out a replica that needs a rebuild in any case, which would count against every
+// mustBeRepointed leaves out a replica that needs a rebuild in any case, which would count against every
 // candidate. A switchover also leaves out one that does not apply: it can stay below the old primary.
-func (p *planner) countsAsFollower(n *Node) bool {
+func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true
 	}
@@ -264,11 +264,11 @@ func (p *planner) countsAsFollower(n *Node) bool {
 // checkFetch refuses a replica that would have to fetch transactions, and could not.
 func (p *planner) checkFetch(c *Candidate) Finding {
 	var finding Finding
-	for _, source := range p.all {
+	for _, source := range p.candidates {
 		if !source.Complete {
 			continue
 		}
-		why := p.cannotFollow(&c.Node, source)
+		why := p.cannotReplicateReason(&c.Node, source)
 		if source == c || why == "" {
 			return Finding{}
 		}
@@ -280,12 +280,12 @@ func (p *planner) checkFetch(c *Candidate) Finding {
 func (p *planner) checkFollowers(c *Candidate) Finding {
 	var finding Finding
 	var followers []string
-	for _, n := range p.others(c) {
-		if !p.countsAsFollower(n) {
+	for _, n := range p.futureReplicas(c) {
+		if !p.mustBeRepointed(n) {
 			continue
 		}
 		followers = append(followers, n.Name)
-		if why := p.cannotFollow(n, c); why != "" && finding.Reason == "" {
+		if why := p.cannotReplicateReason(n, c); why != "" && finding.Reason == "" {
 			finding.Reason, finding.Fix = why, "let "+n.Name+" catch up, or run `resilver rebuild` on it; if its login is refused, run `resilver doctor` on "+n.Name+" for details"
 		}
 	}
@@ -293,14 +293,14 @@ func (p *planner) checkFollowers(c *Candidate) Finding {
 	return finding
 }
 
-// acknowledgers includes replicas whose applier is stopped, broken or blocked: the receiver acknowledges.
-func (p *planner) acknowledgers(c *Candidate) (names []string) {
-	for _, n := range p.others(c) {
+// semiSyncReplicas includes replicas whose applier is stopped, broken or blocked: the receiver acknowledges.
+func (p *planner) semiSyncReplicas(c *Candidate) (names []string) {
+	for _, n := range p.futureReplicas(c) {
 		enabled := n.PrimarySettings.SemiSyncReplicaEnabled || n.Observation.SemiSync.Replica
 		if n == p.Primary.Node { // a switchover enables it there
 			enabled = n.PrimarySettings.HasSemiSyncReplica
 		}
-		if enabled && p.wouldConnect(n, c) && p.cannotFollow(n, c) == "" {
+		if enabled && p.wouldConnect(n, c) && p.cannotReplicateReason(n, c) == "" {
 			names = append(names, n.Name)
 		}
 	}
@@ -329,7 +329,7 @@ func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
 	return Finding{Value: "no plugin", Reason: c.Name + " does not have the semi-sync source plugin loaded", Fix: loadSemiSync}
 }
 
-func (p *planner) checkAcknowledgers(c *Candidate) Finding {
+func (p *planner) checkSemiSyncReplicas(c *Candidate) Finding {
 	wanted := p.Primary.RequiredAcks
 	if wanted == 0 {
 		return Finding{Value: "off"}

@@ -26,8 +26,8 @@ func (p *planner) subtract(a, b string) string {
 	return p.sets.Missing(a, 0, state.Observation{Executed: b})
 }
 
-// countTransactions fills in the GTID sets of a replica.
-func (p *planner) countTransactions(c *Candidate) {
+// computeGTIDSets fills in the GTID sets of a replica.
+func (p *planner) computeGTIDSets(c *Candidate) {
 	obs := &c.Observation
 	c.Executed = p.withoutDataless(cmp.Or(c.Skipped.Applied, obs.Executed))
 	if c.Errant = p.errant(c); c.Errant != "" {
@@ -45,7 +45,7 @@ func (p *planner) countTransactions(c *Candidate) {
 			c.Expected = c.Received
 		}
 	}
-	c.CannotServeReason = p.withholds(c)
+	c.CannotServeReason = p.cannotServeReason(c)
 }
 
 // withoutDataless removes the errant GTIDs that change no data, whichever replica wrote them.
@@ -107,8 +107,8 @@ func (p *planner) hasErrantData(c *Candidate) bool {
 	return c.Errant != "" || c.Diverged || p.Primary.LastSeen == nil && c.state.Has(state.ErrantTransactions)
 }
 
-// withholds says why other replicas must not, or cannot, fetch transactions from this one.
-func (p *planner) withholds(c *Candidate) string {
+// cannotServeReason says why other replicas must not, or cannot, fetch transactions from this one.
+func (p *planner) cannotServeReason(c *Candidate) string {
 	obs := &c.Observation
 	accepted := p.Request.To == c.Name && slices.Contains(p.Request.Override, GuardErrant)
 	switch {
@@ -130,7 +130,7 @@ func (p *planner) isComplete(c *Candidate) bool {
 	if c.CannotServeReason != "" {
 		return false
 	}
-	return !slices.ContainsFunc(p.all.Reachable(), func(other *Candidate) bool {
+	return !slices.ContainsFunc(p.candidates.Reachable(), func(other *Candidate) bool {
 		return other.CannotServeReason == "" && c.Missing(p.sets, other.Expected, c.Expected) != ""
 	})
 }

@@ -137,24 +137,24 @@ type Ranking []*Candidate
 func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 	p := &planner{Cluster: cluster, sets: sets}
 	for _, n := range cluster.Replicas {
-		p.all = append(p.all, &Candidate{Node: n, state: n.State(n.Name, cluster.Primary.Name)})
+		p.candidates = append(p.candidates, &Candidate{Node: n, state: n.State(n.Name, cluster.Primary.Name)})
 	}
 
-	for _, c := range p.all.Reachable() {
-		p.countTransactions(c)
+	for _, c := range p.candidates.Reachable() {
+		p.computeGTIDSets(c)
 	}
-	for _, c := range p.all.Reachable() {
+	for _, c := range p.candidates.Reachable() {
 		c.Complete = p.isComplete(c)
-		c.SemiSyncReplicas = p.acknowledgers(c)
+		c.SemiSyncReplicas = p.semiSyncReplicas(c)
 	}
-	for _, c := range p.all {
-		p.judge(c)
+	for _, c := range p.candidates {
+		p.evaluate(c)
 	}
 	if cluster.Purpose == Advice {
-		p.deferToFlawless()
+		p.preferIntactData()
 	}
 
-	slices.SortFunc(p.all, func(a, b *Candidate) int {
+	slices.SortFunc(p.candidates, func(a, b *Candidate) int {
 		return cmp.Or(
 			cmp.Compare(penalty(!a.Eligible()), penalty(!b.Eligible())),
 			slices.Compare(a.rank, b.rank),
@@ -162,14 +162,14 @@ func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 			cmp.Compare(a.Name, b.Name),
 		)
 	})
-	return p.all
+	return p.candidates
 }
 
 // planner is one call of Rank.
 type planner struct {
 	Cluster
-	sets GTIDArithmetic
-	all  Ranking
+	sets       GTIDArithmetic
+	candidates Ranking
 }
 
 // primaryAlive says that fixes may rely on the primary, as repairs and rejoins do.

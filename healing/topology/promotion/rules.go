@@ -30,9 +30,9 @@ type severities [3]severity
 
 // rule is one check of a replica. Several rules may make up one guard.
 type rule struct {
-	guard   string
-	weights severities
-	check   func(*planner, *Candidate) Finding
+	guard    string
+	severity severities
+	check    func(*planner, *Candidate) Finding
 }
 
 // rules are in the order of their importance for the rank.
@@ -47,7 +47,7 @@ var rules = []rule{
 	{GuardCandidate, severities{refuses, ranksLower, ignored}, (*planner).checkCrash},
 	{GuardErrant, severities{refuses, refuses, ignored}, (*planner).checkErrant},
 	{"semi-sync", severities{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
-	{"semi-sync", severities{refuses, ranksLower, ignored}, (*planner).checkAcknowledgers},
+	{"semi-sync", severities{refuses, ranksLower, ignored}, (*planner).checkSemiSyncReplicas},
 	{GuardCandidate, severities{ignored, ranksLower, ignored}, (*planner).checkProgress},
 	{"series", severities{refuses, ranksLower, ignored}, (*planner).checkSeries},
 	{"followers", severities{refuses, ranksLower, refuses}, (*planner).checkFollowers},
@@ -75,8 +75,8 @@ func OverridableGuards() (ids []string) {
 	return ids
 }
 
-// judge applies the rules to one replica.
-func (p *planner) judge(c *Candidate) {
+// evaluate applies the rules to one replica.
+func (p *planner) evaluate(c *Candidate) {
 	if c.UnreachableReason != "" {
 		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.UnreachableReason, Fix: "start mysqld and resilver on " + c.Name}
 		c.Guards = []model.Guard{p.verdict(guards[0], c, absent)}
@@ -86,7 +86,7 @@ func (p *planner) judge(c *Candidate) {
 
 	found := map[string]Finding{} // by guard: the first finding that refuses, or else the last
 	for _, r := range rules {
-		weight := r.weights[p.Purpose]
+		weight := r.severity[p.Purpose]
 		if weight == ignored {
 			continue
 		}
@@ -133,15 +133,15 @@ func OverrideCommand(node, guard string) string {
 	return "`resilver switch " + quote.Shell(node) + " --override " + quote.Shell(guard) + "`"
 }
 
-// deferToFlawless refuses a replica whose data have a known flaw if there is a better choice: another
+// preferIntactData refuses a replica whose data have a known flaw if there is a better choice: another
 // replica, or the primary while it still has what this one lacks. Two flawed replicas never defer to
 // each other, which would leave the cluster without a primary.
-func (p *planner) deferToFlawless() {
-	flawless := p.all.Filter(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes })
+func (p *planner) preferIntactData() {
+	flawless := p.candidates.Filter(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes })
 	lag := func(c *Candidate) time.Duration { return max(c.state.Lag.Behind, c.Report.ReportedState().Lag.Behind) }
 	slices.SortFunc(flawless, func(a, b *Candidate) int { return cmp.Or(cmp.Compare(lag(a), lag(b)), cmp.Compare(a.Name, b.Name)) })
 
-	for _, c := range p.all.Filter((*Candidate).Eligible) {
+	for _, c := range p.candidates.Filter((*Candidate).Eligible) {
 		flaw := c.state.DataDefect()
 		reason := c.Name + ": " + c.state.MessageFor(flaw)
 		switch {

@@ -14,17 +14,17 @@ import (
 
 // candidacy takes a lock that cannot be looked for as absent: that alone must not prevent a failover.
 func (k *Reconciler) candidacy(ctx context.Context) model.Candidacy {
-	lock, err := k.o.Server.PromotionLock(ctx)
+	lock, err := k.opts.Server.PromotionLock(ctx)
 	if err != nil {
-		k.o.Logger.Debug("cannot look for locks that block a promotion", "error", err)
+		k.opts.Logger.Debug("cannot look for locks that block a promotion", "error", err)
 	}
-	return model.Candidacy{Priority: k.o.Priority, Lock: lock, Diverged: k.told.Load().Diverged}
+	return model.Candidacy{Priority: k.opts.Priority, Lock: lock, Diverged: k.savedSnapshot.Load().Diverged}
 }
 
 // cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate
 // from which candidate.
 func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRequest, refusedLogins map[string]map[string]string) promotion.Cluster {
-	own := f.own()
+	own := f.primaryStatus()
 	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Request: order, Primary: promotion.Primary{
 		Name: f.self, ServerUUID: own.Observation.ServerUUID, Zone: own.Report.Zone,
 		Events: len(own.PrimarySettings.Events), Scheduler: own.PrimarySettings.Scheduler,
@@ -37,11 +37,11 @@ func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRe
 	}
 
 	for _, name := range f.nodes {
-		s, err := f.standings[name].is, f.standings[name].err
+		s, err := f.statuses[name].value, f.statuses[name].err
 		if refusedLogins[name] == nil {
 			refusedLogins[name] = map[string]string{}
 		}
-		refusedLogins[name][f.next] = s.RepointBlocker
+		refusedLogins[name][f.candidate] = s.RepointBlocker
 
 		node := promotion.Node{Name: name, PeerState: s.PeerState, Candidacy: s.Candidacy, PrimarySettings: s.PrimarySettings, WillRepoint: s.WillRepoint, RepointErrors: refusedLogins[name]}
 		switch {
@@ -59,11 +59,11 @@ func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRe
 // cluster describes a failover.
 func (q *failoverPlan) cluster() promotion.Cluster {
 	r := q.record
-	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Request: q.order, Primary: promotion.Primary{
+	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Request: q.request, Primary: promotion.Primary{
 		Name: r.Node, ServerUUID: r.Server, Zone: q.view.Nodes[r.Node].Zone,
 		Events: len(r.Lease.Events), Scheduler: r.Lease.Scheduler,
 	}}
-	if last := q.last(); last != nil {
+	if last := q.lastSeen(); last != nil {
 		cluster.Primary.LastSeen = &state.Observation{Executed: last.Executed, Replicated: last.Replicated, ServerID: last.ServerID}
 	}
 	if r.Lease.SemiSync != nil {
@@ -74,10 +74,10 @@ func (q *failoverPlan) cluster() promotion.Cluster {
 		if name == r.Node {
 			continue
 		}
-		node := nodeOf(name, q.said[name])
+		node := nodeOf(name, q.replicas[name])
 		node.PromotionFailure, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
 		node.Abandoned = q.attempt.abandoned[name]
-		if p, paused := q.pause(name); paused && p.Node != "" {
+		if p, paused := q.pauseFor(name); paused && p.Node != "" {
 			node.PausedBy = cmp.Or(p.By, "an operator")
 		}
 		cluster.Replicas = append(cluster.Replicas, node)
@@ -114,7 +114,7 @@ func (a Advice) RefusalReason(maxLag time.Duration) string {
 
 // Advise asks the other replicas, and ranks this one among them.
 func (k *Reconciler) Advise(ctx context.Context) Advice {
-	v := k.o.View()
+	v := k.opts.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}
 	if r := k.record(); r != nil {
 		cluster.Primary = promotion.Primary{Name: r.Node, ServerUUID: r.Server}
@@ -122,21 +122,21 @@ func (k *Reconciler) Advise(ctx context.Context) Advice {
 
 	// A node that is gone is not asked: the caller may be waiting to fail it over.
 	replicas := v.NamesWhere(func(name string, n state.NodeView) bool {
-		return name == k.o.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
+		return name == k.opts.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
 	})
-	answers := each(replicas, func(name string) (model.FailoverStatus, error) {
-		ctx, cancel := context.WithTimeout(ctx, askLimit)
+	answers := askAll(replicas, func(name string) (model.FailoverStatus, error) {
+		ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
-		return k.party(name).FailoverStatus(ctx)
+		return k.peer(name).FailoverStatus(ctx)
 	})
 	for name, a := range answers {
 		if a.err == nil {
-			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &a.is))
+			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &a.value))
 		}
 	}
 
-	c := &gtidCalculator{gtidArithmetic: k.o.Server, ctx: ctx}
-	self := promotion.Rank(cluster, c).ByName(k.o.Node)
+	c := &gtidCalculator{gtidArithmetic: k.opts.Server, ctx: ctx}
+	self := promotion.Rank(cluster, c).ByName(k.opts.Node)
 	if self == nil || c.err != nil {
 		return Advice{reason: "the replicas cannot be compared now"}
 	}

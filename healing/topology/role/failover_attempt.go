@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// stallLimit is how long a replica with work to do may apply nothing before another one is preferred.
-	stallLimit = 2 * time.Second
-	// abandonLimit is how long it may before --lose gives up its relay log.
-	abandonLimit = 10 * time.Second
+	// stallTimeout is how long a replica with work to do may apply nothing before another one is preferred.
+	stallTimeout = 2 * time.Second
+	// abandonTimeout is how long it may before --lose gives up its relay log.
+	abandonTimeout = 10 * time.Second
 )
 
 // failoverAttempt is what one sidecar remembers between the rounds of a failover.
@@ -39,10 +39,10 @@ func newAttempt() *failoverAttempt {
 
 // observe notes the outcome of a round.
 func (a *failoverAttempt) observe(q *failoverPlan, now time.Time) {
-	a.fenced = q.record.ChangeInProgress() && q.closed()
+	a.fenced = q.record.ChangeInProgress() && q.oldPrimaryFenced()
 
 	for _, r := range q.ranking.Reachable() {
-		fetching := r.Name == q.next && !q.applied && len(q.awaits) == 0
+		fetching := r.Name == q.candidate && !q.caughtUp && len(q.awaitedAppliers) == 0
 		busy := fetching || r.Executed != r.Received
 		p, known := a.progress[r.Name]
 		switch {
@@ -50,12 +50,12 @@ func (a *failoverAttempt) observe(q *failoverPlan, now time.Time) {
 			p = catchUpProgress{executed: r.Executed, since: now}
 		case !busy && !p.stalled:
 			p.since = now
-		case now.Sub(p.since) >= stallLimit:
+		case now.Sub(p.since) >= stallTimeout:
 			p.stalled = true
 		}
 		a.progress[r.Name] = p
 
-		if q.order.AllowDataLoss && p.stalled && now.Sub(p.since) >= abandonLimit && q.hasUnstalledCandidate() {
+		if q.request.AllowDataLoss && p.stalled && now.Sub(p.since) >= abandonTimeout && q.hasUnstalledCandidate() {
 			a.abandoned[r.Name] = true
 		}
 	}
@@ -64,6 +64,6 @@ func (a *failoverAttempt) observe(q *failoverPlan, now time.Time) {
 // hasUnstalledCandidate says that the failover could go on without the stalled replicas.
 func (q *failoverPlan) hasUnstalledCandidate() bool {
 	return q.ranking.First(func(r *promotion.Candidate) bool {
-		return r.Eligible() && !r.Stalled && (q.order.To == "" || q.order.To == r.Name)
+		return r.Eligible() && !r.Stalled && (q.request.To == "" || q.request.To == r.Name)
 	}) != nil
 }

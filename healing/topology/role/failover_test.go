@@ -341,7 +341,7 @@ func TestMostAreLostForGood(t *testing.T) {
 				t.Errorf("of %d, none stays open", nodes)
 			}
 			w.with(func() {
-				if leased := w.record.Lease != nil; leased != (len(w.members()) >= leastMembers) {
+				if leased := w.record.Lease != nil; leased != (len(w.members()) >= minLeaseMembers) {
 					w.fail("%v are left, and the lease is %+v", w.members(), w.record.Lease)
 				}
 			})

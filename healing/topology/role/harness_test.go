@@ -664,7 +664,7 @@ type (
 func (p peers) Peer(node string) model.Peer { return party{p.sidecar, p.w.named(node)} }
 
 func (p peers) State(ctx context.Context, node string) (model.PeerState, error) {
-	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Reconciler) (model.PeerState, error) { return k.o.Self(ctx), nil })
+	return call(party{p.sidecar, p.w.named(node)}, "its state", func(k *Reconciler) (model.PeerState, error) { return k.opts.Self(ctx), nil })
 }
 
 // call is a message there, and one back.

@@ -35,22 +35,22 @@ type Hook struct {
 	TriggerProbe func() // as in Options
 	Logger       *slog.Logger
 
-	once    sync.Once
-	changed chan struct{} // has room for one
-	mu      sync.Mutex
-	want    HookState
-	ran     state.Condition
+	once       sync.Once
+	changed    chan struct{} // has room for one
+	mu         sync.Mutex
+	want       HookState
+	lastResult state.Condition
 }
 
 const (
-	// A program that has failed is run again after firstRetry, and ever more rarely.
-	firstRetry = 5 * time.Second
-	lastRetry  = 5 * time.Minute
-	// toldFor is how long the others are told that it has run, for their events.
-	toldFor = time.Minute
+	// A program that has failed is run again after hookMinBackoff, and ever more rarely.
+	hookMinBackoff = 5 * time.Second
+	hookMaxBackoff = 5 * time.Minute
+	// hookReportTime is how long the others are told that it has run, for their events.
+	hookReportTime = time.Minute
 )
 
-func (p *Hook) news() chan struct{} {
+func (p *Hook) changes() chan struct{} {
 	p.once.Do(func() { p.changed = make(chan struct{}, 1) })
 	return p.changed
 }
@@ -70,7 +70,7 @@ func (p *Hook) Notify(node string, r *state.PrimaryRecord, leads bool, started t
 	defer p.mu.Unlock()
 	if !p.want.same(want) {
 		select {
-		case p.news() <- struct{}{}:
+		case p.changes() <- struct{}{}:
 		default:
 		}
 	}
@@ -81,32 +81,32 @@ func (p *Hook) Notify(node string, r *state.PrimaryRecord, leads bool, started t
 func (p *Hook) Conditions() []state.Condition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ran.ID == "" || p.ran.ID == state.OnRoleRan && time.Since(p.ran.At.Time) > toldFor {
+	if p.lastResult.ID == "" || p.lastResult.ID == state.OnRoleRan && time.Since(p.lastResult.At.Time) > hookReportTime {
 		return nil
 	}
-	return []state.Condition{p.ran}
+	return []state.Condition{p.lastResult}
 }
 
 // Run tells each change until ctx ends, one after the other.
 func (p *Hook) Run(ctx context.Context) error {
 	var again <-chan time.Time
-	for pause := firstRetry; ; {
+	for pause := hookMinBackoff; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-p.news():
-			pause = firstRetry
+		case <-p.changes():
+			pause = hookMinBackoff
 		case <-again:
-			pause = min(2*pause, lastRetry)
+			pause = min(2*pause, hookMaxBackoff)
 		}
-		if again = nil; !p.tell(ctx) {
+		if again = nil; !p.runIfChanged(ctx) {
 			again = time.After(pause)
 		}
 	}
 }
 
-// tell runs the program where there is news, and says whether nothing is left to tell.
-func (p *Hook) tell(ctx context.Context) bool {
+// runIfChanged runs the program where there is news, and says whether nothing is left to tell.
+func (p *Hook) runIfChanged(ctx context.Context) bool {
 	p.mu.Lock()
 	want := p.want
 	p.mu.Unlock()
@@ -130,10 +130,10 @@ func (p *Hook) tell(ctx context.Context) bool {
 		p.Logger.Info("node.on_role hook ran", "role", want.Role)
 	}
 	p.mu.Lock()
-	if err != nil && p.ran.ID == ran.ID && again { // no news for the events
-		ran.At = p.ran.At
+	if err != nil && p.lastResult.ID == ran.ID && again { // no news for the events
+		ran.At = p.lastResult.At
 	}
-	p.ran = ran
+	p.lastResult = ran
 	p.mu.Unlock()
 	p.TriggerProbe()
 	return want.Done

@@ -207,7 +207,7 @@ func TestStoppedEventsAreReported(t *testing.T) {
 			t.Fatal("nothing is reported")
 		}
 		w.with(func() { w.named(primary).scheduler = true })
-		time.Sleep(2 * dutiesPace)
+		time.Sleep(2 * settingsInterval)
 		if reported() {
 			t.Error("it is still reported after the fix")
 		}

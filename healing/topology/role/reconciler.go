@@ -171,24 +171,24 @@ func StateFromLastSeen(last state.Observation, role state.Role) PersistentState 
 
 // Reconciler is this node's watchdog.Party.
 type Reconciler struct {
-	o     Options
-	seen  chan state.Observation // has room for one
-	turn  chan struct{}          // has room for one: who changes the server, the record or the note
-	note  PersistentState
-	acted time.Time                       // a look from before says nothing any more
-	told  atomic.Pointer[PersistentState] // for who has no turn
-	holds atomic.Bool
-	waits atomic.Pointer[state.Condition]
+	opts          Options
+	observations  chan state.Observation // has room for one
+	actionLock    chan struct{}          // has room for one: who changes the server, the record or the note
+	saved         PersistentState
+	lastActionAt  time.Time                       // a look from before says nothing any more
+	savedSnapshot atomic.Pointer[PersistentState] // for who has no turn
+	busy          atomic.Bool
+	waitingFor    atomic.Pointer[state.Condition]
 
-	writable state.Observation // the last one in which the server took writes
-	checked  heldStart
-	history  primaryHistory
+	lastWritableObs state.Observation // the last one in which the server took writes
+	restartTimer    restartTimer
+	history         primaryHistory
 
-	examined leasePrecheck
-	unleased atomic.Pointer[state.Condition] // why this primary would not be failed over
-	inquiry  chan struct{}                   // has room for one: who makes a failover here
-	stays    atomic.Pointer[state.Condition] // why a dead one is not
-	noEvents atomic.Pointer[state.Condition] // this primary's event scheduler could not be started
+	precheck          leasePrecheck
+	noLeaseReason     atomic.Pointer[state.Condition] // why this primary would not be failed over
+	inquiry           chan struct{}                   // has room for one: who makes a failover here
+	failoverCondition atomic.Pointer[state.Condition] // why a dead one is not
+	schedulerFailure  atomic.Pointer[state.Condition] // this primary's event scheduler could not be started
 }
 
 // New makes a Keeper that does nothing by itself until it runs.
@@ -196,34 +196,36 @@ func New(o Options) *Reconciler {
 	if o.Failpoint == nil {
 		o.Failpoint = func(string) {}
 	}
-	k := &Reconciler{o: o, note: o.InitialState, seen: make(chan state.Observation, 1), turn: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
-	k.told.Store(&o.InitialState)
+	k := &Reconciler{opts: o, saved: o.InitialState, observations: make(chan state.Observation, 1), actionLock: make(chan struct{}, 1), inquiry: make(chan struct{}, 1)}
+	k.savedSnapshot.Store(&o.InitialState)
 	return k
 }
 
 // WritableRestoredFor is that of its Note.
-func (k *Reconciler) WritableRestoredFor() time.Time { return k.told.Load().WritableRestoredFor.Time }
+func (k *Reconciler) WritableRestoredFor() time.Time {
+	return k.savedSnapshot.Load().WritableRestoredFor.Time
+}
 
 // Notify takes a look of the loop's, and does not wait. None is given during a rebuild.
 func (k *Reconciler) Notify(obs state.Observation) {
 	select {
-	case k.seen <- obs:
+	case k.observations <- obs:
 	default:
 	}
 }
 
 // Busy says that the server is being changed, so that a look at it says nothing.
-func (k *Reconciler) Busy() bool { return k.holds.Load() }
+func (k *Reconciler) Busy() bool { return k.busy.Load() }
 
-// hold begins that; its end may be called twice.
-func (k *Reconciler) hold() (end func()) {
-	k.holds.Store(true)
-	return sync.OnceFunc(func() { k.holds.Store(false); k.waits.Store(nil); k.o.TriggerProbe() })
+// markBusy begins that; its end may be called twice.
+func (k *Reconciler) markBusy() (end func()) {
+	k.busy.Store(true)
+	return sync.OnceFunc(func() { k.busy.Store(false); k.waitingFor.Store(nil); k.opts.TriggerProbe() })
 }
 
 // Conditions are what this node waits for.
 func (k *Reconciler) Conditions() (out []state.Condition) {
-	for _, c := range []*state.Condition{k.waits.Load(), k.unleased.Load(), k.stays.Load(), k.noEvents.Load()} {
+	for _, c := range []*state.Condition{k.waitingFor.Load(), k.noLeaseReason.Load(), k.failoverCondition.Load(), k.schedulerFailure.Load()} {
 		if c != nil {
 			out = append(out, *c)
 		}
@@ -232,39 +234,39 @@ func (k *Reconciler) Conditions() (out []state.Condition) {
 }
 
 const (
-	// confirmLimit bounds a question to the group, and partLimit all that is due at one look.
-	confirmLimit = 5 * time.Second
-	partLimit    = time.Minute
-	// What has failed is tried again at the next look, and from the third time on after failedPause; sooner
+	// quorumTimeout bounds a question to the group, and reconcileTimeout all that is due at one look.
+	quorumTimeout    = 5 * time.Second
+	reconcileTimeout = time.Minute
+	// What has failed is tried again at the next look, and from the third time on after failureBackoff; sooner
 	// where a failover may be waiting for it.
-	failedPause = 10 * time.Second
+	failureBackoff = 10 * time.Second
 )
 
 // Run does what is due, until ctx ends.
 func (k *Reconciler) Run(ctx context.Context) error {
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	watching.Go(func() { k.watch(ctx) })
+	watching.Go(func() { k.monitorPrimary(ctx) })
 	for said, failures := "", 0; ; {
 		var obs state.Observation
 		select {
 		case <-ctx.Done():
 			return nil
-		case obs = <-k.seen:
+		case obs = <-k.observations:
 		}
-		err := k.inTurn(ctx, func(ctx context.Context) error { return k.after(ctx, obs) })
+		err := k.withActionLock(ctx, func(ctx context.Context) error { return k.handleObservation(ctx, obs) })
 		switch {
 		case err == nil:
 			said, failures = "", 0
 			continue
 		case ctx.Err() == nil && quote.News(&said, err.Error()):
-			k.o.Logger.Warn("the role change is not complete yet", "error", err)
+			k.opts.Logger.Warn("the role change is not complete yet", "error", err)
 		}
 		_, held := errors.AsType[keepReadOnlyError](err)
-		if held || errors.Is(err, model.ErrNoQuorum) || errors.Is(err, errRival) { // for which writers wait
+		if held || errors.Is(err, model.ErrNoQuorum) || errors.Is(err, errSplitBrain) { // for which writers wait
 			continue
 		}
-		pause := failedPause
+		pause := failureBackoff
 		if k.record().CurrentLease() != nil {
 			pause = time.Second
 		}
@@ -274,56 +276,56 @@ func (k *Reconciler) Run(ctx context.Context) error {
 	}
 }
 
-// inTurn does something once nothing else is being done.
-func (k *Reconciler) inTurn(ctx context.Context, do func(context.Context) error) error {
+// withActionLock does something once nothing else is being done.
+func (k *Reconciler) withActionLock(ctx context.Context, do func(context.Context) error) error {
 	select {
-	case k.turn <- struct{}{}:
-		defer func() { <-k.turn }()
+	case k.actionLock <- struct{}{}:
+		defer func() { <-k.actionLock }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	return do(ctx)
 }
 
-// after goes on with a look of the loop's, which tells whether asking the group pays.
-func (k *Reconciler) after(ctx context.Context, obs state.Observation) error {
-	if obs.At.Before(k.acted) {
+// handleObservation goes on with a look of the loop's, which tells whether asking the group pays.
+func (k *Reconciler) handleObservation(ctx context.Context, obs state.Observation) error {
+	if obs.At.Before(k.lastActionAt) {
 		return nil
 	}
 	if obs.Writable() {
-		k.writable = obs
+		k.lastWritableObs = obs
 	}
-	k.remember(k.record(), &obs)
+	k.updateSavedState(k.record(), &obs)
 	k.noteDivergence(ctx, &obs)
-	unleased := k.keepLease(ctx, &obs)
+	unleased := k.reconcileLease(ctx, &obs)
 	record := k.record()
-	if t := k.due(record, &obs); t == nothing {
-		k.waits.Store(nil)
+	if t := k.nextTask(record, &obs); t == taskNone {
+		k.waitingFor.Store(nil)
 		return unleased
-	} else if k.waits.Load() == nil {
-		k.wait(t, record, false, nil)
+	} else if k.waitingFor.Load() == nil {
+		k.reportWaiting(t, record, false, nil)
 	}
-	_, err := k.move(ctx, false)
+	_, err := k.reconcile(ctx, false)
 	return err
 }
 
-func (k *Reconciler) record() *state.PrimaryRecord { return k.o.Consensus.Primary() }
+func (k *Reconciler) record() *state.PrimaryRecord { return k.opts.Consensus.Primary() }
 
-func (k *Reconciler) keep(n PersistentState) {
-	if n != k.note {
-		k.note = n
-		k.told.Store(&n)
-		k.o.SaveState(n)
+func (k *Reconciler) save(n PersistentState) {
+	if n != k.saved {
+		k.saved = n
+		k.savedSnapshot.Store(&n)
+		k.opts.SaveState(n)
 	}
 }
 
-// remember notes what a look shows.
-func (k *Reconciler) remember(r *state.PrimaryRecord, obs *state.Observation) {
-	n := k.note
+// updateSavedState notes what a look shows.
+func (k *Reconciler) updateSavedState(r *state.PrimaryRecord, obs *state.Observation) {
+	n := k.saved
 	switch {
 	case !obs.Reachable, r.ChangeInProgress():
 		return
-	case r != nil && r.Node != k.o.Node, r == nil && len(obs.Sources) > 0:
+	case r != nil && r.Node != k.opts.Node, r == nil && len(obs.Sources) > 0:
 		n.WasWritable, n.HadSource, n.ManualReadOnly, n.ReleasedLease = false, false, false, nil
 	case obs.Writable():
 		if (!n.WasWritable || n.ReleasedLease != nil) && r != nil {
@@ -331,32 +333,32 @@ func (k *Reconciler) remember(r *state.PrimaryRecord, obs *state.Observation) {
 		}
 		n.ReleasedLease = nil
 		n.WasWritable, n.HadSource, n.Async, n.ManualReadOnly = true, len(obs.Sources) > 0, !obs.SemiSync.On, false
-	case k.shut(obs):
+	case k.manuallyReadOnly(obs):
 		n.WasWritable, n.ManualReadOnly = false, true
 	}
 	if obs.MadeReadOnly {
 		n.WritableRestoredFor = state.Stamp{}
 	}
-	n.Promoting = n.Promoting && obs.Writable() && r != nil && r.Node != k.o.Node
+	n.Promoting = n.Promoting && obs.Writable() && r != nil && r.Node != k.opts.Node
 	n.ReceiverStopped = n.ReceiverStopped && obs.Source() != nil
 	if src := obs.Source(); r.Stage() != "" && src != nil && src.UUID != "" && src.UUID != r.RoleChange.FromServer {
 		n.RepointedEpoch = r.RoleChange.StartEpoch
 	}
-	k.keep(n)
+	k.save(n)
 }
 
-// shut says that somebody has closed the server on purpose.
-func (k *Reconciler) shut(obs *state.Observation) bool {
-	leased := k.o.LeaseHolder.ActiveLease() != nil || k.note.ReleasedLease != nil
-	return obs.MadeReadOnly && !(leased && k.o.LeaseHolder.Fenced())
+// manuallyReadOnly says that somebody has closed the server on purpose.
+func (k *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
+	leased := k.opts.LeaseHolder.ActiveLease() != nil || k.saved.ReleasedLease != nil
+	return obs.MadeReadOnly && !(leased && k.opts.LeaseHolder.Fenced())
 }
 
 func (k *Reconciler) startAsConfigured() {
-	if k.o.LeaseHolder.ActiveLease() != nil {
+	if k.opts.LeaseHolder.ActiveLease() != nil {
 		return
 	}
-	if err := k.o.ServiceManager.DisableReadOnlyStart(); err != nil {
-		k.o.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
+	if err := k.opts.ServiceManager.DisableReadOnlyStart(); err != nil {
+		k.opts.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }
 
@@ -364,60 +366,60 @@ func (k *Reconciler) startAsConfigured() {
 type task int
 
 const (
-	nothing       task = iota
-	giveUp             // a switch that nobody makes any more
-	takeOver           // as a switch has left it to this node
-	reopen             // a primary that was started closed
-	withdraw           // one that was opened in a switch, though an operator has named another
-	follow             // the primary that a switch has made
-	acknowledge        // as before mysqld was started
-	yield              // a primary that is being failed over, or was replaced under its lease
-	stopReceiving      // from a primary that is being failed over
-	retire             // the events of one that was
+	taskNone            task = iota
+	taskAbort                // a switch that nobody makes any more
+	taskPromote              // as a switch has left it to this node
+	taskRestoreWritable      // a primary that was started closed
+	taskUndoPromotion        // one that was opened in a switch, though an operator has named another
+	taskRepoint              // the primary that a switch has made
+	taskRestoreSemiSync      // as before mysqld was started
+	taskFence                // a primary that is being failed over, or was replaced under its lease
+	taskStopReceiver         // from a primary that is being failed over
+	taskDisableEvents        // the events of one that was
 )
 
-// due is what the record asks of a server that was seen so.
-func (k *Reconciler) due(r *state.PrimaryRecord, obs *state.Observation) task {
-	named, ending := r != nil && r.Node == k.o.Node, r.Stage() == state.StageLeaseExpiring
-	startedClosed := !obs.Writable() && !k.shut(obs) && !k.note.ManualReadOnly && (len(obs.Sources) == 0 || k.note.HadSource)
+// nextTask is what the record asks of a server that was seen so.
+func (k *Reconciler) nextTask(r *state.PrimaryRecord, obs *state.Observation) task {
+	named, ending := r != nil && r.Node == k.opts.Node, r.Stage() == state.StageLeaseExpiring
+	startedClosed := !obs.Writable() && !k.manuallyReadOnly(obs) && !k.saved.ManualReadOnly && (len(obs.Sources) == 0 || k.saved.HadSource)
 	switch {
 	case named && (r.Stage() == state.StageDemoting || ending && obs.Reachable && r.Server == obs.ServerUUID):
-		return giveUp
-	case r != nil && (ending || !named) && k.o.LeaseHolder.ActiveLease() != nil && k.o.LeaseHolder.MayBeWritable():
-		return yield
-	case !obs.Reachable, k.o.OutOfService():
-		return nothing
-	case ending && !named && receivesFrom(r.Server, obs) && !(k.note.ReceiverStopped && mustKeepReceiving(obs)):
-		return stopReceiving
+		return taskAbort
+	case r != nil && (ending || !named) && k.opts.LeaseHolder.ActiveLease() != nil && k.opts.LeaseHolder.MayBeWritable():
+		return taskFence
+	case !obs.Reachable, k.opts.OutOfService():
+		return taskNone
+	case ending && !named && receivesFrom(r.Server, obs) && !(k.saved.ReceiverStopped && mustKeepReceiving(obs)):
+		return taskStopReceiver
 	case ending:
-		return nothing
+		return taskNone
 	case named && r.Stage() == state.StagePromoting:
-		return takeOver
-	case r != nil && !named && k.note.Promoting && obs.Writable():
-		return withdraw
-	case named && startedClosed && r.Server == obs.ServerUUID && (r.PromotedByResilver() || r.Lease != nil || k.note.ReleasedLease != nil || k.o.AutoSetWritable()),
-		r == nil && startedClosed && k.note.WasWritable && k.o.AutoSetWritable():
-		return reopen
+		return taskPromote
+	case r != nil && !named && k.saved.Promoting && obs.Writable():
+		return taskUndoPromotion
+	case named && startedClosed && r.Server == obs.ServerUUID && (r.PromotedByResilver() || r.Lease != nil || k.saved.ReleasedLease != nil || k.opts.AutoSetWritable()),
+		r == nil && startedClosed && k.saved.WasWritable && k.opts.AutoSetWritable():
+		return taskRestoreWritable
 	case named, r == nil, r.Stage() == state.StageDemoting:
-		return nothing
-	case k.note.ReceiverStopped:
-		return follow
+		return taskNone
+	case k.saved.ReceiverStopped:
+		return taskRepoint
 	case !r.PromotedByResilver(), obs.Writable():
-		return nothing
-	case r.LastFailover() != nil && r.RoleChange.From == k.o.Node && k.note.EventsDisabledEpoch != r.RoleChange.StartEpoch:
-		return retire
-	case len(obs.Sources) == 0 && !obs.MadeReadOnly && k.o.ServiceManager.MayHaveLostRows(obs.StartedAt): // the loop finds out whether it has crashed
-		return nothing
-	case r.RoleChange.AbortReason == "" && k.note.RepointedEpoch != r.RoleChange.StartEpoch && leftBehind(r.RoleChange, obs):
-		return follow
-	case slices.Contains(r.RoleChange.SemiSyncReplicas, k.o.Node) && obs.Source() != nil && !state.SameStart(k.note.SemiSyncConfiguredFor.Time, obs.StartedAt):
-		return acknowledge
+		return taskNone
+	case r.LastFailover() != nil && r.RoleChange.From == k.opts.Node && k.saved.EventsDisabledEpoch != r.RoleChange.StartEpoch:
+		return taskDisableEvents
+	case len(obs.Sources) == 0 && !obs.MadeReadOnly && k.opts.ServiceManager.MayHaveLostRows(obs.StartedAt): // the loop finds out whether it has crashed
+		return taskNone
+	case r.RoleChange.AbortReason == "" && k.saved.RepointedEpoch != r.RoleChange.StartEpoch && needsRepoint(r.RoleChange, obs):
+		return taskRepoint
+	case slices.Contains(r.RoleChange.SemiSyncReplicas, k.opts.Node) && obs.Source() != nil && !state.SameStart(k.saved.SemiSyncConfiguredFor.Time, obs.StartedAt):
+		return taskRestoreSemiSync
 	}
-	return nothing
+	return taskNone
 }
 
-// wait tells what keeps a task from being done.
-func (k *Reconciler) wait(t task, r *state.PrimaryRecord, open bool, err error) {
+// reportWaiting tells what keeps a task from being done.
+func (k *Reconciler) reportWaiting(t task, r *state.PrimaryRecord, open bool, err error) {
 	var c state.Condition
 	rival, kept := errors.AsType[splitBrainError](err)
 	hold, held := errors.AsType[keepReadOnlyError](err)
@@ -426,31 +428,31 @@ func (k *Reconciler) wait(t task, r *state.PrimaryRecord, open bool, err error) 
 		c, err = hold.Condition, nil
 	case kept:
 		c, err = state.Condition{ID: state.KeptReadOnly, Node: string(rival)}, nil
-	case t == reopen && k.o.LeaseHolder.Fenced():
+	case t == taskRestoreWritable && k.opts.LeaseHolder.Fenced():
 		c.ID = state.Fenced
-	case t == reopen:
+	case t == taskRestoreWritable:
 		c.ID = state.AwaitingQuorum
-	case t == stopReceiving:
+	case t == taskStopReceiver:
 		c = r.RoleChange.Condition()
-	case t == giveUp, t == takeOver:
+	case t == taskAbort, t == taskPromote:
 		if c = r.RoleChange.Condition(); open && err != nil && !errors.Is(err, model.ErrNoQuorum) {
-			c.Object = k.o.Node
+			c.Object = k.opts.Node
 		}
 	default: // the loop names a replica that is left behind
-		k.waits.Store(nil)
+		k.waitingFor.Store(nil)
 		return
 	}
 	if err != nil {
 		c.Quoted = state.OneLine(err.Error())
 	}
-	k.waits.Store(&c)
+	k.waitingFor.Store(&c)
 }
 
 // Reconcile implements watchdog.Party.
 func (k *Reconciler) Reconcile(ctx context.Context) (opened time.Duration, err error) {
 	asked := time.Now()
-	err = k.inTurn(ctx, func(ctx context.Context) error {
-		at, err := k.move(context.WithoutCancel(ctx), true)
+	err = k.withActionLock(ctx, func(ctx context.Context) error {
+		at, err := k.reconcile(context.WithoutCancel(ctx), true)
 		if !at.IsZero() {
 			opened = max(1, at.Sub(asked))
 		}
@@ -459,117 +461,117 @@ func (k *Reconciler) Reconcile(ctx context.Context) (opened time.Duration, err e
 	return opened, err
 }
 
-// move does what is due by a majority's word and a look of this moment, and says when that has opened
+// reconcile does what is due by a majority's word and a look of this moment, and says when that has opened
 // the server. prompted says that the old primary has just asked all nodes.
-func (k *Reconciler) move(ctx context.Context, prompted bool) (opened time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, partLimit)
+func (k *Reconciler) reconcile(ctx context.Context, prompted bool) (opened time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
 	defer cancel()
-	defer func() { k.acted = time.Now() }()
-	unconfirmed := k.confirm(ctx)
-	r, obs := k.record(), k.o.Server.Observe(ctx)
-	t := k.due(r, &obs)
-	if unconfirmed == nil && (t == takeOver || t == reopen) {
-		r, unconfirmed = k.armFor(ctx, r, &obs)
+	defer func() { k.lastActionAt = time.Now() }()
+	unconfirmed := k.confirmRecord(ctx)
+	r, obs := k.record(), k.opts.Server.Observe(ctx)
+	t := k.nextTask(r, &obs)
+	if unconfirmed == nil && (t == taskPromote || t == taskRestoreWritable) {
+		r, unconfirmed = k.armBeforeWritable(ctx, r, &obs)
 	}
 	switch {
-	case t == nothing:
-	case t == yield: // for which nobody has to be asked
-		k.o.LeaseHolder.Fence(ctx, "another node is being promoted")
+	case t == taskNone:
+	case t == taskFence: // for which nobody has to be asked
+		k.opts.LeaseHolder.Fence(ctx, "another node is being promoted")
 	case unconfirmed != nil && r != nil: // without a record nobody can have taken its place
 		err = unconfirmed
-	case t == giveUp:
-		why := "it was interrupted: the sidecar of " + k.o.Node + " restarted or lost quorum"
+	case t == taskAbort:
+		why := "it was interrupted: the sidecar of " + k.opts.Node + " restarted or lost quorum"
 		if r.LastFailover() != nil {
-			why = k.o.Node + " is back"
+			why = k.opts.Node + " is back"
 		}
-		if err = k.giveUp(ctx, r, why); err == nil {
-			return k.move(ctx, prompted)
+		if err = k.abortRoleChange(ctx, r, why); err == nil {
+			return k.reconcile(ctx, prompted)
 		}
-	case t == takeOver:
-		opened, err = k.takeOver(ctx, r, &obs, prompted)
-	case t == reopen:
-		err = k.unrivalled(ctx)
+	case t == taskPromote:
+		opened, err = k.promote(ctx, r, &obs, prompted)
+	case t == taskRestoreWritable:
+		err = k.checkSplitBrain(ctx)
 		if err == nil {
 			err = k.checkRestart(ctx, r, &obs)
 		}
 		if err == nil {
-			err = k.reopen(ctx, r, &obs)
+			err = k.restoreWritable(ctx, r, &obs)
 		}
-	case t == withdraw:
-		err = k.withdraw(ctx)
-	case t == follow:
-		defer k.hold()()
-		err = k.followOrLeave(ctx, r, &obs)
-	case t == acknowledge:
-		err = k.acknowledge(ctx, &obs)
-	case t == stopReceiving:
+	case t == taskUndoPromotion:
+		err = k.undoPromotion(ctx)
+	case t == taskRepoint:
+		defer k.markBusy()()
+		err = k.repointOrRelease(ctx, r, &obs)
+	case t == taskRestoreSemiSync:
+		err = k.restoreSemiSyncReplica(ctx, &obs)
+	case t == taskStopReceiver:
 		err = k.stopReceiving(ctx, &obs)
-	case t == retire:
-		if err = k.retire(ctx, r, &obs); err == nil {
-			return k.move(ctx, prompted)
+	case t == taskDisableEvents:
+		if err = k.disableOldEvents(ctx, r, &obs); err == nil {
+			return k.reconcile(ctx, prompted)
 		}
 	}
 	if err == nil {
-		t = nothing
+		t = taskNone
 	}
-	k.wait(t, r, obs.Writable() || !opened.IsZero(), err)
+	k.reportWaiting(t, r, obs.Writable() || !opened.IsZero(), err)
 	return opened, err
 }
 
-func (k *Reconciler) confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+func (k *Reconciler) confirmRecord(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	return k.o.Consensus.ReadBarrier(ctx)
+	return k.opts.Consensus.ReadBarrier(ctx)
 }
 
-// advance has the group record the next stage of r's switch, for a node's server, which takes the lease over.
-func (k *Reconciler) advance(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.RoleChange) error {
+// proposeStage has the group record the next stage of r's switch, for a node's server, which takes the lease over.
+func (k *Reconciler) proposeStage(ctx context.Context, r *state.PrimaryRecord, node, server string, s state.RoleChange) error {
 	return k.propose(ctx, r, state.PrimaryRecord{Node: node, Server: server, RoleChange: &s, Lease: r.Lease})
 }
 
 func (k *Reconciler) propose(ctx context.Context, r *state.PrimaryRecord, next state.PrimaryRecord) error {
-	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	return k.o.Consensus.UpdatePrimary(ctx, r.Epoch, next)
+	return k.opts.Consensus.UpdatePrimary(ctx, r.Epoch, next)
 }
 
-// giveUp has the old primary stay. Where the next one was proposed, the group takes one of the two.
-func (k *Reconciler) giveUp(ctx context.Context, r *state.PrimaryRecord, why string) error {
+// abortRoleChange has the old primary stay. Where the next one was proposed, the group takes one of the two.
+func (k *Reconciler) abortRoleChange(ctx context.Context, r *state.PrimaryRecord, why string) error {
 	s := *r.RoleChange
 	s.Stage, s.AbortReason = state.StagePromoting, state.OneLine(why)
-	if err := k.advance(ctx, r, r.Node, r.Server, s); !errors.Is(err, model.ErrStateChanged) || k.record().Epoch == r.Epoch {
+	if err := k.proposeStage(ctx, r, r.Node, r.Server, s); !errors.Is(err, model.ErrStateChanged) || k.record().Epoch == r.Epoch {
 		return err
 	}
 	return nil
 }
 
-// acknowledge gives a replica the side of semi-sync back that a switch has given it, whatever its
+// restoreSemiSyncReplica gives a replica the side of semi-sync back that a switch has given it, whatever its
 // option file says.
-func (k *Reconciler) acknowledge(ctx context.Context, obs *state.Observation) error {
-	anew, err := k.o.Server.EnableSemiSyncReplica(ctx)
+func (k *Reconciler) restoreSemiSyncReplica(ctx context.Context, obs *state.Observation) error {
+	anew, err := k.opts.Server.EnableSemiSyncReplica(ctx)
 	if err == nil && anew && obs.Source().Receiver.Running != state.ThreadStopped {
-		defer k.hold()()
-		err = k.o.Server.Reconnect(ctx)
+		defer k.markBusy()()
+		err = k.opts.Server.Reconnect(ctx)
 	}
-	if n := k.note; err == nil {
+	if n := k.saved; err == nil {
 		n.SemiSyncConfiguredFor = state.StampOf(obs.StartedAt)
-		k.keep(n)
+		k.save(n)
 	}
 	return err
 }
 
 // peerResult is a node's.
 type peerResult[T any] struct {
-	is  T
-	err error
+	value T
+	err   error
 }
 
-// each asks nodes side by side.
-func each[T any](nodes []string, ask func(node string) (T, error)) map[string]peerResult[T] {
+// askAll asks nodes side by side.
+func askAll[T any](nodes []string, ask func(node string) (T, error)) map[string]peerResult[T] {
 	answers := make([]peerResult[T], len(nodes))
 	var all sync.WaitGroup
 	for i, node := range nodes {
-		all.Go(func() { answers[i].is, answers[i].err = ask(node) })
+		all.Go(func() { answers[i].value, answers[i].err = ask(node) })
 	}
 	all.Wait()
 	out := map[string]peerResult[T]{}

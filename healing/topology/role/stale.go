@@ -58,24 +58,24 @@ func (h *primaryHistory) earlier(server string) string {
 
 // findStale notes which old transactions even the most advanced replica lacks.
 func (q *failoverPlan) findStale(c *gtidCalculator, complete *promotion.Candidate) {
-	for _, t := range q.said {
-		q.stale = c.Union(q.stale, complete.Missing(c, q.withoutCovered(c, t.EarlierExecuted), complete.Expected))
+	for _, t := range q.replicas {
+		q.staleGTIDs = c.Union(q.staleGTIDs, complete.Missing(c, q.withoutCovered(c, t.EarlierExecuted), complete.Expected))
 	}
 }
 
-// current refuses a replica that is known to lack more than the primary's last moments.
-func (q *failoverPlan) current() (seen, why, cure string) {
-	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on any replica to promote " + q.next + " and accept the data loss"
+// checkUpToDate refuses a replica that is known to lack more than the primary's last moments.
+func (q *failoverPlan) checkUpToDate() (seen, why, cure string) {
+	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on any replica to promote " + q.candidate + " and accept the data loss"
 	switch {
-	case q.stale != "":
-		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + q.next + " lacks " + q.missingText(q.stale), cure
-	case q.awaited() && q.nextUnverified():
-		return "unverified", q.next + " crashed recently and may lack acknowledged rows, and no other replica is eligible", cure
+	case q.staleGTIDs != "":
+		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + q.candidate + " lacks " + q.missingText(q.staleGTIDs), cure
+	case q.semiSyncWasActive() && q.candidateUnverified():
+		return "unverified", q.candidate + " crashed recently and may lack acknowledged rows, and no other replica is eligible", cure
 	}
 	return "yes", "", ""
 }
 
-func (q *failoverPlan) nextUnverified() bool {
-	next := q.ranking.ByName(q.next)
+func (q *failoverPlan) candidateUnverified() bool {
+	next := q.ranking.ByName(q.candidate)
 	return next != nil && next.Unverified()
 }

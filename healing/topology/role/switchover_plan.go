@@ -20,9 +20,9 @@ var clusterChecks = []struct {
 	id, want string
 	judge    func(f *switchoverFacts) (seen, why, cure string)
 }{
-	{"lease", "free", (*switchoverFacts).lease},
-	{"primary", "writable, with no source", (*switchoverFacts).primary},
-	{"starts-closed", "read-only after its next start", (*switchoverFacts).startsClosed},
+	{"lease", "free", (*switchoverFacts).checkClusterIdle},
+	{"primary", "writable, with no source", (*switchoverFacts).checkPrimary},
+	{"starts-closed", "read-only after its next start", (*switchoverFacts).checkStartsReadOnly},
 }
 
 // OverridableGuards are the ids of the guards that an operator may let fail.
@@ -30,21 +30,21 @@ func OverridableGuards() []string { return append(promotion.OverridableGuards(),
 
 // switchoverFacts are what the guards go by.
 type switchoverFacts struct {
-	self, next string
-	nodes      []string // all, in order
-	standings  map[string]peerResult[model.SwitchoverStatus]
-	primaryNow state.Observation // taken after all others, so it has everything that they have received
-	group      model.LeaseState
-	closes     peerResult[bool] // this server will start closed
+	self, candidate string
+	nodes           []string // all, in order
+	statuses        map[string]peerResult[model.SwitchoverStatus]
+	primaryNow      state.Observation // taken after all others, so it has everything that they have received
+	consensus       model.LeaseState
+	startsReadOnly  peerResult[bool] // this server will start closed
 }
 
-// standingLimit bounds the questions to a node, among which is a login at the next primary.
-const standingLimit = 10 * time.Second
+// switchoverStatusTimeout bounds the questions to a node, among which is a login at the next primary.
+const switchoverStatusTimeout = 10 * time.Second
 
-// plan chooses the next primary, and judges the switchover to it. Whether the others can log in at a
+// planSwitchover chooses the next primary, and judges the switchover to it. Whether the others can log in at a
 // candidate is tried only for the one that is first in the ranking, which may then change.
-func (k *Reconciler) plan(ctx context.Context, r *state.PrimaryRecord, o model.SwitchoverRequest) (*switchoverFacts, model.SwitchoverResult, error) {
-	v := k.o.View()
+func (k *Reconciler) planSwitchover(ctx context.Context, r *state.PrimaryRecord, o model.SwitchoverRequest) (*switchoverFacts, model.SwitchoverResult, error) {
+	v := k.opts.View()
 	replicas := v.NamesWhere(func(name string, _ state.NodeView) bool { return name != v.Self })
 	if len(replicas) == 0 {
 		none := model.Guard{ID: promotion.GuardCandidate, Want: "a replica", Verdict: model.Fail, Reason: "there is no other node", Hint: "add a replica: docs/install.md"}
@@ -56,9 +56,9 @@ func (k *Reconciler) plan(ctx context.Context, r *state.PrimaryRecord, o model.S
 	refusedLogins := map[string]map[string]string{} // by follower, then by candidate
 	tried := map[string]bool{}
 	for next := cmp.Or(o.To, replicas[0]); ; {
-		f = k.gather(ctx, v, next)
-		c := &gtidCalculator{gtidArithmetic: k.o.Server, ctx: ctx}
-		if ranking = promotion.Rank(f.cluster(k.o.MaxLag(), o, refusedLogins), c); c.err != nil {
+		f = k.gatherFacts(ctx, v, next)
+		c := &gtidCalculator{gtidArithmetic: k.opts.Server, ctx: ctx}
+		if ranking = promotion.Rank(f.cluster(k.opts.MaxLag(), o, refusedLogins), c); c.err != nil {
 			return nil, model.SwitchoverResult{From: r.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", c.err)
 		}
 
@@ -69,12 +69,12 @@ func (k *Reconciler) plan(ctx context.Context, r *state.PrimaryRecord, o model.S
 		tried[next], next = true, ranking[0].Name
 	}
 
-	f.closes.is, f.closes.err = k.o.ServiceManager.CanStartReadOnly(ctx, f.primaryNow)
-	chosen := ranking.ByName(f.next)
+	f.startsReadOnly.value, f.startsReadOnly.err = k.opts.ServiceManager.CanStartReadOnly(ctx, f.primaryNow)
+	chosen := ranking.ByName(f.candidate)
 	if chosen == nil { // the order names this node
 		return nil, model.SwitchoverResult{From: r.Node}, model.ErrStateChanged
 	}
-	out := model.SwitchoverResult{From: r.Node, To: f.next, Guards: append(f.judgeCluster(), chosen.Guards...)}
+	out := model.SwitchoverResult{From: r.Node, To: f.candidate, Guards: append(f.clusterGuards(), chosen.Guards...)}
 	if o.To == "" {
 		out.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
@@ -84,18 +84,18 @@ func (k *Reconciler) plan(ctx context.Context, r *state.PrimaryRecord, o model.S
 	return f, out, nil
 }
 
-func (k *Reconciler) gather(ctx context.Context, v state.View, next string) *switchoverFacts {
-	f := &switchoverFacts{self: k.o.Node, next: next, nodes: v.Names(), group: k.o.Consensus.State()}
-	f.standings = each(f.nodes, func(node string) (model.SwitchoverStatus, error) {
-		ctx, cancel := context.WithTimeout(ctx, standingLimit)
+func (k *Reconciler) gatherFacts(ctx context.Context, v state.View, next string) *switchoverFacts {
+	f := &switchoverFacts{self: k.opts.Node, candidate: next, nodes: v.Names(), consensus: k.opts.Consensus.State()}
+	f.statuses = askAll(f.nodes, func(node string) (model.SwitchoverStatus, error) {
+		ctx, cancel := context.WithTimeout(ctx, switchoverStatusTimeout)
 		defer cancel()
-		return k.party(node).SwitchoverStatus(ctx, next)
+		return k.peer(node).SwitchoverStatus(ctx, next)
 	})
-	f.primaryNow = k.o.Server.Observe(ctx)
+	f.primaryNow = k.opts.Server.Observe(ctx)
 	return f
 }
 
-func (f *switchoverFacts) judgeCluster() (guards []model.Guard) {
+func (f *switchoverFacts) clusterGuards() (guards []model.Guard) {
 	for _, c := range clusterChecks {
 		g := model.Guard{ID: c.id, Want: c.want, Verdict: model.Pass}
 		if g.Value, g.Reason, g.Hint = c.judge(f); g.Reason != "" {
@@ -106,26 +106,28 @@ func (f *switchoverFacts) judgeCluster() (guards []model.Guard) {
 	return guards
 }
 
-func (f *switchoverFacts) own() *model.SwitchoverStatus { return new(f.standings[f.self].is) }
+func (f *switchoverFacts) primaryStatus() *model.SwitchoverStatus {
+	return new(f.statuses[f.self].value)
+}
 
-// which names the nodes that have answered so.
-func (f *switchoverFacts) which(is func(node string, s *model.SwitchoverStatus) bool) []string {
+// nodesWhere names the nodes that have answered so.
+func (f *switchoverFacts) nodesWhere(is func(node string, s *model.SwitchoverStatus) bool) []string {
 	return slices.DeleteFunc(slices.Clone(f.nodes), func(node string) bool {
-		a := f.standings[node]
-		return a.err != nil || !is(node, &a.is)
+		a := f.statuses[node]
+		return a.err != nil || !is(node, &a.value)
 	})
 }
 
-func (f *switchoverFacts) answering() []string {
-	return f.which(func(string, *model.SwitchoverStatus) bool { return true })
+func (f *switchoverFacts) reachableNodes() []string {
+	return f.nodesWhere(func(string, *model.SwitchoverStatus) bool { return true })
 }
 
-func (f *switchoverFacts) following() []string {
-	return f.which(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.next })
+func (f *switchoverFacts) nodesToRepoint() []string {
+	return f.nodesWhere(func(node string, s *model.SwitchoverStatus) bool { return s.WillRepoint && node != f.candidate })
 }
 
-func (f *switchoverFacts) lease() (seen, why, cure string) {
-	switch g := f.group; {
+func (f *switchoverFacts) checkClusterIdle() (seen, why, cure string) {
+	switch g := f.consensus; {
 	case len(g.AwaitingUpgrade) > 0:
 		return "mixed releases", state.UpgradePendingMessage(g.AwaitingUpgrade), "upgrade the sidecars"
 	case len(g.Downgraded) > 0:
@@ -138,11 +140,11 @@ func (f *switchoverFacts) lease() (seen, why, cure string) {
 	return "free", "", ""
 }
 
-func (f *switchoverFacts) primary() (seen, why, cure string) {
-	switch obs, err := f.own().Observation, f.standings[f.self].err; {
+func (f *switchoverFacts) checkPrimary() (seen, why, cure string) {
+	switch obs, err := f.primaryStatus().Observation, f.statuses[f.self].err; {
 	case err != nil:
 		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, promote a replica (docs/failover.md)"
-	case obs.ServerUUID != f.group.Primary.Server:
+	case obs.ServerUUID != f.consensus.Primary.Server:
 		return "another server", f.self + " is not the server that was recorded as the primary", "run `resilver accept --role-only " + quote.Shell(f.self) + "`"
 	case !obs.Writable():
 		return "read-only", f.self + " is read-only", "run `resilver open` on " + f.self
@@ -154,28 +156,28 @@ func (f *switchoverFacts) primary() (seen, why, cure string) {
 	return f.self, "", ""
 }
 
-const startClosed = "add `read_only=ON` (MySQL: `super_read_only=ON`) to the primary's option file, and remove any `read_only` set with `SET PERSIST`"
+const startReadOnlyHint = "add `read_only=ON` (MySQL: `super_read_only=ON`) to the primary's option file, and remove any `read_only` set with `SET PERSIST`"
 
-func (f *switchoverFacts) startsClosed() (seen, why, cure string) {
+func (f *switchoverFacts) checkStartsReadOnly() (seen, why, cure string) {
 	switch {
-	case f.closes.err != nil:
-		return "unknown", "cannot determine whether " + f.self + " starts read-only: " + f.closes.err.Error(), "run `resilver doctor` on " + f.self
-	case !f.closes.is:
-		return "open", "after its next start " + f.self + " would be writable, which risks split brain", startClosed
+	case f.startsReadOnly.err != nil:
+		return "unknown", "cannot determine whether " + f.self + " starts read-only: " + f.startsReadOnly.err.Error(), "run `resilver doctor` on " + f.self
+	case !f.startsReadOnly.value:
+		return "open", "after its next start " + f.self + " would be writable, which risks split brain", startReadOnlyHint
 	}
 	return "closed", "", ""
 }
 
-// switchOf is the record of the switch as it begins.
-func (f *switchoverFacts) switchOf(r *state.PrimaryRecord, by string) state.RoleChange {
-	own := f.own().PrimarySettings
-	s := state.RoleChange{StartEpoch: r.Epoch, Stage: state.StageDemoting, From: r.Node, FromServer: r.Server, To: f.next, By: by, FromWasPromoted: r.PromotedByResilver(), Events: own.Events, SemiSync: own.SemiSync}
+// roleChange is the record of the switch as it begins.
+func (f *switchoverFacts) roleChange(r *state.PrimaryRecord, by string) state.RoleChange {
+	own := f.primaryStatus().PrimarySettings
+	s := state.RoleChange{StartEpoch: r.Epoch, Stage: state.StageDemoting, From: r.Node, FromServer: r.Server, To: f.candidate, By: by, FromWasPromoted: r.PromotedByResilver(), Events: own.Events, SemiSync: own.SemiSync}
 	if s.SemiSync == nil {
 		return s
 	}
-	s.SemiSyncReplicas = append(f.which(func(_ string, s *model.SwitchoverStatus) bool { return s.Observation.SemiSync.Replica }), f.self)
+	s.SemiSyncReplicas = append(f.nodesWhere(func(_ string, s *model.SwitchoverStatus) bool { return s.Observation.SemiSync.Replica }), f.self)
 	for _, node := range f.nodes {
-		if f.standings[node].err != nil && r.RoleChange != nil && slices.Contains(r.RoleChange.SemiSyncReplicas, node) {
+		if f.statuses[node].err != nil && r.RoleChange != nil && slices.Contains(r.RoleChange.SemiSyncReplicas, node) {
 			s.SemiSyncReplicas = append(s.SemiSyncReplicas, node)
 		}
 	}
@@ -185,8 +187,8 @@ func (f *switchoverFacts) switchOf(r *state.PrimaryRecord, by string) state.Role
 
 // steps say what the switch does.
 func (f *switchoverFacts) steps() []string {
-	own := f.own().PrimarySettings
-	steps := []string{"wait until " + f.next + " has caught up, then block new rebuilds"}
+	own := f.primaryStatus().PrimarySettings
+	steps := []string{"wait until " + f.candidate + " has caught up, then block new rebuilds"}
 	add := func(is bool, format string, args ...any) {
 		if is {
 			steps = append(steps, fmt.Sprintf(format, args...))
@@ -194,24 +196,24 @@ func (f *switchoverFacts) steps() []string {
 	}
 	add(len(own.Events) > 0, "disable the events on %s (%d)", f.self, len(own.Events))
 	add(true, "set %s read-only and disconnect its clients", f.self)
-	add(len(own.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, linger)
-	add(true, "wait until %s has applied everything, and record it as the primary; any earlier failure makes %s writable again", f.next, f.self)
-	add(true, "repoint %s to %s", strings.Join(f.following(), ", "), f.next)
-	add(own.SemiSync != nil, "move the semi-sync source role from %s to %s, and wait for semi-sync replicas", f.self, f.next)
-	add(true, "make %s writable and remove its source", f.next)
-	add(len(own.Events) > 0, "enable these events on %s", f.next)
+	add(len(own.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, readLockHold)
+	add(true, "wait until %s has applied everything, and record it as the primary; any earlier failure makes %s writable again", f.candidate, f.self)
+	add(true, "repoint %s to %s", strings.Join(f.nodesToRepoint(), ", "), f.candidate)
+	add(own.SemiSync != nil, "move the semi-sync source role from %s to %s, and wait for semi-sync replicas", f.self, f.candidate)
+	add(true, "make %s writable and remove its source", f.candidate)
+	add(len(own.Events) > 0, "enable these events on %s", f.candidate)
 	for _, node := range f.nodes {
-		add(f.standings[node].err != nil, "%s is unreachable and will be repointed when it returns", node)
+		add(f.statuses[node].err != nil, "%s is unreachable and will be repointed when it returns", node)
 	}
 	return steps
 }
 
 // warnings name the connected accounts that could go on writing to the old primary.
 func (f *switchoverFacts) warnings() []string {
-	own := f.own().PrimarySettings
+	own := f.primaryStatus().PrimarySettings
 	if len(own.Privileged) == 0 {
 		return nil
 	}
 	return []string{fmt.Sprintf("read_only does not stop these connected accounts: %s. If they reconnect to %s after the switchover, their writes succeed there and never reach %s. Fix: run `%s` on the primary, then reconnect these clients.",
-		strings.Join(own.Privileged, ", "), f.self, f.next, model.RevokeReadOnlyBypass(own.Grantees))}
+		strings.Join(own.Privileged, ", "), f.self, f.candidate, model.RevokeReadOnlyBypass(own.Grantees))}
 }
