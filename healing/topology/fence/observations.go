@@ -7,47 +7,61 @@ import (
 	"resilver/watchdog/state"
 )
 
-// observation is a look at which the server answered.
+// observation is a probe of the server, with its time on the holder's clock.
 type observation struct {
 	state.Observation
 	at time.Duration
 }
 
-// observationHistory are those by which the others know what a replica must have, once the primary is dead.
+// observationHistory tracks the primary's GTIDs for the voters. After the primary has failed, they tell which
+// transactions a replica must have.
 type observationHistory struct {
 	last observation
-	// settled is one whose transactions are all acknowledged: MariaDB names those that wait, too. Where
-	// some always do, settling becomes that after a while.
-	settled, settling observation
-	lastProgress      time.Duration // when a commit last got through, or none waited
+	// settled is an observation whose transactions have all been acknowledged. last may not be one, because MariaDB's
+	// GTID position includes commits that still wait for semi-sync.
+	settled observation
+	// settling replaces settled after settleTime, on a busy server where some commit is always waiting.
+	settling observation
+	// lastProgress is when a commit was last acknowledged, or none was waiting.
+	lastProgress time.Duration
 }
 
-// settleTime is longer than any commit waits whose replicas are well.
+// settleTime is longer than any commit waits for healthy replicas.
 const settleTime = 30 * time.Second
 
-func (s *observationHistory) add(now observation) {
-	waits := now.SemiSync.On && now.SemiSync.Waiting > 0
-	if !waits || s.last.Reachable && now.SemiSync.Acknowledged != s.last.SemiSync.Acknowledged {
-		s.lastProgress = now.at
+func (h *observationHistory) add(obs observation) {
+	commitsWaiting := obs.SemiSync.On && obs.SemiSync.Waiting > 0
+	if !commitsWaiting || h.last.Reachable && obs.SemiSync.Acknowledged != h.last.SemiSync.Acknowledged {
+		h.lastProgress = obs.at
 	}
-	switch s.last = now; {
-	case !waits || !s.settled.Reachable:
-		s.settled, s.settling = now, observation{}
-	case !s.settling.Reachable:
-		s.settling = now
-	case now.at-s.settling.at > settleTime:
-		s.settled, s.settling = s.settling, now
+	h.last = obs
+	switch {
+	case !commitsWaiting || !h.settled.Reachable:
+		h.settled = obs
+		h.settling = observation{}
+	case !h.settling.Reachable:
+		h.settling = obs
+	case obs.at-h.settling.at > settleTime:
+		h.settled = h.settling
+		h.settling = obs
 	}
 }
 
 // stalled reports whether commits waited at the last probe, and none was acknowledged since the one before.
-func (s *observationHistory) stalled() bool { return s.last.at > s.lastProgress }
+func (h *observationHistory) stalled() bool { return h.last.at > h.lastProgress }
 
-// report is nil before the first.
-func (s *observationHistory) report(now time.Duration) *model.LastSeen {
-	if !s.last.Reachable {
+// report returns the state to send with a renewal, or nil before the first observation.
+func (h *observationHistory) report(now time.Duration) *model.LastSeen {
+	if !h.last.Reachable {
 		return nil
 	}
-	return &model.LastSeen{Ago: now - s.last.at, Before: s.last.at - s.settled.at, Executed: s.settled.Executed, Replicated: s.settled.Replicated,
-		ServerID: s.last.ServerID, SemiSyncActive: !s.last.Writable() || s.last.SemiSync.On && !s.last.SemiSync.FellBackToAsync, AckWait: s.last.at - s.lastProgress}
+	return &model.LastSeen{
+		Ago:            now - h.last.at,
+		Before:         h.last.at - h.settled.at,
+		Executed:       h.settled.Executed,
+		Replicated:     h.settled.Replicated,
+		ServerID:       h.last.ServerID,
+		SemiSyncActive: !h.last.Writable() || h.last.SemiSync.On && !h.last.SemiSync.FellBackToAsync,
+		AckWait:        h.last.at - h.lastProgress,
+	}
 }

@@ -11,7 +11,7 @@ import (
 // Such a server is not fenced yet. Its shutdown ends the wait for semi-sync acknowledgements, and
 // clients that are still connected then receive an OK for commits that no replica has.
 type shutdownTracker struct {
-	since   time.Duration // when it was first seen; 0: it was not
+	since   time.Duration // when the shutdown was first seen; 0 if there is none
 	drained bool          // its clients were disconnected beforehand
 	urgent  bool          // it must be killed now, not only when the lease ends
 }
@@ -19,10 +19,11 @@ type shutdownTracker struct {
 // observe records a probe that found the server shutting down, and reports whether it counts as
 // fenced. If it does not by the end of the lease, it is killed. renewed is when the last successful
 // renewal was sent.
-func (s *shutdownTracker) observe(at, renewed, beat time.Duration, seen *observationHistory) (fenced bool) {
+func (s *shutdownTracker) observe(at, renewed, interval time.Duration, seen *observationHistory) (fenced bool) {
 	if s.since == 0 {
 		s.since = at
 	}
+
 	switch {
 	case s.drained:
 		return true
@@ -33,11 +34,12 @@ func (s *shutdownTracker) observe(at, renewed, beat time.Duration, seen *observa
 		// No commit was stalled, the node is not isolated, and no new commit starts.
 		return true
 	}
+
 	// Without semi-sync no commit waits, and a shutdown begins by interrupting all clients.
-	return seen.last.Reachable && !seen.last.SemiSync.On && at-s.since >= 2*beat
+	return seen.last.Reachable && !seen.last.SemiSync.On && at-s.since >= 2*interval
 }
 
-// report is what the other nodes learn with the next renewal.
+// report returns the shutdown state to send with the next renewal.
 func (s *shutdownTracker) report() model.Shutdown {
 	switch {
 	case s.drained:

@@ -16,48 +16,53 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// HolderState is what a holder tells the other one, by the clock of the machine; zero: nothing yet.
+// HolderState is what one holder shares with the other. Times count from the host's boot, and 0 means never. The
+// field order is the file format.
 type HolderState struct {
-	ExpiresAt        time.Duration // when the lease ends
-	RenewAttemptedAt time.Duration // when it last tried to renew that
-	// ObservedAt is when it was last known whether the server takes writes, and NotWritable that it did not.
-	ObservedAt  time.Duration
-	NotWritable bool
-	// WritablePending says that the sidecar may open it any moment; SetWritableAt and FencedAt are when that was last
-	// done, and when a holder last closed it.
-	WritablePending         bool
-	SetWritableAt, FencedAt time.Duration
+	ExpiresAt        time.Duration // when the lease expires
+	RenewAttemptedAt time.Duration // when this holder last tried to renew it
+	ObservedAt       time.Duration // when NotWritable was determined
+	NotWritable      bool          // the server was read-only or down
+	WritablePending  bool          // the sidecar may make the server writable at any moment
+	SetWritableAt    time.Duration // when the server was last made writable
+	FencedAt         time.Duration // when it was last fenced
 }
 
-// Store is what both holders of a node reach.
+// Store is the storage that the two holders of a node share.
 type Store interface {
-	// LoadLeaseConfig are nil where there are none; SaveLeaseConfig puts others in their place.
+	// LoadLeaseConfig returns nil if no lease is saved. SaveLeaseConfig replaces the lease, or removes it if nil.
 	LoadLeaseConfig() (*LeaseConfig, error)
-	SaveLeaseConfig(o *LeaseConfig) error
-	// Read gives the zero Slot for one that cannot be read.
+	SaveLeaseConfig(lease *LeaseConfig) error
+	// Read returns the zero HolderState if the state cannot be read.
 	Read(standby bool) HolderState
 	Write(standby bool, s HolderState) error
-	// StandbyRunning says that the other holder runs.
+	// StandbyRunning reports whether the standby process is running.
 	StandbyRunning() bool
 }
 
-// StandbyConfig is how the holder that stands by reaches server and nodes. It reads no configuration, so
-// that it goes by the sidecar's, and lives through a broken one.
+// StandbyConfig tells the standby process how to reach mysqld and the other nodes. That process reads no
+// configuration file, so it always uses the sidecar's settings and survives a broken file.
 type StandbyConfig struct {
-	Cluster, Node              string
-	CA, Cert, Key              string
-	Socket, User, PasswordFile string
-	Unit                       string // that listens for the server, where one does
+	Cluster      string
+	Node         string
+	CA           string
+	Cert         string
+	Key          string
+	Socket       string
+	User         string
+	PasswordFile string
+	Unit         string // the systemd unit that listens on behalf of mysqld, if any
 }
 
-// FileStore is Shared in state_dir.
+// FileStore implements [Store] with files in state_dir.
 type FileStore struct {
 	Dir           string
-	StandbyConfig StandbyConfig // which the sidecar gives
+	StandbyConfig StandbyConfig // set by the sidecar, and saved with the lease
 }
 
-// The names of the files. The slots are written in place, which a full disk allows, and never synced:
-// they count for one start of the machine.
+// LeaseConfigFile holds the lease. slotsFile holds one fixed-size slot per holder, with a checksum and its
+// [HolderState]. Slots are overwritten in place, which works on a full disk. They are never synced, because they are
+// valid only until the next reboot.
 const (
 	LeaseConfigFile = "fence.json"
 	slotsFile       = "fence.lease"
@@ -69,32 +74,32 @@ type configFile struct {
 	StandbyConfig StandbyConfig `json:"access"`
 }
 
-func (f FileStore) load() (s configFile, there bool, err error) {
-	there, err = statedir.Load(filepath.Join(f.Dir, LeaseConfigFile), &s)
-	return s, there && err == nil, err
+func (f FileStore) load() (s configFile, found bool, err error) {
+	found, err = statedir.Load(filepath.Join(f.Dir, LeaseConfigFile), &s)
+	return s, found && err == nil, err
 }
 
-// LoadLeaseConfig implements Shared.
+// LoadLeaseConfig implements [Store].
 func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
-	s, there, err := f.load()
-	if !there {
+	s, found, err := f.load()
+	if !found {
 		return nil, err
 	}
 	return &s.LeaseConfig, nil
 }
 
-// LoadStandbyConfig is the Access that came with the orders; false where there are none.
+// LoadStandbyConfig returns the settings saved with the lease, or false if there are none.
 func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
-	s, there, _ := f.load() // the sidecar says why
-	return s.StandbyConfig, there
+	s, found, _ := f.load() // the sidecar reports the error
+	return s.StandbyConfig, found
 }
 
-// SaveLeaseConfig implements Shared.
-func (f FileStore) SaveLeaseConfig(o *LeaseConfig) error {
-	if o == nil {
+// SaveLeaseConfig implements [Store].
+func (f FileStore) SaveLeaseConfig(lease *LeaseConfig) error {
+	if lease == nil {
 		return statedir.Remove(filepath.Join(f.Dir, LeaseConfigFile))
 	}
-	return statedir.Store(filepath.Join(f.Dir, LeaseConfigFile), configFile{*o, f.StandbyConfig})
+	return statedir.Store(filepath.Join(f.Dir, LeaseConfigFile), configFile{*lease, f.StandbyConfig})
 }
 
 func (f FileStore) openSlots(flag int) (*os.File, error) {
@@ -108,12 +113,12 @@ func slotOffset(standby bool) int64 {
 	return 0
 }
 
-// checksum is of a slot, in this start of the machine.
+// checksum includes the boot ID, so that a reboot invalidates every slot.
 func checksum(slot []byte) uint32 {
 	return crc32.ChecksumIEEE(append([]byte(service.BootID()), slot...))
 }
 
-// Read implements Shared.
+// Read implements [Store].
 func (f FileStore) Read(standby bool) (s HolderState) {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
@@ -121,23 +126,23 @@ func (f FileStore) Read(standby bool) (s HolderState) {
 	}
 	defer func() { _ = file.Close() }()
 	b := make([]byte, slotSize)
-	for range 3 { // it may be being written
+	for range 3 { // a concurrent write can tear the read
 		if _, err := file.ReadAt(b, slotOffset(standby)); err == nil && binary.BigEndian.Uint32(b) == checksum(b[4:]) {
-			_, _ = binary.Decode(b[4:], binary.BigEndian, &s) // there is room
+			_, _ = binary.Decode(b[4:], binary.BigEndian, &s) // a HolderState fits in a slot
 			break
 		}
 	}
 	return s
 }
 
-// Write implements Shared.
+// Write implements [Store].
 func (f FileStore) Write(standby bool, s HolderState) error {
 	file, err := f.openSlots(os.O_WRONLY | os.O_CREATE)
 	if err != nil {
 		return err
 	}
 	b := make([]byte, slotSize)
-	_, _ = binary.Encode(b[4:], binary.BigEndian, s) // there is room
+	_, _ = binary.Encode(b[4:], binary.BigEndian, s) // a HolderState fits in a slot
 	binary.BigEndian.PutUint32(b, checksum(b[4:]))
 	_, err = file.WriteAt(b, slotOffset(standby))
 	return errors.Join(err, file.Close())
@@ -173,10 +178,10 @@ func (f FileStore) Drained(p service.Identity) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// ErrStandbyRunning means that another process stands by already.
+// ErrStandbyRunning means that another standby process holds the lock.
 var ErrStandbyRunning = errors.New("another standby process is already running for this state_dir")
 
-// AcquireStandbyLock has StandbyRunning say yes, until release or the end of this process.
+// AcquireStandbyLock takes the file lock that StandbyRunning tests, until release is called or the process exits.
 func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
 	file, err := f.openSlots(os.O_RDWR | os.O_CREATE)
 	if err != nil {
@@ -188,7 +193,7 @@ func (f FileStore) AcquireStandbyLock() (release func() error, err error) {
 	return file.Close, nil
 }
 
-// StandbyRunning implements Shared.
+// StandbyRunning implements [Store].
 func (f FileStore) StandbyRunning() bool {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {

@@ -11,121 +11,146 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// LeaseVoter is a sidecar's part in the lease of another node. It keeps nothing on disk: one that is
-// started counts as if it had promised a moment before.
+// LeaseVoter grants renewals of another node's primary lease, and tracks when that primary was last alive. It keeps
+// nothing on disk, so it assumes that it granted a renewal just before it started.
 type LeaseVoter struct {
 	record  func() *state.PrimaryRecord
 	started time.Time
 
-	mu               sync.Mutex
-	promisedUntil    time.Time // until when, to whomever
-	primary          string    // the node that the rest is about
-	aliveAt          time.Time
-	renewedAt        time.Time
-	probeReplyAt     time.Time
-	sidecarStoppedAt time.Time
+	mu            sync.Mutex
+	promisedUntil time.Time // when the last promise to any node expires
+
+	primary          string    // the node that the fields below describe
+	aliveAt          time.Time // when its mysqld was last known to respond
+	renewedAt        time.Time // when its last renewal arrived
+	probeReplyAt     time.Time // when its mysqld last answered this voter's probe; reset by a renewal
+	sidecarStoppedAt time.Time // when its sidecar announced that it was stopping
 	lastSeen         *model.LastSeen
 	lastSeenAt       time.Time
 	shutdown         model.Shutdown
 }
 
-// NewLeaseVoter is to be called once the sidecar's port is open.
+// NewLeaseVoter must be called after the sidecar's port is listening. Until then the primary may renew without this
+// voter (see LeaseHolder.renew), and the promise assumed at startup has to cover those renewals.
 func NewLeaseVoter(record func() *state.PrimaryRecord) *LeaseVoter {
 	return &LeaseVoter{record: record, started: time.Now()}
 }
 
-// maxShutdownTime is how long a server may outlive its sidecar where both are shut down.
+// maxShutdownTime is how long mysqld may outlive its sidecar when both are shut down.
 const maxShutdownTime = 30 * time.Second
 
-// withDrift is a time as another machine may count it: one per cent is a hundred times a bad quartz.
+// withDrift adds 1% for clock drift between hosts, a hundred times the error of a bad quartz.
 func withDrift(d time.Duration) time.Duration { return d + d/100 }
 
-// Renew promises a node to have no other opened for a while, or says why not. A later record than
-// this sidecar's is taken on the asker's word: a promise only ever holds a failover back.
-func (w *LeaseVoter) Renew(node string, q model.LeaseRenewal) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	r, now := w.record(), time.Now()
+// Renew promises node not to agree to another primary for one TTL, or returns why it refuses. A request with a newer
+// epoch than the local record is trusted, because a promise can only delay a failover.
+func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	record := v.record()
+	now := time.Now()
 	var refused error
 	switch {
-	case r == nil || q.Epoch > r.Epoch:
-	case r.Node != node:
-		return fmt.Errorf("the primary is %s", r.Node)
-	case r.Stage() == state.StageLeaseExpiring: // what it tells still counts: a server that answers may be one that nobody will open
+	case record == nil || req.Epoch > record.Epoch:
+	case record.Node != node:
+		return fmt.Errorf("the primary is %s", record.Node)
+	case record.Stage() == state.StageLeaseExpiring:
+		// Refuse, but still record the reported state: a mysqld that answers probes may be one that no sidecar will
+		// make writable.
 		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
-	if until := now.Add(withDrift(q.TTL)); q.Writable && refused == nil && until.After(w.promisedUntil) {
-		w.promisedUntil = until
+	until := now.Add(withDrift(req.TTL))
+	if req.Writable && refused == nil && until.After(v.promisedUntil) {
+		v.promisedUntil = until
 	}
-	w.trackPrimary(node)
-	w.renewedAt, w.probeReplyAt, w.shutdown = now, time.Time{}, q.Shutdown
-	if q.Stopping {
-		w.sidecarStoppedAt = now
+
+	v.trackPrimary(node)
+	v.renewedAt = now
+	v.probeReplyAt = time.Time{}
+	v.shutdown = req.Shutdown
+	if req.Stopping {
+		v.sidecarStoppedAt = now
 	}
-	if alive := now.Add(-q.UnresponsiveFor); alive.After(w.aliveAt) {
-		w.aliveAt = alive
+	if alive := now.Add(-req.UnresponsiveFor); alive.After(v.aliveAt) {
+		v.aliveAt = alive
 	}
-	if q.Last != nil && now.Add(-q.Last.Ago).After(w.lastSeenAt) {
-		w.lastSeen, w.lastSeenAt = q.Last, now.Add(-q.Last.Ago)
+	if req.Last != nil && now.Add(-req.Last.Ago).After(v.lastSeenAt) {
+		v.lastSeen = req.Last
+		v.lastSeenAt = now.Add(-req.Last.Ago)
 	}
 	return refused
 }
 
-// trackPrimary begins anew for another primary.
-func (w *LeaseVoter) trackPrimary(node string) {
-	if now := time.Now(); node != w.primary {
-		w.sidecarStoppedAt, w.shutdown = time.Time{}, ""
-		w.primary, w.aliveAt, w.renewedAt, w.probeReplyAt, w.lastSeen, w.lastSeenAt = node, now, now, time.Time{}, nil, time.Time{}
+// trackPrimary resets the liveness data if the primary has changed. The caller holds mu.
+func (v *LeaseVoter) trackPrimary(node string) {
+	now := time.Now()
+	if node != v.primary {
+		v.sidecarStoppedAt = time.Time{}
+		v.shutdown = ""
+		v.primary = node
+		v.aliveAt = now
+		v.renewedAt = now
+		v.probeReplyAt = time.Time{}
+		v.lastSeen = nil
+		v.lastSeenAt = time.Time{}
 	}
 }
 
-// Liveness are those of the recorded primary, with the epoch of that record: where that ends the lease,
-// Promised only grows less.
-func (w *LeaseVoter) Liveness() (s model.Liveness, epoch uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	r := w.record()
-	if r.CurrentLease() == nil {
-		w.primary = ""
-		return s, 0
+// Liveness returns what this voter knows about the recorded primary, and the epoch of the record (0 without a lease).
+// If that record is at [state.StageLeaseExpiring], LeaseRemaining can only decrease.
+func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	record := v.record()
+	if record.CurrentLease() == nil {
+		v.primary = ""
+		return liveness, 0
 	}
-	w.trackPrimary(r.Node)
-	s.LeaseRemaining = max(0, time.Until(w.promisedUntil), withDrift(r.Lease.TTL())-time.Since(w.started))
-	s.UnresponsiveFor, s.SinceRenewal = time.Since(w.aliveAt), time.Since(w.renewedAt)
-	s.SidecarStopped, s.Shutdown = w.aliveAt.Sub(w.sidecarStoppedAt) < maxShutdownTime, w.shutdown
-	if !w.probeReplyAt.IsZero() {
-		s.SinceProbeReply = new(time.Since(w.probeReplyAt))
+
+	v.trackPrimary(record.Node)
+	liveness.LeaseRemaining = max(0, time.Until(v.promisedUntil), withDrift(record.Lease.TTL())-time.Since(v.started))
+	liveness.UnresponsiveFor = time.Since(v.aliveAt)
+	liveness.SinceRenewal = time.Since(v.renewedAt)
+	liveness.SidecarStopped = v.aliveAt.Sub(v.sidecarStoppedAt) < maxShutdownTime
+	liveness.Shutdown = v.shutdown
+	if !v.probeReplyAt.IsZero() {
+		liveness.SinceProbeReply = new(time.Since(v.probeReplyAt))
 	}
-	if w.lastSeen != nil {
-		s.Last = new(*w.lastSeen)
-		s.Last.Ago = time.Since(w.lastSeenAt)
+	if v.lastSeen != nil {
+		liveness.Last = new(*v.lastSeen)
+		liveness.Last.Ago = time.Since(v.lastSeenAt)
 	}
-	return s, r.Epoch
+	return liveness, record.Epoch
 }
 
-// Run asks the server of a primary that renews nothing, by new connections: a replica's own notices a
-// silent machine only after a minute. knock says that a node's answers.
-func (w *LeaseVoter) Run(ctx context.Context, self string, knock func(ctx context.Context, node string) bool) error {
+// Run probes the mysqld of a primary that has stopped renewing, until ctx is cancelled. probe reports whether it
+// answers a new connection. The replication connection is no substitute: it takes a minute to notice a dead host.
+func (v *LeaseVoter) Run(ctx context.Context, self string, probe func(ctx context.Context, node string) bool) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		r := w.record()
-		s, _ := w.Liveness()
-		if r.CurrentLease() == nil || r.Node == self || s.SinceRenewal < r.Lease.TTL()/2 {
+		record := v.record()
+		liveness, _ := v.Liveness()
+		if record.CurrentLease() == nil || record.Node == self || liveness.SinceRenewal < record.Lease.TTL()/2 {
 			continue
 		}
-		if s.SinceProbeReply != nil && *s.SinceProbeReply < r.Lease.TTL()/3 { // each is a line in its error log
+		if liveness.SinceProbeReply != nil && *liveness.SinceProbeReply < record.Lease.TTL()/3 {
+			// Probe sparingly: each probe adds a line to the server's error log.
 			continue
 		}
-		if asked := time.Now(); knock(ctx, r.Node) {
-			w.recordProbeReply(r.Node, asked)
+
+		asked := time.Now()
+		if probe(ctx, record.Node) {
+			v.recordProbeReply(record.Node, asked)
 		}
 	}
 	return nil
 }
 
-func (w *LeaseVoter) recordProbeReply(node string, asked time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.primary == node && asked.After(w.renewedAt) {
-		w.aliveAt, w.probeReplyAt = time.Now(), asked
+// recordProbeReply counts an answered probe as a sign of life, unless a renewal has arrived since it was sent.
+func (v *LeaseVoter) recordProbeReply(node string, asked time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.primary == node && asked.After(v.renewedAt) {
+		v.aliveAt = time.Now()
+		v.probeReplyAt = asked
 	}
 }

@@ -1,0 +1,92 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"syscall"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// probeResult is what one probe found out about the local mysqld.
+type probeResult struct {
+	observation
+	alive        bool // the voters are to be told that it responds
+	notWritable  bool // it is read-only or has exited
+	shuttingDown bool // its process runs, but its port refuses connections
+	drained      bool // its clients were disconnected for a shutdown
+}
+
+// probe finds out whether mysqld is alive and whether it accepts writes.
+func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
+	if h.standbyIdle(lease) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 4*lease.interval())
+	defer cancel()
+	h.recordProbe(lease, h.probeServer(ctx, lease))
+}
+
+func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probeResult {
+	observeCtx, cancel := context.WithTimeout(ctx, 2*lease.interval())
+	obs := h.opts.Node.Observe(observeCtx)
+	cancel()
+
+	result := probeResult{
+		observation: observation{obs, h.opts.Clock() - time.Since(obs.At)},
+		alive:       obs.Failure != state.FailureDown,
+		notWritable: obs.Reachable && !obs.Writable(),
+	}
+	switch {
+	case obs.Failure == state.FailureHung:
+		result.alive = h.opts.Node.ProbeSocket(ctx)
+	case !result.alive && h.opts.Node.ProcessExited(lease.Process):
+		result.notWritable = true
+	case !result.alive:
+		// The process still runs. It may only have lost its Unix socket, or be shutting down.
+		err := h.opts.Node.ProbeTCP(ctx, lease.Member(lease.Node).MySQLAddr)
+		result.alive = err == nil
+		result.shuttingDown = errors.Is(err, syscall.ECONNREFUSED)
+	case h.opts.Standby && result.notWritable && (!obs.MadeReadOnly || h.Fenced()):
+		// The server was restarted or fenced, and no sidecar is there to make it writable. Let it be failed over.
+		result.alive = false
+	}
+
+	result.drained = (!obs.Reachable || obs.OfflineMode) && h.opts.Drained != nil && h.opts.Drained(lease.Process)
+	return result
+}
+
+func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
+	mayBeWritable := h.MayBeWritable()
+	renewedAt := h.combinedState().ExpiresAt - lease.TTL
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if result.Reachable {
+		h.shutdown = shutdownTracker{}
+	}
+	h.shutdown.drained = result.drained
+	if result.shuttingDown && mayBeWritable {
+		result.notWritable = h.shutdown.observe(result.at, renewedAt, lease.interval(), &h.history)
+	} else if result.shuttingDown {
+		result.notWritable = true
+	}
+
+	if result.alive {
+		h.lastAlive = h.opts.Clock()
+	}
+	if result.Reachable {
+		h.history.add(result.observation)
+	}
+	if (result.notWritable || result.Reachable) && result.at > h.own.ObservedAt {
+		h.own.ObservedAt = result.at
+		h.own.NotWritable = result.notWritable
+	}
+
+	// A server that is writable a whole TTL after it was fenced was made writable by an operator.
+	fencedAt := max(h.own.FencedAt, h.other.FencedAt)
+	if result.Writable() && fencedAt > h.own.SetWritableAt && result.at > fencedAt+lease.TTL {
+		h.own.SetWritableAt = result.at
+	}
+}

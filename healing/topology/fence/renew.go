@@ -1,0 +1,124 @@
+package fence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+// heartbeat sends the periodic renewal. If mysqld is down and known not to be writable, it only reports that and lets
+// the lease expire.
+func (h *LeaseHolder) heartbeat(ctx context.Context, lease *LeaseConfig) {
+	// Give this interval's probe a head start, so that the renewal carries its result.
+	if retry.Wait(ctx, lease.interval()/10) != nil || h.standbyIdle(lease) {
+		return
+	}
+	h.readOther()
+	h.mu.Lock()
+	alive := h.opts.Clock()-h.lastAlive < 2*lease.interval()
+	h.mu.Unlock()
+	if err := h.renew(ctx, lease, alive || h.MayBeWritable()); err != nil {
+		h.opts.Logger.Debug("cannot renew the primary lease", "error", err)
+	}
+}
+
+// renewalRequest builds a renewal. It also returns the UUIDs of the connected replicas, if a recent probe saw them.
+func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model.LeaseRenewal, attached []string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := h.opts.Clock()
+	if now-h.history.last.at < 2*lease.interval() {
+		attached = h.history.last.Attached
+	}
+	return model.LeaseRenewal{
+		Epoch:           lease.Epoch,
+		TTL:             lease.TTL,
+		Writable:        extend,
+		Stopping:        h.stopping.Load(),
+		UnresponsiveFor: now - h.lastAlive,
+		Last:            h.history.report(now),
+		Shutdown:        h.shutdown.report(),
+	}, attached
+}
+
+// renew sends a renewal to all voters, and returns as soon as a quorum has granted it. Unless extend is set, the
+// renewal only reports the server's state.
+//
+// It also succeeds without a quorum if every sidecar that did not grant it is known not to be running. That is safe
+// because a stopped sidecar takes no part in a failover, and waits a whole TTL after it starts. A sidecar is known
+// not to be running if its host refuses the connection while its mysqld answers and replicates from this one. A
+// firewall that rejects the host's traffic would not allow the latter.
+func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool) error {
+	sentAt := h.opts.Clock()
+	req, attached := h.renewalRequest(lease, extend)
+	answers := make(chan error, len(lease.Members))
+	for _, m := range lease.Members {
+		h.tasks.Go(func() {
+			// Every voter should get the renewal, even after a quorum has answered.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*lease.interval())
+			defer cancel()
+			answers <- h.requestVote(ctx, lease, m, req, slices.Contains(attached, m.ServerUUID))
+		})
+	}
+
+	// If this write fails, the standby process renews too, which is harmless.
+	_ = h.publish(func(s *HolderState) { s.RenewAttemptedAt = sentAt })
+	granted := 0
+	var failures []error
+	for range lease.Members {
+		err := <-answers
+		if err != nil {
+			failures = append(failures, err)
+			continue
+		}
+		granted++
+		if granted > len(lease.Members)/2 {
+			break
+		}
+	}
+	if granted <= len(lease.Members)/2 && !h.onlySidecarsDown(ctx, lease, failures) {
+		return fmt.Errorf("renew the primary lease: %w: %w", model.ErrNoQuorum, errors.Join(failures...))
+	}
+	if extend {
+		// The lease counts from before the request, so it expires before any voter's promise. If this write fails,
+		// the other holder renews the lease itself.
+		_ = h.publish(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sentAt+lease.TTL) })
+	}
+	return nil
+}
+
+// sidecarDownError means that a connected replica's host refused the connection to its sidecar.
+type sidecarDownError struct{ Member }
+
+func (e sidecarDownError) Error() string { return "the sidecar on " + e.Name + " is not running" }
+
+// requestVote returns nil if the member grants the renewal. The primary always votes for itself.
+func (h *LeaseHolder) requestVote(
+	ctx context.Context, lease *LeaseConfig, m Member, req model.LeaseRenewal, attached bool,
+) error {
+	if m.Name == lease.Node {
+		return nil
+	}
+	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
+	if attached && errors.Is(err, syscall.ECONNREFUSED) {
+		return sidecarDownError{m}
+	} else if err != nil {
+		return fmt.Errorf("%s: %w", m.Name, err)
+	}
+	return nil
+}
+
+// onlySidecarsDown reports whether every failure is a stopped sidecar whose mysqld still answers.
+func (h *LeaseHolder) onlySidecarsDown(ctx context.Context, lease *LeaseConfig, failures []error) bool {
+	ctx, cancel := context.WithTimeout(ctx, lease.interval())
+	defer cancel()
+	return !slices.ContainsFunc(failures, func(err error) bool {
+		down, ok := errors.AsType[sidecarDownError](err)
+		return !ok || h.opts.Node.ProbeTCP(ctx, down.MySQLAddr) != nil
+	})
+}
