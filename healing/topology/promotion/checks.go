@@ -16,21 +16,34 @@ import (
 // MaxEvents bounds how many scheduled events the primary's record carries.
 const MaxEvents = 2000
 
+// checkReplication requires a read-only replica with a running applier, whose promotion has not just failed.
 func (p *planner) checkReplication(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
 	case c.PromotionFailure != "":
 		return Finding{Value: "failed", Reason: c.PromotionFailure}
 	case c.Observation.Writable():
-		return Finding{Value: "writable", Reason: c.Name + " is already writable", Fix: "run `SET GLOBAL read_only=ON` on " + c.Name}
+		return Finding{
+			Value:  "writable",
+			Reason: c.Name + " is already writable",
+			Fix:    "run `SET GLOBAL read_only=ON` on " + c.Name,
+		}
 	case src == nil && p.Purpose == Failover: // it can still fetch from another replica
 		return Finding{}
 	case src == nil:
-		return Finding{Value: "no replica", Reason: c.Name + " does not replicate from a single source", Fix: "run `resilver plan` on " + c.Name + " to see why"}
+		return Finding{
+			Value:  "no replica",
+			Reason: c.Name + " does not replicate from a single source",
+			Fix:    "run `resilver plan` on " + c.Name + " to see why",
+		}
 	case src.Applier.Running != state.ThreadRunning:
 		return p.stoppedApplier(c)
 	case src.Receiver.Running != state.ThreadRunning && p.Purpose == Switchover:
-		return Finding{Value: "no replica", Reason: c.Name + " is not connected to its source", Fix: "run `resilver plan` on " + c.Name + " to see why"}
+		return Finding{
+			Value:  "no replica",
+			Reason: c.Name + " is not connected to its source",
+			Fix:    "run `resilver plan` on " + c.Name + " to see why",
+		}
 	case c.Abandoned:
 		return c.NotApplying
 	}
@@ -43,7 +56,10 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	obs := &c.Observation
 	src := obs.Source()
 	if src.Applier.Errno != 0 {
-		broken := Finding{Value: "broken", Reason: fmt.Sprintf("the SQL thread on %s stopped with error %d", c.Name, src.Applier.Errno)}
+		broken := Finding{
+			Value:  "broken",
+			Reason: fmt.Sprintf("the SQL thread on %s stopped with error %d", c.Name, src.Applier.Errno),
+		}
 		if p.primaryAlive() {
 			broken.Fix = "run `resilver plan` on " + c.Name + " to see how to fix it"
 		}
@@ -73,44 +89,51 @@ func forConnection(statement string, obs *state.Observation) string {
 	return statement
 }
 
-// checkConditions goes by the table of conditions. What other rules examine anew is left to them.
+// checkConditions fails if one of the replica's conditions forbids promotion. Crashes and errant transactions are
+// left to their own rules.
 func (p *planner) checkConditions(c *Candidate) Finding {
 	s := c.state
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
 		return found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
 	})
 
-	var against []state.Condition
+	var blockers []state.Condition
 	switch p.Purpose {
 	case Switchover:
-		// It has to catch up in a moment, which proves more than waiting for the end of Recovering.
-		against = slices.DeleteFunc(s.Blockers(state.Read|state.Donate|state.HoldOnlyCopy|state.Promote|state.PromoteFirst), func(found state.Condition) bool {
+		// Ignore Recovering: the replica is about to catch up with the primary, which is a stronger test.
+		required := state.Read | state.Donate | state.HoldOnlyCopy | state.Promote | state.PromoteFirst
+		blockers = slices.DeleteFunc(s.Blockers(required), func(found state.Condition) bool {
 			return found.ID == state.Recovering
 		})
 	case Failover:
-		against = []state.Condition{s.FailoverBlocker()}
+		blockers = []state.Condition{s.FailoverBlocker()}
 	case Advice:
-		against = s.Blockers(state.Read | state.Promote)
+		blockers = s.Blockers(state.Read | state.Promote)
 	}
-	if len(against) == 0 || against[0].ID == "" {
+	if len(blockers) == 0 || blockers[0].ID == "" {
 		return Finding{}
 	}
 
-	finding := Finding{Value: string(against[0].ID), Reason: c.Name + ": " + s.MessageFor(against[0])}
+	finding := Finding{Value: string(blockers[0].ID), Reason: c.Name + ": " + s.MessageFor(blockers[0])}
 	if p.primaryAlive() {
-		finding.Fix = cmp.Or(against[0].HintOn(c.Name), "choose another node; see `resilver status` for details")
+		finding.Fix = cmp.Or(blockers[0].HintOn(c.Name), "choose another node; see `resilver status` for details")
 	}
 	return finding
 }
 
+// checkSettings requires binary logs that other replicas can replicate from.
 func (*planner) checkSettings(c *Candidate) Finding {
 	if obs := &c.Observation; !obs.LogBin || !obs.LogUpdates {
-		return Finding{Value: "no logs", Reason: "the binary logs of " + c.Name + " do not include replicated transactions",
-			Fix: "on " + c.Name + ", set `log_bin` and `log_slave_updates` in the option file and restart mysqld"}
+		return Finding{
+			Value:  "no logs",
+			Reason: "the binary logs of " + c.Name + " do not include replicated transactions",
+			Fix:    "on " + c.Name + ", set `log_bin` and `log_slave_updates` in the option file and restart mysqld",
+		}
 	}
 	return Finding{}
 }
 
+// checkLock fails if a client, usually a backup, holds a lock that would block the promotion.
 func (*planner) checkLock(c *Candidate) Finding {
 	if c.Lock.Kind == "" {
 		return Finding{}
@@ -119,18 +142,27 @@ func (*planner) checkLock(c *Candidate) Finding {
 }
 
 func lockHeld(c *Candidate) Finding {
-	finding := Finding{Value: "locked", Reason: c.Lock.Describe(c.Name), Fix: "wait until the backup on " + c.Name + " has finished, or cancel it"}
+	finding := Finding{
+		Value:  "locked",
+		Reason: c.Lock.Describe(c.Name),
+		Fix:    "wait until the backup on " + c.Name + " has finished, or cancel it",
+	}
 	if c.Lock.Session != 0 {
 		finding.Fix += fmt.Sprintf(" with `KILL %d` on %s", c.Lock.Session, c.Name)
 	}
 	return finding
 }
 
+// checkPause fails if resilver is paused on the replica, unless the operator has named it.
 func (p *planner) checkPause(c *Candidate) Finding {
 	if c.PausedBy == "" || p.Request.To == c.Name {
 		return Finding{}
 	}
-	paused := Finding{Value: "paused", Reason: c.Name + " is paused by " + c.PausedBy, Fix: "run `resilver switch " + quote.Shell(c.Name) + "`"}
+	paused := Finding{
+		Value:  "paused",
+		Reason: c.Name + " is paused by " + c.PausedBy,
+		Fix:    "run `resilver switch " + quote.Shell(c.Name) + "`",
+	}
 	if p.Forecast {
 		paused.Fix = model.Pause{Node: c.Name}.Hint()
 	}
@@ -142,7 +174,11 @@ func (*planner) checkCrash(c *Candidate) Finding {
 	if crash.ID == "" {
 		return Finding{}
 	}
-	return Finding{Value: string(crash.ID), Reason: c.Name + ": " + c.state.MessageFor(crash), Fix: "wait for the checksum comparison to finish, or choose another node"}
+	return Finding{
+		Value:  string(crash.ID),
+		Reason: c.Name + ": " + c.state.MessageFor(crash),
+		Fix:    "wait for the checksum comparison to finish, or choose another node",
+	}
 }
 
 func (*planner) checkProgress(c *Candidate) Finding {
@@ -160,8 +196,11 @@ func (p *planner) checkLag(c *Candidate) Finding {
 	if lag <= p.MaxLag {
 		return Finding{Value: c.Name + ", " + state.FormatDuration(lag) + " behind"}
 	}
-	return Finding{Value: "behind", Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.FormatDuration(lag), state.FormatDuration(p.MaxLag)),
-		Fix: "wait until " + c.Name + " has caught up"}
+	return Finding{
+		Value:  "behind",
+		Reason: fmt.Sprintf("%s is %s behind, and verify.max_lag allows %s", c.Name, state.FormatDuration(lag), state.FormatDuration(p.MaxLag)),
+		Fix:    "wait until " + c.Name + " has caught up",
+	}
 }
 
 func (p *planner) checkErrant(c *Candidate) Finding {
@@ -207,7 +246,7 @@ func correctPosition(c *Candidate) string {
 	return forConnection("STOP REPLICA", &c.Observation) + "; " + set + "; " + startReplica(&c.Observation)
 }
 
-// futureReplicas are the servers that have answered, and that would be replicas of a candidate.
+// futureReplicas returns the reachable nodes that would replicate from c, sorted by name.
 func (p *planner) futureReplicas(c *Candidate) (nodes []*Node) {
 	for _, other := range p.candidates.Reachable() {
 		if other != c {
@@ -221,6 +260,7 @@ func (p *planner) futureReplicas(c *Candidate) (nodes []*Node) {
 	return nodes
 }
 
+// checkSeries fails if a future replica runs another engine or an older release series than c.
 func (p *planner) checkSeries(c *Candidate) Finding {
 	own := &c.Observation
 	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Number(own.VersionNumber/100)}
@@ -238,20 +278,21 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 	return finding
 }
 
-// cannotReplicateReason says why a node could not replicate from a candidate; empty if nothing is known against it.
+// cannotReplicateReason returns why n could not replicate from c; empty if no obstacle is known.
 func (p *planner) cannotReplicateReason(n *Node, c *Candidate) string {
-	if why := n.RepointErrors[c.Name]; why != "" {
-		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, why)
+	if reason := n.RepointErrors[c.Name]; reason != "" {
+		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, reason)
 	}
-	follower := Candidate{Node: *n}
-	if follower.Missing(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
+	replica := Candidate{Node: *n}
+	if replica.Missing(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
 		return fmt.Sprintf("%s has purged binary logs that %s needs", c.Name, n.Name)
 	}
 	return ""
 }
 
-// mustBeRepointed leaves out a replica that needs a rebuild in any case, which would count against every
-// candidate. A switchover also leaves out one that does not apply: it can stay below the old primary.
+// mustBeRepointed reports whether n has to be able to replicate from the candidate. A replica that needs a rebuild
+// anyway is exempt, because it would count against every candidate. A switchover also exempts one that is not
+// applying, which can keep the old primary as its source.
 func (p *planner) mustBeRepointed(n *Node) bool {
 	if n == p.Primary.Node {
 		return true
@@ -261,39 +302,42 @@ func (p *planner) mustBeRepointed(n *Node) bool {
 	return !n.Report.ReportedState().Is(state.NeedsCopy) && (p.Purpose != Switchover || n.WillRepoint && applies)
 }
 
-// checkFetch refuses a replica that would have to fetch transactions, and could not.
+// checkFetch fails if c has to catch up from a complete replica, and can replicate from none of them.
 func (p *planner) checkFetch(c *Candidate) Finding {
 	var finding Finding
 	for _, source := range p.candidates {
 		if !source.Complete {
 			continue
 		}
-		why := p.cannotReplicateReason(&c.Node, source)
-		if source == c || why == "" {
+		reason := p.cannotReplicateReason(&c.Node, source)
+		if source == c || reason == "" {
 			return Finding{}
 		}
-		finding = Finding{Value: "purged", Reason: c.Name + " cannot catch up: " + why}
+		finding = Finding{Value: "purged", Reason: c.Name + " cannot catch up: " + reason}
 	}
 	return finding
 }
 
+// checkFollowers fails if another node could not be repointed to c.
 func (p *planner) checkFollowers(c *Candidate) Finding {
 	var finding Finding
-	var followers []string
+	var replicas []string
 	for _, n := range p.futureReplicas(c) {
 		if !p.mustBeRepointed(n) {
 			continue
 		}
-		followers = append(followers, n.Name)
-		if why := p.cannotReplicateReason(n, c); why != "" && finding.Reason == "" {
-			finding.Reason, finding.Fix = why, "let "+n.Name+" catch up, or run `resilver rebuild` on it; if its login is refused, run `resilver doctor` on "+n.Name+" for details"
+		replicas = append(replicas, n.Name)
+		if reason := p.cannotReplicateReason(n, c); reason != "" && finding.Reason == "" {
+			finding.Reason = reason
+			finding.Fix = "let " + n.Name + " catch up, or run `resilver rebuild` on it; if its login is refused, run `resilver doctor` on " + n.Name + " for details"
 		}
 	}
-	finding.Value = strings.Join(followers, ", ")
+	finding.Value = strings.Join(replicas, ", ")
 	return finding
 }
 
-// semiSyncReplicas includes replicas whose applier is stopped, broken or blocked: the receiver acknowledges.
+// semiSyncReplicas returns the nodes that would acknowledge the commits of c. That includes replicas whose applier is
+// stopped, broken or blocked, because the receiver sends the acknowledgement.
 func (p *planner) semiSyncReplicas(c *Candidate) (names []string) {
 	for _, n := range p.futureReplicas(c) {
 		enabled := n.PrimarySettings.SemiSyncReplicaEnabled || n.Observation.SemiSync.Replica
@@ -307,6 +351,7 @@ func (p *planner) semiSyncReplicas(c *Candidate) (names []string) {
 	return names
 }
 
+// wouldConnect reports whether the receiver of n would be connected to c after the promotion.
 func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 	if n.WillRepoint {
 		return true
@@ -315,7 +360,7 @@ func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 	if src == nil || src.Receiver.Running == state.ThreadStopped {
 		return false
 	}
-	// Before a failover, an earlier release does not say whether it would repoint its server.
+	// Older sidecars do not report WillRepoint in a failover, so infer it.
 	wouldRepoint := src.UUID == p.Primary.ServerUUID && src.AutoPosition && src.Applier.Running == state.ThreadRunning
 	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && wouldRepoint
 }
@@ -326,9 +371,14 @@ func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
 	if p.Primary.RequiredAcks == 0 || c.PrimarySettings.HasSemiSyncSource {
 		return Finding{}
 	}
-	return Finding{Value: "no plugin", Reason: c.Name + " does not have the semi-sync source plugin loaded", Fix: loadSemiSync}
+	return Finding{
+		Value:  "no plugin",
+		Reason: c.Name + " does not have the semi-sync source plugin loaded",
+		Fix:    loadSemiSync,
+	}
 }
 
+// checkSemiSyncReplicas fails if commits on c would block for lack of acknowledgements.
 func (p *planner) checkSemiSyncReplicas(c *Candidate) Finding {
 	wanted := p.Primary.RequiredAcks
 	if wanted == 0 {
@@ -342,6 +392,7 @@ func (p *planner) checkSemiSyncReplicas(c *Candidate) Finding {
 	return finding
 }
 
+// checkEvents fails if the primary's scheduled events could not be moved to c, or would not run there.
 func (p *planner) checkEvents(c *Candidate) Finding {
 	primary := p.Primary
 	finding := Finding{Value: strconv.Itoa(primary.Events) + " enabled"}
@@ -353,14 +404,17 @@ func (p *planner) checkEvents(c *Candidate) Finding {
 	switch {
 	case primary.Events == 0:
 	case primary.Events > MaxEvents:
-		finding.Reason, finding.Fix = fmt.Sprintf("resilver can move at most %d scheduled events", MaxEvents), "switch over manually; see docs/failover.md"
+		finding.Reason = fmt.Sprintf("resilver can move at most %d scheduled events", MaxEvents)
+		finding.Fix = "switch over manually; see docs/failover.md"
 	case grant != "":
-		finding.Reason, finding.Fix = "the sidecar's account lacks the privilege to alter scheduled events, so they would not run on "+c.Name, "run as root on the primary: "+grant
+		finding.Reason = "the sidecar's account lacks the privilege to alter scheduled events, so they would not run on " + c.Name
+		finding.Fix = "run as root on the primary: " + grant
 	case p.Purpose == Switchover && primary.Scheduler != c.PrimarySettings.Scheduler:
 		finding.Reason = fmt.Sprintf("event_scheduler differs between %s and %s", primary.Name, c.Name)
 		finding.Fix = "set the same value on both nodes, with `SET GLOBAL event_scheduler` and in the option files"
 	case primary.Scheduler && c.PrimarySettings.SchedulerFix != "":
-		finding.Reason, finding.Fix = "scheduled events would not run on "+c.Name+": resilver cannot start its event scheduler", "on "+c.Name+", "+c.PrimarySettings.SchedulerFix
+		finding.Reason = "scheduled events would not run on " + c.Name + ": resilver cannot start its event scheduler"
+		finding.Fix = "on " + c.Name + ", " + c.PrimarySettings.SchedulerFix
 	}
 	return finding
 }

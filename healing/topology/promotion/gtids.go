@@ -8,11 +8,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// GTIDArithmetic is GTID set arithmetic.
+// GTIDArithmetic computes with GTID sets in the servers' format.
 type GTIDArithmetic interface {
 	Union(a, b string) string
 	// Missing returns the part of a set that a server lacks. holder is the server_id of the server
-	// that has the set, or 0; see replica.Server.ErrantGTIDs.
+	// that has the set, or 0; see mysql.Server.ErrantGTIDs.
 	Missing(set string, holder uint32, server state.Observation) string
 }
 
@@ -26,25 +26,30 @@ func (p *planner) subtract(a, b string) string {
 	return p.sets.Missing(a, 0, state.Observation{Executed: b})
 }
 
-// computeGTIDSets fills in the GTID sets of a replica.
+// computeGTIDSets fills in the GTID sets of a replica, and whether it can apply and serve them.
 func (p *planner) computeGTIDSets(c *Candidate) {
 	obs := &c.Observation
 	c.Executed = p.withoutDataless(cmp.Or(c.Skipped.Applied, obs.Executed))
-	if c.Errant = p.errant(c); c.Errant != "" {
+	c.Errant = p.errant(c)
+	if c.Errant != "" {
 		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
 		earlier := state.WrittenOn(p.Primary.LastSeen.Executed, obs.ServerUUID)
 		c.Executed = p.sets.Union(p.subtract(c.Executed, c.Errant), earlier)
 	}
 
-	c.Received, c.Expected = c.Executed, c.Executed
-	if c.Skipped.Applied != "" { // the receiver's position is just as wrong
+	c.Received = c.Executed
+	c.Expected = c.Executed
+	if c.Skipped.Applied != "" {
+		// gtid_slave_pos skips transactions, so the receiver's position cannot be trusted either.
 		c.NotApplying = p.checkPosition(c)
 	} else if src := obs.Source(); src != nil {
 		c.Received = p.sets.Union(c.Executed, p.subtract(p.withoutDataless(src.Retrieved), c.Errant))
-		if c.NotApplying = p.notApplying(c); c.NotApplying.Reason == "" {
+		c.NotApplying = p.notApplying(c)
+		if c.NotApplying.Reason == "" {
 			c.Expected = c.Received
 		}
 	}
+
 	c.CannotServeReason = p.cannotServeReason(c)
 }
 
@@ -57,7 +62,7 @@ func (p *planner) withoutDataless(set string) string {
 		}
 		rest := p.subtract(set, dataless.GTIDs)
 
-		// See watchdog.Dataless.Shared: on MariaDB the subtraction removes too much.
+		// See model.Dataless.Shared: on MariaDB the subtraction removes too much.
 		removed := p.subtract(set, rest)
 		if p.subtract(removed, dataless.Shared) != "" {
 			removed = dataless.Shared
@@ -76,10 +81,13 @@ func (p *planner) errant(c *Candidate) string {
 	case p.Purpose == Switchover: // the primary was observed after the replica
 		return p.sets.Missing(c.Executed, c.Observation.ServerID, *last)
 	}
+
+	// The failed primary may have committed more after it was last seen. Those transactions are not errant.
 	newer := p.sets.Missing(c.Executed, 0, *last)
 	if c.Diverged {
 		return newer
 	}
+
 	newer = p.subtract(newer, state.WrittenOn(newer, p.Primary.ServerUUID))
 	return p.subtract(newer, p.fromPrimary(c))
 }
@@ -92,22 +100,25 @@ func (p *planner) fromPrimary(c *Candidate) string {
 	if src == nil {
 		return ""
 	}
+
 	received := src.Retrieved
 	if src.UUID != p.Primary.ServerUUID {
 		received = p.subtract(received, state.WrittenOn(received, src.UUID))
 	}
-	if obs.Flavor == "mariadb" { // where the receiver's position may begin as the server's own
+	if obs.Flavor == "mariadb" {
+		// MariaDB may initialize the receiver's position with the server's own GTIDs.
 		received = p.subtract(received, state.WrittenOn(received, obs.ServerUUID))
 	}
 	return received
 }
 
-// hasErrantData also goes by the replica's own report where the GTIDs do not tell.
+// hasErrantData reports whether a replica has errant transactions that change data. If the primary's GTIDs are
+// unknown, it relies on the replica's own report.
 func (p *planner) hasErrantData(c *Candidate) bool {
 	return c.Errant != "" || c.Diverged || p.Primary.LastSeen == nil && c.state.Has(state.ErrantTransactions)
 }
 
-// cannotServeReason says why other replicas must not, or cannot, fetch transactions from this one.
+// cannotServeReason returns why other replicas must not or cannot fetch transactions from c; empty if they can.
 func (p *planner) cannotServeReason(c *Candidate) string {
 	obs := &c.Observation
 	accepted := p.Request.To == c.Name && slices.Contains(p.Request.Override, GuardErrant)
@@ -126,6 +137,7 @@ func (p *planner) cannotServeReason(c *Candidate) string {
 	return ""
 }
 
+// isComplete reports whether c can serve every transaction that any reachable replica can serve.
 func (p *planner) isComplete(c *Candidate) bool {
 	if c.CannotServeReason != "" {
 		return false
@@ -135,7 +147,7 @@ func (p *planner) isComplete(c *Candidate) bool {
 	})
 }
 
-// notApplying says why a replica will not apply its relay log without an operator.
+// notApplying returns why a replica will not apply its relay log without an operator.
 func (p *planner) notApplying(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {
@@ -148,7 +160,11 @@ func (p *planner) notApplying(c *Candidate) Finding {
 	case src.Delay > 0:
 		return Finding{Value: "delayed", Reason: c.Name + " applies transactions with a delay"}
 	case c.Abandoned:
-		return Finding{Value: "stalled", Reason: "the SQL thread on " + c.Name + " is stalled", Fix: "run `SHOW PROCESSLIST` on " + c.Name + " to see what it is waiting for"}
+		return Finding{
+			Value:  "stalled",
+			Reason: "the SQL thread on " + c.Name + " is stalled",
+			Fix:    "run `SHOW PROCESSLIST` on " + c.Name + " to see what it is waiting for",
+		}
 	}
 	return Finding{}
 }

@@ -1,8 +1,3 @@
-// Package promotion ranks the replicas that could become the primary. Switchover, failover, the
-// readiness forecast and the /candidate route all use it, so they judge a replica by the same rules.
-//
-// Rank is a pure function: it asks no server and changes nothing. rules.go says what stands against a
-// replica and how much that weighs for each Purpose; gtids.go says which transactions each one has.
 package promotion
 
 import (
@@ -32,17 +27,19 @@ type Cluster struct {
 	Purpose  Purpose
 	Primary  Primary
 	Replicas []Node
-	// Forecast says that a Failover is only ranked in advance. The fixes then suit a live primary.
+	// Forecast marks a Failover that is ranked in advance. Suggested fixes then assume a live primary.
 	Forecast bool
 	// MaxLag is verify.max_lag.
 	MaxLag time.Duration
-	// Request is an operator's; its zero value is an automatic decision.
+	// Request holds the operator's choices. It is zero for an automatic failover.
 	Request model.SwitchoverRequest
 }
 
 // Primary is the server that is to be replaced.
 type Primary struct {
-	Name, ServerUUID, Zone string
+	Name       string
+	ServerUUID string
+	Zone       string
 	// LastSeen holds its GTIDs when it was last seen; nil if they are unknown.
 	LastSeen *state.Observation
 	// RequiredAcks is how many replicas a commit waits for; 0 without semi-sync.
@@ -64,7 +61,7 @@ type Node struct {
 	model.Candidacy
 	PrimarySettings model.PrimarySettings
 
-	// WillRepoint says that its sidecar will repoint it to the next primary.
+	// WillRepoint is set if its sidecar will repoint it to the next primary.
 	WillRepoint bool
 	// RepointErrors holds, by candidate, why it could not replicate from that one, if that was tried.
 	RepointErrors map[string]string
@@ -72,13 +69,13 @@ type Node struct {
 	PausedBy string
 	// PromotionFailure is why an attempt to promote it has just failed.
 	PromotionFailure string
-	// Stalled says that it has transactions to apply, and has not applied one for a while.
+	// Stalled is set if it has transactions to apply, and has not applied one for a while.
 	Stalled bool
-	// Abandoned says that an operator's --lose gives up what it has not applied, because it stays stalled.
+	// Abandoned is set if it stayed stalled and the operator's --lose gives up its unapplied transactions.
 	Abandoned bool
 }
 
-// Candidate is a replica with the verdict on it.
+// Candidate is a replica with the results of its checks.
 type Candidate struct {
 	Node
 	// Guards are the checks that can refuse it for this purpose, whether they pass or not.
@@ -96,7 +93,7 @@ type Candidate struct {
 	CannotServeReason string
 	// NotApplying is why its applier will not bring Executed up to Received.
 	NotApplying Finding
-	// Complete says that Expected includes everything that any replica can pass on.
+	// Complete is set if Expected includes everything that any replica can pass on.
 	Complete bool
 	// SemiSyncReplicas are the nodes that would acknowledge its commits.
 	SemiSyncReplicas []string
@@ -109,17 +106,17 @@ type Candidate struct {
 	rank  []int // lower is better, and the first element weighs most
 }
 
-// Finding is the result of one check. Reason is empty if there is nothing against the replica.
+// Finding is the result of one check. Reason is empty if the check passed.
 type Finding struct {
 	Value  string // what was seen
 	Reason string // names the node, and quotes no data
 	Fix    string
 }
 
-// Eligible says that no guard refuses it.
+// Eligible reports whether no guard refuses the replica.
 func (c *Candidate) Eligible() bool { return c.FirstRefusal().Reason == "" }
 
-// FirstRefusal is the first guard that refuses it; the zero Finding if none does.
+// FirstRefusal returns the first failed guard, or the zero Finding if the replica is eligible.
 func (c *Candidate) FirstRefusal() Finding {
 	if failing := model.Failing(c.Guards); len(failing) > 0 {
 		return Finding{Value: failing[0].Value, Reason: failing[0].Reason, Fix: failing[0].Hint}
@@ -127,13 +124,13 @@ func (c *Candidate) FirstRefusal() Finding {
 	return Finding{}
 }
 
-// Unverified says that its server has crashed and may lack rows that its GTIDs name.
+// Unverified reports whether the server has crashed and may lack rows of transactions in its GTID set.
 func (n *Node) Unverified() bool { return n.Report.ReportedState().Has(state.CrashUnverified) }
 
 // Ranking holds all replicas, the best first. The eligible ones come before all others.
 type Ranking []*Candidate
 
-// Rank judges every replica.
+// Rank checks every replica and sorts them, the best first.
 func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 	p := &planner{Cluster: cluster, sets: sets}
 	for _, n := range cluster.Replicas {
@@ -143,10 +140,12 @@ func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 	for _, c := range p.candidates.Reachable() {
 		p.computeGTIDSets(c)
 	}
+
 	for _, c := range p.candidates.Reachable() {
 		c.Complete = p.isComplete(c)
 		c.SemiSyncReplicas = p.semiSyncReplicas(c)
 	}
+
 	for _, c := range p.candidates {
 		p.evaluate(c)
 	}
@@ -165,17 +164,17 @@ func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 	return p.candidates
 }
 
-// planner is one call of Rank.
+// planner holds the state of one call of [Rank].
 type planner struct {
 	Cluster
 	sets       GTIDArithmetic
 	candidates Ranking
 }
 
-// primaryAlive says that fixes may rely on the primary, as repairs and rejoins do.
+// primaryAlive reports whether a suggested fix may rely on the primary, as repairs and rejoins do.
 func (p *planner) primaryAlive() bool { return p.Purpose == Switchover || p.Forecast }
 
-// preferences decide among replicas that are equally safe.
+// preferences orders equally safe replicas: by node.priority, then by being in the primary's zone.
 func (p *planner) preferences(c *Candidate) []int {
 	return []int{-c.Priority, penalty(c.Report.Zone != p.Primary.Zone)}
 }

@@ -25,7 +25,7 @@ const (
 	refuses
 )
 
-// severities are indexed by Purpose: switchover, failover, advice.
+// severities holds a rule's severity for each [Purpose].
 type severities [3]severity
 
 // rule is one check of a replica. Several rules may make up one guard.
@@ -35,27 +35,91 @@ type rule struct {
 	check    func(*planner, *Candidate) Finding
 }
 
-// rules are in the order of their importance for the rank.
+// rules is ordered by importance: failing a rule ranks a replica below those that fail only later ones.
 var rules = []rule{
-	{GuardCandidate, severities{ignored, refuses, refuses}, (*planner).checkPosition},
-	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkReplication},
-	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkConditions},
-	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkSettings},
-	{GuardCandidate, severities{refuses, refuses, refuses}, (*planner).checkLock},
-	{GuardCandidate, severities{ignored, refuses, ignored}, (*planner).checkPause},
-	{GuardCandidate, severities{ignored, refuses, ignored}, (*planner).checkFetch},
-	{GuardCandidate, severities{refuses, ranksLower, ignored}, (*planner).checkCrash},
-	{GuardErrant, severities{refuses, refuses, ignored}, (*planner).checkErrant},
-	{"semi-sync", severities{refuses, refuses, ignored}, (*planner).checkSemiSyncPlugin},
-	{"semi-sync", severities{refuses, ranksLower, ignored}, (*planner).checkSemiSyncReplicas},
-	{GuardCandidate, severities{ignored, ranksLower, ignored}, (*planner).checkProgress},
-	{"series", severities{refuses, ranksLower, ignored}, (*planner).checkSeries},
-	{"followers", severities{refuses, ranksLower, refuses}, (*planner).checkFollowers},
-	{"events", severities{refuses, ranksLower, ignored}, (*planner).checkEvents},
-	{GuardCandidate, severities{refuses, ranksLower, ignored}, (*planner).checkLag},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkPosition,
+		severity: severities{Switchover: ignored, Failover: refuses, Advice: refuses},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkReplication,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: refuses},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkConditions,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: refuses},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkSettings,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: refuses},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkLock,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: refuses},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkPause,
+		severity: severities{Switchover: ignored, Failover: refuses, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkFetch,
+		severity: severities{Switchover: ignored, Failover: refuses, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkCrash,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    GuardErrant,
+		check:    (*planner).checkErrant,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: ignored},
+	},
+	{
+		guard:    "semi-sync",
+		check:    (*planner).checkSemiSyncPlugin,
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: ignored},
+	},
+	{
+		guard:    "semi-sync",
+		check:    (*planner).checkSemiSyncReplicas,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkProgress,
+		severity: severities{Switchover: ignored, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    "series",
+		check:    (*planner).checkSeries,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    "followers",
+		check:    (*planner).checkFollowers,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: refuses},
+	},
+	{
+		guard:    "events",
+		check:    (*planner).checkEvents,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkLag,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
 }
 
-// guards are in the order in which they are shown.
+// guards lists the safety checks in display order.
 var guards = []model.Guard{
 	{ID: GuardCandidate, Want: "a healthy replica with little lag and no lock"},
 	{ID: GuardErrant, Want: "no errant transactions that change data", Overridable: true},
@@ -75,10 +139,14 @@ func OverridableGuards() (ids []string) {
 	return ids
 }
 
-// evaluate applies the rules to one replica.
+// evaluate applies the rules to one replica, and fills in its guards, drawbacks and rank.
 func (p *planner) evaluate(c *Candidate) {
 	if c.UnreachableReason != "" {
-		absent := Finding{Value: "unknown", Reason: c.Name + " is not responding: " + c.UnreachableReason, Fix: "start mysqld and resilver on " + c.Name}
+		absent := Finding{
+			Value:  "unknown",
+			Reason: c.Name + " is not responding: " + c.UnreachableReason,
+			Fix:    "start mysqld and resilver on " + c.Name,
+		}
 		c.Guards = []model.Guard{p.verdict(guards[0], c, absent)}
 		c.rank = []int{len(rules)} // after every replica that has answered
 		return
@@ -86,20 +154,21 @@ func (p *planner) evaluate(c *Candidate) {
 
 	found := map[string]Finding{} // by guard: the first finding that refuses, or else the last
 	for _, r := range rules {
-		weight := r.severity[p.Purpose]
-		if weight == ignored {
+		level := r.severity[p.Purpose]
+		if level == ignored {
 			continue
 		}
 		finding := r.check(p, c)
 		c.rank = append(c.rank, penalty(finding.Reason != ""))
 
 		switch {
-		case weight == ranksLower && finding.Reason != "":
+		case level == ranksLower && finding.Reason != "":
 			c.Drawbacks = append(c.Drawbacks, finding)
-		case weight == refuses && found[r.guard].Reason == "":
+		case level == refuses && found[r.guard].Reason == "":
 			found[r.guard] = finding
 		}
 	}
+
 	c.rank = append(c.rank, p.preferences(c)...)
 
 	for _, g := range guards {
@@ -109,17 +178,25 @@ func (p *planner) evaluate(c *Candidate) {
 	}
 }
 
+// verdict turns a finding into the result of a guard, taking the operator's --override into account.
 func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
-	g.Verdict, g.Value, g.Reason, g.Hint = model.Fail, f.Value, f.Reason, f.Fix
+	g.Verdict = model.Fail
+	g.Value = f.Value
+	g.Reason = f.Reason
+	g.Hint = f.Fix
 
 	// A failover promotes a replica despite a guard only if the operator names it.
-	overridden := g.Overridable && slices.Contains(p.Request.Override, g.ID) && (p.Purpose == Switchover || p.Request.To == c.Name)
+	mayOverride := g.Overridable && (p.Purpose == Switchover || p.Request.To == c.Name)
+	overridden := mayOverride && slices.Contains(p.Request.Override, g.ID)
 	switch {
 	case f.Reason == "":
 		g.Verdict = model.Pass
 	case overridden:
-		g.Verdict, g.Reason, g.Hint = model.Pass, "overridden: "+f.Reason, ""
-	case p.Forecast: // the override would be a switchover
+		g.Verdict = model.Pass
+		g.Reason = "overridden: " + f.Reason
+		g.Hint = ""
+	case p.Forecast:
+		// Suggest no override: with a live primary, that command would start a switchover.
 	case g.Overridable && f.Fix == "":
 		g.Hint = "run " + OverrideCommand(c.Name, g.ID)
 	case g.Overridable:
@@ -128,33 +205,37 @@ func (p *planner) verdict(g model.Guard, c *Candidate, f Finding) model.Guard {
 	return g
 }
 
-// OverrideCommand promotes a replica despite a guard.
+// OverrideCommand returns the command that promotes a replica despite a failed guard.
 func OverrideCommand(node, guard string) string {
 	return "`resilver switch " + quote.Shell(node) + " --override " + quote.Shell(guard) + "`"
 }
 
-// preferIntactData refuses a replica whose data have a known flaw if there is a better choice: another
-// replica, or the primary while it still has what this one lacks. Two flawed replicas never defer to
-// each other, which would leave the cluster without a primary.
+// preferIntactData refuses a replica with a known data defect if there is a better choice: an intact replica, or the
+// primary while it still has the correct data. A defective replica is never refused in favour of another defective
+// one, which would leave the cluster without a primary.
 func (p *planner) preferIntactData() {
-	flawless := p.candidates.Filter(func(c *Candidate) bool { return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes })
+	intact := p.candidates.Filter(func(c *Candidate) bool {
+		return c.Eligible() && c.state.May(state.PromoteFirst) == state.Yes
+	})
 	lag := func(c *Candidate) time.Duration { return max(c.state.Lag.Behind, c.Report.ReportedState().Lag.Behind) }
-	slices.SortFunc(flawless, func(a, b *Candidate) int { return cmp.Or(cmp.Compare(lag(a), lag(b)), cmp.Compare(a.Name, b.Name)) })
+	slices.SortFunc(intact, func(a, b *Candidate) int {
+		return cmp.Or(cmp.Compare(lag(a), lag(b)), cmp.Compare(a.Name, b.Name))
+	})
 
 	for _, c := range p.candidates.Filter((*Candidate).Eligible) {
-		flaw := c.state.DataDefect()
-		reason := c.Name + ": " + c.state.MessageFor(flaw)
+		defect := c.state.DataDefect()
+		reason := c.Name + ": " + c.state.MessageFor(defect)
 		switch {
-		case flaw.ID == "":
+		case defect.ID == "":
 			continue
-		case flaw.Is(state.DataFault) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
+		case defect.Is(state.DataFault) && c.Observation.Source().Receiver.Running == state.ThreadRunning:
 			reason += ", and its source has the correct data"
-		case len(flawless) > 0:
-			reason += ": make " + flawless[0].Name + " the primary"
-			c.BetterLag = lag(flawless[0])
+		case len(intact) > 0:
+			reason += ": make " + intact[0].Name + " the primary"
+			c.BetterLag = lag(intact[0])
 		default:
 			continue
 		}
-		c.Guards[0] = p.verdict(guards[0], c, Finding{Value: string(flaw.ID), Reason: reason})
+		c.Guards[0] = p.verdict(guards[0], c, Finding{Value: string(defect.ID), Reason: reason})
 	}
 }
