@@ -10,40 +10,59 @@ import (
 	"resilver/watchdog/state"
 )
 
-// This file describes the cluster to the promotion planner.
+// This file builds the input of [promotion.Rank].
 
-// candidacy takes a lock that cannot be looked for as absent: that alone must not prevent a failover.
-func (k *Reconciler) candidacy(ctx context.Context) model.Candidacy {
-	lock, err := k.opts.Server.PromotionLock(ctx)
+// candidacy returns this node's priority and its obstacles to promotion. If the query for locks fails, it assumes
+// none, because that alone must not prevent a failover.
+func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
+	lock, err := r.opts.Server.PromotionLock(ctx)
 	if err != nil {
-		k.opts.Logger.Debug("cannot look for locks that block a promotion", "error", err)
+		r.opts.Logger.Debug("cannot look for locks that block a promotion", "error", err)
 	}
-	return model.Candidacy{Priority: k.opts.Priority, Lock: lock, Diverged: k.savedSnapshot.Load().Diverged}
+	return model.Candidacy{Priority: r.opts.Priority, Lock: lock, Diverged: r.savedSnapshot.Load().Diverged}
 }
 
-// cluster describes a switchover. refusedLogins keeps, between calls, which nodes could not replicate
-// from which candidate.
-func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRequest, refusedLogins map[string]map[string]string) promotion.Cluster {
-	own := f.primaryStatus()
-	cluster := promotion.Cluster{Purpose: promotion.Switchover, MaxLag: maxLag, Request: order, Primary: promotion.Primary{
-		Name: f.self, ServerUUID: own.Observation.ServerUUID, Zone: own.Report.Zone,
-		Events: len(own.PrimarySettings.Events), Scheduler: own.PrimarySettings.Scheduler,
-	}}
+// cluster builds the ranking input for a switchover. refusedLogins accumulates, across calls, why a node could not
+// replicate from a candidate.
+func (f *switchoverFacts) cluster(
+	maxLag time.Duration, req model.SwitchoverRequest, refusedLogins map[string]map[string]string,
+) promotion.Cluster {
+	primary := f.primaryStatus()
+	cluster := promotion.Cluster{
+		Purpose: promotion.Switchover,
+		MaxLag:  maxLag,
+		Request: req,
+		Primary: promotion.Primary{
+			Name:       f.self,
+			ServerUUID: primary.Observation.ServerUUID,
+			Zone:       primary.Report.Zone,
+			Events:     len(primary.PrimarySettings.Events),
+			Scheduler:  primary.PrimarySettings.Scheduler,
+		},
+	}
 	if f.primaryNow.Reachable {
 		cluster.Primary.LastSeen = &f.primaryNow
 	}
-	if own.PrimarySettings.SemiSync != nil {
-		cluster.Primary.RequiredAcks = max(1, own.Observation.SemiSync.RequiredAcks)
+	if primary.PrimarySettings.SemiSync != nil {
+		cluster.Primary.RequiredAcks = max(1, primary.Observation.SemiSync.RequiredAcks)
 	}
 
 	for _, name := range f.nodes {
-		s, err := f.statuses[name].value, f.statuses[name].err
+		status := f.statuses[name].value
+		err := f.statuses[name].err
 		if refusedLogins[name] == nil {
 			refusedLogins[name] = map[string]string{}
 		}
-		refusedLogins[name][f.candidate] = s.RepointBlocker
+		refusedLogins[name][f.candidate] = status.RepointBlocker
 
-		node := promotion.Node{Name: name, PeerState: s.PeerState, Candidacy: s.Candidacy, PrimarySettings: s.PrimarySettings, WillRepoint: s.WillRepoint, RepointErrors: refusedLogins[name]}
+		node := promotion.Node{
+			Name:            name,
+			PeerState:       status.PeerState,
+			Candidacy:       status.Candidacy,
+			PrimarySettings: status.PrimarySettings,
+			WillRepoint:     status.WillRepoint,
+			RepointErrors:   refusedLogins[name],
+		}
 		switch {
 		case name != f.self && err != nil:
 			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, UnreachableReason: err.Error()})
@@ -56,46 +75,66 @@ func (f *switchoverFacts) cluster(maxLag time.Duration, order model.SwitchoverRe
 	return cluster
 }
 
-// cluster describes a failover.
-func (q *failoverPlan) cluster() promotion.Cluster {
-	r := q.record
-	cluster := promotion.Cluster{Purpose: promotion.Failover, Forecast: q.attempt.forecast, MaxLag: q.maxLag, Request: q.request, Primary: promotion.Primary{
-		Name: r.Node, ServerUUID: r.Server, Zone: q.view.Nodes[r.Node].Zone,
-		Events: len(r.Lease.Events), Scheduler: r.Lease.Scheduler,
-	}}
-	if last := q.lastSeen(); last != nil {
-		cluster.Primary.LastSeen = &state.Observation{Executed: last.Executed, Replicated: last.Replicated, ServerID: last.ServerID}
+// cluster builds the ranking input for a failover.
+func (p *failoverPlan) cluster() promotion.Cluster {
+	record := p.record
+	cluster := promotion.Cluster{
+		Purpose:  promotion.Failover,
+		Forecast: p.attempt.forecast,
+		MaxLag:   p.maxLag,
+		Request:  p.request,
+		Primary: promotion.Primary{
+			Name:       record.Node,
+			ServerUUID: record.Server,
+			Zone:       p.view.Nodes[record.Node].Zone,
+			Events:     len(record.Lease.Events),
+			Scheduler:  record.Lease.Scheduler,
+		},
 	}
-	if r.Lease.SemiSync != nil {
-		cluster.Primary.RequiredAcks = r.Lease.RequiredAcks()
+	if last := p.lastSeen(); last != nil {
+		cluster.Primary.LastSeen = &state.Observation{
+			Executed:   last.Executed,
+			Replicated: last.Replicated,
+			ServerID:   last.ServerID,
+		}
+	}
+	if record.Lease.SemiSync != nil {
+		cluster.Primary.RequiredAcks = record.Lease.RequiredAcks()
 	}
 
-	for _, name := range q.members {
-		if name == r.Node {
+	for _, name := range p.members {
+		if name == record.Node {
 			continue
 		}
-		node := nodeOf(name, q.replicas[name])
-		node.PromotionFailure, node.Stalled = q.attempt.failed[name], q.attempt.progress[name].stalled
-		node.Abandoned = q.attempt.abandoned[name]
-		if p, paused := q.pauseFor(name); paused && p.Node != "" {
-			node.PausedBy = cmp.Or(p.By, "an operator")
+		node := nodeOf(name, p.replicas[name])
+		node.PromotionFailure = p.attempt.failed[name]
+		node.Stalled = p.attempt.progress[name].stalled
+		node.Abandoned = p.attempt.abandoned[name]
+		if pause, paused := p.pauseFor(name); paused && pause.Node != "" {
+			node.PausedBy = cmp.Or(pause.By, "an operator")
 		}
 		cluster.Replicas = append(cluster.Replicas, node)
 	}
 	return cluster
 }
 
-// nodeOf takes a sidecar's answer, which is nil if there was none.
-func nodeOf(name string, t *model.FailoverStatus) promotion.Node {
+// nodeOf converts a sidecar's answer, which is nil if it did not respond.
+func nodeOf(name string, status *model.FailoverStatus) promotion.Node {
 	switch {
-	case t == nil:
+	case status == nil:
 		return promotion.Node{Name: name, UnreachableReason: "its sidecar is unreachable"}
-	case !t.Observation.Reachable:
+	case !status.Observation.Reachable:
 		return promotion.Node{Name: name, UnreachableReason: "mysqld is down or not responding"}
-	case t.Report.Progress != nil && t.Report.Progress.OutOfService():
+	case status.Report.Progress != nil && status.Report.Progress.OutOfService():
 		return promotion.Node{Name: name, UnreachableReason: "a rebuild is replacing its data"}
 	}
-	return promotion.Node{Name: name, PeerState: t.PeerState, Candidacy: t.Candidacy, PrimarySettings: t.PrimarySettings, WillRepoint: t.WillRepoint}
+	return promotion.Node{
+		Name:            name,
+		PeerState:       status.PeerState,
+		Candidacy:       status.Candidacy,
+		PrimarySettings: status.PrimarySettings,
+		WillRepoint:     status.WillRepoint,
+	}
 }
 
 // Advice is the answer to another tool that asks whether to promote this replica.
@@ -104,7 +143,8 @@ type Advice struct {
 	betterLag time.Duration
 }
 
-// RefusalReason says why not, to a caller who accepts replicas with up to maxLag; empty if it may.
+// RefusalReason returns why this replica should not be promoted by a caller who accepts up to maxLag; empty if it may
+// be.
 func (a Advice) RefusalReason(maxLag time.Duration) string {
 	if a.betterLag > maxLag {
 		return ""
@@ -113,31 +153,31 @@ func (a Advice) RefusalReason(maxLag time.Duration) string {
 }
 
 // Advise asks the other replicas, and ranks this one among them.
-func (k *Reconciler) Advise(ctx context.Context) Advice {
-	v := k.opts.View()
+func (r *Reconciler) Advise(ctx context.Context) Advice {
+	view := r.opts.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}
-	if r := k.record(); r != nil {
-		cluster.Primary = promotion.Primary{Name: r.Node, ServerUUID: r.Server}
+	if record := r.record(); record != nil {
+		cluster.Primary = promotion.Primary{Name: record.Node, ServerUUID: record.Server}
 	}
 
-	// A node that is gone is not asked: the caller may be waiting to fail it over.
-	replicas := v.NamesWhere(func(name string, n state.NodeView) bool {
-		return name == k.opts.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
+	// Skip nodes that are down: the caller may be in the middle of a failover, and should not wait for them.
+	replicas := view.NamesWhere(func(name string, n state.NodeView) bool {
+		return name == r.opts.Node || n.Alive && n.Reachable && n.Channels > 0 && name != cluster.Primary.Name
 	})
 	answers := askAll(replicas, func(name string) (model.FailoverStatus, error) {
 		ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
-		return k.peer(name).FailoverStatus(ctx)
+		return r.peer(name).FailoverStatus(ctx)
 	})
-	for name, a := range answers {
-		if a.err == nil {
-			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &a.value))
+	for name, answer := range answers {
+		if answer.err == nil {
+			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &answer.value))
 		}
 	}
 
-	c := &gtidCalculator{gtidArithmetic: k.opts.Server, ctx: ctx}
-	self := promotion.Rank(cluster, c).ByName(k.opts.Node)
-	if self == nil || c.err != nil {
+	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
+	self := promotion.Rank(cluster, gtids).ByName(r.opts.Node)
+	if self == nil || gtids.err != nil {
 		return Advice{reason: "the replicas cannot be compared now"}
 	}
 	return Advice{reason: self.FirstRefusal().Reason, betterLag: self.BetterLag}
@@ -156,7 +196,8 @@ type gtidArithmetic interface {
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 }
 
-// gtidCalculator is promotion.GTIDArithmetic by a server. It keeps the first error, after which no result counts.
+// gtidCalculator implements [promotion.GTIDArithmetic] with the local server. It keeps the first error in err, which
+// the caller must check before using any result.
 type gtidCalculator struct {
 	gtidArithmetic
 	ctx context.Context //nolint:containedctx // it lives for one comparison

@@ -13,76 +13,152 @@ import (
 
 // This file decides whether a failover keeps every acknowledged write.
 
-// semiSyncWasActive says that the primary's commits waited for replicas when it was last heard of.
-func (q *failoverPlan) semiSyncWasActive() bool {
-	last := q.lastSeen()
-	return q.record.Lease.SemiSync != nil && (last == nil || last.SemiSyncActive)
+// semiSyncWasActive reports whether the primary's commits waited for replicas when it was last seen. If it was never
+// seen, the lease's settings decide.
+func (p *failoverPlan) semiSyncWasActive() bool {
+	last := p.lastSeen()
+	return p.record.Lease.SemiSync != nil && (last == nil || last.SemiSyncActive)
 }
 
-// checkAcknowledged: a commit is on the primary and on as many replicas as it has waited for. So one of any
-// nodes but that many has it, unless it was only in relay logs, which a restart may cost. What was committed
-// before the last look is known by name.
-// Replicas outside the cluster are not asked: what only such a one has acknowledged is lost unnoticed.
-func (q *failoverPlan) checkAcknowledged() (seen, why, cure string) {
-	if !q.semiSyncWasActive() {
+// checkAcknowledged fails if the failover could lose a write that semi-sync has acknowledged.
+//
+// Such a write is on at least RequiredAcks replicas. If fewer replicas than that are down or restarted, one of the
+// others has it. Writes from before the primary was last seen are also checked by GTID.
+//
+// Replicas outside the cluster are not asked. A write that only such a replica has acknowledged is lost unnoticed.
+func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
+	if !p.semiSyncWasActive() {
 		return "semi-sync was off", "", ""
 	}
+
 	const lose = "accept the loss with `resilver switch --lose` on any replica"
-	missing := q.replicasWithUnknownAcks()
-	seen = fmt.Sprintf("%d of %d replicas compared", len(q.members)-1-len(missing), len(q.members)-1)
+	missing := p.replicasWithUnknownAcks()
+	value = fmt.Sprintf("%d of %d replicas compared", len(p.members)-1-len(missing), len(p.members)-1)
 	switch {
-	case len(missing) >= q.record.Lease.RequiredAcks():
-		return seen, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + q.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
-	case q.missingGTIDs != "":
-		fixes := slices.DeleteFunc([]string{q.missingReason.Fix, "start " + q.record.Node, lose}, func(fix string) bool { return fix == "" })
-		return seen, "promoting a replica would lose " + q.missingText(q.missingGTIDs) + " that may have been acknowledged; " + q.missingReason.Reason, strings.Join(fixes, "; or ")
+	case len(missing) >= p.record.Lease.RequiredAcks():
+		return value, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + p.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
+	case p.missingGTIDs != "":
+		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, "start " + p.record.Node, lose}, func(fix string) bool {
+			return fix == ""
+		})
+		return value, "promoting a replica would lose " + p.missingText(p.missingGTIDs) + " that may have been acknowledged; " + p.missingReason.Reason, strings.Join(fixes, "; or ")
 	}
-	return seen, "", ""
+	return value, "", ""
 }
 
 // missingText gives the size of a loss, which a MariaDB GTID alone does not show.
-func (q *failoverPlan) missingText(gtids string) string {
-	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, q.missingCount)), state.OneLine(gtids))
+func (p *failoverPlan) missingText(gtids string) string {
+	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, p.missingCount)), state.OneLine(gtids))
 }
 
-// replicasWithUnknownAcks names the replicas that cannot show what they have acknowledged.
-func (q *failoverPlan) replicasWithUnknownAcks() []string {
-	last := q.lastSeen()
-	return q.ranking.Filter(func(r *promotion.Candidate) bool {
-		uptime := r.Observation.At.Sub(r.Observation.StartedAt)
-		return r.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
+// replicasWithUnknownAcks returns the replicas that cannot show what they have acknowledged. They are unreachable, or
+// have restarted since the primary's GTIDs were last known, which may have discarded their relay logs.
+func (p *failoverPlan) replicasWithUnknownAcks() []string {
+	last := p.lastSeen()
+	return p.ranking.Filter(func(replica *promotion.Candidate) bool {
+		uptime := replica.Observation.At.Sub(replica.Observation.StartedAt)
+		return replica.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
 	}).Names()
 }
 
-// summary is what is told of it.
-func (q *failoverPlan) summary() *state.Failover {
-	f := &state.Failover{Cause: state.SidecarUnreachable, LastAliveAt: state.StampOf(time.Now().Add(-q.unresponsiveFor())), MissingGTIDs: state.OneLine(q.missingGTIDs)}
-	f.Missing.Transactions = q.missingCount
-	if began := q.record.LastFailover(); began != nil && q.record.Stage() == state.StageLeaseExpiring { // its server may have been killed since
-		f.Cause, f.LastAliveAt = began.Cause, began.LastAliveAt
-	} else if q.oldPrimary != nil {
-		f.Cause = state.ServerDown
-		if q.oldPrimary.Observation.Failure == state.FailureHung {
-			f.Cause = state.ProbeTimedOut
-		}
+// summary describes the failover's cause and data loss, for the record and the operator.
+func (p *failoverPlan) summary() *state.Failover {
+	failover := &state.Failover{
+		Cause:        state.SidecarUnreachable,
+		LastAliveAt:  state.StampOf(time.Now().Add(-p.unresponsiveFor())),
+		MissingGTIDs: state.OneLine(p.missingGTIDs),
 	}
-	left := q.oldPrimary == nil && q.countVoters(func(t *model.FailoverStatus) bool { return t.Liveness.SidecarStopped }) > 0
-	if n := q.view.Nodes[q.record.Node]; left || n.ReportedState().Has(state.ShutDown) || q.oldPrimary != nil && q.oldPrimary.State(q.record.Node, "").Has(state.ShutDown) {
-		f.Cause = state.ShutDown
+	failover.Missing.Transactions = p.missingCount
+
+	recorded := p.record.LastFailover()
+	switch {
+	case recorded != nil && p.record.Stage() == state.StageLeaseExpiring:
+		// Keep the original cause: fencing may have killed the server since.
+		failover.Cause = recorded.Cause
+		failover.LastAliveAt = recorded.LastAliveAt
+	case p.oldPrimary != nil && p.oldPrimary.Observation.Failure == state.FailureHung:
+		failover.Cause = state.ProbeTimedOut
+	case p.oldPrimary != nil:
+		failover.Cause = state.ServerDown
 	}
-	if q.shutdownReported(model.ShutdownDrained) || q.shutdownReported(model.ShutdownUndrained) {
-		f.Cause = state.ShutDown
+	if p.primaryWasShutDown() {
+		failover.Cause = state.ShutDown
 	}
+
 	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
-	undrained := f.Cause == state.ShutDown && !q.shutdownReported(model.ShutdownDrained)
-	if _, why, _ := q.checkAcknowledged(); why == "" && q.semiSyncWasActive() && !undrained && !q.candidateUnverified() && !q.record.Lease.ExposesWaitingCommits() {
-		last := q.lastSeen()
-		f.Lossless = q.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-q.unresponsiveFor()))
-	}
-	return f
+	undrained := failover.Cause == state.ShutDown && !p.shutdownReported(model.ShutdownDrained)
+	failover.Lossless = !undrained && p.semiSyncPreventsLoss()
+	return failover
 }
 
-// shutdownReported says that the primary has told at least one node of such a shutdown.
-func (q *failoverPlan) shutdownReported(how model.Shutdown) bool {
-	return q.countVoters(func(t *model.FailoverStatus) bool { return t.Liveness.Shutdown == how }) > 0
+// primaryWasShutDown reports whether any node knows that the primary was stopped deliberately.
+func (p *failoverPlan) primaryWasShutDown() bool {
+	gossip := p.view.Nodes[p.record.Node]
+	switch {
+	case gossip.ReportedState().Has(state.ShutDown):
+		return true
+	case p.shutdownReported(model.ShutdownDrained), p.shutdownReported(model.ShutdownUndrained):
+		return true
+	case p.oldPrimary != nil:
+		return p.oldPrimary.State(p.record.Node, "").Has(state.ShutDown)
+	}
+	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.SidecarStopped }) > 0
+}
+
+// semiSyncPreventsLoss reports whether semi-sync guarantees that the candidate gets every acknowledged write.
+func (p *failoverPlan) semiSyncPreventsLoss() bool {
+	if _, reason, _ := p.checkAcknowledged(); reason != "" {
+		return false
+	}
+	if !p.semiSyncWasActive() || p.candidateUnverified() || p.record.Lease.ExposesWaitingCommits() {
+		return false
+	}
+
+	// Semi-sync must not have timed out, and fallen back to asynchronous commits, before the primary was fenced.
+	last := p.lastSeen()
+	return p.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-p.unresponsiveFor()))
+}
+
+// shutdownReported reports whether the primary has announced this kind of shutdown to any voter.
+func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
+	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.Shutdown == kind }) > 0
+}
+
+// findLoss determines the transactions that are known to exist, and that the candidate will not get.
+func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candidate) {
+	if last := p.lastSeen(); last != nil {
+		p.missingGTIDs = complete.Missing(gtids, p.withoutCovered(gtids, last.Executed), complete.Expected)
+		p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
+	}
+	for _, replica := range p.ranking.Reachable() {
+		if more := complete.Missing(gtids, replica.Received, complete.Expected); more != "" {
+			p.missingGTIDs = gtids.Union(p.missingGTIDs, more)
+			p.missingReason = unavailableReason(replica)
+		}
+	}
+	if p.missingGTIDs != "" {
+		p.missingCount = state.CountBeyond(gtids.Union(p.missingGTIDs, complete.Expected), complete.Expected)
+	}
+}
+
+// withoutCovered removes from the primary's GTIDs the empty transactions that it has committed to match the replicas'
+// dataless errant GTIDs. Package promotion omits those from every replica, so they would appear lost.
+func (p *failoverPlan) withoutCovered(gtids *gtidCalculator, set string) string {
+	for _, status := range p.replicas {
+		set = gtids.Missing(set, 0, state.Observation{Executed: status.Dataless.GTIDs})
+	}
+	return set
+}
+
+// unavailableReason explains why transactions that only this replica has cannot be fetched from it.
+func unavailableReason(replica *promotion.Candidate) promotion.Finding {
+	finding := replica.NotApplying
+	if finding.Reason == "" {
+		finding.Reason = replica.CannotServeReason
+		if replica.Errant != "" {
+			finding.Fix = promotion.OverrideCommand(replica.Name, promotion.GuardErrant) + " promotes it with its errant transactions"
+		}
+	}
+	finding.Reason = replica.Name + " has received them, but " + finding.Reason
+	return finding
 }

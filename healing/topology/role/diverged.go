@@ -7,39 +7,44 @@ import (
 	"resilver/watchdog/state"
 )
 
-// noteDivergence remembers that this replica is ahead of a primary that takes writes, for as long as it
-// does not receive again. Once that primary is dead, the replica would look like the most advanced one,
-// although it lacks everything that was written since it was refused.
+// noteDivergence persists that this replica is ahead of a writable primary, which therefore refuses to serve it. The
+// mark stays until its receiver runs again. Without it, the replica would look like the most advanced one in a
+// failover, although it lacks everything that was written since the refusal.
 //
-// The primary is asked directly. One that has just lost transactions in a crash refuses its replicas,
-// too, but is read-only, which gossip may not show yet. Those replicas are right, and must be promoted.
-func (k *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation) {
-	n, r, src := k.saved, k.record(), obs.Source()
+// It asks the primary directly, because gossip may be out of date. A primary that has lost transactions in a crash
+// also refuses its replicas, but is read-only. Those replicas have the correct data, and must stay eligible.
+func (r *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation) {
+	saved := r.saved
+	record := r.record()
+	src := obs.Source()
 	switch {
 	case !obs.Reachable:
 	case src == nil || src.Receiver.Running == state.ThreadRunning:
-		n.Diverged = false
-	case !n.Diverged && r != nil && state.FromObservation(*obs).Has(state.AheadOfSource) && k.opts.View().Nodes[r.Node].Writable:
+		saved.Diverged = false
+	case saved.Diverged || record == nil:
+	case state.FromObservation(*obs).Has(state.AheadOfSource) && r.opts.View().Nodes[record.Node].Writable:
 		ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
-		answer, err := k.opts.Peers.State(ctx, r.Node)
+		answer, err := r.opts.Peers.State(ctx, record.Node)
 		if primary := answer.Observation; err == nil && primary.Writable() && primary.ServerUUID == src.UUID {
-			n.Diverged = true
+			saved.Diverged = true
 		}
 	}
-	k.save(n)
+
+	r.save(saved)
 }
 
-// skippedPosition checks a refused replica's position against its binary log. Unlike noteDivergence, it
-// also works if the primary failed before this sidecar saw the refusal.
-func (k *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
-	if obs.Flavor != "mariadb" || k.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
+// skippedPosition detects a gtid_slave_pos that skips transactions, by comparing it with the binary log of a MariaDB
+// replica that its source has refused. Unlike noteDivergence, it also works if the primary failed before this sidecar
+// saw the refusal.
+func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
+	if obs.Flavor != "mariadb" || r.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped
 	}
 
-	conclusive, err := k.logIsConclusive(ctx, obs)
+	conclusive, err := r.logIsConclusive(ctx, obs)
 	if conclusive && err == nil {
-		skipped, err = k.opts.Server.SkippedPosition(ctx)
+		skipped, err = r.opts.Server.SkippedPosition(ctx)
 	}
 	if err != nil {
 		return model.SkippedPosition{CheckError: state.OneLine(err.Error())}
@@ -47,19 +52,19 @@ func (k *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation
 	return skipped
 }
 
-// logIsConclusive says that the replica has no transactions beyond those in its binary log.
-func (k *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
+// logIsConclusive reports whether the replica has no transactions beyond those in its binary log.
+func (r *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation) (bool, error) {
 	src := obs.Source()
 	if src == nil || src.Filters != "" || !obs.LogBin || !obs.LogUpdates {
 		return false, nil
 	}
 
 	// After a crash the binary log may lack transactions that the tables have.
-	if crash, err := k.opts.CrashUnverified(ctx, *obs); err != nil || crash.ID != "" {
+	if crash, err := r.opts.CrashUnverified(ctx, *obs); err != nil || crash.ID != "" {
 		return false, err
 	}
 
-	c := &gtidCalculator{gtidArithmetic: k.opts.Server, ctx: ctx}
-	inRelayLog := c.Missing(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
-	return inRelayLog == "", c.err
+	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
+	inRelayLog := gtids.Missing(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
+	return inRelayLog == "", gtids.err
 }

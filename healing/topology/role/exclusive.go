@@ -2,15 +2,15 @@ package role
 
 import "context"
 
-// Exclusively runs do while no step of a switchover or failover runs on this node. Others change the
-// server through it, and check the record inside do.
-func (k *Reconciler) Exclusively(ctx context.Context, do func(context.Context) error) error {
-	return k.withActionLock(ctx, do)
+// Exclusively runs do while no step of a switchover or failover runs on this node. Other packages use it to change
+// the server, and must check the record inside do.
+func (r *Reconciler) Exclusively(ctx context.Context, do func(context.Context) error) error {
+	return r.withActionLock(ctx, do)
 }
 
-// Reconnect restarts the receiver, and must be called inside Exclusively. Probes are ignored
-// meanwhile, and it does not end halfway with ctx: the receiver would look stopped by an operator.
-func (k *Reconciler) Reconnect(ctx context.Context) error {
-	defer k.markBusy()()
-	return k.opts.Server.Reconnect(context.WithoutCancel(ctx))
+// Reconnect restarts the receiver, and must be called inside [Reconciler.Exclusively]. Probes are ignored meanwhile.
+// Cancelling ctx does not interrupt it, because the receiver would then appear stopped by an operator.
+func (r *Reconciler) Reconnect(ctx context.Context) error {
+	defer r.markBusy()()
+	return r.opts.Server.Reconnect(context.WithoutCancel(ctx))
 }

@@ -14,254 +14,357 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Every replica's sidecar makes a failover once the primary is silent, each round by the record and by
-// what all nodes say then. They come to the same, and where they do not the group takes one proposal: so
-// it waits for no leader, and goes on whoever dies.
-
 const (
-	// suspectInterval is how often a replica looks for silence, and roundInterval how often it asks the others in
-	// a failover that is under way.
+	// suspectInterval is how often a replica checks on a primary that has stopped responding.
 	suspectInterval = 500 * time.Millisecond
-	roundInterval   = 200 * time.Millisecond
-	// failoverStatusTimeout is how long a node may take to answer, and deadPrimaryTimeout the one that is taken for dead.
+	// roundInterval is the pause between the rounds of a failover.
+	roundInterval = 200 * time.Millisecond
+	// failoverStatusTimeout is how long a replica's sidecar may take to answer.
 	failoverStatusTimeout = 2 * time.Second
-	deadPrimaryTimeout    = 300 * time.Millisecond
+	// deadPrimaryTimeout is the same for the failed primary's sidecar, which usually does not answer at all.
+	deadPrimaryTimeout = 300 * time.Millisecond
 )
 
-// monitorPrimary fails a primary over that gives no sign of life, until ctx ends.
-func (k *Reconciler) monitorPrimary(ctx context.Context) {
-	said := ""
-	for pace := time.Second; retry.Wait(ctx, retry.UntilNextTick(pace)) == nil; {
-		r := k.record()
-		signs, _ := k.opts.LeaseVoter.Liveness()
-		if r != nil {
-			k.history.add(r.Server, signs.Last, time.Now())
+// monitorPrimary starts or joins a failover whenever the primary is unresponsive, until ctx is cancelled.
+func (r *Reconciler) monitorPrimary(ctx context.Context) {
+	lastLogged := ""
+	interval := time.Second
+	for retry.Wait(ctx, retry.UntilNextTick(interval)) == nil {
+		interval = time.Second
+		record := r.record()
+		liveness, _ := r.opts.LeaseVoter.Liveness()
+		if record != nil {
+			r.history.add(record.Server, liveness.Last, time.Now())
 		}
-		if pace = time.Second; r.CurrentLease() == nil || r.Node == k.opts.Node || signs.UnresponsiveFor < r.Lease.TTL() && r.Stage() != state.StageLeaseExpiring {
-			if r.CurrentLease() != nil && signs.UnresponsiveFor > r.Lease.TTL()/2 {
-				pace = suspectInterval
+
+		if !r.failoverDue(record, liveness) {
+			if record.CurrentLease() != nil && liveness.UnresponsiveFor > record.Lease.TTL()/2 {
+				interval = suspectInterval
 			}
-			k.failoverCondition.Store(nil)
-			said = ""
+			r.failoverCondition.Store(nil)
+			lastLogged = ""
 			continue
 		}
-		out, err := k.FailOver(ctx, model.SwitchoverRequest{})
-		c := blockedCondition(out, err)
-		if c.Source = r.Node; c.ID == "" {
-			k.failoverCondition.Store(nil)
-			pace = suspectInterval
+
+		result, err := r.FailOver(ctx, model.SwitchoverRequest{})
+		blocked := blockedCondition(result, err)
+		if blocked.ID == "" {
+			r.failoverCondition.Store(nil)
+			interval = suspectInterval
 			continue
 		}
-		if k.failoverCondition.Store(&c); ctx.Err() == nil && quote.News(&said, c.Object) {
-			k.opts.Logger.Error("the primary is unreachable, and automatic failover is blocked", "primary", r.Node, "reason", c.Object, "way_out", c.CustomHint, "error", err)
-			k.opts.TriggerProbe()
+
+		blocked.Source = record.Node
+		r.failoverCondition.Store(&blocked)
+		if ctx.Err() == nil && quote.News(&lastLogged, blocked.Object) {
+			r.opts.Logger.Error("the primary is unreachable, and automatic failover is blocked",
+				"primary", record.Node, "reason", blocked.Object, "way_out", blocked.CustomHint, "error", err)
+			r.opts.TriggerProbe()
 		}
 	}
 }
 
-// blockedCondition is the condition of a failover that was not made; without an id where there is nothing to tell.
-func blockedCondition(out model.SwitchoverResult, err error) state.Condition {
-	failing := model.Failing(out.Guards)
+// failoverDue reports whether this node should try to fail the recorded primary over.
+func (r *Reconciler) failoverDue(record *state.PrimaryRecord, liveness model.Liveness) bool {
+	if record.CurrentLease() == nil || record.Node == r.opts.Node {
+		return false
+	}
+	return liveness.UnresponsiveFor >= record.Lease.TTL() || record.Stage() == state.StageLeaseExpiring
+}
+
+// blockedCondition returns why a failover was refused, or the zero Condition if there is nothing to report.
+func blockedCondition(result model.SwitchoverResult, err error) state.Condition {
+	failing := model.Failing(result.Guards)
 	switch {
 	case errors.Is(err, model.ErrNoQuorum):
-		return state.Condition{ID: state.FailoverBlocked, Object: "there is no quorum of sidecars, so the primary may still be running behind a network partition", CustomHint: noQuorumHint}
+		return state.Condition{
+			ID:         state.FailoverBlocked,
+			Object:     "there is no quorum of sidecars, so the primary may still be running behind a network partition",
+			CustomHint: noQuorumHint,
+		}
 	case len(failing) > 0 && failing[0].ID != guardDead:
 		return state.Condition{ID: state.FailoverBlocked, Object: failing[0].Reason, CustomHint: failing[0].Hint}
 	}
 	return state.Condition{}
 }
 
-// PrimaryUnresponsive says that the primary holds a lease, and has given no sign of life for longer than one that is well.
-func (k *Reconciler) PrimaryUnresponsive() bool {
-	r := k.record()
-	signs, _ := k.opts.LeaseVoter.Liveness()
-	return r.CurrentLease() != nil && (r.Stage() == state.StageLeaseExpiring || r.Node != k.opts.Node && signs.UnresponsiveFor > r.Lease.TTL()/2)
+// PrimaryUnresponsive reports whether the primary has a lease, and is being failed over or has not responded for half
+// the TTL.
+func (r *Reconciler) PrimaryUnresponsive() bool {
+	record := r.record()
+	liveness, _ := r.opts.LeaseVoter.Liveness()
+	if record.CurrentLease() == nil {
+		return false
+	}
+	overdue := record.Node != r.opts.Node && liveness.UnresponsiveFor > record.Lease.TTL()/2
+	return overdue || record.Stage() == state.StageLeaseExpiring
 }
 
-// FailOver puts another node in the place of a dead primary. An order that is by nobody is resilver's own.
-// An answer whose guards do not all pass is no error; without them nothing was changed, unless a failover
-// was under way.
-func (k *Reconciler) FailOver(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
+// FailOver replaces a failed primary. It runs rounds until the record names a new primary or a guard fails. An empty
+// req.By means an automatic failover.
+//
+// A failed guard is reported in the result, not as an error. Nothing was changed then, unless the failover was
+// already in progress.
+func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	var result model.SwitchoverResult
 	ctx, cancel := context.WithTimeout(ctx, roleChangeTimeout)
 	defer cancel()
-	if err := k.confirmRecord(ctx); err != nil {
-		return out, err
+	if err := r.confirmRecord(ctx); err != nil {
+		return result, err
 	}
-	dead, tried := k.record(), newAttempt()
-	for began := time.Now(); ; {
-		r := k.record()
-		if r.CurrentLease() == nil || r.Node != dead.Node || dead.Stage() == state.StageLeaseExpiring && r.Stage() != state.StageLeaseExpiring {
-			return k.finishFailover(ctx, dead, out)
+
+	previous := r.record()
+	attempt := newAttempt()
+	start := time.Now()
+	for {
+		record := r.record()
+		if failoverDecided(previous, record) {
+			return r.finishFailover(ctx, previous, result)
 		}
-		dead = r
-		q, err := k.planFailover(ctx, r, o, tried)
+		previous = record
+
+		plan, err := r.planFailover(ctx, record, req, attempt)
 		if err != nil {
-			return out, err
+			return result, err
 		}
-		out = q.result()
-		failing := model.Failing(out.Guards)
-		early := len(failing) > 0 && failing[0].ID == guardDead && o.By != "" && !o.DryRun && time.Since(began) < r.Lease.TTL()
-		if !early && (o.DryRun || len(failing) > 0) {
-			return out, nil
-		}
-		if !early {
-			k.failoverCondition.Store(new(q.condition()))
-			if err = k.advanceFailover(ctx, q); err != nil && !errors.Is(err, model.ErrStateChanged) {
-				return out, err
+		result = plan.result()
+		failing := model.Failing(result.Guards)
+		notDeadYet := len(failing) > 0 && failing[0].ID == guardDead
+
+		switch {
+		case req.DryRun:
+			return result, nil
+		case notDeadYet && req.By != "" && time.Since(start) < record.Lease.TTL():
+		// The operator has asked right after the failure. Wait until the primary counts as dead.
+		case len(failing) > 0:
+			return result, nil
+		default:
+			r.failoverCondition.Store(new(plan.condition()))
+			if err := r.advanceFailover(ctx, plan); err != nil && !errors.Is(err, model.ErrStateChanged) {
+				return result, err
 			}
-			tried.observe(q, time.Now())
+			attempt.observe(plan, time.Now())
+		}
+
+		if r.record().Epoch != record.Epoch {
+			continue
 		}
 		pause := roundInterval
-		if k.record().Epoch != r.Epoch {
-			continue
-		} else if q.unresponsiveFor() > r.Lease.FailoverAfter+finalApplyTimeout { // a replica has much to apply
-			pause = time.Second
+		if plan.unresponsiveFor() > record.Lease.FailoverAfter+finalApplyTimeout {
+			pause = time.Second // a replica has a long backlog to apply
 		}
 		if err := retry.Wait(ctx, pause); err != nil {
-			return out, fmt.Errorf("%s will be promoted once it has applied what the replicas received, see `resilver status`: %w", q.candidate, err)
+			return result, fmt.Errorf("%s will be promoted once it has applied what the replicas received, see `resilver status`: %w", plan.candidate, err)
 		}
 	}
 }
 
-// finishFailover ends a failover whose record has moved on, by this node or another.
-func (k *Reconciler) finishFailover(ctx context.Context, dead *state.PrimaryRecord, out model.SwitchoverResult) (model.SwitchoverResult, error) {
-	k.failoverCondition.Store(nil)
-	r := k.record()
-	if r.LastFailover() == nil || r.RoleChange.From != dead.Node || r.Node == dead.Node {
-		return out, model.ErrStateChanged
+// failoverDecided reports whether no further round is needed: the lease is gone, another node is the primary, or the
+// failover was aborted.
+func failoverDecided(previous, current *state.PrimaryRecord) bool {
+	if current.CurrentLease() == nil || current.Node != previous.Node {
+		return true
 	}
-	out.From, out.To = dead.Node, r.Node
-	v := k.opts.View()
-	nodes := v.NamesWhere(func(name string, n state.NodeView) bool { return n.Alive && name != dead.Node })
-	moved := askAll(nodes, func(node string) (time.Duration, error) {
+	return previous.Stage() == state.StageLeaseExpiring && current.Stage() != state.StageLeaseExpiring
+}
+
+// finishFailover has all live nodes reconcile, once any coordinator has recorded the new primary. It returns
+// [model.ErrStateChanged] if the record has changed in another way.
+func (r *Reconciler) finishFailover(
+	ctx context.Context, failed *state.PrimaryRecord, result model.SwitchoverResult,
+) (model.SwitchoverResult, error) {
+	r.failoverCondition.Store(nil)
+	record := r.record()
+	if record.LastFailover() == nil || record.RoleChange.From != failed.Node || record.Node == failed.Node {
+		return result, model.ErrStateChanged
+	}
+
+	result.From = failed.Node
+	result.To = record.Node
+	view := r.opts.View()
+	nodes := view.NamesWhere(func(name string, n state.NodeView) bool { return n.Alive && name != failed.Node })
+	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
 		ctx, cancel := context.WithTimeout(ctx, finalApplyTimeout+replicaConnectTimeout)
 		defer cancel()
-		return k.peer(node).Reconcile(ctx)
+		return r.peer(node).Reconcile(ctx)
 	})
 	for _, node := range nodes {
-		if err := moved[node].err; err != nil && node != r.Node {
-			out.Pending = append(out.Pending, fmt.Sprintf("%s is not repointed yet: %v", node, err))
+		if err := outcomes[node].err; err != nil && node != record.Node {
+			result.Pending = append(result.Pending, fmt.Sprintf("%s is not repointed yet: %v", node, err))
 		}
 	}
-	if err := moved[r.Node].err; err != nil {
-		return out, fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", r.Node, err)
+	if err := outcomes[record.Node].err; err != nil {
+		return result, fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", record.Node, err)
 	}
-	out.Failover = new(*r.RoleChange.Failover)
-	out.Failover.WritableAt = state.StampOf(time.Now())
-	out.WriteDowntimeSeconds = new(out.Failover.WriteDowntime().Seconds())
-	return out, nil
+
+	result.Failover = new(*record.RoleChange.Failover)
+	result.Failover.WritableAt = state.StampOf(time.Now())
+	result.WriteDowntimeSeconds = new(result.Failover.WriteDowntime().Seconds())
+	return result, nil
 }
 
-func (k *Reconciler) peer(node string) model.Peer {
-	if node == k.opts.Node {
-		return k
+// peer returns the named node's sidecar, which may be this one.
+func (r *Reconciler) peer(node string) model.Peer {
+	if node == r.opts.Node {
+		return r
 	}
-	return k.opts.Peers.Peer(node)
+	return r.opts.Peers.Peer(node)
 }
 
-// advanceFailover takes the next step of a failover whose guards pass, if one is due.
-func (k *Reconciler) advanceFailover(ctx context.Context, q *failoverPlan) error {
-	r := q.record
-	if r.Stage() != state.StageLeaseExpiring {
-		k.opts.Logger.Warn("starting a failover", "primary", r.Node, "silent", q.unresponsiveFor().Round(time.Millisecond), "by", cmp.Or(q.request.By, "auto"))
-		return k.proposeStage(ctx, r, r.Node, r.Server, q.roleChange(state.StageLeaseExpiring))
+// advanceFailover takes the next step of a failover whose guards have passed, or none if it has to wait.
+func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) error {
+	record := plan.record
+	if record.Stage() != state.StageLeaseExpiring {
+		r.opts.Logger.Warn("starting a failover", "primary", record.Node,
+			"silent", plan.unresponsiveFor().Round(time.Millisecond), "by", cmp.Or(plan.request.By, "auto"))
+		return r.proposeStage(ctx, record, record.Node, record.Server, plan.roleChange(state.StageLeaseExpiring))
 	}
-	k.opts.Failpoint("failover-begun")
-	if behind := q.nodesToPrompt(); len(behind) > 0 {
-		askAll(behind, func(node string) (time.Duration, error) {
-			ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout)
-			defer cancel()
-			return k.peer(node).Reconcile(ctx) // the next round shows what came of it
-		})
-	}
-	if q.receiversToStop() {
-		return nil
-	}
+	r.opts.Failpoint("failover-begun")
+
+	// The answers are ignored, because the next round observes the effect.
+	askAll(plan.nodesToPrompt(), func(node string) (time.Duration, error) {
+		ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout)
+		defer cancel()
+		return r.peer(node).Reconcile(ctx)
+	})
+
 	switch {
-	case q.catchUpSource != "":
-		if err := k.peer(q.candidate).CatchUpFrom(ctx, r.Epoch, q.catchUpSource); err != nil && k.record().Epoch == r.Epoch {
-			k.opts.Logger.Warn("a replica cannot catch up for a failover", "replica", q.candidate, "from", q.catchUpSource, "error", err)
-			q.attempt.failed[q.candidate] = q.candidate + " cannot catch up from " + q.catchUpSource + "; see the resilver log on " + k.opts.Node
-		}
+	case plan.receiversToStop():
 		return nil
-	case q.receiverLeftRunning() && !q.attempt.fenced: // what such a replica has is final only after the fence
+	case plan.catchUpSource != "":
+		r.startCatchUp(ctx, plan)
 		return nil
-	case !q.caughtUp, !q.oldPrimaryFenced(), q.request.By == "" && q.unresponsiveFor() < r.Lease.FailoverAfter-roundInterval:
+	case plan.receiverLeftRunning() && !plan.attempt.fenced:
+		// That replica's GTIDs are final only if they were read after the old primary was fenced.
+		return nil
+	case !plan.caughtUp, !plan.oldPrimaryFenced():
+		return nil
+	case plan.request.By == "" && plan.unresponsiveFor() < record.Lease.FailoverAfter-roundInterval:
 		return nil
 	}
-	k.opts.Failpoint("failover-compared")
-	s, lease := q.roleChange(state.StagePromoting), *r.Lease
-	lease.DegradedSince = state.StampOf(time.Now())
-	err := k.propose(ctx, r, state.PrimaryRecord{Node: q.candidate, Server: q.replicas[q.candidate].Observation.ServerUUID, RoleChange: &s, Lease: &lease})
-	if _, is := errors.AsType[*model.Refusal](err); is {
-		q.attempt.failed[q.candidate] = q.candidate + ": " + err.Error()
+	r.opts.Failpoint("failover-compared")
+	return r.proposeCandidate(ctx, plan)
+}
+
+// startCatchUp repoints the candidate to a more advanced replica. If that fails, the next round chooses another
+// candidate.
+func (r *Reconciler) startCatchUp(ctx context.Context, plan *failoverPlan) {
+	candidate := plan.candidate
+	source := plan.catchUpSource
+	err := r.peer(candidate).CatchUpFrom(ctx, plan.record.Epoch, source)
+	if err != nil && r.record().Epoch == plan.record.Epoch {
+		r.opts.Logger.Warn("a replica cannot catch up for a failover", "replica", candidate, "from", source, "error", err)
+		plan.attempt.failed[candidate] = candidate + " cannot catch up from " + source + "; see the resilver log on " + r.opts.Node
+	}
+}
+
+// proposeCandidate records the candidate as the primary. If the Raft leader refuses it, the next round chooses
+// another candidate.
+func (r *Reconciler) proposeCandidate(ctx context.Context, plan *failoverPlan) error {
+	change := plan.roleChange(state.StagePromoting)
+	lease := *plan.record.Lease
+	lease.DegradedSince = state.StampOf(time.Now()) // starts failoverCooldown
+
+	err := r.propose(ctx, plan.record, state.PrimaryRecord{
+		Node:       plan.candidate,
+		Server:     plan.replicas[plan.candidate].Observation.ServerUUID,
+		RoleChange: &change,
+		Lease:      &lease,
+	})
+	if _, refused := errors.AsType[*model.Refusal](err); refused {
+		plan.attempt.failed[plan.candidate] = plan.candidate + ": " + err.Error()
 		return nil
 	}
 	return err
 }
 
-// FailoverStatus implements watchdog.Party.
-func (k *Reconciler) FailoverStatus(ctx context.Context) (t model.FailoverStatus, err error) {
-	t.Liveness, t.Epoch = k.opts.LeaseVoter.Liveness()
-	t.Fenced = k.opts.LeaseHolder.ActiveLease() != nil && !k.opts.LeaseHolder.MayBeWritable()
-	t.ChecksCrashes, t.AutoFailoverDisabled = true, k.opts.AutoFailoverDisabled()
-	if r := k.record(); r != nil {
-		t.EarlierExecuted = k.history.earlier(r.Server)
+// FailoverStatus implements [model.Peer]. It reports what this sidecar knows about the primary, and the state of its
+// own server.
+func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverStatus, err error) {
+	status.Liveness, status.Epoch = r.opts.LeaseVoter.Liveness()
+	status.Fenced = r.opts.LeaseHolder.ActiveLease() != nil && !r.opts.LeaseHolder.MayBeWritable()
+	status.ChecksCrashes = true
+	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
+	if record := r.record(); record != nil {
+		status.EarlierExecuted = r.history.earlier(record.Server)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout/2)
-	if r := k.record(); r != nil && r.Node == k.opts.Node { // whose server may hang
+	if record := r.record(); record != nil && record.Node == r.opts.Node {
+		// The primary's mysqld may hang. Answer before the coordinator gives up.
 		cancel()
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), deadPrimaryTimeout/2)
 	}
 	defer cancel()
-	if t.PeerState = k.opts.Self(ctx); t.Observation.Reachable {
-		if t.PrimarySettings, err = k.opts.Server.PrimarySettings(ctx); err != nil { // it may have to do, as a witness
-			k.opts.Logger.Debug("cannot read the local semi-sync settings and scheduled events", "error", err)
+
+	status.PeerState = r.opts.Self(ctx)
+	if status.Observation.Reachable {
+		if status.PrimarySettings, err = r.opts.Server.PrimarySettings(ctx); err != nil {
+			// Answer anyway: this node may be needed for the quorum.
+			r.opts.Logger.Debug("cannot read the local semi-sync settings and scheduled events", "error", err)
 		}
-		t.PrimarySettings.Events = nil
-		t.Candidacy, t.WillRepoint = k.candidacy(ctx), k.wouldRepoint(&t.Observation)
-		t.Candidacy.Skipped = k.skippedPosition(ctx, &t.Observation)
+		status.PrimarySettings.Events = nil
+		status.Candidacy = r.candidacy(ctx)
+		status.WillRepoint = r.wouldRepoint(&status.Observation)
+		status.Candidacy.Skipped = r.skippedPosition(ctx, &status.Observation)
 	}
-	return t, nil
+	return status, nil
 }
 
-// disableOldEvents disables the events of a primary that was failed over. MySQL runs none under super_read_only,
-// and lets none be altered.
-func (k *Reconciler) disableOldEvents(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	if r.Node != k.opts.Node && r.Lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
-		if err := k.opts.Server.SetEventsEnabled(ctx, r.Lease.Events, false); err != nil {
-			if !k.opts.Server.Observe(ctx).Reachable {
+// disableOldEvents disables the scheduled events of a primary that was failed over. It skips MySQL under
+// super_read_only, which neither runs events nor allows altering them.
+func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	if record.Node != r.opts.Node && record.Lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
+		if err := r.opts.Server.SetEventsEnabled(ctx, record.Lease.Events, false); err != nil {
+			if !r.opts.Server.Observe(ctx).Reachable {
 				return err
 			}
-			k.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
+			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
 		}
 	}
-	n := k.saved
-	n.EventsDisabledEpoch = r.RoleChange.StartEpoch
-	k.save(n)
+
+	saved := r.saved
+	saved.EventsDisabledEpoch = record.RoleChange.StartEpoch
+	r.save(saved)
 	return nil
 }
 
-// planFailover asks all nodes, and weighs what they say.
-func (k *Reconciler) planFailover(ctx context.Context, r *state.PrimaryRecord, o model.SwitchoverRequest, tried *failoverAttempt) (*failoverPlan, error) {
-	after, unless := k.opts.FailoverAfter(ctx)
-	q := &failoverPlan{record: r, request: o, consensus: k.opts.Consensus.State(), view: k.opts.View(), maxLag: k.opts.MaxLag(), attempt: tried,
-		autoEnabled: after > 0, autoDisabledReason: unless, replicas: map[string]*model.FailoverStatus{}}
-	q.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.Lease.Members, q.consensus.Members))))
-	for node, a := range askAll(q.members, func(node string) (model.FailoverStatus, error) {
-		limit := failoverStatusTimeout
-		if node == r.Node {
-			limit = deadPrimaryTimeout
+// planFailover asks all nodes for their state, and chooses the candidate.
+func (r *Reconciler) planFailover(
+	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest, attempt *failoverAttempt,
+) (*failoverPlan, error) {
+	after, disabledReason := r.opts.FailoverAfter(ctx)
+	plan := &failoverPlan{
+		record:             record,
+		request:            req,
+		consensus:          r.opts.Consensus.State(),
+		view:               r.opts.View(),
+		maxLag:             r.opts.MaxLag(),
+		attempt:            attempt,
+		autoEnabled:        after > 0,
+		autoDisabledReason: disabledReason,
+		replicas:           map[string]*model.FailoverStatus{},
+	}
+	plan.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(record.Lease.Members, plan.consensus.Members))))
+
+	answers := askAll(plan.members, func(node string) (model.FailoverStatus, error) {
+		timeout := failoverStatusTimeout
+		if node == record.Node {
+			timeout = deadPrimaryTimeout
 		}
-		ctx, cancel := context.WithTimeout(ctx, limit)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return k.peer(node).FailoverStatus(ctx)
-	}) {
-		if a.err == nil && node == r.Node {
-			q.oldPrimary = &a.value
-		} else if a.err == nil {
-			q.replicas[node] = &a.value
+		return r.peer(node).FailoverStatus(ctx)
+	})
+	for node, answer := range answers {
+		if answer.err != nil {
+			continue
+		}
+		if node == record.Node {
+			plan.oldPrimary = &answer.value
+		} else {
+			plan.replicas[node] = &answer.value
 		}
 	}
-	return q, q.chooseCandidate(ctx, k.opts.Server)
+	return plan, plan.chooseCandidate(ctx, r.opts.Server)
 }

@@ -9,19 +9,19 @@ import (
 const (
 	// stallTimeout is how long a replica with work to do may apply nothing before another one is preferred.
 	stallTimeout = 2 * time.Second
-	// abandonTimeout is how long it may before --lose gives up its relay log.
+	// abandonTimeout is how long a replica may apply nothing before --lose gives up its relay log.
 	abandonTimeout = 10 * time.Second
 )
 
 // failoverAttempt is what one sidecar remembers between the rounds of a failover.
 type failoverAttempt struct {
-	// forecast says that the primary is alive, and only asks what would happen.
+	// forecast is set if the primary is alive, and the plan only predicts a failover.
 	forecast bool
 	// abandoned are the stalled replicas that --lose goes on without.
 	abandoned map[string]bool
 	// failed holds the replicas whose promotion was tried, and why it failed.
 	failed map[string]string
-	// fenced says that the old primary was fenced before this round's observations were made.
+	// fenced is set if the old primary was fenced before this round's observations were made.
 	fenced   bool
 	progress map[string]catchUpProgress
 }
@@ -34,36 +34,41 @@ type catchUpProgress struct {
 }
 
 func newAttempt() *failoverAttempt {
-	return &failoverAttempt{abandoned: map[string]bool{}, failed: map[string]string{}, progress: map[string]catchUpProgress{}}
+	return &failoverAttempt{
+		abandoned: map[string]bool{},
+		failed:    map[string]string{},
+		progress:  map[string]catchUpProgress{},
+	}
 }
 
-// observe notes the outcome of a round.
-func (a *failoverAttempt) observe(q *failoverPlan, now time.Time) {
-	a.fenced = q.record.ChangeInProgress() && q.oldPrimaryFenced()
+// observe updates the attempt after a round: whether the old primary is fenced, and which replicas have stalled.
+func (a *failoverAttempt) observe(plan *failoverPlan, now time.Time) {
+	a.fenced = plan.record.ChangeInProgress() && plan.oldPrimaryFenced()
 
-	for _, r := range q.ranking.Reachable() {
-		fetching := r.Name == q.candidate && !q.caughtUp && len(q.awaitedAppliers) == 0
-		busy := fetching || r.Executed != r.Received
-		p, known := a.progress[r.Name]
+	for _, replica := range plan.ranking.Reachable() {
+		fetching := replica.Name == plan.candidate && !plan.caughtUp && len(plan.awaitedAppliers) == 0
+		busy := fetching || replica.Executed != replica.Received
+		progress, known := a.progress[replica.Name]
 		switch {
-		case !known || p.executed != r.Executed:
-			p = catchUpProgress{executed: r.Executed, since: now}
-		case !busy && !p.stalled:
-			p.since = now
-		case now.Sub(p.since) >= stallTimeout:
-			p.stalled = true
+		case !known || progress.executed != replica.Executed:
+			progress = catchUpProgress{executed: replica.Executed, since: now}
+		case !busy && !progress.stalled:
+			progress.since = now
+		case now.Sub(progress.since) >= stallTimeout:
+			progress.stalled = true
 		}
-		a.progress[r.Name] = p
+		a.progress[replica.Name] = progress
 
-		if q.request.AllowDataLoss && p.stalled && now.Sub(p.since) >= abandonTimeout && q.hasUnstalledCandidate() {
-			a.abandoned[r.Name] = true
+		stalledTooLong := progress.stalled && now.Sub(progress.since) >= abandonTimeout
+		if plan.request.AllowDataLoss && stalledTooLong && plan.hasUnstalledCandidate() {
+			a.abandoned[replica.Name] = true
 		}
 	}
 }
 
-// hasUnstalledCandidate says that the failover could go on without the stalled replicas.
-func (q *failoverPlan) hasUnstalledCandidate() bool {
-	return q.ranking.First(func(r *promotion.Candidate) bool {
-		return r.Eligible() && !r.Stalled && (q.request.To == "" || q.request.To == r.Name)
+// hasUnstalledCandidate reports whether the failover could continue without the stalled replicas.
+func (p *failoverPlan) hasUnstalledCandidate() bool {
+	return p.ranking.First(func(replica *promotion.Candidate) bool {
+		return replica.Eligible() && !replica.Stalled && (p.request.To == "" || p.request.To == replica.Name)
 	}) != nil
 }

@@ -9,132 +9,149 @@ import (
 	"resilver/watchdog/state"
 )
 
-// HookState is a role as the program of node.on_role is told it.
+// HookState is the role that is passed to the node.on_role hook.
 type HookState struct {
 	Role    state.Role `json:"role"`
 	Primary string     `json:"primary"`
-	// Started is when the primary's mysqld was: an address does not outlive a reboot.
+	// Started is the start time of the primary's mysqld. The hook runs again after a restart, because a virtual IP
+	// does not survive a reboot.
 	Started state.Stamp `json:"started,omitzero"`
-	// Done says that the program has ended well.
+	// Done is set once the hook has succeeded.
 	Done bool `json:"done"`
 }
 
-func (t HookState) same(o HookState) bool {
-	return t.Role == o.Role && state.SameStart(t.Started.Time, o.Started.Time)
+func (s HookState) same(other HookState) bool {
+	return s.Role == other.Role && state.SameStart(s.Started.Time, other.Started.Time)
 }
 
-// Hook runs the node's own when its server begins to take writes as the primary, and when the
-// group holds another for that afterwards. Nothing waits for it.
-// The programs of two nodes run in no order: the new primary's may come before the old one's.
+// Hook runs node.on_role when the local server becomes the writable primary, and when another node is later recorded
+// as the primary. It runs asynchronously, and in no order across nodes: the new primary's hook may run before the old
+// primary's.
 type Hook struct {
-	// Exec runs it once, within its time.
-	Exec func(ctx context.Context, t HookState) error
-	// Last is what an earlier process has told; SaveState is called with each later one.
+	// Exec runs the hook script once, with its timeout.
+	Exec func(ctx context.Context, role HookState) error
+	// Last is the state of the latest run, initially as the previous process saved it. SaveState persists it.
 	Last         HookState
 	SaveState    func(HookState)
 	TriggerProbe func() // as in Options
 	Logger       *slog.Logger
 
 	once       sync.Once
-	changed    chan struct{} // has room for one
+	changed    chan struct{} // capacity 1
 	mu         sync.Mutex
 	want       HookState
 	lastResult state.Condition
 }
 
 const (
-	// A program that has failed is run again after hookMinBackoff, and ever more rarely.
+	// A failed hook is retried with exponential backoff between these limits.
 	hookMinBackoff = 5 * time.Second
 	hookMaxBackoff = 5 * time.Minute
-	// hookReportTime is how long the others are told that it has run, for their events.
+	// hookReportTime is how long a success is reported, so that other nodes can add it to their events.
 	hookReportTime = time.Minute
 )
 
-func (p *Hook) changes() chan struct{} {
-	p.once.Do(func() { p.changed = make(chan struct{}, 1) })
-	return p.changed
+func (h *Hook) changes() chan struct{} {
+	h.once.Do(func() { h.changed = make(chan struct{}, 1) })
+	return h.changed
 }
 
-// Notify takes what a pass of the loop has found, and does not wait.
-func (p *Hook) Notify(node string, r *state.PrimaryRecord, leads bool, started time.Time) {
+// Notify passes on the role that the watchdog loop has observed. It does not block.
+func (h *Hook) Notify(node string, record *state.PrimaryRecord, isWritablePrimary bool, started time.Time) {
 	var want HookState
 	switch {
-	case leads:
+	case isWritablePrimary:
 		want = HookState{Role: state.RolePrimary, Primary: node, Started: state.StampOf(started)}
-	case r != nil && r.Node != node:
-		want = HookState{Role: state.RoleReplica, Primary: r.Node}
-	default: // it may be the primary still
+	case record != nil && record.Node != node:
+		want = HookState{Role: state.RoleReplica, Primary: record.Node}
+	default: // not writable, but possibly still the primary
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.want.same(want) {
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.want.same(want) {
 		select {
-		case p.changes() <- struct{}{}:
+		case h.changes() <- struct{}{}:
 		default:
 		}
 	}
-	p.want = want
+
+	h.want = want
 }
 
-// Conditions tell what came of the last run.
-func (p *Hook) Conditions() []state.Condition {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.lastResult.ID == "" || p.lastResult.ID == state.OnRoleRan && time.Since(p.lastResult.At.Time) > hookReportTime {
+// Conditions reports the result of the last run.
+func (h *Hook) Conditions() []state.Condition {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.lastResult.ID == "" || h.lastResult.ID == state.OnRoleRan && time.Since(h.lastResult.At.Time) > hookReportTime {
 		return nil
 	}
-	return []state.Condition{p.lastResult}
+	return []state.Condition{h.lastResult}
 }
 
-// Run tells each change until ctx ends, one after the other.
-func (p *Hook) Run(ctx context.Context) error {
-	var again <-chan time.Time
-	for pause := hookMinBackoff; ; {
+// Run runs the hook after each change of role, one run at a time, until ctx is cancelled.
+func (h *Hook) Run(ctx context.Context) error {
+	var retryTimer <-chan time.Time
+	for backoff := hookMinBackoff; ; {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-p.changes():
-			pause = hookMinBackoff
-		case <-again:
-			pause = min(2*pause, hookMaxBackoff)
+		case <-h.changes():
+			backoff = hookMinBackoff
+		case <-retryTimer:
+			backoff = min(2*backoff, hookMaxBackoff)
 		}
-		if again = nil; !p.runIfChanged(ctx) {
-			again = time.After(pause)
+
+		retryTimer = nil
+		if !h.runIfChanged(ctx) {
+			retryTimer = time.After(backoff)
 		}
 	}
 }
 
-// runIfChanged runs the program where there is news, and says whether nothing is left to tell.
-func (p *Hook) runIfChanged(ctx context.Context) bool {
-	p.mu.Lock()
-	want := p.want
-	p.mu.Unlock()
-	if p.Last.Done && p.Last.same(want) || p.Last.Role == "" && want.Role == state.RoleReplica {
+// runIfChanged runs the hook unless it has already succeeded for the current role. It returns false if a retry is
+// needed.
+func (h *Hook) runIfChanged(ctx context.Context) bool {
+	h.mu.Lock()
+	want := h.want
+	h.mu.Unlock()
+
+	alreadyDone := h.Last.Done && h.Last.same(want)
+	neverPrimary := h.Last.Role == "" && want.Role == state.RoleReplica
+	if alreadyDone || neverPrimary {
 		return true
 	}
-	p.SaveState(want) // one that is cut off may have done its work
-	err := p.Exec(ctx, want)
+
+	// Save first: a hook that is interrupted may still have taken effect.
+	h.SaveState(want)
+	err := h.Exec(ctx, want)
 	if ctx.Err() != nil {
 		return false
 	}
-	again := p.Last.same(want)
+
+	isRetry := h.Last.same(want)
 	want.Done = err == nil
-	p.Last = want
-	p.SaveState(want)
-	ran := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
+	h.Last = want
+	h.SaveState(want)
+
+	result := state.Condition{ID: state.OnRoleRan, Object: string(want.Role), At: state.StampOf(time.Now())}
 	if err != nil {
-		ran.ID, ran.Quoted = state.OnRoleFailed, state.OneLine(err.Error())
-		p.Logger.Warn("node.on_role hook failed", "role", want.Role, "error", err)
+		result.ID = state.OnRoleFailed
+		result.Quoted = state.OneLine(err.Error())
+		h.Logger.Warn("node.on_role hook failed", "role", want.Role, "error", err)
 	} else {
-		p.Logger.Info("node.on_role hook ran", "role", want.Role)
+		h.Logger.Info("node.on_role hook ran", "role", want.Role)
 	}
-	p.mu.Lock()
-	if err != nil && p.lastResult.ID == ran.ID && again { // no news for the events
-		ran.At = p.lastResult.At
+
+	h.mu.Lock()
+	if err != nil && h.lastResult.ID == result.ID && isRetry {
+		// Keep the time, so that a repeated failure creates no new event.
+		result.At = h.lastResult.At
 	}
-	p.lastResult = ran
-	p.mu.Unlock()
-	p.TriggerProbe()
+
+	h.lastResult = result
+	h.mu.Unlock()
+	h.TriggerProbe()
 	return want.Done
 }

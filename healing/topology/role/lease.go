@@ -16,287 +16,380 @@ import (
 	"resilver/watchdog/sys/proc"
 )
 
-// This file has the primary take the write lease, and give it up. It keeps to one before that is
-// recorded, and until the record has it no more.
+// This file makes the primary acquire and release the primary lease. The lease is armed before it is recorded, and
+// disarmed only after it has left the record, so replicas can rely on a recorded lease being enforced.
 
 const (
-	// minLeaseMembers is how many nodes it takes for a majority to outlive one.
+	// minLeaseMembers is the smallest cluster that keeps a quorum without its primary.
 	minLeaseMembers = 3
-	// settingsInterval is how often the primary looks at what the next one would have to take over.
+	// settingsInterval is how often the primary reads the settings that its successor would inherit.
 	settingsInterval = 5 * time.Second
 	// precheckInterval is how often the sidecar checks again whether mysqld would start read-only.
 	precheckInterval = 30 * time.Second
-	// failoverCooldown is how long a failover that has not ended whole holds the next one back.
+	// failoverCooldown is how long a failover blocks the next automatic one, unless all nodes rejoin sooner.
 	failoverCooldown = 10 * time.Minute
 )
 
-// leasePrecheck is what was found out of the server since its start.
+// leasePrecheck caches whether the running mysqld can hold a lease.
 type leasePrecheck struct {
-	serverStart, checkedAt time.Time
-	process                service.Identity
-	blocker                state.Condition // a lease; without an id: nothing
-	settingsReadAt         time.Time       // when its duties were read
+	serverStart    time.Time // identifies the mysqld that was checked
+	checkedAt      time.Time
+	process        service.Identity
+	blocker        state.Condition // why it cannot hold a lease; zero if it can
+	settingsReadAt time.Time       // when its events and semi-sync settings were last read
 }
 
-func failoverInactive(why, way string) state.Condition {
-	return state.Condition{ID: state.FailoverInactive, Object: why, CustomHint: way}
+// failoverInactive returns the condition of a primary that has no lease despite policy.failover: auto.
+func failoverInactive(reason, hint string) state.Condition {
+	return state.Condition{ID: state.FailoverInactive, Object: reason, CustomHint: hint}
 }
 
-// reconcileLease brings holder and record to what policy and server allow.
-func (k *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation) error {
-	r, armed := k.record(), k.opts.LeaseHolder.ActiveLease() != nil
-	if r == nil || r.Node != k.opts.Node {
-		k.schedulerFailure.Store(nil)
-		if k.noLeaseReason.Store(nil); r != nil && armed && !k.opts.LeaseHolder.MayBeWritable() {
-			return k.opts.LeaseHolder.Disarm() // it goes on starting closed
+// reconcileLease arms, updates or releases the lease, as the policy and the server allow.
+func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation) error {
+	record := r.record()
+	armed := r.opts.LeaseHolder.ActiveLease() != nil
+	if record == nil || record.Node != r.opts.Node {
+		r.schedulerFailure.Store(nil)
+		r.noLeaseReason.Store(nil)
+		if record != nil && armed && !r.opts.LeaseHolder.MayBeWritable() {
+			return r.opts.LeaseHolder.Disarm() // the former primary keeps its read-only start option
 		}
 		return nil
 	}
-	if r.ChangeInProgress() {
+	if record.ChangeInProgress() {
 		return nil
 	}
-	want, against := k.desiredLease(ctx, r, obs)
+
+	want, blocker := r.desiredLease(ctx, record, obs)
 	if want != nil && obs.Reachable {
 		var err error
-		if against, err = k.armLease(ctx, r, want, obs); err != nil && r.Lease == nil {
+		if blocker, err = r.armLease(ctx, record, want, obs); err != nil && record.Lease == nil {
 			return err
 		}
-		if against.ID != "" && !k.opts.Server.Observe(ctx).Reachable { // a server that has just died keeps its lease
+		if blocker.ID != "" && !r.opts.Server.Observe(ctx).Reachable {
+			// The check failed because mysqld has just died. Keep the lease, so that it is failed over.
 			return nil
 		}
-		if against.ID != "" {
+		if blocker.ID != "" {
 			want = nil
 		}
 	}
-	if k.noLeaseReason.Store(nil); against.ID != "" {
-		k.noLeaseReason.Store(&against)
+
+	r.noLeaseReason.Store(nil)
+	if blocker.ID != "" {
+		r.noLeaseReason.Store(&blocker)
 	}
+
 	switch {
-	case !reflect.DeepEqual(want, r.Lease), want == nil && armed:
-		return k.recordLease(ctx, r, want)
-	case want != nil && obs.Writable() && k.opts.Consensus.State().IsLeader: // else its death would take an election, too
+	case !reflect.DeepEqual(want, record.Lease), want == nil && armed:
+		return r.recordLease(ctx, record, want)
+	case want != nil && obs.Writable() && r.opts.Consensus.State().IsLeader:
+		// Move the Raft leadership away, or a failover would have to wait for an election.
 		ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 		defer cancel()
-		_ = k.opts.Consensus.YieldLeadership(ctx) // it goes on by itself, or is tried again
+		_ = r.opts.Consensus.YieldLeadership(ctx) // continues in the background, or is retried
 	}
 	return nil
 }
 
-// recordLease has other terms recorded, or none.
-func (k *Reconciler) recordLease(ctx context.Context, r *state.PrimaryRecord, terms *state.WriteLease) error {
-	next := *r
-	if next.Lease = terms; terms == nil {
-		n := k.saved
-		n.ReleasedLease = cmp.Or(r.Lease, n.ReleasedLease)
-		k.save(n)
+// recordLease writes the lease to the record. A nil lease releases the current one and disarms the holders.
+func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.WriteLease) error {
+	next := *record
+	next.Lease = lease
+	if lease == nil {
+		saved := r.saved
+		saved.ReleasedLease = cmp.Or(record.Lease, saved.ReleasedLease)
+		r.save(saved)
 	}
-	if err := k.propose(ctx, r, next); err != nil {
+	if err := r.propose(ctx, record, next); err != nil {
 		return fmt.Errorf("record the primary's lease: %w", err)
 	}
-	if (terms == nil) != (r.Lease == nil) {
-		k.opts.Logger.Info("the primary's lease has changed", "failed_over_when_dead", terms != nil)
+	if (lease == nil) != (record.Lease == nil) {
+		r.opts.Logger.Info("the primary's lease has changed", "failed_over_when_dead", lease != nil)
 	}
-	if terms != nil {
+	if lease != nil {
 		return nil
 	}
-	if err := k.opts.LeaseHolder.Disarm(); err != nil || r.Lease != nil {
-		return err // it starts as configured once it is seen open
+
+	if err := r.opts.LeaseHolder.Disarm(); err != nil {
+		return err
 	}
-	k.startAsConfigured()
+	// If a lease was recorded, the read-only start option stays until updateSavedState sees the server writable.
+	if record.Lease == nil {
+		r.startAsConfigured()
+	}
 	return nil
 }
 
-// desiredLease are those that should be recorded now, or nil and, where policy wants some, why.
-func (k *Reconciler) desiredLease(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (*state.WriteLease, state.Condition) {
-	after, unless := k.opts.FailoverAfter(ctx)
-	group := k.opts.Consensus.State()
+// desiredLease returns the lease that should be recorded now. If that is nil although the policy asks for automatic
+// failover, the condition says why.
+func (r *Reconciler) desiredLease(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
+) (*state.WriteLease, state.Condition) {
+	after, disabledReason := r.opts.FailoverAfter(ctx)
+	consensus := r.opts.Consensus.State()
 	switch {
 	case after == 0:
-		return nil, unless
-	case len(group.AwaitingUpgrade) > 0:
-		return nil, failoverInactive(state.UpgradePendingMessage(group.AwaitingUpgrade), "upgrade the sidecars")
-	case len(group.Members) == 0: // raft does not run here, as for a full disk
-		return r.Lease, state.Condition{}
-	case len(group.Members) < minLeaseMembers:
+		return nil, disabledReason
+	case len(consensus.AwaitingUpgrade) > 0:
+		return nil, failoverInactive(state.UpgradePendingMessage(consensus.AwaitingUpgrade), "upgrade the sidecars")
+	case len(consensus.Members) == 0:
+		// Raft is not running on this node, for example because the disk is full. Change nothing.
+		return record.Lease, state.Condition{}
+	case len(consensus.Members) < minLeaseMembers:
 		return nil, failoverInactive("a cluster of fewer than three nodes loses quorum with its primary", "add a node: docs/install.md")
-	case r.Lease == nil && (!obs.Writable() || r.Server != obs.ServerUUID):
+	case record.Lease == nil && (!obs.Writable() || record.Server != obs.ServerUUID):
 		return nil, state.Condition{}
 	}
-	l := *cmp.Or(r.Lease, &state.WriteLease{Members: slices.Sorted(slices.Values(group.Members))})
-	l.FailoverAfter, l.Members = after, stepMembership(l.Members, group.Members)
-	if !l.DegradedSince.IsZero() && (time.Since(l.DegradedSince.Time) > failoverCooldown || k.allReplicating(l.Members)) {
-		l.DegradedSince = state.Stamp{}
+
+	lease := state.WriteLease{Members: slices.Sorted(slices.Values(consensus.Members))}
+	if record.Lease != nil {
+		lease = *record.Lease
 	}
-	e := &k.precheck
-	if !obs.Writable() || r.Lease != nil && time.Since(e.settingsReadAt) < settingsInterval && obs.SemiSync.On == (l.SemiSync != nil) {
-		return &l, state.Condition{}
+	lease.FailoverAfter = after
+	lease.Members = stepMembership(lease.Members, consensus.Members)
+	degraded := !lease.DegradedSince.IsZero()
+	if degraded && (time.Since(lease.DegradedSince.Time) > failoverCooldown || r.allReplicating(lease.Members)) {
+		lease.DegradedSince = state.Stamp{}
 	}
-	duties, err := k.opts.Server.PrimarySettings(ctx)
-	switch e.settingsReadAt = time.Now(); {
-	case len(duties.Events) > promotion.MaxEvents:
-		return nil, failoverInactive(fmt.Sprintf("resilver moves at most %d scheduled events", promotion.MaxEvents), "set `policy.failover: never` and use another failover tool")
-	case err != nil && r.Lease == nil:
-		return nil, failoverInactive("its scheduled events and semi-sync settings cannot be read", "run `resilver doctor` on "+k.opts.Node+" to list the missing privileges")
-	case err == nil && !k.opts.LeaseHolder.Fenced(): // which turns semi-sync off
-		l.Events, l.SemiSync = duties.Events, duties.SemiSync
-		l.Scheduler = duties.Scheduler && len(duties.Events) > 0 && (l.Scheduler || k.allOfThisRelease())
-		if duties.Scheduler || len(duties.Events) == 0 {
-			k.schedulerFailure.Store(nil)
+
+	if !obs.Writable() {
+		return &lease, state.Condition{}
+	}
+	readRecently := record.Lease != nil && time.Since(r.precheck.settingsReadAt) < settingsInterval
+	if readRecently && obs.SemiSync.On == (lease.SemiSync != nil) {
+		return &lease, state.Condition{}
+	}
+	return r.withCurrentSettings(ctx, record, lease)
+}
+
+// withCurrentSettings completes desiredLease with the primary's events and semi-sync settings. The lease carries them
+// because a successor cannot read them from a failed primary.
+func (r *Reconciler) withCurrentSettings(
+	ctx context.Context, record *state.PrimaryRecord, lease state.WriteLease,
+) (*state.WriteLease, state.Condition) {
+	settings, err := r.opts.Server.PrimarySettings(ctx)
+	r.precheck.settingsReadAt = time.Now()
+
+	switch {
+	case len(settings.Events) > promotion.MaxEvents:
+		return nil, failoverInactive(fmt.Sprintf("resilver moves at most %d scheduled events", promotion.MaxEvents),
+			"set `policy.failover: never` and use another failover tool")
+	case err != nil && record.Lease == nil:
+		return nil, failoverInactive("its scheduled events and semi-sync settings cannot be read",
+			"run `resilver doctor` on "+r.opts.Node+" to list the missing privileges")
+	case err == nil && !r.opts.LeaseHolder.Fenced(): // fencing turns semi-sync off, which must not be recorded
+		lease.Events = settings.Events
+		lease.SemiSync = settings.SemiSync
+		lease.Scheduler = settings.Scheduler && len(settings.Events) > 0 && (lease.Scheduler || r.allOfThisRelease())
+		if settings.Scheduler || len(settings.Events) == 0 {
+			r.schedulerFailure.Store(nil)
 		}
 	}
-	return &l, state.Condition{}
+	return &lease, state.Condition{}
 }
 
-// allOfThisRelease says that no sidecar would drop a new field of the record as Raft's leader, which
-// would have the primary propose it again and again.
-func (k *Reconciler) allOfThisRelease() bool {
-	v := k.opts.View()
-	return len(v.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameTable() })) == 0
+// allOfThisRelease reports whether all live sidecars run this release. An older Raft leader would drop a new field of
+// the record, and the primary would propose it endlessly.
+func (r *Reconciler) allOfThisRelease() bool {
+	view := r.opts.View()
+	return len(view.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameTable() })) == 0
 }
 
-// stepMembership changes one member at a time, so that a majority of the old ones and one of the new ones meet.
-func stepMembership(are, should []string) []string {
-	if i := slices.IndexFunc(are, func(name string) bool { return !slices.Contains(should, name) }); i >= 0 {
-		return slices.Delete(slices.Clone(are), i, i+1)
+// stepMembership moves current towards target by one member, so that any old quorum overlaps any new one.
+func stepMembership(current, target []string) []string {
+	if i := slices.IndexFunc(current, func(name string) bool { return !slices.Contains(target, name) }); i >= 0 {
+		return slices.Delete(slices.Clone(current), i, i+1)
 	}
-	if i := slices.IndexFunc(should, func(name string) bool { return !slices.Contains(are, name) }); i >= 0 {
-		return slices.Sorted(slices.Values(append(slices.Clone(are), should[i])))
+	if i := slices.IndexFunc(target, func(name string) bool { return !slices.Contains(current, name) }); i >= 0 {
+		return slices.Sorted(slices.Values(append(slices.Clone(current), target[i])))
 	}
-	return are
+	return current
 }
 
-// allReplicating says that all others replicate, by what they have told since the last switch.
-func (k *Reconciler) allReplicating(members []string) bool {
-	v, r := k.opts.View(), k.record()
+// allReplicating reports whether every other member has reported working replication since the last role change.
+func (r *Reconciler) allReplicating(members []string) bool {
+	view := r.opts.View()
+	record := r.record()
 	return !slices.ContainsFunc(members, func(name string) bool {
-		n := v.Nodes[name]
-		follows := n.Alive && n.Reachable && n.Channels > 0 && n.ReportedState().Replicates() && (r.RoleChange == nil || n.Epoch > r.RoleChange.StartEpoch)
-		return name != k.opts.Node && !follows
+		n := view.Nodes[name]
+		replicating := n.Alive && n.Reachable && n.Channels > 0 && n.ReportedState().Replicates()
+		reportIsCurrent := record.RoleChange == nil || n.Epoch > record.RoleChange.StartEpoch
+		return name != r.opts.Node && (!replicating || !reportIsCurrent)
 	})
 }
 
-// armLease has the holders keep to these terms. It says why they cannot, or fails for want of a majority.
-func (k *Reconciler) armLease(ctx context.Context, r *state.PrimaryRecord, l *state.WriteLease, obs *state.Observation) (against state.Condition, err error) {
-	if !k.opts.LeaseHolder.StandbyRunning() {
-		return failoverInactive("no fence process is running to set it read-only if its sidecar fails", state.StartFenceHint(k.opts.Node)), nil
+// armLease configures mysqld to start read-only, and makes the holders enforce the lease. It returns a blocker if
+// this node cannot enforce a lease, and an error only if there is no quorum.
+func (r *Reconciler) armLease(
+	ctx context.Context, record *state.PrimaryRecord, lease *state.WriteLease, obs *state.Observation,
+) (blocker state.Condition, err error) {
+	if !r.opts.LeaseHolder.StandbyRunning() {
+		return failoverInactive("no fence process is running to set it read-only if its sidecar fails", state.StartFenceHint(r.opts.Node)), nil
 	}
-	if against := k.runPrecheck(ctx, obs); against.ID != "" {
-		return against, nil
+	if blocker := r.runPrecheck(ctx, obs); blocker.ID != "" {
+		return blocker, nil
 	}
-	was, v, addresses := k.opts.LeaseHolder.ActiveLease(), k.opts.View(), k.opts.Addresses()
-	o := fence.LeaseConfig{Node: k.opts.Node, Epoch: r.Epoch, TTL: l.TTL(), Process: k.precheck.process}
-	for _, name := range l.Members {
-		n, known := v.Nodes[name], was.Member(name)
-		o.Members = append(o.Members, fence.Member{Name: name, SidecarAddr: cmp.Or(addresses[name], known.SidecarAddr), MySQLAddr: cmp.Or(n.SQLAddress, known.MySQLAddr), ServerUUID: cmp.Or(n.ServerUUID, known.ServerUUID)})
+
+	active := r.opts.LeaseHolder.ActiveLease()
+	view := r.opts.View()
+	addresses := r.opts.Addresses()
+	config := fence.LeaseConfig{Node: r.opts.Node, Epoch: record.Epoch, TTL: lease.TTL(), Process: r.precheck.process}
+	for _, name := range lease.Members {
+		node := view.Nodes[name]
+		known := active.Member(name)
+		config.Members = append(config.Members, fence.Member{
+			Name:        name,
+			SidecarAddr: cmp.Or(addresses[name], known.SidecarAddr),
+			MySQLAddr:   cmp.Or(node.SQLAddress, known.MySQLAddr),
+			ServerUUID:  cmp.Or(node.ServerUUID, known.ServerUUID),
+		})
 	}
-	if !k.opts.ServiceManager.ReadOnlyStartEnabled() {
-		err = k.opts.ServiceManager.EnableReadOnlyStart()
+
+	if !r.opts.ServiceManager.ReadOnlyStartEnabled() {
+		err = r.opts.ServiceManager.EnableReadOnlyStart()
 	}
 	if err == nil {
-		err = k.opts.LeaseHolder.Arm(ctx, o)
+		err = r.opts.LeaseHolder.Arm(ctx, config)
 	}
 	if err == nil || errors.Is(err, model.ErrNoQuorum) {
 		return state.Condition{}, err
 	}
-	if was != nil && k.opts.ServiceManager.ReadOnlyStartEnabled() && was.Process == o.Process && was.TTL == o.TTL && len(was.Members) == len(o.Members) { // those in force will do
-		return state.Condition{}, nil
+
+	// Saving has failed. The lease that is already armed suffices if nothing essential has changed.
+	if active != nil && r.opts.ServiceManager.ReadOnlyStartEnabled() {
+		if active.Process == config.Process && active.TTL == config.TTL && len(active.Members) == len(config.Members) {
+			return state.Condition{}, nil
+		}
 	}
-	c := failoverInactive("its sidecar cannot write to state_dir", "free space in state_dir on "+k.opts.Node)
+
+	c := failoverInactive("its sidecar cannot write to state_dir", "free space in state_dir on "+r.opts.Node)
 	c.Quoted = state.OneLine(err.Error())
 	return c, nil
 }
 
-// runPrecheck finds the server's process, and that the next one starts closed.
-func (k *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) state.Condition {
-	e := &k.precheck
-	k.resetPersisted(ctx, obs)
-	if state.SameStart(e.serverStart, obs.StartedAt) && (e.blocker.ID == "" && !k.opts.LeaseHolder.ProcessExited(e.process) || e.blocker.ID != "" && time.Since(e.checkedAt) < precheckInterval) {
-		k.recheckNextStart(ctx, obs)
-		return e.blocker
+// runPrecheck verifies what fencing relies on: the mysqld process is known, so that it can be killed, and mysqld
+// would restart read-only. It returns the zero Condition if both hold.
+func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) state.Condition {
+	check := &r.precheck
+	r.resetPersisted(ctx, obs)
+	if r.precheckIsCurrent(obs) {
+		r.recheckNextStart(ctx, obs)
+		return check.blocker
 	}
-	process, err := k.opts.ServiceManager.Process(ctx, *obs)
-	if armed := k.opts.LeaseHolder.ActiveLease(); armed != nil && (err == nil && armed.Process == process || err != nil && !k.opts.LeaseHolder.ProcessExited(armed.Process)) {
-		*e = leasePrecheck{serverStart: obs.StartedAt, process: armed.Process}
-		return state.Condition{}
+
+	process, err := r.opts.ServiceManager.Process(ctx, *obs)
+	if armed := r.opts.LeaseHolder.ActiveLease(); armed != nil {
+		// The process for which the lease was armed has already passed this check.
+		sameProcess := armed.Process == process
+		if err != nil {
+			sameProcess = !r.opts.LeaseHolder.ProcessExited(armed.Process)
+		}
+		if sameProcess {
+			*check = leasePrecheck{serverStart: obs.StartedAt, process: armed.Process}
+			return state.Condition{}
+		}
 	}
-	closes := false
+
+	startsReadOnly := false
 	if err == nil {
-		closes, err = k.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
+		startsReadOnly, err = r.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
 	}
-	*e = leasePrecheck{serverStart: obs.StartedAt, checkedAt: time.Now(), process: process}
+
+	*check = leasePrecheck{serverStart: obs.StartedAt, checkedAt: time.Now(), process: process}
 	switch {
 	case err != nil:
-		e.blocker = failoverInactive("the mysqld process or its start options cannot be determined", "run `resilver doctor` on "+k.opts.Node)
-		e.blocker.Quoted, e.checkedAt = state.OneLine(err.Error()), time.Time{} // it may have died just now
-	case !closes:
-		e.blocker = startsWritable()
+		check.blocker = failoverInactive("the mysqld process or its start options cannot be determined", "run `resilver doctor` on "+r.opts.Node)
+		check.blocker.Quoted = state.OneLine(err.Error())
+		check.checkedAt = time.Time{} // do not cache this: mysqld may have just died
+	case !startsReadOnly:
+		check.blocker = startsWritable()
 	}
-	return e.blocker
+	return check.blocker
+}
+
+// precheckIsCurrent reports whether the cached result still applies. A success lasts as long as the process, and a
+// failure for precheckInterval.
+func (r *Reconciler) precheckIsCurrent(obs *state.Observation) bool {
+	if !state.SameStart(r.precheck.serverStart, obs.StartedAt) {
+		return false
+	}
+	if r.precheck.blocker.ID != "" {
+		return time.Since(r.precheck.checkedAt) < precheckInterval
+	}
+	return !r.opts.LeaseHolder.ProcessExited(r.precheck.process)
 }
 
 func startsWritable() state.Condition {
 	return failoverInactive("mysqld would start writable after a failover, which risks split brain", startReadOnlyHint)
 }
 
-// resetPersisted undoes SET PERSIST read_only=OFF on a MySQL primary that holds the lease: after a
-// failover it would start writable beside the new primary. The start guard does the same for a
-// setting that was persisted too late for this.
-func (k *Reconciler) resetPersisted(ctx context.Context, obs *state.Observation) {
-	if obs.Flavor != "mysql" || k.opts.LeaseHolder.ActiveLease() == nil {
+// resetPersisted undoes SET PERSIST read_only=OFF on a MySQL primary that holds the lease. After a failover it would
+// otherwise start writable beside the new primary. A setting that is persisted too late for this is caught by the
+// check that resilver runs before mysqld starts.
+func (r *Reconciler) resetPersisted(ctx context.Context, obs *state.Observation) {
+	if obs.Flavor != "mysql" || r.opts.LeaseHolder.ActiveLease() == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	reset, err := k.opts.Server.ResetPersistedWritable(ctx)
+	reset, err := r.opts.Server.ResetPersistedWritable(ctx)
 	if len(reset) > 0 {
-		k.opts.Logger.Warn("ran RESET PERSIST: with automatic failover the primary must start read-only", "variables", reset)
+		r.opts.Logger.Warn("ran RESET PERSIST: with automatic failover the primary must start read-only",
+			"variables", reset)
 	}
 	if err != nil { // recheckNextStart gives up the lease if such a setting stays
-		k.opts.Logger.Debug("cannot reset a persisted read_only=OFF", "error", err)
+		r.opts.Logger.Debug("cannot reset a persisted read_only=OFF", "error", err)
 	}
 }
 
-// recheckNextStart notices option files that have changed since mysqld started. A check that fails
-// does not cost the lease, and none delays making the server writable.
-func (k *Reconciler) recheckNextStart(ctx context.Context, obs *state.Observation) {
-	e := &k.precheck
-	if e.blocker.ID != "" || !obs.Writable() || time.Since(e.checkedAt) < precheckInterval {
+// recheckNextStart detects option files that were changed to start mysqld writable. An error does not release the
+// lease. A read-only server is skipped, so that the check never adds to write downtime.
+func (r *Reconciler) recheckNextStart(ctx context.Context, obs *state.Observation) {
+	check := &r.precheck
+	if check.blocker.ID != "" || !obs.Writable() || time.Since(check.checkedAt) < precheckInterval {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	readOnly, err := k.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
-	if e.checkedAt = time.Now(); err == nil && !readOnly {
-		e.blocker = startsWritable()
+	readOnly, err := r.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
+	check.checkedAt = time.Now()
+	if err == nil && !readOnly {
+		check.blocker = startsWritable()
 	}
 }
 
-// quorumRemoved says that an operator has taken so many of a lease's members out of the group, as
-// lost for good, that nobody can get it any more. A group that is not known has removed none.
-func quorumRemoved(members, group []string) bool {
-	left := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(group, name) })
-	return len(group) > 0 && len(left) <= len(members)/2
+// quorumRemoved reports whether an operator has removed so many of the lease's members from the cluster that it can
+// never be renewed. An empty cluster means that the membership is unknown.
+func quorumRemoved(members, cluster []string) bool {
+	left := slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !slices.Contains(cluster, name) })
+	return len(cluster) > 0 && len(left) <= len(members)/2
 }
 
-// armBeforeWritable comes before a server is opened. One that cannot keep to the record's lease is opened without
-// it, and so the record may be another afterwards.
-func (k *Reconciler) armBeforeWritable(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (*state.PrimaryRecord, error) {
-	if r.CurrentLease() == nil {
-		return r, nil
+// armBeforeWritable arms the recorded lease before the server is made writable. If this node cannot enforce the
+// lease, it removes it from the record, and the server runs without automatic failover. It returns the record to
+// continue with.
+func (r *Reconciler) armBeforeWritable(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
+) (*state.PrimaryRecord, error) {
+	if record.CurrentLease() == nil {
+		return record, nil
 	}
-	if !quorumRemoved(r.Lease.Members, k.opts.Consensus.State().Members) {
-		if against, err := k.armLease(ctx, r, r.Lease, obs); against.ID == "" {
-			return r, err
+	if !quorumRemoved(record.Lease.Members, r.opts.Consensus.State().Members) {
+		if blocker, err := r.armLease(ctx, record, record.Lease, obs); blocker.ID == "" {
+			return record, err
 		}
 	}
-	if now := k.opts.Server.Observe(ctx); !now.Reachable { // then it is to be failed over
-		return r, errors.New("mysqld is not responding: " + now.Err)
+	if current := r.opts.Server.Observe(ctx); !current.Reachable {
+		// Keep the lease, so that this node is failed over.
+		return record, errors.New("mysqld is not responding: " + current.Err)
 	}
-	if err := k.recordLease(ctx, r, nil); err != nil {
-		return r, err
+	if err := r.recordLease(ctx, record, nil); err != nil {
+		return record, err
 	}
-	if now := k.record(); now.Node == r.Node && now.Stage() == r.Stage() && now.Lease == nil {
-		return now, nil
+	if current := r.record(); current.Node == record.Node && current.Stage() == record.Stage() && current.Lease == nil {
+		return current, nil
 	}
-	return r, model.ErrStateChanged
+	return record, model.ErrStateChanged
 }

@@ -19,232 +19,257 @@ import (
 // This file checks a restarted primary before it is made writable. A crash can leave it with less
 // than its replicas have received. Then it stays read-only, and hands the role to one of them.
 
-// restartWait bounds what mere doubt adds to the write downtime: the wait for nodes that are down,
-// and for a sound replica to catch up.
+// restartWait bounds the write downtime while data loss is only suspected. It covers the wait for nodes that are
+// down, and for an intact replica to catch up.
 const restartWait = 30 * time.Second
 
 // keepReadOnlyError is why a restarted primary stays read-only for now.
 type keepReadOnlyError struct{ state.Condition }
 
-func (h keepReadOnlyError) Error() string { return h.Detail() }
+func (e keepReadOnlyError) Error() string { return e.Detail() }
 
-// restartCheck is a read-only primary compared with its replicas.
+// restartCheck compares a read-only primary with its replicas.
 type restartCheck struct {
 	*failoverPlan
 	primary *state.Observation
-	crashed bool // it may lack rows that its GTIDs name
+	crashed bool // the primary may lack rows of transactions in its GTID set
 
-	// hadLosslessSemiSync says that semi-sync was in force when it was last seen writable, downFor ago.
-	hadLosslessSemiSync bool
-	downFor             time.Duration
+	hadLosslessSemiSync bool          // semi-sync protected every commit when the primary was last seen writable
+	downFor             time.Duration // the time since then
 
 	unreachable []string // nodes whose server could not be compared
-	ahead       []string // nodes that have received transactions of the primary's that it lacks,
-	lostGTIDs   string   // and those transactions
+	ahead       []string // nodes that have received transactions which the primary has lost
+	lostGTIDs   string   // the last GTIDs of those transactions
 
-	successor         *promotion.Candidate // the best replica that loses nothing; nil if there is none
-	successorCaughtUp bool                 // it has applied all that it has to
+	successor         *promotion.Candidate // the best replica whose promotion loses nothing; nil if there is none
+	successorCaughtUp bool                 // it has applied all that it needs
 }
 
-// compareRestart asks all nodes. order names an operator's choice of the successor, if any.
-func (k *Reconciler) compareRestart(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, order model.SwitchoverRequest) (*restartCheck, error) {
-	crash, err := k.opts.CrashUnverified(ctx, *obs)
+// compareRestart compares this primary with all replicas. req may name the operator's choice of successor.
+func (r *Reconciler) compareRestart(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, req model.SwitchoverRequest,
+) (*restartCheck, error) {
+	crash, err := r.opts.CrashUnverified(ctx, *obs)
 	if err != nil {
 		return nil, fmt.Errorf("check for a crash: %w", err)
 	}
 
-	// Replicas are judged as in a failover, which goes by the terms of a lease.
-	terms := *r
-	if terms.Lease == nil {
-		terms.Lease = &state.WriteLease{SemiSync: k.semiSyncOf(r)}
+	// Replicas are ranked as in a failover, which takes its settings from the lease. Supply one if there is none.
+	leased := *record
+	if leased.Lease == nil {
+		leased.Lease = &state.WriteLease{SemiSync: r.semiSyncOf(record)}
 	}
-	if terms.Lease.SemiSync == nil && obs.SemiSync.On { // by its option file
-		duties, err := k.opts.Server.PrimarySettings(ctx)
+	if leased.Lease.SemiSync == nil && obs.SemiSync.On { // enabled in the option file
+		settings, err := r.opts.Server.PrimarySettings(ctx)
 		if err != nil {
 			return nil, err
 		}
-		terms.Lease = new(*terms.Lease)
-		terms.Lease.SemiSync = duties.SemiSync
+		leased.Lease = new(*leased.Lease)
+		leased.Lease.SemiSync = settings.SemiSync
 	}
-	q, err := k.planFailover(ctx, &terms, order, newAttempt())
+
+	plan, err := r.planFailover(ctx, &leased, req, newAttempt())
 	if err != nil {
 		return nil, err
 	}
 
 	// The primary is observed last: an account that bypasses read_only may be writing to it.
-	own := k.opts.Server.Observe(ctx)
-	if !own.Reachable || !state.SameStart(own.StartedAt, obs.StartedAt) {
+	primary := r.opts.Server.Observe(ctx)
+	if !primary.Reachable || !state.SameStart(primary.StartedAt, obs.StartedAt) {
 		return nil, errors.New("mysqld does not answer, or was restarted again")
 	}
 
-	c := &gtidCalculator{gtidArithmetic: k.opts.Server, ctx: ctx}
-	rs := &restartCheck{failoverPlan: q, primary: &own, crashed: crash.ID != ""}
-	if seen := k.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
-		rs.hadLosslessSemiSync = seen.SemiSync.On && !seen.SemiSync.FellBackToAsync && terms.Lease.SemiSyncOutlasts(restartWait) && !terms.Lease.ExposesWaitingCommits()
-		rs.downFor = time.Since(seen.At)
+	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
+	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
+	if seen := r.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
+		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync
+		lease := leased.Lease
+		check.hadLosslessSemiSync = wasActive && lease.SemiSyncOutlasts(restartWait) && !lease.ExposesWaitingCommits()
+		check.downFor = time.Since(seen.At)
 	}
-	rs.findAhead(c)
-	rs.findSuccessor(c)
-	return rs, c.err
+
+	check.findAhead(gtids)
+	check.findSuccessor(gtids)
+	return check, gtids.err
 }
 
-func (rs *restartCheck) findAhead(c *gtidCalculator) {
-	for _, name := range rs.members {
-		t := rs.replicas[name]
-		if name == rs.record.Node {
+// findAhead finds the replicas that have received transactions which the primary no longer has.
+func (c *restartCheck) findAhead(gtids *gtidCalculator) {
+	for _, name := range c.members {
+		status := c.replicas[name]
+		if name == c.record.Node {
 			continue
 		}
-		if t == nil || !t.Observation.Reachable {
-			rs.unreachable = append(rs.unreachable, name)
+		if status == nil || !status.Observation.Reachable {
+			c.unreachable = append(c.unreachable, name)
 			continue
 		}
-		if told := t.Report.ReportedState(); told.Has(state.HistoryLost) || told.Has(state.DiscardedHistory) || t.Candidacy.Diverged {
+		reported := status.Report.ReportedState()
+		if reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory) || status.Candidacy.Diverged {
 			continue // the primary was serving without these transactions before its restart
 		}
 
-		received := t.Observation.Executed
-		for _, src := range t.Observation.Sources {
-			received = c.Union(received, src.Retrieved)
+		received := status.Observation.Executed
+		for _, src := range status.Observation.Sources {
+			received = gtids.Union(received, src.Retrieved)
 		}
-		received = cmp.Or(t.Candidacy.Skipped.Applied, received)
+		received = cmp.Or(status.Candidacy.Skipped.Applied, received)
 
-		// Errant transactions of a replica's own are no loss of the primary's.
-		extra := c.Missing(received, 0, *rs.primary)
-		if newest := state.LastGTIDsOf(extra, rs.record.Server); newest != "" {
-			rs.ahead = append(rs.ahead, name)
-			rs.lostGTIDs = c.Union(rs.lostGTIDs, newest)
+		// Count only what the primary wrote. A replica's errant transactions are not a loss.
+		extra := gtids.Missing(received, 0, *c.primary)
+		if newest := state.LastGTIDsOf(extra, c.record.Server); newest != "" {
+			c.ahead = append(c.ahead, name)
+			c.lostGTIDs = gtids.Union(c.lostGTIDs, newest)
 		}
 	}
 }
 
-func (rs *restartCheck) findSuccessor(c *gtidCalculator) {
-	needed := rs.withoutCovered(c, c.Union(rs.lostGTIDs, rs.primary.Executed))
-	hasAll := func(r *promotion.Candidate) bool { return r.Missing(c, needed, r.Expected) == "" }
-	eligible := rs.ranking.Filter(func(r *promotion.Candidate) bool {
+// findSuccessor chooses the best replica that has, or can still get, every transaction.
+func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
+	needed := c.withoutCovered(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
+	hasAll := func(replica *promotion.Candidate) bool { return replica.Missing(gtids, needed, replica.Expected) == "" }
+	eligible := c.ranking.Filter(func(replica *promotion.Candidate) bool {
 		switch {
-		case !r.Eligible(), rs.request.To != "" && r.Name != rs.request.To:
+		case !replica.Eligible(), c.request.To != "" && replica.Name != c.request.To:
 			return false
-		case rs.lostGTIDs != "":
-			return hasAll(r)
+		case c.lostGTIDs != "":
+			return hasAll(replica)
 		}
-		// It can still fetch the rest from the primary's binary log.
-		return !r.Unverified() && rs.replicas[r.Name].ChecksCrashes && r.Observation.Source() != nil
+		// The primary has lost no GTIDs, so an intact replica can fetch the rest from its binary log.
+		return !replica.Unverified() && c.replicas[replica.Name].ChecksCrashes && replica.Observation.Source() != nil
 	})
 	if len(eligible) == 0 {
 		return
 	}
 
-	next := cmp.Or(eligible.First(hasAll), eligible[0])
-	rs.successor, rs.successorCaughtUp = next, next.Missing(c, c.Union(needed, next.Expected), next.Executed) == ""
+	next := eligible.First(hasAll)
+	if next == nil {
+		next = eligible[0]
+	}
+	c.successor = next
+	c.successorCaughtUp = next.Missing(gtids, gtids.Union(needed, next.Expected), next.Executed) == ""
 }
 
-// automatic says that resilver may promote a replica without an operator.
-func (rs *restartCheck) automatic() bool {
-	_, paused := rs.pauseFor(rs.record.Node)
-	return rs.autoEnabled && !paused
+// automatic reports whether resilver may promote a replica without an operator.
+func (c *restartCheck) automatic() bool {
+	_, paused := c.pauseFor(c.record.Node)
+	return c.autoEnabled && !paused
 }
 
-// decide returns why the primary stays read-only, or whether it hands over; with neither it is made
-// writable. waited is for how long it has been checked.
-func (rs *restartCheck) decide(waited time.Duration) (handOver bool, hold state.Condition) {
-	patient := waited < restartWait
+// decide returns whether to hand the role over to the successor, or else why the primary stays read-only. If it
+// returns neither, the primary is made writable. waited is the time since the first check.
+func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker state.Condition) {
+	mayWait := waited < restartWait
 	waitFor := func(what string) state.Condition { return state.Condition{ID: state.CrashCheck, Object: what} }
 
 	switch {
-	case rs.lostGTIDs != "" && (rs.successor == nil || !rs.automatic()):
-		return false, rs.behindCondition()
-	case rs.lostGTIDs == "" && !rs.crashed:
+	case c.lostGTIDs != "" && (c.successor == nil || !c.automatic()):
+		return false, c.behindCondition()
+	case c.lostGTIDs == "" && !c.crashed:
 		return false, state.Condition{}
-	case 2*len(rs.unreachable) >= len(rs.members) && (rs.autoEnabled || rs.record.Lease.SemiSync != nil):
-		hold = waitFor("waiting for " + strings.Join(rs.unreachable, ", ") + ", because it cannot be compared with a quorum")
-		hold.CustomHint = "start mysqld on those nodes; or run `resilver open` on " + rs.record.Node + " and lose what only they have"
-		return false, hold
-	case len(rs.unreachable) > 0 && patient:
-		return false, waitFor("waiting up to " + state.FormatDuration(restartWait) + " for " + strings.Join(rs.unreachable, ", ") + ", which may have more")
-	case rs.successor == nil || !rs.automatic():
+	case 2*len(c.unreachable) >= len(c.members) && (c.autoEnabled || c.record.Lease.SemiSync != nil):
+		blocker = waitFor("waiting for " + strings.Join(c.unreachable, ", ") + ", because it cannot be compared with a quorum")
+		blocker.CustomHint = "start mysqld on those nodes; or run `resilver open` on " + c.record.Node + " and lose what only they have"
+		return false, blocker
+	case len(c.unreachable) > 0 && mayWait:
+		return false, waitFor("waiting up to " + state.FormatDuration(restartWait) + " for " + strings.Join(c.unreachable, ", ") + ", which may have more")
+	case c.successor == nil || !c.automatic():
 		return false, state.Condition{}
-	case rs.successorCaughtUp:
+	case c.successorCaughtUp:
 		return true, state.Condition{}
-	case rs.lostGTIDs != "" || patient:
-		return false, waitFor(rs.successor.Name + " is promoted once it has caught up")
+	case c.lostGTIDs != "" || mayWait:
+		return false, waitFor(c.successor.Name + " is promoted once it has caught up")
 	}
 	return false, state.Condition{}
 }
 
-// behindCondition is the condition of a primary that needs an operator.
-func (rs *restartCheck) behindCondition() state.Condition {
-	name := rs.record.Node
-	discard := fmt.Sprintf("to discard them instead, run `%s` on %s, then `resilver accept %s`", rs.setWritableSQL(), name, quote.Shell(name))
-	c := state.Condition{ID: state.PrimaryBehind, Object: strings.Join(rs.ahead, ", "), Quoted: "up to " + state.OneLine(rs.lostGTIDs)}
-	if rs.successor != nil {
-		c.CustomHint = "run `resilver switch " + quote.Shell(rs.successor.Name) + "` to keep them; " + discard
-		return c
+// behindCondition describes a primary that has lost transactions, and the operator's options.
+func (c *restartCheck) behindCondition() state.Condition {
+	name := c.record.Node
+	discard := fmt.Sprintf("to discard them instead, run `%s` on %s, then `resilver accept %s`", c.setWritableSQL(), name, quote.Shell(name))
+	condition := state.Condition{
+		ID:     state.PrimaryBehind,
+		Object: strings.Join(c.ahead, ", "),
+		Quoted: "up to " + state.OneLine(c.lostGTIDs),
+	}
+	if c.successor != nil {
+		condition.CustomHint = "run `resilver switch " + quote.Shell(c.successor.Name) + "` to keep them; " + discard
+		return condition
 	}
 
-	for _, r := range rs.ranking {
-		if !r.Eligible() && slices.Contains(rs.ahead, r.Name) {
-			c.Quoted += "; " + r.Name + " cannot be promoted: " + r.FirstRefusal().Reason
+	for _, replica := range c.ranking {
+		if !replica.Eligible() && slices.Contains(c.ahead, replica.Name) {
+			condition.Quoted += "; " + replica.Name + " cannot be promoted: " + replica.FirstRefusal().Reason
 		}
 	}
-	c.CustomHint = "to keep them, make that replica eligible or promote it manually (docs/failover.md); " + discard
-	if rs.automatic() && rs.candidate != "" {
-		c.CustomHint = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + rs.candidate + " fetches them and is promoted; " + discard
+
+	condition.CustomHint = "to keep them, make that replica eligible or promote it manually (docs/failover.md); " + discard
+	if c.automatic() && c.candidate != "" {
+		condition.CustomHint = "to keep them, stop mysqld on " + name + ": in the failover that follows, " + c.candidate + " fetches them and is promoted; " + discard
 	}
-	for _, r := range rs.ranking {
-		if r.Skipped.Applied != "" && slices.Contains(rs.ahead, r.Name) { // nobody can fetch from it
-			c.CustomHint = "to keep them, " + r.NotApplying.Fix + "; " + discard
+
+	for _, replica := range c.ranking {
+		if replica.Skipped.Applied != "" && slices.Contains(c.ahead, replica.Name) { // nobody can fetch from it
+			condition.CustomHint = "to keep them, " + replica.NotApplying.Fix + "; " + discard
 		}
 	}
-	return c
+	return condition
 }
 
-// setWritableSQL are an operator's statements for that. The restart may have turned semi-sync off.
-func (rs *restartCheck) setWritableSQL() string {
+// setWritableSQL returns the statements with which an operator makes the primary writable. They also enable semi-sync
+// if the restart has turned it off.
+func (c *restartCheck) setWritableSQL() string {
 	const writable = "SET GLOBAL read_only=OFF"
 	switch {
-	case rs.record.Lease.SemiSync == nil || rs.primary.SemiSync.On:
+	case c.record.Lease.SemiSync == nil || c.primary.SemiSync.On:
 		return writable
-	case rs.primary.Flavor == "mariadb":
+	case c.primary.Flavor == "mariadb":
 		return "SET GLOBAL rpl_semi_sync_master_enabled=ON; " + writable
 	}
 	return "SET GLOBAL rpl_semi_sync_source_enabled=ON; " + writable
 }
 
-// checkRestart returns nil if the recorded primary may be made writable, and keepReadOnlyError if not.
-func (k *Reconciler) checkRestart(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	if r == nil || obs.Writable() {
+// checkRestart returns nil if the recorded primary may be made writable, and a keepReadOnlyError if not. If a replica
+// should take over, it also records that replica as the primary.
+func (r *Reconciler) checkRestart(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	if record == nil || obs.Writable() {
 		return nil
 	}
-	rs, err := k.compareRestart(ctx, r, obs, model.SwitchoverRequest{})
+
+	check, err := r.compareRestart(ctx, record, obs, model.SwitchoverRequest{})
 	if err != nil {
 		return err
 	}
-	if !state.SameStart(k.restartTimer.serverStart, obs.StartedAt) {
-		k.restartTimer = restartTimer{serverStart: obs.StartedAt, since: time.Now()}
+	if !state.SameStart(r.restartTimer.serverStart, obs.StartedAt) {
+		r.restartTimer = restartTimer{serverStart: obs.StartedAt, since: time.Now()}
 	}
 
-	handOver, hold := rs.decide(time.Since(k.restartTimer.since))
+	handOver, blocker := check.decide(time.Since(r.restartTimer.since))
 	switch {
 	case handOver:
-		if _, err := k.handOverRestarted(ctx, r, rs); err != nil {
+		if _, err := r.handOverRestarted(ctx, record, check); err != nil {
 			return err
 		}
-		return keepReadOnlyError{state.Condition{ID: state.CrashCheck, Object: rs.successor.Name + " is being promoted"}}
-	case hold.ID != "":
-		return keepReadOnlyError{hold}
+		return keepReadOnlyError{state.Condition{ID: state.CrashCheck, Object: check.successor.Name + " is being promoted"}}
+	case blocker.ID != "":
+		return keepReadOnlyError{blocker}
 	}
-	return k.revokeHandOver(ctx, r)
+	return r.revokeHandOver(ctx, record)
 }
 
-// restartTimer is since when a start of the server has been held back.
-type restartTimer struct{ serverStart, since time.Time }
+// restartTimer measures how long a restarted primary has been kept read-only.
+type restartTimer struct {
+	serverStart time.Time // identifies the mysqld
+	since       time.Time // its first check
+}
 
-// revokeHandOver keeps a proposal that was never answered from taking effect once this server is writable.
-func (k *Reconciler) revokeHandOver(ctx context.Context, r *state.PrimaryRecord) error {
-	if k.saved.HandoverEpoch != r.Epoch {
+// revokeHandOver advances the epoch if this node has proposed a successor without learning the outcome. That proposal
+// could otherwise take effect after this server has become writable.
+func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRecord) error {
+	if r.saved.HandoverEpoch != record.Epoch {
 		return nil
 	}
-	if err := k.propose(ctx, r, *r); err != nil {
+	if err := r.propose(ctx, record, *record); err != nil {
 		return err
 	}
 	return keepReadOnlyError{state.Condition{ID: state.CrashCheck, Object: "resilver is about to make it writable"}}
@@ -252,134 +277,165 @@ func (k *Reconciler) revokeHandOver(ctx context.Context, r *state.PrimaryRecord)
 
 // handOverRestarted records the successor as the primary. No lease has to expire for that: as in a
 // switchover, the old primary is read-only and proposes the next one itself.
-func (k *Reconciler) handOverRestarted(ctx context.Context, r *state.PrimaryRecord, rs *restartCheck) (*state.Failover, error) {
-	duties, err := k.opts.Server.PrimarySettings(ctx)
+func (r *Reconciler) handOverRestarted(
+	ctx context.Context, record *state.PrimaryRecord, check *restartCheck,
+) (*state.Failover, error) {
+	settings, err := r.opts.Server.PrimarySettings(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if !k.opts.ServiceManager.ReadOnlyStartEnabled() {
-		if err := k.opts.ServiceManager.EnableReadOnlyStart(); err != nil {
+	if !r.opts.ServiceManager.ReadOnlyStartEnabled() {
+		if err := r.opts.ServiceManager.EnableReadOnlyStart(); err != nil {
 			return nil, err
 		}
 	}
 
-	next := rs.successor
-	s := rs.roleChange(state.StageLeaseExpiring)
-	s.Stage, s.To, s.Position = state.StagePromoting, next.Name, next.Observation.Executed
-	s.Failover = &state.Failover{Cause: state.PrimaryBehind, LastAliveAt: k.downtimeStart(rs.primary), Lossless: rs.lossless()}
-	if r.Lease == nil {
-		s.Events = duties.Events
+	next := check.successor
+	change := check.roleChange(state.StageLeaseExpiring)
+	change.Stage = state.StagePromoting
+	change.To = next.Name
+	change.Position = next.Observation.Executed
+	change.Failover = &state.Failover{
+		Cause:       state.PrimaryBehind,
+		LastAliveAt: r.downtimeStart(check.primary),
+		Lossless:    check.lossless(),
 	}
-	if r.ChangeInProgress() && len(s.Events) == 0 { // a switchover that was given up has disabled them
-		s.Events = r.RoleChange.Events
+	if record.Lease == nil {
+		change.Events = settings.Events
+	}
+	if record.ChangeInProgress() && len(change.Events) == 0 {
+		// An aborted switchover has disabled the events, so only its record lists them.
+		change.Events = record.RoleChange.Events
 	}
 
-	n := k.saved
-	n.HandoverEpoch = r.Epoch
-	k.save(n)
-	if err := k.proposeStage(ctx, r, next.Name, next.Observation.ServerUUID, s); err != nil {
+	saved := r.saved
+	saved.HandoverEpoch = record.Epoch
+	r.save(saved)
+	if err := r.proposeStage(ctx, record, next.Name, next.Observation.ServerUUID, change); err != nil {
 		return nil, fmt.Errorf("record %s as the primary: %w", next.Name, err)
 	}
-	k.opts.Logger.Warn("promoting a replica, because this primary may lack rows after its restart", "to", next.Name, "lacks", rs.lostGTIDs, "lossless", s.Failover.Lossless)
 
-	if r.Lease == nil && rs.primary.Flavor == "mariadb" { // see retire, which goes by the lease
-		if err := k.opts.Server.SetEventsEnabled(ctx, s.Events, false); err != nil {
-			k.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
+	r.opts.Logger.Warn("promoting a replica, because this primary may lack rows after its restart",
+		"to", next.Name, "lacks", check.lostGTIDs, "lossless", change.Failover.Lossless)
+
+	if record.Lease == nil && check.primary.Flavor == "mariadb" {
+		// disableOldEvents takes the events from the lease, so without one they are disabled here.
+		if err := r.opts.Server.SetEventsEnabled(ctx, change.Events, false); err != nil {
+			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
 		}
 	}
-	return s.Failover, nil
+	return change.Failover, nil
 }
 
-// downtimeStart is where the write downtime began, as far as this sidecar saw it.
-func (k *Reconciler) downtimeStart(obs *state.Observation) state.Stamp {
-	return state.StampOf(cmp.Or(k.lastWritableObs.At, obs.StartedAt))
+// downtimeStart returns when this sidecar last saw the server writable, or else when mysqld started.
+func (r *Reconciler) downtimeStart(obs *state.Observation) state.Stamp {
+	return state.StampOf(cmp.Or(r.lastWritableObs.At, obs.StartedAt))
 }
 
-// lossless says that the successor has every acknowledged write: semi-sync was in force when the
+// lossless reports whether the successor has every acknowledged write: semi-sync was in force when the
 // primary was last writable, and no replica has been restarted since, which may cost its relay log.
-func (rs *restartCheck) lossless() bool {
-	if len(rs.unreachable) > 0 || rs.successor.Unverified() || !rs.hadLosslessSemiSync {
+func (c *restartCheck) lossless() bool {
+	if len(c.unreachable) > 0 || c.successor.Unverified() || !c.hadLosslessSemiSync {
 		return false
 	}
-	return !slices.ContainsFunc(rs.ranking, func(r *promotion.Candidate) bool {
-		return r.Observation.At.Sub(r.Observation.StartedAt) < rs.downFor+time.Second
+	return !slices.ContainsFunc(c.ranking, func(replica *promotion.Candidate) bool {
+		return replica.Observation.At.Sub(replica.Observation.StartedAt) < c.downFor+time.Second
 	})
 }
 
-// switchRestarted is `resilver switch` for a read-only primary that lacks what a replica has, or that
-// is being checked; handled is false for any other.
-func (k *Reconciler) switchRestarted(ctx context.Context, r *state.PrimaryRecord, o model.SwitchoverRequest) (out model.SwitchoverResult, handled bool, err error) {
-	obs := k.opts.Server.Observe(ctx)
-	if !obs.Reachable || obs.Writable() || obs.ServerUUID != r.Server || r.ChangeInProgress() && r.RoleChange.AbortReason == "" {
-		return out, false, nil
+// switchRestarted implements `resilver switch` for a read-only primary that has lost transactions or is being checked
+// after a crash. handled is false for any other primary.
+func (r *Reconciler) switchRestarted(
+	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
+) (result model.SwitchoverResult, handled bool, err error) {
+	obs := r.opts.Server.Observe(ctx)
+	if !obs.Reachable || obs.Writable() || obs.ServerUUID != record.Server || primaryIsChanging(record) {
+		return result, false, nil
 	}
-	waits := k.waitingFor.Load()
-	checking := waits != nil && waits.ID == state.CrashCheck
 
-	var rs *restartCheck
+	waitingFor := r.waitingFor.Load()
+	checking := waitingFor != nil && waitingFor.ID == state.CrashCheck
+
+	var check *restartCheck
 	err = retry.Until(ctx, catchUpTimeout, roundInterval, func() (done bool, err error) {
-		rs, err = k.compareRestart(ctx, r, &obs, o)
-		return err != nil || o.DryRun || rs.lostGTIDs == "" && !checking || rs.successor == nil || rs.successorCaughtUp, err
+		check, err = r.compareRestart(ctx, record, &obs, req)
+		if err != nil {
+			return true, err
+		}
+		needsHandOver := check.lostGTIDs != "" || checking
+		return req.DryRun || !needsHandOver || check.successor == nil || check.successorCaughtUp, nil
 	})
 	if err != nil {
-		return out, true, err
+		return result, true, err
 	}
-	if rs.lostGTIDs == "" && !checking {
-		return out, false, nil
-	}
-
-	out = model.SwitchoverResult{From: r.Node, To: o.To, Guards: []model.Guard{rs.guard()}}
-	if rs.successor == nil {
-		return out, true, nil
-	}
-	out.To = rs.successor.Name
-	out.Steps = []string{"record " + out.To + " as the primary, repoint the other nodes to it, and make it writable"}
-	if o.DryRun || !rs.successorCaughtUp {
-		return out, true, nil
+	if check.lostGTIDs == "" && !checking {
+		return result, false, nil
 	}
 
-	if out.Failover, err = k.handOverRestarted(ctx, r, rs); err != nil {
-		return out, true, err
+	result = model.SwitchoverResult{From: record.Node, To: req.To, Guards: []model.Guard{check.guard()}}
+	if check.successor == nil {
+		return result, true, nil
 	}
-	k.waitingFor.Store(nil)
-	if _, err := k.peer(out.To).Reconcile(ctx); err != nil {
-		return out, true, fmt.Errorf("%s is recorded as the primary but is not writable yet, see `resilver status`: %w", out.To, err)
+
+	result.To = check.successor.Name
+	result.Steps = []string{"record " + result.To + " as the primary, repoint the other nodes to it, and make it writable"}
+	if req.DryRun || !check.successorCaughtUp {
+		return result, true, nil
 	}
-	out.Failover = new(*out.Failover)
-	out.Failover.WritableAt = state.StampOf(time.Now())
-	out.WriteDowntimeSeconds = new(out.Failover.WriteDowntime().Seconds())
-	return out, true, nil
+
+	if result.Failover, err = r.handOverRestarted(ctx, record, check); err != nil {
+		return result, true, err
+	}
+
+	r.waitingFor.Store(nil)
+	if _, err := r.peer(result.To).Reconcile(ctx); err != nil {
+		return result, true, fmt.Errorf("%s is recorded as the primary but is not writable yet, see `resilver status`: %w", result.To, err)
+	}
+
+	result.Failover = new(*result.Failover)
+	result.Failover.WritableAt = state.StampOf(time.Now())
+	result.WriteDowntimeSeconds = new(result.Failover.WriteDowntime().Seconds())
+	return result, true, nil
 }
 
-// guard is the verdict on an operator's choice of the successor.
-func (rs *restartCheck) guard() model.Guard {
+// primaryIsChanging reports whether a role change is in progress and was not aborted.
+func primaryIsChanging(record *state.PrimaryRecord) bool {
+	return record.ChangeInProgress() && record.RoleChange.AbortReason == ""
+}
+
+// guard is the safety check of switchRestarted: there is a successor, and it has caught up.
+func (c *restartCheck) guard() model.Guard {
 	g := model.Guard{ID: "candidate", Want: "a replica that has every transaction", Verdict: model.Fail}
 	switch {
-	case rs.successor == nil:
-		g.Reason = cmp.Or(rs.request.To, "no replica") + " cannot replace the restarted primary without a loss"
+	case c.successor == nil:
+		g.Reason = cmp.Or(c.request.To, "no replica") + " cannot replace the restarted primary without a loss"
 		g.Hint = "`resilver status` names the replica that has the most, or what keeps it from being promoted"
-	case !rs.successorCaughtUp && !rs.request.DryRun:
-		g.Reason, g.Hint = rs.successor.Name+" has not applied all transactions yet", "try again"
+	case !c.successorCaughtUp && !c.request.DryRun:
+		g.Reason = c.successor.Name + " has not applied all transactions yet"
+		g.Hint = "try again"
 	default:
-		g.Value, g.Verdict = rs.successor.Name, model.Pass
+		g.Value = c.successor.Name
+		g.Verdict = model.Pass
 	}
 	return g
 }
 
-// refuseIfBehind is checkRestart for `resilver open`, which ends any wait but discards nothing.
-func (k *Reconciler) refuseIfBehind(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	if r == nil || obs.Writable() || r.ChangeInProgress() && r.RoleChange.AbortReason == "" {
+// refuseIfBehind is checkRestart for `resilver open`. It skips all waiting, but refuses to discard transactions that
+// a replica is known to have.
+func (r *Reconciler) refuseIfBehind(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	if record == nil || obs.Writable() || primaryIsChanging(record) {
 		return nil
 	}
-	rs, err := k.compareRestart(ctx, r, obs, model.SwitchoverRequest{})
+
+	check, err := r.compareRestart(ctx, record, obs, model.SwitchoverRequest{})
 	if err != nil {
 		return err
 	}
-	if rs.lostGTIDs != "" {
-		c := rs.behindCondition()
+	if check.lostGTIDs != "" {
+		c := check.behindCondition()
 		return &model.Refusal{Guard: "primary", Reason: c.Detail() + ": " + c.Hint()}
 	}
-	if k.saved.HandoverEpoch == r.Epoch && k.confirmRecord(ctx) == nil {
+	if r.saved.HandoverEpoch == record.Epoch && r.confirmRecord(ctx) == nil {
 		return errors.New("a replica may have been promoted a moment ago: see `resilver status`, and try again")
 	}
 	return nil

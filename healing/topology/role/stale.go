@@ -9,11 +9,11 @@ import (
 	"resilver/watchdog/state"
 )
 
-// staleAfter separates what any asynchronous failover may lose, the primary's last moments, from
-// what a replica lacks because it had stopped receiving well before.
+// staleAfter is the age at which a missing transaction blocks an automatic failover. Any asynchronous failover may
+// lose the last few commits, but a replica that lacks older ones had stopped receiving or fallen behind.
 const staleAfter = 10 * time.Second
 
-// primaryHistory remembers what the primary had executed during its last staleAfter of life.
+// primaryHistory samples the primary's GTIDs over the last staleAfter in which it was seen.
 type primaryHistory struct {
 	mu      sync.Mutex
 	server  string
@@ -25,12 +25,13 @@ type executedAt struct {
 	gtids string
 }
 
-// add takes the newest that has been heard of a primary; last may be nil.
+// add records the primary's latest reported state; last may be nil.
 func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if server != h.server {
-		h.server, h.samples = server, nil
+		h.server = server
+		h.samples = nil
 	}
 	if last == nil {
 		return
@@ -40,42 +41,47 @@ func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time)
 	if n := len(h.samples); n > 0 && at.Sub(h.samples[n-1].at) < staleAfter/20 {
 		return
 	}
+
 	h.samples = append(h.samples, executedAt{at, last.Executed})
 	for len(h.samples) > 1 && at.Sub(h.samples[1].at) >= staleAfter {
 		h.samples = h.samples[1:]
 	}
 }
 
-// earlier is what the primary had executed staleAfter before it was last heard of; empty if unknown.
+// earlier returns what the primary had executed staleAfter before it was last seen; empty if unknown.
 func (h *primaryHistory) earlier(server string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if n := len(h.samples); server != h.server || n == 0 || h.samples[n-1].at.Sub(h.samples[0].at) < staleAfter {
+	n := len(h.samples)
+	if server != h.server || n == 0 || h.samples[n-1].at.Sub(h.samples[0].at) < staleAfter {
 		return ""
 	}
 	return h.samples[0].gtids
 }
 
-// findStale notes which old transactions even the most advanced replica lacks.
-func (q *failoverPlan) findStale(c *gtidCalculator, complete *promotion.Candidate) {
-	for _, t := range q.replicas {
-		q.staleGTIDs = c.Union(q.staleGTIDs, complete.Missing(c, q.withoutCovered(c, t.EarlierExecuted), complete.Expected))
+// findStale sets staleGTIDs to the old transactions that even the most advanced replica lacks.
+func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Candidate) {
+	for _, status := range p.replicas {
+		earlier := p.withoutCovered(gtids, status.EarlierExecuted)
+		p.staleGTIDs = gtids.Union(p.staleGTIDs, complete.Missing(gtids, earlier, complete.Expected))
 	}
 }
 
-// checkUpToDate refuses a replica that is known to lack more than the primary's last moments.
-func (q *failoverPlan) checkUpToDate() (seen, why, cure string) {
-	cure = "start " + q.record.Node + "; or run `resilver switch --lose` on any replica to promote " + q.candidate + " and accept the data loss"
+// checkUpToDate fails if the candidate lacks transactions older than staleAfter, or may have lost acknowledged rows
+// in a crash.
+func (p *failoverPlan) checkUpToDate() (value, reason, hint string) {
+	hint = "start " + p.record.Node + "; or run `resilver switch --lose` on any replica to promote " + p.candidate + " and accept the data loss"
 	switch {
-	case q.staleGTIDs != "":
-		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + q.candidate + " lacks " + q.missingText(q.staleGTIDs), cure
-	case q.semiSyncWasActive() && q.candidateUnverified():
-		return "unverified", q.candidate + " crashed recently and may lack acknowledged rows, and no other replica is eligible", cure
+	case p.staleGTIDs != "":
+		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + p.candidate + " lacks " + p.missingText(p.staleGTIDs), hint
+	case p.semiSyncWasActive() && p.candidateUnverified():
+		return "unverified", p.candidate + " crashed recently and may lack acknowledged rows, and no other replica is eligible", hint
 	}
 	return "yes", "", ""
 }
 
-func (q *failoverPlan) candidateUnverified() bool {
-	next := q.ranking.ByName(q.candidate)
-	return next != nil && next.Unverified()
+// candidateUnverified reports whether the candidate has crashed and was not yet verified by checksum.
+func (p *failoverPlan) candidateUnverified() bool {
+	candidate := p.ranking.ByName(p.candidate)
+	return candidate != nil && candidate.Unverified()
 }

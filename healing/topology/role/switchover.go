@@ -13,235 +13,279 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// The old primary's sidecar makes a switch, and nobody else proposes the next primary. So it knows
-// by itself until when it may open its server again without asking anybody.
+// This file runs on the old primary. In a switchover no other node proposes the candidate, so until this sidecar has
+// done so, it can make its server writable again without consulting Raft.
 
 const (
-	// roleChangeTimeout bounds a whole one.
+	// roleChangeTimeout bounds a whole switchover, or one call of FailOver.
 	roleChangeTimeout = 100 * time.Second
-	// Writes go on until the next primary is no further behind than catchUpTarget, for catchUpTimeout at most.
-	catchUpTarget  = 200 * time.Millisecond
+	// catchUpTarget is the candidate's lag at which writes are stopped.
+	catchUpTarget = 200 * time.Millisecond
+	// catchUpTimeout bounds the wait for that.
 	catchUpTimeout = 15 * time.Second
-	// readLockHold is how long MariaDB's read lock is kept where clients get past read_only: load
-	// balancers send them here until they have noticed.
+	// readLockHold is how long MariaDB's global read lock is kept if connected accounts bypass read_only. Load
+	// balancers keep sending those clients to the old primary until they notice the change.
 	readLockHold = time.Second
-	// eventDrainTime is between the disabling of events and the closing of their server. Those that were
-	// about to run end, and the next primary does not run one in the same second again.
+	// eventDrainTime is the pause between disabling the scheduled events and setting the server read-only. Events
+	// that were about to run can finish, and the new primary does not repeat one within the same second.
 	eventDrainTime = time.Second
 )
 
-// Switchover implements watchdog.Party.
-func (k *Reconciler) Switchover(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
-	err = k.withActionLock(ctx, func(ctx context.Context) error {
-		defer func() { k.lastActionAt = time.Now() }()
-		if err := k.confirmRecord(ctx); err != nil {
+// Switchover implements [model.Peer]. It hands the primary role from this node to a replica. A failed guard is
+// reported in the result, not as an error.
+func (r *Reconciler) Switchover(
+	ctx context.Context, req model.SwitchoverRequest,
+) (result model.SwitchoverResult, err error) {
+	err = r.withActionLock(ctx, func(ctx context.Context) error {
+		defer func() { r.lastActionAt = time.Now() }()
+		if err := r.confirmRecord(ctx); err != nil {
 			return err
 		}
-		r := k.record()
-		if r == nil || r.Node != k.opts.Node || r.Epoch != o.Epoch {
+		record := r.record()
+		if record == nil || record.Node != r.opts.Node || record.Epoch != req.Epoch {
 			return model.ErrStateChanged
 		}
-		if restarted, handled, err := k.switchRestarted(ctx, r, o); handled {
-			out = restarted
+		if restarted, handled, err := r.switchRestarted(ctx, record, req); handled {
+			result = restarted
 			return err
 		}
-		f, planned, err := k.planSwitchover(ctx, r, o)
-		if out = planned; err != nil || o.DryRun || len(model.Failing(out.Guards)) > 0 {
+
+		facts, planned, err := r.planSwitchover(ctx, record, req)
+		result = planned
+		if err != nil || req.DryRun || len(model.Failing(result.Guards)) > 0 {
 			return err
 		}
-		if err := k.catchUp(ctx, f.candidate); err != nil {
+		if err := r.catchUp(ctx, facts.candidate); err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
-		// From here on it does not end with the one who asked.
+
+		// From here on the switchover continues even if the caller disconnects.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roleChangeTimeout)
 		defer cancel()
-		return k.runSwitchover(ctx, r, f, o.By, &out)
+		return r.runSwitchover(ctx, record, facts, req.By, &result)
 	})
-	return out, err
+	return result, err
 }
 
-// catchUp waits until little is left for the time without writes.
-func (k *Reconciler) catchUp(ctx context.Context, next string) error {
+// catchUp waits, while writes continue, until the candidate is close enough for a short write downtime. After a third
+// of catchUpTimeout it accepts any lag that is well within finalApplyTimeout.
+func (r *Reconciler) catchUp(ctx context.Context, candidate string) error {
 	for began := time.Now(); ; {
-		position, err := k.opts.Server.Position(ctx)
+		position, err := r.opts.Server.Position(ctx)
 		if err != nil {
 			return err
 		}
-		asked := time.Now()
-		if err := k.opts.Peers.Peer(next).WaitForPosition(ctx, position, catchUpTimeout); err != nil {
+		waitStart := time.Now()
+		if err := r.opts.Peers.Peer(candidate).WaitForPosition(ctx, position, catchUpTimeout); err != nil {
 			return err
 		}
-		took := time.Since(asked)
+		lag := time.Since(waitStart)
 		switch {
-		case took <= catchUpTarget, time.Since(began) >= catchUpTimeout/3 && took <= finalApplyTimeout/2:
+		case lag <= catchUpTarget, time.Since(began) >= catchUpTimeout/3 && lag <= finalApplyTimeout/2:
 			return nil
 		case time.Since(began) >= catchUpTimeout:
-			return fmt.Errorf("%s is still %s behind: try again under a lower write load", next, state.FormatDuration(took))
+			return fmt.Errorf("%s is still %s behind: try again under a lower write load", candidate, state.FormatDuration(lag))
 		}
 	}
 }
 
-// runSwitchover is a switch whose guards have passed.
-func (k *Reconciler) runSwitchover(ctx context.Context, r *state.PrimaryRecord, f *switchoverFacts, by string, out *model.SwitchoverResult) error {
-	s := f.roleChange(r, by)
-	if err := k.proposeStage(ctx, r, r.Node, r.Server, s); err != nil {
-		return fmt.Errorf("%s was not demoted: %w", r.Node, err)
+// runSwitchover performs a switchover whose guards have passed.
+func (r *Reconciler) runSwitchover(
+	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, result *model.SwitchoverResult,
+) error {
+	change := facts.roleChange(record, by)
+	if err := r.proposeStage(ctx, record, record.Node, record.Server, change); err != nil {
+		return fmt.Errorf("%s was not demoted: %w", record.Node, err)
 	}
-	if r = k.record(); r.Stage() != state.StageDemoting {
+	if record = r.record(); record.Stage() != state.StageDemoting {
 		return model.ErrStateChanged
 	}
-	k.opts.Logger.Info("starting a switchover", "to", s.To, "by", by)
-	k.opts.Failpoint("switch-begun")
-	// No other server is to be opened while this one could come up open.
-	if err := errors.Join(k.opts.ServiceManager.EnableReadOnlyStart(), k.disableEvents(ctx, s.Events)); err != nil {
-		return k.rollBackSwitchover(ctx, r, err)
-	}
-	end := k.markBusy()
-	defer end()
-	rests := time.Now()
-	closed, err := k.opts.Server.Demote(ctx)
+
+	r.opts.Logger.Info("starting a switchover", "to", change.To, "by", by)
+	r.opts.Failpoint("switch-begun")
+
+	// Before another server becomes writable, this one must be unable to restart writable.
+	err := errors.Join(r.opts.ServiceManager.EnableReadOnlyStart(), r.disableEvents(ctx, change.Events))
 	if err != nil {
-		return k.rollBackSwitchover(ctx, r, fmt.Errorf("set %s read-only: %w", r.Node, err))
+		return r.rollBackSwitchover(ctx, record, err)
 	}
-	release := sync.OnceFunc(func() { closed.Release(ctx) })
+
+	clearBusy := r.markBusy()
+	defer clearBusy()
+	downtimeStart := time.Now()
+	demoted, err := r.opts.Server.Demote(ctx)
+	if err != nil {
+		return r.rollBackSwitchover(ctx, record, fmt.Errorf("set %s read-only: %w", record.Node, err))
+	}
+
+	release := sync.OnceFunc(func() { demoted.Release(ctx) })
 	defer release()
-	k.opts.Failpoint("switch-closed")
-	if s.Position, err = k.awaitFinalPosition(ctx, closed, s.To); err != nil {
+	r.opts.Failpoint("switch-closed")
+
+	if change.Position, err = r.awaitFinalPosition(ctx, demoted, change.To); err != nil {
 		release()
-		return k.rollBackSwitchover(ctx, r, err)
+		return r.rollBackSwitchover(ctx, record, err)
 	}
-	k.opts.Failpoint("switch-caught-up")
-	s.Stage = state.StagePromoting
-	if err := k.proposeStage(ctx, r, s.To, f.statuses[s.To].value.Observation.ServerUUID, s); errors.Is(err, model.ErrStateChanged) {
+
+	r.opts.Failpoint("switch-caught-up")
+	change.Stage = state.StagePromoting
+	err = r.proposeStage(ctx, record, change.To, facts.statuses[change.To].value.Observation.ServerUUID, change)
+	if errors.Is(err, model.ErrStateChanged) {
 		release()
-		return k.rollBackSwitchover(ctx, r, errors.New("an operator has chosen a primary in the meantime"))
-	} else if err != nil {
-		return fmt.Errorf("%s is read-only until a quorum confirms it or %s as the primary; resilver then makes that node writable, see `resilver status`: %w", s.From, s.To, err)
+		return r.rollBackSwitchover(ctx, record, errors.New("an operator has chosen a primary in the meantime"))
 	}
-	k.opts.Failpoint("switch-recorded")
-	return k.finishSwitchover(ctx, f, rests, release, out)
+	if err != nil {
+		// The proposal may still be committed, so rolling back would risk split brain.
+		return fmt.Errorf("%s is read-only until a quorum confirms it or %s as the primary; resilver then makes that node writable, see `resilver status`: %w", change.From, change.To, err)
+	}
+
+	r.opts.Failpoint("switch-recorded")
+	return r.finishSwitchover(ctx, facts, downtimeStart, release, result)
 }
 
-// disableEvents leaves events to the next primary. A scheduler that starts one at that moment writes its
-// status back (seen on MariaDB 10.11), and read_only would not hold it there.
-func (k *Reconciler) disableEvents(ctx context.Context, events []state.Event) error {
+// disableEvents disables the old primary's scheduled events, and verifies that they stay disabled. A scheduler that
+// starts an event at that moment writes its status back (seen on MariaDB 10.11), and read_only does not stop events
+// on MariaDB.
+func (r *Reconciler) disableEvents(ctx context.Context, events []state.Event) error {
 	for tries := 1; ; tries++ {
 		if len(events) > 0 {
-			if err := errors.Join(k.opts.Server.SetEventsEnabled(ctx, events, false), retry.Wait(ctx, eventDrainTime)); err != nil {
+			if err := errors.Join(r.opts.Server.SetEventsEnabled(ctx, events, false), retry.Wait(ctx, eventDrainTime)); err != nil {
 				return err
 			}
 		}
-		now, err := k.opts.Server.PrimarySettings(ctx)
-		if err != nil || len(now.Events) == 0 {
+		settings, err := r.opts.Server.PrimarySettings(ctx)
+		if err != nil || len(settings.Events) == 0 {
 			return err
 		}
-		if e := now.Events[0]; tries == 3 {
-			return fmt.Errorf("event %s.%s was enabled meanwhile: try again", e.Schema, e.Name)
+		if tries == 3 {
+			event := settings.Events[0]
+			return fmt.Errorf("event %s.%s was enabled meanwhile: try again", event.Schema, event.Name)
 		}
 	}
 }
 
-// awaitFinalPosition returns all that the closed primary has, once the next one has it, too.
-func (k *Reconciler) awaitFinalPosition(ctx context.Context, closed model.DemotedPrimary, next string) (string, error) {
-	position, err := closed.Position(ctx)
+// awaitFinalPosition waits until the candidate has applied everything from the demoted primary, and returns that
+// position. It fails if the primary has committed anything meanwhile.
+func (r *Reconciler) awaitFinalPosition(
+	ctx context.Context, demoted model.DemotedPrimary, candidate string,
+) (string, error) {
+	position, err := demoted.Position(ctx)
 	if err != nil {
 		return "", err
 	}
-	within, cancel := context.WithTimeout(ctx, finalApplyTimeout+quickQueryTimeout)
+
+	waitCtx, cancel := context.WithTimeout(ctx, finalApplyTimeout+quickQueryTimeout)
 	defer cancel()
-	if err := k.opts.Peers.Peer(next).WaitForPosition(within, position, finalApplyTimeout); err != nil {
+	if err := r.opts.Peers.Peer(candidate).WaitForPosition(waitCtx, position, finalApplyTimeout); err != nil {
 		return "", err
 	}
-	now, err := closed.Position(ctx)
-	if err == nil && now != position {
-		err = fmt.Errorf("%s committed %s while it was read-only", k.opts.Node, now)
+
+	current, err := demoted.Position(ctx)
+	if err == nil && current != position {
+		err = fmt.Errorf("%s committed %s while it was read-only", r.opts.Node, current)
 	}
 	return position, err
 }
 
-// rollBackSwitchover opens the old primary again, for which nobody is asked: no other can be recorded. What is left
-// undone here the record has this node do later.
-func (k *Reconciler) rollBackSwitchover(ctx context.Context, r *state.PrimaryRecord, why error) error {
-	if now := k.record(); now.Node != r.Node { // by an operator's word, or a failover
-		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", now.Node, why)
+// rollBackSwitchover makes the old primary writable again, and returns the error for the operator. It does not wait
+// for Raft first, because no proposal of the candidate can succeed. Whatever fails here is finished by a later
+// reconcile.
+func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.PrimaryRecord, cause error) error {
+	if current := r.record(); current.Node != record.Node { // changed by an operator or a failover
+		return fmt.Errorf("the switchover was aborted, and the primary is now %s: %w", current.Node, cause)
 	}
-	is := "is writable again"
-	k.markPromoting()
-	if now := k.opts.Server.Observe(ctx); now.Reachable && !state.SameStart(now.StartedAt, k.lastWritableObs.StartedAt) {
-		is = "was restarted, and is made writable once it has been checked"
-	} else if err := k.setServerWritable(ctx, r.RoleChange.SemiSync); err != nil {
-		is = fmt.Sprintf("will be made writable as soon as possible (%v)", err)
-	} else if err := k.opts.Server.SetEventsEnabled(ctx, r.RoleChange.Events, true); err != nil {
-		k.opts.Logger.Warn("cannot re-enable the scheduled events yet", "error", err)
+
+	outcome := "is writable again"
+	r.markPromoting()
+	obs := r.opts.Server.Observe(ctx)
+	if obs.Reachable && !state.SameStart(obs.StartedAt, r.lastWritableObs.StartedAt) {
+		outcome = "was restarted, and is made writable once it has been checked"
+	} else if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
+		outcome = fmt.Sprintf("will be made writable as soon as possible (%v)", err)
+	} else if err := r.opts.Server.SetEventsEnabled(ctx, record.RoleChange.Events, true); err != nil {
+		r.opts.Logger.Warn("cannot re-enable the scheduled events yet", "error", err)
 	}
-	k.busy.Store(false)
-	k.opts.TriggerProbe()
-	k.opts.Failpoint("switch-reopened")
-	if err := k.abortRoleChange(ctx, r, why.Error()); err == nil {
-		_, _ = k.reconcile(ctx, true) // or at the next look
+
+	r.busy.Store(false)
+	r.opts.TriggerProbe()
+	r.opts.Failpoint("switch-reopened")
+	if err := r.abortRoleChange(ctx, record, cause.Error()); err == nil {
+		_, _ = r.reconcile(ctx, true) // retried after the next probe
 	}
-	return fmt.Errorf("the switchover was aborted, and %s %s: %w", r.Node, is, why)
+	return fmt.Errorf("the switchover was aborted, and %s %s: %w", record.Node, outcome, cause)
 }
 
-// finishSwitchover has all nodes do their parts, side by side.
-func (k *Reconciler) finishSwitchover(ctx context.Context, f *switchoverFacts, rests time.Time, release func(), out *model.SwitchoverResult) error {
-	asked, nodes := time.Now(), f.reachableNodes()
-	moved := askAll(nodes, func(node string) (time.Duration, error) {
-		if node != k.opts.Node {
-			return k.opts.Peers.Peer(node).Reconcile(ctx)
+// finishSwitchover has all reachable nodes reconcile concurrently, repoints this node, and fills in the result.
+// release releases the demoted primary's locks.
+func (r *Reconciler) finishSwitchover(
+	ctx context.Context, facts *switchoverFacts, downtimeStart time.Time, release func(), result *model.SwitchoverResult,
+) error {
+	promptedAt := time.Now()
+	nodes := facts.reachableNodes()
+	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
+		if node != r.opts.Node {
+			return r.opts.Peers.Peer(node).Reconcile(ctx)
 		}
-		if len(f.primaryStatus().PrimarySettings.Privileged) > 0 {
-			_ = retry.Wait(ctx, readLockHold-time.Since(rests))
+		if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
+			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
 		}
 		release()
-		r := k.record()
-		if r.Stage() == "" || r.Node == k.opts.Node { // an operator has named another
+		record := r.record()
+		if record.Stage() == "" || record.Node == r.opts.Node { // an operator has chosen another primary
 			return 0, model.ErrStateChanged
 		}
-		return 0, k.repoint(ctx, r, f.primaryStatus().Observation.StartedAt, model.RepointOptions{})
+		return 0, r.repoint(ctx, record, facts.primaryStatus().Observation.StartedAt, model.RepointOptions{})
 	})
-	for _, node := range f.nodes {
-		if err := moved[node].err; err != nil && node != f.candidate {
-			out.Pending = append(out.Pending, fmt.Sprintf("%s is not repointed yet: %v", node, err))
+
+	for _, node := range facts.nodes {
+		if err := outcomes[node].err; err != nil && node != facts.candidate {
+			result.Pending = append(result.Pending, fmt.Sprintf("%s is not repointed yet: %v", node, err))
 		} else if !slices.Contains(nodes, node) {
-			out.Pending = append(out.Pending, node+" will be repointed when it returns")
+			result.Pending = append(result.Pending, node+" will be repointed when it returns")
 		}
 	}
-	next := moved[f.candidate]
-	if next.err != nil {
-		return fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", f.candidate, next.err)
+
+	promoted := outcomes[facts.candidate]
+	if promoted.err != nil {
+		return fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", facts.candidate, promoted.err)
 	}
-	if next.value == 0 { // it had not waited to be asked
-		next.value = time.Since(asked)
+	if promoted.value == 0 {
+		// The candidate saw the record and promoted itself before it was prompted.
+		promoted.value = time.Since(promptedAt)
 	}
-	out.WriteDowntimeSeconds = new((asked.Sub(rests) + next.value).Seconds())
-	k.opts.Logger.Info("switchover complete", "to", f.candidate, "rested", *out.WriteDowntimeSeconds)
+
+	result.WriteDowntimeSeconds = new((promptedAt.Sub(downtimeStart) + promoted.value).Seconds())
+	r.opts.Logger.Info("switchover complete", "to", facts.candidate, "rested", *result.WriteDowntimeSeconds)
 	return nil
 }
 
-// SwitchoverStatus implements watchdog.Party.
-func (k *Reconciler) SwitchoverStatus(ctx context.Context, next string) (s model.SwitchoverStatus, err error) {
-	if s.PeerState = k.opts.Self(ctx); !s.Observation.Reachable {
-		return s, errors.New("mysqld is not responding: " + s.Observation.Err)
+// SwitchoverStatus implements [model.Peer]. It reports this server's state, and tests whether it could replicate from
+// the candidate.
+func (r *Reconciler) SwitchoverStatus(ctx context.Context, candidate string) (status model.SwitchoverStatus, err error) {
+	status.PeerState = r.opts.Self(ctx)
+	if !status.Observation.Reachable {
+		return status, errors.New("mysqld is not responding: " + status.Observation.Err)
 	}
-	if s.PrimarySettings, err = k.opts.Server.PrimarySettings(ctx); err != nil {
-		return s, err
+	if status.PrimarySettings, err = r.opts.Server.PrimarySettings(ctx); err != nil {
+		return status, err
 	}
-	s.Candidacy, s.WillRepoint = k.candidacy(ctx), k.wouldRepoint(&s.Observation)
-	if s.WillRepoint && next != k.opts.Node {
-		if err := k.opts.Repointer.PrepareRepoint(ctx, next); err != nil {
-			s.RepointBlocker = state.OneLine(err.Error())
+
+	status.Candidacy = r.candidacy(ctx)
+	status.WillRepoint = r.wouldRepoint(&status.Observation)
+	if status.WillRepoint && candidate != r.opts.Node {
+		if err := r.opts.Repointer.PrepareRepoint(ctx, candidate); err != nil {
+			status.RepointBlocker = state.OneLine(err.Error())
 		}
 	}
-	return s, nil
+	return status, nil
 }
 
-// WaitForPosition implements watchdog.Party. It is the last question to the next primary before that is recorded,
-// so it also fails for a lock that was taken since the plan was made.
-func (k *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
-	err := k.opts.Server.WaitForPosition(ctx, position, min(within, catchUpTimeout))
-	if lock := k.candidacy(ctx).Lock; lock.Kind != "" {
-		return errors.New(lock.Describe(k.opts.Node))
+// WaitForPosition implements [model.Peer]. It is the last request to the candidate before it is recorded as the
+// primary, so it also fails if a client has taken a blocking lock since the switchover was planned.
+func (r *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
+	err := r.opts.Server.WaitForPosition(ctx, position, min(within, catchUpTimeout))
+	if lock := r.candidacy(ctx).Lock; lock.Kind != "" {
+		return errors.New(lock.Describe(r.opts.Node))
 	}
 	return err
 }

@@ -14,196 +14,246 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// This file opens the server that the record names.
+// This file makes the recorded primary writable: in a role change, after a restart or fencing, or on operator command.
 
 const (
-	// finalApplyTimeout is how long the next primary may take for what is left once writes rest.
+	// finalApplyTimeout is how long the candidate may take to catch up once writes have stopped.
 	finalApplyTimeout = 5 * time.Second
-	// replicaConnectTimeout is how long it waits for replicas that acknowledge. Then its commits do.
+	// replicaConnectTimeout bounds the wait for replicas to connect to a new source. After that a new primary becomes
+	// writable anyway, and its commits wait for semi-sync.
 	replicaConnectTimeout = 5 * time.Second
 	serverPollInterval    = 10 * time.Millisecond
 )
 
-// promote opens the server that a switch has named, and ends the switch.
-func (k *Reconciler) promote(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation, prompted bool) (opened time.Time, err error) {
-	s := *r.RoleChange
-	if obs.ServerUUID != r.Server {
-		return opened, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(s.From))
+// promote makes the recorded primary writable, enables its events, and records the role change as done. After an
+// aborted role change it runs on the old primary.
+func (r *Reconciler) promote(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, prompted bool,
+) (writableAt time.Time, err error) {
+	change := *record.RoleChange
+	if obs.ServerUUID != record.Server {
+		return writableAt, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(change.From))
 	}
 	if !obs.Writable() && !prompted {
-		if err := k.checkSplitBrain(ctx); err != nil {
-			return opened, err
+		if err := r.checkSplitBrain(ctx); err != nil {
+			return writableAt, err
 		}
 	}
-	if s.AbortReason != "" { // it stays the primary, and may have crashed meanwhile
-		if err := k.checkRestart(ctx, r, obs); err != nil {
-			return opened, err
+	if change.AbortReason != "" {
+		// The old primary keeps its role, but may have crashed meanwhile.
+		if err := r.checkRestart(ctx, record, obs); err != nil {
+			return writableAt, err
 		}
 	}
-	if opened, err = k.activatePrimary(ctx, r, obs); err == nil {
-		err = k.opts.Server.SetEventsEnabled(ctx, s.Events, true)
+
+	writableAt, err = r.activatePrimary(ctx, record, obs)
+	if err == nil {
+		err = r.opts.Server.SetEventsEnabled(ctx, change.Events, true)
 	}
 	if err != nil {
-		return opened, err
+		return writableAt, err
 	}
-	k.startScheduler(ctx, r)
-	k.startAsConfigured()
-	s.Stage, s.Position, s.Events = state.StageDone, "", nil
-	if s.Failover != nil {
-		s.Failover = new(*s.Failover)
-		s.Failover.WritableAt = state.StampOf(cmp.Or(opened, time.Now()))
-		s.Failover.PromotedAt = r.RoleChange.Position
+
+	r.startScheduler(ctx, record)
+	r.startAsConfigured()
+
+	change.Stage = state.StageDone
+	change.Position = ""
+	change.Events = nil
+	if change.Failover != nil {
+		change.Failover = new(*change.Failover)
+		change.Failover.WritableAt = state.StampOf(cmp.Or(writableAt, time.Now()))
+		change.Failover.PromotedAt = record.RoleChange.Position
 	}
-	if err = k.proposeStage(ctx, r, r.Node, r.Server, s); err == nil {
-		k.logPromotion(s)
-		n := k.saved
-		n.WasWritable, n.ManualReadOnly, n.HadSource, n.Async, n.Promoting, n.ReceiverStopped = true, false, false, s.SemiSync == nil, false, false
-		k.save(n)
+	if err = r.proposeStage(ctx, record, record.Node, record.Server, change); err == nil {
+		r.logPromotion(change)
+		saved := r.saved
+		saved.WasWritable = true
+		saved.ManualReadOnly = false
+		saved.HadSource = false
+		saved.Async = change.SemiSync == nil
+		saved.Promoting = false
+		saved.ReceiverStopped = false
+		r.save(saved)
 	}
-	k.opts.TriggerProbe()
-	return opened, err
+
+	r.opts.TriggerProbe()
+	return writableAt, err
 }
 
 // logPromotion puts the role change into the new primary's log: another node may have coordinated it.
-func (k *Reconciler) logPromotion(s state.RoleChange) {
-	if s.AbortReason != "" {
+func (r *Reconciler) logPromotion(change state.RoleChange) {
+	if change.AbortReason != "" {
 		return
 	}
-	if s.Failover == nil {
-		k.opts.Logger.Info("promoted to primary by a switchover", "from", s.From, "by", s.By)
+	if change.Failover == nil {
+		r.opts.Logger.Info("promoted to primary by a switchover", "from", change.From, "by", change.By)
 		return
 	}
-	k.opts.Logger.Warn("promoted to primary by a failover", "from", s.From, "write_downtime", s.Failover.WriteDowntime(),
-		"data_loss", s.Failover.DataLoss(), "detail", s.Failover.DataLossMessage(s.From))
+	r.opts.Logger.Warn("promoted to primary by a failover",
+		"from", change.From, "write_downtime", change.Failover.WriteDowntime(),
+		"data_loss", change.Failover.DataLoss(), "detail", change.Failover.DataLossMessage(change.From))
 }
 
-// startScheduler lets the primary's events run on, although this server's option file may turn the
-// scheduler off, as is usual on replicas. A failure does not keep clients from writing.
-func (k *Reconciler) startScheduler(ctx context.Context, r *state.PrimaryRecord) {
-	if lease := r.CurrentLease(); lease == nil || !lease.Scheduler {
+// startScheduler starts the event scheduler if the lease says that the primary runs it. This server's option file may
+// turn it off, as is usual on replicas. A failure is reported, but does not keep clients from writing.
+func (r *Reconciler) startScheduler(ctx context.Context, record *state.PrimaryRecord) {
+	if lease := record.CurrentLease(); lease == nil || !lease.Scheduler {
 		return
 	}
-	if err := k.opts.Server.StartScheduler(ctx); err != nil {
-		k.opts.Logger.Error("scheduled events do not run: cannot start the event scheduler", "error", err)
-		k.schedulerFailure.Store(&state.Condition{ID: state.EventsStopped, Node: k.opts.Node, Quoted: state.OneLine(err.Error())})
+	if err := r.opts.Server.StartScheduler(ctx); err != nil {
+		r.opts.Logger.Error("scheduled events do not run: cannot start the event scheduler", "error", err)
+		r.schedulerFailure.Store(&state.Condition{
+			ID:     state.EventsStopped,
+			Node:   r.opts.Node,
+			Quoted: state.OneLine(err.Error()),
+		})
 	}
 }
 
-// markPromoting notes that the server is about to be opened in a switch.
-func (k *Reconciler) markPromoting() {
-	n := k.saved
-	n.Promoting = true
-	k.save(n)
+// markPromoting persists that a role change is about to make the server writable.
+func (r *Reconciler) markPromoting() {
+	saved := r.saved
+	saved.Promoting = true
+	r.save(saved)
 }
 
-// undoPromotion closes it again. The loop would take it for one that is being promoted.
-func (k *Reconciler) undoPromotion(ctx context.Context) error {
-	closed, err := k.opts.Server.Demote(ctx)
+// undoPromotion sets the server read-only again after an operator has chosen another primary. The watchdog loop would
+// mistake it for a server that is being promoted externally.
+func (r *Reconciler) undoPromotion(ctx context.Context) error {
+	demoted, err := r.opts.Server.Demote(ctx)
 	if err != nil {
 		return fmt.Errorf("set mysqld read-only, because an operator chose another primary: %w", err)
 	}
-	closed.Release(ctx)
-	k.save(PersistentState{})
-	k.opts.TriggerProbe()
+	demoted.Release(ctx)
+	r.save(PersistentState{})
+	r.opts.TriggerProbe()
 	return nil
 }
 
-// activatePrimary is all of taskPromote that load balancers wait for; it says since when writers do not.
-func (k *Reconciler) activatePrimary(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) (opened time.Time, err error) {
-	defer k.markBusy()()
+// activatePrimary makes the server writable and removes its source. This is the part of a promotion that load
+// balancers wait for. writableAt is zero if the server was already writable.
+func (r *Reconciler) activatePrimary(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
+) (writableAt time.Time, err error) {
+	defer r.markBusy()()
 	if !obs.Writable() {
-		k.markPromoting()
-		if err := k.prepareForWrites(ctx, r.RoleChange, obs); err != nil {
-			return opened, err
+		r.markPromoting()
+		if err := r.prepareForWrites(ctx, record.RoleChange, obs); err != nil {
+			return writableAt, err
 		}
-		if err := k.setServerWritable(ctx, r.RoleChange.SemiSync); err != nil {
-			return opened, err
+		if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
+			return writableAt, err
 		}
-		opened = time.Now()
+		writableAt = time.Now()
 	}
-	k.opts.Failpoint("switch-opened")
+
+	r.opts.Failpoint("switch-opened")
 	if len(obs.Sources) > 0 {
-		err = k.opts.Server.ResetSource(ctx)
+		err = r.opts.Server.ResetSource(ctx)
 	}
-	return opened, err
+	return writableAt, err
 }
 
-// setServerWritable is the one way to that. The record is looked at last of all, as what came before may have
-// taken a while: who learns of a failover and then asks this node hears that it may be open, or it is not opened.
-func (k *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]string) error {
-	n := k.saved
-	n.SemiSyncConfiguredFor = state.Stamp{} // it is given that side anew where it becomes a replica
-	k.save(n)
-	return k.opts.LeaseHolder.SetWritable(ctx, func(leased func() error) error {
-		return k.opts.Server.SetWritable(ctx, semiSync, func() error {
-			if r := k.record(); r != nil && (r.Node != k.opts.Node || r.Stage() == state.StageLeaseExpiring) {
+// setServerWritable is the only way in which this package makes the server writable.
+//
+// It checks the record and the lease at the last moment, because the steps before may have been slow. That closes the
+// race with a failover: either its coordinator is told that this server may be writable, or this check sees the
+// failover and the server stays read-only.
+func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]string) error {
+	saved := r.saved
+	saved.SemiSyncConfiguredFor = state.Stamp{} // must be configured again if it becomes a replica
+	r.save(saved)
+
+	return r.opts.LeaseHolder.SetWritable(ctx, func(checkLease func() error) error {
+		return r.opts.Server.SetWritable(ctx, semiSync, func() error {
+			record := r.record()
+			if record != nil && (record.Node != r.opts.Node || record.Stage() == state.StageLeaseExpiring) {
 				return model.ErrStateChanged
 			}
-			return leased()
+			return checkLease()
 		})
 	})
 }
 
-// prepareForWrites has the server stand where the old primary stood, with replicas that acknowledge.
-func (k *Reconciler) prepareForWrites(ctx context.Context, s *state.RoleChange, obs *state.Observation) error {
-	// It had all that, unless its machine has crashed since.
-	if err := k.opts.Server.WaitForPosition(ctx, s.Position, finalApplyTimeout); err != nil {
-		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", s.From, err, quote.Shell(s.From))
+// prepareForWrites waits for the recorded position, stops replication, and waits for semi-sync replicas to connect.
+func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleChange, obs *state.Observation) error {
+	// The candidate has already reached this position, unless its host has crashed since.
+	if err := r.opts.Server.WaitForPosition(ctx, change.Position, finalApplyTimeout); err != nil {
+		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", change.From, err, quote.Shell(change.From))
 	}
 	if len(obs.Sources) > 0 {
-		k.markReceiverStopped(obs.Sources[0].Applier.Running == state.ThreadRunning) // another may yet become the primary
-		if err := k.opts.Server.StopReplica(ctx); err != nil {
+		// Another node may still become the primary, and replication must then be restarted.
+		r.markReceiverStopped(obs.Sources[0].Applier.Running == state.ThreadRunning)
+		if err := r.opts.Server.StopReplica(ctx); err != nil {
 			return err
 		}
 	}
-	k.opts.Failpoint("switch-stopped")
-	if s.SemiSync != nil {
+
+	r.opts.Failpoint("switch-stopped")
+	if change.SemiSync != nil {
 		_ = retry.Until(ctx, replicaConnectTimeout, serverPollInterval, func() (bool, error) {
-			now := k.opts.Server.Observe(ctx)
-			return !now.Reachable || now.SemiSync.Clients >= s.RequiredAcks(), nil
+			current := r.opts.Server.Observe(ctx)
+			return !current.Reachable || current.SemiSync.Clients >= change.RequiredAcks(), nil
 		})
 	}
 	return nil
 }
 
-// restoreWritable opens a primary that was started closed; r is nil before the group has a record.
-func (k *Reconciler) restoreWritable(ctx context.Context, r *state.PrimaryRecord, obs *state.Observation) error {
-	defer k.markBusy()()
-	if len(obs.Sources) > 0 { // it was left, and has started with the server
-		if err := k.opts.Server.StopReplica(ctx); err != nil {
+// restoreWritableIfSafe calls restoreWritable, unless another server was promoted or this one has lost data.
+func (r *Reconciler) restoreWritableIfSafe(
+	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
+) error {
+	if err := r.checkSplitBrain(ctx); err != nil {
+		return err
+	}
+	if err := r.checkRestart(ctx, record, obs); err != nil {
+		return err
+	}
+	return r.restoreWritable(ctx, record, obs)
+}
+
+// restoreWritable makes a restarted or fenced primary writable. record is nil if the cluster has none yet.
+func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	defer r.markBusy()()
+	if len(obs.Sources) > 0 {
+		// A leftover source is configured, and replication has started with the server.
+		if err := r.opts.Server.StopReplica(ctx); err != nil {
 			return err
 		}
 	}
-	n := k.saved
+
+	saved := r.saved
 	if !obs.Writable() && !obs.MadeReadOnly {
-		n.WritableRestoredFor = state.StampOf(obs.StartedAt)
-		k.save(n)
+		saved.WritableRestoredFor = state.StampOf(obs.StartedAt)
+		r.save(saved)
 	}
-	if err := k.setServerWritable(ctx, k.semiSyncOf(r)); err != nil {
+	if err := r.setServerWritable(ctx, r.semiSyncOf(record)); err != nil {
 		return err
 	}
-	k.startScheduler(ctx, r)
-	k.opts.OnConfirmed(obs.StartedAt)
-	k.opts.Logger.Info("made the primary writable")
+
+	r.startScheduler(ctx, record)
+	r.opts.OnConfirmed(obs.StartedAt)
+	r.opts.Logger.Info("made the primary writable")
 	return nil
 }
 
 // semiSyncOf returns the semi-sync settings that the recorded primary had before it was fenced or
 // restarted, either of which may have turned them off; nil if it had none.
-func (k *Reconciler) semiSyncOf(r *state.PrimaryRecord) map[string]string {
-	if lease := cmp.Or(r.CurrentLease(), k.saved.ReleasedLease); lease != nil {
+func (r *Reconciler) semiSyncOf(record *state.PrimaryRecord) map[string]string {
+	if lease := cmp.Or(record.CurrentLease(), r.saved.ReleasedLease); lease != nil {
 		return lease.SemiSync
 	}
-	if r.Stage() != "" && !k.saved.Async {
-		return r.RoleChange.SemiSync
+	if record.Stage() != "" && !r.saved.Async {
+		return record.RoleChange.SemiSync
 	}
 	return nil
 }
 
-// errSplitBrain is that of every splitBrainError.
+// errSplitBrain is wrapped by every splitBrainError.
 var errSplitBrain = errors.New("another server may have been promoted")
 
-// splitBrainError names a node whose server somebody has opened.
+// splitBrainError is the name of a node that was promoted externally.
 type splitBrainError string
 
 func (e splitBrainError) Error() string {
@@ -213,77 +263,104 @@ func (e splitBrainError) Error() string {
 
 func (splitBrainError) Unwrap() error { return errSplitBrain }
 
-// quickQueryTimeout is how long writers wait for a node that may be gone.
+// quickQueryTimeout bounds requests that clients may be waiting on, such as one to a node that may be down.
 const quickQueryTimeout = time.Second
 
-// checkSplitBrain asks the others whether a person or a tool has promoted one, of which the group does not
-// know yet. One that was the primary before, and has just stayed open, is closed once this one serves.
-func (k *Reconciler) checkSplitBrain(ctx context.Context) error {
+// checkSplitBrain asks the other nodes whether an operator or another tool has promoted one of them, which the record
+// would not show yet.
+func (r *Reconciler) checkSplitBrain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
 	defer cancel()
-	v, group := k.opts.View(), k.opts.Consensus.State()
-	others := v.NamesWhere(func(name string, n state.NodeView) bool {
-		replaced := group.Primary.LastFailover() != nil && name == group.Primary.RoleChange.From && n.Epoch <= group.Primary.RoleChange.StartEpoch
-		return name != k.opts.Node && n.Alive && !replaced
+
+	view := r.opts.View()
+	consensus := r.opts.Consensus.State()
+	record := consensus.Primary
+	others := view.NamesWhere(func(name string, node state.NodeView) bool {
+		// Skip the failed primary as long as its gossip dates from before the failover.
+		failedOver := record.LastFailover() != nil && name == record.RoleChange.From
+		outdated := failedOver && node.Epoch <= record.RoleChange.StartEpoch
+		return name != r.opts.Node && node.Alive && !outdated
 	})
-	said := askAll(others, func(name string) (model.PeerState, error) { return k.opts.Peers.State(ctx, name) })
+
+	answers := askAll(others, func(name string) (model.PeerState, error) { return r.opts.Peers.State(ctx, name) })
 	for _, name := range others {
-		obs, report := said[name].value.Observation, said[name].value.Report
-		free := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().BothStopped()
-		rival := free && (obs.MadeWritable && (report.Promoted || !slices.Contains(group.FormerPrimaries, obs.ServerUUID)) || obs.Writable() && group.Primary == nil)
-		if heard := v.Nodes[name]; rival || !obs.Reachable && heard.Writable && heard.Promoted {
+		peer := answers[name].value
+		gossip := view.Nodes[name]
+		lastSeenPromoted := !peer.Observation.Reachable && gossip.Writable && gossip.Promoted
+		if peerWasPromoted(peer, consensus) || lastSeenPromoted {
 			return splitBrainError(name)
 		}
 	}
 	return nil
 }
 
-// SetWritable opens this node's server as the primary on an operator's word, which may stand in for that
-// of a majority.
-func (k *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
-	return k.withActionLock(ctx, func(ctx context.Context) error {
-		defer func() { k.lastActionAt = time.Now() }()
-		unconfirmed := k.confirmRecord(ctx)
-		r, obs := k.record(), k.opts.Server.Observe(ctx)
-		no := func(format string, args ...any) error {
+// peerWasPromoted reports whether a server has stopped replicating and was made writable. A former primary that has
+// merely stayed writable does not count: it is set read-only once the recorded primary serves.
+func peerWasPromoted(peer model.PeerState, consensus model.LeaseState) bool {
+	obs := peer.Observation
+	detached := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().BothStopped()
+	if !detached {
+		return false
+	}
+	if obs.Writable() && consensus.Primary == nil {
+		return true
+	}
+	formerPrimary := slices.Contains(consensus.FormerPrimaries, obs.ServerUUID)
+	return obs.MadeWritable && (peer.Report.Promoted || !formerPrimary)
+}
+
+// SetWritable implements `resilver open`, which makes this primary writable on operator command. With noMajority, the
+// operator vouches in place of a quorum that no other node was promoted.
+func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
+	return r.withActionLock(ctx, func(ctx context.Context) error {
+		defer func() { r.lastActionAt = time.Now() }()
+		quorumErr := r.confirmRecord(ctx)
+		record := r.record()
+		obs := r.opts.Server.Observe(ctx)
+
+		refuse := func(format string, args ...any) error {
 			return &model.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
 		}
 		switch {
-		case r != nil && r.Node != k.opts.Node && unconfirmed != nil:
-			return no("the primary was %s when quorum was lost; if most nodes are lost for good, promote this node manually (docs/failover.md), "+
-				"and remove them with `resilver node remove NODE... --majority-lost`", r.Node)
-		case r != nil && r.Node != k.opts.Node:
-			return no("the primary is %s; to promote this node, run `resilver switch %s`", r.Node, quote.Shell(k.opts.Node))
+		case record != nil && record.Node != r.opts.Node && quorumErr != nil:
+			return refuse("the primary was %s when quorum was lost; if most nodes are lost for good, promote this node manually (docs/failover.md), "+
+				"and remove them with `resilver node remove NODE... --majority-lost`", record.Node)
+		case record != nil && record.Node != r.opts.Node:
+			return refuse("the primary is %s; to promote this node, run `resilver switch %s`", record.Node, quote.Shell(r.opts.Node))
 		case !obs.Reachable:
-			return no("mysqld is not responding: start it")
-		case len(obs.Sources) > 0 && !k.saved.HadSource && !r.ChangeInProgress():
-			return no("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
-		case unconfirmed != nil && !noMajority:
-			return no("there is no quorum to confirm the primary: start the unreachable sidecars; if you are sure that no other node was promoted, run `resilver open --no-majority`")
-		case r.Stage() == state.StageDemoting, r.Stage() == state.StageLeaseExpiring:
-			return no("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", r.RoleChange.Condition().Message())
+			return refuse("mysqld is not responding: start it")
+		case len(obs.Sources) > 0 && !r.saved.HadSource && !record.ChangeInProgress():
+			return refuse("this server has a source; if it should be the primary, first run `STOP REPLICA; RESET REPLICA ALL` on it")
+		case quorumErr != nil && !noMajority:
+			return refuse("there is no quorum to confirm the primary: start the unreachable sidecars; if you are sure that no other node was promoted, run `resilver open --no-majority`")
+		case record.Stage() == state.StageDemoting, record.Stage() == state.StageLeaseExpiring:
+			return refuse("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", record.RoleChange.Condition().Message())
 		}
-		if err := k.checkSplitBrain(ctx); err != nil {
-			return no("%v", err)
+
+		if err := r.checkSplitBrain(ctx); err != nil {
+			return refuse("%v", err)
 		}
-		err := k.refuseIfBehind(ctx, r, &obs)
+		err := r.refuseIfBehind(ctx, record, &obs)
 		if err != nil {
 			return err
 		}
-		if unconfirmed == nil {
-			r, err = k.armBeforeWritable(ctx, r, &obs)
+
+		if quorumErr == nil {
+			record, err = r.armBeforeWritable(ctx, record, &obs)
 		}
-		if noMajority && (unconfirmed != nil || err != nil) { // it is armed again once a majority is back
-			err = k.opts.LeaseHolder.Disarm()
+		if noMajority && (quorumErr != nil || err != nil) {
+			// Without a quorum the holders would fence the server. The lease is armed again when quorum returns.
+			err = r.opts.LeaseHolder.Disarm()
 		}
 		if err != nil {
 			return err
 		}
-		if r.Stage() == state.StagePromoting {
-			k.opts.OnConfirmed(obs.StartedAt)
-			_, err := k.activatePrimary(ctx, r, &obs)
+
+		if record.Stage() == state.StagePromoting {
+			r.opts.OnConfirmed(obs.StartedAt)
+			_, err := r.activatePrimary(ctx, record, &obs)
 			return err
 		}
-		return k.restoreWritable(ctx, r, &obs)
+		return r.restoreWritable(ctx, record, &obs)
 	})
 }

@@ -1,0 +1,66 @@
+// Package role keeps the local mysqld in the role that the cluster has recorded for it. It performs switchovers and
+// failovers, makes the primary writable, repoints replicas, and runs the node.on_role hook. Package promotion ranks
+// the candidates, and package fence enforces the primary lease. This package may import those two, and reaches
+// mysqld, Raft and the other sidecars only through the interfaces in [Options].
+//
+// # Terms
+//
+//   - The record ([state.PrimaryRecord]) is the entry in Raft that names the primary. Its epoch is its version.
+//     Proposing a record is a compare-and-set on the epoch, so only one of two competing proposals succeeds.
+//   - A role change is a switchover (the primary is alive) or a failover (it is not). The record holds its stage.
+//   - The candidate is the replica chosen to become the primary. To repoint a replica is to change its source.
+//   - The primary lease is a permission to be writable that a quorum (majority) of sidecars must renew within its
+//     TTL. A primary that cannot renew it is fenced: set read-only, or killed. Only a primary with a lease is
+//     failed over. To arm the lease is to start enforcing it.
+//   - A guard is a safety check with an id, shown to the operator.
+//   - An observation is the result of one probe of mysqld. The watchdog loop makes one every probe.interval.
+//   - The view is what gossip reports about the other nodes. It may be out of date.
+//   - The receiver is the replication I/O thread, and the applier is the SQL thread.
+//
+// # Reconciling
+//
+// Each sidecar changes only its own server. It derives its next task from the record, a fresh observation and its
+// [PersistentState] (tasks.go). The coordinator of a role change advances the record, and calls [Reconciler.Reconcile]
+// on the other nodes to save time. They would do the same after their next probe, so a role change that a crash
+// interrupts needs no separate recovery code.
+//
+// # Switchover
+//
+// The old primary's sidecar coordinates (switchover_plan.go, switchover.go).
+//
+//  1. It ranks the replicas, checks the guards, and lets the candidate catch up while writes continue.
+//  2. It records [state.StageDemoting], configures mysqld to start read-only, disables its scheduled events, sets it
+//     read-only, and waits until the candidate has applied everything. Any failure makes it writable again.
+//  3. It records the candidate as the primary, at [state.StagePromoting]. From here on there is no rollback.
+//  4. The other nodes repoint themselves (repoint.go). The candidate makes its server writable, and records
+//     [state.StageDone] (writable.go).
+//
+// The old primary cannot write because its own sidecar has set it read-only before proposing the candidate.
+//
+// # Failover
+//
+// Every replica's sidecar coordinates, in rounds (failover.go). A round asks all nodes for their state, chooses a
+// candidate (failover_plan.go), checks the guards (failover_guards.go), and takes at most one step. If two
+// coordinators disagree, Raft accepts one proposal. So a failover depends on no particular node.
+//
+//  1. When no reachable sidecar has had a response from the primary for one TTL, a coordinator records
+//     [state.StageLeaseExpiring]. Sidecars now refuse to renew the lease. Replicas stop their receivers, so they
+//     acknowledge no more commits and their GTID sets are final. A primary that returns now aborts the failover.
+//  2. The candidate is the best eligible replica in the order of package promotion, unless an operator names one.
+//     It applies its relay log, and fetches what it lacks from a more advanced replica.
+//  3. Once it has caught up and the old primary is fenced, a coordinator records it as the primary, at
+//     [state.StagePromoting]. An automatic failover also waits for policy.failover_after.
+//  4. The nodes finish as in a switchover.
+//
+// The old primary counts as fenced if its own sidecar confirms that, or if a quorum of sidecars have seen
+// StageLeaseExpiring and every renewal they granted has expired. That quorum overlaps the one that granted the last
+// renewal, and the primary fences itself before a renewal expires; package fence gives the timing. A restart does
+// not undo the fencing: a primary takes the lease only if mysqld starts read-only (lease.go), and is made writable
+// only after checking the record and the lease (setServerWritable).
+//
+// # Other files
+//
+// restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions. dataloss.go,
+// stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
+// candidates.go builds the input of package promotion, and hook.go runs node.on_role.
+package role

@@ -1,0 +1,168 @@
+package role
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/topology/promotion"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// guardDead and guardFenced are the guard ids that other code refers to.
+const (
+	guardDead   = "dead"
+	guardFenced = "fenced"
+)
+
+const noQuorumHint = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
+
+// guards evaluates the safety checks of a failover, in display order.
+func (p *failoverPlan) guards() []model.Guard {
+	return evaluateGuards([]guardCheck{
+		{id: guardDead, want: "no response for " + state.FormatDuration(p.record.Lease.TTL()), check: p.checkDead},
+		{id: "majority", want: "a quorum of sidecars", check: p.checkQuorum},
+		{id: "brakes", want: "not paused or flapping, or requested by an operator", check: p.checkAutomaticAllowed},
+		{
+			id:          guardFenced,
+			want:        "the old primary is down or fenced",
+			check:       p.checkFenceable,
+			overridable: true,
+			overridden:  slices.Contains(p.request.Override, guardFenced),
+		},
+		{id: "rival", want: "no other server was promoted", check: p.checkSplitBrain},
+		{id: "candidate", want: "an eligible replica", check: p.checkCandidate},
+		{
+			id:         "acknowledged",
+			want:       "every acknowledged write is available, or semi-sync was off",
+			check:      p.checkAcknowledged,
+			overridden: p.request.AllowDataLoss,
+		},
+		{
+			id:         "current",
+			want:       "the candidate was up to date shortly before the failure",
+			check:      p.checkUpToDate,
+			overridden: p.request.AllowDataLoss,
+		},
+	})
+}
+
+// checkDead fails if the primary's mysqld responds now, or has responded within the last TTL.
+func (p *failoverPlan) checkDead() (value, reason, hint string) {
+	name := p.record.Node
+	unresponsiveFor := p.unresponsiveFor()
+	old := p.oldPrimary
+	responding := old != nil && old.Observation.Reachable && old.Observation.ServerUUID == p.record.Server
+	if responding || unresponsiveFor < p.record.Lease.TTL() {
+		return "alive", name + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
+	}
+	return "no response for " + state.FormatDuration(unresponsiveFor), "", ""
+}
+
+// checkQuorum fails unless a majority of the voters have answered, counting the old primary's sidecar.
+func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
+	answered := p.countVoters(func(*model.FailoverStatus) bool { return true })
+	if p.oldPrimary != nil {
+		answered++
+	}
+
+	value = fmt.Sprintf("%d of %d", answered, len(p.voters()))
+	if answered <= len(p.voters())/2 {
+		return value, "there is no quorum of sidecars, so the primary may still be running behind a network partition", noQuorumHint
+	}
+	return value, "", ""
+}
+
+// checkAutomaticAllowed fails if policy, a pause or failoverCooldown forbids starting an automatic failover.
+func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
+	const manualHint = "run `resilver switch` on any replica to fail over manually"
+	if p.request.By != "" {
+		return "by " + p.request.By, "", ""
+	}
+	if p.record.Stage() == state.StageLeaseExpiring {
+		return "already in progress", "", ""
+	}
+	if !p.autoEnabled {
+		return "policy", cmp.Or(p.autoDisabledReason.Object, "policy.failover is never"), manualHint
+	}
+	if pause, paused := p.pauseFor(p.record.Node); paused {
+		return "paused", "resilver is paused by " + pause.By, manualHint + "; or " + pause.Hint()
+	}
+	if at := p.record.Lease.DegradedSince; !at.IsZero() && time.Since(at.Time) < failoverCooldown {
+		return "second failover", "there was already a failover at " + at.String() + ", and not every node has rejoined since", manualHint
+	}
+	return "none", "", ""
+}
+
+// pauseFor returns a pause that applies to the node, whether its own or cluster-wide.
+func (p *failoverPlan) pauseFor(node string) (model.Pause, bool) {
+	i := slices.IndexFunc(p.consensus.Pauses, func(pause model.Pause) bool {
+		return pause.Node == "" || pause.Node == node
+	})
+	if i < 0 {
+		return model.Pause{}, false
+	}
+	return p.consensus.Pauses[i], true
+}
+
+// checkFenceable fails if the expiry of the lease might not fence the old primary, because no lease holder may be
+// running on its host. That is the case if mysqld still answered probes well after the last renewal, or if no running
+// sidecar has ever received the primary's state. Waiting for the expiry is left to oldPrimaryFenced.
+func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
+	hint = "start " + p.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
+	sinceProbeReply, answered := p.minAge(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
+	sinceRenewal, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
+	switch {
+	case p.lastSeen() == nil:
+		return "unknown", "no sidecar has reached the primary since starting, so it may still be starting too", hint
+	case answered && sinceProbeReply+p.record.Lease.TTL()/4 < sinceRenewal && p.oldPrimary == nil:
+		return "unknown", "its mysqld kept running after its sidecar and fence stopped, so it may still be writable behind a network partition", hint
+	}
+	return "its lease has expired", "", ""
+}
+
+// checkSplitBrain fails if a replica appears to have been promoted externally: it is writable and not replicating.
+func (p *failoverPlan) checkSplitBrain() (value, reason, hint string) {
+	for _, name := range slices.Sorted(maps.Keys(p.replicas)) {
+		obs := &p.replicas[name].Observation
+		if src := obs.Source(); obs.Writable() && (src == nil || src.Applier.Running == state.ThreadStopped) {
+			c := state.Condition{ID: state.KeptReadOnly, Node: name}
+			return name, name + " is writable and has no source", c.Hint()
+		}
+	}
+	return "none", "", ""
+}
+
+// checkCandidate fails if there is no candidate, and lists why each replica was refused.
+func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
+	if p.candidate != "" {
+		return p.candidate, "", ""
+	}
+
+	var reasons []string
+	fixes := []string{"start " + p.record.Node}
+	for _, replica := range p.ranking {
+		if p.request.To != "" && replica.Name != p.request.To {
+			continue
+		}
+		obstacle := replica.FirstRefusal()
+		if obstacle.Reason == "" {
+			obstacle = promotion.Finding{
+				Reason: replica.Name + " lacks transactions of another replica, and none has them all",
+				Fix:    "accept the loss with `resilver switch " + quote.Shell(replica.Name) + " --lose`",
+			}
+		}
+		reasons = append(reasons, obstacle.Reason)
+		if obstacle.Fix != "" {
+			fixes = append(fixes, obstacle.Fix)
+		}
+	}
+
+	fixes = append(fixes, "promote a replica manually (docs/failover.md), and run `resilver accept --role-only NODE` on it")
+	return "none", "no replica is eligible (" + strings.Join(reasons, "; ") + ")", strings.Join(fixes, "; or ")
+}

@@ -1,0 +1,118 @@
+package role
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/healing/topology/fence"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// Server is the local mysqld; see mysql.Server.
+type Server interface {
+	Observe(ctx context.Context) state.Observation
+	PrimarySettings(ctx context.Context) (model.PrimarySettings, error)
+	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
+	GTIDUnion(ctx context.Context, a, b string) (string, error)
+	PromotionLock(ctx context.Context) (model.Lock, error)
+	SkippedPosition(ctx context.Context) (model.SkippedPosition, error)
+	Position(ctx context.Context) (string, error)
+	WaitForPosition(ctx context.Context, position string, within time.Duration) error
+
+	Demote(ctx context.Context) (model.DemotedPrimary, error)
+	SetWritable(ctx context.Context, semiSync map[string]string, precondition func() error) error
+	SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error
+	StartScheduler(ctx context.Context) error
+	EnableSemiSyncReplica(ctx context.Context) (changed bool, err error)
+
+	StopReceiver(ctx context.Context) error
+	StopReplica(ctx context.Context) error
+	ResetSource(ctx context.Context) error
+	ResetPersistedWritable(ctx context.Context) ([]string, error)
+	Reconnect(ctx context.Context) error
+	StartApplier(ctx context.Context) error
+}
+
+// ServiceManager controls how the local mysqld starts; see mysqld.Instance.
+type ServiceManager interface {
+	CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error)
+	EnableReadOnlyStart() error
+	ReadOnlyStartEnabled() bool
+	DisableReadOnlyStart() error
+	MayHaveLostRows(started time.Time) bool
+	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
+}
+
+// Repointer changes the local server's replication source; see package replication.
+type Repointer interface {
+	PrepareRepoint(ctx context.Context, next string) error
+	Repoint(ctx context.Context, primary string, options model.RepointOptions) error
+}
+
+// Consensus stores the primary record in Raft; see consensus.Node.
+type Consensus interface {
+	Primary() *state.PrimaryRecord
+	State() model.LeaseState
+	ReadBarrier(ctx context.Context) error
+	UpdatePrimary(ctx context.Context, epoch uint64, next state.PrimaryRecord) error
+	YieldLeadership(ctx context.Context) error
+}
+
+// Peers reaches the other sidecars; see peer.Client.
+type Peers interface {
+	State(ctx context.Context, node string) (model.PeerState, error)
+	Peer(node string) model.Peer
+}
+
+// Options configures a [Reconciler]. All fields except Failpoint are required.
+type Options struct {
+	Node           string
+	Priority       int // node.priority
+	Server         Server
+	ServiceManager ServiceManager
+	Repointer      Repointer
+	Consensus      Consensus
+	Peers          Peers
+	View           func() state.View
+
+	// Self returns this node's answer to Peers.State.
+	Self func(ctx context.Context) model.PeerState
+	// AutoSetWritable returns policy.open_primary.
+	AutoSetWritable func() bool
+	// MaxLag returns how far a candidate may be behind.
+	MaxLag func() time.Duration
+
+	// LeaseHolder enforces the lease while this node is the primary.
+	LeaseHolder *fence.LeaseHolder
+	// LeaseVoter tracks the lease while another node is the primary.
+	LeaseVoter *fence.LeaseVoter
+	// FailoverAfter returns policy.failover_after, or 0 if automatic failover is off. disabledReason is set if it is
+	// off despite policy.failover: auto.
+	FailoverAfter func(context.Context) (after time.Duration, disabledReason state.Condition)
+	// AutoFailoverDisabled reports, without blocking, whether policy.failover or policy.mode forbids this node to
+	// start a failover.
+	AutoFailoverDisabled func() bool
+
+	// CrashUnverified returns [state.CrashUnverified] if the observed server has crashed and may lack rows.
+	CrashUnverified func(context.Context, state.Observation) (state.Condition, error)
+	// OutOfService reports whether a rebuild controls the server. Unlike a switchover, a failover can happen during a
+	// rebuild.
+	OutOfService func() bool
+	// Addresses returns the addresses of the live sidecars, by node name.
+	Addresses func() map[string]string
+	// TriggerProbe makes the watchdog loop probe mysqld now.
+	TriggerProbe func()
+	// OnConfirmed tells the watchdog loop that the record is confirmed for the mysqld with this start time.
+	OnConfirmed func(started time.Time)
+
+	// InitialState is what the previous sidecar process saved.
+	InitialState PersistentState
+	// SaveState is called with every change of that state.
+	SaveState func(PersistentState)
+	// Failpoint lets tests inject a fault at a named step.
+	Failpoint func(point string)
+	Logger    *slog.Logger
+}

@@ -1,0 +1,112 @@
+package role
+
+import (
+	"resilver/watchdog/state"
+)
+
+// PersistentState holds the facts about this node's role that cannot be read from mysqld after a restart.
+type PersistentState struct {
+	// WasWritable is set if the server was last seen as a writable primary.
+	WasWritable bool `json:"open,omitempty"`
+	// HadSource is set if it still had a replication source configured at that time.
+	HadSource bool `json:"sourced,omitempty"`
+	// Async is set if semi-sync was off at that time.
+	Async bool `json:"async,omitempty"`
+	// ManualReadOnly is set if an operator has set the primary read-only. It then stays so after a restart.
+	ManualReadOnly bool `json:"held,omitempty"`
+	// WritableRestoredFor is the start time of the mysqld that this sidecar made writable after a restart. It is
+	// cleared when the server is set read-only.
+	WritableRestoredFor state.Stamp `json:"reopened,omitzero"`
+
+	// Promoting is set from just before a role change makes the server writable until that change is done. If an
+	// operator chooses another primary meanwhile, the promotion must be undone.
+	Promoting bool `json:"opens,omitempty"`
+	// RepointedEpoch identifies the last role change for which this replica was repointed. If it replicates from the
+	// old primary again later, that chain is deliberate and is left alone.
+	RepointedEpoch uint64 `json:"followed,omitempty"`
+	// ApplierWasRunning is set if no operator had stopped the applier when ReceiverStopped was set.
+	ApplierWasRunning bool `json:"applied,omitempty"`
+	// ReceiverStopped is set while a role change controls the receiver, so this sidecar has to restart it.
+	ReceiverStopped bool `json:"stopped,omitempty"`
+	// EventsDisabledEpoch identifies the last failover after which this former primary's events were disabled.
+	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
+
+	// ReleasedLease is a lease that this primary has given up. It is kept until the server is seen writable, so that
+	// a fenced or restarted server is still made writable, with the lease's settings.
+	ReleasedLease *state.WriteLease `json:"leased,omitempty"`
+	// HandoverEpoch is the epoch at which this node, as a restarted primary, last proposed a successor.
+	HandoverEpoch uint64 `json:"hands_over,omitempty"`
+	// Diverged is set if this replica was ahead of a writable primary; see noteDivergence.
+	Diverged bool `json:"diverged,omitempty"`
+	// SemiSyncConfiguredFor is the start time of the mysqld that has the semi-sync replica setting which the last
+	// role change requires.
+	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
+}
+
+// StateFile is the file in state_dir that holds the [PersistentState].
+const StateFile = "role.json"
+
+// StateFromLastSeen derives the state from the last observation, which is all that older releases saved.
+func StateFromLastSeen(last state.Observation, role state.Role) PersistentState {
+	writablePrimary := last.Writable() && (len(last.Sources) == 0 || role == state.RolePrimary)
+	return PersistentState{
+		WasWritable:    writablePrimary,
+		HadSource:      writablePrimary && len(last.Sources) > 0,
+		ManualReadOnly: last.Reachable && !writablePrimary && role == state.RolePrimary,
+	}
+}
+
+// save persists the state if it has changed. The caller holds actionLock.
+func (r *Reconciler) save(saved PersistentState) {
+	if saved != r.saved {
+		r.saved = saved
+		r.savedSnapshot.Store(&saved)
+		r.opts.SaveState(saved)
+	}
+}
+
+// updateSavedState saves what an observation shows about the server's role, except during a role change.
+func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Observation) {
+	saved := r.saved
+	switch {
+	case !obs.Reachable, record.ChangeInProgress():
+		return
+	case record != nil && record.Node != r.opts.Node, record == nil && len(obs.Sources) > 0: // a replica
+		saved.WasWritable = false
+		saved.HadSource = false
+		saved.ManualReadOnly = false
+		saved.ReleasedLease = nil
+	case obs.Writable():
+		if (!saved.WasWritable || saved.ReleasedLease != nil) && record != nil {
+			r.startAsConfigured()
+		}
+		saved.ReleasedLease = nil
+		saved.WasWritable = true
+		saved.HadSource = len(obs.Sources) > 0
+		saved.Async = !obs.SemiSync.On
+		saved.ManualReadOnly = false
+	case r.manuallyReadOnly(obs):
+		saved.WasWritable = false
+		saved.ManualReadOnly = true
+	}
+	if obs.MadeReadOnly {
+		saved.WritableRestoredFor = state.Stamp{}
+	}
+
+	saved.Promoting = saved.Promoting && obs.Writable() && record != nil && record.Node != r.opts.Node
+	saved.ReceiverStopped = saved.ReceiverStopped && obs.Source() != nil
+
+	src := obs.Source()
+	sourceKnown := src != nil && src.UUID != ""
+	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
+		saved.RepointedEpoch = record.RoleChange.StartEpoch
+	}
+
+	r.save(saved)
+}
+
+// manuallyReadOnly reports whether the server was set read-only at runtime, other than by fencing.
+func (r *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
+	leased := r.opts.LeaseHolder.ActiveLease() != nil || r.saved.ReleasedLease != nil
+	return obs.MadeReadOnly && !(leased && r.opts.LeaseHolder.Fenced())
+}

@@ -1,0 +1,211 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// task is the next thing that a node has to do to match the record.
+type task int
+
+const (
+	taskNone            task = iota
+	taskAbort                // old primary: abort an interrupted switchover, or a failover that it has survived
+	taskPromote              // recorded primary: become writable and complete the role change
+	taskRestoreWritable      // recorded primary: become writable after a restart or fencing
+	taskUndoPromotion        // candidate: become read-only, because an operator has chosen another primary
+	taskRepoint              // replica or old primary: replicate from the recorded primary
+	taskRestoreSemiSync      // replica: enable semi-sync again after a restart
+	taskFence                // old primary: stop writes, because it is being failed over or was replaced
+	taskStopReceiver         // replica: stop receiving from a primary that is being failed over
+	taskDisableEvents        // old primary: disable its scheduled events after a failover
+)
+
+// nextTask decides what the record requires of the observed server. The first matching case wins.
+func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observation) task {
+	isPrimary := record != nil && record.Node == r.opts.Node
+	otherIsPrimary := record != nil && !isPrimary
+	failingOver := record.Stage() == state.StageLeaseExpiring
+	restartedOrFenced := !obs.Writable() && !r.manuallyReadOnly(obs) && !r.saved.ManualReadOnly
+	restorable := restartedOrFenced && (len(obs.Sources) == 0 || r.saved.HadSource)
+	holder := r.opts.LeaseHolder
+
+	switch {
+	case isPrimary && record.Stage() == state.StageDemoting:
+		// A running switchover holds actionLock, so this one was interrupted.
+		return taskAbort
+	case isPrimary && failingOver && obs.Reachable && record.Server == obs.ServerUUID:
+		return taskAbort
+	case (failingOver || otherIsPrimary) && holder.ActiveLease() != nil && holder.MayBeWritable():
+		return taskFence
+	case !obs.Reachable, r.opts.OutOfService():
+		return taskNone
+	case failingOver:
+		leftRunning := r.saved.ReceiverStopped && mustKeepReceiving(obs)
+		if otherIsPrimary && receivesFrom(record.Server, obs) && !leftRunning {
+			return taskStopReceiver
+		}
+		return taskNone
+	case otherIsPrimary:
+		return r.nextReplicaTask(record, obs)
+	case isPrimary && record.Stage() == state.StagePromoting:
+		return taskPromote
+	case restorable && r.mayRestoreWritable(record, obs):
+		return taskRestoreWritable
+	}
+	return taskNone
+}
+
+// mayRestoreWritable reports whether it is up to resilver to make this read-only primary writable: because resilver
+// promoted it, because a lease made it read-only, or by policy.open_primary. record is nil or names this node.
+func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.Observation) bool {
+	if record == nil {
+		return r.saved.WasWritable && r.opts.AutoSetWritable()
+	}
+	if record.Server != obs.ServerUUID {
+		return false
+	}
+	leased := record.Lease != nil || r.saved.ReleasedLease != nil
+	return record.PromotedByResilver() || leased || r.opts.AutoSetWritable()
+}
+
+// nextReplicaTask is nextTask for a reachable server while the record names another node.
+func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Observation) task {
+	change := record.RoleChange
+	switch {
+	case r.saved.Promoting && obs.Writable():
+		return taskUndoPromotion
+	case record.Stage() == state.StageDemoting:
+		return taskNone
+	case r.saved.ReceiverStopped:
+		return taskRepoint
+	case !record.PromotedByResilver(), obs.Writable():
+		return taskNone
+	case record.LastFailover() != nil && change.From == r.opts.Node && r.saved.EventsDisabledEpoch != change.StartEpoch:
+		return taskDisableEvents
+	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
+		// A former primary that may have crashed is left to the watchdog loop, which checks for that.
+		return taskNone
+	case change.AbortReason == "" && r.saved.RepointedEpoch != change.StartEpoch && needsRepoint(change, obs):
+		return taskRepoint
+	}
+
+	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil
+	if needsSemiSync && !state.SameStart(r.saved.SemiSyncConfiguredFor.Time, obs.StartedAt) {
+		return taskRestoreSemiSync
+	}
+	return taskNone
+}
+
+// reportWaiting publishes the condition that explains why a task is not done yet.
+func (r *Reconciler) reportWaiting(pending task, record *state.PrimaryRecord, writable bool, err error) {
+	var condition state.Condition
+	otherPrimary, isSplitBrain := errors.AsType[splitBrainError](err)
+	readOnly, keptReadOnly := errors.AsType[keepReadOnlyError](err)
+	switch {
+	case keptReadOnly:
+		condition = readOnly.Condition
+		err = nil
+	case isSplitBrain:
+		condition = state.Condition{ID: state.KeptReadOnly, Node: string(otherPrimary)}
+		err = nil
+	case pending == taskRestoreWritable && r.opts.LeaseHolder.Fenced():
+		condition.ID = state.Fenced
+	case pending == taskRestoreWritable:
+		condition.ID = state.AwaitingQuorum
+	case pending == taskStopReceiver:
+		condition = record.RoleChange.Condition()
+	case pending == taskAbort, pending == taskPromote:
+		condition = record.RoleChange.Condition()
+		if writable && err != nil && !errors.Is(err, model.ErrNoQuorum) {
+			condition.Object = r.opts.Node
+		}
+	default:
+		// The watchdog loop reports a replica that was not repointed.
+		r.waitingFor.Store(nil)
+		return
+	}
+	if err != nil {
+		condition.Quoted = state.OneLine(err.Error())
+	}
+
+	r.waitingFor.Store(&condition)
+}
+
+// Reconcile implements [model.Peer]. It performs this node's pending task now. If that promotes the server, it
+// returns how long after the call the server became writable, and otherwise 0.
+func (r *Reconciler) Reconcile(ctx context.Context) (writableAfter time.Duration, err error) {
+	start := time.Now()
+	err = r.withActionLock(ctx, func(ctx context.Context) error {
+		writableAt, err := r.reconcile(context.WithoutCancel(ctx), true)
+		if !writableAt.IsZero() {
+			writableAfter = max(1, writableAt.Sub(start))
+		}
+		return err
+	})
+	return writableAfter, err
+}
+
+// reconcile confirms the record with a quorum, observes the server, and performs the resulting task. writableAt is
+// set if that has promoted the server. prompted means that a coordinator, which has just checked all nodes, requested
+// this. The caller holds actionLock.
+func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, reconcileTimeout)
+	defer cancel()
+	defer func() { r.lastActionAt = time.Now() }()
+
+	quorumErr := r.confirmRecord(ctx)
+	record := r.record()
+	obs := r.opts.Server.Observe(ctx)
+	pending := r.nextTask(record, &obs)
+	if quorumErr == nil && (pending == taskPromote || pending == taskRestoreWritable) {
+		record, quorumErr = r.armBeforeWritable(ctx, record, &obs)
+	}
+
+	switch {
+	case pending == taskNone:
+	case pending == taskFence: // needs no quorum
+		r.opts.LeaseHolder.Fence(ctx, "another node is being promoted")
+	case quorumErr != nil && record != nil: // without a record, no other node can have been promoted
+		err = quorumErr
+	case pending == taskAbort:
+		err = r.abortRoleChange(ctx, record, r.abortReason(record))
+	case pending == taskPromote:
+		writableAt, err = r.promote(ctx, record, &obs, prompted)
+	case pending == taskRestoreWritable:
+		err = r.restoreWritableIfSafe(ctx, record, &obs)
+	case pending == taskUndoPromotion:
+		err = r.undoPromotion(ctx)
+	case pending == taskRepoint:
+		defer r.markBusy()()
+		err = r.repointOrRelease(ctx, record, &obs)
+	case pending == taskRestoreSemiSync:
+		err = r.restoreSemiSyncReplica(ctx, &obs)
+	case pending == taskStopReceiver:
+		err = r.stopReceiving(ctx, &obs)
+	case pending == taskDisableEvents:
+		err = r.disableOldEvents(ctx, record, &obs)
+	}
+
+	if err == nil {
+		if pending == taskAbort || pending == taskDisableEvents {
+			return r.reconcile(ctx, prompted) // another task follows these
+		}
+		pending = taskNone
+	}
+	r.reportWaiting(pending, record, obs.Writable() || !writableAt.IsZero(), err)
+	return writableAt, err
+}
+
+// abortReason explains a taskAbort to the operator.
+func (r *Reconciler) abortReason(record *state.PrimaryRecord) string {
+	if record.LastFailover() != nil {
+		return r.opts.Node + " is back"
+	}
+	return "it was interrupted: the sidecar of " + r.opts.Node + " restarted or lost quorum"
+}
