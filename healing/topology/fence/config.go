@@ -4,16 +4,16 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/node/service"
+	"resilver/watchdog/sys/proc"
 )
 
 // LeaseConfig describes the lease that the holders enforce.
 type LeaseConfig struct {
-	Node    string           `json:"node"`
-	Epoch   uint64           `json:"epoch"`
-	TTL     time.Duration    `json:"ttl"`
-	Process service.Identity `json:"process"` // the mysqld to fence; its successor starts read-only
-	Members []Member         `json:"members"` // includes this node
+	Node    string        `json:"node"`
+	Epoch   uint64        `json:"epoch"`
+	TTL     time.Duration `json:"ttl"`
+	Process proc.Identity `json:"process"` // the mysqld to fence; its successor starts read-only
+	Members []Member      `json:"members"` // includes this node
 }
 
 // Member is a node that votes on the lease. Addresses and UUID are empty while unknown.

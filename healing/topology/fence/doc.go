@@ -1,7 +1,7 @@
 // Package fence prevents split brain under policy.failover: auto. It implements the primary lease, which ensures
 // that the old primary has stopped accepting writes before another node is made writable. It does not decide when
 // to fail over or which node is writable: package role does. It may import watchdog's model, state and sys
-// packages and healing/node/service, but not role.
+// packages, but not role.
 //
 // # Terms
 //

@@ -139,7 +139,7 @@ func (h *LeaseHolder) Disarm() error {
 func (h *LeaseHolder) StandbyRunning() bool { return h.opts.Store.StandbyRunning() }
 
 // ProcessExited reports whether the process has exited.
-func (h *LeaseHolder) ProcessExited(p service.Identity) bool { return h.opts.Node.ProcessExited(p) }
+func (h *LeaseHolder) ProcessExited(p proc.Identity) bool { return h.opts.Node.ProcessExited(p) }
 
 // publish changes this holder's state and writes it to the store for the other holder. The change takes effect in
 // this process even if the write fails.

@@ -115,7 +115,7 @@ func slotOffset(standby bool) int64 {
 
 // checksum includes the boot ID, so that a reboot invalidates every slot.
 func checksum(slot []byte) uint32 {
-	return crc32.ChecksumIEEE(append([]byte(service.BootID()), slot...))
+	return crc32.ChecksumIEEE(append([]byte(proc.BootID()), slot...))
 }
 
 // Read implements [Store].
@@ -151,12 +151,12 @@ func (f FileStore) Write(standby bool, s HolderState) error {
 // drainedOffset is where the slots file names the process whose clients were disconnected for a shutdown.
 const drainedOffset = 2 * slotSize
 
-func drainedMark(p service.Identity) []byte {
+func drainedMark(p proc.Identity) []byte {
 	return binary.BigEndian.AppendUint32(nil, checksum(fmt.Appendf(nil, "%d %d", p.PID, p.StartTicks)))
 }
 
 // MarkDrained records that the clients of a server were disconnected before its shutdown.
-func (f FileStore) MarkDrained(p service.Identity) error {
+func (f FileStore) MarkDrained(p proc.Identity) error {
 	file, err := f.openSlots(os.O_WRONLY)
 	if err != nil {
 		return err
@@ -166,7 +166,7 @@ func (f FileStore) MarkDrained(p service.Identity) error {
 }
 
 // Drained reports whether MarkDrained was last called for this process.
-func (f FileStore) Drained(p service.Identity) bool {
+func (f FileStore) Drained(p proc.Identity) bool {
 	file, err := f.openSlots(os.O_RDONLY)
 	if err != nil {
 		return false

@@ -1,7 +1,7 @@
 // Package role keeps the local mysqld in the role that the cluster has recorded for it. It performs switchovers and
 // failovers, makes the primary writable, repoints replicas, and runs the node.on_role hook. Package promotion ranks
-// the candidates, and package fence enforces the primary lease. This package may import those two, and reaches
-// mysqld, Raft and the other sidecars only through the interfaces in [Options].
+// the candidates, and package fence enforces the primary lease. This package may import those two and the
+// subpackages of watchdog. It reaches its mysqld, Raft and the other sidecars through the interfaces in [Options].
 //
 // # Terms
 //
@@ -63,4 +63,8 @@
 // restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions. dataloss.go,
 // stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
 // candidates.go builds the input of package promotion, and hook.go runs node.on_role.
+//
+// dispatch.go routes an operator's `resilver switch`. readonly.go and readonly_replica.go set a server read-only
+// that is writable although it is not the primary. confirm.go checks the record with a quorum after mysqld starts,
+// and discovery.go finds a primary that resilver did not promote.
 package role

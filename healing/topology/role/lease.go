@@ -34,7 +34,7 @@ const (
 type leasePrecheck struct {
 	serverStart    time.Time // identifies the mysqld that was checked
 	checkedAt      time.Time
-	process        service.Identity
+	process        proc.Identity
 	blocker        state.Condition // why it cannot hold a lease; zero if it can
 	settingsReadAt time.Time       // when its events and semi-sync settings were last read
 }

@@ -5,10 +5,10 @@ import (
 	"log/slog"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // Server is the local mysqld; see mysql.Server.
@@ -43,7 +43,7 @@ type ServiceManager interface {
 	ReadOnlyStartEnabled() bool
 	DisableReadOnlyStart() error
 	MayHaveLostRows(started time.Time) bool
-	Process(ctx context.Context, obs state.Observation) (service.Identity, error)
+	Process(ctx context.Context, obs state.Observation) (proc.Identity, error)
 }
 
 // Repointer changes the local server's replication source; see package replication.

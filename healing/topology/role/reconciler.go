@@ -10,7 +10,6 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
