@@ -80,7 +80,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	inputs := state.Inputs{
 		Current:        obs,
 		View:           l.opts.Cluster.View(),
-		Cluster:        l.opts.Leases.State().Group(l.opts.Node),
+		Cluster:        l.opts.Leases.State().ClusterRecord(l.opts.Node),
 		BootedAt:       l.opts.BootTime,
 		Limits:         l.opts.Limits(),
 		DataConditions: callOptional(l.opts.DataConditions),

@@ -103,7 +103,7 @@ func (d DrillScheduler) tryStart(ctx context.Context, loggedGuards *string) (aga
 		failing = []model.Guard{{ID: refusal.Guard, Verdict: model.Fail, Reason: refusal.Reason}}
 	}
 
-	ids := policy.IDsOf(failing)
+	ids := policy.JoinGuardIDs(failing)
 	permanent := slices.ContainsFunc(failing, func(g model.Guard) bool { return !policy.WorthWaiting(g) })
 	if len(failing) > 0 && !permanent {
 		if ids != *loggedGuards {

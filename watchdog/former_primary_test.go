@@ -94,7 +94,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 		"being promoted":   {func(f *formerLoop, _ *policy.Policy) { f.obs.MadeWritable = true }, 0},
 	} {
 		f := &formerLoop{}
-		f.view, f.lease, f.obs = Returned()
+		f.view, f.lease, f.obs = FormerPrimaryReturned()
 		f.close = func() error { f.obs.ReadOnly, f.obs.SuperReadOnly = true, true; return nil }
 		p := policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}}
 		c.but(f, &p)
@@ -116,7 +116,7 @@ func TestFormerPrimaryIsClosedAtTheSecondLook(t *testing.T) {
 // TestPromotedBetweenTheLooks: what is found right before closing counts.
 func TestPromotedBetweenTheLooks(t *testing.T) {
 	f := &formerLoop{}
-	f.view, f.lease, f.obs = Returned()
+	f.view, f.lease, f.obs = FormerPrimaryReturned()
 	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
 	f.look(t, l)
 	l.assess(f.obs, nil, Now)
@@ -133,7 +133,7 @@ func TestPromotedBetweenTheLooks(t *testing.T) {
 // TestPromotedRightAfterItWasClosed: no look has seen it closed.
 func TestPromotedRightAfterItWasClosed(t *testing.T) {
 	f := &formerLoop{}
-	f.view, f.lease, f.obs = Returned()
+	f.view, f.lease, f.obs = FormerPrimaryReturned()
 	f.close = func() error { return nil }
 	l := f.loop(policy.Policy{Policy: config.Policy{FormerPrimary: config.FormerPrimaryReadOnly}})
 	f.look(t, l)

@@ -43,7 +43,7 @@ func TestNoAdviceLeadsInACircle(t *testing.T) {
 func unseen(in *policy.Input, trouble state.ProbeFailure) {
 	in.Facts.Self = state.Observation{Err: "it says why", Failure: trouble}
 	in.Facts.Down = &policy.DownServer{Dead: policy.CheckResult{Checked: true, Err: "it says why"}}
-	in.State = Once(in.Facts.Self).State
+	in.State = AssessOnce(in.Facts.Self).State
 }
 
 // TestStatusNamesNoRefusedRebuild: what `status` says of a server that a rebuild does not
@@ -51,13 +51,13 @@ func unseen(in *policy.Input, trouble state.ProbeFailure) {
 func TestStatusNamesNoRefusedRebuild(t *testing.T) {
 	for name, o := range map[string]state.Observation{
 		"hung": {Failure: state.FailureHung}, "denied": {Failure: state.FailureDenied}, "full": {Failure: state.FailureFull}, "other": {Failure: state.FailureOther},
-		"many sources": Seen(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
-		"group member": Seen(func(o *state.Observation) { o.GroupMember = true }),
-		"unsupported":  Seen(func(o *state.Observation) { o.Flavor = "drizzle" }),
-		"no source":    Seen(func(o *state.Observation) { o.Sources = nil }),
+		"many sources": HealthyObservation(func(o *state.Observation) { o.Sources = append(o.Sources, o.Sources[0]) }),
+		"group member": HealthyObservation(func(o *state.Observation) { o.GroupMember = true }),
+		"unsupported":  HealthyObservation(func(o *state.Observation) { o.Flavor = "drizzle" }),
+		"no source":    HealthyObservation(func(o *state.Observation) { o.Sources = nil }),
 	} {
 		in := Broken()
-		in.State = Once(o).State
+		in.State = AssessOnce(o).State
 		in.Facts = nil
 		text, way := line(said(looping(in, policy.Decide(in, Now)))), in.State.MainCondition().HintOn(in.View.Self)
 		if strings.Contains(text, "`resilver rebuild`") || way == "" || !strings.Contains(text, way) {

@@ -46,7 +46,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 	told := 0
 	look := func(what string, in policy.Input, obs state.Observation) {
 		t.Helper()
-		seen := Once(obs)
+		seen := AssessOnce(obs)
 		in.State = seen.State
 		for _, d := range []model.Decision{{}, policy.Decide(in, Now), {Remedy: seen.State.Escalation.Remedy, Guards: []model.Guard{{ID: "paused", Verdict: model.Fail, Reason: message}}}} {
 			o := said(looping(in, d))
@@ -81,7 +81,7 @@ func TestPlainQuotesNobody(t *testing.T) {
 		in := Broken()
 		answers(reflect.ValueOf(in.Facts).Elem(), a)
 		in.Facts.PrimaryErr, in.Lease.Breaker, in.Lease.Pauses = message, model.Breaker{Open: true, Reason: message}, []model.Pause{{By: message, Reason: message}}
-		look("facts", in, Seen(OnApplier(1032, message)))
+		look("facts", in, HealthyObservation(WithApplierError(1032, message)))
 	}
 	l := &Loop{opts: LoopOptions{Policy: Fixed(Broken().Policy)}, state: Broken().State, decision: policy.Decide(Broken(), Now), cancelReason: message, notBefore: Now.Add(time.Minute)}
 	if o := said(l); quotes(o) || !strings.Contains(o.Detail, "bob") {

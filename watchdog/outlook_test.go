@@ -30,7 +30,9 @@ func said(l *Loop) state.Description {
 func TestOutlook(t *testing.T) {
 	const fault = "replication stopped at a missing row; "
 	var last state.Observation
-	dies := func(in *policy.Input, was state.Observation) { in.State, last = Once(Seen(Down)).State, was }
+	dies := func(in *policy.Input, was state.Observation) {
+		in.State, last = AssessOnce(HealthyObservation(Down)).State, was
+	}
 	for _, c := range []struct {
 		name  string
 		spoil func(*policy.Input)

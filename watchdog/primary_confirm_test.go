@@ -15,7 +15,7 @@ import (
 
 // primaryLoop is the loop of db1, the group's primary.
 func primaryLoop() (*formerLoop, *Loop) {
-	f := &formerLoop{view: Agreed(), obs: state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}}
+	f := &formerLoop{view: ClusterWithRecordedPrimary(), obs: state.Observation{Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}}
 	f.view.Self = "db1"
 	return f, f.loop(policy.Policy{})
 }
@@ -85,7 +85,7 @@ func TestReturnedPrimaryGivesWay(t *testing.T) {
 		"its own sidecar has opened it":  {func(f *formerLoop) { f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt) }, "db2"},
 		"another was opened":             {func(*formerLoop) {}, "db2"},
 		"one had been open for long":     {func(f *formerLoop) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
-		"none was":                       {func(f *formerLoop) { f.view = Agreed() }, ""},
+		"none was":                       {func(f *formerLoop) { f.view = ClusterWithRecordedPrimary() }, ""},
 		"it never stopped":               {func(f *formerLoop) { f.obs.StartedAt = Now }, ""},
 		"it came back long ago":          {func(f *formerLoop) { f.obs.StartedAt = time.Now().Add(-time.Hour) }, ""},
 		"a statement has opened it, too": {func(f *formerLoop) { f.obs.MadeWritable = true }, ""},

@@ -56,9 +56,9 @@ func (l *Loop) finishAttempt(decision model.Decision, rebuildStarted bool) {
 	defer l.mu.Unlock()
 
 	failing := model.Failing(decision.Guards)
-	refusalChanged := policy.IDsOf(failing) != policy.IDsOf(model.Failing(l.decision.Guards))
+	refusalChanged := policy.JoinGuardIDs(failing) != policy.JoinGuardIDs(model.Failing(l.decision.Guards))
 	if refusalChanged && !decision.WouldAct {
-		l.opts.Logger.Info("refused", "guards", policy.IDsOf(failing), "reason", policy.FirstReason(decision.Guards))
+		l.opts.Logger.Info("refused", "guards", policy.JoinGuardIDs(failing), "reason", policy.FirstReason(decision.Guards))
 	}
 	l.decision = decision
 	l.attempting = false

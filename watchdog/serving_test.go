@@ -118,7 +118,7 @@ func pairOf(node string, change func(nodes map[string]state.NodeView)) *Loop {
 	known := &formerLoop{view: state.View{Self: node, Nodes: nodes}}
 	l := &Loop{opts: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
-	l.obs = Seen(func(o *state.Observation) {
+	l.obs = HealthyObservation(func(o *state.Observation) {
 		o.At = time.Now()
 		if node == "db1" {
 			o.Sources, o.ReadOnly, o.SuperReadOnly = nil, false, false

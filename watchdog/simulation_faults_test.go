@@ -224,11 +224,11 @@ func (n *simServer) facts() *policy.Facts {
 	f.Donors = nil
 	for _, other := range n.sim.nodes {
 		if other != n {
-			state := *Well(ReplicaObservation())
+			state := *HealthyPeer(ReplicaObservation())
 			if other.isPrimary() {
 				state = *f.Primary
 			}
-			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: &state, Missing: None, Errant: None, Purged: None})
+			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: &state, Missing: NoProblem, Errant: NoProblem, Purged: NoProblem})
 		}
 	}
 	return f

@@ -131,7 +131,7 @@ func (n *simServer) receive() {
 	case n.has(simRefused) && n.receiver.Running != state.ThreadRunning: // nobody is asked twice
 		errno, why = 1045, "Access denied for user 'repl'@'db2' (using password: YES)"
 	case n.real == state.Purged:
-		n.receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: Dump("Cannot replicate because the source purged required binary logs.")}
+		n.receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: DumpThreadErrorText("Cannot replicate because the source purged required binary logs.")}
 		return
 	default:
 		n.receiver, n.attempts = state.ThreadStatus{Running: state.ThreadRunning}, 0
@@ -161,17 +161,17 @@ func (n *simServer) apply() {
 	case n.damaged:
 		fails(13121, "Relay log read failure: Could not parse relay log event entry.")
 	case n.has(simFull):
-		fails(1114, Worker("The table 'big' is full"))
+		fails(1114, WorkerErrorText("The table 'big' is full"))
 	case n.has(simLock) && n.lockedAt.IsZero():
 		n.lockedAt = n.sim.now
 	case n.has(simLock):
 		if n.sim.now.Sub(n.lockedAt) >= n.lockWait {
-			fails(1205, Worker("Lock wait timeout exceeded; try restarting transaction"))
+			fails(1205, WorkerErrorText("Lock wait timeout exceeded; try restarting transaction"))
 		}
 	case n.real == state.RowMissing:
-		fails(1032, Worker("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032"))
+		fails(1032, WorkerErrorText("Could not execute Delete_rows event on table t.a; Can't find record in 'a', Error_code: 1032"))
 	case n.real == state.DuplicateKey:
-		fails(1062, Worker("Could not execute Write_rows event on table t.a; Duplicate entry '1' for key 'a.PRIMARY', Error_code: 1062"))
+		fails(1062, WorkerErrorText("Could not execute Write_rows event on table t.a; Duplicate entry '1' for key 'a.PRIMARY', Error_code: 1062"))
 	default:
 		n.executed = n.received
 	}

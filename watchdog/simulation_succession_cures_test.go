@@ -124,7 +124,7 @@ func (s *succession) sentences() (out []sentence) {
 		if !n.gone.IsZero() {
 			continue
 		}
-		if w := state.WritesOf(n.View(), n.State().Group(n.name), successionPolicy.MaxReportAge); len(out) == 0 && w.Hint != "" {
+		if w := state.WritesOf(n.View(), n.State().ClusterRecord(n.name), successionPolicy.MaxReportAge); len(out) == 0 && w.Hint != "" {
 			out = append(out, sentence{w.Hint, strings.Fields(w.Reason)[0]})
 		}
 	}

@@ -240,7 +240,7 @@ func (n *heirServer) Observe(context.Context) state.Observation {
 	src := state.SourceStatus{Host: source.name, Port: 3306, UUID: source.id, AutoPosition: true, Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: state.ThreadStatus{Running: state.ThreadRunning}, Lag: state.Lag{Known: true}}
 	switch {
 	case n.ahead:
-		src.Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: Dump("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
+		src.Receiver = state.ThreadStatus{Running: state.ThreadStopped, Errno: 13114, Message: DumpThreadErrorText("Replica has more GTIDs than the source has, using the source's SERVER_UUID.")}
 	case !n.runs:
 		src.Receiver.Running, src.Applier.Running = state.ThreadStopped, state.ThreadStopped
 	case source.down:
@@ -279,8 +279,8 @@ func (n *heirServer) ReadBarrier(context.Context) error {
 // GatherFacts: all is well but for what only this node has.
 func (n *heirServer) GatherFacts(_ context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
 	f := *Broken().Facts
-	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), None, nil
-	f.Rejoin = policy.RejoinFacts{Purged: None, Crash: None, Undo: None}
+	f.Self, f.Archive, f.Donors = n.Observe(context.Background()), NoProblem, nil
+	f.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: NoProblem}
 	primary := n.node(policy.LocalRoleOf(v, w, successionPolicy).Primary)
 	if primary == nil || primary.down {
 		f.Primary, f.PrimaryErr, f.Errant = nil, "it does not answer", policy.CheckResult{Err: "the primary does not answer"}
@@ -292,7 +292,7 @@ func (n *heirServer) GatherFacts(_ context.Context, v state.View, w policy.Rebui
 	}
 	for _, other := range n.nodes {
 		if other != n && !other.down {
-			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: other.answer(), Missing: None, Errant: None, Purged: None})
+			f.Donors = append(f.Donors, policy.DonorFacts{Node: other.name, State: other.answer(), Missing: NoProblem, Errant: NoProblem, Purged: NoProblem})
 		}
 	}
 	return f
@@ -334,7 +334,7 @@ func (n *heirServer) Begin(_ context.Context, o RebuildPlan) (model.Record, erro
 	}
 	n.lives++
 	n.id, n.set, n.source, n.runs, n.ahead = fmt.Sprintf("uuid-%s-%d", n.name, n.lives), maps.Clone(primary.set), o.Primary, true, false
-	n.ended = model.Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: model.Healed, Method: model.MethodRewind, Started: state.StampOf(time.Now()), Ended: state.StampOf(time.Now())}
+	n.ended = model.Record{ID: fmt.Sprintf("%s-%d", n.name, n.lives), Node: n.name, Cause: o.Cause, Outcome: model.Healed, Method: model.MethodFlashback, Started: state.StampOf(time.Now()), Ended: state.StampOf(time.Now())}
 	n.history = append([]model.Record{n.ended}, n.history...)
 	return n.ended, nil
 }

@@ -164,7 +164,7 @@ func (n *simServer) look() {
 	}
 	in := policy.Input{State: n.state, View: view, Lease: model.LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := policy.Decide(in, s.now)
-	n.refused = policy.IDsOf(model.Failing(d.Guards))
+	n.refused = policy.JoinGuardIDs(model.Failing(d.Guards))
 	switch {
 	case d.Remedy.Lightweight() && d.WouldAct:
 		n.mend(d.Remedy, ownRole.Primary)

@@ -33,7 +33,7 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		}, false, false},
 	} {
 		f := &formerLoop{}
-		f.view, f.lease, f.obs = Returned()
+		f.view, f.lease, f.obs = FormerPrimaryReturned()
 		f.view.Primary = f.lease.Primary
 		f.lease.Primary.Lease = &state.WriteLease{FailoverAfter: 10 * time.Second}
 		running := state.ThreadStatus{Running: state.ThreadRunning}

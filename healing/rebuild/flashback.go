@@ -55,7 +55,7 @@ func (r *Rebuild) archiveBeforeRewind(ctx context.Context) error {
 	}
 	return r.note(func(j *journal.Journal) {
 		j.Flashback.ErrantGTIDs, j.Flashback.OriginalGTIDs, j.Executed = own, r.facts.Self.Executed, fork
-		j.Record.Method = model.MethodRewind
+		j.Record.Method = model.MethodFlashback
 	})
 }
 

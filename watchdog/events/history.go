@@ -108,7 +108,7 @@ func end(r model.Record) model.Event {
 		if r.Method == model.MethodRepair {
 			text += ": rows were repaired in place"
 		}
-		if r.Method == model.MethodRewind {
+		if r.Method == model.MethodFlashback {
 			text += ": errant transactions were archived and rolled back in place"
 		}
 	case r.CopyPending:

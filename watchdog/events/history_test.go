@@ -87,7 +87,7 @@ func TestMerge(t *testing.T) {
 // TestOtherThanCopiesThatHeal: a donor that gave nothing is not named, and an empty server had no fault.
 func TestOtherThanCopiesThatHeal(t *testing.T) {
 	r := model.Record{Node: "db2", Trigger: state.TriggerManual, By: "ann", Cause: state.Cause{Reason: "errant"}, Donor: "db3",
-		Method: model.MethodRewind, Token: 52, Started: at(1), Ended: at(9), Outcome: model.Healed}
+		Method: model.MethodFlashback, Token: 52, Started: at(1), Ended: at(9), Outcome: model.Healed}
 	if got := begin(r).Text; got != "rebuild started for errant: by rewind, without a clone, token 52 (by ann)" {
 		t.Error(got)
 	}

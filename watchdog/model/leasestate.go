@@ -60,8 +60,8 @@ func (s LeaseState) PausedOn(node string) bool {
 	return slices.ContainsFunc(s.Pauses, func(p Pause) bool { return p.Node == "" || p.Node == node })
 }
 
-// Group returns the part of the Raft state that is needed to assess the given node.
-func (s LeaseState) Group(node string) state.ClusterRecord {
+// ClusterRecord returns the part of the Raft state that is needed to assess the given node.
+func (s LeaseState) ClusterRecord(node string) state.ClusterRecord {
 	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
 	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries}
 	record.Rejoined = slices.ContainsFunc(s.History, func(r Record) bool {
@@ -69,7 +69,7 @@ func (s LeaseState) Group(node string) state.ClusterRecord {
 	})
 	if i := slices.IndexFunc(s.History, replacesNodeData); i >= 0 {
 		last := s.History[i]
-		record.RewindUnfinished = last.Method == MethodRewind && last.Outcome != Healed && last.Outcome != ""
+		record.RewindUnfinished = last.Method == MethodFlashback && last.Outcome != Healed && last.Outcome != ""
 	}
 
 	return record

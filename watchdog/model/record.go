@@ -73,8 +73,8 @@ func NewID(now time.Time) string {
 // MethodRepair is the method of a rebuild that repaired rows instead of cloning.
 const MethodRepair = "repair"
 
-// MethodRewind is the method of a rebuild that rolled back errant transactions (flashback) instead of cloning.
-const MethodRewind = "rewind"
+// MethodFlashback is the method of a rebuild that rolled back errant transactions (flashback) instead of cloning.
+const MethodFlashback = "rewind"
 
 // Result is the outcome of a rebuild.
 type Result string
@@ -114,7 +114,7 @@ func (r *Record) IsRollback() bool { return r.Trigger == state.TriggerRollback }
 func (r *Record) IsHealAttempt() bool { return IsRebuildTrigger(r.Trigger) && !r.Provisioning }
 
 // CopiesNothing reports whether the rebuild was a row repair or flashback, whose donor was only reserved.
-func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodRewind }
+func (r *Record) CopiesNothing() bool { return r.Method == MethodRepair || r.Method == MethodFlashback }
 
 // ReplacesData reports whether the record describes a rebuild or rollback. Drills, scan repairs and failovers do
 // not replace a node's data.

@@ -33,7 +33,7 @@ func TestGuards(t *testing.T) {
 			in := Broken()
 			c.Spoil(&in)
 			d := policy.Decide(in, Now)
-			if got := strings.TrimSpace(policy.IDsOf(model.Failing(d.Guards))); got != c.Want {
+			if got := strings.TrimSpace(policy.JoinGuardIDs(model.Failing(d.Guards))); got != c.Want {
 				t.Errorf("failing guards %q, want %q", got, c.Want)
 			}
 			if d.WouldAct != (c.Want == "") {
@@ -99,10 +99,10 @@ func TestInvariant8EnoughNodesStayInService(t *testing.T) {
 		"not heard":               func(n *state.NodeView) { n.Age = time.Hour },
 	} {
 		in := Broken()
-		in.Policy.KeepServing, in.View = 2, Agreed()
+		in.Policy.KeepServing, in.View = 2, ClusterWithRecordedPrimary()
 		Change(in.View, "db3", lost)
-		if d := policy.Decide(in, Now); d.WouldAct || !strings.Contains(policy.IDsOf(model.Failing(d.Guards)), "keep-serving") {
-			t.Errorf("%s: it would act, failing %q", name, policy.IDsOf(model.Failing(d.Guards)))
+		if d := policy.Decide(in, Now); d.WouldAct || !strings.Contains(policy.JoinGuardIDs(model.Failing(d.Guards)), "keep-serving") {
+			t.Errorf("%s: it would act, failing %q", name, policy.JoinGuardIDs(model.Failing(d.Guards)))
 		}
 	}
 }
@@ -237,7 +237,7 @@ func TestMildCuresAreForReplicas(t *testing.T) {
 		in.State = InState(state.LockWait)
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
-		if got := policy.IDsOf(model.Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Remedy != state.RemedyRestart {
+		if got := policy.JoinGuardIDs(model.Failing(d.Guards)); got != c.refuses || d.WouldAct != (got == "") || d.Remedy != state.RemedyRestart {
 			t.Errorf("%s: %s refused by %q, would act %t", c.name, d.Remedy, got, d.WouldAct)
 		}
 	}
@@ -270,7 +270,7 @@ func TestSystemicGoesByWhenTheFaultsBegan(t *testing.T) {
 		cause := state.Cause{Class: state.ClassDivergent, Reason: state.RowMissing, Since: state.StampOf(began.Add(-c.since))}
 		in.Lease.History = []model.Record{{Node: "db3", Cause: cause, Started: state.StampOf(began.Add(-c.started)), Ended: state.StampOf(Now), Outcome: model.Healed}}
 		d := policy.Decide(in, Now)
-		if got := strings.Contains(policy.IDsOf(model.Failing(d.Guards)), "not-systemic"); got != c.want {
+		if got := strings.Contains(policy.JoinGuardIDs(model.Failing(d.Guards)), "not-systemic"); got != c.want {
 			t.Errorf("fault %s, rebuild %s before this one: refused %t", c.since, c.started, got)
 		}
 	}

@@ -94,7 +94,7 @@ func TestDrillGuards(t *testing.T) {
 		in := healthy()
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
-		got := strings.Fields(policy.IDsOf(model.Failing(d.Guards)))
+		got := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards)))
 		want := strings.Fields(c.want)
 		for _, id := range want {
 			if !slices.Contains(got, id) {
@@ -121,7 +121,7 @@ func TestDrillIsNotCharged(t *testing.T) {
 	in.Lease.Attempts = AttemptsOf(in.Lease.History...)
 	in.Policy.KeepServing = 2
 	Change(in.View, "db3", func(n *state.NodeView) { n.Progress = &state.Progress{ID: "d", Trigger: state.TriggerBackup} })
-	failing := strings.Fields(policy.IDsOf(model.Failing(policy.Decide(in, Now).Guards)))
+	failing := strings.Fields(policy.JoinGuardIDs(model.Failing(policy.Decide(in, Now).Guards)))
 	if !slices.Equal(failing, nil) && !slices.Equal(failing, []string{"donor"}) { // db3 itself is at work
 		t.Errorf("failing: %v", failing)
 	}

@@ -72,7 +72,7 @@ func TestErrantIsCurable(t *testing.T) {
 		in.State = InState(state.StoppedByErrant)
 		in.Facts.Errant, in.Facts.ErrantTransactions = c.errant, c.strays
 		d := policy.Decide(in, Now)
-		if got := policy.IDsOf(model.Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {
+		if got := policy.JoinGuardIDs(model.Failing(d.Guards)); got != c.want || d.WouldAct != (c.want == "") {
 			t.Errorf("%s: %q fail, want %q, would act %t", name, got, c.want, d.WouldAct)
 		}
 		in.Facts = nil

@@ -68,8 +68,8 @@ func (e *evaluator) fromResult(id string, result CheckResult) *model.Guard {
 	return e.require(id, result.Problem == "", textOrNone(result.Problem), result.Problem)
 }
 
-// IDsOf returns the ids of the guards, each followed by a space.
-func IDsOf(guards []model.Guard) string {
+// JoinGuardIDs returns the ids of the guards, each followed by a space.
+func JoinGuardIDs(guards []model.Guard) string {
 	ids := ""
 	for _, g := range guards {
 		ids += g.ID + " "

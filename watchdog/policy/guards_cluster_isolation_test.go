@@ -75,8 +75,8 @@ func TestLeaseGuardSaysSinceWhen(t *testing.T) {
 			t.Errorf("a donor is waited for whose copy has ended: %+v", g)
 		}
 	}
-	if d.WouldAct || !strings.Contains(policy.IDsOf(model.Failing(d.Guards)), "lease ") {
-		t.Errorf("it would act: %v, failing %s", d.WouldAct, policy.IDsOf(model.Failing(d.Guards)))
+	if d.WouldAct || !strings.Contains(policy.JoinGuardIDs(model.Failing(d.Guards)), "lease ") {
+		t.Errorf("it would act: %v, failing %s", d.WouldAct, policy.JoinGuardIDs(model.Failing(d.Guards)))
 	}
 	in.Lease.LeaderLastSeen = state.StampOf(Now.Add(-5 * time.Second))
 	for _, g := range model.Failing(policy.Decide(in, Now).Guards) {

@@ -17,7 +17,7 @@ import (
 // rechecked has all as a rebuild found it.
 func rechecked(in policy.Input) policy.Input {
 	self := in.Facts.Self
-	in.Recheck = &policy.Recheck{Self: self, UUID: self.ServerUUID, Primary: "db1", Copy: None, Changed: None, PrimaryChanged: None, Incompatible: None, LostTransactions: None}
+	in.Recheck = &policy.Recheck{Self: self, UUID: self.ServerUUID, Primary: "db1", Copy: NoProblem, Changed: NoProblem, PrimaryChanged: NoProblem, Incompatible: NoProblem, LostTransactions: NoProblem}
 	if src := self.Source(); src != nil {
 		stands := *src
 		stands.Applier.Running = state.ThreadStopped
@@ -62,7 +62,7 @@ func TestWhatIsAskedAgain(t *testing.T) {
 					in.Facts = nil
 				}
 				failing := model.Failing(policy.EvaluateGuards(at, in, Now))
-				if strings.TrimSpace(policy.IDsOf(failing)) != c.guard || (policy.InvalidatingGuard(failing) != nil) != c.voids {
+				if strings.TrimSpace(policy.JoinGuardIDs(failing)) != c.guard || (policy.InvalidatingGuard(failing) != nil) != c.voids {
 					t.Errorf("%s, asked %s: %+v", name, at, failing)
 				}
 			}
@@ -84,19 +84,19 @@ func TestWhenAGuardIsAsked(t *testing.T) {
 		policy.AtResume | policy.BeforeOffline: {"mode", "paused", "breaker", "not-delayed"},
 		policy.AfterOffline:                    {"nothing-lost"},
 	} {
-		if got := strings.Fields(policy.IDsOf(model.Failing(policy.EvaluateGuards(at, in, Now)))); !slices.Equal(got, want) {
+		if got := strings.Fields(policy.JoinGuardIDs(model.Failing(policy.EvaluateGuards(at, in, Now)))); !slices.Equal(got, want) {
 			t.Errorf("asked %s: %v refuse, want %v", at, got, want)
 		}
 	}
 	followed, full := rechecked(provisioning()), rechecked(wiping())
-	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, policy.Overridable()
+	followed.Facts, followed.Recheck.Self.Attached, followed.Override = nil, []string{"u9"}, policy.OverridableGuardIDs()
 	full.Facts.RequiredBytes = 1 << 50
-	if got := policy.IDsOf(model.Failing(append(policy.EvaluateGuards(policy.BeforeOffline, followed, Now), policy.EvaluateGuards(policy.AfterOffline, full, Now)...))); got != "provision wipe-first " {
+	if got := policy.JoinGuardIDs(model.Failing(append(policy.EvaluateGuards(policy.BeforeOffline, followed, Now), policy.EvaluateGuards(policy.AfterOffline, full, Now)...))); got != "provision wipe-first " {
 		t.Errorf("an empty server that is followed, and a wipe without room: %s", got)
 	}
 	for id, in := range map[string]policy.Input{"provision": rechecked(provisioning()), "wipe-first": rechecked(wiping())} {
 		in.Facts.Errant = policy.CheckResultOf("x:1", nil)
-		if got := policy.IDsOf(model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, Now))); !strings.Contains(got, id) {
+		if got := policy.JoinGuardIDs(model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, Now))); !strings.Contains(got, id) {
 			t.Errorf("guard %s is not asked of the closed server: %s", id, got)
 		}
 	}

@@ -20,7 +20,7 @@ func TestNothingIsCopiedForAServerThatCannotBeClosed(t *testing.T) {
 		verdict model.Verdict // empty: not asked
 		cure    string
 	}{
-		"nothing":        {found: policy.OfflineBlockers{CheckResult: None}, verdict: model.Pass},
+		"nothing":        {found: policy.OfflineBlockers{CheckResult: NoProblem}, verdict: model.Pass},
 		"not asked":      {verdict: model.Unknown, cure: "KILL"},
 		"known session":  {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil), SessionIDs: []uint64{81, 90}}, verdict: model.Fail, cure: "`KILL 81`, `KILL 90` on db2"},
 		"one of several": {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, verdict: model.Fail, cure: "do not kill sessions by guessing"},

@@ -81,8 +81,10 @@ func idsWhere(match func(GuardSpec) bool) []string {
 // GuardIDs returns the ids of all guards.
 func GuardIDs() []string { return idsWhere(func(GuardSpec) bool { return true }) }
 
-// Overridable returns the ids of the guards that an operator may override.
-func Overridable() []string { return idsWhere(func(spec GuardSpec) bool { return spec.Overridable }) }
+// OverridableGuardIDs returns the ids of the guards that an operator may override.
+func OverridableGuardIDs() []string {
+	return idsWhere(func(spec GuardSpec) bool { return spec.Overridable })
+}
 
 // InvalidatingGuard returns the first guard whose failure makes a finished clone useless, or nil. An inconclusive
 // guard never discards a clone.

@@ -21,7 +21,7 @@ func TestGuardTableIsComplete(t *testing.T) {
 		in.Policy.MaxBytes = 1
 		for _, g := range policy.Decide(in, Now).Guards {
 			weighed[g.ID] = true
-			if g.Overridable != slices.Contains(policy.Overridable(), g.ID) {
+			if g.Overridable != slices.Contains(policy.OverridableGuardIDs(), g.ID) {
 				t.Errorf("guard %s says overridable %t, the table says another", g.ID, g.Overridable)
 			}
 		}

@@ -15,7 +15,7 @@ import (
 // an operator has decided.
 func TestLostHistoryWaitsForAnOperator(t *testing.T) {
 	loss := model.HistoryLoss{Primary: "db1", Description: "db1's binary logs were reset", Since: state.StampOf(Now.Add(-time.Hour))}
-	in, said := Broken(), Once(ReplicaObservation(), *loss.DataCondition("db1"))
+	in, said := Broken(), AssessOnce(ReplicaObservation(), *loss.DataCondition("db1"))
 	in.State = said.State
 	if d := policy.Decide(in, Now); d.WouldAct || d.Remedy != state.RemedyWait || !strings.Contains(said.Hint, "`resilver accept db1`") {
 		t.Errorf("undecided: rung %s, would act %t, %q", d.Remedy, d.WouldAct, said.Detail)
@@ -25,7 +25,7 @@ func TestLostHistoryWaitsForAnOperator(t *testing.T) {
 	}
 	accepted := model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(Now)}
 	loss.Resolution = accepted.String()
-	said = Once(ReplicaObservation(), *loss.DataCondition("db1"))
+	said = AssessOnce(ReplicaObservation(), *loss.DataCondition("db1"))
 	in.State = said.State
 	in.Facts.Errant.Problem = "uuid-db1:500-510"
 	in.Facts.Donors[1].State.Diagnosis = said.Diagnosis // db3 is in the same state

@@ -19,11 +19,11 @@ func provisioning() policy.Input {
 	in := Broken()
 	in.State = InState("")
 	in.Manual, in.Provision = true, true
-	in.Facts.Provision = policy.ProvisionFacts{UserObjects: None}
+	in.Facts.Provision = policy.ProvisionFacts{UserObjects: NoProblem}
 	self := &in.Facts.Self
 	self.Executed, self.Sources, self.ServerUUID = "", nil, "uuid-db2"
 	self.ReadOnly, self.SuperReadOnly = false, false
-	in.Facts.Errant, in.Facts.LocalObjects = None, policy.LocalObjects{}
+	in.Facts.Errant, in.Facts.LocalObjects = NoProblem, policy.LocalObjects{}
 	Change(in.View, "db2", func(n *state.NodeView) {
 		n.Channels, n.SourceAddress, n.SourceUUID, n.Writable = 0, "", "", true
 		n.Health, n.Class, n.Reason = state.HealthHealthy, state.ClassHealthy, ""
@@ -80,7 +80,7 @@ func TestProvisionGuard(t *testing.T) {
 		{"errant", func(in *policy.Input) { in.Facts.Errant = text("uuid-db2:1") }, "provision", "uuid-db2:1"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "provision", "no answer"},
 		{"errant, that could be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, text("uuid-db2:1")
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, NoProblem, text("uuid-db2:1")
 		}, "provision", "uuid-db2:1"},
 
 		{"it is the primary", func(in *policy.Input) {
@@ -131,7 +131,7 @@ func TestProvisionGuard(t *testing.T) {
 		c.spoil(&in)
 		in.Override = policy.GuardIDs()
 		d := policy.Decide(in, Now)
-		got, want := strings.Fields(policy.IDsOf(model.Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
@@ -149,7 +149,7 @@ func TestProvisionGuard(t *testing.T) {
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("it would act without facts")
 	}
-	if slices.Contains(policy.Overridable(), "provision") {
+	if slices.Contains(policy.OverridableGuardIDs(), "provision") {
 		t.Error("provision is overridable")
 	}
 }

@@ -56,7 +56,7 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	}
 
 	last, found := in.previousRebuild()
-	if found && last.Method == model.MethodRewind && last.Outcome != model.Healed && !last.NotAttempted {
+	if found && last.Method == model.MethodFlashback && last.Outcome != model.Healed && !last.NotAttempted {
 		return false, "an earlier rollback of the errant transactions failed: " + state.OneLine(last.Error)
 	}
 

@@ -14,7 +14,7 @@ import (
 
 // homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
 func homecoming() (state.View, model.LeaseState, state.Observation) {
-	v, l, obs := Returned()
+	v, l, obs := FormerPrimaryReturned()
 	obs.ReadOnly, obs.SuperReadOnly, obs.Executed = true, true, "uuid-db1:1-100"
 	Change(v, "db1", func(n *state.NodeView) { n.Writable = false })
 	return v, l, obs
@@ -60,11 +60,11 @@ func TestTheMildestWayBack(t *testing.T) {
 		}, state.RemedyRebuild, false, ""},
 		"they were not taken back": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
-			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodRewind, Outcome: model.Cancelled, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
+			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodFlashback, Outcome: model.Cancelled, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
 		}, state.RemedyRebuild, false, ""},
 		"that was only given up": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant = some, config.ErrantArchive
-			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodRewind, Outcome: model.Cancelled, NotAttempted: true, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
+			in.Lease.History = []model.Record{{ID: "r", Node: "db1", Method: model.MethodFlashback, Outcome: model.Cancelled, NotAttempted: true, Ended: state.StampOf(Now.Add(-24 * time.Hour))}}
 		}, state.RemedyRebuild, true, ""},
 		"what the source may have lost": {func(in *policy.Input) {
 			in.Facts.Errant, in.Policy.Errant, in.State = policy.CheckResult{Checked: true, Problem: "uuid-db1:101,uuid-db2:7"}, config.ErrantArchive, in.State.With(state.Condition{ID: state.AheadOfSource})
@@ -92,14 +92,14 @@ func TestTheMildestWayBack(t *testing.T) {
 		var obs state.Observation
 		in.View, in.Lease, obs = homecoming()
 		obs.Version, obs.VersionNumber = "9.7.4", 90704
-		in.Facts.Self, in.Facts.Archive, in.Rejoin = obs, None, true
-		in.Facts.Rejoin = policy.RejoinFacts{Purged: None, Crash: None, Undo: None}
+		in.Facts.Self, in.Facts.Archive, in.Rejoin = obs, NoProblem, true
+		in.Facts.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: NoProblem}
 		in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
 		in.Policy.Follow = config.FollowAuto
 		in.State = leftFor(2*time.Minute, in.View, in.Lease, obs, true)
 		c.but(&in)
 		d := policy.Decide(in, Now)
-		if refused := strings.TrimSpace(policy.IDsOf(model.Failing(d.Guards))); d.Remedy != c.rung || d.Flashback != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
+		if refused := strings.TrimSpace(policy.JoinGuardIDs(model.Failing(d.Guards))); d.Remedy != c.rung || d.Flashback != c.rewinds || refused != c.refused || d.WouldAct != (c.refused == "") {
 			t.Errorf("%s: %s, rewinds %t, acts %t, refused by %q", name, d.Remedy, d.Flashback, d.WouldAct, refused)
 		}
 		if own := in.Facts != nil && in.Facts.Errant.Problem+in.Facts.ErrantTransactions.GTIDs != ""; d.HasErrant != own { // by which a replica of the primary may rejoin
@@ -115,7 +115,7 @@ func TestTheMildestWayBack(t *testing.T) {
 
 // leftFor is the state of a server that has been seen so for a while.
 func leftFor(lasted time.Duration, v state.View, l model.LeaseState, obs state.Observation, follows bool) state.State {
-	in := state.Inputs{Current: obs, View: v, Cluster: l.Group(v.Self), Limits: state.Limits{MaxReportAge: Broken().Policy.MaxReportAge, AutoRepoint: follows, RepointAfter: time.Minute}}
+	in := state.Inputs{Current: obs, View: v, Cluster: l.ClusterRecord(v.Self), Limits: state.Limits{MaxReportAge: Broken().Policy.MaxReportAge, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := state.Assess(state.Memory{}, in, Now.Add(-lasted))
 	s, _ := state.Assess(m, in, Now)
 	return s
@@ -129,13 +129,13 @@ func TestWhatHistorySaysOfANode(t *testing.T) {
 		home, half bool
 	}{
 		"nothing":                 {nil, false, false},
-		"it came home":            {[]model.Record{{Node: "db1", Method: model.MethodRewind, Outcome: model.Healed, Cause: former}}, true, false},
-		"half-way":                {[]model.Record{{Node: "db1", Method: model.MethodRewind, Outcome: model.Failed, Cause: former}}, false, true},
-		"it is under way":         {[]model.Record{{Node: "db1", Method: model.MethodRewind, Cause: former}}, false, false},
-		"another node":            {[]model.Record{{Node: "db2", Method: model.MethodRewind, Outcome: model.Failed}, {Node: "db2", Outcome: model.Healed, Cause: former}}, false, false},
+		"it came home":            {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Healed, Cause: former}}, true, false},
+		"half-way":                {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Outcome: model.Failed, Cause: former}}, false, true},
+		"it is under way":         {[]model.Record{{Node: "db1", Method: model.MethodFlashback, Cause: former}}, false, false},
+		"another node":            {[]model.Record{{Node: "db2", Method: model.MethodFlashback, Outcome: model.Failed}, {Node: "db2", Outcome: model.Healed, Cause: former}}, false, false},
 		"healed of another fault": {[]model.Record{{Node: "db1", Outcome: model.Healed, Cause: InState(state.Purged).Cause()}}, false, false},
 	} {
-		if g := (model.LeaseState{History: c.history}).Group("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
+		if g := (model.LeaseState{History: c.history}).ClusterRecord("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
 			t.Errorf("%s: %+v", name, g)
 		}
 	}

@@ -36,7 +36,7 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := Broken()
-			in.Facts.Repair, in.Facts.RequiredBytes = None, in.Facts.FreeBytes+1
+			in.Facts.Repair, in.Facts.RequiredBytes = NoProblem, in.Facts.FreeBytes+1
 			in.Facts.Self.Sources[0].AutoPosition = true
 			in.Facts.Primary.Observation.LogFormat = "ROW"
 			in.Facts.Engines = policy.CheckResult{Checked: true, Problem: "s.memory"}

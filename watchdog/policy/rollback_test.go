@@ -17,7 +17,7 @@ import (
 func returning() policy.Input {
 	in := Broken()
 	in.Manual, in.Rollback = true, true
-	in.Facts.Quarantined = policy.QuarantinedDatadir{ID: "r1", Since: state.StampOf(Now), Usable: None, Purged: None, Behind: "uuid-db1:101"}
+	in.Facts.Quarantined = policy.QuarantinedDatadir{ID: "r1", Since: state.StampOf(Now), Usable: NoProblem, Purged: NoProblem, Behind: "uuid-db1:101"}
 	return in
 }
 
@@ -43,13 +43,13 @@ func TestRollbackGuards(t *testing.T) {
 		{"no report", func(in *policy.Input) { Change(in.View, "db1", func(n *state.NodeView) { n.Age = time.Hour }) }, "role-known not-primary"},
 		{"followed", func(in *policy.Input) { in.Facts.Self.Attached = []string{"uuid-db3"} }, "no-replicas-attached"},
 		{"too few serve", func(in *policy.Input) { in.Policy.KeepServing = 3 }, "keep-serving"},
-		{"down", func(in *policy.Input) { in.Facts.Down = &policy.DownServer{Dead: None} }, "server"},
+		{"down", func(in *policy.Input) { in.Facts.Down = &policy.DownServer{Dead: NoProblem} }, "server"},
 		{"two sources", func(in *policy.Input) { in.Facts.Self.Sources = append(in.Facts.Self.Sources, state.SourceStatus{}) }, "single-source"},
 		{"group", func(in *policy.Input) { in.Facts.Self.GroupMember = true }, "asynchronous"},
 		{"primary not asked", func(in *policy.Input) { in.Facts.Primary, in.Facts.PrimaryErr = nil, "no answer" }, "primary-alive semi-sync"},
 		{"errant", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"} }, "errant"},
 		{"errant, that could be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, NoProblem, policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
 		}, "errant"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "errant"},
 		{"objects", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table a.b"} }, "local-objects"},
@@ -71,14 +71,14 @@ func TestRollbackGuards(t *testing.T) {
 		in := returning()
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
-		got, want := strings.Fields(policy.IDsOf(model.Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
 			t.Errorf("%s: failing %v, want %v; would act %t", c.name, got, want, d.WouldAct)
 		}
 		for _, g := range d.Guards {
-			if !slices.Contains(policy.GuardIDs(), g.ID) || g.Overridable != slices.Contains(policy.Overridable(), g.ID) {
+			if !slices.Contains(policy.GuardIDs(), g.ID) || g.Overridable != slices.Contains(policy.OverridableGuardIDs(), g.ID) {
 				t.Errorf("%s: guard %+v is not as it is listed", c.name, g)
 			}
 		}
@@ -98,7 +98,7 @@ func TestRollbackIsTheOperatorsAlone(t *testing.T) {
 	in.Facts.Errant = policy.CheckResult{Checked: true, Problem: "uuid-db2:1"}
 	in.Facts.Quarantined.Purged = policy.CheckResult{Checked: true, Problem: "uuid-db1:5"}
 	in.Facts.LocalObjects.Objects = []string{"table a.b"}
-	if got := policy.IDsOf(model.Failing(policy.Decide(in, Now).Guards)); got != "errant retention " {
+	if got := policy.JoinGuardIDs(model.Failing(policy.Decide(in, Now).Guards)); got != "errant retention " {
 		t.Errorf("failing with every override: %s", got)
 	}
 }

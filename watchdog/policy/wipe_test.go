@@ -18,7 +18,7 @@ func wiping() policy.Input {
 	in := Broken()
 	in.Manual, in.WipeFirst = true, true
 	in.Facts.FreeBytes, in.Facts.RequiredBytes = 5, 10
-	in.Facts.Wipe = policy.WipeFacts{Bytes: 8, Layout: None, Login: None}
+	in.Facts.Wipe = policy.WipeFacts{Bytes: 8, Layout: NoProblem, Login: NoProblem}
 	for i := range in.Facts.Donors {
 		in.Facts.Donors[i].State.Diagnosis.Class = state.ClassHealthy
 	}
@@ -50,7 +50,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		{"errant", func(in *policy.Input) { in.Facts.Errant = text("uuid-db2:1") }, "wipe-first errant"},
 		{"errant unknown", func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, "wipe-first errant"},
 		{"errant, that could be archived", func(in *policy.Input) {
-			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, None, text("uuid-db2:1")
+			in.Policy.Errant, in.Facts.Archive, in.Facts.Errant = config.ErrantArchive, NoProblem, text("uuid-db2:1")
 		}, "wipe-first"},
 		{"objects", func(in *policy.Input) { in.Facts.LocalObjects.Objects = []string{"table a.b"} }, "wipe-first"},
 		{"objects unknown", func(in *policy.Input) { in.Facts.LocalObjects = policy.LocalObjects{Checked: true, Err: "no answer"} }, "wipe-first"},
@@ -74,7 +74,7 @@ func TestWipeFirstGuard(t *testing.T) {
 		c.spoil(&in)
 		in.Override = policy.GuardIDs()
 		d := policy.Decide(in, Now)
-		got, want := strings.Fields(policy.IDsOf(model.Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {
@@ -89,7 +89,7 @@ func TestWipeFirstGuard(t *testing.T) {
 	if policy.Decide(in, Now).WouldAct {
 		t.Error("it would act without facts")
 	}
-	if slices.Contains(policy.Overridable(), "wipe-first") {
+	if slices.Contains(policy.OverridableGuardIDs(), "wipe-first") {
 		t.Error("wipe-first is overridable")
 	}
 }
@@ -161,7 +161,7 @@ func TestWipedIsRebuilt(t *testing.T) {
 		in.Wiped = &model.Wiped{Rebuild: "r1", By: "ann"}
 		c.spoil(&in)
 		d := policy.Decide(in, Now)
-		got, want := strings.Fields(policy.IDsOf(model.Failing(d.Guards))), strings.Fields(c.want)
+		got, want := strings.Fields(policy.JoinGuardIDs(model.Failing(d.Guards))), strings.Fields(c.want)
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) || d.WouldAct != (len(want) == 0) {

@@ -94,7 +94,7 @@ func (a *app) act(c *cobra.Command, ask rebuildFunc, req admin.RebuildRequest, f
 	case answer.ID == "":
 		a.printf("this node now replicates from %s\n", answer.Donor)
 		return nil
-	case !a.json() && answer.Method == model.MethodRewind:
+	case !a.json() && answer.Method == model.MethodFlashback:
 		a.printf("%s %s started (lease token %d): archiving and rolling back errant transactions, then replicating from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)
 	case !a.json() && answer.UsesPendingCopy:
 		a.printf("%s %s resumed (lease token %d): swapping in the existing clone from %s\n", c.Name(), answer.ID, answer.Token, answer.Donor)

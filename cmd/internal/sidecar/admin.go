@@ -91,8 +91,8 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		if !slices.Contains(policy.GuardIDs(), id) {
 			return admin.RebuildResponse{}, admin.Usage("unknown safety check %q; `resilver plan` lists them", id)
 		}
-		if !slices.Contains(policy.Overridable(), id) {
-			return admin.RebuildResponse{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.Overridable(), ", "))
+		if !slices.Contains(policy.OverridableGuardIDs(), id) {
+			return admin.RebuildResponse{}, admin.Usage("safety check %s cannot be overridden; these can: %s", id, strings.Join(policy.OverridableGuardIDs(), ", "))
 		}
 	}
 	if wrong := policy.InvalidDonorReason(d.gossip.View(), r.From); wrong != "" {
@@ -127,7 +127,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	}
 	answer := admin.RebuildResponse{ID: rec.ID, Donor: rec.Donor, Method: rec.Method, Token: rec.Token, UsesPendingCopy: decision.PendingCopyID != ""}
 	if decision.Flashback {
-		answer.Donor, answer.Method = order.Primary, model.MethodRewind
+		answer.Donor, answer.Method = order.Primary, model.MethodFlashback
 	}
 	return answer, nil
 }

@@ -41,7 +41,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		}
 		out.Nodes = append(out.Nodes, node)
 	}
-	w := state.WritesOf(view, group.Group(view.Self), d.maxReportAge())
+	w := state.WritesOf(view, group.ClusterRecord(view.Self), d.maxReportAge())
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.WhyNotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint}
 	}

@@ -71,7 +71,7 @@ func (s *site) primariesDie(ctx context.Context) error {
 	}
 	if err := s.rounds(ctx, "rejoin of a former primary",
 		s.comesHome(homeClean.of(s.mb), string(state.RemedyRepoint), none, none),
-		s.comesHome(homeOwn.of(s.mb), model.MethodRewind, s.writesAlone, s.goesOn),
+		s.comesHome(homeOwn.of(s.mb), model.MethodFlashback, s.writesAlone, s.goesOn),
 	); err != nil {
 		return err
 	}

@@ -87,7 +87,7 @@ func withRowsOfItsOwn(t *testing.T, c *lab.Cluster, old, next, other *lab.Node) 
 		t.Errorf("%d rebuilds were begun before anybody has asked", now-ended)
 	}
 	cli(t, old, 0, "rejoin", "--follow")
-	r := by(t, old, 2, model.MethodRewind)
+	r := by(t, old, 2, model.MethodFlashback)
 	if r.Archive == nil || r.Archive.Transactions != transactions || r.Bytes != 0 {
 		t.Fatalf("%d bytes were copied, and of %d transactions archived: %+v", r.Bytes, transactions, r.Archive)
 	}

@@ -231,7 +231,7 @@ func (p *rpcClient) follows() bool {
 func (p *rpcClient) rejoin() error {
 	ctx := context.Background()
 	view, group := cluster{p}.View(), leases{rpcClient: p}.State()
-	looks := state.Inputs{Current: server{p}.Observe(ctx), View: view, Cluster: group.Group(view.Self), Limits: state.Limits{MaxReportAge: testPolicy.MaxReportAge, AutoRepoint: true}}
+	looks := state.Inputs{Current: server{p}.Observe(ctx), View: view, Cluster: group.ClusterRecord(view.Self), Limits: state.Limits{MaxReportAge: testPolicy.MaxReportAge, AutoRepoint: true}}
 	is, _ := state.Assess(state.Memory{}, looks, time.Now())
 	primary := is.Escalation.RepointTo
 	if primary == "" {

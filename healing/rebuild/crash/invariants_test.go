@@ -60,7 +60,7 @@ func (w *harness) judge(c crashCase) {
 		return
 	}
 	if len(w.history) > 0 { // without one its lease has expired
-		if r := w.history[0]; r.Method != "repair" && r.Method != model.MethodRewind && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.IsDrill() {
+		if r := w.history[0]; r.Method != "repair" && r.Method != model.MethodFlashback && (r.Outcome == success[r.Trigger]) != (data != w.began) && !r.IsDrill() {
 			w.wrong("the outcome is %s, and the %s data are live: %s", r.Outcome, data, r.Error)
 		}
 	}
@@ -69,7 +69,7 @@ func (w *harness) judge(c crashCase) {
 			w.wrong("a rebuild goes on that an operator was told is given up")
 		}
 	}
-	if r := w.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodRewind && (r[0].SchemaCheck == nil || r[0].SchemaCheck.Skipped == "") {
+	if r := w.history; len(r) > 0 && r[0].Outcome == model.Healed && r[0].Method != "repair" && r[0].Method != model.MethodFlashback && (r[0].SchemaCheck == nil || r[0].SchemaCheck.Skipped == "") {
 		w.wrong("history does not say that an older primary could not tell its tables")
 	}
 	if w.former && !w.rejoins() {

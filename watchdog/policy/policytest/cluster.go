@@ -8,8 +8,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Seen returns the observation of a healthy replica with the given changes applied.
-func Seen(changes ...func(*state.Observation)) state.Observation {
+// HealthyObservation returns the observation of a healthy replica with the given changes applied.
+func HealthyObservation(changes ...func(*state.Observation)) state.Observation {
 	o := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, SuperReadOnly: true, Executed: "u:1-10",
 		Sources: []state.SourceStatus{{Host: "db1", Port: 3306, AutoPosition: true, Lag: state.Lag{Known: true},
 			Receiver: state.ThreadStatus{Running: state.ThreadRunning, State: "Waiting for source to send event"},
@@ -20,26 +20,26 @@ func Seen(changes ...func(*state.Observation)) state.Observation {
 	return o
 }
 
-// OnApplier returns a change for [Seen] that stops the applier with an error.
-func OnApplier(errno int, message string) func(*state.Observation) {
+// WithApplierError returns a change for [HealthyObservation] that stops the applier with an error.
+func WithApplierError(errno int, message string) func(*state.Observation) {
 	return func(o *state.Observation) {
 		o.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: errno, Message: message, GTID: "u:11"}
 		o.Sources[0].Lag = state.Lag{}
 	}
 }
 
-// Down is a change for [Seen] that makes mysqld refuse connections.
+// Down is a change for [HealthyObservation] that makes mysqld refuse connections.
 func Down(o *state.Observation) {
 	*o = state.Observation{Failure: state.FailureDown, Err: "connection refused"}
 }
 
-// Worker formats text as MySQL reports an applier worker's error.
-func Worker(text string) string {
+// WorkerErrorText formats text as MySQL reports an applier worker's error.
+func WorkerErrorText(text string) string {
 	return "Worker 1 failed executing transaction 'u:11' at source log , end_log_pos 442; " + text
 }
 
-// Dump formats text as MySQL reports a fatal error of the source's binlog dump thread.
-func Dump(text string) string {
+// DumpThreadErrorText formats text as MySQL reports a fatal error of the source's binlog dump thread.
+func DumpThreadErrorText(text string) string {
 	return "Got fatal error 1236 from source when reading data from binary log: '" + text + "'"
 }
 
@@ -55,14 +55,14 @@ func assess(m state.Memory, in state.Inputs, at time.Time) (assessed, state.Memo
 	return assessed{state.Diagnose("db2", s, nil), s, s.Lag}, m
 }
 
-// Once assesses a server from a single observation, with no earlier ones.
-func Once(obs state.Observation, doubts ...state.Condition) assessed {
+// AssessOnce assesses a server from a single observation, with no earlier ones.
+func AssessOnce(obs state.Observation, doubts ...state.Condition) assessed {
 	d, _ := assess(state.Memory{}, state.Inputs{Current: obs, DataConditions: doubts}, Now)
 	return d
 }
 
-// Agreed returns [Cluster] with db1 recorded in Raft as the primary.
-func Agreed() state.View {
+// ClusterWithRecordedPrimary returns [Cluster] with db1 recorded in Raft as the primary.
+func ClusterWithRecordedPrimary() state.View {
 	v := Cluster()
 	v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1", Since: state.StampOf(Now)}
 	return v
@@ -83,9 +83,9 @@ func AttachTo(v state.View, name, source string) {
 	})
 }
 
-// Returned returns the cluster as seen by the former primary db1, which has restarted and is writable. Meanwhile
+// FormerPrimaryReturned returns the cluster as seen by the former primary db1, which has restarted and is writable. Meanwhile
 // db2 was promoted manually, and db3 replicates from it.
-func Returned() (state.View, model.LeaseState, state.Observation) {
+func FormerPrimaryReturned() (state.View, model.LeaseState, state.Observation) {
 	v := Cluster()
 	Change(v, "db2", func(n *state.NodeView) {
 		n.Channels, n.SourceUUID, n.SourceAddress, n.Writable, n.Promoted = 0, "", "", true, true

@@ -25,13 +25,13 @@ func InState(id state.ID) state.State {
 	return s
 }
 
-// Well returns the response of a healthy node with the given observation.
-func Well(obs state.Observation) *model.PeerState {
+// HealthyPeer returns the response of a healthy node with the given observation.
+func HealthyPeer(obs state.Observation) *model.PeerState {
 	return &model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Contents: model.Contents{Bytes: 1}}
 }
 
-// None is a check that ran and found no problem.
-var None = policy.CheckResult{Checked: true}
+// NoProblem is a check that ran and found no problem.
+var NoProblem = policy.CheckResult{Checked: true}
 
 // Broken returns an input for which every guard passes: db2 has been stopped on a missing row for long enough, and
 // all facts are gathered.
@@ -50,11 +50,11 @@ func Broken() policy.Input {
 		Lease:  model.LeaseState{Quorum: true, ClusterID: "c"},
 		Policy: DefaultPolicy(),
 		Facts: &policy.Facts{
-			Self: self, Primary: Well(primary), FreeBytes: 100, RequiredBytes: 10, Methods: []string{"clone", "xtrabackup"},
-			Errant: None, LocalObjects: policy.LocalObjects{Checked: true}, Staging: None, Memory: None, StartsReadOnly: None, NextServerID: policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, OfflineBlockers: policy.OfflineBlockers{CheckResult: None}, Account: None, Service: None, Encrypted: None, Engines: None,
+			Self: self, Primary: HealthyPeer(primary), FreeBytes: 100, RequiredBytes: 10, Methods: []string{"clone", "xtrabackup"},
+			Errant: NoProblem, LocalObjects: policy.LocalObjects{Checked: true}, Staging: NoProblem, Memory: NoProblem, StartsReadOnly: NoProblem, NextServerID: policy.NextServerID{ID: 2, Source: policy.ByOptionFiles}, OfflineBlockers: policy.OfflineBlockers{CheckResult: NoProblem}, Account: NoProblem, Service: NoProblem, Encrypted: NoProblem, Engines: NoProblem,
 			Donors: []policy.DonorFacts{
-				{Node: "db1", State: Well(primary), Missing: None, Errant: None, Purged: None},
-				{Node: "db3", State: Well(ReplicaObservation()), Missing: None, Errant: None, Purged: None},
+				{Node: "db1", State: HealthyPeer(primary), Missing: NoProblem, Errant: NoProblem, Purged: NoProblem},
+				{Node: "db3", State: HealthyPeer(ReplicaObservation()), Missing: NoProblem, Errant: NoProblem, Purged: NoProblem},
 			},
 		},
 	}
@@ -62,7 +62,7 @@ func Broken() policy.Input {
 
 // Dead changes the input from [Broken] so that db2's mysqld is confirmed dead.
 func Dead(in *policy.Input) {
-	in.Facts.Down = &policy.DownServer{Since: Now.Add(-time.Minute), Dead: None}
+	in.Facts.Down = &policy.DownServer{Since: Now.Add(-time.Minute), Dead: NoProblem}
 	in.Facts.Self.Reachable, in.Facts.Self.Err = false, "connection refused"
 	in.State = InState(state.ServerDown)
 	Change(in.View, "db2", func(n *state.NodeView) { n.Reachable = false })
