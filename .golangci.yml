@@ -19,103 +19,123 @@ linters:
     - unused
     - wastedassign
   settings:
-    # Imports run cmd -> {healing, gossip} -> watchdog -> config. Tests are exempt.
+    # Imports run cmd -> {healing, gossip} -> watchdog -> config, and inside healing
+    # accounts -> rebuild -> {clone, rows} -> node <- topology. Tests are exempt.
     # A name is a prefix unless it ends in $.
     depguard:
       rules:
         config:
           list-mode: lax
-          files:
-            - "${base-path}/config/**"
-            - "!$test"
+          files: ["${base-path}/config/**", "!$test"]
           allow:
             - resilver/config
           deny:
             - pkg: resilver/
               desc: config is the lowest layer
-        shared:
-          list-mode: lax
-          files:
-            - "${base-path}/watchdog/{state,series,admin/unixhttp}/*.go"
-            - "${base-path}/healing/{asuser,regular,retry,statedir}/*.go"
-            - "${base-path}/watchdog/sys/connlimit/*.go"
-            - "!$test"
-          allow:
-            - resilver/config/
-            - resilver/watchdog/state
-            - resilver/watchdog/series
-            - resilver/watchdog/sys/unixhttp
-            - resilver/watchdog/sys/asuser
-            - resilver/watchdog/sys/safefile
-            - resilver/watchdog/sys/retry
-            - resilver/watchdog/sys/statedir
-            - resilver/watchdog/sys/connlimit
-          deny:
-            - pkg: resilver/
-              desc: all layers import these packages, so they import only each other
         watchdog:
           list-mode: lax
-          files:
-            - "${base-path}/watchdog/**"
-            - "!$test"
+          files: ["${base-path}/watchdog/**", "!$test"]
           allow:
             - resilver/config
             - resilver/watchdog
-            - resilver/watchdog/sys/asuser
-            - resilver/watchdog/sys/safefile
-            - resilver/watchdog/sys/retry
-            - resilver/watchdog/sys/statedir
-            - resilver/watchdog/sys/connlimit
           deny:
             - pkg: resilver/
               desc: watchdog declares interfaces, which healing and gossip implement
+        sys:
+          list-mode: lax
+          files: ["${base-path}/watchdog/sys/**", "!$test"]
+          allow:
+            - resilver/config
+            - resilver/watchdog/sys
+          deny:
+            - pkg: resilver/
+              desc: operating system helpers know nothing about replication
+        state:
+          list-mode: lax
+          files: ["${base-path}/watchdog/{state,series,gtidset}/*.go", "!$test"]
+          allow:
+            - resilver/config/
+            - resilver/watchdog/gtidset
+          deny:
+            - pkg: resilver/
+              desc: every layer imports these packages
+        decisions:
+          list-mode: lax
+          files: ["${base-path}/watchdog/{model,policy}/*.go", "!$test"]
+          allow:
+            - resilver/config
+            - resilver/watchdog/gtidset
+            - resilver/watchdog/model
+            - resilver/watchdog/series
+            - resilver/watchdog/state
+          deny:
+            - pkg: resilver/
+              desc: shared types and decisions do no I/O
         gossip:
           list-mode: lax
-          files:
-            - "${base-path}/gossip/**"
-            - "!$test"
+          files: ["${base-path}/gossip/**", "!$test"]
           allow:
             - resilver/config
             - resilver/gossip
-            - resilver/watchdog$
-            - resilver/watchdog/sys/unixhttp
+            - resilver/watchdog/model
             - resilver/watchdog/state
-            - resilver/watchdog/sys/asuser
-            - resilver/watchdog/sys/safefile
-            - resilver/watchdog/sys/retry
-            - resilver/watchdog/sys/statedir
+            - resilver/watchdog/sys
           deny:
             - pkg: resilver/
               desc: gossip knows nothing of SQL or of healing
         healing:
           list-mode: lax
-          files:
-            - "${base-path}/healing/**"
-            - "!$test"
+          files: ["${base-path}/healing/**", "!$test"]
           allow:
             - resilver/config
             - resilver/healing
             - resilver/watchdog
-            - resilver/watchdog/sys/connlimit
           deny:
             - pkg: resilver/
-              desc: healing reaches other nodes through the interfaces of watchdog
+              desc: healing reaches other nodes through interfaces
+        rebuild:
+          list-mode: lax
+          files: ["${base-path}/healing/rebuild/**", "!$test"]
+          allow:
+            - resilver/healing/clone
+            - resilver/healing/node
+            - resilver/healing/rebuild
+            - resilver/healing/rows
+          deny:
+            - pkg: resilver/healing
+              desc: of healing, rebuild may import only clone, rows and node
+        clone:
+          list-mode: lax
+          files: ["${base-path}/healing/clone/**", "!$test"]
+          allow:
+            - resilver/healing/node
+            - resilver/healing/clone
+          deny:
+            - pkg: resilver/healing
+              desc: of healing, clone may import only node
+        rows:
+          list-mode: lax
+          files: ["${base-path}/healing/rows/**", "!$test"]
+          allow:
+            - resilver/healing/node
+            - resilver/healing/rows
+          deny:
+            - pkg: resilver/healing
+              desc: of healing, rows may import only node
+        topology:
+          list-mode: lax
+          files: ["${base-path}/healing/topology/**", "!$test"]
+          allow:
+            - resilver/healing/node
+            - resilver/healing/topology
+          deny:
+            - pkg: resilver/healing
+              desc: of healing, topology may import only node
         node:
           list-mode: lax
-          files:
-            - "${base-path}/healing/{datadir,layout,mysqld,place,private,service}/*.go"
-            - "!$test"
+          files: ["${base-path}/healing/node/**", "!$test"]
           allow:
-            - resilver/watchdog/sys/asuser
-            - resilver/watchdog/mysql/binlog
-            - resilver/healing/node/datadir
-            - resilver/watchdog/mysql/gtids
-            - resilver/healing/node/swap
-            - resilver/healing/node/sandbox
-            - resilver/watchdog/sys/safefile
-            - resilver/watchdog/sys/retry
-            - resilver/healing/node/service
-            - resilver/watchdog/sys/statedir
+            - resilver/healing/node
           deny:
             - pkg: resilver/healing
               desc: code for one server and its files does not depend on the procedures that use it
