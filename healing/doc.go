@@ -1,24 +1,16 @@
-// Package healing is the healer as the rest of resilver sees it: it begins,
-// cancels and resumes a rebuild, shows how far it is, and keeps the quarantine
-// within its bounds. There is never more than one rebuild of this node.
+// Package healing owns the [Healer], which starts, cancels and resumes this node's rebuild, reports its
+// progress, and prunes old datadirs. A node runs at most one rebuild at a time. Package policy decides
+// whether one is needed, and package consensus grants the lease for it. Start reading at Healer.Begin.
 //
-// Why a rebuild is due is watchdog's judgement, whether this node may is the
-// lease's, and what is done is package healing/rebuild.
+// The packages below this one contain everything that changes a server or its files:
 //
-// The way of one heal:
+//	rebuild   the steps of a rebuild, its journal, and recovery after a crash
+//	topology  switchover, failover, fencing and repointing
+//	rows      comparing, repairing and archiving rows
+//	clone     copying a donor's data
+//	node      the local mysqld and its files
+//	accounts  the database accounts of containers
 //
-//  1. The watchdog's loop has the facts for its guards gathered
-//     (healing/rebuild/preflight/checker.go), decides, and calls Healer.Begin in healer.go.
-//  2. Begin takes the lease (healing/rebuild/rebuild.go) and starts the run.
-//  3. healing/rebuild/jobs.go has a copy made and put in place; that package's
-//     comment names the file of each step. A copy that cannot be placed now stays on
-//     disk, and the loop comes back to it through pendingcopy.go.
-//  4. healing/rebuild/finalize.go releases the lease with the record. That completes the
-//     entry in the cluster's history, which the grant has begun (gossip/consensus/grant.go).
-//  5. The old datadir stays in quarantine until housekeep.go removes it, or, where
-//     it is the newest, prunenewest.go.
-//
-// After a crash Healer.Resume goes on by package healing/rebuild/journal. The other
-// packages below this one are what the steps work with; docs/architecture.md has a
-// line for each.
+// Imports run accounts → rebuild → {clone, rows} → node ← topology. All may import watchdog and config.
+// None imports gossip: they reach other nodes through interfaces.
 package healing

@@ -1,0 +1,10 @@
+// Package clone groups the packages that copy a donor's data into a staging directory on another node.
+// It has no code of its own.
+//
+//	method    the receiving side: CLONE, mariabackup or xtrabackup
+//	donor     the sending side
+//	tool      runs the backup tools
+//	transfer  carries the stream and detects truncation
+//
+// They may import each other, healing/node, watchdog and config.
+package clone
