@@ -116,6 +116,9 @@ func (p *failoverPlan) semiSyncPreventsLoss() bool {
 
 	// Semi-sync must not have timed out, and fallen back to asynchronous commits, before the primary was fenced.
 	last := p.lastSeen()
+	if last == nil {
+		return false
+	}
 	return p.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-p.unresponsiveFor()))
 }
 
