@@ -17,22 +17,22 @@ import (
 
 // Healer carries out one rebuild at a time.
 type Healer struct {
-	o      rebuild.Options
-	survey *preflight.Checker
+	opts    rebuild.Options
+	checker *preflight.Checker
 
-	// tending is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
-	tending sync.Mutex
+	// pendingMu is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
+	pendingMu sync.Mutex
 
-	mu      sync.Mutex
-	running *rebuild.Rebuild
-	last    model.Record
-	waits   string        // the id of the rebuild whose copy does, by its label
-	well    time.Time     // since when replication runs beside that copy; zero: it does not
-	calm    healthyPeriod // for PruneNewest
-	ended   chan struct{} // a rebuild has ended: Housekeep may look
-	wait    sync.WaitGroup
-	life    context.Context // ends with the process's will to go on
-	stop    context.CancelCauseFunc
+	mu               sync.Mutex
+	running          *rebuild.Rebuild
+	last             model.Record
+	pendingID        string        // the id of the rebuild whose copy does, by its label
+	replicatingSince time.Time     // since when replication runs beside that copy; zero: it does not
+	healthy          healthyPeriod // for PruneNewest
+	jobEnded         chan struct{} // a rebuild has ended: Housekeep may look
+	jobs             sync.WaitGroup
+	lifetime         context.Context // ends with the process's will to go on
+	stop             context.CancelCauseFunc
 }
 
 // New checks the options.
@@ -61,14 +61,14 @@ func New(o rebuild.Options) (*Healer, error) {
 	if o.OnFinished == nil {
 		o.OnFinished = func(model.Record) {}
 	}
-	h := &Healer{o: o, survey: &preflight.Checker{Options: o.Options}, ended: make(chan struct{}, 1)}
-	h.life, h.stop = context.WithCancelCause(context.Background())
+	h := &Healer{opts: o, checker: &preflight.Checker{Options: o.Options}, jobEnded: make(chan struct{}, 1)}
+	h.lifetime, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }
 
-// options are those of a rebuild that begins now.
-func (h *Healer) options() *rebuild.Options {
-	o := h.o
+// currentOptions are those of a rebuild that begins now.
+func (h *Healer) currentOptions() *rebuild.Options {
+	o := h.opts
 	if o.Refresh != nil {
 		o.Refresh(&o)
 	}
@@ -79,9 +79,9 @@ func (h *Healer) options() *rebuild.Options {
 // it returns once the lease is granted.
 func (h *Healer) Begin(ctx context.Context, order watchdog.RebuildPlan) (model.Record, error) {
 	if order.Decision.PendingCopyID != "" {
-		return h.takeUp(order.Decision.PendingCopyID, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, order.RebuildRequest) })
+		return h.startPending(order.Decision.PendingCopyID, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, order.RebuildRequest) })
 	}
-	r, err := rebuild.New(h.options(), h.survey, order)
+	r, err := rebuild.New(h.currentOptions(), h.checker, order)
 	if err != nil {
 		return model.Record{}, err
 	}
@@ -99,14 +99,14 @@ func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (
 		return model.Record{}, err
 	}
 	rec := r.CurrentRecord()
-	h.begin(r)
+	h.runInBackground(r)
 	return rec, nil
 }
 
 // Resume takes up what an earlier process of this sidecar left. Nothing under
 // way is no error. It returns at once; the work goes on beside.
 func (h *Healer) Resume() error {
-	r, err := rebuild.LoadInterrupted(h.options(), h.survey)
+	r, err := rebuild.LoadInterrupted(h.currentOptions(), h.checker)
 	if err != nil {
 		return err
 	}
@@ -114,12 +114,12 @@ func (h *Healer) Resume() error {
 		_, err = h.start(r, func(*rebuild.Rebuild) error { return nil })
 		return err
 	}
-	if r, err = rebuild.LoadPending(h.options(), h.survey); err != nil { // the live data are what they were without it
-		h.o.Logger.Warn("cannot use the pending clone; the next rebuild will move it aside", "error", err)
+	if r, err = rebuild.LoadPending(h.currentOptions(), h.checker); err != nil { // the live data are what they were without it
+		h.opts.Logger.Warn("cannot use the pending clone; the next rebuild will move it aside", "error", err)
 	} else if r != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.waits = r.ID()
+		h.pendingID = r.ID()
 	}
 	return nil
 }
@@ -128,34 +128,34 @@ func (h *Healer) Resume() error {
 func (h *Healer) claim(r *rebuild.Rebuild) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.life.Err() != nil {
+	if h.lifetime.Err() != nil {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.o.Node)}
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.opts.Node)}
 	}
-	if h.waits != "" && h.waits != r.ID() {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.waits, h.o.Node, policy.PendingCopyHint)}
+	if h.pendingID != "" && h.pendingID != r.ID() {
+		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.pendingID, h.opts.Node, policy.PendingCopyHint)}
 	}
-	r.BindContext(h.life)
+	r.BindContext(h.lifetime)
 	h.running = r
 	return nil
 }
 
-func (h *Healer) begin(r *rebuild.Rebuild) {
-	h.wait.Go(func() {
+func (h *Healer) runInBackground(r *rebuild.Rebuild) {
+	h.jobs.Go(func() {
 		defer h.unclaim(r)
 		if !r.Run() {
 			return // its journal leads the next process on
 		}
 		rec := r.Record()
 		h.mu.Lock()
-		if h.last, h.waits, h.well = rec, "", (time.Time{}); rec.CopyPending {
-			h.waits = rec.ID
+		if h.last, h.pendingID, h.replicatingSince = rec, "", (time.Time{}); rec.CopyPending {
+			h.pendingID = rec.ID
 		}
 		h.mu.Unlock()
 		if !rec.CopyPending {
-			h.o.OnFinished(rec)
+			h.opts.OnFinished(rec)
 		}
 	})
 }
@@ -167,36 +167,36 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 		h.running = nil
 	}
 	if !state.IsDrill(r.CurrentRecord().Trigger) {
-		h.calm = healthyPeriod{} // the day begins anew
+		h.healthy = healthyPeriod{} // the day begins anew
 	}
 	select {
-	case h.ended <- struct{}{}:
+	case h.jobEnded <- struct{}{}:
 	default:
 	}
 }
 
 // GatherFacts asks what the guards of a rebuild must know.
 func (h *Healer) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
-	return h.survey.GatherFacts(ctx, v, w)
+	return h.checker.GatherFacts(ctx, v, w)
 }
 
 // FindErrant finds what this replica has and its primary lacks; see survey.Survey.
 func (h *Healer) FindErrant(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
-	return h.survey.FindErrant(ctx, v, known)
+	return h.checker.FindErrant(ctx, v, known)
 }
 
 // Wiped is who removed this node's data, nil where there are data.
-func (h *Healer) Wiped() *model.Wiped { return h.o.Wiped() }
+func (h *Healer) Wiped() *model.Wiped { return h.opts.Wiped() }
 
 // LeftOfflineBy is the id of the rebuild that failed and left the server on this
 // datadir closed to clients; empty for none.
-func (h *Healer) LeftOfflineBy(dir string) string { return h.o.LeftOfflineBy(dir) }
+func (h *Healer) LeftOfflineBy(dir string) string { return h.opts.LeftOfflineBy(dir) }
 
 // Cancel ends the rebuild under way at an operator's word, where it has not come to stop yet, or gives
 // up the copy that waits. It returns the rebuild's id; none is no error.
 func (h *Healer) Cancel(by string) (string, error) {
 	h.mu.Lock()
-	r, waits := h.running, h.waits
+	r, waits := h.running, h.pendingID
 	h.mu.Unlock()
 	if r != nil {
 		return r.CurrentRecord().ID, r.Cancel(by)
@@ -204,7 +204,7 @@ func (h *Healer) Cancel(by string) (string, error) {
 	if waits == "" {
 		return "", nil
 	}
-	_, err := h.takeUp(waits, func(r *rebuild.Rebuild) error { return r.Abandon(nil, by) })
+	_, err := h.startPending(waits, func(r *rebuild.Rebuild) error { return r.Abandon(nil, by) })
 	return waits, err
 }
 
@@ -259,5 +259,5 @@ func (h *Healer) Close(told bool) {
 		why = rebuild.ErrShutdownRequested
 	}
 	h.stop(why)
-	h.wait.Wait()
+	h.jobs.Wait()
 }

@@ -21,9 +21,9 @@ import (
 // that an earlier process left is to be looked for in its journal, and refusing
 // it claims nothing.
 func TestBeginBesideAnother(t *testing.T) {
-	h := &Healer{o: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, life: context.Background()}
+	h := &Healer{opts: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, lifetime: context.Background()}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Node: "db2"}}}
-	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
+	if err := j.Save(h.opts.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	refused := func(want string) {
@@ -39,7 +39,7 @@ func TestBeginBesideAnother(t *testing.T) {
 		t.Error("a refused rebuild is under way")
 	}
 	var err error
-	if h.running, err = rebuild.LoadInterrupted(&h.o, nil); err != nil {
+	if h.running, err = rebuild.LoadInterrupted(&h.opts, nil); err != nil {
 		t.Fatal(err)
 	}
 	refused("rebuild r1 of db2 is in progress")
@@ -50,8 +50,8 @@ func TestBeginBesideAnother(t *testing.T) {
 func TestRetireOrBegin(t *testing.T) {
 	o := rebuild.Options{Options: preflight.Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}}}
 	for range 1000 {
-		h := &Healer{ended: make(chan struct{}, 1)}
-		h.life, h.stop = context.WithCancelCause(t.Context())
+		h := &Healer{jobEnded: make(chan struct{}, 1)}
+		h.lifetime, h.stop = context.WithCancelCause(t.Context())
 		r, err := rebuild.New(&o, nil, watchdog.RebuildPlan{})
 		if err != nil {
 			t.Fatal(err)
@@ -60,7 +60,7 @@ func TestRetireOrBegin(t *testing.T) {
 		go func() { began <- h.claim(r) }()
 		retired := h.StopIfIdle()
 		switch err := <-began; {
-		case retired && !errors.Is(err, rebuild.ErrStopping), !retired && (err != nil || h.life.Err() != nil):
+		case retired && !errors.Is(err, rebuild.ErrStopping), !retired && (err != nil || h.lifetime.Err() != nil):
 			t.Fatalf("retired %v, and the rebuild: %v", retired, err)
 		}
 		h.unclaim(r)
@@ -79,22 +79,22 @@ func (lost) ReleaseByToken(context.Context, uint64, model.Record) error { return
 // any more.
 func TestEndedRebuildIsOver(t *testing.T) {
 	var told model.Record
-	h := &Healer{ended: make(chan struct{}, 1), life: t.Context(), o: rebuild.Options{
+	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), opts: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
 		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { told = rec },
 	}}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}
-	if err := j.Save(h.o.StateDir, time.Now()); err != nil {
+	if err := j.Save(h.opts.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if err := h.Resume(); err != nil {
 		t.Fatal(err)
 	}
-	h.wait.Wait()
+	h.jobs.Wait()
 	if told.Outcome != model.Failed || h.Last().ID != "r1" || h.Progress() != nil {
 		t.Errorf("told %+v, last %+v, under way %+v", told, h.Last(), h.Progress())
 	}
-	if left, err := journal.Load(h.o.StateDir); left != nil || err != nil {
+	if left, err := journal.Load(h.opts.StateDir); left != nil || err != nil {
 		t.Errorf("the journal is left: %+v, %v", left, err)
 	}
 }

@@ -18,22 +18,22 @@ func prune(place datadir.StagingArea, o *rebuild.Options) error {
 	return err
 }
 
-// housekeepEvery is how often the quarantine is held to its bounds.
-const housekeepEvery = time.Hour
+// pruneInterval is how often the quarantine is held to its bounds.
+const pruneInterval = time.Hour
 
-// openedEvery is how often a server that a failed rebuild has left to start closed is looked at.
-const openedEvery = 2 * time.Second
+// writableCheckInterval is how often a server that a failed rebuild has left to start closed is looked at.
+const writableCheckInterval = 2 * time.Second
 
-// leaveOpened ends that once somebody has opened it: it may be the primary by its next start.
-func (h *Healer) leaveOpened(ctx context.Context) {
-	if r := h.o.Leases.State().Primary; r.ChangeInProgress() || r.CurrentLease() != nil { // these want it so
+// clearReadOnlyStartIfWritable ends that once somebody has opened it: it may be the primary by its next start.
+func (h *Healer) clearReadOnlyStartIfWritable(ctx context.Context) {
+	if r := h.opts.Leases.State().Primary; r.ChangeInProgress() || r.CurrentLease() != nil { // these want it so
 		return
 	}
-	if obs := h.o.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
+	if obs := h.opts.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
 		return
 	}
-	if err := h.o.DisableReadOnlyStart(); err != nil {
-		h.o.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
+	if err := h.opts.DisableReadOnlyStart(); err != nil {
+		h.opts.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
 	}
 }
 
@@ -41,32 +41,32 @@ func (h *Healer) leaveOpened(ctx context.Context) {
 // no part of a rebuild: an old datadir that cannot be removed, or not soon,
 // must not keep the lease.
 func (h *Healer) Housekeep(ctx context.Context) error {
-	hourly := time.NewTicker(housekeepEvery)
+	hourly := time.NewTicker(pruneInterval)
 	defer hourly.Stop()
 	for {
 		var closed <-chan time.Time
-		if h.o.ReadOnlyStartEnabled() {
-			closed = time.After(openedEvery)
+		if h.opts.ReadOnlyStartEnabled() {
+			closed = time.After(writableCheckInterval)
 		}
 		select {
 		case <-closed:
-			h.leaveOpened(ctx)
+			h.clearReadOnlyStartIfWritable(ctx)
 			continue
 		case <-ctx.Done():
 			return nil
-		case <-h.ended:
+		case <-h.jobEnded:
 		case <-hourly.C:
 		}
-		obs := h.o.Server.Observe(ctx)
+		obs := h.opts.Server.Observe(ctx)
 		if !obs.Reachable || h.Progress() != nil {
 			continue
 		}
-		place, err := datadir.StagingAreaFor(obs.Datadir, h.o.StagingDir)
+		place, err := datadir.StagingAreaFor(obs.Datadir, h.opts.StagingDir)
 		if err == nil {
-			err = errors.Join(prune(place, &h.o), place.PruneReplacedRows(time.Now().Add(-h.o.Retention)))
+			err = errors.Join(prune(place, &h.opts), place.PruneReplacedRows(time.Now().Add(-h.opts.Retention)))
 		}
 		if err != nil {
-			h.o.Logger.Warn("cannot prune old datadirs", "error", err)
+			h.opts.Logger.Warn("cannot prune old datadirs", "error", err)
 		}
 	}
 }

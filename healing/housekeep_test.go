@@ -46,10 +46,10 @@ func (r *recording) State() model.LeaseState {
 // until somebody opens it, who may have made it the primary.
 func TestOpenedServerStartsAsConfigured(t *testing.T) {
 	h := &Healer{}
-	h.o.StateDir = t.TempDir()
+	h.opts.StateDir = t.TempDir()
 	group := &recording{}
-	h.o.Leases = group
-	if err := h.o.EnableReadOnlyStart(); err != nil {
+	h.opts.Leases = group
+	if err := h.opts.EnableReadOnlyStart(); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
@@ -60,8 +60,8 @@ func TestOpenedServerStartsAsConfigured(t *testing.T) {
 		{state.Observation{}, "", true}, {state.Observation{Reachable: true, ReadOnly: true}, "", true},
 		{state.Observation{Reachable: true}, state.StageDemoting, true}, {state.Observation{Reachable: true}, state.StageDone, false},
 	} {
-		h.o.Server, group.stage = observed{obs: c.obs}, c.stage
-		if h.leaveOpened(t.Context()); h.o.ReadOnlyStartEnabled() != c.closed {
+		h.opts.Server, group.stage = observed{obs: c.obs}, c.stage
+		if h.clearReadOnlyStartIfWritable(t.Context()); h.opts.ReadOnlyStartEnabled() != c.closed {
 			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)
 		}
 	}

@@ -20,16 +20,16 @@ func (h *Healer) PendingCopyID() string {
 	if h.running != nil {
 		return ""
 	}
-	return h.waits
+	return h.pendingID
 }
 
-// waiting reads the label of that copy. One that somebody has removed is forgotten.
-func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
+// loadPending reads the label of that copy. One that somebody has removed is forgotten.
+func (h *Healer) loadPending(id string) (*rebuild.Rebuild, error) {
 	h.mu.Lock() // so that no job has it meanwhile
 	defer h.mu.Unlock()
-	r, err := rebuild.LoadPending(h.options(), h.survey)
+	r, err := rebuild.LoadPending(h.currentOptions(), h.checker)
 	if err == nil && r == nil && h.running == nil {
-		h.waits = ""
+		h.pendingID = ""
 	}
 	if r == nil || r.ID() != id {
 		return nil, cmp.Or(err, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id))
@@ -37,11 +37,11 @@ func (h *Healer) waiting(id string) (*rebuild.Rebuild, error) {
 	return r, nil
 }
 
-// takeUp starts a job with the copy that waits.
-func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (model.Record, error) {
-	h.tending.Lock()
-	defer h.tending.Unlock()
-	r, err := h.waiting(id)
+// startPending starts a job with the copy that waits.
+func (h *Healer) startPending(id string, ready func(*rebuild.Rebuild) error) (model.Record, error) {
+	h.pendingMu.Lock()
+	defer h.pendingMu.Unlock()
+	r, err := h.loadPending(id)
 	if err != nil {
 		return model.Record{}, err
 	}
@@ -50,7 +50,7 @@ func (h *Healer) takeUp(id string, ready func(*rebuild.Rebuild) error) (model.Re
 
 // EvaluatePendingCopy decides on the copy that waits, and changes nothing.
 func (h *Healer) EvaluatePendingCopy(ctx context.Context, id string, w policy.RebuildRequest, is state.State) model.Decision {
-	r, err := h.waiting(id)
+	r, err := h.loadPending(id)
 	if err != nil {
 		unknown := model.Guard{ID: "copy", Verdict: model.Unknown, Value: "unknown", Reason: err.Error()}
 		return model.Decision{Remedy: state.RemedyRebuild, FullyEvaluated: true, PendingCopyID: id, Guards: []model.Guard{unknown}}
@@ -58,9 +58,9 @@ func (h *Healer) EvaluatePendingCopy(ctx context.Context, id string, w policy.Re
 	return r.EvaluatePending(ctx, w, is)
 }
 
-// wellFor is how long replication runs again before a copy is given up for that: after a restart it
+// replicationStableAfter is how long replication runs again before a copy is given up for that: after a restart it
 // does for a while, however broken it is.
-const wellFor = time.Minute
+const replicationStableAfter = time.Minute
 
 // MaintainPendingCopy looks after a copy that a decision does not let be placed: it goes where it is of no use any
 // more, and else the group is told that it waits.
@@ -69,16 +69,16 @@ func (h *Healer) MaintainPendingCopy(ctx context.Context, d model.Decision) erro
 	h.mu.Lock()
 	switch {
 	case runs < 0:
-		h.well = time.Time{}
-	case h.well.IsZero():
-		h.well = time.Now()
-	case time.Since(h.well) >= wellFor:
+		h.replicatingSince = time.Time{}
+	case h.replicatingSince.IsZero():
+		h.replicatingSince = time.Now()
+	case time.Since(h.replicatingSince) >= replicationStableAfter:
 		d.CopyInvalidatedBy = cmp.Or(d.CopyInvalidatedBy, &d.Guards[runs])
 	}
 	h.mu.Unlock()
-	h.tending.Lock()
-	defer h.tending.Unlock()
-	r, err := h.waiting(d.PendingCopyID)
+	h.pendingMu.Lock()
+	defer h.pendingMu.Unlock()
+	r, err := h.loadPending(d.PendingCopyID)
 	if err != nil {
 		return err
 	}

@@ -71,7 +71,7 @@ func (a *aftermath) start(state string) {
 	if a.stop != nil {
 		a.stop()
 	}
-	a.h = &Healer{ended: make(chan struct{}, 1), o: rebuild.Options{
+	a.h = &Healer{jobEnded: make(chan struct{}, 1), opts: rebuild.Options{
 		Options:   preflight.Options{Instance: mysqld.Instance{StateDir: state, Server: a.server, Logger: slog.New(slog.DiscardHandler)}},
 		Retention: time.Hour, KeepFree: func(int64) int64 { return 1 << 62 }, Healthy: func() bool { return a.well.Load() },
 	}}
@@ -94,7 +94,7 @@ func (a *aftermath) after(d time.Duration, there bool) {
 func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 	const hour = time.Hour
 	ended := func(a *aftermath, trigger string) {
-		r, err := rebuild.New(&a.h.o, nil, watchdog.RebuildPlan{Trigger: trigger})
+		r, err := rebuild.New(&a.h.opts, nil, watchdog.RebuildPlan{Trigger: trigger})
 		if err != nil {
 			a.t.Fatal(err)
 		}
@@ -115,7 +115,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		}},
 		"sidecar restarted": {"", func(a *aftermath) {
 			a.after(23*hour, true)
-			a.start(a.h.o.StateDir)
+			a.start(a.h.opts.StateDir)
 			a.after(23*hour, true)
 		}},
 		"clock put forward": {"", func(a *aftermath) { // the label seems to be old
@@ -156,7 +156,7 @@ func TestLastOldDatadirGoesAfterAHealthyDay(t *testing.T) {
 		"drill ended": {"", func(a *aftermath) { a.after(23*hour, true); ended(a, state.TriggerDrill); a.after(2*hour, false) }},
 		"rebuild left to be finished": {"", func(a *aftermath) {
 			j := journal.Journal{Step: state.StepSwap, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r2"}}}
-			if err := j.Save(a.h.o.StateDir, time.Now()); err != nil {
+			if err := j.Save(a.h.opts.StateDir, time.Now()); err != nil {
 				a.t.Fatal(err)
 			}
 			a.after(100*hour, true)
@@ -187,11 +187,11 @@ func TestLastOldDatadirStaysByDefault(t *testing.T) {
 func TestBlindTimeDoesNotCount(t *testing.T) {
 	var c healthyPeriod
 	now := time.Now()
-	c.look(now, true)
-	if d := c.look(now.Add(20*time.Hour), true); d != 0 {
+	c.observe(now, true)
+	if d := c.observe(now.Add(20*time.Hour), true); d != 0 {
 		t.Errorf("healthy for %s", d)
 	}
-	if d := c.look(now.Add(20*time.Hour+lookPause), true); d != lookPause {
+	if d := c.observe(now.Add(20*time.Hour+healthCheckInterval), true); d != healthCheckInterval {
 		t.Errorf("healthy for %s", d)
 	}
 }

@@ -27,7 +27,7 @@ func Finish(stateDir string, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if left, err := unfinished(j); err != nil || !left {
+	if left, err := needsRecovery(j); err != nil || !left {
 		return err
 	}
 	unlock, err := statedir.Lock(stateDir, 0)
@@ -39,19 +39,19 @@ func Finish(stateDir string, log *slog.Logger) error {
 	if j, err = journal.Load(stateDir); err != nil {
 		return err
 	}
-	if left, err := unfinished(j); err != nil || !left {
+	if left, err := needsRecovery(j); err != nil || !left {
 		return err
 	}
-	b := finisher{stateDir: stateDir, j: j, log: log.With("rebuild", j.Record.ID)}
+	b := finisher{stateDir: stateDir, journal: j, log: log.With("rebuild", j.Record.ID)}
 	if err := b.finish(); err != nil {
 		return fmt.Errorf("finish rebuild %s, interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
 	return nil
 }
 
-// unfinished says that something of this journal can be done now, and must be before mysqld
+// needsRecovery says that something of this journal can be done now, and must be before mysqld
 // starts. Whether it may start is journal.MayStart.
-func unfinished(j *journal.Journal) (bool, error) {
+func needsRecovery(j *journal.Journal) (bool, error) {
 	if j == nil || j.Live.Path == "" {
 		return false, nil
 	}
@@ -74,79 +74,79 @@ func unfinished(j *journal.Journal) (bool, error) {
 // finisher is one run of Finish.
 type finisher struct {
 	stateDir string
-	j        *journal.Journal
+	journal  *journal.Journal
 	log      *slog.Logger
 }
 
-func (b *finisher) note(change func(*journal.Journal)) error {
-	change(b.j)
-	return b.j.Save(b.stateDir, time.Now())
+func (b *finisher) update(change func(*journal.Journal)) error {
+	change(b.journal)
+	return b.journal.Save(b.stateDir, time.Now())
 }
 
 func (b *finisher) finish() error {
-	was := b.j.Step
-	if b.j.RefreshDeviceNumbers() {
-		b.log.Info("the datadir's device number changed", "device", b.j.Live.Dev)
-		if err := b.note(func(*journal.Journal) {}); err != nil {
+	was := b.journal.Step
+	if b.journal.RefreshDeviceNumbers() {
+		b.log.Info("the datadir's device number changed", "device", b.journal.Live.Dev)
+		if err := b.update(func(*journal.Journal) {}); err != nil {
 			return err
 		}
 	}
 	var err error
-	switch next := b.j.RecoveryAction(); {
+	switch next := b.journal.RecoveryAction(); {
 	case next == journal.FinishSwap:
-		err = b.swap()
+		err = b.finishSwap()
 	case next == journal.Revert:
-		err = b.note(func(j *journal.Journal) { j.Reverting = true })
-	case next != journal.RollForward || !b.j.At(state.StepStart):
+		err = b.update(func(j *journal.Journal) { j.Reverting = true })
+	case next != journal.RollForward || !b.journal.At(state.StepStart):
 		return nil
 	}
-	if err != nil || b.j.Reverting && b.j.Wiped { // the way back leads to no data
+	if err != nil || b.journal.Reverting && b.journal.Wiped { // the way back leads to no data
 		return err
 	}
-	marked, _, err := datadir.MarkedNoStart(b.j.Live.Path)
-	if err == nil && b.j.Reverting && (marked || !b.j.Renames.Completed) {
-		err = b.back()
+	marked, _, err := datadir.MarkedNoStart(b.journal.Live.Path)
+	if err == nil && b.journal.Reverting && (marked || !b.journal.Renames.Completed) {
+		err = b.revertSwap()
 	}
 	if err == nil {
-		err = datadir.UnmarkNoStart(b.j.Live.Path)
+		err = datadir.UnmarkNoStart(b.journal.Live.Path)
 	}
 	if err != nil {
 		return err
 	}
-	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.j.Step, "back", b.j.Reverting)
+	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.journal.Step, "back", b.journal.Reverting)
 	return service.AllowStart(service.HoldPath(b.stateDir))
 }
 
-// swap does the rest of the step of that name, under the same locks, and
+// finishSwap does the rest of the step of that name, under the same locks, and
 // writes the same journal.
-func (b *finisher) swap() error {
+func (b *finisher) finishSwap() error {
 	began := time.Now()
-	locks, err := b.j.Swap().Lock()
+	locks, err := b.journal.Swap().Lock()
 	if err != nil {
 		return err
 	}
 	defer locks.Release() //nolint:errcheck // they end with the process
-	if !b.j.At(state.StepSwap) {
-		if err := b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepSwap, false }); err != nil {
+	if !b.journal.At(state.StepSwap) {
+		if err := b.update(func(j *journal.Journal) { j.Step, j.Done = state.StepSwap, false }); err != nil {
 			return err
 		}
 	}
-	if err := b.j.JournaledSwap(b.note, func(string) {}).Apply(); err != nil {
+	if err := b.journal.JournaledSwap(b.update, func(string) {}).Apply(); err != nil {
 		return err
 	}
-	if !b.j.Done {
+	if !b.journal.Done {
 		took := model.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
-		if err := b.note(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
+		if err := b.update(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
 			return err
 		}
 	}
-	return b.note(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
+	return b.update(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
 }
 
-// back puts the old data into their place again. No server was started on the new ones, or
+// revertSwap puts the old data into their place again. No server was started on the new ones, or
 // the sidecar has ended it.
-func (b *finisher) back() error {
-	exchange := b.j.JournaledSwap(b.note, func(string) {})
+func (b *finisher) revertSwap() error {
+	exchange := b.journal.JournaledSwap(b.update, func(string) {})
 	var locks swap.Locks
 	begun, err := exchange.Begun()
 	if begun {

@@ -47,7 +47,7 @@ func StartGuard(stateDir, given string) error {
 	if dir == "" {
 		return nil
 	}
-	return unmarked(dir)
+	return checkNoMarker(dir)
 }
 
 // StartGuardWithoutConfig is StartGuard for a configuration that cannot be read:
@@ -66,14 +66,14 @@ func StartGuardWithoutConfig(stateDirs []string, given string) error {
 	if given == "" {
 		return nil
 	}
-	err := unmarked(given)
+	err := checkNoMarker(given)
 	if len(stateDirs) > 0 && errors.Is(err, fs.ErrNotExist) {
 		return nil // the drop-in names a datadir that this server does not use
 	}
 	return err
 }
 
-func unmarked(dir string) error {
+func checkNoMarker(dir string) error {
 	marked, reason, err := datadir.MarkedNoStart(dir)
 	if err != nil {
 		return fmt.Errorf("check for the start guard's marker file: %w", err)

@@ -48,7 +48,7 @@ func load(path string) (*Journal, error) {
 	}
 	j := new(Journal)
 	if err = json.Unmarshal(b, j); err == nil && j.Version < version {
-		err = j.translate(b)
+		err = j.upgradeLegacy(b)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the journal %s is damaged (%w): resilver takes no action while it exists; check the datadirs, then remove it", path, err)

@@ -102,7 +102,7 @@ func TestJournalOnAFullDisk(t *testing.T) {
 		j := Journal{Token: token, Version: version, CopyInfo: CopyInfo{Executed: strings.Repeat("x", int(token)*700)}}
 		b, err := json.Marshal(&j)
 		must(err)
-		must(saveInReserve(dir, padded(b, journalRoom)))
+		must(saveInReserve(dir, padded(b, paddingUnit)))
 		got, err := Load(dir)
 		must(err)
 		if got.Token != token || got.Executed != j.Executed {
@@ -128,7 +128,7 @@ func TestJournalOnAFullDiskWithoutReserve(t *testing.T) {
 	if err := os.WriteFile(reservePath(dir), []byte("small"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := overwrite(reservePath(dir), padded([]byte("{}"), journalRoom)); err == nil {
+	if err := overwrite(reservePath(dir), padded([]byte("{}"), paddingUnit)); err == nil {
 		t.Error("the reserve has grown")
 	}
 	if got, err := Load(dir); err != nil || got.Token != 1 {

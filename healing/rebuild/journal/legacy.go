@@ -24,9 +24,9 @@ type legacyJournal struct {
 	Deleting    datadir.Ref `json:"Going"` // the data that it has displaced, while they are removed
 }
 
-// translate gives such a journal its list. It changes nothing on disk: the sidecar that wrote
+// upgradeLegacy gives such a journal its list. It changes nothing on disk: the sidecar that wrote
 // it may still run.
-func (j *Journal) translate(text []byte) error {
+func (j *Journal) upgradeLegacy(text []byte) error {
 	var was legacyJournal
 	if err := json.Unmarshal(text, &was); err != nil {
 		return err
@@ -39,13 +39,13 @@ func (j *Journal) translate(text []byte) error {
 	switch {
 	case was.Deleting.Ino != 0:
 		j.Live, j.Staged, j.Wiped = was.Deleting.At(j.Live.Path), j.Live.At(was.Deleting.Path), false
-		j.Renames = swap.RenamePlan{Renames: j.renames(was), Completed: true}
+		j.Renames = swap.RenamePlan{Renames: j.legacyRenames(was), Completed: true}
 	case was.Placeholder.Ino != 0 && !j.Wiped: // its one exchange was the point of no return
 		j.Staged = was.Placeholder
-		j.Renames.Renames = j.renames(was)
+		j.Renames.Renames = j.legacyRenames(was)
 		j.Renames.Completed, _ = j.Renames.Begun() // what cannot be told now leads back, once it can
 	case j.Staged.Ino != 0 && (started || step == state.StepSwap):
-		j.Renames.Renames = j.renames(was)
+		j.Renames.Renames = j.legacyRenames(was)
 		if j.Renames.Completed = started || j.At(state.StepSwap) && j.Done; j.Renames.Completed && j.Reverting {
 			j.Renames.Completed, _ = j.Renames.Begun() // they did not note that all was back
 		}
@@ -53,8 +53,8 @@ func (j *Journal) translate(text []byte) error {
 	return nil
 }
 
-// renames are those that such a sidecar did; none where it had not listed the old entries yet.
-func (j *Journal) renames(was legacyJournal) []swap.Rename {
+// legacyRenames are those that such a sidecar did; none where it had not listed the old entries yet.
+func (j *Journal) legacyRenames(was legacyJournal) []swap.Rename {
 	var out, data, in []swap.Rename
 	if swap.ByEntry(j.ExternalDirs) == nil {
 		data = []swap.Rename{{Stage: swap.StageData, From: j.Staged.Path, To: j.Live.Path, Ino: j.Staged.Ino, ExchangeIno: j.Live.Ino}}

@@ -16,13 +16,13 @@ import (
 // A journal takes more room than it needs, so that on a full disk the next one
 // can take its place, and whatever else wants room cannot take that.
 const (
-	journalRoom  = 32 << 10  // a journal has a multiple of it
+	paddingUnit  = 32 << 10  // a journal has a multiple of it
 	reserveBytes = 256 << 10 // for the first journal on a full disk
 )
 
 // padded ends a journal with blanks, which JSON does not mind, so that it has at least that length.
 func padded(b []byte, least int) []byte {
-	length := (max(len(b)+1, least) + journalRoom - 1) / journalRoom * journalRoom
+	length := (max(len(b)+1, least) + paddingUnit - 1) / paddingUnit * paddingUnit
 	return append(append(b, bytes.Repeat([]byte{' '}, length-1-len(b))...), '\n')
 }
 
@@ -53,7 +53,7 @@ func (j *Journal) GrowReserve(stateDir string) error {
 	if err != nil {
 		return err
 	}
-	room := len(text) + list + journalRoom/2 // for what else is noted from here on
+	room := len(text) + list + paddingUnit/2 // for what else is noted from here on
 	if room <= sizeOf(Path(stateDir)) {
 		return nil
 	}

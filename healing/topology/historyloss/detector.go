@@ -57,25 +57,25 @@ type GTIDArithmetic interface {
 //
 // Not noticed is a primary that writes as much as it has lost before the next look, in the same logs.
 type Detector struct {
-	o Options
+	opts Options
 
 	mu      sync.Mutex
-	is      persistentState
+	state   persistentState
 	primary string // the present one
 
-	paced time.Time // when sets were counted last
-	alone time.Time // since when no other node has what this primary lost
-	saved time.Time // when it was written down last
-	since time.Time // when a difference to a new primary was first seen
+	comparedAt     time.Time // when sets were counted last
+	noHoldersSince time.Time // since when no other node has what this primary lost
+	savedAt        time.Time // when it was written down last
+	differsSince   time.Time // when a difference to a new primary was first seen
 
-	ownStarted time.Time // the start of the mysqld process from which is.Own was read
+	localStartedAt time.Time // the start of the mysqld process from which is.Own was read
 
-	// See otherHistory: what was asked for last, whether that is settled, else when it is
+	// See detectReusedGTIDs: what was asked for last, whether that is settled, else when it is
 	// asked for next, and the pause after that.
-	asked  verifiedHistory
-	proven bool
-	next   time.Time
-	pause  time.Duration
+	originScope    historyScope
+	originVerified bool
+	originRetryAt  time.Time
+	originBackoff  time.Duration
 }
 
 // New begins with what an earlier process kept.
@@ -83,19 +83,19 @@ func New(o Options) (*Detector, error) {
 	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.LastSeen == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
 		return nil, errors.New("witness: a required dependency is missing")
 	}
-	is, err := loadTestimony(o.StateDir)
+	is, err := loadState(o.StateDir)
 	if err != nil {
 		// As if it had seen nothing: what is seen from now on is remembered.
 		o.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
-	return &Detector{o: o, is: is}, nil
+	return &Detector{opts: o, state: is}, nil
 }
 
 // Run looks until ctx ends.
 func (w *Detector) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(w.o.Interval)) == nil {
-		if err := w.look(ctx); err != nil && ctx.Err() == nil {
-			w.o.Logger.Debug("cannot check the primary's GTID history", "error", err)
+	for retry.Wait(ctx, retry.UntilNextTick(w.opts.Interval)) == nil {
+		if err := w.check(ctx); err != nil && ctx.Err() == nil {
+			w.opts.Logger.Debug("cannot check the primary's GTID history", "error", err)
 		}
 	}
 	return nil
@@ -105,7 +105,7 @@ func (w *Detector) Run(ctx context.Context) error {
 func (w *Detector) DataCondition() *state.Condition {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if l := w.is.loss(); l != nil {
+	if l := w.state.loss(); l != nil {
 		return l.DataCondition(w.primary)
 	}
 	return nil
@@ -115,38 +115,38 @@ func (w *Detector) DataCondition() *state.Condition {
 func (w *Detector) DataID() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.is.DataID
+	return w.state.DataID
 }
 
-// look is one look at the primary. An operator's decision is taken up after it:
+// check is one look at the primary. An operator's decision is taken up after it:
 // it may be about what is only noticed now.
-func (w *Detector) look(ctx context.Context) error {
-	last, err := w.o.LastSeen.LastSeen()
-	if err != nil || last.Datadir == "" || !w.noteData(last) {
+func (w *Detector) check(ctx context.Context) error {
+	last, err := w.opts.LastSeen.LastSeen()
+	if err != nil || last.Datadir == "" || !w.trackDataID(last) {
 		return err
 	}
-	view := w.o.Cluster.View()
-	name := state.RoleOf(view, w.o.Node, w.o.MaxReportAge).Primary
+	view := w.opts.Cluster.View()
+	name := state.RoleOf(view, w.opts.Node, w.opts.MaxReportAge).Primary
 	n, known := view.Nodes[name]
-	if !known || !n.Fresh(w.o.MaxReportAge) || !n.Reachable {
+	if !known || !n.Fresh(w.opts.MaxReportAge) || !n.Reachable {
 		return nil
 	}
 	w.mu.Lock()
 	w.primary = name
 	w.mu.Unlock()
-	log := view.Nodes[w.o.Node].Log
-	if name == w.o.Node {
-		if err := errors.Join(w.told(view), w.settled(last.Datadir)); err != nil {
+	log := view.Nodes[w.opts.Node].Log
+	if name == w.opts.Node {
+		if err := errors.Join(w.trackReportedLoss(view), w.clearAcceptedRepair(last.Datadir)); err != nil {
 			return err
 		}
 	}
-	if l := w.is.loss(); l != nil {
-		if err := w.rebased(ctx, l, log); err != nil {
+	if l := w.state.loss(); l != nil {
+		if err := w.clearLossIfReset(ctx, l, log); err != nil {
 			return err
 		}
-		return w.decided()
+		return w.applyAcceptance()
 	}
-	found, judged := w.otherHistory(ctx, n, last), true
+	found, judged := w.detectReusedGTIDs(ctx, n, last), true
 	if found == nil {
 		found, judged, err = w.compare(ctx, n, last.Observation, log)
 	}
@@ -154,93 +154,93 @@ func (w *Detector) look(ctx context.Context) error {
 		return err
 	}
 	if found != nil {
-		w.o.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.Description, "lacks", found.GTIDs)
-		own, err := w.o.Server.Executed(ctx)
+		w.opts.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.Description, "lacks", found.GTIDs)
+		own, err := w.opts.Server.Executed(ctx)
 		if err == nil {
-			err = w.change(func(t *persistentState) { t.Losses[t.DataID], t.LocalExecuted, t.LocalBinlog = *found, own, log })
+			err = w.update(func(t *persistentState) { t.Losses[t.DataID], t.LocalExecuted, t.LocalBinlog = *found, own, log })
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return w.decided()
+	return w.applyAcceptance()
 }
 
-// goneForGood is how long no node may have what a primary lost before it counts as
+// unrecoverableAfter is how long no node may have what a primary lost before it counts as
 // lost.
-const goneForGood = 2 * time.Minute
+const unrecoverableAfter = 2 * time.Minute
 
-// told takes the others' word for what this node, the primary, has lost: its own
+// trackReportedLoss takes the others' word for what this node, the primary, has lost: its own
 // memory went with it. It matters once another node takes its place.
-func (w *Detector) told(view state.View) error {
+func (w *Detector) trackReportedLoss(view state.View) error {
 	var holders []string
 	all, decided := true, state.Stamp{}
-	if a := w.o.Leases.State().Accepted; a != nil {
+	if a := w.opts.Leases.State().Accepted; a != nil {
 		decided = a.At
 	}
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
 		n := view.Nodes[name]
-		if name == w.o.Node {
+		if name == w.opts.Node {
 			continue
 		}
-		all = all && n.Fresh(w.o.MaxReportAge) && n.Reachable
-		if view.StateOf(name, w.o.Node, w.o.MaxReportAge).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
+		all = all && n.Fresh(w.opts.MaxReportAge) && n.Reachable
+		if view.StateOf(name, w.opts.Node, w.opts.MaxReportAge).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
 			holders = append(holders, name)
 		}
 	}
-	l := w.is.loss()
-	if !all || len(holders) > 0 || l == nil || l.Primary != w.o.Node {
-		w.alone = time.Time{}
-	} else if w.alone.IsZero() {
-		w.alone = time.Now()
+	l := w.state.loss()
+	if !all || len(holders) > 0 || l == nil || l.Primary != w.opts.Node {
+		w.noHoldersSince = time.Time{}
+	} else if w.noHoldersSince.IsZero() {
+		w.noHoldersSince = time.Now()
 	}
 	switch {
 	case l == nil && len(holders) > 0:
-		return w.change(func(t *persistentState) {
-			t.Losses[t.DataID] = model.HistoryLoss{Primary: w.o.Node, Since: state.StampOf(time.Now()),
-				Description: fmt.Sprintf("%s lost transactions that %s may still have", w.o.Node, strings.Join(holders, " and "))}
+		return w.update(func(t *persistentState) {
+			t.Losses[t.DataID] = model.HistoryLoss{Primary: w.opts.Node, Since: state.StampOf(time.Now()),
+				Description: fmt.Sprintf("%s lost transactions that %s may still have", w.opts.Node, strings.Join(holders, " and "))}
 		})
-	case !w.alone.IsZero() && time.Since(w.alone) > goneForGood:
-		return w.change(func(t *persistentState) { delete(t.Losses, t.DataID) })
+	case !w.noHoldersSince.IsZero() && time.Since(w.noHoldersSince) > unrecoverableAfter:
+		return w.update(func(t *persistentState) { delete(t.Losses, t.DataID) })
 	}
 	return nil
 }
 
-// settled ends the doubt that a repair has left in the data of this node, which was made the
+// clearAcceptedRepair ends the doubt that a repair has left in the data of this node, which was made the
 // primary in the middle of it, once an operator has said that they count.
-func (w *Detector) settled(dir string) error {
-	a := w.o.Leases.State().Accepted
-	if a == nil || a.Node != w.o.Node {
+func (w *Detector) clearAcceptedRepair(dir string) error {
+	a := w.opts.Leases.State().Accepted
+	if a == nil || a.Node != w.opts.Node {
 		return nil
 	}
 	ended, err := datadir.RemoveRepairMarkerBefore(dir, a.At.Time)
 	if ended {
-		w.o.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
+		w.opts.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
 	}
 	return err
 }
 
-// noteData takes up which data this node has; false where that is not known.
-func (w *Detector) noteData(last mysqld.LastSeen) bool {
+// trackDataID takes up which data this node has; false where that is not known.
+func (w *Detector) trackDataID(last mysqld.LastSeen) bool {
 	data := last.DataID()
-	if data != "" && data != w.is.DataID {
-		return w.change(func(t *persistentState) { t.DataID, t.LocalExecuted, t.LocalBinlog = data, "", "" }) == nil
+	if data != "" && data != w.state.DataID {
+		return w.update(func(t *persistentState) { t.DataID, t.LocalExecuted, t.LocalBinlog = data, "", "" }) == nil
 	}
 	return data != ""
 }
 
-// decided takes up an operator's decision.
-func (w *Detector) decided() error {
-	a := w.o.Leases.State().Accepted
-	if a == nil || a.At == w.is.Accepted {
+// applyAcceptance takes up an operator's decision.
+func (w *Detector) applyAcceptance() error {
+	a := w.opts.Leases.State().Accepted
+	if a == nil || a.At == w.state.Accepted {
 		return nil
 	}
-	return w.change(func(t *persistentState) {
+	return w.update(func(t *persistentState) {
 		t.Accepted, t.Primary = a.At, primaryObservation{}
 		l, lost := t.Losses[t.DataID]
 		switch {
 		case !lost:
-		case a.Node == w.o.Node:
+		case a.Node == w.opts.Node:
 			delete(t.Losses, t.DataID)
 		default:
 			l.Resolution = a.String()
@@ -249,23 +249,23 @@ func (w *Detector) decided() error {
 	})
 }
 
-// rebased forgets a loss of another node where this one's own history was begun
+// clearLossIfReset forgets a loss of another node where this one's own history was begun
 // anew by hand since: it was seen to.
-func (w *Detector) rebased(ctx context.Context, l *model.HistoryLoss, log string) error {
-	anew := binlog.WasReset(w.is.LocalBinlog, log)
-	if l.Primary == w.o.Node || !anew && time.Since(w.paced) < setsPace {
+func (w *Detector) clearLossIfReset(ctx context.Context, l *model.HistoryLoss, log string) error {
+	anew := binlog.WasReset(w.state.LocalBinlog, log)
+	if l.Primary == w.opts.Node || !anew && time.Since(w.comparedAt) < compareInterval {
 		return nil
 	}
-	w.paced = time.Now()
-	now, err := w.o.Server.Executed(ctx)
+	w.comparedAt = time.Now()
+	now, err := w.opts.Server.Executed(ctx)
 	if err != nil {
 		return err
 	}
-	gone, err := w.o.Server.LostGTIDs(ctx, w.is.LocalExecuted, now)
+	gone, err := w.opts.Server.LostGTIDs(ctx, w.state.LocalExecuted, now)
 	if err != nil || gone == "" && !anew {
 		return err
 	}
-	return w.change(func(t *persistentState) {
+	return w.update(func(t *persistentState) {
 		t.Primary, t.LocalExecuted, t.LocalBinlog = primaryObservation{}, now, log
 		delete(t.Losses, t.DataID)
 	})

@@ -108,8 +108,8 @@ func (s *scene) primary(node, server, executed, purged, log string) {
 
 func (s *scene) looks(t *testing.T) *state.Condition {
 	t.Helper()
-	s.paced = time.Time{}
-	if err := s.look(t.Context()); err != nil {
+	s.comparedAt = time.Time{}
+	if err := s.check(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s.DataCondition()
@@ -165,7 +165,7 @@ func TestOperatorAcceptsAHistory(t *testing.T) {
 	if d := s.looks(t); d == nil || d.ID != state.DiscardedHistory || !strings.Contains(d.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", d)
 	}
-	again, err := New(s.o)
+	again, err := New(s.opts)
 	if err != nil || again.DataCondition() == nil {
 		t.Fatalf("after a restart: %v, %v", again, err)
 	}
@@ -219,7 +219,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 	if s.looks(t) == nil {
 		t.Error("forgotten at once")
 	}
-	s.alone = time.Now().Add(-goneForGood - time.Second)
+	s.noHoldersSince = time.Now().Add(-unrecoverableAfter - time.Second)
 	if d := s.looks(t); d != nil {
 		t.Errorf("nobody has it, and %+v", d)
 	}

@@ -15,9 +15,9 @@ import (
 type NewestBinlog struct {
 	LastSeen mysqld.LastSeenReader
 
-	mu      sync.Mutex
-	changed time.Time // of the index that name was read by
-	name    string
+	mu           sync.Mutex
+	indexModTime time.Time // of the index that name was read by
+	name         string
 }
 
 // Name is empty where it is not known. It is asked for with every report, and
@@ -37,13 +37,13 @@ func (l *NewestBinlog) Name() string {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.name != "" && info.ModTime().Equal(l.changed) {
+	if l.name != "" && info.ModTime().Equal(l.indexModTime) {
 		return l.name
 	}
 	l.name, err = binlog.Logs{Datadir: last.Datadir, Index: index, Basename: last.Paths["log_bin_basename"]}.Newest()
 	if err != nil {
 		l.name = ""
 	}
-	l.changed = info.ModTime()
+	l.indexModTime = info.ModTime()
 	return l.name
 }

@@ -14,51 +14,51 @@ import (
 	"resilver/watchdog/state"
 )
 
-// verifiedHistory is what was compared: these data with the history that a primary had then.
-type verifiedHistory struct {
-	data, server string
-	log          string // the primary's newest log
+// historyScope is what was compared: these data with the history that a primary had then.
+type historyScope struct {
+	dataID, serverUUID string
+	binlog             string // the primary's newest log
 }
 
 // covers says that nothing has begun anew since.
-func (p verifiedHistory) covers(now verifiedHistory) bool {
-	return p.data == now.data && p.server == now.server && (p.log != "" || now.log == "") && !binlog.WasReset(p.log, now.log)
+func (p historyScope) covers(now historyScope) bool {
+	return p.dataID == now.dataID && p.serverUUID == now.serverUUID && (p.binlog != "" || now.binlog == "") && !binlog.WasReset(p.binlog, now.binlog)
 }
 
 // The pause before a question is asked again that had no answer, each twice as long: the
 // primary may be about to write, or its sidecar to be upgraded, or it may never tell.
-const longestUnanswered = time.Hour
+const maxOriginBackoff = time.Hour
 
-// otherHistory finds numbers that a primary has given again before anybody could see it:
+// detectReusedGTIDs finds numbers that a primary has given again before anybody could see it:
 // while no sidecar ran here, or in the first moment of one. Once for each primary, and each
 // time that its logs begin anew, both say when the oldest transaction was made that this
 // node has of it. What cannot be told is no difference: logs go back only so far.
-func (w *Detector) otherHistory(ctx context.Context, n state.NodeView, last mysqld.LastSeen) *model.HistoryLoss {
-	now := verifiedHistory{w.is.DataID, n.ServerUUID, n.Log}
-	if n.Node == w.o.Node {
+func (w *Detector) detectReusedGTIDs(ctx context.Context, n state.NodeView, last mysqld.LastSeen) *model.HistoryLoss {
+	now := historyScope{w.state.DataID, n.ServerUUID, n.Log}
+	if n.Node == w.opts.Node {
 		return nil
 	}
-	if !w.asked.covers(now) {
-		w.proven, w.pause, w.next = false, setsPace, time.Time{}
+	if !w.originScope.covers(now) {
+		w.originVerified, w.originBackoff, w.originRetryAt = false, compareInterval, time.Time{}
 	}
-	w.asked = now
-	if w.proven || time.Now().Before(w.next) {
+	w.originScope = now
+	if w.originVerified || time.Now().Before(w.originRetryAt) {
 		return nil
 	}
-	w.next, w.pause = time.Now().Add(w.pause), min(2*w.pause, longestUnanswered)
+	w.originRetryAt, w.originBackoff = time.Now().Add(w.originBackoff), min(2*w.originBackoff, maxOriginBackoff)
 	same, err := w.sameOrigin(ctx, n, last)
 	if err != nil {
-		w.o.Logger.Debug("cannot determine whether this node's transaction history matches the primary's", "error", err)
+		w.opts.Logger.Debug("cannot determine whether this node's transaction history matches the primary's", "error", err)
 		return nil
 	}
-	if w.proven = same; same {
+	if w.originVerified = same; same {
 		return nil
 	}
-	return &model.HistoryLoss{Primary: n.Node, Description: givenAgain(n.Node), Since: state.StampOf(time.Now())}
+	return &model.HistoryLoss{Primary: n.Node, Description: reusedGTIDsMessage(n.Node), Since: state.StampOf(time.Now())}
 }
 
-// errNoneYet: a primary whose logs were just reset has given no number again so far.
-var errNoneYet = errors.New("the primary's binary logs contain no transaction that originated on it yet")
+// errNoPrimaryTransaction: a primary whose logs were just reset has given no number again so far.
+var errNoPrimaryTransaction = errors.New("the primary's binary logs contain no transaction that originated on it yet")
 
 // errNothingToCompare is the normal case right after a rebuild. The comparison is repeated later.
 var errNothingToCompare = errors.New("this node's binary logs contain no transaction from the primary yet")
@@ -73,9 +73,9 @@ func (w *Detector) sameOrigin(ctx context.Context, n state.NodeView, last mysqld
 	if err != nil || own.GTID == "" {
 		return false, cmp.Or(err, errNothingToCompare)
 	}
-	theirs, err := w.o.Origin(ctx, n.Node, own.GTID)
+	theirs, err := w.opts.Origin(ctx, n.Node, own.GTID)
 	if err == nil && theirs.GTID == "" {
-		err = errNoneYet
+		err = errNoPrimaryTransaction
 	}
 	if err == nil && theirs.GTID != own.GTID { // they go back less far
 		own, err = logs.Origin(ctx, theirs.GTID)
@@ -91,6 +91,6 @@ func (w *Detector) sameOrigin(ctx context.Context, n state.NodeView, last mysqld
 	return !rowlog.DigestsDiffer(digest, theirs.Digest), err
 }
 
-func givenAgain(primary string) string {
+func reusedGTIDsMessage(primary string) string {
 	return fmt.Sprintf("%s's binary logs were reset, and it is reusing the GTIDs of earlier transactions", primary)
 }

@@ -43,7 +43,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		"its sidecar does not know": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
 	} {
 		s := newScene(t)
-		s.paths, s.asked = paths, verifiedHistory{}
+		s.paths, s.originScope = paths, historyScope{}
 		asked := 0
 		s.made = func(gtid string) (model.TransactionOrigin, error) {
 			if asked++; gtid != own.GTID {
@@ -56,14 +56,14 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
 			t.Errorf("%s: %+v after %d questions", name, d, asked)
 		}
-		s.next = time.Time{}
+		s.originRetryAt = time.Time{}
 		if s.looks(t); asked > 1 != c.again {
 			t.Errorf("%s: asked %d times", name, asked)
 		}
 		if c.lost || c.again {
 			continue
 		}
-		s.next = time.Time{}
+		s.originRetryAt = time.Time{}
 		s.primary("db1", "server-id:1", "a1 a2 a3 a4 a5", "", "binlog.000008@ab")
 		if s.looks(t); asked != 1 {
 			t.Errorf("%s: asked again for a new log", name)

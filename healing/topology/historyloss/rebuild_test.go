@@ -32,8 +32,8 @@ func TestResetAfterRebuild(t *testing.T) {
 			s := newScene(t)
 			s.rebuild(t)
 			s.primary("db1", "u1", executed, "", "binlog.000007@aa")
-			s.paced = time.Now()
-			if err := s.look(t.Context()); err != nil || s.DataCondition() != nil {
+			s.comparedAt = time.Now()
+			if err := s.check(t.Context()); err != nil || s.DataCondition() != nil {
 				t.Fatal(err, s.DataCondition())
 			}
 			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000001@bb")
@@ -76,7 +76,7 @@ func writeLog(t *testing.T, dir string, row []byte) map[string]string {
 
 func TestEmptyLogProvesNothing(t *testing.T) {
 	s, dir := newScene(t), t.TempDir()
-	s.paths, s.asked = writeLog(t, dir, nil), verifiedHistory{}
+	s.paths, s.originScope = writeLog(t, dir, nil), historyScope{}
 	s.made = func(gtid string) (model.TransactionOrigin, error) {
 		return model.TransactionOrigin{GTID: gtid, At: 1}, nil
 	}
@@ -85,7 +85,7 @@ func TestEmptyLogProvesNothing(t *testing.T) {
 		t.Fatalf("%+v", d)
 	}
 	writeLog(t, dir, []byte("old"))
-	if s.next = (time.Time{}); s.looks(t) == nil {
+	if s.originRetryAt = (time.Time{}); s.looks(t) == nil {
 		t.Error("the histories were not compared once the log had a transaction")
 	}
 }
@@ -93,7 +93,7 @@ func TestEmptyLogProvesNothing(t *testing.T) {
 func TestResetWithinOneSecond(t *testing.T) {
 	for row, lost := range map[string]bool{"old": false, "new": true, "other layout": false} {
 		s, dir := newScene(t), t.TempDir()
-		s.paths, s.asked = writeLog(t, t.TempDir(), []byte("old")), verifiedHistory{}
+		s.paths, s.originScope = writeLog(t, t.TempDir(), []byte("old")), historyScope{}
 		primary := binlog.LogsOf(dir, writeLog(t, dir, []byte(row)), "log_bin", false)
 		if !primary.BeganAt(loggedAt*1e6) || primary.BeganAt((loggedAt+1)*1e6) {
 			t.Fatal("wrong creation time of the log")

@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// testimonyVersion is the version of witness.json.
-const testimonyVersion = 1
+// stateVersion is the version of witness.json.
+const stateVersion = 1
 
 // persistentState is what a Witness keeps.
 type persistentState struct {
@@ -48,14 +48,14 @@ func (t *persistentState) loss() *model.HistoryLoss {
 	return nil
 }
 
-func testimonyPath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
+func statePath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
 
-func loadTestimony(stateDir string) (persistentState, error) {
-	t := persistentState{Version: testimonyVersion, Losses: map[string]model.HistoryLoss{}}
+func loadState(stateDir string) (persistentState, error) {
+	t := persistentState{Version: stateVersion, Losses: map[string]model.HistoryLoss{}}
 	was := t
-	_, err := statedir.Load(testimonyPath(stateDir), &was)
-	if err == nil && was.Version != testimonyVersion {
-		err = fmt.Errorf("%s has version %d, but this release reads version %d", testimonyPath(stateDir), was.Version, testimonyVersion)
+	_, err := statedir.Load(statePath(stateDir), &was)
+	if err == nil && was.Version != stateVersion {
+		err = fmt.Errorf("%s has version %d, but this release reads version %d", statePath(stateDir), was.Version, stateVersion)
 	}
 	if err != nil {
 		return t, err
@@ -66,33 +66,33 @@ func loadTestimony(stateDir string) (persistentState, error) {
 	return was, nil
 }
 
-// savePace is how often sets are written down that only grow.
-const savePace = 30 * time.Second
+// saveInterval is how often sets are written down that only grow.
+const saveInterval = 30 * time.Second
 
-// change is kept on disk before it counts, but for sets that have grown.
-func (w *Detector) change(do func(*persistentState)) error {
-	next := w.is
-	next.Losses = maps.Clone(w.is.Losses)
+// update is kept on disk before it counts, but for sets that have grown.
+func (w *Detector) update(do func(*persistentState)) error {
+	next := w.state
+	next.Losses = maps.Clone(w.state.Losses)
 	do(&next)
 	for data := range next.Losses {
 		if len(next.Losses) > maxLosses && data != next.DataID {
 			delete(next.Losses, data)
 		}
 	}
-	if next.steady() != w.is.steady() || time.Since(w.saved) >= savePace {
-		if err := statedir.Store(testimonyPath(w.o.StateDir), next); err != nil {
+	if next.withoutGTIDSets() != w.state.withoutGTIDSets() || time.Since(w.savedAt) >= saveInterval {
+		if err := statedir.Store(statePath(w.opts.StateDir), next); err != nil {
 			return fmt.Errorf("save the primary's GTID history: %w", err)
 		}
-		w.saved = time.Now()
+		w.savedAt = time.Now()
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.is = next
+	w.state = next
 	return nil
 }
 
-// steady is all of it but what moves with every transaction.
-func (t persistentState) steady() string {
+// withoutGTIDSets is all of it but what moves with every transaction.
+func (t persistentState) withoutGTIDSets() string {
 	t.LocalExecuted, t.Primary.Executed = "", ""
 	b, err := json.Marshal(t)
 	if err != nil {

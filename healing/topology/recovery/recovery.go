@@ -70,8 +70,8 @@ func Progress(crash mysqld.Crash, f Facts) mysqld.Crash {
 	return crash
 }
 
-// absenceLimit is how long a primary's data stay unverified for a node that is down and may be sound.
-const absenceLimit = 10 * time.Minute
+// unreachableTimeout is how long a primary's data stay unverified for a node that is down and may be sound.
+const unreachableTimeout = 10 * time.Minute
 
 // replicasConfirm says whether a sound replica has found its rows equal to this primary's since the
 // crash, and whether one still could.
@@ -81,7 +81,7 @@ func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 		switch {
 		case name == f.View.Self:
 		case !n.Fresh(f.MaxReportAge) || !n.Reachable:
-			possible = possible || told.Has(state.CrashDispute) || f.Now.Sub(crash.DetectedAt.Time) < absenceLimit
+			possible = possible || told.Has(state.CrashDispute) || f.Now.Sub(crash.DetectedAt.Time) < unreachableTimeout
 		case told.Has(state.CrashUnverified), told.Has(state.Filtered), told.Has(state.Delayed):
 		default:
 			possible = true

@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// reconnectPoll is how often a disconnected replica asks whether the primary is back.
-	reconnectPoll = 500 * time.Millisecond
-	// The pause between two attempts doubles from firstBackoff to longestBackoff.
-	firstBackoff   = 2 * time.Second
-	longestBackoff = time.Minute
-	reconnectLimit = 5 * time.Second
+	// reconnectInterval is how often a disconnected replica asks whether the primary is back.
+	reconnectInterval = 500 * time.Millisecond
+	// The pause between two attempts doubles from minBackoff to maxBackoff.
+	minBackoff       = 2 * time.Second
+	maxBackoff       = time.Minute
+	reconnectTimeout = 5 * time.Second
 )
 
 // Reconnector restarts a receiver that waits for its next retry although the primary is back. By
@@ -34,9 +34,9 @@ type Reconnector struct {
 	Reconnect   func(ctx context.Context) error
 	Logger      *slog.Logger
 
-	started time.Time // of the primary's mysqld, at the last attempt
-	tried   time.Time
-	backoff time.Duration
+	primaryStartedAt time.Time // of the primary's mysqld, at the last attempt
+	lastAttempt      time.Time
+	backoff          time.Duration
 }
 
 // Run reconnects whenever that is due, until ctx ends.
@@ -45,7 +45,7 @@ func (r *Reconnector) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(reconnectPoll):
+		case <-time.After(reconnectInterval):
 		}
 		if err := r.step(ctx, time.Now()); err != nil {
 			r.Logger.Debug("not restarting the I/O thread", "reason", err)
@@ -55,7 +55,7 @@ func (r *Reconnector) Run(ctx context.Context) error {
 
 func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	obs := r.LastObservation()
-	if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && now.Sub(r.tried) > longestBackoff {
+	if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && now.Sub(r.lastAttempt) > maxBackoff {
 		r.backoff = 0
 	}
 	if !waitsToRetry(obs) {
@@ -65,21 +65,21 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	if record == nil || record.ChangeInProgress() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, reconnectLimit)
+	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
 	defer cancel()
 	answer, err := r.Remediator.Peers.State(ctx, record.Node)
 	primary := answer.Observation
 	if err != nil || !primary.Reachable || primary.ServerUUID != record.Server || !isSource(obs.Source(), primary) {
 		return err
 	}
-	if !state.SameStart(r.started, primary.StartedAt) {
-		r.started, r.backoff = primary.StartedAt, 0
+	if !state.SameStart(r.primaryStartedAt, primary.StartedAt) {
+		r.primaryStartedAt, r.backoff = primary.StartedAt, 0
 	}
-	if now.Sub(r.tried) < max(r.backoff, firstBackoff) {
+	if now.Sub(r.lastAttempt) < max(r.backoff, minBackoff) {
 		return nil
 	}
-	r.tried, r.backoff = now, min(max(2*r.backoff, firstBackoff), longestBackoff)
-	if err := r.Remediator.answers(ctx); err != nil {
+	r.lastAttempt, r.backoff = now, min(max(2*r.backoff, minBackoff), maxBackoff)
+	if err := r.Remediator.checkSourceLogin(ctx); err != nil {
 		return err
 	}
 	return r.Exclusively(ctx, func(ctx context.Context) error {
@@ -87,7 +87,7 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 		if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
 			return nil
 		}
-		if err := r.primaryHasAll(ctx, obs, primary); err != nil {
+		if err := r.checkPrimaryHasAll(ctx, obs, primary); err != nil {
 			return err
 		}
 		if now := r.Primary(); now == nil || now.Epoch != record.Epoch {
@@ -116,9 +116,9 @@ func isSource(src *state.SourceStatus, primary state.Observation) bool {
 	return src.UUID == primary.ServerUUID || src.UUID == "" && src.Address() == primary.Address
 }
 
-// primaryHasAll returns an error if the replica has received transactions that the primary has lost
+// checkPrimaryHasAll returns an error if the replica has received transactions that the primary has lost
 // in a crash. The replica may hold their only copy. Transactions written on the replica do not count.
-func (r *Reconnector) primaryHasAll(ctx context.Context, obs, primary state.Observation) error {
+func (r *Reconnector) checkPrimaryHasAll(ctx context.Context, obs, primary state.Observation) error {
 	held, err := r.Remediator.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
 	if err != nil {
 		return err

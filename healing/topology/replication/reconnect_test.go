@@ -55,7 +55,7 @@ func TestReconnect(t *testing.T) {
 			Reconnect:   func(context.Context) error { got++; return nil }, Logger: slog.New(slog.DiscardHandler),
 		}
 		start := time.Now()
-		for since := time.Duration(0); since < 10*time.Second; since += reconnectPoll {
+		for since := time.Duration(0); since < 10*time.Second; since += reconnectInterval {
 			_ = r.step(t.Context(), start.Add(since))
 		}
 		if got != c.want {

@@ -49,38 +49,38 @@ type Remediator struct {
 	StateDir            string
 	Logger              *slog.Logger
 
-	mu       sync.Mutex    // held while the source is changed
-	given    startPosition // what this server was told to follow last
-	prepared preparedSource
+	mu        sync.Mutex    // held while the source is changed
+	lastStart startPosition // what this server was told to follow last
+	prepared  preparedSource
 }
 
-// limit bounds the questions before a cure, and coveredLimit those for which
+// operationTimeout bounds the questions before a cure, and refetchCheckTimeout those for which
 // replication stands still.
 const (
-	limit        = time.Minute
-	coveredLimit = 10 * time.Second
+	operationTimeout    = time.Minute
+	refetchCheckTimeout = 10 * time.Second
 )
 
 // ApplyRemedy tries the rung whose turn it is, if that still holds.
 func (m *Remediator) ApplyRemedy(ctx context.Context, s state.State, source string) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	obs, err := m.still(ctx, s)
+	obs, err := m.confirmFault(ctx, s)
 	if err != nil {
 		return err
 	}
 	if obs.Source().Receiver.Running != state.ThreadRunning {
-		if err := m.answers(ctx); err != nil {
+		if err := m.checkSourceLogin(ctx); err != nil {
 			return err
 		}
-		if obs, err = m.still(ctx, s); err != nil { // that took a while
+		if obs, err = m.confirmFault(ctx, s); err != nil { // that took a while
 			return err
 		}
 	}
 	src := obs.Source()
 	restart := (s.Escalation.Attempts.Restart > 0 || s.Has(state.Stalled)) && !src.BothStopped()
-	covered := func(ctx context.Context) error { return m.covered(ctx, source) }
-	if s.Escalation.Remedy == state.RemedyRefetch || fetchesAnew(obs, restart) {
+	covered := func(ctx context.Context) error { return m.checkRefetchSafe(ctx, source) }
+	if s.Escalation.Remedy == state.RemedyRefetch || startDiscardsRelayLogs(obs, restart) {
 		if err := covered(ctx); err != nil {
 			return err
 		}
@@ -94,9 +94,9 @@ func (m *Remediator) ApplyRemedy(ctx context.Context, s state.State, source stri
 	return m.Server.StartReplica(ctx)
 }
 
-// still is what the server shows now, where that is the fault of a state and nobody
+// confirmFault is what the server shows now, where that is the fault of a state and nobody
 // has taken the node in hand since.
-func (m *Remediator) still(ctx context.Context, s state.State) (state.Observation, error) {
+func (m *Remediator) confirmFault(ctx context.Context, s state.State) (state.Observation, error) {
 	obs := m.Server.Observe(ctx)
 	src, shows := obs.Source(), s.Fault().ID
 	if shows == state.Stalled { // both threads run
@@ -115,9 +115,9 @@ func (m *Remediator) still(ctx context.Context, s state.State) (state.Observatio
 	return obs, nil
 }
 
-// answers says whether a receiver that has stopped would get through to its source
+// checkSourceLogin says whether a receiver that has stopped would get through to its source
 // now. Where that cannot be told from here it is let try.
-func (m *Remediator) answers(ctx context.Context) error {
+func (m *Remediator) checkSourceLogin(ctx context.Context) error {
 	c, err := m.Server.SourceConfig(ctx)
 	if errors.Is(err, mysql.ErrSourceInFile) {
 		return nil
@@ -132,17 +132,17 @@ func (m *Remediator) answers(ctx context.Context) error {
 	return nil
 }
 
-// fetchesAnew says that the next start throws the relay logs away: MariaDB's does, of a
+// startDiscardsRelayLogs says that the next start throws the relay logs away: MariaDB's does, of a
 // replica that goes by GTIDs, where neither thread runs.
-func fetchesAnew(obs state.Observation, restart bool) bool {
+func startDiscardsRelayLogs(obs state.Observation, restart bool) bool {
 	src := obs.Source()
 	return obs.Flavor == "mariadb" && src.AutoPosition && (src.BothStopped() || restart && src.Applier.Running == state.ThreadStopped)
 }
 
-// covered says why relay logs must not be thrown away; nil where the source still has
+// checkRefetchSafe says why relay logs must not be thrown away; nil where the source still has
 // all that this node has not applied.
-func (m *Remediator) covered(ctx context.Context, source string) error {
-	ctx, cancel := context.WithTimeout(ctx, coveredLimit)
+func (m *Remediator) checkRefetchSafe(ctx context.Context, source string) error {
+	ctx, cancel := context.WithTimeout(ctx, refetchCheckTimeout)
 	defer cancel()
 	obs := m.Server.Observe(ctx)
 	src := obs.Source()

@@ -25,15 +25,15 @@ type pendingRepoint struct {
 	Repoint *model.RepointOptions `json:"repoint,omitempty"`
 }
 
-// isOver says that replication runs again. MySQL's applier never stops while it is repointed.
-func (in pendingRepoint) isOver(src *state.SourceStatus) bool {
+// isComplete says that replication runs again. MySQL's applier never stops while it is repointed.
+func (in pendingRepoint) isComplete(src *state.SourceStatus) bool {
 	if in.Repoint != nil {
 		return src.Receiver.Running != state.ThreadStopped
 	}
 	return !src.BothStopped()
 }
 
-func (m *Remediator) intentPath() string { return filepath.Join(m.StateDir, "follow.json") }
+func (m *Remediator) pendingPath() string { return filepath.Join(m.StateDir, "follow.json") }
 
 // ReplicateFrom has this node's server follow the primary. It must be closed, have nothing that the
 // primary lacks, and lack nothing that the primary has purged. A server that replicates
@@ -41,7 +41,7 @@ func (m *Remediator) intentPath() string { return filepath.Join(m.StateDir, "fol
 func (m *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.follow(ctx, pendingRepoint{Primary: primary})
+	return m.changeSource(ctx, pendingRepoint{Primary: primary})
 }
 
 // Repoint is Follow for a switchover or failover. It also moves a replica whose applier is stopped,
@@ -49,12 +49,12 @@ func (m *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 func (m *Remediator) Repoint(ctx context.Context, primary string, how model.RepointOptions) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.follow(ctx, pendingRepoint{Primary: primary, Repoint: &how})
+	return m.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: &how})
 }
 
-func (m *Remediator) follow(ctx context.Context, in pendingRepoint) error {
+func (m *Remediator) changeSource(ctx context.Context, in pendingRepoint) error {
 	primary := in.Primary
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 	answer, err := m.Peers.State(ctx, primary)
 	if err != nil {
@@ -62,7 +62,7 @@ func (m *Remediator) follow(ctx context.Context, in pendingRepoint) error {
 	}
 	source, prepared := m.prepared.source, m.prepared
 	m.prepared = preparedSource{}
-	if prepared.server != answer.Observation.ServerUUID || time.Since(prepared.at) > preparedFor {
+	if prepared.serverUUID != answer.Observation.ServerUUID || time.Since(prepared.at) > preparedSourceTTL {
 		if source, err = m.Source(ctx, &answer); err != nil {
 			return err
 		}
@@ -74,22 +74,22 @@ func (m *Remediator) follow(ctx context.Context, in pendingRepoint) error {
 	case obs.Writable():
 		return errors.New("mysqld is writable")
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
-		return m.done()
+		return m.clearPending()
 	}
 	repoints := in.Repoint != nil && obs.Source() != nil
-	errant, err := m.nothingLost(ctx, primary, obs, repoints && in.Repoint.KeepErrant)
+	errant, err := m.checkNoDataLoss(ctx, primary, obs, repoints && in.Repoint.KeepErrant)
 	if err != nil {
 		return err
 	}
-	if err := m.lostNoneOfItsOwn(ctx, answer.Observation, obs); err != nil {
+	if err := m.checkCanCatchUp(ctx, answer.Observation, obs); err != nil {
 		return err
 	}
 	now := startPosition{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
-	if src := obs.Source(); src != nil && now == m.given && src.Host == source.Host && src.Port == source.Port && state.FromObservation(obs).Has(state.AheadOfSource) {
+	if src := obs.Source(); src != nil && now == m.lastStart && src.Host == source.Host && src.Port == source.Port && state.FromObservation(obs).Has(state.AheadOfSource) {
 		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", primary)
 	}
-	m.given = now
-	if err := statedir.Store(m.intentPath(), in); err != nil {
+	m.lastStart = now
+	if err := statedir.Store(m.pendingPath(), in); err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // what was begun stays begun
 	}
 
@@ -105,18 +105,18 @@ func (m *Remediator) follow(ctx context.Context, in pendingRepoint) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(m.done(), m.RestoreClientAccess(ctx))
+	return errors.Join(m.clearPending(), m.RestoreClientAccess(ctx))
 }
 
 // preparedSource is a source that was chosen before a switch. During one the others, who know the
 // account, have no source to tell of.
 type preparedSource struct {
-	source mysql.SourceConfig
-	server string
-	at     time.Time
+	source     mysql.SourceConfig
+	serverUUID string
+	at         time.Time
 }
 
-const preparedFor = time.Minute
+const preparedSourceTTL = time.Minute
 
 // PrepareRepoint says why this node's server could not follow a replica that is to become the primary.
 func (m *Remediator) PrepareRepoint(ctx context.Context, next string) error {
@@ -135,19 +135,19 @@ func (m *Remediator) PrepareRepoint(ctx context.Context, next string) error {
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable: " + obs.Err)
 	}
-	return m.nothingPurged(ctx, next, &answer, obs)
+	return m.checkNotPurged(ctx, next, &answer, obs)
 }
 
 // startPosition is where a server began to follow a primary. One that refuses it there would do so again.
 type startPosition struct {
-	host             string
-	port             int
-	server, executed string
+	host                 string
+	port                 int
+	serverUUID, executed string
 }
 
-// nothingLost asks the primary once more, after this server was observed. It returns the errant GTIDs
+// checkNoDataLoss asks the primary once more, after this server was observed. It returns the errant GTIDs
 // that the server may keep.
-func (m *Remediator) nothingLost(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
+func (m *Remediator) checkNoDataLoss(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
 	held := obs.Executed
 	for _, src := range obs.Sources { // relay logs go with the old source
 		if held, err = m.Server.GTIDUnion(ctx, held, src.Retrieved); err != nil {
@@ -172,11 +172,11 @@ func (m *Remediator) nothingLost(ctx context.Context, primary string, obs state.
 	if errant != "" && !(keepErrant && state.AllWrittenBy(errant, obs.ServerUUID)) {
 		return "", fmt.Errorf("the node has errant transactions that %s lacks: %s", primary, errant)
 	}
-	return errant, m.nothingPurged(ctx, primary, &answer, obs)
+	return errant, m.checkNotPurged(ctx, primary, &answer, obs)
 }
 
-// lostNoneOfItsOwn refuses a former primary that only a rebuild makes complete again.
-func (m *Remediator) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Observation) error {
+// checkCanCatchUp refuses a former primary that only a rebuild makes complete again.
+func (m *Remediator) checkCanCatchUp(ctx context.Context, primary, obs state.Observation) error {
 	if len(obs.Sources) > 0 {
 		return nil
 	}
@@ -187,7 +187,7 @@ func (m *Remediator) lostNoneOfItsOwn(ctx context.Context, primary, obs state.Ob
 	return err
 }
 
-func (m *Remediator) nothingPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
+func (m *Remediator) checkNotPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
 	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
 	if err == nil && lacks != "" && source.SkippableGTIDs() != "" { // they are covered here, not fetched
 		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.SkippableGTIDs())
@@ -198,50 +198,50 @@ func (m *Remediator) nothingPurged(ctx context.Context, primary string, source *
 	return err
 }
 
-func (m *Remediator) done() error { return statedir.Remove(m.intentPath()) }
+func (m *Remediator) clearPending() error { return statedir.Remove(m.pendingPath()) }
 
-// unfinishedPause is between the tries to finish what another process, or a server that died,
+// resumeInterval is between the tries to finish what another process, or a server that died,
 // has left in the middle.
-const unfinishedPause = 5 * time.Second
+const resumeInterval = 5 * time.Second
 
 // Run finishes what was begun, until ctx ends.
 func (m *Remediator) Run(ctx context.Context) error {
 	said := ""
 	for {
-		if err := m.finish(ctx); err == nil {
+		if err := m.resumePending(ctx); err == nil {
 			said = ""
 		} else if ctx.Err() == nil && quote.News(&said, err.Error()) { // it may take as long as nobody is the primary
 			m.Logger.Warn("cannot repoint to the primary yet", "error", err)
 		}
-		if retry.Wait(ctx, retry.UntilNextTick(unfinishedPause)) != nil {
+		if retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) != nil {
 			return nil
 		}
 	}
 }
 
-func (m *Remediator) finish(ctx context.Context) error {
-	if _, err := os.Stat(m.intentPath()); err != nil {
+func (m *Remediator) resumePending(ctx context.Context) error {
+	if _, err := os.Stat(m.pendingPath()); err != nil {
 		return nil //nolint:nilerr // nothing was begun
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var was pendingRepoint
-	if found, err := statedir.Load(m.intentPath(), &was); err != nil || !found {
+	if found, err := statedir.Load(m.pendingPath(), &was); err != nil || !found {
 		return err
 	}
 	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
 		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
-	} else if obs.Writable() || obs.Source() != nil && was.isOver(obs.Source()) {
-		return m.done() // somebody has taken the server in hand, or it has started by itself
+	} else if obs.Writable() || obs.Source() != nil && was.isComplete(obs.Source()) {
+		return m.clearPending() // somebody has taken the server in hand, or it has started by itself
 	}
 	// Another one may be the primary since: the old one may even accept writes again.
 	primary := m.Primary()
 	if primary == "" {
 		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, was.Primary)
 	}
-	err := m.follow(ctx, pendingRepoint{Primary: primary, Repoint: was.Repoint})
+	err := m.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: was.Repoint})
 	if err == nil || errors.Is(err, model.ErrCausePersists) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStatementTimeout) {
 		return err
 	}
-	return errors.Join(err, m.done())
+	return errors.Join(err, m.clearPending())
 }

@@ -59,7 +59,7 @@ func TestFollow(t *testing.T) {
 		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.lacks == "nothing") {
 			t.Errorf("%s: did %q, %v", name, s.did, err)
 		}
-		if _, err := os.Stat(m.intentPath()); err == nil {
+		if _, err := os.Stat(m.pendingPath()); err == nil {
 			t.Errorf("%s: the intent is left", name)
 		}
 	}
@@ -98,7 +98,7 @@ func TestInterruptedRepointIsFinished(t *testing.T) {
 		t.Fatal("it does not fail")
 	}
 	s.did, s.fails = "", nil
-	if err := m.finish(t.Context()); err != nil || s.did != "repoint{LeaveApplierStopped:true HasErrant:false}" {
+	if err := m.resumePending(t.Context()); err != nil || s.did != "repoint{LeaveApplierStopped:true HasErrant:false}" {
 		t.Errorf("did %q, %v", s.did, err)
 	}
 }
@@ -147,7 +147,7 @@ func TestFollowGoesOn(t *testing.T) {
 		s.fails, s.did = nil, ""
 		c.meanwhile(s)
 		for range 2 {
-			if err := m.finish(t.Context()); err != nil {
+			if err := m.resumePending(t.Context()); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 		}

@@ -33,8 +33,8 @@ type Server interface {
 
 // Monitor watches the replicas of this node's server while it is the primary.
 type Monitor struct {
-	o     Options
-	needs map[string]*replicaPosition // by node; of Run alone
+	opts     Options
+	replicas map[string]*replicaPosition // by node; of Run alone
 
 	mu     sync.Mutex
 	purges map[string]state.Stamp
@@ -42,11 +42,11 @@ type Monitor struct {
 
 // replicaPosition is what is known of one replica.
 type replicaPosition struct {
-	executed string // the last set that it told: a dead server has no less
-	still    bool
-	asked    time.Time
-	looks    []model.BinlogNeed // while it is in trouble, those of the last half hour
-	lost     time.Time
+	executed  string // the last set that it told: a dead server has no less
+	stalled   bool
+	queriedAt time.Time
+	samples   []model.BinlogNeed // while it is in trouble, those of the last half hour
+	deadline  time.Time
 }
 
 // New checks the options.
@@ -54,23 +54,23 @@ func New(o Options) (*Monitor, error) {
 	if o.Node == "" || o.Interval <= 0 || o.MaxReportAge <= 0 || o.Server == nil || o.Cluster == nil || o.LastObservation == nil || o.Logger == nil {
 		return nil, errors.New("retention: a required dependency is missing")
 	}
-	return &Monitor{o: o, needs: map[string]*replicaPosition{}}, nil
+	return &Monitor{opts: o, replicas: map[string]*replicaPosition{}}, nil
 }
 
 const (
-	// pace is how often the server is asked about one replica.
-	pace = time.Minute
-	// span is over how long a slow replica's rate is measured: over longer, one that
+	// queryInterval is how often the server is asked about one replica.
+	queryInterval = time.Minute
+	// rateWindow is over how long a slow replica's rate is measured: over longer, one that
 	// catches up at last would still count as one that falls behind.
-	span = 30 * time.Minute
-	// behind is how far a healthy replica may be.
-	behind = time.Minute
+	rateWindow = 30 * time.Minute
+	// maxHealthyLag is how far a healthy replica may be.
+	maxHealthyLag = time.Minute
 )
 
 // Run looks until ctx ends.
 func (r *Monitor) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(r.o.Interval)) == nil {
-		r.look(ctx)
+	for retry.Wait(ctx, retry.UntilNextTick(r.opts.Interval)) == nil {
+		r.check(ctx)
 	}
 	return nil
 }
@@ -83,19 +83,19 @@ func (r *Monitor) UpcomingPurges() map[string]state.Stamp {
 	return r.purges
 }
 
-// look goes by the reports, and asks the server where a replica is newly in trouble
+// check goes by the reports, and asks the server where a replica is newly in trouble
 // or was asked about a while ago.
-func (r *Monitor) look(ctx context.Context) {
-	view := r.o.Cluster.View()
+func (r *Monitor) check(ctx context.Context) {
+	view := r.opts.Cluster.View()
 	lost := map[string]time.Time{}
-	switch state.RoleOf(view, r.o.Node, r.o.MaxReportAge).Role {
+	switch state.RoleOf(view, r.opts.Node, r.opts.MaxReportAge).Role {
 	case state.RoleUnknown:
 		return // for a moment, mostly: what was found stands
 	case state.RoleReplica:
-		clear(r.needs)
+		clear(r.replicas)
 	case state.RolePrimary:
-		for _, name := range state.ReplicasOf(view, r.o.Node) {
-			if at := r.judge(ctx, view.Nodes[name]); !at.IsZero() {
+		for _, name := range state.ReplicasOf(view, r.opts.Node) {
+			if at := r.purgeDeadline(ctx, view.Nodes[name]); !at.IsZero() {
 				lost[name] = at
 			}
 		}
@@ -105,67 +105,67 @@ func (r *Monitor) look(ctx context.Context) {
 	r.purges = model.EarliestPurges(lost)
 }
 
-// judge is when that replica loses what it needs; zero: not soon.
-func (r *Monitor) judge(ctx context.Context, n state.NodeView) time.Time {
-	is := r.needs[n.Node]
+// purgeDeadline is when that replica loses what it needs; zero: not soon.
+func (r *Monitor) purgeDeadline(ctx context.Context, n state.NodeView) time.Time {
+	is := r.replicas[n.Node]
 	if is == nil {
 		is = &replicaPosition{}
-		r.needs[n.Node] = is
+		r.replicas[n.Node] = is
 	}
 	if n.Executed != "" { // it is left out of reports where it is long
 		is.executed = n.Executed
 	}
-	lag, trouble := r.trouble(n)
+	lag, trouble := r.atRisk(n)
 	if !trouble || is.executed == "" {
 		*is = replicaPosition{executed: is.executed}
-		return is.lost
+		return is.deadline
 	}
-	if still := !lag.Known; still != is.still {
-		is.still, is.looks, is.asked = still, nil, time.Time{} // its rate is another now
+	if still := !lag.Known; still != is.stalled {
+		is.stalled, is.samples, is.queriedAt = still, nil, time.Time{} // its rate is another now
 	}
 	now := time.Now()
-	if now.Sub(is.asked) < pace {
-		return is.lost
+	if now.Sub(is.queriedAt) < queryInterval {
+		return is.deadline
 	}
-	is.asked = now
+	is.queriedAt = now
 	last := model.BinlogNeed{At: now, Lag: lag}
 	var err error
-	if last.PurgeAt, last.Retention, err = r.o.Server.BinlogPurgeTime(ctx, is.executed); err != nil {
+	if last.PurgeAt, last.Retention, err = r.opts.Server.BinlogPurgeTime(ctx, is.executed); err != nil {
 		if ctx.Err() == nil {
-			r.o.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged", "replica", n.Node, "error", err)
+			r.opts.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged", "replica", n.Node, "error", err)
 		}
-		return is.lost
+		return is.deadline
 	}
-	for len(is.looks) > 0 && now.Sub(is.looks[0].At) > span {
-		is.looks = is.looks[1:]
+	for len(is.samples) > 0 && now.Sub(is.samples[0].At) > rateWindow {
+		is.samples = is.samples[1:]
 	}
-	is.looks = append(is.looks, last)
-	was := is.lost
-	switch is.lost = model.PurgeDeadline(is.looks[0], last); {
-	case gone(is.lost) && !gone(was):
-		r.o.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
-	case was.IsZero() && !is.lost.IsZero():
-		r.o.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", state.StampOf(is.lost).String())
+	is.samples = append(is.samples, last)
+	was := is.deadline
+	switch is.deadline = model.PurgeDeadline(is.samples[0], last); {
+	case alreadyPurged(is.deadline) && !alreadyPurged(was):
+		r.opts.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
+	case was.IsZero() && !is.deadline.IsZero():
+		r.opts.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", state.StampOf(is.deadline).String())
 	}
-	return is.lost
+	return is.deadline
 }
 
-// gone says that a time is the beginning of 1970, which stands for what is purged already.
-func gone(at time.Time) bool { return at.Unix() == 0 }
+// alreadyPurged says that a time is the beginning of 1970, which stands for what is purged already.
+func alreadyPurged(at time.Time) bool { return at.Unix() == 0 }
 
-// trouble says that a replica may need old logs, and how far behind it is; unknown
+// atRisk says that a replica may need old logs, and how far behind it is; unknown
 // where it stands still. One that is being rebuilt gets what it needs with the copy;
 // one that is connected while its sidecar is silent may be well.
-func (r *Monitor) trouble(n state.NodeView) (state.Lag, bool) {
+func (r *Monitor) atRisk(n state.NodeView) (state.Lag, bool) {
 	switch {
 	case n.Progress != nil && !n.Progress.IsDrill():
 		return state.Lag{}, false
-	case !n.Fresh(r.o.MaxReportAge):
-		obs := r.o.LastObservation()
+	case !n.Fresh(r.opts.MaxReportAge):
+		obs := r.opts.LastObservation()
 		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, n.ServerUUID)
 	case n.LagSeconds == nil:
 		return state.Lag{}, true
 	}
 	lag := state.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
-	return lag, r.o.Cluster.View().StateOf(n.Node, r.o.Node, r.o.MaxReportAge).May(state.CountAsServing) != state.Yes || lag.Behind > behind
+	return lag, r.opts.Cluster.View().StateOf(n.Node, r.opts.Node, r.opts.MaxReportAge).May(state.CountAsServing) != state.Yes || lag.Behind > maxHealthyLag
 }

@@ -64,7 +64,7 @@ func world(t *testing.T) (*Monitor, *cluster, *server, *state.Observation) {
 func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, c, s, _ := world(t)
-		r.look(t.Context())
+		r.check(t.Context())
 		if len(s.asked) > 0 || r.UpcomingPurges() != nil {
 			t.Fatalf("all are well, but asked for %v: %v", s.asked, r.UpcomingPurges())
 		}
@@ -72,18 +72,18 @@ func TestAStoppedReplicaIsSeenAtOnce(t *testing.T) {
 		c.change("db2", stop)
 		c.change("db3", stop)
 		for range 60 {
-			r.look(t.Context())
+			r.check(t.Context())
 			time.Sleep(time.Second)
 		}
 		if len(s.asked) != 1 || s.asked[0] != "set of db2" || !r.UpcomingPurges()["db2"].Equal(s.until) || len(r.UpcomingPurges()) != 1 {
 			t.Errorf("asked for %v: %v", s.asked, r.UpcomingPurges())
 		}
-		r.look(t.Context())
+		r.check(t.Context())
 		if len(s.asked) != 2 {
 			t.Errorf("a minute later asked %d times", len(s.asked))
 		}
 		c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassHealthy, new(0.0) })
-		if r.look(t.Context()); r.UpcomingPurges() != nil {
+		if r.check(t.Context()); r.UpcomingPurges() != nil {
 			t.Errorf("it is well again: %v", r.UpcomingPurges())
 		}
 	})
@@ -99,7 +99,7 @@ func TestASlowReplicaIsMeasured(t *testing.T) {
 			for range n {
 				behind += gains
 				c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassLagging, new(behind) })
-				r.look(t.Context())
+				r.check(t.Context())
 				time.Sleep(time.Minute)
 			}
 		}
@@ -123,18 +123,18 @@ func TestASilentSidecar(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, c, _, seen := world(t)
 		seen.Attached = []string{"db2"}
-		r.look(t.Context())
+		r.check(t.Context())
 		c.change("db2", func(n *state.NodeView) { n.Age = time.Hour })
-		if r.look(t.Context()); r.UpcomingPurges() != nil {
+		if r.check(t.Context()); r.UpcomingPurges() != nil {
 			t.Errorf("it is connected: %v", r.UpcomingPurges())
 		}
 		seen.Attached = nil
-		if r.look(t.Context()); len(r.UpcomingPurges()) != 1 {
+		if r.check(t.Context()); len(r.UpcomingPurges()) != 1 {
 			t.Errorf("it is not: %v", r.UpcomingPurges())
 		}
 		c.change("db1", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID = false, 1, "db3" })
 		c.change("db3", func(n *state.NodeView) { n.Writable, n.Channels, n.SourceUUID, n.SourceAddress = true, 0, "", "" })
-		if r.look(t.Context()); r.UpcomingPurges() != nil {
+		if r.check(t.Context()); r.UpcomingPurges() != nil {
 			t.Errorf("this is the primary no more: %v", r.UpcomingPurges())
 		}
 	})
@@ -145,11 +145,11 @@ func TestPurgedAlreadyHasNoTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, c, s, _ := world(t)
 		var log strings.Builder
-		r.o.Logger, s.until = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
+		r.opts.Logger, s.until = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
 		c.change("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassStopped, nil })
 		for range 2 {
-			r.look(t.Context())
-			time.Sleep(pace)
+			r.check(t.Context())
+			time.Sleep(queryInterval)
 		}
 		if said := log.String(); strings.Count(said, "have been purged") != 1 || strings.Contains(said, "1970") {
 			t.Errorf("it said %q", said)

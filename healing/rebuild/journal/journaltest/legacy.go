@@ -31,10 +31,10 @@ func AssertRoundTrip(t *testing.T, released string, into any, translated ...stri
 	if err := json.Unmarshal(again, &is); err != nil {
 		t.Fatal(err)
 	}
-	holds(t, "", was, is, translated)
+	assertContains(t, "", was, is, translated)
 }
 
-func holds(t *testing.T, at string, was, is any, translated []string) {
+func assertContains(t *testing.T, at string, was, is any, translated []string) {
 	t.Helper()
 	if slices.Contains(translated, at) {
 		return
@@ -43,7 +43,7 @@ func holds(t *testing.T, at string, was, is any, translated []string) {
 	case map[string]any:
 		now, _ := is.(map[string]any)
 		for key, value := range was {
-			holds(t, at+"."+key, value, now[key], translated)
+			assertContains(t, at+"."+key, value, now[key], translated)
 		}
 	case []any:
 		now, _ := is.([]any)
@@ -52,7 +52,7 @@ func holds(t *testing.T, at string, was, is any, translated []string) {
 			return
 		}
 		for i, value := range was {
-			holds(t, at, value, now[i], translated)
+			assertContains(t, at, value, now[i], translated)
 		}
 	default:
 		if !reflect.DeepEqual(was, is) {
