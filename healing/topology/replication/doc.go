@@ -1,5 +1,10 @@
-// Package replication carries out the cures of replication that need no copy: threads
-// that gave up are started again once their cause is gone, and damaged relay logs are
-// fetched anew where the source still has all that is in them. In repoint.go a server that has
-// nothing to follow any more gets the primary as its source.
+// Package replication fixes replication on this node in the ways that need no clone:
+//
+//	remediator.go  restarts stopped threads once the cause is gone, and fetches damaged relay logs
+//	               again if the source still has their transactions (start here)
+//	repoint.go     makes the primary this server's source
+//	reconnect.go   restarts a waiting I/O thread as soon as the primary is back
+//
+// The watchdog chooses the remedy, package role chooses the primary, and watchdog/mysql has the SQL.
+// This package imports no other healing package.
 package replication

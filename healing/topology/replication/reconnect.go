@@ -12,34 +12,37 @@ import (
 )
 
 const (
-	// reconnectInterval is how often a disconnected replica asks whether the primary is back.
+	// reconnectInterval is how often a disconnected replica checks whether the primary is back.
 	reconnectInterval = 500 * time.Millisecond
-	// The pause between two attempts doubles from minBackoff to maxBackoff.
-	minBackoff       = 2 * time.Second
-	maxBackoff       = time.Minute
+	// reconnectTimeout bounds one attempt, including its checks.
 	reconnectTimeout = 5 * time.Second
+
+	// The delay between attempts doubles from minBackoff to maxBackoff.
+	minBackoff = 2 * time.Second
+	maxBackoff = time.Minute
 )
 
-// Reconnector restarts a receiver that waits for its next retry although the primary is back. By
-// default that wait is 60 s, and a semi-sync primary commits nothing meanwhile.
+// Reconnector restarts an I/O thread that is waiting for its next retry although the primary is back.
+// By default that wait is 60 s, and a semi-sync primary commits nothing meanwhile.
 type Reconnector struct {
 	Remediator *Remediator
 	// LastObservation returns the last probe of this node's server.
 	LastObservation func() state.Observation
-	// Primary returns the primary's record; nil if that is this node, or if the sidecar must leave
-	// replication alone, as during a pause.
+	// Primary returns the primary record. It returns nil if this node is the primary, or if the
+	// sidecar must not touch replication, for example during a pause.
 	Primary func() *state.PrimaryRecord
-	// Exclusively runs do while no step of a failover runs here; Reconnect is called inside it.
+	// Exclusively runs do while no failover step is running on this node.
 	Exclusively func(ctx context.Context, do func(context.Context) error) error
-	Reconnect   func(ctx context.Context) error
-	Logger      *slog.Logger
+	// Reconnect restarts the I/O thread. It is called inside Exclusively.
+	Reconnect func(ctx context.Context) error
+	Logger    *slog.Logger
 
-	primaryStartedAt time.Time // of the primary's mysqld, at the last attempt
+	primaryStartedAt time.Time // start time of the primary's mysqld at the last attempt
 	lastAttempt      time.Time
 	backoff          time.Duration
 }
 
-// Run reconnects whenever that is due, until ctx ends.
+// Run restarts the I/O thread whenever necessary, until ctx ends.
 func (r *Reconnector) Run(ctx context.Context) error {
 	for {
 		select {
@@ -47,99 +50,121 @@ func (r *Reconnector) Run(ctx context.Context) error {
 			return nil
 		case <-time.After(reconnectInterval):
 		}
+
 		if err := r.step(ctx, time.Now()); err != nil {
 			r.Logger.Debug("not restarting the I/O thread", "reason", err)
 		}
 	}
 }
 
+// step makes one attempt if the I/O thread is waiting, the primary is back and the backoff has expired.
 func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	obs := r.LastObservation()
-	if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && now.Sub(r.lastAttempt) > maxBackoff {
+	src := obs.Source()
+	connected := src != nil && src.Receiver.Running == state.ThreadRunning
+	if connected && now.Sub(r.lastAttempt) > maxBackoff {
 		r.backoff = 0
 	}
 	if !waitsToRetry(obs) {
 		return nil
 	}
+
 	record := r.Primary()
 	if record == nil || record.ChangeInProgress() {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
 	defer cancel()
-	answer, err := r.Remediator.Peers.State(ctx, record.Node)
-	primary := answer.Observation
-	if err != nil || !primary.Reachable || primary.ServerUUID != record.Server || !isSource(obs.Source(), primary) {
+
+	peer, err := r.Remediator.Peers.State(ctx, record.Node)
+	if err != nil {
 		return err
 	}
+	primary := peer.Observation
+	if !primary.Reachable || primary.ServerUUID != record.Server || !isSource(src, primary) {
+		return nil
+	}
+
 	if !state.SameStart(r.primaryStartedAt, primary.StartedAt) {
-		r.primaryStartedAt, r.backoff = primary.StartedAt, 0
+		r.primaryStartedAt = primary.StartedAt
+		r.backoff = 0
 	}
 	if now.Sub(r.lastAttempt) < max(r.backoff, minBackoff) {
 		return nil
 	}
-	r.lastAttempt, r.backoff = now, min(max(2*r.backoff, minBackoff), maxBackoff)
+	r.lastAttempt = now
+	r.backoff = min(max(2*r.backoff, minBackoff), maxBackoff)
+
 	if err := r.Remediator.checkSourceLogin(ctx); err != nil {
 		return err
 	}
-	return r.Exclusively(ctx, func(ctx context.Context) error {
-		obs := r.Remediator.Server.Observe(ctx)
-		if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
-			return nil
-		}
-		if err := r.checkPrimaryHasAll(ctx, obs, primary); err != nil {
-			return err
-		}
-		if now := r.Primary(); now == nil || now.Epoch != record.Epoch {
-			return nil
-		}
-		err := r.Reconnect(ctx)
-		r.Logger.Info("restarted the I/O thread because the primary is reachable again", "primary", record.Node, "error", err)
-		return err
-	})
+	return r.Exclusively(ctx, func(ctx context.Context) error { return r.reconnectIfSafe(ctx, record, primary) })
 }
 
-// waitsToRetry says that the receiver has lost its source and will try again, and that restarting it
-// keeps the relay logs: MariaDB discards them if the applier is stopped, too. A refused login is not
-// repeated early, because that may lock the account.
+// reconnectIfSafe restarts the I/O thread after checking the replica and the primary record again,
+// because a failover may have changed either. It runs inside Exclusively.
+func (r *Reconnector) reconnectIfSafe(ctx context.Context, record *state.PrimaryRecord, primary state.Observation) error {
+	obs := r.Remediator.Server.Observe(ctx)
+	if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
+		return nil
+	}
+	if err := r.checkPrimaryHasAll(ctx, obs, primary); err != nil {
+		return err
+	}
+	if current := r.Primary(); current == nil || current.Epoch != record.Epoch {
+		return nil
+	}
+
+	err := r.Reconnect(ctx)
+	r.Logger.Info("restarted the I/O thread because the primary is reachable again", "primary", record.Node, "error", err)
+	return err
+}
+
+// waitsToRetry reports whether the I/O thread is waiting to reconnect and can safely be restarted.
+// MariaDB would discard the relay logs if the SQL thread is stopped too. A refused login is not
+// retried early, because that may lock the account.
 func waitsToRetry(obs state.Observation) bool {
 	src := obs.Source()
 	if src == nil || !obs.Reachable || obs.Writable() || !src.AutoPosition {
 		return false
 	}
+
 	keepsRelayLogs := obs.Flavor != "mariadb" || src.Applier.Running == state.ThreadRunning
 	return src.Receiver.Running == state.ThreadConnecting && !state.AccountRefused(obs) && keepsRelayLogs
 }
 
-// isSource goes by the address if the replica has not been connected since its start.
+// isSource reports whether src is the primary. It compares addresses if the replica has not connected
+// since it started, and so does not know its source's UUID.
 func isSource(src *state.SourceStatus, primary state.Observation) bool {
-	return src.UUID == primary.ServerUUID || src.UUID == "" && src.Address() == primary.Address
+	return src.UUID == primary.ServerUUID || (src.UUID == "" && src.Address() == primary.Address)
 }
 
-// checkPrimaryHasAll returns an error if the replica has received transactions that the primary has lost
-// in a crash. The replica may hold their only copy. Transactions written on the replica do not count.
+// checkPrimaryHasAll returns an error if the replica has received transactions that the primary lost
+// in a crash. The replica may hold their only copy. Transactions written on the replica are ignored.
 func (r *Reconnector) checkPrimaryHasAll(ctx context.Context, obs, primary state.Observation) error {
-	held, err := r.Remediator.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
+	received, err := r.Remediator.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
 	if err != nil {
 		return err
 	}
-	missing, err := r.Remediator.Server.GTIDSubtract(ctx, held, primary.Logged())
+	missing, err := r.Remediator.Server.GTIDSubtract(ctx, received, primary.Logged())
 	if err != nil {
 		return err
 	}
-	for part := range gtidset.Elements(missing) {
-		if !writtenOn(obs, part) {
-			return fmt.Errorf("the primary lacks %s, which this replica has received", part)
+
+	for element := range gtidset.Elements(missing) {
+		if !writtenOn(obs, element) {
+			return fmt.Errorf("the primary lacks %s, which this replica has received", element)
 		}
 	}
 	return nil
 }
 
-// writtenOn says that one element of a GTID set originates from this server.
-func writtenOn(obs state.Observation, gtids string) bool {
+// writtenOn reports whether one element of a GTID set originated on the observed server.
+func writtenOn(obs state.Observation, element string) bool {
 	if obs.Flavor == "mariadb" {
-		list, _ := gtidset.ParseMariaDB(gtids)
+		list, _ := gtidset.ParseMariaDB(element)
 		return len(list) == 1 && list[0].ServerID == obs.ServerID
 	}
-	return strings.HasPrefix(gtids, obs.ServerUUID+":")
+	return strings.HasPrefix(element, obs.ServerUUID+":")
 }

@@ -13,7 +13,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Server is what the cures ask of this node's server.
+// Server is the part of this node's mysqld that a Remediator uses.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
 	SourceConfig(ctx context.Context) (mysql.SourceConfig, error)
@@ -29,122 +29,142 @@ type Server interface {
 	InjectEmptyTransactions(ctx context.Context, set string) error
 }
 
-// Remediator carries them out; it is a watchdog.Remediator.
+// Remediator restarts and repoints replication on this node. It implements watchdog.Remediator.
 type Remediator struct {
 	Server Server
 	Peers  model.Peers
-	// WithCredentials adds what the configuration knows of the source's account.
+	// WithCredentials adds the replication credentials from resilver's configuration.
 	WithCredentials func(mysql.SourceConfig) mysql.SourceConfig
-	// Source is what this node replicates with from the primary.
+	// Source returns the settings with which this node replicates from the given primary.
 	Source func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error)
-	// AddHiddenErrant adds to what only this node has, by the numbers, what the primary's hide.
-	AddHiddenErrant func(ctx context.Context, own string, primary state.Observation) (string, error)
-	// Primary is the node that the group has on record, empty where that is this one, or none.
+	// AddHiddenErrant adds the errant GTIDs that a comparison no longer finds, because the primary's
+	// sequence numbers have passed them.
+	AddHiddenErrant func(ctx context.Context, errant string, primary state.Observation) (string, error)
+	// Primary returns the node in the primary record, or "" if that is this node or there is none.
 	Primary func() string
-	// Promoting says that a switch has made that node the primary, whose sidecar is about to open it,
-	// or that in a failover a replica may catch up from it.
+	// Promoting reports whether node is a valid source although it is read-only: a switchover is about
+	// to make it writable, or a failover lets replicas catch up from it.
 	Promoting func(node string) bool
-	// RestoreClientAccess lets clients in again where a failed rebuild has left the server closed to them.
+	// RestoreClientAccess admits clients again if a failed rebuild left the server offline.
 	RestoreClientAccess func(ctx context.Context) error
 	StateDir            string
 	Logger              *slog.Logger
 
-	mu        sync.Mutex    // held while the source is changed
-	lastStart startPosition // what this server was told to follow last
+	mu        sync.Mutex    // held while the source is being changed
+	lastStart startPosition // of the last source change
 	prepared  preparedSource
 }
 
-// operationTimeout bounds the questions before a cure, and refetchCheckTimeout those for which
-// replication stands still.
 const (
-	operationTimeout    = time.Minute
+	// operationTimeout bounds a remedy or a source change, including the checks before it.
+	operationTimeout = time.Minute
+	// refetchCheckTimeout bounds checkRefetchSafe, during which replication may be stopped.
 	refetchCheckTimeout = 10 * time.Second
 )
 
-// ApplyRemedy tries the rung whose turn it is, if that still holds.
-func (m *Remediator) ApplyRemedy(ctx context.Context, s state.State, source string) error {
+// ApplyRemedy applies the remedy that the escalation has reached, if the server still has the assessed
+// fault. source names the node that the server replicates from.
+func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
-	obs, err := m.confirmFault(ctx, s)
+
+	obs, err := r.confirmFault(ctx, assessed)
 	if err != nil {
 		return err
 	}
 	if obs.Source().Receiver.Running != state.ThreadRunning {
-		if err := m.checkSourceLogin(ctx); err != nil {
+		if err := r.checkSourceLogin(ctx); err != nil {
 			return err
 		}
-		if obs, err = m.confirmFault(ctx, s); err != nil { // that took a while
+
+		// The login may have been slow, so probe again.
+		obs, err = r.confirmFault(ctx, assessed)
+		if err != nil {
 			return err
 		}
 	}
+
 	src := obs.Source()
-	restart := (s.Escalation.Attempts.Restart > 0 || s.Has(state.Stalled)) && !src.BothStopped()
-	covered := func(ctx context.Context) error { return m.checkRefetchSafe(ctx, source) }
-	if s.Escalation.Remedy == state.RemedyRefetch || startDiscardsRelayLogs(obs, restart) {
-		if err := covered(ctx); err != nil {
+	refetch := assessed.Escalation.Remedy == state.RemedyRefetch
+	startInsufficient := assessed.Escalation.Attempts.Restart > 0 || assessed.Has(state.Stalled)
+	restart := startInsufficient && !src.BothStopped()
+
+	checkSafe := func(ctx context.Context) error { return r.checkRefetchSafe(ctx, source) }
+	if refetch || startDiscardsRelayLogs(obs, restart) {
+		if err := checkSafe(ctx); err != nil {
 			return err
 		}
 	}
+
 	switch {
-	case s.Escalation.Remedy == state.RemedyRefetch:
-		return m.Server.Refetch(ctx, src.Channel, covered)
+	case refetch:
+		return r.Server.Refetch(ctx, src.Channel, checkSafe)
 	case restart:
-		return m.Server.RestartReplica(ctx)
+		return r.Server.RestartReplica(ctx)
 	}
-	return m.Server.StartReplica(ctx)
+	return r.Server.StartReplica(ctx)
 }
 
-// confirmFault is what the server shows now, where that is the fault of a state and nobody
-// has taken the node in hand since.
-func (m *Remediator) confirmFault(ctx context.Context, s state.State) (state.Observation, error) {
-	obs := m.Server.Observe(ctx)
-	src, shows := obs.Source(), s.Fault().ID
-	if shows == state.Stalled { // both threads run
-		shows = ""
+// confirmFault probes the server. It returns an error if the fault differs from the assessed one, or
+// if an operator has intervened since the assessment.
+func (r *Remediator) confirmFault(ctx context.Context, assessed state.State) (state.Observation, error) {
+	obs := r.Server.Observe(ctx)
+	src := obs.Source()
+
+	expected := assessed.Fault().ID
+	if expected == state.Stalled {
+		expected = "" // both threads are running, so a single probe shows no fault
 	}
-	switch now := state.FromObservation(obs).Fault().ID; {
+	actual := state.FromObservation(obs).Fault().ID
+
+	switch {
 	case src == nil:
 		return obs, fmt.Errorf("%w: the replica does not have exactly one source", model.ErrCausePersists)
 	case obs.Writable():
 		return obs, fmt.Errorf("%w: the server is writable", model.ErrCausePersists)
-	case now != shows:
-		return obs, fmt.Errorf("%w: the replica's state changed to %q", model.ErrCausePersists, now)
-	case src.StoppedByOperator(time.Since(s.Since.Time)) && !obs.NeverStarted():
+	case actual != expected:
+		return obs, fmt.Errorf("%w: the replica's state changed to %q", model.ErrCausePersists, actual)
+	case src.StoppedByOperator(time.Since(assessed.Since.Time)) && !obs.NeverStarted():
 		return obs, fmt.Errorf("%w: an operator has stopped replication", model.ErrCausePersists)
 	}
 	return obs, nil
 }
 
-// checkSourceLogin says whether a receiver that has stopped would get through to its source
-// now. Where that cannot be told from here it is let try.
-func (m *Remediator) checkSourceLogin(ctx context.Context) error {
-	c, err := m.Server.SourceConfig(ctx)
+// checkSourceLogin returns an error if the I/O thread could not log in to its source now. If the
+// sidecar cannot test the login, it returns nil and lets the I/O thread try.
+func (r *Remediator) checkSourceLogin(ctx context.Context) error {
+	source, err := r.Server.SourceConfig(ctx)
 	if errors.Is(err, mysql.ErrSourceInFile) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
-	err = m.Server.TryLogin(ctx, m.WithCredentials(c))
+
+	err = r.Server.TryLogin(ctx, r.WithCredentials(source))
 	if errors.Is(err, mysql.ErrLoginRefused) || mysql.IsUnreachable(err) {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
 	return nil
 }
 
-// startDiscardsRelayLogs says that the next start throws the relay logs away: MariaDB's does, of a
-// replica that goes by GTIDs, where neither thread runs.
+// startDiscardsRelayLogs reports whether starting or restarting replication would discard the relay
+// logs. MariaDB does so if the replica uses GTIDs and neither thread is running.
 func startDiscardsRelayLogs(obs state.Observation, restart bool) bool {
 	src := obs.Source()
-	return obs.Flavor == "mariadb" && src.AutoPosition && (src.BothStopped() || restart && src.Applier.Running == state.ThreadStopped)
+	if obs.Flavor != "mariadb" || !src.AutoPosition {
+		return false
+	}
+	return src.BothStopped() || (restart && src.Applier.Running == state.ThreadStopped)
 }
 
-// checkRefetchSafe says why relay logs must not be thrown away; nil where the source still has
-// all that this node has not applied.
-func (m *Remediator) checkRefetchSafe(ctx context.Context, source string) error {
+// checkRefetchSafe returns nil if the relay logs may be discarded, because the source's binary logs
+// still have every transaction that this node has not applied.
+func (r *Remediator) checkRefetchSafe(ctx context.Context, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, refetchCheckTimeout)
 	defer cancel()
-	obs := m.Server.Observe(ctx)
+
+	obs := r.Server.Observe(ctx)
 	src := obs.Source()
 	if src == nil {
 		return fmt.Errorf("%w: cannot read the replica's status: %s", model.ErrCausePersists, obs.Err)
@@ -152,26 +172,30 @@ func (m *Remediator) checkRefetchSafe(ctx context.Context, source string) error 
 	if !src.AutoPosition {
 		return errors.New("the replica does not use GTID auto-positioning, so its relay logs cannot be fetched again")
 	}
-	state, err := m.Peers.State(ctx, source)
-	if err != nil || !state.Observation.Reachable {
-		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", model.ErrCausePersists, source, errors.Join(err, errors.New(state.Observation.Err)))
+
+	peer, err := r.Peers.State(ctx, source)
+	if err != nil || !peer.Observation.Reachable {
+		cause := errors.Join(err, errors.New(peer.Observation.Err))
+		return fmt.Errorf("%w: cannot read the GTID set of %s: %w", model.ErrCausePersists, source, cause)
 	}
-	if src.UUID != "" && src.UUID != state.Observation.ServerUUID {
+	if src.UUID != "" && src.UUID != peer.Observation.ServerUUID {
 		return fmt.Errorf("the replica's source is %s, not %s, so resilver cannot tell which binary logs it still has", src.UUID, source)
 	}
-	lacks, err := m.Server.GTIDSubtract(ctx, state.Observation.Purged, obs.Executed)
+
+	purged, err := r.Server.GTIDSubtract(ctx, peer.Observation.Purged, obs.Executed)
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
-	if lacks != "" {
-		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, lacks)
+	if purged != "" {
+		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, purged)
 	}
-	held, err := m.Server.GTIDSubtract(ctx, src.Retrieved, state.Observation.Logged())
+
+	missingOnSource, err := r.Server.GTIDSubtract(ctx, src.Retrieved, peer.Observation.Logged())
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
-	if held != "" {
-		return fmt.Errorf("%s lacks %s, which the relay logs may contain", source, held)
+	if missingOnSource != "" {
+		return fmt.Errorf("%s lacks %s, which the relay logs may contain", source, missingOnSource)
 	}
 	return nil
 }

@@ -16,232 +16,310 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// pendingRepoint is that a server is about to follow a primary. It is in state_dir from before its
-// source is changed until replication was started: one that is configured, and stopped, looks
-// like an operator's deed.
+const (
+	// preparedSourceTTL is how long the result of PrepareRepoint stays valid.
+	preparedSourceTTL = time.Minute
+	// resumeInterval is the delay between attempts to finish an interrupted source change.
+	resumeInterval = 5 * time.Second
+)
+
+// pendingRepoint records a source change in state_dir, from before the change until replication has
+// been started. Without it, an interrupted change would look as if an operator had stopped replication.
 type pendingRepoint struct {
 	Primary string `json:"primary"`
-	// Repoint is set if a switchover or failover asked for it.
+	// Repoint is set if a switchover or failover requested the change.
 	Repoint *model.RepointOptions `json:"repoint,omitempty"`
 }
 
-// isComplete says that replication runs again. MySQL's applier never stops while it is repointed.
-func (in pendingRepoint) isComplete(src *state.SourceStatus) bool {
-	if in.Repoint != nil {
+// isComplete reports whether replication is running again. For a Repoint only the I/O thread counts,
+// because MySQL's SQL thread keeps running throughout.
+func (p pendingRepoint) isComplete(src *state.SourceStatus) bool {
+	if p.Repoint != nil {
 		return src.Receiver.Running != state.ThreadStopped
 	}
 	return !src.BothStopped()
 }
 
-func (m *Remediator) pendingPath() string { return filepath.Join(m.StateDir, "follow.json") }
+func (r *Remediator) pendingPath() string { return filepath.Join(r.StateDir, "follow.json") }
 
-// ReplicateFrom has this node's server follow the primary. It must be closed, have nothing that the
-// primary lacks, and lack nothing that the primary has purged. A server that replicates
-// already is left as it is.
-func (m *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.changeSource(ctx, pendingRepoint{Primary: primary})
-}
+func (r *Remediator) clearPending() error { return statedir.Remove(r.pendingPath()) }
 
-// Repoint is Follow for a switchover or failover. It also moves a replica whose applier is stopped,
-// broken or blocked by a lock, so that its receiver acknowledges the new primary's commits.
-func (m *Remediator) Repoint(ctx context.Context, primary string, how model.RepointOptions) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: &how})
-}
-
-func (m *Remediator) changeSource(ctx context.Context, in pendingRepoint) error {
-	primary := in.Primary
-	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
-	defer cancel()
-	answer, err := m.Peers.State(ctx, primary)
-	if err != nil {
-		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
-	}
-	source, prepared := m.prepared.source, m.prepared
-	m.prepared = preparedSource{}
-	if prepared.serverUUID != answer.Observation.ServerUUID || time.Since(prepared.at) > preparedSourceTTL {
-		if source, err = m.Source(ctx, &answer); err != nil {
-			return err
-		}
-	}
-	obs := m.Server.Observe(ctx)
-	switch src := obs.Source(); {
-	case !obs.Reachable:
-		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
-	case obs.Writable():
-		return errors.New("mysqld is writable")
-	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == answer.Observation.ServerUUID:
-		return m.clearPending()
-	}
-	repoints := in.Repoint != nil && obs.Source() != nil
-	errant, err := m.checkNoDataLoss(ctx, primary, obs, repoints && in.Repoint.KeepErrant)
-	if err != nil {
-		return err
-	}
-	if err := m.checkCanCatchUp(ctx, answer.Observation, obs); err != nil {
-		return err
-	}
-	now := startPosition{source.Host, source.Port, answer.Observation.ServerUUID, obs.Executed}
-	if src := obs.Source(); src != nil && now == m.lastStart && src.Host == source.Host && src.Port == source.Port && state.FromObservation(obs).Has(state.AheadOfSource) {
-		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", primary)
-	}
-	m.lastStart = now
-	if err := statedir.Store(m.pendingPath(), in); err != nil {
-		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // what was begun stays begun
-	}
-
-	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
-	if err := m.Server.InjectEmptyTransactions(ctx, answer.SkippableGTIDs()); err != nil {
-		return err
-	}
-	if repoints {
-		err = m.Server.Repoint(ctx, source, mysql.RepointOptions{LeaveApplierStopped: in.Repoint.LeaveApplierStopped, HasErrant: errant != ""})
-	} else {
-		err = m.Server.ReplicateFrom(ctx, source)
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(m.clearPending(), m.RestoreClientAccess(ctx))
-}
-
-// preparedSource is a source that was chosen before a switch. During one the others, who know the
-// account, have no source to tell of.
+// preparedSource holds source settings that were chosen before a switchover. During the switchover,
+// the peers that know the replication account have no source settings to report.
 type preparedSource struct {
 	source     mysql.SourceConfig
 	serverUUID string
 	at         time.Time
 }
 
-const preparedSourceTTL = time.Minute
+// startPosition is a source and the GTID set from which this server tried to replicate from it.
+// A source that refused a position once would refuse it again.
+type startPosition struct {
+	host       string
+	port       int
+	serverUUID string
+	executed   string
+}
 
-// PrepareRepoint says why this node's server could not follow a replica that is to become the primary.
-func (m *Remediator) PrepareRepoint(ctx context.Context, next string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	answer, err := m.Peers.State(ctx, next)
+// ReplicateFrom makes this node's server a replica of primary, unless it already replicates from it.
+// The server must be read-only, have no errant transactions, and need no purged binary logs.
+func (r *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changeSource(ctx, pendingRepoint{Primary: primary})
+}
+
+// Repoint is [Remediator.ReplicateFrom] for a switchover or failover. It also repoints a replica whose
+// SQL thread is stopped, broken or blocked by a lock, so that its I/O thread acknowledges the new
+// primary's commits.
+func (r *Remediator) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: &opts})
+}
+
+// PrepareRepoint chooses the source settings for a replica that is about to be promoted. It returns an
+// error if this node's server could not replicate from that candidate.
+func (r *Remediator) PrepareRepoint(ctx context.Context, candidate string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	peer, err := r.Peers.State(ctx, candidate)
 	if err != nil {
 		return err
 	}
-	source, err := m.Source(ctx, &answer)
+	source, err := r.Source(ctx, &peer)
 	if err != nil {
 		return err
 	}
-	m.prepared = preparedSource{source, answer.Observation.ServerUUID, time.Now()}
-	obs := m.Server.Observe(ctx)
+	r.prepared = preparedSource{source: source, serverUUID: peer.Observation.ServerUUID, at: time.Now()}
+
+	obs := r.Server.Observe(ctx)
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable: " + obs.Err)
 	}
-	return m.checkNotPurged(ctx, next, &answer, obs)
+	return r.checkNotPurged(ctx, candidate, &peer, obs)
 }
 
-// startPosition is where a server began to follow a primary. One that refuses it there would do so again.
-type startPosition struct {
-	host                 string
-	port                 int
-	serverUUID, executed string
+// changeSource checks that the change is safe, records it on disk and applies it. The caller holds r.mu.
+func (r *Remediator) changeSource(ctx context.Context, change pendingRepoint) error {
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+	defer cancel()
+
+	peer, err := r.Peers.State(ctx, change.Primary)
+	if err != nil {
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
+	}
+	source, err := r.takeSourceConfig(ctx, &peer)
+	if err != nil {
+		return err
+	}
+
+	obs := r.Server.Observe(ctx)
+	src := obs.Source()
+	switch {
+	case !obs.Reachable:
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
+	case obs.Writable():
+		return errors.New("mysqld is writable")
+	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == peer.Observation.ServerUUID:
+		return r.clearPending() // already replicating from the primary
+	}
+
+	repoint := change.Repoint != nil && src != nil
+	errant, err := r.checkNoDataLoss(ctx, change.Primary, obs, repoint && change.Repoint.KeepErrant)
+	if err != nil {
+		return err
+	}
+	if err := r.checkCanCatchUp(ctx, peer.Observation, obs); err != nil {
+		return err
+	}
+
+	start := startPosition{
+		host:       source.Host,
+		port:       source.Port,
+		serverUUID: peer.Observation.ServerUUID,
+		executed:   obs.Executed,
+	}
+	if r.alreadyRefused(start, obs) {
+		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", change.Primary)
+	}
+	r.lastStart = start
+
+	if err := statedir.Store(r.pendingPath(), change); err != nil {
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // retryable, so a pending change stays pending
+	}
+
+	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
+	if err := r.Server.InjectEmptyTransactions(ctx, peer.SkippableGTIDs()); err != nil {
+		return err
+	}
+
+	if repoint {
+		opts := mysql.RepointOptions{LeaveApplierStopped: change.Repoint.LeaveApplierStopped, HasErrant: errant != ""}
+		err = r.Server.Repoint(ctx, source, opts)
+	} else {
+		err = r.Server.ReplicateFrom(ctx, source)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(r.clearPending(), r.RestoreClientAccess(ctx))
 }
 
-// checkNoDataLoss asks the primary once more, after this server was observed. It returns the errant GTIDs
-// that the server may keep.
-func (m *Remediator) checkNoDataLoss(ctx context.Context, primary string, obs state.Observation, keepErrant bool) (errant string, err error) {
-	held := obs.Executed
-	for _, src := range obs.Sources { // relay logs go with the old source
-		if held, err = m.Server.GTIDUnion(ctx, held, src.Retrieved); err != nil {
+// takeSourceConfig returns the settings for replicating from primary. Settings from PrepareRepoint are
+// used at most once, and only if they are recent and for the same server.
+func (r *Remediator) takeSourceConfig(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
+	prepared := r.prepared
+	r.prepared = preparedSource{}
+
+	if prepared.serverUUID != primary.Observation.ServerUUID || time.Since(prepared.at) > preparedSourceTTL {
+		return r.Source(ctx, primary)
+	}
+	return prepared.source, nil
+}
+
+// alreadyRefused reports whether the last source change used the same position, and the source refused
+// it because the replica is ahead.
+func (r *Remediator) alreadyRefused(start startPosition, obs state.Observation) bool {
+	src := obs.Source()
+	sameSource := src != nil && src.Host == start.host && src.Port == start.port
+	return sameSource && start == r.lastStart && state.FromObservation(obs).Has(state.AheadOfSource)
+}
+
+// checkNoDataLoss returns an error if this server has transactions that the primary lacks, or needs
+// some that it has purged. It queries the primary again, so that the primary's GTID set is newer than
+// obs. With keepErrant it allows, and returns, errant GTIDs that all originated on this server.
+func (r *Remediator) checkNoDataLoss(
+	ctx context.Context, primary string, obs state.Observation, keepErrant bool,
+) (errant string, err error) {
+	// Include the relay logs, because changing the source discards them.
+	received := obs.Executed
+	for _, src := range obs.Sources {
+		received, err = r.Server.GTIDUnion(ctx, received, src.Retrieved)
+		if err != nil {
 			return "", err
 		}
 	}
 
-	opening := m.Promoting(primary) // it may be open by the time of its answer
-	answer, err := m.Peers.State(ctx, primary)
-	source := answer.Observation
-	if err != nil || !source.Writable() && !(source.Reachable && opening) {
-		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrCausePersists, primary, errors.Join(err, errors.New(source.Err)))
+	// Read this first: the promotion may complete while a read-only answer is on its way.
+	promoting := r.Promoting(primary)
+	peer, err := r.Peers.State(ctx, primary)
+	source := peer.Observation
+	confirmed := err == nil && (source.Writable() || (source.Reachable && promoting))
+	if !confirmed {
+		cause := errors.Join(err, errors.New(source.Err))
+		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrCausePersists, primary, cause)
 	}
 
-	errant, err = m.Server.ErrantGTIDs(ctx, held, obs.ServerID, source)
-	if err == nil {
-		errant, err = m.AddHiddenErrant(ctx, errant, source)
-	}
+	errant, err = r.Server.ErrantGTIDs(ctx, received, obs.ServerID, source)
 	if err != nil {
 		return "", err
 	}
-	if errant != "" && !(keepErrant && state.AllWrittenBy(errant, obs.ServerUUID)) {
+	errant, err = r.AddHiddenErrant(ctx, errant, source)
+	if err != nil {
+		return "", err
+	}
+	allowed := errant == "" || (keepErrant && state.AllWrittenBy(errant, obs.ServerUUID))
+	if !allowed {
 		return "", fmt.Errorf("the node has errant transactions that %s lacks: %s", primary, errant)
 	}
-	return errant, m.checkNotPurged(ctx, primary, &answer, obs)
+
+	return errant, r.checkNotPurged(ctx, primary, &peer, obs)
 }
 
-// checkCanCatchUp refuses a former primary that only a rebuild makes complete again.
-func (m *Remediator) checkCanCatchUp(ctx context.Context, primary, obs state.Observation) error {
+// checkCanCatchUp refuses a former primary that has lost transactions which it wrote itself.
+// Replication would skip them, so only a rebuild restores them.
+func (r *Remediator) checkCanCatchUp(ctx context.Context, primary, obs state.Observation) error {
 	if len(obs.Sources) > 0 {
 		return nil
 	}
-	lacks, err := m.Server.ErrantGTIDs(ctx, primary.Executed, 0, obs)
-	if why := state.WhyCannotCatchUp(lacks, obs); err == nil && why != "" {
-		return errors.New(why)
+
+	missing, err := r.Server.ErrantGTIDs(ctx, primary.Executed, 0, obs)
+	if err != nil {
+		return err
 	}
-	return err
+	if reason := state.WhyCannotCatchUp(missing, obs); reason != "" {
+		return errors.New(reason)
+	}
+	return nil
 }
 
-func (m *Remediator) checkNotPurged(ctx context.Context, primary string, source *model.PeerState, obs state.Observation) error {
-	lacks, err := m.Server.GTIDSubtract(ctx, source.Observation.Purged, obs.Executed)
-	if err == nil && lacks != "" && source.SkippableGTIDs() != "" { // they are covered here, not fetched
-		lacks, err = m.Server.GTIDSubtract(ctx, lacks, source.SkippableGTIDs())
+// checkNotPurged returns an error if the primary has purged binary logs that this server needs.
+func (r *Remediator) checkNotPurged(ctx context.Context, primary string, peer *model.PeerState, obs state.Observation) error {
+	missing, err := r.Server.GTIDSubtract(ctx, peer.Observation.Purged, obs.Executed)
+	if err != nil {
+		return err
 	}
-	if err == nil && lacks != "" {
-		err = fmt.Errorf("%s has purged binary logs that the node needs: %s", primary, lacks)
-	}
-	return err
-}
 
-func (m *Remediator) clearPending() error { return statedir.Remove(m.pendingPath()) }
-
-// resumeInterval is between the tries to finish what another process, or a server that died,
-// has left in the middle.
-const resumeInterval = 5 * time.Second
-
-// Run finishes what was begun, until ctx ends.
-func (m *Remediator) Run(ctx context.Context) error {
-	said := ""
-	for {
-		if err := m.resumePending(ctx); err == nil {
-			said = ""
-		} else if ctx.Err() == nil && quote.News(&said, err.Error()) { // it may take as long as nobody is the primary
-			m.Logger.Warn("cannot repoint to the primary yet", "error", err)
+	// Skippable GTIDs are injected as empty transactions, not fetched.
+	if missing != "" && peer.SkippableGTIDs() != "" {
+		missing, err = r.Server.GTIDSubtract(ctx, missing, peer.SkippableGTIDs())
+		if err != nil {
+			return err
 		}
+	}
+
+	if missing != "" {
+		return fmt.Errorf("%s has purged binary logs that the node needs: %s", primary, missing)
+	}
+	return nil
+}
+
+// Run finishes source changes that a sidecar restart or a mysqld crash interrupted, until ctx ends.
+func (r *Remediator) Run(ctx context.Context) error {
+	lastLogged := "" // an error repeats for as long as there is no primary, so log it once
+	for {
+		err := r.resumePending(ctx)
+		if err == nil {
+			lastLogged = ""
+		} else if ctx.Err() == nil && quote.News(&lastLogged, err.Error()) {
+			r.Logger.Warn("cannot repoint to the primary yet", "error", err)
+		}
+
 		if retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) != nil {
 			return nil
 		}
 	}
 }
 
-func (m *Remediator) resumePending(ctx context.Context) error {
-	if _, err := os.Stat(m.pendingPath()); err != nil {
-		return nil //nolint:nilerr // nothing was begun
+// resumePending retries the pending source change, if any. It abandons the change on a permanent error.
+func (r *Remediator) resumePending(ctx context.Context) error {
+	if _, err := os.Stat(r.pendingPath()); err != nil {
+		return nil //nolint:nilerr // no change is pending
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	var was pendingRepoint
-	if found, err := statedir.Load(m.pendingPath(), &was); err != nil || !found {
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	var pending pendingRepoint
+	if found, err := statedir.Load(r.pendingPath(), &pending); err != nil || !found {
 		return err
 	}
-	if obs := m.Server.Observe(ctx); !obs.Reachable { // what it cannot say now is no reason to give up
+
+	obs := r.Server.Observe(ctx)
+	if !obs.Reachable { // the server's state is unknown, so the change stays pending
 		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
-	} else if obs.Writable() || obs.Source() != nil && was.isComplete(obs.Source()) {
-		return m.clearPending() // somebody has taken the server in hand, or it has started by itself
 	}
-	// Another one may be the primary since: the old one may even accept writes again.
-	primary := m.Primary()
+	if obs.Writable() || (obs.Source() != nil && pending.isComplete(obs.Source())) {
+		return r.clearPending() // an operator has intervened, or replication started automatically
+	}
+
+	// Do not trust pending.Primary: it may have been replaced since, even if it is writable again.
+	primary := r.Primary()
 	if primary == "" {
-		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, was.Primary)
+		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, pending.Primary)
 	}
-	err := m.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: was.Repoint})
-	if err == nil || errors.Is(err, model.ErrCausePersists) || errors.Is(err, mysql.ErrDown) || errors.Is(err, mysql.ErrStatementTimeout) {
+
+	err := r.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: pending.Repoint})
+	if err == nil || isRetryable(err) {
 		return err
 	}
-	return errors.Join(err, m.clearPending())
+	return errors.Join(err, r.clearPending())
+}
+
+func isRetryable(err error) bool {
+	return errors.Is(err, model.ErrCausePersists) ||
+		errors.Is(err, mysql.ErrDown) ||
+		errors.Is(err, mysql.ErrStatementTimeout)
 }
