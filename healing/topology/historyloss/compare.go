@@ -12,150 +12,251 @@ import (
 	"resilver/watchdog/state"
 )
 
-// compareInterval is how often sets are counted that only grow, as far as can be seen,
-// and queryInterval how often the primary is asked whose set is too long for gossip.
 const (
+	// compareInterval is how often GTID sets are compared while they only appear to grow.
 	compareInterval = 5 * time.Second
-	queryInterval   = 30 * time.Second
+	// queryInterval is how often the primary is queried if its GTID set is too long for gossip.
+	queryInterval = 30 * time.Second
 )
 
-// compare holds what the primary has now against what is remembered, and
-// remembers what it has now where that is no less. Most looks are too soon after
-// another one, and judge nothing.
-func (w *Detector) compare(ctx context.Context, n state.NodeView, own state.Observation, log string) (found *model.HistoryLoss, judged bool, err error) {
-	was, now := w.state.Primary, primaryObservation{Node: n.Node, ServerUUID: n.ServerUUID, Executed: n.Executed, Binlog: n.Log}
-	if r := w.opts.Leases.State().Primary; r.Matches(n) {
-		now.PrimarySinceMillis = r.Since.UnixMilli()
+// comparison is the input of one comparison of the primary with its saved state.
+type comparison struct {
+	previous    primaryObservation
+	current     primaryObservation
+	binlogReset bool // the primary is the same server, but its binary log numbering has restarted
+
+	local       state.Observation // this node's server
+	localBinlog string            // its newest binary log
+}
+
+func (c comparison) sameServer() bool { return c.previous.ServerUUID == c.current.ServerUUID }
+
+func (d *Detector) newComparison(primary state.NodeView, local state.Observation, localBinlog string) comparison {
+	c := comparison{
+		previous: d.state.Primary,
+		current: primaryObservation{
+			Node:       primary.Node,
+			ServerUUID: primary.ServerUUID,
+			Executed:   primary.Executed,
+			Binlog:     primary.Log,
+		},
+		local:       local,
+		localBinlog: localBinlog,
 	}
-	if was.PrimarySinceMillis != 0 && now.PrimarySinceMillis > was.PrimarySinceMillis { // another was the primary in between, unseen: this one may have been rebuilt
-		was.ServerUUID = "earlier " + was.ServerUUID
+	if record := d.opts.Leases.State().Primary; record.Matches(primary) {
+		c.current.PrimarySinceMillis = record.Since.UnixMilli()
 	}
-	if now.Binlog == "" && was.ServerUUID == now.ServerUUID {
-		now.Binlog = was.Binlog // not known just now
+
+	// After a later promotion, treat the primary as a different server even if its UUID is unchanged.
+	// Another node was the primary in between, unobserved, and this one may have been rebuilt meanwhile.
+	if c.previous.PrimarySinceMillis != 0 && c.current.PrimarySinceMillis > c.previous.PrimarySinceMillis {
+		c.previous.ServerUUID = "earlier " + c.previous.ServerUUID
 	}
-	again := was.ServerUUID == now.ServerUUID && binlog.WasReset(was.Binlog, now.Binlog)
-	pace := compareInterval
-	if now.Executed == "" {
-		pace = queryInterval
+
+	if c.current.Binlog == "" && c.sameServer() {
+		c.current.Binlog = c.previous.Binlog // temporarily unknown
 	}
-	switch {
-	case was == now && own.Executed == w.state.LocalExecuted && log == w.state.LocalBinlog:
-		return nil, true, nil
-	case was == now: // the primary is idle, but this node was rebuilt or is catching up
-		return nil, true, w.remember(now, own, log)
-	case !again && !w.localOutdated(own, log) && time.Since(w.comparedAt) < pace:
+	c.binlogReset = c.sameServer() && binlog.WasReset(c.previous.Binlog, c.current.Binlog)
+	return c
+}
+
+// compare compares the primary's GTID set with the saved one, and saves it if nothing is missing.
+// Comparisons are rate-limited, so most calls are not conclusive.
+func (d *Detector) compare(
+	ctx context.Context, primary state.NodeView, local state.Observation, localBinlog string,
+) (loss *model.HistoryLoss, conclusive bool, err error) {
+	c := d.newComparison(primary, local, localBinlog)
+	if c.previous == c.current {
+		if local.Executed == d.state.LocalExecuted && localBinlog == d.state.LocalBinlog {
+			return nil, true, nil
+		}
+		// The primary is idle, but this node was rebuilt or is catching up.
+		return nil, true, d.saveBaseline(c)
+	}
+
+	interval := compareInterval
+	if c.current.Executed == "" {
+		interval = queryInterval
+	}
+	urgent := c.binlogReset || d.localOutdated(local, localBinlog)
+	if !urgent && time.Since(d.comparedAt) < interval {
 		return nil, false, nil
 	}
-	w.comparedAt = time.Now()
-	if now.Executed != "" && !again {
-		gone, err := w.opts.Server.LostGTIDs(ctx, was.Executed, now.Executed)
+	d.comparedAt = time.Now()
+
+	if c.current.Executed != "" && !c.binlogReset {
+		lost, err := d.opts.Server.LostGTIDs(ctx, c.previous.Executed, c.current.Executed)
 		if err != nil {
 			return nil, false, err
 		}
-		if gone == "" {
-			return nil, true, w.remember(now, own, log)
+		if lost == "" {
+			return nil, true, d.saveBaseline(c)
 		}
 	}
-	return w.confirmWithPrimary(ctx, was, now, own, log, again)
+	return d.confirmWithPrimary(ctx, c)
 }
 
-// localOutdated reports that the remembered GTID set of this node is missing, or may describe the
-// data from before a rebuild. Until it is refreshed, holds cannot recognize a reset of the
-// primary's logs, so the refresh does not wait for the next regular comparison.
-func (w *Detector) localOutdated(own state.Observation, log string) bool {
-	return own.Executed != "" && (w.state.LocalExecuted == "" || w.state.LocalBinlog != log || own.StartedAt.Sub(w.localStartedAt).Abs() > time.Second)
+// localOutdated reports whether this node's saved GTID set is missing, or may describe the data from
+// before a rebuild. Until it is refreshed, holdsLostTransactions cannot recognize a reset of the
+// primary's binary logs, so the refresh does not wait for the next regular comparison.
+func (d *Detector) localOutdated(local state.Observation, localBinlog string) bool {
+	if local.Executed == "" {
+		return false
+	}
+	restarted := local.StartedAt.Sub(d.localStartedAt).Abs() > time.Second
+	return d.state.LocalExecuted == "" || d.state.LocalBinlog != localBinlog || restarted
 }
 
-// confirmWithPrimary has the primary itself confirm what its report says.
-func (w *Detector) confirmWithPrimary(ctx context.Context, was, now primaryObservation, own state.Observation, log string, again bool) (found *model.HistoryLoss, judged bool, err error) {
-	state, err := w.opts.Peers.State(ctx, now.Node)
+// confirmWithPrimary completes a comparison by querying the primary, because gossip is only a hint.
+func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *model.HistoryLoss, conclusive bool, err error) {
+	peer, err := d.opts.Peers.State(ctx, c.current.Node)
 	if err != nil {
 		return nil, false, err
 	}
-	is := state.Observation
-	if !is.Reachable || is.ServerUUID != now.ServerUUID {
+	primary := peer.Observation
+	if !primary.Reachable || primary.ServerUUID != c.current.ServerUUID {
 		return nil, false, errors.New("the primary is unreachable or has been replaced")
 	}
-	now.Executed = is.Executed
-	gone, err := w.opts.Server.LostGTIDs(ctx, was.Executed, is.Executed)
-	if err == nil && gone == "" && again { // a server that was rebuilt numbers its logs anew, too
-		gone, err = w.opts.Server.GTIDSubtract(ctx, was.Executed, is.Purged)
-	}
-	if err == nil && !again { // a writer of long ago, whom this server never heard of, is no loss
-		gone, err = w.opts.Server.ErrantGTIDs(ctx, gone, 0, is)
-	}
-	holds := false
-	if err == nil && gone != "" {
-		holds, err = w.holdsLostTransactions(ctx, gone, log, again, own, is)
-	}
+	c.current.Executed = primary.Executed
+
+	lost, err := d.lostByPrimary(ctx, c, primary)
 	if err != nil {
 		return nil, false, err
 	}
-	itself := was.ServerUUID == own.ServerUUID // it was the primary: what only it has is its own, and rejoining keeps it
-	if !holds || was.ServerUUID != now.ServerUUID && (w.opts.Policy().ArchivesErrant() || itself) {
-		return nil, true, w.remember(now, own, log)
+	if lost == "" {
+		return nil, true, d.saveBaseline(c)
 	}
-	if was.ServerUUID != now.ServerUUID { // it may still apply what it had received
-		if w.differsSince.IsZero() {
-			w.differsSince = time.Now()
+
+	affected, err := d.holdsLostTransactions(ctx, c, lost, primary)
+	if err != nil {
+		return nil, false, err
+	}
+	if !affected {
+		return nil, true, d.saveBaseline(c)
+	}
+
+	if !c.sameServer() {
+		// On a former primary, the extra transactions are errant ones, which a rejoin preserves.
+		wasPrimary := c.previous.ServerUUID == c.local.ServerUUID
+		if d.opts.Policy().ArchivesErrant() || wasPrimary {
+			return nil, true, d.saveBaseline(c)
 		}
-		if time.Since(w.differsSince) < w.opts.Policy().ErrantConfirm {
+
+		// The new primary may still be applying its relay logs.
+		if d.differsSince.IsZero() {
+			d.differsSince = time.Now()
+		}
+		if time.Since(d.differsSince) < d.opts.Policy().ErrantConfirm {
 			return nil, false, nil
 		}
 	}
-	w.differsSince = time.Time{}
-	return newLoss(was, now, again, gone), true, nil
+
+	d.differsSince = time.Time{}
+	return newLoss(c, lost), true, nil
 }
 
-// remember takes in what the primary has now.
-func (w *Detector) remember(now primaryObservation, own state.Observation, log string) error {
-	w.differsSince, w.localStartedAt = time.Time{}, own.StartedAt
-	return w.update(func(t *persistentState) { t.Primary, t.LocalExecuted, t.LocalBinlog = now, own.Executed, log })
-}
-
-// holdsLostTransactions says that this node has something of what the primary lost, or, where
-// its numbers are given again, something from before.
-func (w *Detector) holdsLostTransactions(ctx context.Context, gone, log string, again bool, own, primary state.Observation) (bool, error) {
-	if primary.ServerUUID == own.ServerUUID {
-		return false, nil // the others tell, see told
+// lostByPrimary returns the saved GTIDs that the primary lacks or may have reused.
+func (d *Detector) lostByPrimary(ctx context.Context, c comparison, primary state.Observation) (string, error) {
+	lost, err := d.opts.Server.LostGTIDs(ctx, c.previous.Executed, primary.Executed)
+	if err != nil {
+		return "", err
 	}
-	executed, err := w.opts.Server.Executed(ctx)
+
+	if !c.binlogReset {
+		// Ignore the GTIDs of a server that last wrote before the primary's own history began.
+		return d.opts.Server.ErrantGTIDs(ctx, lost, 0, primary)
+	}
+	if lost == "" {
+		// A rebuild also restarts the binary log numbering, but leaves the old GTIDs in the purged set.
+		return d.opts.Server.GTIDSubtract(ctx, c.previous.Executed, primary.Purged)
+	}
+	return lost, nil
+}
+
+// saveBaseline makes the current positions the baseline for the next comparison.
+func (d *Detector) saveBaseline(c comparison) error {
+	d.differsSince = time.Time{}
+	d.localStartedAt = c.local.StartedAt
+	return d.update(func(s *persistentState) {
+		s.Primary = c.current
+		s.LocalExecuted = c.local.Executed
+		s.LocalBinlog = c.localBinlog
+	})
+}
+
+// holdsLostTransactions reports whether this node has any of the transactions that the primary lost.
+// After a binary log reset, every transaction from before the reset counts.
+func (d *Detector) holdsLostTransactions(
+	ctx context.Context, c comparison, lost string, primary state.Observation,
+) (bool, error) {
+	if primary.ServerUUID == c.local.ServerUUID {
+		return false, nil // the primary learns of a loss from its replicas: see trackReportedLoss
+	}
+
+	executed, err := d.opts.Server.Executed(ctx)
 	if err != nil {
 		return false, err
 	}
-	if again {
-		anew, err := w.opts.Server.LostGTIDs(ctx, w.state.LocalExecuted, executed)
-		return executed != "" && w.state.LocalExecuted != "" && anew == "" && !binlog.WasReset(w.state.LocalBinlog, log), err // or it was begun anew here as well
+
+	if c.binlogReset {
+		lostLocally, err := d.opts.Server.LostGTIDs(ctx, d.state.LocalExecuted, executed)
+		if err != nil {
+			return false, err
+		}
+		hasHistory := executed != "" && d.state.LocalExecuted != ""
+		resetLocally := lostLocally != "" || binlog.WasReset(d.state.LocalBinlog, c.localBinlog)
+		return hasHistory && !resetLocally, nil
 	}
-	for _, src := range own.Sources { // a replica that lags has it still to execute
-		if executed, err = w.opts.Server.GTIDUnion(ctx, executed, src.Retrieved); err != nil {
+
+	// A lagging replica may have the lost transactions only in its relay logs.
+	received := executed
+	for _, src := range c.local.Sources {
+		received, err = d.opts.Server.GTIDUnion(ctx, received, src.Retrieved)
+		if err != nil {
 			return false, err
 		}
 	}
-	beyond, err := w.opts.Server.ErrantGTIDs(ctx, executed, own.ServerID, primary)
-	if err != nil || beyond == "" {
+	errant, err := d.opts.Server.ErrantGTIDs(ctx, received, c.local.ServerID, primary)
+	if err != nil || errant == "" {
 		return false, err
 	}
-	for _, pair := range [][2]string{{beyond, gone}, {gone, beyond}} {
-		rest, err := w.opts.Server.GTIDSubtract(ctx, pair[0], pair[1])
-		if err != nil || rest != pair[0] {
-			return err == nil, err
-		}
-	}
-	return false, nil // only what was written here
+
+	// Without an overlap, the errant transactions were all written on this node.
+	return d.gtidsOverlap(ctx, errant, lost)
 }
 
-func newLoss(was, now primaryObservation, again bool, gone string) *model.HistoryLoss {
-	l := &model.HistoryLoss{Primary: now.Node, GTIDs: gtids.Abbreviate(gone), Since: state.StampOf(time.Now())}
-	switch {
-	case again:
-		l.Description, l.GTIDs = reusedGTIDsMessage(now.Node), ""
-	case was.ServerUUID == now.ServerUUID:
-		l.Description = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", now.Node)
-	case was.Node == now.Node:
-		l.Description = fmt.Sprintf("%s was replaced by a different server instance", now.Node)
-	default:
-		l.Description = fmt.Sprintf("%s replaced %s as primary before it had all transactions", now.Node, was.Node)
+// gtidsOverlap reports whether subtracting either GTID set changes the other.
+func (d *Detector) gtidsOverlap(ctx context.Context, a, b string) (bool, error) {
+	onlyA, err := d.opts.Server.GTIDSubtract(ctx, a, b)
+	if err != nil {
+		return false, err
 	}
-	return l
+	if onlyA != a {
+		return true, nil
+	}
+
+	onlyB, err := d.opts.Server.GTIDSubtract(ctx, b, a)
+	if err != nil {
+		return false, err
+	}
+	return onlyB != b, nil
+}
+
+// newLoss describes a confirmed loss and its probable cause.
+func newLoss(c comparison, lost string) *model.HistoryLoss {
+	primary := c.current.Node
+	loss := &model.HistoryLoss{Primary: primary, GTIDs: gtids.Abbreviate(lost), Since: state.StampOf(time.Now())}
+
+	switch {
+	case c.binlogReset:
+		loss.Description = reusedGTIDsMessage(primary)
+		loss.GTIDs = ""
+	case c.sameServer():
+		loss.Description = fmt.Sprintf("%s lost transactions that it had executed: it was restored from a backup, or lost its latest commits in a crash", primary)
+	case c.previous.Node == primary:
+		loss.Description = fmt.Sprintf("%s was replaced by a different server instance", primary)
+	default:
+		loss.Description = fmt.Sprintf("%s replaced %s as primary before it had all transactions", primary, c.previous.Node)
+	}
+	return loss
 }

@@ -20,253 +20,325 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Options is what a Witness needs.
+// unrecoverableAfter is how long all other nodes must report that they lack the primary's lost
+// transactions before the primary considers them unrecoverable and clears the loss.
+const unrecoverableAfter = 2 * time.Minute
+
+// Options configures a Detector.
 type Options struct {
 	StateDir     string
 	Node         string
-	Interval     time.Duration // between two looks
-	MaxReportAge time.Duration // how old a report may be
-	// Policy says how long a difference to a new primary must last, and whether what that
-	// lacks is archived where a node that has it is rebuilt: then no operator has to decide.
+	Interval     time.Duration // between checks
+	MaxReportAge time.Duration // older gossip reports are stale
+	// Policy sets how long a new primary may lack transactions before that counts as a loss, and
+	// whether a rebuild archives such transactions. If it does, no operator has to decide.
 	Policy   func() policy.Policy
 	LastSeen mysqld.LastSeenReader // of this node's server
 	Server   GTIDArithmetic
 	Cluster  model.Cluster
 	Leases   interface{ State() model.LeaseState }
 	Peers    model.Peers
-	// Origin asks a node when a transaction of its binary logs was made.
+	// Origin asks a node for the original timestamp of a transaction in its binary logs.
 	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	Logger *slog.Logger
 }
 
-// GTIDArithmetic counts GTID sets by this node's server.
+// GTIDArithmetic performs GTID set operations on this node's server.
 type GTIDArithmetic interface {
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	// LostGTIDs is what a server no longer has of what it had.
-	LostGTIDs(ctx context.Context, was, now string) (string, error)
+	// LostGTIDs returns the part of a server's previous GTID set that its current one lacks.
+	LostGTIDs(ctx context.Context, previous, current string) (string, error)
 	Executed(ctx context.Context) (string, error)
 }
 
-// Detector remembers, in state_dir/witness.json, what the primary had executed,
-// and notices where a primary has less than that: its logs were reset, it was
-// restored from a backup, it lost its last second in a crash, or a replica that
-// lagged took its place. Replication may go on without an error then, past
-// transactions that have the numbers of others.
+// Detector saves the primary's GTID set in state_dir/witness.json and detects a primary that lacks
+// part of it. That happens if its binary logs are reset, it is restored from a backup, it loses its
+// last commits in a crash, or a lagging replica is promoted. Replication may then continue without an
+// error and skip the new transactions that reuse old GTIDs.
 //
-// Not noticed is a primary that writes as much as it has lost before the next look, in the same logs.
+// A loss goes undetected if the primary keeps its binary logs and writes as many transactions as it
+// lost before the next check.
 type Detector struct {
 	opts Options
 
+	// Only Run's goroutine writes these fields, so it reads them without the lock.
 	mu      sync.Mutex
 	state   persistentState
-	primary string // the present one
+	primary string // name of the current primary
 
-	comparedAt     time.Time // when sets were counted last
-	noHoldersSince time.Time // since when no other node has what this primary lost
-	savedAt        time.Time // when it was written down last
-	differsSince   time.Time // when a difference to a new primary was first seen
+	comparedAt     time.Time // last comparison of GTID sets
+	noHoldersSince time.Time // since when no other node has had what this primary lost
+	savedAt        time.Time // last write of witness.json
+	differsSince   time.Time // when a new primary was first seen to lack transactions
+	localStartedAt time.Time // start time of the mysqld from which state.LocalExecuted was read
 
-	localStartedAt time.Time // the start of the mysqld process from which is.Own was read
-
-	// See detectReusedGTIDs: what was asked for last, whether that is settled, else when it is
-	// asked for next, and the pause after that.
-	originScope    historyScope
-	originVerified bool
-	originRetryAt  time.Time
-	originBackoff  time.Duration
+	// The state of detectReusedGTIDs.
+	originScope    historyScope  // what the last check applied to
+	originVerified bool          // that check found no difference
+	originRetryAt  time.Time     // otherwise, when to repeat it
+	originBackoff  time.Duration // the delay after that retry
 }
 
-// New begins with what an earlier process kept.
-func New(o Options) (*Detector, error) {
-	if o.StateDir == "" || o.Node == "" || o.Interval <= 0 || o.LastSeen == nil || o.Server == nil || o.Cluster == nil || o.Leases == nil || o.Peers == nil || o.Origin == nil || o.Logger == nil {
+// New returns a Detector that continues from the saved state.
+func New(opts Options) (*Detector, error) {
+	missingSetting := opts.StateDir == "" || opts.Node == "" || opts.Interval <= 0
+	missingDependency := opts.LastSeen == nil || opts.Server == nil || opts.Cluster == nil ||
+		opts.Leases == nil || opts.Peers == nil || opts.Origin == nil || opts.Logger == nil
+	if missingSetting || missingDependency {
 		return nil, errors.New("witness: a required dependency is missing")
 	}
-	is, err := loadState(o.StateDir)
+
+	saved, err := loadState(opts.StateDir)
 	if err != nil {
-		// As if it had seen nothing: what is seen from now on is remembered.
-		o.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
+		// Continue with an empty state, so that future losses are still detected.
+		opts.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
-	return &Detector{opts: o, state: is}, nil
+	return &Detector{opts: opts, state: saved}, nil
 }
 
-// Run looks until ctx ends.
-func (w *Detector) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(w.opts.Interval)) == nil {
-		if err := w.check(ctx); err != nil && ctx.Err() == nil {
-			w.opts.Logger.Debug("cannot check the primary's GTID history", "error", err)
+// Run checks the primary periodically until ctx ends.
+func (d *Detector) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(d.opts.Interval)) == nil {
+		if err := d.check(ctx); err != nil && ctx.Err() == nil {
+			d.opts.Logger.Debug("cannot check the primary's GTID history", "error", err)
 		}
 	}
 	return nil
 }
 
-// DataCondition is what follows for this node's data, nil for nothing.
-func (w *Detector) DataCondition() *state.Condition {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if l := w.state.loss(); l != nil {
-		return l.DataCondition(w.primary)
+// DataCondition returns the condition that a recorded loss implies for this node's data, or nil.
+func (d *Detector) DataCondition() *state.Condition {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if loss := d.state.loss(); loss != nil {
+		return loss.DataCondition(d.primary)
 	}
 	return nil
 }
 
-// DataID tells this node's data from those that a rebuild brings.
-func (w *Detector) DataID() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.state.DataID
+// DataID identifies this node's current data. A rebuild changes it.
+func (d *Detector) DataID() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.state.DataID
 }
 
-// check is one look at the primary. An operator's decision is taken up after it:
-// it may be about what is only noticed now.
-func (w *Detector) check(ctx context.Context) error {
-	last, err := w.opts.LastSeen.LastSeen()
-	if err != nil || last.Datadir == "" || !w.trackDataID(last) {
+// check checks the primary once. It applies `resilver accept` last, because the operator may have
+// accepted a loss that this node detects only now.
+func (d *Detector) check(ctx context.Context) error {
+	local, err := d.opts.LastSeen.LastSeen()
+	if err != nil || local.Datadir == "" {
 		return err
 	}
-	view := w.opts.Cluster.View()
-	name := state.RoleOf(view, w.opts.Node, w.opts.MaxReportAge).Primary
-	n, known := view.Nodes[name]
-	if !known || !n.Fresh(w.opts.MaxReportAge) || !n.Reachable {
+	if !d.trackDataID(local) {
 		return nil
 	}
-	w.mu.Lock()
-	w.primary = name
-	w.mu.Unlock()
-	log := view.Nodes[w.opts.Node].Log
-	if name == w.opts.Node {
-		if err := errors.Join(w.trackReportedLoss(view), w.clearAcceptedRepair(last.Datadir)); err != nil {
+
+	view := d.opts.Cluster.View()
+	primaryName := state.RoleOf(view, d.opts.Node, d.opts.MaxReportAge).Primary
+	primary, known := view.Nodes[primaryName]
+	if !known || !primary.Fresh(d.opts.MaxReportAge) || !primary.Reachable {
+		return nil
+	}
+
+	d.mu.Lock()
+	d.primary = primaryName
+	d.mu.Unlock()
+
+	localBinlog := view.Nodes[d.opts.Node].Log
+	if primaryName == d.opts.Node {
+		if err := errors.Join(d.trackReportedLoss(view), d.clearAcceptedRepair(local.Datadir)); err != nil {
 			return err
 		}
 	}
-	if l := w.state.loss(); l != nil {
-		if err := w.clearLossIfReset(ctx, l, log); err != nil {
+
+	if recorded := d.state.loss(); recorded != nil {
+		if err := d.clearLossIfReset(ctx, recorded, localBinlog); err != nil {
 			return err
 		}
-		return w.applyAcceptance()
+		return d.applyAcceptance()
 	}
-	found, judged := w.detectReusedGTIDs(ctx, n, last), true
-	if found == nil {
-		found, judged, err = w.compare(ctx, n, last.Observation, log)
-	}
-	if err != nil || !judged {
-		return err
-	}
-	if found != nil {
-		w.opts.Logger.Warn("the primary lacks previously committed transactions", "primary", name, "what", found.Description, "lacks", found.GTIDs)
-		own, err := w.opts.Server.Executed(ctx)
-		if err == nil {
-			err = w.update(func(t *persistentState) { t.Losses[t.DataID], t.LocalExecuted, t.LocalBinlog = *found, own, log })
-		}
-		if err != nil {
+
+	loss := d.detectReusedGTIDs(ctx, primary, local)
+	if loss == nil {
+		var conclusive bool
+		loss, conclusive, err = d.compare(ctx, primary, local.Observation, localBinlog)
+		if err != nil || !conclusive {
 			return err
 		}
 	}
-	return w.applyAcceptance()
+
+	if loss != nil {
+		d.opts.Logger.Warn("the primary lacks previously committed transactions",
+			"primary", primaryName, "what", loss.Description, "lacks", loss.GTIDs)
+		if err := d.recordLoss(ctx, loss, localBinlog); err != nil {
+			return err
+		}
+	}
+	return d.applyAcceptance()
 }
 
-// unrecoverableAfter is how long no node may have what a primary lost before it counts as
-// lost.
-const unrecoverableAfter = 2 * time.Minute
-
-// trackReportedLoss takes the others' word for what this node, the primary, has lost: its own
-// memory went with it. It matters once another node takes its place.
-func (w *Detector) trackReportedLoss(view state.View) error {
-	var holders []string
-	all, decided := true, state.Stamp{}
-	if a := w.opts.Leases.State().Accepted; a != nil {
-		decided = a.At
+// recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
+func (d *Detector) recordLoss(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
+	executed, err := d.opts.Server.Executed(ctx)
+	if err != nil {
+		return err
 	}
+	return d.update(func(s *persistentState) {
+		s.Losses[s.DataID] = *loss
+		s.LocalExecuted = executed
+		s.LocalBinlog = localBinlog
+	})
+}
+
+// trackReportedLoss runs on the primary and records a loss that other nodes report, because the
+// primary's own record of the transactions was lost with them. The loss matters once another node
+// becomes the primary.
+func (d *Detector) trackReportedLoss(view state.View) error {
+	holders, allReachable := d.lossHolders(view)
+	loss := d.state.loss()
+
+	lostHere := loss != nil && loss.Primary == d.opts.Node
+	noHolders := allReachable && len(holders) == 0
+	if !lostHere || !noHolders {
+		d.noHoldersSince = time.Time{}
+	} else if d.noHoldersSince.IsZero() {
+		d.noHoldersSince = time.Now()
+	}
+
+	switch {
+	case loss == nil && len(holders) > 0:
+		return d.update(func(s *persistentState) {
+			s.Losses[s.DataID] = model.HistoryLoss{
+				Primary:     d.opts.Node,
+				Since:       state.StampOf(time.Now()),
+				Description: fmt.Sprintf("%s lost transactions that %s may still have", d.opts.Node, strings.Join(holders, " and ")),
+			}
+		})
+	case !d.noHoldersSince.IsZero() && time.Since(d.noHoldersSince) > unrecoverableAfter:
+		return d.update(func(s *persistentState) { delete(s.Losses, s.DataID) })
+	}
+	return nil
+}
+
+// lossHolders returns the nodes that report having transactions which this primary lost, and whether
+// all other nodes are reachable.
+func (d *Detector) lossHolders(view state.View) (holders []string, allReachable bool) {
+	var acceptedAt state.Stamp
+	if accepted := d.opts.Leases.State().Accepted; accepted != nil {
+		acceptedAt = accepted.At
+	}
+
+	allReachable = true
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
-		n := view.Nodes[name]
-		if name == w.opts.Node {
+		if name == d.opts.Node {
 			continue
 		}
-		all = all && n.Fresh(w.opts.MaxReportAge) && n.Reachable
-		if view.StateOf(name, w.opts.Node, w.opts.MaxReportAge).Get(state.HistoryLost).Since.After(decided.Time) { // others may not have heard yet
+
+		node := view.Nodes[name]
+		if !node.Fresh(d.opts.MaxReportAge) || !node.Reachable {
+			allReachable = false
+		}
+
+		// Ignore a loss from before the last `resilver accept`, which the node may not have seen yet.
+		reported := view.StateOf(name, d.opts.Node, d.opts.MaxReportAge).Get(state.HistoryLost)
+		if reported.Since.After(acceptedAt.Time) {
 			holders = append(holders, name)
 		}
 	}
-	l := w.state.loss()
-	if !all || len(holders) > 0 || l == nil || l.Primary != w.opts.Node {
-		w.noHoldersSince = time.Time{}
-	} else if w.noHoldersSince.IsZero() {
-		w.noHoldersSince = time.Now()
-	}
-	switch {
-	case l == nil && len(holders) > 0:
-		return w.update(func(t *persistentState) {
-			t.Losses[t.DataID] = model.HistoryLoss{Primary: w.opts.Node, Since: state.StampOf(time.Now()),
-				Description: fmt.Sprintf("%s lost transactions that %s may still have", w.opts.Node, strings.Join(holders, " and "))}
-		})
-	case !w.noHoldersSince.IsZero() && time.Since(w.noHoldersSince) > unrecoverableAfter:
-		return w.update(func(t *persistentState) { delete(t.Losses, t.DataID) })
-	}
-	return nil
+	return holders, allReachable
 }
 
-// clearAcceptedRepair ends the doubt that a repair has left in the data of this node, which was made the
-// primary in the middle of it, once an operator has said that they count.
-func (w *Detector) clearAcceptedRepair(dir string) error {
-	a := w.opts.Leases.State().Accepted
-	if a == nil || a.Node != w.opts.Node {
+// clearAcceptedRepair handles a node that was promoted in the middle of a row repair. It removes the
+// repair marker once an operator has accepted this node's data as authoritative.
+func (d *Detector) clearAcceptedRepair(dir string) error {
+	accepted := d.opts.Leases.State().Accepted
+	if accepted == nil || accepted.Node != d.opts.Node {
 		return nil
 	}
-	ended, err := datadir.RemoveRepairMarkerBefore(dir, a.At.Time)
-	if ended {
-		w.opts.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", a.By)
+
+	removed, err := datadir.RemoveRepairMarkerBefore(dir, accepted.At.Time)
+	if removed {
+		d.opts.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", accepted.By)
 	}
 	return err
 }
 
-// trackDataID takes up which data this node has; false where that is not known.
-func (w *Detector) trackDataID(last mysqld.LastSeen) bool {
-	data := last.DataID()
-	if data != "" && data != w.state.DataID {
-		return w.update(func(t *persistentState) { t.DataID, t.LocalExecuted, t.LocalBinlog = data, "", "" }) == nil
+// trackDataID saves the data ID if it has changed. It returns false if the ID is unknown or cannot be saved.
+func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
+	id := local.DataID()
+	if id == "" {
+		return false
 	}
-	return data != ""
+	if id == d.state.DataID {
+		return true
+	}
+
+	err := d.update(func(s *persistentState) {
+		s.DataID = id
+		s.LocalExecuted = ""
+		s.LocalBinlog = ""
+	})
+	return err == nil
 }
 
-// applyAcceptance takes up an operator's decision.
-func (w *Detector) applyAcceptance() error {
-	a := w.opts.Leases.State().Accepted
-	if a == nil || a.At == w.state.Accepted {
+// applyAcceptance applies a new `resilver accept`. It clears the loss on the accepted node. Every other
+// node keeps its loss and adds the operator's decision to it.
+func (d *Detector) applyAcceptance() error {
+	accepted := d.opts.Leases.State().Accepted
+	if accepted == nil || accepted.At == d.state.Accepted {
 		return nil
 	}
-	return w.update(func(t *persistentState) {
-		t.Accepted, t.Primary = a.At, primaryObservation{}
-		l, lost := t.Losses[t.DataID]
-		switch {
-		case !lost:
-		case a.Node == w.opts.Node:
-			delete(t.Losses, t.DataID)
-		default:
-			l.Resolution = a.String()
-			t.Losses[t.DataID] = l
+
+	return d.update(func(s *persistentState) {
+		s.Accepted = accepted.At
+		s.Primary = primaryObservation{}
+
+		loss, found := s.Losses[s.DataID]
+		if !found {
+			return
 		}
+		if accepted.Node == d.opts.Node {
+			delete(s.Losses, s.DataID)
+			return
+		}
+		loss.Resolution = accepted.String()
+		s.Losses[s.DataID] = loss
 	})
 }
 
-// clearLossIfReset forgets a loss of another node where this one's own history was begun
-// anew by hand since: it was seen to.
-func (w *Detector) clearLossIfReset(ctx context.Context, l *model.HistoryLoss, log string) error {
-	anew := binlog.WasReset(w.state.LocalBinlog, log)
-	if l.Primary == w.opts.Node || !anew && time.Since(w.comparedAt) < compareInterval {
+// clearLossIfReset clears another node's loss if this node's GTID history has been reset since, which
+// means that an operator has resolved the loss manually.
+func (d *Detector) clearLossIfReset(ctx context.Context, loss *model.HistoryLoss, localBinlog string) error {
+	if loss.Primary == d.opts.Node {
 		return nil
 	}
-	w.comparedAt = time.Now()
-	now, err := w.opts.Server.Executed(ctx)
+
+	binlogReset := binlog.WasReset(d.state.LocalBinlog, localBinlog)
+	if !binlogReset && time.Since(d.comparedAt) < compareInterval {
+		return nil
+	}
+	d.comparedAt = time.Now()
+
+	executed, err := d.opts.Server.Executed(ctx)
 	if err != nil {
 		return err
 	}
-	gone, err := w.opts.Server.LostGTIDs(ctx, w.state.LocalExecuted, now)
-	if err != nil || gone == "" && !anew {
+	lostLocally, err := d.opts.Server.LostGTIDs(ctx, d.state.LocalExecuted, executed)
+	if err != nil {
 		return err
 	}
-	return w.update(func(t *persistentState) {
-		t.Primary, t.LocalExecuted, t.LocalBinlog = primaryObservation{}, now, log
-		delete(t.Losses, t.DataID)
+	if lostLocally == "" && !binlogReset {
+		return nil
+	}
+
+	return d.update(func(s *persistentState) {
+		s.Primary = primaryObservation{}
+		s.LocalExecuted = executed
+		s.LocalBinlog = localBinlog
+		delete(s.Losses, s.DataID)
 	})
 }

@@ -1,3 +1,11 @@
-// Package historyloss remembers what the primary had executed, and notices where a
-// primary has less than that.
+// Package historyloss detects that the primary lacks transactions that were once committed.
+//
+//	detector.go      the periodic check, and how a recorded loss is cleared (start here)
+//	compare.go       compares the primary's GTID set with the saved one
+//	origin.go        detects GTIDs that were reused while no sidecar was watching
+//	state.go         the saved state, witness.json
+//	newestbinlog.go  the binary log name by which other nodes detect a reset
+//
+// It reports a loss as a condition and changes no server. Of the healing packages it imports only
+// those in healing/node.
 package historyloss

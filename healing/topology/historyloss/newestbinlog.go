@@ -10,40 +10,45 @@ import (
 	"resilver/watchdog/mysql/binlog"
 )
 
-// NewestBinlog names the newest binary log of this node's server, for the memory of
-// the others' witnesses.
+// NewestBinlog provides the name of this server's newest binary log for its gossip report. The other
+// nodes' Detectors use the name to recognize a reset.
 type NewestBinlog struct {
 	LastSeen mysqld.LastSeenReader
 
 	mu           sync.Mutex
-	indexModTime time.Time // of the index that name was read by
+	indexModTime time.Time // of the binary log index when name was read
 	name         string
 }
 
-// Name is empty where it is not known. It is asked for with every report, and
-// looks at the logs only where their index has changed.
-func (l *NewestBinlog) Name() string {
-	last, err := l.LastSeen.LastSeen()
-	index := last.Paths["log_bin_index"]
+// Name returns the name, or "" if it is unknown. It is called for every report, so it reads the binary
+// logs only if their index file has changed.
+func (n *NewestBinlog) Name() string {
+	local, err := n.LastSeen.LastSeen()
+	index := local.Paths["log_bin_index"]
 	if err != nil || index == "" {
 		return ""
 	}
 	if !filepath.IsAbs(index) {
-		index = filepath.Join(last.Datadir, index)
+		index = filepath.Join(local.Datadir, index)
 	}
+
 	info, err := os.Stat(index)
 	if err != nil {
 		return ""
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.name != "" && info.ModTime().Equal(l.indexModTime) {
-		return l.name
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	if n.name != "" && info.ModTime().Equal(n.indexModTime) {
+		return n.name
 	}
-	l.name, err = binlog.Logs{Datadir: last.Datadir, Index: index, Basename: last.Paths["log_bin_basename"]}.Newest()
+
+	logs := binlog.Logs{Datadir: local.Datadir, Index: index, Basename: local.Paths["log_bin_basename"]}
+	n.name, err = logs.Newest()
 	if err != nil {
-		l.name = ""
+		n.name = ""
 	}
-	l.indexModTime = info.ModTime()
-	return l.name
+	n.indexModTime = info.ModTime()
+	return n.name
 }

@@ -1,7 +1,6 @@
 package historyloss
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,80 +13,114 @@ import (
 	"resilver/watchdog/state"
 )
 
-// historyScope is what was compared: these data with the history that a primary had then.
-type historyScope struct {
-	dataID, serverUUID string
-	binlog             string // the primary's newest log
-}
-
-// covers says that nothing has begun anew since.
-func (p historyScope) covers(now historyScope) bool {
-	return p.dataID == now.dataID && p.serverUUID == now.serverUUID && (p.binlog != "" || now.binlog == "") && !binlog.WasReset(p.binlog, now.binlog)
-}
-
-// The pause before a question is asked again that had no answer, each twice as long: the
-// primary may be about to write, or its sidecar to be upgraded, or it may never tell.
+// maxOriginBackoff caps the doubling delay between inconclusive origin checks. An answer may come with
+// the primary's next write, after an upgrade of its sidecar, or never.
 const maxOriginBackoff = time.Hour
 
-// detectReusedGTIDs finds numbers that a primary has given again before anybody could see it:
-// while no sidecar ran here, or in the first moment of one. Once for each primary, and each
-// time that its logs begin anew, both say when the oldest transaction was made that this
-// node has of it. What cannot be told is no difference: logs go back only so far.
-func (w *Detector) detectReusedGTIDs(ctx context.Context, n state.NodeView, last mysqld.LastSeen) *model.HistoryLoss {
-	now := historyScope{w.state.DataID, n.ServerUUID, n.Log}
-	if n.Node == w.opts.Node {
-		return nil
-	}
-	if !w.originScope.covers(now) {
-		w.originVerified, w.originBackoff, w.originRetryAt = false, compareInterval, time.Time{}
-	}
-	w.originScope = now
-	if w.originVerified || time.Now().Before(w.originRetryAt) {
-		return nil
-	}
-	w.originRetryAt, w.originBackoff = time.Now().Add(w.originBackoff), min(2*w.originBackoff, maxOriginBackoff)
-	same, err := w.sameOrigin(ctx, n, last)
-	if err != nil {
-		w.opts.Logger.Debug("cannot determine whether this node's transaction history matches the primary's", "error", err)
-		return nil
-	}
-	if w.originVerified = same; same {
-		return nil
-	}
-	return &model.HistoryLoss{Primary: n.Node, Description: reusedGTIDsMessage(n.Node), Since: state.StampOf(time.Now())}
-}
-
-// errNoPrimaryTransaction: a primary whose logs were just reset has given no number again so far.
+// errNoPrimaryTransaction means that a primary whose binary logs were just reset has reused no GTID yet.
 var errNoPrimaryTransaction = errors.New("the primary's binary logs contain no transaction that originated on it yet")
 
-// errNothingToCompare is the normal case right after a rebuild. The comparison is repeated later.
+// errNothingToCompare is normal right after a rebuild. The check is repeated later.
 var errNothingToCompare = errors.New("this node's binary logs contain no transaction from the primary yet")
 
-// sameOrigin says that a transaction that both have was made at one time.
-func (w *Detector) sameOrigin(ctx context.Context, n state.NodeView, last mysqld.LastSeen) (bool, error) {
-	logs, src := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false), last.Observation.Source()
-	if logs.Basename == "" || src != nil && src.Filters != "" { // none are kept, or the first of a transaction may be left out
-		return true, nil
+// historyScope identifies what an origin check compared: this node's data and one history of the primary.
+type historyScope struct {
+	dataID     string
+	serverUUID string // of the primary
+	binlog     string // the primary's newest binary log
+}
+
+// covers reports whether a check made for s is still valid for current.
+func (s historyScope) covers(current historyScope) bool {
+	if s.dataID != current.dataID || s.serverUUID != current.serverUUID {
+		return false
 	}
-	own, err := logs.First(ctx, func(gtid string) bool { return state.LastGTIDsOf(gtid, n.ServerUUID) != "" })
-	if err != nil || own.GTID == "" {
-		return false, cmp.Or(err, errNothingToCompare)
+	binlogNewlyKnown := s.binlog == "" && current.binlog != ""
+	return !binlogNewlyKnown && !binlog.WasReset(s.binlog, current.binlog)
+}
+
+// detectReusedGTIDs detects GTIDs that the primary reused before compare could notice: while this
+// sidecar was down or just starting. It runs sameOrigin once for each primary, and again after each
+// reset of its binary logs. An inconclusive check is not a loss, because binary logs get purged.
+func (d *Detector) detectReusedGTIDs(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) *model.HistoryLoss {
+	if primary.Node == d.opts.Node {
+		return nil
 	}
-	theirs, err := w.opts.Origin(ctx, n.Node, own.GTID)
-	if err == nil && theirs.GTID == "" {
-		err = errNoPrimaryTransaction
+
+	scope := historyScope{dataID: d.state.DataID, serverUUID: primary.ServerUUID, binlog: primary.Log}
+	if !d.originScope.covers(scope) {
+		d.originVerified = false
+		d.originBackoff = compareInterval
+		d.originRetryAt = time.Time{}
 	}
-	if err == nil && theirs.GTID != own.GTID { // they go back less far
-		own, err = logs.Origin(ctx, theirs.GTID)
+	d.originScope = scope
+
+	if d.originVerified || time.Now().Before(d.originRetryAt) {
+		return nil
 	}
-	if err != nil || own.GTID != theirs.GTID {
+	d.originRetryAt = time.Now().Add(d.originBackoff)
+	d.originBackoff = min(2*d.originBackoff, maxOriginBackoff)
+
+	same, err := d.sameOrigin(ctx, primary, local)
+	if err != nil {
+		d.opts.Logger.Debug("cannot determine whether this node's transaction history matches the primary's", "error", err)
+		return nil
+	}
+	d.originVerified = same
+	if same {
+		return nil
+	}
+
+	return &model.HistoryLoss{
+		Primary:     primary.Node,
+		Description: reusedGTIDsMessage(primary.Node),
+		Since:       state.StampOf(time.Now()),
+	}
+}
+
+// sameOrigin takes the primary's oldest GTID that is in both nodes' binary logs, and reports whether it
+// has the same timestamp on both. It also returns true if the logs cannot be compared.
+func (d *Detector) sameOrigin(ctx context.Context, primary state.NodeView, local mysqld.LastSeen) (bool, error) {
+	logs := binlog.LogsOf(local.Datadir, local.Paths, "log_bin", false)
+	if logs.Basename == "" {
+		return true, nil // this node writes no binary logs
+	}
+	if src := local.Observation.Source(); src != nil && src.Filters != "" {
+		return true, nil // a replication filter may drop the first event of a transaction
+	}
+
+	ours, err := logs.First(ctx, func(gtid string) bool { return state.LastGTIDsOf(gtid, primary.ServerUUID) != "" })
+	if err != nil {
+		return false, err
+	}
+	if ours.GTID == "" {
+		return false, errNothingToCompare
+	}
+
+	theirs, err := d.opts.Origin(ctx, primary.Node, ours.GTID)
+	if err != nil {
 		return true, err
 	}
-	if own.At != theirs.At || theirs.Digest == "" {
-		return own.At == theirs.At, nil
+	if theirs.GTID == "" {
+		return true, errNoPrimaryTransaction
 	}
-	// The timestamps are equal, but the primary's logs began in that same second.
-	digest, err := logs.Digest(ctx, own.GTID)
+	if theirs.GTID != ours.GTID {
+		// The primary's binary logs start later, so it answered with its oldest transaction.
+		ours, err = logs.Origin(ctx, theirs.GTID)
+		if err != nil || ours.GTID != theirs.GTID {
+			return true, err
+		}
+	}
+
+	if ours.At != theirs.At {
+		return false, nil
+	}
+	if theirs.Digest == "" {
+		return true, nil
+	}
+
+	// The timestamps are equal, but the primary's logs began in that same second, so compare the content.
+	digest, err := logs.Digest(ctx, ours.GTID)
 	return !rowlog.DigestsDiffer(digest, theirs.Digest), err
 }
 

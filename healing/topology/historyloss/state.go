@@ -12,91 +12,104 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// stateVersion is the version of witness.json.
-const stateVersion = 1
+const (
+	// stateVersion is the format version of witness.json.
+	stateVersion = 1
+	// maxLosses limits the number of datadirs for which a loss is kept.
+	maxLosses = 16
+	// saveInterval is how often the state is written if only its GTID sets have changed.
+	saveInterval = 30 * time.Second
+)
 
-// persistentState is what a Witness keeps.
+// persistentState is the content of witness.json.
 type persistentState struct {
-	Version       int                `json:"version"`
-	DataID        string             `json:"data"` // which data this node has: a rebuild brings others
-	LocalExecuted string             `json:"own"`  // what they had executed when the primary was seen last, or the loss
+	Version int `json:"version"`
+	// DataID identifies this node's data. A rebuild changes it.
+	DataID string `json:"data"`
+	// LocalExecuted and LocalBinlog are this node's GTID set and newest binary log at the time when
+	// Primary or the loss was recorded.
+	LocalExecuted string             `json:"own"`
 	LocalBinlog   string             `json:"own_log"`
 	Primary       primaryObservation `json:"primary"`
-	// Accepted is the last decision of an operator that was taken up.
+	// Accepted is the time of the last `resilver accept` that was applied.
 	Accepted state.Stamp `json:"accepted"`
-	// Losses are by the data that they concern: a rollback brings old ones back.
+	// Losses is keyed by data ID, because a rollback restores an old datadir and with it its loss.
 	Losses map[string]model.HistoryLoss `json:"losses"`
 }
 
-// primaryObservation is a primary as it was seen last.
+// primaryObservation is the identity and position of the primary at one check.
 type primaryObservation struct {
 	Node       string `json:"node"`
-	ServerUUID string `json:"server"` // its server_uuid
+	ServerUUID string `json:"server"`
 	Executed   string `json:"executed"`
 	Binlog     string `json:"log"` // see binlog.Logs.Newest
-	// PrimarySinceMillis is since when the group has had it on record, in milliseconds; 0: not known.
+	// PrimarySinceMillis is the Unix time since which the primary record has named it, or 0 if unknown.
 	PrimarySinceMillis int64 `json:"reign,omitempty"`
 }
 
-// maxLosses bounds how many old datadirs are remembered.
-const maxLosses = 16
-
-func (t *persistentState) loss() *model.HistoryLoss {
-	if l, lost := t.Losses[t.DataID]; lost {
-		return &l
+// loss returns the loss recorded for the current data, or nil.
+func (s *persistentState) loss() *model.HistoryLoss {
+	if loss, found := s.Losses[s.DataID]; found {
+		return &loss
 	}
 	return nil
 }
 
 func statePath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
 
+// loadState reads witness.json. The state that it returns is usable even if there is an error.
 func loadState(stateDir string) (persistentState, error) {
-	t := persistentState{Version: stateVersion, Losses: map[string]model.HistoryLoss{}}
-	was := t
-	_, err := statedir.Load(statePath(stateDir), &was)
-	if err == nil && was.Version != stateVersion {
-		err = fmt.Errorf("%s has version %d, but this release reads version %d", statePath(stateDir), was.Version, stateVersion)
+	path := statePath(stateDir)
+	initial := persistentState{Version: stateVersion, Losses: map[string]model.HistoryLoss{}}
+
+	saved := initial
+	if _, err := statedir.Load(path, &saved); err != nil {
+		return initial, err
 	}
-	if err != nil {
-		return t, err
+	if saved.Version != stateVersion {
+		return initial, fmt.Errorf("%s has version %d, but this release reads version %d", path, saved.Version, stateVersion)
 	}
-	if was.Losses == nil {
-		was.Losses = t.Losses
+
+	if saved.Losses == nil {
+		saved.Losses = initial.Losses
 	}
-	return was, nil
+	return saved, nil
 }
 
-// saveInterval is how often sets are written down that only grow.
-const saveInterval = 30 * time.Second
+// update applies change to the state. The change is written to disk before it takes effect, except that
+// changes to the GTID sets alone are written at most every saveInterval.
+func (d *Detector) update(change func(*persistentState)) error {
+	next := d.state
+	next.Losses = maps.Clone(d.state.Losses)
+	change(&next)
 
-// update is kept on disk before it counts, but for sets that have grown.
-func (w *Detector) update(do func(*persistentState)) error {
-	next := w.state
-	next.Losses = maps.Clone(w.state.Losses)
-	do(&next)
-	for data := range next.Losses {
-		if len(next.Losses) > maxLosses && data != next.DataID {
-			delete(next.Losses, data)
+	for id := range next.Losses {
+		if len(next.Losses) > maxLosses && id != next.DataID {
+			delete(next.Losses, id)
 		}
 	}
-	if next.withoutGTIDSets() != w.state.withoutGTIDSets() || time.Since(w.savedAt) >= saveInterval {
-		if err := statedir.Store(statePath(w.opts.StateDir), next); err != nil {
+
+	if next.withoutGTIDSets() != d.state.withoutGTIDSets() || time.Since(d.savedAt) >= saveInterval {
+		if err := statedir.Store(statePath(d.opts.StateDir), next); err != nil {
 			return fmt.Errorf("save the primary's GTID history: %w", err)
 		}
-		w.savedAt = time.Now()
+		d.savedAt = time.Now()
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.state = next
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.state = next
 	return nil
 }
 
-// withoutGTIDSets is all of it but what moves with every transaction.
-func (t persistentState) withoutGTIDSets() string {
-	t.LocalExecuted, t.Primary.Executed = "", ""
-	b, err := json.Marshal(t)
+// withoutGTIDSets serializes the state for comparison, omitting what changes with every transaction.
+func (s persistentState) withoutGTIDSets() string {
+	s.LocalExecuted = ""
+	s.Primary.Executed = ""
+
+	data, err := json.Marshal(s)
 	if err != nil {
 		return err.Error()
 	}
-	return string(b)
+	return string(data)
 }
