@@ -13,159 +13,187 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Options is what a Retention needs.
+const (
+	// queryInterval is how often the server is queried for each replica at risk.
+	queryInterval = time.Minute
+	// rateWindow is the period over which the growth of a replica's lag is measured. With a longer
+	// one, a replica that has begun to catch up would still appear to be falling behind.
+	rateWindow = 30 * time.Minute
+	// maxHealthyLag is the lag above which a replica is at risk.
+	maxHealthyLag = time.Minute
+)
+
+// Options configures a Monitor.
 type Options struct {
 	Node            string
-	Interval        time.Duration // between two looks at the others' reports
-	MaxReportAge    time.Duration // how old a report may be
+	Interval        time.Duration // between checks of the replicas' gossip reports
+	MaxReportAge    time.Duration // older reports are stale
 	Server          Server
 	Cluster         model.Cluster
-	LastObservation func() state.Observation // the last look at this node's server
+	LastObservation func() state.Observation // the last probe of this node's server
 	Logger          *slog.Logger
 }
 
-// Server is this node's.
+// Server is this node's mysqld.
 type Server interface {
-	// BinlogPurgeTime is when it purges the log that a replica with that set must go on
-	// in, and for how long it keeps one.
+	// BinlogPurgeTime returns when the server will purge the next binary log that a replica with the
+	// given GTID set needs, and the server's retention period.
 	BinlogPurgeTime(ctx context.Context, executed string) (time.Time, time.Duration, error)
 }
 
-// Monitor watches the replicas of this node's server while it is the primary.
+// Monitor watches the replicas while this node is the primary.
 type Monitor struct {
 	opts     Options
-	replicas map[string]*replicaPosition // by node; of Run alone
+	replicas map[string]*replicaPosition // by node name; used only by Run
 
 	mu     sync.Mutex
 	purges map[string]state.Stamp
 }
 
-// replicaPosition is what is known of one replica.
+// replicaPosition is the Monitor's state for one replica.
 type replicaPosition struct {
-	executed  string // the last set that it told: a dead server has no less
+	executed  string // last reported GTID set; a server that has died since has at least this
 	stalled   bool
 	queriedAt time.Time
-	samples   []model.BinlogNeed // while it is in trouble, those of the last half hour
-	deadline  time.Time
+	samples   []model.BinlogNeed // taken within rateWindow, while the replica is at risk
+	deadline  time.Time          // last result of purgeDeadline
 }
 
-// New checks the options.
-func New(o Options) (*Monitor, error) {
-	if o.Node == "" || o.Interval <= 0 || o.MaxReportAge <= 0 || o.Server == nil || o.Cluster == nil || o.LastObservation == nil || o.Logger == nil {
+// New validates the options and returns a Monitor.
+func New(opts Options) (*Monitor, error) {
+	missingSetting := opts.Node == "" || opts.Interval <= 0 || opts.MaxReportAge <= 0
+	missingDependency := opts.Server == nil || opts.Cluster == nil || opts.LastObservation == nil || opts.Logger == nil
+	if missingSetting || missingDependency {
 		return nil, errors.New("retention: a required dependency is missing")
 	}
-	return &Monitor{opts: o, replicas: map[string]*replicaPosition{}}, nil
+	return &Monitor{opts: opts, replicas: map[string]*replicaPosition{}}, nil
 }
 
-const (
-	// queryInterval is how often the server is asked about one replica.
-	queryInterval = time.Minute
-	// rateWindow is over how long a slow replica's rate is measured: over longer, one that
-	// catches up at last would still count as one that falls behind.
-	rateWindow = 30 * time.Minute
-	// maxHealthyLag is how far a healthy replica may be.
-	maxHealthyLag = time.Minute
-)
-
-// Run looks until ctx ends.
-func (r *Monitor) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(r.opts.Interval)) == nil {
-		r.check(ctx)
+// Run checks the replicas periodically until ctx ends.
+func (m *Monitor) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(m.opts.Interval)) == nil {
+		m.check(ctx)
 	}
 	return nil
 }
 
-// UpcomingPurges is what this node's report says of it: nil where nothing is threatened, or
-// this is not the primary.
-func (r *Monitor) UpcomingPurges() map[string]state.Stamp {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.purges
+// UpcomingPurges returns the purge deadlines by replica, for this node's gossip report. It returns nil
+// if no replica has one, or if this node is not the primary.
+func (m *Monitor) UpcomingPurges() map[string]state.Stamp {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.purges
 }
 
-// check goes by the reports, and asks the server where a replica is newly in trouble
-// or was asked about a while ago.
-func (r *Monitor) check(ctx context.Context) {
-	view := r.opts.Cluster.View()
-	lost := map[string]time.Time{}
-	switch state.RoleOf(view, r.opts.Node, r.opts.MaxReportAge).Role {
+// check updates the purge deadlines from the replicas' gossip reports.
+func (m *Monitor) check(ctx context.Context) {
+	view := m.opts.Cluster.View()
+	deadlines := map[string]time.Time{}
+
+	switch state.RoleOf(view, m.opts.Node, m.opts.MaxReportAge).Role {
 	case state.RoleUnknown:
-		return // for a moment, mostly: what was found stands
+		return // usually transient, so keep the last result
 	case state.RoleReplica:
-		clear(r.replicas)
+		clear(m.replicas)
 	case state.RolePrimary:
-		for _, name := range state.ReplicasOf(view, r.opts.Node) {
-			if at := r.purgeDeadline(ctx, view.Nodes[name]); !at.IsZero() {
-				lost[name] = at
+		for _, name := range state.ReplicasOf(view, m.opts.Node) {
+			if deadline := m.purgeDeadline(ctx, view.Nodes[name]); !deadline.IsZero() {
+				deadlines[name] = deadline
 			}
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.purges = model.EarliestPurges(lost)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.purges = model.EarliestPurges(deadlines)
 }
 
-// purgeDeadline is when that replica loses what it needs; zero: not soon.
-func (r *Monitor) purgeDeadline(ctx context.Context, n state.NodeView) time.Time {
-	is := r.replicas[n.Node]
-	if is == nil {
-		is = &replicaPosition{}
-		r.replicas[n.Node] = is
+// purgeDeadline returns when binary logs that the replica needs will be purged, or zero if that is not
+// soon. It queries the server as soon as the replica is at risk, and then every queryInterval.
+func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.Time {
+	replica := m.replicas[node.Node]
+	if replica == nil {
+		replica = &replicaPosition{}
+		m.replicas[node.Node] = replica
 	}
-	if n.Executed != "" { // it is left out of reports where it is long
-		is.executed = n.Executed
+	if node.Executed != "" { // gossip omits a long GTID set
+		replica.executed = node.Executed
 	}
-	lag, trouble := r.atRisk(n)
-	if !trouble || is.executed == "" {
-		*is = replicaPosition{executed: is.executed}
-		return is.deadline
+
+	lag, atRisk := m.atRisk(node)
+	if !atRisk || replica.executed == "" {
+		*replica = replicaPosition{executed: replica.executed}
+		return time.Time{}
 	}
-	if still := !lag.Known; still != is.stalled {
-		is.stalled, is.samples, is.queriedAt = still, nil, time.Time{} // its rate is another now
+
+	stalled := !lag.Known
+	if stalled != replica.stalled {
+		// The replica has stopped or resumed, so the old samples no longer describe its rate.
+		replica.stalled = stalled
+		replica.samples = nil
+		replica.queriedAt = time.Time{}
 	}
+
 	now := time.Now()
-	if now.Sub(is.queriedAt) < queryInterval {
-		return is.deadline
+	if now.Sub(replica.queriedAt) < queryInterval {
+		return replica.deadline
 	}
-	is.queriedAt = now
-	last := model.BinlogNeed{At: now, Lag: lag}
-	var err error
-	if last.PurgeAt, last.Retention, err = r.opts.Server.BinlogPurgeTime(ctx, is.executed); err != nil {
+	replica.queriedAt = now
+
+	purgeAt, retention, err := m.opts.Server.BinlogPurgeTime(ctx, replica.executed)
+	if err != nil {
 		if ctx.Err() == nil {
-			r.opts.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged", "replica", n.Node, "error", err)
+			m.opts.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged",
+				"replica", node.Node, "error", err)
 		}
-		return is.deadline
+		return replica.deadline
 	}
-	for len(is.samples) > 0 && now.Sub(is.samples[0].At) > rateWindow {
-		is.samples = is.samples[1:]
-	}
-	is.samples = append(is.samples, last)
-	was := is.deadline
-	switch is.deadline = model.PurgeDeadline(is.samples[0], last); {
-	case alreadyPurged(is.deadline) && !alreadyPurged(was):
-		r.opts.Logger.Warn("binary logs that a replica needs have been purged", "replica", n.Node)
-	case was.IsZero() && !is.deadline.IsZero():
-		r.opts.Logger.Warn("binary logs that a replica needs are about to be purged", "replica", n.Node, "at", state.StampOf(is.deadline).String())
-	}
-	return is.deadline
+
+	previous := replica.deadline
+	replica.addSample(model.BinlogNeed{At: now, Lag: lag, PurgeAt: purgeAt, Retention: retention})
+	m.logDeadlineChange(node.Node, previous, replica.deadline)
+	return replica.deadline
 }
 
-// alreadyPurged says that a time is the beginning of 1970, which stands for what is purged already.
-func alreadyPurged(at time.Time) bool { return at.Unix() == 0 }
+// addSample adds a sample, drops those older than rateWindow, and recomputes the deadline.
+func (p *replicaPosition) addSample(sample model.BinlogNeed) {
+	for len(p.samples) > 0 && sample.At.Sub(p.samples[0].At) > rateWindow {
+		p.samples = p.samples[1:]
+	}
+	p.samples = append(p.samples, sample)
+	p.deadline = model.PurgeDeadline(p.samples[0], sample)
+}
 
-// atRisk says that a replica may need old logs, and how far behind it is; unknown
-// where it stands still. One that is being rebuilt gets what it needs with the copy;
-// one that is connected while its sidecar is silent may be well.
-func (r *Monitor) atRisk(n state.NodeView) (state.Lag, bool) {
+func (m *Monitor) logDeadlineChange(replica string, previous, current time.Time) {
 	switch {
-	case n.Progress != nil && !n.Progress.IsDrill():
+	case alreadyPurged(current) && !alreadyPurged(previous):
+		m.opts.Logger.Warn("binary logs that a replica needs have been purged", "replica", replica)
+	case previous.IsZero() && !current.IsZero():
+		m.opts.Logger.Warn("binary logs that a replica needs are about to be purged",
+			"replica", replica, "at", state.StampOf(current).String())
+	}
+}
+
+// alreadyPurged reports whether deadline is the Unix epoch, which means that the logs are already gone.
+func alreadyPurged(deadline time.Time) bool { return deadline.Unix() == 0 }
+
+// atRisk returns the replica's lag, which is unknown if it is stalled, and whether it may need old
+// binary logs.
+func (m *Monitor) atRisk(node state.NodeView) (state.Lag, bool) {
+	switch {
+	case node.Progress != nil && !node.Progress.IsDrill():
+		// The replica is being rebuilt and gets the missing transactions with the clone.
 		return state.Lag{}, false
-	case !n.Fresh(r.opts.MaxReportAge):
-		obs := r.opts.LastObservation()
-		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, n.ServerUUID)
-	case n.LagSeconds == nil:
+	case !node.Fresh(m.opts.MaxReportAge):
+		// Its sidecar is unreachable, but a replica that is still connected may be healthy.
+		obs := m.opts.LastObservation()
+		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, node.ServerUUID)
+	case node.LagSeconds == nil:
 		return state.Lag{}, true
 	}
-	lag := state.Lag{Behind: time.Duration(*n.LagSeconds * float64(time.Second)), Known: true}
-	return lag, r.opts.Cluster.View().StateOf(n.Node, r.opts.Node, r.opts.MaxReportAge).May(state.CountAsServing) != state.Yes || lag.Behind > maxHealthyLag
+
+	lag := state.Lag{Behind: time.Duration(*node.LagSeconds * float64(time.Second)), Known: true}
+	replicaState := m.opts.Cluster.View().StateOf(node.Node, m.opts.Node, m.opts.MaxReportAge)
+	serving := replicaState.May(state.CountAsServing) == state.Yes
+	return lag, !serving || lag.Behind > maxHealthyLag
 }
