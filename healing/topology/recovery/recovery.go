@@ -1,8 +1,3 @@
-// Package recovery decides what a crash that may have cost rows means for a node and for its
-// replicas: whose data are trusted, which comparison is due, and when the doubt ends.
-//
-// It changes no server. Package mysqld detects the crash, package scan compares and repairs, and
-// package role keeps a restarted primary read-only.
 package recovery
 
 import (
@@ -13,108 +8,136 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Facts are what one decision goes by.
+// unreachableTimeout is how long after a crash the primary's data stays unverified while it waits for
+// an unreachable node, whose data may be intact.
+const unreachableTimeout = 10 * time.Minute
+
+// Facts is the input of [Progress] and [Conditions].
 type Facts struct {
 	Now          time.Time
 	View         state.View
-	MaxReportAge time.Duration // how old a report may be
-	Local        state.Observation
-	Accepted     *model.Acceptance
+	MaxReportAge time.Duration     // older gossip reports are stale
+	Local        state.Observation // this node's server
+	Accepted     *model.Acceptance // the last `resilver accept`, if any
 	Scan         Comparison
 }
 
-// Comparison is what comparing this node's rows with the primary's has shown.
+// Comparison is the result of comparing this node's rows with the primary's.
 type Comparison struct {
-	// EqualSince is when the comparison began that found all rows equal; zero if none has.
+	// EqualSince is the start time of the comparison that found all rows equal, or zero if none has.
 	EqualSince time.Time
-	// Differs says that rows differ now, and Unrepairable that a repair in place will not end that.
-	Differs, Unrepairable bool
+	// Differs is true if rows currently differ.
+	Differs bool
+	// Unrepairable is true if an in-place repair cannot fix the difference.
+	Unrepairable bool
 }
 
 func (f Facts) isPrimary() bool { return f.View.Primary != nil && f.View.Primary.Node == f.View.Self }
 
-// CrashedPrimary is the condition in which another node that is the primary reports its own data
-// as unverified; without an id if it does not.
-func CrashedPrimary(v state.View) state.Condition {
-	primary := v.Nodes[v.PrimaryElsewhere()]
+// CrashedPrimary returns the [state.CrashUnverified] condition that the primary reports. Its ID is
+// empty if the primary reports none, or if this node is the primary.
+func CrashedPrimary(view state.View) state.Condition {
+	primary := view.Nodes[view.PrimaryElsewhere()]
 	return primary.ReportedState().Get(state.CrashUnverified)
 }
 
-// Progress returns the crash with whatever the facts resolve of it.
+// Progress returns crash with its Verified and PossibleLoss fields updated from the facts.
 func Progress(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
-		crash.PossibleLoss = false // the primary that replaced it is authoritative
+		crash.PossibleLoss = false // the primary that replaced this node is authoritative
 		if f.Scan.EqualSince.After(crash.DetectedAt.Time) && CrashedPrimary(f.View).ID == "" {
 			crash.Verified = true
 		}
 		return crash
 	}
 
-	if a := f.Accepted; a != nil && a.Node == f.View.Self && a.At.After(crash.DetectedAt.Time) {
-		crash.Verified, crash.PossibleLoss = true, false
+	accepted := f.Accepted != nil && f.Accepted.Node == f.View.Self && f.Accepted.At.After(crash.DetectedAt.Time)
+	if accepted {
+		crash.Verified = true
+		crash.PossibleLoss = false
 		return crash
 	}
 	if crash.Verified || !f.Local.Writable() {
 		return crash
 	}
 
-	switch confirmed, possible := f.replicasConfirm(crash); {
+	confirmed, possible := f.replicasConfirm(crash)
+	switch {
 	case confirmed:
-		// After a crash of mysqld alone the binary log is complete, and the replica has applied it.
-		crash.Verified, crash.PossibleLoss = true, crash.HostCrashed
+		// If only mysqld crashed, the binary log is complete and the replica has applied it.
+		crash.Verified = true
+		crash.PossibleLoss = crash.HostCrashed
 	case possible:
 		crash.PossibleLoss = true
-	default: // no data are better than these, and the other nodes need a reference
-		crash.Verified, crash.PossibleLoss = true, true
+	default:
+		// No node has better data, and the replicas need a source of truth.
+		crash.Verified = true
+		crash.PossibleLoss = true
 	}
 	return crash
 }
 
-// unreachableTimeout is how long a primary's data stay unverified for a node that is down and may be sound.
-const unreachableTimeout = 10 * time.Minute
-
-// replicasConfirm says whether a sound replica has found its rows equal to this primary's since the
-// crash, and whether one still could.
+// replicasConfirm reports whether an intact replica has found its rows equal to this primary's since
+// the crash, and whether such a confirmation is still possible.
 func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
-	for name, n := range f.View.Nodes {
-		told := n.ReportedState()
+	sinceCrash := f.Now.Sub(crash.DetectedAt.Time)
+
+	for name, node := range f.View.Nodes {
+		if name == f.View.Self {
+			continue
+		}
+
+		reported := node.ReportedState()
 		switch {
-		case name == f.View.Self:
-		case !n.Fresh(f.MaxReportAge) || !n.Reachable:
-			possible = possible || told.Has(state.CrashDispute) || f.Now.Sub(crash.DetectedAt.Time) < unreachableTimeout
-		case told.Has(state.CrashUnverified), told.Has(state.Filtered), told.Has(state.Delayed):
+		case !node.Fresh(f.MaxReportAge) || !node.Reachable:
+			if reported.Has(state.CrashDispute) || sinceCrash < unreachableTimeout {
+				possible = true
+			}
+		case reported.Has(state.CrashUnverified), reported.Has(state.Filtered), reported.Has(state.Delayed):
+			// This replica's rows prove nothing about the primary's.
 		default:
 			possible = true
-			age := n.Age + n.Time.Sub(n.RowsVerifiedAt.Time) // as an age, because clocks differ
-			confirmed = confirmed || !n.RowsVerifiedAt.IsZero() && age < f.Now.Sub(crash.DetectedAt.Time)
+
+			// Compare ages rather than timestamps, because the nodes' clocks differ.
+			sinceVerified := node.Age + node.Time.Sub(node.RowsVerifiedAt.Time)
+			if !node.RowsVerifiedAt.IsZero() && sinceVerified < sinceCrash {
+				confirmed = true
+			}
 		}
 	}
 	return confirmed, possible
 }
 
-// Conditions are those of a node that had this crash; the zero Crash is none.
+// Conditions returns this node's crash-related conditions. crash is zero if the node has not crashed.
 func Conditions(crash mysqld.Crash, f Facts) (conditions []state.Condition) {
-	unverified := crash.DataID != "" && !crash.Verified
-	about := func(id state.ID) state.Condition {
+	crashCondition := func(id state.ID) state.Condition {
 		return state.Condition{ID: id, Since: crash.DetectedAt, Object: crash.Setting, Node: f.View.Self}
 	}
+
+	unverified := crash.DataID != "" && !crash.Verified
 	if unverified {
-		conditions = append(conditions, about(state.CrashUnverified))
+		conditions = append(conditions, crashCondition(state.CrashUnverified))
 	}
 	if f.isPrimary() {
 		if crash.PossibleLoss {
-			conditions = append(conditions, about(state.CrashPossibleLoss))
+			conditions = append(conditions, crashCondition(state.CrashPossibleLoss))
 		}
 		return conditions
 	}
 
-	shown := state.FromObservation(f.Local)
+	// If only one of the two servers crashed, a difference is attributed to that one (invariant 19).
+	local := state.FromObservation(f.Local)
 	primaryCrashed := CrashedPrimary(f.View).ID != ""
 	switch {
-	case unverified && !primaryCrashed && (f.Scan.Unrepairable || shown.Is(state.Diverged) || shown.Has(state.StoppedByErrant)):
-		conditions = append(conditions, about(state.CrashDamaged))
-	case !unverified && primaryCrashed && (f.Scan.Differs || shown.Is(state.NeedsCopy)):
-		conditions = append(conditions, state.Condition{ID: state.CrashDispute, Node: f.View.Primary.Node, Object: f.View.Self})
+	case unverified && !primaryCrashed:
+		if f.Scan.Unrepairable || local.Is(state.Diverged) || local.Has(state.StoppedByErrant) {
+			conditions = append(conditions, crashCondition(state.CrashDamaged))
+		}
+	case !unverified && primaryCrashed:
+		if f.Scan.Differs || local.Is(state.NeedsCopy) {
+			dispute := state.Condition{ID: state.CrashDispute, Node: f.View.Primary.Node, Object: f.View.Self}
+			conditions = append(conditions, dispute)
+		}
 	}
 	return conditions
 }
