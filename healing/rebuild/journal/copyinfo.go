@@ -16,138 +16,152 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// CopyInfo says what the data are that are to go live, and in the place of which. It is written while
-// they are made, and holds all that is asked before the old server is stopped: whoever puts them
-// in place goes by nothing else.
+// CopyInfo describes a clone and the server that it will replace. It is filled in during cloning. It
+// holds everything that is checked before the old server is stopped, and is the swap job's only input.
 type CopyInfo struct {
-	// Record is the rebuild as history will keep it: by whom, from whom, how, compared with what.
-	// Its outcome is set once it is known; from then on only the release is left to do.
+	// Record is the rebuild's history entry: requester, donor, method and verification. Once its
+	// outcome is set, only the release of the lease remains.
 	Record model.Record `json:"record"`
 	Request
 	OldServer
 
-	Staged   datadir.Ref `json:"staged"`   // the copy, known from the end of stage
-	Executed string      `json:"executed"` // its transactions, known from the end of rehearse
-	// DonorPosition is what it may have beside them; nil: that is not known.
+	// Staged is the clone's directory. It is set at the end of the stage step.
+	Staged datadir.Ref `json:"staged"`
+	// Executed is the clone's GTID set. It is set at the end of the test-start.
+	Executed string `json:"executed"`
+	// DonorPosition covers transactions that the clone may contain beyond Executed. It is nil if unknown.
 	DonorPosition *DonorPosition `json:"donated,omitempty"`
-	// ExternalTablespaces are its tablespaces at paths of their own; before rehearse, the donor's.
+	// ExternalTablespaces are the clone's tablespaces with explicit paths. Until the test-start, they
+	// are the donor's.
 	ExternalTablespaces []string `json:"scattered,omitempty"`
-	NewUUID             string   `json:"new_server_uuid,omitempty"` // of the rebuilt server; empty: the same
-	// PreservedFiles is what it was given of the live datadir, and PreservedChecksum the checksum of these files.
-	PreservedFiles    []string `json:"brought,omitempty"`
-	PreservedChecksum string   `json:"brought_sum,omitempty"`
-	// Persisted is what its mysqld-auto.cnf said before it was made to start closed; nil where the
-	// option files say so already.
-	Persisted mysql.Persisted    `json:"persisted"`
-	Source    mysql.SourceConfig `json:"source"` // to attach it with; the password lies elsewhere
-	// TestStartedAt is when it was finished; absent: it is not, or never goes live.
+	// NewUUID is the server_uuid of the rebuilt server, or "" if it keeps the old one.
+	NewUUID string `json:"new_server_uuid,omitempty"`
+	// PreservedFiles are the files that the clone received from the live datadir.
+	PreservedFiles []string `json:"brought,omitempty"`
+	// PreservedChecksum is the checksum of PreservedFiles.
+	PreservedChecksum string `json:"brought_sum,omitempty"`
+	// Persisted is what the clone's mysqld-auto.cnf contained before resilver configured it to start
+	// read-only and offline. It is nil if the option files already do that.
+	Persisted mysql.Persisted `json:"persisted"`
+	// Source is the replication source for the attach step. The password is stored separately.
+	Source mysql.SourceConfig `json:"source"`
+	// TestStartedAt is when the clone was finished. It is zero if the clone is unfinished or is not
+	// meant to be swapped in.
 	TestStartedAt state.Stamp `json:"rehearsed,omitzero"`
-	OfflineCount  int         `json:"closings,omitempty"` // how often the live server was closed for it
-	SwapAttempts  int         `json:"tries,omitempty"`    // how often it was taken up after a wait
-	CancelledBy   string      `json:"given_up,omitempty"` // by which operator
+	// OfflineCount is how often the live server has been taken offline for this clone.
+	OfflineCount int `json:"closings,omitempty"`
+	// SwapAttempts is how often a job has resumed the clone after it was pending.
+	SwapAttempts int `json:"tries,omitempty"`
+	// CancelledBy is the operator who discarded the clone.
+	CancelledBy string `json:"given_up,omitempty"`
 
-	// RollbackID is the id of the quarantined datadir that a rollback goes back to:
-	// Staged is that one then, and RollbackState what its server was.
-	RollbackID    string               `json:"old,omitempty"`
+	// RollbackID is the id of the quarantined datadir that a rollback restores. Staged is then that datadir.
+	RollbackID string `json:"old,omitempty"`
+	// RollbackState is the last state of the server on that datadir.
 	RollbackState *datadir.ServerState `json:"then,omitempty"`
-	// Flashback is set where nothing is copied: the live server takes its own transactions back.
+	// Flashback is set if nothing is cloned, and the live server rolls back its errant transactions instead.
 	Flashback *Flashback `json:"rewind,omitempty"`
 }
 
-// Request is what was asked for.
+// Request holds the parameters with which the rebuild was started.
 type Request struct {
-	Manual     bool        `json:"manual,omitempty"` // an operator has
-	Override   []string    `json:"override"`
-	BackupDir  datadir.Ref `json:"into"`    // of a backup: the directory for it
-	StagingDir string      `json:"staging"` // rebuild.staging_dir as it was
-	// WipeFirst says that the live data are removed before the copy is made: Staged is their
-	// placeholder until then.
+	Manual     bool        `json:"manual,omitempty"` // requested by an operator
+	Override   []string    `json:"override"`         // the overridden safety checks
+	BackupDir  datadir.Ref `json:"into"`             // the target directory of a backup
+	StagingDir string      `json:"staging"`          // rebuild.staging_dir at the start
+	// WipeFirst removes the live data before cloning. Until the wipe, Staged is the placeholder that
+	// will replace the data.
 	WipeFirst bool `json:"wipe_first,omitempty"`
-	// Provision says that the live server is empty and no replica.
+	// Provision is true if the live server is empty and not a replica.
 	Provision bool `json:"provision,omitempty"`
-	// Rejoin says that the live server is to follow the primary and did not, and ArchiveErrant that an
-	// operator has what only it has archived.
-	Rejoin        bool `json:"rejoin,omitempty"`
+	// Rejoin is true if the live server does not replicate from the primary and is to become its replica.
+	Rejoin bool `json:"rejoin,omitempty"`
+	// ArchiveErrant is true if an operator asked to archive the errant transactions.
 	ArchiveErrant bool `json:"archives,omitempty"`
 }
 
-// OldServer is the live server, as it was found.
+// OldServer describes the live server as the rebuild found it.
 type OldServer struct {
-	Primary     string      `json:"primary"` // of the cluster
-	Live        datadir.Ref `json:"live"`    // the datadir in service, by inode
+	Primary     string      `json:"primary"` // the cluster's primary
+	Live        datadir.Ref `json:"live"`    // the live datadir, identified by inode
 	DatadirInfo datadir.Dir `json:"was"`     // its owner and mode
-	// Wiped says that there are no data, and Live is their placeholder.
+	// Wiped is true if the data has been removed and Live is only a placeholder.
 	Wiped bool `json:"bare,omitempty"`
-	// ExternalDirs are the directories whose entries are moved one by one.
+	// ExternalDirs are the directories that are swapped entry by entry.
 	ExternalDirs []swap.ManagedDir   `json:"outside,omitempty"`
-	Paths        map[string]string   `json:"paths,omitempty"` // its variables that name places on disk
-	CommandLine  service.CommandLine `json:"program"`         // how it is run
+	Paths        map[string]string   `json:"paths,omitempty"` // the server variables that hold paths
+	CommandLine  service.CommandLine `json:"program"`
 	PIDFile      string              `json:"pid_file"`
 	Flavor       string              `json:"flavor,omitempty"`
 	UUID         string              `json:"server_uuid"`
-	// OldSource is how it replicates, unless it is NoSource. SamePassword says that it has shown the
-	// password which is kept for Source.
-	OldSource    mysql.SourceConfig `json:"follows,omitzero"`
-	NoSource     bool               `json:"alone,omitempty"`
-	SamePassword bool               `json:"same_password,omitempty"`
-	// Of the transactions that only it has, Archived are kept, and Dataless hold no data.
-	Archived       archive.Manifest `json:"archived,omitzero"`
-	ArchivedBinlog string           `json:"archived_at,omitempty"` // the newest binary log then
-	Dataless       DatalessGTIDs    `json:"spared,omitzero"`
+
+	// OldSource is the server's replication source, unless NoSource is true.
+	OldSource mysql.SourceConfig `json:"follows,omitzero"`
+	NoSource  bool               `json:"alone,omitempty"`
+	// SamePassword is true if the server reported the password that is stored for [CopyInfo.Source].
+	SamePassword bool `json:"same_password,omitempty"`
+
+	// Archived lists the errant transactions that have been archived.
+	Archived archive.Manifest `json:"archived,omitzero"`
+	// ArchivedBinlog is the newest binary log at the time of archiving.
+	ArchivedBinlog string `json:"archived_at,omitempty"`
+	// Dataless are the errant transactions that contain no data.
+	Dataless DatalessGTIDs `json:"spared,omitzero"`
 }
 
-// DonorPosition is what a donor had executed after the copy. A copy of MariaDB from a replica is at the
-// replica's place in its source's history, and says nothing of what the replica has written
-// itself, which is in it all the same. Of all others it is empty.
+// DonorPosition is the donor's GTID set after cloning. A clone of a MariaDB replica reports only the
+// replica's position in its source's history, although it also contains the transactions written on
+// that replica. For all other clones DonorPosition is empty.
 type DonorPosition struct {
 	Executed string `json:"executed"`
 	ServerID uint32 `json:"server_id"`
 }
 
-// DatalessGTIDs are transactions that change neither rows nor definitions: the copy does without them.
-// They are these for as long as the binary logs are not reset.
+// DatalessGTIDs are transactions that change neither rows nor schema, so the clone does not need them.
+// The GTIDs identify them only until the binary logs are reset.
 type DatalessGTIDs struct {
 	GTIDs string `json:"gtids"`
-	Log   string `json:"log"` // the newest binary log when they were looked into
+	Log   string `json:"log"` // the newest binary log when they were inspected
 }
 
-// Finished says that there is a copy which may be put in place.
-func (l *CopyInfo) Finished() bool { return !l.TestStartedAt.IsZero() }
+// Finished reports whether the clone is complete and may be swapped in.
+func (c *CopyInfo) Finished() bool { return !c.TestStartedAt.IsZero() }
 
-// MissingFields names what the label of a copy does not say, empty where it says all.
-func (l *CopyInfo) MissingFields() string {
+// MissingFields describes the first required piece of metadata that is missing, or returns "".
+func (c *CopyInfo) MissingFields() string {
 	switch {
-	case !l.Finished():
+	case !c.Finished():
 		return "when it was test-started"
-	case l.Staged.Ino == 0, l.Live.Ino == 0, len(l.Paths) == 0:
+	case c.Staged.Ino == 0, c.Live.Ino == 0, len(c.Paths) == 0:
 		return "the paths of the clone and the live datadir"
-	case l.Executed == "":
+	case c.Executed == "":
 		return "its GTID set"
-	case l.DonorPosition == nil:
+	case c.DonorPosition == nil:
 		return "the transactions that originated on its donor"
-	case l.Primary == "", l.UUID == "", l.Flavor == "":
+	case c.Primary == "", c.UUID == "", c.Flavor == "":
 		return "which server and primary it was made for"
 	}
 	return ""
 }
 
-// PendingPath is where the label of a copy that waits lies. It is not beside the copy, where mysqld's
-// user could write: it says what root runs, and when a server may be ended.
+// PendingPath returns the path of a pending clone's metadata. The file determines what root executes
+// and when mysqld may be stopped, so it is not stored beside the clone, where mysqld's user could edit it.
 func PendingPath(stateDir string) string { return filepath.Join(stateDir, "copy.json") }
 
-// LoadPending returns the journal in which a job has left its copy; nil where none waits.
+// LoadPending returns the suspended journal of the pending clone, or nil if no clone is pending.
 func LoadPending(stateDir string) (*Journal, error) { return load(PendingPath(stateDir)) }
 
-// Suspend ends a job whose copy stays: its journal is the label from now on. That is one rename, so
-// that there never are both, and a full disk keeps nobody from it.
+// Suspend ends a job and keeps its clone: the journal becomes the clone's metadata file. A single
+// rename ensures that the two files never coexist, and works on a full disk.
 func Suspend(stateDir string) error { return rename(Path(stateDir), PendingPath(stateDir)) }
 
-// Resume begins a job with the copy that waits. The journal says what it did at Rest: whoever finds
-// it unchanged lays it to rest again.
+// Resume reverses [Suspend] to start a job with the pending clone. The journal's content is unchanged,
+// so after a crash before the next save, recovery suspends it again.
 func Resume(stateDir string) (*Journal, error) {
-	if j, err := Load(stateDir); err != nil || j != nil {
+	if unfinished, err := Load(stateDir); err != nil || unfinished != nil {
 		return nil, errors.Join(err, errors.New("an earlier operation has not finished: see its journal in state_dir"))
 	}
+
 	j, err := LoadPending(stateDir)
 	if err != nil {
 		return nil, err
@@ -155,6 +169,7 @@ func Resume(stateDir string) (*Journal, error) {
 	return j, rename(PendingPath(stateDir), Path(stateDir))
 }
 
+// rename renames a file and syncs its directory.
 func rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return fmt.Errorf("rename the clone's metadata file: %w", err)

@@ -1,13 +1,14 @@
-// Package journal keeps on disk how far a rebuild has come, so that whoever runs
-// after a crash can finish or undo it. healing/rebuild and healing/rebuild/boot act by
-// what it says.
+// Package journal records the progress of a rebuild on disk, so that the next process can complete or
+// revert it after a crash.
 //
-// Where to look:
+//	journal.go   the Journal, and the datadir swap that it describes (start here)
+//	copyinfo.go  the clone's metadata, kept as copy.json while the clone waits to be swapped in
+//	recovery.go  what remains to be done after a crash, and whether mysqld may start
+//	file.go      reading and writing journal.json
+//	legacy.go    converting the journals of earlier releases as they are read
+//	reserve.go   reserved space for writing the journal on a full disk
 //
-//	journal.go   what is noted, and the swap as that tells it
-//	copyinfo.go     what it says of a copy, and all that is left of it while that waits
-//	recovery.go      what is left to do after a crash, and whether mysqld may start
-//	file.go      journal.json
-//	legacy.go  the journals of earlier releases, translated as they are read
-//	reserve.go   room to write it on a full disk
+// The journal is a stored format that other releases read, so its JSON keys must not change.
+//
+// The package runs no rebuild step. healing/rebuild and healing/rebuild/boot do, and it imports neither.
 package journal

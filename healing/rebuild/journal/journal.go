@@ -2,6 +2,7 @@ package journal
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"resilver/healing/node/datadir"
@@ -10,7 +11,53 @@ import (
 	"resilver/watchdog/state"
 )
 
-// RebuiltUUID is the server_uuid of the rebuilt server.
+// Journal records the progress of a job in one small file. The file is replaced atomically and synced
+// before and after each step, so that the sidecar can recover from a crash at any point (invariant 5).
+// It contains no secrets (invariant 13).
+type Journal struct {
+	Version   int         `json:"version"`
+	ClusterID string      `json:"cluster_id"`
+	Token     uint64      `json:"token"` // of the rebuild lease
+	Step      state.Step  `json:"step"`
+	Done      bool        `json:"done"`  // Step is complete and the next step has not started
+	EndedIn   state.Step  `json:"stood"` // during the settle step, the step in which the job ended
+	Time      state.Stamp `json:"time"`
+	CopyInfo
+	SwapState
+}
+
+// SwapState is the progress of one attempt to replace the live data. It is reset for each attempt.
+type SwapState struct {
+	// Untouched is true if the stop step has started but has not changed the live server yet.
+	Untouched bool `json:"waits,omitempty"`
+	// PreviousAccess is the live server's access mode before it was taken offline.
+	PreviousAccess *mysql.AccessState `json:"closed"`
+	// OfflineSince is when the server stopped serving clients.
+	OfflineSince state.Stamp `json:"away"`
+	// Dead is true if mysqld was down when the stop step began, or no longer starts. There is then no
+	// server to take offline or shut down, and a revert does not wait for one.
+	Dead bool `json:"dead"`
+	// RuntimeSettings are the live server's variables that were set by SQL and are in no option file.
+	RuntimeSettings []mysql.Setting `json:"run_time,omitempty"`
+	// FinalState is the live server's state after it was taken offline for the last time.
+	FinalState *datadir.ServerState `json:"leaves,omitempty"`
+	// Renames is the plan that replaces Live with Staged. It is empty until the old server has stopped,
+	// and again after a complete revert.
+	Renames swap.RenamePlan `json:"swap,omitzero"`
+	// Reverting is set once the job has begun to put the old server back into service.
+	Reverting bool `json:"back"`
+}
+
+// Flashback is the progress of rolling back a server's errant transactions in place.
+// [CopyInfo.Executed] is then the server's GTID set from before those transactions.
+type Flashback struct {
+	ErrantGTIDs   string `json:"own"`    // the transactions to roll back
+	OriginalGTIDs string `json:"had"`    // the server's full GTID set before the flashback
+	Begun         bool   `json:"begun"`  // once set, recovery completes the flashback
+	Undone        bool   `json:"undone"` // the row changes have been rolled back
+}
+
+// RebuiltUUID returns the server_uuid of the rebuilt server.
 func (j *Journal) RebuiltUUID() string {
 	if j.NewUUID != "" {
 		return j.NewUUID
@@ -18,118 +65,86 @@ func (j *Journal) RebuiltUUID() string {
 	return j.UUID
 }
 
-// Journal is where a job stands: one small file, replaced atomically and
-// synced before and after each step, so that a sidecar that died anywhere
-// finds the way on. It holds no secret.
-type Journal struct {
-	Version   int         `json:"version"`
-	ClusterID string      `json:"cluster_id"`
-	Token     uint64      `json:"token"`
-	Step      state.Step  `json:"step"`
-	Done      bool        `json:"done"`  // the step has ended; the next has not begun
-	EndedIn   state.Step  `json:"stood"` // in settle: the step that the job ended in
-	Time      state.Stamp `json:"time"`
-	CopyInfo
-	SwapState
-}
-
-// SwapState is how far data have been put in the place of the live ones. Each try begins without any
-// of it.
-type SwapState struct {
-	// Untouched says that stop has begun, and the live server is still left alone.
-	Untouched      bool               `json:"waits,omitempty"`
-	PreviousAccess *mysql.AccessState `json:"closed"` // how open the live server was before it was closed
-	OfflineSince   state.Stamp        `json:"away"`   // when clients were no longer served
-	// Dead says that mysqld was dead when stop began, or does not come up any
-	// more: there is nothing to close or to end, and on the way back nothing
-	// to wait for.
-	Dead bool `json:"dead"`
-	// RuntimeSettings is what statements had set on the live server, and no file keeps.
-	RuntimeSettings []mysql.Setting `json:"run_time,omitempty"`
-	// FinalState is what the live server was, once it was closed for good.
-	FinalState *datadir.ServerState `json:"leaves,omitempty"`
-	// Renames put Staged in the place of Live; there are none before the old server has ended,
-	// nor once all is back.
-	Renames swap.RenamePlan `json:"swap,omitzero"`
-	// Reverting is set once the way back has begun: the old server is to run again.
-	Reverting bool `json:"back"`
-}
-
-// Flashback is how far a server has taken back what only it has done. Executed is what it had
-// executed before that.
-type Flashback struct {
-	ErrantGTIDs   string `json:"own"`    // its own transactions
-	OriginalGTIDs string `json:"had"`    // all that it had executed
-	Begun         bool   `json:"begun"`  // from here on it goes forward
-	Undone        bool   `json:"undone"` // the rows are as they were
-}
-
-// EndDowntime notes that clients are served again.
+// EndDowntime records the length of the downtime. Call it when the server serves clients again.
 func (j *Journal) EndDowntime() {
 	if !j.OfflineSince.IsZero() {
-		away := time.Since(j.OfflineSince.Time).Seconds()
-		j.Record.OutageSeconds = &away
+		seconds := time.Since(j.OfflineSince.Time).Seconds()
+		j.Record.OutageSeconds = &seconds
 	}
 }
 
-// At says whether the journal stands in step, begun or done.
-func (j *Journal) At(steps ...state.Step) bool {
-	for _, s := range steps {
-		if j.Step == s {
-			return true
-		}
-	}
-	return false
-}
+// At reports whether the current step, complete or not, is one of steps.
+func (j *Journal) At(steps ...state.Step) bool { return slices.Contains(steps, j.Step) }
 
-// Swap is what this rebuild is about, to be looked at.
+// Swap returns the rebuild's datadir swap for inspection. To apply or revert it, use
+// [Journal.JournaledSwap].
 func (j *Journal) Swap() *swap.Swap {
-	s := &swap.Swap{ID: j.Record.ID, Live: j.Live, Copy: j.Staged, From: j.RollbackID, Dirs: j.ExternalDirs, RenamePlan: j.Renames}
+	s := &swap.Swap{
+		ID:         j.Record.ID,
+		Live:       j.Live,
+		Copy:       j.Staged,
+		From:       j.RollbackID,
+		Dirs:       j.ExternalDirs,
+		RenamePlan: j.Renames,
+	}
 	if !j.Wiping() {
 		s.Tablespaces = j.ExternalTablespaces
 	}
 	return s
 }
 
-// JournaledSwap is Swap to be done, forward or back. note changes the journal and syncs it.
-func (j *Journal) JournaledSwap(note func(func(*Journal)) error, at func(point string)) *swap.Swap {
+// JournaledSwap returns a swap that records its rename plan in the journal. update must apply a change
+// to the journal and sync it.
+func (j *Journal) JournaledSwap(update func(func(*Journal)) error, failpoint func(point string)) *swap.Swap {
 	s := j.Swap()
-	s.Failpoint, s.SavePlan = at, func(l swap.RenamePlan) error { return note(func(j *Journal) { j.Renames = l }) }
+	s.Failpoint = failpoint
+	s.SavePlan = func(plan swap.RenamePlan) error {
+		return update(func(j *Journal) { j.Renames = plan })
+	}
 	return s
 }
 
-// Wiping says that there are data that this rebuild has still to remove.
+// Wiping reports whether this rebuild still has to remove the live data.
 func (j *Journal) Wiping() bool { return j.WipeFirst && !j.Wiped }
 
-// RefreshDeviceNumbers follows the devices that the directories are on to new numbers: a
-// file system keeps its inodes over a reboot, but not always the number of its
-// device. It says whether the journal has changed.
+// RefreshDeviceNumbers updates the device numbers of the recorded directories, and reports whether any
+// changed. A file system keeps its inode numbers across a reboot, but not always its device number.
 func (j *Journal) RefreshDeviceNumbers() (changed bool) {
-	if now, err := datadir.RefOf(j.Live.Path); err == nil && now.Dev != j.Live.Dev && (now.Ino == j.Live.Ino || now.Ino == j.Staged.Ino) {
-		j.Live.Dev, j.DatadirInfo.Dev, j.Staged.Dev, changed = now.Dev, now.Dev, now.Dev, true
+	// Depending on how far the swap got, the datadir's path holds the old data or the clone.
+	live, err := datadir.RefOf(j.Live.Path)
+	knownInode := err == nil && (live.Ino == j.Live.Ino || live.Ino == j.Staged.Ino)
+	if knownInode && live.Dev != j.Live.Dev {
+		j.Live.Dev = live.Dev
+		j.DatadirInfo.Dev = live.Dev
+		j.Staged.Dev = live.Dev
+		changed = true
 	}
+
 	for i := range j.ExternalDirs {
-		dir := &j.ExternalDirs[i].Dir
-		if now, err := datadir.RefOf(dir.Path); err == nil && now.Ino == dir.Ino && now.Dev != dir.Dev {
-			dir.Dev, changed = now.Dev, true
+		recorded := &j.ExternalDirs[i].Dir
+		current, err := datadir.RefOf(recorded.Path)
+		if err == nil && current.Ino == recorded.Ino && current.Dev != recorded.Dev {
+			recorded.Dev = current.Dev
+			changed = true
 		}
 	}
 	return changed
 }
 
-// StagingArea is where preflight laid the directories out. In the middle of a swap
-// a datadir that is moved entry by entry cannot be looked into.
+// StagingArea returns the staging area that preflight chose. For a datadir that is swapped entry by
+// entry it relies on the journal, because such a datadir cannot be inspected in the middle of a swap.
 func (j *Journal) StagingArea() (datadir.StagingArea, error) {
 	if swap.ByEntry(j.ExternalDirs) == nil {
 		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)
 	}
+
 	if err := j.Live.Verify(); err != nil {
 		return datadir.StagingArea{}, fmt.Errorf("%w: check that %s is mounted", err, j.Live.Path)
 	}
 	return datadir.StagingAreaInside(j.DatadirInfo), nil
 }
 
-// Incoming is what the swap puts into service.
+// Incoming names, for messages, the server that the swap puts into service.
 func (j *Journal) Incoming() string {
 	if j.RollbackID != "" {
 		return "the old server"

@@ -10,71 +10,110 @@ import (
 	"resilver/watchdog/state"
 )
 
-// legacyJournal is what the journals up to version 7 have in the place of a list of renames. All
-// else in them is read as it is.
+// legacyJournal holds the fields that journals up to version 7 have instead of a rename plan. Their
+// other fields need no conversion. The untagged field names in this file are JSON keys.
 type legacyJournal struct {
-	Outside []struct {
-		Listed   bool // Old is complete, and entries may have been moved
-		Old, New []struct {
-			Name string
-			Ino  uint64
-		}
-	}
-	Placeholder datadir.Ref `json:"Husk"`  // the placeholder of a wipe, where it was made
-	Deleting    datadir.Ref `json:"Going"` // the data that it has displaced, while they are removed
+	Outside     []legacyDir // in the order of ExternalDirs
+	Placeholder datadir.Ref `json:"Husk"`  // a wipe's placeholder, at the path where it was created
+	Deleting    datadir.Ref `json:"Going"` // the data that the placeholder replaced, during its deletion
 }
 
-// upgradeLegacy gives such a journal its list. It changes nothing on disk: the sidecar that wrote
-// it may still run.
-func (j *Journal) upgradeLegacy(text []byte) error {
-	var was legacyJournal
-	if err := json.Unmarshal(text, &was); err != nil {
+// legacyDir lists the entries of a directory that is swapped entry by entry.
+type legacyDir struct {
+	Listed bool // Old is complete, and entries may have been moved
+	Old    []legacyEntry
+	New    []legacyEntry
+}
+
+type legacyEntry struct {
+	Name string
+	Ino  uint64
+}
+
+// upgradeLegacy reconstructs the rename plan of a legacy journal. It writes nothing, because the
+// sidecar that wrote the journal may still be running.
+func (j *Journal) upgradeLegacy(data []byte) error {
+	var legacy legacyJournal
+	if err := json.Unmarshal(data, &legacy); err != nil {
 		return err
 	}
+
 	step := j.Step
 	if j.At(state.StepSettle) {
 		step = j.EndedIn
 	}
-	started := slices.Contains([]state.Step{state.StepStart, state.StepAttach, state.StepVerify}, step)
+	pastSwap := step == state.StepStart || step == state.StepAttach || step == state.StepVerify
+
 	switch {
-	case was.Deleting.Ino != 0:
-		j.Live, j.Staged, j.Wiped = was.Deleting.At(j.Live.Path), j.Live.At(was.Deleting.Path), false
-		j.Renames = swap.RenamePlan{Renames: j.legacyRenames(was), Completed: true}
-	case was.Placeholder.Ino != 0 && !j.Wiped: // its one exchange was the point of no return
-		j.Staged = was.Placeholder
-		j.Renames.Renames = j.legacyRenames(was)
-		j.Renames.Completed, _ = j.Renames.Begun() // what cannot be told now leads back, once it can
-	case j.Staged.Ino != 0 && (started || step == state.StepSwap):
-		j.Renames.Renames = j.legacyRenames(was)
-		if j.Renames.Completed = started || j.At(state.StepSwap) && j.Done; j.Renames.Completed && j.Reverting {
-			j.Renames.Completed, _ = j.Renames.Begun() // they did not note that all was back
+	case legacy.Deleting.Ino != 0:
+		// A wipe was deleting the old data. Express that as a completed swap with the placeholder.
+		placeholder := j.Live
+		j.Live = legacy.Deleting.At(placeholder.Path)
+		j.Staged = placeholder.At(legacy.Deleting.Path)
+		j.Wiped = false
+		j.Renames = swap.RenamePlan{Renames: j.legacyRenames(legacy), Completed: true}
+
+	case legacy.Placeholder.Ino != 0 && !j.Wiped:
+		// A wipe's single exchange was its point of no return. If the disk cannot be inspected now, the
+		// plan counts as incomplete and is reverted once it can be.
+		j.Staged = legacy.Placeholder
+		j.Renames.Renames = j.legacyRenames(legacy)
+		j.Renames.Completed, _ = j.Renames.Begun()
+
+	case j.Staged.Ino != 0 && (pastSwap || step == state.StepSwap):
+		j.Renames.Renames = j.legacyRenames(legacy)
+		j.Renames.Completed = pastSwap || (j.At(state.StepSwap) && j.Done)
+		if j.Renames.Completed && j.Reverting {
+			// Legacy journals do not record the end of a revert, so check the disk.
+			j.Renames.Completed, _ = j.Renames.Begun()
 		}
 	}
 	return nil
 }
 
-// legacyRenames are those that such a sidecar did; none where it had not listed the old entries yet.
-func (j *Journal) legacyRenames(was legacyJournal) []swap.Rename {
-	var out, data, in []swap.Rename
+// legacyRenames returns the renames that the earlier release performs in this swap, or nil if it had
+// not listed the old entries yet.
+func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
+	var outgoing, data, incoming []swap.Rename
 	if swap.ByEntry(j.ExternalDirs) == nil {
-		data = []swap.Rename{{Stage: swap.StageData, From: j.Staged.Path, To: j.Live.Path, Ino: j.Staged.Ino, ExchangeIno: j.Live.Ino}}
+		data = []swap.Rename{{
+			Stage:       swap.StageData,
+			From:        j.Staged.Path,
+			To:          j.Live.Path,
+			Ino:         j.Staged.Ino,
+			ExchangeIno: j.Live.Ino,
+		}}
 	}
-	for i, p := range j.ExternalDirs {
-		if !was.Outside[i].Listed {
+
+	for i, dir := range j.ExternalDirs {
+		entries := legacy.Outside[i]
+		if !entries.Listed {
 			return nil
 		}
-		for _, e := range was.Outside[i].Old {
-			out = append(out, swap.Rename{Stage: swap.StageOut, From: filepath.Join(p.Dir.Path, e.Name), To: filepath.Join(p.QuarantineDir(j.Record.ID), e.Name), Ino: e.Ino})
+
+		for _, entry := range entries.Old {
+			outgoing = append(outgoing, swap.Rename{
+				Stage: swap.StageOut,
+				From:  filepath.Join(dir.Dir.Path, entry.Name),
+				To:    filepath.Join(dir.QuarantineDir(j.Record.ID), entry.Name),
+				Ino:   entry.Ino,
+			})
 		}
-		for _, e := range was.Outside[i].New {
-			r := swap.Rename{Stage: swap.StageIn, From: filepath.Join(p.IncomingDir(j.RollbackID), e.Name), To: filepath.Join(p.Dir.Path, e.Name), Ino: e.Ino}
-			if p.IsDatadir {
-				r.Stage = swap.StageData
-				data = append(data, r)
+
+		for _, entry := range entries.New {
+			move := swap.Rename{
+				Stage: swap.StageIn,
+				From:  filepath.Join(dir.IncomingDir(j.RollbackID), entry.Name),
+				To:    filepath.Join(dir.Dir.Path, entry.Name),
+				Ino:   entry.Ino,
+			}
+			if dir.IsDatadir {
+				move.Stage = swap.StageData
+				data = append(data, move)
 			} else {
-				in = append(in, r)
+				incoming = append(incoming, move)
 			}
 		}
 	}
-	return slices.Concat(out, data, in)
+	return slices.Concat(outgoing, data, incoming)
 }

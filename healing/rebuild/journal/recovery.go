@@ -6,29 +6,29 @@ import (
 	"resilver/watchdog/state"
 )
 
-// RecoveryAction is what is left to do of a rebuild whose process, or machine, went away.
+// RecoveryAction is what remains to be done for a rebuild whose sidecar or host crashed.
 type RecoveryAction string
 
-// The answers. In FinishSwap, Revert and AwaitCopy no mysqld may start before it is
-// done, or begun. Their texts are logged when a rebuild is resumed.
+// The recovery actions. mysqld must not start until FinishSwap or AwaitCopy is done, or Revert has
+// begun. The values are logged when a rebuild is resumed.
 const (
-	NoAction    RecoveryAction = "nothing"  // no rebuild is under way
-	Finalize    RecoveryAction = "settle"   // its outcome is known: tidy up, and release the lease
-	DropCopy    RecoveryAction = "drop"     // the live data were never touched; the copy goes, unless it is finished
-	Revert      RecoveryAction = "go back"  // the old server is to serve again
-	FinishSwap  RecoveryAction = "exchange" // every check has passed: what is left of the swap, maybe nothing, is done
-	RollForward RecoveryAction = "go on"    // the new data are live, and the steps after the swap follow
-	AwaitCopy   RecoveryAction = "refill"   // the data were removed: the next rebuild brings others
+	NoAction    RecoveryAction = "nothing"  // no rebuild is in progress
+	Finalize    RecoveryAction = "settle"   // the outcome is known: clean up and release the lease
+	DropCopy    RecoveryAction = "drop"     // the live data is untouched: delete the clone unless it is finished
+	Revert      RecoveryAction = "go back"  // put the old server back into service
+	FinishSwap  RecoveryAction = "exchange" // all checks have passed: perform any remaining renames
+	RollForward RecoveryAction = "go on"    // the new data is live: run the steps after the swap
+	AwaitCopy   RecoveryAction = "refill"   // the data was wiped: wait for the next rebuild
 )
 
-// beforeStop says that the journal stands in a step in which the live server is
-// left alone.
+// beforeStop reports whether the current step comes before the stop step, which is the first to affect
+// the live server.
 func (j *Journal) beforeStop() bool {
-	steps := state.Steps() // without wipe, which is as far back
+	steps := state.Steps() // omits the wipe step, whose index of -1 also counts as before stop
 	return slices.Index(steps, j.Step) < slices.Index(steps, state.StepStop)
 }
 
-// RecoveryAction tells it from the journal alone.
+// RecoveryAction derives the action from the journal alone, which may be nil. The first matching case wins.
 func (j *Journal) RecoveryAction() RecoveryAction {
 	switch {
 	case j == nil:
@@ -51,8 +51,8 @@ func (j *Journal) RecoveryAction() RecoveryAction {
 	return RollForward
 }
 
-// MayStart says whether mysqld may start on what lies in the datadir's place now, unless that
-// has the marker.
+// MayStart reports whether the journal, which may be nil, allows mysqld to start on the current datadir.
+// A no-start marker in the datadir can still forbid it.
 func (j *Journal) MayStart() bool {
 	switch j.RecoveryAction() {
 	case NoAction, Finalize, RollForward:
@@ -60,7 +60,7 @@ func (j *Journal) MayStart() bool {
 	case DropCopy:
 		return !j.Wiped
 	case Revert:
-		return j.Reverting && !j.Wiped // until it has begun, the marker may not be there yet
+		return j.Reverting && !j.Wiped // until the revert has begun, the marker may be missing
 	}
 	return false
 }

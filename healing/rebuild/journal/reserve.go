@@ -13,28 +13,31 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// A journal takes more room than it needs, so that on a full disk the next one
-// can take its place, and whatever else wants room cannot take that.
+// The journal occupies more space than it needs. On a full disk, a later save can reuse that space,
+// and no other process can take it.
 const (
-	paddingUnit  = 32 << 10  // a journal has a multiple of it
-	reserveBytes = 256 << 10 // for the first journal on a full disk
+	paddingUnit  = 32 << 10  // the journal's size is a multiple of this
+	reserveBytes = 256 << 10 // size of the reserve file, used by the first save on a full disk
 )
 
-// padded ends a journal with blanks, which JSON does not mind, so that it has at least that length.
-func padded(b []byte, least int) []byte {
-	length := (max(len(b)+1, least) + paddingUnit - 1) / paddingUnit * paddingUnit
-	return append(append(b, bytes.Repeat([]byte{' '}, length-1-len(b))...), '\n')
+// padded appends whitespace, which JSON ignores, up to a multiple of paddingUnit of at least minSize.
+func padded(data []byte, minSize int) []byte {
+	needed := max(len(data)+1, minSize)
+	size := (needed + paddingUnit - 1) / paddingUnit * paddingUnit
+
+	data = append(data, bytes.Repeat([]byte{' '}, size-1-len(data))...)
+	return append(data, '\n')
 }
 
 func reservePath(stateDir string) string { return filepath.Join(stateDir, "journal.reserve") }
 
-// ReserveSpace allocates room that Save can write to when there is none left.
+// ReserveSpace allocates the reserve file, which [Journal.Save] writes to if the disk is full.
 func ReserveSpace(stateDir string) error { return allocate(reservePath(stateDir), reserveBytes) }
 
-func allocate(path string, bytes int64) error {
+func allocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err == nil {
-		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, bytes), f.Sync(), f.Close())
+		err = errors.Join(unix.Fallocate(int(f.Fd()), 0, 0, size), f.Sync(), f.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("reserve disk space for the journal: %w", err)
@@ -42,25 +45,29 @@ func allocate(path string, bytes int64) error {
 	return nil
 }
 
-// GrowReserve has journal and reserve grow by what the list of renames will take. They take turns on
-// a full disk, and a swap that cannot be noted can be neither finished nor undone.
+// GrowReserve enlarges the journal and the reserve file to fit the rename plan. Saves alternate between
+// the two files on a full disk, and a swap that cannot be journaled can be neither completed nor reverted.
 func (j *Journal) GrowReserve(stateDir string) error {
-	list, err := j.Swap().PlanBytes()
-	if err != nil || list == 0 {
+	planBytes, err := j.Swap().PlanBytes()
+	if err != nil || planBytes == 0 {
 		return err
 	}
-	text, err := json.MarshalIndent(j, "", "  ")
+	data, err := json.MarshalIndent(j, "", "  ")
 	if err != nil {
 		return err
 	}
-	room := len(text) + list + paddingUnit/2 // for what else is noted from here on
-	if room <= sizeOf(Path(stateDir)) {
+
+	const headroom = paddingUnit / 2 // for the fields that later steps fill in
+	needed := len(data) + planBytes + headroom
+	if needed <= sizeOf(Path(stateDir)) {
 		return nil
 	}
-	text = padded(text, room)
-	return errors.Join(allocate(reservePath(stateDir), int64(len(text))), statedir.Save(Path(stateDir), text))
+
+	data = padded(data, needed)
+	return errors.Join(allocate(reservePath(stateDir), int64(len(data))), statedir.Save(Path(stateDir), data))
 }
 
+// sizeOf returns the size of a file, or 0 if it is unknown.
 func sizeOf(path string) int {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -69,40 +76,45 @@ func sizeOf(path string) int {
 	return int(info.Size())
 }
 
-// saveInReserve writes the journal where room was kept for it, and lets the two
-// files change their names at once: what was the journal is the reserve of the
-// next one. Not a block is given back that another process could take. A file
-// system that writes nothing in place, as btrfs, or that cannot exchange two
-// names, gets the room back instead.
-func saveInReserve(stateDir string, b []byte) error {
-	err := overwrite(reservePath(stateDir), b)
+// saveInReserve writes the journal into the reserve file and atomically exchanges the two files. The old
+// journal becomes the next reserve, so no block is freed that another process could take.
+func saveInReserve(stateDir string, data []byte) error {
+	path := Path(stateDir)
+	reserve := reservePath(stateDir)
+
+	err := overwrite(reserve, data)
 	if err == nil {
-		err = unix.Renameat2(unix.AT_FDCWD, reservePath(stateDir), unix.AT_FDCWD, Path(stateDir), unix.RENAME_EXCHANGE)
+		err = unix.Renameat2(unix.AT_FDCWD, reserve, unix.AT_FDCWD, path, unix.RENAME_EXCHANGE)
 	}
-	if errors.Is(err, unix.ENOENT) { // the first one, or no reserve
-		err = os.Rename(reservePath(stateDir), Path(stateDir))
+	if errors.Is(err, unix.ENOENT) { // there is no journal yet, or no reserve
+		err = os.Rename(reserve, path)
 	}
 	if err == nil {
 		return statedir.Sync(stateDir)
 	}
-	if removed := statedir.Remove(reservePath(stateDir)); removed != nil {
-		return removed
+
+	// The file system may be copy-on-write, like btrfs, or lack RENAME_EXCHANGE. Free the reserved
+	// space and save normally.
+	if err := statedir.Remove(reserve); err != nil {
+		return err
 	}
-	return statedir.Save(Path(stateDir), b)
+	return statedir.Save(path, data)
 }
 
-// overwrite fills a file with b and blanks, within the length that it has.
-func overwrite(path string, b []byte) error {
+// overwrite replaces a file's content in place, padding it with spaces so that its size is unchanged.
+func overwrite(path string, data []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
+
 	info, err := f.Stat()
-	if err == nil && info.Size() < int64(len(b)) {
-		err = fmt.Errorf("%s has %d bytes reserved, but %d are needed", path, info.Size(), len(b))
+	if err == nil && info.Size() < int64(len(data)) {
+		err = fmt.Errorf("%s has %d bytes reserved, but %d are needed", path, info.Size(), len(data))
 	}
 	if err == nil {
-		_, err = f.Write(append(b, bytes.Repeat([]byte{' '}, int(info.Size())-len(b))...))
+		padding := bytes.Repeat([]byte{' '}, int(info.Size())-len(data))
+		_, err = f.Write(append(data, padding...))
 	}
 	return errors.Join(err, f.Sync(), f.Close())
 }

@@ -1,3 +1,3 @@
-// Package journaltest makes journals of interrupted rebuilds, on real
-// directories, for the tests of all packages that take one up.
+// Package journaltest creates journals of interrupted rebuilds on real directories, for testing crash
+// recovery. It starts no server. Start reading at [New].
 package journaltest

@@ -13,20 +13,20 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Interrupted is a rebuild that stands where its machine went away.
+// Interrupted is the on-disk state of a rebuild whose host crashed.
 type Interrupted struct {
-	State string
+	State string // the state directory
 	J     *journal.Journal
 }
 
-// New makes a live datadir and a staged copy, told apart by a file which
-// in each.
+// New creates a live datadir and a staged clone. Each has a file named which, containing old or new.
 func New(t *testing.T, step state.Step, done bool) Interrupted {
 	t.Helper()
 	base, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var refs [2]datadir.Ref
 	for i, name := range []string{"old", "new"} {
 		dir := filepath.Join(base, []string{"mysql", "mysql.resilver/new"}[i])
@@ -42,52 +42,61 @@ func New(t *testing.T, step state.Step, done bool) Interrupted {
 			t.Fatal(err)
 		}
 	}
-	h := Interrupted{State: filepath.Join(base, "state")}
-	if err := os.Mkdir(h.State, 0o700); err != nil {
+
+	r := Interrupted{State: filepath.Join(base, "state")}
+	if err := os.Mkdir(r.State, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	h.J = &journal.Journal{Step: step, Done: done, CopyInfo: journal.CopyInfo{Staged: refs[1], Record: model.Record{ID: "r1"}, OldServer: journal.OldServer{Live: refs[0], DatadirInfo: datadir.Dir{Ref: refs[0]}}}}
-	return h
+	r.J = &journal.Journal{
+		Step: step,
+		Done: done,
+		CopyInfo: journal.CopyInfo{
+			Staged:    refs[1],
+			Record:    model.Record{ID: "r1"},
+			OldServer: journal.OldServer{Live: refs[0], DatadirInfo: datadir.Dir{Ref: refs[0]}},
+		},
+	}
+	return r
 }
 
 // Save writes the journal.
-func (h Interrupted) Save(t *testing.T) {
+func (r Interrupted) Save(t *testing.T) {
 	t.Helper()
-	if err := h.J.Save(h.State, time.Now()); err != nil {
+	if err := r.J.Save(r.State, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // Load reads the journal back.
-func (h Interrupted) Load(t *testing.T) *journal.Journal {
+func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	t.Helper()
-	j, err := journal.Load(h.State)
+	j, err := journal.Load(r.State)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return j
 }
 
-// Live is which data lies at the datadir's path.
-func (h Interrupted) Live(t *testing.T) string {
+// Live returns which data is at the datadir's path: old or new.
+func (r Interrupted) Live(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(h.J.Live.Path, "which"))
+	text, err := os.ReadFile(filepath.Join(r.J.Live.Path, "which"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return string(text)
 }
 
-// StagingArea is the staging area beside the datadir.
-func (h Interrupted) StagingArea(t *testing.T) datadir.StagingArea {
+// StagingArea returns the staging area beside the datadir.
+func (r Interrupted) StagingArea(t *testing.T) datadir.StagingArea {
 	t.Helper()
-	p, err := datadir.StagingAreaFor(h.J.Live.Path, "")
-	h.Must(t, err)
-	return p
+	area, err := datadir.StagingAreaFor(r.J.Live.Path, "")
+	r.Must(t, err)
+	return area
 }
 
-// Must ends the test at the first error.
-func (h Interrupted) Must(t *testing.T, errs ...error) {
+// Must fails the test if any of errs is not nil.
+func (r Interrupted) Must(t *testing.T, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)

@@ -8,55 +8,59 @@ import (
 	"testing"
 )
 
-// AssertRoundTrip reads a file of the first release, in which every field is set, into
-// what reads it now, and wants each of its values back from there, but for those
-// at the paths that are translated.
-func AssertRoundTrip(t *testing.T, released string, into any, translated ...string) {
+// AssertRoundTrip checks that a stored format is still compatible. It decodes a file of the first
+// release, in which every field is set, into target and encodes it again. Every value must survive,
+// except those at the JSON paths listed in converted.
+func AssertRoundTrip(t *testing.T, file string, target any, converted ...string) {
 	t.Helper()
-	text, err := os.ReadFile(released)
+	text, err := os.ReadFile(file)
 	if err == nil {
-		err = json.Unmarshal(text, into)
+		err = json.Unmarshal(text, target)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, err := json.Marshal(into)
+
+	encoded, err := json.Marshal(target)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var was, is any
-	if err := json.Unmarshal(text, &was); err != nil {
+
+	var want, got any
+	if err := json.Unmarshal(text, &want); err != nil {
 		t.Fatal(err)
 	}
-	if err := json.Unmarshal(again, &is); err != nil {
+	if err := json.Unmarshal(encoded, &got); err != nil {
 		t.Fatal(err)
 	}
-	assertContains(t, "", was, is, translated)
+	assertContains(t, "", want, got, converted)
 }
 
-func assertContains(t *testing.T, at string, was, is any, translated []string) {
+// assertContains checks recursively that got has every value of want.
+func assertContains(t *testing.T, path string, want, got any, converted []string) {
 	t.Helper()
-	if slices.Contains(translated, at) {
+	if slices.Contains(converted, path) {
 		return
 	}
-	switch was := was.(type) {
+
+	switch want := want.(type) {
 	case map[string]any:
-		now, _ := is.(map[string]any)
-		for key, value := range was {
-			assertContains(t, at+"."+key, value, now[key], translated)
+		children, _ := got.(map[string]any)
+		for key, value := range want {
+			assertContains(t, path+"."+key, value, children[key], converted)
 		}
 	case []any:
-		now, _ := is.([]any)
-		if len(now) != len(was) {
-			t.Errorf("%s: %v, it was %v", at, is, was)
+		children, _ := got.([]any)
+		if len(children) != len(want) {
+			t.Errorf("%s: %v, it was %v", path, got, want)
 			return
 		}
-		for i, value := range was {
-			assertContains(t, at, value, now[i], translated)
+		for i, value := range want {
+			assertContains(t, path, value, children[i], converted)
 		}
 	default:
-		if !reflect.DeepEqual(was, is) {
-			t.Errorf("%s: %v, it was %v", at, is, was)
+		if !reflect.DeepEqual(want, got) {
+			t.Errorf("%s: %v, it was %v", path, got, want)
 		}
 	}
 }

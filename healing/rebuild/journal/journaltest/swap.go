@@ -14,31 +14,33 @@ import (
 	"resilver/watchdog/state"
 )
 
-// WithLogs is New with binary logs elsewhere, old ones in service
-// and new ones placed, beside a file that is not the server's.
-func WithLogs(t *testing.T) (h Interrupted, logs string) {
+// WithLogs is [New] with the binary logs in the separate directory logs. The old logs are live and the
+// new ones staged. The directory also holds an unrelated file, which a swap must not move.
+func WithLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
-	h = New(t, state.StepSwap, false)
-	logs = filepath.Join(filepath.Dir(h.J.Live.Path), "logs")
-	h.Must(t, os.Mkdir(logs, 0o700),
+	r = New(t, state.StepSwap, false)
+	logs = filepath.Join(filepath.Dir(r.J.Live.Path), "logs")
+	r.Must(t, os.Mkdir(logs, 0o700),
 		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),
 		os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600),
-		os.WriteFile(filepath.Join(h.J.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
-	p, err := datadir.StagingAreaFor(h.J.Live.Path, "")
-	h.Must(t, err)
-	h.J.ExternalDirs, err = layout.ExternalDirs(p, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
-	h.Must(t, err)
-	if len(h.J.ExternalDirs) != 1 {
-		t.Fatalf("outside: %+v", h.J.ExternalDirs)
+		os.WriteFile(filepath.Join(r.J.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
+
+	area, err := datadir.StagingAreaFor(r.J.Live.Path, "")
+	r.Must(t, err)
+	r.J.ExternalDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
+	r.Must(t, err)
+	if len(r.J.ExternalDirs) != 1 {
+		t.Fatalf("outside: %+v", r.J.ExternalDirs)
 	}
-	o := &h.J.ExternalDirs[0]
-	h.Must(t, o.Prepare("r1"), o.StageFrom(h.J.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(h.J.Live.Path, "r1"))
-	h.Save(t)
-	return h, logs
+
+	dir := &r.J.ExternalDirs[0]
+	r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.J.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(r.J.Live.Path, "r1"))
+	r.Save(t)
+	return r, logs
 }
 
-// At is which logs lie beside which data.
-func (h Interrupted) At(t *testing.T, logs string) string {
+// At describes which data and which binary logs are live.
+func (r Interrupted) At(t *testing.T, logs string) string {
 	t.Helper()
 	if text, err := os.ReadFile(filepath.Join(logs, "error.log")); err != nil || string(text) != "foreign" {
 		t.Fatalf("error.log: %q, %v", text, err)
@@ -47,34 +49,36 @@ func (h Interrupted) At(t *testing.T, logs string) string {
 	if err != nil {
 		text = []byte("none")
 	}
-	return fmt.Sprintf("%s data, %s logs", h.Live(t), text)
+	return fmt.Sprintf("%s data, %s logs", r.Live(t), text)
 }
 
-// Update changes the journal, on disk too.
-func (h Interrupted) Update(change func(*journal.Journal)) error {
-	change(h.J)
-	return h.J.Save(h.State, time.Now())
+// Update applies change to the journal and saves it.
+func (r Interrupted) Update(change func(*journal.Journal)) error {
+	change(r.J)
+	return r.J.Save(r.State, time.Now())
 }
 
-// simulatedCrash is a process that died at a failpoint.
+// simulatedCrash is the panic value that simulates a crash at a failpoint.
 type simulatedCrash struct{}
 
-// SwapUntil has the process die at a point of the swap; empty: it ends.
-func (h Interrupted) SwapUntil(t *testing.T, point string) {
+// SwapUntil applies the swap and simulates a crash at the given failpoint. If point is empty, the swap
+// completes.
+func (r Interrupted) SwapUntil(t *testing.T, point string) {
 	t.Helper()
-	h.CrashWhen(t, (*swap.Swap).Apply, func(at string) bool { return at == point })
+	r.CrashWhen(t, (*swap.Swap).Apply, func(at string) bool { return at == point })
 }
 
-// CrashWhen has the process die on its way, forward or back, at the first point where dies says so.
-func (h Interrupted) CrashWhen(t *testing.T, way func(*swap.Swap) error, dies func(point string) bool) {
+// CrashWhen runs operation, which applies or reverts the swap, and simulates a crash at the first
+// failpoint for which crashAt returns true.
+func (r Interrupted) CrashWhen(t *testing.T, operation func(*swap.Swap) error, crashAt func(point string) bool) {
 	t.Helper()
 	defer func() {
-		if r := recover(); r != nil && r != (simulatedCrash{}) {
-			panic(r)
+		if value := recover(); value != nil && value != (simulatedCrash{}) {
+			panic(value)
 		}
 	}()
-	h.Must(t, way(h.J.JournaledSwap(h.Update, func(at string) {
-		if dies(at) {
+	r.Must(t, operation(r.J.JournaledSwap(r.Update, func(at string) {
+		if crashAt(at) {
 			panic(simulatedCrash{})
 		}
 	})))
