@@ -16,137 +16,177 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Finish makes the datadir fit to be started on, right before mysqld starts
-// and without a sidecar: after a reboot in the middle of a swap it completes
-// the exchange; after one in an unfinished stop, in a wipe that has removed
-// nothing yet, or on the way back, it goes back. The sidecar goes on from there once it
-// runs. Nothing left to do is no error; something left that a running sidecar
-// is about to do is ErrStateInUse, and mysqld must wait for it.
+// Finish recovers the datadir of an interrupted rebuild right before mysqld starts, without a sidecar.
+// It completes an interrupted swap. It restores the old datadir after an unfinished stop step, a wipe
+// that has deleted nothing yet, or an interrupted revert. The sidecar does the rest once it runs.
+//
+// Finish returns nil if there is nothing to recover. If a running sidecar is about to do the recovery,
+// Finish returns the error of [statedir.Lock], and mysqld must wait for the sidecar.
 func Finish(stateDir string, log *slog.Logger) error {
 	j, err := journal.Load(stateDir)
 	if err != nil {
 		return err
 	}
-	if left, err := needsRecovery(j); err != nil || !left {
+	if needed, err := needsRecovery(j); err != nil || !needed {
 		return err
 	}
+
 	unlock, err := statedir.Lock(stateDir, 0)
 	if err != nil {
 		return fmt.Errorf("rebuild %s was interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
-	defer unlock() //nolint:errcheck // it ends with the process
-	// Once more, now that no other process changes it.
-	if j, err = journal.Load(stateDir); err != nil {
+	defer unlock() //nolint:errcheck // the lock is also released when the process exits
+
+	// Check again, now that no other process can change the journal.
+	j, err = journal.Load(stateDir)
+	if err != nil {
 		return err
 	}
-	if left, err := needsRecovery(j); err != nil || !left {
+	if needed, err := needsRecovery(j); err != nil || !needed {
 		return err
 	}
-	b := finisher{stateDir: stateDir, journal: j, log: log.With("rebuild", j.Record.ID)}
-	if err := b.finish(); err != nil {
+
+	f := finisher{stateDir: stateDir, journal: j, log: log.With("rebuild", j.Record.ID)}
+	if err := f.finish(); err != nil {
 		return fmt.Errorf("finish rebuild %s, interrupted in step %s: %w", j.Record.ID, j.Step, err)
 	}
 	return nil
 }
 
-// needsRecovery says that something of this journal can be done now, and must be before mysqld
-// starts. Whether it may start is journal.MayStart.
+// needsRecovery reports whether Finish has work that must be done before mysqld starts. Whether mysqld
+// may start is decided by [journal.Journal.MayStart].
 func needsRecovery(j *journal.Journal) (bool, error) {
 	if j == nil || j.Live.Path == "" {
 		return false, nil
 	}
-	renumbered := *j
-	renumbered.ExternalDirs = slices.Clone(j.ExternalDirs)
-	moved := renumbered.RefreshDeviceNumbers()
-	switch next := renumbered.RecoveryAction(); {
-	case next == journal.Finalize:
+
+	// Work on a copy, so that finish also detects a changed device number and saves it.
+	refreshed := *j
+	refreshed.ExternalDirs = slices.Clone(j.ExternalDirs)
+	deviceChanged := refreshed.RefreshDeviceNumbers()
+
+	action := refreshed.RecoveryAction()
+	switch {
+	case action == journal.Finalize:
 		return false, nil
-	case moved, next == journal.FinishSwap, next == journal.Revert && !j.Reverting:
+	case deviceChanged, action == journal.FinishSwap, action == journal.Revert && !j.Reverting:
 		return true, nil
-	case next == journal.Revert, next == journal.RollForward && j.At(state.StepStart):
-		// A server without the marker may be in use, and only the sidecar can tell.
+	case action == journal.Revert, action == journal.RollForward && j.At(state.StepStart):
+		// A datadir without the no-start marker may be in use, and only the sidecar can tell.
 		marked, _, err := datadir.MarkedNoStart(j.Live.Path)
 		return marked, err
 	}
 	return false, nil
 }
 
-// finisher is one run of Finish.
+// finisher holds the state of one call of Finish, which has locked the state directory.
 type finisher struct {
 	stateDir string
 	journal  *journal.Journal
 	log      *slog.Logger
 }
 
-func (b *finisher) update(change func(*journal.Journal)) error {
-	change(b.journal)
-	return b.journal.Save(b.stateDir, time.Now())
+// update applies change to the journal and saves it.
+func (f *finisher) update(change func(*journal.Journal)) error {
+	change(f.journal)
+	return f.save()
 }
 
-func (b *finisher) finish() error {
-	was := b.journal.Step
-	if b.journal.RefreshDeviceNumbers() {
-		b.log.Info("the datadir's device number changed", "device", b.journal.Live.Dev)
-		if err := b.update(func(*journal.Journal) {}); err != nil {
+func (f *finisher) save() error { return f.journal.Save(f.stateDir, time.Now()) }
+
+// beginStep records that step has started.
+func (f *finisher) beginStep(step state.Step) error {
+	f.journal.Step = step
+	f.journal.Done = false
+	return f.save()
+}
+
+// finish completes or reverts the swap, and then allows mysqld to start.
+func (f *finisher) finish() error {
+	j := f.journal
+	interruptedIn := j.Step
+
+	if j.RefreshDeviceNumbers() {
+		f.log.Info("the datadir's device number changed", "device", j.Live.Dev)
+		if err := f.save(); err != nil {
 			return err
 		}
 	}
-	var err error
-	switch next := b.journal.RecoveryAction(); {
-	case next == journal.FinishSwap:
-		err = b.finishSwap()
-	case next == journal.Revert:
-		err = b.update(func(j *journal.Journal) { j.Reverting = true })
-	case next != journal.RollForward || !b.journal.At(state.StepStart):
+
+	action := j.RecoveryAction()
+	switch {
+	case action == journal.FinishSwap:
+		if err := f.finishSwap(); err != nil {
+			return err
+		}
+	case action == journal.Revert:
+		j.Reverting = true
+		if err := f.save(); err != nil {
+			return err
+		}
+	case action == journal.RollForward && j.At(state.StepStart):
+		// The swap is complete, but the start is still blocked.
+	default:
 		return nil
 	}
-	if err != nil || b.journal.Reverting && b.journal.Wiped { // the way back leads to no data
-		return err
+	if j.Reverting && j.Wiped {
+		return nil // there is no old data to start on
 	}
-	marked, _, err := datadir.MarkedNoStart(b.journal.Live.Path)
-	if err == nil && b.journal.Reverting && (marked || !b.journal.Renames.Completed) {
-		err = b.revertSwap()
-	}
-	if err == nil {
-		err = datadir.UnmarkNoStart(b.journal.Live.Path)
-	}
+
+	marked, _, err := datadir.MarkedNoStart(j.Live.Path)
 	if err != nil {
 		return err
 	}
-	b.log.Info("recovered the datadir after an interrupted rebuild", "stood_in", was, "step", b.journal.Step, "back", b.journal.Reverting)
-	return service.AllowStart(service.HoldPath(b.stateDir))
+	if j.Reverting && (marked || !j.Renames.Completed) {
+		if err := f.revertSwap(); err != nil {
+			return err
+		}
+	}
+
+	if err := datadir.UnmarkNoStart(j.Live.Path); err != nil {
+		return err
+	}
+	f.log.Info("recovered the datadir after an interrupted rebuild",
+		"stood_in", interruptedIn, "step", j.Step, "back", j.Reverting)
+	return service.AllowStart(service.HoldPath(f.stateDir))
 }
 
-// finishSwap does the rest of the step of that name, under the same locks, and
-// writes the same journal.
-func (b *finisher) finishSwap() error {
+// finishSwap completes the swap step, with the same locks and journal entries as the sidecar.
+func (f *finisher) finishSwap() error {
+	j := f.journal
 	began := time.Now()
-	locks, err := b.journal.Swap().Lock()
+
+	locks, err := j.Swap().Lock()
 	if err != nil {
 		return err
 	}
-	defer locks.Release() //nolint:errcheck // they end with the process
-	if !b.journal.At(state.StepSwap) {
-		if err := b.update(func(j *journal.Journal) { j.Step, j.Done = state.StepSwap, false }); err != nil {
+	defer locks.Release() //nolint:errcheck // the locks are also released when the process exits
+
+	if !j.At(state.StepSwap) {
+		if err := f.beginStep(state.StepSwap); err != nil {
 			return err
 		}
 	}
-	if err := b.journal.JournaledSwap(b.update, func(string) {}).Apply(); err != nil {
+	if err := j.JournaledSwap(f.update, noFailpoint).Apply(); err != nil {
 		return err
 	}
-	if !b.journal.Done {
-		took := model.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
-		if err := b.update(func(j *journal.Journal) { j.Done, j.Record.Steps = true, append(j.Record.Steps, took) }); err != nil {
+
+	if !j.Done {
+		timing := model.StepTime{Name: state.StepSwap, Seconds: time.Since(began).Seconds()}
+		j.Done = true
+		j.Record.Steps = append(j.Record.Steps, timing)
+		if err := f.save(); err != nil {
 			return err
 		}
 	}
-	return b.update(func(j *journal.Journal) { j.Step, j.Done = state.StepStart, false })
+	return f.beginStep(state.StepStart)
 }
 
-// revertSwap puts the old data into their place again. No server was started on the new ones, or
-// the sidecar has ended it.
-func (b *finisher) revertSwap() error {
-	exchange := b.journal.JournaledSwap(b.update, func(string) {})
+// revertSwap moves the old data back. At this point mysqld was either never started on the new data,
+// or the sidecar has stopped it.
+func (f *finisher) revertSwap() error {
+	exchange := f.journal.JournaledSwap(f.update, noFailpoint)
+
 	var locks swap.Locks
 	begun, err := exchange.Begun()
 	if begun {
@@ -157,3 +197,5 @@ func (b *finisher) revertSwap() error {
 	}
 	return errors.Join(exchange.Revert(), locks.Release())
 }
+
+func noFailpoint(string) {}

@@ -6,54 +6,54 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Phase is how far the first start of a node without any data is.
+// Phase is the progress of a new node's first start.
 type Phase string
 
-// The phases.
+// The phases. Their values are stored in first-start.json.
 const (
-	PhaseNone          Phase = ""        // there is no first start
-	PhaseWaiting       Phase = "waits"   // no data yet, and it is not known whose it gets
-	PhaseBootstrapping Phase = "founds"  // the cluster's first data are being made here
-	PhaseBootstrapped  Phase = "leads"   // they are made, and the server was not seen as the primary yet
-	PhaseDataArrived   Phase = "arrived" // data were put there while the server waited, and may not be complete yet
-	PhaseExistingData  Phase = "offers"  // data from before there was a cluster, and it is not known yet whether they become the cluster's
-	PhaseAdopting      Phase = "adopts"  // data from before there was a cluster, which becomes that of their server
-	PhaseJoining       Phase = "joins"   // an empty server, which is to get a copy
+	PhaseNone          Phase = ""        // no first start is in progress
+	PhaseWaiting       Phase = "waits"   // no data yet, and its source is undecided
+	PhaseBootstrapping Phase = "founds"  // initializing the cluster's first datadir
+	PhaseBootstrapped  Phase = "leads"   // initialized, but not yet observed as the primary
+	PhaseDataArrived   Phase = "arrived" // data appeared during the wait, and may be incomplete
+	PhaseExistingData  Phase = "offers"  // the data predates the cluster, which may or may not adopt it
+	PhaseAdopting      Phase = "adopts"  // the data predates the cluster, which adopts it
+	PhaseJoining       Phase = "joins"   // an empty server that will be provisioned from a clone
 )
 
-// IsFirstPrimary says that the server of this phase is to be the first primary.
+// IsFirstPrimary reports whether a server in this phase is to become the cluster's first primary.
 func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
-// Undecided says that no server has run here since this phase was noted: it tells nothing of
-// data that were put there meanwhile.
+// Undecided reports whether mysqld has not run since the phase was saved. Such a phase says nothing
+// about data that was put into the datadir meanwhile.
 func (p Phase) Undecided() bool {
 	return p == PhaseWaiting || p == PhaseBootstrapping || p == PhaseDataArrived || p == PhaseExistingData
 }
 
-// firstStart is the file of state_dir that has it.
+// firstStart is the content of first-start.json.
 type firstStart struct {
 	Phase Phase `json:"phase"`
 }
 
-// FirstStartPath is where the phase is noted.
+// FirstStartPath returns the path of the file that stores the phase.
 func FirstStartPath(stateDir string) string { return filepath.Join(stateDir, "first-start.json") }
 
-// FirstStart is the phase that was noted last.
+// FirstStart returns the saved phase.
 func FirstStart(stateDir string) (Phase, error) {
-	var f firstStart
-	_, err := statedir.Load(FirstStartPath(stateDir), &f)
-	return f.Phase, err
+	var saved firstStart
+	_, err := statedir.Load(FirstStartPath(stateDir), &saved)
+	return saved.Phase, err
 }
 
-// SaveFirstStart notes a phase; PhaseNone ends it.
+// SaveFirstStart saves the phase. [PhaseNone] removes the file.
 func SaveFirstStart(stateDir string, p Phase) error {
 	if p == PhaseNone {
 		return statedir.Remove(FirstStartPath(stateDir))
 	}
-	return statedir.Store(FirstStartPath(stateDir), firstStart{p})
+	return statedir.Store(FirstStartPath(stateDir), firstStart{Phase: p})
 }
 
-// AwaitsFirstStart says that this node is known to have no data.
+// AwaitsFirstStart reports whether this node is known to have no data yet.
 func AwaitsFirstStart(stateDir string) bool {
 	p, err := FirstStart(stateDir)
 	return err == nil && p == PhaseWaiting

@@ -11,31 +11,34 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// EnsureReadOnlyStart runs after StartGuard, right before mysqld starts. If mysqld has to start
-// read-only, as a primary with a lease does, it removes a persisted read_only=OFF, which would
-// override the command line. It returns an error only if such a setting is there and cannot be
-// removed: mysqld must not start then. given is as in StartGuard.
-func EnsureReadOnlyStart(stateDir, given string, log *slog.Logger) error {
+// EnsureReadOnlyStart runs after [StartGuard], right before mysqld starts. If mysqld must start
+// read-only, as a primary with a lease must, it removes a persisted read_only=OFF, which would override
+// the command line. It returns an error only if that setting exists and cannot be removed, in which case
+// mysqld must not start. datadirArg is as in [StartGuard].
+func EnsureReadOnlyStart(stateDir, datadirArg string, log *slog.Logger) error {
 	if !service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(stateDir)) {
 		return nil
 	}
+
 	j, _ := journal.Load(stateDir) // StartGuard reports a damaged state directory
-	known, _ := liveDatadir(stateDir, j)
-	dir, err := datadir.Inspect(cmp.Or(known, given))
+	recorded, _ := liveDatadir(stateDir, j)
+	dir, err := datadir.Inspect(cmp.Or(recorded, datadirArg))
 	if err != nil {
 		return nil //nolint:nilerr // without a datadir nothing is persisted
 	}
+
 	file := filepath.Join(dir.Path, "mysqld-auto.cnf")
-	name, err := datadir.PersistedWritable(dir.Ref)
-	if name == "" {
+	variable, err := datadir.PersistedWritable(dir.Ref)
+	if variable == "" {
 		if err != nil {
 			log.Warn("cannot check for a persisted read_only=OFF", "error", err)
 		}
 		return nil
 	}
+
 	removed, err := datadir.RemovePersistedWritable(dir.Ref)
 	if err != nil {
-		return fmt.Errorf("mysqld must start read-only because another node may be the primary, but %s sets %s=OFF: remove that entry: %w", file, name, err)
+		return fmt.Errorf("mysqld must start read-only because another node may be the primary, but %s sets %s=OFF: remove that entry: %w", file, variable, err)
 	}
 	log.Warn("removed persisted settings that would have started mysqld writable", "variables", removed, "file", file)
 	return nil

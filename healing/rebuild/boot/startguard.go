@@ -12,37 +12,40 @@ import (
 	"resilver/healing/rebuild/journal"
 )
 
-// StartGuard says whether mysqld may be started now: nil where it may. It is
-// asked by `resilver start-guard` and by the supervisor before every start.
-// Between stop and start the datadirs are being exchanged; the marker in a
-// datadir says so even where the state directory is lost: given is the datadir
-// that mysqld's command line names, empty where it names none.
-func StartGuard(stateDir, given string) error {
+// StartGuard returns nil if mysqld may start now. `resilver start-guard` and the supervisor call it
+// before every start, because a rebuild swaps datadirs between its stop and start steps. A marker file
+// in the datadir blocks the start even if the state directory is lost. For that case, datadirArg is the
+// datadir on mysqld's command line, or empty if there is none.
+func StartGuard(stateDir, datadirArg string) error {
 	j, err := journal.Load(stateDir)
 	if err != nil {
 		return err
 	}
-	switch may := j.MayStart(); {
-	case !may && j.Wiped:
-		return fmt.Errorf("rebuild %s is in step %s and the datadir has no data yet: mysqld must not start until a rebuild has swapped in a clone", j.Record.ID, j.Step)
-	case !may:
+
+	if !j.MayStart() {
+		if j.Wiped {
+			return fmt.Errorf("rebuild %s is in step %s and the datadir has no data yet: mysqld must not start until a rebuild has swapped in a clone", j.Record.ID, j.Step)
+		}
 		return fmt.Errorf("rebuild %s is in step %s: mysqld must not start until the sidecar has finished it", j.Record.ID, j.Step)
 	}
-	if j != nil && j.Record.Outcome == "" {
-		held, err := service.StartInhibited(service.HoldPath(stateDir))
+
+	inProgress := j != nil && j.Record.Outcome == ""
+	if inProgress {
+		inhibited, err := service.StartInhibited(service.HoldPath(stateDir))
 		if err != nil {
 			return err
 		}
-		if held {
+		if inhibited {
 			return fmt.Errorf("rebuild %s is in step %s: the sidecar keeps mysqld stopped until it is safe to start on the old datadir", j.Record.ID, j.Step)
 		}
 	}
+
 	dir, err := liveDatadir(stateDir, j)
 	if err != nil {
 		return err
 	}
 	if dir == "" {
-		dir = given
+		dir = datadirArg
 	}
 	if dir == "" {
 		return nil
@@ -50,29 +53,31 @@ func StartGuard(stateDir, given string) error {
 	return checkNoMarker(dir)
 }
 
-// StartGuardWithoutConfig is StartGuard for a configuration that cannot be read:
-// stateDirs are the directories that may be the state directory, and all of
-// them are asked. Where none is known, the marker in given alone answers, and
-// where that is not known either the answer is no.
-func StartGuardWithoutConfig(stateDirs []string, given string) error {
-	if len(stateDirs) == 0 && given == "" {
+// StartGuardWithoutConfig replaces [StartGuard] if the configuration cannot be read. It checks every
+// candidate state directory in stateDirs. Without candidates, the marker in datadirArg alone decides. If
+// datadirArg is empty too, it refuses the start.
+func StartGuardWithoutConfig(stateDirs []string, datadirArg string) error {
+	if len(stateDirs) == 0 && datadirArg == "" {
 		return errors.New("neither state_dir nor the datadir is known: mysqld must not start until the configuration is corrected")
 	}
+
 	for _, dir := range stateDirs {
-		if err := StartGuard(dir, given); err != nil {
+		if err := StartGuard(dir, datadirArg); err != nil {
 			return err
 		}
 	}
-	if given == "" {
+	if datadirArg == "" {
 		return nil
 	}
-	err := checkNoMarker(given)
+
+	err := checkNoMarker(datadirArg)
 	if len(stateDirs) > 0 && errors.Is(err, fs.ErrNotExist) {
-		return nil // the drop-in names a datadir that this server does not use
+		return nil // the systemd drop-in names a datadir that this server does not use
 	}
 	return err
 }
 
+// checkNoMarker returns an error if dir contains the no-start marker or cannot be checked.
 func checkNoMarker(dir string) error {
 	marked, reason, err := datadir.MarkedNoStart(dir)
 	if err != nil {
@@ -84,10 +89,11 @@ func checkNoMarker(dir string) error {
 	return nil
 }
 
+// liveDatadir returns the datadir recorded in the journal or, without one, at mysqld's last probe.
 func liveDatadir(stateDir string, j *journal.Journal) (string, error) {
 	if j != nil {
 		return j.Live.Path, nil
 	}
-	l, err := mysqld.LoadLastSeen(stateDir)
-	return l.Datadir, err
+	lastSeen, err := mysqld.LoadLastSeen(stateDir)
+	return lastSeen.Datadir, err
 }
