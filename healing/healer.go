@@ -15,234 +15,281 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Healer carries out one rebuild at a time.
+// Healer runs the rebuilds of this node, one at a time.
 type Healer struct {
 	opts    rebuild.Options
 	checker *preflight.Checker
 
-	// pendingMu is held by who has a copy that waits in hand: nobody gives back the lease that another has just taken for it.
+	// pendingMu serializes operations on the pending clone, so that one caller cannot release the
+	// lease that another has just acquired for it.
 	pendingMu sync.Mutex
 
 	mu               sync.Mutex
 	running          *rebuild.Rebuild
 	last             model.Record
-	pendingID        string        // the id of the rebuild whose copy does, by its label
-	replicatingSince time.Time     // since when replication runs beside that copy; zero: it does not
+	pendingID        string        // the rebuild whose clone is waiting to be swapped in, from copy.json
+	replicatingSince time.Time     // when replication recovered without that clone; zero if it has not
 	healthy          healthyPeriod // for PruneNewest
-	jobEnded         chan struct{} // a rebuild has ended: Housekeep may look
-	jobs             sync.WaitGroup
-	lifetime         context.Context // ends with the process's will to go on
-	stop             context.CancelCauseFunc
+
+	jobEnded chan struct{} // wakes Housekeep
+	jobs     sync.WaitGroup
+	lifetime context.Context // cancelled by stop when the sidecar shuts down
+	stop     context.CancelCauseFunc
 }
 
-// New checks the options.
-func New(o rebuild.Options) (*Healer, error) {
-	switch {
-	case o.Node == "" || o.StateDir == "" || o.Socket == "":
-		return nil, errors.New("healer: node, state directory and socket are needed")
-	case o.Leases == nil || o.Peers == nil || o.Cluster == nil || o.Server == nil || o.Machine == nil || o.LastSeenReader == nil || o.Connect == nil || o.Accounts == nil || o.Service == nil || o.Tunnel == nil || o.Backup == nil:
-		return nil, errors.New("healer: a required dependency is missing")
-	case len(o.Methods) == 0:
-		return nil, errors.New("healer: no clone method is configured")
-	case o.StallTimeout <= 0 || o.Checksums == nil:
-		return nil, errors.New("healer: a stall timeout and Checksums are required")
-	case o.Policy == nil || o.MinFree == nil || o.KeepFree == nil || o.Logger == nil:
-		return nil, errors.New("healer: Policy, MinFree, KeepFree and Logger are needed")
+// New validates the options and returns an idle Healer.
+func New(opts rebuild.Options) (*Healer, error) {
+	if err := validateOptions(&opts); err != nil {
+		return nil, err
 	}
-	if o.Failpoint == nil {
-		o.Failpoint = func(string) {}
+
+	if opts.Failpoint == nil {
+		opts.Failpoint = func(string) {}
 	}
-	if o.OnStep == nil {
-		o.OnStep = func(state.Step, time.Duration) {}
+	if opts.OnStep == nil {
+		opts.OnStep = func(state.Step, time.Duration) {}
 	}
-	if o.OnBytesCopied == nil {
-		o.OnBytesCopied = func(int64) {}
+	if opts.OnBytesCopied == nil {
+		opts.OnBytesCopied = func(int64) {}
 	}
-	if o.OnFinished == nil {
-		o.OnFinished = func(model.Record) {}
+	if opts.OnFinished == nil {
+		opts.OnFinished = func(model.Record) {}
 	}
-	h := &Healer{opts: o, checker: &preflight.Checker{Options: o.Options}, jobEnded: make(chan struct{}, 1)}
+
+	h := &Healer{
+		opts:     opts,
+		checker:  &preflight.Checker{Options: opts.Options},
+		jobEnded: make(chan struct{}, 1),
+	}
 	h.lifetime, h.stop = context.WithCancelCause(context.Background())
 	return h, nil
 }
 
-// currentOptions are those of a rebuild that begins now.
-func (h *Healer) currentOptions() *rebuild.Options {
-	o := h.opts
-	if o.Refresh != nil {
-		o.Refresh(&o)
+func validateOptions(opts *rebuild.Options) error {
+	switch {
+	case opts.Node == "", opts.StateDir == "", opts.Socket == "":
+		return errors.New("healer: node, state directory and socket are needed")
+	case opts.Leases == nil, opts.Peers == nil, opts.Cluster == nil,
+		opts.Server == nil, opts.Machine == nil, opts.LastSeenReader == nil, opts.Connect == nil,
+		opts.Accounts == nil, opts.Service == nil, opts.Tunnel == nil, opts.Backup == nil:
+		return errors.New("healer: a required dependency is missing")
+	case len(opts.Methods) == 0:
+		return errors.New("healer: no clone method is configured")
+	case opts.StallTimeout <= 0, opts.Checksums == nil:
+		return errors.New("healer: a stall timeout and Checksums are required")
+	case opts.Policy == nil, opts.MinFree == nil, opts.KeepFree == nil, opts.Logger == nil:
+		return errors.New("healer: Policy, MinFree, KeepFree and Logger are needed")
 	}
-	return &o
+	return nil
 }
 
-// Begin takes the lease and starts the rebuild, or has the copy placed that the order is about;
-// it returns once the lease is granted.
-func (h *Healer) Begin(ctx context.Context, order watchdog.RebuildPlan) (model.Record, error) {
-	if order.Decision.PendingCopyID != "" {
-		return h.startPending(order.Decision.PendingCopyID, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, order.RebuildRequest) })
+// currentOptions returns a refreshed copy of the options for a rebuild that starts now.
+func (h *Healer) currentOptions() *rebuild.Options {
+	opts := h.opts
+	if opts.Refresh != nil {
+		opts.Refresh(&opts)
 	}
-	r, err := rebuild.New(h.currentOptions(), h.checker, order)
+	return &opts
+}
+
+// Begin acquires the lease and starts a rebuild, or the swap of the pending clone if the plan names
+// one. It returns as soon as the lease is granted.
+func (h *Healer) Begin(ctx context.Context, plan watchdog.RebuildPlan) (model.Record, error) {
+	if id := plan.Decision.PendingCopyID; id != "" {
+		return h.startPending(id, func(r *rebuild.Rebuild) error { return r.BeginSwap(ctx, plan.RebuildRequest) })
+	}
+
+	r, err := rebuild.New(h.currentOptions(), h.checker, plan)
 	if err != nil {
 		return model.Record{}, err
 	}
 	return h.start(r, func(r *rebuild.Rebuild) error { return r.AcquireLease(ctx) })
 }
 
-// start runs r, once it is ready.
-func (h *Healer) start(r *rebuild.Rebuild, ready func(*rebuild.Rebuild) error) (model.Record, error) {
-	// First: the journal of one that runs is nothing to look into.
+// start calls prepare and, if that succeeds, runs r in the background.
+func (h *Healer) start(r *rebuild.Rebuild, prepare func(*rebuild.Rebuild) error) (model.Record, error) {
+	// Claim first, so that prepare never reads the journal of a rebuild that is still running.
 	if err := h.claim(r); err != nil {
 		return model.Record{}, err
 	}
-	if err := ready(r); err != nil {
+	if err := prepare(r); err != nil {
 		h.unclaim(r)
 		return model.Record{}, err
 	}
-	rec := r.CurrentRecord()
+
+	record := r.CurrentRecord()
 	h.runInBackground(r)
-	return rec, nil
+	return record, nil
 }
 
-// Resume takes up what an earlier process of this sidecar left. Nothing under
-// way is no error. It returns at once; the work goes on beside.
+// Resume continues, in the background, a rebuild that the previous sidecar process left unfinished,
+// or registers its pending clone. It returns nil if there is neither.
 func (h *Healer) Resume() error {
-	r, err := rebuild.LoadInterrupted(h.currentOptions(), h.checker)
+	interrupted, err := rebuild.LoadInterrupted(h.currentOptions(), h.checker)
 	if err != nil {
 		return err
 	}
-	if r != nil {
-		_, err = h.start(r, func(*rebuild.Rebuild) error { return nil })
+	if interrupted != nil {
+		_, err = h.start(interrupted, func(*rebuild.Rebuild) error { return nil })
 		return err
 	}
-	if r, err = rebuild.LoadPending(h.currentOptions(), h.checker); err != nil { // the live data are what they were without it
+
+	pending, err := rebuild.LoadPending(h.currentOptions(), h.checker)
+	if err != nil {
+		// Not fatal: the live data does not depend on the clone.
 		h.opts.Logger.Warn("cannot use the pending clone; the next rebuild will move it aside", "error", err)
-	} else if r != nil {
+		return nil
+	}
+	if pending != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.pendingID = r.ID()
+		h.pendingID = pending.ID()
 	}
 	return nil
 }
 
-// claim makes r the rebuild under way; there is never a second one.
+// claim registers r as the running rebuild. It refuses if another one is running or has a pending clone.
 func (h *Healer) claim(r *rebuild.Rebuild) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.lifetime.Err() != nil {
 		return rebuild.ErrStopping
 	}
 	if h.running != nil {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.opts.Node)}
+		reason := fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.opts.Node)
+		return &model.Refusal{Guard: "lease", Reason: reason}
 	}
 	if h.pendingID != "" && h.pendingID != r.ID() {
-		return &model.Refusal{Guard: "lease", Reason: fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s", h.pendingID, h.opts.Node, policy.PendingCopyHint)}
+		reason := fmt.Sprintf("the clone from rebuild %s is waiting to be swapped in on %s: %s",
+			h.pendingID, h.opts.Node, policy.PendingCopyHint)
+		return &model.Refusal{Guard: "lease", Reason: reason}
 	}
+
 	r.BindContext(h.lifetime)
 	h.running = r
 	return nil
 }
 
+// runInBackground runs a claimed rebuild and records its result.
 func (h *Healer) runInBackground(r *rebuild.Rebuild) {
 	h.jobs.Go(func() {
 		defer h.unclaim(r)
+
 		if !r.Run() {
-			return // its journal leads the next process on
+			return // the next sidecar process resumes it from the journal
 		}
-		rec := r.Record()
+		record := r.Record()
+
 		h.mu.Lock()
-		if h.last, h.pendingID, h.replicatingSince = rec, "", (time.Time{}); rec.CopyPending {
-			h.pendingID = rec.ID
+		h.last = record
+		h.replicatingSince = time.Time{}
+		h.pendingID = ""
+		if record.CopyPending {
+			h.pendingID = record.ID
 		}
 		h.mu.Unlock()
-		if !rec.CopyPending {
-			h.opts.OnFinished(rec)
+
+		if !record.CopyPending {
+			h.opts.OnFinished(record)
 		}
 	})
 }
 
+// unclaim reverses claim and wakes Housekeep.
 func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.running == r {
 		h.running = nil
 	}
 	if !state.IsDrill(r.CurrentRecord().Trigger) {
-		h.healthy = healthyPeriod{} // the day begins anew
+		h.healthy = healthyPeriod{} // PruneNewest must wait another full day
 	}
+
 	select {
 	case h.jobEnded <- struct{}{}:
 	default:
 	}
 }
 
-// GatherFacts asks what the guards of a rebuild must know.
-func (h *Healer) GatherFacts(ctx context.Context, v state.View, w policy.RebuildRequest) policy.Facts {
-	return h.checker.GatherFacts(ctx, v, w)
+// GatherFacts collects the facts that the safety checks of a rebuild need.
+func (h *Healer) GatherFacts(ctx context.Context, view state.View, request policy.RebuildRequest) policy.Facts {
+	return h.checker.GatherFacts(ctx, view, request)
 }
 
-// FindErrant finds what this replica has and its primary lacks; see survey.Survey.
-func (h *Healer) FindErrant(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error) {
-	return h.checker.FindErrant(ctx, v, known)
+// FindErrant returns the transactions that this replica has and its primary lacks.
+// See [preflight.Checker.FindErrant].
+func (h *Healer) FindErrant(
+	ctx context.Context, view state.View, known model.ErrantTransactions,
+) (model.ErrantTransactions, error) {
+	return h.checker.FindErrant(ctx, view, known)
 }
 
-// Wiped is who removed this node's data, nil where there are data.
+// Wiped returns who wiped this node's datadir, or nil if the node has data.
 func (h *Healer) Wiped() *model.Wiped { return h.opts.Wiped() }
 
-// LeftOfflineBy is the id of the rebuild that failed and left the server on this
-// datadir closed to clients; empty for none.
+// LeftOfflineBy returns the id of the failed rebuild that left the server on datadir dir offline to
+// clients, or "" if there is none.
 func (h *Healer) LeftOfflineBy(dir string) string { return h.opts.LeftOfflineBy(dir) }
 
-// Cancel ends the rebuild under way at an operator's word, where it has not come to stop yet, or gives
-// up the copy that waits. It returns the rebuild's id; none is no error.
-func (h *Healer) Cancel(by string) (string, error) {
+// Cancel cancels the running rebuild, unless it has reached the stop step, or discards the pending
+// clone. It returns the rebuild's id, or "" and no error if there is nothing to cancel.
+func (h *Healer) Cancel(operator string) (string, error) {
 	h.mu.Lock()
-	r, waits := h.running, h.pendingID
+	running := h.running
+	pendingID := h.pendingID
 	h.mu.Unlock()
-	if r != nil {
-		return r.CurrentRecord().ID, r.Cancel(by)
+
+	if running != nil {
+		return running.CurrentRecord().ID, running.Cancel(operator)
 	}
-	if waits == "" {
+	if pendingID == "" {
 		return "", nil
 	}
-	_, err := h.startPending(waits, func(r *rebuild.Rebuild) error { return r.Abandon(nil, by) })
-	return waits, err
+
+	_, err := h.startPending(pendingID, func(r *rebuild.Rebuild) error { return r.Abandon(nil, operator) })
+	return pendingID, err
 }
 
-// Progress is the rebuild under way, nil for none.
+// Progress returns the progress of the running rebuild, or nil if none is running.
 func (h *Healer) Progress() *state.Progress {
-	h.mu.Lock()
-	r := h.running
-	h.mu.Unlock()
+	r := h.runningRebuild()
 	if r == nil {
 		return nil
 	}
 	return r.Progress()
 }
 
-// Running is the rebuild under way as history will have it, so far; nil for none.
+// Running returns the history record of the running rebuild so far, or nil if none is running.
 func (h *Healer) Running() *model.Record {
-	h.mu.Lock()
-	r := h.running
-	h.mu.Unlock()
+	r := h.runningRebuild()
 	if r == nil {
 		return nil
 	}
-	rec := r.CurrentRecord()
-	return &rec
+	record := r.CurrentRecord()
+	return &record
 }
 
-// Last is the last rebuild of this process.
+func (h *Healer) runningRebuild() *rebuild.Rebuild {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.running
+}
+
+// Last returns the record of the last rebuild that this sidecar process ran.
 func (h *Healer) Last() model.Record {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.last
 }
 
-// StopIfIdle lets no rebuild begin any more, where none is under way; it says whether
-// that is so.
+// StopIfIdle prevents further rebuilds and returns true, unless a rebuild is running.
 func (h *Healer) StopIfIdle() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.running != nil {
 		return false
 	}
@@ -250,14 +297,15 @@ func (h *Healer) StopIfIdle() bool {
 	return true
 }
 
-// Close ends what is under way: a copy that is not finished is given up, and the lease released; a
-// rebuild past stop is left to its journal, for the next start. told says that the
-// process was told to end, and has no fault of its own.
-func (h *Healer) Close(told bool) {
-	why := rebuild.ErrStopping
-	if told {
-		why = rebuild.ErrShutdownRequested
+// Close interrupts the running rebuild and waits for it to return. An unfinished clone is discarded
+// and the lease released. A rebuild past the stop step is resumed from its journal at the next start.
+//
+// requested is true if the sidecar was asked to shut down, and false if it exits because of a failure.
+func (h *Healer) Close(requested bool) {
+	cause := rebuild.ErrStopping
+	if requested {
+		cause = rebuild.ErrShutdownRequested
 	}
-	h.stop(why)
+	h.stop(cause)
 	h.jobs.Wait()
 }

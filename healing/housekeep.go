@@ -9,64 +9,77 @@ import (
 	"resilver/healing/rebuild"
 )
 
-// prune keeps the quarantine within its bounds.
-func prune(place datadir.StagingArea, o *rebuild.Options) error {
-	gone, err := place.Prune(datadir.Limits{Now: time.Now(), Retention: o.Retention, MinFree: o.KeepFree})
-	for _, k := range gone {
-		o.Logger.Info("old datadir pruned", "of", k.ID, "since", k.Since)
+const (
+	// pruneInterval is how often the limits on quarantined datadirs are enforced.
+	pruneInterval = time.Hour
+	// writableCheckInterval is how often mysqld is probed while it is forced to start read-only.
+	writableCheckInterval = 2 * time.Second
+)
+
+// Housekeep prunes quarantined datadirs after each rebuild and periodically, until ctx ends. Pruning
+// is not a step of the rebuild, because a slow or failing deletion must not hold the lease.
+func (h *Healer) Housekeep(ctx context.Context) error {
+	ticker := time.NewTicker(pruneInterval)
+	defer ticker.Stop()
+
+	for {
+		var writableCheck <-chan time.Time
+		if h.opts.ReadOnlyStartEnabled() {
+			writableCheck = time.After(writableCheckInterval)
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-writableCheck:
+			h.clearReadOnlyStartIfWritable(ctx)
+		case <-h.jobEnded:
+			h.pruneIfIdle(ctx)
+		case <-ticker.C:
+			h.pruneIfIdle(ctx)
+		}
 	}
-	return err
 }
 
-// pruneInterval is how often the quarantine is held to its bounds.
-const pruneInterval = time.Hour
-
-// writableCheckInterval is how often a server that a failed rebuild has left to start closed is looked at.
-const writableCheckInterval = 2 * time.Second
-
-// clearReadOnlyStartIfWritable ends that once somebody has opened it: it may be the primary by its next start.
+// clearReadOnlyStartIfWritable clears the forced read-only start that a failed rebuild left behind,
+// once someone has made the server writable. The server may be the primary by its next start.
 func (h *Healer) clearReadOnlyStartIfWritable(ctx context.Context) {
-	if r := h.opts.Leases.State().Primary; r.ChangeInProgress() || r.CurrentLease() != nil { // these want it so
+	record := h.opts.Leases.State().Primary
+	if record.ChangeInProgress() || record.CurrentLease() != nil {
+		return // role changes and the primary lease rely on the read-only start
+	}
+
+	obs := h.opts.Server.Observe(ctx)
+	if !obs.Reachable || !obs.Writable() || h.Progress() != nil {
 		return
 	}
-	if obs := h.opts.Server.Observe(ctx); !obs.Reachable || !obs.Writable() || h.Progress() != nil {
-		return
-	}
+
 	if err := h.opts.DisableReadOnlyStart(); err != nil {
 		h.opts.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
 	}
 }
 
-// Housekeep prunes the quarantine after a rebuild and from time to time. It is
-// no part of a rebuild: an old datadir that cannot be removed, or not soon,
-// must not keep the lease.
-func (h *Healer) Housekeep(ctx context.Context) error {
-	hourly := time.NewTicker(pruneInterval)
-	defer hourly.Stop()
-	for {
-		var closed <-chan time.Time
-		if h.opts.ReadOnlyStartEnabled() {
-			closed = time.After(writableCheckInterval)
-		}
-		select {
-		case <-closed:
-			h.clearReadOnlyStartIfWritable(ctx)
-			continue
-		case <-ctx.Done():
-			return nil
-		case <-h.jobEnded:
-		case <-hourly.C:
-		}
-		obs := h.opts.Server.Observe(ctx)
-		if !obs.Reachable || h.Progress() != nil {
-			continue
-		}
-		place, err := datadir.StagingAreaFor(obs.Datadir, h.opts.StagingDir)
-		if err == nil {
-			err = errors.Join(prune(place, &h.opts), place.PruneReplacedRows(time.Now().Add(-h.opts.Retention)))
-		}
-		if err != nil {
-			h.opts.Logger.Warn("cannot prune old datadirs", "error", err)
-		}
+// pruneIfIdle prunes old datadirs and the rows saved by repairs, if mysqld is up and no rebuild is running.
+func (h *Healer) pruneIfIdle(ctx context.Context) {
+	obs := h.opts.Server.Observe(ctx)
+	if !obs.Reachable || h.Progress() != nil {
+		return
 	}
+
+	area, err := datadir.StagingAreaFor(obs.Datadir, h.opts.StagingDir)
+	if err == nil {
+		err = errors.Join(prune(area, &h.opts), area.PruneReplacedRows(time.Now().Add(-h.opts.Retention)))
+	}
+	if err != nil {
+		h.opts.Logger.Warn("cannot prune old datadirs", "error", err)
+	}
+}
+
+// prune removes the quarantined datadirs that exceed the retention or free space limits.
+func prune(area datadir.StagingArea, opts *rebuild.Options) error {
+	removed, err := area.Prune(datadir.Limits{Now: time.Now(), Retention: opts.Retention, MinFree: opts.KeepFree})
+	for _, dir := range removed {
+		opts.Logger.Info("old datadir pruned", "of", dir.ID, "since", dir.Since)
+	}
+	return err
 }

@@ -1,7 +1,6 @@
 package healing
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,78 +12,107 @@ import (
 	"resilver/watchdog/state"
 )
 
-// PendingCopyID is the id of the rebuild whose finished copy waits to be placed; empty for none.
+// replicationStableAfter is how long replication must run before the pending clone is discarded as
+// unnecessary. Even a broken replica replicates for a while after a restart.
+const replicationStableAfter = time.Minute
+
+// PendingCopyID returns the id of the rebuild whose finished clone is waiting to be swapped in, or ""
+// if there is none.
 func (h *Healer) PendingCopyID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.running != nil {
 		return ""
 	}
 	return h.pendingID
 }
 
-// loadPending reads the label of that copy. One that somebody has removed is forgotten.
+// loadPending loads the pending clone of rebuild id. If someone has removed it, the Healer forgets it.
 func (h *Healer) loadPending(id string) (*rebuild.Rebuild, error) {
-	h.mu.Lock() // so that no job has it meanwhile
+	h.mu.Lock() // keeps a job from claiming the clone during the read
 	defer h.mu.Unlock()
+
 	r, err := rebuild.LoadPending(h.currentOptions(), h.checker)
-	if err == nil && r == nil && h.running == nil {
+	if r != nil && r.ID() == id {
+		return r, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if r == nil && h.running == nil {
 		h.pendingID = ""
 	}
-	if r == nil || r.ID() != id {
-		return nil, cmp.Or(err, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id))
-	}
-	return r, nil
+	return nil, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id)
 }
 
-// startPending starts a job with the copy that waits.
-func (h *Healer) startPending(id string, ready func(*rebuild.Rebuild) error) (model.Record, error) {
+// startPending starts a job that swaps in or discards the pending clone, depending on prepare.
+func (h *Healer) startPending(id string, prepare func(*rebuild.Rebuild) error) (model.Record, error) {
 	h.pendingMu.Lock()
 	defer h.pendingMu.Unlock()
+
 	r, err := h.loadPending(id)
 	if err != nil {
 		return model.Record{}, err
 	}
-	return h.start(r, ready)
+	return h.start(r, prepare)
 }
 
-// EvaluatePendingCopy decides on the copy that waits, and changes nothing.
-func (h *Healer) EvaluatePendingCopy(ctx context.Context, id string, w policy.RebuildRequest, is state.State) model.Decision {
+// EvaluatePendingCopy evaluates the safety checks for swapping in the pending clone, without acting.
+func (h *Healer) EvaluatePendingCopy(
+	ctx context.Context, id string, request policy.RebuildRequest, current state.State,
+) model.Decision {
 	r, err := h.loadPending(id)
 	if err != nil {
-		unknown := model.Guard{ID: "copy", Verdict: model.Unknown, Value: "unknown", Reason: err.Error()}
-		return model.Decision{Remedy: state.RemedyRebuild, FullyEvaluated: true, PendingCopyID: id, Guards: []model.Guard{unknown}}
+		return model.Decision{
+			Remedy:         state.RemedyRebuild,
+			FullyEvaluated: true,
+			PendingCopyID:  id,
+			Guards:         []model.Guard{{ID: "copy", Verdict: model.Unknown, Value: "unknown", Reason: err.Error()}},
+		}
 	}
-	return r.EvaluatePending(ctx, w, is)
+	return r.EvaluatePending(ctx, request, current)
 }
 
-// replicationStableAfter is how long replication runs again before a copy is given up for that: after a restart it
-// does for a while, however broken it is.
-const replicationStableAfter = time.Minute
+// MaintainPendingCopy handles a pending clone whose swap the decision refuses. It discards the clone
+// if it is invalid or no longer needed, and otherwise reports it to the cluster as pending.
+func (h *Healer) MaintainPendingCopy(ctx context.Context, decision model.Decision) error {
+	discardReason := h.trackRecovery(decision.Guards)
+	if decision.CopyInvalidatedBy != nil {
+		discardReason = decision.CopyInvalidatedBy
+	}
 
-// MaintainPendingCopy looks after a copy that a decision does not let be placed: it goes where it is of no use any
-// more, and else the group is told that it waits.
-func (h *Healer) MaintainPendingCopy(ctx context.Context, d model.Decision) error {
-	runs := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
+	h.pendingMu.Lock()
+	defer h.pendingMu.Unlock()
+
+	r, err := h.loadPending(decision.PendingCopyID)
+	if err != nil {
+		return err
+	}
+	if discardReason == nil {
+		return r.ReportPending(ctx)
+	}
+
+	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.Abandon(discardReason, "") })
+	return err
+}
+
+// trackRecovery times the failure of the still-broken guard, which means that replication is running
+// again. It returns that guard once it has failed for replicationStableAfter, and nil until then.
+func (h *Healer) trackRecovery(guards []model.Guard) *model.Guard {
+	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "still-broken" && g.Verdict == model.Fail })
+
 	h.mu.Lock()
+	defer h.mu.Unlock()
+
 	switch {
-	case runs < 0:
+	case i < 0:
 		h.replicatingSince = time.Time{}
 	case h.replicatingSince.IsZero():
 		h.replicatingSince = time.Now()
 	case time.Since(h.replicatingSince) >= replicationStableAfter:
-		d.CopyInvalidatedBy = cmp.Or(d.CopyInvalidatedBy, &d.Guards[runs])
+		return &guards[i]
 	}
-	h.mu.Unlock()
-	h.pendingMu.Lock()
-	defer h.pendingMu.Unlock()
-	r, err := h.loadPending(d.PendingCopyID)
-	if err != nil {
-		return err
-	}
-	if d.CopyInvalidatedBy == nil {
-		return r.ReportPending(ctx)
-	}
-	_, err = h.start(r, func(r *rebuild.Rebuild) error { return r.Abandon(d.CopyInvalidatedBy, "") })
-	return err
+	return nil
 }
