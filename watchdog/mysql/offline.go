@@ -60,43 +60,6 @@ type OfflineLock struct {
 	before AccessState
 }
 
-// TakeOffline closes the server. Every statement has its deadline; if one
-// fails or hangs, everything is undone again and the error says which.
-func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
-	// The session that stays must have the rights of now: offline_mode ends
-	// those that began before CONNECTION_ADMIN was granted.
-	s.renew()
-	lock, err := s.session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	c := &OfflineLock{server: s, lock: lock, before: before}
-	if err := c.close(ctx); err != nil {
-		// The caller's context may be the reason; undoing has deadlines of its own.
-		return nil, errors.Join(err, c.Undo(context.WithoutCancel(ctx)))
-	}
-	return c, nil
-}
-
-func (c *OfflineLock) close(ctx context.Context) error {
-	d := c.lock.version
-	if err := c.lock.run(ctx, closeLimit,
-		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
-		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
-		return err
-	}
-	if err := d.shut(ctx, c.lock, c.before); err != nil {
-		return err
-	}
-	if err := c.Check(ctx); err != nil {
-		return err // a server that was promoted meanwhile must not get the lock
-	}
-	if err := d.takeLock(ctx, c); err != nil {
-		return err
-	}
-	return c.Check(ctx)
-}
-
 // shut goes by what read_only says at that very moment, where it was on before: a
 // server that was promoted since then stays as open as it is.
 func (mySQL) shut(ctx context.Context, ss *session, before AccessState) error {

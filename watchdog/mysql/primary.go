@@ -62,68 +62,6 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, within ti
 	})
 }
 
-// demotedPrimary is a primary that Resign has closed.
-type demotedPrimary struct{ ss *session }
-
-// Demote closes the primary to writers, and ends the sessions of its clients, who then look for the
-// next one. It ends no statement for that: where one is in the way for more than a moment it fails,
-// and the server may be closed or not.
-func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
-	ss, err := s.session(ctx)
-	if err != nil {
-		return nil, err
-	}
-	// The server gives up by itself, too: this process may not be there to kill the statement.
-	err = ss.exec(ctx, closeLimit, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
-	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
-		err = ss.exec(ctx, patient, "take the global read lock", lock)
-	}
-	if closes := ss.version.words().closes; err == nil {
-		err = ss.exec(ctx, patient, "set "+closes, "SET GLOBAL "+closes+" = ON")
-	}
-	if err == nil {
-		err = ss.endClients(ctx)
-	}
-	if err == nil {
-		return demotedPrimary{ss}, nil
-	}
-	if ss.drop(); errors.Is(err, ErrStatementTimeout) {
-		err = fmt.Errorf("%w%s", err, s.longest(ctx))
-	}
-	return nil, err
-}
-
-// longest names the client whose statement has run longest, as an end to a sentence.
-func (s *Server) longest(ctx context.Context) string {
-	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the failure is told in any case
-		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
-	})
-	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
-	if len(rows) == 0 {
-		return why
-	}
-	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
-}
-
-func (r demotedPrimary) Position(ctx context.Context) (string, error) {
-	now, err := r.ss.version.openness(ctx, r.ss)
-	if err == nil && !now.SuperReadOnly {
-		err = errors.New("the server was made writable again outside resilver")
-	}
-	if err != nil {
-		return "", err
-	}
-	return r.ss.position(ctx)
-}
-
-// Release first ends who has come since: the lock may be all that holds their statements back.
-func (r demotedPrimary) Release(ctx context.Context) {
-	if err := r.ss.endClients(ctx); err != nil {
-		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
-	}
-	r.ss.drop()
-}
-
 // StopReceiver leaves the appliers running, and so the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {

@@ -3,8 +3,10 @@ package mysql
 import (
 	"context"
 	"errors"
-	"slices"
+	"fmt"
 	"time"
+
+	"resilver/watchdog/model"
 )
 
 // patient is how long clients may keep a server from being closed to writers before their
@@ -76,81 +78,193 @@ func (ss *session) stillUnopened(ctx context.Context) error {
 	return r.err()
 }
 
-// clients are the sessions of all but this account, replication and the server
-// itself.
-const clients = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTRING_INDEX(USER(), '@', 1), 'system user', 'event_scheduler', 'unauthenticated user')
-	AND COMMAND NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')`
+// demotedPrimary is a primary that Resign has closed.
+type demotedPrimary struct{ ss *session }
 
-// endClients ends every session but those of this account, of replication and
-// of the server itself. Attached replicas stay: they have been checked by then.
-// So does a client that is just logging in: it may be this account, and one more
-// that comes afterwards is no worse.
-//
-// On MariaDB with semi-sync the caller must have excluded commits, as the global read lock does, or
-// use endBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed,
-// the other sessions of its group receive an OK although no replica has their transactions.
-func (ss *session) endClients(ctx context.Context) error {
-	_, err := ss.killClients(ctx)
-	return err
-}
-
-// killClients is endClients, and returns the ids of the sessions.
-func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, closeLimit)
-	defer cancel()
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.words().sessions+" "+clients)
+// Demote closes the primary to writers, and ends the sessions of its clients, who then look for the
+// next one. It ends no statement for that: where one is in the way for more than a moment it fails,
+// and the server may be closed or not.
+func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
+	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range rows {
-		id := r.unsigned("id")
-		if r.err() != nil {
-			return nil, r.err()
-		}
-		err := ss.exec(ctx, closeLimit, "kill a client session", "KILL CONNECTION ?", id)
-		if err != nil && errno(err) != 1094 { // ER_NO_SUCH_THREAD: it has gone by itself
-			return nil, err
-		}
-		ids = append(ids, id)
+	// The server gives up by itself, too: this process may not be there to kill the statement.
+	err = ss.exec(ctx, closeLimit, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
+	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
+		err = ss.exec(ctx, patient, "take the global read lock", lock)
 	}
-	return ids, nil
+	if closes := ss.version.words().closes; err == nil {
+		err = ss.exec(ctx, patient, "set "+closes, "SET GLOBAL "+closes+" = ON")
+	}
+	if err == nil {
+		err = ss.endClients(ctx)
+	}
+	if err == nil {
+		return demotedPrimary{ss}, nil
+	}
+	if ss.drop(); errors.Is(err, ErrStatementTimeout) {
+		err = fmt.Errorf("%w%s", err, s.longest(ctx))
+	}
+	return nil, err
 }
 
-// endBlockingClients is endClients for a caller that could not get the global read lock. On MariaDB with
-// semi-sync it first blocks commits with a backup lock, which does not wait for running InnoDB
-// statements. limit bounds the wait for that lock. The session must not be used afterwards.
-func (ss *session) endBlockingClients(ctx context.Context, limit time.Duration) error {
-	if ss.version.flavor != flavorMariaDB {
-		return ss.endClients(ctx)
+// longest names the client whose statement has run longest, as an end to a sentence.
+func (s *Server) longest(ctx context.Context) string {
+	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the failure is told in any case
+		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
+	})
+	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
+	if len(rows) == 0 {
+		return why
+	}
+	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
+}
+
+func (r demotedPrimary) Position(ctx context.Context) (string, error) {
+	now, err := r.ss.version.openness(ctx, r.ss)
+	if err == nil && !now.SuperReadOnly {
+		err = errors.New("the server was made writable again outside resilver")
+	}
+	if err != nil {
+		return "", err
+	}
+	return r.ss.position(ctx)
+}
+
+// Release first ends who has come since: the lock may be all that holds their statements back.
+func (r demotedPrimary) Release(ctx context.Context) {
+	if err := r.ss.endClients(ctx); err != nil {
+		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
+	}
+	r.ss.drop()
+}
+
+// Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a
+// client receive an OK for a commit that no replica has acknowledged. After an error the server may
+// still be writable, even without semi-sync, and the caller must kill the process.
+func (s *Server) Fence(ctx context.Context) error {
+	closer, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	if closer.version.flavor == flavorMariaDB {
+		// The setting counts, not the status: semi-sync that has timed out can resume at any moment.
+		v, err := closer.semiSync(ctx)
+		if err != nil || isYes(v[sourceSide+"enabled"].Value) {
+			if closer.close(); err != nil {
+				return err
+			}
+			return s.fenceSemiSyncMariaDB(ctx)
+		}
+	}
+	closed := make(chan error, 1)
+	go func() {
+		defer closer.drop()
+		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
+		closed <- closer.exec(context.WithoutCancel(ctx), closeLimit, "set the primary read-only", "SET GLOBAL "+closer.version.words().closes+" = ON")
+	}()
+	return s.with(ctx, func(ss *session) error {
+		for {
+			select {
+			case err := <-closed:
+				return errors.Join(err, ss.endClients(ctx))
+			case <-time.After(followPause / 5):
+			}
+			if err := ss.clearTheWay(ctx, closer.id); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// fenceLockLimit is how long one attempt at the global read lock may take while fencing.
+const fenceLockLimit = 400 * time.Millisecond
+
+// fenceSemiSyncMariaDB kills sessions only while it holds a lock that excludes commits: see endClients.
+// No such lock is granted while a commit waits for an ACK, and the result is then ErrCommitsWait.
+func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
+	for {
+		err := s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, fenceLockLimit, true) })
+		if errors.Is(err, ErrStatementTimeout) && ctx.Err() == nil {
+			err = s.with(ctx, func(ss *session) error { return ss.endBlockingClients(ctx, fenceLockLimit) })
+			if err == nil || errors.Is(err, ErrStatementTimeout) {
+				continue
+			}
+		}
+		return err
+	}
+}
+
+// clearTheWay kills the sessions that block closer, the session that sets the server read-only.
+//
+// On MySQL, KILL does not release a commit that waits for an ACK; only turning semi-sync off does, and
+// that sends an OK to any client still connected. It is therefore turned off only when closer already
+// blocks new writers, and every session from before that has lost its connection.
+func (ss *session) clearTheWay(ctx context.Context, closer uint64) error {
+	if blocks, err := ss.awaitsLock(ctx, closer); err != nil || !blocks {
+		return err
+	}
+	killed, err := ss.killClients(ctx)
+	if err != nil || ss.version.flavor == flavorMariaDB {
+		return err
+	}
+	if acks, err := ss.ackState(ctx); err != nil || acks.waiting == 0 {
+		return err
+	}
+	if connected, err := ss.anySession(ctx, killed, func(r *row) bool { return r.text("Command") != "Killed" }); err != nil || connected {
+		return err // MySQL defers a KILL during parts of DDL
 	}
 	v, err := ss.semiSync(ctx)
 	if err != nil {
 		return err
 	}
-	if !isYes(v[sourceSide+"enabled"].Value) {
-		return ss.endClients(ctx)
-	}
-	if err := ss.commitsFlow(ctx); err != nil {
+	if blocks, err := ss.awaitsLock(ctx, closer); err != nil || !blocks {
 		return err
 	}
-	defer ss.drop() // releases the lock
-	if err := ss.run(ctx, limit, statement{what: "take the backup lock", text: "BACKUP STAGE START"},
-		statement{what: "block commits", text: "BACKUP STAGE BLOCK_COMMIT"}); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, closeLimit)
-	defer cancel()
-	killed, err := ss.killClients(ctx)
-	// A killed session that still runs could lead a group commit once the lock is released.
-	for running := true; running && err == nil; time.Sleep(followPause / 5) {
-		running, err = ss.anySession(ctx, killed, func(*row) bool { return true })
-	}
+	_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
 	return err
 }
 
-// anySession reports whether one of these sessions still exists and matches.
-func (ss *session) anySession(ctx context.Context, ids []uint64, matches func(*row) bool) (bool, error) {
-	rows, err := ss.query(ctx, "list sessions", "SHOW PROCESSLIST") // performance_schema does not show that a session is killed
-	found := slices.ContainsFunc(rows, func(r *row) bool { return slices.Contains(ids, r.unsigned("Id")) && matches(r) })
-	return found, errors.Join(err, rows.err())
+// awaitsLock reports whether a session waits for a lock. Its request blocks later writers.
+func (ss *session) awaitsLock(ctx context.Context, id uint64) (bool, error) {
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.words().sessions+" WHERE ID = ? AND COMMAND = 'Query' AND STATE LIKE 'Waiting for %'", id)
+	return len(rows) > 0, err
+}
+
+// TakeOffline closes the server. Every statement has its deadline; if one
+// fails or hangs, everything is undone again and the error says which.
+func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
+	// The session that stays must have the rights of now: offline_mode ends
+	// those that began before CONNECTION_ADMIN was granted.
+	s.renew()
+	lock, err := s.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	c := &OfflineLock{server: s, lock: lock, before: before}
+	if err := c.close(ctx); err != nil {
+		// The caller's context may be the reason; undoing has deadlines of its own.
+		return nil, errors.Join(err, c.Undo(context.WithoutCancel(ctx)))
+	}
+	return c, nil
+}
+
+func (c *OfflineLock) close(ctx context.Context) error {
+	d := c.lock.version
+	if err := c.lock.run(ctx, closeLimit,
+		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
+		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
+		return err
+	}
+	if err := d.shut(ctx, c.lock, c.before); err != nil {
+		return err
+	}
+	if err := c.Check(ctx); err != nil {
+		return err // a server that was promoted meanwhile must not get the lock
+	}
+	if err := d.takeLock(ctx, c); err != nil {
+		return err
+	}
+	return c.Check(ctx)
 }
