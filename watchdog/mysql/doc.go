@@ -21,12 +21,12 @@
 //     of a replica, and replication from it.
 //   - offline.go, offline_lock.go, persist_offline.go, readonly.go, events.go: keeping
 //     clients, writers and events out; blockers.go: who would be in the way of that.
-//   - contents.go, paths.go, donor.go, clone.go: what matters to a copy.
+//   - contents.go, donor.go, clone.go: what matters to a copy.
 //   - objects.go, userobjects.go, schema.go, extensions.go: what was made by SQL.
 //   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
 //   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, missingrows.go:
 //     writing those that a comparison has found. undo.go: taking back transactions.
-//   - grants*.go, privilege_check.go, install.go, passwords.go: the accounts of resilver, and
+//   - grants*.go, install.go, passwords.go: the accounts of resilver, and
 //     what a session may do.
 //
 // It judges nothing (that is package watchdog), starts and stops no process,
