@@ -43,7 +43,7 @@ func (n *Node) join(ctx context.Context, inst *raftInstance) {
 			all := time.Now().After(nextAll) || !n.changedOver.Load()
 			if said := n.survey(ctx, inst, !all); all {
 				n.laggards.await(said)
-				nextAll = time.Now().Add(recordTick)
+				nextAll = time.Now().Add(recordSyncInterval)
 			}
 			continue
 		}

@@ -114,10 +114,10 @@ func (s *clusterState) recall(k records, now int64) {
 	for i, r := range s.Removed {
 		s.Removed[i].KeyFrom = cmp.Or(r.KeyFrom, now)
 	}
-	if k.Primary.place() > s.Primary.place() {
+	if k.Primary.epochOrZero() > s.Primary.epochOrZero() {
 		s.Primary = k.Primary
 	}
-	if k.Config.place() > s.Config.place() {
+	if k.Config.epochOrZero() > s.Config.epochOrZero() {
 		s.Config = k.Config
 	}
 }

@@ -47,8 +47,8 @@ func (s *clusterState) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
 	s.addFailover(unfinished)
 }
 
-// failover finds a finished failover by Switch.StartEpoch; nil if it is not remembered.
-func (s *clusterState) failover(begun uint64) *state.RoleChange {
+// findFailover finds a finished failover by Switch.StartEpoch; nil if it is not remembered.
+func (s *clusterState) findFailover(begun uint64) *state.RoleChange {
 	for i := range s.Failovers {
 		if s.Failovers[i].StartEpoch == begun {
 			return &s.Failovers[i]
@@ -59,7 +59,7 @@ func (s *clusterState) failover(begun uint64) *state.RoleChange {
 
 // countLoss records the former primary's count. A loss that has grown must be acknowledged again.
 func (s *clusterState) countLoss(_ uint64, c command) commandResult {
-	done := s.failover(c.PrevVersion)
+	done := s.findFailover(c.PrevVersion)
 	if done == nil || c.Missing == nil || done.From != c.Node || done.Failover.Missing.Compared {
 		return commandResult{Code: codeStale}
 	}
@@ -73,7 +73,7 @@ func (s *clusterState) countLoss(_ uint64, c command) commandResult {
 
 // ackLoss acknowledges a loss, unless it has grown beyond what the operator's node knew.
 func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
-	done := s.failover(c.PrevVersion)
+	done := s.findFailover(c.PrevVersion)
 	if done == nil || c.Missing == nil || done.Failover.Missing.Transactions > c.Missing.Transactions {
 		return commandResult{Code: codeStale}
 	}

@@ -32,7 +32,7 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 		return nil, fmt.Errorf("lease request for cluster %q, expected %q", cut(q.Cluster), n.opts.Cluster)
 	}
 	// One that is kept out still hears of the primary: load balancers go by it there.
-	listens := q.Method == askStatus || q.Command != nil && confirms(*q.Command)
+	listens := q.Method == askStatus || q.Command != nil && isReadBarrier(*q.Command)
 	if err := n.letIn(caller, q.ProtocolVersion < documents); err != nil && !listens {
 		return nil, err
 	}

@@ -136,7 +136,7 @@ func (m *stateMachine) byLaterRules(index uint64, c command) commandResult {
 		c.TTL = 0
 	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
-			c.PrevVersion = s.Primary.place()
+			c.PrevVersion = s.Primary.epochOrZero()
 		}
 	}
 	a := s.run(index, c)
@@ -244,7 +244,7 @@ func (n *Node) changeOver(ctx context.Context, inst *raftInstance, all map[raft.
 	}
 	own, known := inst.machine.records(), n.known()
 	founded, _ := inst.machine.foundedNow() // the other survivors are no members yet
-	behind := own.Primary.place() < known.Primary.place() || own.Config.place() < known.Config.place()
+	behind := own.Primary.epochOrZero() < known.Primary.epochOrZero() || own.Config.epochOrZero() < known.Config.epochOrZero()
 	switch first := inst.machine.waitsFor(opPrimary); {
 	case least >= documents && !silent && founded == 0:
 		if n.propose(ctx, inst, command{Op: opChange}) {

@@ -288,7 +288,7 @@ func (n *Node) askOthers(ctx context.Context, inst *raftInstance) time.Duration 
 			return memberTick
 		}
 	}
-	return recordTick
+	return recordSyncInterval
 }
 
 // majority says that most voters have answered, this one among them.
@@ -310,7 +310,7 @@ func (i *raftInstance) mayPropose(c command) error {
 	if o := i.outcast.Load(); o != nil && c.Op != opRelease {
 		return errors.New(o.why)
 	}
-	if (c.Op == opAcquire || confirms(c)) && i.asked.Load() != i.raft.CurrentTerm() {
+	if (c.Op == opAcquire || isReadBarrier(c)) && i.asked.Load() != i.raft.CurrentTerm() {
 		return raft.ErrNotLeader // in effect
 	}
 	return nil

@@ -104,7 +104,7 @@ func (n *Node) Start(context.Context) error {
 	n.inst, n.last = inst, inst.machine
 	n.life, n.cancel = context.WithCancel(context.Background())
 	n.wg.Go(func() { n.supervise(n.life, inst) })
-	n.wg.Go(func() { n.hearPrimary(n.life) })
+	n.wg.Go(func() { n.pollPrimaryWithoutQuorum(n.life) })
 	return nil
 }
 
@@ -182,7 +182,7 @@ func (n *Node) serve(ctx context.Context, inst *raftInstance) {
 	var loops sync.WaitGroup
 	loops.Go(func() { n.lead(ctx, inst) })
 	loops.Go(func() { n.join(ctx, inst) })
-	loops.Go(func() { n.keepRecords(ctx, inst) })
+	loops.Go(func() { n.maintainRecords(ctx, inst) })
 	select {
 	case <-ctx.Done():
 	case <-inst.failed:

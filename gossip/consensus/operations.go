@@ -15,7 +15,7 @@ var operations = map[op]func(s *clusterState, serial uint64, c command) commandR
 	opInit: (*clusterState).init, opAcquire: (*clusterState).acquire, opRenew: (*clusterState).renew, opEnter: (*clusterState).enter,
 	opRelease: (*clusterState).release, opExpire: (*clusterState).expire, opOverdue: (*clusterState).overdue,
 	opPause: (*clusterState).pause, opResume: (*clusterState).resume, opAck: (*clusterState).ack, opAccept: (*clusterState).accept, opRemove: (*clusterState).remove,
-	opPrimary: (*clusterState).appoint, opSwitch: (*clusterState).advance, opLose: (*clusterState).lose, opConfigure: (*clusterState).configure, opTick: (*clusterState).tick,
+	opPrimary: (*clusterState).setPrimary, opSwitch: (*clusterState).updatePrimary, opLose: (*clusterState).lose, opConfigure: (*clusterState).configure, opTick: (*clusterState).tick,
 	opCountLoss: (*clusterState).countLoss, opAckLoss: (*clusterState).ackLoss,
 }
 

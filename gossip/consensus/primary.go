@@ -13,8 +13,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// maxFormer bounds how many servers are remembered that once were the primary.
-const maxFormer = 32
+// maxFormerPrimaries bounds how many servers are remembered that once were the primary.
+const maxFormerPrimaries = 32
 
 // primaryRecord is the group's record of its primary.
 type primaryRecord struct {
@@ -22,20 +22,20 @@ type primaryRecord struct {
 	Former []string `json:"former,omitempty"` // ids of the servers that were it before, the last one last
 }
 
-// place is 0 where there is no record.
-func (p *primaryRecord) place() uint64 {
+// epochOrZero is 0 where there is no record.
+func (p *primaryRecord) epochOrZero() uint64 {
 	if p == nil {
 		return 0
 	}
 	return p.Epoch
 }
 
-// appoint records another primary. It counts only after the record that its asker saw.
-func (s *clusterState) appoint(serial uint64, c command) commandResult {
+// setPrimary records another primary. It counts only after the record that its asker saw.
+func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
 		return invalid("no primary specified")
 	}
-	if c.PrevVersion != s.Primary.place() {
+	if c.PrevVersion != s.Primary.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
 	next := c.Primary.PrimaryRecord
@@ -57,20 +57,20 @@ func (s *clusterState) appoint(serial uint64, c command) commandResult {
 	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(c.Primary.Former, id) })
 	former = append(former, c.Primary.Former...)
 	former = slices.DeleteFunc(former, func(id string) bool { return id == next.Server })
-	former = former[max(0, len(former)-maxFormer):]
+	former = former[max(0, len(former)-maxFormerPrimaries):]
 	s.Primary = &primaryRecord{PrimaryRecord: next, Former: former}
 	return commandResult{Code: codeOK}
 }
 
-// advance records the next stage of a switch, or other terms of the primary's lease. A switch begins
+// updatePrimary records the next stage of a switch, or other terms of the primary's lease. A switch begins
 // only while no node is rebuilt; a failover cannot wait for that, and passes that node over.
-func (s *clusterState) advance(serial uint64, c command) commandResult {
+func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	if c.Primary == nil {
 		return invalid("no record")
 	}
 	was, next := s.Primary, &c.Primary.PrimaryRecord
 	switch {
-	case was == nil || c.PrevVersion != was.Epoch || was.Node != c.Node && !was.failsOverTo(next):
+	case was == nil || c.PrevVersion != was.Epoch || was.Node != c.Node && !was.isFailoverStep(next):
 		return commandResult{Code: codeStale}
 	case next.Stage() == state.StageDemoting && (s.Lease != nil || s.RecoveredAt != 0):
 		return refused("lease", "a rebuild may be in progress")
@@ -80,26 +80,26 @@ func (s *clusterState) advance(serial uint64, c command) commandResult {
 	if next.RoleChange != nil {
 		next.RoleChange.By, next.RoleChange.AbortReason = cut(next.RoleChange.By), cut(next.RoleChange.AbortReason)
 	}
-	a := s.appoint(serial, c)
+	a := s.setPrimary(serial, c)
 	if a.Code == codeOK && was.ChangeInProgress() && !next.ChangeInProgress() && next.LastFailover() != nil && next.RoleChange.AbortReason == "" {
 		s.addFailover(*next.RoleChange)
 	}
 	return a
 }
 
-// failsOverTo says that any node may write the next record: it ends the lease, or follows on that.
-func (p *primaryRecord) failsOverTo(next *state.PrimaryRecord) bool {
+// isFailoverStep says that any node may write the next record: it ends the lease, or follows on that.
+func (p *primaryRecord) isFailoverStep(next *state.PrimaryRecord) bool {
 	ends := next.Stage() == state.StageLeaseExpiring && next.Node == p.Node
 	return p.Lease != nil && (ends || p.Stage() == state.StageLeaseExpiring && next.Stage() == state.StagePromoting)
 }
 
 const (
-	// primaryTick is how often the leader looks for a new primary: load balancers wait for it.
-	primaryTick = 250 * time.Millisecond
-	// recordTick is how often it compares the others' records with its own.
-	recordTick = time.Minute
-	// silentTick is how often a node that hears no leader asks the others for theirs.
-	silentTick = time.Second
+	// primaryCheckInterval is how often the leader looks for a new primary: load balancers wait for it.
+	primaryCheckInterval = 250 * time.Millisecond
+	// recordSyncInterval is how often it compares the others' records with its own.
+	recordSyncInterval = time.Minute
+	// leaderlessPollInterval is how often a node that hears no leader asks the others for theirs.
+	leaderlessPollInterval = time.Second
 )
 
 // Primary is the server that the group holds for the primary, as far as this node knows.
@@ -111,14 +111,14 @@ func (n *Node) Primary() *state.PrimaryRecord {
 	return new(p.PrimaryRecord)
 }
 
-// keepRecords writes down what must outlive raft, and moves the record of the primary
+// maintainRecords writes down what must outlive raft, and moves the record of the primary
 // while this node leads.
-func (n *Node) keepRecords(ctx context.Context, inst *raftInstance) {
+func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	n.save(inst.store)
 	for {
 		var tick <-chan time.Time
 		if n.opts.NextPrimary != nil && inst.leads.Load() != 0 {
-			tick = time.After(retry.UntilNextTick(primaryTick))
+			tick = time.After(retry.UntilNextTick(primaryCheckInterval))
 		}
 		select {
 		case <-ctx.Done():
@@ -126,15 +126,15 @@ func (n *Node) keepRecords(ctx context.Context, inst *raftInstance) {
 		case <-n.news:
 			n.save(inst.store)
 		case <-tick:
-			n.movePrimary(ctx, inst)
+			n.proposeObservedPrimary(ctx, inst)
 		}
 	}
 }
 
-// hearPrimary learns the record from the others while raft tells this node nothing: a full
+// pollPrimaryWithoutQuorum learns the record from the others while raft tells this node nothing: a full
 // disk, which ends raft here, is why many a primary is replaced.
-func (n *Node) hearPrimary(ctx context.Context) {
-	for sleep(ctx, retry.UntilNextTick(silentTick)) {
+func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
+	for sleep(ctx, retry.UntilNextTick(leaderlessPollInterval)) {
 		if n.State().Quorum {
 			continue
 		}
@@ -146,8 +146,8 @@ func (n *Node) hearPrimary(ctx context.Context) {
 	}
 }
 
-// movePrimary proposes another primary where the leader sees that it has changed.
-func (n *Node) movePrimary(ctx context.Context, inst *raftInstance) {
+// proposeObservedPrimary proposes another primary where the leader sees that it has changed.
+func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 	term := inst.leads.Load()
 	if term == 0 || inst.outcast.Load() != nil || inst.raft.State() != raft.Leader || inst.machine.waitsFor(opPrimary) {
 		return
@@ -160,7 +160,7 @@ func (n *Node) movePrimary(ctx context.Context, inst *raftInstance) {
 	if next == nil {
 		return
 	}
-	c := command{Op: opPrimary, PrevVersion: was.place(), Primary: &primaryRecord{PrimaryRecord: *next}}
+	c := command{Op: opPrimary, PrevVersion: was.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
 	c.Primary.By = ""
 	if n.propose(ctx, inst, c) {
 		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.Server)
@@ -205,5 +205,5 @@ func (n *Node) ReadBarrier(ctx context.Context) error {
 	}
 }
 
-// confirms says that the command is that of Confirm.
-func confirms(c command) bool { return c.Op == opRenew && c.Token == 0 }
+// isReadBarrier says that the command is that of Confirm.
+func isReadBarrier(c command) bool { return c.Op == opRenew && c.Token == 0 }

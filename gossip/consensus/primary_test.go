@@ -49,10 +49,10 @@ func TestRecordOfThePrimary(t *testing.T) {
 		t.Errorf("record %+v, since %s before", p, since)
 	}
 	w.quick = true
-	for i := range 2 * maxFormer {
+	for i := range 2 * maxFormerPrimaries {
 		w.want(codeOK, w.do(found(fmt.Sprint("n", i), w.s.Primary.Epoch)))
 	}
-	if f := w.s.Primary.Former; len(f) != maxFormer || f[maxFormer-1] != fmt.Sprint("id-n", 2*maxFormer-2) {
+	if f := w.s.Primary.Former; len(f) != maxFormerPrimaries || f[maxFormerPrimaries-1] != fmt.Sprint("id-n", 2*maxFormerPrimaries-2) {
 		t.Errorf("%d former ones: %v", len(f), f)
 	}
 }
@@ -125,7 +125,7 @@ func TestWriterBesideANamedPrimary(t *testing.T) {
 	w := newWorld(t)
 	w.want(codeOK, w.do(found("db1", 0)))
 	for range 2 {
-		named := found("db1", w.s.Primary.place())
+		named := found("db1", w.s.Primary.epochOrZero())
 		named.Primary.By, named.Primary.Former = "ann", []string{"id-db2", "id-db1"}
 		if w.want(codeOK, w.do(named)); !slices.Equal(w.s.Primary.Former, []string{"id-db2"}) {
 			t.Errorf("former are %v", w.s.Primary.Former)

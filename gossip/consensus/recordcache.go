@@ -75,7 +75,7 @@ func (m *recordCache) recall(s raft.StableStore) {
 // record is one that the group replaces as a whole: the later one counts.
 type record[E any] interface {
 	*E
-	place() uint64 // 0 of nil
+	epochOrZero() uint64 // 0 of nil
 }
 
 // latestRecord is the newest record that this node has seen. It outlives raft, and can be read
@@ -85,7 +85,7 @@ type latestRecord[E any, P record[E]] struct{ atomic.Pointer[E] }
 func (n *latestRecord[E, P]) learn(r *E) (isNew bool) {
 	for {
 		old := n.Load()
-		if P(r).place() <= P(old).place() {
+		if P(r).epochOrZero() <= P(old).epochOrZero() {
 			return false
 		}
 		if n.CompareAndSwap(old, r) {
@@ -95,7 +95,7 @@ func (n *latestRecord[E, P]) learn(r *E) (isNew bool) {
 }
 
 func keep[E any, P record[E]](s raft.StableStore, key []byte, r P) {
-	if r.place() <= P(stored[E](s, key)).place() {
+	if r.epochOrZero() <= P(stored[E](s, key)).epochOrZero() {
 		return
 	}
 	if b, err := json.Marshal(r); err == nil {

@@ -24,8 +24,8 @@ type clusterSettings struct {
 	Index uint64 `json:"index"`
 }
 
-// place is 0 where nothing was ever set.
-func (c *clusterSettings) place() uint64 {
+// epochOrZero is 0 where nothing was ever set.
+func (c *clusterSettings) epochOrZero() uint64 {
 	if c == nil {
 		return 0
 	}
@@ -37,7 +37,7 @@ const maxKeys = 256
 
 // configure sets some keys for all nodes, and takes others back.
 func (s *clusterState) configure(serial uint64, c command) commandResult {
-	if c.PrevVersion != s.Config.place() {
+	if c.PrevVersion != s.Config.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
 	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}

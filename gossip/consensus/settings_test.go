@@ -22,7 +22,7 @@ func setTo(key, value string) map[string]*string {
 func TestSettingsOfTheGroup(t *testing.T) {
 	w := newWorld(t)
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
-		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", PrevVersion: w.s.Config.place()}))
+		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", PrevVersion: w.s.Config.epochOrZero()}))
 	}
 	got := w.s.Config
 	if s := got.Keys["policy.mode"]; len(got.Keys) != 1 || s.Value != "observe" || s.By != "ann" || !s.At.Equal(w.now) {

@@ -127,7 +127,7 @@ func (n *Node) applyHere(ctx context.Context, inst *raftInstance, c command, at 
 	if err == nil && a.Code == codeOK && c.Op == opRemove {
 		err = inst.drop(ctx, c.Removed[0].Node)
 	}
-	if err == nil && (confirms(c) || c.Op == opSwitch) {
+	if err == nil && (isReadBarrier(c) || c.Op == opSwitch) {
 		a.Primary = n.primary.Load()
 	}
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {

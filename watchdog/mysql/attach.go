@@ -27,10 +27,10 @@ const halfReceived = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.repl
 func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
 		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
-		_ = retry.Until(ctx, patient, followPause/5, func() (bool, error) {
+		_ = retry.Until(ctx, clientGracePeriod, followPause/5, func() (bool, error) {
 			rows, err := ss.query(ctx, "look for a partially received transaction", halfReceived)
 			for _, r := range rows {
-				err = errors.Join(err, ss.exec(ctx, closeLimit, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
+				err = errors.Join(err, ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
 			}
 			return err != nil || len(rows) == 0, err
 		})

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// lasting is the age from which a statement or a lock is not waited for.
-const lasting = 5 * time.Second
+// longRunningAge is the age from which a statement or a lock is not waited for.
+const longRunningAge = 5 * time.Second
 
 // Blocker is a session that would keep the server from being closed, or whose
 // backup would be cut off with the server.
@@ -50,12 +50,12 @@ func (s *Server) Blockers(ctx context.Context) ([]Blocker, error) {
 		var out []Blocker
 		held := false
 		for _, h := range list {
-			if h.stays && h.Age >= lasting {
+			if h.stays && h.Age >= longRunningAge {
 				out = append(out, h)
 			}
 			held = held || h.stays && h.lock != ""
 		}
-		if len(out) > 0 || !held || time.Since(began) > 2*lasting {
+		if len(out) > 0 || !held || time.Since(began) > 2*longRunningAge {
 			return out, nil
 		}
 		if err := w.pause(ctx, 500*time.Millisecond); err != nil {

@@ -43,7 +43,7 @@ func (n *node) begun(t *testing.T, db *sql.DB, statements ...string) (id uint64,
 func (n *node) aged(t *testing.T) {
 	t.Helper()
 	until(t, "the statements to last", func() bool {
-		return n.value(t, fmt.Sprintf("SELECT COUNT(*) > 0 AND MIN(PROCESSLIST_TIME) >= %d FROM performance_schema.threads WHERE PROCESSLIST_STATE = 'User sleep'", int(lasting.Seconds()))) == "1"
+		return n.value(t, fmt.Sprintf("SELECT COUNT(*) > 0 AND MIN(PROCESSLIST_TIME) >= %d FROM performance_schema.threads WHERE PROCESSLIST_STATE = 'User sleep'", int(longRunningAge.Seconds()))) == "1"
 	})
 }
 
@@ -175,7 +175,7 @@ func TestLateStatementsAreEnded(t *testing.T) {
 	})
 	c := &OfflineLock{server: n.own, lock: lock}
 	began := time.Now()
-	if err := c.flushPast(ctx); err != nil {
+	if err := c.lockKillingBlockers(ctx); err != nil {
 		t.Error(err)
 	}
 	if took := time.Since(began); took > 3*time.Second {

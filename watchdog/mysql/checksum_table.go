@@ -55,7 +55,7 @@ func (ss *session) showKeys(ctx context.Context, hash string) error {
 	if hash != model.HashCRC {
 		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
 	}
-	return ss.exec(ctx, closeLimit, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
+	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
 }
 
 // layoutOf reads a table's columns, as who asks by a hash knows them. It names the table in each part of the join: without,

@@ -66,7 +66,7 @@ func TestDisconnectEndsASessionThatHolds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := holder.exec(t.Context(), closeLimit, "lock", "FLUSH TABLES WITH READ LOCK"); err != nil {
+	if err := holder.exec(t.Context(), changeTimeout, "lock", "FLUSH TABLES WITH READ LOCK"); err != nil {
 		t.Fatal(err)
 	}
 	busy, err := s.session(t.Context())

@@ -52,23 +52,23 @@ type dialect interface {
 	// and returns what that must be now.
 	setExecuted(ctx context.Context, ss *session, set string) (string, error)
 
-	// openness is all but whether a receiver runs.
-	openness(ctx context.Context, ss *session) (AccessState, error)
-	// shut keeps writers and clients out, as far as variables and kills can.
-	shut(ctx context.Context, ss *session, before AccessState) error
-	shuts(now AccessState) bool
+	// accessVariables is all but whether a receiver runs.
+	accessVariables(ctx context.Context, ss *session) (AccessState, error)
+	// setOffline keeps writers and clients out, as far as variables and kills can.
+	setOffline(ctx context.Context, ss *session, before AccessState) error
+	isOffline(now AccessState) bool
 	// blockers are all sessions that the global read lock would wait for now, and
 	// backups; takeLock is the last step of closing.
 	blockers(ctx context.Context, ss *session) ([]Blocker, error)
 	takeLock(ctx context.Context, c *OfflineLock) error
-	// reopening are the statements that open what before had open.
-	reopening(before AccessState) []statement
+	// restoreAccessStatements are the statements that open what before had open.
+	restoreAccessStatements(before AccessState) []statement
 
 	// startsReadOnly is the obstacle to a next start that is read-only.
 	startsReadOnly(ctx context.Context, ss *session) (string, error)
-	// persistClosed changes nothing before note has what was said before.
-	persistClosed(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error)
-	openForClients(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
+	// persistOffline changes nothing before note has what was said before.
+	persistOffline(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error)
+	bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
 
 	sourceConfig(ctx context.Context, ss *session) (SourceConfig, error)
 	resetSource(ctx context.Context, ss *session) error
@@ -109,14 +109,14 @@ type sqlSyntax struct {
 	delayAgain                  string // of one, seconds and name; empty where the delay stays by itself
 	status                      string // of all channels
 
-	protection   string // see Protection
-	byStatement  string // an expression: a statement has set read_only since the server's start
-	closes       string // the variable that keeps writers out
-	lockFirst    string // before that is set; empty: not needed
-	sessions     string // the table of all sessions
-	stuckCommit  string // commits that wait for an acknowledgement, the longest first
-	events       string // those that are enabled, or those that are not: a placeholder
-	setAtRunTime string // variables that a statement has set, and no file
+	readOnlySetting  string // see Protection
+	readOnlySetBySQL string // an expression: a statement has set read_only since the server's start
+	readOnlyVariable string // the variable that keeps writers out
+	lockFirst        string // before that is set; empty: not needed
+	sessions         string // the table of all sessions
+	stuckCommit      string // commits that wait for an acknowledgement, the longest first
+	events           string // those that are enabled, or those that are not: a placeholder
+	setAtRunTime     string // variables that a statement has set, and no file
 
 	dataBytes   string // the size of what a copy carries
 	encrypted   string // tablespaces, and settings that encrypt logs

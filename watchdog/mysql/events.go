@@ -42,7 +42,7 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 			return 0, err
 		}
 	}
-	if err := ss.exec(ctx, closeLimit, "restore server_id", "SET GLOBAL server_id = ?", id.unsigned("id")); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "restore server_id", "SET GLOBAL server_id = ?", id.unsigned("id")); err != nil {
 		return 0, err
 	}
 	left, err := ss.enabledEvents(ctx)
@@ -72,7 +72,7 @@ func (ss *session) alterEvent(ctx context.Context, r *row, status string, privat
 	}
 	what := "alter event " + event
 	for _, text := range []string{"SET NAMES utf8mb4", "USE " + quote.Identifier(r.text("db"))} {
-		if err := ss.exec(ctx, closeLimit, what, text); err != nil {
+		if err := ss.exec(ctx, changeTimeout, what, text); err != nil {
 			return err
 		}
 	}
@@ -89,15 +89,15 @@ func (ss *session) alterEvent(ctx context.Context, r *row, status string, privat
 		return err
 	}
 	if private {
-		if err := ss.exec(ctx, closeLimit, what, "SET GLOBAL server_id = ?", r.unsigned("originator")); err != nil {
+		if err := ss.exec(ctx, changeTimeout, what, "SET GLOBAL server_id = ?", r.unsigned("originator")); err != nil {
 			return err
 		}
 	}
-	if err := ss.exec(ctx, closeLimit, what, "SET SESSION character_set_client = "+charset+", collation_connection = "+r.text("collation")+
+	if err := ss.exec(ctx, changeTimeout, what, "SET SESSION character_set_client = "+charset+", collation_connection = "+r.text("collation")+
 		", collation_database = "+r.text("db_collation")); err != nil {
 		return err
 	}
-	return errors.Join(ss.exec(ctx, closeLimit, what, asked.text("text")), asked.err())
+	return errors.Join(ss.exec(ctx, changeTimeout, what, asked.text("text")), asked.err())
 }
 
 func (ss *session) enabledEvents(ctx context.Context) (resultSet, error) { return ss.events(ctx, true) }
@@ -109,7 +109,7 @@ func (ss *session) events(ctx context.Context, enabled bool) (resultSet, error) 
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
 
-func (ss *session) eventDuties(ctx context.Context, d *model.PrimarySettings) error {
+func (ss *session) readEventSettings(ctx context.Context, d *model.PrimarySettings) error {
 	if ss.version.flavor == flavorMySQL { // whose list would be empty
 		if err := ss.mustHold(ctx, "EVENT"); err != nil {
 			return fmt.Errorf("list events: %w", err)
@@ -156,7 +156,7 @@ func (s *Server) StartScheduler(ctx context.Context) error {
 		if err != nil || isYes(on) {
 			return err
 		}
-		return ss.exec(ctx, closeLimit, "start the event scheduler", "SET GLOBAL event_scheduler = ON")
+		return ss.exec(ctx, changeTimeout, "start the event scheduler", "SET GLOBAL event_scheduler = ON")
 	})
 }
 
@@ -196,7 +196,7 @@ func (mariaDB) disableEvents(ctx context.Context, ss *session) (int, error) {
 	if count == 0 || r.err() != nil {
 		return 0, r.err()
 	}
-	if err := ss.exec(ctx, closeLimit, "disable events",
+	if err := ss.exec(ctx, changeTimeout, "disable events",
 		"UPDATE mysql.event SET status = 'SLAVESIDE_DISABLED' WHERE status = 'ENABLED'"); err != nil {
 		return 0, err
 	}

@@ -106,7 +106,7 @@ var mysqlChores = []chore{
 	}},
 	{"events", func(ctx context.Context, s *Server) error { _, err := s.DisableEvents(ctx); return err }},
 	{"clients", func(ctx context.Context, s *Server) error {
-		return s.with(ctx, func(ss *session) error { return ss.endClients(ctx) })
+		return s.with(ctx, func(ss *session) error { return ss.disconnectClients(ctx) })
 	}},
 	{"persist", func(ctx context.Context, s *Server) error {
 		p, err := s.PersistOffline(ctx)
@@ -119,7 +119,7 @@ var mysqlChores = []chore{
 
 // protection is what StartsReadOnly asks where nothing else closes the server.
 func protection(ctx context.Context, s *Server) (ReadOnlySetting, error) {
-	return in(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.protection(ctx) })
+	return in(ctx, s, func(ss *session) (ReadOnlySetting, error) { return ss.readOnlySetting(ctx) })
 }
 
 // stopReplica stops by the account of s, as Attach does.

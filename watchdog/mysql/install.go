@@ -58,7 +58,7 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 			return err
 		}
 		for _, st := range list {
-			if err := ss.run(ctx, closeLimit, st); err != nil {
+			if err := ss.run(ctx, changeTimeout, st); err != nil {
 				return errors.Join(withoutPasswords(err, e.Accounts), reopen())
 			}
 		}
@@ -66,7 +66,7 @@ func (s *Server) Install(ctx context.Context, e Installation) error {
 			return err
 		}
 		for _, name := range slices.Sorted(maps.Keys(e.Globals)) {
-			if err := ss.exec(ctx, closeLimit, "set "+name, "SET GLOBAL "+name+" = "+e.Globals[name]); err != nil {
+			if err := ss.exec(ctx, changeTimeout, "set "+name, "SET GLOBAL "+name+" = "+e.Globals[name]); err != nil {
 				return err
 			}
 		}
@@ -84,17 +84,17 @@ func withoutPasswords(err error, accounts []GrantsOptions) error {
 // openForRoot lets an administrator write to a read-only server; close ends that.
 // A server that was made writable meanwhile stays so.
 func (ss *session) openForRoot(ctx context.Context) (reopen func() error, err error) {
-	before, err := ss.version.openness(ctx, ss)
+	before, err := ss.version.accessVariables(ctx, ss)
 	if err != nil || !before.SuperReadOnly || ss.version.flavor != flavorMySQL {
 		return func() error { return nil }, err
 	}
 	restore := func() error {
 		ctx := context.WithoutCancel(ctx)
-		return ss.s.retry(ctx, func(ss *session) error {
-			return ss.exec(ctx, closeLimit, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
+		return ss.s.retryOnTimeout(ctx, func(ss *session) error {
+			return ss.exec(ctx, changeTimeout, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
 		})
 	}
-	if err := ss.exec(ctx, closeLimit, "turn off super_read_only temporarily", "SET GLOBAL super_read_only = OFF"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "turn off super_read_only temporarily", "SET GLOBAL super_read_only = OFF"); err != nil {
 		return nil, errors.Join(err, restore())
 	}
 	return restore, nil

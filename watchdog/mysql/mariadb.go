@@ -28,12 +28,12 @@ var mariadbWords = sqlSyntax{
 	// on, and check no certificate.
 	startChannel: "START SLAVE ?", discardRelayLogs: "CHANGE MASTER ? TO MASTER_USE_GTID=slave_pos", status: "SHOW ALL SLAVES STATUS",
 
-	byStatement: `EXISTS (SELECT 1 FROM information_schema.SYSTEM_VARIABLES
+	readOnlySetBySQL: `EXISTS (SELECT 1 FROM information_schema.SYSTEM_VARIABLES
 		WHERE VARIABLE_NAME = 'READ_ONLY' AND GLOBAL_VALUE_ORIGIN = 'SQL')`,
 	// A SET GLOBAL that is given up leaves the server as open as it was, but counts as a
 	// statement that has opened it (tried on 10.11). With the lock it waits for nothing.
-	closes: "read_only", lockFirst: "FLUSH TABLES WITH READ LOCK", sessions: "information_schema.PROCESSLIST",
-	protection: `SELECT GLOBAL_VALUE AS value, GLOBAL_VALUE_ORIGIN AS source, GLOBAL_VALUE_PATH AS path
+	readOnlyVariable: "read_only", lockFirst: "FLUSH TABLES WITH READ LOCK", sessions: "information_schema.PROCESSLIST",
+	readOnlySetting: `SELECT GLOBAL_VALUE AS value, GLOBAL_VALUE_ORIGIN AS source, GLOBAL_VALUE_PATH AS path
 		FROM information_schema.SYSTEM_VARIABLES WHERE VARIABLE_NAME = 'READ_ONLY'`,
 
 	// Each table has a definition beside it, of a block on most file systems.

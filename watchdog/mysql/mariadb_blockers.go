@@ -13,7 +13,7 @@ import (
 // but what a backup keeps others from shows that there is one. Both attempts
 // change nothing, and wait for nothing.
 func (mariaDB) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, HOST AS host FROM information_schema.PROCESSLIST "+clients+" ORDER BY TIME DESC")
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, HOST AS host FROM information_schema.PROCESSLIST "+whereClientSessions+" ORDER BY TIME DESC")
 	if err != nil || len(rows) == 0 {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func (mariaDB) blockers(ctx context.Context, ss *session) ([]Blocker, error) {
 
 // backupLock is the lock that a backup holds, as far as it can be told.
 func (ss *session) backupLock(ctx context.Context) (string, error) {
-	if err := ss.exec(ctx, closeLimit, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0"); err != nil {
 		return "", err
 	}
 	defer ss.drop() // which ends the stage, too
@@ -50,7 +50,7 @@ func (ss *session) backupLock(ctx context.Context) (string, error) {
 		// A second backup is refused, and its first step wants no DDL under way.
 		{"BACKUP STAGE START", "a backup (BACKUP STAGE), or LOCK TABLES … WRITE"},
 	} {
-		err := ss.exec(ctx, closeLimit, "look for a backup", try.text)
+		err := ss.exec(ctx, changeTimeout, "look for a backup", try.text)
 		if errno(err) == errLockWaitTimeout {
 			return try.held, nil
 		}

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-func (mariaDB) openness(ctx context.Context, ss *session) (AccessState, error) {
+func (mariaDB) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.one(ctx, "read read_only", "SELECT @@GLOBAL.read_only AS read_only")
 	if err != nil {
 		return AccessState{}, err
@@ -13,28 +13,28 @@ func (mariaDB) openness(ctx context.Context, ss *session) (AccessState, error) {
 	return AccessState{ReadOnly: r.readOnly("read_only"), SuperReadOnly: r.readOnly("read_only")}, r.err()
 }
 
-// shut turns read_only on and ends the sessions of clients: there is no
+// setOffline turns read_only on and ends the sessions of clients: there is no
 // offline_mode to do either. A value that is there already is not set again,
 // because the server would no longer know that its option file says so.
-func (d mariaDB) shut(ctx context.Context, ss *session, before AccessState) error {
+func (d mariaDB) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	if !before.ReadOnly {
-		if err := ss.exec(ctx, closeLimit, "set read_only", "SET GLOBAL read_only = ON"); err != nil {
+		if err := ss.exec(ctx, changeTimeout, "set read_only", "SET GLOBAL read_only = ON"); err != nil {
 			return err
 		}
 	}
-	if err := d.stillReadOnly(ctx, ss); err != nil {
+	if err := d.checkReadOnly(ctx, ss); err != nil {
 		return err
 	}
 	// Accounts that bypass read_only can still have commits waiting for an ACK.
-	if err := ss.commitsFlow(ctx); err != nil {
+	if err := ss.checkCommitsNotStalled(ctx); err != nil {
 		return err
 	}
-	return ss.endClients(ctx)
+	return ss.disconnectClients(ctx)
 }
 
-func (mariaDB) shuts(now AccessState) bool { return now.ReadOnly }
+func (mariaDB) isOffline(now AccessState) bool { return now.ReadOnly }
 
-func (mariaDB) reopening(before AccessState) []statement {
+func (mariaDB) restoreAccessStatements(before AccessState) []statement {
 	if before.ReadOnly {
 		return nil
 	}
@@ -42,28 +42,28 @@ func (mariaDB) reopening(before AccessState) []statement {
 }
 
 func (mariaDB) startsReadOnly(ctx context.Context, ss *session) (string, error) {
-	p, err := ss.protection(ctx)
+	p, err := ss.readOnlySetting(ctx)
 	if err != nil || p.ByOptionFile() {
 		return "", err
 	}
 	return "no option file sets read_only=ON; add that line under [mariadbd]", nil
 }
 
-// persistClosed has nowhere to write to.
-func (mariaDB) persistClosed(context.Context, *session, func(Persisted) error) (Persisted, error) {
+// persistOffline has nowhere to write to.
+func (mariaDB) persistOffline(context.Context, *session, func(Persisted) error) (Persisted, error) {
 	return Persisted{}, nil
 }
 
-func (d mariaDB) openForClients(ctx context.Context, ss *session, before Persisted, _ bool) error {
+func (d mariaDB) bringOnline(ctx context.Context, ss *session, before Persisted, _ bool) error {
 	if len(before) > 0 {
 		return errors.New("bring mysqld online: cannot restore persisted variables on MariaDB")
 	}
-	return d.stillReadOnly(ctx, ss)
+	return d.checkReadOnly(ctx, ss)
 }
 
-// stillReadOnly is an error where the server was made writable.
-func (mariaDB) stillReadOnly(ctx context.Context, ss *session) error {
-	now, err := ss.openness(ctx)
+// checkReadOnly is an error where the server was made writable.
+func (mariaDB) checkReadOnly(ctx context.Context, ss *session) error {
+	now, err := ss.accessState(ctx)
 	if err == nil && !now.ReadOnly {
 		err = errors.New("read_only is off: the server was made writable")
 	}

@@ -29,10 +29,10 @@ var mysqlWords = sqlSyntax{
 	startChannel: "START REPLICA FOR CHANNEL ?", discardRelayLogs: "RESET REPLICA FOR CHANNEL ?",
 	delayAgain: "CHANGE REPLICATION SOURCE TO SOURCE_DELAY = ? FOR CHANNEL ?", status: "SHOW REPLICA STATUS",
 
-	byStatement: `EXISTS (SELECT 1 FROM performance_schema.variables_info
+	readOnlySetBySQL: `EXISTS (SELECT 1 FROM performance_schema.variables_info
 		WHERE VARIABLE_NAME IN ('read_only', 'super_read_only') AND VARIABLE_SOURCE = 'DYNAMIC')`,
-	closes: "super_read_only", sessions: "performance_schema.processlist",
-	protection: `SELECT @@GLOBAL.super_read_only AS value,
+	readOnlyVariable: "super_read_only", sessions: "performance_schema.processlist",
+	readOnlySetting: `SELECT @@GLOBAL.super_read_only AS value,
 		VARIABLE_SOURCE AS source, VARIABLE_PATH AS path
 		FROM performance_schema.variables_info WHERE VARIABLE_NAME = 'super_read_only'`,
 

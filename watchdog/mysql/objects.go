@@ -134,7 +134,7 @@ func (ss *session) account(ctx context.Context, o Object) (string, error) {
 	who := quote.Literal(o.Schema) + "@" + quote.Literal(o.Name)
 	out := ""
 	if ss.version.flavor == flavorMySQL { // hashes may be of any bytes
-		if err := ss.exec(ctx, closeLimit, "show "+o.Key(), "SET SESSION print_identified_with_as_hex = ON"); err != nil {
+		if err := ss.exec(ctx, changeTimeout, "show "+o.Key(), "SET SESSION print_identified_with_as_hex = ON"); err != nil {
 			return "", err
 		}
 	}

@@ -19,11 +19,11 @@ type AccessState struct {
 // AccessState reads how open the server is. Read it, and write it down, before
 // CloseToClients: a process that dies in between leaves a closed server.
 func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
-	return in(ctx, s, func(ss *session) (AccessState, error) { return ss.openness(ctx) })
+	return in(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
 }
 
-func (ss *session) openness(ctx context.Context) (AccessState, error) {
-	o, err := ss.version.openness(ctx, ss)
+func (ss *session) accessState(ctx context.Context) (AccessState, error) {
+	o, err := ss.version.accessVariables(ctx, ss)
 	if err != nil {
 		return AccessState{}, err
 	}
@@ -37,7 +37,7 @@ func (ss *session) openness(ctx context.Context) (AccessState, error) {
 	return o, rows.err()
 }
 
-func (mySQL) openness(ctx context.Context, ss *session) (AccessState, error) {
+func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
 	r, err := ss.one(ctx, "read read_only and offline_mode", `SELECT @@GLOBAL.read_only AS read_only,
 		@@GLOBAL.super_read_only AS super_read_only, @@GLOBAL.offline_mode AS offline_mode`)
 	if err != nil {
@@ -60,28 +60,28 @@ type OfflineLock struct {
 	before AccessState
 }
 
-// shut goes by what read_only says at that very moment, where it was on before: a
+// setOffline goes by what read_only says at that very moment, where it was on before: a
 // server that was promoted since then stays as open as it is.
-func (mySQL) shut(ctx context.Context, ss *session, before AccessState) error {
+func (mySQL) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	super := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
 	if !before.ReadOnly {
 		super = "SET GLOBAL super_read_only = ON"
 	}
-	return ss.run(ctx, closeLimit,
+	return ss.run(ctx, changeTimeout,
 		statement{what: "set super_read_only", text: super},
 		statement{what: "set offline_mode", text: "SET GLOBAL offline_mode = @@GLOBAL.offline_mode OR @@GLOBAL.super_read_only"})
 }
 
-func (mySQL) shuts(now AccessState) bool { return now.SuperReadOnly && now.OfflineMode }
+func (mySQL) isOffline(now AccessState) bool { return now.SuperReadOnly && now.OfflineMode }
 
 // Check says whether the server is still closed: the lock's session lives and
 // every variable is as it was set.
 func (c *OfflineLock) Check(ctx context.Context) error {
-	now, err := c.lock.openness(ctx)
+	now, err := c.lock.accessState(ctx)
 	if err != nil {
 		return fmt.Errorf("check that mysqld is still offline: %w", err)
 	}
-	if !c.lock.version.shuts(now) || now.ReceiverRunning {
+	if !c.lock.version.isOffline(now) || now.ReceiverRunning {
 		return errors.New("check that mysqld is still offline: it was put back in service")
 	}
 	return nil
@@ -102,27 +102,27 @@ func (c *OfflineLock) Release() { c.lock.drop() }
 // server that was made writable, or has no source any more, is left alone. That
 // server has been promoted.
 func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
-	ctx, cancel := context.WithTimeout(ctx, 5*closeLimit)
+	ctx, cancel := context.WithTimeout(ctx, 5*changeTimeout)
 	defer cancel()
 	var list []statement
-	err := s.retry(ctx, func(ss *session) error { list = ss.version.reopening(before); return nil })
+	err := s.retryOnTimeout(ctx, func(ss *session) error { list = ss.version.restoreAccessStatements(before); return nil })
 	errs := []error{err}
 	for _, st := range list {
-		errs = append(errs, s.retry(ctx, func(ss *session) error { return ss.run(ctx, closeLimit, st) }))
+		errs = append(errs, s.retryOnTimeout(ctx, func(ss *session) error { return ss.run(ctx, changeTimeout, st) }))
 	}
 	if err != nil || !before.ReceiverRunning {
 		return errors.Join(errs...)
 	}
-	now, err := s.leads(ctx)
+	now, err := s.wasPromoted(ctx)
 	if err == nil && !now {
-		err = s.retry(ctx, func(ss *session) error {
-			return ss.exec(ctx, closeLimit, "start the I/O thread", ss.version.words().startReceiver)
+		err = s.retryOnTimeout(ctx, func(ss *session) error {
+			return ss.exec(ctx, changeTimeout, "start the I/O thread", ss.version.words().startReceiver)
 		})
 	}
 	return errors.Join(append(errs, err)...)
 }
 
-func (mySQL) reopening(before AccessState) []statement {
+func (mySQL) restoreAccessStatements(before AccessState) []statement {
 	var list []statement
 	open := func(was bool, what, text string) {
 		if !was {
@@ -135,10 +135,10 @@ func (mySQL) reopening(before AccessState) []statement {
 	return list
 }
 
-// leads says that the server was made writable, or lost its source.
-func (s *Server) leads(ctx context.Context) (bool, error) {
+// wasPromoted says that the server was made writable, or lost its source.
+func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
-		now, err := ss.openness(ctx)
+		now, err := ss.accessState(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -147,9 +147,9 @@ func (s *Server) leads(ctx context.Context) (bool, error) {
 	})
 }
 
-// retry tries what must not be left undone until ctx ends: a statement given
+// retryOnTimeout tries what must not be left undone until ctx ends: a statement given
 // up a moment ago may still be in its way.
-func (s *Server) retry(ctx context.Context, act func(*session) error) error {
+func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) error {
 	for {
 		err := s.with(ctx, act)
 		if err == nil || !errors.Is(err, ErrStatementTimeout) {
@@ -171,7 +171,7 @@ func (s *Server) SetOfflineMode(ctx context.Context) error {
 		if ss.version.flavor != flavorMySQL {
 			return nil
 		}
-		return ss.exec(ctx, closeLimit, "set offline_mode", "SET GLOBAL offline_mode = ON")
+		return ss.exec(ctx, changeTimeout, "set offline_mode", "SET GLOBAL offline_mode = ON")
 	})
 }
 
@@ -187,11 +187,11 @@ func (s *Server) PrepareShutdown(ctx context.Context) (drained bool, err error) 
 			return false, err
 		}
 		if ss.version.flavor == flavorMariaDB {
-			return false, ss.commitsFlow(ctx)
+			return false, ss.checkCommitsNotStalled(ctx)
 		}
-		err := ss.exec(ctx, closeLimit, "set offline_mode", "SET GLOBAL offline_mode = ON")
+		err := ss.exec(ctx, changeTimeout, "set offline_mode", "SET GLOBAL offline_mode = ON")
 		if err == nil {
-			err = ss.endClients(ctx) // offline_mode spares accounts with CONNECTION_ADMIN
+			err = ss.disconnectClients(ctx) // offline_mode spares accounts with CONNECTION_ADMIN
 		}
 		return err == nil, err
 	})

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// quickly is how long the global read lock may take before what is in its way is
+// killBlockersAfter is how long the global read lock may take before what is in its way is
 // ended.
-const quickly = 300 * time.Millisecond
+const killBlockersAfter = 300 * time.Millisecond
 
-func (c *OfflineLock) flush(ctx context.Context) error {
-	return c.lock.exec(ctx, closeLimit, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
+func (c *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
+	return c.lock.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
 // takeLock: here a lock that is given up has kept nobody waiting but writers.
-func (mariaDB) takeLock(ctx context.Context, c *OfflineLock) error { return c.flush(ctx) }
+func (mariaDB) takeLock(ctx context.Context, c *OfflineLock) error { return c.takeGlobalReadLock(ctx) }
 
 // takeLock asks for the lock only once nothing is left from before the server was
 // closed. A FLUSH TABLES that is given up leaves all who want a table waiting
@@ -24,32 +24,32 @@ func (mariaDB) takeLock(ctx context.Context, c *OfflineLock) error { return c.fl
 // nothing but that end helps them. So what has begun since then is ended where
 // the lock is not had quickly: the whole server is about to be.
 func (mySQL) takeLock(ctx context.Context, c *OfflineLock) error {
-	if err := c.nobodyLeft(ctx); err != nil {
+	if err := c.waitForOldBlockers(ctx); err != nil {
 		return err
 	}
-	return c.flushPast(ctx)
+	return c.lockKillingBlockers(ctx)
 }
 
-// flushPast takes the lock, and ends what would keep it from that.
-func (c *OfflineLock) flushPast(ctx context.Context) error {
+// lockKillingBlockers takes the lock, and ends what would keep it from that.
+func (c *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 	done := make(chan error, 1)
-	go func() { done <- c.flush(ctx) }()
+	go func() { done <- c.takeGlobalReadLock(ctx) }()
 	for {
 		select {
 		case err := <-done:
 			if err != nil {
-				c.endLate(context.WithoutCancel(ctx))
+				c.killBlockers(context.WithoutCancel(ctx))
 			}
 			return err
-		case <-time.After(quickly):
-			c.endLate(ctx)
+		case <-time.After(killBlockersAfter):
+			c.killBlockers(ctx)
 		}
 	}
 }
 
-// nobodyLeft waits a little for those whom offline_mode has ended, and for short
+// waitForOldBlockers waits a little for those whom offline_mode has ended, and for short
 // statements of those whom it leaves alone; it gives up at once where one lasts.
-func (c *OfflineLock) nobodyLeft(ctx context.Context) error {
+func (c *OfflineLock) waitForOldBlockers(ctx context.Context) error {
 	w := blockerTracker{s: c.server}
 	for began := time.Now(); ; {
 		list, err := w.look(ctx)
@@ -64,7 +64,7 @@ func (c *OfflineLock) nobodyLeft(ctx context.Context) error {
 			if h.Age+time.Second <= since { // the server counts whole seconds
 				continue // it began later
 			}
-			if h.stays && h.Age >= lasting || since >= lasting {
+			if h.stays && h.Age >= longRunningAge || since >= longRunningAge {
 				return fmt.Errorf("the global read lock would have to wait for %s", h)
 			}
 			left = h
@@ -78,8 +78,8 @@ func (c *OfflineLock) nobodyLeft(ctx context.Context) error {
 	}
 }
 
-// endLate ends what stands between the global read lock and this server.
-func (c *OfflineLock) endLate(ctx context.Context) {
+// killBlockers ends what stands between the global read lock and this server.
+func (c *OfflineLock) killBlockers(ctx context.Context) {
 	log := c.server.o.Logger
 	err := c.server.with(ctx, func(ss *session) error {
 		list, err := ss.version.blockers(ctx, ss)
@@ -89,7 +89,7 @@ func (c *OfflineLock) endLate(ctx context.Context) {
 				kill = "KILL CONNECTION ?" // no statement holds it
 			}
 			log.Info("killing a statement or session that started while mysqld was being taken offline", "session", h.Session, "doing", h.Activity)
-			if e := ss.exec(ctx, closeLimit, "kill a blocking statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
+			if e := ss.exec(ctx, changeTimeout, "kill a blocking statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
 				err = errors.Join(err, e)
 			}
 		}

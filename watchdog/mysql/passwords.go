@@ -121,7 +121,7 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 		return err
 	}
 	defer ss.drop() // nobody else gets a session that is logged
-	if err := ss.exec(ctx, closeLimit, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
 		return err
 	}
 	for _, text := range CreateReplicationAccountSQL(ss.version.flavor, user, password) {
@@ -150,7 +150,7 @@ func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) err
 // plugin checks passwords, unless it is told to; its appliers always do.
 func (ss *session) identifies(ctx context.Context, what, text string) error {
 	refusals := []uint16{1290, 1396} // ER_OPTION_PREVENTS_STATEMENT; ALTER USER makes ER_CANNOT_USER of it (10.11)
-	err := ss.exec(ctx, closeLimit, what, text)
+	err := ss.exec(ctx, changeTimeout, what, text)
 	if ss.version.flavor != flavorMariaDB || !slices.Contains(refusals, errno(err)) {
 		return err
 	}
@@ -158,10 +158,10 @@ func (ss *session) identifies(ctx context.Context, what, text string) error {
 	if unknown != nil || !isYes(strict) { // it is refused for something else
 		return errors.Join(err, unknown)
 	}
-	err = ss.run(ctx, closeLimit, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
+	err = ss.run(ctx, changeTimeout, statement{what: "turn off strict_password_validation temporarily", text: "SET GLOBAL strict_password_validation = OFF"}, statement{what: what, text: text})
 	ctx = context.WithoutCancel(ctx)
 	return errors.Join(err, ss.s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, closeLimit, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
+		return ss.exec(ctx, changeTimeout, "restore strict_password_validation", "SET GLOBAL strict_password_validation = ON")
 	}))
 }
 
@@ -185,7 +185,7 @@ func (s *Server) KillSessions(ctx context.Context, ids []uint64) error {
 	const noSuchThread = 1094
 	return s.with(ctx, func(ss *session) error {
 		for _, id := range ids {
-			if err := ss.exec(ctx, closeLimit, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
+			if err := ss.exec(ctx, changeTimeout, "kill a session", "KILL CONNECTION ?", id); err != nil && errno(err) != noSuchThread {
 				return err
 			}
 		}

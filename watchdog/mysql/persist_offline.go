@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// closedVariables are what keeps a freshly started server closed. read_only
+// offlineVariables are what keeps a freshly started server closed. read_only
 // is among them because a persisted read_only=OFF, applied after
 // super_read_only=ON, would turn that off too.
-var closedVariables = []string{"super_read_only", "read_only", "offline_mode"}
+var offlineVariables = []string{"super_read_only", "read_only", "offline_mode"}
 
 // Persisted is what mysqld-auto.cnf said of the closing variables before
 // PersistOffline: nil where it said nothing.
@@ -23,25 +23,25 @@ type Persisted map[string]*string
 // can close a server that starts; see StartsReadOnly.
 func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	return inPrivate(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
-		return ss.version.persistClosed(ctx, ss, func(Persisted) error { return nil })
+		return ss.version.persistOffline(ctx, ss, func(Persisted) error { return nil })
 	})
 }
 
 // PersistOfflineLive is PersistOffline for the live server, once note has what the file said before.
 func (s *Server) PersistOfflineLive(ctx context.Context, note func(before Persisted) error) error {
 	return s.with(ctx, func(ss *session) error {
-		_, err := ss.version.persistClosed(ctx, ss, note)
+		_, err := ss.version.persistOffline(ctx, ss, note)
 		return err
 	})
 }
 
-func (mySQL) persistClosed(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error) {
+func (mySQL) persistOffline(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error) {
 	all, err := ss.persisted(ctx)
 	if err != nil {
 		return nil, err
 	}
 	before := Persisted{}
-	for _, name := range closedVariables {
+	for _, name := range offlineVariables {
 		before[name] = nil
 		if v, ok := all[name]; ok {
 			before[name] = &v
@@ -50,8 +50,8 @@ func (mySQL) persistClosed(ctx context.Context, ss *session, note func(Persisted
 	if err := note(before); err != nil {
 		return nil, err
 	}
-	for _, name := range closedVariables {
-		if err := ss.exec(ctx, closeLimit, "persist "+name, "SET PERSIST_ONLY "+name+" = ON"); err != nil {
+	for _, name := range offlineVariables {
+		if err := ss.exec(ctx, changeTimeout, "persist "+name, "SET PERSIST_ONLY "+name+" = ON"); err != nil {
 			return nil, err
 		}
 		all[name] = "ON"
@@ -93,7 +93,7 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 			if value, set := all[name]; !set || value == "ON" {
 				continue
 			}
-			if err := ss.exec(ctx, closeLimit, "reset persisted "+name, "RESET PERSIST IF EXISTS "+name); err != nil {
+			if err := ss.exec(ctx, changeTimeout, "reset persisted "+name, "RESET PERSIST IF EXISTS "+name); err != nil {
 				return reset, err
 			}
 			reset = append(reset, name)
@@ -107,16 +107,16 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 // persisted; wasOffline leaves offline_mode as it is. On MariaDB there is nothing
 // to open. A server that was made writable is an error, and stays so.
 func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
-	return s.with(ctx, func(ss *session) error { return ss.version.openForClients(ctx, ss, before, wasOffline) })
+	return s.with(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
 
-func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
+func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error {
 	for name := range before {
-		if !slices.Contains(closedVariables, name) {
+		if !slices.Contains(offlineVariables, name) {
 			return fmt.Errorf("bring mysqld online: unexpected persisted variable %s", name)
 		}
 	}
-	if err := ss.exec(ctx, closeLimit, "set super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "set super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only"); err != nil {
 		return err
 	}
 	for name, v := range before {
@@ -127,16 +127,16 @@ func (mySQL) openForClients(ctx context.Context, ss *session, before Persisted, 
 			}
 			text = "SET PERSIST_ONLY " + name + " = " + *v
 		}
-		if err := ss.exec(ctx, closeLimit, "restore persisted "+name, text); err != nil {
+		if err := ss.exec(ctx, changeTimeout, "restore persisted "+name, text); err != nil {
 			return err
 		}
 	}
 	if !wasOffline {
-		if err := ss.exec(ctx, closeLimit, "set offline_mode", "SET GLOBAL offline_mode = OFF"); err != nil {
+		if err := ss.exec(ctx, changeTimeout, "set offline_mode", "SET GLOBAL offline_mode = OFF"); err != nil {
 			return err
 		}
 	}
-	now, err := ss.openness(ctx)
+	now, err := ss.accessState(ctx)
 	if err != nil {
 		return err
 	}
@@ -166,8 +166,8 @@ func (p ReadOnlySetting) ByOptionFile() bool {
 	return false
 }
 
-func (ss *session) protection(ctx context.Context) (ReadOnlySetting, error) {
-	r, err := ss.one(ctx, "read the origin of read_only", ss.version.words().protection)
+func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error) {
+	r, err := ss.one(ctx, "read the origin of read_only", ss.version.words().readOnlySetting)
 	if err != nil {
 		return ReadOnlySetting{}, err
 	}
@@ -195,7 +195,7 @@ func (mySQL) startsReadOnly(ctx context.Context, ss *session) (string, error) {
 	if r.yes("loads") || r.err() != nil {
 		return "", r.err()
 	}
-	p, err := ss.protection(ctx)
+	p, err := ss.readOnlySetting(ctx)
 	if err != nil || p.ByOptionFile() {
 		return "", err
 	}

@@ -18,7 +18,7 @@ import (
 // PrimarySettings reads what the server does as the primary, or could.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
 	return in(ctx, s, func(ss *session) (d model.PrimarySettings, err error) {
-		if err = errors.Join(ss.semiSyncDuties(ctx, &d), ss.eventDuties(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
+		if err = errors.Join(ss.readSemiSyncSettings(ctx, &d), ss.readEventSettings(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
 			return d, err
 		}
 		err = ss.readOnlyBypassers(ctx, &d)
@@ -82,14 +82,14 @@ func (s *Server) StopReplica(ctx context.Context) error {
 func (s *Server) SetWritable(ctx context.Context, semiSync map[string]string, may func() error) error {
 	return s.with(ctx, func(ss *session) error {
 		if semiSync != nil {
-			if err := ss.awaitAcknowledgements(ctx, semiSync); err != nil {
+			if err := ss.enableSemiSyncSource(ctx, semiSync); err != nil {
 				return err
 			}
 		}
 		if err := may(); err != nil {
 			return err
 		}
-		return ss.exec(ctx, closeLimit, "turn off read_only", "SET GLOBAL read_only = OFF")
+		return ss.exec(ctx, changeTimeout, "turn off read_only", "SET GLOBAL read_only = OFF")
 	})
 }
 
@@ -111,7 +111,7 @@ func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 			}
 			return errors.Join(err, rows.err())
 		}
-		err = errors.Join(look("account", "SELECT DISTINCT USER AS name FROM "+ss.version.words().sessions+" "+clients, toolAccounts),
+		err = errors.Join(look("account", "SELECT DISTINCT USER AS name FROM "+ss.version.words().sessions+" "+whereClientSessions, toolAccounts),
 			look("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas))
 		return marks, err
 	})
@@ -119,7 +119,7 @@ func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 
 // remoteUsers are the user names of the clients that are connected over TCP. The process list does
 // not show which of several accounts with one name a client uses, so all of them count.
-const remoteUsers = `SELECT USER FROM information_schema.PROCESSLIST ` + clients + ` AND HOST LIKE '%:%'`
+const remoteUsers = `SELECT USER FROM information_schema.PROCESSLIST ` + whereClientSessions + ` AND HOST LIKE '%:%'`
 
 // bypassesReadOnly tests the privilege bits of the row p of mysql.global_priv: bit 33 is READ_ONLY
 // ADMIN, and bit 15 is SUPER, which implies it for a row that was last changed before MariaDB 10.11.

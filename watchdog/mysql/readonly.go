@@ -9,40 +9,40 @@ import (
 	"resilver/watchdog/model"
 )
 
-// patient is how long clients may keep a server from being closed to writers before their
+// clientGracePeriod is how long clients may keep a server from being closed to writers before their
 // sessions are ended.
-const patient = 2 * time.Second
+const clientGracePeriod = 2 * time.Second
 
-// errOpened is a server that is left open.
-var errOpened = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
+// errMadeWritable is a server that is left open.
+var errMadeWritable = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
 
 // SetReadOnly turns read_only on, on MySQL super_read_only as well, and ends the
 // sessions of clients, so that those who wrote here look for the primary. A server that a
 // statement has opened stays open, as somebody is promoting it, unless it is known to have been
 // opened before.
 func (s *Server) SetReadOnly(ctx context.Context, opened bool) error {
-	err := s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, patient, opened) })
+	err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, opened) })
 	if !errors.Is(err, ErrStatementTimeout) {
 		return err
 	}
 	// A client's statement or lock is in the way, and its session ends in any case.
 	err = s.with(ctx, func(ss *session) error {
 		if !opened {
-			if err := ss.stillUnopened(ctx); err != nil {
+			if err := ss.checkNotMadeWritable(ctx); err != nil {
 				return err
 			}
 		}
-		return ss.endBlockingClients(ctx, patient)
+		return ss.disconnectBlockingClients(ctx, clientGracePeriod)
 	})
 	if err != nil {
 		return err
 	}
-	return s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, closeLimit, opened) })
+	return s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, opened) })
 }
 
-// closeToWriters has the server itself say, at that very moment, whether somebody has
+// setReadOnly has the server itself say, at that very moment, whether somebody has
 // opened it. One that was closed meanwhile stays closed.
-func (ss *session) closeToWriters(ctx context.Context, limit time.Duration, opened bool) error {
+func (ss *session) setReadOnly(ctx context.Context, limit time.Duration, opened bool) error {
 	w := ss.version.words()
 	if w.lockFirst != "" {
 		defer ss.drop() // which gives the lock back
@@ -50,27 +50,27 @@ func (ss *session) closeToWriters(ctx context.Context, limit time.Duration, open
 			return err
 		}
 	}
-	closes := "@@GLOBAL.read_only OR NOT " + w.byStatement
+	closes := "@@GLOBAL.read_only OR NOT " + w.readOnlySetBySQL
 	if opened {
 		closes = "ON"
 	}
-	if err := ss.exec(ctx, limit, "set "+w.closes, "SET GLOBAL "+w.closes+" = "+closes); err != nil {
+	if err := ss.exec(ctx, limit, "set "+w.readOnlyVariable, "SET GLOBAL "+w.readOnlyVariable+" = "+closes); err != nil {
 		return err
 	}
-	now, err := ss.version.openness(ctx, ss)
+	now, err := ss.version.accessVariables(ctx, ss)
 	if err == nil && !now.ReadOnly {
-		err = errOpened
+		err = errMadeWritable
 	}
 	if err != nil {
 		return err
 	}
-	return ss.endClients(ctx)
+	return ss.disconnectClients(ctx)
 }
 
-func (ss *session) stillUnopened(ctx context.Context) error {
-	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.words().byStatement+" AS by_statement")
+func (ss *session) checkNotMadeWritable(ctx context.Context) error {
+	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.words().readOnlySetBySQL+" AS by_statement")
 	if err == nil && r.yes("by_statement") {
-		err = errOpened
+		err = errMadeWritable
 	}
 	if err != nil {
 		return err
@@ -90,29 +90,29 @@ func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 		return nil, err
 	}
 	// The server gives up by itself, too: this process may not be there to kill the statement.
-	err = ss.exec(ctx, closeLimit, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*patient.Seconds()))
+	err = ss.exec(ctx, changeTimeout, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*clientGracePeriod.Seconds()))
 	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
-		err = ss.exec(ctx, patient, "take the global read lock", lock)
+		err = ss.exec(ctx, clientGracePeriod, "take the global read lock", lock)
 	}
-	if closes := ss.version.words().closes; err == nil {
-		err = ss.exec(ctx, patient, "set "+closes, "SET GLOBAL "+closes+" = ON")
+	if closes := ss.version.words().readOnlyVariable; err == nil {
+		err = ss.exec(ctx, clientGracePeriod, "set "+closes, "SET GLOBAL "+closes+" = ON")
 	}
 	if err == nil {
-		err = ss.endClients(ctx)
+		err = ss.disconnectClients(ctx)
 	}
 	if err == nil {
 		return demotedPrimary{ss}, nil
 	}
 	if ss.drop(); errors.Is(err, ErrStatementTimeout) {
-		err = fmt.Errorf("%w%s", err, s.longest(ctx))
+		err = fmt.Errorf("%w%s", err, s.describeOldestStatement(ctx))
 	}
 	return nil, err
 }
 
-// longest names the client whose statement has run longest, as an end to a sentence.
-func (s *Server) longest(ctx context.Context) string {
+// describeOldestStatement names the client whose statement has run longest, as an end to a sentence.
+func (s *Server) describeOldestStatement(ctx context.Context) string {
 	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the failure is told in any case
-		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+clients+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
+		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
 	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
 	if len(rows) == 0 {
@@ -122,7 +122,7 @@ func (s *Server) longest(ctx context.Context) string {
 }
 
 func (r demotedPrimary) Position(ctx context.Context) (string, error) {
-	now, err := r.ss.version.openness(ctx, r.ss)
+	now, err := r.ss.version.accessVariables(ctx, r.ss)
 	if err == nil && !now.SuperReadOnly {
 		err = errors.New("the server was made writable again outside resilver")
 	}
@@ -134,7 +134,7 @@ func (r demotedPrimary) Position(ctx context.Context) (string, error) {
 
 // Release first ends who has come since: the lock may be all that holds their statements back.
 func (r demotedPrimary) Release(ctx context.Context) {
-	if err := r.ss.endClients(ctx); err != nil {
+	if err := r.ss.disconnectClients(ctx); err != nil {
 		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
 	}
 	r.ss.drop()
@@ -162,32 +162,32 @@ func (s *Server) Fence(ctx context.Context) error {
 	go func() {
 		defer closer.drop()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
-		closed <- closer.exec(context.WithoutCancel(ctx), closeLimit, "set the primary read-only", "SET GLOBAL "+closer.version.words().closes+" = ON")
+		closed <- closer.exec(context.WithoutCancel(ctx), changeTimeout, "set the primary read-only", "SET GLOBAL "+closer.version.words().readOnlyVariable+" = ON")
 	}()
 	return s.with(ctx, func(ss *session) error {
 		for {
 			select {
 			case err := <-closed:
-				return errors.Join(err, ss.endClients(ctx))
+				return errors.Join(err, ss.disconnectClients(ctx))
 			case <-time.After(followPause / 5):
 			}
-			if err := ss.clearTheWay(ctx, closer.id); err != nil {
+			if err := ss.unblockFence(ctx, closer.id); err != nil {
 				return err
 			}
 		}
 	})
 }
 
-// fenceLockLimit is how long one attempt at the global read lock may take while fencing.
-const fenceLockLimit = 400 * time.Millisecond
+// fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
+const fenceLockTimeout = 400 * time.Millisecond
 
-// fenceSemiSyncMariaDB kills sessions only while it holds a lock that excludes commits: see endClients.
+// fenceSemiSyncMariaDB kills sessions only while it holds a lock that excludes commits: see disconnectClients.
 // No such lock is granted while a commit waits for an ACK, and the result is then ErrCommitsWait.
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
-		err := s.with(ctx, func(ss *session) error { return ss.closeToWriters(ctx, fenceLockLimit, true) })
+		err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
 		if errors.Is(err, ErrStatementTimeout) && ctx.Err() == nil {
-			err = s.with(ctx, func(ss *session) error { return ss.endBlockingClients(ctx, fenceLockLimit) })
+			err = s.with(ctx, func(ss *session) error { return ss.disconnectBlockingClients(ctx, fenceLockTimeout) })
 			if err == nil || errors.Is(err, ErrStatementTimeout) {
 				continue
 			}
@@ -196,13 +196,13 @@ func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	}
 }
 
-// clearTheWay kills the sessions that block closer, the session that sets the server read-only.
+// unblockFence kills the sessions that block closer, the session that sets the server read-only.
 //
 // On MySQL, KILL does not release a commit that waits for an ACK; only turning semi-sync off does, and
 // that sends an OK to any client still connected. It is therefore turned off only when closer already
 // blocks new writers, and every session from before that has lost its connection.
-func (ss *session) clearTheWay(ctx context.Context, closer uint64) error {
-	if blocks, err := ss.awaitsLock(ctx, closer); err != nil || !blocks {
+func (ss *session) unblockFence(ctx context.Context, closer uint64) error {
+	if blocks, err := ss.isWaitingForLock(ctx, closer); err != nil || !blocks {
 		return err
 	}
 	killed, err := ss.killClients(ctx)
@@ -219,15 +219,15 @@ func (ss *session) clearTheWay(ctx context.Context, closer uint64) error {
 	if err != nil {
 		return err
 	}
-	if blocks, err := ss.awaitsLock(ctx, closer); err != nil || !blocks {
+	if blocks, err := ss.isWaitingForLock(ctx, closer); err != nil || !blocks {
 		return err
 	}
 	_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
 	return err
 }
 
-// awaitsLock reports whether a session waits for a lock. Its request blocks later writers.
-func (ss *session) awaitsLock(ctx context.Context, id uint64) (bool, error) {
+// isWaitingForLock reports whether a session waits for a lock. Its request blocks later writers.
+func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error) {
 	rows, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.words().sessions+" WHERE ID = ? AND COMMAND = 'Query' AND STATE LIKE 'Waiting for %'", id)
 	return len(rows) > 0, err
 }
@@ -243,21 +243,21 @@ func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineL
 		return nil, err
 	}
 	c := &OfflineLock{server: s, lock: lock, before: before}
-	if err := c.close(ctx); err != nil {
+	if err := c.acquire(ctx); err != nil {
 		// The caller's context may be the reason; undoing has deadlines of its own.
 		return nil, errors.Join(err, c.Undo(context.WithoutCancel(ctx)))
 	}
 	return c, nil
 }
 
-func (c *OfflineLock) close(ctx context.Context) error {
+func (c *OfflineLock) acquire(ctx context.Context) error {
 	d := c.lock.version
-	if err := c.lock.run(ctx, closeLimit,
+	if err := c.lock.run(ctx, changeTimeout,
 		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
 		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
 		return err
 	}
-	if err := d.shut(ctx, c.lock, c.before); err != nil {
+	if err := d.setOffline(ctx, c.lock, c.before); err != nil {
 		return err
 	}
 	if err := c.Check(ctx); err != nil {

@@ -51,7 +51,7 @@ func (n *node) closesToWriters(t *testing.T, variable string) {
 		t.Errorf("closed again, it is open: %v", err)
 	}
 	n.must(t, "SET GLOBAL read_only=OFF")
-	if err := n.own.SetReadOnly(ctx, false); !errors.Is(err, errOpened) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
+	if err := n.own.SetReadOnly(ctx, false); !errors.Is(err, errMadeWritable) || n.value(t, "SELECT @@GLOBAL.read_only") != "0" {
 		t.Errorf("a server that is promoted was closed: %v", err)
 	}
 }
@@ -62,7 +62,7 @@ func TestReplicasStayAttached(t *testing.T) {
 		p.healthy(t)
 		const dump = "SELECT MAX(ID) FROM information_schema.PROCESSLIST WHERE COMMAND LIKE 'Binlog Dump%'"
 		before := p.source.value(t, dump)
-		if err := p.source.own.with(t.Context(), func(ss *session) error { return ss.endClients(t.Context()) }); err != nil {
+		if err := p.source.own.with(t.Context(), func(ss *session) error { return ss.disconnectClients(t.Context()) }); err != nil {
 			t.Fatal(err)
 		}
 		if after := p.source.value(t, dump); after != before || before == "" {

@@ -128,7 +128,7 @@ func (m *repairTx) compare(ctx context.Context) error {
 		m.changes = append(m.changes, ch)
 		m.Removed, m.Added = m.Removed+len(ch.gone), m.Added+len(ch.new)
 	}
-	return m.ss.exec(ctx, closeLimit, "end the snapshot", "ROLLBACK")
+	return m.ss.exec(ctx, changeTimeout, "end the snapshot", "ROLLBACK")
 }
 
 // Of a range with more than fewSurplus rows that the replica keeps, only those are read that have

@@ -86,11 +86,11 @@ func (ss *session) mustTakeSQL(ctx context.Context, l *tableLayout) error {
 // RestoreSuperReadOnly gives a server the super_read_only back that it had, after what has ended it
 // for a moment died.
 func (s *Server) RestoreSuperReadOnly(ctx context.Context) error {
-	return s.retry(ctx, func(ss *session) error {
+	return s.retryOnTimeout(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {
 			return nil
 		}
-		return ss.exec(ctx, closeLimit, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
+		return ss.exec(ctx, changeTimeout, "restore super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only")
 	})
 }
 

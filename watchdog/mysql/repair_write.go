@@ -36,7 +36,7 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 	if ss.version.flavor == flavorMariaDB { // where a constraint may have come after its rows
 		more = append([]statement{{what: "disable CHECK constraints", text: "SET SESSION check_constraint_checks = 0"}}, more...)
 	}
-	if err := ss.run(ctx, closeLimit, append(mendSettings[:1:1], more...)...); err != nil {
+	if err := ss.run(ctx, changeTimeout, append(mendSettings[:1:1], more...)...); err != nil {
 		return err
 	}
 	until, err := ss.betweenEvents(ctx)
@@ -53,7 +53,7 @@ func (ss *session) unlogged(ctx context.Context, more []statement, change func(c
 		return err
 	}
 	defer func() { err = errors.Join(err, reopen()) }()
-	if err := ss.exec(ctx, closeLimit, "begin", "START TRANSACTION"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "begin", "START TRANSACTION"); err != nil {
 		return err
 	}
 	if err := change(ctx); err != nil {
@@ -82,7 +82,7 @@ func (m *repairTx) replace(ctx context.Context) error {
 	if err := m.all(ctx, m.remove); err != nil {
 		return err
 	}
-	if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
+	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT "+savepoint); err != nil {
 		return err
 	}
 	err := m.all(ctx, m.add)
@@ -119,14 +119,14 @@ func (m *repairTx) fitting(ctx context.Context) error {
 
 // tryAll replaces all ranges, and returns those whose rows could be added.
 func (m *repairTx) tryAll(ctx context.Context) (fits []rangeDiff, err error) {
-	if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT untouched"); err != nil {
+	if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT untouched"); err != nil {
 		return nil, err
 	}
 	if err := m.all(ctx, m.remove); err != nil {
 		return nil, err
 	}
 	for _, ch := range m.changes {
-		if err := m.ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT ranges"); err != nil {
+		if err := m.ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT ranges"); err != nil {
 			return nil, err
 		}
 		err := m.add(ctx, ch)

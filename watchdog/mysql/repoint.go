@@ -115,7 +115,7 @@ func (s *Server) killBlockedAppliers(ctx context.Context) error {
 		}
 		for _, r := range rows {
 			s.o.Logger.Warn("killing a SQL thread that is waiting for a lock, to repoint this replica", "thread", r.int("id"))
-			if err := ss.exec(ctx, closeLimit, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")); err != nil {
+			if err := ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")); err != nil {
 				return err
 			}
 		}

@@ -199,7 +199,7 @@ func (r *restoreTx) insert(ctx context.Context) error {
 	if err := r.record(r.RestoredRows, ""); err != nil || len(whole) == 0 {
 		return err
 	}
-	if err := r.ss.exec(ctx, closeLimit, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
+	if err := r.ss.exec(ctx, changeTimeout, "use the SQL thread's time zone", "SET SESSION time_zone = @@GLOBAL.time_zone"); err != nil {
 		return err
 	}
 	return r.ss.writeLogged(ctx, whole)

@@ -45,7 +45,7 @@ func (v semiSync) set(ctx context.Context, ss *session, name, value string) (cha
 	return true, ss.set(ctx, Setting{is.Name, value})
 }
 
-func (ss *session) semiSyncDuties(ctx context.Context, d *model.PrimarySettings) error {
+func (ss *session) readSemiSyncSettings(ctx context.Context, d *model.PrimarySettings) error {
 	v, err := ss.semiSync(ctx)
 	d.HasSemiSyncSource, d.HasSemiSyncReplica = v[sourceSide+"enabled"].Name != "", v[replicaSide+"enabled"].Name != ""
 	if d.SemiSyncReplicaEnabled = isYes(v[replicaSide+"enabled"].Value); !isYes(v[sourceSide+"enabled"].Value) {
@@ -96,10 +96,10 @@ func (ss *session) replicasConnect(ctx context.Context, count string) (bool, err
 	}
 }
 
-// awaitAcknowledgements enables the source side of semi-sync. Each setting gets the safer of the
+// enableSemiSyncSource enables the source side of semi-sync. Each setting gets the safer of the
 // server's own value and the given one. The exception is a larger wait_for_replica_count that the
 // connected replicas cannot meet: it would block every commit, so the given count is used.
-func (ss *session) awaitAcknowledgements(ctx context.Context, settings map[string]string) error {
+func (ss *session) enableSemiSyncSource(ctx context.Context, settings map[string]string) error {
 	v, err := ss.semiSync(ctx)
 	for _, name := range waitsBy {
 		value, given := settings[name]

@@ -24,7 +24,7 @@ func (ss *session) snapshot(ctx context.Context) (string, error) {
 		if !errors.Is(err, errBusy) || time.Now().After(deadline) {
 			return set, named("take a snapshot", err)
 		}
-		if err := ss.exec(ctx, closeLimit, "end a snapshot", "ROLLBACK"); err != nil {
+		if err := ss.exec(ctx, changeTimeout, "end a snapshot", "ROLLBACK"); err != nil {
 			return "", err
 		}
 	}
@@ -33,7 +33,7 @@ func (ss *session) snapshot(ctx context.Context) (string, error) {
 // beginSnapshot starts a transaction that sees what is committed now, whatever the
 // server's isolation level is.
 func (ss *session) beginSnapshot(ctx context.Context) error {
-	return ss.run(ctx, closeLimit, statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},
+	return ss.run(ctx, changeTimeout, statement{what: "set the isolation level", text: "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ"},
 		statement{what: "begin a snapshot", text: "START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY"})
 }
 
@@ -123,7 +123,7 @@ func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error
 // lock, which it would otherwise keep until the snapshot ends, with every ALTER
 // TABLE and all that comes after one waiting for it.
 func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
-	if err := ss.exec(ctx, closeLimit, "set a savepoint", "SAVEPOINT chunk"); err != nil {
+	if err := ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT chunk"); err != nil {
 		return nil, err
 	}
 	rows, err := ss.queryWithin(ctx, limit, what, text)
@@ -133,5 +133,5 @@ func (ss *session) within(ctx context.Context, limit time.Duration, what, text s
 	if err != nil {
 		return nil, err
 	}
-	return rows, ss.exec(ctx, closeLimit, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT chunk")
+	return rows, ss.exec(ctx, changeTimeout, "roll back to the savepoint", "ROLLBACK TO SAVEPOINT chunk")
 }

@@ -16,7 +16,7 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 		return nil, nil
 	}
 	return in(ctx, s, func(ss *session) ([]string, error) {
-		rows, err := ss.query(ctx, "look for waiting commits", ss.version.words().stuckCommit, int(lasting.Seconds()))
+		rows, err := ss.query(ctx, "look for waiting commits", ss.version.words().stuckCommit, int(longRunningAge.Seconds()))
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}
@@ -55,8 +55,8 @@ func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
 // stallLimit is how long commits may wait without any acknowledgement before they count as stalled.
 const stallLimit = 500 * time.Millisecond
 
-// commitsFlow returns ErrCommitsWait if commits wait and none is acknowledged within stallLimit.
-func (ss *session) commitsFlow(ctx context.Context) error {
+// checkCommitsNotStalled returns ErrCommitsWait if commits wait and none is acknowledged within stallLimit.
+func (ss *session) checkCommitsNotStalled(ctx context.Context) error {
 	first, err := ss.ackState(ctx)
 	for now, began := first, time.Now(); err == nil && now.waiting > 0 && now.acknowledged == first.acknowledged; now, err = ss.ackState(ctx) {
 		if time.Since(began) > stallLimit {
@@ -72,7 +72,7 @@ func (ss *session) commitsFlow(ctx context.Context) error {
 // killed and would occupy one of the few sessions, so it is not sent while commits are stalled.
 func (ss *session) queryBinlog(ctx context.Context, what, text string) (resultSet, error) {
 	if ss.version.flavor == flavorMariaDB {
-		if err := ss.commitsFlow(ctx); err != nil {
+		if err := ss.checkCommitsNotStalled(ctx); err != nil {
 			return nil, named(what, err)
 		}
 	}

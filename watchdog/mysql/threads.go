@@ -11,9 +11,9 @@ import (
 // Deadlines of statements that are known to be slow. STOP REPLICA was seen
 // to take 60.7 s where half a transaction is in the relay log.
 const (
-	slowLimit  = 30 * time.Second
-	stopLimit  = 90 * time.Second
-	closeLimit = 10 * time.Second // of each statement that closes or opens
+	slowLimit     = 30 * time.Second
+	stopLimit     = 90 * time.Second
+	changeTimeout = 10 * time.Second // of each statement that closes or opens
 )
 
 // StartReplica starts both threads of all channels; that they started says

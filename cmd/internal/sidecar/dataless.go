@@ -14,7 +14,7 @@ func (s *Sidecar) buildDataless() error {
 		Server: s.server, Peers: s.port.Client(), LastSeen: s.known.LastSeen, View: s.gossip.View,
 		Members: func() []string { return s.leases.State().Members },
 		LastPrimaryGTIDs: func() string {
-			if signs, _ := s.promises.Liveness(); signs.Last != nil {
+			if signs, _ := s.leaseVoter.Liveness(); signs.Last != nil {
 				return signs.Last.Executed
 			}
 			return ""

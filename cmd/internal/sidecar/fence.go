@@ -26,16 +26,16 @@ import (
 type fenceTarget struct {
 	*mysql.Server
 	*peer.Client
-	// seen is a look that was made anyway; nil: there are none.
-	seen func() state.Observation
+	// lastObservation is a look that was made anyway; nil: there are none.
+	lastObservation func() state.Observation
 }
 
-// lookedLately is how old such a look may be.
-const lookedLately = 1200 * time.Millisecond
+// maxFenceObservationAge is how old such a look may be.
+const maxFenceObservationAge = 1200 * time.Millisecond
 
 func (f fenceTarget) Observe(ctx context.Context) state.Observation {
-	if f.seen != nil {
-		if obs := f.seen(); obs.Writable() && time.Since(obs.At) < lookedLately {
+	if f.lastObservation != nil {
+		if obs := f.lastObservation(); obs.Writable() && time.Since(obs.At) < maxFenceObservationAge {
 			return obs
 		}
 	}
@@ -58,28 +58,28 @@ func (s *Sidecar) buildFence() error {
 	files := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: access}
 	s.holder = fence.NewLeaseHolder(fence.Options{Node: fenceTarget{s.server, s.port.Client(), s.lastObservation}, Store: files, Drained: files.Drained,
 		Clock: retry.SinceBoot, OnFenced: func() { s.loop.TriggerProbe() }, Logger: s.o.Logger})
-	s.promises = fence.NewLeaseVoter(s.leases.Primary)
+	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
 }
 
-func (s *Sidecar) renew(caller string, r model.LeaseRenewal) (string, error) {
-	return s.cfg.Node.Name, s.promises.Renew(caller, r)
+func (s *Sidecar) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string, error) {
+	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
 }
 
-func (s *Sidecar) listenForPrimary(ctx context.Context) error {
-	return s.promises.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
+func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
+	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
 		return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
 	})
 }
 
-// certificatesLead is how long before certificates end the primary gives its lease up. Later no majority
+// certificateExpiryMargin is how long before certificates end the primary gives its lease up. Later no majority
 // could record that, and a date that nobody has minded would close it.
-const certificatesLead = 20 * time.Minute
+const certificateExpiryMargin = 20 * time.Minute
 
 // expiringCertificates names the nodes whose certificates will leave this one without a majority soon.
 func (s *Sidecar) expiringCertificates(ctx context.Context) string {
 	members := s.leases.State().Members
-	ending := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificatesLead))
+	ending := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
 	if 2*len(ending) < len(members) && !slices.Contains(ending, s.cfg.Node.Name) {
 		return ""
 	}
@@ -94,7 +94,7 @@ func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, unless
 	case p.Mode == config.ModeObserve:
 		return 0, state.Condition{ID: state.FailoverInactive, Object: "policy.mode is observe", CustomHint: "run `resilver config set policy.mode=heal` on any node"}
 	}
-	if nodes := s.ending.get(ctx, s.expiringCertificates); nodes != "" {
+	if nodes := s.expiringCertsCache.get(ctx, s.expiringCertificates); nodes != "" {
 		renew := "run `resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew` on the host that has the CA directory, and install the new bundles"
 		return 0, state.Condition{ID: state.FailoverInactive, Object: "the certificates of " + nodes + " have expired or are about to expire", CustomHint: renew}
 	}
@@ -175,13 +175,13 @@ func openRecordedServer(files fence.FileStore, a fence.StandbyConfig, log *slog.
 	return mysql.Open(o)
 }
 
-// beforeStopLimit is the longest that BeforeStop delays a stop.
-const beforeStopLimit = 3 * time.Second
+// beforeStopTimeout is the longest that BeforeStop delays a stop.
+const beforeStopTimeout = 3 * time.Second
 
 // BeforeStop keeps the shutdown of a semi-sync primary from sending an OK for commits that no replica
 // has. It does nothing on a node that holds no lease. It only logs failures: the stop goes on regardless.
 func BeforeStop(stateDir string, log *slog.Logger) {
-	ctx, cancel := context.WithTimeout(context.Background(), beforeStopLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), beforeStopTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- beforeStop(ctx, fence.FileStore{Dir: stateDir}, log) }() // its disk may hang

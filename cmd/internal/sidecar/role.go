@@ -43,7 +43,7 @@ func (s *Sidecar) buildRole() error {
 		AutoSetWritable: func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
 		MaxLag:          func() time.Duration { return s.currentConfig().Verify.MaxLag },
 		LeaseHolder:     s.holder,
-		LeaseVoter:      s.promises,
+		LeaseVoter:      s.leaseVoter,
 		FailoverAfter:   s.autoFailover,
 		Addresses:       s.peerAddresses,
 		AutoFailoverDisabled: func() bool {

@@ -74,55 +74,55 @@ type Sidecar struct {
 	cfg *config.Config // as the file has it; what may change meanwhile is in now
 	o   Options
 
-	server      *mysql.Server
-	service     service.Service
-	settings    *settings
-	fitness     *healGate
-	secrets     [sha256.Size]byte
-	secret      *sharedSecret // nil outside containers
-	replication secret.Secret // in mysql.replication.password_file at the start
-	sends       *rate.Limiter // what this node sends as a donor
-	port        *peer.Port
-	gossip      *gossip.Gossip
-	leases      *consensus.Node
-	known       *mysqld.Recorder
-	crashes     *mysqld.CrashDetector
-	healer      *healing.Healer
-	curer       *replication.Remediator
-	completed   func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
-	forgetOwn   func() error                                // what was found that only this node has
-	leads       bool                                        // it took writes as the primary at the last look
-	loop        *watchdog.Loop
-	role        *role.Reconciler
-	confirmer   *role.Confirmer
-	dispatcher  *role.Dispatcher
-	onRole      *role.Hook
-	holder      *fence.LeaseHolder
-	promises    *fence.LeaseVoter
-	witness     *historyloss.Detector
-	census      *schemadiff.Checker
-	strays      *schemadiff.ErrantDetector
-	errant      *dataless.Tracker
-	scanner     *scan.Scanner
-	retention   *retention.Monitor
-	events      *events.Log
-	metrics     *metrics
-	contents    *contentsCache
-	donor       *donor.Donor
-	instance    mysqld.Instance
-	mysqld      *donor.Mysqld                   // what a donor knows of the server
-	others      ttlCache[[]model.Record]        // cures of the other nodes
-	readiness   atomic.Pointer[state.Readiness] // nil unless this node is the primary
-	demoted     atomic.Pointer[demotedServer]
-	candidate   ttlCache[role.Advice] // why this node is none
-	ending      ttlCache[string]      // see expiringCertificates
-	looked      chan struct{}         // closed after the first look at the server
-	once        sync.Once             // closes it
-	comparing   chan struct{}         // one question for checksums at a time
-	answers     checksumCache
-	cores       procLimiter
-	began       time.Time   // when it began to serve
-	resumed     atomic.Bool // what an earlier process left is taken up
+	server             *mysql.Server
+	service            service.Service
+	settings           *settings
+	fitness            *healGate
+	secrets            [sha256.Size]byte
+	secret             *sharedSecret // nil outside containers
+	replication        secret.Secret // in mysql.replication.password_file at the start
+	sends              *rate.Limiter // what this node sends as a donor
+	port               *peer.Port
+	gossip             *gossip.Gossip
+	leases             *consensus.Node
+	known              *mysqld.Recorder
+	crashes            *mysqld.CrashDetector
+	healer             *healing.Healer
+	curer              *replication.Remediator
+	completed          func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
+	forgetOwn          func() error                                // what was found that only this node has
+	leads              bool                                        // it took writes as the primary at the last look
+	loop               *watchdog.Loop
+	role               *role.Reconciler
+	confirmer          *role.Confirmer
+	dispatcher         *role.Dispatcher
+	onRole             *role.Hook
+	holder             *fence.LeaseHolder
+	leaseVoter         *fence.LeaseVoter
+	witness            *historyloss.Detector
+	census             *schemadiff.Checker
+	strays             *schemadiff.ErrantDetector
+	errant             *dataless.Tracker
+	scanner            *scan.Scanner
+	retention          *retention.Monitor
+	events             *events.Log
+	metrics            *metrics
+	contents           *contentsCache
+	donor              *donor.Donor
+	instance           mysqld.Instance
+	mysqld             *donor.Mysqld                   // what a donor knows of the server
+	others             ttlCache[[]model.Record]        // cures of the other nodes
+	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary
+	demoted            atomic.Pointer[demotedServer]
+	candidate          ttlCache[role.Advice] // why this node is none
+	expiringCertsCache ttlCache[string]      // see expiringCertificates
+	looked             chan struct{}         // closed after the first look at the server
+	once               sync.Once             // closes it
+	comparing          chan struct{}         // one question for checksums at a time
+	answers            checksumCache
+	cores              procLimiter
+	began              time.Time   // when it began to serve
+	resumed            atomic.Bool // what an earlier process left is taken up
 
 	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
@@ -215,7 +215,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), By: "policy.drill", Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.listenForPrimary, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.runLeaseVoter, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
 		s.forecastFailover, s.countLosses,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
