@@ -173,7 +173,7 @@ func TestLateStatementsAreEnded(t *testing.T) {
 		list, err := in(ctx, n.own, func(ss *session) ([]Blocker, error) { return ss.version.blockers(ctx, ss) })
 		return err == nil && len(list) == 2
 	})
-	c := &OfflineLock{server: n.own, lock: lock}
+	c := &OfflineLock{server: n.own, session: lock}
 	began := time.Now()
 	if err := c.lockKillingBlockers(ctx); err != nil {
 		t.Error(err)

@@ -189,7 +189,8 @@ func refuseLogsIn(ctx context.Context, conn *sql.Conn, variable string) error {
 	return fmt.Errorf("%w: its binary log is stored in %s, and resilver reads only file-based binary logs; the existing log cannot be converted, so first remove %s from the replicas' option files, restart them one by one, and promote one of them", ErrVersion, engine, variable)
 }
 
-// ProbeSocket says that the server speaks to a new connection, as it does beside a lock or a full disk.
+// ProbeSocket reports whether the server greets a new connection. It does so even while a lock or a full disk
+// blocks its statements.
 func (s *Server) ProbeSocket(ctx context.Context) bool {
 	conn, err := new(net.Dialer).DialContext(ctx, "unix", s.o.Socket)
 	if err != nil {

@@ -52,22 +52,22 @@ type dialect interface {
 	// and returns what that must be now.
 	setExecuted(ctx context.Context, ss *session, set string) (string, error)
 
-	// accessVariables is all but whether a receiver runs.
+	// accessVariables reads every field of AccessState except ReceiverRunning.
 	accessVariables(ctx context.Context, ss *session) (AccessState, error)
 	// setOffline keeps writers and clients out, as far as variables and kills can.
 	setOffline(ctx context.Context, ss *session, before AccessState) error
 	isOffline(now AccessState) bool
 	// blockers are all sessions that the global read lock would wait for now, and
-	// backups; takeLock is the last step of closing.
+	// backups; takeLock is the last step of TakeOffline.
 	blockers(ctx context.Context, ss *session) ([]Blocker, error)
 	takeLock(ctx context.Context, c *OfflineLock) error
-	// restoreAccessStatements are the statements that open what before had open.
+	// restoreAccessStatements lift the restrictions that before did not have.
 	restoreAccessStatements(before AccessState) []statement
 
 	// startsReadOnly is the obstacle to a next start that is read-only.
 	startsReadOnly(ctx context.Context, ss *session) (string, error)
-	// persistOffline changes nothing before note has what was said before.
-	persistOffline(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error)
+	// persistOffline passes the previous values to save before it changes anything.
+	persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error)
 	bringOnline(ctx context.Context, ss *session, before Persisted, wasOffline bool) error
 
 	sourceConfig(ctx context.Context, ss *session) (SourceConfig, error)
@@ -109,7 +109,7 @@ type sqlSyntax struct {
 	delayAgain                  string // of one, seconds and name; empty where the delay stays by itself
 	status                      string // of all channels
 
-	readOnlySetting  string // see Protection
+	readOnlySetting  string // see ReadOnlySetting
 	readOnlySetBySQL string // an expression: a statement has set read_only since the server's start
 	readOnlyVariable string // the variable that keeps writers out
 	lockFirst        string // before that is set; empty: not needed

@@ -7,25 +7,26 @@ import (
 	"time"
 )
 
-// whereClientSessions are the sessions of all but this account, replication and the server
-// itself.
+// errNoSuchThread is ER_NO_SUCH_THREAD: the session to kill has already ended.
+const errNoSuchThread = 1094
+
+// whereClientSessions selects all sessions except those of resilver's account, replication and the server itself.
 const whereClientSessions = `WHERE ID <> CONNECTION_ID() AND USER NOT IN (SUBSTRING_INDEX(USER(), '@', 1), 'system user', 'event_scheduler', 'unauthenticated user')
 	AND COMMAND NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon')`
 
-// disconnectClients ends every session but those of this account, of replication and
-// of the server itself. Attached replicas stay: they have been checked by then.
-// So does a client that is just logging in: it may be this account, and one more
-// that comes afterwards is no worse.
+// disconnectClients kills the sessions that whereClientSessions selects. Replicas stay connected, because callers
+// have already checked them. A client that is still logging in is also spared: it may be resilver itself, and is no
+// worse than one that connects a moment later.
 //
-// On MariaDB with semi-sync the caller must have excluded commits, as the global read lock does, or
-// use disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed,
-// the other sessions of its group receive an OK although no replica has their transactions.
+// On MariaDB with semi-sync the caller must have blocked commits, as the global read lock does, or use
+// disconnectBlockingClients. Only the leader of a group commit waits for the ACK. If the leader is killed, the
+// other sessions of its group receive an OK although no replica has their transactions.
 func (ss *session) disconnectClients(ctx context.Context) error {
 	_, err := ss.killClients(ctx)
 	return err
 }
 
-// killClients is disconnectClients, and returns the ids of the sessions.
+// killClients implements disconnectClients and returns the ids of the killed sessions.
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -33,13 +34,14 @@ func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range rows {
 		id := r.unsigned("id")
 		if r.err() != nil {
 			return nil, r.err()
 		}
 		err := ss.exec(ctx, changeTimeout, "kill a client session", "KILL CONNECTION ?", id)
-		if err != nil && errno(err) != 1094 { // ER_NO_SUCH_THREAD: it has gone by itself
+		if err != nil && errno(err) != errNoSuchThread {
 			return nil, err
 		}
 		ids = append(ids, id)
@@ -47,36 +49,47 @@ func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	return ids, nil
 }
 
-// disconnectBlockingClients is disconnectClients for a caller that could not get the global read lock. On MariaDB with
-// semi-sync it first blocks commits with a backup lock, which does not wait for running InnoDB
-// statements. limit bounds the wait for that lock. The session must not be used afterwards.
-func (ss *session) disconnectBlockingClients(ctx context.Context, limit time.Duration) error {
+// disconnectBlockingClients is disconnectClients for a caller that could not get the global read lock. On MariaDB
+// with semi-sync it first blocks commits with a backup lock, which does not wait for running InnoDB statements.
+// The session must not be used afterwards.
+func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout time.Duration) error {
 	if ss.version.flavor != flavorMariaDB {
 		return ss.disconnectClients(ctx)
 	}
-	v, err := ss.semiSync(ctx)
+	semiSync, err := ss.semiSync(ctx)
 	if err != nil {
 		return err
 	}
-	if !isYes(v[sourceSide+"enabled"].Value) {
+	if !isYes(semiSync[sourceSide+"enabled"].Value) {
 		return ss.disconnectClients(ctx)
 	}
+
 	if err := ss.checkCommitsNotStalled(ctx); err != nil {
 		return err
 	}
 	defer ss.drop() // releases the lock
-	if err := ss.run(ctx, limit, statement{what: "take the backup lock", text: "BACKUP STAGE START"},
-		statement{what: "block commits", text: "BACKUP STAGE BLOCK_COMMIT"}); err != nil {
+	err = ss.run(ctx, lockTimeout,
+		statement{what: "take the backup lock", text: "BACKUP STAGE START"},
+		statement{what: "block commits", text: "BACKUP STAGE BLOCK_COMMIT"})
+	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	killed, err := ss.killClients(ctx)
-	// A killed session that still runs could lead a group commit once the lock is released.
-	for running := true; running && err == nil; time.Sleep(followPause / 5) {
-		running, err = ss.anySession(ctx, killed, func(*row) bool { return true })
+	if err != nil {
+		return err
 	}
-	return err
+
+	// Wait for the killed sessions to end: one of them could lead a group commit once the lock is released.
+	for {
+		running, err := ss.anySession(ctx, killed, func(*row) bool { return true })
+		time.Sleep(followPause / 5)
+		if err != nil || !running {
+			return err
+		}
+	}
 }
 
 // anySession reports whether one of these sessions still exists and matches.

@@ -13,9 +13,8 @@ func (mariaDB) accessVariables(ctx context.Context, ss *session) (AccessState, e
 	return AccessState{ReadOnly: r.readOnly("read_only"), SuperReadOnly: r.readOnly("read_only")}, r.err()
 }
 
-// setOffline turns read_only on and ends the sessions of clients: there is no
-// offline_mode to do either. A value that is there already is not set again,
-// because the server would no longer know that its option file says so.
+// setOffline turns on read_only and disconnects clients, because MariaDB has no offline_mode. It does not set
+// read_only if that was already on: the server would then no longer report the option file as the value's origin.
 func (d mariaDB) setOffline(ctx context.Context, ss *session, before AccessState) error {
 	if !before.ReadOnly {
 		if err := ss.exec(ctx, changeTimeout, "set read_only", "SET GLOBAL read_only = ON"); err != nil {
@@ -49,7 +48,7 @@ func (mariaDB) startsReadOnly(ctx context.Context, ss *session) (string, error) 
 	return "no option file sets read_only=ON; add that line under [mariadbd]", nil
 }
 
-// persistOffline has nowhere to write to.
+// persistOffline does nothing, because MariaDB has no persisted variables.
 func (mariaDB) persistOffline(context.Context, *session, func(Persisted) error) (Persisted, error) {
 	return Persisted{}, nil
 }
@@ -61,7 +60,7 @@ func (d mariaDB) bringOnline(ctx context.Context, ss *session, before Persisted,
 	return d.checkReadOnly(ctx, ss)
 }
 
-// checkReadOnly is an error where the server was made writable.
+// checkReadOnly returns an error if the server has been made writable.
 func (mariaDB) checkReadOnly(ctx context.Context, ss *session) error {
 	now, err := ss.accessState(ctx)
 	if err == nil && !now.ReadOnly {

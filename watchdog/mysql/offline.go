@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// AccessState is how open a server is to writers, clients and its source: what
-// CloseToClients changes, and Reopen restores.
+// AccessState holds the settings that [Server.TakeOffline] changes and [Server.RestoreAccess] restores.
 type AccessState struct {
 	ReadOnly        bool `json:"read_only"`
 	SuperReadOnly   bool `json:"super_read_only"`
@@ -16,14 +15,14 @@ type AccessState struct {
 	ReceiverRunning bool `json:"receiver_running"`
 }
 
-// AccessState reads how open the server is. Read it, and write it down, before
-// CloseToClients: a process that dies in between leaves a closed server.
+// AccessState reads the current settings. Save them durably before [Server.TakeOffline], because the server stays
+// offline if this process dies.
 func (s *Server) AccessState(ctx context.Context) (AccessState, error) {
 	return in(ctx, s, func(ss *session) (AccessState, error) { return ss.accessState(ctx) })
 }
 
 func (ss *session) accessState(ctx context.Context) (AccessState, error) {
-	o, err := ss.version.accessVariables(ctx, ss)
+	access, err := ss.version.accessVariables(ctx, ss)
 	if err != nil {
 		return AccessState{}, err
 	}
@@ -31,10 +30,11 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 	if err != nil {
 		return AccessState{}, err
 	}
-	for _, r := range rows { // connecting is running: it was started and will be again
-		o.ReceiverRunning = o.ReceiverRunning || r.text("Replica_IO_Running") != "No"
+	for _, r := range rows {
+		// "Connecting" counts as running: the thread was started, and must be started again afterwards.
+		access.ReceiverRunning = access.ReceiverRunning || r.text("Replica_IO_Running") != "No"
 	}
-	return o, rows.err()
+	return access, rows.err()
 }
 
 func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, error) {
@@ -43,78 +43,83 @@ func (mySQL) accessVariables(ctx context.Context, ss *session) (AccessState, err
 	if err != nil {
 		return AccessState{}, err
 	}
-	return AccessState{ReadOnly: r.yes("read_only"), SuperReadOnly: r.yes("super_read_only"), OfflineMode: r.yes("offline_mode")}, r.err()
+	return AccessState{
+		ReadOnly:      r.yes("read_only"),
+		SuperReadOnly: r.yes("super_read_only"),
+		OfflineMode:   r.yes("offline_mode"),
+	}, r.err()
 }
 
-// OfflineLock is a server that no client can write to: its receiver is stopped,
-// super_read_only and offline_mode are on, and a session of its own holds the
-// global read lock, behind which the write even of a promoter with every
-// privilege waits. It ends with Undo, with Release, or with the server.
+// OfflineLock keeps all clients from writing to a server. The I/O thread is stopped, super_read_only and
+// offline_mode are on, and a dedicated session holds the global read lock, which blocks even a fully privileged
+// user who promotes the server. The lock lasts until [OfflineLock.Undo], [OfflineLock.Release] or mysqld's exit.
 //
-// MariaDB has neither of the two variables. There read_only is on, and the
-// sessions of clients were ended; new ones may come, and read. The lock keeps
-// writers out, also those with READ_ONLY ADMIN.
+// MariaDB has neither variable, so read_only is set and clients are disconnected instead. New clients can connect
+// and read. The lock blocks their writes, even if they have READ_ONLY ADMIN.
 type OfflineLock struct {
-	server *Server
-	lock   *session
-	before AccessState
+	server  *Server
+	session *session    // holds the global read lock
+	before  AccessState // what Undo restores
 }
 
-// setOffline goes by what read_only says at that very moment, where it was on before: a
-// server that was promoted since then stays as open as it is.
+// setOffline turns on super_read_only and offline_mode. If the server was read-only before, the statements depend
+// on the current value of read_only, so that a server promoted in the meantime stays writable and online.
 func (mySQL) setOffline(ctx context.Context, ss *session, before AccessState) error {
-	super := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
+	setSuperReadOnly := "SET GLOBAL super_read_only = @@GLOBAL.read_only"
 	if !before.ReadOnly {
-		super = "SET GLOBAL super_read_only = ON"
+		setSuperReadOnly = "SET GLOBAL super_read_only = ON"
 	}
 	return ss.run(ctx, changeTimeout,
-		statement{what: "set super_read_only", text: super},
+		statement{what: "set super_read_only", text: setSuperReadOnly},
 		statement{what: "set offline_mode", text: "SET GLOBAL offline_mode = @@GLOBAL.offline_mode OR @@GLOBAL.super_read_only"})
 }
 
 func (mySQL) isOffline(now AccessState) bool { return now.SuperReadOnly && now.OfflineMode }
 
-// Check says whether the server is still closed: the lock's session lives and
-// every variable is as it was set.
-func (c *OfflineLock) Check(ctx context.Context) error {
-	now, err := c.lock.accessState(ctx)
+// Check returns an error unless the locking session is alive and the server is still offline.
+func (l *OfflineLock) Check(ctx context.Context) error {
+	now, err := l.session.accessState(ctx)
 	if err != nil {
 		return fmt.Errorf("check that mysqld is still offline: %w", err)
 	}
-	if !c.lock.version.isOffline(now) || now.ReceiverRunning {
+	if !l.session.version.isOffline(now) || now.ReceiverRunning {
 		return errors.New("check that mysqld is still offline: it was put back in service")
 	}
 	return nil
 }
 
-// Undo gives the lock back and opens the server as far as it was open before.
-func (c *OfflineLock) Undo(ctx context.Context) error {
-	c.Release()
-	return c.server.RestoreAccess(ctx, c.before)
+// Undo releases the lock and restores the server's previous access state.
+func (l *OfflineLock) Undo(ctx context.Context) error {
+	l.Release()
+	return l.server.RestoreAccess(ctx, l.before)
 }
 
-// Release ends the session that holds the lock, and changes nothing else.
-func (c *OfflineLock) Release() { c.lock.drop() }
+// Release closes the session that holds the lock, and changes nothing else.
+func (l *OfflineLock) Release() { l.session.drop() }
 
-// RestoreAccess makes the server as open as before says, in the reverse order of
-// closing; what fails does not keep the rest from being tried. It never closes
-// anything: what was opened in the meantime stays open, and the receiver of a
-// server that was made writable, or has no source any more, is left alone. That
-// server has been promoted.
+// RestoreAccess undoes the steps of [Server.TakeOffline] in reverse order, and continues after a failed step. It
+// only lifts restrictions, and never reimposes one that was lifted in the meantime. It does not start the I/O
+// thread of a server that has been promoted.
 func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*changeTimeout)
 	defer cancel()
-	var list []statement
-	err := s.retryOnTimeout(ctx, func(ss *session) error { list = ss.version.restoreAccessStatements(before); return nil })
+
+	// The statements depend on the engine, which only a session knows.
+	var statements []statement
+	err := s.retryOnTimeout(ctx, func(ss *session) error {
+		statements = ss.version.restoreAccessStatements(before)
+		return nil
+	})
 	errs := []error{err}
-	for _, st := range list {
+	for _, st := range statements {
 		errs = append(errs, s.retryOnTimeout(ctx, func(ss *session) error { return ss.run(ctx, changeTimeout, st) }))
 	}
 	if err != nil || !before.ReceiverRunning {
 		return errors.Join(errs...)
 	}
-	now, err := s.wasPromoted(ctx)
-	if err == nil && !now {
+
+	promoted, err := s.wasPromoted(ctx)
+	if err == nil && !promoted {
 		err = s.retryOnTimeout(ctx, func(ss *session) error {
 			return ss.exec(ctx, changeTimeout, "start the I/O thread", ss.version.words().startReceiver)
 		})
@@ -124,18 +129,19 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 
 func (mySQL) restoreAccessStatements(before AccessState) []statement {
 	var list []statement
-	open := func(was bool, what, text string) {
-		if !was {
-			list = append(list, statement{what: what, text: text})
-		}
+	if !before.OfflineMode {
+		list = append(list, statement{what: "restore offline_mode", text: "SET GLOBAL offline_mode = OFF"})
 	}
-	open(before.OfflineMode, "restore offline_mode", "SET GLOBAL offline_mode = OFF")
-	open(before.SuperReadOnly, "restore super_read_only", "SET GLOBAL super_read_only = OFF")
-	open(before.ReadOnly, "restore read_only", "SET GLOBAL read_only = OFF") // super_read_only=OFF leaves it on
+	if !before.SuperReadOnly {
+		list = append(list, statement{what: "restore super_read_only", text: "SET GLOBAL super_read_only = OFF"})
+	}
+	if !before.ReadOnly { // turning off super_read_only leaves read_only on
+		list = append(list, statement{what: "restore read_only", text: "SET GLOBAL read_only = OFF"})
+	}
 	return list
 }
 
-// wasPromoted says that the server was made writable, or lost its source.
+// wasPromoted reports whether the server is writable or has no replication source.
 func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 	return in(ctx, s, func(ss *session) (bool, error) {
 		now, err := ss.accessState(ctx)
@@ -147,8 +153,8 @@ func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
 	})
 }
 
-// retryOnTimeout tries what must not be left undone until ctx ends: a statement given
-// up a moment ago may still be in its way.
+// retryOnTimeout repeats an essential step after each statement timeout, until ctx ends. A statement that timed out
+// a moment ago may still be blocking it.
 func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) error {
 	for {
 		err := s.with(ctx, act)
@@ -163,9 +169,9 @@ func (s *Server) retryOnTimeout(ctx context.Context, act func(*session) error) e
 	}
 }
 
-// SetOfflineMode ends the sessions of clients and replicas, and lets none in before the next start. It
-// is for a server that is about to shut down: MySQL takes 8 s longer for that where replicas
-// are attached (9.7). MariaDB does not, and is left as it is.
+// SetOfflineMode disconnects clients and replicas, and refuses new ones until mysqld restarts. Call it before a
+// shutdown, which takes MySQL 9.7 eight seconds longer with replicas connected. MariaDB has no such delay and is
+// left unchanged.
 func (s *Server) SetOfflineMode(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
 		if ss.version.flavor != flavorMySQL {

@@ -7,90 +7,98 @@ import (
 	"time"
 )
 
-// killBlockersAfter is how long the global read lock may take before what is in its way is
-// ended.
+// killBlockersAfter is how long to wait for the global read lock before killing what blocks it.
 const killBlockersAfter = 300 * time.Millisecond
 
-func (c *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
-	return c.lock.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
+func (l *OfflineLock) takeGlobalReadLock(ctx context.Context) error {
+	return l.session.exec(ctx, changeTimeout, "take the global read lock", "FLUSH TABLES WITH READ LOCK")
 }
 
-// takeLock: here a lock that is given up has kept nobody waiting but writers.
-func (mariaDB) takeLock(ctx context.Context, c *OfflineLock) error { return c.takeGlobalReadLock(ctx) }
+// takeLock needs no precautions on MariaDB, where an abandoned lock request has delayed only writers.
+func (mariaDB) takeLock(ctx context.Context, l *OfflineLock) error { return l.takeGlobalReadLock(ctx) }
 
-// takeLock asks for the lock only once nothing is left from before the server was
-// closed. A FLUSH TABLES that is given up leaves all who want a table waiting
-// ("Waiting for table flush") until the last one who had it open has ended, and
-// nothing but that end helps them. So what has begun since then is ended where
-// the lock is not had quickly: the whole server is about to be.
-func (mySQL) takeLock(ctx context.Context, c *OfflineLock) error {
-	if err := c.waitForOldBlockers(ctx); err != nil {
+// takeLock requests the global read lock only after all blockers from before offline_mode have ended.
+//
+// An abandoned FLUSH TABLES leaves every user of a table in "Waiting for table flush" until the last statement that
+// had the table open ends, and nothing else releases them. Newer blockers are therefore killed if the lock is not
+// granted quickly. The server is about to be stopped anyway.
+func (mySQL) takeLock(ctx context.Context, l *OfflineLock) error {
+	if err := l.waitForOldBlockers(ctx); err != nil {
 		return err
 	}
-	return c.lockKillingBlockers(ctx)
+	return l.lockKillingBlockers(ctx)
 }
 
-// lockKillingBlockers takes the lock, and ends what would keep it from that.
-func (c *OfflineLock) lockKillingBlockers(ctx context.Context) error {
+// lockKillingBlockers takes the global read lock and kills blockers while it waits. It also kills them after a
+// failure, so that no session is left waiting for a table flush.
+func (l *OfflineLock) lockKillingBlockers(ctx context.Context) error {
 	done := make(chan error, 1)
-	go func() { done <- c.takeGlobalReadLock(ctx) }()
+	go func() { done <- l.takeGlobalReadLock(ctx) }()
 	for {
 		select {
 		case err := <-done:
 			if err != nil {
-				c.killBlockers(context.WithoutCancel(ctx))
+				l.killBlockers(context.WithoutCancel(ctx))
 			}
 			return err
 		case <-time.After(killBlockersAfter):
-			c.killBlockers(ctx)
+			l.killBlockers(ctx)
 		}
 	}
 }
 
-// waitForOldBlockers waits a little for those whom offline_mode has ended, and for short
-// statements of those whom it leaves alone; it gives up at once where one lasts.
-func (c *OfflineLock) waitForOldBlockers(ctx context.Context) error {
-	w := blockerTracker{s: c.server}
-	for began := time.Now(); ; {
-		list, err := w.look(ctx)
-		if w.blind(err) {
-			return nil
+// waitForOldBlockers waits briefly for the sessions that offline_mode has killed, and for short statements in the
+// sessions that it spares. It fails at once if a spared session's statement or lock is long-running.
+func (l *OfflineLock) waitForOldBlockers(ctx context.Context) error {
+	tracker := blockerTracker{s: l.server}
+	start := time.Now()
+	for {
+		blockers, err := tracker.look(ctx)
+		if tracker.blind(err) {
+			return nil // the server refuses to list blockers
 		}
 		if err != nil {
 			return err
 		}
-		since, left := time.Since(began), Blocker{}
-		for _, h := range list {
-			if h.Age+time.Second <= since { // the server counts whole seconds
-				continue // it began later
+
+		waited := time.Since(start)
+		var remaining Blocker
+		for _, blocker := range blockers {
+			startedLater := blocker.Age+time.Second <= waited // the server reports whole seconds
+			if startedLater {
+				continue
 			}
-			if h.stays && h.Age >= longRunningAge || since >= longRunningAge {
-				return fmt.Errorf("the global read lock would have to wait for %s", h)
+			unlikelyToEnd := blocker.stays && blocker.Age >= longRunningAge
+			if unlikelyToEnd || waited >= longRunningAge {
+				return fmt.Errorf("the global read lock would have to wait for %s", blocker)
 			}
-			left = h
+			remaining = blocker
 		}
-		if left.ID == 0 {
+		if remaining.ID == 0 {
 			return nil
 		}
-		if err := w.pause(ctx, 50*time.Millisecond); err != nil {
-			return fmt.Errorf("wait for %s: %w", left, err)
+
+		if err := tracker.pause(ctx, 50*time.Millisecond); err != nil {
+			return fmt.Errorf("wait for %s: %w", remaining, err)
 		}
 	}
 }
 
-// killBlockers ends what stands between the global read lock and this server.
-func (c *OfflineLock) killBlockers(ctx context.Context) {
-	log := c.server.o.Logger
-	err := c.server.with(ctx, func(ss *session) error {
+// killBlockers kills the statements and sessions that block the global read lock. It only logs failures.
+func (l *OfflineLock) killBlockers(ctx context.Context) {
+	log := l.server.o.Logger
+	err := l.server.with(ctx, func(ss *session) error {
 		list, err := ss.version.blockers(ctx, ss)
-		for _, h := range list {
+		for _, blocker := range list {
 			kill := "KILL QUERY ?"
-			if h.lock != "" {
-				kill = "KILL CONNECTION ?" // no statement holds it
+			if blocker.lock != "" {
+				kill = "KILL CONNECTION ?" // the lock belongs to the session, not to a statement
 			}
-			log.Info("killing a statement or session that started while mysqld was being taken offline", "session", h.Session, "doing", h.Activity)
-			if e := ss.exec(ctx, changeTimeout, "kill a blocking statement", kill, h.ID); errno(e) != 1094 { // ER_NO_SUCH_THREAD
-				err = errors.Join(err, e)
+			log.Info("killing a statement or session that started while mysqld was being taken offline",
+				"session", blocker.Session, "doing", blocker.Activity)
+			killErr := ss.exec(ctx, changeTimeout, "kill a blocking statement", kill, blocker.ID)
+			if errno(killErr) != errNoSuchThread {
+				err = errors.Join(err, killErr)
 			}
 		}
 		return err

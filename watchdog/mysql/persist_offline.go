@@ -6,40 +6,40 @@ import (
 	"slices"
 )
 
-// offlineVariables are what keeps a freshly started server closed. read_only
-// is among them because a persisted read_only=OFF, applied after
-// super_read_only=ON, would turn that off too.
+// offlineVariables make a server start read-only and offline. They include read_only because a persisted
+// read_only=OFF, applied after super_read_only=ON, would turn that off again.
 var offlineVariables = []string{"super_read_only", "read_only", "offline_mode"}
 
-// Persisted is what mysqld-auto.cnf said of the closing variables before
-// PersistOffline: nil where it said nothing.
+// Persisted holds the values of offlineVariables in mysqld-auto.cnf before [Server.PersistOffline]. A nil value
+// means that the variable was not persisted.
 type Persisted map[string]*string
 
-// PersistOffline makes a private server's mysqld-auto.cnf start the server
-// closed the next time, and returns what it said before. Other settings in
-// the file are kept, also by a server that was started with
-// --persisted-globals-load=OFF (tried on 9.7: it reads the file all the same).
-// MariaDB has no such file, and nothing is done: there only the option files
-// can close a server that starts; see StartsReadOnly.
+// PersistOffline changes a temporary mysqld's mysqld-auto.cnf so that the next start is read-only and offline, and
+// returns the previous values. The file's other settings are kept, even with --persisted-globals-load=OFF (tested
+// on 9.7, which reads the file regardless).
+//
+// It does nothing on MariaDB, where only option files can make a server start read-only: see [Server.StartsReadOnly].
 func (s *Server) PersistOffline(ctx context.Context) (Persisted, error) {
 	return inPrivate(ctx, s, "persist the offline settings", func(ss *session) (Persisted, error) {
 		return ss.version.persistOffline(ctx, ss, func(Persisted) error { return nil })
 	})
 }
 
-// PersistOfflineLive is PersistOffline for the live server, once note has what the file said before.
-func (s *Server) PersistOfflineLive(ctx context.Context, note func(before Persisted) error) error {
+// PersistOfflineLive is [Server.PersistOffline] for the live server. It passes the previous values to save before
+// it changes anything.
+func (s *Server) PersistOfflineLive(ctx context.Context, save func(before Persisted) error) error {
 	return s.with(ctx, func(ss *session) error {
-		_, err := ss.version.persistOffline(ctx, ss, note)
+		_, err := ss.version.persistOffline(ctx, ss, save)
 		return err
 	})
 }
 
-func (mySQL) persistOffline(ctx context.Context, ss *session, note func(Persisted) error) (Persisted, error) {
+func (mySQL) persistOffline(ctx context.Context, ss *session, save func(Persisted) error) (Persisted, error) {
 	all, err := ss.persisted(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	before := Persisted{}
 	for _, name := range offlineVariables {
 		before[name] = nil
@@ -47,15 +47,18 @@ func (mySQL) persistOffline(ctx context.Context, ss *session, note func(Persiste
 			before[name] = &v
 		}
 	}
-	if err := note(before); err != nil {
+	if err := save(before); err != nil {
 		return nil, err
 	}
+
 	for _, name := range offlineVariables {
 		if err := ss.exec(ctx, changeTimeout, "persist "+name, "SET PERSIST_ONLY "+name+" = ON"); err != nil {
 			return nil, err
 		}
 		all[name] = "ON"
 	}
+
+	// Verify that the file has the new values and has kept all others.
 	now, err := ss.persisted(ctx)
 	if err != nil {
 		return nil, err
@@ -102,10 +105,9 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 	})
 }
 
-// BringOnline lets clients in again and puts mysqld-auto.cnf back to what
-// it said before PersistOffline. super_read_only is on afterwards, whatever was
-// persisted; wasOffline leaves offline_mode as it is. On MariaDB there is nothing
-// to open. A server that was made writable is an error, and stays so.
+// BringOnline turns off offline_mode, unless wasOffline, and restores the values that mysqld-auto.cnf had before
+// [Server.PersistOffline]. super_read_only is on afterwards, whatever was persisted. Nothing changes on MariaDB.
+// If the server has been made writable, BringOnline leaves it writable and returns an error.
 func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
 	return s.with(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
 }
@@ -119,6 +121,7 @@ func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, was
 	if err := ss.exec(ctx, changeTimeout, "set super_read_only", "SET GLOBAL super_read_only = @@GLOBAL.read_only"); err != nil {
 		return err
 	}
+
 	for name, v := range before {
 		text := "RESET PERSIST IF EXISTS " + name
 		if v != nil {
@@ -131,32 +134,33 @@ func (mySQL) bringOnline(ctx context.Context, ss *session, before Persisted, was
 			return err
 		}
 	}
+
 	if !wasOffline {
 		if err := ss.exec(ctx, changeTimeout, "set offline_mode", "SET GLOBAL offline_mode = OFF"); err != nil {
 			return err
 		}
 	}
+
 	now, err := ss.accessState(ctx)
 	if err != nil {
 		return err
 	}
-	if !now.SuperReadOnly || now.OfflineMode && !wasOffline {
+	stuckOffline := now.OfflineMode && !wasOffline
+	if !now.SuperReadOnly || stuckOffline {
 		return fmt.Errorf("bring mysqld online: super_read_only is %t and offline_mode %t afterwards", now.SuperReadOnly, now.OfflineMode)
 	}
 	return nil
 }
 
-// ReadOnlySetting is where the server has its super_read_only from; on MariaDB its
-// read_only.
+// ReadOnlySetting is the value and origin of super_read_only, or of read_only on MariaDB.
 type ReadOnlySetting struct {
-	On     bool   // now
+	On     bool   // the current value
 	Source string // COMPILED, GLOBAL, EXPLICIT, COMMAND_LINE, PERSISTED, DYNAMIC …; CONFIG, COMMAND-LINE, SQL … on MariaDB
-	Path   string // the option file, where one says it
+	Path   string // the option file, if one sets the variable
 }
 
-// ByOptionFile says that the server's next start will be read-only too, by an
-// option file or its command line. A value set at run time hides what the
-// files say, so it does not count.
+// ByOptionFile reports whether an option file or the command line makes the server start read-only. It is false
+// for a value set at runtime, which hides what the files specify.
 func (p ReadOnlySetting) ByOptionFile() bool {
 	switch p.Source {
 	case "GLOBAL", "SERVER", "EXPLICIT", "EXTRA", "USER", "COMMAND_LINE", // MySQL
@@ -174,19 +178,18 @@ func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error)
 	return ReadOnlySetting{On: r.readOnly("value"), Source: r.text("source"), Path: r.text("path")}, r.err()
 }
 
-// StartsReadOnly says in one line what keeps this server, or a copy that takes
-// its place, from coming up closed to writers the next time; empty where
-// nothing does. MySQL is closed by its option files or by mysqld-auto.cnf
-// (PersistOffline), so it is enough that it reads that file. MariaDB is closed
-// by its option files alone. Where a statement has set the variable, the server does
-// not tell what they say: ask them before this counts.
+// StartsReadOnly returns a one-line reason why this server, or a copy that replaces it, cannot be made to start
+// read-only. It returns "" if there is none.
+//
+// For MySQL it is enough that the server loads mysqld-auto.cnf (see [Server.PersistOffline]) or that an option file
+// sets the variable. MariaDB depends on its option files alone. After SET GLOBAL the server no longer reports what
+// those specify, so the caller must read them before it relies on the reason.
 func (s *Server) StartsReadOnly(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) { return ss.version.startsReadOnly(ctx, ss) })
 }
 
-// startsReadOnly asks first whether the server reads mysqld-auto.cnf when it
-// starts. One that is run with --no-defaults does not either way (MySQL 9.7
-// manual, "Persisted System Variables").
+// startsReadOnly first checks whether the server loads mysqld-auto.cnf at startup. A server run with --no-defaults
+// never does (MySQL 9.7 manual, "Persisted System Variables").
 func (mySQL) startsReadOnly(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.one(ctx, "read persisted_globals_load", "SELECT @@GLOBAL.persisted_globals_load AS loads")
 	if err != nil {

@@ -13,37 +13,42 @@ import (
 	"resilver/watchdog/model"
 )
 
-// This file has a server become the primary, and cease to be.
+// This file has the checks and steps of a promotion. Demotion and fencing are in readonly.go.
 
-// PrimarySettings reads what the server does as the primary, or could.
+// PrimarySettings reads what matters when the primary role moves: semi-sync settings, scheduled events and, on
+// MariaDB, the connected accounts that bypass read_only.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
-	return in(ctx, s, func(ss *session) (d model.PrimarySettings, err error) {
-		if err = errors.Join(ss.readSemiSyncSettings(ctx, &d), ss.readEventSettings(ctx, &d)); err != nil || ss.version.flavor != flavorMariaDB {
-			return d, err
+	return in(ctx, s, func(ss *session) (model.PrimarySettings, error) {
+		var settings model.PrimarySettings
+		err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
+		if err == nil && ss.version.flavor == flavorMariaDB {
+			err = ss.readOnlyBypassers(ctx, &settings)
 		}
-		err = ss.readOnlyBypassers(ctx, &d)
-		return d, err
+		return settings, err
 	})
 }
 
-// Position is all that the server has committed, as Await takes it.
+// Position returns the GTID position of everything that the server has committed, for [Server.WaitForPosition].
 func (s *Server) Position(ctx context.Context) (string, error) {
 	return in(ctx, s, func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
 func (ss *session) position(ctx context.Context) (string, error) {
-	if ss.version.flavor == flavorMariaDB { // whose executed set may name servers that a copy never heard of
+	if ss.version.flavor == flavorMariaDB {
+		// MariaDB's executed set can contain server ids that a cloned replica has never seen.
 		return ss.version.reached(ctx, ss)
 	}
 	return ss.version.executed(ctx, ss)
 }
 
-// WaitForPosition returns once the server has executed a position of another one, and names what it lacks
-// where that takes longer than within. It looks, as the servers' own functions that wait count only
-// what came by replication on MariaDB.
-func (s *Server) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
+// WaitForPosition waits until the server has executed another server's position. After the timeout it returns an
+// error that lists the missing GTIDs. It polls, because MariaDB's own wait function counts only transactions that
+// arrived through replication.
+func (s *Server) WaitForPosition(ctx context.Context, position string, timeout time.Duration) error {
 	return s.with(ctx, func(ss *session) error {
-		for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, followPause/5) {
+		start := time.Now()
+		delay := time.Millisecond
+		for {
 			executed, err := ss.version.executed(ctx, ss)
 			if err != nil {
 				return err
@@ -52,19 +57,21 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, within ti
 			if err != nil {
 				return err
 			}
-			lacks, err := ss.version.subtract(ctx, ss, want, have)
-			if err != nil || lacks == "" {
+			missing, err := ss.version.subtract(ctx, ss, want, have)
+			if err != nil || missing == "" {
 				return err
 			}
-			if time.Since(began) >= within {
-				return fmt.Errorf("after %s it still lacks %s", within, lacks)
+
+			if time.Since(start) >= timeout {
+				return fmt.Errorf("after %s it still lacks %s", timeout, missing)
 			}
-			time.Sleep(pause)
+			time.Sleep(delay)
+			delay = min(2*delay, followPause/5)
 		}
 	})
 }
 
-// StopReceiver leaves the appliers running, and so the relay logs.
+// StopReceiver stops the I/O thread. The appliers keep running, which preserves the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
 		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReplica+" IO_THREAD")
@@ -76,44 +83,50 @@ func (s *Server) StopReplica(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error { return ss.stopReplica(ctx) })
 }
 
-// SetWritable ends read_only, and super_read_only with it. Where semiSync is given, as Duties has
-// it, the source's side is turned on before; in one session, which a restart would end, and after
-// may has agreed, whose word is then for no later start.
-func (s *Server) SetWritable(ctx context.Context, semiSync map[string]string, may func() error) error {
+// SetWritable turns off read_only, and with it super_read_only. If semiSync is not nil, it first enables semi-sync
+// as a source with those settings, in the form that [Server.PrimarySettings] returns them.
+//
+// authorize is called just before the change and can veto it. All steps share one session, which a restart of
+// mysqld would end, so the authorization never applies to a later process.
+func (s *Server) SetWritable(ctx context.Context, semiSync map[string]string, authorize func() error) error {
 	return s.with(ctx, func(ss *session) error {
 		if semiSync != nil {
 			if err := ss.enableSemiSyncSource(ctx, semiSync); err != nil {
 				return err
 			}
 		}
-		if err := may(); err != nil {
+		if err := authorize(); err != nil {
 			return err
 		}
 		return ss.exec(ctx, changeTimeout, "turn off read_only", "SET GLOBAL read_only = OFF")
 	})
 }
 
-// toolAccounts and toolSchemas are how the names begin that the manuals of failover tools give theirs.
+// toolAccounts and toolSchemas are the name prefixes that the manuals of other failover tools suggest.
 var (
 	toolAccounts = []string{"orchestrator", "orc_", "maxscale", "repman", "replication-manager", "replication_manager", "xenon"}
 	toolSchemas  = []string{"orchestrator", "_pseudo_gtid_", "replication_manager_schema"}
 )
 
-// DetectFailoverTools are signs that another tool may promote servers here: accounts that are connected, and schemas.
+// DetectFailoverTools lists the connected accounts and the schemas that suggest another tool may promote servers.
 func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) (marks []string, err error) {
-		look := func(what, query string, names []string) error {
+	return in(ctx, s, func(ss *session) ([]string, error) {
+		var found []string
+		search := func(kind, query string, prefixes []string) error {
 			rows, err := ss.query(ctx, "look for failover tools", query)
 			for _, r := range rows {
-				if name := r.text("name"); slices.ContainsFunc(names, func(begins string) bool { return strings.HasPrefix(name, begins) }) {
-					marks = append(marks, what+" "+name)
+				name := r.text("name")
+				if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+					found = append(found, kind+" "+name)
 				}
 			}
 			return errors.Join(err, rows.err())
 		}
-		err = errors.Join(look("account", "SELECT DISTINCT USER AS name FROM "+ss.version.words().sessions+" "+whereClientSessions, toolAccounts),
-			look("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas))
-		return marks, err
+
+		accountsQuery := "SELECT DISTINCT USER AS name FROM " + ss.version.words().sessions + " " + whereClientSessions
+		accountsErr := search("account", accountsQuery, toolAccounts)
+		schemasErr := search("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas)
+		return found, errors.Join(accountsErr, schemasErr)
 	})
 }
 
@@ -143,22 +156,22 @@ const roleBypassers = `WITH RECURSIVE
 	WHERE ` + bypassesReadOnly
 
 // readOnlyBypassers notes the connected MariaDB accounts that can write despite read_only.
-func (ss *session) readOnlyBypassers(ctx context.Context, d *model.PrimarySettings) error {
+func (ss *session) readOnlyBypassers(ctx context.Context, settings *model.PrimarySettings) error {
 	for _, query := range []string{directBypassers, roleBypassers} {
 		rows, err := ss.query(ctx, "list connected accounts that bypass read_only", query)
 		for _, r := range rows {
 			account, role := r.text("account"), r.text("role")
-			d.Grantees = append(d.Grantees, cmp.Or(role, account))
+			settings.Grantees = append(settings.Grantees, cmp.Or(role, account))
 			if role != "" {
 				account += " via role " + role
 			}
-			d.Privileged = append(d.Privileged, account)
+			settings.Privileged = append(settings.Privileged, account)
 		}
 		if err = errors.Join(err, rows.err()); err != nil {
 			return err
 		}
 	}
-	slices.Sort(d.Privileged)
+	slices.Sort(settings.Privileged)
 	return nil
 }
 
@@ -206,7 +219,7 @@ func (ss *session) probeGlobalReadLock(ctx context.Context) (model.Lock, error) 
 		if errno(err) != errLockWaitTimeout {
 			return model.Lock{}, err
 		}
-		time.Sleep(lockProbePause + rand.N(lockProbePause)) //nolint:gosec // only so that two probes do not meet again
+		time.Sleep(lockProbePause + rand.N(lockProbePause)) //nolint:gosec // jitter, so that two probes do not collide again
 	}
 	return model.Lock{Kind: model.GlobalReadLock}, nil
 }

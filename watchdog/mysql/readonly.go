@@ -9,25 +9,50 @@ import (
 	"resilver/watchdog/model"
 )
 
-// clientGracePeriod is how long clients may keep a server from being closed to writers before their
-// sessions are ended.
+// This file has the four ways to set a server read-only. All of them set super_read_only (read_only on MariaDB) and
+// disconnect clients. They are not interchangeable, because their guarantees differ:
+//
+// SetReadOnly is for a server that is writable but should not be.
+//   - Clients that block it are disconnected after clientGracePeriod.
+//   - It yields to a manual promotion with SET GLOBAL, unless the caller overrides that.
+//   - It keeps no lock. After an error the server may still be writable.
+//
+// Demote is for a planned change such as a switchover, which can be aborted.
+//   - It kills no client before the server is read-only. It fails if it is blocked for clientGracePeriod.
+//   - On MariaDB it keeps the global read lock until Release, which also stops accounts that bypass read_only.
+//   - After an error the server may or may not be read-only.
+//
+// Fence is for a primary that loses its lease, and must stop writes to prevent split brain.
+//   - Clients that block it are killed almost at once. On MySQL it may turn semi-sync off to release their commits.
+//   - No client receives an OK for a commit that is still waiting for a replica.
+//   - It keeps no lock. After an error the caller must kill mysqld.
+//
+// TakeOffline is for a server whose data is about to be replaced.
+//   - It also stops the I/O thread and, on MySQL, sets offline_mode.
+//   - It fails if a server that was read-only has been made writable in the meantime.
+//   - It keeps the global read lock on both engines. It is the only one that undoes its changes after an error.
+
+// clientGracePeriod is how long clients may block setting the server read-only before SetReadOnly disconnects them
+// or Demote fails.
 const clientGracePeriod = 2 * time.Second
 
-// errMadeWritable is a server that is left open.
+// errMadeWritable means that SetReadOnly yielded to a manual promotion.
 var errMadeWritable = errors.New("mysqld was made writable with SET GLOBAL in the meantime, so resilver leaves it writable")
 
-// SetReadOnly turns read_only on, on MySQL super_read_only as well, and ends the
-// sessions of clients, so that those who wrote here look for the primary. A server that a
-// statement has opened stays open, as somebody is promoting it, unless it is known to have been
-// opened before.
-func (s *Server) SetReadOnly(ctx context.Context, opened bool) error {
-	err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, opened) })
+// SetReadOnly turns on read_only, and super_read_only on MySQL. It then disconnects clients, so that writers
+// reconnect to the primary.
+//
+// A server that was made writable with SET GLOBAL stays writable, because someone is promoting it. A caller that
+// already knows about that statement passes force to set it read-only anyway.
+func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
+	err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, clientGracePeriod, force) })
 	if !errors.Is(err, ErrStatementTimeout) {
 		return err
 	}
-	// A client's statement or lock is in the way, and its session ends in any case.
+
+	// A client's statement or lock blocks the change. That client would be disconnected afterwards anyway.
 	err = s.with(ctx, func(ss *session) error {
-		if !opened {
+		if !force {
 			if err := ss.checkNotMadeWritable(ctx); err != nil {
 				return err
 			}
@@ -37,81 +62,99 @@ func (s *Server) SetReadOnly(ctx context.Context, opened bool) error {
 	if err != nil {
 		return err
 	}
-	return s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, opened) })
+
+	return s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, changeTimeout, force) })
 }
 
-// setReadOnly has the server itself say, at that very moment, whether somebody has
-// opened it. One that was closed meanwhile stays closed.
-func (ss *session) setReadOnly(ctx context.Context, limit time.Duration, opened bool) error {
-	w := ss.version.words()
-	if w.lockFirst != "" {
-		defer ss.drop() // which gives the lock back
-		if err := ss.exec(ctx, limit, "take the global read lock", w.lockFirst); err != nil {
+// setReadOnly makes one attempt to set the server read-only and disconnect its clients.
+func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force bool) error {
+	syntax := ss.version.words()
+	if syntax.lockFirst != "" {
+		defer ss.drop() // releases the lock
+		if err := ss.exec(ctx, timeout, "take the global read lock", syntax.lockFirst); err != nil {
 			return err
 		}
 	}
-	closes := "@@GLOBAL.read_only OR NOT " + w.readOnlySetBySQL
-	if opened {
-		closes = "ON"
+
+	// The server checks for a manual promotion within the SET statement, because an earlier check could be stale.
+	// A server that is read-only by now stays read-only.
+	value := "@@GLOBAL.read_only OR NOT " + syntax.readOnlySetBySQL
+	if force {
+		value = "ON"
 	}
-	if err := ss.exec(ctx, limit, "set "+w.readOnlyVariable, "SET GLOBAL "+w.readOnlyVariable+" = "+closes); err != nil {
+	name := syntax.readOnlyVariable
+	if err := ss.exec(ctx, timeout, "set "+name, "SET GLOBAL "+name+" = "+value); err != nil {
 		return err
 	}
-	now, err := ss.version.accessVariables(ctx, ss)
-	if err == nil && !now.ReadOnly {
-		err = errMadeWritable
-	}
+
+	access, err := ss.version.accessVariables(ctx, ss)
 	if err != nil {
 		return err
+	}
+	if !access.ReadOnly {
+		return errMadeWritable
 	}
 	return ss.disconnectClients(ctx)
 }
 
+// checkNotMadeWritable returns errMadeWritable if a statement has set read_only since the server started.
 func (ss *session) checkNotMadeWritable(ctx context.Context) error {
 	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.words().readOnlySetBySQL+" AS by_statement")
-	if err == nil && r.yes("by_statement") {
-		err = errMadeWritable
-	}
 	if err != nil {
 		return err
+	}
+	if r.yes("by_statement") {
+		return errMadeWritable
 	}
 	return r.err()
 }
 
-// demotedPrimary is a primary that Resign has closed.
+// demotedPrimary is a primary that [Server.Demote] has set read-only. On MariaDB, ss holds the global read lock.
 type demotedPrimary struct{ ss *session }
 
-// Demote closes the primary to writers, and ends the sessions of its clients, who then look for the
-// next one. It ends no statement for that: where one is in the way for more than a moment it fails,
-// and the server may be closed or not.
+// Demote sets the primary read-only and then disconnects its clients, so that they reconnect to the new primary.
+// It fails rather than kill a statement that blocks it. After an error the server may or may not be read-only.
 func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// The server gives up by itself, too: this process may not be there to kill the statement.
-	err = ss.exec(ctx, changeTimeout, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", int(2*clientGracePeriod.Seconds()))
-	if lock := ss.version.words().lockFirst; err == nil && lock != "" {
-		err = ss.exec(ctx, clientGracePeriod, "take the global read lock", lock)
+
+	if err := ss.demote(ctx); err != nil {
+		ss.drop()
+		if errors.Is(err, ErrStatementTimeout) {
+			return nil, fmt.Errorf("%w%s", err, s.describeOldestStatement(ctx))
+		}
+		return nil, err
 	}
-	if closes := ss.version.words().readOnlyVariable; err == nil {
-		err = ss.exec(ctx, clientGracePeriod, "set "+closes, "SET GLOBAL "+closes+" = ON")
-	}
-	if err == nil {
-		err = ss.disconnectClients(ctx)
-	}
-	if err == nil {
-		return demotedPrimary{ss}, nil
-	}
-	if ss.drop(); errors.Is(err, ErrStatementTimeout) {
-		err = fmt.Errorf("%w%s", err, s.describeOldestStatement(ctx))
-	}
-	return nil, err
+	return demotedPrimary{ss}, nil
 }
 
-// describeOldestStatement names the client whose statement has run longest, as an end to a sentence.
+func (ss *session) demote(ctx context.Context) error {
+	// The server needs its own timeout, because this process may die before it can kill a blocked statement.
+	lockWaitSeconds := int(2 * clientGracePeriod.Seconds())
+	err := ss.exec(ctx, changeTimeout, "set lock_wait_timeout", "SET SESSION lock_wait_timeout = ?", lockWaitSeconds)
+	if err != nil {
+		return err
+	}
+
+	syntax := ss.version.words()
+	if syntax.lockFirst != "" {
+		if err := ss.exec(ctx, clientGracePeriod, "take the global read lock", syntax.lockFirst); err != nil {
+			return err
+		}
+	}
+
+	name := syntax.readOnlyVariable
+	if err := ss.exec(ctx, clientGracePeriod, "set "+name, "SET GLOBAL "+name+" = ON"); err != nil {
+		return err
+	}
+	return ss.disconnectClients(ctx)
+}
+
+// describeOldestStatement returns a suffix for a timeout error that names the longest-running client statement.
 func (s *Server) describeOldestStatement(ctx context.Context) string {
-	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the failure is told in any case
+	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the timeout is reported even without this detail
 		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
 	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
@@ -121,57 +164,67 @@ func (s *Server) describeOldestStatement(ctx context.Context) string {
 	return fmt.Sprintf("%s: the oldest statement is in session %d (%s), running for %d s", why, rows[0].unsigned("id"), rows[0].text("user"), rows[0].int("seconds"))
 }
 
-func (r demotedPrimary) Position(ctx context.Context) (string, error) {
-	now, err := r.ss.version.accessVariables(ctx, r.ss)
-	if err == nil && !now.SuperReadOnly {
-		err = errors.New("the server was made writable again outside resilver")
-	}
+// Position returns the server's GTID position. It fails if the server is writable again, as the position is then
+// not final.
+func (p demotedPrimary) Position(ctx context.Context) (string, error) {
+	access, err := p.ss.version.accessVariables(ctx, p.ss)
 	if err != nil {
 		return "", err
 	}
-	return r.ss.position(ctx)
-}
-
-// Release first ends who has come since: the lock may be all that holds their statements back.
-func (r demotedPrimary) Release(ctx context.Context) {
-	if err := r.ss.disconnectClients(ctx); err != nil {
-		r.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
+	if !access.SuperReadOnly {
+		return "", errors.New("the server was made writable again outside resilver")
 	}
-	r.ss.drop()
+	return p.ss.position(ctx)
 }
 
-// Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a
-// client receive an OK for a commit that no replica has acknowledged. After an error the server may
-// still be writable, even without semi-sync, and the caller must kill the process.
+// Release closes the session and so releases its lock. It first disconnects the clients that have connected since
+// the demotion, because the lock may be all that blocks their writes.
+func (p demotedPrimary) Release(ctx context.Context) {
+	if err := p.ss.disconnectClients(ctx); err != nil {
+		p.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
+	}
+	p.ss.drop()
+}
+
+// Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a client receive
+// an OK for a commit that no replica has acknowledged. After an error the server may still be writable, possibly
+// with semi-sync turned off, and the caller must kill the process.
 func (s *Server) Fence(ctx context.Context) error {
-	closer, err := s.session(ctx)
+	setter, err := s.session(ctx)
 	if err != nil {
 		return err
 	}
-	if closer.version.flavor == flavorMariaDB {
-		// The setting counts, not the status: semi-sync that has timed out can resume at any moment.
-		v, err := closer.semiSync(ctx)
-		if err != nil || isYes(v[sourceSide+"enabled"].Value) {
-			if closer.close(); err != nil {
-				return err
-			}
+
+	if setter.version.flavor == flavorMariaDB {
+		// Check the setting rather than the status: semi-sync that has timed out can resume at any moment.
+		semiSync, err := setter.semiSync(ctx)
+		if err != nil {
+			setter.close()
+			return err
+		}
+		if isYes(semiSync[sourceSide+"enabled"].Value) {
+			setter.close()
 			return s.fenceSemiSyncMariaDB(ctx)
 		}
 	}
-	closed := make(chan error, 1)
+
+	// One session sets the variable, while a second one kills whatever blocks it.
+	done := make(chan error, 1)
 	go func() {
-		defer closer.drop()
+		defer setter.drop()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
-		closed <- closer.exec(context.WithoutCancel(ctx), changeTimeout, "set the primary read-only", "SET GLOBAL "+closer.version.words().readOnlyVariable+" = ON")
+		query := "SET GLOBAL " + setter.version.words().readOnlyVariable + " = ON"
+		done <- setter.exec(context.WithoutCancel(ctx), changeTimeout, "set the primary read-only", query)
 	}()
+
 	return s.with(ctx, func(ss *session) error {
 		for {
 			select {
-			case err := <-closed:
+			case err := <-done:
 				return errors.Join(err, ss.disconnectClients(ctx))
 			case <-time.After(followPause / 5):
 			}
-			if err := ss.unblockFence(ctx, closer.id); err != nil {
+			if err := ss.unblockFence(ctx, setter.id); err != nil {
 				return err
 			}
 		}
@@ -181,28 +234,29 @@ func (s *Server) Fence(ctx context.Context) error {
 // fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
 const fenceLockTimeout = 400 * time.Millisecond
 
-// fenceSemiSyncMariaDB kills sessions only while it holds a lock that excludes commits: see disconnectClients.
-// No such lock is granted while a commit waits for an ACK, and the result is then ErrCommitsWait.
+// fenceSemiSyncMariaDB kills sessions only while it holds a lock that blocks commits; disconnectClients explains
+// why. No such lock is granted while a commit waits for an ACK, and the result is then [ErrCommitsWait].
 func (s *Server) fenceSemiSyncMariaDB(ctx context.Context) error {
 	for {
 		err := s.with(ctx, func(ss *session) error { return ss.setReadOnly(ctx, fenceLockTimeout, true) })
-		if errors.Is(err, ErrStatementTimeout) && ctx.Err() == nil {
-			err = s.with(ctx, func(ss *session) error { return ss.disconnectBlockingClients(ctx, fenceLockTimeout) })
-			if err == nil || errors.Is(err, ErrStatementTimeout) {
-				continue
-			}
+		if !errors.Is(err, ErrStatementTimeout) || ctx.Err() != nil {
+			return err
 		}
-		return err
+
+		err = s.with(ctx, func(ss *session) error { return ss.disconnectBlockingClients(ctx, fenceLockTimeout) })
+		if err != nil && !errors.Is(err, ErrStatementTimeout) {
+			return err
+		}
 	}
 }
 
-// unblockFence kills the sessions that block closer, the session that sets the server read-only.
+// unblockFence kills the clients that block setterID, the session that is setting the server read-only.
 //
-// On MySQL, KILL does not release a commit that waits for an ACK; only turning semi-sync off does, and
-// that sends an OK to any client still connected. It is therefore turned off only when closer already
-// blocks new writers, and every session from before that has lost its connection.
-func (ss *session) unblockFence(ctx context.Context, closer uint64) error {
-	if blocks, err := ss.isWaitingForLock(ctx, closer); err != nil || !blocks {
+// On MySQL, KILL does not release a commit that waits for an ACK. Only turning semi-sync off does, and that sends
+// an OK to any client that is still connected. Semi-sync is therefore turned off only when the setter already
+// blocks new writers, and every earlier session has lost its connection.
+func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
+	if waiting, err := ss.isWaitingForLock(ctx, setterID); err != nil || !waiting {
 		return err
 	}
 	killed, err := ss.killClients(ctx)
@@ -212,17 +266,22 @@ func (ss *session) unblockFence(ctx context.Context, closer uint64) error {
 	if acks, err := ss.ackState(ctx); err != nil || acks.waiting == 0 {
 		return err
 	}
-	if connected, err := ss.anySession(ctx, killed, func(r *row) bool { return r.text("Command") != "Killed" }); err != nil || connected {
-		return err // MySQL defers a KILL during parts of DDL
+
+	// MySQL defers a KILL during parts of DDL, so a killed client may still be connected.
+	stillConnected := func(r *row) bool { return r.text("Command") != "Killed" }
+	if found, err := ss.anySession(ctx, killed, stillConnected); err != nil || found {
+		return err
 	}
-	v, err := ss.semiSync(ctx)
+
+	semiSync, err := ss.semiSync(ctx)
 	if err != nil {
 		return err
 	}
-	if blocks, err := ss.isWaitingForLock(ctx, closer); err != nil || !blocks {
+	// Check again at the last moment that the setter still blocks new writers.
+	if waiting, err := ss.isWaitingForLock(ctx, setterID); err != nil || !waiting {
 		return err
 	}
-	_, err = v.set(ctx, ss, sourceSide+"enabled", "OFF")
+	_, err = semiSync.set(ctx, ss, sourceSide+"enabled", "OFF")
 	return err
 }
 
@@ -232,39 +291,42 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 	return len(rows) > 0, err
 }
 
-// TakeOffline closes the server. Every statement has its deadline; if one
-// fails or hangs, everything is undone again and the error says which.
+// TakeOffline puts the server in the state that [OfflineLock] describes. If a statement fails or times out, it
+// restores the state given in before and returns an error that names the statement.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
-	// The session that stays must have the rights of now: offline_mode ends
-	// those that began before CONNECTION_ADMIN was granted.
+	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
+	// before CONNECTION_ADMIN was granted.
 	s.renew()
-	lock, err := s.session(ctx)
+	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c := &OfflineLock{server: s, lock: lock, before: before}
-	if err := c.acquire(ctx); err != nil {
-		// The caller's context may be the reason; undoing has deadlines of its own.
-		return nil, errors.Join(err, c.Undo(context.WithoutCancel(ctx)))
+
+	l := &OfflineLock{server: s, session: ss, before: before}
+	if err := l.acquire(ctx); err != nil {
+		// A cancelled ctx may be the cause of the error. Undo has its own deadlines.
+		return nil, errors.Join(err, l.Undo(context.WithoutCancel(ctx)))
 	}
-	return c, nil
+	return l, nil
 }
 
-func (c *OfflineLock) acquire(ctx context.Context) error {
-	d := c.lock.version
-	if err := c.lock.run(ctx, changeTimeout,
+// acquire stops the I/O thread, sets the server offline and takes the global read lock, in that order.
+func (l *OfflineLock) acquire(ctx context.Context) error {
+	d := l.session.version
+	if err := l.session.run(ctx, changeTimeout,
 		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
 		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
 		return err
 	}
-	if err := d.setOffline(ctx, c.lock, c.before); err != nil {
+	if err := d.setOffline(ctx, l.session, l.before); err != nil {
 		return err
 	}
-	if err := c.Check(ctx); err != nil {
+
+	if err := l.Check(ctx); err != nil {
 		return err // a server that was promoted meanwhile must not get the lock
 	}
-	if err := d.takeLock(ctx, c); err != nil {
+	if err := d.takeLock(ctx, l); err != nil {
 		return err
 	}
-	return c.Check(ctx)
+	return l.Check(ctx)
 }
