@@ -10,79 +10,84 @@ import (
 	"resilver/watchdog/state"
 )
 
-// maxFailovers bounds how many failovers are remembered.
+// maxFailovers limits the length of the failover history.
 const maxFailovers = 16
 
-// addFailover records a finished failover. A loss that nobody has acknowledged is forgotten last.
-func (s *clusterState) addFailover(done state.RoleChange) {
-	kept := slices.Clone(s.Failovers)
-	if len(kept) >= maxFailovers {
-		forget := len(kept) - 1
-		for i, old := range kept {
+// addFailover adds a failover to the front of the history. If the history is full, it evicts the oldest entry
+// without unacknowledged data loss, or the oldest of all if there is no such entry.
+func (s *clusterState) addFailover(change state.RoleChange) {
+	history := slices.Clone(s.Failovers)
+	if len(history) >= maxFailovers {
+		evict := len(history) - 1
+		for i, old := range history {
 			if !old.Failover.NeedsAck() {
-				forget = i
+				evict = i
 			}
 		}
-		kept = slices.Delete(kept, forget, forget+1)
+		history = slices.Delete(history, evict, evict+1)
 	}
-	s.Failovers = slices.Insert(kept, 0, done)
+	s.Failovers = slices.Insert(history, 0, change)
 }
 
-// keepUnfinishedLoss records a failover that an operator or a second failover replaces after it has
-// chosen the new primary. What it left behind is lost all the same, unless the old primary is chosen.
-func (s *clusterState) keepUnfinishedLoss(was, next *state.PrimaryRecord) {
-	promoting := was.Stage() == state.StagePromoting && was.LastFailover() != nil && was.RoleChange.AbortReason == ""
-	if !promoting || !was.LastFailover().NeedsAck() {
+// keepUnfinishedLoss adds a failover with data loss to the history if an operator or a second failover supersedes
+// it during the promotion. Its missing transactions are still lost, unless next reinstates the old primary.
+func (s *clusterState) keepUnfinishedLoss(current, next *state.PrimaryRecord) {
+	promoting := current.Stage() == state.StagePromoting && current.LastFailover() != nil &&
+		current.RoleChange.AbortReason == ""
+	if !promoting || !current.LastFailover().NeedsAck() {
 		return
 	}
-	continues := next.RoleChange != nil && next.RoleChange.StartEpoch == was.RoleChange.StartEpoch
-	if continues || next.Node == was.RoleChange.From {
+	continues := next.RoleChange != nil && next.RoleChange.StartEpoch == current.RoleChange.StartEpoch
+	if continues || next.Node == current.RoleChange.From {
 		return
 	}
 
-	unfinished := *was.RoleChange
-	unfinished.Position, unfinished.Events = "", nil
+	unfinished := *current.RoleChange
+	unfinished.Position = ""
+	unfinished.Events = nil
 	unfinished.Failover = new(*unfinished.Failover)
 	unfinished.Failover.WritableAt = s.stamp()
 	s.addFailover(unfinished)
 }
 
-// findFailover finds a finished failover by Switch.StartEpoch; nil if it is not remembered.
-func (s *clusterState) findFailover(begun uint64) *state.RoleChange {
+// findFailover returns the history entry of the failover that began at startEpoch, or nil.
+func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 	for i := range s.Failovers {
-		if s.Failovers[i].StartEpoch == begun {
+		if s.Failovers[i].StartEpoch == startEpoch {
 			return &s.Failovers[i]
 		}
 	}
 	return nil
 }
 
-// countLoss records the former primary's count. A loss that has grown must be acknowledged again.
+// countLoss records the former primary's count of the transactions lost in the failover that began at epoch
+// c.PrevVersion. If the loss is larger than was known, an operator must acknowledge it again.
 func (s *clusterState) countLoss(_ uint64, c command) commandResult {
-	done := s.findFailover(c.PrevVersion)
-	if done == nil || c.Missing == nil || done.From != c.Node || done.Failover.Missing.Compared {
+	change := s.findFailover(c.PrevVersion)
+	if change == nil || c.Missing == nil || change.From != c.Node || change.Failover.Missing.Compared {
 		return commandResult{Code: codeStale}
 	}
 
-	if c.Missing.Transactions > done.Failover.Missing.Transactions {
-		done.Failover.AckedBy = ""
+	if c.Missing.Transactions > change.Failover.Missing.Transactions {
+		change.Failover.AckedBy = ""
 	}
-	done.Failover.Missing = *c.Missing
+	change.Failover.Missing = *c.Missing
 	return commandResult{Code: codeOK}
 }
 
-// ackLoss acknowledges a loss, unless it has grown beyond what the operator's node knew.
+// ackLoss records that the operator named in c.Reason has acknowledged a failover's data loss. The command is stale
+// if the loss has grown beyond what the operator's node knew.
 func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
-	done := s.findFailover(c.PrevVersion)
-	if done == nil || c.Missing == nil || done.Failover.Missing.Transactions > c.Missing.Transactions {
+	change := s.findFailover(c.PrevVersion)
+	if change == nil || c.Missing == nil || change.Failover.Missing.Transactions > c.Missing.Transactions {
 		return commandResult{Code: codeStale}
 	}
 
-	done.Failover.AckedBy = cut(c.Reason)
+	change.Failover.AckedBy = cut(c.Reason)
 	return commandResult{Code: codeOK}
 }
 
-// RecordDataLoss records how many of this node's transactions a failover left behind.
+// RecordDataLoss records how many of this node's transactions were lost in a failover.
 func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, missing state.Missing) error {
 	c := command{Op: opCountLoss, PrevVersion: failover.StartEpoch, Missing: &missing}
 	return n.operate(ctx, "record the failover's missing transactions", c)
@@ -94,8 +99,9 @@ func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by st
 	err := n.operate(ctx, "acknowledge the data loss", c)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.
-	if group := n.State(); errors.Is(err, model.ErrNoQuorum) && group.Quorum {
-		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", group.Leader)
+	cluster := n.State()
+	if errors.Is(err, model.ErrNoQuorum) && cluster.Quorum {
+		return fmt.Errorf("the Raft leader %s did not accept the acknowledgement: upgrade resilver on %[1]s if it is older, and try again", cluster.Leader)
 	}
 	return err
 }

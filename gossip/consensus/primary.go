@@ -13,16 +13,16 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// maxFormerPrimaries bounds how many servers are remembered that once were the primary.
+// maxFormerPrimaries limits the length of primaryRecord.Former.
 const maxFormerPrimaries = 32
 
-// primaryRecord is the group's record of its primary.
+// primaryRecord is the cluster's replicated record of its primary.
 type primaryRecord struct {
 	state.PrimaryRecord
-	Former []string `json:"former,omitempty"` // ids of the servers that were it before, the last one last
+	Former []string `json:"former,omitempty"` // server ids of former primaries, oldest first
 }
 
-// epochOrZero is 0 where there is no record.
+// epochOrZero returns the record's epoch, or 0 if there is no record.
 func (p *primaryRecord) epochOrZero() uint64 {
 	if p == nil {
 		return 0
@@ -30,7 +30,7 @@ func (p *primaryRecord) epochOrZero() uint64 {
 	return p.Epoch
 }
 
-// setPrimary records another primary. It counts only after the record that its asker saw.
+// setPrimary replaces the primary record. It is a compare-and-swap: c.PrevVersion must be the current epoch.
 func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
 		return invalid("no primary specified")
@@ -38,71 +38,109 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 	if c.PrevVersion != s.Primary.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
+
 	next := c.Primary.PrimaryRecord
-	next.Node, next.Server, next.By, next.Since = cut(next.Node), cut(next.Server), cut(next.By), s.stamp()
-	next.Epoch = max(serial, c.PrevVersion+1) // which may be of a log that was longer, before a majority was lost
+	next.Node = cut(next.Node)
+	next.Server = cut(next.Server)
+	next.By = cut(next.By)
+	next.Since = s.stamp()
+	// The epoch must increase even if the previous one comes from a longer log, before a quorum recovery.
+	next.Epoch = max(serial, c.PrevVersion+1)
+
 	var former []string
-	if was := s.Primary; was != nil {
-		if was.Node == next.Node && was.Server == next.Server {
-			if next.Since = was.Since; next.RoleChange == nil && !was.ChangeInProgress() {
-				next.RoleChange = was.RoleChange
+	if current := s.Primary; current != nil {
+		samePrimary := current.Node == next.Node && current.Server == next.Server
+		if samePrimary {
+			next.Since = current.Since
+			if next.RoleChange == nil && !current.ChangeInProgress() {
+				next.RoleChange = current.RoleChange
 			}
 			if c.Op == opPrimary {
-				next.Lease = was.Lease
+				next.Lease = current.Lease
 			}
 		}
-		former = append(slices.Clone(was.Former), was.Server)
-		s.keepUnfinishedLoss(&was.PrimaryRecord, &next)
+		former = append(slices.Clone(current.Former), current.Server)
+		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)
 	}
-	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(c.Primary.Former, id) })
-	former = append(former, c.Primary.Former...)
-	former = slices.DeleteFunc(former, func(id string) bool { return id == next.Server })
-	former = former[max(0, len(former)-maxFormerPrimaries):]
-	s.Primary = &primaryRecord{PrimaryRecord: next, Former: former}
+
+	s.Primary = &primaryRecord{PrimaryRecord: next, Former: mergeFormerPrimaries(former, c.Primary.Former, next.Server)}
 	return commandResult{Code: codeOK}
 }
 
-// updatePrimary records the next stage of a switch, or other terms of the primary's lease. A switch begins
-// only while no node is rebuilt; a failover cannot wait for that, and passes that node over.
+// mergeFormerPrimaries puts the ids in added at the end of former, removes the primary's id, and drops the oldest
+// entries beyond the limit. It modifies former.
+func mergeFormerPrimaries(former, added []string, primary string) []string {
+	former = slices.DeleteFunc(former, func(id string) bool { return slices.Contains(added, id) })
+	former = append(former, added...)
+	former = slices.DeleteFunc(former, func(id string) bool { return id == primary })
+	return former[max(0, len(former)-maxFormerPrimaries):]
+}
+
+// updatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. Only the
+// recorded primary may do so, except for the steps that isFailoverStep allows.
 func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	if c.Primary == nil {
 		return invalid("no record")
 	}
-	was, next := s.Primary, &c.Primary.PrimaryRecord
-	switch {
-	case was == nil || c.PrevVersion != was.Epoch || was.Node != c.Node && !was.isFailoverStep(next):
+	current := s.Primary
+	next := &c.Primary.PrimaryRecord
+	if current == nil || c.PrevVersion != current.Epoch {
 		return commandResult{Code: codeStale}
-	case next.Stage() == state.StageDemoting && (s.Lease != nil || s.RecoveredAt != 0):
+	}
+	if current.Node != c.Node && !current.isFailoverStep(next) {
+		return commandResult{Code: codeStale}
+	}
+
+	// A switchover starts only while no node is being rebuilt. A failover cannot wait for that, but must not promote
+	// that node. Just after a quorum recovery, an earlier rebuild lease may still be in force.
+	rebuildLease := s.Lease
+	mayBeRebuilding := rebuildLease != nil || s.RecoveredAt != 0
+	if next.Stage() == state.StageDemoting && mayBeRebuilding {
 		return refused("lease", "a rebuild may be in progress")
-	case next.Node != was.Node && s.Lease != nil && s.Lease.Holder == next.Node && !state.IsDrill(s.Lease.Trigger):
+	}
+	promotesLeaseHolder := next.Node != current.Node && rebuildLease != nil && rebuildLease.Holder == next.Node
+	if promotesLeaseHolder && !state.IsDrill(rebuildLease.Trigger) {
 		return refused("lease", next.Node+" is being rebuilt")
 	}
+
 	if next.RoleChange != nil {
-		next.RoleChange.By, next.RoleChange.AbortReason = cut(next.RoleChange.By), cut(next.RoleChange.AbortReason)
+		next.RoleChange.By = cut(next.RoleChange.By)
+		next.RoleChange.AbortReason = cut(next.RoleChange.AbortReason)
 	}
-	a := s.setPrimary(serial, c)
-	if a.Code == codeOK && was.ChangeInProgress() && !next.ChangeInProgress() && next.LastFailover() != nil && next.RoleChange.AbortReason == "" {
+	result := s.setPrimary(serial, c)
+	if result.Code != codeOK {
+		return result
+	}
+
+	changeEnded := current.ChangeInProgress() && !next.ChangeInProgress()
+	if changeEnded && next.LastFailover() != nil && next.RoleChange.AbortReason == "" {
 		s.addFailover(*next.RoleChange)
 	}
-	return a
+	return result
 }
 
-// isFailoverStep says that any node may write the next record: it ends the lease, or follows on that.
+// isFailoverStep reports whether next is one of the two failover steps that any node may record: letting the
+// primary lease expire, and then starting the promotion. Both require that the primary has a lease.
 func (p *primaryRecord) isFailoverStep(next *state.PrimaryRecord) bool {
-	ends := next.Stage() == state.StageLeaseExpiring && next.Node == p.Node
-	return p.Lease != nil && (ends || p.Stage() == state.StageLeaseExpiring && next.Stage() == state.StagePromoting)
+	if p.Lease == nil {
+		return false
+	}
+	expiresLease := next.Stage() == state.StageLeaseExpiring && next.Node == p.Node
+	startsPromotion := p.Stage() == state.StageLeaseExpiring && next.Stage() == state.StagePromoting
+	return expiresLease || startsPromotion
 }
 
 const (
-	// primaryCheckInterval is how often the leader looks for a new primary: load balancers wait for it.
+	// primaryCheckInterval is how often the leader checks for a new primary. It is short because load
+	// balancers wait for the record.
 	primaryCheckInterval = 250 * time.Millisecond
-	// recordSyncInterval is how often it compares the others' records with its own.
+	// recordSyncInterval is how often the leader compares the other members' records with its own.
 	recordSyncInterval = time.Minute
-	// leaderlessPollInterval is how often a node that hears no leader asks the others for theirs.
+	// leaderlessPollInterval is how often a node without a leader asks the other members for their records.
 	leaderlessPollInterval = time.Second
 )
 
-// Primary is the server that the group holds for the primary, as far as this node knows.
+// Primary returns this node's latest copy of the primary record, which may be stale, or nil if it has none.
 func (n *Node) Primary() *state.PrimaryRecord {
 	p := n.primary.Load()
 	if p == nil {
@@ -111,8 +149,8 @@ func (n *Node) Primary() *state.PrimaryRecord {
 	return new(p.PrimaryRecord)
 }
 
-// maintainRecords writes down what must outlive raft, and moves the record of the primary
-// while this node leads.
+// maintainRecords saves the records that must survive a failure of Raft whenever they change. While this node is
+// the leader, it also keeps the primary record up to date.
 func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	n.save(inst.store)
 	for {
@@ -131,8 +169,8 @@ func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// pollPrimaryWithoutQuorum learns the record from the others while raft tells this node nothing: a full
-// disk, which ends raft here, is why many a primary is replaced.
+// pollPrimaryWithoutQuorum fetches the primary record from the other members while Raft delivers no updates. A full
+// disk both stops Raft on a node and is a common cause of failover, and the old primary must still learn of that.
 func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	for sleep(ctx, retry.UntilNextTick(leaderlessPollInterval)) {
 		if n.State().Quorum {
@@ -146,64 +184,80 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	}
 }
 
-// proposeObservedPrimary proposes another primary where the leader sees that it has changed.
+// proposeObservedPrimary proposes a new record if this node is the leader and observes that the primary has changed.
 func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 	term := inst.leads.Load()
-	if term == 0 || inst.outcast.Load() != nil || inst.raft.State() != raft.Leader || inst.machine.waitsFor(opPrimary) {
+	isLeader := term != 0 && inst.outcast.Load() == nil && inst.raft.State() == raft.Leader
+	if !isLeader {
 		return
 	}
-	was := n.primary.Load()
-	if was == nil && inst.asked.Load() != term { // another member may know of one
-		return
+	if inst.machine.waitsFor(opPrimary) {
+		return // the cluster still runs an older protocol without this command
 	}
+	current := n.primary.Load()
+	if current == nil && inst.asked.Load() != term {
+		return // the other members may have a record, and have not been asked in this term
+	}
+
 	next := n.opts.NextPrimary(inst.names())
 	if next == nil {
 		return
 	}
-	c := command{Op: opPrimary, PrevVersion: was.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
-	c.Primary.By = ""
+
+	c := command{Op: opPrimary, PrevVersion: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
+	c.Primary.By = "" // no operator requested this change
 	if n.propose(ctx, inst, c) {
 		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.Server)
 	}
 }
 
-// SetPrimary implements watchdog.Leases.
-func (n *Node) SetPrimary(ctx context.Context, was *state.PrimaryRecord, p state.PrimaryRecord, beside []string) error {
-	if p.By == "" {
+// SetPrimary records an operator's choice of primary, and lists the server ids in otherWritable as former primaries.
+// It returns [model.ErrStateChanged] if the current record is not the expected one.
+func (n *Node) SetPrimary(
+	ctx context.Context, expected *state.PrimaryRecord, next state.PrimaryRecord, otherWritable []string,
+) error {
+	if next.By == "" {
 		return errors.New("record the primary: no operator specified")
 	}
-	c := command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: p, Former: beside}}
-	if was != nil {
-		c.PrevVersion = was.Epoch
+
+	c := command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
+	if expected != nil {
+		c.PrevVersion = expected.Epoch
 	}
-	return n.operate(ctx, "record the new primary "+p.Node, c)
+	return n.operate(ctx, "record the new primary "+next.Node, c)
 }
 
-// UpdatePrimary has the group record the next stage of a switch, or another lease, if the record is of that epoch still;
-// else watchdog.ErrStateChanged. After either Primary is as a majority has it. After any other error it
-// may yet be recorded.
-func (n *Node) UpdatePrimary(ctx context.Context, was uint64, next state.PrimaryRecord) error {
-	return n.operate(ctx, "record the change of primary", command{Op: opSwitch, PrevVersion: was, Primary: &primaryRecord{PrimaryRecord: next}})
+// UpdatePrimary records the next stage of a switchover or failover, or new terms for the primary lease. It returns
+// [model.ErrStateChanged] if the record's epoch is no longer expectedEpoch.
+//
+// After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the
+// update may still be committed.
+func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
+	c := command{Op: opSwitch, PrevVersion: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
+	return n.operate(ctx, "record the change of primary", c)
 }
 
-// ReadBarrier implements watchdog.Leases, by a command that changes nothing, which leaders of
-// every release know. The answer brings the record: to a member that was away for long raft
-// sends the log up to ten seconds late.
+// ReadBarrier returns nil once this node's primary record includes everything committed before the call.
+//
+// It submits a renewal without a token, a no-op that leaders of every release understand. The response carries the
+// record, because Raft can take up to ten seconds to send the log to a member that was down for a long time.
 func (n *Node) ReadBarrier(ctx context.Context) error {
 	for {
-		a, _, err := n.submit(ctx, command{Op: opRenew})
+		result, _, err := n.submit(ctx, command{Op: opRenew})
 		if err != nil {
 			return fmt.Errorf("confirm: %w", err)
 		}
-		if a.Primary != nil {
-			n.learn(records{Primary: a.Primary})
+		if result.Primary != nil {
+			n.learn(records{Primary: result.Primary})
 			return nil
 		}
-		if n.catchUp(ctx, a.Index) { // not where a snapshot came in the place of the log
+
+		// catchUp fails if a snapshot arrives instead of the log entry. The command is then submitted again.
+		if n.catchUp(ctx, result.Index) {
 			return nil
 		}
 	}
 }
 
-// isReadBarrier says that the command is that of Confirm.
+// isReadBarrier reports whether c is the no-op command of [Node.ReadBarrier].
 func isReadBarrier(c command) bool { return c.Op == opRenew && c.Token == 0 }

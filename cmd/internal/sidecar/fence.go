@@ -22,17 +22,18 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// fenceTarget is a node as those reach it who hold the primary's lease.
+// fenceTarget gives a holder of the primary lease access to the local mysqld and to the other sidecars.
 type fenceTarget struct {
 	*mysql.Server
 	*peer.Client
-	// lastObservation is a look that was made anyway; nil: there are none.
+	// lastObservation returns the watchdog's latest probe. It is nil in the standby fence process.
 	lastObservation func() state.Observation
 }
 
-// maxFenceObservationAge is how old such a look may be.
+// maxFenceObservationAge is how long the lease holder may reuse a probe of the watchdog.
 const maxFenceObservationAge = 1200 * time.Millisecond
 
+// Observe reuses a recent probe that found the server writable, and otherwise probes the server itself.
 func (f fenceTarget) Observe(ctx context.Context) state.Observation {
 	if f.lastObservation != nil {
 		if obs := f.lastObservation(); obs.Writable() && time.Since(obs.At) < maxFenceObservationAge {
@@ -48,131 +49,208 @@ func (fenceTarget) ProbeTCP(ctx context.Context, address string) error {
 	return mysql.ProbeTCP(ctx, address)
 }
 
-// buildFence builds this node's part in the primary's lease, as the primary and as a witness.
+// buildFence builds this node's two parts in the primary lease: the holder, for when it is the primary, and the voter.
 func (s *Sidecar) buildFence() error {
-	c, m := s.cfg.Cluster, s.cfg.MySQL
-	access := fence.StandbyConfig{Cluster: c.Name, Node: s.cfg.Node.Name, CA: c.TLS.CA, Cert: c.TLS.Cert, Key: c.TLS.Key, Socket: m.Socket, User: m.User, PasswordFile: m.PasswordFile}
-	if m.Service.Kind == config.ServiceSystemd {
-		access.Unit = m.Service.Unit
+	standby := fence.StandbyConfig{
+		Cluster:      s.cfg.Cluster.Name,
+		Node:         s.cfg.Node.Name,
+		CA:           s.cfg.Cluster.TLS.CA,
+		Cert:         s.cfg.Cluster.TLS.Cert,
+		Key:          s.cfg.Cluster.TLS.Key,
+		Socket:       s.cfg.MySQL.Socket,
+		User:         s.cfg.MySQL.User,
+		PasswordFile: s.cfg.MySQL.PasswordFile,
 	}
-	files := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: access}
-	s.holder = fence.NewLeaseHolder(fence.Options{Node: fenceTarget{s.server, s.port.Client(), s.lastObservation}, Store: files, Drained: files.Drained,
-		Clock: retry.SinceBoot, OnFenced: func() { s.loop.TriggerProbe() }, Logger: s.o.Logger})
+	if s.cfg.MySQL.Service.Kind == config.ServiceSystemd {
+		standby.Unit = s.cfg.MySQL.Service.Unit
+	}
+	store := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
+
+	s.holder = fence.NewLeaseHolder(fence.Options{
+		Node:     fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
+		Store:    store,
+		Drained:  store.Drained,
+		Clock:    retry.SinceBoot,
+		OnFenced: func() { s.loop.TriggerProbe() },
+		Logger:   s.o.Logger,
+	})
 	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
 }
 
+// handleLeaseRenewal votes on a request to renew the primary lease, and returns this node's name as the voter.
 func (s *Sidecar) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string, error) {
 	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
 }
 
+// runLeaseVoter runs the voter until ctx ends, and gives it a way to probe the primary's SQL port.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
 		return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
 	})
 }
 
-// certificateExpiryMargin is how long before certificates end the primary gives its lease up. Later no majority
-// could record that, and a date that nobody has minded would close it.
+// certificateExpiryMargin is how long before certificates expire the primary gives up its lease. After the expiry no
+// quorum could record that, and an overlooked renewal would fence a healthy primary.
 const certificateExpiryMargin = 20 * time.Minute
 
-// expiringCertificates names the nodes whose certificates will leave this one without a majority soon.
+// expiringCertificates lists the nodes whose certificates are about to expire, if that will leave this node without
+// a quorum. Otherwise it returns "".
 func (s *Sidecar) expiringCertificates(ctx context.Context) string {
 	members := s.leases.State().Members
-	ending := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
-	if 2*len(ending) < len(members) && !slices.Contains(ending, s.cfg.Node.Name) {
+	expiring := s.port.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
+	keepsQuorum := 2*len(expiring) < len(members) && !slices.Contains(expiring, s.cfg.Node.Name)
+	if keepsQuorum {
 		return ""
 	}
-	return strings.Join(ending, ", ")
+	return strings.Join(expiring, ", ")
 }
 
-func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, unless state.Condition) {
+// autoFailover returns the delay before an automatic failover, or 0 if there will be none. If automatic failover is
+// configured but inactive, the condition says why.
+func (s *Sidecar) autoFailover(ctx context.Context) (after time.Duration, inactive state.Condition) {
 	p := s.currentConfig().Policy
 	switch {
 	case p.Failover != config.FailoverAuto:
 		return 0, state.Condition{}
 	case p.Mode == config.ModeObserve:
-		return 0, state.Condition{ID: state.FailoverInactive, Object: "policy.mode is observe", CustomHint: "run `resilver config set policy.mode=heal` on any node"}
+		return 0, state.Condition{
+			ID:         state.FailoverInactive,
+			Object:     "policy.mode is observe",
+			CustomHint: "run `resilver config set policy.mode=heal` on any node",
+		}
 	}
+
 	if nodes := s.expiringCertsCache.get(ctx, s.expiringCertificates); nodes != "" {
 		renew := "run `resilver setup --cluster " + quote.Shell(s.cfg.Cluster.Name) + " --renew` on the host that has the CA directory, and install the new bundles"
-		return 0, state.Condition{ID: state.FailoverInactive, Object: "the certificates of " + nodes + " have expired or are about to expire", CustomHint: renew}
+		return 0, state.Condition{
+			ID:         state.FailoverInactive,
+			Object:     "the certificates of " + nodes + " have expired or are about to expire",
+			CustomHint: renew,
+		}
 	}
 	return p.FailoverAfter, state.Condition{}
 }
 
-// RunStandby holds the primary's lease for the sidecar of a state_dir while that is dead or frozen, until ctx
-// ends. It does nothing, and reads nothing else, until that sidecar has left orders.
+// RunStandby runs the standby fence process until ctx ends. It holds the primary lease while the sidecar that owns
+// stateDir is dead or frozen. It is idle, and reads nothing else, until that sidecar has saved a standby configuration.
 func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
-	files := fence.FileStore{Dir: stateDir}
-	release, err := files.AcquireStandbyLock()
+	store := fence.FileStore{Dir: stateDir}
+	release, err := store.AcquireStandbyLock()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = release() }()
-	for said := ""; retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil; {
-		if access, given := files.LoadStandbyConfig(); given {
-			if err := runStandby(ctx, files, access, log); err != nil && quote.News(&said, err.Error()) {
-				log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
-			}
+
+	lastLogged := ""
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		cfg, found := store.LoadStandbyConfig()
+		if !found {
+			continue
+		}
+		err := runStandby(ctx, store, cfg, log)
+		if err != nil && quote.News(&lastLogged, err.Error()) {
+			log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
 		}
 	}
 	return nil
 }
 
-// StartStandby is RunStandby in a process that supervises the server. It outlasts ctx, as that server does,
-// until end is called.
-func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (end func()) {
+// StartStandby runs [RunStandby] in the background of a process that supervises mysqld. Because mysqld outlives ctx,
+// the standby does too: it runs until stop is called.
+func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	var runs sync.WaitGroup
-	runs.Go(func() {
-		for said := ""; ctx.Err() == nil; _ = retry.Wait(ctx, 5*time.Second) {
-			if err := RunStandby(ctx, stateDir, log); err != nil && quote.News(&said, err.Error()) {
+
+	var tasks sync.WaitGroup
+	tasks.Go(func() {
+		lastLogged := ""
+		for ctx.Err() == nil {
+			err := RunStandby(ctx, stateDir, log)
+			if err != nil && quote.News(&lastLogged, err.Error()) {
 				log.Warn("cannot run the built-in fence process", "error", err)
 			}
+			_ = retry.Wait(ctx, 5*time.Second)
 		}
 	})
-	return func() { cancel(); runs.Wait() }
+
+	return func() {
+		cancel()
+		tasks.Wait()
+	}
 }
 
-// runStandby ends where the orders do, or name another way to server and nodes.
-func runStandby(ctx context.Context, files fence.FileStore, a fence.StandbyConfig, log *slog.Logger) error {
+// runStandby runs a standby lease holder with one configuration. It returns when ctx ends, when the saved
+// configuration changes, or when that is gone and no lease is active.
+func runStandby(ctx context.Context, store fence.FileStore, cfg fence.StandbyConfig, log *slog.Logger) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	peers, err := peer.Dial(ctx, peer.Options{Cluster: a.Cluster, Node: a.Node, CAFile: a.CA, CertFile: a.Cert, KeyFile: a.Key, Logger: log})
+
+	peers, err := peer.Dial(ctx, peer.Options{
+		Cluster:  cfg.Cluster,
+		Node:     cfg.Node,
+		CAFile:   cfg.CA,
+		CertFile: cfg.Cert,
+		KeyFile:  cfg.Key,
+		Logger:   log,
+	})
 	if err != nil {
 		return err
 	}
-	server, err := openRecordedServer(files, a, log)
+	server, err := openRecordedServer(store, cfg, log)
 	if err != nil {
 		return err
 	}
-	holder := fence.NewLeaseHolder(fence.Options{Standby: true, Node: fenceTarget{Server: server, Client: peers}, Store: files, Drained: files.Drained,
-		Clock: retry.SinceBoot, OnFenced: func() {}, Logger: log})
-	ended := make(chan error, 1)
-	go func() { ended <- holder.Run(ctx) }()
-	for same := true; same && retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil; {
-		now, given := files.LoadStandbyConfig()
-		same = given && now == a || !given && holder.ActiveLease() != nil
+
+	holder := fence.NewLeaseHolder(fence.Options{
+		Standby:  true,
+		Node:     fenceTarget{Server: server, Client: peers},
+		Store:    store,
+		Drained:  store.Drained,
+		Clock:    retry.SinceBoot,
+		OnFenced: func() {},
+		Logger:   log,
+	})
+	done := make(chan error, 1)
+	go func() { done <- holder.Run(ctx) }()
+
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		latest, found := store.LoadStandbyConfig()
+		changed := found && latest != cfg
+		noLongerNeeded := !found && holder.ActiveLease() == nil
+		if changed || noLongerNeeded {
+			break
+		}
 	}
 	cancel()
-	return errors.Join(<-ended, server.Disconnect())
+	return errors.Join(<-done, server.Disconnect())
 }
 
-// openRecordedServer reaches the server as the sidecar has recorded it with the lease.
-func openRecordedServer(files fence.FileStore, a fence.StandbyConfig, log *slog.Logger) (*mysql.Server, error) {
-	o := mysql.Options{Socket: a.Socket, User: a.User, Timeout: time.Second, Logger: log, Passwords: func() []secret.Secret {
-		password, _ := readSecretFile(a.PasswordFile) // a server that refuses it is killed instead of closed
-		return []secret.Secret{password}
-	}}
-	if a.Unit != "" {
-		unit, err := service.NewSystemd(service.SystemdOptions{Unit: a.Unit, HoldFile: service.HoldPath(files.Dir), Logger: log})
+// openRecordedServer returns a client for mysqld with the connection settings that the sidecar saved with the lease.
+func openRecordedServer(store fence.FileStore, cfg fence.StandbyConfig, log *slog.Logger) (*mysql.Server, error) {
+	opts := mysql.Options{
+		Socket:  cfg.Socket,
+		User:    cfg.User,
+		Timeout: time.Second,
+		Logger:  log,
+		Passwords: func() []secret.Secret {
+			// An unreadable file is not fatal: if the login fails, fencing kills mysqld instead.
+			password, _ := readSecretFile(cfg.PasswordFile)
+			return []secret.Secret{password}
+		},
+	}
+
+	if cfg.Unit != "" {
+		unit, err := service.NewSystemd(service.SystemdOptions{
+			Unit:     cfg.Unit,
+			HoldFile: service.HoldPath(store.Dir),
+			Logger:   log,
+		})
 		if err != nil {
 			return nil, err
 		}
-		o.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
+		opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, unit) }
 	}
-	return mysql.Open(o)
+	return mysql.Open(opts)
 }
 
 // beforeStopTimeout is the longest that BeforeStop delays a stop.
@@ -183,8 +261,11 @@ const beforeStopTimeout = 3 * time.Second
 func BeforeStop(stateDir string, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(context.Background(), beforeStopTimeout)
 	defer cancel()
+
+	// Use a goroutine so that the timeout also applies if the disk of stateDir hangs.
 	done := make(chan error, 1)
-	go func() { done <- beforeStop(ctx, fence.FileStore{Dir: stateDir}, log) }() // its disk may hang
+	go func() { done <- beforeStop(ctx, fence.FileStore{Dir: stateDir}, log) }()
+
 	var err error
 	select {
 	case err = <-done:
@@ -196,26 +277,29 @@ func BeforeStop(stateDir string, log *slog.Logger) {
 	}
 }
 
-func beforeStop(ctx context.Context, files fence.FileStore, log *slog.Logger) error {
-	orders, err := files.LoadLeaseConfig()
-	access, given := files.LoadStandbyConfig()
-	if orders == nil || !given || orders.Process.Exited() {
+func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
+	lease, err := store.LoadLeaseConfig()
+	cfg, found := store.LoadStandbyConfig()
+	if lease == nil || !found || lease.Process.Exited() {
 		return err
 	}
-	access.Unit = "" // it is already stopping, but its process runs, so a connection starts no server
-	server, err := openRecordedServer(files, access, log)
+
+	// Skip the systemd check. The unit is stopping, but mysqld still runs, so connecting cannot socket-activate it.
+	cfg.Unit = ""
+	server, err := openRecordedServer(store, cfg, log)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = server.Disconnect() }()
+
 	drained, err := server.PrepareShutdown(ctx)
 	switch {
 	case errors.Is(err, mysql.ErrCommitsWait):
-		log.Warn("killing mysqld because a shutdown would acknowledge commits that no replica has", "pid", orders.Process.PID)
-		return orders.Process.Kill()
+		log.Warn("killing mysqld because a shutdown would acknowledge commits that no replica has", "pid", lease.Process.PID)
+		return lease.Process.Kill()
 	case drained:
 		log.Info("set offline_mode and disconnected clients before stopping mysqld")
-		return files.MarkDrained(orders.Process)
+		return store.MarkDrained(lease.Process)
 	}
 	return err
 }
