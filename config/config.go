@@ -1,17 +1,15 @@
-// Package config reads the YAML file of a sidecar into plain structs with
-// defaults, and checks all of it at once: each problem has its file, line,
-// column, path and cure.
+// Package config parses a sidecar's YAML file into plain structs, applies defaults, and reports all problems at
+// once, each with its file, line, column, key path and fix. deploy/resilver.example.yaml documents every key.
 //
-// It reads no secret (it only looks whether their files may be read by
-// others), opens no connection, and knows none of the packages that use its
-// values. deploy/resilver.example.yaml is the reference of every key.
+// It checks the permissions of secret files but does not read them, and it opens no connection. Of this module it
+// imports only its own subpackages.
 //
-// Where to look:
-//   - policy.go: the keys of policy, with their defaults and checks. A new one is added there,
-//     and to the example; those who decide find it in watchdog.Policy.
-//   - config.go: all other keys and their defaults; validate.go: their checks.
-//   - load.go, decode.go, environment.go: how a file, or the variables of a container, are read.
-//   - shared.go: how keys with the tag shared are set for all nodes.
+// Where to start:
+//   - policy.go: the policy keys, with their defaults and validation. Add a new one there and to the example file;
+//     decisions read it from the Policy type of watchdog/policy.
+//   - config.go, validate.go: all other keys, their defaults and their validation
+//   - load.go, decode.go, environment.go: reading a file, or a container's environment variables
+//   - shared.go: how keys with the struct tag shared are set cluster-wide
 package config
 
 import (

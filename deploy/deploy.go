@@ -1,4 +1,5 @@
-// Package deploy holds the files by which a sidecar is installed, as they are shipped.
+// Package deploy embeds the files that install a sidecar, exactly as they are shipped. It imports no other package
+// of this module.
 package deploy
 
 import "embed"

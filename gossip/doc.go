@@ -1,19 +1,27 @@
-// Package gossip knows which sidecars are alive and what each last said of its
-// node. Reports travel as memberlist broadcasts that every receiver passes on,
-// and as a whole in each full exchange between two members, as repair.
+// Package gossip tracks which sidecars are alive and what each last reported about its node. Reports are memberlist
+// broadcasts that every receiver forwards. Each full state exchange between two members also carries all reports,
+// which makes up for lost broadcasts.
 //
-// Everything here is a hint: members share a key and are not told apart, and a
-// report is as old as the way it took. Nothing that destroys data rests on it.
-// What the nodes agree on is package gossip/consensus; what they ask each other goes
-// through package gossip/peer.
+// Gossip is only a hint: members share one key and are not authenticated individually, and a report can be stale on
+// arrival. No destructive action relies on it.
 //
-// Where to look:
+// # The gossip group
 //
-//	gossip.go                 the members, and the view of the cluster
-//	reports.go                reports published, ordered and passed on
-//	start.go, seeds.go        the port is opened, and the configured nodes are joined
-//	key.go, keyrotation.go    the shared key, and how it changes
-//	portcheck.go                  a test of the ways to another node's port
-//	delegate.go, meta.go      what memberlist calls, and carries with a member
-//	transport.go, log.go      memberlist's network and log
+// The packages in this directory handle the communication between sidecars:
+//   - gossip: membership and status reports, eventually consistent
+//   - gossip/consensus: the state agreed through Raft, such as the primary and the rebuild lease
+//   - gossip/peer: the TLS port for direct requests, Raft traffic and clone tunnels
+//
+// They may import watchdog and config packages, but not watchdog/mysql, healing or cmd. Package
+// cmd/internal/sidecar connects them to the rest.
+//
+// # Where to start
+//
+//   - gossip.go: the members, and the view of the cluster
+//   - reports.go: publishing, ordering and forwarding reports
+//   - start.go, seeds.go: opening the port and joining the configured nodes
+//   - key.go, keyrotation.go: the shared key and its rotation
+//   - portcheck.go: testing connectivity to another node's port
+//   - delegate.go, meta.go: memberlist's callbacks, and member metadata
+//   - transport.go, log.go: memberlist's network transport and logging
 package gossip

@@ -1,15 +1,16 @@
-// Command resilver-lab runs real clusters on this machine, breaks them, and
-// looks whether they healed; docs/lab.md is its manual. Here are only its commands
-// and flags: cluster.go has those that run a lab, faults.go those that break it,
-// bench.go and reliability.go those that write the manual's figures.
+// Command resilver-lab runs real clusters on this machine, injects faults, and checks that the clusters heal. Its
+// manual is docs/lab.md.
 //
-// Below it lies all that tests and measures, of which the product imports nothing:
-//   - lab: clusters of real servers, their load and their faults
-//   - demo: the story that `make demo` tells
-//   - bench: what healing costs, measured on a lab
-//   - chaos: the matrix of crashes, and its results
-//   - testmachine: containers with systemd, for what a lab cannot show
-//   - e2e: the tests of whole clusters
+// This package has only the commands and their flags: cluster.go runs a lab, faults.go injects faults, and bench.go
+// and reliability.go produce the figures in the manual.
+//
+// The packages below it test and measure the product. They may import the product, which never imports them:
+//   - lab: clusters of real servers, with load and fault injection
+//   - demo: the scenario of `make demo`
+//   - bench: benchmarks of what healing costs
+//   - chaos: the crash matrix and its results
+//   - testmachine: containers with systemd, for what a lab cannot test
+//   - e2e: end-to-end tests of whole clusters
 package main
 
 import (

@@ -1,4 +1,5 @@
-// Command resilver is the sidecar and its command line. See resilver --help.
+// Command resilver is the sidecar and its command-line interface. See `resilver --help`. The commands are
+// implemented in cmd/internal/cli. It may import any package except resilver-lab's.
 package main
 
 import (

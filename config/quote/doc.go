@@ -1,4 +1,4 @@
-// Package quote writes text of somebody else's, such as a name, a value or a message
-// of a server, where some text means something: one function for each such place. What
-// comes out is read there as that text, and as nothing else.
+// Package quote escapes untrusted text, such as a name, a value or a server's message. It has one function for each
+// destination, such as SQL, a shell, YAML or a terminal. The destination reads the result as literal text, never as
+// syntax. It imports no other package of this module.
 package quote

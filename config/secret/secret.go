@@ -1,9 +1,8 @@
-// Package secret holds a password so that it cannot be printed by mistake: in
-// every format, log line, error and encoding it is three stars. It reads
-// secrets from files that only their owner may read.
+// Package secret wraps a password so that it cannot be printed by mistake: every format, log line, error and
+// encoding shows three asterisks. It reads secrets from files that only their owner can read.
 //
-// It does not encrypt, and it does not wipe memory: it guards against leaks by
-// carelessness, not against another process that reads this one's memory.
+// It neither encrypts nor wipes memory. It prevents accidental leaks, and does not protect against a process that
+// reads this one's memory. It imports no other package of this module.
 package secret
 
 import (

@@ -1,5 +1,5 @@
-// Package size words numbers of bytes for people. Sizes that are read from a
-// configuration are package config's.
+// Package size formats byte counts for display. Package config parses the sizes in a configuration. It imports no
+// other package of this module.
 package size
 
 import "fmt"

@@ -1,33 +1,32 @@
-// Package consensus is what the sidecars have agreed on: the right to rebuild with its fencing token,
-// the history and budgets of rebuilds, pauses, the breaker, settings, and who the primary is. All
-// of it is one document in a raft group, which this package forms and keeps.
+// Package consensus holds the state that the sidecars agree on: the primary, the rebuild lease with its fencing
+// token, the rebuild history and budgets, pauses, the breaker and cluster-wide settings. That state is one document
+// in a Raft cluster, which this package bootstraps and maintains.
 //
-// The leader judges each command, by a ledger that is pure and reads no clock, and writes "if
-// unchanged since N, set these keys". The other copies judge nothing.
+// The leader evaluates each command with pure functions that read no clock, and commits the result as "if unchanged
+// since N, set these keys". Followers apply that without evaluating the command.
 //
-// Only a committed entry of the log gives authority: raft's own State and
-// VerifyLeader, and gossip, are hints. The holder's authority ends by the holder's own clock,
-// counted from before its request was first sent; the leader expires a lease
-// only a full time to live, and the clocks' drift, after this node itself
-// applied its last renewal. So two holders never overlap, whichever node leads.
+// Only a committed log entry grants authority; gossip and Raft's State and VerifyLeader are hints. The holder of
+// the rebuild lease times its expiry on its own clock, from before it first sent the request. The leader expires
+// the lease only a full TTL, plus an allowance for clock drift, after it applied the last renewal itself. Two
+// holders therefore never overlap, whichever node is the leader.
 //
-// Where to look:
+// The package knows nothing about MySQL, does not decide when to rebuild, and listens on no port: its caller
+// supplies connections, remote calls and the member list. It must not import watchdog/mysql, healing or cmd.
 //
-//	node.go, options.go, identity.go      starts and stops all of it
-//	leases.go, heldlease.go                    what the sidecar asks for; a lease in this node's hand
-//	command.go, submit.go, handler.go     a command, and its way to the leader
-//	document.go, fsm.go               what the group agrees on; this node's copy of it
-//	clusterstate.go                             the document as this release reads it
-//	grant.go, operations.go               what commands do: grant, budgets and history; renewal and release
-//	primary.go, settings.go, removed.go   the primary; keys for all nodes; nodes that were taken out
-//	recordcache.go                         what a node knows of these three where it hears no leader
-//	clock.go                              how long a lease lasts, by whose clock
-//	leader.go                               the leader's work, and handing it over
-//	bootstrap.go, members.go              the group is formed, and kept
-//	quorumrecovery.go                       a new group, where the majority is lost for good
-//	legacy.go                            logs and members of earlier releases; the change-over
-//	raftinstance.go, store.go, stream.go  raft, on a disk and a network that may fail
-//
-// It knows nothing of MySQL, decides nothing about rebuilding, and listens on
-// no port: connections, remote calls and the list of members are given to it.
+// Start with node.go and command.go, or with primary.go to follow a failover:
+//   - node.go, options.go, identity.go: startup and shutdown
+//   - leases.go, heldlease.go: the sidecar's API, and a lease that this node holds
+//   - command.go, submit.go, handler.go: commands, and how they reach the leader
+//   - document.go, fsm.go: the replicated document, and this node's copy
+//   - clusterstate.go: the document as this release interprets it
+//   - grant.go, operations.go: granting, renewing and releasing the lease; budgets and history
+//   - primary.go, failovers.go: the primary record; past failovers and their data loss
+//   - settings.go, removed.go: cluster-wide settings; removed nodes
+//   - recordcache.go: the primary, settings and removed nodes as known without a leader
+//   - clock.go: how long a lease lasts, and on whose clock
+//   - leader.go: the leader's tasks, and leadership transfer
+//   - bootstrap.go, members.go: forming the cluster and maintaining its membership
+//   - quorumrecovery.go: forming a new cluster after a permanent loss of quorum
+//   - legacy.go: logs and members of earlier releases, and the migration from them
+//   - raftinstance.go, store.go, stream.go: running Raft on a disk and a network that can fail
 package consensus

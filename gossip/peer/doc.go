@@ -1,7 +1,7 @@
-// Package peer is the one TLS port between the sidecars: the cluster's own
-// certificates, the names in them, and what each connection is for (ALPN tells
-// raft from the peer API). It is also the client of that port.
+// Package peer implements the server and client of the single TLS port between sidecars. It owns the cluster's
+// certificates and the names in them, and uses ALPN to separate Raft from the peer API. Start with port.go,
+// server.go and client.go.
 //
-// It does not decide anything: which token is in force, what a node's state
-// is, and what travels through a tunnel is said by the functions it is given.
+// It makes no decisions: callbacks supply the valid fencing token, the node's state and the contents of a tunnel.
+// It must not import watchdog/mysql, healing or cmd.
 package peer

@@ -1,7 +1,8 @@
-// Package accounts keeps the accounts whose passwords are made of the cluster's secret as that
-// secret has them: the replication account, which only the primary writes, and through its binary
-// log; the password that a replica has stored for it; and the sidecar's own account on MariaDB.
+// Package accounts keeps the passwords that derive from the cluster secret in sync with it. Those are the password
+// of the replication account, which is changed only on the primary and through its binary log; the copy of it that
+// each replica stores; and the password of the sidecar's own account on MariaDB. Start with reconciler.go.
 //
-// It does not know the secret, nor decide which one holds: it is told the passwords, and asks
-// before every change whether a majority has them too.
+// The package neither knows the secret nor decides which one is valid. It is given the passwords, and checks before
+// every change that a quorum has the same ones. It may import only healing/{rebuild,clone,rows,node}, watchdog and
+// config packages.
 package accounts

@@ -1,14 +1,12 @@
-// Package admin is the boundary between a sidecar and its operators: a unix socket
-// that speaks HTTP and JSON under /v1/, and its client for the command line. The
-// plain port for load balancers and metrics is package web.
+// Package admin implements the operator API of a sidecar, HTTP and JSON under /v1/ on a Unix socket, and its client
+// for the command line. The unauthenticated port for load balancers and metrics is in watchdog/web.
 //
-// What a command shows is a struct in the file of its name (status.go, plan.go), filled for
-// cmd/internal/sidecar, and printed by cmd/internal/cli; what commands ask for is in daemon.go.
-// History, events, scan and switch show the types of package watchdog as they are: Record, Event, Scan, Switched.
-// wire.go writes them, and leaves out what not everybody may read.
+// Start with daemon.go, which defines the requests. A command's response is a struct in the file of the same name,
+// such as status.go or plan.go; cmd/internal/sidecar fills it and cmd/internal/cli prints it. The history, events,
+// scan and switch commands return the watchdog's shared types unchanged. wire.go encodes responses and omits
+// restricted fields.
 //
-// The caller's uid, which the kernel vouches for, decides what may be read and
-// what may be changed, and every change is logged with it. The package decides
-// nothing about replicas: it asks a Daemon, and hands its answers and refusals
-// on.
+// The caller's uid, as reported by the kernel, determines what it may read and change, and is logged with every
+// change. The package makes no decisions about replicas: it calls a [Daemon] and forwards the result or refusal. It
+// may import only watchdog and config packages.
 package admin

@@ -1,7 +1,7 @@
-// Package doctor judges whether a node is fit to be healed: facts in, findings
-// out, each with what ends it. It asks nobody: cmd/internal/sidecar gathers the
-// facts that only the daemon knows, cmd/internal/cli those that are known without.
+// Package doctor evaluates whether a node could be healed. It turns facts into findings, each with a fix. Anything
+// that prevents healing is a failure. A future risk, or an operator's deliberate choice, is a warning. Start with
+// node.go.
 //
-// What keeps this node from being healed is a fail; what will be missed one day,
-// or was decided by an operator, is a warning.
+// It queries nothing: cmd/internal/sidecar gathers the facts that only the daemon knows, and cmd/internal/cli the
+// rest. It may import only watchdog and config packages.
 package doctor

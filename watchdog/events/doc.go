@@ -1,4 +1,5 @@
-// Package events tells what changed in the cluster: what is seen now is held against
-// what was told last (Known), the history of rebuilds is put into the same words, and
-// Log keeps it all in state_dir. It decides nothing, and nothing rests on it.
+// Package events reports changes in the cluster. It compares the current [Snapshot] with the [ReportedState], and
+// also converts the rebuild history to events. [Log] stores the events in state_dir.
+//
+// Events are informational: no decision depends on them. It may import only watchdog and config packages.
 package events

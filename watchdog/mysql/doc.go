@@ -1,39 +1,36 @@
-// Package mysql is one mysqld, seen through its unix socket: the only place
-// that speaks SQL. One method per intent: observe it, compare GTID sets,
-// control its replication threads, read its source configuration and set it
-// up again, close it to clients and open it, and have it clone from a donor.
+// Package mysql controls one mysqld through its Unix socket, and is the only package of the sidecar that runs SQL.
+// [Server] has one method for each operation, such as probing the server, comparing GTID sets, controlling and
+// configuring replication, taking the server offline, or cloning a donor.
 //
-// Server speaks to MySQL and to MariaDB. Which one it is, each session asks
-// when it begins; all that differs is behind dialect, one type for each. What a
-// caller must know of the differences is at the methods: MariaDB has no
-// server_uuid, no super_read_only, no offline_mode and no mysqld-auto.cnf, its
-// GTID sets are of another kind, and it does not show the source's password.
+// Each session detects whether the server is MySQL or MariaDB, and the dialect interface hides the differences.
+// Methods document those that matter to callers: MariaDB has no server_uuid, super_read_only, offline_mode or
+// mysqld-auto.cnf, uses a different kind of GTID set, and does not reveal the replication password.
 //
-// Where to look:
-//   - server.go, connection.go, session.go, rows.go: connections, statements with
-//     deadlines, and their answers; errors.go: what kind of failure an error is.
-//     The tables of replication errors, by number, are in package watchdog.
-//   - dialect.go: what the engines differ in; mysql.go and mariadb.go: the
-//     statements that differ in their words only. Longer parts of MariaDB's are in
-//     mariadb_*.go, those of MySQL beside the method that they belong to.
-//   - observe.go: observations; observe_sources.go: replication threads and their errors. gtid.go, gtid_reuse.go: GTID sets.
-//   - source.go, attach.go, filters.go, threads.go, login.go, replicate_until.go: the source
-//     of a replica, and replication from it.
-//   - offline.go, offline_lock.go, persist_offline.go, readonly.go, events.go: keeping
-//     clients, writers and events out; blockers.go: who would be in the way of that.
-//   - contents.go, donor.go, clone.go: what matters to a copy.
-//   - objects.go, userobjects.go, schema.go, extensions.go: what was made by SQL.
-//   - checksum.go, checksum_table.go, snapshot.go: comparing tables.
-//   - restorerows*.go: giving back the rows at which an applier stands. mend*.go, missingrows.go:
-//     writing those that a comparison has found. undo.go: taking back transactions.
-//   - grants*.go, install.go, passwords.go: the accounts of resilver, and
-//     what a session may do.
+// Every statement has a deadline. A statement that exceeds it returns [ErrStatementTimeout] and is killed on the
+// server. It occupies one of the few sessions until it has really ended, so that a hung server is not flooded with
+// connections.
 //
-// It judges nothing (that is package watchdog), starts and stops no process,
-// and touches no file. Nothing it does is written to the server's binary log:
-// each of its sessions runs with sql_log_bin=0.
+// Sessions run with sql_log_bin=0. Only empty_transactions.go and passwords.go turn it on, for changes that must
+// replicate. The package makes no decisions (see watchdog/policy), starts and stops no process, and writes no file.
+// It may import only watchdog and config packages.
 //
-// Every statement has a deadline. One that does not end by then is reported
-// as ErrStatementTimeout and killed in the server; until it has really ended it keeps its
-// place among the few sessions, so that a hanging server is never stormed.
+// Start with server.go, or with readonly.go and primary.go to follow a failover:
+//   - server.go, connection.go, session.go, rows.go: connections, statements and results
+//   - errors.go: error classification; the tables of replication errors are in watchdog/state
+//   - dialect.go, mysql.go, mariadb.go: differences between the engines. Longer parts are in mariadb_*.go or next
+//     to the method that uses them.
+//   - observe.go, observe_sources.go: probing the server and its replication threads
+//   - gtid.go, gtid_reuse.go: GTID sets
+//   - source.go, attach.go, filters.go, threads.go, login.go, replicate_until.go: replication from a source
+//   - readonly.go: the four ways to set a server read-only; killclients.go: disconnecting clients
+//   - primary.go, semisync.go, events.go: promotion, semi-sync and scheduled events
+//   - offline.go, offline_lock.go, persist_offline.go: keeping a server offline; blockers.go: sessions that prevent
+//     it
+//   - contents.go, donor.go, clone.go: cloning
+//   - objects.go, userobjects.go, schema.go, extensions.go: objects created with SQL
+//   - checksum.go, checksum_table.go, snapshot.go: comparing tables
+//   - restorerows*.go: restoring the rows on which an applier has stopped
+//   - repair*.go, missingrows.go: repairing the rows that a comparison has found
+//   - undo.go: rolling back transactions (flashback)
+//   - grants*.go, install.go, passwords.go: resilver's accounts and privileges
 package mysql

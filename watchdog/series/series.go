@@ -1,5 +1,6 @@
-// Package series knows which series of servers are supported, how that is known, and
-// what each has of the words that resilver uses: words.txt.
+// Package series lists the supported release series of MySQL and MariaDB, and how that support was verified.
+// words.txt records which of the keywords, variables and options that resilver uses exist in each series. It
+// imports no other package of this module.
 package series
 
 import (

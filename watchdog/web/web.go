@@ -1,6 +1,6 @@
-// Package web is the plain HTTP port of a sidecar, for all that only looks: metrics,
-// health checks for load balancers, and the status page. Nothing can be changed here;
-// that is what the admin socket is for.
+// Package web serves a sidecar's read-only, plain HTTP port: metrics, health checks for load balancers, and the
+// status page. Changes go through the admin socket instead (see watchdog/admin). It may import only watchdog and
+// config packages.
 package web
 
 import (

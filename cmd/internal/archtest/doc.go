@@ -1,4 +1,3 @@
-// Package archtest contains tests of rules for the whole source tree, such as how SQL
-// identifiers are quoted and how a server's files are opened. It has no other code.
-// The rules for imports are in .golangci.yml.
+// Package archtest tests rules that apply to the whole source tree, such as how SQL identifiers are quoted and how
+// a server's files are opened. It contains only tests. The import rules are in .golangci.yml.
 package archtest

@@ -1,7 +1,8 @@
-// Package bundle makes what a new cluster needs, and puts all that one node gets of
-// it into one file, NODE.bundle, which `resilver install` unpacks.
+// Package bundle generates what a new cluster needs, and packs each node's share into one file, NODE.bundle, which
+// `resilver install` unpacks.
 //
-// It knows nothing of the servers: what depends on them, install adds.
+// It knows nothing about the database servers: package install adds the settings that depend on them. It may import
+// any package except resilver-lab's.
 package bundle
 
 import (

@@ -1,9 +1,9 @@
-// Package cli holds the commands of resilver: each reads its flags, calls the
-// package that does the work, and prints the answer as text or JSON. What the
-// daemon does is not here: see cmd/internal/sidecar, its metrics among it.
+// Package cli implements resilver's commands. Each command parses its flags, calls the package that does the work,
+// and prints the result as text or JSON. The daemon and its metrics are in cmd/internal/sidecar.
 //
-// A command has the file of its name; related ones share one: rebuild.go has all
-// that act on a node, pause.go those that hold the cluster back. Its
-// flags are there too; root.go lists the commands, and has the flags that all of
-// them take. Exit codes are in exit.go. The package reads no environment and ends no process.
+// Start with root.go, which lists the commands and the global flags. A command and its flags are in the file of the
+// same name. Related commands share a file: rebuild.go has those that act on one node, and pause.go those that
+// suspend automatic actions in the cluster. Exit codes are in exit.go.
+//
+// The package neither reads the environment nor exits the process. It may import any package except resilver-lab's.
 package cli

@@ -1,10 +1,12 @@
-// Package clustersecret makes the certificates, the gossip key and the passwords of a cluster of
-// containers out of its one secret, and changes to another while the cluster runs: all nodes accept
-// both, then all use the new one, then an operator ends the old one.
+// Package clustersecret derives the certificates, gossip key and passwords of a container cluster from one shared
+// secret. It also rotates that secret online: first all nodes accept both secrets, then all use the new one, and
+// finally an operator retires the old one.
 //
-// No secret is sent or stored: whoever has the old one could listen. Each node reads the new one
-// in its own file. Passwords are made of the oldest valid one, and so change only once nobody can
-// fetch them by it. The package touches no server and dials nobody.
+// A secret is never sent or stored, because anyone who has the old one could eavesdrop. Each node reads the new
+// secret from its own file. Passwords derive from the oldest valid secret, so they change only when that secret can
+// no longer be used to fetch them.
+//
+// The package changes no server and opens no connection. It may import any package except resilver-lab's.
 package clustersecret
 
 import (

@@ -1,8 +1,7 @@
-// Package container is the first process of a container in which a mysqld runs with its
-// sidecar: it makes their configuration of the environment, decides with the other nodes
-// whose data a new volume gets, and keeps both running until the container is stopped.
+// Package container is the init process of a container that runs mysqld and its sidecar. It builds their
+// configuration from the environment, agrees with the other nodes on whose data seeds a new volume, and keeps both
+// processes running until the container stops. Start with run.go.
 //
-// It restarts mysqld by healing/node/service, as `resilver supervise` does anywhere, and runs
-// the sidecar as a process of its own. What is wrong with a replica, and what is done
-// about it, is the sidecar's.
+// It restarts mysqld through healing/node/service, like `resilver supervise`. Diagnosing and healing a replica is
+// left to the sidecar, which runs as a separate process. It may import any package except resilver-lab's.
 package container

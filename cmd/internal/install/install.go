@@ -1,8 +1,8 @@
-// Package install brings a sidecar to one node, and takes it off again: it reads the
-// server that runs there, says what it would change, and changes that.
+// Package install installs and uninstalls the sidecar on one node. It inspects the running server, reports the
+// changes that it plans, and applies them. Start with install.go.
 //
-// It refuses before anything is changed, changes only what is not so already, and
-// never an option that somebody has set. Healing is not its business.
+// It checks its preconditions before the first change, skips what is already in place, and never overrides an
+// option that an operator has set. It does no healing. It may import any package except resilver-lab's.
 package install
 
 import (

@@ -1,6 +1,8 @@
-// Command mangen writes resilver's man pages and shell completions into a directory.
-// It is a separate program so that the Markdown renderer is not linked into resilver.
-// SOURCE_DATE_EPOCH sets the date of the pages.
+// Command mangen writes resilver's man pages and shell completions into a directory. SOURCE_DATE_EPOCH sets the
+// date of the pages.
+//
+// It is a separate program so that the Markdown renderer is not linked into resilver. Of this module it imports
+// only cmd/internal/cli.
 package main
 
 import (

@@ -1,14 +1,14 @@
-// Package sidecar is the composition root of `resilver run`: it builds every
-// part from the configuration, starts them in order and stops them in reverse.
-// It decides about no cure, and knows no mechanics.
+// Package sidecar is the composition root of `resilver run`. It builds every component from the configuration,
+// starts them in order and stops them in reverse order. It neither chooses nor implements remedies. It may import
+// any package except resilver-lab's.
 //
-// Where to look:
-//   - sidecar.go, build.go: the parts, and their order; healer.go, scan.go, datachecks.go, role.go, fence.go, crash.go: those of healing.
-//   - settings.go: the configuration in force, whose policy the watchdog gets whole;
-//     settings_cluster.go: what `resilver config` shows and sets for all nodes.
-//   - admin.go answers the admin socket, with status.go, history.go, nodes.go and doctor.go for
-//     the commands of these names; peerapi.go answers the other sidecars.
-//   - metrics.go: the metrics of what the parts do; gossip and raft have theirs.
+// Start with sidecar.go and build.go, which list the components and their order. Then:
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, crash.go: wiring of the healing packages
+//   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
+//   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
+//   - admin.go: the admin socket; status.go, history.go, nodes.go and doctor.go serve the commands of those names
+//   - peerapi.go: requests from other sidecars
+//   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
 package sidecar
 
 import (

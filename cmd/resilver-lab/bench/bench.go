@@ -1,23 +1,22 @@
-// Package bench measures resilver on labs of real servers, side by side with what it is held
-// against, judges the figures by the project's goals, and writes docs/performance.md. It is no
-// test: a goal that is missed is told, and fails nothing.
+// Package bench benchmarks resilver against baselines on real servers, compares the results with the project's
+// goals, and writes docs/performance.md. It is not a test: a missed goal is reported but fails nothing. It may
+// import the product, which never imports it.
 //
-// bench.go has the table of parts. Each part has its figures, its goals and the order of its
-// measurements in one file, where a new figure goes:
+// Start with the table of parts in bench.go. Each part defines its figures, goals and order of measurements in one
+// file, which is also where to add a figure:
+//   - part_copy.go: clone, downtime and idle sidecars, compared with a raw copy, a restart and a manual rebuild
+//   - part_repair.go: repair of missing rows, compared with a restart and a clone
+//   - part_rejoin.go: rejoin of a former primary
+//   - part_scan.go: a scan of all rows, compared with pt-table-checksum
+//   - part_switch.go: switchover, compared with a restart of the primary
 //
-//   - part_copy.go: copy, outage and idle sidecars, beside a raw copy, a restart and the old way
-//   - part_repair.go: lost rows, beside a restart and a copy
-//   - part_rejoin.go: old primaries that come back
-//   - part_scan.go: all rows compared, beside pt-table-checksum
-//   - part_switch.go: another primary, beside a restart of it
+// All parts start their labs with site.go and time their rounds with rounds.go. They measure healing by resilver
+// (heal.go), the manual procedure (byhand.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
+// idle sidecars (idle.go).
 //
-// All parts bring up their labs by site.go, and run and time their rounds by rounds.go. They
-// measure heals by resilver (heal.go), what a user does without it (byhand.go), what clients
-// notice (clients.go), servers in use (dirtypages.go) and idle sidecars (idle.go).
-//
-// A run ends in a Result (result.go) of figures (figure.go), verdicts (verdict.go) and the
-// machine (machine.go); page.go writes it for the manual and the terminal. The runs that the
-// manual tells of lie in results/.
+// A run produces a [Result] with figures (figure.go), verdicts (verdict.go) and a description of the machine
+// (machine.go). page.go renders it for the manual and the terminal. The runs that the manual cites are stored in
+// results/.
 package bench
 
 import (

@@ -1,6 +1,9 @@
-// Package chaos is the crash matrix as data: what is killed at which point of a rebuild, and in
-// which order (cell.go), what came of it, there and in the model (result.go), and the page that
-// tells it, docs/reliability.md (page.go). It starts and kills nothing: cmd/resilver-lab/e2e does.
+// Package chaos describes the crash matrix as data. cell.go lists what is killed at which point of a rebuild, and
+// in which order. result.go holds the outcomes on real servers and in the model. page.go renders them as
+// docs/reliability.md.
+//
+// Starting and killing the processes is left to cmd/resilver-lab/e2e. It may import the product, which never
+// imports it.
 package chaos
 
 import (

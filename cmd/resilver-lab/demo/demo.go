@@ -1,6 +1,8 @@
-// Package demo is what `make demo` shows: a lab whose replicas break and heal, told
-// as it happens. demo.go runs and prints it; story.go makes milestones of what a
-// sidecar says. All healing is the sidecars' own; only the switch is asked for.
+// Package demo implements `make demo`: it breaks the replicas of a lab and narrates how they heal. demo.go runs and
+// prints the scenario, and story.go turns a sidecar's reports into milestones.
+//
+// The sidecars heal automatically; the demo requests only the switchover. It may import the product, which never
+// imports it.
 package demo
 
 import (

@@ -1,30 +1,30 @@
-// Package lab runs real clusters on this machine, for resilver-lab and the
-// end-to-end tests: mysqlds on addresses of 127.0.0.0/8, with a sidecar each.
+// Package lab runs real clusters on this machine for resilver-lab and the end-to-end tests. Each node is a mysqld
+// with its sidecar on an address in 127.0.0.0/8. Start with cluster.go and up.go.
 //
-// A lab is made of:
-//   - cluster.go: Cluster and Node, and what lab.json and `status` say of them
-//   - server.go: the servers' programs, found or fetched
-//   - engines.go: what MySQL and MariaDB each do in their own way
-//   - template.go: the datadir that every node begins with
-//   - config.go: the options of a node's server, and the configuration of its sidecar
-//   - dirs.go: where labs and servers are kept, and which user owns them
-//   - disk.go: the layouts of a node's files, and a disk whose power can be cut
-//   - network.go: addresses, and hosts whose network can be cut
+// The parts of a lab:
+//   - cluster.go: [Cluster] and [Node], and how lab.json and `status` describe them
+//   - server.go: finding or downloading the server binaries
+//   - engines.go: differences between MySQL and MariaDB
+//   - template.go: the initial datadir of every node
+//   - config.go: a node's server options and sidecar configuration
+//   - dirs.go: where labs and servers are stored, and which user owns them
+//   - disk.go: file layouts, and a disk that can lose power
+//   - network.go: addresses, and hosts that can be partitioned
 //
-// It is run by:
-//   - up.go: a new lab
-//   - startstop.go: its programs started and ended, also when its owner dies
-//   - process.go, wait.go: processes, and the waiting for anything
-//   - session.go, replication.go, sidecar.go: what is said to a server, and to a sidecar
+// Running a lab:
+//   - up.go: creating it
+//   - startstop.go: starting and stopping its processes, including when its owner dies
+//   - process.go, wait.go: process handling and polling
+//   - session.go, replication.go, sidecar.go: requests to servers and sidecars
 //
-// It is tried by:
-//   - load.go, check.go: steady writes, and the proof that none was lost; balancer.go: HAProxy before it
-//   - faults_data.go, faults_replication.go: the faults, a line each; a new one goes here
-//   - inject.go: Break, and the steps that faults are made of
-//   - resume.go: a broken replica set going again without resilver, for the next fault
-//   - failover.go: another primary, and the states between two
+// Testing with a lab:
+//   - load.go, check.go: a steady write load, and the check that no write was lost
+//   - balancer.go: HAProxy in front of the cluster
+//   - faults_data.go, faults_replication.go: the tables of faults; add new ones here
+//   - inject.go: [Cluster.Break], and the steps that faults share
+//   - resume.go: fixing a replica without resilver, to prepare for the next fault
+//   - failover.go: changing the primary, including the intermediate states
 //
-// It simulates nothing, reaches no host but this one (and apt's registry, to
-// get a server where none is installed), and is no part of the daemon. What is
-// measured on a lab is in ../bench, the crash matrix in ../chaos, the demo in ../demo.
+// The package simulates nothing. It contacts no other host, except the apt repository if no server is installed.
+// Packages bench, chaos and demo build on it. It may import the product, which never imports it.
 package lab

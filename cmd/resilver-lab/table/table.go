@@ -1,5 +1,5 @@
-// Package table writes rows of text as a table, for a page of the manual or for a terminal.
-// It knows nothing of numbers: its callers have written them.
+// Package table formats rows of text as a table for the manual or a terminal. Callers format numbers themselves. It
+// imports no other package of this module.
 package table
 
 import (

@@ -1,9 +1,8 @@
-// Package testmachine gives the tests a machine of their own: a container with systemd
-// as process 1 and the distribution's own MariaDB server, made by debootstrap
-// and run by docker. It can be cut off from power and started again.
+// Package testmachine gives a test its own machine: a Docker container, built with debootstrap, that runs systemd
+// as PID 1 and the distribution's MariaDB. A test can cut the machine's power and boot it again.
 //
-// image.go makes the image of each release from the archive that this machine's apt
-// knows of, once; docker keeps it. machine.go runs machines, alone or in a network.
-// Where docker or debootstrap are missing, it fails. Clusters that need no systemd
-// are ../lab's.
+// image.go builds each release's image once, from the host's apt archive, and Docker caches it. machine.go runs
+// machines alone or in a network. The package fails if Docker or debootstrap is missing.
+//
+// For clusters that need no systemd, use cmd/resilver-lab/lab. It may import the product, which never imports it.
 package testmachine

@@ -1,5 +1,5 @@
-// Package quotetest has texts that tests drive through all that shows or writes text of
-// somebody else's.
+// Package quotetest provides hard-to-escape strings for tests of code that prints or writes untrusted text. It
+// imports no other package of this module.
 package quotetest
 
 // Nasty are texts that mean something to someone, or break a line.

@@ -1,4 +1,5 @@
-// Package peertest has what tests of other packages need to open a peer port.
+// Package peertest provides what the tests of other packages need to open a peer port. It imports no other package
+// of this module.
 package peertest
 
 import "time"

@@ -1,9 +1,9 @@
-// Package donor is all that a donor does for a recipient: it checks the lease's
-// token for as long as bytes flow, opens a tunnel to its mysqld for CLONE, or
-// runs a backup tool and streams what that writes, and gives the server back
-// what a killed tool had changed.
+// Package donor implements the donor's side of a clone. It either opens a tunnel to its mysqld for CLONE, or runs a
+// backup tool and streams the output. It checks the rebuild lease's token throughout the transfer, and restores
+// what a killed tool left changed on the server. Start with donor.go.
 //
-// It neither chooses donors nor knows the network: it is given connections.
+// It does not choose donors, and its caller supplies the connections. It may import only healing/{clone,node},
+// watchdog and config packages.
 package donor
 
 import (

@@ -1,9 +1,9 @@
-// Package method knows the ways to take a copy of a donor: MySQL's CLONE, and
-// the physical backup tools mariabackup and xtrabackup. Each says whether it
-// fits, stages a copy in a directory beside the live data, and prepares it.
+// Package method implements the ways to clone a donor: MySQL's CLONE, mariabackup and xtrabackup. Each method
+// reports whether it is usable, stages a copy in a directory next to the live data, and prepares it. Start with
+// method.go.
 //
-// It touches neither the live server nor its datadir, holds no lease, and
-// does not judge the copy: that is the rehearsal.
+// It touches neither the live server nor its datadir, and holds no lease. The copy is validated later, by a test
+// start. It may import only healing/{clone,node}, watchdog and config packages.
 package method
 
 import (

@@ -1,11 +1,10 @@
-// Package tool finds and runs the physical backup tools, at both ends of a
-// copy: the donor makes a backup with them, the recipient unpacks and prepares
-// it.
+// Package tool finds and runs the physical backup tools at both ends of a clone: the donor takes the backup, and
+// the recipient unpacks and prepares it. It neither chooses a backup's options nor validates the result. It may
+// import only healing/{clone,node}, watchdog and config packages.
 //
-// Another tool is a row in kinds here, a command line in healing/clone/donor/command.go,
-// a method in healing/clone/method that reads its position, a key in config, and a line in
-// cmd/internal/sidecar/healer.go. What a backup is
-// made with the package does not know, nor does it judge what comes of it.
+// To support another tool, add an entry to kinds in tool.go, a command line in healing/clone/donor/command.go, a
+// method in healing/clone/method that reads its position, a key in config, and the wiring in
+// cmd/internal/sidecar/healer.go.
 package tool
 
 import (

@@ -1,8 +1,7 @@
-// Package transfer carries the bytes of a copy between donor and recipient. A
-// tunnel joins two connections; at the recipient it begins at a loopback port
-// that only one system user can reach. A framed stream carries what a backup
-// tool writes, and proves its own end.
+// Package transfer carries a clone's data from donor to recipient. A tunnel joins two connections, and starts on
+// the recipient at a loopback port that only one system user can use. A framed stream carries a backup tool's
+// output and detects truncation.
 //
-// It knows neither the lease nor the network between the nodes, nor what
-// produces a stream: all are functions it is given.
+// The lease check, the network between nodes and the producer of a stream are all callbacks. It may import only
+// healing/{clone,node}, watchdog and config packages.
 package transfer

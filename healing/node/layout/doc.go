@@ -1,4 +1,4 @@
-// Package layout knows where a server keeps its files, by its variables, and
-// refuses a layout that could not be exchanged for a copy's. What is wrong with the
-// datadir's own place, or with a tablespace's path, is refused in healing/node/datadir and healing/node/swap.
+// Package layout works out from a server's variables where it stores its files, and rejects layouts that cannot be
+// swapped for a copy. The location of the datadir itself is checked in healing/node/datadir, and tablespace paths
+// in healing/node/swap. It may import only healing/node, watchdog and config packages.
 package layout

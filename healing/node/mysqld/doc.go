@@ -1,4 +1,5 @@
-// Package mysqld is this node's server as a rebuild needs it, running or dead:
-// what can be asked of it, which process it is, what was last known of it, and
-// what earlier rebuilds have noted about it. It changes nothing by itself.
+// Package mysqld represents this node's server, running or down, for a rebuild: how to query it, which process it
+// is, its last known state, and what earlier rebuilds recorded about it. Start with instance.go.
+//
+// It changes nothing unless a caller asks it to. It may import only healing/node, watchdog and config packages.
 package mysqld

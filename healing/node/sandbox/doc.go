@@ -1,14 +1,12 @@
-// Package sandbox runs a sealed mysqld that no client can reach: a scratch
-// server that fetches a copy, and the rehearsal, in which a staged copy is
-// booted once with the real options before it is trusted.
+// Package sandbox runs a temporary mysqld that no client can reach. It is used as a scratch server that receives a
+// clone (scratch.go), and to test-start a staged copy with the real options before the copy is trusted
+// (teststart.go).
 //
-// Sealed means: it runs as the datadir's owner, listens on one unix socket in
-// a directory that only this owner enters, and every path it could write to
-// points into its own directories. It never sees a path of the live server.
-// It dies with the process that started it, and where it could not (a mysqld
-// with file capabilities outlives its parent), a record lets the next process
-// find and end it.
+// The temporary mysqld runs as the datadir's owner and listens only on a Unix socket in a directory private to that
+// user. Every path that it can write to is inside its own directories, and it is never given a path of the live
+// server. It dies with its parent process. A mysqld with file capabilities does not, so a record lets the next
+// process find and kill it.
 //
-// The package neither stops nor starts the live server, and moves no data
-// into its place.
+// The package does not stop or start the live server, or replace its data. It may import only healing/node,
+// watchdog and config packages.
 package sandbox

@@ -1,14 +1,16 @@
-// Package service finds, ends and starts the mysqld of this node. A process is
-// identified by at least two of pid file, socket credentials and lock on the
-// datadir, never by its name, and ended through a pidfd, so that no other
-// process can be hit. It knows three managers: resilver's own supervisor
-// (Supervised is the client, Supervisor the process that owns mysqld as its
-// child), systemd, reached over D-Bus (Systemd), and foreign ones that are
-// driven by commands (Command).
+// Package service finds, stops and starts this node's mysqld. It identifies the process by at least two of the pid
+// file, the socket credentials and the datadir lock, and never by name. It sends signals through a pidfd, so that
+// they cannot reach another process.
 //
-// Another manager may need no code: see Command. One that does satisfies Service,
-// and is built in cmd/internal/sidecar/build.go.
+// Start with [Service], which has an implementation for each kind of service manager:
+//   - [Supervised] is the client of resilver's own [Supervisor], which runs mysqld as its child.
+//   - [Systemd] controls systemd over D-Bus.
+//   - [Command] controls any other manager through configured commands.
 //
-// It speaks no SQL, does not decide when a server may be ended, and touches
-// no datadir; of files it removes only a dead server's socket with its lock.
+// If [Command] is not enough for another manager, implement [Service] and construct it in
+// cmd/internal/sidecar/build.go.
+//
+// The package runs no SQL, does not decide when a server may be stopped, and changes no datadir. Of a server's
+// files it deletes only a stale socket and its lock file. It may import only healing/node, watchdog and config
+// packages.
 package service

@@ -1,17 +1,17 @@
-// Package swap puts one set of a server's files in the place of another, as one list of
-// renames. The journal has the list before the first of them is done, and each is told by inode:
-// whoever finds it half done does the rest, forward or back.
+// Package swap replaces one set of a server's files with another through a list of renames. The list is journaled
+// before the first rename and identifies files by inode, so an interrupted swap can be completed or rolled back.
 //
-// A flat datadir is a list of one exchange. A datadir that is a mount point, and a directory
-// elsewhere with logs, redo, undo or tablespaces, is a Part, whose entries are moved one by one.
-// The set that goes live is a copy, a datadir in quarantine, or a placeholder.
+// A flat datadir needs a single exchange. A datadir that is a mount point, or a separate directory for logs, redo,
+// undo or tablespaces, is a [ManagedDir], whose entries are moved one by one. The incoming set is a copy, a
+// quarantined datadir or a placeholder.
 //
-// The package starts and stops no server, and does not decide when any of this is done:
-// healing/rebuild and healing/rebuild/boot do, by the journal.
+// The package does not start or stop servers. Packages healing/rebuild and healing/rebuild/boot decide from the
+// journal when to swap. It may import only healing/node, watchdog and config packages.
 //
-//	renames.go      the list, and how one rename is done once
-//	swap.go         how the list is made, the way back, the locks, and what is left afterwards
-//	manageddir.go         a directory whose entries are moved, and its area
-//	tablespaces.go  tablespaces at paths of their own, which are such entries
-//	placeholder.go  what stands in for data that were wiped
+// Where to start:
+//   - renames.go: the list, and how each rename is applied exactly once
+//   - swap.go: building the list, rollback, locks and leftover files
+//   - manageddir.go: a directory whose entries are moved, and its staging area
+//   - tablespaces.go: external tablespaces, which are moved like such entries
+//   - placeholder.go: the stand-in for wiped data
 package swap

@@ -1,9 +1,7 @@
-// Package crash disturbs a rebuild at every point, in two minutes: `make crash`.
-// The sidecar is a process of its own that runs the real Healer and is really
-// killed, on real directories; mysqld, its manager and the rest of the cluster
-// are modelled by the test that started it. It holds tests only.
+// Package crash tests a rebuild by interrupting it at every point. It contains only tests, which `make crash` runs
+// in two minutes. The sidecar is a separate process that runs the real healer on real directories and is really
+// killed. The parent test simulates mysqld, its service manager and the rest of the cluster.
 //
-// A cell is an order, a layout of the server's files, and a blow at a point or
-// at any call. What the world of a test sees is told by a failed cell: the
-// steps to it, what the sidecars said, and all files that are left.
+// A cell of the test matrix combines a rebuild order, a file layout, and a fault at a named point or at any call. A
+// failed cell prints the steps that led to it, the sidecars' output and all remaining files.
 package crash

@@ -1,6 +1,6 @@
-// Package preflight finds out what the guards of a rebuild must know, before
-// anything is touched: of this node's server and disks, of the other nodes, and
-// last of the primary. It returns watchdog.Facts and decides nothing.
+// Package preflight gathers the facts that a rebuild's guards need, before anything is changed. It inspects this
+// node's server and disks, then the other nodes, and the primary last. It returns [policy.Facts] and makes no
+// decisions. It may import only healing/{rebuild,clone,rows,node}, watchdog and config packages.
 //
-// Gather in checker.go asks all of it; each other file is one question.
+// Start with [Checker.GatherFacts] in checker.go. Each of the other files implements one check.
 package preflight

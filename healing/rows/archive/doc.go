@@ -1,7 +1,7 @@
-// Package archive keeps what exists only on one node before its data is set
-// aside: it finds the transactions in the server's own binary and relay logs,
-// writes them down as logs that the engine's tool replays, and proves that none
-// is missing. What it cannot prove it refuses.
+// Package archive saves the transactions that exist on only one node before that node's data is quarantined. It
+// finds them in the server's binary and relay logs (find.go), writes them as logs that the engine's own tool can
+// replay (save.go), and verifies that none is missing. It fails if it cannot verify that.
 //
-// It asks servers for nothing but GTID arithmetic, and touches no log.
+// It uses servers only for GTID arithmetic and never modifies their logs. It may import only healing/{rows,node},
+// watchdog and config packages.
 package archive

@@ -1,9 +1,11 @@
-// Package dataless keeps errant GTIDs without data, such as that of FLUSH SLOW LOGS on a replica,
-// from blocking a failover or breaking replication later.
+// Package dataless keeps errant GTIDs that change no data, such as that of FLUSH SLOW LOGS on a replica, from
+// blocking a failover or breaking replication later.
 //
-// Each sidecar classifies the GTIDs that its own server wrote (classify.go), and stores the verdict
-// for as long as those GTIDs name the same transactions (verdict.go). On MySQL the other nodes then
-// cover them with empty transactions (cover.go).
+// Each sidecar classifies the GTIDs that its own server wrote (classify.go), and stores the verdict for as long as
+// those GTIDs identify the same transactions (verdict.go). On MySQL the other nodes then cover them with empty
+// transactions (cover.go). Start with tracker.go.
+//
+// It may import only healing/{rows,node}, watchdog and config packages.
 package dataless
 
 import (

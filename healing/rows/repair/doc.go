@@ -1,9 +1,10 @@
-// Package repair gives a replica the rows back for which its applier has stopped, and needs
-// no copy for that: what the failed transactions expect is in the relay logs, and they are
-// applied as any others then. Rows that they do not meet stay as they are. Whether the tables
-// of the fault hold more that differs is for package healing/rows/scan to find out, and it has the
-// rows replaced here: replace_live.go.
+// Package repair restores the rows on which a replica's applier has stopped, without a clone. The relay logs
+// contain the rows that the failed transactions expect. Once those rows are restored, the transactions apply
+// normally. Other rows are not changed. Start with repair.go.
 //
-// A note in the datadir says what is still to be compared: marker.go. Whether a repair is
-// tried, and what follows one that comes to no end, is package healing/rebuild's.
+// A marker in the datadir records what still has to be compared (marker.go). Package healing/rows/scan checks the
+// affected tables for further differences, and replaces such rows through replace_live.go.
+//
+// Package healing/rebuild decides whether to attempt a repair, and what to do if it does not complete. It may
+// import only healing/{rows,node}, watchdog and config packages.
 package repair

@@ -1,8 +1,10 @@
-// Package scan compares all rows of a replica with the primary's, again and again, while the
-// replica serves: every table once in scan.every. Rows that this replica alone lacks, or has
-// otherwise, are given the primary's values; everything else is an operator's to decide.
+// Package scan periodically compares all rows of a serving replica with the primary's, each table once per
+// scan.every. Rows that are missing or different on this replica alone get the primary's values. Any other
+// difference is left to an operator.
 //
-// Which ranges differ is found out by package healing/rows/compare, and rows are written by package
-// healing/rows/repair, under the lease. What was found, and how far it came, is in
-// state_dir/scan.json: state.go. A copy is compared the same way while it is rehearsed: copy.go.
+// Package healing/rows/compare finds the ranges that differ, and healing/rows/repair writes the rows under the
+// rebuild lease. Start with scan.go. state.go stores findings and progress in state_dir/scan.json, and copy.go runs
+// the same comparison on a copy during its test start.
+//
+// It may import only healing/{rows,node}, watchdog and config packages.
 package scan

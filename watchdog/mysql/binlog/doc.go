@@ -1,11 +1,9 @@
-// Package binlog reads from binary and relay logs at rest which transactions
-// they hold, for a server that cannot be asked because it is dead. It reads them itself:
-// mariadb-binlog returns 0 at a corrupt event and leaves the rest out, and mysqlbinlog
-// takes a length gone wrong for the end (both tried). The rows that they change are read
-// by package rowlog.
+// Package binlog lists the transactions in binary and relay log files, for a server that is down and cannot be
+// queried. It parses the files itself because, in tests, mariadb-binlog exits 0 at a corrupt event and skips the
+// rest, and mysqlbinlog treats a corrupt length as the end of the file. Package rowlog reads the row changes.
 //
-// A file that is encrypted, corrupt or missing is an error, never an empty
-// set. The one thing that is tolerated is what a crash leaves: the first part
-// of an event at the very end of the last file. Nothing is written, and no set
-// is compared here.
+// An encrypted, corrupt or missing file is an error, never an empty set. The only damage tolerated is what a crash
+// leaves: a partial event at the very end of the last file.
+//
+// The package modifies no log and compares no GTID sets. It may import only watchdog and config packages.
 package binlog

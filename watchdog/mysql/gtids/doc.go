@@ -1,4 +1,4 @@
-// Package gtids compares sets of GTIDs, always by the arithmetic of a server and
-// never as text: Beyond tells a difference that lasts from a race between two
-// reads. The arithmetic itself is SQL, in watchdog/mysql.
+// Package gtids compares GTID sets with a server's own [Arithmetic], which watchdog/mysql implements, and never as
+// text. [FindErrant] distinguishes a lasting difference from a race between two reads. It may import only watchdog
+// and config packages.
 package gtids

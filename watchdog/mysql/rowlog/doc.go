@@ -1,7 +1,6 @@
-// Package rowlog reads the rows that transactions change from the logs of a server, byte
-// for byte, and writes them as BINLOG statements, by which a server takes them exactly as
-// they were. It knows files and events, and no server.
+// Package rowlog reads row changes from a server's logs byte for byte, and writes them as BINLOG statements that a
+// server applies exactly. It works on files and never connects to a server. Start with reader.go.
 //
-// It is our own reader: what goes back to a server are the bytes of the log, which
-// libraries turn into values of Go and do not keep.
+// It has its own parser because the original bytes must go back to the server, and existing libraries discard them
+// after decoding to Go values. It may import only watchdog and config packages.
 package rowlog

@@ -1,3 +1,5 @@
 // Package policytest provides test fixtures for decisions: a three-node cluster, and inputs that pass or fail each
-// guard. Only tests may import it. Start with [Cluster] and [Broken].
+// guard. Start with [Cluster] and [Broken].
+//
+// Only tests may import it. It may import only watchdog and config packages.
 package policytest

@@ -1,5 +1,5 @@
-// Package seriestest holds SQL against the table of package series, and has tests and the
-// lab speak to the server that is there.
+// Package seriestest checks SQL against the table in package series, and helps tests and the lab to use the syntax
+// of the installed server. Of this module it imports only watchdog/series.
 package seriestest
 
 import (

@@ -1,9 +1,10 @@
-// Package asuser works in directories that mysqld's user can write to, where anything may
-// stand at a name at any moment. A directory is opened by a path without links; what is then
-// made, read, moved or removed in it is done through os.Root, on a thread that has the ids of
-// the directory's owner. So a planted name leads nowhere that this user could not go itself.
+// Package asuser operates safely in directories that mysqld's user can write to, where any entry can be replaced at
+// any time. It opens a directory by a path without symlinks. Every operation inside then goes through [os.Root], on
+// a thread with the uid and gid of the directory's owner. A planted link therefore gives no access that this user
+// does not already have.
 //
-// It does not know what the files are for. What only root can do is in root.go.
+// The package does not know what the files are for. Operations that need root are in root.go. It may import only
+// watchdog/sys and config packages.
 package asuser
 
 import (

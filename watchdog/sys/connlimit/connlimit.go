@@ -1,7 +1,8 @@
-// Package connlimit bounds what those who have not shown who they are can hold at a port:
-// how many connections, how many bytes that were read from them, and how fast they are
-// read. Whoever comes is let in, and whoever holds the most makes room, so that strangers
-// cannot keep a member out by sitting there. It sets no deadlines: each protocol has its own.
+// Package connlimit limits what unauthenticated clients can consume on a port: connections, bytes read, and read
+// rate. It always accepts a new connection and evicts the heaviest consumer, so that idle connections cannot lock
+// out a cluster member.
+//
+// It sets no deadlines, because each protocol has its own. It may import only watchdog/sys and config packages.
 package connlimit
 
 import (

@@ -1,2 +1,2 @@
-// Package retry waits, and tries again for a while.
+// Package retry provides cancellable waits and time-limited retries. It imports no other package of this module.
 package retry

@@ -1,12 +1,12 @@
-// Package safefile opens files in directories that mysqld's user can write to,
-// where anything may stand at a name. Only a regular file is ever opened: a FIFO
-// would make open(2) wait for ever, and to open a device may do something. What
-// that user has linked there but may not read is not read for them.
+// Package safefile opens files in directories that mysqld's user can write to, where a name can refer to anything.
+// It opens only regular files, because open(2) can block forever on a FIFO and have side effects on a device. It
+// refuses a file that this user has linked there but is not permitted to read.
 //
-// A hard link as such is no fault: cp -al makes backups, and an administrator
-// links a tablespace before DROP TABLE.
+// Other hard links are allowed: `cp -al` creates them for backups, and administrators link a tablespace before DROP
+// TABLE.
 //
-// It makes no files. Those are made with O_EXCL, and renamed where they replace one.
+// The package creates no files. Callers create them with O_EXCL, and replace them by renaming. It may import only
+// watchdog/sys and config packages.
 package safefile
 
 import (

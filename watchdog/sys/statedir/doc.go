@@ -1,3 +1,3 @@
-// Package statedir writes the files of state_dir, whole or not at all, and keeps
-// two processes from acting by them at once.
+// Package statedir writes the files in state_dir atomically, and provides the lock that keeps two processes from
+// acting on them at once. It imports no other package of this module.
 package statedir

@@ -1,5 +1,5 @@
-// Package testtier separates integration tests from the unit tests that `go test -short` runs.
-// Only tests import it.
+// Package testtier separates integration tests from the unit tests that `go test -short` runs. Only tests import
+// it. It imports no other package of this module.
 package testtier
 
 import (

@@ -1,7 +1,7 @@
-// Package unixhttp carries HTTP over a unix socket, at both ends: the socket
-// bound and served, requests sent to it, and who is at its other end. It knows no
-// routes, and lets everybody in: who may do what is for those who serve. Writing an answer
-// and serving until the end do for a TCP port as well.
+// Package unixhttp provides HTTP over a Unix socket: listening, serving, sending requests and identifying the peer.
+// Its helpers for writing a response and serving until shutdown also work on a TCP port.
+//
+// Routing and authorization are left to the caller. It imports no other package of this module.
 package unixhttp
 
 import (

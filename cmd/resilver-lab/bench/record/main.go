@@ -1,5 +1,6 @@
-// Command record is the step of make bench that keeps a run for the manual: it reads the output
-// of resilver-lab bench -o json from its first argument, and writes the short form to its second.
+// Command record is the step of `make bench` that saves a run for the manual. It reads the output of `resilver-lab
+// bench -o json` from its first argument and writes a summary to its second. Of this module it imports only package
+// bench.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Package containers holds the tests of deploy/compose.yaml and the image that it runs:
-// clusters as users of containers start them, with what happens to them in a life. They need
-// docker with its compose, and root (build tag proof; `make systemd SUITE=containers`).
+// Package containers tests deploy/compose.yaml and its image. The tests start clusters as a user would and take
+// them through their life cycle. They need Docker Compose, root and the build tag proof: run `make systemd
+// SUITE=containers`.
 package containers

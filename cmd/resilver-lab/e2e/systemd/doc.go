@@ -1,7 +1,7 @@
-// Package systemd proves, on a machine with systemd as process 1 and the
-// distribution's own MariaDB, what healing/node/service, deploy/systemd and
-// `resilver finish` promise there; and, on three such machines set up as the
-// manual says, of each release of Debian, that a broken replica heals, and on
-// one of them that it does whatever else happens. Its tests have the build tag
-// proof.
+// Package systemd tests resilver on machines that run systemd as PID 1 and the distribution's MariaDB. Its tests
+// have the build tag proof.
+//
+// Single-machine tests cover healing/node/service, deploy/systemd and `resilver finish`. Cluster tests set up three
+// machines as the manual describes and check, on each Debian release, that a broken replica heals. On one release
+// they also inject further faults.
 package systemd

@@ -1,5 +1,5 @@
-// Package comparetest has tables in memory, for tests: they answer questions for checksums, and
-// are repaired, as those of servers.
+// Package comparetest provides in-memory tables for tests. They answer checksum requests and can be repaired like a
+// server's tables. It may import only healing/{rows,node}, watchdog and config packages.
 package comparetest
 
 import (

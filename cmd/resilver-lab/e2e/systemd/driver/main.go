@@ -1,5 +1,5 @@
-// Command driver lets a test use healing/node/service inside a machine of its own:
-// it does one thing to a unit and prints what came of it as JSON.
+// Command driver lets a test call healing/node/service inside a test machine. It performs one operation on a
+// systemd unit and prints the result as JSON. It may import the product, which never imports it.
 package main
 
 import (
