@@ -32,7 +32,7 @@ func (h Blocker) String() string {
 	return fmt.Sprintf("%s: %s, for %s%s", h.Session, h.Activity, h.Age.Round(time.Second), more)
 }
 
-// Blockers are the sessions that have been in the way of CloseToClients for
+// Blockers are the sessions that have been in the way of TakeOffline for
 // longer than a few seconds. Where something holds a lock, whose age no server
 // tells, it is watched for as long. This account, replication and the event
 // scheduler are never among them. What this server does not show, or not to

@@ -13,7 +13,7 @@ import (
 const (
 	slowLimit     = 30 * time.Second
 	stopLimit     = 90 * time.Second
-	changeTimeout = 10 * time.Second // of each statement that closes or opens
+	changeTimeout = 10 * time.Second // for a statement that changes a setting, takes a lock or kills a session
 )
 
 // StartReplica starts both threads of all channels; that they started says
