@@ -57,7 +57,7 @@ func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	h.Must(t, err, h.J.ExternalDirs[0].Prepare("r1"))
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	h.J.Flavor = "mariadb"
-	return h, &Rebuild{o: o, j: *h.J, log: slog.New(slog.DiscardHandler), place: p}, ext
+	return h, &Rebuild{opts: o, journal: *h.J, log: slog.New(slog.DiscardHandler), staging: p}, ext
 }
 
 // TestPlaceScattered: a backup's tablespace goes to where its link says, and
@@ -65,8 +65,8 @@ func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 func TestPlaceScattered(t *testing.T) {
 	h, r, ext := newFar(t)
 	links, err := swap.HideLinks(h.J.Staged)
-	h.Must(t, err, r.placeScattered(nil, links))
-	h.Must(t, datadir.MarkNoStart(h.J.Live.Path, "r1"), r.note(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, err, r.stageTablespaces(nil, links))
+	h.Must(t, datadir.MarkNoStart(h.J.Live.Path, "r1"), r.updateJournal(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
 		if text, err := os.ReadFile(filepath.Join(ext, name)); err != nil || string(text) != want {
 			t.Errorf("%s is %q, %v", name, text, err)
@@ -80,7 +80,7 @@ func TestPlaceScattered(t *testing.T) {
 	h.Must(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
 	links, err = swap.HideLinks(h.J.Staged)
 	h.Must(t, err)
-	if err := r.placeScattered(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
+	if err := r.stageTablespaces(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)
 	}
 }

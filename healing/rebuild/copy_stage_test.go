@@ -35,10 +35,10 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 	full.state.Observation.Connections, full.state.Observation.MaxConnections = 151, 151
 	down.state.Observation = state.Observation{Err: "connection refused"}
 	tool := &transfer.DonorError{Text: "mariadb-backup: exit status 1: Zu viele Verbindungen"}
-	_, unopened := opened(nil, errors.New("db3 answered: dial mysqld for a tunnel: connection refused"))
-	_, toolless := opened(nil, fmt.Errorf("db3 answered: %w: xtrabackup is not there", model.ErrNoDonor))
-	_, givenUp := opened(nil, fmt.Errorf("open a backup stream of db3: %w", context.Canceled))
-	_, stale := opened(nil, fmt.Errorf("db3 answered: %w", model.ErrTokenStale))
+	_, unopened := classifyDonorDial(nil, errors.New("db3 answered: dial mysqld for a tunnel: connection refused"))
+	_, toolless := classifyDonorDial(nil, fmt.Errorf("db3 answered: %w: xtrabackup is not there", model.ErrNoDonor))
+	_, givenUp := classifyDonorDial(nil, fmt.Errorf("open a backup stream of db3: %w", context.Canceled))
+	_, stale := classifyDonorDial(nil, fmt.Errorf("db3 answered: %w", model.ErrTokenStale))
 	for _, c := range []struct {
 		name   string
 		err    error
@@ -60,18 +60,18 @@ func TestWhatPassesAtTheDonor(t *testing.T) {
 		{"a lease that is gone", stale, down, false, model.Failed},
 	} {
 		for _, trigger := range []string{state.TriggerAuto, state.TriggerDrill} {
-			r := &Rebuild{bytes: 300, o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
-				j: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{Donor: "db3", Trigger: trigger}}}}
+			r := &Rebuild{bytesCopied: 300, opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}, Peers: c.donor}}, log: slog.New(slog.DiscardHandler),
+				journal: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{Donor: "db3", Trigger: trigger}}}}
 			err := fmt.Errorf("copy from the donor: %w", c.err)
-			if err = r.blame(t.Context(), err); !errors.Is(err, c.err) {
+			if err = r.attributeToDonor(t.Context(), err); !errors.Is(err, c.err) {
 				t.Errorf("%s: %v", c.name, err)
 			}
-			r.conclude(err)
+			r.recordOutcome(err)
 			ends := c.ends
 			if trigger == state.TriggerDrill && !c.passes {
 				ends = model.Failed
 			}
-			if rec := r.j.Record; rec.Outcome != ends || rec.DonorFaultTransient != c.passes || c.passes && (!rec.NotAttempted || rec.DonorFault == "") {
+			if rec := r.journal.Record; rec.Outcome != ends || rec.DonorFaultTransient != c.passes || c.passes && (!rec.NotAttempted || rec.DonorFault == "") {
 				t.Errorf("%s, %s: %+v", c.name, trigger, rec)
 			}
 		}
@@ -92,8 +92,8 @@ func TestWhoseFaultACopyIs(t *testing.T) {
 		{errors.New("no space left on device"), false},
 		{nil, false},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Peers: donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}}}}
-		if _, got := errors.AsType[*donorError](r.blame(t.Context(), c.err)); got != c.donors {
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Peers: donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true}}}}}}
+		if _, got := errors.AsType[*donorError](r.attributeToDonor(t.Context(), c.err)); got != c.donors {
 			t.Errorf("%v: the donor's fault: %t", c.err, got)
 		}
 	}
@@ -112,7 +112,7 @@ func TestDeadDonorIsGivenUp(t *testing.T) {
 			began := time.Now()
 			r.watchDonor(giving, giveUp)
 			fault, is := errors.AsType[*donorError](context.Cause(giving))
-			if took, blamed := time.Since(began), is && fault.passes; blamed == cut || !cut && took > 5*time.Second {
+			if took, blamed := time.Since(began), is && fault.transient; blamed == cut || !cut && took > 5*time.Second {
 				t.Errorf("cut off %t: ended after %s with %v", cut, took, context.Cause(giving))
 			}
 			cancel()

@@ -29,69 +29,69 @@ import (
 // bootTimeout is what a private server gets until it answers.
 const bootTimeout = 5 * time.Minute
 
-// rehearse boots the copy once, sealed, and makes it fit to be the live one.
-func (r *Rebuild) rehearse(ctx context.Context) error {
-	links, err := swap.HideLinks(r.j.Staged)
+// testStart boots the copy once, sealed, and makes it fit to be the live one.
+func (r *Rebuild) testStart(ctx context.Context) error {
+	links, err := swap.HideLinks(r.journal.Staged)
 	if err != nil {
 		return err
 	}
-	out, err := r.rehearsed(ctx, sandbox.TestStartOptions{
-		Options: sandbox.Options{CommandLine: r.program(), Paths: r.j.Paths, StagingArea: r.place.Root, BindMounts: r.covers(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
-		Datadir: r.j.Staged.Path, Connect: r.o.Connect, DonorExecuted: r.after,
+	out, err := r.testStartAndCompare(ctx, sandbox.TestStartOptions{
+		Options: sandbox.Options{CommandLine: r.sandboxCommandLine(), Paths: r.journal.Paths, StagingArea: r.staging.Root, BindMounts: r.tablespaceMounts(), Extensions: r.extensions, BootTimeout: bootTimeout, Logger: r.log},
+		Datadir: r.journal.Staged.Path, Connect: r.opts.Connect, DonorExecuted: r.donorGTIDsAfter,
 		Reported: r.staged.Reported, Replicated: r.staged.Replicated,
-		AnyEngine: r.overridden("engines"), CheckSchema: r.hasAll, ReadOnlyByManager: r.managerCloses(ctx),
+		AnyEngine: r.overridden("engines"), CheckSchema: r.checkCloneSchema, ReadOnlyByManager: r.managerStartsReadOnly(ctx),
 	})
 	if err != nil {
 		return err
 	}
-	if err := r.placeScattered(out.ExternalTablespaces, links); err != nil {
+	if err := r.stageTablespaces(out.ExternalTablespaces, links); err != nil {
 		return err
 	}
-	if r.j.Record.Trigger != state.TriggerBackup { // which stays in one directory
-		if err := r.placeOutside(); err != nil {
+	if r.journal.Record.Trigger != state.TriggerBackup { // which stays in one directory
+		if err := r.stageExternalFiles(); err != nil {
 			return err
 		}
 	}
 	// The rehearsal wrote files of its own; they are the owner's already.
-	if err := datadir.Sync(r.j.Staged.Path); err != nil {
+	if err := datadir.Sync(r.journal.Staged.Path); err != nil {
 		return err
 	}
 	r.log.Info("clone passed the test-start", "gtids_restored", out.GTIDsRestored, "events_disabled", out.Events)
-	own := r.keptExtensions(out)
-	if err := r.note(func(j *journal.Journal) {
+	own := r.extensionsSummary(out)
+	if err := r.updateJournal(func(j *journal.Journal) {
 		j.Executed, j.Persisted, j.Record.Extensions = out.Executed, out.Persisted, own
 	}); err != nil {
 		return err
 	}
-	if err := cmp.Or(r.reissues(r.j.Archived.GTIDs), r.reissues(r.j.Dataless.GTIDs)); err != nil || r.j.Record.IsDrill() {
+	if err := cmp.Or(r.checkGTIDReuse(r.journal.Archived.GTIDs), r.checkGTIDReuse(r.journal.Dataless.GTIDs)); err != nil || r.journal.Record.IsDrill() {
 		return err
 	}
-	if err := r.keepPassword(); err != nil {
+	if err := r.savePassword(); err != nil {
 		return err
 	}
-	return r.note(func(j *journal.Journal) { j.TestStartedAt = state.StampOf(time.Now()) })
+	return r.updateJournal(func(j *journal.Journal) { j.TestStartedAt = state.StampOf(time.Now()) })
 }
 
-// rehearsed rehearses, and compares the copy in between, where it is to be. The
+// testStartAndCompare rehearses, and compares the copy in between, where it is to be. The
 // step's clock stands still for that: it ends when nothing goes on any more.
-func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
-	if !r.compares() {
-		return r.o.Machine.TestStart(ctx, o)
+func (r *Rebuild) testStartAndCompare(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
+	if !r.checksumEnabled() {
+		return r.opts.Machine.TestStart(ctx, o)
 	}
-	id, back, err := r.as()
+	id, back, err := r.assignTemporaryIdentity()
 	if err != nil {
 		return sandbox.TestStartResult{}, err
 	}
 	o.ReplicaServerID = id
 	o.Compare = func(ctx context.Context, db *mysql.Server) error {
-		r.clock.pause()
-		defer r.clock.resume()
+		r.deadline.pause()
+		defer r.deadline.resume()
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
-		defer r.whileThereIsRoom(ctx, stop)() // it replicates, and keeps relay logs
-		return r.compare(ctx, db)
+		defer r.watchFreeSpace(ctx, stop)() // it replicates, and keeps relay logs
+		return r.checksumClone(ctx, db)
 	}
-	out, err := r.o.Machine.TestStart(ctx, o)
+	out, err := r.opts.Machine.TestStart(ctx, o)
 	if err != nil {
 		return out, err
 	}
@@ -102,7 +102,7 @@ func (r *Rebuild) rehearsed(ctx context.Context, o sandbox.TestStartOptions) (sa
 // must not cost the copy.
 func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
-		set, err = preflight.ExecutedAt(ctx, r.o.Peers, r.j.Record.Donor)
+		set, err = preflight.ExecutedAt(ctx, r.opts.Peers, r.journal.Record.Donor)
 		return err == nil, err
 	})
 	return set, err
@@ -113,65 +113,65 @@ func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
 // counts which two looks at the primary found the same: one before the copy,
 // whose transactions the donor had by then, and one after it, where the copy lacks something.
 
-// lookFirst takes the first look, and gives a donor up that falls short before
+// snapshotPrimarySchema takes the first look, and gives a donor up that falls short before
 // anything is copied from it.
-func (r *Rebuild) lookFirst(ctx context.Context) error {
-	primary := r.ownRole().Primary
-	first, err := r.structure(ctx, primary)
+func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
+	primary := r.localRole().Primary
+	first, err := r.fetchSchema(ctx, primary)
 	if errors.Is(err, model.ErrOlderRelease) {
 		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
-		return r.note(func(j *journal.Journal) {
+		return r.updateJournal(func(j *journal.Journal) {
 			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Skipped: model.ErrOlderRelease.Error()}
 		})
 	}
 	if err != nil {
-		return endf(errCancelled, "list the primary's tables: %w", err)
+		return outcomef(errCancelled, "list the primary's tables: %w", err)
 	}
-	r.first = &first
-	return r.donorShort(ctx, primary, first)
+	r.primarySchema = &first
+	return r.checkDonorSchema(ctx, primary, first)
 }
 
-// hasAll holds the rehearsed copy against the primary.
-func (r *Rebuild) hasAll(ctx context.Context, db *mysql.Server) error {
-	if r.first == nil {
+// checkCloneSchema holds the rehearsed copy against the primary.
+func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
+	if r.primarySchema == nil {
 		return nil // the primary's sidecar cannot say
 	}
-	primary := r.j.Primary
+	primary := r.journal.Primary
 	copied, err := db.Structure(ctx)
 	if err != nil {
 		return err
 	}
-	later := *r.first
+	later := *r.primarySchema
 	if len(later.Missing(copied)) > 0 { // else it needs no primary, which may be away
-		if later, err = r.structure(ctx, primary); err != nil {
-			return endf(errCancelled, "list the primary's tables: %w", err)
+		if later, err = r.fetchSchema(ctx, primary); err != nil {
+			return outcomef(errCancelled, "list the primary's tables: %w", err)
 		}
 	}
-	settled := r.first.Stable(later)
+	settled := r.primarySchema.Stable(later)
 	missing := settled.Missing(copied)
 	if len(missing) == 0 {
-		return r.note(func(j *journal.Journal) {
+		return r.updateJournal(func(j *journal.Journal) {
 			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(settled.Hashes)}
 		})
 	}
-	if err := r.donorShort(ctx, primary, later); err != nil {
+	if err := r.checkDonorSchema(ctx, primary, later); err != nil {
 		return err
 	}
-	return endf(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", model.AbbreviateList(missing))
+	return outcomef(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back", model.AbbreviateList(missing))
 }
 
-// donorShort blames a donor that lacks something of the primary's.
-func (r *Rebuild) donorShort(ctx context.Context, primary string, first model.SchemaSnapshot) error {
-	donor := r.j.Record.Donor
+// checkDonorSchema blames a donor that lacks something of the primary's.
+func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, first model.SchemaSnapshot) error {
+	donor := r.journal.Record.Donor
 	if donor == primary {
 		return nil
 	}
 	l := schemadiff.Comparison{
-		Sets: r.sets(), Timeout: policy.GuardRetryTimeout + r.o.Policy().Donor.MaxLag,
-		Primary:        func(ctx context.Context) (model.SchemaSnapshot, error) { return r.structure(ctx, primary) },
-		PrimaryObjects: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.structure(ctx, donor) },
+		Sets: r.gtidArithmetic(), Timeout: policy.GuardRetryTimeout + r.opts.Policy().Donor.MaxLag,
+		Primary:        func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, primary) },
+		PrimaryObjects: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
-			state, err := preflight.FetchPeerState(ctx, r.o.Peers, donor)
+			state, err := preflight.FetchPeerState(ctx, r.opts.Peers, donor)
 			return state.Observation, err
 		},
 	}
@@ -180,26 +180,26 @@ func (r *Rebuild) donorShort(ctx context.Context, primary string, first model.Sc
 	case errors.Is(err, model.ErrOlderRelease):
 		return nil // the copy itself tells
 	case err != nil:
-		return endf(errCancelled, "list the donor's tables: %w", err)
+		return outcomef(errCancelled, "list the donor's tables: %w", err)
 	case len(missing) > 0:
 		return &donorError{fmt.Errorf("%s lacks objects that the primary has: %s", donor, model.AbbreviateList(missing)), false}
 	}
 	return nil
 }
 
-// sets counts GTID sets for this rebuild, also while its own server is dead.
-func (r *Rebuild) sets() gtids.Arithmetic {
+// gtidArithmetic counts GTID sets for this rebuild, also while its own server is dead.
+func (r *Rebuild) gtidArithmetic() gtids.Arithmetic {
 	if r.facts.Down != nil {
-		return gtids.ViaPeer(r.o.Peers, r.ownRole().Primary)
+		return gtids.ViaPeer(r.opts.Peers, r.localRole().Primary)
 	}
-	return r.o.Server
+	return r.opts.Server
 }
 
-// structure asks a node for its structure, again where it was only slow.
-func (r *Rebuild) structure(ctx context.Context, node string) (out model.SchemaSnapshot, err error) {
+// fetchSchema asks a node for its structure, again where it was only slow.
+func (r *Rebuild) fetchSchema(ctx context.Context, node string) (out model.SchemaSnapshot, err error) {
 	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
-		out, err = r.o.Peers.Structure(ctx, node)
-		out = out.Without(r.o.PrimaryOnly)
+		out, err = r.opts.Peers.Structure(ctx, node)
+		out = out.Without(r.opts.PrimaryOnly)
 		return err == nil || errors.Is(err, model.ErrOlderRelease), err
 	})
 	return out, err
@@ -212,38 +212,38 @@ const (
 	ChecksumFull   = "full"
 )
 
-// compares says that the copy is held against the primary.
-func (r *Rebuild) compares() bool {
-	return r.o.Checksum == ChecksumSample || r.o.Checksum == ChecksumFull
+// checksumEnabled says that the copy is held against the primary.
+func (r *Rebuild) checksumEnabled() bool {
+	return r.opts.Checksum == ChecksumSample || r.opts.Checksum == ChecksumFull
 }
 
-// comparable finds out before anything is copied whether a copy could be
+// checkComparable finds out before anything is copied whether a copy could be
 // compared.
-func (r *Rebuild) comparable(ctx context.Context, source mysql.SourceConfig) error {
-	if !r.compares() {
+func (r *Rebuild) checkComparable(ctx context.Context, source mysql.SourceConfig) error {
+	if !r.checksumEnabled() {
 		return nil
 	}
 	var err error
 	switch {
 	case len(source.Filters) > 0 || r.facts.Self.Source() != nil && r.facts.Self.Source().Filters != "":
 		err = errors.New("a replica with replication filters cannot be compared with the primary: set verify.checksum to off")
-	case r.j.Flavor == "mariadb" && len(r.j.ExternalTablespaces) > 0:
+	case r.journal.Flavor == "mariadb" && len(r.journal.ExternalTablespaces) > 0:
 		err = errors.New("a clone with external tablespaces cannot replicate before the swap: set verify.checksum to off")
 	case r.password.IsZero():
 		err = errors.New("the replication password is unknown: set the account in mysql.replication")
 	default:
-		_, err = r.comparison(compare.Options{Timeout: policy.GuardRetryTimeout}).Tables(ctx)
+		_, err = r.newComparison(compare.Options{Timeout: policy.GuardRetryTimeout}).Tables(ctx)
 	}
 	if err != nil {
-		return endf(errCancelled, "verify.checksum: %w", err)
+		return outcomef(errCancelled, "verify.checksum: %w", err)
 	}
 	return nil
 }
 
-// as gives the copy an identity of its own for as long as it is rehearsed: it
+// assignTemporaryIdentity gives the copy an identity of its own for as long as it is rehearsed: it
 // replicates while the live server may still be connected to the same source,
 // and a source has each of them once. The function returned takes it back.
-func (r *Rebuild) as() (id uint32, back func() error, err error) {
+func (r *Rebuild) assignTemporaryIdentity() (id uint32, back func() error, err error) {
 	for id == 0 || id == r.facts.Self.ServerID {
 		var b [4]byte
 		if _, err := rand.Read(b[:]); err != nil {
@@ -256,26 +256,26 @@ func (r *Rebuild) as() (id uint32, back func() error, err error) {
 		return 0, nil, err
 	}
 	var was []byte
-	if r.j.Flavor == "mariadb" { // which has none
+	if r.journal.Flavor == "mariadb" { // which has none
 		return id, func() error { return nil }, nil
 	}
-	err = datadir.EditFile(r.j.Staged, autoCnf, func(b []byte) []byte {
+	err = datadir.EditFile(r.journal.Staged, autoCnf, func(b []byte) []byte {
 		was = b
-		return autoText(uuid)
+		return autoCnfContents(uuid)
 	})
 	if err == nil && was == nil {
 		err = errors.New("cannot set server_uuid: the clone has no auto.cnf")
 	}
 	back = func() error {
-		return datadir.EditFile(r.j.Staged, autoCnf, func([]byte) []byte { return was })
+		return datadir.EditFile(r.journal.Staged, autoCnf, func([]byte) []byte { return was })
 	}
 	return id, back, err
 }
 
-// compare has the scanner hold the copy against the primary, and fails where they differ.
+// checksumClone has the scanner hold the copy against the primary, and fails where they differ.
 // Nobody can read the primary as of the copy's moment, so the copy replicates to each of its snapshots.
-func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
-	source, err := r.source()
+func (r *Rebuild) checksumClone(ctx context.Context, db *mysql.Server) error {
+	source, err := r.sourceWithPassword()
 	if err != nil {
 		return err
 	}
@@ -283,19 +283,19 @@ func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
 	if err := db.ConfigureSource(ctx, source); err != nil {
 		return err
 	}
-	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.j.Primary, Mode: r.o.Checksum, First: r.named, Replaces: !r.j.Record.IsDrill()}
-	if r.o.Checksum == ChecksumSample {
-		of.Sample = r.o.Sample
+	of := scan.Copy{Server: db, Channel: source.Channel, Primary: r.journal.Primary, Mode: r.opts.Checksum, First: r.namedInApplierError, Replaces: !r.journal.Record.IsDrill()}
+	if r.opts.Checksum == ChecksumSample {
+		of.Sample = r.opts.Sample
 	}
 	r.log.Info("checksum comparison started", "mode", of.Mode, "with", of.Primary)
 	began := time.Now()
-	out, err := r.o.CompareCopy(ctx, of)
-	err = cmp.Or(err, r.note(func(j *journal.Journal) { j.Record.Checksum = &out }))
+	out, err := r.opts.CompareCopy(ctx, of)
+	err = cmp.Or(err, r.updateJournal(func(j *journal.Journal) { j.Record.Checksum = &out }))
 	if _, is := errors.AsType[*scan.DiffersError](err); is {
-		return &donorError{fmt.Errorf("the clone from %s %w", r.j.Record.Donor, err), false}
+		return &donorError{fmt.Errorf("the clone from %s %w", r.journal.Record.Donor, err), false}
 	}
 	if _, is := errors.AsType[*compare.InconclusiveError](err); is { // nothing is said against the data
-		return endf(errCancelled, "verify.checksum: %w", err)
+		return outcomef(errCancelled, "verify.checksum: %w", err)
 	}
 	if err == nil {
 		r.log.Info("clone verified by checksum", "tables", out.Tables, "chunks", out.Chunks, "rows", out.Rows, "left_out", out.SkippedCount,
@@ -304,9 +304,9 @@ func (r *Rebuild) compare(ctx context.Context, db *mysql.Server) error {
 	return err
 }
 
-// named says that the fault's message names a table, as of errors 1032 and
+// namedInApplierError says that the fault's message names a table, as of errors 1032 and
 // 1062: "Could not execute Write_rows event on table shop.orders; …".
-func (r *Rebuild) named(t model.TableName) bool {
+func (r *Rebuild) namedInApplierError(t model.TableName) bool {
 	src := r.facts.Self.Source()
 	return src != nil && strings.Contains(src.Applier.Message, " on table "+t.String()+";")
 }

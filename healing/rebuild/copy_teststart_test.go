@@ -16,7 +16,7 @@ func TestTrapR48IdentityWhileCompared(t *testing.T) {
 	r.facts.Self.ServerID = 1<<31 + 7
 	seen := map[uint32]bool{}
 	for range 3 {
-		id, back, err := r.as()
+		id, back, err := r.assignTemporaryIdentity()
 		if err != nil || id < 1<<31 || id == r.facts.Self.ServerID || seen[id] {
 			t.Fatal(id, err)
 		}
@@ -35,7 +35,7 @@ func TestTrapR48IdentityWhileCompared(t *testing.T) {
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := r.as(); err == nil {
+	if _, _, err := r.assignTemporaryIdentity(); err == nil {
 		t.Error("a copy without auto.cnf got an identity")
 	}
 }
@@ -47,7 +47,7 @@ func TestTableOfTheFault(t *testing.T) {
 	r.facts.Self.Sources = []state.SourceStatus{{Applier: state.ThreadStatus{
 		Message: "Could not execute Update_rows event on table lab.faults; Can't find record in 'faults', Error_code: 1032; handler error HA_ERR_KEY_NOT_FOUND"}}}
 	for table, want := range map[model.TableName]bool{{Schema: "lab", Table: "faults"}: true, {Schema: "lab", Table: "fault"}: false, {Schema: "b", Table: "faults"}: false} {
-		if r.named(table) != want {
+		if r.namedInApplierError(table) != want {
 			t.Errorf("%s: %v", table, !want)
 		}
 	}

@@ -27,10 +27,10 @@ import (
 // TestDrillNeverGoesLive: a drill has no way past rehearse.
 func TestDrillNeverGoesLive(t *testing.T) {
 	for _, trigger := range []string{state.TriggerDrill, state.TriggerBackup} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
-		r.j.Record.Trigger = trigger
-		if err := r.commit(); !errors.Is(err, errNeverLive) || r.past {
-			t.Errorf("%s: committed: %v, past %t", trigger, err, r.past)
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, ctx: context.Background(), log: slog.New(slog.DiscardHandler)}
+		r.journal.Record.Trigger = trigger
+		if err := r.commit(); !errors.Is(err, errDrillNeverSwaps) || r.committed {
+			t.Errorf("%s: committed: %v, past %t", trigger, err, r.committed)
 		}
 		first, then := r.jobs()
 		if then != nil {
@@ -39,9 +39,9 @@ func TestDrillNeverGoesLive(t *testing.T) {
 		if kept := first.index(state.StepKeep) >= 0; kept != (trigger == state.TriggerBackup) {
 			t.Errorf("%s: the copy is kept: %t", trigger, kept)
 		}
-		r.conclude(nil)
-		if r.j.Record.Outcome != model.Passed {
-			t.Errorf("%s: outcome %s", trigger, r.j.Record.Outcome)
+		r.recordOutcome(nil)
+		if r.journal.Record.Outcome != model.Passed {
+			t.Errorf("%s: outcome %s", trigger, r.journal.Record.Outcome)
 		}
 	}
 }
@@ -66,20 +66,20 @@ func TestDrillGivesWay(t *testing.T) {
 				"db3": {Report: state.Report{Node: "db3", Class: class.Load().(state.Class)}, Alive: true},
 			}}
 		}
-		r := &Rebuild{o: &Options{Options: preflight.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Policy: anyPolicy}, Cluster: seen{view: view}}, log: slog.New(slog.DiscardHandler)}
 		ctx, cancel := context.WithCancelCause(t.Context())
-		go r.giveWay(ctx, cancel)
+		go r.watchDrillBlockers(ctx, cancel)
 		wait := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
 		wait(time.Hour)
 		class.Store(state.ClassDivergent)
-		wait(wayPatience - time.Second)
+		wait(drillBlockerGrace - time.Second)
 		class.Store(state.ClassHealthy)
 		wait(time.Hour)
 		if ctx.Err() != nil {
 			t.Fatalf("it gave way: %v", context.Cause(ctx))
 		}
 		class.Store(state.ClassPurged)
-		wait(wayPatience + 3*time.Second)
+		wait(drillBlockerGrace + 3*time.Second)
 		if err := context.Cause(ctx); !errors.Is(err, errCancelled) || !strings.Contains(err.Error(), "db3 is purged") {
 			t.Errorf("it goes on beside a replica that needs the lease: %v", err)
 		}
@@ -120,9 +120,9 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 		var told bytes.Buffer
 		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
 		f.Must(t, err)
-		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: place, log: slog.New(slog.NewTextHandler(&told, nil)), j: *f.J}
-		r.j.BackupDir = ref
-		if err := r.tidy(t.Context()); err != nil {
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, staging: place, log: slog.New(slog.NewTextHandler(&told, nil)), journal: *f.J}
+		r.journal.BackupDir = ref
+		if err := r.cleanUp(t.Context()); err != nil {
 			t.Errorf("%s: not tidied: %v", name, err)
 		}
 		want := name != "nothing left"
@@ -151,9 +151,9 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
 		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Root}}}}, " is inside "},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, place: at, log: slog.New(slog.DiscardHandler), j: c.j}
-		r.j.Record.Trigger = state.TriggerBackup
-		err := r.keepable()
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, staging: at, log: slog.New(slog.DiscardHandler), journal: c.j}
+		r.journal.Record.Trigger = state.TriggerBackup
+		err := r.checkBackupPossible()
 		if c.want == "" {
 			if err != nil {
 				t.Errorf("%s: %v", name, err)
@@ -164,7 +164,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 		f.Must(t, os.RemoveAll(at.Root))
-		if err := r.makeRoomForBackup(t.Context()); !errors.Is(err, errCancelled) {
+		if err := r.prepareStagingForBackup(t.Context()); !errors.Is(err, errCancelled) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := os.Stat(at.Root); err == nil {
@@ -180,9 +180,9 @@ func TestManifestSaysWhatIsMissing(t *testing.T) {
 		"mysql":   {"innodb_data_home_dir (ibdata*)", "#innodb_redo or ib_logfile*", "undo*"},
 		"mariadb": {"innodb_data_home_dir (ibdata*)", "ib_logfile*", "undo*", "aria_log_dir_path (aria_log*)", "log_bin", ".state"},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Preserve: []string{"auto.cnf", "*.pem", "keyring"}}}}
 		r.donor.Flavor = flavor
-		if got := r.leave(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
+		if got := r.backupExclusions(); !slices.Equal(got, []string{"*.pem", "auto.cnf", "keyring", "mysqld-auto.cnf*"}) {
 			t.Errorf("left out: %q", got)
 		}
 		text, err := r.manifest(nil)

@@ -52,7 +52,7 @@ func TestCancelledWhileTheGuardsAreAsked(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	by := fmt.Errorf("%w by root", errCancelled)
 	cancel(by)
-	err = (&Rebuild{o: o, survey: &preflight.Checker{Options: o.Options}}).ask(ctx, policy.AtPreflight, allFacts)
+	err = (&Rebuild{opts: o, checker: &preflight.Checker{Options: o.Options}}).requireGuards(ctx, policy.AtPreflight, allFacts)
 	if err != by { //nolint:errorlint // this very error, and nothing around it
 		t.Errorf("ended with %v, want %v", err, by)
 	}
@@ -74,14 +74,14 @@ func TestWhatIsCharged(t *testing.T) {
 		{state.StepStage, errCancelled, false},
 		{state.StepStage, fmt.Errorf("the copy broke off (%w)", ErrShutdownRequested), true},
 		{state.StepStage, ErrStopping, false}, // for a fault of its own
-		{state.StepStage, endf(errCancelled, "%w", errChanged), true},
-		{state.StepPreflight, errDied, false},
+		{state.StepStage, outcomef(errCancelled, "%w", errClusterChanged), true},
+		{state.StepPreflight, errSidecarDied, false},
 		{"", errors.New("something else"), false},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: c.step}}
-		r.conclude(c.err)
-		if r.j.Record.NotAttempted != c.untouched {
-			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.j.Record.NotAttempted)
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler), journal: journal.Journal{Step: c.step}}
+		r.recordOutcome(c.err)
+		if r.journal.Record.NotAttempted != c.untouched {
+			t.Errorf("%v at step %q: untouched %t", c.err, c.step, r.journal.Record.NotAttempted)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func TestSettleIsAStep(t *testing.T) {
 	var timed []state.Step
 	var seen []*journal.Journal
 	o := &Options{}
-	r := &Rebuild{o: o, life: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), j: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
+	r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, log: slog.New(slog.DiscardHandler), journal: journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Failed}}}}
 	*o = Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, OnFinished: func(model.Record) {}, OnStep: func(s state.Step, _ time.Duration) { timed = append(timed, s) }, Failpoint: func(point string) {
 		if point != "settle.begin" {
 			return
@@ -134,7 +134,7 @@ func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
 		f.Must(t, err)
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{o: o, life: context.Background(), lease: released, place: place, log: o.Logger, j: *f.J}
+		r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, staging: place, log: o.Logger, journal: *f.J}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
 		if gone := errors.Is(err, fs.ErrNotExist); gone != goes {
@@ -164,7 +164,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 		f.Must(t, err)
 		life, die := context.WithCancel(t.Context())
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{o: o, life: life, place: place, log: o.Logger, j: *f.J}
+		r := &Rebuild{opts: o, processCtx: life, staging: place, log: o.Logger, journal: *f.J}
 		r.lease = releasing{look: func() error {
 			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
 				t.Errorf("%s: released with the copy: %v", trigger, err)
@@ -183,7 +183,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 			if left := f.Load(t); left == nil || left.Step != state.StepSettle {
 				t.Fatalf("%s: the journal is %+v", trigger, left)
 			}
-			r = &Rebuild{o: o, life: t.Context(), lease: released, place: place, log: o.Logger, j: *f.Load(t)}
+			r = &Rebuild{opts: o, processCtx: t.Context(), lease: released, staging: place, log: o.Logger, journal: *f.Load(t)}
 			r.settle()
 		}
 		if _, err := os.Stat(f.J.Staged.Path); !errors.Is(err, fs.ErrNotExist) || f.Load(t) != nil {
@@ -214,12 +214,12 @@ func TestOpenAs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			first := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: dir}}}, j: failed}
-			if err := first.keepClosed(t.Context()); err != nil {
+			first := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: dir}}}, journal: failed}
+			if err := first.writeOfflineMarker(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			next := &Rebuild{o: first.o, j: journal.Journal{CopyInfo: journal.CopyInfo{Persisted: test.persisted, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{OfflineMode: test.offline}}}}
-			persisted, offline, err := next.openAs()
+			next := &Rebuild{opts: first.opts, journal: journal.Journal{CopyInfo: journal.CopyInfo{Persisted: test.persisted, OldServer: journal.OldServer{Live: datadir.Ref{Path: "/d", Dev: 1, Ino: test.ino}}}, SwapState: journal.SwapState{PreviousAccess: &mysql.AccessState{OfflineMode: test.offline}}}}
+			persisted, offline, err := next.originalAccess()
 			if err != nil || offline != test.want || allOn(persisted) != test.want {
 				t.Errorf("persisted %v, offline %t, %v", persisted, offline, err)
 			}

@@ -39,14 +39,14 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 		now.Password = secret.Secret{} // as it is kept of a dead server
 		c.change(&now)
 		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{mysqld.LastSeen{Source: &now}}}}}
-		r := &Rebuild{o: o, jobState: jobState{facts: dead}}
-		r.j.Record.Trigger, r.j.OldSource, r.j.SamePassword = c.trigger, was, true
-		if got, err := r.changed(t.Context(), policy.BeforeOffline); err != nil || got != c.want {
+		r := &Rebuild{opts: o, jobState: jobState{facts: dead}}
+		r.journal.Record.Trigger, r.journal.OldSource, r.journal.SamePassword = c.trigger, was, true
+		if got, err := r.configChange(t.Context(), policy.BeforeOffline); err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
 	}
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{}}}}, jobState: jobState{facts: dead}}
-	if _, err := r.changed(t.Context(), policy.BeforeOffline); !errors.Is(err, mysql.ErrNotReplica) {
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{LastSeenReader: remembered{}}}}, jobState: jobState{facts: dead}}
+	if _, err := r.configChange(t.Context(), policy.BeforeOffline); !errors.Is(err, mysql.ErrNotReplica) {
 		t.Errorf("without a source: %v", err)
 	}
 }
@@ -108,13 +108,13 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: errSilent.Error()},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, primary := &Rebuild{o: &Options{}}, state.Observation{Executed: c.executed, Purged: c.purged}
-			r.j.Executed, r.j.RollbackID, r.j.Archived.GTIDs, r.j.Dataless.GTIDs, r.j.DonorPosition = c.copied, c.old, c.archived, c.spared, &journal.DonorPosition{Executed: c.donated}
-			got, err := r.lost(t.Context(), runes{}, c.own, 2, primary)
+			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: c.executed, Purged: c.purged}
+			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = c.copied, c.old, c.archived, c.spared, &journal.DonorPosition{Executed: c.donated}
+			got, err := r.lostGTIDs(t.Context(), runes{}, c.own, 2, primary)
 			if got != "" {
 				got = only + got
 			} else if err == nil {
-				got, err = r.unfit(t.Context(), runes{}, 2, primary, "")
+				got, err = r.incompatibility(t.Context(), runes{}, 2, primary, "")
 			}
 			if err != nil {
 				got = err.Error()
@@ -142,13 +142,13 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: "x", Executed: "a"}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, j: journal.Journal{CopyInfo: journal.CopyInfo{Executed: "abx"}}}
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: "abx"}}}
 	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
-	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
+	if lost, err := r.lostGTIDs(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
 		t.Errorf("before it is archived: %q, %v", lost, err)
 	}
-	r.j.Archived.GTIDs = "x"
-	if lost, err := r.lost(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "" {
+	r.journal.Archived.GTIDs = "x"
+	if lost, err := r.lostGTIDs(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "" {
 		t.Errorf("afterwards: %q, %v", lost, err)
 	}
 }
@@ -197,8 +197,8 @@ func TestOnlyItsOwnAnswerExcusesAReplica(t *testing.T) {
 		"a server of no node":     {movedReplica{answer: at("u3", "u1")}, "u9", false},
 		"its mysqld is not there": {movedReplica{}, "u3", false},
 	} {
-		r := &Rebuild{o: &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
-		obs := r.withoutLeft(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy, Peers: c.there}, Cluster: c.there}}
+		obs := r.withoutDepartedReplicas(t.Context(), state.Observation{ServerUUID: "u2", Attached: []string{c.attached}})
 		if left := !slices.Contains(obs.Attached, c.attached); left != c.left {
 			t.Errorf("%s: left %t", name, left)
 		}

@@ -29,14 +29,14 @@ import (
 // rehearsal stands still, and what was left of it holds for all that comes after.
 func TestClockOfAStepStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Rebuild{log: slog.New(slog.DiscardHandler), o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}}}
+		r := &Rebuild{log: slog.New(slog.DiscardHandler), opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
 			began := time.Now()
-			err := r.step(t.Context(), step{state.StepTestStart, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
+			err := r.runStep(t.Context(), step{state.StepTestStart, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
 				time.Sleep(20 * time.Minute)
-				r.clock.pause()
+				r.deadline.pause()
 				time.Sleep(compared)
-				r.clock.resume()
+				r.deadline.resume()
 				<-ctx.Done()
 				return ctx.Err()
 			}})
@@ -62,9 +62,9 @@ func TestAhead(t *testing.T) {
 		{state.StepVerify, false, "verify"},
 		{state.StepVerify, true, ""},
 	} {
-		r := Rebuild{j: journal.Journal{Step: c.step, Done: c.done}}
+		r := Rebuild{journal: journal.Journal{Step: c.step, Done: c.done}}
 		var got []string
-		for _, s := range r.ahead() {
+		for _, s := range r.remainingSteps() {
 			got = append(got, string(s.name))
 		}
 		if strings.Join(got, " ") != c.want {
@@ -76,7 +76,7 @@ func TestAhead(t *testing.T) {
 // One statement that hung costs neither copy nor new server; anything else is
 // an answer, and a server that stays away is given up.
 func TestInsist(t *testing.T) {
-	r := &Rebuild{life: t.Context()}
+	r := &Rebuild{processCtx: t.Context()}
 	hung := fmt.Errorf("read paths: %w", mysql.ErrStatementTimeout)
 	other := errors.New("access denied")
 	for name, test := range map[string]struct {
@@ -89,14 +89,14 @@ func TestInsist(t *testing.T) {
 		"no patience":    {[]error{hung, nil}, -time.Second, mysql.ErrStatementTimeout},
 	} {
 		asked := 0
-		err := r.insist(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
+		err := r.retryWhileUnavailable(t.Context(), test.patience, func() error { asked++; return test.answers[asked-1] })
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: %v, want %v", name, err, test.want)
 		}
 	}
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(other)
-	if err := r.insist(ctx, time.Minute, func() error { return hung }); !errors.Is(err, other) {
+	if err := r.retryWhileUnavailable(ctx, time.Minute, func() error { return hung }); !errors.Is(err, other) {
 		t.Errorf("given up: %v", err)
 	}
 }
@@ -127,10 +127,10 @@ func TestOutliving(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &manager{err: ends}
-				r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{Service: m}}}}
+				r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{Service: m}}}}
 				var stop context.CancelCauseFunc
-				r.life, stop = context.WithCancelCause(t.Context())
-				ctx, end := r.outliving()
+				r.processCtx, stop = context.WithCancelCause(t.Context())
+				ctx, end := r.untilHostShutdown()
 				defer end()
 				time.Sleep(time.Minute)
 				if ctx.Err() != nil {
@@ -139,11 +139,11 @@ func TestOutliving(t *testing.T) {
 				m.says(nil)
 				stop(ErrStopping)
 				time.Sleep(time.Minute)
-				if ctx.Err() != nil || r.goingDown() {
+				if ctx.Err() != nil || r.hostShuttingDown() {
 					t.Error("it ended although the machine does not go down")
 				}
 				m.says(ends)
-				time.Sleep(2 * downPace)
+				time.Sleep(2 * shutdownPollInterval)
 				if !errors.Is(context.Cause(ctx), ErrStopping) {
 					t.Errorf("it goes down, and this ends by %v", context.Cause(ctx))
 				}
@@ -213,14 +213,14 @@ func TestLostLeaseStopsTheCopy(t *testing.T) {
 		endless{name: "first", begun: func() { lose(model.ErrLeaseLost) }},
 		endless{name: "second", begun: func() { t.Error("another method was tried without a lease") }},
 	}}, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnBytesCopied: func(int64) {}}
-	r := &Rebuild{o: o, place: place}
-	r.j.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
-	r.j.Live, r.j.DatadirInfo = place.Live.Ref, place.Live
+	r := &Rebuild{opts: o, staging: place}
+	r.journal.Record = model.Record{ID: "r1", Node: "db2", Method: "first"}
+	r.journal.Live, r.journal.DatadirInfo = place.Live.Ref, place.Live
 	r.BindContext(t.Context())
-	r.hold(grant{ctx: ctx, with: &recorded})
-	err := r.steps(r.ctx, makeCopy.from(state.StepStage))
-	if !errors.Is(err, model.ErrLeaseLost) || !r.j.At(state.StepStage) || r.j.Done {
-		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.j.Step, r.j.Done, err, model.ErrLeaseLost)
+	r.setLease(grant{ctx: ctx, with: &recorded})
+	err := r.runSteps(r.ctx, copyJob.from(state.StepStage))
+	if !errors.Is(err, model.ErrLeaseLost) || !r.journal.At(state.StepStage) || r.journal.Done {
+		t.Errorf("ended in %s (done: %t) with %v, want stage and %v", r.journal.Step, r.journal.Done, err, model.ErrLeaseLost)
 	}
 	if _, err := os.Stat(place.Path(datadir.NameNew)); err != nil {
 		t.Fatalf("there is nothing to be removed: %v", err)

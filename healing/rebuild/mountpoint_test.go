@@ -22,20 +22,20 @@ import (
 // of the copy; the swap takes it.
 func TestNewUUIDOnAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
-	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, j: *h.J, log: slog.New(slog.DiscardHandler)}
+	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, journal: *h.J, log: slog.New(slog.DiscardHandler)}
 	name := filepath.Join(h.J.Staged.Path, "auto.cnf")
 	before := inodeOf(t, name)
-	h.Must(t, r.renew())
+	h.Must(t, r.assignNewUUID())
 	if inodeOf(t, name) == before {
 		t.Fatal("auto.cnf was not replaced")
 	}
-	h.Must(t, r.renew()) // once more changes nothing
-	*h.J = r.j
+	h.Must(t, r.assignNewUUID()) // once more changes nothing
+	*h.J = r.journal
 	h.Save(t)
 	h.Must(t, boot.Finish(h.State, slog.New(slog.DiscardHandler)))
 	text, err := os.ReadFile(filepath.Join(h.J.Live.Path, "auto.cnf"))
 	h.Must(t, err)
-	if got := h.At(t, logs); got != "new data, new logs" || !strings.Contains(string(text), r.j.NewUUID) {
+	if got := h.At(t, logs); got != "new data, new logs" || !strings.Contains(string(text), r.journal.NewUUID) {
 		t.Errorf("%s, with %s", got, text)
 	}
 }
@@ -56,9 +56,9 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	h.SwapUntil(t, "")
 	place, err := h.J.StagingArea()
 	h.Must(t, err)
-	r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: place}
+	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, journal: *h.J, staging: place}
 	for range 2 {
-		h.Must(t, r.keepOld())
+		h.Must(t, r.quarantineOldDatadir())
 	}
 	if got := h.At(t, logs); got != "new data, new logs" {
 		t.Error(got)
@@ -89,10 +89,10 @@ func TestClosedNoteFollowsItsData(t *testing.T) {
 		h.Must(t, err)
 		h.J.Record.ID, h.J.RollbackID, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.RenamePlan{}
 		h.SwapUntil(t, "")
-		r := Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, j: *h.J, place: at}
+		r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, journal: *h.J, staging: at}
 		for range 2 {
-			if h.Must(t, r.keepOld()); r.o.LeftOfflineBy(h.J.Live.Path) != closed {
-				t.Errorf("the %s data were left closed by %q", h.Live(t), r.o.LeftOfflineBy(h.J.Live.Path))
+			if h.Must(t, r.quarantineOldDatadir()); r.opts.LeftOfflineBy(h.J.Live.Path) != closed {
+				t.Errorf("the %s data were left closed by %q", h.Live(t), r.opts.LeftOfflineBy(h.J.Live.Path))
 			}
 		}
 	}

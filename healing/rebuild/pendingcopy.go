@@ -30,50 +30,50 @@ func LoadPending(o *Options, s *preflight.Checker) (*Rebuild, error) {
 	if j.Record.Node != o.Node {
 		return nil, fmt.Errorf("%s belongs to node %s, not %s: check whether state_dir came from another host", journal.PendingPath(o.StateDir), j.Record.Node, o.Node)
 	}
-	r := &Rebuild{o: o, survey: s, log: o.Logger.With("rebuild", j.Record.ID)}
-	r.goBy(j)
+	r := &Rebuild{opts: o, checker: s, log: o.Logger.With("rebuild", j.Record.ID)}
+	r.adoptJournal(j)
 	return r, nil
 }
 
-// goBy takes up a label.
-func (r *Rebuild) goBy(j *journal.Journal) {
+// adoptJournal takes up a label.
+func (r *Rebuild) adoptJournal(j *journal.Journal) {
 	j.RefreshDeviceNumbers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.j, r.bytes, r.total = *j, j.Record.Bytes, j.Record.Bytes
-	r.place, _ = j.StagingArea() // guard copy says what is wrong with it
+	r.journal, r.bytesCopied, r.bytesTotal = *j, j.Record.Bytes, j.Record.Bytes
+	r.staging, _ = j.StagingArea() // guard copy says what is wrong with it
 }
 
-// asked adds what an operator wants to what the copy was made for.
-func (r *Rebuild) asked(w policy.RebuildRequest) {
-	r.j.Manual, r.j.ArchiveErrant = r.j.Manual || w.Manual, r.j.ArchiveErrant || w.Archive
-	r.j.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.j.Override, w.Override))))
+// mergeRequest adds what an operator wants to what the copy was made for.
+func (r *Rebuild) mergeRequest(w policy.RebuildRequest) {
+	r.journal.Manual, r.journal.ArchiveErrant = r.journal.Manual || w.Manual, r.journal.ArchiveErrant || w.Archive
+	r.journal.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.journal.Override, w.Override))))
 }
 
 // EvaluatePending decides whether the copy can be placed now, or never. Servers are asked for all only once
 // the little that says most has passed. It changes nothing.
 func (r *Rebuild) EvaluatePending(ctx context.Context, w policy.RebuildRequest, is state.State) model.Decision {
-	rec := r.j.Record
+	rec := r.journal.Record
 	d := model.Decision{Remedy: state.RemedyRebuild, FullyEvaluated: true, PendingCopyID: rec.ID, Donor: rec.Donor, Method: rec.Method}
-	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.j.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
+	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.journal.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
 		why := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s", rec.ID, rec.Donor, rec.Method, rec.Node)
 		d.Guards = []model.Guard{{ID: "copy", Verdict: model.Fail, Value: why, Want: "none", Reason: why, Hint: "on " + rec.Node + ", " + policy.PendingCopyHint}}
 		return d
 	}
-	r.asked(w)
-	r.needless = !is.Escalation.Remedy.NeedsPreflight()
+	r.mergeRequest(w)
+	r.unnecessary = !is.Escalation.Remedy.NeedsPreflight()
 	const at = policy.AtResume | policy.BeforeOffline
 	var err error
-	silent := !r.o.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
+	silent := !r.opts.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
 	if !silent {
-		d.Guards, err = r.weigh(ctx, at, fewFacts)
+		d.Guards, err = r.evaluateGuards(ctx, at, quickFacts)
 	}
 	if silent || err == nil && len(model.Failing(d.Guards)) == 0 {
-		d.Guards, err = r.weigh(ctx, at, allFacts)
+		d.Guards, err = r.evaluateGuards(ctx, at, allFacts)
 	}
 	if err != nil {
 		verdict := model.Unknown
-		if errors.Is(err, errUseless) {
+		if errors.Is(err, errCopyUnusable) {
 			verdict = model.Fail
 		}
 		d.Guards = []model.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Hint: policy.GuardHintForNode("copy", rec.Node)}}
@@ -82,74 +82,74 @@ func (r *Rebuild) EvaluatePending(ctx context.Context, w policy.RebuildRequest, 
 	return d
 }
 
-// tellPatience is how long the group is waited for, to be told that a copy waits.
-const tellPatience = 3 * time.Second
+// reportPendingTimeout is how long the group is waited for, to be told that a copy waits.
+const reportPendingTimeout = 3 * time.Second
 
 // ReportPending has the group know that the copy waits, where its job could not say so: else its lease would
 // stay, or it would get no other.
 // A leader of an earlier release knows of no wait: it gives the charge back and makes it anew, so that
 // a budget may hold the copy, and history does not learn why one was given up.
 func (r *Rebuild) ReportPending(ctx context.Context) error {
-	known, there := r.known()
-	if !there || known.NotAttempted || !r.o.Leases.State().Quorum {
+	known, there := r.historyRecord()
+	if !there || known.NotAttempted || !r.opts.Leases.State().Quorum {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, tellPatience)
+	ctx, cancel := context.WithTimeout(ctx, reportPendingTimeout)
 	defer cancel()
-	return r.o.Leases.ReleaseByToken(ctx, known.Token, r.j.Record)
+	return r.opts.Leases.ReleaseByToken(ctx, known.Token, r.journal.Record)
 }
 
-// known is the rebuild as the group has it. A process may have died with a later token than its label's.
-func (r *Rebuild) known() (model.Record, bool) {
-	history := r.o.Leases.State().History
+// historyRecord is the rebuild as the group has it. A process may have died with a later token than its label's.
+func (r *Rebuild) historyRecord() (model.Record, bool) {
+	history := r.opts.Leases.State().History
 	if i := slices.IndexFunc(history, func(rec model.Record) bool { return rec.ID == r.ID() }); i >= 0 {
 		return history[i], true
 	}
 	return model.Record{}, false
 }
 
-// wake makes the label the journal of a job.
-func (r *Rebuild) wake() error {
-	j, err := journal.Resume(r.o.StateDir)
+// resumePending makes the label the journal of a job.
+func (r *Rebuild) resumePending() error {
+	j, err := journal.Resume(r.opts.StateDir)
 	if j == nil || err != nil {
 		return cmp.Or(err, errors.New("no clone is waiting to be swapped in"))
 	}
-	r.goBy(j)
-	r.o.Failpoint("waited.woken")
+	r.adoptJournal(j)
+	r.opts.Failpoint("waited.woken")
 	return nil
 }
 
 // BeginSwap takes the lease for the copy, which Run then puts in place. After an error it waits as before.
 func (r *Rebuild) BeginSwap(ctx context.Context, w policy.RebuildRequest) error {
-	if err := cmp.Or(r.ReportPending(ctx), r.wake()); err != nil {
-		return errors.Join(err, r.rest())
+	if err := cmp.Or(r.ReportPending(ctx), r.resumePending()); err != nil {
+		return errors.Join(err, r.suspendPending())
 	}
 	r.mu.Lock()
-	r.asked(w)
+	r.mergeRequest(w)
 	r.mu.Unlock()
 	if err := r.acquire(ctx); err != nil {
-		return errors.Join(err, r.rest())
+		return errors.Join(err, r.suspendPending())
 	}
-	r.o.Failpoint("waited.leased")
-	if err := r.o.Leases.YieldLeadership(ctx); err != nil {
+	r.opts.Failpoint("waited.leased")
+	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
 		r.log.Warn("cannot transfer Raft leadership; this node stays Raft leader while its mysqld is down", "error", err)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rec := &r.j.Record
+	rec := &r.journal.Record
 	rec.Outcome, rec.Ended, rec.Error, rec.NotAttempted, rec.CopyPending = "", state.Stamp{}, "", false, false
 	rec.Steps = slices.DeleteFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepStop })
-	r.j.Step, r.j.Done, r.j.EndedIn, r.j.SwapState = state.StepStop, false, "", journal.SwapState{Untouched: true} // the step notes it
-	r.tookUp, r.j.SwapAttempts = true, r.j.SwapAttempts+1
+	r.journal.Step, r.journal.Done, r.journal.EndedIn, r.journal.SwapState = state.StepStop, false, "", journal.SwapState{Untouched: true} // the step notes it
+	r.resumedPending, r.journal.SwapAttempts = true, r.journal.SwapAttempts+1
 	return nil
 }
 
-// rest lays the journal down again, where it is that of the copy.
-func (r *Rebuild) rest() error {
-	if j, err := journal.Load(r.o.StateDir); err != nil || j == nil || !j.Record.CopyPending {
+// suspendPending lays the journal down again, where it is that of the copy.
+func (r *Rebuild) suspendPending() error {
+	if j, err := journal.Load(r.opts.StateDir); err != nil || j == nil || !j.Record.CopyPending {
 		return err
 	}
-	return journal.Suspend(r.o.StateDir)
+	return journal.Suspend(r.opts.StateDir)
 }
 
 // Abandon ends the rebuild for a guard's refusal, or else at an operator's word. Run then removes the
@@ -159,35 +159,35 @@ func (r *Rebuild) Abandon(useless *model.Guard, by string) error {
 	if useless != nil {
 		why = &refusedError{[]model.Guard{*useless}}
 	}
-	if err := r.wake(); err != nil {
+	if err := r.resumePending(); err != nil {
 		return err
 	}
-	known, _ := r.known()
-	err := r.note(func(j *journal.Journal) {
+	known, _ := r.historyRecord()
+	err := r.updateJournal(func(j *journal.Journal) {
 		rec := &j.Record
-		j.Token, r.past = max(j.Token, known.Token), true
-		if r.place.Root == "" { // the datadir was moved: nothing is removed where nothing can be told
+		j.Token, r.committed = max(j.Token, known.Token), true
+		if r.staging.Root == "" { // the datadir was moved: nothing is removed where nothing can be told
 			why, j.Live = fmt.Errorf("%w; the clone remains in %s: remove it manually", why, j.Staged.Path), datadir.Ref{}
 		}
-		rec.Ended, rec.Error, rec.NotAttempted, rec.CopyPending = state.StampOf(time.Now()), why.Error(), errors.Is(why, errChanged), false
+		rec.Ended, rec.Error, rec.NotAttempted, rec.CopyPending = state.StampOf(time.Now()), why.Error(), errors.Is(why, errClusterChanged), false
 		// Somebody may have put others in their places.
-		j.ExternalDirs = slices.DeleteFunc(j.ExternalDirs, func(p swap.ManagedDir) bool { return gone(p.Dir.Verify()) })
-		if gone(j.Staged.Verify()) {
+		j.ExternalDirs = slices.DeleteFunc(j.ExternalDirs, func(p swap.ManagedDir) bool { return isGone(p.Dir.Verify()) })
+		if isGone(j.Staged.Verify()) {
 			j.Staged = datadir.Ref{}
 		}
-		if gone(j.Live.Verify()) { // and the archive is all that is left of these
+		if isGone(j.Live.Verify()) { // and the archive is all that is left of these
 			j.Wiped = true
 		}
 	})
 	if err != nil {
-		return errors.Join(err, r.rest())
+		return errors.Join(err, r.suspendPending())
 	}
 	r.log.Info("discarding the pending clone", "reason", why)
-	r.left = journal.Finalize
+	r.recovery = journal.Finalize
 	return nil
 }
 
-// gone says of a directory that it is not there, or another one.
-func gone(err error) bool {
+// isGone says of a directory that it is not there, or another one.
+func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, datadir.ErrDirReplaced)
 }

@@ -103,10 +103,10 @@ func (h holding) Release(ctx context.Context, rec model.Record) error {
 // copied is a rebuild of db2 from db3 whose copy is finished, and that holds the lease.
 func copied(t *testing.T, n *trio) *Rebuild {
 	t.Helper()
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}, Policy: anyPolicy},
 		Cluster: n, Leases: n}}
-	r.o.Peers, r.o.MinFree, r.place.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
-	r.j.Record, r.j.Primary = model.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
+	r.opts.Peers, r.opts.MinFree, r.staging.Root = primary{trio: n}, func(int64) int64 { return 0 }, t.TempDir()
+	r.journal.Record, r.journal.Primary = model.Record{ID: "r1", Donor: "db3", Node: "db2"}, "db1"
 	r.BindContext(t.Context())
 	must(t, r.acquire(t.Context()))
 	return r
@@ -133,11 +133,11 @@ func TestWhatEndsWithItsPrimary(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := &trio{}
-			ctx, end := copied(t, n).underPrimary(t.Context())
+			ctx, end := copied(t, n).cancelOnPrimaryChange(t.Context())
 			defer end()
 			time.Sleep(time.Minute)
 			c.happens(n)
-			time.Sleep(5 * lookPace)
+			time.Sleep(5 * clusterPollInterval)
 			if why := context.Cause(ctx); errors.Is(why, errCancelled) != c.ends {
 				t.Errorf("%s: %v", name, why)
 			}

@@ -13,8 +13,8 @@ import (
 func (r *Rebuild) CurrentRecord() model.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	rec := r.j.Record
-	rec.Bytes = max(rec.Bytes, r.bytes)
+	rec := r.journal.Record
+	rec.Bytes = max(rec.Bytes, r.bytesCopied)
 	rec.Steps, rec.Guards = slices.Clone(rec.Steps), slices.Clone(rec.Guards)
 	rec.Outcome, rec.Ended = "", state.Stamp{} // known to all once it is released
 	return rec
@@ -25,15 +25,15 @@ func (r *Rebuild) Progress() *state.Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := &state.Progress{
-		ID: r.j.Record.ID, Trigger: r.j.Record.Trigger, Step: r.j.Step, Method: r.j.Record.Method, Donor: r.j.Record.Donor,
-		Bytes: r.bytes, BytesTotal: r.total, WaitingFor: r.waits, Hint: r.cure,
+		ID: r.journal.Record.ID, Trigger: r.journal.Record.Trigger, Step: r.journal.Step, Method: r.journal.Record.Method, Donor: r.journal.Record.Donor,
+		Bytes: r.bytesCopied, BytesTotal: r.bytesTotal, WaitingFor: r.waitingFor, Hint: r.waitHint,
 	}
-	if r.j.Step == state.StepStage {
-		if still := r.rate.still(time.Now()); still >= meterWindow {
+	if r.journal.Step == state.StepStage {
+		if still := r.rate.idleFor(time.Now()); still >= meterWindow {
 			p.WaitingFor, p.Hint = fmt.Sprintf("no data received from %s for %s", p.Donor, still.Round(time.Second)), ""
 		}
 		p.Rate = r.rate.perSecond(time.Now())
-		if left := r.total - r.bytes; p.Rate > 0 && left >= 0 && r.bytes >= firstBytes {
+		if left := r.bytesTotal - r.bytesCopied; p.Rate > 0 && left >= 0 && r.bytesCopied >= warmUpBytes {
 			eta := float64(left) / p.Rate
 			p.ETASeconds = &eta
 		}
@@ -41,20 +41,20 @@ func (r *Rebuild) Progress() *state.Progress {
 	return p
 }
 
-// copied is told by the method how far the copy is.
-func (r *Rebuild) copied(done, total int64) {
+// reportProgress is told by the method how far the copy is.
+func (r *Rebuild) reportProgress(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.o.OnBytesCopied(max(0, done-r.bytes)) // a method that begins anew counts from where it stands
-	r.bytes, r.total = done, max(total, done)
+	r.opts.OnBytesCopied(max(0, done-r.bytesCopied)) // a method that begins anew counts from where it stands
+	r.bytesCopied, r.bytesTotal = done, max(total, done)
 	r.rate.add(time.Now(), done)
 }
 
 // rateMeter measures a rate over the last few seconds.
 type rateMeter struct {
-	samples []rateSample
-	done    int64
-	moved   time.Time // when done was first that much
+	samples      []rateSample
+	done         int64
+	lastProgress time.Time // when done was first that much
 }
 
 type rateSample struct {
@@ -64,12 +64,12 @@ type rateSample struct {
 
 const (
 	meterWindow = 10 * time.Second
-	firstBytes  = 1 << 20 // from which on a rate says something of the rest
+	warmUpBytes = 1 << 20 // from which on a rate says something of the rest
 )
 
 func (m *rateMeter) add(now time.Time, done int64) {
-	if m.moved.IsZero() || done != m.done {
-		m.moved, m.done = now, done
+	if m.lastProgress.IsZero() || done != m.done {
+		m.lastProgress, m.done = now, done
 	}
 	m.samples = append(m.samples, rateSample{now, done})
 	for len(m.samples) > 2 && now.Sub(m.samples[0].at) > meterWindow {
@@ -77,12 +77,12 @@ func (m *rateMeter) add(now time.Time, done int64) {
 	}
 }
 
-// still is for how long nothing has been copied.
-func (m *rateMeter) still(now time.Time) time.Duration {
-	if m.moved.IsZero() {
+// idleFor is for how long nothing has been copied.
+func (m *rateMeter) idleFor(now time.Time) time.Duration {
+	if m.lastProgress.IsZero() {
 		return 0
 	}
-	return now.Sub(m.moved)
+	return now.Sub(m.lastProgress)
 }
 
 // perSecond is the rate in bytes per second, 0 where it is not known yet.
@@ -98,9 +98,9 @@ func (m *rateMeter) perSecond(now time.Time) float64 {
 	return float64(last.done-first.done) / seconds
 }
 
-// waitFor says what the rebuild waits for, and what ends that; empty: it gets on.
-func (r *Rebuild) waitFor(what, cure string) {
+// setWaiting says what the rebuild waits for, and what ends that; empty: it gets on.
+func (r *Rebuild) setWaiting(what, cure string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.waits, r.cure = what, cure
+	r.waitingFor, r.waitHint = what, cure
 }

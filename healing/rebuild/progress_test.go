@@ -9,9 +9,9 @@ import (
 // of a second method once, too.
 func TestCopiedCountsAsItGoes(t *testing.T) {
 	var sum int64
-	r := Rebuild{o: &Options{OnBytesCopied: func(n int64) { sum += n }}}
+	r := Rebuild{opts: &Options{OnBytesCopied: func(n int64) { sum += n }}}
 	for _, step := range []struct{ done, want int64 }{{10, 10}, {30, 30}, {30, 30}, {0, 30}, {5, 35}, {4, 35}} {
-		if r.copied(step.done, 100); sum != step.want {
+		if r.reportProgress(step.done, 100); sum != step.want {
 			t.Errorf("after %d bytes: counted %d, want %d", step.done, sum, step.want)
 		}
 	}

@@ -67,11 +67,11 @@ func TestEmptyNodeInStop(t *testing.T) {
 		c.change(v)
 		o := &Options{Options: preflight.Options{Node: "db2", Policy: anyPolicy}, Cluster: &gossiped{v}}
 		o.Leases, o.Peers, o.StateDir = unasked{}, donorSays{state: model.PeerState{Observation: state.Observation{Reachable: true, Executed: "a:1"}}}, t.TempDir()
-		r := &Rebuild{o: o}
-		r.j.Request, r.j.Primary = journal.Request{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
-		in, none := r.input(nil), policy.CheckResultOf("", nil)
+		r := &Rebuild{opts: o}
+		r.journal.Request, r.journal.Primary = journal.Request{Manual: true, Provision: true, Override: []string{"no-replicas-attached"}}, "db1"
+		in, none := r.policyInput(nil), policy.CheckResultOf("", nil)
 		in.Recheck = &policy.Recheck{Primary: "db1", Copy: none, Changed: none, Incompatible: none, LostTransactions: none}
-		_, in.Recheck.PrimaryChanged = r.samePrimary(t.Context())
+		_, in.Recheck.PrimaryChanged = r.checkSamePrimary(t.Context())
 		failing := model.Failing(policy.EvaluateGuards(policy.AfterOffline, in, time.Now()))
 		if (len(failing) == 0) != (c.want == "") || len(failing) > 0 && (!strings.Contains(failing[0].Reason, c.want) || (policy.InvalidatingGuard(failing) != nil) != c.final) {
 			t.Errorf("%s: %v, want %q", name, failing, c.want)
@@ -99,7 +99,7 @@ func TestProvisionIsAPersonsAlone(t *testing.T) {
 
 // TestEmptyServerHasNothingOfItsOwn: it is not asked for plugins, and gets the donor's.
 func TestEmptyServerHasNothingOfItsOwn(t *testing.T) {
-	r := &Rebuild{o: &Options{}, j: journal.Journal{CopyInfo: journal.CopyInfo{Record: model.Record{Trigger: state.TriggerManual}, Request: journal.Request{Provision: true}}}}
+	r := &Rebuild{opts: &Options{}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Record: model.Record{Trigger: state.TriggerManual}, Request: journal.Request{Provision: true}}}}
 	if err := r.readExtensions(t.Context(), false); err != nil || r.extensions != nil {
 		t.Errorf("%v, %v", r.extensions, err)
 	}

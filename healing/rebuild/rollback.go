@@ -21,126 +21,126 @@ import (
 // nothing of it has been touched. The datadir that was in service takes its place there, and a
 // second rollback goes forward again.
 
-// preflightBack asks the guards under the lease, and writes down which datadir
+// preflightRollback asks the guards under the lease, and writes down which datadir
 // is exchanged for which.
-func (r *Rebuild) preflightBack(ctx context.Context) error {
-	if err := journal.ReserveSpace(r.o.StateDir); err != nil {
+func (r *Rebuild) preflightRollback(ctx context.Context) error {
+	if err := journal.ReserveSpace(r.opts.StateDir); err != nil {
 		return err
 	}
-	err := r.ask(ctx, policy.AtPreflight, allFacts)
+	err := r.requireGuards(ctx, policy.AtPreflight, allFacts)
 	if err == nil {
-		err = r.howItRuns(ctx)
+		err = r.recordServerConfig(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	facts := r.facts
-	if r.place, err = datadir.StagingAreaFor(facts.Self.Datadir, r.o.StagingDir); err != nil {
+	if r.staging, err = datadir.StagingAreaFor(facts.Self.Datadir, r.opts.StagingDir); err != nil {
 		return err
 	}
-	if err := r.spareFound(ctx, facts, r.o.Server); err != nil {
+	if err := r.skipKnownDataless(ctx, facts, r.opts.Server); err != nil {
 		return err
 	}
-	own, err := r.ownScattered(ctx)
+	own, err := r.localTablespaces(ctx)
 	if err != nil {
 		return err
 	}
-	kept, swap, err := preflight.PlanRollback(r.place, r.j.Paths, facts.Self, own)
+	kept, swap, err := preflight.PlanRollback(r.staging, r.journal.Paths, facts.Self, own)
 	if err == nil && kept.ID != facts.Quarantined.ID {
 		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Quarantined.ID)
 	}
 	if err != nil {
-		return endf(errCancelled, "safety check old-datadir: %w", err)
+		return outcomef(errCancelled, "safety check old-datadir: %w", err)
 	}
-	return r.note(func(j *journal.Journal) {
-		j.Live, j.DatadirInfo, j.ExternalDirs, j.ExternalTablespaces = r.place.Live.Ref, r.place.Live, swap.Dirs, swap.Tablespaces
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Live, j.DatadirInfo, j.ExternalDirs, j.ExternalTablespaces = r.staging.Live.Ref, r.staging.Live, swap.Dirs, swap.Tablespaces
 		j.RollbackID, j.Staged, j.RollbackState, j.Executed = kept.ID, kept.Ref, kept.ServerState, kept.ServerState.Executed
-		j.StagingDir, j.UUID, j.Flavor = r.o.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
-		j.Primary = state.RoleOf(r.o.Cluster.View(), r.o.Node, r.o.Policy().MaxReportAge).Primary
+		j.StagingDir, j.UUID, j.Flavor = r.opts.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
+		j.Primary = state.RoleOf(r.opts.Cluster.View(), r.opts.Node, r.opts.Policy().MaxReportAge).Primary
 	})
 }
 
-// startOld boots the old server, and wants it to be what it was: by its
+// startRolledBack boots the old server, and wants it to be what it was: by its
 // identity, closed to writers, with all that it had executed. Then it is opened
 // as far as the one before it was open, and replicates as it did.
 // Its start is the only test: a rehearsal, without its binary log, could lose what crash recovery finds
 // there. Killed without innodb_flush_log_at_trx_commit=1 it may lack rows that its GTIDs name, unnoticed.
-func (r *Rebuild) startOld(ctx context.Context) error {
+func (r *Rebuild) startRolledBack(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
-	err := r.insist(ctx, r.o.VerifyStall, func() error {
-		if err := r.asItWas(ctx); err != nil {
+	err := r.retryWhileUnavailable(ctx, r.opts.VerifyStall, func() error {
+		if err := r.verifyRolledBack(ctx); err != nil {
 			return err
 		}
-		open, err := r.openOldAs()
+		open, err := r.accessAfterRollback()
 		if err == nil {
-			err = r.o.Server.RestoreAccess(ctx, open)
+			err = r.opts.Server.RestoreAccess(ctx, open)
 		}
 		if err != nil {
 			return err
 		}
-		return r.o.Server.StartReplica(ctx)
+		return r.opts.Server.StartReplica(ctx)
 	})
 	if err != nil {
 		return err
 	}
-	if err := r.note((*journal.Journal).EndDowntime); err != nil {
+	if err := r.updateJournal((*journal.Journal).EndDowntime); err != nil {
 		return err
 	}
-	r.replica = r.settled(ctx)
+	r.replicationSummary = r.describeReplication(ctx)
 	return nil
 }
 
-// openOldAs is how open the server was that is away now, but for one that a
+// accessAfterRollback is how open the server was that is away now, but for one that a
 // failed rebuild had left closed to clients: that one stays so.
-func (r *Rebuild) openOldAs() (mysql.AccessState, error) {
-	open := *r.j.PreviousAccess
-	note, err := mysqld.ReadOfflineMarker(r.o.StateDir, r.j.Staged.At(r.j.Live.Path))
+func (r *Rebuild) accessAfterRollback() (mysql.AccessState, error) {
+	open := *r.journal.PreviousAccess
+	note, err := mysqld.ReadOfflineMarker(r.opts.StateDir, r.journal.Staged.At(r.journal.Live.Path))
 	if note != nil {
 		open.OfflineMode = true
 	}
 	return open, err
 }
 
-func (r *Rebuild) asItWas(ctx context.Context) error {
-	obs := r.observe(ctx, subsetPatience)
+func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
+	obs := r.observe(ctx, observeTimeout)
 	switch {
 	case !obs.Reachable:
 		return fmt.Errorf("the old server is unreachable: %s", obs.Err)
-	case obs.ServerUUID != r.j.RollbackState.UUID:
-		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.j.RollbackState.UUID)
+	case obs.ServerUUID != r.journal.RollbackState.UUID:
+		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.journal.RollbackState.UUID)
 	}
-	lacks, err := r.o.Server.GTIDSubtract(ctx, r.j.RollbackState.Executed, obs.Executed)
+	lacks, err := r.opts.Server.GTIDSubtract(ctx, r.journal.RollbackState.Executed, obs.Executed)
 	if err == nil && lacks != "" {
 		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", lacks)
 	}
 	return err
 }
 
-// replicaPatience is how long the old server's threads are watched, for the
+// rollbackWatchTime is how long the old server's threads are watched, for the
 // record alone: it may have been broken, and be so again.
-const replicaPatience = 5 * time.Second
+const rollbackWatchTime = 5 * time.Second
 
-func (r *Rebuild) settled(ctx context.Context) string {
-	deadline := time.Now().Add(replicaPatience)
+func (r *Rebuild) describeReplication(ctx context.Context) string {
+	deadline := time.Now().Add(rollbackWatchTime)
 	for {
-		both, state := runs(r.o.Server.Observe(ctx))
+		both, state := threadStatus(r.opts.Server.Observe(ctx))
 		if both {
 			state = "replication is running"
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
 			return state
 		}
-		_ = retry.Wait(ctx, bootPause)
+		_ = retry.Wait(ctx, serverPollInterval)
 	}
 }
 
-// wentBack is what history says of a rollback that was done.
-func (r *Rebuild) wentBack() string {
-	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.j.RollbackID, r.j.Record.ID)
-	if r.replica != "" {
-		said += "; " + r.replica
+// rollbackSummary is what history says of a rollback that was done.
+func (r *Rebuild) rollbackSummary() string {
+	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.journal.RollbackID, r.journal.Record.ID)
+	if r.replicationSummary != "" {
+		said += "; " + r.replicationSummary
 	}
 	return said
 }
@@ -153,15 +153,15 @@ func rollbackOutcome(of model.Result) model.Result {
 	return of
 }
 
-// strangerSource says that a server replicates from a source that this rebuild
+// checkSourceUnchanged says that a server replicates from a source that this rebuild
 // did not give it. An old one starts with the source that it had.
-func (r *Rebuild) strangerSource(obs state.Observation) error {
-	if r.j.RollbackID != "" {
+func (r *Rebuild) checkSourceUnchanged(obs state.Observation) error {
+	if r.journal.RollbackID != "" {
 		return nil
 	}
 	for _, src := range obs.Sources {
-		if src.User != r.j.Source.User {
-			return fmt.Errorf("%w: it replicates from %s as %s", errTaken, src.Address(), src.User)
+		if src.User != r.journal.Source.User {
+			return fmt.Errorf("%w: it replicates from %s as %s", errInUse, src.Address(), src.User)
 		}
 	}
 	return nil

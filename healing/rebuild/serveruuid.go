@@ -11,18 +11,18 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// reissues holds what was archived against the rehearsed copy.
-func (r *Rebuild) reissues(set string) error {
-	if err := archive.CheckGTIDReuse(set, r.j.Executed, r.facts.Self); err != nil {
-		return endf(errCancelled, "safety check errant: %w", err)
+// checkGTIDReuse holds what was archived against the rehearsed copy.
+func (r *Rebuild) checkGTIDReuse(set string) error {
+	if err := archive.CheckGTIDReuse(set, r.journal.Executed, r.facts.Self); err != nil {
+		return outcomef(errCancelled, "safety check errant: %w", err)
 	}
 	return nil
 }
 
-// identityAfter gives the rebuilt server another server_uuid where its own
+// preventGTIDReuse gives the rebuilt server another server_uuid where its own
 // numbers would be given twice; MariaDB has none, and it is refused.
-func (r *Rebuild) identityAfter(set string, t archive.Finder) error {
-	copied := r.j.Executed
+func (r *Rebuild) preventGTIDReuse(set string, t archive.Finder) error {
+	copied := r.journal.Executed
 	if copied == "" {
 		copied = t.Primary.Executed
 	}
@@ -33,36 +33,36 @@ func (r *Rebuild) identityAfter(set string, t archive.Finder) error {
 	if t.Self.Flavor == "mariadb" {
 		return archive.CheckGTIDReuse(set, copied, t.Self)
 	}
-	return r.renew()
+	return r.assignNewUUID()
 }
 
-// renew chooses another server_uuid, once for all, and writes it into the copy
+// assignNewUUID chooses another server_uuid, once for all, and writes it into the copy
 // where that is there already.
-func (r *Rebuild) renew() error {
-	if r.j.Flavor == "mariadb" || r.j.NewUUID != "" {
+func (r *Rebuild) assignNewUUID() error {
+	if r.journal.Flavor == "mariadb" || r.journal.NewUUID != "" {
 		return r.writeUUID()
 	}
 	uuid, err := newUUID()
 	if err == nil {
-		err = r.note(func(j *journal.Journal) { j.NewUUID = uuid })
+		err = r.updateJournal(func(j *journal.Journal) { j.NewUUID = uuid })
 	}
 	if err != nil {
 		return err
 	}
-	r.log.Info("assigning a new server_uuid to the rebuilt server", "was", r.j.UUID, "server_uuid", uuid)
+	r.log.Info("assigning a new server_uuid to the rebuilt server", "was", r.journal.UUID, "server_uuid", uuid)
 	return r.writeUUID()
 }
 
 // writeUUID puts a new server_uuid into the copy, in the place of the one that
 // it got from the live datadir.
 func (r *Rebuild) writeUUID() error {
-	if r.j.NewUUID == "" || r.j.Staged.Ino == 0 {
+	if r.journal.NewUUID == "" || r.journal.Staged.Ino == 0 {
 		return nil
 	}
 	written := false
-	err := datadir.EditFile(r.j.Staged, autoCnf, func([]byte) []byte {
+	err := datadir.EditFile(r.journal.Staged, autoCnf, func([]byte) []byte {
 		written = true
-		return autoText(r.j.NewUUID)
+		return autoCnfContents(r.journal.NewUUID)
 	})
 	if err == nil && !written {
 		err = errors.New("cannot set a new server_uuid: the clone has no auto.cnf")
@@ -73,7 +73,7 @@ func (r *Rebuild) writeUUID() error {
 // autoCnf is where MySQL has its server_uuid.
 const autoCnf = "auto.cnf"
 
-func autoText(uuid string) []byte { return []byte("[auto]\nserver-uuid=" + uuid + "\n") }
+func autoCnfContents(uuid string) []byte { return []byte("[auto]\nserver-uuid=" + uuid + "\n") }
 
 // newUUID is a random one (RFC 9562, version 4).
 func newUUID() (string, error) {

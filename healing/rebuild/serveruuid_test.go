@@ -32,8 +32,8 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
-	r.j.UUID, r.j.Staged, r.j.Flavor = ownUUID, ref, flavor
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}}, log: slog.New(slog.DiscardHandler)}
+	r.journal.UUID, r.journal.Staged, r.journal.Flavor = ownUUID, ref, flavor
 	return r, file
 }
 
@@ -42,29 +42,29 @@ func staged(t *testing.T, flavor string) (*Rebuild, string) {
 func TestTrapR39NewIdentity(t *testing.T) {
 	r, file := staged(t, "mysql")
 	self := archive.Finder{Self: state.Observation{Flavor: "mysql", ServerUUID: ownUUID}}
-	if err := r.identityAfter("7583e806-e72e-11f1-8eee-02fc00000001:8", self); err != nil || r.j.RebuiltUUID() != ownUUID {
-		t.Fatalf("a foreign transaction: server_uuid %s, %v", r.j.RebuiltUUID(), err)
+	if err := r.preventGTIDReuse("7583e806-e72e-11f1-8eee-02fc00000001:8", self); err != nil || r.journal.RebuiltUUID() != ownUUID {
+		t.Fatalf("a foreign transaction: server_uuid %s, %v", r.journal.RebuiltUUID(), err)
 	}
-	if err := r.identityAfter(ownUUID+":1-3", self); err != nil {
+	if err := r.preventGTIDReuse(ownUUID+":1-3", self); err != nil {
 		t.Fatal(err)
 	}
 	text, err := os.ReadFile(file)
-	if err != nil || r.j.RebuiltUUID() == ownUUID || string(text) != "[auto]\nserver-uuid="+r.j.RebuiltUUID()+"\n" ||
-		!regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`).MatchString(r.j.RebuiltUUID()) {
-		t.Fatalf("server_uuid %s, in the copy: %s, %v", r.j.RebuiltUUID(), text, err)
+	if err != nil || r.journal.RebuiltUUID() == ownUUID || string(text) != "[auto]\nserver-uuid="+r.journal.RebuiltUUID()+"\n" ||
+		!regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`).MatchString(r.journal.RebuiltUUID()) {
+		t.Fatalf("server_uuid %s, in the copy: %s, %v", r.journal.RebuiltUUID(), text, err)
 	}
-	was := r.j.RebuiltUUID()
-	if err := r.renew(); err != nil || r.j.RebuiltUUID() != was {
-		t.Errorf("it got a third one: %s, %v", r.j.RebuiltUUID(), err)
+	was := r.journal.RebuiltUUID()
+	if err := r.assignNewUUID(); err != nil || r.journal.RebuiltUUID() != was {
+		t.Errorf("it got a third one: %s, %v", r.journal.RebuiltUUID(), err)
 	}
-	kept, err := journal.Load(r.o.StateDir)
+	kept, err := journal.Load(r.opts.StateDir)
 	if err != nil || kept.RebuiltUUID() != was {
 		t.Errorf("the journal has %+v, %v", kept, err)
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.renew(); err == nil {
+	if err := r.assignNewUUID(); err == nil {
 		t.Error("a copy without auto.cnf got one")
 	}
 }
@@ -75,18 +75,18 @@ func TestTrapR39MariaDB(t *testing.T) {
 	r, file := staged(t, "mariadb")
 	r.facts.Self = state.Observation{Flavor: "mariadb", ServerID: 2}
 	self := archive.Finder{Self: r.facts.Self, Primary: state.Observation{Executed: "0-1-10"}}
-	if err := r.identityAfter("0-2-10", self); err != nil {
+	if err := r.preventGTIDReuse("0-2-10", self); err != nil {
 		t.Error(err)
 	}
-	if err := r.identityAfter("0-2-11", self); err == nil {
+	if err := r.preventGTIDReuse("0-2-11", self); err == nil {
 		t.Error("0-2-11 could be given again")
 	}
-	r.j.Executed = "0-1-9"
-	if err := r.reissues("0-2-10"); err == nil {
+	r.journal.Executed = "0-1-9"
+	if err := r.checkGTIDReuse("0-2-10"); err == nil {
 		t.Error("0-2-10 could be given again by a copy that ends before")
 	}
-	if err := r.renew(); err != nil || r.j.NewUUID != "" {
-		t.Errorf("server_uuid %q, %v", r.j.NewUUID, err)
+	if err := r.assignNewUUID(); err != nil || r.journal.NewUUID != "" {
+		t.Errorf("server_uuid %q, %v", r.journal.NewUUID, err)
 	}
 	if _, err := os.Stat(file); err != nil {
 		t.Error(err)

@@ -30,9 +30,9 @@ func TestReserveIsKeptWhileCopying(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			d := &disk{free: keep + room, total: 100 << 30, rate: rate, began: time.Now()}
-			s := &spaceMonitor{dirs: []string{"/data"}, keep: func(int64) int64 { return keep }, free: d.left, giveUp: cancel}
+			s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return keep }, free: d.left, cancel: cancel}
 			s.watch(ctx)
-			if over := d.now() - keep; over < underway/2 || over > underway {
+			if over := d.now() - keep; over < inFlightBytes/2 || over > inFlightBytes {
 				t.Errorf("at %d MiB/s: given up %d MiB above what must stay free", rate>>20, over>>20)
 			}
 			if why := context.Cause(ctx).Error(); !strings.Contains(why, "5.0 GiB must stay free (rebuild.min_free)") {
@@ -47,8 +47,8 @@ func TestReserveIsKeptWhileCopying(t *testing.T) {
 func TestReceiverLooksByBytes(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	d, reported := &disk{free: 300 << 20, total: 1 << 30, began: time.Now()}, int64(0)
-	s := &spaceMonitor{dirs: []string{"/data"}, keep: func(int64) int64 { return 100 << 20 }, free: d.left, giveUp: cancel}
-	report := s.reporting(func(done, _ int64) { reported = done })
+	s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return 100 << 20 }, free: d.left, cancel: cancel}
+	report := s.wrapProgress(func(done, _ int64) { reported = done })
 	for range 2 {
 		for done := int64(1 << 20); done <= 90<<20 && ctx.Err() == nil; done += 1 << 20 {
 			d.free -= 1 << 20
@@ -58,7 +58,7 @@ func TestReceiverLooksByBytes(t *testing.T) {
 			}
 		}
 	}
-	if ctx.Err() == nil || d.free < 100<<20+underway-lookEach {
+	if ctx.Err() == nil || d.free < 100<<20+inFlightBytes-spaceCheckBytes {
 		t.Errorf("%d MiB are left of 100 that must be, given up: %v", d.free>>20, context.Cause(ctx))
 	}
 }
@@ -69,7 +69,7 @@ func TestNothingToKeepFree(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Minute, func() { cancel(nil) })
 		d := &disk{total: 1 << 30, began: time.Now()}
-		s := &spaceMonitor{dirs: []string{"/data"}, keep: func(int64) int64 { return 0 }, free: d.left, giveUp: cancel}
+		s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return 0 }, free: d.left, cancel: cancel}
 		s.watch(ctx)
 		if why := context.Cause(ctx); why != context.Canceled { //nolint:errorlint // this very cause
 			t.Errorf("given up: %v", why)

@@ -16,41 +16,41 @@ import (
 // The way back is tried until it succeeds: a server that resilver has closed,
 // held, marked or ended is never left like that.
 const (
-	backPause   = 2 * time.Second
-	backAttempt = 5 * time.Minute
-	bootPause   = 200 * time.Millisecond
+	recoveryRetryInterval = 2 * time.Second
+	revertTimeout         = 5 * time.Minute
+	serverPollInterval    = 200 * time.Millisecond
 )
 
-// back puts the old server into service again, as open as it was: where the
+// revert puts the old server into service again, as open as it was: where the
 // directories have been exchanged the new server is ended and they are
 // exchanged back; where the old one was never ended it is only opened. It
 // gives up only with the process, and then the journal leads the next one.
-func (r *Rebuild) back(why error) error {
-	r.log.Error("rolling back to the old datadir", "step", r.j.Step, "reason", why)
+func (r *Rebuild) revert(why error) error {
+	r.log.Error("rolling back to the old datadir", "step", r.journal.Step, "reason", why)
 	outcome := errRolledBack
 	switch {
-	case r.j.At(state.StepStop, state.StepWipe):
+	case r.journal.At(state.StepStop, state.StepWipe):
 		outcome = errCancelled
-	case r.j.Wiped:
-		outcome = errBare
-	case r.j.RollbackID != "":
-		outcome = errForward
+	case r.journal.Wiped:
+		outcome = errNoData
+	case r.journal.RollbackID != "":
+		outcome = errRollbackReverted
 	}
-	life, end := r.outliving()
+	life, end := r.untilHostShutdown()
 	defer end()
 	for {
-		ctx, cancel := context.WithTimeout(life, backAttempt)
-		err := r.backOnce(ctx)
+		ctx, cancel := context.WithTimeout(life, revertTimeout)
+		err := r.revertOnce(ctx)
 		if err == nil {
-			err = r.note(func(j *journal.Journal) {
+			err = r.updateJournal(func(j *journal.Journal) {
 				if !j.Wiped {
 					j.EndDowntime()
 				}
 			})
 		}
-		if errors.Is(err, errTaken) {
+		if errors.Is(err, errInUse) {
 			// It runs, and is not ended any more: nothing must hold it down.
-			err = errors.Join(err, r.o.Service.Start(ctx))
+			err = errors.Join(err, r.opts.Service.Start(ctx))
 		}
 		cancel()
 		if err == nil && errors.Is(why, outcome) {
@@ -62,144 +62,144 @@ func (r *Rebuild) back(why error) error {
 		if err == nil {
 			return fmt.Errorf("%w: %w", outcome, why)
 		}
-		if errors.Is(err, errTaken) {
+		if errors.Is(err, errInUse) {
 			return fmt.Errorf("%w; %w", err, why)
 		}
 		r.log.Error("rollback to the old datadir failed; will retry", "error", err)
-		if retry.Wait(r.life, backPause) != nil {
+		if retry.Wait(r.processCtx, recoveryRetryInterval) != nil {
 			return fmt.Errorf("%w: %w", ErrStopping, why)
 		}
 	}
 }
 
-// backOnce goes all the way; each part finds out by itself what is left to do.
-func (r *Rebuild) backOnce(ctx context.Context) error {
-	if err := r.note(func(j *journal.Journal) { j.Reverting = true }); err != nil {
+// revertOnce goes all the way; each part finds out by itself what is left to do.
+func (r *Rebuild) revertOnce(ctx context.Context) error {
+	if err := r.updateJournal(func(j *journal.Journal) { j.Reverting = true }); err != nil {
 		return err
 	}
-	if r.closed != nil {
-		r.closed.Release()
-		r.closed = nil
+	if r.writeBlock != nil {
+		r.writeBlock.Release()
+		r.writeBlock = nil
 	}
 	if err := r.locks.Release(); err != nil {
 		return err
 	}
-	moved, err := r.j.Swap().Begun()
+	moved, err := r.journal.Swap().Begun()
 	if moved {
-		err = r.endNew(ctx)
+		err = r.killNewServer(ctx)
 	}
 	if err == nil {
-		err = r.swapping().Revert()
+		err = r.journaledSwap().Revert()
 	}
 	if err == nil {
-		err = r.locks.ReleaseIn(r.j.Swap().DataHomeDir())
+		err = r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())
 	}
 	if err != nil {
 		return err
 	}
-	if r.j.Wiped {
-		return datadir.MarkNoStart(r.j.Live.Path, "the datadir has no data") // and nothing is started
+	if r.journal.Wiped {
+		return datadir.MarkNoStart(r.journal.Live.Path, "the datadir has no data") // and nothing is started
 	}
-	marked, _, err := datadir.MarkedNoStart(r.j.Live.Path)
+	marked, _, err := datadir.MarkedNoStart(r.journal.Live.Path)
 	if err != nil {
 		return err
 	}
-	if err := datadir.UnmarkNoStart(r.j.Live.Path); err != nil {
+	if err := datadir.UnmarkNoStart(r.journal.Live.Path); err != nil {
 		return err
 	}
-	if r.j.Dead {
-		return r.releaseDead(ctx)
+	if r.journal.Dead {
+		return r.releaseDeadServer(ctx)
 	}
-	if !moved && r.j.PreviousAccess == nil {
-		r.startRefused(ctx, marked || r.left != "")
+	if !moved && r.journal.PreviousAccess == nil {
+		r.startIfGuardRefused(ctx, marked || r.recovery != "")
 		return nil // what was not closed need not be opened, nor waited for
 	}
-	if err := r.oldAnswers(ctx); err != nil {
+	if err := r.awaitOldServer(ctx); err != nil {
 		return err
 	}
-	if r.j.PreviousAccess == nil {
+	if r.journal.PreviousAccess == nil {
 		return nil
 	}
-	if err := r.o.Server.RestoreAccess(ctx, *r.j.PreviousAccess); err != nil {
+	if err := r.opts.Server.RestoreAccess(ctx, *r.journal.PreviousAccess); err != nil {
 		return err
 	}
-	r.closeAsBefore(ctx)
+	r.restoreReadOnly(ctx)
 	return nil
 }
 
-// closeAsBefore closes an old server again that only a statement had closed, as a former
+// restoreReadOnly closes an old server again that only a statement had closed, as a former
 // primary, and that has started by its option files. One that a statement has opened since
 // then stays open.
 // Where its manager cannot start it closed, it takes writes from its start until this is done.
-func (r *Rebuild) closeAsBefore(ctx context.Context) {
+func (r *Rebuild) restoreReadOnly(ctx context.Context) {
 	const precision = 2 * time.Second // of what a server says of its start
-	was, now := r.j.PreviousAccess, r.o.Server.Observe(ctx)
+	was, now := r.journal.PreviousAccess, r.opts.Server.Observe(ctx)
 	opener := was.ReadOnly && !now.ReadOnly || was.SuperReadOnly && !now.SuperReadOnly
-	if !now.Reachable || !opener || now.StartedAt.Before(r.j.OfflineSince.Add(-precision)) {
+	if !now.Reachable || !opener || now.StartedAt.Before(r.journal.OfflineSince.Add(-precision)) {
 		return
 	}
-	if err := r.o.Server.SetReadOnly(ctx, false); err != nil {
+	if err := r.opts.Server.SetReadOnly(ctx, false); err != nil {
 		r.log.Warn("cannot restore the old server's read-only settings; it may accept writes that it rejected before", "error", err)
 	}
 }
 
-// startRefused starts a server that the start guard may have refused: one that
+// startIfGuardRefused starts a server that the start guard may have refused: one that
 // died, or whose machine did, while the rebuild was in stop. It is tried once:
 // an operator who stops a server wants it down, and one that is frozen or has locked
 // resilver's account is none that resilver has closed. Where the manager cannot
 // tell who stopped it, it must have run when the guard was put on.
-func (r *Rebuild) startRefused(ctx context.Context, ran bool) {
-	if !r.o.DetectsOperator() && !ran {
+func (r *Rebuild) startIfGuardRefused(ctx context.Context, ran bool) {
+	if !r.opts.DetectsOperator() && !ran {
 		return
 	}
-	status, err := r.o.Service.Status(ctx)
+	status, err := r.opts.Service.Status(ctx)
 	if err == nil && status.Running && !status.StartInhibited {
 		return
 	}
 	why := ""
 	if err == nil {
-		why, err = r.o.OperatorActivity(ctx)
+		why, err = r.opts.OperatorActivity(ctx)
 	}
 	if err == nil && why == "" {
-		err = r.o.Service.Start(ctx)
+		err = r.opts.Service.Start(ctx)
 	}
 	if err != nil || why != "" {
 		r.log.Warn("leaving mysqld in its current state", "reason", why, "error", err)
 	}
 }
 
-// endNew ends the new server, which has never been used, and locks all data.
-func (r *Rebuild) endNew(ctx context.Context) error {
-	if obs := r.o.Server.Observe(ctx); obs.Reachable {
-		if err := r.ours(obs); err != nil {
+// killNewServer ends the new server, which has never been used, and locks all data.
+func (r *Rebuild) killNewServer(ctx context.Context) error {
+	if obs := r.opts.Server.Observe(ctx); obs.Reachable {
+		if err := r.checkNotInUse(obs); err != nil {
 			return err
 		}
 	}
-	if err := r.o.Service.InhibitStart(ctx); err != nil {
+	if err := r.opts.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
-	p, err := r.newProcess(ctx)
+	p, err := r.findNewProcess(ctx)
 	if err != nil {
 		return err
 	}
 	if p != nil {
 		defer p.Close()
-		if err := r.o.Service.Stop(ctx, p, service.Kill); err != nil {
+		if err := r.opts.Service.Stop(ctx, p, service.Kill); err != nil {
 			return err
 		}
 	}
-	return r.lock() // no server boots on either of them now, whatever its manager does
+	return r.lockDatadirs() // no server boots on either of them now, whatever its manager does
 }
 
-// newProcess finds the new server, nil where none runs. One that hangs in its
+// findNewProcess finds the new server, nil where none runs. One that hangs in its
 // boot has no socket yet: then the lock on its data must be held by the very
 // process that the manager started.
-func (r *Rebuild) newProcess(ctx context.Context) (*service.Process, error) {
-	p, err := r.o.Machine.Find(ctx, service.ProcessLocator{Datadir: r.j.Live.Path, Home: r.j.Swap().DataHomeDir(), Socket: r.o.Socket, PIDFile: r.j.PIDFile})
+func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) {
+	p, err := r.opts.Machine.Find(ctx, service.ProcessLocator{Datadir: r.journal.Live.Path, Home: r.journal.Swap().DataHomeDir(), Socket: r.opts.Socket, PIDFile: r.journal.PIDFile})
 	if err == nil {
 		return p, nil
 	}
-	status, asked := r.o.Service.Status(ctx)
+	status, asked := r.opts.Service.Status(ctx)
 	switch {
 	case asked != nil:
 		return nil, errors.Join(err, asked)
@@ -208,50 +208,50 @@ func (r *Rebuild) newProcess(ctx context.Context) (*service.Process, error) {
 	case status.PID == 0:
 		return nil, err
 	}
-	return r.o.Machine.FindBooting(status.PID, r.j.Live.Path, r.j.Swap().DataHomeDir())
+	return r.opts.Machine.FindBooting(status.PID, r.journal.Live.Path, r.journal.Swap().DataHomeDir())
 }
 
-// ours says that the new server is still as this rebuild started it: closed
+// checkNotInUse says that the new server is still as this rebuild started it: closed
 // to writers, and without a source or with the one that it was given.
-func (r *Rebuild) ours(obs state.Observation) error {
+func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	if obs.Writable() {
-		return fmt.Errorf("%w: it is writable", errTaken)
+		return fmt.Errorf("%w: it is writable", errInUse)
 	}
-	if err := r.strangerSource(obs); err != nil {
+	if err := r.checkSourceUnchanged(obs); err != nil {
 		return err
 	}
 	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
-		return fmt.Errorf("%w: %d replicas are connected to it", errTaken, len(obs.Attached))
+		return fmt.Errorf("%w: %d replicas are connected to it", errInUse, len(obs.Attached))
 	}
 	return nil
 }
 
-// oldAnswers has the old server started until it answers. Start lifts a hold,
+// awaitOldServer has the old server started until it answers. Start lifts a hold,
 // and does nothing where the server runs. One that dies each time is left to
 // its manager, like one that was dead before.
-func (r *Rebuild) oldAnswers(ctx context.Context) error {
+func (r *Rebuild) awaitOldServer(ctx context.Context) error {
 	deaths, begun := 0, false
 	for {
-		if status, err := r.o.Service.Status(ctx); err == nil && begun && !status.Running {
+		if status, err := r.opts.Service.Status(ctx); err == nil && begun && !status.Running {
 			deaths++
 		}
-		if deaths >= quickDeaths {
+		if deaths >= maxStartCrashes {
 			r.log.Error("mysqld no longer starts on the old datadir; leaving it to the service manager", "deaths", deaths)
-			return r.note(func(j *journal.Journal) { j.Dead = true })
+			return r.updateJournal(func(j *journal.Journal) { j.Dead = true })
 		}
-		started := r.o.Service.Start(ctx)
+		started := r.opts.Service.Start(ctx)
 		begun = started == nil
-		obs := r.o.Server.Observe(ctx)
+		obs := r.opts.Server.Observe(ctx)
 		if obs.Reachable && started == nil {
 			return nil
 		}
-		if _, err := r.o.Service.Status(ctx); obs.Reachable && err != nil {
+		if _, err := r.opts.Service.Status(ctx); obs.Reachable && err != nil {
 			// A manager that is gone ends nothing and starts nothing. The
 			// server serves, which is all that is wanted.
 			r.log.Error("the service manager is unreachable, but mysqld is running on the old datadir", "error", err)
 			return nil
 		}
-		if retry.Wait(ctx, bootPause) != nil {
+		if retry.Wait(ctx, serverPollInterval) != nil {
 			return errors.Join(started, fmt.Errorf("the old server is unreachable: %s", obs.Err))
 		}
 	}

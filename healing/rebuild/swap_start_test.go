@@ -26,13 +26,13 @@ func TestMovedLogsAreIndexed(t *testing.T) {
 	if err := os.WriteFile(index, []byte("./binlog.000001\n./binlog.000002\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := moveIndexed(flat, "binlog.index", "/logs"); err != nil {
+	if err := rewriteBinlogIndex(flat, "binlog.index", "/logs"); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := os.ReadFile(index); err != nil || string(got) != "/logs/binlog.000001\n/logs/binlog.000002\n" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if err := moveIndexed(flat, "none.index", "/logs"); err != nil {
+	if err := rewriteBinlogIndex(flat, "none.index", "/logs"); err != nil {
 		t.Error(err)
 	}
 }
@@ -41,7 +41,7 @@ func TestMovedLogsAreIndexed(t *testing.T) {
 // warning; one that was still starting by its errors, or by what gives it longer.
 func TestWhyAServerDidNotComeUp(t *testing.T) {
 	const begin, warning = "2026-01-02 03:05:05 0 [Note] Starting MariaDB 10.11.18 source revision as process 11\n", "[Warning] of no concern"
-	late := fmt.Errorf("the new server does not answer: %w 30s", errOverdue)
+	late := fmt.Errorf("the new server does not answer: %w 30s", errTimedOut)
 	for name, c := range map[string]struct {
 		err       error
 		log       string
@@ -55,9 +55,9 @@ func TestWhyAServerDidNotComeUp(t *testing.T) {
 		if err := os.WriteFile(log, []byte(begin+c.log+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := &Rebuild{o: &Options{Options: preflight.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), life: t.Context()}
-		r.j.Paths = map[string]string{"log_error": log}
-		if got := r.inItsWords(c.err, time.Now()).Error(); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{}}}, log: slog.New(slog.DiscardHandler), processCtx: t.Context()}
+		r.journal.Paths = map[string]string{"log_error": log}
+		if got := r.withStartupErrors(c.err, time.Now()).Error(); !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

@@ -22,40 +22,40 @@ import (
 // difference to what preflight saw, and any statement that hangs, leads back:
 // the closing is undone, and the server was never ended.
 func (r *Rebuild) stop(ctx context.Context) error {
-	if err := r.ready(ctx); err != nil {
+	if err := r.enterCritical(ctx); err != nil {
 		return err
 	}
 	if r.facts.Down != nil {
 		return r.stopDead(ctx)
 	}
-	if err := r.keepRunTime(ctx); err != nil {
+	if err := r.saveRuntimeSettings(ctx); err != nil {
 		return err
 	}
-	if err := r.closeAndLook(ctx); err != nil {
+	if err := r.takeOfflineAndRecheck(ctx); err != nil {
 		return err
 	}
-	r.leaves.UniqueDataChecked, r.leaves.UniqueData = true, r.existsOnlyThere()
-	if err := r.note(func(j *journal.Journal) { j.FinalState = &r.leaves }); err != nil {
+	r.finalState.UniqueDataChecked, r.finalState.UniqueData = true, r.uniqueData()
+	if err := r.updateJournal(func(j *journal.Journal) { j.FinalState = &r.finalState }); err != nil {
 		return err
 	}
 	// Every check has passed.
-	r.o.Failpoint("stop.ending")
-	return r.end(ctx)
+	r.opts.Failpoint("stop.ending")
+	return r.stopOldServer(ctx)
 }
 
-// ready has all that can be seen before the live server is closed, and the lease in
+// enterCritical has all that can be seen before the live server is closed, and the lease in
 // phase critical: no node can be rebuilt while one is. Until then an operator can cancel.
-func (r *Rebuild) ready(ctx context.Context) error {
+func (r *Rebuild) enterCritical(ctx context.Context) error {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	defer context.AfterFunc(r.ctx, func() { giveUp(context.Cause(r.ctx)) })()
-	ctx, lost := r.underLease(ctx)
+	ctx, lost := r.cancelOnLeaseLoss(ctx)
 	defer lost()
-	ctx, end := r.underPrimary(ctx)
+	ctx, end := r.cancelOnPrimaryChange(ctx)
 	defer end()
-	err := r.beforeClosing(ctx, policy.BeforeOffline)
+	err := r.checkBeforeOffline(ctx, policy.BeforeOffline)
 	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, settleAttempt)
+		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
 		err = r.lease.EnterCritical(ctx)
 	}
@@ -68,103 +68,103 @@ func (r *Rebuild) ready(ctx context.Context) error {
 	return nil
 }
 
-// beforeClosing asks the guards once more, and finds the process anew: mysqld may have been restarted
+// checkBeforeOffline asks the guards once more, and finds the process anew: mysqld may have been restarted
 // during the copy, or have died.
-func (r *Rebuild) beforeClosing(ctx context.Context, at policy.GuardStage) error {
-	err := r.ask(ctx, at, allFacts)
+func (r *Rebuild) checkBeforeOffline(ctx context.Context, at policy.GuardStage) error {
+	err := r.requireGuards(ctx, at, allFacts)
 	dead := r.facts.Down != nil
-	if err == nil && !dead && r.replaces() { // so that no log is read with the server closed
-		err = r.spareFound(ctx, r.facts, r.o.Server)
+	if err == nil && !dead && r.replacesWithCopy() { // so that no log is read with the server closed
+		err = r.skipKnownDataless(ctx, r.facts, r.opts.Server)
 	}
 	if err == nil {
-		err = r.claim(ctx)
+		err = r.claimTablespaces(ctx)
 	}
 	if err == nil {
-		err = r.roomForRenames()
+		err = r.growJournalReserve()
 	}
 	if err == nil && r.process != nil {
 		err, r.process = r.process.Close(), nil
 	}
 	if err == nil && !dead {
-		r.process, err = r.o.Identify(ctx, r.facts.Self, r.j.PIDFile, r.j.Paths)
+		r.process, err = r.opts.Identify(ctx, r.facts.Self, r.journal.PIDFile, r.journal.Paths)
 	}
 	return err
 }
 
-// closeAndLook closes the live server, and looks once more at all that could
+// takeOfflineAndRecheck closes the live server, and looks once more at all that could
 // change until then.
-func (r *Rebuild) closeAndLook(ctx context.Context) error {
+func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
 	// The last look at who is attached: offline_mode drops the replicas.
-	if err := r.ask(ctx, policy.BeforeOffline, fewFacts); err != nil {
+	if err := r.requireGuards(ctx, policy.BeforeOffline, quickFacts); err != nil {
 		return err
 	}
-	r.o.Failpoint(string(r.j.Step) + ".closing")
-	if err := r.close(ctx); err != nil {
+	r.opts.Failpoint(string(r.journal.Step) + ".closing")
+	if err := r.takeOffline(ctx); err != nil {
 		return err
 	}
-	r.o.Failpoint(string(r.j.Step) + ".closed")
+	r.opts.Failpoint(string(r.journal.Step) + ".closed")
 	// A tablespace that a wipe has missed would be in the way of the copy.
-	if r.j.Wiping() || slices.ContainsFunc(r.j.ExternalDirs, func(o swap.ManagedDir) bool { return o.HasTablespaces }) {
-		if err := r.claim(ctx); err != nil {
+	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ExternalDirs, func(o swap.ManagedDir) bool { return o.HasTablespaces }) {
+		if err := r.claimTablespaces(ctx); err != nil {
 			return err
 		}
 	}
-	if err := r.nothingLost(ctx); err != nil {
+	if err := r.requireNothingLost(ctx); err != nil {
 		return err
 	}
-	return r.closed.Check(ctx)
+	return r.writeBlock.Check(ctx)
 }
 
-// close shuts the live server to writers and clients; the start guard is on
+// takeOffline shuts the live server to writers and clients; the start guard is on
 // before anything else, and the journal knows how open it was.
-func (r *Rebuild) close(ctx context.Context) error {
-	if err := datadir.MarkNoStart(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
+func (r *Rebuild) takeOffline(ctx context.Context) error {
+	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {
 		return err
 	}
-	before, err := r.o.Server.AccessState(ctx)
+	before, err := r.opts.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
-	if !before.ReadOnly && !r.j.Provision { // an empty server may be open: it goes by what it holds once it is closed
-		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errChanged)
+	if !before.ReadOnly && !r.journal.Provision { // an empty server may be open: it goes by what it holds once it is closed
+		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errClusterChanged)
 	}
-	if err := r.note(func(j *journal.Journal) {
+	if err := r.updateJournal(func(j *journal.Journal) {
 		j.PreviousAccess, j.OfflineSince, j.OfflineCount = &before, state.StampOf(time.Now()), j.OfflineCount+1
 	}); err != nil {
 		return err
 	}
-	if err := r.o.EnableReadOnlyStart(); err != nil { // the copy, and the old server on the way back
+	if err := r.opts.EnableReadOnlyStart(); err != nil { // the copy, and the old server on the way back
 		return err
 	}
-	r.closed, err = r.o.Server.CloseToClients(ctx, before)
+	r.writeBlock, err = r.opts.Server.CloseToClients(ctx, before)
 	return err
 }
 
-// end kills or shuts down exactly the process that was identified, and locks
+// stopOldServer kills or shuts down exactly the process that was identified, and locks
 // both datadirs until right before start. A clean shutdown that does not come
 // to its end is made short: it cannot be taken back.
-func (r *Rebuild) end(ctx context.Context) error {
+func (r *Rebuild) stopOldServer(ctx context.Context) error {
 	how := service.Kill
-	if r.o.Shutdown && !r.j.Wiping() {
+	if r.opts.Shutdown && !r.journal.Wiping() {
 		how = service.Shutdown
 	}
-	err := r.o.Service.Stop(ctx, r.process, how)
+	err := r.opts.Service.Stop(ctx, r.process, how)
 	if err != nil && !errors.Is(err, service.ErrOtherProcess) {
 		r.log.Warn("mysqld has not stopped; killing it", "error", err)
 		kill, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
-		err = r.o.Service.Stop(kill, r.process, service.Kill)
+		err = r.opts.Service.Stop(kill, r.process, service.Kill)
 	}
 	if err != nil {
 		return err
 	}
-	r.closed.Release()
-	r.closed = nil
-	return r.lock()
+	r.writeBlock.Release()
+	r.writeBlock = nil
+	return r.lockDatadirs()
 }
 
-func (r *Rebuild) lock() (err error) {
-	r.locks, err = r.j.Swap().Lock()
+func (r *Rebuild) lockDatadirs() (err error) {
+	r.locks, err = r.journal.Swap().Lock()
 	return err
 }
 
@@ -172,52 +172,52 @@ func (r *Rebuild) lock() (err error) {
 // to end; it is held down, locked, and what it holds is read from
 // its files. One that answers again, and any difference, leads back.
 func (r *Rebuild) stopDead(ctx context.Context) error {
-	if err := r.note(func(j *journal.Journal) { j.Dead, j.OfflineCount = true, j.OfflineCount+1 }); err != nil {
+	if err := r.updateJournal(func(j *journal.Journal) { j.Dead, j.OfflineCount = true, j.OfflineCount+1 }); err != nil {
 		return err
 	}
-	if err := r.o.Service.InhibitStart(ctx); err != nil {
+	if err := r.opts.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
-	if err := r.o.EnableReadOnlyStart(); err != nil {
+	if err := r.opts.EnableReadOnlyStart(); err != nil {
 		return err
 	}
-	if err := datadir.MarkNoStart(r.j.Live.Path, "rebuild "+r.j.Record.ID); err != nil {
+	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {
 		return err
 	}
-	r.o.Failpoint("stop.held")
-	last, err := r.o.LastSeen()
+	r.opts.Failpoint("stop.held")
+	last, err := r.opts.LastSeen()
 	if err == nil {
-		err = r.o.AwaitExit(ctx, &last, mysqld.ExitTimeout)
+		err = r.opts.AwaitExit(ctx, &last, mysqld.ExitTimeout)
 	}
 	if err != nil {
 		return err
 	}
 	// Once more, for how open it was: it may have answered until it was held.
-	if last, err = r.o.LastSeen(); err != nil {
+	if last, err = r.opts.LastSeen(); err != nil {
 		return err
 	}
-	if err := r.lock(); err != nil {
+	if err := r.lockDatadirs(); err != nil {
 		return err
 	}
-	r.o.Failpoint("stop.closed")
-	if err := r.nothingLost(ctx); err != nil {
+	r.opts.Failpoint("stop.closed")
+	if err := r.requireNothingLost(ctx); err != nil {
 		return err
 	}
 	// When it went away is not known; how open it was is.
 	was := mysql.AccessState{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
-	if err := r.note(func(j *journal.Journal) { j.PreviousAccess = &was }); err != nil {
+	if err := r.updateJournal(func(j *journal.Journal) { j.PreviousAccess = &was }); err != nil {
 		return err
 	}
-	r.o.Failpoint("stop.ending")
+	r.opts.Failpoint("stop.ending")
 	return nil
 }
 
-// releaseDead gives a server that was dead back to its manager, which may
+// releaseDeadServer gives a server that was dead back to its manager, which may
 // start it again as before. Whether it comes up is not waited for: it did not
 // before.
-func (r *Rebuild) releaseDead(ctx context.Context) error {
-	started := r.o.Service.Start(ctx)
-	status, err := r.o.Service.Status(ctx)
+func (r *Rebuild) releaseDeadServer(ctx context.Context) error {
+	started := r.opts.Service.Start(ctx)
+	status, err := r.opts.Service.Status(ctx)
 	switch {
 	case err != nil:
 		return fmt.Errorf("return control of mysqld to the service manager: %w", err)

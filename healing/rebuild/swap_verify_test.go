@@ -14,9 +14,9 @@ import (
 // TestVerifyWaitsForTheSource: no time counts in which the source is out of reach.
 func TestVerifyWaitsForTheSource(t *testing.T) {
 	begin := time.Now()
-	a := catchUpProgress{stall: time.Minute, applied: begin, at: begin}
+	a := catchUpProgress{stallTimeout: time.Minute, lastApplied: begin, lastProgress: begin}
 	for i := range 600 {
-		a.wait(begin.Add(time.Duration(i) * time.Second))
+		a.resetTimers(begin.Add(time.Duration(i) * time.Second))
 	}
 	if back := begin.Add(10 * time.Minute); a.stalled(back) || !a.stalled(back.Add(time.Minute+time.Second)) {
 		t.Error("given up for the time of the cut, or never")
@@ -34,16 +34,16 @@ func TestVerifyEnds(t *testing.T) {
 		end                    time.Duration // about; 0: not within two hours
 	}{
 		"nothing moves":               {never, never, always, stall},
-		"fetches for ever":            {always, never, always, (fetchingStalls + 1) * stall},
+		"fetches for ever":            {always, never, always, (fetchOnlyStallFactor + 1) * stall},
 		"fetches, then no more":       {func(i int) bool { return i < 30 }, never, always, 30*pace + stall},
 		"applies":                     {never, always, always, 0},
 		"a long transaction":          {always, func(i int) bool { return i%50 == 49 }, always, 0},
 		"applies too rarely":          {never, func(i int) bool { return i%50 == 49 }, always, stall},
 		"threads do not run":          {always, always, never, stall},
-		"threads fail time and again": {always, never, func(i int) bool { return i%3 > 0 }, (fetchingStalls + 1) * stall},
+		"threads fail time and again": {always, never, func(i int) bool { return i%3 > 0 }, (fetchOnlyStallFactor + 1) * stall},
 	} {
 		begin := time.Now()
-		a := catchUpProgress{stall: stall, applied: begin, at: begin}
+		a := catchUpProgress{stallTimeout: stall, lastApplied: begin, lastProgress: begin}
 		fetched, executed, end := 0, 1, time.Duration(0)
 		for i := 0; i < 720 && end == 0; i++ {
 			now := begin.Add(time.Duration(i) * pace)
@@ -54,7 +54,7 @@ func TestVerifyEnds(t *testing.T) {
 				executed++
 			}
 			is := map[bool]state.Thread{true: state.ThreadRunning, false: state.ThreadStopped}[c.runs(i)]
-			a.look(state.Observation{Reachable: true, Executed: fmt.Sprint("u:", executed), Sources: []state.SourceStatus{{
+			a.update(state.Observation{Reachable: true, Executed: fmt.Sprint("u:", executed), Sources: []state.SourceStatus{{
 				Retrieved: fmt.Sprint("s:", fetched), Receiver: state.ThreadStatus{Running: is}, Applier: state.ThreadStatus{Running: is}}}}, now)
 			if a.stalled(now) {
 				end = now.Sub(begin)
@@ -95,11 +95,11 @@ func TestReceiverGetsTimeToLogIn(t *testing.T) {
 		n := &trio{}
 		r := copied(t, n)
 		s := &receives{login: 25 * time.Second, began: time.Now()}
-		r.o.Server = s
-		way := newLink(false)
+		r.opts.Server = s
+		way := newSourceConnection(false)
 		for range 120 {
 			time.Sleep(time.Second)
-			r.cutOff(t.Context(), way, s.state())
+			r.pollSourceConnection(t.Context(), way, s.state())
 		}
 		if is := s.state().Sources[0].Receiver.Running; is != state.ThreadRunning {
 			t.Errorf("after %d new starts its receiver is %s", s.anew, is)
@@ -107,12 +107,12 @@ func TestReceiverGetsTimeToLogIn(t *testing.T) {
 		before := s.anew
 		n.parted.Store(true)
 		time.Sleep(time.Minute)
-		if !r.cutOff(t.Context(), way, s.state()) {
+		if !r.pollSourceConnection(t.Context(), way, s.state()) {
 			t.Error("a cut is not seen")
 		}
 		n.parted.Store(false)
 		time.Sleep(2 * time.Second)
-		if r.cutOff(t.Context(), way, s.state()) || s.anew != before+1 {
+		if r.pollSourceConnection(t.Context(), way, s.state()) || s.anew != before+1 {
 			t.Errorf("after the cut its receiver was started %d times", s.anew-before)
 		}
 	})
@@ -148,9 +148,9 @@ func (s *slow) GTIDSubtract(context.Context, string, string) (string, error) { r
 func TestConnectingAnewIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := copied(t, &trio{})
-		r.o.VerifyStall, r.o.Server = 10*time.Second, &slow{hangs: 12 * time.Second}
-		r.cut.Store(new(time.Now()))
-		if err := r.replicates(t.Context()); err != nil {
+		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slow{hangs: 12 * time.Second}
+		r.lastPartition.Store(new(time.Now()))
+		if err := r.awaitReplication(t.Context()); err != nil {
 			t.Error(err)
 		}
 	})

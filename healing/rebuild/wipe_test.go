@@ -45,19 +45,19 @@ func newWipeCase(t *testing.T) *wipeCase {
 	must(t, err)
 	must(t, place.Prepare())
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, Logger: slog.New(slog.DiscardHandler)}, Preserve: []string{"auto.cnf"}}, Failpoint: func(string) {}}
-	r := &Rebuild{o: o, life: context.Background(), place: place, log: o.Logger}
-	r.j = journal.Journal{Step: state.StepWipe, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Request: journal.Request{WipeFirst: true}, OldServer: journal.OldServer{Live: place.Live.Ref, DatadirInfo: place.Live}}, SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())}}
+	r := &Rebuild{opts: o, processCtx: context.Background(), staging: place, log: o.Logger}
+	r.journal = journal.Journal{Step: state.StepWipe, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", By: "ann (uid 7)", Trigger: state.TriggerManual}, Request: journal.Request{WipeFirst: true}, OldServer: journal.OldServer{Live: place.Live.Ref, DatadirInfo: place.Live}}, SwapState: journal.SwapState{OfflineSince: state.StampOf(time.Now())}}
 	return &wipeCase{r, stateDir, "t.ibd"}
 }
 
 // placeholder brings it to where the old data may go.
 func (c *wipeCase) placeholder(t *testing.T) {
 	t.Helper()
-	placeholder, err := swap.Placeholder(c.r.place, nil, c.r.wipedBy().Condition().Message(), c.r.o.Preserve)
+	placeholder, err := swap.Placeholder(c.r.staging, nil, c.r.wipeInfo().Condition().Message(), c.r.opts.Preserve)
 	must(t, err)
-	must(t, c.r.note(func(j *journal.Journal) { j.Staged = placeholder }))
+	must(t, c.r.updateJournal(func(j *journal.Journal) { j.Staged = placeholder }))
 	last := mysqld.LastSeen{Observation: state.Observation{Executed: "u:1-5", OfflineMode: true, Sources: []state.SourceStatus{{Retrieved: "u:1-6"}}}}
-	must(t, c.r.noteWiped(last))
+	must(t, c.r.writeWipeMarker(last))
 }
 
 // again is what the next process finds.
@@ -67,7 +67,7 @@ func (c *wipeCase) again(t *testing.T) {
 	must(t, err)
 	place, err := j.StagingArea()
 	must(t, err)
-	c.r = &Rebuild{o: c.r.o, life: c.r.life, j: *j, place: place, log: c.r.log}
+	c.r = &Rebuild{opts: c.r.opts, processCtx: c.r.processCtx, journal: *j, staging: place, log: c.r.log}
 }
 
 // TestWipeGoesBackOrForward: until the placeholder is live the node has data, and the
@@ -76,12 +76,12 @@ func (c *wipeCase) again(t *testing.T) {
 // going removes them.
 func TestWipeGoesBackOrForward(t *testing.T) {
 	c := newWipeCase(t)
-	must(t, c.r.note(func(*journal.Journal) {}))
+	must(t, c.r.updateJournal(func(*journal.Journal) {}))
 	wiped := func(want bool) {
 		t.Helper()
 		c.again(t)
-		if next := c.r.j.RecoveryAction(); (next == journal.AwaitCopy) != want || (c.r.o.Wiped() != nil) != want {
-			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.r.o.Wiped(), want)
+		if next := c.r.journal.RecoveryAction(); (next == journal.AwaitCopy) != want || (c.r.opts.Wiped() != nil) != want {
+			t.Fatalf("%q is next, and it was wiped by %+v; want it wiped: %t", next, c.r.opts.Wiped(), want)
 		}
 		if boot.StartGuard(c.state, "") == nil {
 			t.Fatal("mysqld may start in the middle of a wipe")
@@ -90,8 +90,8 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 	wiped(false)
 	c.placeholder(t)
 	wiped(false)
-	placeholder := c.r.j.Staged
-	must(t, c.r.swapping().Apply())
+	placeholder := c.r.journal.Staged
+	must(t, c.r.journaledSwap().Apply())
 	wiped(true)
 	if _, err := os.Stat(filepath.Join(placeholder.Path, c.data)); err != nil {
 		t.Fatal(err)
@@ -102,15 +102,15 @@ func TestWipeGoesBackOrForward(t *testing.T) {
 			t.Fatal("the old data are left")
 		}
 	}
-	if !c.r.j.Wiped || !c.r.place.Live.Same(placeholder) {
-		t.Errorf("bare %t, live %s", c.r.j.Wiped, c.r.place.Live.Ref)
+	if !c.r.journal.Wiped || !c.r.staging.Live.Same(placeholder) {
+		t.Errorf("bare %t, live %s", c.r.journal.Wiped, c.r.staging.Live.Ref)
 	}
 	must(t, journal.Remove(c.state))
-	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.j.Live.Path+`"}`), 0o600))
+	must(t, os.WriteFile(filepath.Join(c.state, "last.json"), []byte(`{"datadir": "`+c.r.journal.Live.Path+`"}`), 0o600))
 	if err := boot.StartGuard(c.state, ""); err == nil || !strings.Contains(err.Error(), "no data since") {
 		t.Errorf("without a journal the start guard says %v", err)
 	}
-	if err := boot.StartGuard(t.TempDir(), c.r.j.Live.Path); err == nil {
+	if err := boot.StartGuard(t.TempDir(), c.r.journal.Live.Path); err == nil {
 		t.Error("mysqld may start where the state directory is lost")
 	}
 }
@@ -122,10 +122,10 @@ func TestBootInAWipe(t *testing.T) {
 	for _, placed := range []bool{false, true} {
 		c := newWipeCase(t)
 		c.placeholder(t)
-		must(t, c.r.swapping().Apply())
-		must(t, c.r.note(func(j *journal.Journal) { j.Renames.Completed = placed }))
+		must(t, c.r.journaledSwap().Apply())
+		must(t, c.r.updateJournal(func(j *journal.Journal) { j.Renames.Completed = placed }))
 		must(t, boot.Finish(c.state, c.r.log))
-		if err := boot.StartGuard(c.state, ""); (err != nil) != placed || exists(filepath.Join(c.r.j.Live.Path, c.data)) == placed {
+		if err := boot.StartGuard(c.state, ""); (err != nil) != placed || exists(filepath.Join(c.r.journal.Live.Path, c.data)) == placed {
 			t.Errorf("placed %t: the start guard says %v", placed, err)
 		}
 	}
@@ -136,9 +136,9 @@ func TestBootInAWipe(t *testing.T) {
 func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
 	c := newWipeCase(t)
 	c.placeholder(t)
-	must(t, c.r.swapping().Apply())
-	c.r.o.StateDir = filepath.Join(c.state, "gone")
-	if err := c.r.removeData(); err == nil || !exists(filepath.Join(c.r.j.Staged.Path, c.data)) {
+	must(t, c.r.journaledSwap().Apply())
+	c.r.opts.StateDir = filepath.Join(c.state, "gone")
+	if err := c.r.removeData(); err == nil || !exists(filepath.Join(c.r.journal.Staged.Path, c.data)) {
 		t.Errorf("removed: %v", err)
 	}
 }
@@ -147,14 +147,14 @@ func TestNothingIsRemovedOnAWordInMemory(t *testing.T) {
 // becomes of the copy.
 func TestRowsOutliveAWipe(t *testing.T) {
 	c := newWipeCase(t)
-	rows, err := c.r.place.CreateExtraRows("r1")
+	rows, err := c.r.staging.CreateExtraRows("r1")
 	must(t, err)
 	must(t, rows.Close())
 	c.placeholder(t)
-	must(t, c.r.swapping().Apply())
+	must(t, c.r.journaledSwap().Apply())
 	must(t, c.r.removeData())
-	c.r.j.EndedIn = state.StepStage
-	if must(t, c.r.tidy(t.Context())); !exists(rows.Name()) {
+	c.r.journal.EndedIn = state.StepStage
+	if must(t, c.r.cleanUp(t.Context())); !exists(rows.Name()) {
 		t.Error("they are gone with a copy that has failed")
 	}
 }
@@ -166,21 +166,21 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 	c := newWipeCase(t)
 	c.placeholder(t)
 	must(t, os.WriteFile(mysqld.PasswordPath(c.state), []byte("hunter2"), 0o600))
-	if c.r.o.Wiped() != nil {
+	if c.r.opts.Wiped() != nil {
 		t.Fatal("it is wiped before the exchange")
 	}
-	must(t, c.r.swapping().Apply())
-	w := c.r.o.Wiped()
+	must(t, c.r.journaledSwap().Apply())
+	w := c.r.opts.Wiped()
 	if w == nil || w.By != "ann (uid 7)" || w.Rebuild != "r1" || w.Since.IsZero() {
 		t.Fatalf("wiped: %+v", w)
 	}
-	last, err := c.r.o.LastSeen()
+	last, err := c.r.opts.LastSeen()
 	must(t, err)
-	if o := last.Observation; !last.Wiped || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.j.Staged.Ino {
+	if o := last.Observation; !last.Wiped || o.Executed != "" || o.OfflineMode || o.Sources[0].Retrieved != "" || last.Inode != c.r.journal.Staged.Ino {
 		t.Errorf("last: %+v", last)
 	}
 	must(t, c.r.removeData())
-	must(t, c.r.forget(t.Context()))
+	must(t, c.r.retireJournal(t.Context()))
 	if !exists(mysqld.PasswordPath(c.state)) || !exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("what the next rebuild needs is gone")
 	}
@@ -190,16 +190,16 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 		t.Error("the password stands in the note")
 	}
 	// A copy comes in its place.
-	must(t, os.Rename(c.r.j.Live.Path, c.r.j.Live.Path+".away"))
-	must(t, os.Mkdir(c.r.j.Live.Path, 0o750))
-	if c.r.o.Wiped() != nil {
+	must(t, os.Rename(c.r.journal.Live.Path, c.r.journal.Live.Path+".away"))
+	must(t, os.Mkdir(c.r.journal.Live.Path, 0o750))
+	if c.r.opts.Wiped() != nil {
 		t.Error("another directory is taken for the placeholder")
 	}
-	if must(t, c.r.forget(t.Context())); !exists(mysqld.WipeMarkerPath(c.state)) {
+	if must(t, c.r.retireJournal(t.Context())); !exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("an empty directory, as where a volume is not mounted, is taken for data")
 	}
-	must(t, os.WriteFile(filepath.Join(c.r.j.Live.Path, "ibdata1"), nil, 0o640))
-	must(t, c.r.forget(t.Context()))
+	must(t, os.WriteFile(filepath.Join(c.r.journal.Live.Path, "ibdata1"), nil, 0o640))
+	must(t, c.r.retireJournal(t.Context()))
 	if exists(mysqld.PasswordPath(c.state)) || exists(mysqld.WipeMarkerPath(c.state)) {
 		t.Error("what was kept for the next rebuild is left")
 	}
@@ -209,12 +209,12 @@ func TestWhatOutlivesAWipe(t *testing.T) {
 // placeholder by its contents, whatever the journal says of it.
 func TestOnlyAPlaceholderIsDropped(t *testing.T) {
 	c := newWipeCase(t)
-	must(t, c.r.note(func(j *journal.Journal) { j.Wiped, j.Staged.Path = true, c.r.place.Path(datadir.NameNew) }))
-	old := c.r.place.Path(datadir.NameNew)
-	must(t, os.Rename(c.r.j.Live.Path, old))
-	must(t, os.Mkdir(c.r.j.Live.Path, 0o750))
-	must(t, c.r.j.Swap().DropPlaceholder(c.r.place))
-	if _, err := os.Stat(filepath.Join(c.r.place.Path("old/r1"), c.data)); err != nil {
+	must(t, c.r.updateJournal(func(j *journal.Journal) { j.Wiped, j.Staged.Path = true, c.r.staging.Path(datadir.NameNew) }))
+	old := c.r.staging.Path(datadir.NameNew)
+	must(t, os.Rename(c.r.journal.Live.Path, old))
+	must(t, os.Mkdir(c.r.journal.Live.Path, 0o750))
+	must(t, c.r.journal.Swap().DropPlaceholder(c.r.staging))
+	if _, err := os.Stat(filepath.Join(c.r.staging.Path("old/r1"), c.data)); err != nil {
 		t.Errorf("data were thrown away as a placeholder: %v", err)
 	}
 }
@@ -230,11 +230,11 @@ func TestWipeIsAStepOfItsOwn(t *testing.T) {
 	}
 	r := &Rebuild{}
 	plain := names(r)
-	r.j.WipeFirst = true
+	r.journal.WipeFirst = true
 	if got := names(r); slices.Index(got, state.StepWipe)+1 != slices.Index(got, state.StepStage) || len(got) != len(plain)+1 {
 		t.Errorf("steps %v", got)
 	}
-	r.j.Wiped = true
+	r.journal.Wiped = true
 	if got := names(r); !slices.Equal(got, plain) {
 		t.Errorf("steps %v", got)
 	}
