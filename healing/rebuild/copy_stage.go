@@ -8,103 +8,127 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"resilver/healing/clone/method"
-	"resilver/healing/clone/transfer"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
-	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/sys/retry"
 )
 
-// stage copies from the donor beside the live datadir. mysqld stays up, and
-// its replication threads are left as they are. A method that fails is
-// followed by the next that fits.
+// stage clones the donor into the staging area, leaving mysqld and its replication threads as they are. If a
+// method fails, it tries the next eligible one.
 func (r *Rebuild) stage(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	space := r.newSpaceMonitor(cancel)
-	var watch sync.WaitGroup
-	watch.Go(func() { space.watch(ctx) })
-	watch.Go(func() { r.watchDonor(ctx, cancel) })
-	defer watch.Wait()
+	var watchers sync.WaitGroup
+	watchers.Go(func() { space.watch(ctx) })
+	watchers.Go(func() { r.watchDonor(ctx, cancel) })
+	defer watchers.Wait()
 	defer cancel(nil)
-	var failed []error
+
+	var failures []error
 	for _, m := range methodsFrom(r.opts.Methods, r.journal.Record.Method) {
 		if r.requestedMethod != "" && m.Name() != r.requestedMethod {
 			continue
 		}
-		if fits, _ := m.Eligible(ctx, r.methodFacts); !fits {
+		if eligible, _ := m.Eligible(ctx, r.methodFacts); !eligible {
 			continue
 		}
+
 		err := r.stageWith(ctx, m, space.wrapProgress(r.reportProgress))
 		if err == nil {
 			return nil
 		}
+
 		cause := context.Cause(ctx)
-		if cause != nil && !errors.Is(err, cause) { // not every method tells it
-			err = fmt.Errorf("%w: %w", cause, err)
-		}
 		if cause == nil {
 			err = r.attributeToDonor(ctx, err)
+		} else if !errors.Is(err, cause) { // not every method returns the cause
+			err = fmt.Errorf("%w: %w", cause, err)
 		}
-		failed = append(failed, fmt.Errorf("method %s: %w", m.Name(), err))
-		if fault, is := errors.AsType[*donorError](err); cause != nil || is && fault.transient {
+		failures = append(failures, fmt.Errorf("method %s: %w", m.Name(), err))
+
+		fault, isDonorFault := errors.AsType[*donorError](err)
+		if cause != nil || (isDonorFault && fault.transient) {
 			break
 		}
 		r.log.Warn("clone method failed", "method", m.Name(), "error", err)
 		if err := r.dropStaged(); err != nil {
-			return errors.Join(append(failed, err)...)
+			return errors.Join(append(failures, err)...)
 		}
 	}
-	if len(failed) == 0 {
+
+	if len(failures) == 0 {
 		return errors.New("no usable clone method is left")
 	}
-	return errors.Join(failed...)
+	return errors.Join(failures...)
 }
 
-// stageWith takes the copy by one method, which tells report how far it is.
+// stageWith clones the donor with one method, which passes its progress to report.
 func (r *Rebuild) stageWith(ctx context.Context, m method.Method, report func(done, total int64)) error {
 	if err := r.updateJournal(func(j *journal.Journal) { j.Record.Method = m.Name() }); err != nil {
 		return err
 	}
+
 	copied, err := m.Stage(ctx, r.cloneJob(), report)
 	if err != nil {
 		return err
 	}
+
 	staged, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
 	if err != nil {
 		return err
 	}
+
 	r.staged = copied
 	r.reportProgress(copied.Bytes, copied.Bytes)
-	if r.donorGTIDsAfter, err = r.donorExecuted(ctx); err != nil { // the last that is asked of the donor
-		return &donorError{fmt.Errorf("cannot read the GTID set of %s: %w", r.journal.Record.Donor, err), true}
+
+	r.donorGTIDsAfter, err = r.donorExecuted(ctx) // the last request that needs the donor
+	if err != nil {
+		return &donorError{err: fmt.Errorf("cannot read the GTID set of %s: %w",
+			r.journal.Record.Donor, err), transient: true}
 	}
-	donated := &journal.DonorPosition{ServerID: r.donor.ServerID}
+
+	position := &journal.DonorPosition{ServerID: r.donor.ServerID}
 	if copied.Replicated {
-		donated.Executed = r.donorGTIDsAfter
+		position.Executed = r.donorGTIDsAfter
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.Staged, j.DonorPosition, j.Record.Bytes = staged, donated, copied.Bytes })
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Staged = staged
+		j.DonorPosition = position
+		j.Record.Bytes = copied.Bytes
+	})
 }
 
-// dropStaged removes what a method that failed has left.
+// donorExecuted returns the donor's executed GTIDs. It retries, so that one failed request does not waste the clone.
+func (r *Rebuild) donorExecuted(ctx context.Context) (set string, err error) {
+	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
+		set, err = preflight.ExecutedAt(ctx, r.opts.Peers, r.journal.Record.Donor)
+		return err == nil, err
+	})
+	return set, err
+}
+
+// dropStaged removes the files that a failed method left behind.
 func (r *Rebuild) dropStaged() error {
 	if err := r.journal.Swap().Abandon(); err != nil {
 		return err
 	}
-	left, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
+	leftover, err := r.staging.Adopt(datadir.NameNew, r.journal.Live)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	return r.staging.Discard(left)
+	return r.staging.Discard(leftover)
 }
 
-// methodsFrom are the methods from the named one on.
+// methodsFrom returns the named method and those after it, or all methods if the name is unknown.
 func methodsFrom(all []method.Method, name string) []method.Method {
 	i := slices.IndexFunc(all, func(m method.Method) bool { return m.Name() == name })
 	return all[max(i, 0):]
@@ -119,96 +143,37 @@ func methodNamed(all []method.Method, name string) (method.Method, error) {
 	return nil, fmt.Errorf("unknown method %q", name)
 }
 
-// sandboxCommandLine is how private servers are run: like the live one, as the datadir's owner.
+// sandboxCommandLine returns how to run a temporary mysqld: like the live one, as the datadir's owner.
 func (r *Rebuild) sandboxCommandLine() sandbox.CommandLine {
-	return sandbox.CommandLine{Prefix: r.journal.CommandLine.Prefix, Args: r.journal.CommandLine.Args, UID: r.journal.DatadirInfo.UID, GID: r.journal.DatadirInfo.GID}
+	return sandbox.CommandLine{
+		Prefix: r.journal.CommandLine.Prefix,
+		Args:   r.journal.CommandLine.Args,
+		UID:    r.journal.DatadirInfo.UID,
+		GID:    r.journal.DatadirInfo.GID,
+	}
 }
 
-// cloneJob is the copy that the method is asked for.
+// cloneJob tells a clone method where to write and how to reach the donor.
 func (r *Rebuild) cloneJob() method.Job {
+	j := &r.journal
 	return method.Job{
-		ID: r.journal.Record.ID, StagingArea: r.staging.Root, Staging: r.staging.Path(datadir.NameNew), CommandLine: r.sandboxCommandLine(), Paths: r.journal.Paths, BindMounts: r.tablespaceMounts(),
+		ID:          j.Record.ID,
+		StagingArea: r.staging.Root,
+		Staging:     r.staging.Path(datadir.NameNew),
+		CommandLine: r.sandboxCommandLine(),
+		Paths:       j.Paths,
+		BindMounts:  r.tablespaceMounts(),
 		Tunnel: func(ctx context.Context) (net.Conn, error) {
-			return classifyDonorDial(r.opts.Tunnel(ctx, r.journal.Record.Donor, r.journal.ClusterID, r.journal.Token))
+			return classifyDonorDial(r.opts.Tunnel(ctx, j.Record.Donor, j.ClusterID, j.Token))
 		},
 		Backup: func(ctx context.Context, req method.BackupRequest) (net.Conn, error) {
-			return classifyDonorDial(r.opts.Backup(ctx, r.journal.Record.Donor, r.journal.ClusterID, r.journal.Token, string(req.Tool), req.Parallel))
+			tool := string(req.Tool)
+			return classifyDonorDial(r.opts.Backup(ctx, j.Record.Donor, j.ClusterID, j.Token, tool, req.Parallel))
 		},
 	}
 }
 
-// donorError is a copy that came to nothing by its donor. Nothing is wrong with this node, and
-// nothing is charged: the next try takes the next donor.
-type donorError struct {
-	err       error
-	transient bool // by itself, as a restart does
-}
-
-func (e *donorError) Error() string { return "donor temporarily excluded: " + e.err.Error() }
-
-func (e *donorError) Unwrap() error { return e.err }
-
-// classifyDonorDial takes a stream that a donor does not open for one that it does not open now, unless it says
-// that this lasts, as where it lacks the tool.
-func classifyDonorDial(conn net.Conn, err error) (net.Conn, error) {
-	if err == nil || isLeaseError(err) || errors.Is(err, model.ErrNoDonor) || errors.Is(err, context.Canceled) {
-		return conn, err
-	}
-	return conn, &donorError{err, true}
-}
-
-func isLeaseError(err error) bool {
-	return errors.Is(err, model.ErrTokenAhead) || errors.Is(err, model.ErrTokenStale) || errors.Is(err, model.ErrNoQuorum)
-}
-
-// attributeToDonor makes a *donorError of what a copy broke by, where the donor is away or has said no.
-func (r *Rebuild) attributeToDonor(ctx context.Context, err error) error {
-	if _, is := errors.AsType[*donorError](err); is || isLeaseError(err) {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
-	defer cancel()
-	there, silent := r.opts.Peers.State(ctx, r.journal.Record.Donor) // a tool's complaint does not tell
-	said, _ := errors.AsType[*transfer.DonorError](err)
-	refused, _ := errors.AsType[*method.RefusedError](err)
-	_, stalled := errors.AsType[*method.StallError](err)
-	_, streamStalled := errors.AsType[*transfer.StallError](err)
-	switch obs := &there.Observation; {
-	case silent != nil && ctx.Err() == nil:
-		return &donorError{fmt.Errorf("%w: %w", silent, err), true}
-	case silent == nil && !obs.Reachable:
-		return &donorError{fmt.Errorf("its mysqld is unreachable: %s: %w", obs.Err, err), true}
-	case obs.WhyNoCloneConnections() != "":
-		return &donorError{fmt.Errorf("%s: %w", obs.WhyNoCloneConnections(), err), true}
-	case stalled && r.CurrentRecord().Bytes < warmUpBytes: // to log in takes some
-		return &donorError{fmt.Errorf("it may be locked, for example by a backup: %w", err), true}
-	case refused != nil && (refused.Transient() || !refused.RecipientAtFault()):
-		return &donorError{err, refused.Transient()}
-	case stalled, streamStalled, said != nil && !said.Blameless && !method.IsConcurrentDDL(said.Text):
-		return &donorError{err, false}
-	}
-	return err
-}
-
-// donorDeadPolls is for how many looks a donor is dead by gossip before it is given up.
-const donorDeadPolls = 3
-
-// watchDonor gives a donor up that has died, where others still answer: its copy
-// would only stall. Where nobody does, this node is cut off, and the connection may
-// live on.
-func (r *Rebuild) watchDonor(ctx context.Context, giveUp context.CancelCauseFunc) {
-	name := r.journal.Record.Donor
-	for dead := 0; retry.Wait(ctx, clusterPollInterval) == nil; {
-		if r.opts.Cluster.View().Nodes[name].Alive || !r.opts.Leases.State().Quorum {
-			dead = 0
-		} else if dead++; dead >= donorDeadPolls {
-			giveUp(&donorError{fmt.Errorf("%s became unreachable", name), true})
-			return
-		}
-	}
-}
-
-// prepare applies the log of a physical backup. A clone has done that itself.
+// prepare applies the redo log of a physical backup. MySQL's clone plugin has already done so.
 func (r *Rebuild) prepare(ctx context.Context) error {
 	m, err := methodNamed(r.opts.Methods, r.journal.Record.Method)
 	if err != nil {
@@ -220,60 +185,59 @@ func (r *Rebuild) prepare(ctx context.Context) error {
 	return nil
 }
 
-// switchToNextMethod says that a copy which could not be prepared is followed by one
-// of the next method that fits; what there is of it is thrown away.
+// switchToNextMethod discards a clone that could not be prepared and journals the next eligible method. It returns
+// false if there is none, or on an error.
 func (r *Rebuild) switchToNextMethod(ctx context.Context) bool {
 	if r.requestedMethod != "" {
 		return false
 	}
+
 	for _, m := range methodsFrom(r.opts.Methods, r.journal.Record.Method)[1:] {
-		if fits, _ := m.Eligible(ctx, r.methodFacts); !fits {
+		if eligible, _ := m.Eligible(ctx, r.methodFacts); !eligible {
 			continue
 		}
 		if err := errors.Join(r.staging.Discard(r.journal.Staged), r.journal.Swap().Abandon()); err != nil {
 			r.log.Error("cannot discard the clone", "error", err)
 			return false
 		}
-		err := r.updateJournal(func(j *journal.Journal) { j.Staged, j.Record.Method = datadir.Ref{}, m.Name() })
+		err := r.updateJournal(func(j *journal.Journal) {
+			j.Staged = datadir.Ref{}
+			j.Record.Method = m.Name()
+		})
 		return err == nil
 	}
 	return false
 }
 
-// applyOwnership gives the copy the live datadir's owner, mode and label, and the files
-// that make it this server: its uuid, certificates and persisted settings.
+// applyOwnership gives the clone the live datadir's owner, mode and security label. It also copies in the files
+// that identify this server: its server_uuid, certificates and persisted settings.
 func (r *Rebuild) applyOwnership(ctx context.Context) error {
-	brought, err := r.preservedFiles(ctx)
+	preserved, err := r.preservedFiles(ctx)
 	if err != nil {
 		return err
 	}
-	sum, _ := datadir.ChecksumPreserved(r.journal.Live, brought) // first: what changes in between counts as changed; Own says what cannot be read
-	if err := datadir.ApplyOwnership(ctx, r.journal.Staged, r.staging.Live, brought); err != nil {
+
+	// Checksum before copying, so that a change in between is detected later. ApplyOwnership reports unreadable files.
+	sum, _ := datadir.ChecksumPreserved(r.journal.Live, preserved)
+	if err := datadir.ApplyOwnership(ctx, r.journal.Staged, r.staging.Live, preserved); err != nil {
 		return err
 	}
-	if err := r.updateJournal(func(j *journal.Journal) { j.PreservedFiles, j.PreservedChecksum = brought, sum }); err != nil {
+	err = r.updateJournal(func(j *journal.Journal) {
+		j.PreservedFiles = preserved
+		j.PreservedChecksum = sum
+	})
+	if err != nil {
 		return err
 	}
+
 	if r.opts.NewUUID {
 		return r.assignNewUUID()
 	}
 	return r.writeUUID()
 }
 
-// preservedFiles are what the copy gets of the live datadir.
+// preservedFiles lists the files to copy from the live datadir into the clone.
 func (r *Rebuild) preservedFiles(ctx context.Context) ([]string, error) {
-	return preflight.PreservedFiles(ctx, r.opts.Machine, r.sandboxCommandLine(), r.staging.Live.Path, r.journal.Paths, r.opts.Preserve)
-}
-
-// verifyOwnership says that the new datadir belongs to whom the old one belonged to.
-func (r *Rebuild) verifyOwnership() error {
-	now, err := datadir.Inspect(r.journal.Live.Path)
-	if err != nil {
-		return err
-	}
-	was := r.journal.DatadirInfo
-	if now.UID != was.UID || now.GID != was.GID || now.Mode != was.Mode {
-		return fmt.Errorf("the datadir now has owner %d:%d and mode %o (was %d:%d and %o)", now.UID, now.GID, now.Mode, was.UID, was.GID, was.Mode)
-	}
-	return nil
+	return preflight.PreservedFiles(
+		ctx, r.opts.Machine, r.sandboxCommandLine(), r.staging.Live.Path, r.journal.Paths, r.opts.Preserve)
 }

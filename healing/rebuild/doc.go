@@ -1,42 +1,63 @@
-// Package rebuild carries out what was decided, by three jobs. It does not decide that one is due.
+// Package rebuild replaces a replica's data with a clone from a donor. It also runs the operations that share
+// those steps: drills, backups, rollbacks, row repairs and flashbacks. It does not decide when one is needed;
+// package watchdog does. Start reading at [Rebuild.Run] in jobs.go.
 //
-// Make a copy ends when one lies beside the live data, rehearsed, and its label (package
-// healing/rebuild/journal) says all that is asked later. The live server serves meanwhile.
+// The sidecar may be killed at any point, so every step writes the journal before and after it runs. Recovery
+// depends on the order of journal writes, lease checks and server calls.
 //
-//	1 preflight   copy_preflight.go  the guards once more, under the lease
-//	2 quarantine  copy_save.go       the staging area; what only this node has is saved
-//	3 stage       copy_stage.go      the copy from the donor, and whose fault it is where it breaks
-//	4 prepare                        the log of a physical backup is applied
-//	5 own                            owner, mode and this server's own files
-//	6 rehearse    copy_teststart.go   a private boot, held against the primary
+// # Steps
 //
-// Put it in place begins from the label, and ends when the server replicates or the old one is back
-// (swap_revert.go). From stop to start the start guard keeps mysqld down.
+// The copy job puts a validated clone next to the live datadir while the live server keeps running. It records
+// all that the swap job needs in the journal ([journal.CopyInfo]).
 //
-//	 7 stop        swap_stop.go      the live server is closed, checked and ended
-//	 8 swap        swap_start.go     copy and live data change places, by package healing/node/swap
-//	 9 start                          mysqld starts on the copy
-//	10 attach                         it is given its source
-//	11 verify      swap_verify.go    it replicates, and is opened to clients
+//	1 preflight   copy_preflight.go  repeat the guards (safety checks) under the lease
+//	2 quarantine  copy_save.go       create the staging area; save data that only this node has
+//	3 stage       copy_stage.go      clone the donor
+//	4 prepare     copy_stage.go      apply the redo log of a physical backup
+//	5 own         copy_stage.go      set owner and mode; add this server's own files
+//	6 rehearse    copy_teststart.go  test-start the clone and validate it (copy_schema.go, copy_checksum.go)
 //
-// Take back, in flashback.go, has an old primary undo its own transactions, and goes on with attach.
+// The swap job ends when the new server replicates or the old one is restored (swap_revert.go). From stop until
+// start, the start guard prevents mysqld from starting.
 //
-// Each ends with finalize.go: what is left behind goes, and the lease is released with the record. No
-// job waits for long: a finished copy that cannot be placed stays on disk, and pendingcopy.go is how the
-// loop comes back to it.
+//	 7 stop    swap_stop.go    take the live server offline, check it again and stop it
+//	 8 swap    swap_start.go   exchange clone and live datadir, using package healing/node/swap
+//	 9 start   swap_start.go   start mysqld on the clone
+//	10 attach  swap_start.go   configure and start replication
+//	11 verify  swap_verify.go  confirm that replication works, and admit clients
+//	12 settle  finalize.go     clean up and release the lease; follows every outcome (outcome.go)
 //
-// jobs.go says which of them a rebuild has, runs their steps with the journal written before and after
-// each, and takes up what a crash has left:
+// No job waits for long. A finished clone that cannot be swapped in stays on disk until the watchdog loop returns
+// to it (pendingcopy.go). After a crash, resume.go continues from the journal.
 //
-//	a heal, or a provision  a copy, put in place; repair.go may spare both
-//	drill.go                a copy alone, thrown away or kept as a backup
-//	rollback.go             the old data, put in place
-//	wipe.go                 nothing is put in place, then as a heal
+// # Operations
 //
-// What the jobs share:
+// Healing and provisioning run both jobs. The other operations vary them:
 //
-//	guards.go      the guards at each moment, and the facts for those that are asked again
-//	primary.go     who that is, and whether the cluster is in reach
-//	serveruuid.go  no number of a transaction is given twice
-//	space.go       what must stay free
+//	repair.go     step repair: fix single rows, which may make the clone unnecessary
+//	drill.go      the copy job only; the clone is discarded
+//	backup.go     step keep: a drill that saves its clone
+//	rollback.go   swap the previous datadir back in
+//	wipe.go       step wipe: remove the live data before cloning
+//	flashback.go  step rewind: roll back a former primary's errant transactions, then attach and verify
+//
+// # Shared by the steps
+//
+//	guards.go       evaluates the guards; recheck.go gathers the facts for those that follow preflight
+//	errant.go       archives errant transactions
+//	serveruuid.go   prevents GTID reuse
+//	primary.go      finds the primary and detects network partitions
+//	tablespaces.go  handles tablespaces outside the datadir
+//	offline.go      remembers that a failed rebuild left the server offline
+//	space.go        enforces rebuild.min_free
+//	wait.go         deadlines, retries and host shutdown
+//
+// # Subpackages
+//
+//	preflight  gathers the facts that the guards evaluate
+//	journal    stores a rebuild's progress and derives the recovery action from it
+//	boot       runs before mysqld starts: the start guard, and recovery of an interrupted swap
+//	crash      tests that kill the sidecar at every failpoint
+//
+// This group may import healing/clone, healing/rows, healing/node, watchdog and config, with their subpackages.
 package rebuild

@@ -5,70 +5,79 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
-	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
-	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
-// step is one step of a job, with its deadline; 0: it has a rule of progress
-// of its own. `rebuild.deadlines` changes those of the twelve.
+// step is one journaled unit of a job.
 type step struct {
-	name     state.Step
+	name state.Step
+	// deadline is the default that rebuild.deadlines overrides. It is 0 if the step enforces its own limit or
+	// must run to completion.
 	deadline time.Duration
 	run      func(*Rebuild, context.Context) error
 }
 
-// job is steps that follow each other.
+// job is a sequence of steps. The settle step is in no job, because it follows every outcome.
 type job []step
 
-// The three jobs. Each is followed by settle.
 var (
-	// copyJob can be given up at any moment; the live server serves meanwhile.
+	// copyJob can be cancelled at any time. The live server keeps running.
 	copyJob = job{
-		{state.StepPreflight, 3 * time.Minute, (*Rebuild).preflight},
-		{state.StepQuarantine, 10 * time.Minute, (*Rebuild).prepareStagingAndSave},
-		{state.StepStage, 0, (*Rebuild).stage},
-		{state.StepPrepare, time.Hour, (*Rebuild).prepare},
-		{state.StepChown, 30 * time.Minute, (*Rebuild).applyOwnership},
-		{state.StepTestStart, 30 * time.Minute, (*Rebuild).testStart},
+		{name: state.StepPreflight, deadline: 3 * time.Minute, run: (*Rebuild).preflight},
+		{name: state.StepQuarantine, deadline: 10 * time.Minute, run: (*Rebuild).prepareStagingAndSave},
+		{name: state.StepStage, run: (*Rebuild).stage},
+		{name: state.StepPrepare, deadline: time.Hour, run: (*Rebuild).prepare},
+		{name: state.StepChown, deadline: 30 * time.Minute, run: (*Rebuild).applyOwnership},
+		{name: state.StepTestStart, deadline: 30 * time.Minute, run: (*Rebuild).testStart},
 	}
-	// swapJob goes forward, or back as a whole. It does not end with the process, but for
-	// verify: in each of the other steps the replica is away, and they are short.
+
+	// swapJob either completes or is reverted as a whole. Except for verify, its steps continue when the sidecar
+	// is asked to exit, because they are short and the replica is down.
 	swapJob = job{
-		{state.StepStop, 30 * time.Minute, (*Rebuild).stop},
-		{state.StepSwap, 0, (*Rebuild).swap},
-		{state.StepStart, 10 * time.Minute, (*Rebuild).start},
-		{state.StepAttach, 10 * time.Minute, (*Rebuild).attach},
-		{state.StepVerify, 0, (*Rebuild).verify},
+		{name: state.StepStop, deadline: 30 * time.Minute, run: (*Rebuild).stop},
+		{name: state.StepSwap, run: (*Rebuild).swap},
+		{name: state.StepStart, deadline: 10 * time.Minute, run: (*Rebuild).start},
+		{name: state.StepAttach, deadline: 10 * time.Minute, run: (*Rebuild).attach},
+		{name: state.StepVerify, run: (*Rebuild).verify},
 	}
-	// flashbackJob has the live server undo what only it has done, and follow the primary.
-	flashbackJob = append(job{{state.StepRewind, time.Hour, (*Rebuild).flashback}}, swapJob.from(state.StepAttach)...)
+
+	// flashbackJob rolls back the live server's errant transactions and makes it replicate from the primary.
+	flashbackJob = append(
+		job{{name: state.StepRewind, deadline: time.Hour, run: (*Rebuild).flashback}},
+		swapJob.from(state.StepAttach)...,
+	)
 )
 
-// jobs are those of what was asked for: the first can be given up, the second is done to the live
-// server.
-func (r *Rebuild) jobs() (first, then job) {
-	switch rec := &r.journal.Record; {
+// jobs returns the two jobs of the requested operation. The critical one changes the live server, and is nil for
+// drills and backups.
+func (r *Rebuild) jobs() (cancellable, critical job) {
+	rec := &r.journal.Record
+	switch {
 	case rec.Trigger == state.TriggerBackup:
-		return append(copyJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), step{state.StepKeep, 24 * time.Hour, (*Rebuild).saveBackup}), nil
-	case rec.IsDrill():
-		return copyJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil // what the live server has stays where it is
-	case rec.IsRollback(): // the old data have their own source
+		keep := step{name: state.StepKeep, deadline: 24 * time.Hour, run: (*Rebuild).saveBackup}
+		return append(copyJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), keep), nil
+
+	case rec.IsDrill(): // the live data stays, so nothing needs saving
+		return copyJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
+
+	case rec.IsRollback(): // no attach step: the old datadir has its own replication configuration
 		return copyJob.before(state.StepQuarantine).with(state.StepPreflight, (*Rebuild).preflightRollback),
 			swapJob.before(state.StepAttach).with(state.StepStart, (*Rebuild).startRolledBack)
+
 	case r.journal.Flashback != nil:
 		return copyJob.before(state.StepStage).with(state.StepQuarantine, (*Rebuild).archiveBeforeFlashback), flashbackJob
+
 	case r.journal.Wiping():
-		return copyJob.insert(state.StepStage, step{state.StepWipe, 10 * time.Minute, (*Rebuild).wipe}), swapJob
+		wipe := step{name: state.StepWipe, deadline: 10 * time.Minute, run: (*Rebuild).wipe}
+		return copyJob.insert(state.StepStage, wipe), swapJob
+
 	case r.repairFirst:
-		return copyJob.insert(state.StepQuarantine, step{state.StepRepair, 0, (*Rebuild).repair}), swapJob
+		return copyJob.insert(state.StepQuarantine, step{name: state.StepRepair, run: (*Rebuild).repair}), swapJob
 	}
 	return copyJob, swapJob
 }
@@ -81,7 +90,7 @@ func (j job) from(name state.Step) job { return j[j.index(name):] }
 
 func (j job) before(name state.Step) job { return j[:j.index(name)] }
 
-// with has a step do something else.
+// with returns a copy of the job in which run implements the named step.
 func (j job) with(name state.Step, run func(*Rebuild, context.Context) error) job {
 	j = slices.Clone(j)
 	j[j.index(name)].run = run
@@ -92,86 +101,99 @@ func (j job) insert(before state.Step, s step) job {
 	return slices.Insert(slices.Clone(j), j.index(before), s)
 }
 
-// Run goes through the jobs and records how they ended; false where that is left
-// to the next process.
+// Run executes the jobs and records the outcome. It returns false if the next sidecar process has to finish.
 func (r *Rebuild) Run() (ended bool) {
-	defer r.watchForPartition()()
+	stopWatching := r.watchForPartition()
+	defer stopWatching()
+
 	if r.recovery != "" {
 		return r.resume()
 	}
+
 	var err error
 	if !r.resumedPending {
-		if err = r.runCopyJob(); err == nil && r.journal.Finished() { // the next job goes by the label alone, as after a wait
-			err, r.jobState = r.releaseResources(), jobState{}
+		err = r.runCopyJob()
+		if err == nil && r.journal.Finished() {
+			// Make the swap job rely on the journal alone, exactly as it must for a pending clone.
+			err = r.releaseResources()
+			r.jobState = jobState{}
 		}
 	}
-	if _, then := r.jobs(); err == nil && then != nil && !r.repaired {
-		err = r.runSwapJob(then)
+
+	_, critical := r.jobs()
+	if err == nil && critical != nil && !r.repaired {
+		err = r.runSwapJob(critical)
 	}
 	return r.finish(err)
 }
 
-// runCopyJob goes through the steps that can be given up. A copy that its method
-// could not prepare is followed by another method's.
+// runCopyJob runs the cancellable job. It falls back from a flashback to a clone, and from a method that cannot
+// prepare its clone to the next method.
 func (r *Rebuild) runCopyJob() error {
 	ctx := r.ctx
 	if r.journal.Record.IsDrill() {
-		var end func()
-		ctx, end = r.cancelOnDrillBlocker(ctx)
-		defer end()
+		var stop func()
+		ctx, stop = r.cancelOnDrillBlocker(ctx)
+		defer stop()
 	}
-	todo, _ := r.jobs()
-	err := r.runSteps(ctx, todo)
+
+	steps, _ := r.jobs()
+	err := r.runSteps(ctx, steps)
 	if errors.Is(err, errNeedsCopy) && ctx.Err() == nil {
-		if err = r.fallBackToCopy(err); err == nil {
-			todo, _ = r.jobs()
-			err = r.runSteps(ctx, todo)
+		err = r.fallBackToCopy(err)
+		if err == nil {
+			steps, _ = r.jobs()
+			err = r.runSteps(ctx, steps)
 		}
 	}
 	if err != nil && r.journal.At(state.StepWipe) && !r.journal.Done {
 		return r.recoverWipe(err)
 	}
-	for errors.Is(err, errPrepareFailed) && ctx.Err() == nil && r.switchToNextMethod(ctx) {
+
+	for errors.Is(err, errPrepareFailed) && ctx.Err() == nil {
+		if !r.switchToNextMethod(ctx) {
+			break
+		}
 		r.log.Warn("clone method failed", "error", err)
-		err = r.runSteps(ctx, todo.from(state.StepStage))
+		err = r.runSteps(ctx, steps.from(state.StepStage))
 	}
 	return err
 }
 
-// runSwapJob runs critical steps. What fails while the replica is away leads
-// back to the old server; what fails later leaves the new one, which has the
-// better data, closed to clients. Where the machine goes down it is left as it
-// is, to the journal.
-func (r *Rebuild) runSwapJob(todo job) error {
-	ctx, end := r.untilHostShutdown()
-	err := r.runSteps(ctx, todo)
-	end()
+// runSwapJob runs the steps of the critical job. A failure up to the start step restores the old server. A later
+// failure keeps the new server, which has the better data, but leaves it offline. If the host is shutting down,
+// recovery is left to the next process.
+func (r *Rebuild) runSwapJob(steps job) error {
+	ctx, stop := r.untilHostShutdown()
+	err := r.runSteps(ctx, steps)
+	stop()
 	for err != nil && r.hostShuttingDown() {
-		if retry.Wait(r.processCtx, shutdownPollInterval) != nil { // it may yet stay
+		if retry.Wait(r.processCtx, shutdownPollInterval) != nil { // the shutdown may still be aborted
 			return fmt.Errorf("%w: the host is shutting down: %w", ErrStopping, err)
 		}
 	}
+
 	switch {
 	case err == nil, errors.Is(err, errInUse):
 		return err
 	case !r.committed && errors.Is(err, errCancelled):
 		return err
 	case !r.committed:
-		return outcomef(errCancelled, "%w", err) // nothing was closed yet
+		return outcomef(errCancelled, "%w", err) // the live server is untouched
 	case r.journal.At(state.StepStop, state.StepSwap, state.StepStart):
 		return r.revert(err)
 	}
-	// What keeps a new primary from attaching, or from replicating, is no fault.
+
+	// A server that was promoted meanwhile is not expected to attach or replicate.
 	if obs := r.opts.Server.Observe(context.WithoutCancel(ctx)); obs.Writable() {
 		return fmt.Errorf("%w: it is writable: %w", errInUse, err)
 	}
 	return err
 }
 
-// runSteps runs each in turn, for as long as anything is left to do; the journal is written
-// before and after.
-func (r *Rebuild) runSteps(ctx context.Context, todo job) error {
-	for _, s := range todo {
+// runSteps runs steps in order, until one fails or a row repair makes the rest unnecessary.
+func (r *Rebuild) runSteps(ctx context.Context, steps job) error {
+	for _, s := range steps {
 		if r.repaired {
 			return nil
 		}
@@ -182,270 +204,95 @@ func (r *Rebuild) runSteps(ctx context.Context, todo job) error {
 	return nil
 }
 
-// runWatchedStep runs a step for as long as the lease lasts, where it needs one: what
-// follows the copy does not.
+// runWatchedStep runs a step, and cancels it if it loses the lease or the primary that it depends on. The steps
+// between stage and stop need no lease.
 func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
-	if slices.Contains([]state.Step{state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage}, s.name) {
-		var end func()
-		ctx, end = r.cancelOnLeaseLoss(ctx)
-		defer end()
+	switch s.name {
+	case state.StepPreflight, state.StepRepair, state.StepQuarantine, state.StepWipe, state.StepStage:
+		var stop func()
+		ctx, stop = r.cancelOnLeaseLoss(ctx)
+		defer stop()
 	}
-	if slices.Contains([]state.Step{state.StepQuarantine, state.StepStage, state.StepPrepare, state.StepChown, state.StepTestStart}, s.name) {
-		var end func()
-		ctx, end = r.cancelOnPrimaryChange(ctx)
-		defer end()
+
+	switch s.name {
+	case state.StepQuarantine, state.StepStage, state.StepPrepare, state.StepChown, state.StepTestStart:
+		var stop func()
+		ctx, stop = r.cancelOnPrimaryChange(ctx)
+		defer stop()
 	}
+
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	return r.runStep(ctx, s)
 }
 
-// cancelOnLeaseLoss ends with the lease, too.
-func (r *Rebuild) cancelOnLeaseLoss(ctx context.Context) (_ context.Context, end func()) {
+// cancelOnLeaseLoss returns a child of ctx that is cancelled when the lease ends.
+func (r *Rebuild) cancelOnLeaseLoss(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	lease := r.lease.Context()
-	stop := context.AfterFunc(lease, func() { cancel(context.Cause(lease)) })
-	return ctx, func() { stop(); cancel(nil) }
+	leaseCtx := r.lease.Context()
+	unregister := context.AfterFunc(leaseCtx, func() { cancel(context.Cause(leaseCtx)) })
+	return ctx, func() {
+		unregister()
+		cancel(nil)
+	}
 }
 
+// runStep runs a step under its deadline, and writes the journal before and after it.
 func (r *Rebuild) runStep(ctx context.Context, s step) error {
 	deadline := s.deadline
-	if d := r.opts.Deadlines[s.name]; d > 0 {
-		deadline = d
+	if configured := r.opts.Deadlines[s.name]; configured > 0 {
+		deadline = configured
 	}
 	if deadline > 0 {
-		var end func()
-		ctx, end = r.deadline.start(ctx, deadline)
-		defer end()
+		var stop func()
+		ctx, stop = r.deadline.start(ctx, deadline)
+		defer stop()
 	}
-	began := time.Now()
-	if err := r.updateJournal(func(j *journal.Journal) { j.Step, j.Done, j.Untouched = s.name, false, s.name == state.StepStop }); err != nil {
+
+	started := time.Now()
+	err := r.updateJournal(func(j *journal.Journal) {
+		j.Step = s.name
+		j.Done = false
+		j.Untouched = s.name == state.StepStop
+	})
+	if err != nil {
 		return err
 	}
 	r.log.Info("step started", "step", s.name)
 	r.opts.Failpoint(string(s.name) + ".begin")
-	err := s.run(r, ctx)
-	took := time.Since(began)
-	if cause := context.Cause(ctx); err != nil && cause != nil {
-		if errors.Is(cause, errCancelled) { // what broke off by it is no news
-			err = cause
-		} else if !errors.Is(err, cause) {
-			err = fmt.Errorf("%w (%w)", cause, err)
-		}
-	}
-	note := r.updateJournal(func(j *journal.Journal) {
+
+	err = s.run(r, ctx)
+	elapsed := time.Since(started)
+	err = withCancelCause(ctx, err)
+
+	journalErr := r.updateJournal(func(j *journal.Journal) {
 		j.Done = err == nil
-		j.Record.Steps = append(j.Record.Steps, model.StepTime{Name: s.name, Seconds: took.Seconds()})
+		j.Record.Steps = append(j.Record.Steps, model.StepTime{Name: s.name, Seconds: elapsed.Seconds()})
 	})
-	r.opts.OnStep(s.name, took)
-	if err == nil {
-		err = note
+	r.opts.OnStep(s.name, elapsed)
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		r.log.Info("step done", "step", s.name, "seconds", took.Seconds())
-		r.opts.Failpoint(string(s.name) + ".end")
+	if journalErr != nil {
+		return journalErr
 	}
-	return err
+
+	r.log.Info("step done", "step", s.name, "seconds", elapsed.Seconds())
+	r.opts.Failpoint(string(s.name) + ".end")
+	return nil
 }
 
-// pausableDeadline is a step's deadline, which may stand still for a while: for what ends
-// by a rule of progress of its own.
-type pausableDeadline struct {
-	timer        *time.Timer // nil: the step has no deadline
-	runningSince time.Time
-	remaining    time.Duration // when it began to run last
-	pauses       int           // by so many
-}
-
-// errTimedOut is the end of a step whose clock has run out.
-var errTimedOut = errors.New("timed out after")
-
-// start returns a context that ends when the clock has run for so long.
-func (c *pausableDeadline) start(ctx context.Context, limit time.Duration) (_ context.Context, end func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	c.runningSince, c.remaining = time.Now(), limit
-	c.timer = time.AfterFunc(limit, func() { cancel(fmt.Errorf("%w %s", errTimedOut, limit)) })
-	return ctx, func() { c.timer.Stop(); c.timer = nil; cancel(nil) }
-}
-
-func (c *pausableDeadline) pause() {
-	if c.pauses++; c.pauses > 1 || c.timer == nil {
-		return
-	}
-	c.timer.Stop()
-	c.remaining -= time.Since(c.runningSince)
-}
-
-// resume lets it run for what was left, once all have resumed it.
-func (c *pausableDeadline) resume() {
-	if c.pauses--; c.pauses > 0 || c.timer == nil {
-		return
-	}
-	c.runningSince = time.Now()
-	c.timer.Reset(max(c.remaining, 0))
-}
-
-// LoadInterrupted is what an earlier process of this sidecar left, nil for nothing: a copy that is not finished
-// is thrown away, in stop the closing is undone unless the server had been ended with every check
-// passed, and from there on the rebuild goes forward.
-func LoadInterrupted(o *Options, s *preflight.Checker) (*Rebuild, error) {
-	j, err := journal.Load(o.StateDir)
-	if err != nil || j == nil {
-		return nil, err
-	}
-	if j.Record.Node != o.Node {
-		return nil, fmt.Errorf("the journal in %s belongs to node %s, not %s: check whether state_dir came from another host", o.StateDir, j.Record.Node, o.Node)
-	}
-	if j.RefreshDeviceNumbers() {
-		if err := j.Save(o.StateDir, time.Now()); err != nil {
-			return nil, err
-		}
-	}
-	j.Manual = j.Manual || j.Record.Trigger == state.TriggerManual || j.Record.IsRollback() // earlier releases did not note it
-	next := j.RecoveryAction()
-	r := &Rebuild{opts: o, checker: s, journal: *j, recovery: next, bytesCopied: j.Record.Bytes}
-	// Set before it is found: an operator would be told that it is given up.
-	r.committed = next != journal.DropCopy && next != journal.AwaitCopy
-	return r, nil
-}
-
-func (r *Rebuild) resume() (ended bool) {
-	r.log.Info("rebuild resumed", "step", r.journal.Step, "done", r.journal.Done, "next", r.recovery)
+// withCancelCause adds to a step's error the reason why its context ended, if it did.
+func withCancelCause(ctx context.Context, err error) error {
+	cause := context.Cause(ctx)
 	switch {
-	case r.recovery == journal.Finalize && r.journal.Record.CopyPending: // it stays as it is, wherever that may be by now
-		r.staging, _ = r.journal.StagingArea()
-		return r.settle()
-	case !r.awaitStagingArea():
-		return false
-	case r.recovery == journal.Finalize:
-		return r.settle()
+	case err == nil, cause == nil:
+		return err
+	case errors.Is(cause, errCancelled):
+		return cause // err is only a consequence of the cancellation
+	case errors.Is(err, cause):
+		return err
 	}
-	return r.finish(r.recoverJob())
-}
-
-// awaitStagingArea lays the directories out again; where that cannot be done now, it
-// is tried again, because the replica may be away.
-func (r *Rebuild) awaitStagingArea() bool {
-	for r.journal.Live.Path != "" {
-		place, err := r.journal.StagingArea()
-		if err == nil {
-			r.staging = place
-			return true
-		}
-		r.log.Error("rebuild cannot be resumed yet", "error", err)
-		if retry.Wait(r.processCtx, recoveryRetryInterval) != nil {
-			return false
-		}
-	}
-	return true
-}
-
-// recoverJob finishes, or undoes, what stands between stop and verify. The swap is
-// finished before anything is asked of the cluster: the replica is away.
-func (r *Rebuild) recoverJob() error {
-	died := fmt.Errorf("%s: %w", r.journal.Step, errSidecarDied)
-	switch {
-	case r.journal.At(state.StepWipe) && !r.journal.Done:
-		return r.recoverWipe(died)
-	case r.recovery == journal.DropCopy:
-		if r.journal.At(state.StepRepair) {
-			r.restartApplier(r.processCtx)
-		}
-		return died
-	case r.recovery == journal.Revert:
-		return r.revert(errSidecarDied)
-	case r.recovery == journal.FinishSwap && !(r.journal.At(state.StepSwap) && r.journal.Done):
-		if err := r.lockDatadirs(); err != nil { // a server runs on one of them, past every guard
-			return r.revert(fmt.Errorf("%w: %w", errSidecarDied, err))
-		}
-	}
-	return r.runSwapJob(r.remainingSteps())
-}
-
-// remainingSteps are the steps still to be done: from the journalled one on, or after
-// it where it was done.
-func (r *Rebuild) remainingSteps() job {
-	_, todo := r.jobs()
-	if todo = todo.from(r.journal.Step); r.journal.Done {
-		return todo[1:]
-	}
-	return todo
-}
-
-// retryWhileUnavailable tries again what fails only because the live server was slow, or away
-// for a moment: one statement that did not end in time must not cost the copy,
-// nor leave the new server closed.
-func (r *Rebuild) retryWhileUnavailable(ctx context.Context, patience time.Duration, try func() error) error {
-	deadline := time.Now().Add(patience)
-	for {
-		err := try()
-		if !errors.Is(err, mysql.ErrStatementTimeout) && !errors.Is(err, mysql.ErrDown) || time.Now().After(deadline) {
-			return err
-		}
-		if end := r.sleep(ctx, serverPollInterval); end != nil {
-			return fmt.Errorf("%w: %w", end, err)
-		}
-	}
-}
-
-// observe looks at the live server, again for a while where it does not
-// answer: one hiccup is not a change.
-func (r *Rebuild) observe(ctx context.Context, patience time.Duration) (obs state.Observation) {
-	_ = retry.Until(ctx, patience, serverPollInterval, func() (bool, error) {
-		obs = r.opts.Server.Observe(ctx)
-		return obs.Reachable, nil
-	})
-	return obs
-}
-
-// sleep waits in what ends with ctx and with the process.
-func (r *Rebuild) sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-r.processCtx.Done():
-		return context.Cause(r.processCtx)
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}
-
-// untilHostShutdown is the context of what goes on although the process was told to
-// end, because the replica is away. It ends where the whole machine goes down:
-// no server can be started there any more, and that is no fault of the copy.
-// The journal leads on after the boot.
-func (r *Rebuild) untilHostShutdown() (_ context.Context, end func()) {
-	ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.processCtx))
-	var watch sync.WaitGroup
-	watch.Go(func() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.processCtx.Done():
-		}
-		for !r.hostShuttingDown() {
-			if retry.Wait(ctx, shutdownPollInterval) != nil {
-				return
-			}
-		}
-		cancel(ErrStopping)
-	})
-	return ctx, func() { cancel(nil); watch.Wait() }
-}
-
-// shutdownPollInterval is how often a process that was told to end, and goes on, looks
-// whether the machine goes down.
-const shutdownPollInterval = time.Second
-
-// managerTimeout bounds one question to mysqld's manager.
-const managerTimeout = 10 * time.Second
-
-// hostShuttingDown asks mysqld's manager, which is the machine's where it can tell.
-func (r *Rebuild) hostShuttingDown() bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.processCtx), managerTimeout)
-	defer cancel()
-	_, err := r.opts.Service.Status(ctx)
-	// A manager that is gone while this process ends, too, went down with it.
-	return errors.Is(err, service.ErrHostShuttingDown) || err != nil && r.processCtx.Err() != nil
+	return fmt.Errorf("%w (%w)", cause, err)
 }

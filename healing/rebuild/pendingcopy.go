@@ -18,88 +18,137 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A finished copy that cannot be put in place now lies on disk with its label, and nothing of it is in
-// memory: no job, no lease. The loop weighs it again and again, and has it placed or given up.
+// A pending clone is finished but cannot be swapped in yet. It exists only on disk, with its metadata file, and has
+// no job or lease. The watchdog loop evaluates it periodically until it is swapped in or discarded.
 
-// LoadPending is the rebuild whose copy waits, nil for none. Nothing is done to that until Wake.
-func LoadPending(o *Options, s *preflight.Checker) (*Rebuild, error) {
-	j, err := journal.LoadPending(o.StateDir)
+// reportPendingTimeout limits one attempt to tell the cluster that a clone is pending.
+const reportPendingTimeout = 3 * time.Second
+
+// LoadPending returns the rebuild whose clone is pending, or nil if there is none. Its files are not changed until
+// [Rebuild.BeginSwap] or [Rebuild.Abandon].
+func LoadPending(opts *Options, checker *preflight.Checker) (*Rebuild, error) {
+	j, err := journal.LoadPending(opts.StateDir)
 	if err != nil || j == nil {
 		return nil, err
 	}
-	if j.Record.Node != o.Node {
-		return nil, fmt.Errorf("%s belongs to node %s, not %s: check whether state_dir came from another host", journal.PendingPath(o.StateDir), j.Record.Node, o.Node)
+	if j.Record.Node != opts.Node {
+		return nil, fmt.Errorf("%s belongs to node %s, not %s: check whether state_dir came from another host",
+			journal.PendingPath(opts.StateDir), j.Record.Node, opts.Node)
 	}
-	r := &Rebuild{opts: o, checker: s, log: o.Logger.With("rebuild", j.Record.ID)}
+	r := &Rebuild{opts: opts, checker: checker, log: opts.Logger.With("rebuild", j.Record.ID)}
 	r.adoptJournal(j)
 	return r, nil
 }
 
-// adoptJournal takes up a label.
+// adoptJournal sets the rebuild's state from a pending clone's metadata.
 func (r *Rebuild) adoptJournal(j *journal.Journal) {
 	j.RefreshDeviceNumbers()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.journal, r.bytesCopied, r.bytesTotal = *j, j.Record.Bytes, j.Record.Bytes
-	r.staging, _ = j.StagingArea() // guard copy says what is wrong with it
+	r.journal = *j
+	r.bytesCopied = j.Record.Bytes
+	r.bytesTotal = j.Record.Bytes
+	r.staging, _ = j.StagingArea() // the "copy" guard reports any problem
 }
 
-// mergeRequest adds what an operator wants to what the copy was made for.
-func (r *Rebuild) mergeRequest(w policy.RebuildRequest) {
-	r.journal.Manual, r.journal.ArchiveErrant = r.journal.Manual || w.Manual, r.journal.ArchiveErrant || w.Archive
-	r.journal.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.journal.Override, w.Override))))
+// mergeRequest adds an operator's flags and overrides to those of the original request.
+func (r *Rebuild) mergeRequest(req policy.RebuildRequest) {
+	r.journal.Manual = r.journal.Manual || req.Manual
+	r.journal.ArchiveErrant = r.journal.ArchiveErrant || req.Archive
+	r.journal.Override = slices.Compact(slices.Sorted(slices.Values(slices.Concat(r.journal.Override, req.Override))))
 }
 
-// EvaluatePending decides whether the copy can be placed now, or never. Servers are asked for all only once
-// the little that says most has passed. It changes nothing.
-func (r *Rebuild) EvaluatePending(ctx context.Context, w policy.RebuildRequest, is state.State) model.Decision {
+// EvaluatePending decides whether the pending clone can be swapped in now, must wait, or is invalid. It gathers
+// all facts only if the quick checks pass. It changes no server or file.
+func (r *Rebuild) EvaluatePending(ctx context.Context, req policy.RebuildRequest, current state.State) model.Decision {
 	rec := r.journal.Record
-	d := model.Decision{Remedy: state.RemedyRebuild, FullyEvaluated: true, PendingCopyID: rec.ID, Donor: rec.Donor, Method: rec.Method}
-	if w.Drill || w.Rollback || w.WipeFirst || w.Provision && !r.journal.Provision || cmp.Or(w.From, rec.Donor) != rec.Donor || cmp.Or(w.Method, rec.Method) != rec.Method {
-		why := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s", rec.ID, rec.Donor, rec.Method, rec.Node)
-		d.Guards = []model.Guard{{ID: "copy", Verdict: model.Fail, Value: why, Want: "none", Reason: why, Hint: "on " + rec.Node + ", " + policy.PendingCopyHint}}
-		return d
+	decision := model.Decision{
+		Remedy:         state.RemedyRebuild,
+		FullyEvaluated: true,
+		PendingCopyID:  rec.ID,
+		Donor:          rec.Donor,
+		Method:         rec.Method,
 	}
-	r.mergeRequest(w)
-	r.unnecessary = !is.Escalation.Remedy.NeedsPreflight()
-	const at = policy.AtResume | policy.BeforeOffline
-	var err error
-	silent := !r.opts.Server.Observe(ctx).Reachable // whether it is dead, only all facts tell
-	if !silent {
-		d.Guards, err = r.evaluateGuards(ctx, at, quickFacts)
+	if r.conflictsWithPending(req) {
+		decision.Guards = []model.Guard{pendingConflictGuard(rec)}
+		return decision
 	}
-	if silent || err == nil && len(model.Failing(d.Guards)) == 0 {
-		d.Guards, err = r.evaluateGuards(ctx, at, allFacts)
-	}
+
+	r.mergeRequest(req)
+	r.unnecessary = !current.Escalation.Remedy.NeedsPreflight()
+
+	guards, err := r.evaluatePendingGuards(ctx)
 	if err != nil {
 		verdict := model.Unknown
 		if errors.Is(err, errCopyUnusable) {
 			verdict = model.Fail
 		}
-		d.Guards = []model.Guard{{ID: "copy", Verdict: verdict, Value: err.Error(), Reason: err.Error(), Hint: policy.GuardHintForNode("copy", rec.Node)}}
+		guards = []model.Guard{{
+			ID:      "copy",
+			Verdict: verdict,
+			Value:   err.Error(),
+			Reason:  err.Error(),
+			Hint:    policy.GuardHintForNode("copy", rec.Node),
+		}}
 	}
-	d.WouldAct, d.CopyInvalidatedBy = len(model.Failing(d.Guards)) == 0, policy.InvalidatingGuard(d.Guards)
-	return d
+
+	decision.Guards = guards
+	decision.WouldAct = len(model.Failing(guards)) == 0
+	decision.CopyInvalidatedBy = policy.InvalidatingGuard(guards)
+	return decision
 }
 
-// reportPendingTimeout is how long the group is waited for, to be told that a copy waits.
-const reportPendingTimeout = 3 * time.Second
+// conflictsWithPending reports whether req asks for something that swapping in the pending clone would not do.
+func (r *Rebuild) conflictsWithPending(req policy.RebuildRequest) bool {
+	otherOperation := req.Drill || req.Rollback || req.WipeFirst || (req.Provision && !r.journal.Provision)
+	otherDonor := req.From != "" && req.From != r.journal.Record.Donor
+	otherMethod := req.Method != "" && req.Method != r.journal.Record.Method
+	return otherOperation || otherDonor || otherMethod
+}
 
-// ReportPending has the group know that the copy waits, where its job could not say so: else its lease would
-// stay, or it would get no other.
-// A leader of an earlier release knows of no wait: it gives the charge back and makes it anew, so that
-// a budget may hold the copy, and history does not learn why one was given up.
+func pendingConflictGuard(rec model.Record) model.Guard {
+	reason := fmt.Sprintf("the clone from rebuild %s (donor %s, method %s) is waiting to be swapped in on %s",
+		rec.ID, rec.Donor, rec.Method, rec.Node)
+	return model.Guard{
+		ID:      "copy",
+		Verdict: model.Fail,
+		Value:   reason,
+		Want:    "none",
+		Reason:  reason,
+		Hint:    "on " + rec.Node + ", " + policy.PendingCopyHint,
+	}
+}
+
+func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, error) {
+	const stage = policy.AtResume | policy.BeforeOffline
+
+	// Skip the quick checks for an unreachable server: only the full facts tell whether it is dead.
+	if r.opts.Server.Observe(ctx).Reachable {
+		guards, err := r.evaluateGuards(ctx, stage, quickFacts)
+		if err != nil || len(model.Failing(guards)) > 0 {
+			return guards, err
+		}
+	}
+	return r.evaluateGuards(ctx, stage, allFacts)
+}
+
+// ReportPending tells the cluster that the clone is pending, if its job could not. Otherwise the old lease would
+// remain, or the rebuild would not be granted a new one.
+//
+// A Raft leader from an earlier release does not know about pending clones. It refunds the attempt and charges it
+// again, so the budget may block the swap, and the history does not show why a clone was discarded.
 func (r *Rebuild) ReportPending(ctx context.Context) error {
-	known, there := r.historyRecord()
-	if !there || known.NotAttempted || !r.opts.Leases.State().Quorum {
+	published, found := r.historyRecord()
+	if !found || published.NotAttempted || !r.opts.Leases.State().Quorum {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportPendingTimeout)
 	defer cancel()
-	return r.opts.Leases.ReleaseByToken(ctx, known.Token, r.journal.Record)
+	return r.opts.Leases.ReleaseByToken(ctx, published.Token, r.journal.Record)
 }
 
-// historyRecord is the rebuild as the group has it. A process may have died with a later token than its label's.
+// historyRecord returns the cluster's entry for this rebuild. Its token is newer than the one in the clone's
+// metadata if a process crashed just after acquiring a lease.
 func (r *Rebuild) historyRecord() (model.Record, bool) {
 	history := r.opts.Leases.State().History
 	if i := slices.IndexFunc(history, func(rec model.Record) bool { return rec.ID == r.ID() }); i >= 0 {
@@ -108,43 +157,22 @@ func (r *Rebuild) historyRecord() (model.Record, bool) {
 	return model.Record{}, false
 }
 
-// resumePending makes the label the journal of a job.
+// resumePending turns the clone's metadata file back into the journal of a job.
 func (r *Rebuild) resumePending() error {
 	j, err := journal.Resume(r.opts.StateDir)
-	if j == nil || err != nil {
-		return cmp.Or(err, errors.New("no clone is waiting to be swapped in"))
+	if err != nil {
+		return err
 	}
+	if j == nil {
+		return errors.New("no clone is waiting to be swapped in")
+	}
+
 	r.adoptJournal(j)
 	r.opts.Failpoint("waited.woken")
 	return nil
 }
 
-// BeginSwap takes the lease for the copy, which Run then puts in place. After an error it waits as before.
-func (r *Rebuild) BeginSwap(ctx context.Context, w policy.RebuildRequest) error {
-	if err := cmp.Or(r.ReportPending(ctx), r.resumePending()); err != nil {
-		return errors.Join(err, r.suspendPending())
-	}
-	r.mu.Lock()
-	r.mergeRequest(w)
-	r.mu.Unlock()
-	if err := r.acquire(ctx); err != nil {
-		return errors.Join(err, r.suspendPending())
-	}
-	r.opts.Failpoint("waited.leased")
-	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
-		r.log.Warn("cannot transfer Raft leadership; this node stays Raft leader while its mysqld is down", "error", err)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	rec := &r.journal.Record
-	rec.Outcome, rec.Ended, rec.Error, rec.NotAttempted, rec.CopyPending = "", state.Stamp{}, "", false, false
-	rec.Steps = slices.DeleteFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepStop })
-	r.journal.Step, r.journal.Done, r.journal.EndedIn, r.journal.SwapState = state.StepStop, false, "", journal.SwapState{Untouched: true} // the step notes it
-	r.resumedPending, r.journal.SwapAttempts = true, r.journal.SwapAttempts+1
-	return nil
-}
-
-// suspendPending lays the journal down again, where it is that of the copy.
+// suspendPending undoes resumePending, if the journal on disk is still that of a pending clone.
 func (r *Rebuild) suspendPending() error {
 	if j, err := journal.Load(r.opts.StateDir); err != nil || j == nil || !j.Record.CopyPending {
 		return err
@@ -152,42 +180,100 @@ func (r *Rebuild) suspendPending() error {
 	return journal.Suspend(r.opts.StateDir)
 }
 
-// Abandon ends the rebuild for a guard's refusal, or else at an operator's word. Run then removes the
-// copy.
-func (r *Rebuild) Abandon(useless *model.Guard, by string) error {
-	why := fmt.Errorf("%w by %s", errCancelled, by)
-	if useless != nil {
-		why = &refusedError{[]model.Guard{*useless}}
+// BeginSwap acquires the lease for the pending clone, which [Rebuild.Run] then swaps in. After an error the clone
+// remains pending.
+func (r *Rebuild) BeginSwap(ctx context.Context, req policy.RebuildRequest) error {
+	reportErr := r.ReportPending(ctx)
+	resumeErr := r.resumePending()
+	if err := cmp.Or(reportErr, resumeErr); err != nil {
+		return errors.Join(err, r.suspendPending())
+	}
+
+	r.mu.Lock()
+	r.mergeRequest(req)
+	r.mu.Unlock()
+
+	if err := r.acquire(ctx); err != nil {
+		return errors.Join(err, r.suspendPending())
+	}
+	r.opts.Failpoint("waited.leased")
+	if err := r.opts.Leases.YieldLeadership(ctx); err != nil {
+		r.log.Warn("cannot transfer Raft leadership; this node stays Raft leader while its mysqld is down", "error", err)
+	}
+
+	r.resetForSwap()
+	return nil
+}
+
+// resetForSwap clears the result of the previous job in memory. The stop step then writes the journal.
+func (r *Rebuild) resetForSwap() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	rec := &r.journal.Record
+	rec.Outcome = ""
+	rec.Ended = state.Stamp{}
+	rec.Error = ""
+	rec.NotAttempted = false
+	rec.CopyPending = false
+	rec.Steps = slices.DeleteFunc(rec.Steps, func(s model.StepTime) bool { return s.Name == state.StepStop })
+
+	r.journal.Step = state.StepStop
+	r.journal.Done = false
+	r.journal.EndedIn = ""
+	r.journal.SwapState = journal.SwapState{Untouched: true}
+	r.journal.SwapAttempts++
+	r.resumedPending = true
+}
+
+// Abandon ends the rebuild of a pending clone, because of the guard invalidatedBy or, if that is nil, for the
+// named operator. [Rebuild.Run] then removes the clone.
+func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
+	cause := fmt.Errorf("%w by %s", errCancelled, operator)
+	if invalidatedBy != nil {
+		cause = &refusedError{guards: []model.Guard{*invalidatedBy}}
 	}
 	if err := r.resumePending(); err != nil {
 		return err
 	}
-	known, _ := r.historyRecord()
+
+	published, _ := r.historyRecord()
 	err := r.updateJournal(func(j *journal.Journal) {
-		rec := &j.Record
-		j.Token, r.committed = max(j.Token, known.Token), true
-		if r.staging.Root == "" { // the datadir was moved: nothing is removed where nothing can be told
-			why, j.Live = fmt.Errorf("%w; the clone remains in %s: remove it manually", why, j.Staged.Path), datadir.Ref{}
+		j.Token = max(j.Token, published.Token)
+		r.committed = true
+		if r.staging.Root == "" {
+			// The datadir was moved. The directories cannot be identified, so none is removed.
+			cause = fmt.Errorf("%w; the clone remains in %s: remove it manually", cause, j.Staged.Path)
+			j.Live = datadir.Ref{}
 		}
-		rec.Ended, rec.Error, rec.NotAttempted, rec.CopyPending = state.StampOf(time.Now()), why.Error(), errors.Is(why, errClusterChanged), false
-		// Somebody may have put others in their places.
-		j.ExternalDirs = slices.DeleteFunc(j.ExternalDirs, func(p swap.ManagedDir) bool { return isGone(p.Dir.Verify()) })
-		if isGone(j.Staged.Verify()) {
-			j.Staged = datadir.Ref{}
-		}
-		if isGone(j.Live.Verify()) { // and the archive is all that is left of these
-			j.Wiped = true
-		}
+
+		j.Record.Ended = state.StampOf(time.Now())
+		j.Record.Error = cause.Error()
+		j.Record.NotAttempted = errors.Is(cause, errClusterChanged)
+		j.Record.CopyPending = false
+		forgetReplacedDirs(j)
 	})
 	if err != nil {
 		return errors.Join(err, r.suspendPending())
 	}
-	r.log.Info("discarding the pending clone", "reason", why)
+
+	r.log.Info("discarding the pending clone", "reason", cause)
 	r.recovery = journal.Finalize
 	return nil
 }
 
-// isGone says of a directory that it is not there, or another one.
+// forgetReplacedDirs keeps cleanup away from directories that someone removed or replaced while the clone waited.
+func forgetReplacedDirs(j *journal.Journal) {
+	j.ExternalDirs = slices.DeleteFunc(j.ExternalDirs, func(dir swap.ManagedDir) bool { return isGone(dir.Dir.Verify()) })
+	if isGone(j.Staged.Verify()) {
+		j.Staged = datadir.Ref{}
+	}
+	if isGone(j.Live.Verify()) {
+		j.Wiped = true // keeps the archive, which is all that remains of that datadir
+	}
+}
+
+// isGone reports whether err means that a path no longer exists or is now a different directory.
 func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, datadir.ErrDirReplaced)
 }

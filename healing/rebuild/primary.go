@@ -15,56 +15,64 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// localRole is this node's role, and the primary that it is judged by. Between stop and
-// verify the node has none: then awaitPrimary finds the primary.
+// clusterPollInterval is how often a rebuild checks the primary, the donor and the quorum.
+const clusterPollInterval = time.Second
+
+// localRole returns this node's role and its primary. From stop to verify the node has no role, so those steps
+// use awaitPrimary.
 func (r *Rebuild) localRole() state.RoleVerdict {
 	return policy.LocalRoleOf(r.opts.Cluster.View(), r.request(), r.opts.Policy())
 }
 
-// writablePrimaries names the nodes that are the primary now, without the empty one that is to be
-// provisioned, which may accept writes.
+// writablePrimaries lists the nodes that currently act as primary. It omits this node while it is being
+// provisioned, because an empty server may be writable.
 func (r *Rebuild) writablePrimaries(view state.View) []string {
-	return slices.DeleteFunc(view.WritablePrimaries(r.opts.Policy().MaxReportAge), func(name string) bool { return name == r.opts.Node && r.journal.Provision })
+	return slices.DeleteFunc(view.WritablePrimaries(r.opts.Policy().MaxReportAge), func(name string) bool {
+		return name == r.opts.Node && r.journal.Provision
+	})
 }
 
-// newPrimary is the node that is the primary in the place of the one that the rebuild
-// began under; empty: none is, or that one is still, be it away.
+// newPrimary returns the node that has replaced the primary since the rebuild began, or "". A primary that is
+// merely down has not been replaced.
 func (r *Rebuild) newPrimary() string {
 	view := r.opts.Cluster.View()
-	now := r.writablePrimaries(view)
+	primaries := r.writablePrimaries(view)
 	if view.Primary != nil {
-		now = []string{view.Primary.Node}
+		primaries = []string{view.Primary.Node}
 	}
-	if r.journal.Primary == "" || len(now) == 0 || slices.Contains(now, r.journal.Primary) {
+	if r.journal.Primary == "" || len(primaries) == 0 || slices.Contains(primaries, r.journal.Primary) {
 		return ""
 	}
-	return now[0]
+	return primaries[0]
 }
 
-// primaryChanged says so, nil where it is still the one that the rebuild began under.
+// primaryChanged returns errClusterChanged if the primary has been replaced since the rebuild began.
 func (r *Rebuild) primaryChanged() error {
-	if now := r.newPrimary(); now != "" {
-		return fmt.Errorf("%w: the primary is now %s (was %s)", errClusterChanged, now, r.journal.Primary)
+	if current := r.newPrimary(); current != "" {
+		return fmt.Errorf("%w: the primary is now %s (was %s)", errClusterChanged, current, r.journal.Primary)
 	}
 	return nil
 }
 
-// cancelOnPrimaryChange ends once there is another primary: what is copied or compared under one is
-// of no use under the next. One that is merely away may come back.
-func (r *Rebuild) cancelOnPrimaryChange(ctx context.Context) (_ context.Context, end func()) {
+// cancelOnPrimaryChange returns a child of ctx that is cancelled when another node becomes the primary, which
+// invalidates a clone or comparison. It is not cancelled if the primary is only down, because it may return.
+func (r *Rebuild) cancelOnPrimaryChange(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		for retry.Wait(ctx, clusterPollInterval) == nil {
 			if err := r.primaryChanged(); err != nil {
 				cancel(outcomef(errCancelled, "%w", err))
 			}
 		}
 	})
-	return ctx, func() { cancel(nil); watch.Wait() }
+	return ctx, func() {
+		cancel(nil)
+		watcher.Wait()
+	}
 }
 
-// findPrimary asks the present primary.
+// findPrimary fetches the state of the current primary. It fails unless exactly one other node is writable.
 func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	view := r.opts.Cluster.View()
 	others := slices.DeleteFunc(r.writablePrimaries(view), func(name string) bool { return name == r.opts.Node })
@@ -76,48 +84,49 @@ func (r *Rebuild) findPrimary(ctx context.Context) (model.PeerState, error) {
 	case len(others) == 0:
 		return model.PeerState{}, errors.New("no node reports itself writable")
 	}
-	state, err := preflight.FetchPeerState(ctx, r.opts.Peers, others[0])
-	if err == nil && !state.Observation.Writable() {
+
+	primary, err := preflight.FetchPeerState(ctx, r.opts.Peers, others[0])
+	if err == nil && !primary.Observation.Writable() {
 		err = fmt.Errorf("%s is not writable", others[0])
 	}
-	return state, err
+	return primary, err
 }
 
-// awaitPrimary asks the present primary; this node's own report says nothing while it is
-// rebuilt. It is waited for, and the step's clock stands still: a cut of the network is no
-// fault of the new server.
+// awaitPrimary retries findPrimary until it succeeds; this node's own report cannot name the primary during a
+// rebuild. The step's deadline is paused, because a network partition is not the new server's fault.
 func (r *Rebuild) awaitPrimary(ctx context.Context) (model.PeerState, error) {
 	r.deadline.pause()
 	defer r.deadline.resume()
 	defer r.setWaiting("", "")
 	for {
-		state, err := r.findPrimary(ctx)
+		primary, err := r.findPrimary(ctx)
 		if err == nil {
-			return state, nil
+			return primary, nil
 		}
 		if obs := r.opts.Server.Observe(ctx); obs.Writable() {
-			return state, fmt.Errorf("%w: %s is writable", errClusterChanged, r.opts.Node)
+			return primary, fmt.Errorf("%w: %s is writable", errClusterChanged, r.opts.Node)
 		}
 		r.setWaiting("primary unavailable: "+err.Error(), "")
-		if end := r.sleep(ctx, 500*time.Millisecond); end != nil {
-			return state, fmt.Errorf("%w: find the current primary: %w", end, err)
+		if cause := r.sleep(ctx, 500*time.Millisecond); cause != nil {
+			return primary, fmt.Errorf("%w: find the current primary: %w", cause, err)
 		}
 	}
 }
 
-// checkSamePrimary asks the primary that preflight found, from here: gossip hears of it by way of others,
-// also where the way between the two is cut. The answer names another one, where the group has that.
+// checkSamePrimary checks that the primary from preflight is still the primary, and returns its state. It contacts
+// it directly, because gossip is relayed by other nodes and would hide a partition between the two.
 func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy.CheckResult) {
 	if r.newPrimary() != "" {
 		ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
 		defer cancel()
-		if err := r.opts.Leases.ReadBarrier(ctx); err != nil { // this node may have just been started, and know an earlier one
+		if err := r.opts.Leases.ReadBarrier(ctx); err != nil { // after a restart, the local Raft state may be stale
 			return model.PeerState{}, policy.CheckResultOf("", err)
 		}
 	}
 	if err := r.primaryChanged(); err != nil {
 		return model.PeerState{}, policy.CheckResultOf(err.Error(), nil)
 	}
+
 	primary, err := preflight.FetchPeerState(ctx, r.opts.Peers, r.journal.Primary)
 	if err != nil {
 		err = fmt.Errorf("the primary %s is unreachable from %s: %w", r.journal.Primary, r.opts.Node, err)
@@ -127,27 +136,27 @@ func (r *Rebuild) checkSamePrimary(ctx context.Context) (model.PeerState, policy
 	return primary, policy.CheckResultOf("", err)
 }
 
-// clusterPollInterval is how often a rebuild looks whether the others are there.
-const clusterPollInterval = time.Second
-
-// watchForPartition remembers when no majority of the sidecars answered, or no primary, until end is called.
-// What fails then says nothing of the copy, nor of its donor.
-func (r *Rebuild) watchForPartition() (end func()) {
+// watchForPartition records when the quorum or the primary is unreachable, until stop is called. A failure at such
+// a time says nothing about the clone or its donor.
+func (r *Rebuild) watchForPartition() (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.processCtx))
-	var watch sync.WaitGroup
-	watch.Go(func() {
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
 		for retry.Wait(ctx, clusterPollInterval) == nil {
 			if !r.opts.Leases.State().Quorum || len(r.writablePrimaries(r.opts.Cluster.View())) == 0 {
 				r.lastPartition.Store(new(time.Now()))
 			}
 		}
 	})
-	return func() { cancel(); watch.Wait() }
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
 }
 
-// recentlyPartitioned says that the cluster was out of reach a moment ago: reports are old
-// for a while afterwards, and connections break only then.
+// recentlyPartitioned reports whether the cluster was unreachable a moment ago. The effects of a partition outlast
+// it: reports stay stale for a while, and connections may break only afterwards.
 func (r *Rebuild) recentlyPartitioned() bool {
-	cut := r.lastPartition.Load()
-	return cut != nil && time.Since(*cut) < policy.GuardRetryTimeout
+	last := r.lastPartition.Load()
+	return last != nil && time.Since(*last) < policy.GuardRetryTimeout
 }

@@ -9,52 +9,84 @@ import (
 	"resilver/watchdog/state"
 )
 
-// CurrentRecord is the record as it stands.
+// CurrentRecord returns a snapshot of the history entry while the rebuild runs.
 func (r *Rebuild) CurrentRecord() model.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	rec := r.journal.Record
 	rec.Bytes = max(rec.Bytes, r.bytesCopied)
-	rec.Steps, rec.Guards = slices.Clone(rec.Steps), slices.Clone(rec.Guards)
-	rec.Outcome, rec.Ended = "", state.Stamp{} // known to all once it is released
+	rec.Steps = slices.Clone(rec.Steps)
+	rec.Guards = slices.Clone(rec.Guards)
+
+	// The outcome becomes public only when the lease is released.
+	rec.Outcome = ""
+	rec.Ended = state.Stamp{}
 	return rec
 }
 
-// Progress is what status shows.
+// Progress returns what `resilver status` shows about the rebuild.
 func (r *Rebuild) Progress() *state.Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	p := &state.Progress{
-		ID: r.journal.Record.ID, Trigger: r.journal.Record.Trigger, Step: r.journal.Step, Method: r.journal.Record.Method, Donor: r.journal.Record.Donor,
-		Bytes: r.bytesCopied, BytesTotal: r.bytesTotal, WaitingFor: r.waitingFor, Hint: r.waitHint,
+		ID:         r.journal.Record.ID,
+		Trigger:    r.journal.Record.Trigger,
+		Step:       r.journal.Step,
+		Method:     r.journal.Record.Method,
+		Donor:      r.journal.Record.Donor,
+		Bytes:      r.bytesCopied,
+		BytesTotal: r.bytesTotal,
+		WaitingFor: r.waitingFor,
+		Hint:       r.waitHint,
 	}
-	if r.journal.Step == state.StepStage {
-		if still := r.rate.idleFor(time.Now()); still >= meterWindow {
-			p.WaitingFor, p.Hint = fmt.Sprintf("no data received from %s for %s", p.Donor, still.Round(time.Second)), ""
-		}
-		p.Rate = r.rate.perSecond(time.Now())
-		if left := r.bytesTotal - r.bytesCopied; p.Rate > 0 && left >= 0 && r.bytesCopied >= warmUpBytes {
-			eta := float64(left) / p.Rate
-			p.ETASeconds = &eta
-		}
+	if r.journal.Step != state.StepStage {
+		return p
+	}
+
+	if idle := r.rate.idleFor(time.Now()); idle >= meterWindow {
+		p.WaitingFor = fmt.Sprintf("no data received from %s for %s", p.Donor, idle.Round(time.Second))
+		p.Hint = ""
+	}
+
+	p.Rate = r.rate.perSecond(time.Now())
+	remaining := r.bytesTotal - r.bytesCopied
+	if p.Rate > 0 && remaining >= 0 && r.bytesCopied >= warmUpBytes {
+		eta := float64(remaining) / p.Rate
+		p.ETASeconds = &eta
 	}
 	return p
 }
 
-// reportProgress is told by the method how far the copy is.
+// setWaiting sets what the rebuild waits for and how to fix it. Empty strings clear both.
+func (r *Rebuild) setWaiting(reason, hint string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waitingFor = reason
+	r.waitHint = hint
+}
+
+// reportProgress is the clone method's progress callback. It takes byte counts.
 func (r *Rebuild) reportProgress(done, total int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.opts.OnBytesCopied(max(0, done-r.bytesCopied)) // a method that begins anew counts from where it stands
-	r.bytesCopied, r.bytesTotal = done, max(total, done)
+	r.opts.OnBytesCopied(max(0, done-r.bytesCopied)) // done decreases when a method starts again
+	r.bytesCopied = done
+	r.bytesTotal = max(total, done)
 	r.rate.add(time.Now(), done)
 }
 
-// rateMeter measures a rate over the last few seconds.
+const (
+	meterWindow = 10 * time.Second
+	warmUpBytes = 1 << 20 // below this, the transfer has hardly begun and its rate predicts nothing
+)
+
+// rateMeter measures the transfer rate over the last meterWindow.
 type rateMeter struct {
 	samples      []rateSample
 	done         int64
-	lastProgress time.Time // when done was first that much
+	lastProgress time.Time // when done last changed
 }
 
 type rateSample struct {
@@ -62,22 +94,18 @@ type rateSample struct {
 	done int64
 }
 
-const (
-	meterWindow = 10 * time.Second
-	warmUpBytes = 1 << 20 // from which on a rate says something of the rest
-)
-
 func (m *rateMeter) add(now time.Time, done int64) {
 	if m.lastProgress.IsZero() || done != m.done {
-		m.lastProgress, m.done = now, done
+		m.lastProgress = now
+		m.done = done
 	}
-	m.samples = append(m.samples, rateSample{now, done})
+	m.samples = append(m.samples, rateSample{at: now, done: done})
 	for len(m.samples) > 2 && now.Sub(m.samples[0].at) > meterWindow {
 		m.samples = m.samples[1:]
 	}
 }
 
-// idleFor is for how long nothing has been copied.
+// idleFor returns the time since the byte count last changed.
 func (m *rateMeter) idleFor(now time.Time) time.Duration {
 	if m.lastProgress.IsZero() {
 		return 0
@@ -85,22 +113,16 @@ func (m *rateMeter) idleFor(now time.Time) time.Duration {
 	return now.Sub(m.lastProgress)
 }
 
-// perSecond is the rate in bytes per second, 0 where it is not known yet.
+// perSecond returns the rate in bytes per second, or 0 if there are too few samples.
 func (m *rateMeter) perSecond(now time.Time) float64 {
 	if len(m.samples) < 2 {
 		return 0
 	}
-	first, last := m.samples[0], m.samples[len(m.samples)-1]
+	first := m.samples[0]
+	last := m.samples[len(m.samples)-1]
 	seconds := now.Sub(first.at).Seconds()
 	if seconds <= 0 {
 		return 0
 	}
 	return float64(last.done-first.done) / seconds
-}
-
-// setWaiting says what the rebuild waits for, and what ends that; empty: it gets on.
-func (r *Rebuild) setWaiting(what, cure string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.waitingFor, r.waitHint = what, cure
 }

@@ -16,61 +16,78 @@ import (
 	"resilver/watchdog/state"
 )
 
-// repairTimeout is how long a repair may take before a copy follows; rebuild.deadlines has the
-// last word.
+// repairTimeout is how long a row repair may run before cloning takes over. rebuild.deadlines overrides it.
 const repairTimeout = 10 * time.Minute
 
-// repair gives the live server the rows back that it lacks. Where that comes to no end, or
-// not in time, a copy follows under the same lease.
+// repair fixes single rows on the live server. If that fails or times out, cloning follows under the same lease.
 func (r *Rebuild) repair(ctx context.Context) error {
-	one := repair.New(repair.Options{
-		Rebuild: r.ID(), Since: r.journal.Record.Cause.Since, StagingArea: r.staging, Channel: layout.ChannelOf(r.facts.Self), Server: r.opts.Server,
-		Compare: r.newComparison,
-		MaxRows: r.opts.MaxRows, StallTimeout: r.opts.VerifyStall, ResumeReplication: r.resumeAfterRepair, Failpoint: r.opts.Failpoint, Logger: r.log,
-		MayFix: r.repairRestriction(),
-	})
-	began, limit := time.Now(), cmp.Or(r.opts.Deadlines[state.StepRepair], repairTimeout)
-	led, left := r.cancelOnPrimaryChange(ctx)
-	defer left()
-	limited, end := context.WithTimeoutCause(led, limit, fmt.Errorf("%w %s", errTimedOut, limit))
-	defer end()
-	err := one.Run(limited)
+	repairer := repair.New(r.repairOptions())
+	started := time.Now()
+	timeout := cmp.Or(r.opts.Deadlines[state.StepRepair], repairTimeout)
+
+	repairCtx, stopPrimaryWatch := r.cancelOnPrimaryChange(ctx)
+	defer stopPrimaryWatch()
+	repairCtx, cancel := context.WithTimeoutCause(repairCtx, timeout, fmt.Errorf("%w %s", errTimedOut, timeout))
+	defer cancel()
+
+	err := repairer.Run(repairCtx)
 	if err == nil {
-		err = r.commit() // an operator may have been told that it is cancelled
+		err = r.commit() // fails if an operator was told that the rebuild is cancelled
 	}
 	if err != nil {
 		r.restartApplier(context.WithoutCancel(ctx))
-		err = r.repairFailureCause(context.Cause(limited), err)
+		err = r.repairFailureCause(context.Cause(repairCtx), err)
 	}
-	done, bytes := one.Progress()
-	done.From = r.journal.Primary
-	copies := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
-	if copies {
-		done.FallbackReason = fmt.Sprintf("%.1000s", err)
+
+	summary, repairedBytes := repairer.Progress()
+	summary.From = r.journal.Primary
+	fallBack := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
+	if fallBack {
+		summary.FallbackReason = fmt.Sprintf("%.1000s", err)
 	}
-	note := r.updateJournal(func(j *journal.Journal) {
-		j.Record.Repaired = &done
+	journalErr := r.updateJournal(func(j *journal.Journal) {
+		j.Record.Repaired = &summary
 		if err == nil {
-			j.Record.Method, j.Record.Bytes = model.MethodRepair, bytes
+			j.Record.Method = model.MethodRepair
+			j.Record.Bytes = repairedBytes
 		}
 	})
+
 	switch {
-	case copies:
+	case fallBack:
 		r.log.Warn("row repair failed; falling back to a rebuild", "reason", err)
-		return errors.Join(note, r.preflightAfterRepair(ctx, done.FallbackReason))
+		return errors.Join(journalErr, r.preflightAfterRepair(ctx, summary.FallbackReason))
 	case err == nil:
-		r.repaired = note == nil
-		r.log.Info("rows repaired", "removed", done.Removed, "added", done.Added, "seconds", time.Since(began).Seconds())
+		r.repaired = journalErr == nil
+		r.log.Info("rows repaired",
+			"removed", summary.Removed, "added", summary.Added, "seconds", time.Since(started).Seconds())
 	}
-	return errors.Join(err, note)
+	return errors.Join(err, journalErr)
 }
 
-// repairFailureCause is why a repair has ended before its end: an operator, the lease or another
-// primary, after which nothing is copied; the time, or what the repair itself says.
+func (r *Rebuild) repairOptions() repair.Options {
+	return repair.Options{
+		Rebuild:           r.ID(),
+		Since:             r.journal.Record.Cause.Since,
+		StagingArea:       r.staging,
+		Channel:           layout.ChannelOf(r.facts.Self),
+		Server:            r.opts.Server,
+		Compare:           r.newComparison,
+		MaxRows:           r.opts.MaxRows,
+		StallTimeout:      r.opts.VerifyStall,
+		ResumeReplication: r.resumeAfterRepair,
+		Failpoint:         r.opts.Failpoint,
+		Logger:            r.log,
+		MayFix:            r.repairRestriction(),
+	}
+}
+
+// repairFailureCause returns why a repair ended early, given its context's cause and its own error. Cloning follows
+// a timeout or a repair error, but not a cancellation, a lost lease or a change of primary.
 func (r *Rebuild) repairFailureCause(cause, err error) error {
 	switch {
 	case cause != nil:
-		return cause // what broke off by it is no news
+		return cause // err is only a consequence
 	case r.writable(r.processCtx):
 		return outcomef(errCancelled, "%w: %s was made writable", errClusterChanged, r.opts.Node)
 	case r.newPrimary() != "":
@@ -79,8 +96,8 @@ func (r *Rebuild) repairFailureCause(cause, err error) error {
 	return err
 }
 
-// restartApplier has the replica apply what it can: a repair that is broken off may have had it
-// stand at a position.
+// restartApplier restores super_read_only and starts the SQL thread, which an interrupted repair may have left
+// stopped at a position. It does not start replication on a writable server.
 func (r *Rebuild) restartApplier(ctx context.Context) {
 	repair.RestoreSuperReadOnly(ctx, r.opts.Server, r.staging.Live.Path, r.log)
 	if r.writable(ctx) {
@@ -91,24 +108,27 @@ func (r *Rebuild) restartApplier(ctx context.Context) {
 	}
 }
 
-// preflightAfterRepair asks all guards once more, those for what a copy takes among them.
-func (r *Rebuild) preflightAfterRepair(ctx context.Context, why string) error {
+// preflightAfterRepair repeats preflight after a failed repair, now including the guards that only cloning needs.
+func (r *Rebuild) preflightAfterRepair(ctx context.Context, repairFailure string) error {
 	r.repairFirst = false
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*policy.GuardRetryTimeout) // the step's time may be over
+
+	// The repair may have used up the step's deadline.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*policy.GuardRetryTimeout)
 	defer cancel()
-	ctx, end := r.cancelOnPrimaryChange(ctx)
-	defer end()
+	ctx, stop := r.cancelOnPrimaryChange(ctx)
+	defer stop()
+
 	err := r.requireGuards(ctx, policy.AtPreflight, allFacts)
 	if err == nil {
 		err = r.inspectForCopy(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; rows were not repaired: %s", err, why)
+		return fmt.Errorf("%w; rows were not repaired: %s", err, repairFailure)
 	}
 	return nil
 }
 
-// resumeAfterRepair has the repaired server replicate, and proves that it does.
+// resumeAfterRepair starts the SQL thread and confirms that replication works.
 func (r *Rebuild) resumeAfterRepair(ctx context.Context) error {
 	if err := r.opts.Server.StartApplier(ctx); err != nil {
 		return err
@@ -116,14 +136,15 @@ func (r *Rebuild) resumeAfterRepair(ctx context.Context) error {
 	return r.awaitReplication(ctx)
 }
 
-// writable says that somebody has opened this server to writers.
+// writable reports whether the local server accepts writes.
 func (r *Rebuild) writable(ctx context.Context) bool {
 	obs := r.opts.Server.Observe(ctx)
 	return obs.Writable()
 }
 
-// repairRestriction keeps a repair to transactions that come to rows which are here already, where
-// other replicas stand alike: what makes this one another one than it was has its cause upstream.
+// repairRestriction returns the check that each fix must pass, or nil. If other replicas have stopped in the same
+// way, only transactions whose rows are already correct may be repaired. Any other difference has an upstream
+// cause (invariant 7).
 func (r *Rebuild) repairRestriction() func(context.Context) error {
 	if !r.alreadyHasRows {
 		return nil
@@ -131,27 +152,31 @@ func (r *Rebuild) repairRestriction() func(context.Context) error {
 	return func(ctx context.Context) error {
 		obs := r.opts.Server.Observe(ctx)
 		if src := obs.Source(); src == nil || src.Applier.Errno == 0 {
-			return nil // it does not stand
+			return nil // the SQL thread has not failed
 		}
-		is, err := r.opts.Server.AlreadyHasRows(ctx)
-		if err == nil && !is {
+		hasRows, err := r.opts.Server.AlreadyHasRows(ctx)
+		if err == nil && !hasRows {
 			err = outcomef(errCancelled, "safety check not-systemic: the next transaction would change rows that other replicas also have")
 		}
 		return err
 	}
 }
 
-// newComparison is with the primary, which is asked under the lease.
-func (r *Rebuild) newComparison(o compare.Options) *compare.Comparison {
-	o.Primary, o.Exclude, o.MaxLag, o.Logger = r.journal.Primary, r.opts.Exclude, r.opts.MaxLag, r.log
-	o.QueryPrimary = func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
-		order.ClusterID, order.Token = r.journal.ClusterID, r.journal.Token
-		return r.opts.Checksums(ctx, r.journal.Primary, order)
+// newComparison returns a row comparison with the primary, authorised by the lease token.
+func (r *Rebuild) newComparison(opts compare.Options) *compare.Comparison {
+	opts.Primary = r.journal.Primary
+	opts.Exclude = r.opts.Exclude
+	opts.MaxLag = r.opts.MaxLag
+	opts.Logger = r.log
+	opts.QueryPrimary = func(ctx context.Context, req model.ChecksumRequest) (model.Checksums, error) {
+		req.ClusterID = r.journal.ClusterID
+		req.Token = r.journal.Token
+		return r.opts.Checksums(ctx, r.journal.Primary, req)
 	}
-	if o.Lags == nil {
-		o.Lags = func() map[string]float64 {
+	if opts.Lags == nil {
+		opts.Lags = func() map[string]float64 {
 			return r.opts.Cluster.View().Lags(r.opts.Node, r.opts.Policy().MaxReportAge)
 		}
 	}
-	return compare.New(o)
+	return compare.New(opts)
 }

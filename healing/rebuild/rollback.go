@@ -16,66 +16,81 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// A rollback needs no copy: it puts the datadir in place that the last rebuild set aside. That is
-// swapped from where it lies, in quarantine, so that before the exchange and after the way back
-// nothing of it has been touched. The datadir that was in service takes its place there, and a
-// second rollback goes forward again.
+// A rollback swaps in the datadir that the last rebuild quarantined, so it needs no clone. That datadir is swapped
+// directly from quarantine, so it is unchanged if the rollback is cancelled or reverted. The replaced datadir is
+// quarantined in turn, so a second rollback undoes the first.
 
-// preflightRollback asks the guards under the lease, and writes down which datadir
-// is exchanged for which.
+// preflightRollback evaluates the guards under the lease, and journals which datadirs will be exchanged.
 func (r *Rebuild) preflightRollback(ctx context.Context) error {
 	if err := journal.ReserveSpace(r.opts.StateDir); err != nil {
 		return err
 	}
-	err := r.requireGuards(ctx, policy.AtPreflight, allFacts)
-	if err == nil {
-		err = r.recordServerConfig(ctx)
-	}
-	if err != nil {
+	if err := r.requireGuards(ctx, policy.AtPreflight, allFacts); err != nil {
 		return err
 	}
+	if err := r.recordServerConfig(ctx); err != nil {
+		return err
+	}
+
 	facts := r.facts
-	if r.staging, err = datadir.StagingAreaFor(facts.Self.Datadir, r.opts.StagingDir); err != nil {
+	var err error
+	r.staging, err = datadir.StagingAreaFor(facts.Self.Datadir, r.opts.StagingDir)
+	if err != nil {
 		return err
 	}
 	if err := r.skipKnownDataless(ctx, facts, r.opts.Server); err != nil {
 		return err
 	}
-	own, err := r.localTablespaces(ctx)
+	tablespaces, err := r.localTablespaces(ctx)
 	if err != nil {
 		return err
 	}
-	kept, swap, err := preflight.PlanRollback(r.staging, r.journal.Paths, facts.Self, own)
-	if err == nil && kept.ID != facts.Quarantined.ID {
-		err = fmt.Errorf("the newest old datadir is now %s (was %s)", kept.ID, facts.Quarantined.ID)
+
+	old, plan, err := preflight.PlanRollback(r.staging, r.journal.Paths, facts.Self, tablespaces)
+	if err == nil && old.ID != facts.Quarantined.ID {
+		err = fmt.Errorf("the newest old datadir is now %s (was %s)", old.ID, facts.Quarantined.ID)
 	}
 	if err != nil {
 		return outcomef(errCancelled, "safety check old-datadir: %w", err)
 	}
+
 	return r.updateJournal(func(j *journal.Journal) {
-		j.Live, j.DatadirInfo, j.ExternalDirs, j.ExternalTablespaces = r.staging.Live.Ref, r.staging.Live, swap.Dirs, swap.Tablespaces
-		j.RollbackID, j.Staged, j.RollbackState, j.Executed = kept.ID, kept.Ref, kept.ServerState, kept.ServerState.Executed
-		j.StagingDir, j.UUID, j.Flavor = r.opts.StagingDir, facts.Self.ServerUUID, facts.Self.Flavor
+		j.Live = r.staging.Live.Ref
+		j.DatadirInfo = r.staging.Live
+		j.ExternalDirs = plan.Dirs
+		j.ExternalTablespaces = plan.Tablespaces
+
+		j.RollbackID = old.ID
+		j.Staged = old.Ref
+		j.RollbackState = old.ServerState
+		j.Executed = old.ServerState.Executed
+
+		j.StagingDir = r.opts.StagingDir
+		j.UUID = facts.Self.ServerUUID
+		j.Flavor = facts.Self.Flavor
 		j.Primary = state.RoleOf(r.opts.Cluster.View(), r.opts.Node, r.opts.Policy().MaxReportAge).Primary
 	})
 }
 
-// startRolledBack boots the old server, and wants it to be what it was: by its
-// identity, closed to writers, with all that it had executed. Then it is opened
-// as far as the one before it was open, and replicates as it did.
-// Its start is the only test: a rehearsal, without its binary log, could lose what crash recovery finds
-// there. Killed without innodb_flush_log_at_trx_commit=1 it may lack rows that its GTIDs name, unnoticed.
+// startRolledBack is a rollback's start step. It starts mysqld on the old datadir and checks that it is read-only
+// and has its former identity and GTIDs. It then applies the replaced server's access settings and starts
+// replication with the old configuration.
+//
+// There is no test-start, because that runs without the binary log and could lose transactions that crash recovery
+// finds there. If the server was killed without innodb_flush_log_at_trx_commit=1, it may lack rows that its GTID set
+// includes, and this goes undetected.
 func (r *Rebuild) startRolledBack(ctx context.Context) error {
 	if err := r.start(ctx); err != nil {
 		return err
 	}
+
 	err := r.retryWhileUnavailable(ctx, r.opts.VerifyStall, func() error {
 		if err := r.verifyRolledBack(ctx); err != nil {
 			return err
 		}
-		open, err := r.accessAfterRollback()
+		access, err := r.accessAfterRollback()
 		if err == nil {
-			err = r.opts.Server.RestoreAccess(ctx, open)
+			err = r.opts.Server.RestoreAccess(ctx, access)
 		}
 		if err != nil {
 			return err
@@ -88,21 +103,23 @@ func (r *Rebuild) startRolledBack(ctx context.Context) error {
 	if err := r.updateJournal((*journal.Journal).EndDowntime); err != nil {
 		return err
 	}
+
 	r.replicationSummary = r.describeReplication(ctx)
 	return nil
 }
 
-// accessAfterRollback is how open the server was that is away now, but for one that a
-// failed rebuild had left closed to clients: that one stays so.
+// accessAfterRollback returns the replaced server's access settings. If a failed rebuild had left the restored
+// datadir offline, it stays offline.
 func (r *Rebuild) accessAfterRollback() (mysql.AccessState, error) {
-	open := *r.journal.PreviousAccess
-	note, err := mysqld.ReadOfflineMarker(r.opts.StateDir, r.journal.Staged.At(r.journal.Live.Path))
-	if note != nil {
-		open.OfflineMode = true
+	access := *r.journal.PreviousAccess
+	marker, err := mysqld.ReadOfflineMarker(r.opts.StateDir, r.journal.Staged.At(r.journal.Live.Path))
+	if marker != nil {
+		access.OfflineMode = true
 	}
-	return open, err
+	return access, err
 }
 
+// verifyRolledBack checks that the restored server has its former server_uuid and every GTID that it had executed.
 func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
 	obs := r.observe(ctx, observeTimeout)
 	switch {
@@ -111,58 +128,46 @@ func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
 	case obs.ServerUUID != r.journal.RollbackState.UUID:
 		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.journal.RollbackState.UUID)
 	}
-	lacks, err := r.opts.Server.GTIDSubtract(ctx, r.journal.RollbackState.Executed, obs.Executed)
-	if err == nil && lacks != "" {
-		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", lacks)
+	missing, err := r.opts.Server.GTIDSubtract(ctx, r.journal.RollbackState.Executed, obs.Executed)
+	if err == nil && missing != "" {
+		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", missing)
 	}
 	return err
 }
 
-// rollbackWatchTime is how long the old server's threads are watched, for the
-// record alone: it may have been broken, and be so again.
+// rollbackWatchTime is how long replication is watched after a rollback. The result only goes into the history:
+// replication may have been broken on the old datadir, and may break again.
 const rollbackWatchTime = 5 * time.Second
 
+// describeReplication returns the state of the replication threads after rollbackWatchTime.
 func (r *Rebuild) describeReplication(ctx context.Context) string {
 	deadline := time.Now().Add(rollbackWatchTime)
 	for {
-		both, state := threadStatus(r.opts.Server.Observe(ctx))
-		if both {
-			state = "replication is running"
+		running, description := threadStatus(r.opts.Server.Observe(ctx))
+		if running {
+			description = "replication is running"
 		}
 		if time.Now().After(deadline) || ctx.Err() != nil {
-			return state
+			return description
 		}
 		_ = retry.Wait(ctx, serverPollInterval)
 	}
 }
 
-// rollbackSummary is what history says of a rollback that was done.
+// rollbackSummary returns the history text for a successful rollback.
 func (r *Rebuild) rollbackSummary() string {
-	said := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s", r.journal.RollbackID, r.journal.Record.ID)
+	summary := fmt.Sprintf("restored the old datadir from rebuild %s; the datadir it replaced is kept as %s",
+		r.journal.RollbackID, r.journal.Record.ID)
 	if r.replicationSummary != "" {
-		said += "; " + r.replicationSummary
+		summary += "; " + r.replicationSummary
 	}
-	return said
+	return summary
 }
 
-// rollbackOutcome: what brings a rebuild to naught is what a rollback is for.
-func rollbackOutcome(of model.Result) model.Result {
-	if of == model.Healed {
+// rollbackOutcome records the success of a rollback as [model.RolledBack], which for a rebuild would be a failure.
+func rollbackOutcome(outcome model.Result) model.Result {
+	if outcome == model.Healed {
 		return model.RolledBack
 	}
-	return of
-}
-
-// checkSourceUnchanged says that a server replicates from a source that this rebuild
-// did not give it. An old one starts with the source that it had.
-func (r *Rebuild) checkSourceUnchanged(obs state.Observation) error {
-	if r.journal.RollbackID != "" {
-		return nil
-	}
-	for _, src := range obs.Sources {
-		if src.User != r.journal.Source.User {
-			return fmt.Errorf("%w: it replicates from %s as %s", errInUse, src.Address(), src.User)
-		}
-	}
-	return nil
+	return outcome
 }

@@ -11,7 +11,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// checkGTIDReuse holds what was archived against the rehearsed copy.
+// checkGTIDReuse cancels the rebuild if the test-started clone would reuse the errant GTIDs in set.
 func (r *Rebuild) checkGTIDReuse(set string) error {
 	if err := archive.CheckGTIDReuse(set, r.journal.Executed, r.facts.Self); err != nil {
 		return outcomef(errCancelled, "safety check errant: %w", err)
@@ -19,25 +19,24 @@ func (r *Rebuild) checkGTIDReuse(set string) error {
 	return nil
 }
 
-// preventGTIDReuse gives the rebuilt server another server_uuid where its own
-// numbers would be given twice; MariaDB has none, and it is refused.
-func (r *Rebuild) preventGTIDReuse(set string, t archive.Finder) error {
-	copied := r.journal.Executed
-	if copied == "" {
-		copied = t.Primary.Executed
+// preventGTIDReuse gives the rebuilt server a new server_uuid if it would otherwise reuse GTIDs in set. MariaDB has
+// no server_uuid, so there it returns an error instead.
+func (r *Rebuild) preventGTIDReuse(set string, finder archive.Finder) error {
+	cloneGTIDs := r.journal.Executed
+	if cloneGTIDs == "" {
+		cloneGTIDs = finder.Primary.Executed
 	}
-	again, err := mysql.ReusableGTIDs(set, copied, t.Self)
-	if err != nil || again == "" {
+	reusable, err := mysql.ReusableGTIDs(set, cloneGTIDs, finder.Self)
+	if err != nil || reusable == "" {
 		return err
 	}
-	if t.Self.Flavor == "mariadb" {
-		return archive.CheckGTIDReuse(set, copied, t.Self)
+	if finder.Self.Flavor == "mariadb" {
+		return archive.CheckGTIDReuse(set, cloneGTIDs, finder.Self)
 	}
 	return r.assignNewUUID()
 }
 
-// assignNewUUID chooses another server_uuid, once for all, and writes it into the copy
-// where that is there already.
+// assignNewUUID chooses a new server_uuid, at most once per rebuild, and writes it into the clone if that exists.
 func (r *Rebuild) assignNewUUID() error {
 	if r.journal.Flavor == "mariadb" || r.journal.NewUUID != "" {
 		return r.writeUUID()
@@ -53,8 +52,7 @@ func (r *Rebuild) assignNewUUID() error {
 	return r.writeUUID()
 }
 
-// writeUUID puts a new server_uuid into the copy, in the place of the one that
-// it got from the live datadir.
+// writeUUID replaces the server_uuid that the clone got from the live datadir, if a new one was chosen.
 func (r *Rebuild) writeUUID() error {
 	if r.journal.NewUUID == "" || r.journal.Staged.Ino == 0 {
 		return nil
@@ -70,17 +68,18 @@ func (r *Rebuild) writeUUID() error {
 	return err
 }
 
-// autoCnf is where MySQL has its server_uuid.
+// autoCnf is the file in which MySQL stores its server_uuid.
 const autoCnf = "auto.cnf"
 
 func autoCnfContents(uuid string) []byte { return []byte("[auto]\nserver-uuid=" + uuid + "\n") }
 
-// newUUID is a random one (RFC 9562, version 4).
+// newUUID returns a random UUID (RFC 9562, version 4).
 func newUUID() (string, error) {
 	b := make([]byte, 16)
 	if _, err := rand.Read(b); err != nil {
 		return "", err
 	}
-	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
+	b[6] = b[6]&0x0f | 0x40
+	b[8] = b[8]&0x3f | 0x80
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]), nil
 }

@@ -12,25 +12,24 @@ import (
 )
 
 const (
-	// maxSpaceInterval is how often free space is looked at where there is plenty.
+	// maxSpaceInterval is the time between checks while there is plenty of free space.
 	maxSpaceInterval = 2 * time.Second
-	// minSpaceInterval is how often it is looked at next to the limit.
+	// minSpaceInterval is the time between checks near the limit.
 	minSpaceInterval = 5 * time.Millisecond
-	// maxWriteRate is what all that write together write in a second, at most.
+	// maxWriteRate is the assumed upper bound for all writers together, in bytes per second.
 	maxWriteRate = 2 << 30
-	// inFlightBytes is what still comes after a copy was given up: in pipes and
-	// sockets, and in the buffers of those who write.
+	// inFlightBytes allows for data in pipes, sockets and buffers, which is still written after a cancellation.
 	inFlightBytes = 32 << 20
-	// spaceCheckBytes is how many bytes a receiver passes on between two looks.
+	// spaceCheckBytes is how much of a stream is received between two checks.
 	spaceCheckBytes = 8 << 20
 )
 
-// errNoSpace is a file system with less than must stay free.
+// errNoSpace means that a file system has reached rebuild.min_free.
 var errNoSpace = errors.New("not enough disk space")
 
-// spaceMonitor gives a copy up before it fills the file systems that the live
-// server, and maybe raft and the journal, need. What a receiver here writes it
-// counts; a private server that clones writes by itself, and is watched.
+// spaceMonitor cancels cloning before it fills a file system that the live server, Raft or the journal needs. A
+// stream that the sidecar receives is checked by byte count. A temporary mysqld writes on its own, so free space is
+// also polled.
 type spaceMonitor struct {
 	dirs    []string
 	minFree func(total int64) int64
@@ -38,60 +37,63 @@ type spaceMonitor struct {
 	cancel  context.CancelCauseFunc
 }
 
-func (r *Rebuild) newSpaceMonitor(giveUp context.CancelCauseFunc) *spaceMonitor {
+func (r *Rebuild) newSpaceMonitor(cancel context.CancelCauseFunc) *spaceMonitor {
 	dirs := []string{r.staging.Root}
-	for _, c := range r.tablespaceMounts() {
-		dirs = append(dirs, c.Target)
+	for _, mount := range r.tablespaceMounts() {
+		dirs = append(dirs, mount.Target)
 	}
-	return &spaceMonitor{dirs: dirs, minFree: r.opts.MinFree, free: datadir.Free, cancel: giveUp}
+	return &spaceMonitor{dirs: dirs, minFree: r.opts.MinFree, free: datadir.Free, cancel: cancel}
 }
 
-// watch looks the more often the less is left: what could be written until the
-// next look is still there.
+// watch polls free space until ctx ends or the limit is reached.
 func (s *spaceMonitor) watch(ctx context.Context) {
 	for ctx.Err() == nil {
-		spare, err := s.headroom()
+		headroom, err := s.headroom()
 		if err != nil {
 			s.cancel(err)
 			return
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(spaceInterval(spare)):
+		case <-time.After(spaceInterval(headroom)):
 		}
 	}
 }
 
-// watchFreeSpace gives up what goes on beside the live server as soon as too little
-// is free, until end is called.
-func (r *Rebuild) watchFreeSpace(ctx context.Context, giveUp context.CancelCauseFunc) (end func()) {
-	ctx, stop := context.WithCancel(ctx)
-	var watch sync.WaitGroup
-	watch.Go(func() { r.newSpaceMonitor(giveUp).watch(ctx) })
-	return func() { stop(); watch.Wait() }
+// watchFreeSpace runs a spaceMonitor in the background until stop is called.
+func (r *Rebuild) watchFreeSpace(ctx context.Context, cancel context.CancelCauseFunc) (stop func()) {
+	ctx, cancelWatch := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() { r.newSpaceMonitor(cancel).watch(ctx) })
+	return func() {
+		cancelWatch()
+		watcher.Wait()
+	}
 }
 
-func spaceInterval(spare int64) time.Duration {
-	return min(maxSpaceInterval, max(minSpaceInterval, time.Duration(float64(spare)/maxWriteRate*float64(time.Second))))
+// spaceInterval returns the time until the next check, short enough that headroom cannot be used up before then.
+func spaceInterval(headroom int64) time.Duration {
+	timeToFill := time.Duration(float64(headroom) / maxWriteRate * float64(time.Second))
+	return min(maxSpaceInterval, max(minSpaceInterval, timeToFill))
 }
 
-// wrapProgress looks after so many bytes, too, while the receiver waits.
+// wrapProgress extends a progress callback to check free space every spaceCheckBytes. The receiver waits for it.
 func (s *spaceMonitor) wrapProgress(report func(done, total int64)) func(done, total int64) {
-	looked := int64(0)
+	checkedAt := int64(0)
 	return func(done, total int64) {
 		report(done, total)
-		if done >= looked && done < looked+spaceCheckBytes {
+		if done >= checkedAt && done < checkedAt+spaceCheckBytes {
 			return
 		}
-		looked = done
+		checkedAt = done
 		if _, err := s.headroom(); err != nil {
 			s.cancel(err)
 		}
 	}
 }
 
-// headroom is how much may still be written, on the file system with the least.
-// Where nothing has to stay free the disk itself is the limit.
+// headroom returns how many bytes may still be written to the fullest file system, or errNoSpace. A file system
+// without a minimum may fill up completely.
 func (s *spaceMonitor) headroom() (int64, error) {
 	least := int64(maxWriteRate * maxSpaceInterval / time.Second)
 	for _, dir := range s.dirs {
@@ -99,30 +101,30 @@ func (s *spaceMonitor) headroom() (int64, error) {
 		if err != nil {
 			return 0, err
 		}
-		keep := s.minFree(int64(total))
-		if keep <= 0 {
+		minFree := s.minFree(int64(total))
+		if minFree <= 0 {
 			continue
 		}
-		spare := int64(free) - keep - inFlightBytes
-		if spare < 0 {
+		available := int64(free) - minFree - inFlightBytes
+		if available < 0 {
 			return 0, outcomef(errNoSpace, "the file system of %s has %s free, and %s must stay free (rebuild.min_free); up to %s was still in transit",
-				dir, size.Text(int64(free)), size.Text(keep), size.Text(inFlightBytes))
+				dir, size.Text(int64(free)), size.Text(minFree), size.Text(inFlightBytes))
 		}
-		least = min(least, spare)
+		least = min(least, available)
 	}
 	return least, nil
 }
 
-// requireFreeSpace says that the file system of dir has need bytes, beside what stays free.
+// requireFreeSpace fails unless the file system of dir can take need bytes without falling below rebuild.min_free.
 func (r *Rebuild) requireFreeSpace(dir string, need int64) error {
 	free, total, err := datadir.Free(dir)
 	if err != nil {
 		return err
 	}
-	keep := r.opts.MinFree(int64(total))
-	if int64(free)-need >= keep {
+	minFree := r.opts.MinFree(int64(total))
+	if int64(free)-need >= minFree {
 		return nil
 	}
 	return fmt.Errorf("the file system of %s has %s free, %s must stay free (rebuild.min_free), and %s is needed",
-		dir, size.Text(int64(free)), size.Text(keep), size.Text(need))
+		dir, size.Text(int64(free)), size.Text(minFree), size.Text(need))
 }

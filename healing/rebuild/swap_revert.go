@@ -13,33 +13,24 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// The way back is tried until it succeeds: a server that resilver has closed,
-// held, marked or ended is never left like that.
 const (
-	recoveryRetryInterval = 2 * time.Second
-	revertTimeout         = 5 * time.Minute
-	serverPollInterval    = 200 * time.Millisecond
+	recoveryRetryInterval = 2 * time.Second // between attempts to resume, revert or finalize
+	revertTimeout         = 5 * time.Minute // for one attempt to revert
 )
 
-// revert puts the old server into service again, as open as it was: where the
-// directories have been exchanged the new server is ended and they are
-// exchanged back; where the old one was never ended it is only opened. It
-// gives up only with the process, and then the journal leads the next one.
-func (r *Rebuild) revert(why error) error {
-	r.log.Error("rolling back to the old datadir", "step", r.journal.Step, "reason", why)
-	outcome := errRolledBack
-	switch {
-	case r.journal.At(state.StepStop, state.StepWipe):
-		outcome = errCancelled
-	case r.journal.Wiped:
-		outcome = errNoData
-	case r.journal.RollbackID != "":
-		outcome = errRollbackReverted
-	}
-	life, end := r.untilHostShutdown()
-	defer end()
+// revert returns the old server to service with its previous access settings, and returns the error that the
+// rebuild ends with. If the swap has begun, it kills the new server and exchanges the directories again.
+//
+// resilver must never abandon a server that it has taken offline, stopped or prevented from starting. revert
+// therefore retries until the sidecar exits, and then the next process continues from the journal.
+func (r *Rebuild) revert(cause error) error {
+	r.log.Error("rolling back to the old datadir", "step", r.journal.Step, "reason", cause)
+	outcome := r.revertOutcome()
+
+	hostCtx, stop := r.untilHostShutdown()
+	defer stop()
 	for {
-		ctx, cancel := context.WithTimeout(life, revertTimeout)
+		ctx, cancel := context.WithTimeout(hostCtx, revertTimeout)
 		err := r.revertOnce(ctx)
 		if err == nil {
 			err = r.updateJournal(func(j *journal.Journal) {
@@ -49,30 +40,50 @@ func (r *Rebuild) revert(why error) error {
 			})
 		}
 		if errors.Is(err, errInUse) {
-			// It runs, and is not ended any more: nothing must hold it down.
+			// The new server stays. Start lifts any inhibition that would prevent it from restarting.
 			err = errors.Join(err, r.opts.Service.Start(ctx))
 		}
 		cancel()
-		if err == nil && errors.Is(why, outcome) {
-			return why
-		}
-		if err == nil && (errors.Is(outcome, errCancelled) || errors.Is(outcome, errRolledBack)) {
-			return outcomeError{outcome, why}
-		}
+
 		if err == nil {
-			return fmt.Errorf("%w: %w", outcome, why)
+			return revertedError(outcome, cause)
 		}
 		if errors.Is(err, errInUse) {
-			return fmt.Errorf("%w; %w", err, why)
+			return fmt.Errorf("%w; %w", err, cause)
 		}
+
 		r.log.Error("rollback to the old datadir failed; will retry", "error", err)
 		if retry.Wait(r.processCtx, recoveryRetryInterval) != nil {
-			return fmt.Errorf("%w: %w", ErrStopping, why)
+			return fmt.Errorf("%w: %w", ErrStopping, cause)
 		}
 	}
 }
 
-// revertOnce goes all the way; each part finds out by itself what is left to do.
+// revertOutcome returns the sentinel error for a successful revert from the current step.
+func (r *Rebuild) revertOutcome() error {
+	switch {
+	case r.journal.At(state.StepStop, state.StepWipe):
+		return errCancelled
+	case r.journal.Wiped:
+		return errNoData
+	case r.journal.RollbackID != "":
+		return errRollbackReverted
+	}
+	return errRolledBack
+}
+
+// revertedError combines outcome and cause. Its message omits an outcome that the history shows anyway.
+func revertedError(outcome, cause error) error {
+	switch {
+	case errors.Is(cause, outcome):
+		return cause
+	case errors.Is(outcome, errCancelled), errors.Is(outcome, errRolledBack):
+		return outcomeError{outcome: outcome, cause: cause}
+	}
+	return fmt.Errorf("%w: %w", outcome, cause)
+}
+
+// revertOnce is one attempt to revert. It can be repeated, because each part detects what remains to be done.
 func (r *Rebuild) revertOnce(ctx context.Context) error {
 	if err := r.updateJournal(func(j *journal.Journal) { j.Reverting = true }); err != nil {
 		return err
@@ -84,22 +95,29 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 	if err := r.locks.Release(); err != nil {
 		return err
 	}
-	moved, err := r.journal.Swap().Begun()
-	if moved {
+
+	swapBegun, err := r.journal.Swap().Begun()
+	if swapBegun {
 		err = r.killNewServer(ctx)
-	}
-	if err == nil {
-		err = r.journaledSwap().Revert()
-	}
-	if err == nil {
-		err = r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())
 	}
 	if err != nil {
 		return err
 	}
-	if r.journal.Wiped {
-		return datadir.MarkNoStart(r.journal.Live.Path, "the datadir has no data") // and nothing is started
+	if err := r.journaledSwap().Revert(); err != nil {
+		return err
 	}
+	if err := r.locks.ReleaseIn(r.journal.Swap().DataHomeDir()); err != nil {
+		return err
+	}
+
+	if r.journal.Wiped { // there is no old server to start
+		return datadir.MarkNoStart(r.journal.Live.Path, "the datadir has no data")
+	}
+	return r.restoreOldServer(ctx, swapBegun)
+}
+
+// restoreOldServer lifts the start guard from the old datadir, starts mysqld if needed and restores client access.
+func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
 	marked, _, err := datadir.MarkedNoStart(r.journal.Live.Path)
 	if err != nil {
 		return err
@@ -107,13 +125,16 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 	if err := datadir.UnmarkNoStart(r.journal.Live.Path); err != nil {
 		return err
 	}
+
 	if r.journal.Dead {
 		return r.releaseDeadServer(ctx)
 	}
-	if !moved && r.journal.PreviousAccess == nil {
+	if !swapBegun && r.journal.PreviousAccess == nil {
+		// The server was never taken offline, so there is nothing to restore or to wait for.
 		r.startIfGuardRefused(ctx, marked || r.recovery != "")
-		return nil // what was not closed need not be opened, nor waited for
+		return nil
 	}
+
 	if err := r.awaitOldServer(ctx); err != nil {
 		return err
 	}
@@ -127,48 +148,70 @@ func (r *Rebuild) revertOnce(ctx context.Context) error {
 	return nil
 }
 
-// restoreReadOnly closes an old server again that only a statement had closed, as a former
-// primary, and that has started by its option files. One that a statement has opened since
-// then stays open.
-// Where its manager cannot start it closed, it takes writes from its start until this is done.
+// releaseDeadServer lets the service manager start a dead server again. It does not wait for mysqld, which did not
+// start before the rebuild either.
+func (r *Rebuild) releaseDeadServer(ctx context.Context) error {
+	startErr := r.opts.Service.Start(ctx)
+	status, err := r.opts.Service.Status(ctx)
+	switch {
+	case err != nil:
+		return fmt.Errorf("return control of mysqld to the service manager: %w", err)
+	case startErr != nil && status.StartInhibited:
+		return startErr
+	case startErr != nil:
+		r.log.Warn("mysqld still fails to start, as it did before the rebuild", "error", startErr)
+	}
+	return nil
+}
+
+// restoreReadOnly sets the old server read-only again if a restart lost that setting. This happens to a server, such
+// as a former primary, that was read-only through SET GLOBAL alone. If its service manager cannot start it
+// read-only, it accepts writes until this call. A server that was made writable without a restart stays writable.
 func (r *Rebuild) restoreReadOnly(ctx context.Context) {
-	const precision = 2 * time.Second // of what a server says of its start
-	was, now := r.journal.PreviousAccess, r.opts.Server.Observe(ctx)
-	opener := was.ReadOnly && !now.ReadOnly || was.SuperReadOnly && !now.SuperReadOnly
-	if !now.Reachable || !opener || now.StartedAt.Before(r.journal.OfflineSince.Add(-precision)) {
+	const startTimePrecision = 2 * time.Second
+
+	previous := r.journal.PreviousAccess
+	obs := r.opts.Server.Observe(ctx)
+	lostReadOnly := (previous.ReadOnly && !obs.ReadOnly) || (previous.SuperReadOnly && !obs.SuperReadOnly)
+	if !obs.Reachable || !lostReadOnly {
 		return
 	}
+	if obs.StartedAt.Before(r.journal.OfflineSince.Add(-startTimePrecision)) {
+		return // it has not restarted
+	}
+
 	if err := r.opts.Server.SetReadOnly(ctx, false); err != nil {
 		r.log.Warn("cannot restore the old server's read-only settings; it may accept writes that it rejected before", "error", err)
 	}
 }
 
-// startIfGuardRefused starts a server that the start guard may have refused: one that
-// died, or whose machine did, while the rebuild was in stop. It is tried once:
-// an operator who stops a server wants it down, and one that is frozen or has locked
-// resilver's account is none that resilver has closed. Where the manager cannot
-// tell who stopped it, it must have run when the guard was put on.
-func (r *Rebuild) startIfGuardRefused(ctx context.Context, ran bool) {
-	if !r.opts.DetectsOperator() && !ran {
+// startIfGuardRefused starts a server whose restart the start guard may have blocked, because it or its host crashed
+// during the stop step. It tries only once: an operator may have stopped the server on purpose, and resilver is not
+// the cause if it is frozen or has locked resilver's account. If the service manager cannot detect operator actions,
+// the server is started only if it was running when the start guard was enabled.
+func (r *Rebuild) startIfGuardRefused(ctx context.Context, wasRunning bool) {
+	if !r.opts.DetectsOperator() && !wasRunning {
 		return
 	}
+
 	status, err := r.opts.Service.Status(ctx)
 	if err == nil && status.Running && !status.StartInhibited {
 		return
 	}
-	why := ""
+
+	activity := ""
 	if err == nil {
-		why, err = r.opts.OperatorActivity(ctx)
+		activity, err = r.opts.OperatorActivity(ctx)
 	}
-	if err == nil && why == "" {
+	if err == nil && activity == "" {
 		err = r.opts.Service.Start(ctx)
 	}
-	if err != nil || why != "" {
-		r.log.Warn("leaving mysqld in its current state", "reason", why, "error", err)
+	if err != nil || activity != "" {
+		r.log.Warn("leaving mysqld in its current state", "reason", activity, "error", err)
 	}
 }
 
-// killNewServer ends the new server, which has never been used, and locks all data.
+// killNewServer kills the new server, unless it is in use, and locks both datadirs.
 func (r *Rebuild) killNewServer(ctx context.Context) error {
 	if obs := r.opts.Server.Observe(ctx); obs.Reachable {
 		if err := r.checkNotInUse(obs); err != nil {
@@ -178,31 +221,38 @@ func (r *Rebuild) killNewServer(ctx context.Context) error {
 	if err := r.opts.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
-	p, err := r.findNewProcess(ctx)
+
+	process, err := r.findNewProcess(ctx)
 	if err != nil {
 		return err
 	}
-	if p != nil {
-		defer p.Close()
-		if err := r.opts.Service.Stop(ctx, p, service.Kill); err != nil {
+
+	if process != nil {
+		defer process.Close()
+		if err := r.opts.Service.Stop(ctx, process, service.Kill); err != nil {
 			return err
 		}
 	}
-	return r.lockDatadirs() // no server boots on either of them now, whatever its manager does
+	return r.lockDatadirs() // now mysqld cannot start on either, whatever the service manager does
 }
 
-// findNewProcess finds the new server, nil where none runs. One that hangs in its
-// boot has no socket yet: then the lock on its data must be held by the very
-// process that the manager started.
+// findNewProcess returns the new server's process, or nil if it is not running. A mysqld that hangs during startup
+// has no socket yet. In that case the process that the service manager started must hold the lock on the data.
 func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) {
-	p, err := r.opts.Machine.Find(ctx, service.ProcessLocator{Datadir: r.journal.Live.Path, Home: r.journal.Swap().DataHomeDir(), Socket: r.opts.Socket, PIDFile: r.journal.PIDFile})
+	process, err := r.opts.Machine.Find(ctx, service.ProcessLocator{
+		Datadir: r.journal.Live.Path,
+		Home:    r.journal.Swap().DataHomeDir(),
+		Socket:  r.opts.Socket,
+		PIDFile: r.journal.PIDFile,
+	})
 	if err == nil {
-		return p, nil
+		return process, nil
 	}
-	status, asked := r.opts.Service.Status(ctx)
+
+	status, statusErr := r.opts.Service.Status(ctx)
 	switch {
-	case asked != nil:
-		return nil, errors.Join(err, asked)
+	case statusErr != nil:
+		return nil, errors.Join(err, statusErr)
 	case !status.Running && errors.Is(err, service.ErrNotRunning):
 		return nil, nil
 	case status.PID == 0:
@@ -211,48 +261,37 @@ func (r *Rebuild) findNewProcess(ctx context.Context) (*service.Process, error) 
 	return r.opts.Machine.FindBooting(status.PID, r.journal.Live.Path, r.journal.Swap().DataHomeDir())
 }
 
-// checkNotInUse says that the new server is still as this rebuild started it: closed
-// to writers, and without a source or with the one that it was given.
-func (r *Rebuild) checkNotInUse(obs state.Observation) error {
-	if obs.Writable() {
-		return fmt.Errorf("%w: it is writable", errInUse)
-	}
-	if err := r.checkSourceUnchanged(obs); err != nil {
-		return err
-	}
-	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
-		return fmt.Errorf("%w: %d replicas are connected to it", errInUse, len(obs.Attached))
-	}
-	return nil
-}
-
-// awaitOldServer has the old server started until it answers. Start lifts a hold,
-// and does nothing where the server runs. One that dies each time is left to
-// its manager, like one that was dead before.
+// awaitOldServer starts the old server until it responds. Start lifts an inhibition, and does nothing to a running
+// server. A server that keeps crashing is left to the service manager, like one that was already dead.
 func (r *Rebuild) awaitOldServer(ctx context.Context) error {
-	deaths, begun := 0, false
+	crashes := 0
+	started := false
 	for {
-		if status, err := r.opts.Service.Status(ctx); err == nil && begun && !status.Running {
-			deaths++
+		status, err := r.opts.Service.Status(ctx)
+		if err == nil && started && !status.Running {
+			crashes++
 		}
-		if deaths >= maxStartCrashes {
-			r.log.Error("mysqld no longer starts on the old datadir; leaving it to the service manager", "deaths", deaths)
+		if crashes >= maxStartCrashes {
+			r.log.Error("mysqld no longer starts on the old datadir; leaving it to the service manager", "deaths", crashes)
 			return r.updateJournal(func(j *journal.Journal) { j.Dead = true })
 		}
-		started := r.opts.Service.Start(ctx)
-		begun = started == nil
+
+		startErr := r.opts.Service.Start(ctx)
+		started = startErr == nil
 		obs := r.opts.Server.Observe(ctx)
-		if obs.Reachable && started == nil {
+		if obs.Reachable && started {
 			return nil
 		}
-		if _, err := r.opts.Service.Status(ctx); obs.Reachable && err != nil {
-			// A manager that is gone ends nothing and starts nothing. The
-			// server serves, which is all that is wanted.
+
+		_, err = r.opts.Service.Status(ctx)
+		if obs.Reachable && err != nil {
+			// mysqld is serving, which is the goal, and a service manager that is gone will not stop it.
 			r.log.Error("the service manager is unreachable, but mysqld is running on the old datadir", "error", err)
 			return nil
 		}
+
 		if retry.Wait(ctx, serverPollInterval) != nil {
-			return errors.Join(started, fmt.Errorf("the old server is unreachable: %s", obs.Err))
+			return errors.Join(startErr, fmt.Errorf("the old server is unreachable: %s", obs.Err))
 		}
 	}
 }

@@ -1,37 +1,32 @@
 package rebuild
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"resilver/config/secret"
 	"resilver/healing/node/datadir"
-	"resilver/healing/node/layout"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
 
-// swap puts the copy in the place of the live data. It
-// looks at no context, and has no deadline: the way back is the same renames
-// again, on the same disk, so that giving up in the middle keeps the replica
-// away for longer. Only an error leads back.
+// swap exchanges the clone and the live data. It ignores its context and has no deadline: reverting takes the same
+// renames on the same disk, so giving up halfway would only extend the downtime. Only an error causes a revert.
 func (r *Rebuild) swap(context.Context) error { return r.journaledSwap().Apply() }
 
-// journaledSwap is the swap to be done, with its failpoints.
+// journaledSwap returns the swap, set up to journal its renames and to call failpoints.
 func (r *Rebuild) journaledSwap() *swap.Swap {
 	return r.journal.JournaledSwap(r.updateJournal, func(point string) {
 		if r.journal.Wiping() {
@@ -42,58 +37,29 @@ func (r *Rebuild) journaledSwap() *swap.Swap {
 	})
 }
 
-// growJournalReserve is made while the live server still serves.
-func (r *Rebuild) growJournalReserve() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.journal.GrowReserve(r.opts.StateDir)
-}
-
-// stageExternalFiles takes out of the rehearsed copy, which is flat, what belongs elsewhere.
-func (r *Rebuild) stageExternalFiles() (err error) {
-	if dir, index := layout.ExternalBinlogDir(r.staging, r.journal.Paths); dir != "" {
-		err = rewriteBinlogIndex(r.journal.Staged, index, dir)
-	}
-	for i := 0; err == nil && i < len(r.journal.ExternalDirs); i++ {
-		err = r.journal.ExternalDirs[i].StageFrom(r.journal.Staged, r.opts.MinFree)
-	}
-	return err
-}
-
-// rewriteBinlogIndex makes the index of the copy's binary logs, which MariaDB's rehearsal wrote into
-// the flat copy, name them where they will be: an index holds paths, relative to the datadir
-// or absolute.
-func rewriteBinlogIndex(flat datadir.Ref, index, dir string) error {
-	return datadir.EditFile(flat, index, func(data []byte) []byte {
-		var out bytes.Buffer
-		for line := range bytes.Lines(data) {
-			if name := strings.TrimSpace(string(line)); name != "" {
-				out.WriteString(filepath.Join(dir, filepath.Base(name)) + "\n")
-			}
-		}
-		return out.Bytes()
-	})
-}
-
-// start boots the new copy. A server that dies is started again by its
-// manager; one that dies three times, or does not answer in time, is exchanged
-// for the old one again. A manager that is away itself is waited for: the way
-// back needs it no less.
+// start starts mysqld on the new data. If it crashes maxStartCrashes times or does not respond in time, the step
+// fails and the swap is reverted. An unreachable service manager is waited for, because a revert needs it too.
 func (r *Rebuild) start(ctx context.Context) error {
-	if err := errors.Join(datadir.UnmarkNoStart(r.journal.Live.Path), r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())); err != nil {
+	unmarkErr := datadir.UnmarkNoStart(r.journal.Live.Path)
+	unlockErr := r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())
+	if err := errors.Join(unmarkErr, unlockErr); err != nil {
 		return err
 	}
-	began := time.Now()
-	for told := false; ; told = true {
+
+	started := time.Now()
+	logged := false
+	for {
 		err := r.opts.Service.Start(ctx)
 		if err == nil {
-			return r.withStartupErrors(r.awaitNewServer(ctx), began)
+			return r.withStartupErrors(r.awaitNewServer(ctx), started)
 		}
 		if !errors.Is(err, service.ErrUnreachable) {
 			return err
 		}
-		if !told {
+
+		if !logged {
 			r.log.Warn("cannot start the new server; will retry", "error", err)
+			logged = true
 		}
 		if retry.Wait(ctx, serverPollInterval) != nil {
 			return err
@@ -101,63 +67,94 @@ func (r *Rebuild) start(ctx context.Context) error {
 	}
 }
 
-// withStartupErrors adds to the reason why a new server did not come up what it logged
-// itself; where it was still at it, what gives it longer.
-func (r *Rebuild) withStartupErrors(err error, began time.Time) error {
+// withStartupErrors adds mysqld's own error log messages to a start failure. After a timeout without any, it
+// explains how to extend the deadline.
+func (r *Rebuild) withStartupErrors(err error, started time.Time) error {
 	if err == nil || r.processCtx.Err() != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(r.processCtx, 5*time.Second)
 	defer cancel()
-	late := errors.Is(err, errTimedOut)
-	if said := r.opts.StartupErrors(ctx, r.journal.Live.Path, r.journal.Paths["log_error"], began, !late); said != "" {
-		return fmt.Errorf("%w; mysqld logged: %s", err, said)
+	timedOut := errors.Is(err, errTimedOut)
+	if logged := r.opts.StartupErrors(ctx, r.journal.Live.Path, r.journal.Paths["log_error"], started, !timedOut); logged != "" {
+		return fmt.Errorf("%w; mysqld logged: %s", err, logged)
 	}
-	if late {
+
+	if timedOut {
 		return fmt.Errorf("%w; mysqld logged no error: if it is just slow to start, increase `rebuild.deadlines: {start: …}`", err)
 	}
 	return err
 }
 
-// maxStartCrashes of a new server are enough to give it up.
+// maxStartCrashes is the number of crashes at startup after which a server is given up.
 const maxStartCrashes = 3
 
-// awaitNewServer waits until the new server answers, closed to writers.
+// awaitNewServer waits until the new server responds, and checks that it is read-only and unused.
 func (r *Rebuild) awaitNewServer(ctx context.Context) error {
-	died := 0
+	failedStarts := 0
 	for {
 		obs := r.opts.Server.Observe(ctx)
 		if obs.Reachable {
 			return r.checkNotInUse(obs)
 		}
+
 		status, err := r.opts.Service.Status(ctx)
-		if err == nil && status.GaveUp {
-			// A manager that does not try again by itself is asked to.
-			if died++; died < maxStartCrashes {
+		if err == nil && status.GaveUp { // the service manager will not restart mysqld unless asked
+			failedStarts++
+			if failedStarts < maxStartCrashes {
 				err = r.opts.Service.Start(ctx)
 			}
 		}
-		if deaths := max(died, status.Crashes); deaths >= maxStartCrashes {
-			return fmt.Errorf("%s crashed %d times: %s", r.journal.Incoming(), deaths, status.LastExit)
+		if crashes := max(failedStarts, status.Crashes); crashes >= maxStartCrashes {
+			return fmt.Errorf("%s crashed %d times: %s", r.journal.Incoming(), crashes, status.LastExit)
 		}
 		if err != nil {
 			r.log.Debug("service manager request failed", "error", err)
 		}
-		if retry.Wait(ctx, 10*time.Millisecond) != nil { // the replica is away
+
+		if retry.Wait(ctx, 10*time.Millisecond) != nil { // poll quickly: this is downtime
 			return fmt.Errorf("%s is unreachable: %s: %w", r.journal.Incoming(), obs.Err, context.Cause(ctx))
 		}
 	}
 }
 
-// replicationFiles hold a MariaDB replica's source and place in its logs. It
-// syncs master.info every 10,000 events (sync_master_info): with the power they
-// would be lost whole, and the new copy would boot without a source.
+// checkNotInUse returns errInUse unless the new server is still as the rebuild started it: read-only, without
+// replicas, and with no source other than the one that it was given.
+func (r *Rebuild) checkNotInUse(obs state.Observation) error {
+	if obs.Writable() {
+		return fmt.Errorf("%w: it is writable", errInUse)
+	}
+	if err := r.checkSourceUnchanged(obs); err != nil {
+		return err
+	}
+	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
+		return fmt.Errorf("%w: %d replicas are connected to it", errInUse, len(obs.Attached))
+	}
+	return nil
+}
+
+// checkSourceUnchanged returns errInUse if the server has a source that this rebuild did not configure. A rollback
+// is exempt, because the old datadir starts with its own source.
+func (r *Rebuild) checkSourceUnchanged(obs state.Observation) error {
+	if r.journal.RollbackID != "" {
+		return nil
+	}
+	for _, src := range obs.Sources {
+		if src.User != r.journal.Source.User {
+			return fmt.Errorf("%w: it replicates from %s as %s", errInUse, src.Address(), src.User)
+		}
+	}
+	return nil
+}
+
+// replicationFiles matches the files in which MariaDB stores a replica's source and position. It syncs master.info
+// only every 10,000 events (sync_master_info), so a power failure could leave the new server without a source.
 const replicationFiles = "*.info"
 
-// attach makes the new server a replica of the present primary, with this
-// node's own account and options; nothing replicates before. A server that
-// dies meanwhile is started again by its manager, and asked again; one that
-// is in use already is left alone.
+// attach makes the new server a replica of the current primary, with this node's own account and options. The
+// server does not replicate before this step. If it crashes, attach waits for the service manager to restart it and
+// tries again. A server that is already in use is left alone.
 func (r *Rebuild) attach(ctx context.Context) error {
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
@@ -167,38 +164,48 @@ func (r *Rebuild) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for {
 		obs := r.opts.Server.Observe(ctx)
-		err := errors.New(obs.Err)
 		if obs.Reachable {
 			if err := r.checkNotInUse(obs); err != nil {
 				return err
 			}
-			if err = r.restoreRuntimeSettings(ctx); err == nil {
-				err = r.opts.Server.InjectEmptyTransactions(ctx, primary.SkippableGTIDs()) // they must not be replicated, and may be purged
+			err = r.startReplication(ctx, &primary, source.WithLongRetry(obs.Flavor))
+			if err == nil || !isUnavailable(err) {
+				return err
 			}
-			if err == nil {
-				err = r.opts.Server.Attach(ctx, source.WithLongRetry(obs.Flavor))
-			}
-			if err == nil {
-				if err := datadir.SyncFiles(r.journal.Live.Path, replicationFiles); err != nil {
-					r.log.Warn("cannot sync the replication metadata files to disk", "error", err)
-				}
-				return nil
-			}
+		} else {
+			err = errors.New(obs.Err)
 		}
-		if obs.Reachable && !errors.Is(err, mysql.ErrDown) && !errors.Is(err, mysql.ErrStatementTimeout) {
-			return err
-		}
+
 		if retry.Wait(ctx, serverPollInterval) != nil {
 			return errors.Join(err, context.Cause(ctx))
 		}
 	}
 }
 
-// currentSource derives the source anew: the cluster may have another primary
-// than when the copy began. Where it has not, the address stays as this node
-// had it.
+// startReplication is one attempt of the attach step.
+func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState, source mysql.SourceConfig) error {
+	if err := r.restoreRuntimeSettings(ctx); err != nil {
+		return err
+	}
+	// These transactions must not be replicated, and the primary may have purged them.
+	if err := r.opts.Server.InjectEmptyTransactions(ctx, primary.SkippableGTIDs()); err != nil {
+		return err
+	}
+	if err := r.opts.Server.Attach(ctx, source); err != nil {
+		return err
+	}
+
+	if err := datadir.SyncFiles(r.journal.Live.Path, replicationFiles); err != nil {
+		r.log.Warn("cannot sync the replication metadata files to disk", "error", err)
+	}
+	return nil
+}
+
+// currentSource returns the source to attach to. It keeps the address that this node used before, unless another
+// node has become the primary since preflight.
 func (r *Rebuild) currentSource(primary *model.PeerState) (mysql.SourceConfig, error) {
 	source, err := r.sourceWithPassword()
 	if err != nil || primary.Report.Node == r.journal.Primary {
@@ -213,25 +220,26 @@ func (r *Rebuild) currentSource(primary *model.PeerState) (mysql.SourceConfig, e
 	return source, err
 }
 
-// sourceWithPassword is what the label says of it, with the password.
+// sourceWithPassword returns the journaled source, completed with the replication password.
 func (r *Rebuild) sourceWithPassword() (source mysql.SourceConfig, err error) {
 	source = r.journal.Source
 	source.Password, err = r.loadPassword()
 	return source, err
 }
 
-// savePassword sets the source's password aside for the job that attaches.
+// savePassword stores the replication password for the attach step, in a file separate from the journal.
 func (r *Rebuild) savePassword() error {
 	return statedir.Save(mysqld.PasswordPath(r.opts.StateDir), []byte(r.password.Reveal()))
 }
 
+// loadPassword returns the replication password from memory, else from the saved file, else from the configuration.
 func (r *Rebuild) loadPassword() (secret.Secret, error) {
 	if !r.password.IsZero() {
 		return r.password, nil
 	}
-	b, err := os.ReadFile(mysqld.PasswordPath(r.opts.StateDir))
+	saved, err := os.ReadFile(mysqld.PasswordPath(r.opts.StateDir))
 	if err == nil {
-		return secret.New(string(b)), nil
+		return secret.New(string(saved)), nil
 	}
 	if r.opts.ConfiguredPassword().IsZero() {
 		return secret.Secret{}, fmt.Errorf("read the replication password: %w", err)
@@ -239,22 +247,22 @@ func (r *Rebuild) loadPassword() (secret.Secret, error) {
 	return r.opts.ConfiguredPassword(), nil
 }
 
-// saveRuntimeSettings notes what statements have set on the live server. Nothing depends
-// on it: where it cannot be read, log and history say so.
+// saveRuntimeSettings journals the variables that were set on the live server with SET GLOBAL. If they cannot be
+// read, the rebuild continues, and the log and history say so.
 func (r *Rebuild) saveRuntimeSettings(ctx context.Context) error {
 	if r.journal.Record.IsRollback() {
-		return nil // the data of another server, with settings of their own
+		return nil // the old datadir has its own settings
 	}
-	set, err := r.opts.Server.RuntimeSettings(ctx)
+	settings, err := r.opts.Server.RuntimeSettings(ctx)
 	if err != nil {
 		r.log.Warn("cannot read the variables set at runtime; their values will be lost", "error", err)
 		return r.updateJournal(func(j *journal.Journal) { j.Record.LostSettings = []string{"unknown"} })
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.RuntimeSettings = set })
+	return r.updateJournal(func(j *journal.Journal) { j.RuntimeSettings = settings })
 }
 
-// restoreRuntimeSettings gives the new server what was set for replication, before it begins;
-// semi-sync counts from the first connection to the source. History names the rest.
+// restoreRuntimeSettings sets the saved replication variables on the new server, and lists the others in the history
+// as lost. It must run before replication starts, because semi-sync is negotiated when the replica connects.
 func (r *Rebuild) restoreRuntimeSettings(ctx context.Context) error {
 	if len(r.journal.RuntimeSettings) == 0 {
 		return nil

@@ -18,13 +18,13 @@ import (
 	"resilver/watchdog/state"
 )
 
-// stop closes the live server, looks once more, and only then ends it. Any
-// difference to what preflight saw, and any statement that hangs, leads back:
-// the closing is undone, and the server was never ended.
+// stop takes the live server offline, checks it once more, and only then stops it. If anything differs from what
+// preflight saw, or a statement hangs, the step fails and the server returns to service without a restart.
 func (r *Rebuild) stop(ctx context.Context) error {
 	if err := r.enterCritical(ctx); err != nil {
 		return err
 	}
+
 	if r.facts.Down != nil {
 		return r.stopDead(ctx)
 	}
@@ -34,130 +34,170 @@ func (r *Rebuild) stop(ctx context.Context) error {
 	if err := r.takeOfflineAndRecheck(ctx); err != nil {
 		return err
 	}
-	r.finalState.UniqueDataChecked, r.finalState.UniqueData = true, r.uniqueData()
+
+	r.finalState.UniqueDataChecked = true
+	r.finalState.UniqueData = r.uniqueData()
 	if err := r.updateJournal(func(j *journal.Journal) { j.FinalState = &r.finalState }); err != nil {
 		return err
 	}
-	// Every check has passed.
+
+	// Every check has passed, so the server may be stopped.
 	r.opts.Failpoint("stop.ending")
 	return r.stopOldServer(ctx)
 }
 
-// enterCritical has all that can be seen before the live server is closed, and the lease in
-// phase critical: no node can be rebuilt while one is. Until then an operator can cancel.
+// enterCritical runs all checks that are possible while the server is online, moves the lease to its critical
+// phase, in which no other node can be rebuilt, and commits the rebuild. Until then an operator can cancel.
 func (r *Rebuild) enterCritical(ctx context.Context) error {
-	ctx, giveUp := context.WithCancelCause(ctx)
-	defer giveUp(nil)
-	defer context.AfterFunc(r.ctx, func() { giveUp(context.Cause(r.ctx)) })()
-	ctx, lost := r.cancelOnLeaseLoss(ctx)
-	defer lost()
-	ctx, end := r.cancelOnPrimaryChange(ctx)
-	defer end()
-	err := r.checkBeforeOffline(ctx, policy.BeforeOffline)
-	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-		defer cancel()
-		err = r.lease.EnterCritical(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stopCancelWatch := context.AfterFunc(r.ctx, func() { cancel(context.Cause(r.ctx)) })
+	defer stopCancelWatch()
+	ctx, stopLeaseWatch := r.cancelOnLeaseLoss(ctx)
+	defer stopLeaseWatch()
+	ctx, stopPrimaryWatch := r.cancelOnPrimaryChange(ctx)
+	defer stopPrimaryWatch()
+
+	// After a cancellation, report its cause instead of the error of the interrupted call.
+	rootCause := func(err error) error { return cmp.Or(context.Cause(r.ctx), context.Cause(ctx), err) }
+
+	if err := r.checkBeforeOffline(ctx, policy.BeforeOffline); err != nil {
+		return rootCause(err)
 	}
-	if err == nil {
-		err = r.commit()
+
+	attemptCtx, cancelAttempt := context.WithTimeout(ctx, attemptTimeout)
+	defer cancelAttempt()
+	if err := r.lease.EnterCritical(attemptCtx); err != nil {
+		return rootCause(err)
 	}
-	if err != nil {
-		return cmp.Or(context.Cause(r.ctx), context.Cause(ctx), err) // what broke off by it is no news
+	if err := r.commit(); err != nil {
+		return rootCause(err)
 	}
 	return nil
 }
 
-// checkBeforeOffline asks the guards once more, and finds the process anew: mysqld may have been restarted
-// during the copy, or have died.
-func (r *Rebuild) checkBeforeOffline(ctx context.Context, at policy.GuardStage) error {
-	err := r.requireGuards(ctx, at, allFacts)
-	dead := r.facts.Down != nil
-	if err == nil && !dead && r.replacesWithCopy() { // so that no log is read with the server closed
-		err = r.skipKnownDataless(ctx, r.facts, r.opts.Server)
+// checkBeforeOffline evaluates the guards of stage and identifies the mysqld process again, because it may have
+// restarted or died during cloning.
+func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStage) error {
+	if err := r.requireGuards(ctx, stage, allFacts); err != nil {
+		return err
 	}
-	if err == nil {
-		err = r.claimTablespaces(ctx)
+
+	alive := r.facts.Down == nil
+	if alive && r.replacesWithCopy() {
+		// Doing this now avoids reading binary logs while the server is offline.
+		if err := r.skipKnownDataless(ctx, r.facts, r.opts.Server); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = r.growJournalReserve()
+	if err := r.claimTablespaces(ctx); err != nil {
+		return err
 	}
-	if err == nil && r.process != nil {
-		err, r.process = r.process.Close(), nil
+	if err := r.growJournalReserve(); err != nil {
+		return err
 	}
-	if err == nil && !dead {
+
+	if r.process != nil {
+		err := r.process.Close()
+		r.process = nil
+		if err != nil {
+			return err
+		}
+	}
+
+	var err error
+	if alive {
 		r.process, err = r.opts.Identify(ctx, r.facts.Self, r.journal.PIDFile, r.journal.Paths)
 	}
 	return err
 }
 
-// takeOfflineAndRecheck closes the live server, and looks once more at all that could
-// change until then.
+// growJournalReserve reserves disk space for the journal's list of renames, while the server is still online.
+func (r *Rebuild) growJournalReserve() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.journal.GrowReserve(r.opts.StateDir)
+}
+
+// takeOfflineAndRecheck takes the live server offline, then checks everything that could change until that moment.
 func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
-	// The last look at who is attached: offline_mode drops the replicas.
+	// This is the last chance to see attached replicas, because offline_mode disconnects them.
 	if err := r.requireGuards(ctx, policy.BeforeOffline, quickFacts); err != nil {
 		return err
 	}
+
 	r.opts.Failpoint(string(r.journal.Step) + ".closing")
 	if err := r.takeOffline(ctx); err != nil {
 		return err
 	}
 	r.opts.Failpoint(string(r.journal.Step) + ".closed")
-	// A tablespace that a wipe has missed would be in the way of the copy.
-	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ExternalDirs, func(o swap.ManagedDir) bool { return o.HasTablespaces }) {
+
+	// A tablespace that a wipe missed would collide with the clone's.
+	hasTablespaces := func(dir swap.ManagedDir) bool { return dir.HasTablespaces }
+	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ExternalDirs, hasTablespaces) {
 		if err := r.claimTablespaces(ctx); err != nil {
 			return err
 		}
 	}
+
 	if err := r.requireNothingLost(ctx); err != nil {
 		return err
 	}
 	return r.writeBlock.Check(ctx)
 }
 
-// takeOffline shuts the live server to writers and clients; the start guard is on
-// before anything else, and the journal knows how open it was.
+// takeOffline blocks writes and clients on the live server. Before that it enables the start guard, and then
+// journals the access settings that a revert must restore.
 func (r *Rebuild) takeOffline(ctx context.Context) error {
 	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {
 		return err
 	}
-	before, err := r.opts.Server.AccessState(ctx)
+
+	access, err := r.opts.Server.AccessState(ctx)
 	if err != nil {
 		return err
 	}
-	if !before.ReadOnly && !r.journal.Provision { // an empty server may be open: it goes by what it holds once it is closed
+	// An empty server that is being provisioned may be writable. Its contents are checked once it is offline.
+	if !access.ReadOnly && !r.journal.Provision {
 		return fmt.Errorf("%w: the node has just become writable and may have been promoted", errClusterChanged)
 	}
-	if err := r.updateJournal(func(j *journal.Journal) {
-		j.PreviousAccess, j.OfflineSince, j.OfflineCount = &before, state.StampOf(time.Now()), j.OfflineCount+1
-	}); err != nil {
+
+	err = r.updateJournal(func(j *journal.Journal) {
+		j.PreviousAccess = &access
+		j.OfflineSince = state.StampOf(time.Now())
+		j.OfflineCount++
+	})
+	if err != nil {
 		return err
 	}
-	if err := r.opts.EnableReadOnlyStart(); err != nil { // the copy, and the old server on the way back
+
+	// This applies to the new server, and to the old one if the swap is reverted.
+	if err := r.opts.EnableReadOnlyStart(); err != nil {
 		return err
 	}
-	r.writeBlock, err = r.opts.Server.CloseToClients(ctx, before)
+	r.writeBlock, err = r.opts.Server.CloseToClients(ctx, access)
 	return err
 }
 
-// stopOldServer kills or shuts down exactly the process that was identified, and locks
-// both datadirs until right before start. A clean shutdown that does not come
-// to its end is made short: it cannot be taken back.
+// stopOldServer kills or shuts down exactly the process that was identified, and locks both datadirs until the
+// start step. A clean shutdown cannot be undone, so if it does not finish, the process is killed.
 func (r *Rebuild) stopOldServer(ctx context.Context) error {
-	how := service.Kill
+	mode := service.Kill
 	if r.opts.Shutdown && !r.journal.Wiping() {
-		how = service.Shutdown
+		mode = service.Shutdown
 	}
-	err := r.opts.Service.Stop(ctx, r.process, how)
+
+	err := r.opts.Service.Stop(ctx, r.process, mode)
 	if err != nil && !errors.Is(err, service.ErrOtherProcess) {
 		r.log.Warn("mysqld has not stopped; killing it", "error", err)
-		kill, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+		killCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 		defer cancel()
-		err = r.opts.Service.Stop(kill, r.process, service.Kill)
+		err = r.opts.Service.Stop(killCtx, r.process, service.Kill)
 	}
 	if err != nil {
 		return err
 	}
+
 	r.writeBlock.Release()
 	r.writeBlock = nil
 	return r.lockDatadirs()
@@ -168,11 +208,13 @@ func (r *Rebuild) lockDatadirs() (err error) {
 	return err
 }
 
-// stopDead is stop for a server that is dead. There is nothing to close or
-// to end; it is held down, locked, and what it holds is read from
-// its files. One that answers again, and any difference, leads back.
+// stopDead is the stop step for a dead server. It prevents mysqld from starting, locks the datadirs and reads the
+// GTIDs from the log files. It fails, causing a revert, if the server responds again or anything has changed.
 func (r *Rebuild) stopDead(ctx context.Context) error {
-	if err := r.updateJournal(func(j *journal.Journal) { j.Dead, j.OfflineCount = true, j.OfflineCount+1 }); err != nil {
+	if err := r.updateJournal(func(j *journal.Journal) {
+		j.Dead = true
+		j.OfflineCount++
+	}); err != nil {
 		return err
 	}
 	if err := r.opts.Service.InhibitStart(ctx); err != nil {
@@ -184,6 +226,7 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {
 		return err
 	}
+
 	r.opts.Failpoint("stop.held")
 	last, err := r.opts.LastSeen()
 	if err == nil {
@@ -192,39 +235,26 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Once more, for how open it was: it may have answered until it was held.
+
+	// Read the state again for its access settings: mysqld may have responded until its start was inhibited.
 	if last, err = r.opts.LastSeen(); err != nil {
 		return err
 	}
 	if err := r.lockDatadirs(); err != nil {
 		return err
 	}
+
 	r.opts.Failpoint("stop.closed")
 	if err := r.requireNothingLost(ctx); err != nil {
 		return err
 	}
-	// When it went away is not known; how open it was is.
-	was := mysql.AccessState{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
-	if err := r.updateJournal(func(j *journal.Journal) { j.PreviousAccess = &was }); err != nil {
+
+	// OfflineSince stays unset, because it is not known when the server went down.
+	access := mysql.AccessState{ReadOnly: true, OfflineMode: last.Observation.OfflineMode}
+	if err := r.updateJournal(func(j *journal.Journal) { j.PreviousAccess = &access }); err != nil {
 		return err
 	}
-	r.opts.Failpoint("stop.ending")
-	return nil
-}
 
-// releaseDeadServer gives a server that was dead back to its manager, which may
-// start it again as before. Whether it comes up is not waited for: it did not
-// before.
-func (r *Rebuild) releaseDeadServer(ctx context.Context) error {
-	started := r.opts.Service.Start(ctx)
-	status, err := r.opts.Service.Status(ctx)
-	switch {
-	case err != nil:
-		return fmt.Errorf("return control of mysqld to the service manager: %w", err)
-	case started != nil && status.StartInhibited:
-		return started
-	case started != nil:
-		r.log.Warn("mysqld still fails to start, as it did before the rebuild", "error", started)
-	}
+	r.opts.Failpoint("stop.ending")
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
@@ -14,69 +15,28 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// fetchOnlyStallFactor is for how many times verify.stall a replica that applies
-// nothing may live on what it fetches.
-const fetchOnlyStallFactor = 10
+const (
+	// requiredAdvances is how often the executed GTID set must grow while both threads run. Once is not enough,
+	// because parallel workers apply a few transactions before they fail again.
+	requiredAdvances = 2
+	// repairWatchTime is how long a lagging replica is watched after a row repair, in case it stops on another row.
+	repairWatchTime = 20 * time.Second
+	// fetchOnlyStallFactor, multiplied by verify.stall, is how long fetching without applying counts as progress.
+	fetchOnlyStallFactor = 10
+)
 
-// catchUpProgress is how a new replica gets on.
-type catchUpProgress struct {
-	stallTimeout              time.Duration
-	executed, fetched         string // as last seen while both threads ran
-	advances                  int    // of executed, without a break
-	lastApplied, lastProgress time.Time
-}
-
-// update takes in an observation. What is fetched counts as well, because a long
-// transaction is applied while more comes in, but not without end.
-func (a *catchUpProgress) update(obs state.Observation, now time.Time) {
-	if both, _ := threadStatus(obs); !both {
-		a.executed, a.advances = "", 0
-		return
-	}
-	if a.executed != "" && obs.Executed != a.executed {
-		a.advances, a.lastApplied, a.lastProgress = a.advances+1, now, now
-	}
-	fetched := obs.Source().Retrieved
-	if fetched != a.fetched && now.Sub(a.lastApplied) <= fetchOnlyStallFactor*a.stallTimeout {
-		a.lastProgress = now
-	}
-	a.executed, a.fetched = obs.Executed, fetched
-}
-
-// resetTimers is for a source that is out of reach: nothing is expected of the replica then.
-func (a *catchUpProgress) resetTimers(now time.Time) { a.lastApplied, a.lastProgress = now, now }
-
-// exclude is for a time that was spent on the way to the source: a receiver that is
-// had connect anew may first hang for as long as a replica may stall.
-func (a *catchUpProgress) exclude(d time.Duration) {
-	a.lastApplied, a.lastProgress = a.lastApplied.Add(d), a.lastProgress.Add(d)
-}
-
-func (a *catchUpProgress) stalled(now time.Time) bool {
-	return now.Sub(a.lastProgress) > a.stallTimeout
-}
-
-// threadStatus says whether both threads run, and else in words what they do.
-func threadStatus(obs state.Observation) (bool, string) {
-	src := obs.Source()
-	if !obs.Reachable || src == nil {
-		return false, fmt.Sprintf("%d replication sources %s", len(obs.Sources), obs.Err)
-	}
-	threads := fmt.Sprintf("I/O thread %s, SQL thread %s: %s%s", src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
-	return src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning, threads
-}
-
-// verify proves that the new copy replicates: both threads run and GTIDs
-// advance, or nothing is left to fetch; identity and ownership are right, and
-// it has no transaction of its own. Then clients are let in.
+// verify admits clients once the new server is shown to work (invariant 12): both threads run, GTIDs advance or
+// there is nothing to fetch, identity and file ownership are correct, and no transaction is errant.
 func (r *Rebuild) verify(ctx context.Context) error {
 	if err := r.awaitReplication(ctx); err != nil {
 		return err
 	}
+
 	persisted, offline, err := r.originalAccess()
 	if err != nil {
 		return err
 	}
+
 	err = r.retryWhileUnavailable(ctx, r.opts.VerifyStall, func() error {
 		if err := r.verifyIdentity(ctx); err != nil {
 			return err
@@ -92,63 +52,69 @@ func (r *Rebuild) verify(ctx context.Context) error {
 	return r.updateJournal((*journal.Journal).EndDowntime)
 }
 
-// requiredAdvances is how often the set must have grown while both threads ran:
-// parallel workers apply a little before they fail again.
-const requiredAdvances = 2
-
-// repairWatchTime is how long a repaired replica that is behind is watched: there may be more
-// that it stops at.
-const repairWatchTime = 20 * time.Second
-
-// awaitReplication waits for progress; it fails after verify.stall without any.
+// awaitReplication waits until the replica has caught up or is advancing. It fails after verify.stall without
+// progress. During a row repair, it also fails as soon as the SQL thread stops with an error.
 func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
 		return err
 	}
+
 	target := primary.Observation.Executed
-	began := time.Now()
-	catchesUp := func(since time.Time) bool {
-		return r.journal.At(state.StepRepair) && time.Since(since) < repairWatchTime
-	}
-	seen, way := catchUpProgress{stallTimeout: r.opts.VerifyStall, lastApplied: time.Now(), lastProgress: time.Now()}, newSourceConnection(r.recentlyPartitioned())
+	repairing := r.journal.At(state.StepRepair)
+	started := time.Now()
+	progress := catchUpProgress{stallTimeout: r.opts.VerifyStall, lastApplied: time.Now(), lastProgress: time.Now()}
+	conn := newSourceConnection(r.recentlyPartitioned())
 	defer r.setWaiting("", "")
+
 	for {
 		obs := r.opts.Server.Observe(ctx)
-		both, threads := threadStatus(obs)
-		if seen.update(obs, time.Now()); both {
-			left, err := r.opts.Server.GTIDSubtract(ctx, target, obs.Executed)
-			if err == nil && (left == "" || seen.advances >= requiredAdvances && !catchesUp(began)) {
+		running, threads := threadStatus(obs)
+		progress.update(obs, time.Now())
+
+		if running {
+			missing, err := r.opts.Server.GTIDSubtract(ctx, target, obs.Executed)
+			watchingRepair := repairing && time.Since(started) < repairWatchTime
+			advancing := progress.advances >= requiredAdvances && !watchingRepair
+			if err == nil && (missing == "" || advancing) {
 				return nil
 			}
 		}
-		if src := obs.Source(); r.journal.At(state.StepRepair) && src != nil && src.Applier.Running == state.ThreadStopped && src.Applier.Errno != 0 {
+
+		src := obs.Source()
+		applierFailed := src != nil && src.Applier.Running == state.ThreadStopped && src.Applier.Errno != 0
+		if repairing && applierFailed {
 			return &mysql.ApplierError{Reason: threads}
 		}
-		looked := time.Now()
-		if r.pollSourceConnection(ctx, way, obs) {
-			seen.resetTimers(time.Now())
+
+		pollStarted := time.Now()
+		if partitioned := r.pollSourceConnection(ctx, conn, obs); partitioned {
+			progress.resetTimers(time.Now())
 		}
-		seen.exclude(time.Since(looked))
-		if seen.stalled(time.Now()) {
+		progress.exclude(time.Since(pollStarted))
+		if progress.stalled(time.Now()) {
 			return fmt.Errorf("no progress within %s: %s", r.opts.VerifyStall, threads)
 		}
+
 		if err := r.sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
-// awaitPrimaryWithTimeout asks the present primary, for as long as a stalled replica
-// would be waited for.
-func (r *Rebuild) awaitPrimaryWithTimeout(ctx context.Context) (model.PeerState, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.opts.VerifyStall)
-	defer cancel()
-	return r.awaitPrimary(ctx)
+// threadStatus reports whether both replication threads run, and describes their state.
+func threadStatus(obs state.Observation) (bool, string) {
+	src := obs.Source()
+	if !obs.Reachable || src == nil {
+		return false, fmt.Sprintf("%d replication sources %s", len(obs.Sources), obs.Err)
+	}
+	threads := fmt.Sprintf("I/O thread %s, SQL thread %s: %s%s",
+		src.Receiver.Running, src.Applier.Running, src.Receiver.Message, src.Applier.Message)
+	return src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning, threads
 }
 
-// verifyIdentity: the server_uuid is the one it had or was given, it is closed to writers, and
-// it has nothing that the primary lacks.
+// verifyIdentity checks that the new server has the expected server_uuid and file ownership, is read-only, and has
+// no errant transactions.
 func (r *Rebuild) verifyIdentity(ctx context.Context) error {
 	obs := r.observe(ctx, r.opts.VerifyStall)
 	switch {
@@ -162,60 +128,143 @@ func (r *Rebuild) verifyIdentity(ctx context.Context) error {
 	if err := r.verifyOwnership(); err != nil {
 		return err
 	}
+
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	patience := max(r.opts.Policy().ErrantConfirm, time.Second)
-	own := &gtids.ErrantCheck{Set: obs.Executed, ServerID: obs.ServerID}
-	gtids.FindErrant(ctx, r.opts.Server, []*gtids.ErrantCheck{own}, primary.Observation, patience, r.awaitPrimaryWithTimeout)
-	if own.Err == nil && own.Errant != "" {
-		return fmt.Errorf("the new server has errant transactions: %s", own.Errant)
+
+	confirmFor := max(r.opts.Policy().ErrantConfirm, time.Second)
+	check := &gtids.ErrantCheck{Set: obs.Executed, ServerID: obs.ServerID}
+	gtids.FindErrant(ctx, r.opts.Server, []*gtids.ErrantCheck{check}, primary.Observation,
+		confirmFor, r.awaitPrimaryWithTimeout)
+	if check.Err == nil && check.Errant != "" {
+		return fmt.Errorf("the new server has errant transactions: %s", check.Errant)
 	}
-	return own.Err
+	return check.Err
 }
 
-// sourceConnection is the way from the new server to its source, while that is verified.
+// verifyOwnership checks that the new datadir has the owner and mode of the old one.
+func (r *Rebuild) verifyOwnership() error {
+	current, err := datadir.Inspect(r.journal.Live.Path)
+	if err != nil {
+		return err
+	}
+	old := r.journal.DatadirInfo
+	if current.UID != old.UID || current.GID != old.GID || current.Mode != old.Mode {
+		return fmt.Errorf("the datadir now has owner %d:%d and mode %o (was %d:%d and %o)",
+			current.UID, current.GID, current.Mode, old.UID, old.GID, old.Mode)
+	}
+	return nil
+}
+
+// awaitPrimaryWithTimeout is awaitPrimary, limited to verify.stall.
+func (r *Rebuild) awaitPrimaryWithTimeout(ctx context.Context) (model.PeerState, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.opts.VerifyStall)
+	defer cancel()
+	return r.awaitPrimary(ctx)
+}
+
+// catchUpProgress tracks whether a replica is advancing or has stalled.
+type catchUpProgress struct {
+	stallTimeout time.Duration
+	executed     string    // executed GTIDs, as last seen with both threads running
+	fetched      string    // retrieved GTIDs, likewise
+	advances     int       // how often executed has changed since a thread was last seen not running
+	lastApplied  time.Time // when executed last changed
+	lastProgress time.Time // when the replica last applied or fetched something
+}
+
+// update takes in an observation. Fetching counts as progress for a limited time, because the executed set does
+// not change while a long transaction is applied.
+func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
+	if running, _ := threadStatus(obs); !running {
+		p.executed = ""
+		p.advances = 0
+		return
+	}
+	if p.executed != "" && obs.Executed != p.executed {
+		p.advances++
+		p.lastApplied = now
+		p.lastProgress = now
+	}
+	fetched := obs.Source().Retrieved
+	if fetched != p.fetched && now.Sub(p.lastApplied) <= fetchOnlyStallFactor*p.stallTimeout {
+		p.lastProgress = now
+	}
+	p.executed = obs.Executed
+	p.fetched = fetched
+}
+
+// resetTimers restarts the stall timeout. No progress is expected while the source is unreachable.
+func (p *catchUpProgress) resetTimers(now time.Time) {
+	p.lastApplied = now
+	p.lastProgress = now
+}
+
+// exclude extends the stall timeout by time that was spent reconnecting. Restarting the I/O thread can itself block
+// for as long as that timeout.
+func (p *catchUpProgress) exclude(d time.Duration) {
+	p.lastApplied = p.lastApplied.Add(d)
+	p.lastProgress = p.lastProgress.Add(d)
+}
+
+func (p *catchUpProgress) stalled(now time.Time) bool {
+	return now.Sub(p.lastProgress) > p.stallTimeout
+}
+
+// sourceConnection tracks the new server's connection to its source during verification.
 type sourceConnection struct {
 	lastPoll          time.Time
 	partitioned       bool
-	lastReconnect     time.Time     // when its receiver was last had connect anew, or began to
-	reconnectInterval time.Duration // until that is done again
+	lastReconnect     time.Time     // when the I/O thread was last started
+	reconnectInterval time.Duration // minimum time until the next restart
 }
 
-// A receiver that does not get through is started again at first after minReconnectInterval, then
-// after twice as long each time: its own retries are a minute apart, and end, but a
-// login may be slow, as where the primary looks up names in vain.
+// An I/O thread that cannot connect is restarted, because its own retries are a minute apart and eventually stop.
+// The interval doubles each time, because a login may be slow, for example if the primary's DNS lookups time out.
 const (
 	minReconnectInterval = 10 * time.Second
 	maxReconnectInterval = 80 * time.Second
 )
 
-func newSourceConnection(cut bool) *sourceConnection {
-	return &sourceConnection{lastPoll: time.Now(), partitioned: cut, lastReconnect: time.Now(), reconnectInterval: minReconnectInterval}
+func newSourceConnection(partitioned bool) *sourceConnection {
+	return &sourceConnection{
+		lastPoll:          time.Now(),
+		partitioned:       partitioned,
+		lastReconnect:     time.Now(),
+		reconnectInterval: minReconnectInterval,
+	}
 }
 
-// pollSourceConnection says that the primary is out of reach. Once it is back, the receiver is had
-// connect anew: it may have given up, or hang in a connection that is dead.
-func (r *Rebuild) pollSourceConnection(ctx context.Context, l *sourceConnection, obs state.Observation) bool {
-	if time.Since(l.lastPoll) < clusterPollInterval {
-		return l.partitioned
+// pollSourceConnection reports whether the primary is unreachable. When the primary returns, it restarts the I/O
+// thread, which may have given up or be stuck on a dead connection.
+func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnection, obs state.Observation) bool {
+	if time.Since(conn.lastPoll) < clusterPollInterval {
+		return conn.partitioned
 	}
-	l.lastPoll = time.Now()
+
+	conn.lastPoll = time.Now()
 	_, err := r.findPrimary(ctx)
 	if err != nil {
-		l.partitioned = true
+		conn.partitioned = true
 		r.setWaiting("primary unavailable: "+err.Error(), "")
 		return true
 	}
-	if l.partitioned || state.Disconnected(obs) && time.Since(l.lastReconnect) >= l.reconnectInterval {
-		l.lastReconnect, l.reconnectInterval = time.Now(), min(2*l.reconnectInterval, maxReconnectInterval)
+
+	reconnectDue := func() bool {
+		return state.Disconnected(obs) && time.Since(conn.lastReconnect) >= conn.reconnectInterval
+	}
+	if conn.partitioned || reconnectDue() {
+		conn.lastReconnect = time.Now()
+		conn.reconnectInterval = min(2*conn.reconnectInterval, maxReconnectInterval)
 		r.log.Info("restarting the I/O thread")
 		if err := r.opts.Server.Reconnect(ctx); err != nil {
 			r.log.Warn("cannot restart the I/O thread", "error", err)
 		}
 	}
-	l.partitioned = false
+
+	conn.partitioned = false
 	r.setWaiting("", "")
 	return false
 }

@@ -17,17 +17,19 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// A rebuild that wipes first places nothing, and then does both jobs: the one way to a node without
-// data. That is done under a lease that is copying, because the copy after it may take hours. Until
-// the placeholder is noted to be in their place everything leads back to the old data, whole; from
-// there on forward, whatever dies: the node is a dead server that holds nothing, and any rebuild of it
-// goes on.
+// A wipe-first rebuild swaps in an empty placeholder and deletes the old data before it clones. It is the only
+// operation that leaves a node without data. The lease stays in its copying phase, because cloning may take hours.
+//
+// Until the journal shows the placeholder in place, any failure restores the complete old data. From then on the
+// wipe is completed, even after a crash. The node then counts as a dead server without data, and any rebuild can
+// restore it.
 
-// wipe closes the live server, looks once more, ends it, and removes its data.
+// wipe takes the live server offline, checks it once more, stops it and deletes its data.
 func (r *Rebuild) wipe(ctx context.Context) error {
 	if err := r.prepareWipe(ctx); err != nil {
 		return err
 	}
+
 	r.opts.Failpoint("wipe.ending")
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -35,52 +37,74 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 	if err := r.stopOldServer(ctx); err != nil {
 		return err
 	}
-	// The lease, and the operator who may have cancelled, have the
-	// last word.
+
+	// This is the last point at which a lost lease or an operator's cancellation saves the data.
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	if err := r.journaledSwap().Apply(); err != nil {
 		return err
 	}
+
 	r.opts.Failpoint("wipe.exchanged")
 	return r.removeData()
 }
 
-// prepareWipe is everything that can say no, with the server closed at last.
+// prepareWipe runs every check that can refuse the wipe. It leaves the server offline and the placeholder ready.
 func (r *Rebuild) prepareWipe(ctx context.Context) error {
-	// There is no copy yet: the guards hold the server against what the donor has, which the copy
-	// will be, and all that preflight wanted must still hold.
-	donor, err := r.donorExecuted(ctx)
-	if err == nil {
-		err = r.updateJournal(func(j *journal.Journal) { j.Executed = donor })
-	}
-	if err == nil {
-		err = r.checkBeforeOffline(ctx, policy.AtPreflight|policy.BeforeOffline)
-	}
-	if err == nil && r.facts.Down != nil {
-		err = outcomef(errCancelled, "safety check wipe-first: mysqld became unreachable")
-	}
-	if err == nil {
-		err = r.probeDonor(ctx)
-	}
-	if err == nil {
-		err = r.requireSourceLogin(ctx)
-	}
-	if err == nil {
-		err = r.savePassword()
-	}
-	if err == nil {
-		err = r.takeOfflineAndRecheck(ctx)
-	}
+	// There is no clone yet, so the guards use the donor's GTIDs in its place. The preflight guards must pass too.
+	donorGTIDs, err := r.donorExecuted(ctx)
 	if err != nil {
+		return err
+	}
+	if err := r.updateJournal(func(j *journal.Journal) { j.Executed = donorGTIDs }); err != nil {
+		return err
+	}
+	if err := r.checkBeforeOffline(ctx, policy.AtPreflight|policy.BeforeOffline); err != nil {
+		return err
+	}
+	if r.facts.Down != nil {
+		return outcomef(errCancelled, "safety check wipe-first: mysqld became unreachable")
+	}
+
+	if err := r.probeDonor(ctx); err != nil {
+		return err
+	}
+	if err := r.requireSourceLogin(ctx); err != nil {
+		return err
+	}
+	if err := r.savePassword(); err != nil {
+		return err
+	}
+
+	if err := r.takeOfflineAndRecheck(ctx); err != nil {
 		return err
 	}
 	return r.makePlaceholder(ctx)
 }
 
-// requireSourceLogin wants the login that attach will use to succeed now. Where only the server can
-// try it, its receiver connects anew, which tells of the account that it has stored.
+// donorTimeout limits one attempt to reach the donor's mysqld.
+const donorTimeout = 10 * time.Second
+
+// probeDonor checks, before any data is deleted, that the donor accepts the lease token and its mysqld responds.
+func (r *Rebuild) probeDonor(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, donorTimeout)
+	defer cancel()
+	conn, err := r.opts.Tunnel(ctx, r.journal.Record.Donor, r.journal.ClusterID, r.journal.Token)
+	if err == nil {
+		_ = conn.SetReadDeadline(time.Now().Add(donorTimeout))
+		_, err = io.ReadFull(conn, make([]byte, 4)) // the header of the handshake packet
+		_ = conn.Close()
+	}
+	if err != nil {
+		return outcomef(errCancelled, "safety check wipe-first: the donor %s cannot provide a clone: %w",
+			r.journal.Record.Donor, err)
+	}
+	return nil
+}
+
+// requireSourceLogin checks that the login for the attach step works now. If only mysqld itself can test it, the
+// I/O thread is restarted, which tests the account that mysqld has stored.
 func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	source := r.journal.Source
 	source.Password = r.password
@@ -96,8 +120,8 @@ func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	return nil
 }
 
-// makePlaceholder makes what will stand in the datadir's place, and writes down all
-// that must outlive the data.
+// makePlaceholder creates the directory that will stand in for the datadir, and saves all state that must survive
+// the wipe.
 func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	last, err := r.opts.LastSeenReader.LastSeen()
 	if err == nil {
@@ -109,91 +133,112 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 	if err != nil {
 		return outcomef(errCancelled, "safety check wipe-first: the server state needed after the wipe is unavailable: %w", err)
 	}
-	belongings, err := r.preservedFiles(ctx)
+
+	preserved, err := r.preservedFiles(ctx)
 	if err != nil {
 		return outcomef(errCancelled, "safety check wipe-first: %w", err)
 	}
-	placeholder, err := swap.Placeholder(r.staging, r.journal.ExternalDirs, r.wipeInfo().Condition().Message(), belongings)
+
+	placeholder, err := swap.Placeholder(r.staging, r.journal.ExternalDirs, r.wipeInfo().Condition().Message(), preserved)
 	if err != nil {
 		return err
 	}
-	if err := r.updateJournal(func(j *journal.Journal) { j.Staged, j.FinalState = placeholder, &r.finalState }); err != nil {
+	if err := r.updateJournal(func(j *journal.Journal) {
+		j.Staged = placeholder
+		j.FinalState = &r.finalState
+	}); err != nil {
 		return err
 	}
 	return r.writeWipeMarker(last)
 }
 
-// donorTimeout bounds one try to reach the donor's server.
-const donorTimeout = 10 * time.Second
-
-// probeDonor has the donor open its server to this rebuild once, before anything
-// is lost: a greeting of it must come through.
-func (r *Rebuild) probeDonor(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, donorTimeout)
-	defer cancel()
-	conn, err := r.opts.Tunnel(ctx, r.journal.Record.Donor, r.journal.ClusterID, r.journal.Token)
-	if err == nil {
-		_ = conn.SetReadDeadline(time.Now().Add(donorTimeout))
-		_, err = io.ReadFull(conn, make([]byte, 4)) // the header of its first packet
-		_ = conn.Close()
-	}
+// writeWipeMarker saves the server's state as it will be after the wipe.
+func (r *Rebuild) writeWipeMarker(last mysqld.LastSeen) error {
+	_, offline, err := r.originalAccess()
 	if err != nil {
-		return outcomef(errCancelled, "safety check wipe-first: the donor %s cannot provide a clone: %w", r.journal.Record.Donor, err)
+		return err
 	}
-	return nil
+
+	// The GTIDs disappear with the data. Save offline_mode as it was before resilver took the server offline.
+	last.Observation.Executed = ""
+	last.Observation.OfflineMode = offline
+	last.Observation.Sources = slices.Clone(last.Observation.Sources) // shared with other readers
+	for i := range last.Observation.Sources {
+		src := &last.Observation.Sources[i]
+		src.Retrieved = ""
+		src.Applier.GTID = ""
+	}
+
+	last.Datadir = r.journal.Live.Path
+	last.Inode = r.datadirAfterSwap().Ino
+	last.ExternalTablespaces = []string{}
+	marker := mysqld.WipeMarker{Wiped: *r.wipeInfo(), Placeholder: r.datadirAfterSwap(), LastSeen: last}
+	return statedir.Store(mysqld.WipeMarkerPath(r.opts.StateDir), marker)
 }
 
-// removeData removes the old data, once the placeholder is in their place. It is finished by any
-// process that finds it half done.
+func (r *Rebuild) wipeInfo() *model.Wiped {
+	return &model.Wiped{Rebuild: r.journal.Record.ID, By: r.journal.Record.By, Since: r.journal.OfflineSince}
+}
+
+// removeData deletes the old data once the placeholder has replaced it. Any later process can finish the deletion.
 func (r *Rebuild) removeData() error {
 	if r.journal.Wiped {
 		return nil
 	}
-	// Unless the journal on disk says "placed", the next process goes back to what is left of them.
-	err := r.updateJournal(func(*journal.Journal) {})
-	if err == nil {
-		err = errors.Join(r.moveOfflineMarker(map[uint64]uint64{r.journal.Live.Ino: r.datadirAfterSwap().Ino}), r.locks.Release())
-	}
-	if err != nil {
+
+	// The completed swap must be on disk first. Otherwise the next process would revert to partly deleted data.
+	if err := r.updateJournal(func(*journal.Journal) {}); err != nil {
 		return err
 	}
+	markerErr := r.moveOfflineMarker(map[uint64]uint64{r.journal.Live.Ino: r.datadirAfterSwap().Ino})
+	unlockErr := r.locks.Release()
+	if err := errors.Join(markerErr, unlockErr); err != nil {
+		return err
+	}
+
 	r.log.Warn("wiping this node's data", "by", r.journal.Record.By)
 	r.opts.Failpoint("wipe.removing")
 	if err := r.journal.Swap().Discard(r.staging); err != nil {
 		return err
 	}
+
 	live := r.datadirAfterSwap()
 	reason := func([]byte) []byte { return []byte(r.wipeInfo().Condition().Message() + "\n") }
-	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // that of a mount point has stayed
+	if err := datadir.EditFile(live, datadir.MarkerName, reason); err != nil { // a mount point still has its old marker
 		r.log.Warn("cannot record the wipe in the marker file", "error", err)
 	}
+
 	r.staging.Live.Ref = live
-	parts, err := swap.ClaimTablespaces(r.journal.ExternalDirs, nil, nil) // it has no tablespaces any more
+	dirs, err := swap.ClaimTablespaces(r.journal.ExternalDirs, nil, nil) // the node no longer has tablespaces
 	if err != nil {
 		return err
 	}
 	return r.updateJournal(func(j *journal.Journal) {
-		j.Live, j.Wiped, j.ExternalDirs, j.Staged, j.Renames, j.OfflineCount = live, true, parts, datadir.Ref{}, swap.RenamePlan{}, 0
+		j.Live = live
+		j.Wiped = true
+		j.ExternalDirs = dirs
+		j.Staged = datadir.Ref{}
+		j.Renames = swap.RenamePlan{}
+		j.OfflineCount = 0
 	})
 }
 
-// recoverWipe is the answer to a wipe that did not come to its end: back to the old
-// data as long as nothing of them was removed, else forward.
-func (r *Rebuild) recoverWipe(why error) error {
+// recoverWipe handles an interrupted wipe. It restores the old data if deletion cannot have begun, and otherwise
+// completes the deletion.
+func (r *Rebuild) recoverWipe(cause error) error {
 	r.mu.Lock()
-	r.committed = true // a process that ends now leaves it to its journal
+	r.committed = true // if the sidecar exits now, the next process continues from the journal
 	r.mu.Unlock()
 	if r.journal.RecoveryAction() == journal.AwaitCopy {
-		return errors.Join(why, r.removeData()) // settle tries again
+		return errors.Join(cause, r.removeData()) // the settle step retries on failure
 	}
 	r.limitLeaseForRevert()
-	return r.revert(why)
+	return r.revert(cause)
 }
 
-// limitLeaseForRevert makes the lease critical before the way back of a server that is
-// closed. That way may be long, where the server hangs, and a copying lease
-// would be renewed all the time: no node could be rebuilt, and no operator told.
-// A lease that is lost is no hindrance: what is closed is opened without one.
+// limitLeaseForRevert moves the lease to its critical phase, where lease.critical_max applies, before an offline
+// server is restored. If the server hangs, a lease in the copying phase would be renewed forever, blocking all
+// rebuilds without alerting an operator. The revert proceeds even if the lease is lost.
 func (r *Rebuild) limitLeaseForRevert() {
 	if r.lease == nil || r.journal.PreviousAccess == nil {
 		return
@@ -203,26 +248,4 @@ func (r *Rebuild) limitLeaseForRevert() {
 	if err := r.lease.EnterCritical(ctx); err != nil {
 		r.log.Warn("cannot apply lease.critical_max to the rebuild lease", "error", err)
 	}
-}
-
-// writeWipeMarker writes down, before the wipe, what of the server must outlive it.
-func (r *Rebuild) writeWipeMarker(last mysqld.LastSeen) error {
-	_, offline, err := r.originalAccess()
-	if err != nil {
-		return err
-	}
-	// What it had executed goes with it, and it was closed by resilver.
-	last.Observation.Executed, last.Observation.OfflineMode = "", offline
-	last.Observation.Sources = slices.Clone(last.Observation.Sources) // others read them
-	for i := range last.Observation.Sources {
-		src := &last.Observation.Sources[i]
-		src.Retrieved, src.Applier.GTID = "", ""
-	}
-	last.Datadir, last.Inode, last.ExternalTablespaces = r.journal.Live.Path, r.datadirAfterSwap().Ino, []string{}
-	note := mysqld.WipeMarker{Wiped: *r.wipeInfo(), Placeholder: r.datadirAfterSwap(), LastSeen: last}
-	return statedir.Store(mysqld.WipeMarkerPath(r.opts.StateDir), note)
-}
-
-func (r *Rebuild) wipeInfo() *model.Wiped {
-	return &model.Wiped{Rebuild: r.journal.Record.ID, By: r.journal.Record.By, Since: r.journal.OfflineSince}
 }

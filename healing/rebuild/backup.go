@@ -1,0 +1,163 @@
+package rebuild
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// nodeSpecificFiles are the files at the top of a datadir that identify this node.
+var nodeSpecificFiles = []string{"auto.cnf", "mysqld-auto.cnf*", "*.pem"}
+
+// backupExclusions lists the files that a backup omits, so that a server restored from it gets a new identity.
+// They include the preserved files, such as keys, that were copied into the clone.
+func (r *Rebuild) backupExclusions() []string {
+	names := slices.Concat(nodeSpecificFiles, r.opts.Preserve, r.journal.PreservedFiles)
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "/") })
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// prepareStagingForBackup is a backup's quarantine step. It fails before cloning if the backup could not be saved.
+func (r *Rebuild) prepareStagingForBackup(ctx context.Context) error {
+	if err := r.checkBackupPossible(); err != nil {
+		return err
+	}
+	return r.prepareStaging(ctx)
+}
+
+// checkBackupPossible refuses a backup that has no usable destination, or would be incomplete because of external
+// tablespaces. It runs before cloning, with the donor's tablespaces, and before saving, with the clone's.
+func (r *Rebuild) checkBackupPossible() error {
+	if external := r.journal.ExternalTablespaces; len(external) > 0 {
+		return outcomef(errCancelled, "the backup would lack %s, stored outside the donor's datadir: use the server's own backup tool instead",
+			model.AbbreviateList(external))
+	}
+	if err := r.staging.CheckBackupDir(r.journal.BackupDir); err != nil {
+		return outcomef(errCancelled, "backup directory: %w", err)
+	}
+	return nil
+}
+
+// saveBackup puts the validated clone into the backup directory. The backup gets its final name only when it is
+// complete and synced to disk.
+func (r *Rebuild) saveBackup(ctx context.Context) error {
+	if err := r.checkBackupPossible(); err != nil {
+		return err
+	}
+	path, err := r.staging.SaveBackup(ctx, datadir.BackupOptions{
+		Dir:       r.journal.BackupDir,
+		ID:        r.journal.Record.ID,
+		Copy:      r.journal.Staged,
+		Exclude:   r.backupExclusions(),
+		MinFree:   r.opts.MinFree,
+		Manifest:  r.manifest,
+		Failpoint: r.opts.Failpoint,
+	})
+	if err != nil {
+		return err
+	}
+	r.log.Info("backup saved", "path", path)
+	return r.updateJournal(func(j *journal.Journal) { j.Record.Backup = path })
+}
+
+// removePartialBackup removes the files of an unfinished backup. It only logs a failure: they merely take up space,
+// and the directory may stay unavailable forever, for example if its file server is gone.
+func (r *Rebuild) removePartialBackup() {
+	if r.journal.BackupDir.Path == "" {
+		return
+	}
+	err := datadir.RemovePartialBackup(r.journal.BackupDir, r.journal.Record.ID)
+	if err == nil {
+		return
+	}
+	message := "cannot remove the unfinished backup"
+	if errors.Is(err, datadir.ErrDirReplaced) || errors.Is(err, os.ErrNotExist) {
+		message = "the backup directory was replaced or removed"
+	}
+	r.log.Warn(message, "path", datadir.PartialBackupPath(r.journal.BackupDir, r.journal.Record.ID), "error", err)
+}
+
+// Manifest describes a backup. It is stored as manifest.json, next to data/.
+type Manifest struct {
+	Version       int            `json:"version"`
+	ID            string         `json:"id"`
+	Cluster       string         `json:"cluster"`
+	Node          string         `json:"node"` // the node that made the backup
+	Donor         string         `json:"donor"`
+	DonorUUID     string         `json:"donor_server_uuid"` // on MariaDB, server-id:<server_id>
+	Method        string         `json:"method"`
+	Flavor        string         `json:"flavor"`
+	ServerVersion string         `json:"server_version"`
+	Executed      string         `json:"gtid_executed"`
+	Taken         state.Stamp    `json:"taken"` // when the clone had passed its test-start
+	Bytes         int64          `json:"bytes"`
+	FileCount     int            `json:"file_count"`
+	FilesSHA256   string         `json:"files_sha256"` // checksum of Files, in the format that sha256sum -c reads
+	Files         []datadir.File `json:"files"`
+	Restore       []string       `json:"restore"`
+}
+
+const manifestVersion = 1
+
+// manifest returns the contents of manifest.json for a backup of files.
+func (r *Rebuild) manifest(files []datadir.File) ([]byte, error) {
+	m := Manifest{
+		Version:       manifestVersion,
+		ID:            r.journal.Record.ID,
+		Cluster:       r.opts.ClusterName,
+		Node:          r.opts.Node,
+		Donor:         r.journal.Record.Donor,
+		DonorUUID:     r.donor.ServerUUID,
+		Method:        r.journal.Record.Method,
+		Flavor:        r.donor.Flavor,
+		ServerVersion: r.donor.Version,
+		Executed:      r.journal.Executed,
+		Taken:         state.StampOf(time.Now()),
+		FileCount:     len(files),
+		Files:         files,
+		Restore: []string{
+			"Verify the backup: jq -r '.files[] | .sha256 + \"  \" + .path' manifest.json | (cd data && sha256sum -c --quiet)",
+			"With mysqld stopped, copy the contents of data/ into an empty datadir that belongs to mysqld's user (cp -a data/. DATADIR; chown -R).",
+			"The backup excludes these node-specific files of the datadir: " + strings.Join(r.backupExclusions(), ", ") + ". Add any that mysqld or its packages need, such as keys and certificates.",
+			externalDirsAdvice(r.donor.Flavor),
+			"Start a mysqld of the same release series. It gets a new server_uuid and has no replication source. Scheduled events that ran on the primary are disabled.",
+			"gtid_executed above is the backup's GTID set. To make the server a replica, configure its source with auto-position (MariaDB: slave_pos) and start replication.",
+		},
+	}
+
+	sum := sha256.New()
+	for _, file := range files {
+		m.Bytes += file.Bytes
+		fmt.Fprintf(sum, "%s  %s\n", file.SHA256, file.Path)
+	}
+
+	m.FilesSHA256 = hex.EncodeToString(sum.Sum(nil))
+	encoded, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
+		return nil, fmt.Errorf("write the manifest: %w", err)
+	}
+	return append(encoded, '\n'), nil
+}
+
+// externalDirsAdvice returns the restore instruction for files that mysqld may expect outside its datadir.
+func externalDirsAdvice(flavor string) string {
+	const common = "All files are stored in data/. If the option files set any of these options to another directory, move the matching files there before the first start, or remove the options: " +
+		"innodb_data_home_dir (ibdata*), innodb_log_group_home_dir (#innodb_redo or ib_logfile*), innodb_undo_directory (undo*)"
+	if flavor == "mariadb" {
+		return common + ", aria_log_dir_path (aria_log*), log_bin (the binary log with its .index and .state; update the paths in .index). Otherwise mysqld fails to start, or creates new files and loses its gtid_binlog_state."
+	}
+	return common + ". Otherwise mysqld fails to start, or creates new files."
+}

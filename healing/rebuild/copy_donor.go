@@ -1,0 +1,95 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+
+	"resilver/healing/clone/method"
+	"resilver/healing/clone/transfer"
+	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+// donorError is a clone failure that the donor caused. It does not count against this node's budget, and the next
+// attempt uses another donor.
+type donorError struct {
+	err       error
+	transient bool // resolves without intervention, as a restart does
+}
+
+func (e *donorError) Error() string { return "donor temporarily excluded: " + e.err.Error() }
+
+func (e *donorError) Unwrap() error { return e.err }
+
+// classifyDonorDial turns a failure to open a stream into a transient [donorError]. It leaves lease errors and
+// cancellations alone, and refusals that the donor says are permanent, such as a missing backup tool.
+func classifyDonorDial(conn net.Conn, err error) (net.Conn, error) {
+	if err == nil || isLeaseError(err) || errors.Is(err, model.ErrNoDonor) || errors.Is(err, context.Canceled) {
+		return conn, err
+	}
+	return conn, &donorError{err: err, transient: true}
+}
+
+func isLeaseError(err error) bool {
+	return errors.Is(err, model.ErrTokenAhead) || errors.Is(err, model.ErrTokenStale) || errors.Is(err, model.ErrNoQuorum)
+}
+
+// attributeToDonor wraps a clone failure in a [donorError] if the donor is down, has refused or has stalled.
+func (r *Rebuild) attributeToDonor(ctx context.Context, err error) error {
+	_, attributed := errors.AsType[*donorError](err)
+	if attributed || isLeaseError(err) {
+		return err
+	}
+
+	// A backup tool's error does not reveal whether the donor is down, so ask its sidecar.
+	ctx, cancel := context.WithTimeout(ctx, preflight.PeerTimeout)
+	defer cancel()
+	peer, peerErr := r.opts.Peers.State(ctx, r.journal.Record.Donor)
+	donor := &peer.Observation
+
+	reported, _ := errors.AsType[*transfer.DonorError](err)
+	refused, _ := errors.AsType[*method.RefusedError](err)
+	_, stalled := errors.AsType[*method.StallError](err)
+	_, streamStalled := errors.AsType[*transfer.StallError](err)
+
+	switch {
+	case peerErr != nil && ctx.Err() == nil:
+		return &donorError{err: fmt.Errorf("%w: %w", peerErr, err), transient: true}
+	case peerErr == nil && !donor.Reachable:
+		return &donorError{err: fmt.Errorf("its mysqld is unreachable: %s: %w", donor.Err, err), transient: true}
+	case donor.WhyNoCloneConnections() != "":
+		return &donorError{err: fmt.Errorf("%s: %w", donor.WhyNoCloneConnections(), err), transient: true}
+	case stalled && r.CurrentRecord().Bytes < warmUpBytes: // the login alone transfers a few bytes
+		return &donorError{err: fmt.Errorf("it may be locked, for example by a backup: %w", err), transient: true}
+	case refused != nil && (refused.Transient() || !refused.RecipientAtFault()):
+		return &donorError{err: err, transient: refused.Transient()}
+	case stalled, streamStalled, reported != nil && !reported.Blameless && !method.IsConcurrentDDL(reported.Text):
+		return &donorError{err: err}
+	}
+	return err
+}
+
+// donorDeadPolls is how many times in a row gossip must show the donor as dead before cloning is cancelled.
+const donorDeadPolls = 3
+
+// watchDonor calls cancel if the donor dies, because the transfer would only stall. It does so only with quorum:
+// otherwise this node may be the partitioned one, and the connection may survive.
+func (r *Rebuild) watchDonor(ctx context.Context, cancel context.CancelCauseFunc) {
+	donor := r.journal.Record.Donor
+	deadPolls := 0
+	for retry.Wait(ctx, clusterPollInterval) == nil {
+		if r.opts.Cluster.View().Nodes[donor].Alive || !r.opts.Leases.State().Quorum {
+			deadPolls = 0
+			continue
+		}
+
+		deadPolls++
+		if deadPolls >= donorDeadPolls {
+			cancel(&donorError{err: fmt.Errorf("%s became unreachable", donor), transient: true})
+			return
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rows/schemadiff"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// A clone must have every schema, table, index and routine of the primary. DDL on the primary during cloning must
+// not fail that check, so only objects that are equal in two snapshots of the primary count. The first is taken
+// before cloning, and the donor must have caught up with it. The second is taken only if the clone lacks something.
+
+// snapshotPrimarySchema takes the first snapshot, and rejects a donor that lacks objects before anything is cloned.
+func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
+	primary := r.localRole().Primary
+	snapshot, err := r.fetchSchema(ctx, primary)
+	if errors.Is(err, model.ErrOlderRelease) {
+		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
+		return r.updateJournal(func(j *journal.Journal) {
+			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Skipped: model.ErrOlderRelease.Error()}
+		})
+	}
+	if err != nil {
+		return outcomef(errCancelled, "list the primary's tables: %w", err)
+	}
+
+	r.primarySchema = &snapshot
+	return r.checkDonorSchema(ctx, primary, snapshot)
+}
+
+// checkCloneSchema compares the schema of the test-started clone with the primary's.
+func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
+	if r.primarySchema == nil {
+		return nil // the primary's sidecar is too old to provide a snapshot
+	}
+
+	primary := r.journal.Primary
+	cloneSchema, err := db.Structure(ctx)
+	if err != nil {
+		return err
+	}
+
+	second := *r.primarySchema
+	if len(second.Missing(cloneSchema)) > 0 { // contact the primary only if necessary: it may be down
+		if second, err = r.fetchSchema(ctx, primary); err != nil {
+			return outcomef(errCancelled, "list the primary's tables: %w", err)
+		}
+	}
+
+	stable := r.primarySchema.Stable(second)
+	missing := stable.Missing(cloneSchema)
+	if len(missing) == 0 {
+		return r.updateJournal(func(j *journal.Journal) {
+			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Objects: len(stable.Hashes)}
+		})
+	}
+	if err := r.checkDonorSchema(ctx, primary, second); err != nil {
+		return err
+	}
+	return outcomef(errCancelled, "the clone lacks objects that both the primary and the donor have: %s; they may have been changed on the primary and then changed back",
+		model.AbbreviateList(missing))
+}
+
+// checkDonorSchema returns a [donorError] if the donor lacks objects in the primary's snapshot.
+func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot model.SchemaSnapshot) error {
+	donor := r.journal.Record.Donor
+	if donor == primary {
+		return nil
+	}
+
+	comparison := schemadiff.Comparison{
+		Sets:           r.gtidArithmetic(),
+		Timeout:        policy.GuardRetryTimeout + r.opts.Policy().Donor.MaxLag,
+		Primary:        func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, primary) },
+		PrimaryObjects: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, donor) },
+		Observe: func(ctx context.Context) (state.Observation, error) {
+			peer, err := preflight.FetchPeerState(ctx, r.opts.Peers, donor)
+			return peer.Observation, err
+		},
+	}
+
+	missing, err := comparison.Missing(ctx, snapshot)
+	switch {
+	case errors.Is(err, model.ErrOlderRelease):
+		return nil // checkCloneSchema will find anything that is missing
+	case err != nil:
+		return outcomef(errCancelled, "list the donor's tables: %w", err)
+	case len(missing) > 0:
+		return &donorError{err: fmt.Errorf("%s lacks objects that the primary has: %s",
+			donor, model.AbbreviateList(missing))}
+	}
+	return nil
+}
+
+// fetchSchema returns a node's schema without the objects in verify.primary_only. It retries if the node is slow.
+func (r *Rebuild) fetchSchema(ctx context.Context, node string) (snapshot model.SchemaSnapshot, err error) {
+	err = retry.Until(ctx, policy.GuardRetryTimeout, time.Second, func() (bool, error) {
+		snapshot, err = r.opts.Peers.Structure(ctx, node)
+		snapshot = snapshot.Without(r.opts.PrimaryOnly)
+		return err == nil || errors.Is(err, model.ErrOlderRelease), err
+	})
+	return snapshot, err
+}

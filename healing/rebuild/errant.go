@@ -1,0 +1,294 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"resilver/healing/rebuild/journal"
+	"resilver/healing/rows/archive"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/binlog"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+// Errant transactions exist on this node but not on the primary. Before the node's data is replaced, each one must
+// be archived, be found dataless (it changes neither rows nor definitions), or be discarded by an operator.
+
+// discardsErrant reports whether an operator has accepted another node's data as authoritative. This node's errant
+// transactions then remain only in its old datadir.
+func (r *Rebuild) discardsErrant() bool {
+	return r.journal.Record.Cause.State().Has(state.DiscardedHistory)
+}
+
+// archivesErrant reports whether the policy or an operator allows archiving errant transactions.
+func (r *Rebuild) archivesErrant() bool {
+	return r.opts.Policy().ArchivesErrant() || r.journal.ArchiveErrant
+}
+
+// replacesWithCopy reports whether a clone replaces data that is kept in quarantine. If so, errant transactions
+// can be archived as late as the stop step.
+func (r *Rebuild) replacesWithCopy() bool {
+	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
+}
+
+// gtidArithmetic returns the server that computes GTID sets: the local one, or the primary if that is dead.
+func (r *Rebuild) gtidArithmetic() gtids.Arithmetic {
+	if r.facts.Down != nil {
+		return gtids.ViaPeer(r.opts.Peers, r.localRole().Primary)
+	}
+	return r.opts.Server
+}
+
+func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerState, sets gtids.Arithmetic) archive.Finder {
+	return archive.Finder{
+		Datadir:            r.journal.Live.Path,
+		Paths:              r.journal.Paths,
+		Self:               self,
+		Primary:            primary.Observation,
+		PrimaryAtDetection: r.opts.PrimaryAtDetection(primary.Observation),
+		Sets:               sets,
+		Objects:            r.opts.Server.Objects,
+		PrimaryContents:    primary.Contents,
+		PrimaryObjects: func(ctx context.Context) ([]string, error) {
+			return r.opts.Peers.Objects(ctx, primary.Report.Node)
+		},
+	}
+}
+
+// findErrant locates the transactions of set in the logs, except those already archived or known to be dataless.
+func (r *Rebuild) findErrant(
+	ctx context.Context, finder archive.Finder, set string,
+) (*archive.ErrantTransactions, error) {
+	handled, err := finder.Sets.GTIDUnion(ctx, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs)
+	if err != nil {
+		return nil, err
+	}
+	return finder.Find(ctx, set, handled)
+}
+
+// archiveErrant handles the errant transactions that preflight found. If archiving fails, the rebuild is cancelled
+// with the live server untouched.
+func (r *Rebuild) archiveErrant(ctx context.Context) error {
+	if r.journal.Provision {
+		return nil
+	}
+
+	if r.facts.Errant.Problem == "" {
+		return r.skipKnownDataless(ctx, r.facts, r.gtidArithmetic())
+	}
+
+	finder := r.newErrantFinder(r.facts.Self, *r.facts.Primary, r.gtidArithmetic())
+	if r.discardsErrant() {
+		r.log.Warn("discarding errant transactions on operator request; they remain in the old datadir",
+			"gtids", r.facts.Errant.Problem)
+		if r.journal.Flavor == "mariadb" {
+			return nil
+		}
+		return r.preventGTIDReuse(r.facts.Errant.Problem, finder)
+	}
+
+	if !r.archivesErrant() {
+		return nil
+	}
+	if err := r.archiveTransactions(ctx, finder, r.facts.Errant.Problem); err != nil {
+		return outcomef(errCancelled, "safety check errant: %w", err)
+	}
+	return nil
+}
+
+// requireNothingLost evaluates the guards once the server is offline. No more transactions can arrive, so it
+// archives the errant ones that have appeared since the quarantine step, and evaluates the guards again.
+func (r *Rebuild) requireNothingLost(ctx context.Context) error {
+	gatherAll := r.journal.Wiping() || r.journal.Provision // their guards need all facts
+
+	if err := r.revalidateDataless(); err != nil {
+		return err
+	}
+	err := r.requireGuards(ctx, policy.AfterOffline, gatherAll)
+	refusal, _ := errors.AsType[*refusedError](err)
+	if refusal == nil || !r.replacesWithCopy() {
+		return err
+	}
+	guard := refusal.guards[0]
+	onlyErrant := len(refusal.guards) == 1 && guard.ID == "nothing-lost" && guard.Verdict == model.Fail
+	if !onlyErrant {
+		return err
+	}
+
+	errant := guard.Value
+	dataless, err := r.skipIfDataless(ctx, r.errantFinder, errant)
+	if err != nil {
+		return err
+	}
+	if !dataless {
+		if !r.archivesErrant() {
+			return refusal
+		}
+		if err := r.archiveTransactions(ctx, r.errantFinder, errant); err != nil {
+			return fmt.Errorf("%w; %w", refusal, err)
+		}
+	}
+	return r.requireGuards(ctx, policy.AfterOffline, gatherAll)
+}
+
+// archiveTransactions saves the transactions of set next to where the old datadir will be quarantined. It fails
+// unless it archives exactly these transactions.
+func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder, set string) error {
+	found, err := r.findErrant(ctx, finder, set)
+	if err != nil {
+		return err
+	}
+	effects, err := found.Effects(ctx)
+	if err != nil || effects.Partial {
+		return errors.Join(err, archive.CheckFullyLogged(effects))
+	}
+
+	spaceErr := r.requireFreeSpace(r.staging.Root, found.Bytes())
+	reuseErr := r.preventGTIDReuse(set, finder)
+	if err := errors.Join(spaceErr, reuseErr); err != nil {
+		return err
+	}
+
+	dir, err := r.staging.Archive(r.journal.Record.ID)
+	if err != nil {
+		return err
+	}
+	manifest := r.journal.Archived
+	manifest.Rebuild = r.journal.Record.ID
+	manifest.Node = r.opts.Node
+
+	newest, _ := r.newestBinlog(finder) // a dead server may have lost its binary log index
+	if err := r.updateJournal(func(j *journal.Journal) { j.ArchivedBinlog = newest }); err != nil {
+		return err
+	}
+	manifest, err = found.Save(ctx, dir, manifest)
+	if err != nil {
+		return err
+	}
+
+	r.log.Warn("archived errant transactions", "gtids", set, "transactions", found.Count(), "path", dir.Ref.Path)
+	return r.recordArchive(manifest, dir.Ref.Path)
+}
+
+// recordArchive adds the archive to the clone's metadata and to the history entry.
+func (r *Rebuild) recordArchive(manifest archive.Manifest, path string) error {
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Archived = manifest
+		j.Record.Archive = &model.Archive{
+			Path:         path,
+			GTIDs:        gtids.Abbreviate(manifest.GTIDs),
+			Transactions: manifest.Transactions,
+			Bytes:        manifest.Bytes,
+			Objects:      len(manifest.Objects),
+		}
+	})
+}
+
+// archiveProblem describes why the archive is no longer valid, or returns "".
+func (r *Rebuild) archiveProblem() string {
+	for _, file := range r.journal.Archived.Files {
+		path := filepath.Join(r.journal.Record.Archive.Path, file.Name)
+		info, err := os.Lstat(path)
+		resized := err == nil && info.Size() != file.Bytes
+		if isGone(err) || resized {
+			return path + " was changed or removed after it was archived"
+		}
+	}
+	if log := r.journal.ArchivedBinlog; log != "" && r.binaryLogs().ResetSince(log) {
+		return "the binary logs were reset, so the archived GTIDs may now identify different transactions"
+	}
+	return ""
+}
+
+// dropArchive removes the archive and the saved rows, which are redundant if the live datadir stays in place.
+func (r *Rebuild) dropArchive() error {
+	if r.journal.Wiped { // the archive is all that remains of the wiped data
+		return nil
+	}
+	err := errors.Join(r.staging.DiscardArchive(r.journal.Record.ID), r.staging.DiscardExtraRows(r.journal.Record.ID))
+	if err != nil {
+		return err
+	}
+
+	if r.journal.Record.Archive == nil && r.journal.Record.ExtraRows == nil {
+		return nil
+	}
+	return r.updateJournal(func(j *journal.Journal) {
+		j.Record.Archive = nil
+		j.Record.ExtraRows = nil
+	})
+}
+
+// skipKnownDataless records the errant transactions in facts as dataless, if the guards found them to be.
+func (r *Rebuild) skipKnownDataless(ctx context.Context, facts policy.Facts, sets gtids.Arithmetic) error {
+	errant := facts.ErrantTransactions
+	if !errant.Discardable() || errant.GTIDs == r.journal.Dataless.GTIDs {
+		return nil
+	}
+	return r.recordDataless(ctx, r.newErrantFinder(facts.Self, *facts.Primary, sets), errant.GTIDs, errant.Changes)
+}
+
+// skipIfDataless inspects errant transactions that appeared after preflight. If they are dataless, it records that
+// and returns true. Transactions that it cannot inspect count as having data; archiving them reports the error.
+func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, set string) (bool, error) {
+	found, err := r.findErrant(ctx, finder, set)
+	if err != nil {
+		r.log.Warn("cannot inspect the errant transactions", "gtids", set, "error", err)
+		return false, nil
+	}
+	effects, err := found.Effects(ctx)
+	if err != nil || !effects.Dataless {
+		r.log.Warn("errant transactions may contain data that exists only on this node",
+			"gtids", set, "what", model.AbbreviateList(effects.Descriptions), "error", err)
+		return false, nil
+	}
+	return true, r.recordDataless(ctx, finder, set, effects.Descriptions)
+}
+
+// recordDataless journals that the rebuilt server may lack the transactions of set, and prevents the reuse of
+// their GTIDs.
+func (r *Rebuild) recordDataless(ctx context.Context, finder archive.Finder, set string, descriptions []string) error {
+	if err := r.preventGTIDReuse(set, finder); err != nil {
+		return err
+	}
+
+	all, err := finder.Sets.GTIDUnion(ctx, r.journal.Dataless.GTIDs, set)
+	if err != nil {
+		return err
+	}
+
+	newest, err := r.newestBinlog(finder)
+	if err != nil {
+		return err
+	}
+
+	r.log.Info("the errant transactions change no data; they remain in the old datadir",
+		"gtids", set, "what", model.AbbreviateList(descriptions))
+	return r.updateJournal(func(j *journal.Journal) { j.Dataless = journal.DatalessGTIDs{GTIDs: all, Log: newest} })
+}
+
+// revalidateDataless forgets the dataless GTIDs if the binary logs were reset, because they may now identify other
+// transactions.
+func (r *Rebuild) revalidateDataless() error {
+	if r.journal.Dataless.Log == "" || r.binaryLogs().ContinuesFrom(r.journal.Dataless.Log) {
+		return nil
+	}
+	return r.updateJournal(func(j *journal.Journal) { j.Dataless = journal.DatalessGTIDs{} })
+}
+
+// newestBinlog returns the live server's newest binary log, or "" if binary logging is off.
+func (r *Rebuild) newestBinlog(finder archive.Finder) (string, error) {
+	if !finder.Self.LogBin {
+		return "", nil
+	}
+	return r.binaryLogs().Newest()
+}
+
+func (r *Rebuild) binaryLogs() binlog.Logs {
+	return binlog.LogsOf(r.staging.Live.Path, r.journal.Paths, "log_bin", false)
+}

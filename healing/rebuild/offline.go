@@ -1,0 +1,82 @@
+package rebuild
+
+import (
+	"context"
+	"slices"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// writeOfflineMarker records that a failed rebuild has left the server offline, together with its original access
+// settings, so that a later rebuild can restore them.
+func (r *Rebuild) writeOfflineMarker(context.Context) error {
+	j := &r.journal
+	notReverted := slices.Contains([]state.Step{state.StepRewind, state.StepAttach, state.StepVerify}, j.EndedIn)
+	neverOffline := j.Flashback != nil && j.Persisted == nil
+	if j.Record.Outcome != model.Failed || !notReverted || neverOffline {
+		return nil
+	}
+
+	persisted, offline, err := r.originalAccess()
+	if err != nil {
+		return err
+	}
+	return statedir.Store(mysqld.OfflineMarkerPath(r.opts.StateDir), mysqld.OfflineMarker{
+		Rebuild:     j.Record.ID,
+		Datadir:     r.datadirAfterSwap(),
+		OfflineMode: offline,
+		Persisted:   persisted,
+	})
+}
+
+// moveOfflineMarker updates the marker of an earlier failed rebuild when its data moves to another directory.
+// newInodes maps old directory inodes to new ones. Each rebuild moves the marker at most once, so retries are safe.
+func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
+	var marker mysqld.OfflineMarker
+	_, err := statedir.Load(mysqld.OfflineMarkerPath(r.opts.StateDir), &marker)
+	if err != nil || marker.MovedBy == r.ID() || newInodes[marker.Datadir.Ino] == 0 {
+		return err
+	}
+	marker.Datadir.Ino = newInodes[marker.Datadir.Ino]
+	marker.MovedBy = r.ID()
+	return statedir.Store(mysqld.OfflineMarkerPath(r.opts.StateDir), marker)
+}
+
+// restoreNormalStart stops forcing mysqld to start read-only, unless a rebuild has left it on an unverified clone.
+// A rebuild that never located the datadir has nothing to undo.
+func (r *Rebuild) restoreNormalStart(context.Context) error {
+	if r.journal.Live.Path == "" || r.opts.LeftOfflineBy(r.journal.Live.Path) != "" {
+		return nil
+	}
+	return r.opts.DisableReadOnlyStart()
+}
+
+// originalAccess returns the settings to bring the new server online with: the values in mysqld-auto.cnf, and
+// offline_mode. They are those from before resilver took the server offline, in this rebuild or in an earlier one
+// that failed. A restriction that an operator has lifted since then stays lifted.
+func (r *Rebuild) originalAccess() (mysql.Persisted, bool, error) {
+	persisted := r.journal.Persisted
+	offline := r.journal.PreviousAccess != nil && r.journal.PreviousAccess.OfflineMode
+	marker, err := mysqld.ReadOfflineMarker(r.opts.StateDir, r.journal.Live)
+	if err != nil || marker == nil {
+		return persisted, offline, err
+	}
+	if allOn(persisted) {
+		persisted = marker.Persisted
+	}
+	return persisted, offline && marker.OfflineMode, nil
+}
+
+// allOn reports whether mysqld-auto.cnf still has the values that taking the server offline sets.
+func allOn(persisted mysql.Persisted) bool {
+	for _, value := range persisted {
+		if value == nil || *value != "ON" {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,189 @@
+package rebuild
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// A finished clone is discarded when it reaches either limit.
+const (
+	maxOfflineCount = 3  // times that the live server was taken offline for it
+	maxSwapAttempts = 20 // swaps that were started after all guards had passed
+)
+
+// recordOutcome journals and logs the outcome of a job that ended with err, which is nil on success.
+func (r *Rebuild) recordOutcome(err error) {
+	journalErr := r.updateJournal(func(*journal.Journal) { r.completeRecord(err) })
+	if journalErr != nil {
+		r.log.Error("cannot write the journal", "error", journalErr)
+	}
+
+	rec := r.journal.Record
+	if rec.IsDrill() && rec.Outcome == model.Failed {
+		r.log.Warn("drill failed: a rebuild of this node would currently fail", "error", rec.Error, "step", r.journal.Step)
+	}
+	r.log.Info("rebuild ended", "trigger", rec.Trigger, "outcome", rec.Outcome, "error", rec.Error, "step", r.journal.Step)
+}
+
+// completeRecord fills in the history entry. The caller must hold r.mu.
+func (r *Rebuild) completeRecord(err error) {
+	rec := &r.journal.Record
+	rec.Bytes = max(rec.Bytes, r.bytesCopied)
+	rec.Ended = state.StampOf(time.Now())
+	rec.Outcome = outcomeOf(err)
+
+	partitioned := r.causedByPartition(err)
+	fault, isDonorFault := errors.AsType[*donorError](err)
+	if isDonorFault && !partitioned {
+		rec.DonorFault = fault.err.Error()
+		rec.DonorFaultTransient = fault.transient
+	}
+
+	// After a donor fault the live server is untouched, so the next donor can be tried immediately.
+	tryNextDonor := rec.DonorFault != "" && (!rec.IsDrill() || rec.DonorFaultTransient)
+	if tryNextDonor || partitioned {
+		rec.Outcome = model.Cancelled
+	}
+	switch {
+	case rec.IsDrill() && rec.Outcome == model.Healed:
+		rec.Outcome = model.Passed
+	case rec.IsRollback():
+		rec.Outcome = rollbackOutcome(rec.Outcome)
+	}
+
+	rec.Error = r.outcomeMessage(err, partitioned)
+	rec.NotAttempted = r.exemptFromBudget(err, partitioned)
+	rec.CopyPending = r.keepsCopy(err)
+	if rec.CopyPending {
+		rec.NotAttempted = true
+		rec.Error = "the finished clone is waiting to be swapped in (to discard it, run `resilver cancel` on " + rec.Node + "): " + err.Error()
+		// These overrides applied to the situation at the time of the request, not to a later swap.
+		r.journal.Override = slices.DeleteFunc(slices.Clone(r.journal.Override), func(id string) bool {
+			return id == "breaker" || id == "no-replicas-attached"
+		})
+	}
+}
+
+// outcomeOf classifies a job's error. A rebuild that was ended by a guard, an operator, or the sidecar's exit or
+// crash is cancelled, not failed.
+func outcomeOf(err error) model.Result {
+	switch {
+	case err == nil:
+		return model.Healed
+	case errors.Is(err, errInUse):
+		return model.Failed
+	case errors.Is(err, errRolledBack):
+		return model.RolledBack
+	case errors.Is(err, errCancelled), errors.Is(err, errSidecarDied), errors.Is(err, ErrStopping):
+		return model.Cancelled
+	}
+	return model.Failed
+}
+
+// outcomeMessage returns the text of the history entry. The caller must hold r.mu.
+func (r *Rebuild) outcomeMessage(err error, partitioned bool) string {
+	rec := &r.journal.Record
+	message := rec.Error
+	if err != nil {
+		message = err.Error()
+	} else if rec.IsRollback() {
+		message = r.rollbackSummary()
+	}
+	if partitioned {
+		message = "network partition: " + message
+	}
+
+	wiped := r.opts.Wiped()
+	if wiped != nil && err != nil {
+		message += "; " + wiped.Condition().Message() +
+			"; the next rebuild starts automatically if policy.mode is heal and the circuit breaker is closed; otherwise run `resilver rebuild` on " + rec.Node
+	}
+	if rec.Outcome == model.Failed {
+		message += failureAdvice(&r.journal, err)
+	}
+	return message
+}
+
+// failureAdvice returns a message suffix that says how a failed rebuild left the server, and how to fix it.
+func failureAdvice(j *journal.Journal, err error) string {
+	node := j.Record.Node
+	switch {
+	case j.Flashback != nil && j.Flashback.Undone:
+		return "; the errant transactions were archived and rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + node
+	case j.Flashback != nil && j.Flashback.Begun:
+		return "; the errant transactions were archived and may have been rolled back: fix the cause, then run `resilver ack` and `resilver rejoin` on " + node
+	case errors.Is(err, errInUse):
+		return "; resilver left the server unchanged: if its state is intended, run `resilver ack` to allow rebuilds again"
+	case j.At(state.StepAttach):
+		return "; mysqld stays on the new clone, " + offlineDescription(j) +
+			" and without a replication source: configure the source manually, then run `resilver ack` and `resilver rebuild` on " + node
+	case j.At(state.StepVerify):
+		return "; mysqld stays on the new clone, " + offlineDescription(j) +
+			": fix the cause, then run `resilver ack` and `resilver rebuild` on " + node
+	}
+	return ""
+}
+
+// offlineDescription names the state of a server that was taken offline. MariaDB has no offline_mode, so its clients
+// can still read. It is recognised by having a server_id in place of a server_uuid.
+func offlineDescription(j *journal.Journal) string {
+	if strings.HasPrefix(j.UUID, "server-id:") {
+		return "read-only"
+	}
+	return "in offline_mode"
+}
+
+// exemptFromBudget reports whether the rebuild does not count as an attempt. Once cloning has begun it counts,
+// unless an external cause cancelled it. A sidecar crash always counts, or a sidecar that crashes every time would
+// never exhaust its budget. The caller must hold r.mu.
+func (r *Rebuild) exemptFromBudget(err error, partitioned bool) bool {
+	j := &r.journal
+	if j.Record.Outcome != model.Cancelled || errors.Is(err, errSidecarDied) {
+		return false
+	}
+
+	externalCause := partitioned || j.Record.DonorFault != "" ||
+		errors.Is(err, errClusterChanged) || errors.Is(err, ErrShutdownRequested)
+	beforeFlashback := j.Flashback != nil && !j.Flashback.Begun
+	return externalCause || beforeFlashback || precedesCloning(j.Step)
+}
+
+// precedesCloning reports whether the step runs before anything is cloned or wiped. The name is empty before the
+// first step.
+func precedesCloning(name state.Step) bool {
+	return slices.Contains([]state.Step{"", state.StepPreflight, state.StepRepair, state.StepQuarantine}, name)
+}
+
+// keepsCopy reports whether the clone becomes pending after a job that ended with err: it is finished, the old
+// server is in service, and a later swap may succeed. The caller must hold r.mu.
+func (r *Rebuild) keepsCopy(err error) bool {
+	j := &r.journal
+	beforeSwap := j.At(state.StepTestStart) || (j.At(state.StepStop) && !j.Done)
+	cancelledAutomatically := j.Record.Outcome == model.Cancelled && j.CancelledBy == ""
+	withinLimits := j.OfflineCount < maxOfflineCount && j.SwapAttempts < maxSwapAttempts
+	if !j.Finished() || !beforeSwap || !cancelledAutomatically || !withinLimits {
+		return false
+	}
+	return !errors.Is(err, errCopyUnusable) && !errors.Is(err, errClusterChanged) && !statedir.IsDiskFull(err)
+}
+
+// causedByPartition reports whether cloning failed because the lease was lost or the cluster was unreachable.
+// That counts against neither this node nor the donor. The caller must hold r.mu.
+func (r *Rebuild) causedByPartition(err error) bool {
+	switch {
+	case err == nil, r.committed:
+		return false
+	case errors.Is(err, errCancelled), errors.Is(err, errSidecarDied), errors.Is(err, ErrStopping):
+		return false
+	case errors.Is(err, model.ErrLeaseLost), errors.Is(err, model.ErrNoQuorum):
+		return true
+	}
+	return r.journal.At(state.StepStage) && r.recentlyPartitioned()
+}

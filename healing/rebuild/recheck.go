@@ -1,0 +1,246 @@
+package rebuild
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/healing/node/datadir"
+	"resilver/healing/node/layout"
+	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+)
+
+// recheck compares the live server, and then the primary, with what the journal recorded. At
+// [policy.AfterOffline] it also updates r.errantFinder and r.finalState.
+func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage) *policy.Recheck {
+	result := &policy.Recheck{
+		UUID:        r.journal.UUID,
+		Primary:     r.journal.Primary,
+		Forced:      r.forced() || r.facts.Down != nil,
+		Unnecessary: r.unnecessary,
+		Copy:        r.checkCopyUsable(),
+	}
+	if !r.journal.NoSource {
+		result.Source = r.journal.OldSource.Address()
+	}
+
+	var sets gtids.Arithmetic = r.opts.Server
+	var localGTIDs string
+	if r.facts.Down != nil {
+		sets = gtids.ViaPeer(r.opts.Peers, r.journal.Primary)
+		result.Self, localGTIDs, result.ObserveErr = r.deadServerState(ctx, stage, sets)
+	} else {
+		result.Self, localGTIDs, result.ObserveErr = r.liveServerState(ctx, stage, sets)
+	}
+	if result.ObserveErr == nil {
+		result.Self = r.withoutDepartedReplicas(ctx, result.Self)
+		result.Changed = policy.CheckResultOf(r.configChange(ctx, stage))
+	}
+
+	primary, primaryCheck := r.checkSamePrimary(ctx)
+	result.PrimaryChanged = primaryCheck
+	if result.ObserveErr != nil || primaryCheck != policy.CheckResultOf("", nil) {
+		return result
+	}
+
+	self := result.Self
+	result.Incompatible = policy.CheckResultOf(
+		r.incompatibility(ctx, sets, self.ServerID, primary.Observation, primary.SkippableGTIDs()))
+	if stage&policy.AfterOffline != 0 {
+		result.LostTransactions = policy.CheckResultOf(
+			r.lostGTIDs(ctx, sets, localGTIDs, self.ServerID, primary.Observation))
+		r.errantFinder = r.newErrantFinder(self, primary, sets)
+		r.finalState = datadir.ServerState{
+			Executed: self.Executed,
+			UUID:     self.ServerUUID,
+			Source:   result.Source,
+			Version:  self.Version,
+		}
+	}
+	return result
+}
+
+// liveServerState observes the live server. Once that is offline, it also returns its executed and received GTIDs.
+func (r *Rebuild) liveServerState(
+	ctx context.Context, stage policy.GuardStage, sets gtids.Arithmetic,
+) (self state.Observation, localGTIDs string, err error) {
+	self = r.observe(ctx, observeTimeout)
+	if !self.Reachable {
+		return self, "", fmt.Errorf("mysqld on %s is unreachable: %s", r.opts.Node, self.Err)
+	}
+	if stage&policy.AfterOffline != 0 {
+		localGTIDs, err = gtids.ExecutedAndReceived(ctx, sets, self)
+	}
+	return self, localGTIDs, err
+}
+
+// deadServerState returns the last observation of a dead server. Once that is prevented from starting, it also
+// reads the GTIDs from its log files. The primary does the set arithmetic.
+func (r *Rebuild) deadServerState(
+	ctx context.Context, stage policy.GuardStage, sets gtids.Arithmetic,
+) (self state.Observation, localGTIDs string, err error) {
+	last, err := r.opts.LastSeen()
+	self = last.Observation
+	if err == nil && stage&policy.AfterOffline != 0 {
+		self.Executed, localGTIDs, err = r.opts.GTIDsFromLogs(ctx, &last, sets)
+	}
+	return self, localGTIDs, err
+}
+
+// checkCopyUsable checks that the finished clone still matches its metadata, and that a pending clone leaves
+// enough disk space.
+func (r *Rebuild) checkCopyUsable() policy.CheckResult {
+	noClone := r.journal.RollbackID != "" || r.journal.Wiping() || r.journal.Flashback != nil
+	if noClone {
+		return policy.CheckResultOf("", nil)
+	}
+	if missing := r.journal.MissingFields(); missing != "" {
+		return policy.CheckResultOf("the clone's metadata does not record "+missing, nil)
+	}
+	if _, err := datadir.RefOf(r.journal.Live.Path); err != nil {
+		return policy.CheckResultOf("", err) // unknown, not failed: the volume may be mounted later
+	}
+
+	err := cmp.Or(r.journal.Live.Verify(), r.journal.Staged.Verify())
+	if isGone(err) {
+		return policy.CheckResultOf(err.Error(), nil)
+	}
+	problem := r.archiveProblem()
+	if err == nil && problem != "" {
+		return policy.CheckResultOf(problem, nil)
+	}
+
+	if err == nil && r.journal.Record.CopyPending {
+		// A pending clone never stays on a full disk, even if rebuild.min_free is 0.
+		space := r.newSpaceMonitor(nil)
+		space.minFree = func(total int64) int64 { return max(r.opts.MinFree(total), 1) }
+		_, err = space.headroom()
+		if errors.Is(err, errNoSpace) {
+			return policy.CheckResultOf(err.Error(), nil)
+		}
+	}
+	return policy.CheckResultOf("", err)
+}
+
+// configChange describes how the server's configuration has changed since preflight, or returns "". The swap must
+// neither combine old log files with the new data nor undo an operator's changes.
+func (r *Rebuild) configChange(ctx context.Context, stage policy.GuardStage) (string, error) {
+	paths, current, err := r.readServerConfig(ctx)
+	if err != nil {
+		return "", fmt.Errorf("check for configuration changes: %w", err)
+	}
+	if change := layout.ChangedPath(r.journal.Paths, paths); change != "" {
+		return "mysqld was restarted with a different file layout: " + change, nil
+	}
+
+	// Compare the passwords only if both are known. That of a dead server is not.
+	recorded := r.journal.OldSource
+	recorded.Password = current.Password
+	if r.journal.SamePassword && r.facts.Down == nil {
+		recorded.Password, err = r.loadPassword()
+		if err != nil {
+			return "", err
+		}
+	}
+	if changes := current.Changes(recorded); len(changes) > 0 && !r.journal.Record.IsRollback() {
+		return "replication was reconfigured: " + strings.Join(changes, ", "), nil
+	}
+
+	if stage&policy.AtResume == 0 {
+		return "", nil
+	}
+	sum, err := datadir.ChecksumPreserved(r.journal.Live, r.journal.PreservedFiles)
+	if err != nil || sum == r.journal.PreservedChecksum {
+		return "", err
+	}
+	return "preserved files changed after they were copied into the clone: " + model.AbbreviateList(r.journal.PreservedFiles), nil
+}
+
+// withoutDepartedReplicas asks each replica that obs lists as attached, and drops those that now use another
+// source or have become the primary. A replica that does not respond stays in the list.
+func (r *Rebuild) withoutDepartedReplicas(ctx context.Context, obs state.Observation) state.Observation {
+	view := r.opts.Cluster.View()
+	departed := func(uuid string) bool {
+		for name, node := range view.Nodes {
+			if name == r.opts.Node || !node.Alive || node.ServerUUID != uuid {
+				continue
+			}
+
+			peer, err := preflight.FetchPeerState(ctx, r.opts.Peers, name)
+			replica := &peer.Observation
+			if err != nil || replica.ServerUUID != uuid {
+				return false
+			}
+			promoted := len(replica.Sources) == 0 && view.Primary.Matches(node)
+			return promoted || replica.ConnectedToOtherThan(obs.ServerUUID)
+		}
+		return false
+	}
+
+	obs.Attached = slices.DeleteFunc(slices.Clone(obs.Attached), departed)
+	return obs
+}
+
+// lostGTIDs returns the transactions of localGTIDs that replacing this node's data would lose: those that are not
+// on the primary, in the clone or in the archive, and are not known to be dataless.
+func (r *Rebuild) lostGTIDs(
+	ctx context.Context, sets gtids.Arithmetic, localGTIDs string, serverID uint32, primary state.Observation,
+) (lost string, err error) {
+	if localGTIDs != "" { // empty for a wiped server
+		lost, err = sets.ErrantGTIDs(ctx, localGTIDs, serverID, primary)
+	}
+	if err == nil {
+		lost, err = sets.GTIDSubtract(ctx, lost, r.journal.Executed)
+	}
+	if err == nil { // the sequence numbers of the clone and the primary may hide errant transactions
+		lost, err = r.opts.AddHiddenErrant(ctx, sets, lost, primary)
+	}
+
+	for _, handled := range []string{r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs} {
+		if err == nil {
+			lost, err = sets.GTIDSubtract(ctx, lost, handled)
+		}
+	}
+
+	if r.discardsErrant() {
+		lost = ""
+	}
+	return lost, err
+}
+
+// incompatibility describes why the incoming data could not replicate from the primary, or returns "". The GTIDs
+// in skippable may be purged, because the replica does not fetch them.
+func (r *Rebuild) incompatibility(
+	ctx context.Context, sets gtids.Arithmetic, serverID uint32, primary state.Observation, skippable string,
+) (string, error) {
+	purged, err := sets.GTIDSubtract(ctx, primary.Purged, r.journal.Executed)
+	if err == nil && purged != "" && skippable != "" {
+		purged, err = sets.GTIDSubtract(ctx, purged, skippable)
+	}
+	if err != nil || purged != "" {
+		return "the primary has purged binary logs that " + r.journal.Incoming() + " would need: " + purged, err
+	}
+
+	if r.journal.RollbackID != "" {
+		return "", nil // the operator wants the old datadir as it was, including any errant transactions
+	}
+	errant, err := sets.ErrantGTIDs(ctx, r.journal.Executed, serverID, primary)
+	if err != nil || errant != "" {
+		return "the clone has transactions that the primary lacks: " + errant, err
+	}
+
+	if donor := r.journal.DonorPosition; donor != nil && donor.Executed != "" {
+		errant, err := sets.ErrantGTIDs(ctx, donor.Executed, donor.ServerID, primary)
+		if err != nil || errant != "" {
+			return "the clone may contain errant transactions from the donor: " + errant, err
+		}
+	}
+	return "", nil
+}

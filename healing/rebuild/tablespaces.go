@@ -1,0 +1,104 @@
+package rebuild
+
+import (
+	"context"
+
+	"resilver/healing/node/sandbox"
+	"resilver/healing/node/swap"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/policy"
+)
+
+// donorTablespaces returns the paths of the donor's external tablespaces: those outside its datadir.
+func donorTablespaces(facts policy.Facts, donor string) []string {
+	for _, d := range facts.Donors {
+		if d.Node == donor && d.State != nil {
+			return d.State.Contents.ExternalTablespaces
+		}
+	}
+	return nil
+}
+
+// localTablespaces returns the live server's external tablespaces, or the last known ones if it is unreachable.
+func (r *Rebuild) localTablespaces(ctx context.Context) (paths []string, err error) {
+	if obs := r.opts.Server.Observe(ctx); !obs.Reachable {
+		last, err := r.opts.LastSeen()
+		if err != nil {
+			return nil, err
+		}
+		return last.KnownExternalTablespaces()
+	}
+	err = r.retryWhileUnavailable(ctx, policy.GuardRetryTimeout, func() error {
+		paths, err = r.opts.Server.ExternalTablespaces(ctx)
+		return err
+	})
+	return paths, err
+}
+
+// prepareTablespaceDirs journals the directories of this node's and the clone's external tablespaces, and creates
+// those that only the clone needs.
+func (r *Rebuild) prepareTablespaceDirs(ctx context.Context) error {
+	local, err := r.localTablespaces(ctx)
+	if err != nil || len(local)+len(r.journal.ExternalTablespaces) == 0 {
+		return err
+	}
+	if err := swap.MakeDirs(r.staging, r.journal.ExternalTablespaces); err != nil {
+		return err
+	}
+
+	dirs, err := swap.AddTablespaceDirs(r.staging, r.journal.ExternalDirs, local, r.journal.ExternalTablespaces)
+	if err != nil {
+		return err
+	}
+
+	r.methodFacts.HasExternalTablespaces = len(r.journal.ExternalTablespaces) > 0
+	return r.updateJournal(func(j *journal.Journal) { j.ExternalDirs = dirs })
+}
+
+// claimTablespaces journals again which tablespace files belong to this node and which paths must be free for the
+// clone's. Tablespaces may have been created or dropped in the meantime.
+func (r *Rebuild) claimTablespaces(ctx context.Context) error {
+	local, err := r.localTablespaces(ctx)
+	if err != nil {
+		return err
+	}
+	dirs, err := swap.ClaimTablespaces(r.journal.ExternalDirs, local, r.journal.ExternalTablespaces)
+	if err != nil {
+		return outcomef(errCancelled, "%w", err)
+	}
+	return r.updateJournal(func(j *journal.Journal) { j.ExternalDirs = dirs })
+}
+
+// tablespaceMounts returns the bind mounts that replace the live tablespace directories for a temporary mysqld.
+// Only MySQL needs them, because only its clone method writes tablespaces to their original paths.
+func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
+	if r.journal.Flavor != "mysql" || len(r.journal.ExternalTablespaces) == 0 {
+		return nil
+	}
+	for _, dir := range r.journal.ExternalDirs {
+		if dir.HasTablespaces {
+			mounts = append(mounts, sandbox.BindMount{Target: dir.Dir.Path, Source: dir.IncomingDir("")})
+		}
+	}
+	return mounts
+}
+
+// stageTablespaces stages the clone's external tablespaces and journals their paths. found lists those that the
+// test-started server reported, and links those of a clone that has all its files in one directory.
+func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) error {
+	for _, dir := range r.journal.ExternalDirs {
+		if dir.HasTablespaces && r.journal.Flavor == "mysql" {
+			if err := dir.Adopt(found); err != nil {
+				return err
+			}
+		}
+	}
+
+	for _, link := range links {
+		if err := link.StageTarget(r.journal.ExternalDirs, r.opts.MinFree); err != nil {
+			return err
+		}
+		found = append(found, link.Target)
+	}
+	return r.updateJournal(func(j *journal.Journal) { j.ExternalTablespaces = found })
+}

@@ -1,0 +1,143 @@
+package rebuild
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	serverPollInterval   = 200 * time.Millisecond // between attempts to reach mysqld
+	shutdownPollInterval = time.Second            // between checks for a host shutdown
+	managerTimeout       = 10 * time.Second       // for one status request to the service manager
+	observeTimeout       = 5 * time.Second        // before an unresponsive mysqld counts as unreachable
+)
+
+// errTimedOut means that a step exceeded its deadline.
+var errTimedOut = errors.New("timed out after")
+
+// pausableDeadline is a step's deadline. It is paused during work that has its own rule for giving up.
+type pausableDeadline struct {
+	timer        *time.Timer // nil if the step has no deadline
+	runningSince time.Time
+	remaining    time.Duration // as of runningSince
+	pauses       int           // calls to pause without a matching resume
+}
+
+// start returns a context that is cancelled after limit, not counting pauses.
+func (d *pausableDeadline) start(ctx context.Context, limit time.Duration) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	d.runningSince = time.Now()
+	d.remaining = limit
+	d.timer = time.AfterFunc(limit, func() { cancel(fmt.Errorf("%w %s", errTimedOut, limit)) })
+
+	return ctx, func() {
+		d.timer.Stop()
+		d.timer = nil
+		cancel(nil)
+	}
+}
+
+func (d *pausableDeadline) pause() {
+	d.pauses++
+	if d.pauses > 1 || d.timer == nil {
+		return
+	}
+	d.timer.Stop()
+	d.remaining -= time.Since(d.runningSince)
+}
+
+// resume undoes one pause. The last one restarts the timer with the remaining time.
+func (d *pausableDeadline) resume() {
+	d.pauses--
+	if d.pauses > 0 || d.timer == nil {
+		return
+	}
+	d.runningSince = time.Now()
+	d.timer.Reset(max(d.remaining, 0))
+}
+
+// retryWhileUnavailable repeats try for up to timeout while mysqld is slow or down. A single statement timeout
+// must neither waste the clone nor leave the new server offline.
+func (r *Rebuild) retryWhileUnavailable(ctx context.Context, timeout time.Duration, try func() error) error {
+	deadline := time.Now().Add(timeout)
+	for {
+		err := try()
+		if !isUnavailable(err) || time.Now().After(deadline) {
+			return err
+		}
+		if cause := r.sleep(ctx, serverPollInterval); cause != nil {
+			return fmt.Errorf("%w: %w", cause, err)
+		}
+	}
+}
+
+func isUnavailable(err error) bool {
+	return errors.Is(err, mysql.ErrStatementTimeout) || errors.Is(err, mysql.ErrDown)
+}
+
+// observe probes mysqld until it responds or timeout passes, so that one failed probe is not taken for a change.
+func (r *Rebuild) observe(ctx context.Context, timeout time.Duration) (obs state.Observation) {
+	_ = retry.Until(ctx, timeout, serverPollInterval, func() (bool, error) {
+		obs = r.opts.Server.Observe(ctx)
+		return obs.Reachable, nil
+	})
+	return obs
+}
+
+// sleep waits for d. If ctx ends or the sidecar is asked to exit first, it returns the cause.
+func (r *Rebuild) sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-r.processCtx.Done():
+		return context.Cause(r.processCtx)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// untilHostShutdown returns a context for work that must continue after the sidecar is asked to exit, because the
+// replica is down. It ends if the whole host shuts down: mysqld cannot be started then, which says nothing about
+// the clone. The rebuild resumes from the journal after the reboot.
+func (r *Rebuild) untilHostShutdown() (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.processCtx))
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		select {
+		case <-ctx.Done():
+			return
+		case <-r.processCtx.Done():
+		}
+		for !r.hostShuttingDown() {
+			if retry.Wait(ctx, shutdownPollInterval) != nil {
+				return
+			}
+		}
+		cancel(ErrStopping)
+	})
+	return ctx, func() {
+		cancel(nil)
+		watcher.Wait()
+	}
+}
+
+// hostShuttingDown asks the service manager whether the host is shutting down. Not every manager can tell.
+func (r *Rebuild) hostShuttingDown() bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.processCtx), managerTimeout)
+	defer cancel()
+
+	_, err := r.opts.Service.Status(ctx)
+	if errors.Is(err, service.ErrHostShuttingDown) {
+		return true
+	}
+	// If the manager is gone while the sidecar is exiting too, both are going down with the host.
+	return err != nil && r.processCtx.Err() != nil
+}
