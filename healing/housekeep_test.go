@@ -18,8 +18,8 @@ import (
 // to prune, and nothing to complain of.
 func TestPruneWhereNothingWasRebuilt(t *testing.T) {
 	f := journaltest.New(t, state.StepStage, false)
-	f.Must(t, os.RemoveAll(filepath.Dir(f.J.Staged.Path)))
-	place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+	f.Must(t, os.RemoveAll(filepath.Dir(f.Journal.Staged.Path)))
+	place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 	f.Must(t, err)
 	f.Must(t, prune(place, &rebuild.Options{KeepFree: func(int64) int64 { return 1 }}))
 }

@@ -57,12 +57,12 @@ func healed(t *testing.T, only string) *aftermath {
 	err := place.Prepare()
 	half.Must(t, err)
 	half.SwapUntil(t, "")
-	half.Must(t, journal.Remove(half.State))
+	half.Must(t, journal.Remove(half.StateDir))
 	a := &aftermath{t: t, server: &live{dir: place.Live.Path}, place: place}
 	a.well.Store(true)
-	a.old, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), ServerState: &datadir.ServerState{Executed: "a:1-7", UniqueDataChecked: true, UniqueData: only}})
+	a.old, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.Journal.Live.At(half.Journal.Staged.Path), ServerState: &datadir.ServerState{Executed: "a:1-7", UniqueDataChecked: true, UniqueData: only}})
 	half.Must(t, err)
-	a.start(half.State)
+	a.start(half.StateDir)
 	return a
 }
 

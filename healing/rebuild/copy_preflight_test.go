@@ -43,42 +43,42 @@ func TestKnownToServer(t *testing.T) {
 func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	t.Helper()
 	h = journaltest.New(t, state.StepTestStart, false)
-	ext = filepath.Join(filepath.Dir(h.J.Live.Path), "ext", "lab")
-	flat := filepath.Join(h.J.Staged.Path, "lab")
+	ext = filepath.Join(filepath.Dir(h.Journal.Live.Path), "ext", "lab")
+	flat := filepath.Join(h.Journal.Staged.Path, "lab")
 	h.Must(t, os.MkdirAll(ext, 0o700), os.MkdirAll(flat, 0o700),
 		os.WriteFile(filepath.Join(ext, "far.ibd"), []byte("old"), 0o600),
 		os.WriteFile(filepath.Join(ext, "other.ibd"), []byte("foreign"), 0o600),
 		os.WriteFile(filepath.Join(flat, "far.ibd"), []byte("new"), 0o600),
 		os.WriteFile(filepath.Join(flat, "far.isl"), []byte(filepath.Join(ext, "far.ibd")), 0o600))
-	p, err := datadir.StagingAreaFor(h.J.Live.Path, "")
+	p, err := datadir.StagingAreaFor(h.Journal.Live.Path, "")
 	h.Must(t, err)
-	h.J.ExternalTablespaces = []string{filepath.Join(ext, "far.ibd")}
-	h.J.ExternalDirs, err = swap.AddTablespaceDirs(p, nil, h.J.ExternalTablespaces, h.J.ExternalTablespaces)
-	h.Must(t, err, h.J.ExternalDirs[0].Prepare("r1"))
-	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
-	h.J.Flavor = "mariadb"
-	return h, &Rebuild{opts: o, journal: *h.J, log: slog.New(slog.DiscardHandler), staging: p}, ext
+	h.Journal.ExternalTablespaces = []string{filepath.Join(ext, "far.ibd")}
+	h.Journal.ExternalDirs, err = swap.AddTablespaceDirs(p, nil, h.Journal.ExternalTablespaces, h.Journal.ExternalTablespaces)
+	h.Must(t, err, h.Journal.ExternalDirs[0].Prepare("r1"))
+	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
+	h.Journal.Flavor = "mariadb"
+	return h, &Rebuild{opts: o, journal: *h.Journal, log: slog.New(slog.DiscardHandler), staging: p}, ext
 }
 
 // TestPlaceScattered: a backup's tablespace goes to where its link says, and
 // one whose directory nobody has looked at is refused.
 func TestPlaceScattered(t *testing.T) {
 	h, r, ext := newFar(t)
-	links, err := swap.HideLinks(h.J.Staged)
+	links, err := swap.HideLinks(h.Journal.Staged)
 	h.Must(t, err, r.stageTablespaces(nil, links))
-	h.Must(t, datadir.MarkNoStart(h.J.Live.Path, "r1"), r.updateJournal(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, datadir.MarkNoStart(h.Journal.Live.Path, "r1"), r.updateJournal(func(j *journal.Journal) { j.Step = state.StepSwap }), boot.Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 	for name, want := range map[string]string{"far.ibd": "new", "other.ibd": "foreign", ".resilver/old/r1/far.ibd": "old"} {
 		if text, err := os.ReadFile(filepath.Join(ext, name)); err != nil || string(text) != want {
 			t.Errorf("%s is %q, %v", name, text, err)
 		}
 	}
-	if _, err := os.Stat(filepath.Join(h.J.Live.Path, "lab", "far.isl")); err != nil || h.Live(t) != "new" {
+	if _, err := os.Stat(filepath.Join(h.Journal.Live.Path, "lab", "far.isl")); err != nil || h.Live(t) != "new" {
 		t.Errorf("%v, and the %s data are live", err, h.Live(t))
 	}
 
 	h, r, _ = newFar(t)
-	h.Must(t, os.WriteFile(filepath.Join(h.J.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
-	links, err = swap.HideLinks(h.J.Staged)
+	h.Must(t, os.WriteFile(filepath.Join(h.Journal.Staged.Path, "lab", "far2.isl"), []byte("/elsewhere/lab/far2.ibd"), 0o600))
+	links, err = swap.HideLinks(h.Journal.Staged)
 	h.Must(t, err)
 	if err := r.stageTablespaces(nil, links); err == nil || !strings.Contains(err.Error(), "did not exist when the rebuild began") {
 		t.Errorf("got %v", err)

@@ -79,10 +79,10 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 	}
 
 	comparison := schemadiff.Comparison{
-		Sets:           r.gtidArithmetic(),
-		Timeout:        policy.GuardRetryTimeout + r.opts.Policy().Donor.MaxLag,
-		Primary:        func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, primary) },
-		PrimaryObjects: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, donor) },
+		Sets:    r.gtidArithmetic(),
+		Timeout: policy.GuardRetryTimeout + r.opts.Policy().Donor.MaxLag,
+		Primary: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, primary) },
+		Replica: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, donor) },
 		Observe: func(ctx context.Context) (state.Observation, error) {
 			peer, err := preflight.FetchPeerState(ctx, r.opts.Peers, donor)
 			return peer.Observation, err

@@ -113,14 +113,14 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 		"gone": os.RemoveAll,
 	} {
 		f := journaltest.New(t, "", false)
-		into := filepath.Join(filepath.Dir(f.J.Live.Path), "backups")
+		into := filepath.Join(filepath.Dir(f.Journal.Live.Path), "backups")
 		f.Must(t, os.MkdirAll(filepath.Join(into, ".resilver-r1", "data"), 0o700))
 		ref, err := datadir.RefOf(into)
 		f.Must(t, err, spoil(into))
 		var told bytes.Buffer
-		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, staging: place, log: slog.New(slog.NewTextHandler(&told, nil)), journal: *f.J}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: place, log: slog.New(slog.NewTextHandler(&told, nil)), journal: *f.Journal}
 		r.journal.BackupDir = ref
 		if err := r.cleanUp(t.Context()); err != nil {
 			t.Errorf("%s: not tidied: %v", name, err)
@@ -137,7 +137,7 @@ func TestUntidyBackupHoldsNothingUp(t *testing.T) {
 // at paths of their own are not in the copy, and in nobody's way.
 func TestBackupIsRefusedInTime(t *testing.T) {
 	f := journaltest.New(t, "", false)
-	at, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+	at, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 	f.Must(t, err)
 	apart := datadir.Ref{Path: "/backups"}
 	own := []swap.ManagedDir{{HasTablespaces: true}}
@@ -151,7 +151,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
 		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Root}}}}, " is inside "},
 	} {
-		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State}}}, staging: at, log: slog.New(slog.DiscardHandler), journal: c.j}
+		r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir}}}, staging: at, log: slog.New(slog.DiscardHandler), journal: c.j}
 		r.journal.Record.Trigger = state.TriggerBackup
 		err := r.checkBackupPossible()
 		if c.want == "" {

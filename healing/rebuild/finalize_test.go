@@ -130,11 +130,11 @@ func TestSettleIsAStep(t *testing.T) {
 func TestSettleRemovesOnlyItsOwnCopy(t *testing.T) {
 	for step, goes := range map[state.Step]bool{state.StepPreflight: false, state.StepQuarantine: false, state.StepStage: true} {
 		f := journaltest.New(t, step, false)
-		f.J.Staged, f.J.Record.Outcome = datadir.Ref{}, model.Cancelled
-		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		f.Journal.Staged, f.Journal.Record.Outcome = datadir.Ref{}, model.Cancelled
+		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, staging: place, log: o.Logger, journal: *f.J}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		r := &Rebuild{opts: o, processCtx: context.Background(), lease: released, staging: place, log: o.Logger, journal: *f.Journal}
 		r.settle()
 		_, err = os.Stat(filepath.Join(place.Root, datadir.NameNew))
 		if gone := errors.Is(err, fs.ErrNotExist); gone != goes {
@@ -159,14 +159,14 @@ var released = releasing{look: func() error { return nil }}
 func TestDrillReleasesBeforeItTidies(t *testing.T) {
 	for trigger, first := range map[string]bool{state.TriggerDrill: true, state.TriggerBackup: true, state.TriggerAuto: false} {
 		f := journaltest.New(t, state.StepTestStart, true)
-		f.J.Record.Trigger, f.J.Record.Outcome = trigger, model.Cancelled
-		place, err := datadir.StagingAreaFor(f.J.Live.Path, "")
+		f.Journal.Record.Trigger, f.Journal.Record.Outcome = trigger, model.Cancelled
+		place, err := datadir.StagingAreaFor(f.Journal.Live.Path, "")
 		f.Must(t, err)
 		life, die := context.WithCancel(t.Context())
-		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.State, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
-		r := &Rebuild{opts: o, processCtx: life, staging: place, log: o.Logger, journal: *f.J}
+		o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: f.StateDir, Logger: slog.New(slog.DiscardHandler)}}, OnFinished: func(model.Record) {}, OnStep: func(state.Step, time.Duration) {}, Failpoint: func(string) {}}
+		r := &Rebuild{opts: o, processCtx: life, staging: place, log: o.Logger, journal: *f.Journal}
 		r.lease = releasing{look: func() error {
-			if _, err := os.Stat(f.J.Staged.Path); (err == nil) != first {
+			if _, err := os.Stat(f.Journal.Staged.Path); (err == nil) != first {
 				t.Errorf("%s: released with the copy: %v", trigger, err)
 			}
 			if f.Load(t) == nil {
@@ -186,7 +186,7 @@ func TestDrillReleasesBeforeItTidies(t *testing.T) {
 			r = &Rebuild{opts: o, processCtx: t.Context(), lease: released, staging: place, log: o.Logger, journal: *f.Load(t)}
 			r.settle()
 		}
-		if _, err := os.Stat(f.J.Staged.Path); !errors.Is(err, fs.ErrNotExist) || f.Load(t) != nil {
+		if _, err := os.Stat(f.Journal.Staged.Path); !errors.Is(err, fs.ErrNotExist) || f.Load(t) != nil {
 			t.Errorf("%s: not tidied: %v", trigger, err)
 		}
 		die()

@@ -22,20 +22,20 @@ import (
 // of the copy; the swap takes it.
 func TestNewUUIDOnAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
-	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State, Logger: slog.New(slog.DiscardHandler)}}}, journal: *h.J, log: slog.New(slog.DiscardHandler)}
-	name := filepath.Join(h.J.Staged.Path, "auto.cnf")
+	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir, Logger: slog.New(slog.DiscardHandler)}}}, journal: *h.Journal, log: slog.New(slog.DiscardHandler)}
+	name := filepath.Join(h.Journal.Staged.Path, "auto.cnf")
 	before := inodeOf(t, name)
 	h.Must(t, r.assignNewUUID())
 	if inodeOf(t, name) == before {
 		t.Fatal("auto.cnf was not replaced")
 	}
 	h.Must(t, r.assignNewUUID()) // once more changes nothing
-	*h.J = r.journal
+	*h.Journal = r.journal
 	h.Save(t)
-	h.Must(t, boot.Finish(h.State, slog.New(slog.DiscardHandler)))
-	text, err := os.ReadFile(filepath.Join(h.J.Live.Path, "auto.cnf"))
+	h.Must(t, boot.Finish(h.StateDir, slog.New(slog.DiscardHandler)))
+	text, err := os.ReadFile(filepath.Join(h.Journal.Live.Path, "auto.cnf"))
 	h.Must(t, err)
-	if got := h.At(t, logs); got != "new data, new logs" || !strings.Contains(string(text), r.journal.NewUUID) {
+	if got := h.LiveDataAndLogs(t, logs); got != "new data, new logs" || !strings.Contains(string(text), r.journal.NewUUID) {
 		t.Errorf("%s, with %s", got, text)
 	}
 }
@@ -54,13 +54,13 @@ func inodeOf(t *testing.T, path string) uint64 {
 func TestKeepOldOfAMountPoint(t *testing.T) {
 	h, logs := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	place, err := h.J.StagingArea()
+	place, err := h.Journal.StagingArea()
 	h.Must(t, err)
-	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, journal: *h.J, staging: place}
+	r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: place}
 	for range 2 {
 		h.Must(t, r.quarantineOldDatadir())
 	}
-	if got := h.At(t, logs); got != "new data, new logs" {
+	if got := h.LiveDataAndLogs(t, logs); got != "new data, new logs" {
 		t.Error(got)
 	}
 	kept, err := place.Quarantined()
@@ -82,17 +82,17 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 func TestClosedNoteFollowsItsData(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
 	h.SwapUntil(t, "")
-	at, err := h.J.StagingArea()
-	h.Must(t, err, h.J.Swap().Quarantine(at, nil), statedir.Store(mysqld.OfflineMarkerPath(h.State), mysqld.OfflineMarker{Rebuild: "r1", Datadir: h.J.Live}))
+	at, err := h.Journal.StagingArea()
+	h.Must(t, err, h.Journal.Swap().Quarantine(at, nil), statedir.Store(mysqld.OfflineMarkerPath(h.StateDir), mysqld.OfflineMarker{Rebuild: "r1", Datadir: h.Journal.Live}))
 	for i, closed := range []string{"", "r1"} { // back, and forward again
 		kept, err := at.Quarantined()
 		h.Must(t, err)
-		h.J.Record.ID, h.J.RollbackID, h.J.Staged, h.J.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.RenamePlan{}
+		h.Journal.Record.ID, h.Journal.RollbackID, h.Journal.Staged, h.Journal.Renames = fmt.Sprint("back", i), kept[0].ID, kept[0].Ref, swap.RenamePlan{}
 		h.SwapUntil(t, "")
-		r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.State}}}, journal: *h.J, staging: at}
+		r := Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir}}}, journal: *h.Journal, staging: at}
 		for range 2 {
-			if h.Must(t, r.quarantineOldDatadir()); r.opts.LeftOfflineBy(h.J.Live.Path) != closed {
-				t.Errorf("the %s data were left closed by %q", h.Live(t), r.opts.LeftOfflineBy(h.J.Live.Path))
+			if h.Must(t, r.quarantineOldDatadir()); r.opts.LeftOfflineBy(h.Journal.Live.Path) != closed {
+				t.Errorf("the %s data were left closed by %q", h.Live(t), r.opts.LeftOfflineBy(h.Journal.Live.Path))
 			}
 		}
 	}

@@ -175,7 +175,7 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	if err := r.opts.EnableReadOnlyStart(); err != nil {
 		return err
 	}
-	r.writeBlock, err = r.opts.Server.CloseToClients(ctx, access)
+	r.writeBlock, err = r.opts.Server.TakeOffline(ctx, access)
 	return err
 }
 

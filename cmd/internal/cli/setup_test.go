@@ -284,9 +284,9 @@ func TestFinish(t *testing.T) {
 // mysqld may start on.
 func TestFinishAfterAWipe(t *testing.T) {
 	h := journaltest.New(t, state.StepStage, false)
-	h.J.Wiped = true
+	h.Journal.Wiped = true
 	h.Save(t)
-	conf := write(t, "state_dir: "+h.State+"\n")
+	conf := write(t, "state_dir: "+h.StateDir+"\n")
 	if stdout, stderr, code := run(t.Context(), "finish", "--config", conf, "-o", "json"); code != 0 || stderr != "" || !strings.Contains(stdout, `"may_start": false`) {
 		t.Errorf("exit %d\n%s%s", code, stdout, stderr)
 	}

@@ -245,14 +245,14 @@ func (s *Sidecar) buildGossip() error {
 }
 
 func (s *Sidecar) buildRecorder() (err error) {
-	s.known, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
+	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
 		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.o.Logger})
-	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.known, s.o.Logger)
+	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.o.Logger)
 	return err
 }
 
 func (s *Sidecar) buildLoop() (err error) {
-	last, _ := s.known.LastSeen() // the recorder has logged the error
+	last, _ := s.recorder.LastSeen() // the recorder has logged the error
 	enforcer := s.newReadOnlyEnforcer()
 
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
@@ -270,15 +270,15 @@ func (s *Sidecar) buildLoop() (err error) {
 		Leases:     s.leases,
 		Gatherer:   s.healer,
 		Healer:     s.healer,
-		Remediator: s.curer,
+		Remediator: s.remediator,
 		Enforcer:   enforcer,
 		Confirmer:  s.confirmer,
 		Logger:     s.o.Logger,
 
-		SavedRemedies:    loadState[model.RemedyHistory](s, keptCures),
-		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(keptCures, history) },
+		SavedRemedies:    loadState[model.RemedyHistory](s, remediesFile),
+		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(remediesFile, history) },
 		SavedObservation: last.Observation,
-		SaveObservation:  s.known.Notify,
+		SaveObservation:  s.recorder.Notify,
 		OnObservation:    s.onObservation,
 
 		Busy:                func() bool { return s.scanner.ApplierPaused() || s.role.Busy() },
@@ -289,7 +289,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		WritableRestoredFor: s.role.WritableRestoredFor,
 		VerifiedSeries:      s.instance.VerifiedSeries,
 
-		CurrentBinlog:  (&historyloss.NewestBinlog{LastSeen: s.known}).Name,
+		CurrentBinlog:  (&historyloss.NewestBinlog{LastSeen: s.recorder}).Name,
 		Readiness:      s.readiness.Load,
 		UpcomingPurges: s.retention.UpcomingPurges,
 		RowsVerifiedAt: s.scanner.VerifiedSince,
@@ -301,7 +301,7 @@ func (s *Sidecar) buildLoop() (err error) {
 
 func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.Decision) {
 	s.o.Heartbeat()
-	s.once.Do(func() { close(s.looked) })
+	s.once.Do(func() { close(s.firstProbe) })
 	s.metrics.recordObservation(is, d)
 	s.metrics.setIsolation(s.isolation())
 	s.metrics.setExpectedNodes(s.expectedNodes())
@@ -310,14 +310,14 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	serving := s.loop.Serving()
 	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
 	s.metrics.setServesWrites(leads)
-	if leads && !s.leads { // what only it had is everybody's now
-		if err := s.forgetOwn(); err != nil {
+	if leads && !s.servesWrites { // what only it had is everybody's now
+		if err := s.forgetErrant(); err != nil {
 			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}
-	s.leads = leads
+	s.servesWrites = leads
 	s.notifyRole(obs, &serving)
-	s.errant.Notify(obs)
+	s.datalessTracker.Notify(obs)
 	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.update(s.scanner.Status())
 	group := s.leases.State()

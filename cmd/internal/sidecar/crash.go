@@ -49,7 +49,7 @@ func (s *Sidecar) crashConditions() []state.Condition {
 	facts.Scan = recovery.Comparison{EqualSince: s.scanner.EqualSince(), Differs: s.scanner.DataCondition() != nil, Unrepairable: s.scanner.Unrepairable()}
 	if open && facts.Local.At.After(crash.DetectedAt.Time) { // an older observation is of the run that crashed
 		before := crash
-		crash = recovery.Progress(crash, facts)
+		crash = recovery.UpdateCrash(crash, facts)
 		s.crashes.Resolve(crash)
 		if crash.Verified && !before.Verified {
 			s.o.Logger.Info("mysqld's data is trusted again after its crash", "possible_loss", crash.PossibleLoss)

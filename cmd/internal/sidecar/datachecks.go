@@ -15,20 +15,20 @@ import (
 // replication looks well.
 func (s *Sidecar) buildDataChecks() (err error) {
 	fresh := s.maxReportAge()
-	if s.witness, err = historyloss.New(historyloss.Options{
+	if s.historyLoss, err = historyloss.New(historyloss.Options{
 		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: fresh, Policy: s.policy,
-		LastSeen: s.known, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
+		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
 	every := func() time.Duration { return s.currentConfig().Verify.Census }
-	if s.strays, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
-		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.witness.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.o.Logger,
+	if s.errantDetector, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
+		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, DataID: s.historyLoss.DataID, Cluster: s.gossip, LastObservation: s.lastObservation, RejoinTarget: func() string { return s.loop.State().Escalation.RepointTo }, Find: s.healer.FindErrant, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}
-	s.census, err = schemadiff.New(schemadiff.Options{
-		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly }, DataID: s.witness.DataID,
+	s.schemaChecker, err = schemadiff.New(schemadiff.Options{
+		Node: s.cfg.Node.Name, Interval: every, MaxReportAge: fresh, PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly }, DataID: s.historyLoss.DataID,
 		Server: s.server, Cluster: s.gossip, Peers: s.port.Client(),
 		LastObservation: s.lastObservation, Logger: s.o.Logger,
 	})
@@ -37,7 +37,7 @@ func (s *Sidecar) buildDataChecks() (err error) {
 
 // dataConditions are why this node's data are not the primary's.
 func (s *Sidecar) dataConditions() []state.Condition {
-	doubts := append(s.missingDataConditions(), nonNilConditions(s.strays.DataCondition())...)
+	doubts := append(s.missingDataConditions(), nonNilConditions(s.errantDetector.DataCondition())...)
 	own, crashed := s.crashes.Crash()
 	primary := recovery.CrashedPrimary(s.gossip.View())
 	if primary.ID == "" || crashed && !own.Verified {
@@ -49,7 +49,7 @@ func (s *Sidecar) dataConditions() []state.Condition {
 
 // missingDataConditions are why they may lack something that the primary has.
 func (s *Sidecar) missingDataConditions() []state.Condition {
-	return nonNilConditions(s.witness.DataCondition(), s.repairCondition(), s.census.DataCondition(), s.scanner.DataCondition())
+	return nonNilConditions(s.historyLoss.DataCondition(), s.repairCondition(), s.schemaChecker.DataCondition(), s.scanner.DataCondition())
 }
 
 func nonNilConditions(doubts ...*state.Condition) (out []state.Condition) {
@@ -75,7 +75,7 @@ func (s *Sidecar) lastObservation() state.Observation { return s.loop.LastObserv
 
 // datadir is that of the live server, empty before it was seen.
 func (s *Sidecar) datadir() string {
-	last, err := s.known.LastSeen()
+	last, err := s.recorder.LastSeen()
 	if err != nil {
 		return ""
 	}

@@ -9,9 +9,9 @@ import (
 
 // buildDataless builds the tracker of errant GTIDs without data. Its functions use parts that are built later.
 func (s *Sidecar) buildDataless() error {
-	s.errant = dataless.New(dataless.Options{
+	s.datalessTracker = dataless.New(dataless.Options{
 		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, MaxReportAge: s.maxReportAge(),
-		Server: s.server, Peers: s.port.Client(), LastSeen: s.known.LastSeen, View: s.gossip.View,
+		Server: s.server, Peers: s.port.Client(), LastSeen: s.recorder.LastSeen, View: s.gossip.View,
 		Members: func() []string { return s.leases.State().Members },
 		LastPrimaryGTIDs: func() string {
 			if signs, _ := s.leaseVoter.Liveness(); signs.Last != nil {
@@ -31,4 +31,4 @@ func (s *Sidecar) buildDataless() error {
 }
 
 // dataless returns this server's errant GTIDs without data. It does not query the server.
-func (s *Sidecar) dataless() model.DatalessGTIDs { return s.errant.Current() }
+func (s *Sidecar) dataless() model.DatalessGTIDs { return s.datalessTracker.Current() }

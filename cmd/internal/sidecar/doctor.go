@@ -99,7 +99,7 @@ const settling = 15 * time.Second
 // awaitRole waits, right after the start, until the node's role and a leader are
 // known: before that everything seems to be wrong. Beside a dead server it is.
 func (s *Sidecar) awaitRole(ctx context.Context) {
-	_ = retry.Until(ctx, time.Until(s.began.Add(settling)), settling/60, func() (bool, error) {
+	_ = retry.Until(ctx, time.Until(s.startedAt.Add(settling)), settling/60, func() (bool, error) {
 		seen, known := s.lastObservation(), s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
 		return s.leases.State().Quorum && (known || !seen.At.IsZero() && !seen.Reachable), nil
 	})
@@ -146,7 +146,7 @@ func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
 // gatherFailoverFacts leaves out what the server does not say: other findings name the cause.
 func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
 	r := s.leases.Primary()
-	is := doctor.Failover{Auto: s.currentConfig().Policy.Failover == config.FailoverAuto, Lease: r.CurrentLease(), StandbyRunning: s.holder.StandbyRunning()}
+	is := doctor.Failover{Auto: s.currentConfig().Policy.Failover == config.FailoverAuto, Lease: r.CurrentLease(), StandbyRunning: s.leaseHolder.StandbyRunning()}
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
 		is.Primary = r.Node

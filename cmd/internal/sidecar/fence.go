@@ -66,7 +66,7 @@ func (s *Sidecar) buildFence() error {
 	}
 	store := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
 
-	s.holder = fence.NewLeaseHolder(fence.Options{
+	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
 		Node:     fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
 		Store:    store,
 		Drained:  store.Drained,

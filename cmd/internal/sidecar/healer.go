@@ -36,7 +36,7 @@ func (s *Sidecar) buildHealer() error {
 	facts := preflight.Options{
 		Instance: mysqld.Instance{
 			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-			Service: s.service, LastSeenReader: s.known, Logger: s.o.Logger,
+			Service: s.service, LastSeenReader: s.recorder, Logger: s.o.Logger,
 		},
 		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
 		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
@@ -46,8 +46,8 @@ func (s *Sidecar) buildHealer() error {
 	}
 	s.instance = facts.Instance
 	s.follower = facts.ReplicationLoginCheck
-	s.completed, s.forgetOwn = facts.WithPassword, facts.ClearErrant
-	s.curer = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: facts.Peers, WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
+	s.withCredentials, s.forgetErrant = facts.WithPassword, facts.ClearErrant
+	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: facts.Peers, WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
@@ -83,7 +83,7 @@ func (s *Sidecar) buildHealer() error {
 // afterRebuild follows each rebuild: what the old server held says nothing of the new one.
 func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.contents.invalidate()
-	s.strays.Reset()
+	s.errantDetector.Reset()
 	s.metrics.recordOutcome(rec)
 }
 
@@ -112,7 +112,7 @@ func (s *Sidecar) buildDonor() (err error) {
 			tool.Mariabackup: {Parallel: cfg.Rebuild.Mariabackup.Parallel, Args: cfg.Rebuild.Mariabackup.Args},
 			tool.Xtrabackup:  {Parallel: cfg.Rebuild.Xtrabackup.Parallel, Args: cfg.Rebuild.Xtrabackup.Args},
 		},
-		StateDir: cfg.StateDir, StallTimeout: cfg.Rebuild.StallTimeout, Limit: s.sends, Logger: s.o.Logger,
+		StateDir: cfg.StateDir, StallTimeout: cfg.Rebuild.StallTimeout, Limit: s.donorRate, Logger: s.o.Logger,
 	}
 	s.donor, err = donor.New(o)
 	return err

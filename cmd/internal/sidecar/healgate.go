@@ -29,7 +29,7 @@ type healGate struct {
 }
 
 func (s *Sidecar) buildHealGate() error {
-	s.fitness = &healGate{s: s, passed: loadState[state.Stamp](s, keptFitness)}
+	s.healGate = &healGate{s: s, passed: loadState[state.Stamp](s, healGateFile)}
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (f *healGate) check(ctx context.Context, asked state.Stamp) bool {
 		}
 	}
 	if why == "" {
-		f.s.saveState(keptFitness, asked)
+		f.s.saveState(healGateFile, asked)
 		f.s.o.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 	f.mu.Lock()

@@ -33,7 +33,7 @@ func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
 
 // remedyHistory are those of all nodes that answer.
 func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
-	return slices.Concat(d.loop.Remedies(), d.others.get(ctx, d.queryPeers))
+	return slices.Concat(d.loop.Remedies(), d.peerRemedies.get(ctx, d.queryPeers))
 }
 
 func (d *daemon) queryPeers(ctx context.Context) (all []model.Record) {

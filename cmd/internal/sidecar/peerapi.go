@@ -65,10 +65,10 @@ func (s *Sidecar) peerAccount(ctx context.Context) (model.ReplicationAccount, er
 	}
 	tls := &c.SourceTLS
 	if err != nil {
-		last, _ := s.known.LastSeen() // empty where it is lost
+		last, _ := s.recorder.LastSeen() // empty where it is lost
 		tls = last.TLS
 	}
-	if c = s.completed(c); c.Password.IsZero() && errors.Is(err, mysql.ErrNotReplica) { // a promotion has removed it from the server
+	if c = s.withCredentials(c); c.Password.IsZero() && errors.Is(err, mysql.ErrNotReplica) { // a promotion has removed it from the server
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)
 		if err != nil {
 			s.o.Logger.Warn("cannot send the replication account to a peer", "error", err)
@@ -80,7 +80,7 @@ func (s *Sidecar) peerAccount(ctx context.Context) (model.ReplicationAccount, er
 
 // peerOrigin finds a transaction in the binary logs of this node's server.
 func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.TransactionOrigin, error) {
-	last, err := s.known.LastSeen()
+	last, err := s.recorder.LastSeen()
 	if err != nil {
 		return model.TransactionOrigin{}, err
 	}

@@ -9,7 +9,7 @@ import (
 
 // reconnect restarts this replica's receiver as soon as a restarted primary answers.
 func (s *Sidecar) reconnect(ctx context.Context) error {
-	r := &replication.Reconnector{Remediator: s.curer, LastObservation: s.lastObservation, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
+	r := &replication.Reconnector{Remediator: s.remediator, LastObservation: s.lastObservation, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
 		Primary: func() *state.PrimaryRecord {
 			group, progress := s.leases.State(), s.healer.Progress()
 			busy := s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()

@@ -24,8 +24,8 @@ func (s *Sidecar) buildRole() error {
 
 	s.confirmer = role.NewConfirmer(role.ConfirmerOptions{
 		Consensus: s.leases,
-		Saved:     loadState[state.Stamp](s, keptConfirmed).Time,
-		Save:      func(startedAt time.Time) { s.saveState(keptConfirmed, state.StampOf(startedAt)) },
+		Saved:     loadState[state.Stamp](s, confirmedFile).Time,
+		Save:      func(startedAt time.Time) { s.saveState(confirmedFile, state.StampOf(startedAt)) },
 		Logger:    s.o.Logger,
 	})
 
@@ -34,7 +34,7 @@ func (s *Sidecar) buildRole() error {
 		Priority:        s.cfg.Node.Priority,
 		Server:          s.server,
 		ServiceManager:  &s.instance,
-		Repointer:       s.curer,
+		Repointer:       s.remediator,
 		Consensus:       s.leases,
 		Peers:           s.port.Client(),
 		View:            s.gossip.View,
@@ -42,7 +42,7 @@ func (s *Sidecar) buildRole() error {
 		CrashUnverified: s.crashUnverified,
 		AutoSetWritable: func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
 		MaxLag:          func() time.Duration { return s.currentConfig().Verify.MaxLag },
-		LeaseHolder:     s.holder,
+		LeaseHolder:     s.leaseHolder,
 		LeaseVoter:      s.leaseVoter,
 		FailoverAfter:   s.autoFailover,
 		Addresses:       s.peerAddresses,
@@ -57,7 +57,7 @@ func (s *Sidecar) buildRole() error {
 		TriggerProbe: triggerProbe,
 		OnConfirmed:  s.confirmer.MarkConfirmed,
 		InitialState: s.loadRoleState(),
-		SaveState:    func(saved role.PersistentState) { s.saveState(keptRole, saved) },
+		SaveState:    func(saved role.PersistentState) { s.saveState(roleFile, saved) },
 		Failpoint:    s.o.Failpoint,
 		Logger:       s.o.Logger,
 	})
@@ -76,8 +76,8 @@ func (s *Sidecar) buildRole() error {
 
 	s.onRole = &role.Hook{
 		Exec:         s.runOnRole,
-		Last:         loadState[role.HookState](s, keptTold),
-		SaveState:    func(saved role.HookState) { s.saveState(keptTold, saved) },
+		Last:         loadState[role.HookState](s, hookFile),
+		SaveState:    func(saved role.HookState) { s.saveState(hookFile, saved) },
 		TriggerProbe: triggerProbe,
 		Logger:       s.o.Logger,
 	}
@@ -103,11 +103,11 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 // loadRoleState reads role.json. Earlier releases did not write it; the state is then derived from
 // their last observation, and saved at once because the next probe replaces that observation.
 func (s *Sidecar) loadRoleState() role.PersistentState {
-	saved := loadState[role.PersistentState](s, keptRole)
-	if _, err := os.Stat(filepath.Join(s.cfg.StateDir, keptRole.name)); err != nil {
-		last, _ := s.known.LastSeen() // the recorder has logged the error
+	saved := loadState[role.PersistentState](s, roleFile)
+	if _, err := os.Stat(filepath.Join(s.cfg.StateDir, roleFile.name)); err != nil {
+		last, _ := s.recorder.LastSeen() // the recorder has logged the error
 		saved = role.StateFromLastSeen(last.Observation, last.Role)
-		s.saveState(keptRole, saved)
+		s.saveState(roleFile, saved)
 	}
 	return saved
 }
@@ -133,7 +133,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 func (s *Sidecar) roleConditions() []state.Condition {
 	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions())
 	// The keeper reports the fence only when it is its turn, which may be after a wait for the quorum.
-	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.holder.Fenced() && !(state.State{Conditions: out}).Explained() {
+	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
 	}
 	if s.cfg.Node.Candidate == config.CandidateNever {

@@ -56,9 +56,9 @@ func (s *settings) reload(file *config.Config) {
 
 func (s *Sidecar) buildSettings() error {
 	s.secrets = secretsOf(s.cfg)
-	s.sends = rate.NewLimiter(rate.Inf, 1<<20)
+	s.donorRate = rate.NewLimiter(rate.Inf, 1<<20)
 	s.settings = &settings{group: s.leases.Settings, file: s.cfg, changed: func(now *config.Config, set map[string]string, refused config.Problems) {
-		s.sends.SetLimit(rateOf(now.Donor.MaxRate))
+		s.donorRate.SetLimit(rateOf(now.Donor.MaxRate))
 		if len(set) > 0 {
 			s.o.Logger.Info("loaded cluster-wide settings", "set", set)
 		}
@@ -106,7 +106,7 @@ func (s *Sidecar) policy() policy.Policy {
 	now := s.currentConfig()
 	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, RepairRows: now.RepairEnabled(), MaxReportAge: s.maxReportAge()}
 	if !out.ObserveOnly() {
-		out.ObserveReason, _ = s.fitness.waitReason()
+		out.ObserveReason, _ = s.healGate.waitReason()
 	}
 	return out
 }

@@ -31,7 +31,7 @@ func (s *Sidecar) peerConfig(context.Context) (model.Settings, error) {
 		out.Keys = append(out.Keys, one)
 	}
 	if now.Policy.Mode == config.ModeHeal {
-		out.ObserveReason, out.Checking = s.fitness.waitReason()
+		out.ObserveReason, out.Checking = s.healGate.waitReason()
 	}
 	return out, nil
 }

@@ -77,32 +77,32 @@ type Sidecar struct {
 	server             *mysql.Server
 	service            service.Service
 	settings           *settings
-	fitness            *healGate
+	healGate           *healGate
 	secrets            [sha256.Size]byte
 	secret             *sharedSecret // nil outside containers
 	replication        secret.Secret // in mysql.replication.password_file at the start
-	sends              *rate.Limiter // what this node sends as a donor
+	donorRate          *rate.Limiter // what this node sends as a donor
 	port               *peer.Port
 	gossip             *gossip.Gossip
 	leases             *consensus.Node
-	known              *mysqld.Recorder
+	recorder           *mysqld.Recorder
 	crashes            *mysqld.CrashDetector
 	healer             *healing.Healer
-	curer              *replication.Remediator
-	completed          func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
-	forgetOwn          func() error                                // what was found that only this node has
-	leads              bool                                        // it took writes as the primary at the last look
+	remediator         *replication.Remediator
+	withCredentials    func(mysql.SourceConfig) mysql.SourceConfig // with the account of mysql.replication, where a server has none stored
+	forgetErrant       func() error                                // what was found that only this node has
+	servesWrites       bool                                        // it took writes as the primary at the last look
 	loop               *watchdog.Loop
 	role               *role.Reconciler
 	confirmer          *role.Confirmer
 	dispatcher         *role.Dispatcher
 	onRole             *role.Hook
-	holder             *fence.LeaseHolder
+	leaseHolder        *fence.LeaseHolder
 	leaseVoter         *fence.LeaseVoter
-	witness            *historyloss.Detector
-	census             *schemadiff.Checker
-	strays             *schemadiff.ErrantDetector
-	errant             *dataless.Tracker
+	historyLoss        *historyloss.Detector
+	schemaChecker      *schemadiff.Checker
+	errantDetector     *schemadiff.ErrantDetector
+	datalessTracker    *dataless.Tracker
 	scanner            *scan.Scanner
 	retention          *retention.Monitor
 	events             *events.Log
@@ -111,17 +111,17 @@ type Sidecar struct {
 	donor              *donor.Donor
 	instance           mysqld.Instance
 	mysqld             *donor.Mysqld                   // what a donor knows of the server
-	others             ttlCache[[]model.Record]        // cures of the other nodes
+	peerRemedies       ttlCache[[]model.Record]        // cures of the other nodes
 	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted            atomic.Pointer[demotedServer]
 	candidate          ttlCache[role.Advice] // why this node is none
 	expiringCertsCache ttlCache[string]      // see expiringCertificates
-	looked             chan struct{}         // closed after the first look at the server
+	firstProbe         chan struct{}         // closed after the first look at the server
 	once               sync.Once             // closes it
 	comparing          chan struct{}         // one question for checksums at a time
 	answers            checksumCache
 	cores              procLimiter
-	began              time.Time   // when it began to serve
+	startedAt          time.Time   // when it began to serve
 	resumed            atomic.Bool // what an earlier process left is taken up
 
 	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
@@ -148,7 +148,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 	if o.Heartbeat == nil {
 		o.Heartbeat = func() {}
 	}
-	s := &Sidecar{cfg: cfg, o: o, looked: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
+	s := &Sidecar{cfg: cfg, o: o, firstProbe: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
 	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
@@ -185,7 +185,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 
 // serve runs the loops; the first that ends takes the others with it.
 func (s *Sidecar) serve(ctx context.Context) error {
-	s.began = time.Now()
+	s.startedAt = time.Now()
 	sock, err := admin.Listen(admin.Options{Socket: s.cfg.Admin.Socket, Readers: s.cfg.Admin.Readers, Writers: s.cfg.Admin.Writers,
 		Daemon: &daemon{s}, Logger: s.o.Logger})
 	if err != nil {
@@ -205,7 +205,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		} else {
 			g.Go(func() error {
 				select { // who asks meanwhile waits, and is not told that nothing is known yet
-				case <-s.looked:
+				case <-s.firstProbe:
 				case <-ctx.Done():
 				}
 				return port.Serve(ctx)
@@ -215,7 +215,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), By: "policy.drill", Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.fitness.run, s.known.Run, s.curer.Run, s.reconnect, s.role.Run, s.onRole.Run, s.holder.Run, s.runLeaseVoter, s.witness.Run, s.census.Run, s.strays.Run, s.errant.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
 		s.forecastFailover, s.countLosses,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {

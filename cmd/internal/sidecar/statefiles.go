@@ -12,14 +12,14 @@ type stateFile struct{ name, lost string }
 
 var (
 	// cures needed no copy, and so no lease: raft knows nothing of them.
-	keptCures = stateFile{"cures.json", "cannot access a state file; recovery actions may be missing from the history"}
-	// keptConfirmed is the start of mysqld since which the group has said who the primary is:
+	remediesFile = stateFile{"cures.json", "cannot access a state file; recovery actions may be missing from the history"}
+	// confirmedFile is the start of mysqld since which the group has said who the primary is:
 	// a sidecar that is started without a majority goes on by it.
-	keptConfirmed = stateFile{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
-	keptRole      = stateFile{role.StateFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
-	keptTold      = stateFile{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
-	// keptFitness says by which setting of the mode this node began to heal.
-	keptFitness = stateFile{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
+	confirmedFile = stateFile{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
+	roleFile      = stateFile{role.StateFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
+	hookFile      = stateFile{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
+	// healGateFile says by which setting of the mode this node began to heal.
+	healGateFile = stateFile{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
 )
 
 // loadState reads what an earlier process has kept; what cannot be read is as good as nothing.

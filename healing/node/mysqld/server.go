@@ -26,7 +26,7 @@ type Server interface {
 
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
-	CloseToClients(ctx context.Context, before mysql.AccessState) (WriteBlock, error)
+	TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error)
 	RestoreAccess(ctx context.Context, before mysql.AccessState) error
 	BringOnline(ctx context.Context, before mysql.Persisted, wasOffline bool) error
 
@@ -92,8 +92,8 @@ type WriteBlock interface {
 // LiveServer is a running server as a Server.
 type LiveServer struct{ *mysql.Server }
 
-// CloseToClients closes the server; see replica.Server.
-func (l LiveServer) CloseToClients(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
+// TakeOffline closes the server; see replica.Server.
+func (l LiveServer) TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
 	c, err := l.Server.TakeOffline(ctx, before)
 	if err != nil {
 		return nil, err

@@ -20,9 +20,12 @@ import (
 // TestFinish: whatever the machine was doing when it went away, finish leaves
 // the old data or the finished new data, and lets mysqld start on it.
 func TestFinish(t *testing.T) {
-	mark := func(h journaltest.Interrupted) error { return datadir.MarkNoStart(h.J.Live.Path, "r1") }
+	mark := func(h journaltest.Interrupted) error { return datadir.MarkNoStart(h.Journal.Live.Path, "r1") }
 	exchange := func(h journaltest.Interrupted) error { h.SwapUntil(t, "exchanged"); return nil }
-	swap := func(h journaltest.Interrupted) error { h.SwapUntil(t, ""); return datadir.UnmarkNoStart(h.J.Live.Path) }
+	swap := func(h journaltest.Interrupted) error {
+		h.SwapUntil(t, "")
+		return datadir.UnmarkNoStart(h.Journal.Live.Path)
+	}
 	cases := []struct {
 		name    string
 		step    state.Step
@@ -54,18 +57,18 @@ func TestFinish(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			h := journaltest.New(t, c.step, c.done)
-			h.J.Reverting, h.J.Record.Outcome = c.back, c.outcome
+			h.Journal.Reverting, h.Journal.Record.Outcome = c.back, c.outcome
 			for _, do := range c.prepare {
 				h.Must(t, do(h))
 			}
 			h.Save(t)
 			for range 2 { // the second time there is nothing left to do
-				h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+				h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 				j := h.Load(t)
 				if got := h.Live(t); got != c.live || j.Step != c.wantStep || j.Reverting != c.wantBack {
 					t.Errorf("the %s data are live, the journal stands in %s, back %v", got, j.Step, j.Reverting)
 				}
-				if err := StartGuard(h.State, ""); err != nil {
+				if err := StartGuard(h.StateDir, ""); err != nil {
 					t.Errorf("mysqld may not start: %v", err)
 				}
 			}
@@ -73,7 +76,7 @@ func TestFinish(t *testing.T) {
 	}
 	t.Run("nothing", func(t *testing.T) {
 		h := journaltest.New(t, "", false)
-		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 	})
 }
 
@@ -82,10 +85,10 @@ func TestFinish(t *testing.T) {
 func TestFinishFollowsTheDevice(t *testing.T) {
 	for _, step := range []state.Step{state.StepStage, state.StepSwap, state.StepVerify} {
 		h := journaltest.New(t, step, false)
-		dev := h.J.Live.Dev
-		h.J.Live.Dev, h.J.DatadirInfo.Dev, h.J.Staged.Dev = dev+1, dev+1, dev+1
+		dev := h.Journal.Live.Dev
+		h.Journal.Live.Dev, h.Journal.DatadirInfo.Dev, h.Journal.Staged.Dev = dev+1, dev+1, dev+1
 		h.Save(t)
-		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 		if j := h.Load(t); j.Live.Dev != dev || j.Staged.Dev != dev || j.DatadirInfo.Dev != dev {
 			t.Errorf("%s: the journal has devices %d and %d, want %d", step, j.Live.Dev, j.Staged.Dev, dev)
 		}
@@ -95,14 +98,14 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 	}
 	// Other directories are not taken for ours, whatever the device.
 	h := journaltest.New(t, state.StepSwap, false)
-	h.J.Live.Dev++
-	h.J.Staged.Dev++
-	h.J.Staged.Ino += 1 << 40
+	h.Journal.Live.Dev++
+	h.Journal.Staged.Dev++
+	h.Journal.Staged.Ino += 1 << 40
 	h.Save(t)
-	if err := Finish(h.State, slog.New(slog.DiscardHandler)); err == nil || h.Live(t) != "old" {
+	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); err == nil || h.Live(t) != "old" {
 		t.Errorf("an unknown copy was taken: %v", err)
 	}
-	if StartGuard(h.State, "") == nil {
+	if StartGuard(h.StateDir, "") == nil {
 		t.Error("mysqld may start")
 	}
 }
@@ -111,21 +114,21 @@ func TestFinishFollowsTheDevice(t *testing.T) {
 func TestFinishLeavesItToTheSidecar(t *testing.T) {
 	h := journaltest.New(t, state.StepSwap, false)
 	h.Save(t)
-	unlock, err := statedir.Lock(h.State, 0)
+	unlock, err := statedir.Lock(h.StateDir, 0)
 	h.Must(t, err)
-	if _, err := statedir.Lock(h.State, 30*time.Millisecond); !errors.Is(err, statedir.ErrInUse) {
+	if _, err := statedir.Lock(h.StateDir, 30*time.Millisecond); !errors.Is(err, statedir.ErrInUse) {
 		t.Errorf("locked twice: %v", err)
 	}
-	if err := Finish(h.State, slog.New(slog.DiscardHandler)); !errors.Is(err, statedir.ErrInUse) || h.Live(t) != "old" {
+	if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.Is(err, statedir.ErrInUse) || h.Live(t) != "old" {
 		t.Errorf("finish beside a sidecar: %v, the %s data are live", err, h.Live(t))
 	}
 	// Nothing to do is fine beside a sidecar: it is the one that starts mysqld.
-	h.J.Step = state.StepAttach
+	h.Journal.Step = state.StepAttach
 	h.Save(t)
-	h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
-	h.J.Step = state.StepSwap
+	h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
+	h.Journal.Step = state.StepSwap
 	h.Save(t)
-	h.Must(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
+	h.Must(t, unlock(), Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 	if h.Live(t) != "new" {
 		t.Error("not finished once the sidecar is gone")
 	}
@@ -137,13 +140,13 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 	for _, which := range []int{0, 1} {
 		h := journaltest.New(t, state.StepStop, true)
 		h.Save(t)
-		unlock, err := datadir.LockSystemTablespace([]string{h.J.Live.Path, h.J.Staged.Path}[which])
+		unlock, err := datadir.LockSystemTablespace([]string{h.Journal.Live.Path, h.Journal.Staged.Path}[which])
 		h.Must(t, err)
 		var busy *datadir.InUseError
-		if err := Finish(h.State, slog.New(slog.DiscardHandler)); !errors.As(err, &busy) || h.Live(t) != "old" {
+		if err := Finish(h.StateDir, slog.New(slog.DiscardHandler)); !errors.As(err, &busy) || h.Live(t) != "old" {
 			t.Errorf("directory %d in use: %v", which, err)
 		}
-		h.Must(t, unlock(), Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, unlock(), Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 	}
 }
 
@@ -151,15 +154,15 @@ func TestFinishNeedsBothDatadirsUnused(t *testing.T) {
 // keeps mysqld from starting on the data that are being exchanged.
 func TestStartGuardHolds(t *testing.T) {
 	h := journaltest.New(t, state.StepStart, false)
-	h.J.Reverting = true
+	h.Journal.Reverting = true
 	h.Save(t)
-	hold := service.HoldPath(h.State)
-	h.Must(t, StartGuard(h.State, ""), os.WriteFile(hold, []byte(`{"boot":"another","held":true}`), 0o600), StartGuard(h.State, ""))
+	hold := service.HoldPath(h.StateDir)
+	h.Must(t, StartGuard(h.StateDir, ""), os.WriteFile(hold, []byte(`{"boot":"another","held":true}`), 0o600), StartGuard(h.StateDir, ""))
 	h.Must(t, os.WriteFile(hold, []byte("{"), 0o600))
-	if StartGuard(h.State, "") == nil {
+	if StartGuard(h.StateDir, "") == nil {
 		t.Error("a damaged hold lets mysqld start")
 	}
-	h.Must(t, journal.Remove(h.State), StartGuard(h.State, ""))
+	h.Must(t, journal.Remove(h.StateDir), StartGuard(h.StateDir, ""))
 }
 
 // TestFinishRollback: a rollback that the machine went away from is finished,
@@ -177,18 +180,18 @@ func TestFinishRollback(t *testing.T) {
 		{state.StepSwap, false, "new"},
 	} {
 		h := journaltest.New(t, c.step, c.done)
-		shelf := filepath.Join(filepath.Dir(h.J.Staged.Path), "old")
-		h.Must(t, os.Mkdir(shelf, 0o700), os.Rename(h.J.Staged.Path, filepath.Join(shelf, "r0")))
-		h.J.Staged.Path = filepath.Join(shelf, "r0")
-		h.J.RollbackID, h.J.RollbackState, h.J.Record.Trigger = "r0", &datadir.ServerState{}, state.TriggerRollback
+		shelf := filepath.Join(filepath.Dir(h.Journal.Staged.Path), "old")
+		h.Must(t, os.Mkdir(shelf, 0o700), os.Rename(h.Journal.Staged.Path, filepath.Join(shelf, "r0")))
+		h.Journal.Staged.Path = filepath.Join(shelf, "r0")
+		h.Journal.RollbackID, h.Journal.RollbackState, h.Journal.Record.Trigger = "r0", &datadir.ServerState{}, state.TriggerRollback
 		h.Save(t)
-		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)))
+		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)))
 		if got := h.Live(t); got != c.want {
 			t.Errorf("%s, done %t: the %s data are live", c.step, c.done, got)
 		}
 		if _, err := os.Stat(filepath.Join(shelf, "r0", "which")); err != nil {
 			t.Errorf("%s: %v", c.step, err)
 		}
-		h.Must(t, StartGuard(h.State, ""))
+		h.Must(t, StartGuard(h.StateDir, ""))
 	}
 }

@@ -30,12 +30,12 @@ func dies(t *testing.T, h journaltest.Interrupted, way func(*swap.Swap) error, n
 // finished wants mysqld kept down until finish has run, and these data then, as often as it runs.
 func finished(t *testing.T, h journaltest.Interrupted, logs, want, where string) {
 	t.Helper()
-	if StartGuard(h.State, "") == nil {
+	if StartGuard(h.StateDir, "") == nil {
 		t.Errorf("%s: mysqld may start", where)
 	}
 	for range 2 {
-		h.Must(t, Finish(h.State, slog.New(slog.DiscardHandler)), StartGuard(h.State, ""))
-		if got := h.At(t, logs); got != want {
+		h.Must(t, Finish(h.StateDir, slog.New(slog.DiscardHandler)), StartGuard(h.StateDir, ""))
+		if got := h.LiveDataAndLogs(t, logs); got != want {
 			t.Errorf("%s: finished with %s", where, got)
 		}
 	}
@@ -59,7 +59,7 @@ func TestInvariant5FinishGoesBack(t *testing.T) {
 		for n, more := 1, true; more; n++ {
 			h, logs := layout(t)
 			h.SwapUntil(t, "")
-			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.J.Live.Path, "ibtmp1")}
+			made := []string{filepath.Join(logs, "binlog.000002"), filepath.Join(h.Journal.Live.Path, "ibtmp1")}
 			h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.WriteFile(made[0], nil, 0o600), os.WriteFile(made[1], nil, 0o600))
 			more = dies(t, h, (*swap.Swap).Revert, n)
 			finished(t, h, logs, "old data, old logs", fmt.Sprint(name, " at ", n))
@@ -78,7 +78,7 @@ func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, h.Update(func(j *journal.Journal) { j.Reverting = true }), os.Rename(logs, logs+".away"), os.Mkdir(logs, 0o700))
-	if Finish(h.State, slog.New(slog.DiscardHandler)) == nil {
+	if Finish(h.StateDir, slog.New(slog.DiscardHandler)) == nil {
 		t.Error("it has gone back without the logs")
 	}
 	h.Must(t, os.Remove(logs), os.Rename(logs+".away", logs))
@@ -90,15 +90,15 @@ func TestNothingIsToldWhereNothingIsMounted(t *testing.T) {
 func TestSwapListsBeforeItMoves(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
 	broken := errors.New("the disk is full")
-	if err := h.J.JournaledSwap(func(func(*journal.Journal)) error { return broken }, func(string) {}).Apply(); !errors.Is(err, broken) {
+	if err := h.Journal.JournaledSwap(func(func(*journal.Journal)) error { return broken }, func(string) {}).Apply(); !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
 	}
-	if got := h.At(t, logs); got != "old data, old logs" {
+	if got := h.LiveDataAndLogs(t, logs); got != "old data, old logs" {
 		t.Errorf("%s without a journal", got)
 	}
 	h.SwapUntil(t, "moved-out")
 	h.Must(t, os.WriteFile(filepath.Join(logs, "binlog.000009"), nil, 0o600))
-	if err := h.J.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.Live(t) != "old" {
+	if err := h.Journal.JournaledSwap(h.Update, func(string) {}).Apply(); err == nil || h.Live(t) != "old" {
 		t.Errorf("exchanged beside a log from nowhere: %v, the %s data are live", err, h.Live(t))
 	}
 }
@@ -106,7 +106,7 @@ func TestSwapListsBeforeItMoves(t *testing.T) {
 // TestFinishFollowsTheDeviceOutside: the device of a directory elsewhere may have another number, too.
 func TestFinishFollowsTheDeviceOutside(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
-	h.J.ExternalDirs[0].Dir.Dev++
+	h.Journal.ExternalDirs[0].Dir.Dev++
 	h.Save(t)
 	finished(t, h, logs, "new data, new logs", "renumbered")
 }
@@ -114,8 +114,8 @@ func TestFinishFollowsTheDeviceOutside(t *testing.T) {
 // TestJournalOfAMountPoint is not taken up where something else is mounted.
 func TestJournalOfAMountPoint(t *testing.T) {
 	h, _ := journaltest.MountPoint(t, false)
-	h.J.Live.Ino++
-	if _, err := h.J.StagingArea(); err == nil {
+	h.Journal.Live.Ino++
+	if _, err := h.Journal.StagingArea(); err == nil {
 		t.Error("another directory is taken for the datadir")
 	}
 }

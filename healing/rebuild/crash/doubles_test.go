@@ -48,7 +48,7 @@ func (s server) Blockers(context.Context) ([]mysql.Blocker, error)             {
 func (s server) AccessState(context.Context) (mysql.AccessState, error) {
 	return ask[mysql.AccessState](s.rpcClient, "Openness")
 }
-func (s server) CloseToClients(_ context.Context, before mysql.AccessState) (mysqld.WriteBlock, error) {
+func (s server) TakeOffline(_ context.Context, before mysql.AccessState) (mysqld.WriteBlock, error) {
 	return s, does(s.rpcClient, "CloseToClients", before)
 }
 func (s server) Check(context.Context) error { return does(s.rpcClient, "CheckClosed") }

@@ -21,12 +21,12 @@ import (
 func TestOldDataAreMeasuredOnce(t *testing.T) {
 	half := journaltest.New(t, state.StepSwap, false)
 	place := half.StagingArea(t)
-	big := filepath.Join(half.J.Live.Path, "big.ibd")
+	big := filepath.Join(half.Journal.Live.Path, "big.ibd")
 	half.Must(t, os.WriteFile(big, make([]byte, 3<<20), 0o600))
 	err := place.Prepare()
 	half.Must(t, err)
 	half.SwapUntil(t, "")
-	old, err := place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.J.Live.At(half.J.Staged.Path), ServerState: &datadir.ServerState{UniqueDataChecked: true}})
+	old, err := place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.Journal.Live.At(half.Journal.Staged.Path), ServerState: &datadir.ServerState{UniqueDataChecked: true}})
 	half.Must(t, err)
 	s := &Checker{Options: Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}, MinFree: func(total int64) int64 { return total }}}
 	look := func() []policy.OldDatadir {

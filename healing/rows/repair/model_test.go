@@ -210,7 +210,7 @@ func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk
 		return done, mysql.ErrPosition
 	}
 	before := maps.Clone(m.here)
-	done, err = comparetest.Tables{theTable: m.here}.Mend(want, surplus, record)
+	done, err = comparetest.Tables{theTable: m.here}.Repair(want, surplus, record)
 	for key, value := range before {
 		if m.here[key] != value {
 			m.kept[change{fromKey: key, from: value}] = true

@@ -228,7 +228,7 @@ func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk
 	if !m.stopped || m.holding == nil {
 		m.t.Error("rows are repaired while the applier runs, or without the lease")
 	}
-	return m.nodes["db2"].Mend(want, surplus, record)
+	return m.nodes["db2"].Repair(want, surplus, record)
 }
 
 func (m *fakeCluster) StartApplier(context.Context) error {

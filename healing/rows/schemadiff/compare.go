@@ -14,11 +14,11 @@ import (
 
 // Comparison holds a running replica against the primary.
 type Comparison struct {
-	Sets           gtids.Arithmetic
-	Timeout        time.Duration // for the replica to have what the primary had
-	Primary        func(context.Context) (model.SchemaSnapshot, error)
-	PrimaryObjects func(context.Context) (model.SchemaSnapshot, error)
-	Observe        func(context.Context) (state.Observation, error) // the replica
+	Sets    gtids.Arithmetic
+	Timeout time.Duration // for the replica to have what the primary had
+	Primary func(context.Context) (model.SchemaSnapshot, error)
+	Replica func(context.Context) (model.SchemaSnapshot, error)
+	Observe func(context.Context) (state.Observation, error) // the replica
 }
 
 // A lack is believed once so many looks in a row, with pauses, have found the
@@ -40,7 +40,7 @@ func (l *Comparison) Missing(ctx context.Context, first model.SchemaSnapshot) (m
 		if err := l.caughtUp(ctx, first); err != nil {
 			return nil, err
 		}
-		there, err := l.PrimaryObjects(ctx)
+		there, err := l.Replica(ctx)
 		if err != nil || len(first.Missing(there)) == 0 {
 			return nil, err
 		}

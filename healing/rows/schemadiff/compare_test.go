@@ -49,7 +49,7 @@ func TestOnlyALackThatLastsCounts(t *testing.T) {
 			look := 0
 			l := Comparison{Sets: upToDate{}, Timeout: time.Second,
 				Primary: func(context.Context) (model.SchemaSnapshot, error) { return is(), nil },
-				PrimaryObjects: func(context.Context) (model.SchemaSnapshot, error) {
+				Replica: func(context.Context) (model.SchemaSnapshot, error) {
 					look++
 					return is(c.lacks(look - 1)...), nil
 				},

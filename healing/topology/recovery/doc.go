@@ -3,5 +3,5 @@
 //
 // Its functions are pure and change no server. Package mysqld detects the crash, package scan compares
 // and repairs rows, and package role keeps a restarted primary read-only. Of these it imports only
-// mysqld. Start reading at [Progress].
+// mysqld. Start reading at [UpdateCrash].
 package recovery

@@ -12,7 +12,7 @@ import (
 // an unreachable node, whose data may be intact.
 const unreachableTimeout = 10 * time.Minute
 
-// Facts is the input of [Progress] and [Conditions].
+// Facts is the input of [UpdateCrash] and [Conditions].
 type Facts struct {
 	Now          time.Time
 	View         state.View
@@ -41,8 +41,8 @@ func CrashedPrimary(view state.View) state.Condition {
 	return primary.ReportedState().Get(state.CrashUnverified)
 }
 
-// Progress returns crash with its Verified and PossibleLoss fields updated from the facts.
-func Progress(crash mysqld.Crash, f Facts) mysqld.Crash {
+// UpdateCrash returns crash with its Verified and PossibleLoss fields updated from the facts.
+func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
 		crash.PossibleLoss = false // the primary that replaced this node is authoritative
 		if f.Scan.EqualSince.After(crash.DetectedAt.Time) && CrashedPrimary(f.View).ID == "" {

@@ -71,7 +71,7 @@ func TestAfterACrash(t *testing.T) {
 		"all crashed but one that is down":       {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
 		"an operator has accepted its data":      {accepted, nil},
 	} {
-		if got := ids(Conditions(Progress(crashed, c.facts), c.facts)); !slices.Equal(got, c.want) {
+		if got := ids(Conditions(UpdateCrash(crashed, c.facts), c.facts)); !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}

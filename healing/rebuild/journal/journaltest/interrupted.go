@@ -15,8 +15,8 @@ import (
 
 // Interrupted is the on-disk state of a rebuild whose host crashed.
 type Interrupted struct {
-	State string // the state directory
-	J     *journal.Journal
+	StateDir string // the state directory
+	Journal  *journal.Journal
 }
 
 // New creates a live datadir and a staged clone. Each has a file named which, containing old or new.
@@ -43,11 +43,11 @@ func New(t *testing.T, step state.Step, done bool) Interrupted {
 		}
 	}
 
-	r := Interrupted{State: filepath.Join(base, "state")}
-	if err := os.Mkdir(r.State, 0o700); err != nil {
+	r := Interrupted{StateDir: filepath.Join(base, "state")}
+	if err := os.Mkdir(r.StateDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	r.J = &journal.Journal{
+	r.Journal = &journal.Journal{
 		Step: step,
 		Done: done,
 		CopyInfo: journal.CopyInfo{
@@ -62,7 +62,7 @@ func New(t *testing.T, step state.Step, done bool) Interrupted {
 // Save writes the journal.
 func (r Interrupted) Save(t *testing.T) {
 	t.Helper()
-	if err := r.J.Save(r.State, time.Now()); err != nil {
+	if err := r.Journal.Save(r.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -70,7 +70,7 @@ func (r Interrupted) Save(t *testing.T) {
 // Load reads the journal back.
 func (r Interrupted) Load(t *testing.T) *journal.Journal {
 	t.Helper()
-	j, err := journal.Load(r.State)
+	j, err := journal.Load(r.StateDir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func (r Interrupted) Load(t *testing.T) *journal.Journal {
 // Live returns which data is at the datadir's path: old or new.
 func (r Interrupted) Live(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(r.J.Live.Path, "which"))
+	text, err := os.ReadFile(filepath.Join(r.Journal.Live.Path, "which"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +90,7 @@ func (r Interrupted) Live(t *testing.T) string {
 // StagingArea returns the staging area beside the datadir.
 func (r Interrupted) StagingArea(t *testing.T) datadir.StagingArea {
 	t.Helper()
-	area, err := datadir.StagingAreaFor(r.J.Live.Path, "")
+	area, err := datadir.StagingAreaFor(r.Journal.Live.Path, "")
 	r.Must(t, err)
 	return area
 }

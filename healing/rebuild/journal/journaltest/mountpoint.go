@@ -17,15 +17,15 @@ import (
 func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
-	live := r.J.Live.Path
+	live := r.Journal.Live.Path
 	area := filepath.Join(live, ".resilver")
 	logs = filepath.Join(filepath.Dir(live), "logs")
-	r.Must(t, os.Mkdir(area, 0o700), os.Rename(r.J.Staged.Path, filepath.Join(area, "new")), os.Mkdir(logs, 0o700),
+	r.Must(t, os.Mkdir(area, 0o700), os.Rename(r.Journal.Staged.Path, filepath.Join(area, "new")), os.Mkdir(logs, 0o700),
 		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),
 		os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600))
-	r.J.Staged.Path = filepath.Join(area, "new")
-	r.Must(t, os.WriteFile(filepath.Join(r.J.Staged.Path, "binlog.000001"), []byte("new"), 0o600),
-		os.WriteFile(filepath.Join(r.J.Staged.Path, "auto.cnf"), []byte("[auto]\n"), 0o600))
+	r.Journal.Staged.Path = filepath.Join(area, "new")
+	r.Must(t, os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600),
+		os.WriteFile(filepath.Join(r.Journal.Staged.Path, "auto.cnf"), []byte("[auto]\n"), 0o600))
 
 	paths := map[string]string{"log_bin_basename": filepath.Join(logs, "binlog"), "innodb_data_file_path": "ibdata1:12M:autoextend"}
 	if externalDataHome {
@@ -34,18 +34,18 @@ func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string
 	}
 
 	var err error
-	r.J.DatadirInfo, err = datadir.Inspect(live)
+	r.Journal.DatadirInfo, err = datadir.Inspect(live)
 	r.Must(t, err)
-	staging := datadir.StagingAreaInside(r.J.DatadirInfo)
+	staging := datadir.StagingAreaInside(r.Journal.DatadirInfo)
 	r.Must(t, staging.Prepare())
-	r.J.ExternalDirs, err = layout.ExternalDirs(staging, paths, "")
+	r.Journal.ExternalDirs, err = layout.ExternalDirs(staging, paths, "")
 	r.Must(t, err)
-	if len(r.J.ExternalDirs) != 2 || swap.ByEntry(r.J.ExternalDirs) == nil {
-		t.Fatalf("outside: %+v", r.J.ExternalDirs)
+	if len(r.Journal.ExternalDirs) != 2 || swap.ByEntry(r.Journal.ExternalDirs) == nil {
+		t.Fatalf("outside: %+v", r.Journal.ExternalDirs)
 	}
 
-	for _, dir := range r.J.ExternalDirs {
-		r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.J.Staged, func(int64) int64 { return 0 }))
+	for _, dir := range r.Journal.ExternalDirs {
+		r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }))
 	}
 	r.Must(t, datadir.MarkNoStart(live, "r1"))
 	r.Save(t)

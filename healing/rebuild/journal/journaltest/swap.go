@@ -19,28 +19,28 @@ import (
 func WithLogs(t *testing.T) (r Interrupted, logs string) {
 	t.Helper()
 	r = New(t, state.StepSwap, false)
-	logs = filepath.Join(filepath.Dir(r.J.Live.Path), "logs")
+	logs = filepath.Join(filepath.Dir(r.Journal.Live.Path), "logs")
 	r.Must(t, os.Mkdir(logs, 0o700),
 		os.WriteFile(filepath.Join(logs, "binlog.000001"), []byte("old"), 0o600),
 		os.WriteFile(filepath.Join(logs, "error.log"), []byte("foreign"), 0o600),
-		os.WriteFile(filepath.Join(r.J.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
+		os.WriteFile(filepath.Join(r.Journal.Staged.Path, "binlog.000001"), []byte("new"), 0o600))
 
-	area, err := datadir.StagingAreaFor(r.J.Live.Path, "")
+	area, err := datadir.StagingAreaFor(r.Journal.Live.Path, "")
 	r.Must(t, err)
-	r.J.ExternalDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
+	r.Journal.ExternalDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
 	r.Must(t, err)
-	if len(r.J.ExternalDirs) != 1 {
-		t.Fatalf("outside: %+v", r.J.ExternalDirs)
+	if len(r.Journal.ExternalDirs) != 1 {
+		t.Fatalf("outside: %+v", r.Journal.ExternalDirs)
 	}
 
-	dir := &r.J.ExternalDirs[0]
-	r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.J.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(r.J.Live.Path, "r1"))
+	dir := &r.Journal.ExternalDirs[0]
+	r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(r.Journal.Live.Path, "r1"))
 	r.Save(t)
 	return r, logs
 }
 
-// At describes which data and which binary logs are live.
-func (r Interrupted) At(t *testing.T, logs string) string {
+// LiveDataAndLogs describes which data and which binary logs are live.
+func (r Interrupted) LiveDataAndLogs(t *testing.T, logs string) string {
 	t.Helper()
 	if text, err := os.ReadFile(filepath.Join(logs, "error.log")); err != nil || string(text) != "foreign" {
 		t.Fatalf("error.log: %q, %v", text, err)
@@ -54,8 +54,8 @@ func (r Interrupted) At(t *testing.T, logs string) string {
 
 // Update applies change to the journal and saves it.
 func (r Interrupted) Update(change func(*journal.Journal)) error {
-	change(r.J)
-	return r.J.Save(r.State, time.Now())
+	change(r.Journal)
+	return r.Journal.Save(r.StateDir, time.Now())
 }
 
 // simulatedCrash is the panic value that simulates a crash at a failpoint.
@@ -77,7 +77,7 @@ func (r Interrupted) CrashWhen(t *testing.T, operation func(*swap.Swap) error, c
 			panic(value)
 		}
 	}()
-	r.Must(t, operation(r.J.JournaledSwap(r.Update, func(at string) {
+	r.Must(t, operation(r.Journal.JournaledSwap(r.Update, func(at string) {
 		if crashAt(at) {
 			panic(simulatedCrash{})
 		}

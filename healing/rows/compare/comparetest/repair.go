@@ -28,9 +28,9 @@ func (ts Tables) Hold(want []model.Chunk) (out []model.RowDiff) {
 	return out
 }
 
-// Mend gives ranges the rows of an answer once it is recorded how many change, as
+// Repair gives ranges the rows of an answer once it is recorded how many change, as
 // replica.Server.RepairRows does.
-func (ts Tables) Mend(want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
+func (ts Tables) Repair(want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
 	for _, d := range ts.Hold(want) {
 		if done.Added, done.Removed = done.Added+d.Missing+d.Changed, done.Removed+d.Changed; surplus == mysql.RemoveExtra {
 			done.Removed += d.Extra
