@@ -186,7 +186,7 @@ func (g *Gossip) Seed(address string) string {
 	return address
 }
 
-// View is the cluster as known here now (watchdog.Cluster).
+// View is the cluster as known here now (model.Cluster).
 func (g *Gossip) View() state.View {
 	v := state.View{Self: g.opts.Name, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
 	gone := g.opts.Removed()
@@ -216,7 +216,7 @@ func (g *Gossip) View() state.View {
 	return v.AfterRoleChange()
 }
 
-// Publish tells the others of this node (watchdog.Cluster). Node and Seq are
+// Publish tells the others of this node (model.Cluster). Node and Seq are
 // filled in. GTID sets that do not fit into a packet are left out on the way.
 // A report that says nothing new is broadcast every 2.5 s.
 func (g *Gossip) Publish(rep state.Report) {

@@ -17,7 +17,7 @@ const noDeadline = time.Duration(math.MaxInt64)
 // that its lease is gone: Go's timers stand still while it sleeps.
 const watchTick = time.Second
 
-// heldLease is a lease in this node's hand. It implements watchdog.Lease.
+// heldLease is a lease in this node's hand. It implements model.Lease.
 type heldLease struct {
 	node  *Node
 	id    string
@@ -162,7 +162,7 @@ func (h *heldLease) renewOnce(ctx context.Context) {
 	}
 }
 
-// EnterCritical implements watchdog.Lease.
+// EnterCritical implements model.Lease.
 func (h *heldLease) EnterCritical(ctx context.Context) error {
 	h.change.Lock()
 	defer h.change.Unlock()
@@ -197,7 +197,7 @@ func (h *heldLease) within(ctx context.Context) (context.Context, context.Cancel
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// Release implements watchdog.Lease. nil also means that the lease had ended
+// Release implements model.Lease. nil also means that the lease had ended
 // before, by expiry or by an ack. The request id is the token's, so a repeat
 // after a restart is answered too.
 func (h *heldLease) Release(ctx context.Context, rec model.Record) error {

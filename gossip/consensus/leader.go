@@ -122,7 +122,7 @@ type leadershipTransfer struct {
 	at   time.Time
 }
 
-// YieldLeadership implements watchdog.Leases. A second transfer in a term can
+// YieldLeadership implements model.Leases. A second transfer in a term can
 // wedge raft, so there is only one; where its target has not taken over ten
 // seconds later, this node goes on leading, and the answer is nil.
 func (n *Node) YieldLeadership(ctx context.Context) error {

@@ -24,7 +24,7 @@ const (
 	maxRecordBytes = 64 << 10
 )
 
-// Acquire implements watchdog.Leases. It gives up after a third of the ttl,
+// Acquire implements model.Leases. It gives up after a third of the ttl,
 // because the deadline counts from its first sending. A lease that was granted
 // after it gave up is released in the background.
 func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease, error) {
@@ -145,7 +145,7 @@ func (n *Node) release(ctx context.Context, token uint64, rec model.Record) (com
 	return n.submit(ctx, c)
 }
 
-// ReleaseByToken implements watchdog.Leases.
+// ReleaseByToken implements model.Leases.
 func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Record) error {
 	if _, _, err := n.release(ctx, token, rec); err != nil {
 		return fmt.Errorf("release lease: %w", err)
@@ -153,7 +153,7 @@ func (n *Node) ReleaseByToken(ctx context.Context, token uint64, rec model.Recor
 	return nil
 }
 
-// Check implements watchdog.Leases. It also says ErrTokenAhead while no leader
+// Check implements model.Leases. It also says ErrTokenAhead while no leader
 // has been heard of for ten seconds: this node's copy may be old then.
 func (n *Node) Check(clusterID string, token uint64, holder string) error {
 	return n.check(n.opts.Name, clusterID, token, holder)
@@ -194,7 +194,7 @@ func (i *raftInstance) heard() time.Time {
 	return last
 }
 
-// State implements watchdog.Leases.
+// State implements model.Leases.
 func (n *Node) State() model.LeaseState {
 	inst, done := n.instance()
 	defer done()
@@ -240,7 +240,7 @@ func (n *Node) State() model.LeaseState {
 	return v
 }
 
-// Pause implements watchdog.Leases.
+// Pause implements model.Leases.
 func (n *Node) Pause(ctx context.Context, p model.Pause) error {
 	if !n.changedOver.Load() {
 		p = joined(p, n.State().Pauses)
@@ -252,18 +252,18 @@ func (n *Node) Pause(ctx context.Context, p model.Pause) error {
 	return n.operate(ctx, "pause", c)
 }
 
-// Resume implements watchdog.Leases.
+// Resume implements model.Leases.
 func (n *Node) Resume(ctx context.Context, node string) error {
 	return n.operate(ctx, "resume", command{Op: opResume, ID: node})
 }
 
-// Ack implements watchdog.Leases. A critical lease ends by it only once it is
+// Ack implements model.Leases. A critical lease ends by it only once it is
 // overdue: until then its holder may be alive between stop and verify.
 func (n *Node) Ack(ctx context.Context, by string) error {
 	return n.operate(ctx, "ack", command{Op: opAck, Reason: by})
 }
 
-// Accept implements watchdog.Leases.
+// Accept implements model.Leases.
 func (n *Node) Accept(ctx context.Context, node, by string) error {
 	return n.operate(ctx, "accept", command{Op: opAccept, ID: node, Reason: by})
 }

@@ -16,7 +16,7 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// Node is this sidecar's place in the group. It implements watchdog.Leases.
+// Node is this sidecar's place in the group. It implements model.Leases.
 type Node struct {
 	opts Options
 	log  *slog.Logger

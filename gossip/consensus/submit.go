@@ -37,7 +37,7 @@ type attempt struct {
 
 // submit has a command committed, and returns the leader's answer. It tries
 // until ctx ends, with the same request id, so that a try whose answer was
-// lost is answered by the next. The error is then watchdog.ErrNoQuorum; unsure
+// lost is answered by the next. The error is then model.ErrNoQuorum; unsure
 // says whether the command may yet be committed.
 func (n *Node) submit(ctx context.Context, c command) (a commandResult, unsure bool, err error) {
 	c = n.signed(c)

@@ -96,7 +96,7 @@ type rpc[A any] struct {
 }
 
 // ask asks the named node; given is what goes with the question, nil for nothing. The error is
-// watchdog.ErrOlderRelease where the node's sidecar does not know the question.
+// model.ErrOlderRelease where the node's sidecar does not know the question.
 func (q rpc[A]) ask(ctx context.Context, c *Client, node string, given any) (answer A, err error) {
 	method, body := http.MethodGet, []byte(nil)
 	if given != nil {
@@ -121,7 +121,7 @@ func (q rpc[A]) ask(ctx context.Context, c *Client, node string, given any) (ans
 	return answer, nil
 }
 
-// State asks the named node to probe its mysqld now (watchdog.Peers).
+// State asks the named node to probe its mysqld now (model.Peers).
 func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
 	return rpc[model.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
 }
@@ -154,7 +154,7 @@ type objectsResponse struct {
 	Objects []string `json:"objects"`
 }
 
-// Objects asks the named node for what was made by SQL there (watchdog.Peers).
+// Objects asks the named node for what was made by SQL there (model.Peers).
 func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 	out, err := rpc[objectsResponse]{"/v1/objects", "for its objects",
 		func(a objectsResponse) bool { return len(a.Objects) > 0 }}.ask(ctx, c, node, nil) // there is always one
@@ -202,12 +202,12 @@ func (c *Client) compute(ctx context.Context, node, path, what string, given any
 	return *out.Result, nil
 }
 
-// GTIDSubtract asks the named node's server for a minus b (watchdog.Peers).
+// GTIDSubtract asks the named node's server for a minus b (model.Peers).
 func (c *Client) GTIDSubtract(ctx context.Context, node, a, b string) (string, error) {
 	return c.compute(ctx, node, "/v1/gtid-subtract", "to subtract GTID sets", gtidSubtractRequest{a, b})
 }
 
-// ErrantGTIDs asks the named node's server for the errant rule (watchdog.Peers).
+// ErrantGTIDs asks the named node's server for the errant rule (model.Peers).
 func (c *Client) ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
 	return c.compute(ctx, node, "/v1/gtid-beyond", "to compare with the primary's GTID set",
 		errantGTIDsRequest{Set: set, ServerID: id, Executed: primary.Logged(), Replicated: primary.Replicated, PrimaryID: primary.ServerID})

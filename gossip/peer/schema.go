@@ -21,7 +21,7 @@ func allowed(path string) (time.Duration, int64) {
 	return answerTimeout, maxAnswer
 }
 
-// schemaResponse is a watchdog.Structure on the wire.
+// schemaResponse is a model.SchemaSnapshot on the wire.
 type schemaResponse struct {
 	Flavor        string       `json:"flavor"`
 	VersionNumber int          `json:"version_number"`
@@ -46,7 +46,7 @@ func structureOf(is model.SchemaSnapshot) schemaResponse {
 }
 
 // Structure asks the named node how all that was made by SQL there is defined
-// (watchdog.Peers).
+// (model.Peers).
 func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
 	is, err := rpc[schemaResponse]{structurePath, "for its schema", func(a schemaResponse) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
 	if err != nil {

@@ -26,14 +26,14 @@ const (
 
 // Handlers answer the peer API. The caller is the node's name from its
 // certificate; the context ends with the request. Errors that wrap
-// watchdog.ErrTokenAhead, ErrTokenStale or ErrNoQuorum keep their meaning on
+// model.ErrTokenAhead, ErrTokenStale or ErrNoQuorum keep their meaning on
 // the way to the caller.
 type Handlers struct {
 	State        func(ctx context.Context, caller string) (model.PeerState, error)
 	Objects      func(ctx context.Context) ([]string, error)
 	Structure    func(ctx context.Context) (model.SchemaSnapshot, error)
 	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
-	// ErrantGTIDs is the errant rule, see watchdog.Peers; of primary only the
+	// ErrantGTIDs is the errant rule, see model.Peers; of primary only the
 	// sets and the server_id are given.
 	ErrantGTIDs func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	Lease       func(ctx context.Context, caller string, body []byte) ([]byte, error)

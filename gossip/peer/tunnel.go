@@ -139,8 +139,8 @@ func deadConn() net.Conn {
 }
 
 // Tunnel opens a byte stream to the named node's mysqld under a lease. A node
-// whose raft has not applied the token in time answers watchdog.ErrTokenAhead,
-// one that knows another lease watchdog.ErrTokenStale. The connection knows
+// whose raft has not applied the token in time answers model.ErrTokenAhead,
+// one that knows another lease model.ErrTokenStale. The connection knows
 // CloseWrite.
 func (c *Client) Tunnel(ctx context.Context, node, clusterID string, token uint64) (net.Conn, error) {
 	conn, err := c.open(ctx, node, tunnelling, leaseHeaders(clusterID, token))

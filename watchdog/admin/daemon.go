@@ -11,7 +11,7 @@ import (
 // Daemon is what the socket needs from the sidecar. By is the caller's name,
 // as the kernel and the system's user list know it.
 //
-// A refusal is an *Error made by Refuse, or a *watchdog.Refusal; an unknown
+// A refusal is an *Error made by Refuse, or a *model.Refusal; an unknown
 // node or the like one made by Usage. Cancel, Pause, Resume and Ack are
 // idempotent: nothing to do is no error.
 type Daemon interface {

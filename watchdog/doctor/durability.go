@@ -18,7 +18,7 @@ import (
 // LiveState is the current state of one node's server.
 type LiveState struct {
 	SemiSync   state.SemiSync
-	Privileged []string // see watchdog.Duties
+	Privileged []string // see model.PrimarySettings
 	Grantees   []string
 }
 

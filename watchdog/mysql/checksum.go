@@ -80,7 +80,7 @@ func (ss *session) mayCompare(ctx context.Context) error {
 // is taken may be in it and not yet in the set (2 batches of 40 under 150
 // commits a second, 9.7.4): a difference counts only when it is found again
 // and again. Where the very first chunk takes too long the error is
-// watchdog.ErrChunkTimeout.
+// model.ErrChunkTimeout.
 func (s *Server) Checksums(ctx context.Context, order model.ChecksumRequest) (out model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {

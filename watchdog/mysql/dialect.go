@@ -196,7 +196,7 @@ type version struct {
 }
 
 // dialectOf selects the dialect by flavour. A newer version than any known is spoken to
-// like the newest known: see watchdog.Proven.
+// like the newest known: see model.VerifiedSeries.
 func dialectOf(flavor string, number int) dialect {
 	if flavor == flavorMariaDB {
 		return mariaDB{number}

@@ -178,7 +178,7 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 }
 
 // gtidsAhead returns by how many sequence numbers a MariaDB node's errant transactions exceed the primary's
-// in the same domain. Such a node is not rejoined: see replica.Reissuable.
+// in the same domain. Such a node is not rejoined: see mysql.ReusableGTIDs.
 func gtidsAhead(n, primary NodeView) (most int64) {
 	if n.Flavor != mariadb || primary.Executed == "" {
 		return 0

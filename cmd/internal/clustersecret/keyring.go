@@ -40,8 +40,8 @@ type Keyring struct {
 	valid    []material // the oldest first
 	uses     string
 	ended    []string
-	password string // see watchdog.Secrets
-	ends     bool   // see watchdog.Secrets
+	password string // see model.Secrets
+	ends     bool   // see model.Secrets
 	outcast  string // the fingerprint of what stands in where all secrets of the file are ended
 	written  string // what the files are of
 	stored   int    // how many of ended are on disk

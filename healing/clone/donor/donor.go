@@ -26,7 +26,7 @@ type Options struct {
 	Disabled bool // node.donor is false: it gives none
 	// CheckToken says whether a token is the one in force, caller its holder and
 	// this node its donor: nil is yes. Every error ends the stream, but at its
-	// start watchdog.ErrTokenAhead is waited out. It must not block.
+	// start model.ErrTokenAhead is waited out. It must not block.
 	CheckToken func(clusterID string, token uint64, caller string) error
 	Server     Server
 	// Limit is shared by all streams; nil: as fast as they go.

@@ -50,7 +50,7 @@ type Job struct {
 	// BindMounts are where the copy's tablespaces at paths of their own go, for a
 	// method that puts them at their places itself.
 	BindMounts []sandbox.BindMount
-	Paths      map[string]string // of the live server, replica.Paths
+	Paths      map[string]string // of the live server, mysql.Paths
 	// Tunnel opens one connection to the donor's mysqld, for as long as the
 	// lease's token is good.
 	Tunnel func(ctx context.Context) (net.Conn, error)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// writes stands for what private.Written knows.
+// writes stands for what sandbox.IsOutputPath knows.
 func writes(variable string) bool {
 	return slices.Contains([]string{"tmpdir", "log_error", "slow_query_log_file", "innodb_data_file_path", "innodb_temp_tablespaces_dir", "socket"}, variable)
 }

@@ -18,7 +18,7 @@ import (
 type fileKind struct {
 	variable string
 	dir      string   // empty, or relative to the datadir, or anywhere
-	own      []string // names of entries that are the server's, as place.Part has them
+	own      []string // names of entries that are the server's, as swap.ManagedDir has them
 	copied   bool     // a copy brings them along, more than a few bytes
 }
 

@@ -38,15 +38,15 @@ func (Host) FindBooting(pid int, datadir, home string) (*service.Process, error)
 	return service.FindBooting(pid, datadir, home)
 }
 
-// OptionFiles is private.OptionFiles.
+// OptionFiles is sandbox.OptionFiles.
 func (Host) OptionFiles(ctx context.Context, p sandbox.CommandLine) ([]string, error) {
 	return sandbox.OptionFiles(ctx, p)
 }
 
-// TryWrite is private.TryWrite.
+// TryWrite is sandbox.TryWrite.
 func (Host) TryWrite(ctx context.Context, o sandbox.Options) error { return sandbox.TryWrite(ctx, o) }
 
-// TestStart is private.TestStart.
+// TestStart is sandbox.TestStart.
 func (Host) TestStart(ctx context.Context, o sandbox.TestStartOptions) (sandbox.TestStartResult, error) {
 	return sandbox.TestStart(ctx, o)
 }

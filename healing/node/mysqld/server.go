@@ -52,7 +52,7 @@ type Server interface {
 	Flashbacker
 }
 
-// Flashbacker is what a server that is to follow another one is asked for; see replica.Server.
+// Flashbacker is what a server that is to follow another one is asked for; see mysql.Server.
 type Flashbacker interface {
 	BinlogClosedCleanly(ctx context.Context, log string) (bool, error)
 	UndoBlocker(ctx context.Context, tables []mysql.ChangedTable) (string, error)
@@ -65,7 +65,7 @@ type Flashbacker interface {
 	ResetSource(ctx context.Context) error
 }
 
-// Repairer is what a repair of rows asks of the live server; see replica.Server.
+// Repairer is what a repair of rows asks of the live server; see mysql.Server.
 type Repairer interface {
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	RestoreRows(ctx context.Context, ahead int, record func(done mysql.RestoredRows, text string) error) (mysql.RestoredRows, error)
@@ -77,7 +77,7 @@ type Repairer interface {
 	Tracer
 }
 
-// Tracer finds rows again whose table was renamed, exchanged or rebuilt; see replica.Server.
+// Tracer finds rows again whose table was renamed, exchanged or rebuilt; see mysql.Server.
 type Tracer interface {
 	TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error)
 	FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error)
@@ -92,7 +92,7 @@ type WriteBlock interface {
 // LiveServer is a running server as a Server.
 type LiveServer struct{ *mysql.Server }
 
-// TakeOffline closes the server; see replica.Server.
+// TakeOffline closes the server; see mysql.Server.
 func (l LiveServer) TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error) {
 	c, err := l.Server.TakeOffline(ctx, before)
 	if err != nil {
@@ -115,12 +115,12 @@ func (l LiveServer) SourceConfig(ctx context.Context) (mysql.SourceConfig, error
 	return withStored(paths["datadir"], c), nil
 }
 
-// TryLogin logs in at the source; see replica.TryLogin.
+// TryLogin logs in at the source; see mysql.TryLogin.
 func (LiveServer) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	return mysql.TryLogin(ctx, source)
 }
 
-// OffersTLS asks the source; see replica.OffersTLS.
+// OffersTLS asks the source; see mysql.OffersTLS.
 func (LiveServer) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
 	return mysql.OffersTLS(ctx, source)
 }

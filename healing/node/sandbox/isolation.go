@@ -43,7 +43,7 @@ func namesPlace(variable string) bool {
 var required = []string{"datadir", "socket", "tmpdir", "log_error", "innodb_log_group_home_dir", "innodb_undo_directory"}
 
 // IsolationArgs returns the options that point every path mysqld writes to into p. Paths
-// are the live server's own variables that name places on disk (replica.Paths).
+// are the live server's own variables that name places on disk (mysql.Paths).
 func IsolationArgs(paths map[string]string, p WritablePaths) ([]string, error) {
 	e := engineOf(paths)
 	for _, name := range required {

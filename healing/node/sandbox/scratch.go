@@ -19,7 +19,7 @@ type Options struct {
 	// CommandLine is how the live server is run.
 	CommandLine CommandLine
 	// Paths are the variables of the live server that name places on disk
-	// (replica.Paths).
+	// (mysql.Paths).
 	Paths map[string]string
 	// StagingArea is the staging area beside the live datadir.
 	StagingArea string

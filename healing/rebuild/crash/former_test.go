@@ -90,7 +90,7 @@ func (m *fakeMysqld) followsNobody(executed string) error {
 	return nil
 }
 
-// The questions of mysqld.Flashbacker, and of threads.Server.
+// The questions of mysqld.Flashbacker, and of replication.Server.
 
 func (m *fakeMysqld) Undo(executed string, changes []string) error {
 	if err := m.followsNobody(executed); err != nil {

@@ -58,7 +58,7 @@ func initialise(dir, logs, data, executed string, source *mysql.SourceConfig, ow
 }
 
 // fakeMysqld is a running server. What it is asked for while none runs is
-// replica.ErrDown.
+// mysql.ErrDown.
 type fakeMysqld struct {
 	w        *harness
 	lock     *os.File // on the system tablespace

@@ -26,7 +26,7 @@ const (
 	equal    = "equal"
 )
 
-// errWritable is what replica.Server says then.
+// errWritable is what mysql.Server says then.
 var errWritable = errors.New("this server was made writable meanwhile")
 
 var table = model.TableName{Schema: "s", Table: "t"}

@@ -19,7 +19,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// loginTester logs in at a source from here; see replica.TryLogin and replica.OffersTLS.
+// loginTester logs in at a source from here; see mysql.TryLogin and mysql.OffersTLS.
 type loginTester interface {
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
 	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)

@@ -183,7 +183,7 @@ func (t *Finder) without(ctx context.Context, set string, list []binlog.Transact
 
 // CheckGTIDReuse refuses to archive a set whose numbers the rebuilt server, with a
 // copy that has executed copied, could give to other transactions. On MySQL
-// nothing is refused: it gets another server_uuid, see replica.Reissuable.
+// nothing is refused: it gets another server_uuid, see mysql.ReusableGTIDs.
 func CheckGTIDReuse(set, copied string, self state.Observation) error {
 	again, err := mysql.ReusableGTIDs(set, copied, self)
 	if err == nil && again != "" && self.Flavor == "mariadb" {

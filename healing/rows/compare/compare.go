@@ -33,7 +33,7 @@ type Options struct {
 	// OnProgress is told after each batch how many walks are left, where the first of them goes
 	// on, and what was read; an error ends the comparison. It may be nil.
 	OnProgress func(ctx context.Context, left []model.TableRange, batch model.Checksums) error
-	// Exclude are tables that Tables leaves out: watchdog.TableName.ExcludedBy.
+	// Exclude are tables that Tables leaves out: model.TableName.ExcludedBy.
 	Exclude []string
 	// Since lets the primary answer with what it has read for others since then; zero: never.
 	Since time.Time

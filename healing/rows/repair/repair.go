@@ -48,7 +48,7 @@ type Options struct {
 	// MayFix is asked before each stop is got over, where not all may be: an error ends it. Nil: all
 	// may.
 	MayFix func(context.Context) error
-	// ResumeReplication has replication go on, and sees that it does. An *replica.ApplierError means
+	// ResumeReplication has replication go on, and sees that it does. An *mysql.ApplierError means
 	// that it has stopped again.
 	ResumeReplication func(context.Context) error
 	Failpoint         func(point string)

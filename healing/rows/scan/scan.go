@@ -30,10 +30,10 @@ type Settings struct {
 	StallTimeout time.Duration // without progress
 	MaxRows      int           // that are repaired
 	AutoRepair   bool          // rows are repaired, and not only reported
-	Exclude      []string      // tables that are not compared: watchdog.TableName.ExcludedBy
+	Exclude      []string      // tables that are not compared: model.TableName.ExcludedBy
 }
 
-// Server is what is asked of this node's server; see replica.Server.
+// Server is what is asked of this node's server; see mysql.Server.
 type Server interface {
 	mysqld.Repairer
 	Observe(ctx context.Context) state.Observation

@@ -29,7 +29,7 @@ type Server interface {
 	InjectEmptyTransactions(ctx context.Context, set string) error
 }
 
-// Remediator restarts and repoints replication on this node. It implements watchdog.Remediator.
+// Remediator restarts and repoints replication on this node. It implements model.Remediator.
 type Remediator struct {
 	Server Server
 	Peers  model.Peers

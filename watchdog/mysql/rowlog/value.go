@@ -14,7 +14,7 @@ import (
 // as JSON: it makes no key here.
 var ErrNoKey = errors.New("values of this type cannot be compared")
 
-// Text is the value of a column as a watchdog.Key has it: numbers and times as text, and
+// Text is the value of a column as a model.Key has it: numbers and times as text, and
 // the bytes of strings in hexadecimal digits. A NULL is nil; there is false where the image
 // does not have the column.
 func (i *Image) Text(column int, unsigned bool) (text *string, there bool, err error) {

@@ -39,7 +39,7 @@ func (d *Dir) orRoot(work func() error) error {
 }
 
 // OpenAny opens a regular file, whoever's it is, for a caller that passes none of its bytes on
-// to that user: see regular.OpenAnyOwnerAt.
+// to that user: see safefile.OpenAnyOwnerAt.
 func (d *Dir) OpenAny(name string, flags int) (*os.File, Info, error) {
 	var i Info
 	f, err := safefile.OpenAnyOwnerAt(d.file, name, flags)

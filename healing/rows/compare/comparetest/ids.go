@@ -11,7 +11,7 @@ import (
 // IDs are those of a server's tables; nil: it has none, and its tables keep their names.
 type IDs map[model.TableName]uint64
 
-// TrackTables is that of a replica.Server.
+// TrackTables is that of a mysql.Server.
 func (n IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	out := make([]model.TrackedTable, len(tables))
 	for i, t := range tables {
@@ -22,7 +22,7 @@ func (n IDs) TrackTables(_ context.Context, tables []model.TableName) ([]model.T
 	return out, nil
 }
 
-// FindTrackedTables is that of a replica.Server.
+// FindTrackedTables is that of a mysql.Server.
 func (n IDs) FindTrackedTables(_ context.Context, traced []model.TrackedTable) (found, newer []model.TableName, _ error) {
 	for _, t := range traced {
 		if len(t.IDs) == 0 {

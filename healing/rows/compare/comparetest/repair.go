@@ -5,7 +5,7 @@ import (
 	"resilver/watchdog/mysql"
 )
 
-// Hold says how the rows of each range differ from an answer's, as replica.Server.DiffRows does.
+// Hold says how the rows of each range differ from an answer's, as mysql.Server.DiffRows does.
 func (ts Tables) Hold(want []model.Chunk) (out []model.RowDiff) {
 	for _, c := range want {
 		t, d := ts[c.TableName], model.RowDiff{}
@@ -29,7 +29,7 @@ func (ts Tables) Hold(want []model.Chunk) (out []model.RowDiff) {
 }
 
 // Repair gives ranges the rows of an answer once it is recorded how many change, as
-// replica.Server.RepairRows does.
+// mysql.Server.RepairRows does.
 func (ts Tables) Repair(want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(mysql.RepairCounts, string) error) (done mysql.RepairCounts, err error) {
 	for _, d := range ts.Hold(want) {
 		if done.Added, done.Removed = done.Added+d.Missing+d.Changed, done.Removed+d.Changed; surplus == mysql.RemoveExtra {

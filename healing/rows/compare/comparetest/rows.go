@@ -53,7 +53,7 @@ func Row(r model.Row) (key, value int) {
 // Tables are those of a server.
 type Tables map[model.TableName]Rows
 
-// Sums are those of the same ranges here, as replica.Server.ChecksumChunks has them.
+// Sums are those of the same ranges here, as mysql.Server.ChecksumChunks has them.
 func (ts Tables) Sums(chunks []model.Chunk) (out []model.Chunk) {
 	for _, c := range chunks {
 		own := ts[c.TableName].Chunk(c.TableName, c.After, c.Upto, false)
