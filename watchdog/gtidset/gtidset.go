@@ -111,8 +111,8 @@ func Parse(set string) ([]Interval, error) {
 	return all, nil
 }
 
-// Intervals is Parse for callers that cannot fail. It skips what it cannot read, except that an interval
-// with an unreadable end has Last 0, which no MySQL set contains.
+// Intervals is Parse for callers that cannot fail. It skips unreadable elements, and takes an unreadable
+// MySQL field for a tag. An interval with an unreadable end has Last 0, which no MySQL set contains.
 func Intervals(set string) iter.Seq[Interval] {
 	return func(yield func(Interval) bool) {
 		for element := range Elements(set) {
@@ -173,7 +173,7 @@ func parseMySQLNumber(text string) (uint64, error) {
 }
 
 var (
-	uuidPattern = regexp.MustCompile(`^[0-9a-fA-F-]{32,36}$`)
+	uuidPattern = regexp.MustCompile(`^([0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}|[0-9a-fA-F]{32})$`)
 	tagPattern  = regexp.MustCompile(`^[a-z_][a-z0-9_]{0,31}$`)
 )
 

@@ -67,6 +67,7 @@ func TestValidation(t *testing.T) {
 		uuid + ":7," + uuid + ":8": {mysql: true},
 		uuid + ":7,":               {},
 		" " + uuid + ":7":          {},
+		uuid[1:] + ":7":            {},
 		"x':7":                     {},
 		"":                         {mariadb: true},
 		"0-1-7,1-1-9":              {mariadb: true},
