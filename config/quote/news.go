@@ -1,7 +1,7 @@
 package quote
 
-// News says that a text is another than the last one, and keeps it as that: what is said in a loop
-// is not said twice.
+// News stores text in last, and reports whether it differs from the previous value. Loops use it to
+// avoid logging the same message repeatedly.
 func News(last *string, text string) bool {
 	news := *last != text
 	*last = text

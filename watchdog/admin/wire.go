@@ -22,7 +22,8 @@ import (
 //   - status, history, record: everybody is told in its place where more is said; plain: after
 //     the field Plain.
 //
-// A type that has Words or a Cure, which quote nobody, is written with these.
+// A struct with a Message or Hint method also gets the field "words" or "cure". These are public, so they
+// must not quote a server.
 
 // OperatorJSON is a value as operators are told it.
 func OperatorJSON(value any) json.Marshaler { return jsonView{value: reflect.ValueOf(value)} }

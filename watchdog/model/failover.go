@@ -44,7 +44,7 @@ type LastSeen struct {
 	Executed   string        `json:"executed"`
 	Replicated string        `json:"replicated,omitempty"`
 	ServerID   uint32        `json:"server_id"`
-	// SemiSyncActive means that commits waited for replicas.
+	// SemiSyncActive means that no commit could bypass semi-sync: it was on, or the server was read-only.
 	SemiSyncActive bool `json:"awaits"`
 	// AckWait is the longest that a commit may have been waiting by then.
 	AckWait time.Duration `json:"stuck,omitempty"`
@@ -82,7 +82,7 @@ type FailoverStatus struct {
 	WillRepoint bool      `json:"follows,omitempty"`
 	// AutoFailoverDisabled means that this sidecar's policy does not let it start a failover.
 	AutoFailoverDisabled bool `json:"passive,omitempty"`
-	// Fenced is set by the old primary: its mysqld accepts no writes, and nothing is allowed to make it writable.
+	// Fenced is set by the old primary: its mysqld is read-only or down, and nothing is allowed to make it writable.
 	Fenced bool `json:"closed"`
 	// ChecksCrashes is false if the node's release does not report [state.CrashUnverified].
 	ChecksCrashes bool `json:"checks_crashes,omitempty"`

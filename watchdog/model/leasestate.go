@@ -35,15 +35,15 @@ type LeaseState struct {
 	Accepted *Acceptance // the last decision after a [HistoryLoss], if any
 
 	Primary         *state.PrimaryRecord // the recorded primary; nil until there is one
-	FormerPrimaries []string             // server ids of all earlier primaries
+	FormerPrimaries []string             // the ServerUUIDs of all earlier primaries
 	Failovers       []state.RoleChange   // the most recent ones, newest first
 
 	AwaitingUpgrade []string // members that keep the cluster from using this release's rules
 	Downgraded      []string // members that returned to an older release after the cluster adopted those rules
 	LastToken       uint64
 	Clock           time.Time // the cluster's time as of its last command
-	Voters          []string
-	Members         []string // includes the voters
+	Voters          []string  // in Raft
+	Members         []string  // includes the voters
 	Applied         uint64
 }
 

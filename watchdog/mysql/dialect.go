@@ -112,7 +112,7 @@ type sqlSyntax struct {
 	readOnlySetting  string // see ReadOnlySetting
 	readOnlySetBySQL string // an expression: a statement has set read_only since the server's start
 	readOnlyVariable string // the variable that keeps writers out
-	lockFirst        string // before that is set; empty: not needed
+	lockFirst        string // a lock to take before setting that variable; empty if none is needed
 	sessions         string // the table of all sessions
 	stuckCommit      string // commits that wait for an acknowledgement, the longest first
 	events           string // those that are enabled, or those that are not: a placeholder

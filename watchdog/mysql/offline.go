@@ -88,7 +88,7 @@ func (l *OfflineLock) Check(ctx context.Context) error {
 	return nil
 }
 
-// Undo releases the lock and restores the server's previous access state.
+// Undo releases the lock and calls RestoreAccess.
 func (l *OfflineLock) Undo(ctx context.Context) error {
 	l.Release()
 	return l.server.RestoreAccess(ctx, l.before)

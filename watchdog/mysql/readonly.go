@@ -17,7 +17,7 @@ import (
 //   - It yields to a manual promotion with SET GLOBAL, unless the caller overrides that.
 //   - It keeps no lock. After an error the server may still be writable.
 //
-// Demote is for a planned change such as a switchover, which can be aborted.
+// Demote is for a planned change such as a switchover, and for undoing an unfinished promotion.
 //   - It kills no client before the server is read-only. It fails if it is blocked for clientGracePeriod.
 //   - On MariaDB it keeps the global read lock until Release, which also stops accounts that bypass read_only.
 //   - After an error the server may or may not be read-only.
@@ -25,7 +25,8 @@ import (
 // Fence is for a primary that loses its lease, and must stop writes to prevent split brain.
 //   - Clients that block it are killed almost at once. On MySQL it may turn semi-sync off to release their commits.
 //   - No client receives an OK for a commit that is still waiting for a replica.
-//   - It keeps no lock. After an error the caller must kill mysqld.
+//   - It keeps no lock, so MariaDB accounts that bypass read_only can reconnect and write.
+//   - After an error the caller must kill mysqld.
 //
 // TakeOffline is for a server whose data is about to be replaced.
 //   - It also stops the I/O thread and, on MySQL, sets offline_mode.
@@ -292,7 +293,7 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 }
 
 // TakeOffline puts the server in the state that [OfflineLock] describes. If a statement fails or times out, it
-// restores the state given in before and returns an error that names the statement.
+// calls RestoreAccess with before, and returns an error that names the statement.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.

@@ -17,7 +17,7 @@ const (
 	Donate                         // be the donor of a clone
 	HoldOnlyCopy                   // hold data that is about to be deleted from another node
 	Promote                        // become the primary
-	PromoteFirst                   // become the primary even if another replica could
+	PromoteFirst                   // be promoted by resilver, or recommended to another tool while other replicas qualify
 
 	allUses = Read | Write | CountAsServing | Donate | HoldOnlyCopy | Promote | PromoteFirst
 

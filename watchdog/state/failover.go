@@ -16,9 +16,10 @@ type WriteLease struct {
 	// Events and SemiSync have the same meaning as in [RoleChange].
 	Events   []Event           `json:"events,omitempty"`
 	SemiSync map[string]string `json:"semi_sync,omitempty"`
-	// Scheduler is true if the primary's event scheduler is running.
+	// Scheduler is true if the next primary must start its event scheduler.
 	Scheduler bool `json:"scheduler,omitempty"`
-	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary. Then it is zero.
+	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary or the
+	// cooldown has passed. Then it is zero.
 	DegradedSince Stamp `json:"unwhole,omitzero"`
 }
 

@@ -132,7 +132,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
 	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions())
-	// The keeper reports the fence only when it is its turn, which may be after a wait for the quorum.
+	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
 	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
 	}

@@ -16,7 +16,8 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	return m.readOnlyWith(ctx, obs)
 }
 
-// CanStartReadOnly says that it comes up read-only after StartClosed, by that or in any case.
+// CanStartReadOnly reports whether mysqld would start read-only after EnableReadOnlyStart, through
+// either its service manager or its own options.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var added []string
 	if status, err := m.Service.Status(ctx); err == nil && status.SupportsReadOnlyStart {

@@ -72,18 +72,18 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	return statedir.Remove(OfflineMarkerPath(m.StateDir))
 }
 
-// EnableReadOnlyStart has a manager that can (service.Status) start mysqld closed to writers from now
-// on, on whichever data, after a reboot too.
+// EnableReadOnlyStart makes the service manager start mysqld read-only from now on, if it supports that.
+// The setting survives reboots and rebuilds.
 func (m *Instance) EnableReadOnlyStart() error {
 	return statedir.Save(service.ReadOnlyEnvPath(m.StateDir), []byte(service.ReadOnlyEnv))
 }
 
-// ReadOnlyStartEnabled says that StartClosed is in force.
+// ReadOnlyStartEnabled reports whether EnableReadOnlyStart is in effect.
 func (m *Instance) ReadOnlyStartEnabled() bool {
 	return service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(m.StateDir))
 }
 
-// DisableReadOnlyStart ends StartClosed.
+// DisableReadOnlyStart undoes EnableReadOnlyStart.
 func (m *Instance) DisableReadOnlyStart() error {
 	return statedir.Remove(service.ReadOnlyEnvPath(m.StateDir))
 }

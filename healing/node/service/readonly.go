@@ -9,11 +9,11 @@ import (
 	"strings"
 )
 
-// A server whose option files leave it open, as those of a former primary do, is started closed
-// to writers by its manager for as long as a file of state_dir is there.
+// The option files of a former primary usually leave it writable. While the file at ReadOnlyEnvPath
+// exists, the service manager starts it read-only anyway.
 const (
-	// closedOption comes last on its command line then. It is spelled as nobody would, so
-	// that it is told from what the server is run with otherwise.
+	// closedOption is appended to the command line. Its unusual spelling distinguishes it from the
+	// operator's own options.
 	closedOption = "--loose-read_only=TRUE"
 	// closedVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
 	// and so empty here; MYSQLD_OPTS may hold an operator's options.

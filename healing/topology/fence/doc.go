@@ -9,9 +9,9 @@
 //   - To fence a server is to set it read-only and disconnect its clients, or to kill mysqld if that fails.
 //   - A holder ([LeaseHolder]) runs on the primary, renews the lease, and fences mysqld if it cannot. It is armed
 //     while it has a lease to enforce. There are two: the sidecar, and a standby process ("fence process" in messages)
-//     that runs the same code in case the sidecar is dead or frozen.
-//   - A voter ([LeaseVoter]) runs in each other sidecar. By granting a renewal it promises not to agree to a new
-//     primary for one TTL (time to live).
+//     on the same host that runs the same code in case the sidecar is dead or frozen.
+//   - A voter ([LeaseVoter]) runs in every sidecar. By granting a renewal it promises not to agree to a new
+//     primary for one TTL (time to live). This is independent of voting in Raft.
 //   - A quorum is a majority of the lease's members, of which the primary is one.
 //   - The record is the entry in Raft that names the primary, and the epoch is its version number.
 //
@@ -34,10 +34,20 @@
 // member, so the last lease has expired by then, and the primary cannot get another. A restarted voter has forgotten
 // its promises, and therefore assumes that it made one at startup.
 //
-// There is one exception to the quorum: sidecars that are provably stopped need not vote (see renew.go).
+// The failover need not wait if the old primary's own sidecar confirms that mysqld is read-only or down.
 //
-// The argument needs one of the two holders to run as long as mysqld does. The "fenced" safety check of package role
-// blocks a failover if mysqld was seen to outlive both.
+// # What this assumes
+//
+//   - One of the two holders runs as long as mysqld does. The "fenced" safety check of package role blocks a failover
+//     if mysqld was seen to outlive both.
+//   - The host is not suspended past the lease. If it is, mysqld is writable for about a second after it resumes.
+//   - Clients cannot bypass read_only. MariaDB has no super_read_only, so an account with READ_ONLY ADMIN can
+//     reconnect and write. `resilver doctor` lists such accounts.
+//   - A sidecar whose port refuses connections, while its mysqld replicates from the primary, is stopped and need not
+//     vote (renew.go). A firewall that rejects only that port looks the same. The voters then still reach the
+//     primary's SQL port, and do not start a failover while it answers.
+//   - An operator who bypasses the quorum (`open --no-majority`, `switch --override fenced`, removing nodes) has made
+//     sure that no other server is writable.
 //
 // # Files
 //

@@ -86,7 +86,7 @@ func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool
 	}
 	if extend {
 		// The lease counts from before the request, so it expires before any voter's promise. If this write fails,
-		// the other holder renews the lease itself.
+		// the other holder only sees an earlier expiry.
 		_ = h.publish(func(s *HolderState) { s.ExpiresAt = max(s.ExpiresAt, sentAt+lease.TTL) })
 	}
 	return nil

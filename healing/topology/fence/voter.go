@@ -55,8 +55,8 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	case record.Node != node:
 		return fmt.Errorf("the primary is %s", record.Node)
 	case record.Stage() == state.StageLeaseExpiring:
-		// Refuse, but still record the reported state: a mysqld that answers probes may be one that no sidecar will
-		// make writable.
+		// Refuse, but still record what the holder reports. It overrides this voter's own probes, which cannot tell
+		// a working primary from one that has restarted read-only without its sidecar.
 		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
 	until := now.Add(withDrift(req.TTL))

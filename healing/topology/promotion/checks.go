@@ -16,7 +16,8 @@ import (
 // MaxEvents bounds how many scheduled events the primary's record carries.
 const MaxEvents = 2000
 
-// checkReplication requires a read-only replica with a running applier, whose promotion has not just failed.
+// checkReplication requires a read-only server whose promotion has not just failed. If it has a source, its
+// applier must be running.
 func (p *planner) checkReplication(c *Candidate) Finding {
 	src := c.Observation.Source()
 	switch {

@@ -11,9 +11,9 @@ import (
 // GTIDArithmetic computes with GTID sets in the servers' format.
 type GTIDArithmetic interface {
 	Union(a, b string) string
-	// Missing returns the part of a set that a server lacks. holder is the server_id of the server
+	// Missing returns the part of a set that a server lacks. serverID is the server_id of the server
 	// that has the set, or 0; see mysql.Server.ErrantGTIDs.
-	Missing(set string, holder uint32, server state.Observation) string
+	Missing(set string, serverID uint32, server state.Observation) string
 }
 
 // Missing returns the part of a set that is not in executed, which is one of this replica's sets.
@@ -62,7 +62,7 @@ func (p *planner) withoutDataless(set string) string {
 		}
 		rest := p.subtract(set, dataless.GTIDs)
 
-		// See model.Dataless.Shared: on MariaDB the subtraction removes too much.
+		// See model.DatalessGTIDs.Shared: on MariaDB the subtraction removes too much.
 		removed := p.subtract(set, rest)
 		if p.subtract(removed, dataless.Shared) != "" {
 			removed = dataless.Shared

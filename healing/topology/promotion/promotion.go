@@ -13,10 +13,10 @@ import (
 type Purpose int
 
 const (
-	// Switchover replaces a live primary. Nothing is urgent, so every defect refuses.
+	// Switchover replaces a live primary. Nothing is urgent, so most failed rules refuse the replica.
 	Switchover Purpose = iota
-	// Failover replaces a dead primary. A replica with a defect is better than no primary, as long
-	// as promoting it loses no data.
+	// Failover replaces a dead primary. Writes are down, so several rules that would refuse a
+	// switchover only rank the replica lower.
 	Failover
 	// Advice answers another tool that promotes, and that compares the GTIDs itself.
 	Advice
@@ -98,8 +98,8 @@ type Candidate struct {
 	// SemiSyncReplicas are the nodes that would acknowledge its commits.
 	SemiSyncReplicas []string
 
-	// BetterLag is set if Advice refuses it only because another replica is better. It is that
-	// replica's lag: a caller who allows less has no better choice.
+	// BetterLag is set if Advice refuses this replica only because another ranks higher. It is the lag
+	// of that other replica. A caller with a lower lag limit cannot use that one, and may use this one.
 	BetterLag time.Duration
 
 	state state.State
@@ -226,7 +226,7 @@ func (r Ranking) Names() (names []string) {
 }
 
 // Best returns the eligible replicas that share the first place. Which of them is promoted depends
-// only on how far each has come at that moment.
+// on their replication progress at that moment, and then on their names.
 func (r Ranking) Best() Ranking {
 	return r.Filter(func(c *Candidate) bool { return c.Eligible() && slices.Equal(c.rank, r[0].rank) })
 }

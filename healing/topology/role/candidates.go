@@ -22,10 +22,10 @@ func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	return model.Candidacy{Priority: r.opts.Priority, Lock: lock, Diverged: r.savedSnapshot.Load().Diverged}
 }
 
-// cluster builds the ranking input for a switchover. refusedLogins accumulates, across calls, why a node could not
+// cluster builds the ranking input for a switchover. repointErrors accumulates, across calls, why a node could not
 // replicate from a candidate.
 func (f *switchoverFacts) cluster(
-	maxLag time.Duration, req model.SwitchoverRequest, refusedLogins map[string]map[string]string,
+	maxLag time.Duration, req model.SwitchoverRequest, repointErrors map[string]map[string]string,
 ) promotion.Cluster {
 	primary := f.primaryStatus()
 	cluster := promotion.Cluster{
@@ -50,10 +50,10 @@ func (f *switchoverFacts) cluster(
 	for _, name := range f.nodes {
 		status := f.statuses[name].value
 		err := f.statuses[name].err
-		if refusedLogins[name] == nil {
-			refusedLogins[name] = map[string]string{}
+		if repointErrors[name] == nil {
+			repointErrors[name] = map[string]string{}
 		}
-		refusedLogins[name][f.candidate] = status.RepointBlocker
+		repointErrors[name][f.candidate] = status.RepointBlocker
 
 		node := promotion.Node{
 			Name:            name,
@@ -61,7 +61,7 @@ func (f *switchoverFacts) cluster(
 			Candidacy:       status.Candidacy,
 			PrimarySettings: status.PrimarySettings,
 			WillRepoint:     status.WillRepoint,
-			RepointErrors:   refusedLogins[name],
+			RepointErrors:   repointErrors[name],
 		}
 		switch {
 		case name != f.self && err != nil:

@@ -1,6 +1,6 @@
 // Package role keeps the local mysqld in the role that the cluster has recorded for it. It performs switchovers and
 // failovers, makes the primary writable, repoints replicas, and runs the node.on_role hook. Package promotion ranks
-// the candidates, and package fence enforces the primary lease. This package may import those two and the
+// the candidates, and package fence enforces the primary lease. This package may import those two, config and the
 // subpackages of watchdog. It reaches its mysqld, Raft and the other sidecars through the interfaces in [Options].
 //
 // # Terms
@@ -12,7 +12,8 @@
 //   - The primary lease is a permission to be writable that a quorum (majority) of sidecars must renew within its
 //     TTL. A primary that cannot renew it is fenced: set read-only, or killed. Only a primary with a lease is
 //     failed over. To arm the lease is to start enforcing it.
-//   - A guard is a safety check with an id, shown to the operator.
+//   - A guard is a safety check with an id, shown to the operator. Guard ids, JSON names and log keys are stable
+//     interfaces, so some differ from the Go names beside them.
 //   - An observation is the result of one probe of mysqld. The watchdog loop makes one every probe.interval.
 //   - The view is what gossip reports about the other nodes. It may be out of date.
 //   - The receiver is the replication I/O thread, and the applier is the SQL thread.
@@ -45,7 +46,8 @@
 //
 //  1. When no reachable sidecar has had a response from the primary for one TTL, a coordinator records
 //     [state.StageLeaseExpiring]. Sidecars now refuse to renew the lease. Replicas stop their receivers, so they
-//     acknowledge no more commits and their GTID sets are final. A primary that returns now aborts the failover.
+//     acknowledge no more commits and their GTID sets are final. (A MariaDB replica with a stopped applier is an
+//     exception; see failover.go.) A primary that returns now aborts the failover.
 //  2. The candidate is the best eligible replica in the order of package promotion, unless an operator names one.
 //     It applies its relay log, and fetches what it lacks from a more advanced replica.
 //  3. Once it has caught up and the old primary is fenced, a coordinator records it as the primary, at

@@ -189,8 +189,9 @@ func (r *Reconciler) withCurrentSettings(
 	return &lease, state.Condition{}
 }
 
-// allOfThisRelease reports whether all live sidecars run this release. An older Raft leader would drop a new field of
-// the record, and the primary would propose it endlessly.
+// allOfThisRelease reports whether all live sidecars run this release, judging by the checksum of their
+// condition tables. An older Raft leader would drop a new field of the record, and the primary would propose it
+// endlessly.
 func (r *Reconciler) allOfThisRelease() bool {
 	view := r.opts.View()
 	return len(view.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameTable() })) == 0

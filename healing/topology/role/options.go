@@ -105,7 +105,7 @@ type Options struct {
 	Addresses func() map[string]string
 	// TriggerProbe makes the watchdog loop probe mysqld now.
 	TriggerProbe func()
-	// OnConfirmed tells the watchdog loop that the record is confirmed for the mysqld with this start time.
+	// OnConfirmed tells the [Confirmer] that the record is confirmed for the mysqld with this start time.
 	OnConfirmed func(started time.Time)
 
 	// InitialState is what the previous sidecar process saved.

@@ -99,7 +99,7 @@ func (r *Reconciler) Conditions() (out []state.Condition) {
 const (
 	// quorumTimeout bounds one Raft read or proposal.
 	quorumTimeout = 5 * time.Second
-	// reconcileTimeout bounds all the work that one observation triggers.
+	// reconcileTimeout bounds one call of reconcile.
 	reconcileTimeout = time.Minute
 	// failureBackoff is the pause between retries from the third consecutive failure on.
 	failureBackoff = 10 * time.Second

@@ -17,7 +17,7 @@ import (
 // done so, it can make its server writable again without consulting Raft.
 
 const (
-	// roleChangeTimeout bounds a whole switchover, or one call of FailOver.
+	// roleChangeTimeout bounds a switchover after planning and catch-up, or one call of FailOver.
 	roleChangeTimeout = 100 * time.Second
 	// catchUpTarget is the candidate's lag at which writes are stopped.
 	catchUpTarget = 200 * time.Millisecond

@@ -51,12 +51,12 @@ func (r *Reconciler) planSwitchover(
 
 	var facts *switchoverFacts
 	var ranking promotion.Ranking
-	refusedLogins := map[string]map[string]string{} // by replica, then by candidate
+	repointErrors := map[string]map[string]string{} // by replica, then by candidate
 	tried := map[string]bool{}
 	for next := cmp.Or(req.To, replicas[0]); ; {
 		facts = r.gatherFacts(ctx, view, next)
 		gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
-		ranking = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, refusedLogins), gtids)
+		ranking = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, repointErrors), gtids)
 		if gtids.err != nil {
 			return nil, model.SwitchoverResult{From: record.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", gtids.err)
 		}
@@ -81,7 +81,7 @@ func (r *Reconciler) planSwitchover(
 		Guards: append(facts.clusterGuards(), chosen.Guards...),
 	}
 	if req.To == "" {
-		result.Ineligible = ranking.Filter(func(gtids *promotion.Candidate) bool { return gtids != chosen }).Refused()
+		result.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
 	if chosen.Eligible() {
 		result.Steps = facts.steps()

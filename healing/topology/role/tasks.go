@@ -171,7 +171,7 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 	case pending == taskNone:
 	case pending == taskFence: // needs no quorum
 		r.opts.LeaseHolder.Fence(ctx, "another node is being promoted")
-	case quorumErr != nil && record != nil: // without a record, no other node can have been promoted
+	case quorumErr != nil && record != nil: // without a record, resilver cannot have promoted another node
 		err = quorumErr
 	case pending == taskAbort:
 		err = r.abortRoleChange(ctx, record, r.abortReason(record))
