@@ -234,8 +234,8 @@ func (h *Healer) Wiped() *model.Wiped { return h.opts.Wiped() }
 // clients, or "" if there is none.
 func (h *Healer) LeftOfflineBy(dir string) string { return h.opts.LeftOfflineBy(dir) }
 
-// Cancel cancels the running rebuild, unless it has reached the stop step, or discards the pending
-// clone. It returns the rebuild's id, or "" and no error if there is nothing to cancel.
+// Cancel cancels the running rebuild, unless it is past its point of no return, or discards the
+// pending clone. It returns the rebuild's id, or "" and no error if there is nothing to cancel.
 func (h *Healer) Cancel(operator string) (string, error) {
 	h.mu.Lock()
 	running := h.running
@@ -298,7 +298,8 @@ func (h *Healer) StopIfIdle() bool {
 }
 
 // Close interrupts the running rebuild and waits for it to return. An unfinished clone is discarded
-// and the lease released. A rebuild past the stop step is resumed from its journal at the next start.
+// and the lease released. A swap that has begun continues until it has to wait, as in the verify step;
+// the next process resumes it from the journal.
 //
 // requested is true if the sidecar was asked to shut down, and false if it exits because of a failure.
 func (h *Healer) Close(requested bool) {

@@ -17,8 +17,8 @@
 //	5 own         copy_stage.go      set owner and mode; add this server's own files
 //	6 rehearse    copy_teststart.go  test-start the clone and validate it (copy_schema.go, copy_checksum.go)
 //
-// The swap job ends when the new server replicates or the old one is restored (swap_revert.go). From stop until
-// start, the start guard prevents mysqld from starting.
+// The swap job restores the old server if the new one does not start (swap_revert.go), and leaves the new one
+// offline if it does not replicate. From stop until start, the start guard prevents mysqld from starting.
 //
 //	 7 stop    swap_stop.go    take the live server offline, check it again and stop it
 //	 8 swap    swap_start.go   exchange clone and live datadir, using package healing/node/swap

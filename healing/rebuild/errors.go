@@ -14,7 +14,7 @@ var (
 	// A rebuild that it cancels does not count against the budget.
 	ErrShutdownRequested = fmt.Errorf("%w on request", ErrStopping)
 
-	// errCancelled means that a guard or an operator ended the rebuild before the live server was stopped.
+	// errCancelled means that a guard or an operator ended the rebuild without replacing the datadir.
 	// It is not a failure.
 	errCancelled = errors.New("cancelled")
 	// errRolledBack means that the new server did not start and the old one was restored.

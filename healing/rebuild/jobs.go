@@ -36,8 +36,9 @@ var (
 		{name: state.StepTestStart, deadline: 30 * time.Minute, run: (*Rebuild).testStart},
 	}
 
-	// swapJob either completes or is reverted as a whole. Except for verify, its steps continue when the sidecar
-	// is asked to exit, because they are short and the replica is down.
+	// swapJob is reverted if it fails before the new server has started. After a later failure, the new server
+	// stays offline. Except for verify, its steps continue when the sidecar is asked to exit, because they are
+	// short and the replica is down.
 	swapJob = job{
 		{name: state.StepStop, deadline: 30 * time.Minute, run: (*Rebuild).stop},
 		{name: state.StepSwap, run: (*Rebuild).swap},

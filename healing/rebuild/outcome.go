@@ -141,7 +141,7 @@ func offlineDescription(j *journal.Journal) string {
 }
 
 // exemptFromBudget reports whether the rebuild does not count as an attempt. Once cloning has begun it counts,
-// unless an external cause cancelled it. A sidecar crash always counts, or a sidecar that crashes every time would
+// unless an external cause cancelled it. A sidecar crash counts too, or a sidecar that crashes every time would
 // never exhaust its budget. The caller must hold r.mu.
 func (r *Rebuild) exemptFromBudget(err error, partitioned bool) bool {
 	j := &r.journal

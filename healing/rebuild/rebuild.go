@@ -31,7 +31,7 @@ type Rebuild struct {
 	opts       *Options
 	checker    *preflight.Checker
 	processCtx context.Context        // cancelled when the sidecar is asked to exit
-	recovery   journal.RecoveryAction // work left by an earlier process; empty if this one started the job
+	recovery   journal.RecoveryAction // remaining work of an interrupted or abandoned job; otherwise empty
 
 	lease         model.Lease     // nil until granted
 	ctx           context.Context // for cancellable work: ends with processCtx or when an operator cancels

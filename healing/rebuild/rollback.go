@@ -17,7 +17,7 @@ import (
 )
 
 // A rollback swaps in the datadir that the last rebuild quarantined, so it needs no clone. That datadir is swapped
-// directly from quarantine, so it is unchanged if the rollback is cancelled or reverted. The replaced datadir is
+// directly from quarantine, so it stays there if the rollback is cancelled or reverted. The replaced datadir is
 // quarantined in turn, so a second rollback undoes the first.
 
 // preflightRollback evaluates the guards under the lease, and journals which datadirs will be exchanged.

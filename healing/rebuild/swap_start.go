@@ -120,7 +120,7 @@ func (r *Rebuild) awaitNewServer(ctx context.Context) error {
 }
 
 // checkNotInUse returns errInUse unless the new server is still as the rebuild started it: read-only, without
-// replicas, and with no source other than the one that it was given.
+// replicas, and with no replication user other than the one that it was given.
 func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	if obs.Writable() {
 		return fmt.Errorf("%w: it is writable", errInUse)
@@ -134,8 +134,8 @@ func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	return nil
 }
 
-// checkSourceUnchanged returns errInUse if the server has a source that this rebuild did not configure. A rollback
-// is exempt, because the old datadir starts with its own source.
+// checkSourceUnchanged returns errInUse if the server replicates as a user that this rebuild did not configure. A
+// rollback is exempt, because the old datadir starts with its own source.
 func (r *Rebuild) checkSourceUnchanged(obs state.Observation) error {
 	if r.journal.RollbackID != "" {
 		return nil

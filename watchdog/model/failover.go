@@ -12,8 +12,8 @@ import (
 type LeaseRenewal struct {
 	Epoch uint64        `json:"epoch"` // of the primary record that the sender acts on
 	TTL   time.Duration `json:"ttl"`
-	// Writable means that the primary may accept writes. A sidecar that agrees lets no other server become writable
-	// for TTL.
+	// Writable asks for the lease to be extended: a sidecar that agrees lets no other server become writable for
+	// TTL. Otherwise the renewal only reports the state of the primary.
 	Writable bool `json:"open"`
 	// Stopping means that the sidecar was told to stop, for example because its host or container is shutting down.
 	Stopping bool `json:"leaves,omitempty"`

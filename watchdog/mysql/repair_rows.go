@@ -16,7 +16,7 @@ const RepairLogHeader = `-- Row repair log. The statements hold the rows that re
 -- differ again. REPLACE also deletes other rows that have the same value in a unique key.
 ` + readWith
 
-// ExtraRowsHeader begins a file of what OnlyHere returns.
+// ExtraRowsHeader begins a file of what DumpExtraRows returns.
 const ExtraRowsHeader = `-- Extra rows: before it was rebuilt, this replica had these rows and the primary did not.
 -- To restore them on all nodes, run this file on the primary. Review it first: it may
 -- include rows that were deleted on the primary after replication broke.

@@ -26,7 +26,7 @@ type Limits struct {
 
 // Prune removes old datadirs, oldest first: those older than Keep, and then
 // as many as it takes to have MinFree bytes free. The newest stays, unless it was
-// given up (GiveUp). What is not whole any more goes first. It returns what was
+// given up (MarkForDeletion). What is not whole any more goes first. It returns what was
 // removed, also with an error.
 func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
 	kept, orphans, err := p.labelled()

@@ -20,7 +20,7 @@ import (
 // holds everything that is checked before the old server is stopped, and is the swap job's only input.
 type CopyInfo struct {
 	// Record is the rebuild's history entry: requester, donor, method and verification. Once its
-	// outcome is set, only the release of the lease remains.
+	// outcome is set, only cleanup and the release of the lease remain.
 	Record model.Record `json:"record"`
 	Request
 	OldServer
@@ -52,7 +52,7 @@ type CopyInfo struct {
 	OfflineCount int `json:"closings,omitempty"`
 	// SwapAttempts is how often a job has resumed the clone after it was pending.
 	SwapAttempts int `json:"tries,omitempty"`
-	// CancelledBy is the operator who discarded the clone.
+	// CancelledBy is the operator who cancelled the running job.
 	CancelledBy string `json:"given_up,omitempty"`
 
 	// RollbackID is the id of the quarantined datadir that a rollback restores. Staged is then that datadir.
@@ -111,7 +111,7 @@ type OldServer struct {
 
 // DonorPosition is the donor's GTID set after cloning. A clone of a MariaDB replica reports only the
 // replica's position in its source's history, although it also contains the transactions written on
-// that replica. For all other clones DonorPosition is empty.
+// that replica. For all other clones Executed is empty.
 type DonorPosition struct {
 	Executed string `json:"executed"`
 	ServerID uint32 `json:"server_id"`
