@@ -79,7 +79,7 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 	r.own = rep
 	s, others := reportMessage{Incarnation: r.life, InstanceID: r.origin}, false
 	for node, h := range r.byNode { // whose sidecars may have no words for its conditions
-		others = others || node != r.self && !h.Report.SameTable()
+		others = others || node != r.self && !h.Report.SameConditionTable()
 	}
 	var b []byte
 	for s.Report = range rep.Variants(others) {

@@ -38,8 +38,8 @@ type recording struct {
 	stage state.Stage
 }
 
-func (r *recording) State() model.LeaseState {
-	return model.LeaseState{Primary: &state.PrimaryRecord{RoleChange: &state.RoleChange{Stage: r.stage}}}
+func (r *recording) State() model.ConsensusState {
+	return model.ConsensusState{Primary: &state.PrimaryRecord{RoleChange: &state.RoleChange{Stage: r.stage}}}
 }
 
 // TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed

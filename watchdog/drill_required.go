@@ -54,7 +54,7 @@ func (l *Loop) warnIfUnverifiedLocked() {
 	}
 
 	reason, _ := l.verifiedSeries.UnverifiedReason(&l.obs)
-	changed := quote.News(&l.unverifiedWarning, reason)
+	changed := quote.Changed(&l.unverifiedWarning, reason)
 	if changed && reason != "" {
 		l.opts.Logger.Warn("no clone has been test-started on this node with this server version",
 			"detail", reason+": run "+model.DrillHint+" on "+l.opts.Node+" before a real rebuild is needed")

@@ -90,4 +90,4 @@ type pastAlone struct {
 	history []model.Record
 }
 
-func (r *pastAlone) State() model.LeaseState { return model.LeaseState{History: r.history} }
+func (r *pastAlone) State() model.ConsensusState { return model.ConsensusState{History: r.history} }

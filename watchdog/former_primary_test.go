@@ -21,7 +21,7 @@ type formerLoop struct {
 	Healer
 	model.Leases
 	view    state.View
-	lease   model.LeaseState
+	lease   model.ConsensusState
 	obs     state.Observation
 	confirm error
 	copying *state.Progress
@@ -33,7 +33,7 @@ func (f *formerLoop) Progress() *state.Progress                 { return f.copyi
 func (f *formerLoop) Last() model.Record                        { return model.Record{} }
 func (f *formerLoop) LeftOfflineBy(string) string               { return "" }
 func (f *formerLoop) Wiped() *model.Wiped                       { return nil }
-func (f *formerLoop) State() model.LeaseState                   { return f.lease }
+func (f *formerLoop) State() model.ConsensusState               { return f.lease }
 func (f *formerLoop) ReadBarrier(context.Context) error         { return f.confirm }
 func (f *formerLoop) View() state.View                          { return f.view }
 func (f *formerLoop) Publish(state.Report)                      {}
@@ -60,7 +60,7 @@ func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) err
 		SetReadOnly: setReadOnly,
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
 		PeerState: func(context.Context, string) (model.PeerState, error) {
-			return model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: opts.Leases.State().Primary.Server}}, nil
+			return model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: opts.Leases.State().Primary.ServerUUID}}, nil
 		},
 		PeerTimeout: time.Second,
 		Logger:      opts.Logger,

@@ -109,7 +109,7 @@ func TestPromotionOutlivesTheSidecar(t *testing.T) {
 		f, old := primaryLoop()
 		f.lease.FormerPrimaries = []string{"uuid-db1"}
 		Promote(f.view, "db2")
-		f.view.Primary = &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		f.view.Primary = &state.PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.opts.Logger, Policy: old.opts.Policy, Limits: old.opts.Limits,
 			Enforcer: old.opts.Enforcer, Confirmer: old.opts.Confirmer,
 			Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})

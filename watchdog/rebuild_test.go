@@ -35,7 +35,7 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 		"restarted since the last probe": {server: restarted, wantDead: false},
 		"still down":                     {server: down, wantDead: true},
 	} {
-		f := &formerLoop{view: Cluster(), lease: model.LeaseState{Quorum: true}}
+		f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
 		l := f.loop(Broken().Policy)
 		l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", observedOnly{f}, observedOnly{f}
 		l.assess(down, nil, Now)

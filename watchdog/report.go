@@ -50,7 +50,7 @@ func (l *Loop) Serving() state.Serving {
 	view := l.opts.Cluster.View()
 	rebuild := l.opts.Healer.Progress()
 	recordedPrimary := view.Primary.Matches(view.Nodes[l.opts.Node])
-	var cluster model.LeaseState
+	var cluster model.ConsensusState
 	if recordedPrimary {
 		cluster = l.opts.Leases.State()
 	}
@@ -105,7 +105,7 @@ func (l *Loop) serverStartLocked() time.Time {
 
 // staleRecordConditionsLocked returns the reasons why writers must not be sent to this node, although
 // its copy of the primary record names it.
-func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.LeaseState) []state.Condition {
+func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.ConsensusState) []state.Condition {
 	switch {
 	case cluster.Refused != "":
 		return []state.Condition{{ID: state.Removed}}

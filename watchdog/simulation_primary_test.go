@@ -29,7 +29,7 @@ func (s *simulation) agree() {
 		s.asked = s.primary
 		s.later(s.between(time.Minute, time.Hour), func() {
 			if s.asked = nil; s.unproven() {
-				s.write(&state.PrimaryRecord{Node: s.primary.name, Server: "uuid-" + s.primary.name})
+				s.write(&state.PrimaryRecord{Node: s.primary.name, ServerUUID: "uuid-" + s.primary.name})
 				s.count["accepted"]++
 			}
 		})
@@ -51,9 +51,9 @@ func (s *simulation) agree() {
 
 func (s *simulation) write(next *state.PrimaryRecord) {
 	if s.record != nil {
-		s.former = append(s.former, s.record.Server)
+		s.former = append(s.former, s.record.ServerUUID)
 	}
-	s.former = slices.DeleteFunc(s.former, func(id string) bool { return id == next.Server })
+	s.former = slices.DeleteFunc(s.former, func(id string) bool { return id == next.ServerUUID })
 	s.record = next
 }
 

@@ -78,7 +78,7 @@ func (s *succession) whole() bool {
 	}
 	for _, n := range s.nodes {
 		if n.name == s.record.Node {
-			if n.down || !n.open || n.id != s.record.Server || n.source != "" {
+			if n.down || !n.open || n.id != s.record.ServerUUID || n.source != "" {
 				return false
 			}
 			continue
@@ -182,7 +182,7 @@ func (s *succession) run(command string, n *heirServer) (did bool, instead strin
 		if named == nil || state.CheckAcceptable(v, named.name, successionPolicy.MaxReportAge) != nil {
 			return false, ""
 		}
-		s.appoint(&state.PrimaryRecord{Node: named.name, Server: named.id, By: "ann"}, v.OtherWriterUUIDs(named.name, successionPolicy.MaxReportAge))
+		s.appoint(&state.PrimaryRecord{Node: named.name, ServerUUID: named.id, By: "ann"}, v.OtherWriterUUIDs(named.name, successionPolicy.MaxReportAge))
 	case command == "resilver rejoin":
 		return n.rejoin()
 	default:

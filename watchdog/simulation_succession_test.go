@@ -165,12 +165,12 @@ func (s *succession) replaces(next *state.PrimaryRecord) {
 // appoint is what the group's machine does with a record.
 func (s *succession) appoint(next *state.PrimaryRecord, beside []string) {
 	if s.record != nil {
-		s.former = append(s.former, s.record.Server)
+		s.former = append(s.former, s.record.ServerUUID)
 	}
 	s.former = append(s.former, beside...)
-	s.former = slices.DeleteFunc(s.former, func(id string) bool { return id == next.Server })
+	s.former = slices.DeleteFunc(s.former, func(id string) bool { return id == next.ServerUUID })
 	now := *next
-	if now.Since = state.StampOf(time.Now()); s.record != nil && s.record.Server == now.Server {
+	if now.Since = state.StampOf(time.Now()); s.record != nil && s.record.ServerUUID == now.ServerUUID {
 		now.Since = s.record.Since
 	}
 	s.record = &now
@@ -265,8 +265,8 @@ func (n *heirServer) Publish(r state.Report) {
 	n.reports[n.name], n.told[n.name] = state.NodeView{Report: r, HasReport: true}, time.Now()
 }
 
-func (n *heirServer) State() model.LeaseState {
-	return model.LeaseState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, FormerPrimaries: n.former, History: n.history}
+func (n *heirServer) State() model.ConsensusState {
+	return model.ConsensusState{ClusterID: "c", Quorum: n.quorum(), Primary: n.record, FormerPrimaries: n.former, History: n.history}
 }
 
 func (n *heirServer) ReadBarrier(context.Context) error {

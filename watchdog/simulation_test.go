@@ -162,7 +162,7 @@ func (n *simServer) look() {
 	if r := n.state.Escalation.Remedy; r == state.RemedyNone || r == state.RemedyWait {
 		return
 	}
-	in := policy.Input{State: n.state, View: view, Lease: model.LeaseState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
+	in := policy.Input{State: n.state, View: view, Lease: model.ConsensusState{Quorum: true, ClusterID: "c"}, Policy: simPolicy}
 	d := policy.Decide(in, s.now)
 	n.refused = policy.JoinGuardIDs(model.Failing(d.Guards))
 	switch {

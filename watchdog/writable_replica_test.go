@@ -35,9 +35,9 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		f := &formerLoop{}
 		f.view, f.lease, f.obs = FormerPrimaryReturned()
 		f.view.Primary = f.lease.Primary
-		f.lease.Primary.Lease = &state.WriteLease{FailoverAfter: 10 * time.Second}
+		f.lease.Primary.Lease = &state.PrimaryLease{FailoverAfter: 10 * time.Second}
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		f.obs.MadeWritable, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.Server, Receiver: running, Applier: running}}
+		f.obs.MadeWritable, f.obs.Sources = true, []state.SourceStatus{{UUID: f.lease.Primary.ServerUUID, Receiver: running, Applier: running}}
 		var p policy.Policy
 		c.but(f, &p)
 		l, set := f.loop(p), false

@@ -1,8 +1,8 @@
 package quote
 
-// News stores text in last, and reports whether it differs from the previous value. Loops use it to
+// Changed stores text in last, and reports whether it differs from the previous value. Loops use it to
 // avoid logging the same message repeatedly.
-func News(last *string, text string) bool {
+func Changed(last *string, text string) bool {
 	news := *last != text
 	*last = text
 	return news

@@ -49,7 +49,7 @@ func (n *Node) join(ctx context.Context, inst *raftInstance) {
 		}
 		pause = formTick
 		why := n.seek(ctx, inst)
-		if why != nil && quote.News(&said, why.Error()) {
+		if why != nil && quote.Changed(&said, why.Error()) {
 			n.log.Info("not connected to a Raft cluster", "reason", said)
 		}
 	}

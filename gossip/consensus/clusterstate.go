@@ -43,9 +43,9 @@ type clusterState struct {
 	Config        *clusterSettings `json:"config,omitempty"`
 	// Failovers are the last ones, the newest first.
 	Failovers []state.RoleChange `json:"failovers,omitempty"`
-	// RecoveredAt is the command by which the group was formed anew, until no lease from
+	// RecoverySerial is the command by which the group was formed anew, until no lease from
 	// before can be in force.
-	RecoveredAt uint64 `json:"founded,omitempty"`
+	RecoverySerial uint64 `json:"founded,omitempty"`
 }
 
 // grant is the lease in force.

@@ -59,7 +59,7 @@ type command struct {
 	Pause           *model.Pause        `json:"pause,omitempty"`
 	Removed         []removal           `json:"removed,omitempty"`
 	Primary         *primaryRecord      `json:"primary,omitempty"`
-	PrevVersion     uint64              `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
+	Epoch           uint64              `json:"was,omitempty"` // number of the record that Primary, or Set, is to follow
 	// Set are keys of the configuration for all nodes; null takes one back.
 	Set    map[string]*string `json:"set,omitempty"`
 	Config *clusterSettings   `json:"config,omitempty"`

@@ -61,9 +61,9 @@ func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 }
 
 // countLoss records the former primary's count of the transactions lost in the failover that began at epoch
-// c.PrevVersion. If the loss is larger than was known, an operator must acknowledge it again.
+// c.Epoch. If the loss is larger than was known, an operator must acknowledge it again.
 func (s *clusterState) countLoss(_ uint64, c command) commandResult {
-	change := s.findFailover(c.PrevVersion)
+	change := s.findFailover(c.Epoch)
 	if change == nil || c.Missing == nil || change.From != c.Node || change.Failover.Missing.Compared {
 		return commandResult{Code: codeStale}
 	}
@@ -78,7 +78,7 @@ func (s *clusterState) countLoss(_ uint64, c command) commandResult {
 // ackLoss records that the operator named in c.Reason has acknowledged a failover's data loss. The command is stale
 // if the loss has grown beyond what the operator's node knew.
 func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
-	change := s.findFailover(c.PrevVersion)
+	change := s.findFailover(c.Epoch)
 	if change == nil || c.Missing == nil || change.Failover.Missing.Transactions > c.Missing.Transactions {
 		return commandResult{Code: codeStale}
 	}
@@ -89,13 +89,13 @@ func (s *clusterState) ackLoss(_ uint64, c command) commandResult {
 
 // RecordDataLoss records how many of this node's transactions were lost in a failover.
 func (n *Node) RecordDataLoss(ctx context.Context, failover state.RoleChange, missing state.Missing) error {
-	c := command{Op: opCountLoss, PrevVersion: failover.StartEpoch, Missing: &missing}
+	c := command{Op: opCountLoss, Epoch: failover.StartEpoch, Missing: &missing}
 	return n.operate(ctx, "record the failover's missing transactions", c)
 }
 
 // AckDataLoss records that an operator has seen a failover's data loss.
 func (n *Node) AckDataLoss(ctx context.Context, failover state.RoleChange, by string) error {
-	c := command{Op: opAckLoss, PrevVersion: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
+	c := command{Op: opAckLoss, Epoch: failover.StartEpoch, Missing: &failover.Failover.Missing, Reason: by}
 	err := n.operate(ctx, "acknowledge the data loss", c)
 
 	// An older leader's rejection of an unknown command is retried, and ends like a lack of quorum.

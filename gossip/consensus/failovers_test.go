@@ -39,16 +39,16 @@ func TestLossStaysUntilAcknowledged(t *testing.T) {
 	w.want(codeOK, w.do(command{Op: opAck, Reason: "ann"}))
 	needsAck("many failovers and an ack of the breaker", true)
 
-	w.want(codeOK, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &known, Reason: "ann"}))
+	w.want(codeOK, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("its acknowledgement", false)
 
-	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db3", PrevVersion: lossy, Missing: &counted}))
-	w.want(codeOK, w.do(command{Op: opCountLoss, Node: "db1", PrevVersion: lossy, Missing: &counted}))
-	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db1", PrevVersion: lossy, Missing: &state.Missing{Exact: true}}))
-	w.want(codeStale, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &known, Reason: "ann"}))
+	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db3", Epoch: lossy, Missing: &counted}))
+	w.want(codeOK, w.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &counted}))
+	w.want(codeStale, w.do(command{Op: opCountLoss, Node: "db1", Epoch: lossy, Missing: &state.Missing{Exact: true}}))
+	w.want(codeStale, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &known, Reason: "ann"}))
 	needsAck("a higher count", true)
 
-	w.want(codeOK, w.do(command{Op: opAckLoss, PrevVersion: lossy, Missing: &counted, Reason: "ann"}))
+	w.want(codeOK, w.do(command{Op: opAckLoss, Epoch: lossy, Missing: &counted, Reason: "ann"}))
 	needsAck("the second acknowledgement", false)
 }
 

@@ -158,8 +158,8 @@ func (m *stateMachine) note() {
 	if key != m.key {
 		m.key, m.heardAt = key, time.Now()
 	}
-	if m.state.RecoveredAt != m.founded {
-		m.founded, m.foundedAt = m.state.RecoveredAt, time.Now()
+	if m.state.RecoverySerial != m.founded {
+		m.founded, m.foundedAt = m.state.RecoverySerial, time.Now()
 	}
 }
 
@@ -282,12 +282,12 @@ func (m *stateMachine) check(donor, clusterID string, token uint64, holder strin
 
 // view copies the state for display, by a clock that says now. Its lease has lapsed where this copy
 // has seen no renewal for the lease's whole time: true unless a leader says otherwise.
-func (m *stateMachine) view(now time.Time) model.LeaseState {
+func (m *stateMachine) view(now time.Time) model.ConsensusState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := *m.state
 	s.shift(m.step(now), now.UnixMilli())
-	v := model.LeaseState{
+	v := model.ConsensusState{
 		ClusterID: s.ClusterID, Breaker: s.Breaker, LastToken: s.LastToken,
 		History: slices.Clone(s.History), Accepted: s.Accepted, Failovers: s.Failovers,
 		Attempts: model.Attempts{Charges: slices.Clone(s.Charges), Nodes: maps.Clone(s.Nodes)},

@@ -46,7 +46,7 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 	switch {
 	case s.ClusterID == "":
 		return no("lease", "the cluster has no id yet")
-	case s.RecoveredAt != 0:
+	case s.RecoverySerial != 0:
 		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
 	case s.Lease != nil:
 		return no("lease", "held by %s for rebuild %s from %s, %s",

@@ -337,7 +337,7 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 		defer done()
 		servers := inst.servers()
 		primary, recipient, third := nameOf(servers[0].ID), nameOf(servers[1].ID), nameOf(servers[2].ID)
-		group := model.LeaseState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.LeaseInfo{Holder: recipient}}
+		group := model.ConsensusState{Primary: &state.PrimaryRecord{Node: primary}, Lease: &model.LeaseInfo{Holder: recipient}}
 		for _, want := range [][]string{{primary, third, recipient}, {third, recipient}} {
 			var got []string
 			for _, s := range successors(servers, group) {
@@ -346,7 +346,7 @@ func TestLeadershipIsNotHandedToAndFro(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("with the lease %v: %v, want %v", group.Primary.Lease, got, want)
 			}
-			group.Primary.Lease = &state.WriteLease{}
+			group.Primary.Lease = &state.PrimaryLease{}
 		}
 	})
 }

@@ -183,7 +183,7 @@ func (n *Node) nextLeader(ctx context.Context, inst *raftInstance) (raft.Server,
 
 // successors leaves out a primary with a lease, which would hand leadership straight back, and
 // puts a node that is being rebuilt last.
-func successors(servers []raft.Server, group model.LeaseState) []raft.Server {
+func successors(servers []raft.Server, group model.ConsensusState) []raft.Server {
 	var first, last []raft.Server
 	for _, s := range servers {
 		switch name := nameOf(s.ID); {

@@ -195,7 +195,7 @@ func (i *raftInstance) heard() time.Time {
 }
 
 // State implements model.Leases.
-func (n *Node) State() model.LeaseState {
+func (n *Node) State() model.ConsensusState {
 	inst, done := n.instance()
 	defer done()
 	if inst == nil {

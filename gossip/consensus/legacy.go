@@ -136,7 +136,7 @@ func (m *stateMachine) byLaterRules(index uint64, c command) commandResult {
 		c.TTL = 0
 	case c.Op == opPrimary && c.Primary != nil: // an operator's word always counted
 		if c.Primary.Former = nil; c.Primary.By != "" {
-			c.PrevVersion = s.Primary.epochOrZero()
+			c.Epoch = s.Primary.epochOrZero()
 		}
 	}
 	a := s.run(index, c)

@@ -285,7 +285,7 @@ func TestNodeThatWentBackAfterwards(t *testing.T) {
 			}
 		}
 		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		if err := errors.Join(g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id", By: "ann"}, nil), g.node("db3").ReadBarrier(t.Context())); err != nil {
+		if err := errors.Join(g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", ServerUUID: "id", By: "ann"}, nil), g.node("db3").ReadBarrier(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if s := g.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {

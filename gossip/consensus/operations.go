@@ -117,8 +117,8 @@ func (s *clusterState) expire(_ uint64, c command) commandResult {
 
 func (s *clusterState) lapse(c command, rec model.Record) commandResult {
 	g := s.Lease
-	if c.Token == 0 && s.RecoveredAt != 0 && s.RecoveredAt == c.Renewed {
-		s.RecoveredAt = 0
+	if c.Token == 0 && s.RecoverySerial != 0 && s.RecoverySerial == c.Renewed {
+		s.RecoverySerial = 0
 		return commandResult{Code: codeOK}
 	}
 	if g == nil || g.Token != c.Token || g.Renewed != c.Renewed || g.Phase != model.PhaseCopying {

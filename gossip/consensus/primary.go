@@ -30,26 +30,26 @@ func (p *primaryRecord) epochOrZero() uint64 {
 	return p.Epoch
 }
 
-// setPrimary replaces the primary record. It is a compare-and-swap: c.PrevVersion must be the current epoch.
+// setPrimary replaces the primary record. It is a compare-and-swap: c.Epoch must be the current epoch.
 func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
-	if c.Primary == nil || c.Primary.Node == "" || c.Primary.Server == "" {
+	if c.Primary == nil || c.Primary.Node == "" || c.Primary.ServerUUID == "" {
 		return invalid("no primary specified")
 	}
-	if c.PrevVersion != s.Primary.epochOrZero() {
+	if c.Epoch != s.Primary.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
 
 	next := c.Primary.PrimaryRecord
 	next.Node = cut(next.Node)
-	next.Server = cut(next.Server)
+	next.ServerUUID = cut(next.ServerUUID)
 	next.By = cut(next.By)
 	next.Since = s.stamp()
 	// The epoch must increase even if the previous one comes from a longer log, before a quorum recovery.
-	next.Epoch = max(serial, c.PrevVersion+1)
+	next.Epoch = max(serial, c.Epoch+1)
 
 	var former []string
 	if current := s.Primary; current != nil {
-		samePrimary := current.Node == next.Node && current.Server == next.Server
+		samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
 		if samePrimary {
 			next.Since = current.Since
 			if next.RoleChange == nil && !current.ChangeInProgress() {
@@ -59,11 +59,11 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 				next.Lease = current.Lease
 			}
 		}
-		former = append(slices.Clone(current.Former), current.Server)
+		former = append(slices.Clone(current.Former), current.ServerUUID)
 		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)
 	}
 
-	s.Primary = &primaryRecord{PrimaryRecord: next, Former: mergeFormerPrimaries(former, c.Primary.Former, next.Server)}
+	s.Primary = &primaryRecord{PrimaryRecord: next, Former: mergeFormerPrimaries(former, c.Primary.Former, next.ServerUUID)}
 	return commandResult{Code: codeOK}
 }
 
@@ -84,7 +84,7 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	}
 	current := s.Primary
 	next := &c.Primary.PrimaryRecord
-	if current == nil || c.PrevVersion != current.Epoch {
+	if current == nil || c.Epoch != current.Epoch {
 		return commandResult{Code: codeStale}
 	}
 	if current.Node != c.Node && !current.isFailoverStep(next) {
@@ -94,7 +94,7 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	// A switchover starts only while no node is being rebuilt. A failover cannot wait for that, but must not promote
 	// that node. Just after a quorum recovery, an earlier rebuild lease may still be in force.
 	rebuildLease := s.Lease
-	mayBeRebuilding := rebuildLease != nil || s.RecoveredAt != 0
+	mayBeRebuilding := rebuildLease != nil || s.RecoverySerial != 0
 	if next.Stage() == state.StageDemoting && mayBeRebuilding {
 		return refused("lease", "a rebuild may be in progress")
 	}
@@ -204,10 +204,10 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 		return
 	}
 
-	c := command{Op: opPrimary, PrevVersion: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
+	c := command{Op: opPrimary, Epoch: current.epochOrZero(), Primary: &primaryRecord{PrimaryRecord: *next}}
 	c.Primary.By = "" // no operator requested this change
 	if n.propose(ctx, inst, c) {
-		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.Server)
+		n.log.Info("recorded a new primary", "primary", next.Node, "server", next.ServerUUID)
 	}
 }
 
@@ -222,7 +222,7 @@ func (n *Node) SetPrimary(
 
 	c := command{Op: opPrimary, Primary: &primaryRecord{PrimaryRecord: next, Former: otherWritable}}
 	if expected != nil {
-		c.PrevVersion = expected.Epoch
+		c.Epoch = expected.Epoch
 	}
 	return n.operate(ctx, "record the new primary "+next.Node, c)
 }
@@ -233,7 +233,7 @@ func (n *Node) SetPrimary(
 // After success or that error, [Node.Primary] returns the record that a quorum has. After any other error the
 // update may still be committed.
 func (n *Node) UpdatePrimary(ctx context.Context, expectedEpoch uint64, next state.PrimaryRecord) error {
-	c := command{Op: opSwitch, PrevVersion: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
+	c := command{Op: opSwitch, Epoch: expectedEpoch, Primary: &primaryRecord{PrimaryRecord: next}}
 	return n.operate(ctx, "record the change of primary", c)
 }
 

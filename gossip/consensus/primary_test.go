@@ -19,7 +19,7 @@ import (
 // found is the command of a leader that saw the record was, and that another node is the
 // primary now.
 func found(node string, was uint64) command {
-	return command{Op: opPrimary, PrevVersion: was, Primary: &primaryRecord{PrimaryRecord: state.PrimaryRecord{Node: node, Server: "id-" + node}}}
+	return command{Op: opPrimary, Epoch: was, Primary: &primaryRecord{PrimaryRecord: state.PrimaryRecord{Node: node, ServerUUID: "id-" + node}}}
 }
 
 // TestRecordOfThePrimary: it follows on the record that its proposer saw, an operator too.
@@ -37,7 +37,7 @@ func TestRecordOfThePrimary(t *testing.T) {
 	back := found("db1", 0)
 	back.Primary.By = "ann"
 	w.want(codeStale, w.do(back))
-	back.PrevVersion = w.s.Primary.Epoch
+	back.Epoch = w.s.Primary.Epoch
 	w.want(codeOK, w.do(back))
 	if p := w.s.Primary; p.Node != "db1" || p.By != "ann" || !slices.Equal(p.Former, []string{"id-db2"}) {
 		t.Errorf("record %+v", p)
@@ -93,7 +93,7 @@ func TestStagesOfAFailover(t *testing.T) {
 	w := newWorld(t)
 	leased := func(by string, stage state.Stage, node string) command {
 		c := staged(by, w.s.Primary.Epoch, stage, node)
-		c.Primary.Lease, c.Primary.RoleChange.To, c.Primary.RoleChange.Failover = &state.WriteLease{FailoverAfter: time.Minute}, node, &state.Failover{}
+		c.Primary.Lease, c.Primary.RoleChange.To, c.Primary.RoleChange.Failover = &state.PrimaryLease{FailoverAfter: time.Minute}, node, &state.Failover{}
 		if stage == "" {
 			c.Primary.RoleChange = nil
 		}
@@ -143,7 +143,7 @@ func TestRecordThatWasOnlyHeardOf(t *testing.T) {
 	next := found("db3", first.Epoch)
 	next.known.Primary = &heard
 	w.want(codeStale, w.do(next))
-	next.PrevVersion, next.known.Primary = heard.Epoch, first
+	next.Epoch, next.known.Primary = heard.Epoch, first
 	w.want(codeOK, w.do(next))
 	if p := restored(t, w.machine()).view(w.now); p.Primary.Node != "db3" || w.s.Primary.Epoch <= heard.Epoch || !slices.Equal(p.FormerPrimaries, []string{"id-db2"}) {
 		t.Errorf("after the record of %d: %+v", heard.Epoch, w.s.Primary)
@@ -167,7 +167,7 @@ func (p *promoting) in(g *group) {
 				if was := g.node(name); next == nil || was == nil || was.Primary() != nil && was.Primary().Node == *next {
 					return nil
 				}
-				return &state.PrimaryRecord{Node: *next, Server: "id-" + *next}
+				return &state.PrimaryRecord{Node: *next, ServerUUID: "id-" + *next}
 			}
 		}
 	}
@@ -243,7 +243,7 @@ func TestNoRecordBesideAnEarlierRelease(t *testing.T) {
 		if !awaited() || g.node("db1").Primary() != nil {
 			t.Errorf("awaited %v, primary %v", g.node("db2").State().AwaitingUpgrade, g.node("db1").Primary())
 		}
-		err := g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db1", Server: "id-db1", By: "ann"}, nil)
+		err := g.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db1", ServerUUID: "id-db1", By: "ann"}, nil)
 		if err == nil || !strings.Contains(err.Error(), "db3") {
 			t.Errorf("appointed: %v", err)
 		}
@@ -274,10 +274,10 @@ func TestAppointAndConfirm(t *testing.T) {
 		g.changedOver()
 		lead := g.leader()
 		by := g.other(lead)
-		if err := g.node(by).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db2", Server: "id-db2", By: "ann"}, nil); err != nil {
+		if err := g.node(by).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db2", ServerUUID: "id-db2", By: "ann"}, nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.node(lead).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", Server: "id-db3", By: "bob"}, nil); !errors.Is(err, model.ErrStateChanged) {
+		if err := g.node(lead).SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", ServerUUID: "id-db3", By: "bob"}, nil); !errors.Is(err, model.ErrStateChanged) {
 			t.Errorf("by one who has not seen that: %v", err)
 		}
 		if err := g.node(g.other(lead, by)).ReadBarrier(t.Context()); err != nil {
@@ -329,7 +329,7 @@ func TestPrimaryIsLearntWithoutADisk(t *testing.T) {
 		next := g.other(old)
 		appoint := func(node, by string) {
 			t.Helper()
-			if err := g.node(by).SetPrimary(t.Context(), g.node(by).Primary(), state.PrimaryRecord{Node: node, Server: "id-" + node, By: "ann"}, nil); err != nil {
+			if err := g.node(by).SetPrimary(t.Context(), g.node(by).Primary(), state.PrimaryRecord{Node: node, ServerUUID: "id-" + node, By: "ann"}, nil); err != nil {
 				t.Fatal(err)
 			}
 		}

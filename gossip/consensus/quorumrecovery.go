@@ -98,7 +98,7 @@ func (s *clusterState) lose(serial uint64, c command) commandResult {
 	}
 	s.takeOff(serial, c)
 	s.LastToken = max(s.LastToken, serial) + tokenLeap
-	s.RecoveredAt = serial
+	s.RecoverySerial = serial
 	return commandResult{Code: codeOK}
 }
 
@@ -211,5 +211,5 @@ func (n *Node) endFounding(ctx context.Context, inst *raftInstance) {
 func (m *stateMachine) foundedNow() (uint64, time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.RecoveredAt, time.Since(m.foundedAt)
+	return m.state.RecoverySerial, time.Since(m.foundedAt)
 }

@@ -37,7 +37,7 @@ const maxKeys = 256
 
 // configure sets some keys for all nodes, and takes others back.
 func (s *clusterState) configure(serial uint64, c command) commandResult {
-	if c.PrevVersion != s.Config.epochOrZero() {
+	if c.Epoch != s.Config.epochOrZero() {
 		return commandResult{Code: codeStale}
 	}
 	next := clusterSettings{Keys: map[string]Setting{}, Index: serial}
@@ -81,7 +81,7 @@ func (n *Node) Configure(ctx context.Context, set map[string]*string, by string)
 	defer cancel()
 	for {
 		_, was := n.Settings()
-		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, PrevVersion: was})
+		err := n.operate(ctx, "change the cluster-wide settings", command{Op: opConfigure, Set: set, Reason: by, Epoch: was})
 		if _, now := n.Settings(); !errors.Is(err, model.ErrStateChanged) || now == was && !sleep(ctx, time.Second) {
 			return err
 		}

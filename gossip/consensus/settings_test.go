@@ -22,15 +22,15 @@ func setTo(key, value string) map[string]*string {
 func TestSettingsOfTheGroup(t *testing.T) {
 	w := newWorld(t)
 	for _, set := range []map[string]*string{setTo("policy.mode", "heal"), setTo("policy.broken_for", "2m"), setTo("policy.mode", "observe"), setTo("policy.broken_for", ""), setTo("donor.max_lag", "")} {
-		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", PrevVersion: w.s.Config.epochOrZero()}))
+		w.want(codeOK, w.do(command{Op: opConfigure, Set: set, Reason: "ann", Epoch: w.s.Config.epochOrZero()}))
 	}
 	got := w.s.Config
 	if s := got.Keys["policy.mode"]; len(got.Keys) != 1 || s.Value != "observe" || s.By != "ann" || !s.At.Equal(w.now) {
 		t.Errorf("settings %+v", got)
 	}
-	w.want(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), PrevVersion: got.Index}))
+	w.want(codeInvalid, w.do(command{Op: opConfigure, Set: setTo("policy.drill", strings.Repeat("x", maxTextBytes+1)), Epoch: got.Index}))
 	w.now = w.now.Add(time.Hour)
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", PrevVersion: got.Index}))
+	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "observe"), Reason: "bob", Epoch: got.Index}))
 	if s := w.s.Config.Keys["policy.mode"]; s.By != "ann" {
 		t.Errorf("set anew to what it was: %+v", s)
 	}
@@ -38,8 +38,8 @@ func TestSettingsOfTheGroup(t *testing.T) {
 	later := clusterSettings{Index: got.Index + 1000} // of a log that was longer, before a majority was lost
 	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: &later}}))
 	w.want(codeOK, w.do(command{Op: opTick, known: records{Config: got}})) // late
-	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), PrevVersion: got.Index}))
-	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), PrevVersion: later.Index}))
+	w.want(codeStale, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: got.Index}))
+	w.want(codeOK, w.do(command{Op: opConfigure, Set: setTo("policy.mode", "heal"), Epoch: later.Index}))
 	if w.s.Config.Index <= later.Index || len(w.s.Config.Keys) != 1 {
 		t.Errorf("settings %+v, after those of %d", w.s.Config, later.Index)
 	}

@@ -133,7 +133,7 @@ func (k *Reconciler) pass(ctx context.Context) State {
 		}
 	}
 	state.Pending = strings.Join(pending, "; ")
-	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.News(&k.said, said) && said != "" {
+	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.Changed(&k.said, said) && said != "" {
 		k.o.Logger.Warn("accounts do not match the cluster secret yet", "error", said)
 	}
 	k.mu.Lock()

@@ -24,7 +24,7 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		return err
 	}
 
-	r.checker.ResetCache()
+	r.checker.ResetLocalObjectsCache()
 	if err := r.requireGuards(ctx, policy.AtPreflight, allFacts); err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (r *Rebuild) inspectForCopy(ctx context.Context) error {
 		return err
 	}
 	return r.updateJournal(func(j *journal.Journal) {
-		j.ExternalDirs = externalDirs
+		j.ManagedDirs = externalDirs
 		j.Wiped = wiped
 	})
 }

@@ -53,8 +53,8 @@ func newFar(t *testing.T) (h journaltest.Interrupted, r *Rebuild, ext string) {
 	p, err := datadir.StagingAreaFor(h.Journal.Live.Path, "")
 	h.Must(t, err)
 	h.Journal.ExternalTablespaces = []string{filepath.Join(ext, "far.ibd")}
-	h.Journal.ExternalDirs, err = swap.AddTablespaceDirs(p, nil, h.Journal.ExternalTablespaces, h.Journal.ExternalTablespaces)
-	h.Must(t, err, h.Journal.ExternalDirs[0].Prepare("r1"))
+	h.Journal.ManagedDirs, err = swap.AddTablespaceDirs(p, nil, h.Journal.ExternalTablespaces, h.Journal.ExternalTablespaces)
+	h.Must(t, err, h.Journal.ManagedDirs[0].Prepare("r1"))
 	o := &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: h.StateDir, Logger: slog.New(slog.DiscardHandler)}, MinFree: func(int64) int64 { return 0 }}}
 	h.Journal.Flavor = "mariadb"
 	return h, &Rebuild{opts: o, journal: *h.Journal, log: slog.New(slog.DiscardHandler), staging: p}, ext

@@ -44,7 +44,7 @@ func (r *Rebuild) prepareStaging(ctx context.Context) error {
 	if err := r.prepareTablespaceDirs(ctx); err != nil {
 		return err
 	}
-	for _, dir := range r.journal.ExternalDirs {
+	for _, dir := range r.journal.ManagedDirs {
 		if err := dir.Prepare(r.journal.Record.ID); err != nil {
 			return err
 		}

@@ -62,13 +62,13 @@ func (r *Rebuild) testStart(ctx context.Context) error {
 		return err
 	}
 	if r.journal.Record.IsDrill() {
-		return nil // without TestStartedAt, the clone cannot be swapped in
+		return nil // without FinishedAt, the clone cannot be swapped in
 	}
 
 	if err := r.savePassword(); err != nil {
 		return err
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.TestStartedAt = state.StampOf(time.Now()) })
+	return r.updateJournal(func(j *journal.Journal) { j.FinishedAt = state.StampOf(time.Now()) })
 }
 
 func (r *Rebuild) testStartOptions(ctx context.Context) sandbox.TestStartOptions {
@@ -152,8 +152,8 @@ func (r *Rebuild) stageExternalFiles() error {
 		}
 	}
 
-	for i := range r.journal.ExternalDirs {
-		if err := r.journal.ExternalDirs[i].StageFrom(r.journal.Staged, r.opts.MinFree); err != nil {
+	for i := range r.journal.ManagedDirs {
+		if err := r.journal.ManagedDirs[i].StageFrom(r.journal.Staged, r.opts.MinFree); err != nil {
 			return err
 		}
 	}

@@ -146,7 +146,7 @@ func TestBackupIsRefusedInTime(t *testing.T) {
 		want string
 	}{
 		"nothing odd":             {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}}}, ""},
-		"this node's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}, OldServer: journal.OldServer{ExternalDirs: own}}}, ""},
+		"this node's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: apart}, OldServer: journal.OldServer{ManagedDirs: own}}}, ""},
 		"the donor's tablespaces": {journal.Journal{CopyInfo: journal.CopyInfo{ExternalTablespaces: []string{"/else/db/t.ibd"}, Request: journal.Request{BackupDir: apart}}}, "/else/db/t.ibd"},
 		"in the datadir":          {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Live.Path + "/x"}}}}, " is inside "},
 		"in the staging area":     {journal.Journal{CopyInfo: journal.CopyInfo{Request: journal.Request{BackupDir: datadir.Ref{Path: at.Root}}}}, " is inside "},

@@ -154,7 +154,7 @@ func (r *Rebuild) retireJournal(context.Context) error {
 		return journal.Suspend(r.opts.StateDir)
 	}
 
-	stillWiped, err := mysqld.RemoveWipeMarker(r.opts.StateDir)
+	stillWiped, err := mysqld.RemoveWipeMarkerIfStale(r.opts.StateDir)
 	if err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (r *Rebuild) dropCopy() (err error) {
 // quarantineOldDatadir moves the replaced data into quarantine. A rollback that moved the datadir entry by entry
 // has put each set of data into another directory, so the offline marker is updated first.
 func (r *Rebuild) quarantineOldDatadir() error {
-	if byEntry := swap.ByEntry(r.journal.ExternalDirs); byEntry != nil && r.journal.RollbackID != "" {
+	if byEntry := swap.ByEntry(r.journal.ManagedDirs); byEntry != nil && r.journal.RollbackID != "" {
 		quarantined, err := datadir.RefOf(byEntry.QuarantineDir(r.ID()))
 		if err == nil {
 			err = r.moveOfflineMarker(map[uint64]uint64{
@@ -261,7 +261,7 @@ func (r *Rebuild) quarantineOldDatadir() error {
 
 // datadirAfterSwap returns the directory that is the datadir once the swap is done.
 func (r *Rebuild) datadirAfterSwap() datadir.Ref {
-	if swap.ByEntry(r.journal.ExternalDirs) != nil || r.journal.Flashback != nil {
+	if swap.ByEntry(r.journal.ManagedDirs) != nil || r.journal.Flashback != nil {
 		return r.journal.Live
 	}
 	return r.journal.Staged.At(r.journal.Live.Path)

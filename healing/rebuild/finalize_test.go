@@ -38,7 +38,7 @@ type unasked struct{ model.Leases }
 
 func (unasked) ReadBarrier(context.Context) error { return nil }
 
-func (unasked) State() model.LeaseState { return model.LeaseState{} }
+func (unasked) State() model.ConsensusState { return model.ConsensusState{} }
 
 // TestCancelledWhileTheGuardsAreAsked: the record names who cancelled, not a
 // guard that could not be asked any more.

@@ -172,7 +172,7 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 		err = r.opts.Server.Undo(ctx, undo.From.File, r.journal.Flashback.OriginalGTIDs, undo.Changes, maybeApplied)
 		if !maybeApplied {
 			// If the server itself returned the error, nothing has changed.
-			maybeApplied = isTransient(err) && !mysql.IsServerError(err)
+			maybeApplied = isTransient(err) && !mysql.ServerResponded(err)
 		}
 		return err
 	})

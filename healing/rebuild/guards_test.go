@@ -166,7 +166,7 @@ func (m movedReplica) View() state.View {
 	n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", ServerUUID: "u3", SourceUUID: "u1", Channels: 1, Reachable: true}}
 	view := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db3": n}}
 	if m.leads {
-		view.Primary = &state.PrimaryRecord{Node: "db3", Server: "u3"}
+		view.Primary = &state.PrimaryRecord{Node: "db3", ServerUUID: "u3"}
 	}
 	return view
 }

@@ -65,7 +65,7 @@ func TestKeepOldOfAMountPoint(t *testing.T) {
 	}
 	kept, err := place.Quarantined()
 	h.Must(t, err)
-	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(place.Root, "old", "r1") || len(kept[0].ExternalDirs) != 1 {
+	if len(kept) != 1 || kept[0].Ref.Path != filepath.Join(place.Root, "old", "r1") || len(kept[0].ExternalQuarantines) != 1 {
 		t.Fatalf("quarantined: %+v", kept)
 	}
 	if text, err := os.ReadFile(filepath.Join(kept[0].Ref.Path, "which")); err != nil || string(text) != "old" {

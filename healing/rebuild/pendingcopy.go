@@ -264,7 +264,7 @@ func (r *Rebuild) Abandon(invalidatedBy *model.Guard, operator string) error {
 
 // forgetReplacedDirs keeps cleanup away from directories that someone removed or replaced while the clone waited.
 func forgetReplacedDirs(j *journal.Journal) {
-	j.ExternalDirs = slices.DeleteFunc(j.ExternalDirs, func(dir swap.ManagedDir) bool { return isGone(dir.Dir.Verify()) })
+	j.ManagedDirs = slices.DeleteFunc(j.ManagedDirs, func(dir swap.ManagedDir) bool { return isGone(dir.Dir.Verify()) })
 	if isGone(j.Staged.Verify()) {
 		j.Staged = datadir.Ref{}
 	}

@@ -44,8 +44,8 @@ func (n *trio) View() state.View {
 	}}
 }
 
-func (n *trio) State() model.LeaseState {
-	return model.LeaseState{Quorum: !n.cut.Load(), Lease: &model.LeaseInfo{ID: "r1", Phase: n.phase}}
+func (n *trio) State() model.ConsensusState {
+	return model.ConsensusState{Quorum: !n.cut.Load(), Lease: &model.LeaseInfo{ID: "r1", Phase: n.phase}}
 }
 
 // primary is asked by this node.

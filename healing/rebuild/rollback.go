@@ -57,7 +57,7 @@ func (r *Rebuild) preflightRollback(ctx context.Context) error {
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Live = r.staging.Live.Ref
 		j.DatadirInfo = r.staging.Live
-		j.ExternalDirs = plan.Dirs
+		j.ManagedDirs = plan.Dirs
 		j.ExternalTablespaces = plan.Tablespaces
 
 		j.RollbackID = old.ID

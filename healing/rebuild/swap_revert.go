@@ -201,7 +201,7 @@ func (r *Rebuild) startIfGuardRefused(ctx context.Context, wasRunning bool) {
 
 	activity := ""
 	if err == nil {
-		activity, err = r.opts.OperatorActivity(ctx)
+		activity, err = r.opts.ServiceBlocker(ctx)
 	}
 	if err == nil && activity == "" {
 		err = r.opts.Service.Start(ctx)

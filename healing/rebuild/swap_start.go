@@ -125,7 +125,7 @@ func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	if obs.Writable() {
 		return fmt.Errorf("%w: it is writable", errInUse)
 	}
-	if err := r.checkSourceUnchanged(obs); err != nil {
+	if err := r.checkSourceUser(obs); err != nil {
 		return err
 	}
 	if len(obs.Attached) > 0 && !r.overridden("no-replicas-attached") {
@@ -134,9 +134,9 @@ func (r *Rebuild) checkNotInUse(obs state.Observation) error {
 	return nil
 }
 
-// checkSourceUnchanged returns errInUse if the server replicates as a user that this rebuild did not configure. A
+// checkSourceUser returns errInUse if the server replicates as a user that this rebuild did not configure. A
 // rollback is exempt, because the old datadir starts with its own source.
-func (r *Rebuild) checkSourceUnchanged(obs state.Observation) error {
+func (r *Rebuild) checkSourceUser(obs state.Observation) error {
 	if r.journal.RollbackID != "" {
 		return nil
 	}

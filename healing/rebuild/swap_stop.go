@@ -134,7 +134,7 @@ func (r *Rebuild) takeOfflineAndRecheck(ctx context.Context) error {
 
 	// A tablespace that a wipe missed would collide with the clone's.
 	hasTablespaces := func(dir swap.ManagedDir) bool { return dir.HasTablespaces }
-	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ExternalDirs, hasTablespaces) {
+	if r.journal.Wiping() || slices.ContainsFunc(r.journal.ManagedDirs, hasTablespaces) {
 		if err := r.claimTablespaces(ctx); err != nil {
 			return err
 		}

@@ -215,10 +215,10 @@ func (p *catchUpProgress) stalled(now time.Time) bool {
 
 // sourceConnection tracks the new server's connection to its source during verification.
 type sourceConnection struct {
-	lastPoll          time.Time
-	partitioned       bool
-	lastReconnect     time.Time     // when the I/O thread was last started
-	reconnectInterval time.Duration // minimum time until the next restart
+	lastPoll           time.Time
+	primaryUnavailable bool
+	lastReconnect      time.Time     // when the I/O thread was last started
+	reconnectInterval  time.Duration // minimum time until the next restart
 }
 
 // An I/O thread that cannot connect is restarted, because its own retries are a minute apart and eventually stop.
@@ -230,10 +230,10 @@ const (
 
 func newSourceConnection(partitioned bool) *sourceConnection {
 	return &sourceConnection{
-		lastPoll:          time.Now(),
-		partitioned:       partitioned,
-		lastReconnect:     time.Now(),
-		reconnectInterval: minReconnectInterval,
+		lastPoll:           time.Now(),
+		primaryUnavailable: partitioned,
+		lastReconnect:      time.Now(),
+		reconnectInterval:  minReconnectInterval,
 	}
 }
 
@@ -241,13 +241,13 @@ func newSourceConnection(partitioned bool) *sourceConnection {
 // thread, which may have given up or be stuck on a dead connection.
 func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnection, obs state.Observation) bool {
 	if time.Since(conn.lastPoll) < clusterPollInterval {
-		return conn.partitioned
+		return conn.primaryUnavailable
 	}
 
 	conn.lastPoll = time.Now()
 	_, err := r.findPrimary(ctx)
 	if err != nil {
-		conn.partitioned = true
+		conn.primaryUnavailable = true
 		r.setWaiting("primary unavailable: "+err.Error(), "")
 		return true
 	}
@@ -255,7 +255,7 @@ func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnecti
 	reconnectDue := func() bool {
 		return state.Disconnected(obs) && time.Since(conn.lastReconnect) >= conn.reconnectInterval
 	}
-	if conn.partitioned || reconnectDue() {
+	if conn.primaryUnavailable || reconnectDue() {
 		conn.lastReconnect = time.Now()
 		conn.reconnectInterval = min(2*conn.reconnectInterval, maxReconnectInterval)
 		r.log.Info("restarting the I/O thread")
@@ -264,7 +264,7 @@ func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnecti
 		}
 	}
 
-	conn.partitioned = false
+	conn.primaryUnavailable = false
 	r.setWaiting("", "")
 	return false
 }

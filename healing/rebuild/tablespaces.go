@@ -46,13 +46,13 @@ func (r *Rebuild) prepareTablespaceDirs(ctx context.Context) error {
 		return err
 	}
 
-	dirs, err := swap.AddTablespaceDirs(r.staging, r.journal.ExternalDirs, local, r.journal.ExternalTablespaces)
+	dirs, err := swap.AddTablespaceDirs(r.staging, r.journal.ManagedDirs, local, r.journal.ExternalTablespaces)
 	if err != nil {
 		return err
 	}
 
 	r.methodFacts.HasExternalTablespaces = len(r.journal.ExternalTablespaces) > 0
-	return r.updateJournal(func(j *journal.Journal) { j.ExternalDirs = dirs })
+	return r.updateJournal(func(j *journal.Journal) { j.ManagedDirs = dirs })
 }
 
 // claimTablespaces journals again which tablespace files belong to this node and which paths must be free for the
@@ -62,11 +62,11 @@ func (r *Rebuild) claimTablespaces(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	dirs, err := swap.ClaimTablespaces(r.journal.ExternalDirs, local, r.journal.ExternalTablespaces)
+	dirs, err := swap.ClaimTablespaces(r.journal.ManagedDirs, local, r.journal.ExternalTablespaces)
 	if err != nil {
 		return outcomef(errCancelled, "%w", err)
 	}
-	return r.updateJournal(func(j *journal.Journal) { j.ExternalDirs = dirs })
+	return r.updateJournal(func(j *journal.Journal) { j.ManagedDirs = dirs })
 }
 
 // tablespaceMounts returns the bind mounts that replace the live tablespace directories for a temporary mysqld.
@@ -75,7 +75,7 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 	if r.journal.Flavor != "mysql" || len(r.journal.ExternalTablespaces) == 0 {
 		return nil
 	}
-	for _, dir := range r.journal.ExternalDirs {
+	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces {
 			mounts = append(mounts, sandbox.BindMount{Target: dir.Dir.Path, Source: dir.IncomingDir("")})
 		}
@@ -86,7 +86,7 @@ func (r *Rebuild) tablespaceMounts() (mounts []sandbox.BindMount) {
 // stageTablespaces stages the clone's external tablespaces and journals their paths. found lists those that the
 // test-started server reported, and links those of a clone that has all its files in one directory.
 func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) error {
-	for _, dir := range r.journal.ExternalDirs {
+	for _, dir := range r.journal.ManagedDirs {
 		if dir.HasTablespaces && r.journal.Flavor == "mysql" {
 			if err := dir.Adopt(found); err != nil {
 				return err
@@ -95,7 +95,7 @@ func (r *Rebuild) stageTablespaces(found []string, links []swap.TablespaceLink) 
 	}
 
 	for _, link := range links {
-		if err := link.StageTarget(r.journal.ExternalDirs, r.opts.MinFree); err != nil {
+		if err := link.StageTarget(r.journal.ManagedDirs, r.opts.MinFree); err != nil {
 			return err
 		}
 		found = append(found, link.Target)

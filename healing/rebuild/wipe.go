@@ -139,7 +139,7 @@ func (r *Rebuild) makePlaceholder(ctx context.Context) error {
 		return outcomef(errCancelled, "safety check wipe-first: %w", err)
 	}
 
-	placeholder, err := swap.Placeholder(r.staging, r.journal.ExternalDirs, r.wipeInfo().Condition().Message(), preserved)
+	placeholder, err := swap.Placeholder(r.staging, r.journal.ManagedDirs, r.wipeInfo().Condition().Message(), preserved)
 	if err != nil {
 		return err
 	}
@@ -209,14 +209,14 @@ func (r *Rebuild) removeData() error {
 	}
 
 	r.staging.Live.Ref = live
-	dirs, err := swap.ClaimTablespaces(r.journal.ExternalDirs, nil, nil) // the node no longer has tablespaces
+	dirs, err := swap.ClaimTablespaces(r.journal.ManagedDirs, nil, nil) // the node no longer has tablespaces
 	if err != nil {
 		return err
 	}
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Live = live
 		j.Wiped = true
-		j.ExternalDirs = dirs
+		j.ManagedDirs = dirs
 		j.Staged = datadir.Ref{}
 		j.Renames = swap.RenamePlan{}
 		j.OfflineCount = 0

@@ -23,7 +23,7 @@ type Daemon interface {
 	History(ctx context.Context) ([]model.Record, error)
 	// Events returns what happened from a time on, the oldest first.
 	Events(ctx context.Context, since time.Time) ([]model.Event, error)
-	Lease(ctx context.Context) (model.LeaseState, error)
+	Lease(ctx context.Context) (model.ConsensusState, error)
 	// Primary is the server that a majority holds for the primary now.
 	Primary(ctx context.Context) (Primary, error)
 	// Doctor checks this node and the way to the others; it changes nothing.
@@ -134,7 +134,7 @@ type ResumeRequest struct {
 
 // AckOf says what an ack ended, by what raft held before and after it. A critical
 // lease that its holder ended in that moment has another outcome.
-func AckOf(before, after model.LeaseState) AckResponse {
+func AckOf(before, after model.ConsensusState) AckResponse {
 	a := AckResponse{Breaker: new(before.Breaker)}
 	l := before.Lease
 	if l != nil && l.Phase == model.PhaseCritical && slices.ContainsFunc(after.History, func(r model.Record) bool {

@@ -29,7 +29,7 @@ type AckDataLossResponse struct {
 }
 
 // recentFailovers are the last failover, if it is recent, and all with an unacknowledged loss.
-func recentFailovers(group model.LeaseState, now time.Time) []RecentFailover {
+func recentFailovers(group model.ConsensusState, now time.Time) []RecentFailover {
 	var out []RecentFailover
 	for i, s := range group.Failovers {
 		recent := i == 0 && now.Sub(s.Failover.WritableAt.Time) < recentFor
@@ -72,7 +72,7 @@ func recoveryStep(s state.RoleChange, history []model.Record) string {
 	}
 
 	switch missing := s.Failover.Missing; {
-	case !missing.Compared && s.Failover.PromotedAt == "": // nothing will be counted
+	case !missing.Compared && s.Failover.PromotedGTIDs == "": // nothing will be counted
 		return checkApplication + ", and " + s.From + " for errant transactions"
 	case !missing.Compared:
 		return fmt.Sprintf("bring %s back with its datadir to recover the transactions (if that is gone or it has already rejoined, %s)", s.From, checkApplication)

@@ -26,7 +26,7 @@ type daemon struct {
 	nodes   Nodes
 	plan    Plan
 	history []model.Record
-	lease   model.LeaseState
+	lease   model.ConsensusState
 	answer  RebuildResponse
 	err     error
 	events  []model.Event
@@ -72,7 +72,9 @@ func (d *daemon) History(context.Context) ([]model.Record, error) {
 func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, error) {
 	return d.events, d.note("events since %v", since)
 }
-func (d *daemon) Lease(context.Context) (model.LeaseState, error) { return d.lease, d.note("lease") }
+func (d *daemon) Lease(context.Context) (model.ConsensusState, error) {
+	return d.lease, d.note("lease")
+}
 func (d *daemon) Primary(context.Context) (Primary, error) {
 	return Primary{Node: "db1"}, d.note("primary")
 }

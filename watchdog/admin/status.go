@@ -115,7 +115,7 @@ type DrillStatus struct {
 }
 
 // StatusOf puts what raft holds on the wire; Nodes are added by the caller.
-func StatusOf(cluster, node string, now state.Stamp, l model.LeaseState) Status {
+func StatusOf(cluster, node string, now state.Stamp, l model.ConsensusState) Status {
 	return Status{
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.ActiveLease(),
 		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
@@ -194,7 +194,7 @@ type Lease struct {
 	LeaseUnknownSince state.Stamp `json:"lease_unknown_since"`
 }
 
-func leaseStateOf(l model.LeaseState) Lease {
+func leaseStateOf(l model.ConsensusState) Lease {
 	return Lease{
 		ClusterID: l.ClusterID, Quorum: l.Quorum, Leader: l.Leader, Lease: l.ActiveLease(),
 		Pauses: l.Pauses, Breaker: l.Breaker, LastToken: l.LastToken,

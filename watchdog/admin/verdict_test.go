@@ -46,7 +46,7 @@ func TestVerdict(t *testing.T) {
 
 func TestRecentFailovers(t *testing.T) {
 	then := state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
-	group := model.LeaseState{Failovers: []state.RoleChange{
+	group := model.ConsensusState{Failovers: []state.RoleChange{
 		{From: "db3", Failover: &state.Failover{WritableAt: then, Lossless: true}},
 		{From: "db2", Failover: &state.Failover{WritableAt: then, AckedBy: "ann"}},
 		{From: "db1", Failover: &state.Failover{WritableAt: then}},

@@ -19,7 +19,7 @@ func ptr[T any](v T) *T { return &v }
 // The shapes that scripts rely on: fields may be added, never renamed.
 func TestShapes(t *testing.T) {
 	holding := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", ID: "r1", Trigger: "auto", Phase: model.PhaseCopying, Since: stamp(1)}
-	full := StatusOf("orders", "db2", stamp(9), model.LeaseState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
+	full := StatusOf("orders", "db2", stamp(9), model.ConsensusState{Leader: "db1", Quorum: true, Lease: holding, AwaitingUpgrade: []string{"db1"}, Downgraded: []string{"db3"},
 		Pauses: []model.Pause{{By: "ann", Reason: "backup", Node: "db3"}, {By: "bob", Reason: "upgrade", Until: stamp(3)}}})
 	full.NeverSeen = []string{"10.0.0.4:7373"}
 	full.Nodes = append(full.Nodes,
@@ -38,7 +38,7 @@ func TestShapes(t *testing.T) {
 		route  string
 		want   string
 	}{
-		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, model.LeaseState{})}, "status",
+		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
 			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
@@ -109,7 +109,7 @@ func TestHistoryComesBack(t *testing.T) {
 
 // TestLapsedLeaseIsNotShown: one that must have expired is held by nobody.
 func TestLapsedLeaseIsNotShown(t *testing.T) {
-	l := model.LeaseState{Lease: &model.LeaseInfo{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, ExpiredAt: stamp(3)}
+	l := model.ConsensusState{Lease: &model.LeaseInfo{Holder: "db2", Donor: "db3", Phase: model.PhaseCopying}, ExpiredAt: stamp(3)}
 	if s := StatusOf("orders", "db1", stamp(9), l); s.Lease != nil || s.LeaseUnknownSince != stamp(3) {
 		t.Errorf("status: %+v", s)
 	}
@@ -125,15 +125,15 @@ func TestAckOf(t *testing.T) {
 	}
 	ended := func(o model.Result) []model.Record { return []model.Record{{Token: 9, Outcome: o}} }
 	for name, test := range map[string]struct {
-		before, after model.LeaseState
+		before, after model.ConsensusState
 		open, lease   bool
 	}{
 		"nothing":               {},
-		"the breaker":           {before: model.LeaseState{Breaker: open}, open: true},
-		"an overdue lease":      {model.LeaseState{Breaker: open, Lease: held(model.PhaseCritical)}, model.LeaseState{History: ended(model.Failed)}, true, true},
-		"one that goes on":      {model.LeaseState{Lease: held(model.PhaseCritical)}, model.LeaseState{Lease: held(model.PhaseCritical), History: ended("")}, false, false},
-		"one that just ended":   {model.LeaseState{Lease: held(model.PhaseCritical)}, model.LeaseState{History: ended(model.Healed)}, false, false},
-		"a copy that just fell": {model.LeaseState{Lease: held(model.PhaseCopying)}, model.LeaseState{History: ended(model.Failed)}, false, false},
+		"the breaker":           {before: model.ConsensusState{Breaker: open}, open: true},
+		"an overdue lease":      {model.ConsensusState{Breaker: open, Lease: held(model.PhaseCritical)}, model.ConsensusState{History: ended(model.Failed)}, true, true},
+		"one that goes on":      {model.ConsensusState{Lease: held(model.PhaseCritical)}, model.ConsensusState{Lease: held(model.PhaseCritical), History: ended("")}, false, false},
+		"one that just ended":   {model.ConsensusState{Lease: held(model.PhaseCritical)}, model.ConsensusState{History: ended(model.Healed)}, false, false},
+		"a copy that just fell": {model.ConsensusState{Lease: held(model.PhaseCopying)}, model.ConsensusState{History: ended(model.Failed)}, false, false},
 	} {
 		a := AckOf(test.before, test.after)
 		if a.Breaker == nil || a.Breaker.Open != test.open || (a.Lease != nil) != test.lease {

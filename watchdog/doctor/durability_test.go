@@ -18,7 +18,7 @@ func losslessCluster() Facts {
 		return map[string]string{"rpl_semi_sync_master_enabled": "OFF", "rpl_semi_sync_master_timeout": "3600000", "rpl_semi_sync_master_wait_point": "AFTER_SYNC",
 			"rpl_semi_sync_master_wait_no_slave": "ON", "sync_binlog": "1", "innodb_flush_log_at_trx_commit": "1", InitRplRole: "MASTER"}
 	}
-	lease := &state.WriteLease{FailoverAfter: 10 * time.Second, SemiSync: map[string]string{"timeout": "3600000"}}
+	lease := &state.PrimaryLease{FailoverAfter: 10 * time.Second, SemiSync: map[string]string{"timeout": "3600000"}}
 	return Facts{Node: "db2", Settings: settings(), Failover: Failover{Auto: true, StandbyRunning: true, Primary: "db1", Lease: lease},
 		Peers: []Peer{{Node: "db1", Alive: true, Response: &model.PeerCheck{Settings: settings()}}},
 		Live:  map[string]LiveState{"db1": {SemiSync: state.SemiSync{On: true, Clients: 1, RequiredAcks: 1}}}}

@@ -9,13 +9,13 @@ import (
 
 // Failover is what is known of a node's part in one.
 type Failover struct {
-	Auto             bool              // policy.failover
-	Primary          string            // the recorded primary; empty: there is no record
-	Lease            *state.WriteLease // of the primary, on record
-	NoLeaseCondition state.Condition   // what that says where it has none
-	StandbyRunning   bool              // a process does for this node's sidecar
-	OtherTools       []string          // of another tool that promotes
-	MissingGrant     string            // without which events are not moved to this node
+	Auto             bool                // policy.failover
+	Primary          string              // the recorded primary; empty: there is no record
+	Lease            *state.PrimaryLease // of the primary, on record
+	NoLeaseCondition state.Condition     // what that says where it has none
+	StandbyRunning   bool                // a process does for this node's sidecar
+	OtherTools       []string            // of another tool that promotes
+	MissingGrant     string              // without which events are not moved to this node
 }
 
 // failover says what becomes of a dead primary, and what of its last writes. durable is the result of

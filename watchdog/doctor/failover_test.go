@@ -12,7 +12,7 @@ import (
 
 func TestFailover(t *testing.T) {
 	leased := func(timeout string) Failover {
-		l := &state.WriteLease{FailoverAfter: 10 * time.Second}
+		l := &state.PrimaryLease{FailoverAfter: 10 * time.Second}
 		if timeout != "" {
 			l.SemiSync = map[string]string{"timeout": timeout}
 		}

@@ -11,7 +11,7 @@ import (
 
 // raft tells what operators and the lease machine have decided. A copy of the machine
 // that is older than what was told last, as right after a start, says nothing new.
-func (k *ReportedState) raft(l model.LeaseState, now time.Time) []model.Event {
+func (k *ReportedState) raft(l model.ConsensusState, now time.Time) []model.Event {
 	if l.ClusterID != k.Cluster && l.ClusterID != "" && l.Quorum { // another group, or the first
 		k.Cluster, k.Applied, k.Breaker, k.Pauses, k.Accepted = l.ClusterID, 0, model.Breaker{}, nil, nil
 	}

@@ -56,7 +56,7 @@ func (k *ReportedState) Restarted(node string, gap time.Duration, now time.Time)
 // Snapshot is the cluster as this node sees it now.
 type Snapshot struct {
 	View         state.View
-	Lease        model.LeaseState
+	Lease        model.ConsensusState
 	MaxReportAge time.Duration // how old a report may be
 }
 

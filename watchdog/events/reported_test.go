@@ -18,7 +18,7 @@ var begin0 = time.Date(2026, 12, 20, 2, 0, 0, 0, time.UTC)
 // cluster is db1, the primary, with db2 and db3, as db1 sees them.
 func cluster() Snapshot {
 	s := Snapshot{MaxReportAge: 8 * time.Second, View: state.View{Self: "db1", Nodes: map[string]state.NodeView{}},
-		Lease: model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, LeaderLastSeen: state.StampOf(begin0)}}
+		Lease: model.ConsensusState{ClusterID: "c1", Quorum: true, Leader: "db1", Applied: 10, LeaderLastSeen: state.StampOf(begin0)}}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		n := state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, Health: state.HealthHealthy,
 			ServerUUID: name, SQLAddress: name + ":3306", Reachable: true, Writable: name == "db1"}}
@@ -92,7 +92,7 @@ func TestCompare(t *testing.T) {
 	db2 := func(how func(*state.NodeView)) func(*night) {
 		return func(n *night) { n.change("db2", how) }
 	}
-	lease := func(how func(*model.LeaseState)) func(*night) {
+	lease := func(how func(*model.ConsensusState)) func(*night) {
 		return func(n *night) { n.Lease.Applied++; how(&n.Lease) }
 	}
 	purged := state.Condition{ID: state.Purged}
@@ -140,23 +140,23 @@ func TestCompare(t *testing.T) {
 		}}, []string{"1m0s db2 is the primary now, replacing db1"}},
 		"two are writable": {[]func(*night){db2(func(n *state.NodeView) { n.Writable = true })},
 			[]string{"1m0s  the primary is unknown, so rebuilds are suspended: several nodes are writable: db1, db2"}},
-		"breaker": {[]func(*night){lease(func(l *model.LeaseState) {
+		"breaker": {[]func(*night){lease(func(l *model.ConsensusState) {
 			l.Breaker = model.Breaker{Open: true, Reason: "db2 failed", Since: state.StampOf(begin0.Add(55 * time.Second))}
 		}),
-			lease(func(l *model.LeaseState) { l.Breaker = model.Breaker{} })},
+			lease(func(l *model.ConsensusState) { l.Breaker = model.Breaker{} })},
 			[]string{"55s  circuit breaker opened, rebuilds are suspended: db2 failed -> " + policy.GuardHint("breaker"), "2m0s  circuit breaker closed by `resilver ack`, after 1m05s"}},
-		"paused for a while": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{pause} }), func(*night) {}, lease(func(l *model.LeaseState) { l.Pauses = nil })},
+		"paused for a while": {[]func(*night){lease(func(l *model.ConsensusState) { l.Pauses = []model.Pause{pause} }), func(*night) {}, lease(func(l *model.ConsensusState) { l.Pauses = nil })},
 			[]string{"1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
-		"the shorter of two pauses": {[]func(*night){lease(func(l *model.LeaseState) {
+		"the shorter of two pauses": {[]func(*night){lease(func(l *model.ConsensusState) {
 			l.Pauses = []model.Pause{{By: "bob", Reason: "disk", Node: "db3"}, pause}
-		}), func(*night) {}, lease(func(l *model.LeaseState) { l.Pauses = l.Pauses[:1] })},
+		}), func(*night) {}, lease(func(l *model.ConsensusState) { l.Pauses = l.Pauses[:1] })},
 			[]string{"1m0s db3 paused by bob: disk -> run `resilver resume --node db3` on any node", "1m0s db3 paused by ann: racks -> run `resilver resume --node db3` on any node, or wait: this clears automatically at 2026-12-20T02:03:00.000Z", "3m0s db3 the pause by ann has expired"}},
-		"resumed": {[]func(*night){lease(func(l *model.LeaseState) { l.Pauses = []model.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *model.LeaseState) { l.Pauses = nil })},
+		"resumed": {[]func(*night){lease(func(l *model.ConsensusState) { l.Pauses = []model.Pause{{By: "ann", Reason: "racks"}} }), lease(func(l *model.ConsensusState) { l.Pauses = nil })},
 			[]string{"1m0s  paused by ann: racks -> run `resilver resume` on any node", "2m0s  resumed: the pause by ann was lifted"}},
-		"accepted": {[]func(*night){lease(func(l *model.LeaseState) {
+		"accepted": {[]func(*night){lease(func(l *model.ConsensusState) {
 			l.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(begin0.Add(time.Minute))}
 		})}, []string{"1m0s db1 declared the source of truth by ann: diverged nodes will be rebuilt"}},
-		"no quorum": {[]func(*night){lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = false, []model.Pause{pause} }), lease(func(l *model.LeaseState) { l.Quorum, l.Pauses = true, nil })},
+		"no quorum": {[]func(*night){lease(func(l *model.ConsensusState) { l.Quorum, l.Pauses = false, []model.Pause{pause} }), lease(func(l *model.ConsensusState) { l.Quorum, l.Pauses = true, nil })},
 			[]string{"1m0s db1 isolated since 2026-12-20T02:00:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db2, db3",
 				"2m0s db1 reconnected to the cluster after 1m"}},
 	} {

@@ -12,9 +12,9 @@ import (
 type LeaseRenewal struct {
 	Epoch uint64        `json:"epoch"` // of the primary record that the sender acts on
 	TTL   time.Duration `json:"ttl"`
-	// Writable asks for the lease to be extended: a sidecar that agrees lets no other server become writable for
+	// Extend asks for the lease to be extended: a sidecar that agrees lets no other server become writable for
 	// TTL. Otherwise the renewal only reports the state of the primary.
-	Writable bool `json:"open"`
+	Extend bool `json:"open"`
 	// Stopping means that the sidecar was told to stop, for example because its host or container is shutting down.
 	Stopping bool `json:"leaves,omitempty"`
 	// UnresponsiveFor is the time since the primary's mysqld last responded.
@@ -38,12 +38,12 @@ const (
 // LastSeen is the last known state of a primary.
 type LastSeen struct {
 	Ago time.Duration `json:"ago"` // age of the observation
-	// Before is how much earlier Executed and Replicated were read. None of their transactions was still waiting
+	// GTIDsOlderBy is how much earlier Executed and Replicated were read. None of their transactions was still waiting
 	// for a semi-sync acknowledgement.
-	Before     time.Duration `json:"before,omitempty"`
-	Executed   string        `json:"executed"`
-	Replicated string        `json:"replicated,omitempty"`
-	ServerID   uint32        `json:"server_id"`
+	GTIDsOlderBy time.Duration `json:"before,omitempty"`
+	Executed     string        `json:"executed"`
+	Replicated   string        `json:"replicated,omitempty"`
+	ServerID     uint32        `json:"server_id"`
 	// SemiSyncActive means that no commit could bypass semi-sync: it was on, or the server was read-only.
 	SemiSyncActive bool `json:"awaits"`
 	// AckWait is the longest that a commit may have been waiting by then.

@@ -30,7 +30,7 @@ type Isolation struct {
 
 // IsolationOf describes since when the local node has reached no Raft leader, or no other node at all. It returns
 // nil if the node is connected, or if the cluster is new and has never had a leader.
-func IsolationOf(view state.View, raft LeaseState, now time.Time) *Isolation {
+func IsolationOf(view state.View, raft ConsensusState, now time.Time) *Isolation {
 	iso := &Isolation{LeaderKnown: raft.Quorum, Refused: cmp.Or(raft.Refused, raft.InvalidReason)}
 	var lastPeerLost state.Stamp
 	others := slices.Concat(slices.Collect(maps.Keys(view.Nodes)), raft.Voters)

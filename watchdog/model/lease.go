@@ -12,7 +12,7 @@ import (
 // Leases grants the rebuild lease and changes the other cluster state in Raft.
 type Leases interface {
 	// State returns the local copy of the Raft state.
-	State() LeaseState
+	State() ConsensusState
 	// Acquire requests the lease. It returns a [*Refusal] if the leader refuses, and [ErrNoQuorum] if the outcome
 	// is unknown.
 	Acquire(ctx context.Context, req LeaseRequest) (Lease, error)

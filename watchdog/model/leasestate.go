@@ -11,10 +11,10 @@ import (
 // MaxSkew is the largest clock difference between nodes that is not corrected for.
 const MaxSkew = time.Minute
 
-// LeaseState is the local copy of the Raft document. It serves for display and for deciding whether to request the
+// ConsensusState is the local copy of the Raft document. It serves for display and for deciding whether to request the
 // lease; only the leader's response authorizes an action. The times of pauses and attempts are converted to the
 // local clock, however wrong that or the leader's clock is.
-type LeaseState struct {
+type ConsensusState struct {
 	ClusterID      string
 	Quorum         bool   // a Raft leader is known
 	Leader         string // node name; empty if unknown
@@ -48,7 +48,7 @@ type LeaseState struct {
 }
 
 // ActiveLease returns the rebuild lease, or nil if there is none or it must have expired.
-func (s LeaseState) ActiveLease() *LeaseInfo {
+func (s ConsensusState) ActiveLease() *LeaseInfo {
 	if !s.ExpiredAt.IsZero() {
 		return nil
 	}
@@ -56,12 +56,12 @@ func (s LeaseState) ActiveLease() *LeaseInfo {
 }
 
 // PausedOn reports whether the node or the whole cluster is paused.
-func (s LeaseState) PausedOn(node string) bool {
+func (s ConsensusState) PausedOn(node string) bool {
 	return slices.ContainsFunc(s.Pauses, func(p Pause) bool { return p.Node == "" || p.Node == node })
 }
 
 // ClusterRecord returns the part of the Raft state that is needed to assess the given node.
-func (s LeaseState) ClusterRecord(node string) state.ClusterRecord {
+func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
 	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
 	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries}
 	record.Rejoined = slices.ContainsFunc(s.History, func(r Record) bool {

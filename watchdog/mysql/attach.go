@@ -27,7 +27,7 @@ const halfReceived = `SELECT t.PROCESSLIST_ID AS id FROM performance_schema.repl
 func (ss *session) stopReplica(ctx context.Context) error {
 	if ss.version.flavor == flavorMySQL {
 		// Until it has ended: STOP would have it wait all the same, as it does where this fails.
-		_ = retry.Until(ctx, clientGracePeriod, followPause/5, func() (bool, error) {
+		_ = retry.Until(ctx, clientGracePeriod, positionPollInterval/5, func() (bool, error) {
 			rows, err := ss.query(ctx, "look for a partially received transaction", halfReceived)
 			for _, r := range rows {
 				err = errors.Join(err, ss.exec(ctx, changeTimeout, "kill the SQL thread", "KILL CONNECTION ?", r.int("id")))
@@ -35,7 +35,7 @@ func (ss *session) stopReplica(ctx context.Context) error {
 			return err != nil || len(rows) == 0, err
 		})
 	}
-	return ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
+	return ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (mySQL) resetSource(ctx context.Context, ss *session) error {
@@ -53,7 +53,7 @@ func (s *Server) Attach(ctx context.Context, c SourceConfig) error {
 		if err := ss.configure(ctx, c); err != nil {
 			return err
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startChannel, c.Channel)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
 	})
 }
 
@@ -72,7 +72,7 @@ func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
 				return err
 			}
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startChannel, c.Channel)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
 	})
 }
 

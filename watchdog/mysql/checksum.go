@@ -86,7 +86,7 @@ func (s *Server) Checksums(ctx context.Context, order model.ChecksumRequest) (ou
 	if err != nil {
 		return out, err
 	}
-	defer ss.drop() // whatever happens, the snapshot goes with the session
+	defer ss.disconnect() // whatever happens, the snapshot goes with the session
 	if err := ss.mayCompare(ctx); err != nil {
 		return out, err
 	}

@@ -13,7 +13,7 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	if err != nil {
 		return nil, err
 	}
-	defer ss.drop()
+	defer ss.disconnect()
 	if err := ss.mayCompare(ctx); err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func (s *Server) Clone(ctx context.Context, o CloneRequest) error {
 	if err != nil {
 		return err
 	}
-	defer ss.close()
+	defer ss.release()
 	if ss.version.flavor != flavorMySQL {
 		return fmt.Errorf("clone: %w: %s has no CLONE statement", ErrVersion, ss.version.flavor)
 	}
@@ -67,7 +67,7 @@ func (s *Server) CloneProgress(ctx context.Context) (done, total int64, err erro
 	if err != nil {
 		return 0, 0, err
 	}
-	defer ss.close()
+	defer ss.release()
 	r, err := ss.one(ctx, "read clone progress", `SELECT CAST(COALESCE(SUM(DATA), 0) AS SIGNED) AS done,
 		CAST(COALESCE(SUM(GREATEST(ESTIMATE, DATA)), 0) AS SIGNED) AS total FROM performance_schema.clone_progress`)
 	if err != nil {

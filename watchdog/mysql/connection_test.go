@@ -26,7 +26,7 @@ func TestSessionKnowsItself(t *testing.T) {
 			if r.unsigned("id") != ss.id || r.text("version") != ss.version.text || r.err() != nil {
 				t.Errorf("%s: it is %s of a %s, and took itself for %d of a %s", when, r.text("id"), r.text("version"), ss.id, ss.version.text)
 			}
-			ss.close()
+			ss.release()
 		}
 	}
 	check("at first")
@@ -86,8 +86,8 @@ func TestDisconnectEndsASessionThatHolds(t *testing.T) {
 		t.Error("the statement under way ended well")
 	}
 	until(t, "the lock's session to be gone", func() bool { return count(holder.id) == "0" })
-	holder.drop()
-	busy.drop()
+	holder.disconnect()
+	busy.disconnect()
 	// The server may notice a lost client only when it answers.
 	_, _ = lab.replica.root.ExecContext(t.Context(), fmt.Sprintf("KILL %d", busy.id))
 	healthy(t)

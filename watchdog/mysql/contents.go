@@ -29,7 +29,7 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 		if err := ss.mustHold(ctx, "REFERENCES"); err != nil {
 			return c, fmt.Errorf("list tables: %w", err)
 		}
-		w := ss.version.words()
+		w := ss.version.syntax()
 		if c.Encrypted, err = ss.names(ctx, "list encrypted tablespaces", w.encrypted); err != nil {
 			return c, err
 		}
@@ -86,7 +86,7 @@ func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
 }
 
 func (ss *session) scattered(ctx context.Context) ([]string, error) {
-	w := ss.version.words()
+	w := ss.version.syntax()
 	out, err := ss.beyondHomes(ctx, w.elsewhere)
 	if err != nil || w.directories == "" {
 		return out, err
@@ -125,7 +125,7 @@ func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, erro
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
 	return in(ctx, s, func(ss *session) (int64, error) {
-		rows, err := ss.queryWithin(ctx, slowLimit, what, ss.version.words().dataBytes)
+		rows, err := ss.queryWithin(ctx, slowLimit, what, ss.version.syntax().dataBytes)
 		if err != nil {
 			return 0, err
 		}
@@ -149,7 +149,7 @@ func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
 		out := map[string]string{}
 		for _, r := range rows {
 			name, value := r.text("Variable_name"), r.text("Value")
-			if slices.Contains(ss.version.words().paths, name) || hasAbsolutePath(value) {
+			if slices.Contains(ss.version.syntax().paths, name) || hasAbsolutePath(value) {
 				out[name] = value
 			}
 		}

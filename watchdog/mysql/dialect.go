@@ -17,7 +17,7 @@ import (
 // order of steps above all, is the same for both. A method gets the session
 // that it is to speak in; none keeps anything.
 type dialect interface {
-	words() *sqlSyntax
+	syntax() *sqlSyntax
 	logStatus() string // asks for the end of the binary log
 	// observers read all that an observation holds beside the version, one after
 	// the other; observeSources is one of them.
@@ -159,7 +159,7 @@ func in[T any](ctx context.Context, s *Server, ask func(ss *session) (T, error))
 		var none T
 		return none, err
 	}
-	defer ss.close()
+	defer ss.release()
 	return ask(ss)
 }
 

@@ -36,7 +36,7 @@ func (s *Server) InjectEmptyTransactions(ctx context.Context, set string) error 
 			return err
 		}
 
-		defer ss.drop() // no other statement may inherit sql_log_bin or gtid_next
+		defer ss.disconnect() // no other statement may inherit sql_log_bin or gtid_next
 		if err := ss.exec(ctx, coverLimit, "enable the binary log", "SET SESSION sql_log_bin = 1"); err != nil {
 			return err
 		}

@@ -31,7 +31,7 @@ func (d mySQL) disableEvents(ctx context.Context, ss *session) (int, error) {
 		return 0, err
 	}
 	if len(enabled) > 0 {
-		defer ss.drop() // its settings are those of an event
+		defer ss.disconnect() // its settings are those of an event
 	}
 	id, err := ss.one(ctx, "read server_id", "SELECT @@GLOBAL.server_id AS id")
 	if err != nil {
@@ -104,7 +104,7 @@ func (ss *session) enabledEvents(ctx context.Context) (resultSet, error) { retur
 
 // events are those that are enabled, or the others.
 func (ss *session) events(ctx context.Context, enabled bool) (resultSet, error) {
-	return ss.query(ctx, "list events", ss.version.words().events, enabled)
+	return ss.query(ctx, "list events", ss.version.syntax().events, enabled)
 }
 
 func eventOf(r *row) state.Event { return state.Event{Schema: r.text("db"), Name: r.text("name")} }
@@ -167,7 +167,7 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, run
 		return nil
 	}
 	return s.with(ctx, func(ss *session) error {
-		defer ss.drop()
+		defer ss.disconnect()
 		rows, err := ss.events(ctx, !run)
 		status := "ENABLE"
 		if !run {

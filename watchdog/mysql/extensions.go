@@ -33,7 +33,7 @@ const (
 func (s *Server) Extensions(ctx context.Context) (Extensions, error) {
 	return in(ctx, s, func(ss *session) (Extensions, error) {
 		own := Extensions{}
-		for _, table := range ss.version.words().own {
+		for _, table := range ss.version.syntax().own {
 			rows, err := ss.query(ctx, "read mysql."+table, "SELECT * FROM mysql."+table)
 			if err != nil {
 				return nil, err

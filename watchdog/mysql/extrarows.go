@@ -20,7 +20,7 @@ func (s *Server) DumpExtraRows(ctx context.Context, there []model.Chunk, write f
 	if err != nil {
 		return err
 	}
-	defer ss.drop() // with its snapshot
+	defer ss.disconnect() // with its snapshot
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return err
 	}

@@ -9,10 +9,10 @@ import (
 	"resilver/config/quote"
 )
 
-// MissingPrivileges are the statements that give the sidecar's own account what it
+// MissingGrants are the statements that give the sidecar's own account what it
 // lacks of Grants, one for each place that rights are given on; checksum is that
 // of GrantsOptions. What a partial revoke takes away is missing, too.
-func (s *Server) MissingPrivileges(ctx context.Context, checksum, repair bool) ([]string, error) {
+func (s *Server) MissingGrants(ctx context.Context, checksum, repair bool) ([]string, error) {
 	return in(ctx, s, func(ss *session) ([]string, error) {
 		want := sidecarGrants
 		if ss.version.flavor == flavorMariaDB {
@@ -109,7 +109,7 @@ func (ss *session) mustHold(ctx context.Context, privilege string) error {
 
 // mustSeeAll refuses an account that would be shown a part of the objects.
 func (ss *session) mustSeeAll(ctx context.Context, what string) error {
-	for _, right := range ss.version.words().sees {
+	for _, right := range ss.version.syntax().sees {
 		if err := ss.mustHold(ctx, right); err != nil {
 			return fmt.Errorf("%s: %w", what, err)
 		}

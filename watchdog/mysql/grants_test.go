@@ -125,7 +125,7 @@ func protection(ctx context.Context, s *Server) (ReadOnlySetting, error) {
 // stopReplica stops by the account of s, as Attach does.
 func stopReplica(ctx context.Context, s *Server) error {
 	_, err := in(ctx, s, func(ss *session) (struct{}, error) {
-		return struct{}{}, ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
+		return struct{}{}, ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 	})
 	return err
 }

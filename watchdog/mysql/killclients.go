@@ -30,7 +30,7 @@ func (ss *session) disconnectClients(ctx context.Context) error {
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.words().sessions+" "+whereClientSessions)
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" "+whereClientSessions)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 	if err := ss.checkCommitsNotStalled(ctx); err != nil {
 		return err
 	}
-	defer ss.drop() // releases the lock
+	defer ss.disconnect() // releases the lock
 	err = ss.run(ctx, lockTimeout,
 		statement{what: "take the backup lock", text: "BACKUP STAGE START"},
 		statement{what: "block commits", text: "BACKUP STAGE BLOCK_COMMIT"})
@@ -85,7 +85,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 	// Wait for the killed sessions to end: one of them could lead a group commit once the lock is released.
 	for {
 		running, err := ss.anySession(ctx, killed, func(*row) bool { return true })
-		time.Sleep(followPause / 5)
+		time.Sleep(positionPollInterval / 5)
 		if err != nil || !running {
 			return err
 		}

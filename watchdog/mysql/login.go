@@ -84,8 +84,8 @@ func IsUnreachable(err error) bool {
 	return dialled || named || errors.Is(err, context.DeadlineExceeded) || slices.Contains(passing, errno(err))
 }
 
-// IsServerError says of an error that the server itself has given it, and so is there.
-func IsServerError(err error) bool {
+// ServerResponded says of an error that the server itself has given it, and so is there.
+func ServerResponded(err error) bool {
 	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
@@ -96,7 +96,7 @@ func ProbeTCP(ctx context.Context, address string) error {
 	if err = cmp.Or(err, wrong); err != nil {
 		return err
 	}
-	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); IsServerError(err) {
+	if err = TryLogin(ctx, SourceConfig{Host: host, Port: number}); ServerResponded(err) {
 		return nil
 	}
 	return err
@@ -111,7 +111,7 @@ func OffersTLS(ctx context.Context, c SourceConfig) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
 	offers, err := login(ctx, c, true, mayReplicate)
-	if IsServerError(err) {
+	if ServerResponded(err) {
 		return offers, nil
 	}
 	return false, fmt.Errorf("check whether %s offers TLS: %w", net.JoinHostPort(c.Host, strconv.Itoa(c.Port)), scrub(err, c.Password))

@@ -43,7 +43,7 @@ func (ss *session) backupLock(ctx context.Context) (string, error) {
 	if err := ss.exec(ctx, changeTimeout, "set lock_wait_timeout and sql_log_bin", "SET SESSION lock_wait_timeout = 0, SESSION sql_log_bin = 0"); err != nil {
 		return "", err
 	}
-	defer ss.drop() // which ends the stage, too
+	defer ss.disconnect() // which ends the stage, too
 	for _, try := range []struct{ text, held string }{
 		// No row is touched, but FLUSH TABLES WITH READ LOCK refuses the attempt.
 		{"UPDATE mysql.event SET status = status WHERE FALSE", "the global read lock"},

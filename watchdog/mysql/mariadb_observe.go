@@ -37,7 +37,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
 		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
-		`+mariadbWords.readOnlySetBySQL+` AS by_statement,
+		`+mariadbSyntax.readOnlySetBySQL+` AS by_statement,
 		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, acknowledges, uptime, connected
 		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', VARIABLE_VALUE, NULL)) AS clients,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', VARIABLE_VALUE, NULL)) AS waits,

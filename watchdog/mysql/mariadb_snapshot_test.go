@@ -23,7 +23,7 @@ func TestMariaDBSnapshotPastLargeEvents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer ss.drop()
+	defer ss.disconnect()
 	got, err := ss.snapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ func (s *Server) InsertMissingRows(ctx context.Context, want []model.Chunk, reco
 	if err != nil {
 		return RepairCounts{}, err
 	}
-	defer ss.drop()
+	defer ss.disconnect()
 	m := repairTx{ss: ss}
 	if err = m.last(ctx, want); err == nil {
 		err = m.keep(record)

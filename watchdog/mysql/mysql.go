@@ -10,11 +10,11 @@ func (d mySQL) say(statements ...string) string {
 	return series.FirstSupported(flavorMySQL, d.number, statements...)
 }
 
-func (mySQL) words() *sqlSyntax { return &mysqlWords }
+func (mySQL) syntax() *sqlSyntax { return &mysqlSyntax }
 
 func (d mySQL) logStatus() string { return d.say("SHOW BINARY LOG STATUS", "SHOW MASTER STATUS") }
 
-var mysqlWords = sqlSyntax{
+var mysqlSyntax = sqlSyntax{
 	stuckCommit: `SELECT PROCESSLIST_ID AS id, PROCESSLIST_USER AS user, PROCESSLIST_TIME AS seconds FROM performance_schema.threads
 		WHERE PROCESSLIST_STATE LIKE 'Waiting for semi-sync ACK%' AND PROCESSLIST_TIME >= ? ORDER BY PROCESSLIST_TIME DESC LIMIT 1`,
 	setAtRunTime: `SELECT i.VARIABLE_NAME AS name, g.VARIABLE_VALUE AS value FROM performance_schema.variables_info i

@@ -45,7 +45,7 @@ func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return nil, err
 		}
-		rows, err := ss.queryWithin(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.words().objects+
+		rows, err := ss.queryWithin(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().objects+
 			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3")
 		if err != nil {
 			return nil, err

@@ -30,7 +30,7 @@ func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 	if err != nil {
 		return err
 	}
-	defer ss.close()
+	defer ss.release()
 	obs.Flavor, obs.Version, obs.VersionNumber = ss.version.flavor, ss.version.text, ss.version.number
 	for _, part := range ss.version.observers() {
 		if err := part(ctx, ss, obs); err != nil {
@@ -53,7 +53,7 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.super_read_only AS super_read_only,
 		@@GLOBAL.offline_mode AS offline_mode, @@GLOBAL.skip_replica_start AS skips, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
 		@@GLOBAL.log_replica_updates AS log_updates, @@GLOBAL.gtid_executed AS gtid_executed, @@GLOBAL.gtid_purged AS gtid_purged,
-		`+mysqlWords.readOnlySetBySQL+` AS by_statement`)
+		`+mysqlSyntax.readOnlySetBySQL+` AS by_statement`)
 	if err != nil {
 		return err
 	}

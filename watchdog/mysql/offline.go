@@ -95,7 +95,7 @@ func (l *OfflineLock) Undo(ctx context.Context) error {
 }
 
 // Release closes the session that holds the lock, and changes nothing else.
-func (l *OfflineLock) Release() { l.session.drop() }
+func (l *OfflineLock) Release() { l.session.disconnect() }
 
 // RestoreAccess undoes the steps of [Server.TakeOffline] in reverse order, and continues after a failed step. It
 // only lifts restrictions, and never reimposes one that was lifted in the meantime. It does not start the I/O
@@ -121,7 +121,7 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	promoted, err := s.wasPromoted(ctx)
 	if err == nil && !promoted {
 		err = s.retryOnTimeout(ctx, func(ss *session) error {
-			return ss.exec(ctx, changeTimeout, "start the I/O thread", ss.version.words().startReceiver)
+			return ss.exec(ctx, changeTimeout, "start the I/O thread", ss.version.syntax().startReceiver)
 		})
 	}
 	return errors.Join(append(errs, err)...)

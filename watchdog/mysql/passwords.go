@@ -120,7 +120,7 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 	if err != nil {
 		return err
 	}
-	defer ss.drop() // nobody else gets a session that is logged
+	defer ss.disconnect() // nobody else gets a session that is logged
 	if err := ss.exec(ctx, changeTimeout, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
 		return err
 	}
@@ -168,7 +168,7 @@ func (ss *session) identifies(ctx context.Context, what, text string) error {
 // SessionsOf are the ids of the sessions that are logged in by that name, those of replicas too.
 func (s *Server) SessionsOf(ctx context.Context, user string) ([]uint64, error) {
 	return in(ctx, s, func(ss *session) ([]uint64, error) {
-		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.words().sessions+" WHERE USER = ?", user)
+		rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" WHERE USER = ?", user)
 		if err != nil {
 			return nil, err
 		}

@@ -171,7 +171,7 @@ func (p ReadOnlySetting) ByOptionFile() bool {
 }
 
 func (ss *session) readOnlySetting(ctx context.Context) (ReadOnlySetting, error) {
-	r, err := ss.one(ctx, "read the origin of read_only", ss.version.words().readOnlySetting)
+	r, err := ss.one(ctx, "read the origin of read_only", ss.version.syntax().readOnlySetting)
 	if err != nil {
 		return ReadOnlySetting{}, err
 	}

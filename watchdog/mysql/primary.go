@@ -66,7 +66,7 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 				return fmt.Errorf("after %s it still lacks %s", timeout, missing)
 			}
 			time.Sleep(delay)
-			delay = min(2*delay, followPause/5)
+			delay = min(2*delay, positionPollInterval/5)
 		}
 	})
 }
@@ -74,7 +74,7 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 // StopReceiver stops the I/O thread. The appliers keep running, which preserves the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReplica+" IO_THREAD")
+		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.syntax().stopReplica+" IO_THREAD")
 	})
 }
 
@@ -123,7 +123,7 @@ func (s *Server) DetectFailoverTools(ctx context.Context) ([]string, error) {
 			return errors.Join(err, rows.err())
 		}
 
-		accountsQuery := "SELECT DISTINCT USER AS name FROM " + ss.version.words().sessions + " " + whereClientSessions
+		accountsQuery := "SELECT DISTINCT USER AS name FROM " + ss.version.syntax().sessions + " " + whereClientSessions
 		accountsErr := search("account", accountsQuery, toolAccounts)
 		schemasErr := search("schema", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA", toolSchemas)
 		return found, errors.Join(accountsErr, schemasErr)

@@ -69,9 +69,9 @@ func (s *Server) SetReadOnly(ctx context.Context, force bool) error {
 
 // setReadOnly makes one attempt to set the server read-only and disconnect its clients.
 func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force bool) error {
-	syntax := ss.version.words()
+	syntax := ss.version.syntax()
 	if syntax.lockFirst != "" {
-		defer ss.drop() // releases the lock
+		defer ss.disconnect() // releases the lock
 		if err := ss.exec(ctx, timeout, "take the global read lock", syntax.lockFirst); err != nil {
 			return err
 		}
@@ -100,7 +100,7 @@ func (ss *session) setReadOnly(ctx context.Context, timeout time.Duration, force
 
 // checkNotMadeWritable returns errMadeWritable if a statement has set read_only since the server started.
 func (ss *session) checkNotMadeWritable(ctx context.Context) error {
-	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.words().readOnlySetBySQL+" AS by_statement")
+	r, err := ss.one(ctx, "read the origin of read_only", "SELECT "+ss.version.syntax().readOnlySetBySQL+" AS by_statement")
 	if err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	}
 
 	if err := ss.demote(ctx); err != nil {
-		ss.drop()
+		ss.disconnect()
 		if errors.Is(err, ErrStatementTimeout) {
 			return nil, fmt.Errorf("%w%s", err, s.describeOldestStatement(ctx))
 		}
@@ -139,7 +139,7 @@ func (ss *session) demote(ctx context.Context) error {
 		return err
 	}
 
-	syntax := ss.version.words()
+	syntax := ss.version.syntax()
 	if syntax.lockFirst != "" {
 		if err := ss.exec(ctx, clientGracePeriod, "take the global read lock", syntax.lockFirst); err != nil {
 			return err
@@ -156,7 +156,7 @@ func (ss *session) demote(ctx context.Context) error {
 // describeOldestStatement returns a suffix for a timeout error that names the longest-running client statement.
 func (s *Server) describeOldestStatement(ctx context.Context) string {
 	rows, _ := in(ctx, s, func(ss *session) (resultSet, error) { // the timeout is reported even without this detail
-		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.words().sessions+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
+		return ss.query(ctx, "list sessions", "SELECT ID AS id, USER AS user, TIME AS seconds FROM "+ss.version.syntax().sessions+" "+whereClientSessions+" AND COMMAND <> 'Sleep' ORDER BY TIME DESC LIMIT 1")
 	})
 	const why = "; blocked by a running write, a lock, or a commit waiting for a semi-sync acknowledgement"
 	if len(rows) == 0 {
@@ -184,7 +184,7 @@ func (p demotedPrimary) Release(ctx context.Context) {
 	if err := p.ss.disconnectClients(ctx); err != nil {
 		p.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
 	}
-	p.ss.drop()
+	p.ss.disconnect()
 }
 
 // Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a client receive
@@ -200,11 +200,11 @@ func (s *Server) Fence(ctx context.Context) error {
 		// Check the setting rather than the status: semi-sync that has timed out can resume at any moment.
 		semiSync, err := setter.semiSync(ctx)
 		if err != nil {
-			setter.close()
+			setter.release()
 			return err
 		}
 		if isYes(semiSync[sourceSide+"enabled"].Value) {
-			setter.close()
+			setter.release()
 			return s.fenceSemiSyncMariaDB(ctx)
 		}
 	}
@@ -212,9 +212,9 @@ func (s *Server) Fence(ctx context.Context) error {
 	// One session sets the variable, while a second one kills whatever blocks it.
 	done := make(chan error, 1)
 	go func() {
-		defer setter.drop()
+		defer setter.disconnect()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
-		query := "SET GLOBAL " + setter.version.words().readOnlyVariable + " = ON"
+		query := "SET GLOBAL " + setter.version.syntax().readOnlyVariable + " = ON"
 		done <- setter.exec(context.WithoutCancel(ctx), changeTimeout, "set the primary read-only", query)
 	}()
 
@@ -223,7 +223,7 @@ func (s *Server) Fence(ctx context.Context) error {
 			select {
 			case err := <-done:
 				return errors.Join(err, ss.disconnectClients(ctx))
-			case <-time.After(followPause / 5):
+			case <-time.After(positionPollInterval / 5):
 			}
 			if err := ss.unblockFence(ctx, setter.id); err != nil {
 				return err
@@ -288,7 +288,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 
 // isWaitingForLock reports whether a session waits for a lock. Its request blocks later writers.
 func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error) {
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.words().sessions+" WHERE ID = ? AND COMMAND = 'Query' AND STATE LIKE 'Waiting for %'", id)
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().sessions+" WHERE ID = ? AND COMMAND = 'Query' AND STATE LIKE 'Waiting for %'", id)
 	return len(rows) > 0, err
 }
 
@@ -297,7 +297,7 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.
-	s.renew()
+	s.closeIdleSessions()
 	ss, err := s.session(ctx)
 	if err != nil {
 		return nil, err
@@ -316,7 +316,7 @@ func (l *OfflineLock) acquire(ctx context.Context) error {
 	d := l.session.version
 	if err := l.session.run(ctx, changeTimeout,
 		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
-		statement{what: "stop the I/O thread", text: d.words().stopReceiver}); err != nil {
+		statement{what: "stop the I/O thread", text: d.syntax().stopReceiver}); err != nil {
 		return err
 	}
 	if err := d.setOffline(ctx, l.session, l.before); err != nil {

@@ -41,7 +41,7 @@ func (s *Server) RepairRows(ctx context.Context, position string, want []model.C
 	if err != nil {
 		return RepairCounts{}, err
 	}
-	defer ss.drop() // with its settings, and what it has not committed
+	defer ss.disconnect() // with its settings, and what it has not committed
 	m := repairTx{ss: ss, position: position, want: want, surplus: surplus}
 	err = m.compare(ctx)
 	if err == nil && m.Removed+m.Added > 0 {
@@ -63,7 +63,7 @@ func (s *Server) DiffRows(ctx context.Context, want []model.Chunk) (rows []model
 	if err != nil {
 		return rows, "", err
 	}
-	defer ss.drop()
+	defer ss.disconnect()
 	m := repairTx{ss: ss, want: want, surplus: KeepExtra, looks: true}
 	if err := m.compare(ctx); err != nil {
 		return rows, "", named("compare rows", err)

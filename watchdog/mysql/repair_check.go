@@ -31,7 +31,7 @@ func (s *Server) RepairBlocker(ctx context.Context) (string, error) {
 // rights, or an event would always write too.
 func (ss *session) mayNotWrite(ctx context.Context) (string, error) {
 	var lacks []string
-	for _, right := range ss.version.words().repairs {
+	for _, right := range ss.version.syntax().repairs {
 		err := ss.mustHold(ctx, right)
 		if errors.Is(err, ErrDenied) {
 			lacks = append(lacks, right)

@@ -12,9 +12,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// followPause is how often a replica on its way to a position is looked at, once it has
+// positionPollInterval is how often a replica on its way to a position is looked at, once it has
 // taken so long: a single transaction takes a few milliseconds.
-const followPause = 50 * time.Millisecond
+const positionPollInterval = 50 * time.Millisecond
 
 // ConfigureSource configures a private server to replicate as c says, and starts
 // nothing.
@@ -42,7 +42,7 @@ func (s *Server) ApplyUntil(ctx context.Context, channel, position string, stall
 
 func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 	defer f.leave()
-	last, at, pause := "", time.Now(), followPause/25
+	last, at, pause := "", time.Now(), positionPollInterval/25
 	for {
 		there, seen, err := f.look(ctx)
 		switch {
@@ -54,7 +54,7 @@ func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 			return errors.Join(err, f.halt(ctx))
 		case err != nil || there:
 			return err
-		case quote.News(&last, seen):
+		case quote.Changed(&last, seen):
 			at = time.Now()
 		}
 		if time.Since(at) > stall {
@@ -64,7 +64,7 @@ func (f *catchUp) run(ctx context.Context, stall time.Duration) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(pause):
-			pause = min(2*pause, followPause)
+			pause = min(2*pause, positionPollInterval)
 		}
 	}
 }
@@ -157,7 +157,7 @@ func (ss *session) mustBeReplica(ctx context.Context) error {
 // leave lets go of the session. One that is lost is closed elsewhere.
 func (f *catchUp) leave() {
 	if f.ss != nil {
-		f.ss.close()
+		f.ss.release()
 	}
 	f.ss = nil
 }

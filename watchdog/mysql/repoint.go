@@ -36,9 +36,9 @@ func (s *Server) Repoint(ctx context.Context, c SourceConfig, o RepointOptions) 
 		}
 
 		if o.LeaveApplierStopped {
-			return ss.exec(ctx, slowLimit, "start the I/O thread", ss.version.words().startReceiver)
+			return ss.exec(ctx, slowLimit, "start the I/O thread", ss.version.syntax().startReceiver)
 		}
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startChannel, c.Channel)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startChannel, c.Channel)
 	})
 }
 
@@ -53,7 +53,7 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 		return ss.configure(ctx, c)
 	}
 
-	if err := ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.words().stopReceiver); err != nil {
+	if err := ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.syntax().stopReceiver); err != nil {
 		return err
 	}
 	err = ss.exec(ctx, slowLimit, "change replication source",
@@ -104,7 +104,7 @@ func (ss *session) stopDespiteLocks(ctx context.Context) error {
 	})
 	defer watcher.Wait()
 	defer stopped()
-	return ss.exec(ctx, stopLimit, "stop replica", ss.version.words().stopReplica)
+	return ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (s *Server) killBlockedAppliers(ctx context.Context) error {

@@ -34,7 +34,7 @@ func (s *Server) RestoreRows(ctx context.Context, ahead int, record func(done Re
 	if err != nil {
 		return RestoredRows{}, err
 	}
-	defer ss.drop()                  // with its settings, and what it has not committed
+	defer ss.disconnect()            // with its settings, and what it has not committed
 	for all := false; ; all = true { // keys that take long to look through are left out at first
 		r := restoreTx{ss: ss, record: record, all: all}
 		if err = r.read(ctx, ahead); err == nil {

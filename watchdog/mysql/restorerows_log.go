@@ -132,7 +132,7 @@ func (f *applierFailure) changes(ahead int) (out []rowlog.Change, err error) {
 			return false, nil
 		case f.done(t.GTID):
 			return true, nil
-		case t.TruncatedReason != "", !t.HasFullImages():
+		case t.TruncatedReason != "", !t.HasFullBeforeImages():
 			return false, nil
 		}
 		for _, c := range t.Changes {

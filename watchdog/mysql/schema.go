@@ -24,7 +24,7 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return out, err
 		}
-		rows, err := ss.queryWithin(ctx, structureLimit, what, "SELECT kind, db, tab, name, hash FROM ("+commonDefinitions+ss.version.words().definitions+
+		rows, err := ss.queryWithin(ctx, structureLimit, what, "SELECT kind, db, tab, name, hash FROM ("+commonDefinitions+ss.version.syntax().definitions+
 			") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'")
 		if err != nil {
 			return out, err

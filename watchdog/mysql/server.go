@@ -152,9 +152,9 @@ func (s *Server) Disconnect() error {
 	return nil
 }
 
-// renew closes the idle sessions, so that the next one begins anew: a session
+// closeIdleSessions closes the idle sessions, so that the next one begins anew: a session
 // keeps the rights that its account had when it began.
-func (s *Server) renew() {
+func (s *Server) closeIdleSessions() {
 	s.db.SetMaxIdleConns(0)
 	s.db.SetMaxIdleConns(idleSessions)
 }

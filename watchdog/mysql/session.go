@@ -49,7 +49,7 @@ func (s *Server) session(ctx context.Context) (*session, error) {
 		case done <- opened{ss, err}:
 		case <-left:
 			if ss != nil {
-				ss.close()
+				ss.release()
 			}
 		}
 	}()
@@ -80,18 +80,18 @@ func (s *Server) connect() (*session, error) {
 	return &session{s: s, conn: conn, connIdentity: known}, nil
 }
 
-// close gives the connection back for others to use.
-func (ss *session) close() {
+// release gives the connection back for others to use.
+func (ss *session) release() {
 	switch {
 	case ss.denied:
-		ss.drop()
+		ss.disconnect()
 	case !ss.lost:
 		_ = ss.conn.Close()
 	}
 }
 
-// drop ends the connection, and with it whatever locks it holds.
-func (ss *session) drop() {
+// disconnect ends the connection, and with it whatever locks it holds.
+func (ss *session) disconnect() {
 	if !ss.lost {
 		discard(ss.conn)
 	}

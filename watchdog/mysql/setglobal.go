@@ -17,7 +17,7 @@ type Setting struct {
 // RuntimeSettings lists what statements have set globally, and no file keeps.
 func (s *Server) RuntimeSettings(ctx context.Context) ([]Setting, error) {
 	return in(ctx, s, func(ss *session) ([]Setting, error) {
-		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.words().setAtRunTime)
+		rows, err := ss.query(ctx, "read variables set at runtime", ss.version.syntax().setAtRunTime)
 		if err != nil {
 			return nil, err
 		}

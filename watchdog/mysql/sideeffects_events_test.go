@@ -96,7 +96,7 @@ func TestRepairWaitsForEvents(t *testing.T) {
 	p.source.must(t, "UPDATE cmp.t SET v = 2")
 	p.diagnosed(t, state.ClassDivergent, state.RowMissing)
 	err := replica.with(t.Context(), func(ss *session) error {
-		defer ss.drop()
+		defer ss.disconnect()
 		return ss.unlogged(t.Context(), nil, func(ctx context.Context) error {
 			return ss.exec(ctx, copyLimit, "take long", "DO SLEEP(60)")
 		})

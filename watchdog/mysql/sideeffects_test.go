@@ -138,7 +138,7 @@ func writtenRowsLeaveOthersAlone(t *testing.T, p *pair) {
 	}
 	write := func(what func(ss *session) error) error {
 		return replica.with(t.Context(), func(ss *session) error {
-			defer ss.drop()
+			defer ss.disconnect()
 			return ss.unlogged(t.Context(), ss.writingRows(format), func(context.Context) error { return what(ss) })
 		})
 	}

@@ -79,9 +79,9 @@ func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 				return err
 			}
 		}
-		start := ss.version.words().startReplica
+		start := ss.version.syntax().startReplica
 		if stoppedByHand(was.Applier) {
-			start = ss.version.words().startReceiver
+			start = ss.version.syntax().startReceiver
 		}
 		return ss.exec(ctx, slowLimit, "start replica", start)
 	}))
@@ -94,7 +94,7 @@ func stoppedByHand(t state.ThreadStatus) bool {
 // changePassword stops what must stand for it, and starts nothing.
 func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
 	const what = "change the replication password"
-	words := ss.version.words()
+	words := ss.version.syntax()
 	if err := ss.exec(ctx, stopLimit, "stop the I/O thread", words.stopReceiver); err != nil {
 		return err
 	}

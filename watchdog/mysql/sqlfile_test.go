@@ -128,7 +128,7 @@ func (n *node) written(t *testing.T, schemas []string) (objects, rows string, by
 			continue
 		}
 		ch, err := in(t.Context(), n.own, func(ss *session) (c rangeDiff, err error) {
-			defer ss.drop()
+			defer ss.disconnect()
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return c, err
 			}
@@ -162,7 +162,7 @@ func (n *node) everything(t *testing.T, schemas []string) (out []string) {
 			continue
 		}
 		_, err := in(t.Context(), n.own, func(ss *session) (struct{}, error) {
-			defer ss.drop()
+			defer ss.disconnect()
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return struct{}{}, err
 			}

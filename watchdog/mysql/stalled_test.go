@@ -74,8 +74,8 @@ func TestStalled(t *testing.T) {
 		words *sqlSyntax
 		turn  string
 	}{
-		"MySQL":   {&lab.pair, &mysqlWords, "CHANGE REPLICATION SOURCE TO SOURCE_PORT=%d"},
-		"MariaDB": {mariaPair(t), &mariadbWords, "CHANGE MASTER TO MASTER_PORT=%d"},
+		"MySQL":   {&lab.pair, &mysqlSyntax, "CHANGE REPLICATION SOURCE TO SOURCE_PORT=%d"},
+		"MariaDB": {mariaPair(t), &mariadbSyntax, "CHANGE MASTER TO MASTER_PORT=%d"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := c.pair

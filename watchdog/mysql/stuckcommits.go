@@ -16,7 +16,7 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 		return nil, nil
 	}
 	return in(ctx, s, func(ss *session) ([]string, error) {
-		rows, err := ss.query(ctx, "look for waiting commits", ss.version.words().stuckCommit, int(longRunningAge.Seconds()))
+		rows, err := ss.query(ctx, "look for waiting commits", ss.version.syntax().stuckCommit, int(longRunningAge.Seconds()))
 		if err != nil || len(rows) == 0 {
 			return nil, err
 		}

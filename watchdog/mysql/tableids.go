@@ -101,7 +101,7 @@ type tableID struct {
 
 // tableIDs lists those from one id on, the oldest first.
 func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
-	rows, err := ss.queryWithin(ctx, slowLimit, "read the ids of tables", fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.words().tableIDs, from))
+	rows, err := ss.queryWithin(ctx, slowLimit, "read the ids of tables", fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().tableIDs, from))
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ const (
 // nothing of whether they keep running. Started already is fine.
 func (s *Server) StartReplica(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "start replica", ss.version.words().startReplica)
+		return ss.exec(ctx, slowLimit, "start replica", ss.version.syntax().startReplica)
 	})
 }
 
@@ -31,7 +31,7 @@ func (s *Server) StartApplier(ctx context.Context) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
-		start := ss.version.words().startReplica
+		start := ss.version.syntax().startReplica
 		return ss.run(ctx, slowLimit, statement{what: "start the SQL thread", text: start + " SQL_THREAD"}, statement{what: "start the I/O thread", text: start + " IO_THREAD"})
 	})
 }
@@ -40,7 +40,7 @@ func (s *Server) StartApplier(ctx context.Context) error {
 // once: they may have given up, or wait for their next retry.
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		words := ss.version.words()
+		words := ss.version.syntax()
 		if err := ss.exec(ctx, slowLimit, "stop the I/O thread", words.stopReplica+" IO_THREAD"); err != nil {
 			return err
 		}
@@ -68,7 +68,7 @@ func (s *Server) Refetch(ctx context.Context, channel string, covered func(conte
 
 // discardRelayLogs keeps the channel's delay, which MySQL forgets with its relay logs.
 func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
-	words := ss.version.words()
+	words := ss.version.syntax()
 	rows, err := ss.status(ctx)
 	if err != nil {
 		return err
@@ -92,7 +92,7 @@ var errPromoted = errors.New("mysqld was made writable in the meantime, so resil
 func (s *Server) again(ctx context.Context, threads string, between func(context.Context, *session) error) error {
 	ctx = context.WithoutCancel(ctx)
 	return s.with(ctx, func(ss *session) error {
-		words := ss.version.words()
+		words := ss.version.syntax()
 		rows, err := ss.status(ctx)
 		if err != nil {
 			return err

@@ -156,7 +156,7 @@ func (s *Server) change(ctx context.Context, format, executed string, changes []
 	if err != nil {
 		return err
 	}
-	defer ss.drop() // with its settings, and what it has not committed
+	defer ss.disconnect() // with its settings, and what it has not committed
 	return ss.unlogged(ctx, ss.writingRows(format), func(ctx context.Context) error {
 		if err := ss.writeLogged(ctx, changes); err != nil {
 			return err

@@ -38,7 +38,7 @@ func (ss *session) systemTables(ctx context.Context) ([]Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	own := strings.Fields(commonTables + ss.version.words().ownTables)
+	own := strings.Fields(commonTables + ss.version.syntax().ownTables)
 	if len(rows) < len(strings.Fields(commonTables)) {
 		return nil, fmt.Errorf("%s: only %d are visible", what, len(rows))
 	}

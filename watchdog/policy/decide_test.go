@@ -305,7 +305,7 @@ func TestNoRecordMakesAPrimaryFit(t *testing.T) {
 	for _, recordedNode := range []string{"db1", "db2", "db3", "gone"} {
 		for _, opened := range []bool{true, false} {
 			v := Cluster()
-			v.Primary = &state.PrimaryRecord{Node: recordedNode, Server: "uuid-" + recordedNode}
+			v.Primary = &state.PrimaryRecord{Node: recordedNode, ServerUUID: "uuid-" + recordedNode}
 			Promote(v, "db2")
 			Change(v, "db2", func(n *state.NodeView) { n.Promoted = opened })
 			if got := state.RoleOf(v, "db2", time.Minute); got.Role == state.RoleReplica {

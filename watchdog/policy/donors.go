@@ -98,7 +98,7 @@ func InvalidDonorReason(view state.View, from string) string {
 }
 
 // busyReason describes the node's part in the current rebuild, or returns "" if it has none.
-func busyReason(leases model.LeaseState, node string) string {
+func busyReason(leases model.ConsensusState, node string) string {
 	switch {
 	case leases.Lease == nil:
 		return ""

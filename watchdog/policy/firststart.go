@@ -34,7 +34,7 @@ const ByFirstStart = "its container's first start"
 // A new database is initialized only if no data can exist: the cluster never had a primary, and every member and
 // every node in a join list is up and reports no data. The first node in name order initializes it, and the others
 // wait.
-func FirstStartOf(view state.View, raft model.LeaseState, notJoined []string, maxAge time.Duration) FirstStart {
+func FirstStartOf(view state.View, raft model.ConsensusState, notJoined []string, maxAge time.Duration) FirstStart {
 	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
 	if len(writable) == 1 {
 		return FirstStart{Role: state.RoleReplica, Reason: writable[0] + " is the primary"}
@@ -86,7 +86,7 @@ func FirstStartOf(view state.View, raft model.LeaseState, notJoined []string, ma
 //
 // The cluster adopts the data only if no other node may have such data too, because only a person can choose
 // between them. A node whose mysqld is running has none: otherwise it would be waiting like this one.
-func AdoptionOf(view state.View, raft model.LeaseState, notJoined []string, maxAge time.Duration) FirstStart {
+func AdoptionOf(view state.View, raft model.ConsensusState, notJoined []string, maxAge time.Duration) FirstStart {
 	writable := slices.DeleteFunc(view.WritablePrimaries(maxAge), func(name string) bool { return name == view.Self })
 	unreachable := unreachableNodes(view, raft, maxAge)
 	othersWithData := view.NamesWhere(func(name string, n state.NodeView) bool {
@@ -120,7 +120,7 @@ const reasonRaftForming = "the sidecars are forming the Raft cluster, which take
 	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
 // unreachableNodes returns the nodes without a recent report, including Raft members that gossip has never seen.
-func unreachableNodes(view state.View, raft model.LeaseState, maxAge time.Duration) []string {
+func unreachableNodes(view state.View, raft model.ConsensusState, maxAge time.Duration) []string {
 	unreachable := view.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(maxAge) })
 	for _, member := range raft.Members {
 		if _, known := view.Nodes[member]; !known {
@@ -132,7 +132,7 @@ func unreachableNodes(view state.View, raft model.LeaseState, maxAge time.Durati
 
 // describeMissingNodes lists the nodes that are awaited, and says what to do if one is permanently lost: remove a
 // Raft member from the cluster, and any other node from the join list.
-func describeMissingNodes(unreachable, notJoined []string, raft model.LeaseState) string {
+func describeMissingNodes(unreachable, notJoined []string, raft model.ConsensusState) string {
 	hint := "remove it from RESILVER_CLUSTER_JOIN on all other nodes and restart them"
 	isMember := func(name string) bool { return slices.Contains(raft.Members, name) }
 	if i := slices.IndexFunc(unreachable, isMember); i >= 0 {

@@ -11,12 +11,12 @@ import (
 )
 
 // newCluster are three nodes without data, as db1 sees them.
-func newCluster() (state.View, model.LeaseState) {
+func newCluster() (state.View, model.ConsensusState) {
 	v := state.View{Self: "db1", Nodes: map[string]state.NodeView{}}
 	for _, name := range []string{"db1", "db2", "db3"} {
 		v.Nodes[name] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: name, NoData: true}}
 	}
-	return v, model.LeaseState{Quorum: true, Members: []string{"db1", "db2", "db3"}}
+	return v, model.ConsensusState{Quorum: true, Members: []string{"db1", "db2", "db3"}}
 }
 
 // TestFirstDataAreMadeOnce tries to have a second set of data made.
@@ -24,47 +24,47 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string
-		but  func(v *state.View, l *model.LeaseState, unheard *[]string)
+		but  func(v *state.View, l *model.ConsensusState, unheard *[]string)
 		want state.Role
 		why  string
 	}{
-		{"all are there and empty", func(*state.View, *model.LeaseState, *[]string) {}, state.RolePrimary, "first in name order"},
-		{"another is the first", func(v *state.View, _ *model.LeaseState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 initializes"},
-		{"one was never heard", func(_ *state.View, _ *model.LeaseState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
-		{"one is silent", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"all are there and empty", func(*state.View, *model.ConsensusState, *[]string) {}, state.RolePrimary, "first in name order"},
+		{"another is the first", func(v *state.View, _ *model.ConsensusState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 initializes"},
+		{"one was never heard", func(_ *state.View, _ *model.ConsensusState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
+		{"one is silent", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, state.RoleUnknown, "db3 not up yet"},
-		{"one is not known here", func(v *state.View, _ *model.LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not up yet; if a node is permanently lost, run `resilver node remove db3`"},
-		{"that one was removed", func(v *state.View, l *model.LeaseState, _ *[]string) {
+		{"one is not known here", func(v *state.View, _ *model.ConsensusState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "db3 not up yet; if a node is permanently lost, run `resilver node remove db3`"},
+		{"that one was removed", func(v *state.View, l *model.ConsensusState, _ *[]string) {
 			delete(v.Nodes, "db3")
 			l.Members = l.Members[:2]
 		}, state.RolePrimary, "first in name order"},
-		{"one has data that do not answer", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"one has data that do not answer", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
 		}, state.RoleUnknown, "db3 may have the data"},
-		{"one has data and is read-only", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"one has data and is read-only", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RoleUnknown, "db2 may have the data"},
-		{"the group had a primary, and all data are gone", func(v *state.View, _ *model.LeaseState, _ *[]string) {
-			v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1"}
+		{"the group had a primary, and all data are gone", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1"}
 		}, state.RoleUnknown, "restore a backup"},
-		{"the group had a primary", func(v *state.View, _ *model.LeaseState, _ *[]string) {
-			v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1"}
+		{"the group had a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1"}
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RoleUnknown, "the primary was db1"},
-		{"no group", func(_ *state.View, l *model.LeaseState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "forming the Raft cluster"},
-		{"no majority", func(_ *state.View, l *model.LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
-		{"not in the group", func(_ *state.View, l *model.LeaseState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "forming the Raft cluster"},
-		{"there is a primary", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"no group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = nil }, state.RoleUnknown, "forming the Raft cluster"},
+		{"no majority", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
+		{"not in the group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Members = []string{"db2", "db3"} }, state.RoleUnknown, "forming the Raft cluster"},
+		{"there is a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 		}, state.RoleReplica, "db2 is the primary"},
-		{"there are two", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"there are two", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			for _, name := range []string{"db2", "db3"} {
 				Change(*v, name, func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 			}
 		}, state.RoleUnknown, "several nodes"},
-		{"the recorded primary came back, another was promoted", func(v *state.View, _ *model.LeaseState, _ *[]string) {
-			v.Primary = &state.PrimaryRecord{Node: "db3", Server: "uuid-db3"}
+		{"the recorded primary came back, another was promoted", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db3", ServerUUID: "uuid-db3"}
 			Change(*v, "db3", func(n *state.NodeView) {
 				n.NoData, n.Reachable, n.Writable, n.ServerUUID = false, true, true, "uuid-db3"
 			})
@@ -85,40 +85,42 @@ func TestOneNodeAloneBringsData(t *testing.T) {
 	fresh := Broken().Policy.MaxReportAge
 	for _, c := range []struct {
 		name string
-		but  func(v *state.View, l *model.LeaseState, unheard *[]string)
+		but  func(v *state.View, l *model.ConsensusState, unheard *[]string)
 		want state.Role
 		why  string
 	}{
-		{"moved in, and the others are empty", func(*state.View, *model.LeaseState, *[]string) {}, state.RolePrimary, "no other node"},
-		{"moved in with its replica, whose server runs", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"moved in, and the others are empty", func(*state.View, *model.ConsensusState, *[]string) {}, state.RolePrimary, "no other node"},
+		{"moved in with its replica, whose server runs", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable = false, true })
 		}, state.RolePrimary, "no other node"},
-		{"all have data of the image", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"all have data of the image", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			for _, name := range []string{"db2", "db3"} {
 				Change(*v, name, func(n *state.NodeView) { n.NoData = false })
 			}
 		}, state.RoleUnknown, "db2, db3 may also have data"},
-		{"one other has data", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"one other has data", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.NoData = false })
 		}, state.RoleUnknown, "-delete"},
-		{"one is silent", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"one is silent", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db3", func(n *state.NodeView) { n.Alive = false })
 		}, state.RoleUnknown, "db3 not up yet"},
-		{"one machine of three is lost, and the state of all", func(v *state.View, l *model.LeaseState, u *[]string) {
+		{"one machine of three is lost, and the state of all", func(v *state.View, l *model.ConsensusState, u *[]string) {
 			delete(v.Nodes, "db3")
-			*l, *u = model.LeaseState{}, []string{"db3:7373"}
+			*l, *u = model.ConsensusState{}, []string{"db3:7373"}
 		}, state.RoleUnknown, "db3:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
-		{"the same, once it was taken out of that list", func(v *state.View, l *model.LeaseState, _ *[]string) {
+		{"the same, once it was taken out of that list", func(v *state.View, l *model.ConsensusState, _ *[]string) {
 			delete(v.Nodes, "db3")
 			l.Members = l.Members[:2]
 		}, state.RolePrimary, "no other node"},
-		{"a member was not heard yet", func(v *state.View, _ *model.LeaseState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
-		{"no group", func(_ *state.View, l *model.LeaseState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
-		{"there is a primary", func(v *state.View, _ *model.LeaseState, _ *[]string) {
+		{"a member was not heard yet", func(v *state.View, _ *model.ConsensusState, _ *[]string) { delete(v.Nodes, "db3") }, state.RoleUnknown, "`resilver node remove db3`"},
+		{"no group", func(_ *state.View, l *model.ConsensusState, _ *[]string) { l.Quorum = false }, state.RoleUnknown, "forming the Raft cluster"},
+		{"there is a primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
 			Change(*v, "db2", func(n *state.NodeView) { n.NoData, n.Reachable, n.Writable = false, true, true })
 		}, state.RoleReplica, "db2 is already writable"},
-		{"there was another primary", func(v *state.View, _ *model.LeaseState, _ *[]string) { v.Primary = &state.PrimaryRecord{Node: "db3"} }, state.RoleReplica, "db3"},
-		{"it was the primary, and state_dir is lost", func(v *state.View, l *model.LeaseState, _ *[]string) {
+		{"there was another primary", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
+			v.Primary = &state.PrimaryRecord{Node: "db3"}
+		}, state.RoleReplica, "db3"},
+		{"it was the primary, and state_dir is lost", func(v *state.View, l *model.ConsensusState, _ *[]string) {
 			v.Primary, l.Quorum = &state.PrimaryRecord{Node: "db1"}, false
 		}, state.RolePrimary, "was the primary"},
 	} {

@@ -19,26 +19,26 @@ func TestCutOff(t *testing.T) {
 	for _, test := range []struct {
 		name     string
 		db1, db3 state.NodeView
-		lease    model.LeaseState
+		lease    model.ConsensusState
 		want     string
 	}{
-		{"in touch", alive, alive, model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
-		{"in touch with one", gone(time.Hour), alive, model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
-		{"an election", alive, alive, model.LeaseState{LeaderLastSeen: ago(14 * time.Second)}, ""},
-		{"an election after the leader died", gone(8 * time.Second), alive, model.LeaseState{LeaderLastSeen: ago(14 * time.Second)}, ""},
-		{"never a leader", alive, alive, model.LeaseState{}, ""},
-		{"a minority", gone(50 * time.Second), alive, model.LeaseState{LeaderLastSeen: ago(time.Minute)},
+		{"in touch", alive, alive, model.ConsensusState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"in touch with one", gone(time.Hour), alive, model.ConsensusState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"an election", alive, alive, model.ConsensusState{LeaderLastSeen: ago(14 * time.Second)}, ""},
+		{"an election after the leader died", gone(8 * time.Second), alive, model.ConsensusState{LeaderLastSeen: ago(14 * time.Second)}, ""},
+		{"never a leader", alive, alive, model.ConsensusState{}, ""},
+		{"a minority", gone(50 * time.Second), alive, model.ConsensusState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db3, unreachable: db1"},
-		{"nobody agrees", alive, alive, model.LeaseState{LeaderLastSeen: ago(time.Minute)},
+		{"nobody agrees", alive, alive, model.ConsensusState{LeaderLastSeen: ago(time.Minute)},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; reachable: db1, db3"},
-		{"alone", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{LeaderLastSeen: ago(10 * time.Second)},
+		{"alone", gone(5 * time.Second), gone(4 * time.Second), model.ConsensusState{LeaderLastSeen: ago(10 * time.Second)},
 			"isolated since 2026-03-01T02:59:50.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)},
+		{"alone, and raft has not noticed", gone(5 * time.Second), gone(4 * time.Second), model.ConsensusState{Quorum: true, LeaderLastSeen: ago(0)},
 			"isolated since 2026-03-01T02:59:56.000Z: no other sidecar is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"the others are restarted", gone(5 * time.Second), gone(time.Second), model.LeaseState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
-		{"alone since its start", state.NodeView{}, state.NodeView{}, model.LeaseState{LeaderLastSeen: ago(time.Minute), Voters: voters},
+		{"the others are restarted", gone(5 * time.Second), gone(time.Second), model.ConsensusState{Quorum: true, LeaderLastSeen: ago(0)}, ""},
+		{"alone since its start", state.NodeView{}, state.NodeView{}, model.ConsensusState{LeaderLastSeen: ago(time.Minute), Voters: voters},
 			"isolated since 2026-03-01T02:59:00.000Z: no Raft leader is reachable; rebuilds are blocked; unreachable: db1, db3"},
-		{"just started", state.NodeView{}, state.NodeView{}, model.LeaseState{LeaderLastSeen: ago(time.Second), Voters: voters}, ""},
+		{"just started", state.NodeView{}, state.NodeView{}, model.ConsensusState{LeaderLastSeen: ago(time.Second), Voters: voters}, ""},
 	} {
 		v := state.View{Self: "db2", Nodes: map[string]state.NodeView{"db2": alive}}
 		if test.lease.Voters == nil { // else gossip has never heard of them
@@ -53,7 +53,7 @@ func TestCutOff(t *testing.T) {
 		}
 	}
 	empty := state.View{Self: "db1", Nodes: map[string]state.NodeView{"db1": alive}}
-	if c := model.IsolationOf(empty, model.LeaseState{}, Now); c != nil {
+	if c := model.IsolationOf(empty, model.ConsensusState{}, Now); c != nil {
 		t.Errorf("the only node of a new cluster: %v", c)
 	}
 }

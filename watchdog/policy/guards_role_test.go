@@ -47,7 +47,7 @@ func TestWhoHasLeftIsNotAttached(t *testing.T) {
 		}
 	}
 	v := Change(Cluster(), "db3", func(n *state.NodeView) { n.Channels = 0 })
-	v.Primary = &state.PrimaryRecord{Node: "db3", Server: "uuid-db3"}
+	v.Primary = &state.PrimaryRecord{Node: "db3", ServerUUID: "uuid-db3"}
 	if got := state.ConnectedReplicas(v, state.Observation{ServerUUID: "uuid-db2", Attached: []string{"uuid-db3"}}, fresh); len(got) > 0 {
 		t.Errorf("the primary is attached to its former source: %q", got)
 	}

@@ -11,7 +11,7 @@ import (
 type Input struct {
 	State  state.State
 	View   state.View
-	Lease  model.LeaseState
+	Lease  model.ConsensusState
 	Policy Policy
 	// Facts is nil until the facts are gathered. Guards that need them are omitted until then.
 	Facts *Facts

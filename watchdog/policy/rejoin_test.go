@@ -13,7 +13,7 @@ import (
 )
 
 // homecoming is db1, which was the primary before db2 and is closed by now; db3 follows db2.
-func homecoming() (state.View, model.LeaseState, state.Observation) {
+func homecoming() (state.View, model.ConsensusState, state.Observation) {
 	v, l, obs := FormerPrimaryReturned()
 	obs.ReadOnly, obs.SuperReadOnly, obs.Executed = true, true, "uuid-db1:1-100"
 	Change(v, "db1", func(n *state.NodeView) { n.Writable = false })
@@ -114,7 +114,7 @@ func TestTheMildestWayBack(t *testing.T) {
 }
 
 // leftFor is the state of a server that has been seen so for a while.
-func leftFor(lasted time.Duration, v state.View, l model.LeaseState, obs state.Observation, follows bool) state.State {
+func leftFor(lasted time.Duration, v state.View, l model.ConsensusState, obs state.Observation, follows bool) state.State {
 	in := state.Inputs{Current: obs, View: v, Cluster: l.ClusterRecord(v.Self), Limits: state.Limits{MaxReportAge: Broken().Policy.MaxReportAge, AutoRepoint: follows, RepointAfter: time.Minute}}
 	_, m := state.Assess(state.Memory{}, in, Now.Add(-lasted))
 	s, _ := state.Assess(m, in, Now)
@@ -135,7 +135,7 @@ func TestWhatHistorySaysOfANode(t *testing.T) {
 		"another node":            {[]model.Record{{Node: "db2", Method: model.MethodFlashback, Outcome: model.Failed}, {Node: "db2", Outcome: model.Healed, Cause: former}}, false, false},
 		"healed of another fault": {[]model.Record{{Node: "db1", Outcome: model.Healed, Cause: InState(state.Purged).Cause()}}, false, false},
 	} {
-		if g := (model.LeaseState{History: c.history}).ClusterRecord("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
+		if g := (model.ConsensusState{History: c.history}).ClusterRecord("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
 			t.Errorf("%s: %+v", name, g)
 		}
 	}

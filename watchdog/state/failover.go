@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// WriteLease holds the terms under which a primary is writable with policy.failover: auto. The primary
+// PrimaryLease holds the terms under which a primary is writable with policy.failover: auto. The primary
 // records them once it enforces them, and only such a primary is failed over. They include everything that
 // the other nodes need to know and cannot ask a failed primary.
-type WriteLease struct {
+type PrimaryLease struct {
 	// FailoverAfter is policy.failover_after.
 	FailoverAfter time.Duration `json:"after"`
 	// Members lists all nodes. A quorum of them renews the lease.
@@ -23,15 +23,15 @@ type WriteLease struct {
 	DegradedSince Stamp `json:"unwhole,omitzero"`
 }
 
-// TTL returns how long a renewal is valid. The rest of [WriteLease.FailoverAfter] is left for comparing the replicas.
-func (l *WriteLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
+// TTL returns how long a renewal is valid. The rest of [PrimaryLease.FailoverAfter] is left for comparing the replicas.
+func (l *PrimaryLease) TTL() time.Duration { return l.FailoverAfter * 7 / 10 }
 
 // RequiredAcks returns how many replicas must acknowledge a commit if semi-sync is on.
-func (l *WriteLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
+func (l *PrimaryLease) RequiredAcks() int { return requiredAcks(l.SemiSync) }
 
 // SemiSyncOutlasts reports whether a partitioned primary keeps waiting for semi-sync until its lease expires, rather
 // than acknowledging commits alone. waited is how long a commit had already been waiting.
-func (l *WriteLease) SemiSyncOutlasts(waited time.Duration) bool {
+func (l *PrimaryLease) SemiSyncOutlasts(waited time.Duration) bool {
 	timeoutMillis, _ := strconv.ParseFloat(l.SemiSync["timeout"], 64)
 	outlastsLease := timeoutMillis > float64((l.TTL() + waited).Milliseconds())
 	return outlastsLease && l.SemiSync["wait_no_replica"] != "OFF"
@@ -39,10 +39,12 @@ func (l *WriteLease) SemiSyncOutlasts(waited time.Duration) bool {
 
 // ExposesWaitingCommits reports whether other sessions see a commit before a replica has it. A client that
 // retries an idempotent write then receives an OK at once, for a row that a failover can lose.
-func (l *WriteLease) ExposesWaitingCommits() bool { return l.SemiSync["wait_point"] == "AFTER_COMMIT" }
+func (l *PrimaryLease) ExposesWaitingCommits() bool {
+	return l.SemiSync["wait_point"] == "AFTER_COMMIT"
+}
 
 // CurrentLease returns the primary's lease, or nil. p may be nil.
-func (p *PrimaryRecord) CurrentLease() *WriteLease {
+func (p *PrimaryRecord) CurrentLease() *PrimaryLease {
 	if p == nil {
 		return nil
 	}
@@ -60,8 +62,8 @@ type Failover struct {
 	MissingGTIDs string `json:"lacks" tell:"always,all"`
 	// WritableAt is when the new primary became writable, and zero until then.
 	WritableAt Stamp `json:"opened"`
-	// PromotedAt is the GTID set of the new primary when it was promoted; empty from older releases.
-	PromotedAt string `json:"promoted_at,omitempty" tell:"-"`
+	// PromotedGTIDs is the GTID set of the new primary when it was promoted; empty from older releases.
+	PromotedGTIDs string `json:"promoted_at,omitempty" tell:"-"`
 	// Missing starts as a count of [Failover.MissingGTIDs], and is replaced when the former primary returns.
 	Missing Missing `json:"missing,omitzero" tell:"all"`
 	// AckedBy is the operator who has acknowledged the data loss.

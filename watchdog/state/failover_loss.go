@@ -42,17 +42,17 @@ func (f *Failover) NeedsAck() bool { return f.DataLoss() != LossNone && f.AckedB
 // had when it failed, as after a restore.
 func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Missing, ok bool) {
 	f := s.Failover
-	if f.PromotedAt == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
+	if f.PromotedGTIDs == "" || former.Executed == "" || former.ServerUUID != s.FromServer {
 		return missing, false
 	}
-	for _, extra := range missingFrom(f.PromotedAt, former.Executed) {
+	for _, extra := range missingFrom(f.PromotedGTIDs, former.Executed) {
 		if !belongsTo(extra.Source, s.FromServer) {
 			return missing, false
 		}
 	}
 
-	count := CountBeyond(former.Executed, f.PromotedAt)
-	hasReplicated := len(missingFrom(former.Executed, WrittenOn(f.PromotedAt, s.FromServer))) == 0
+	count := CountBeyond(former.Executed, f.PromotedGTIDs)
+	hasReplicated := len(missingFrom(former.Executed, WrittenOn(f.PromotedGTIDs, s.FromServer))) == 0
 	intact := durable && hasReplicated && count >= f.Missing.Transactions && f.Cause != PrimaryBehind
 	return Missing{Transactions: max(count, f.Missing.Transactions), Compared: true, Exact: intact}, true
 }

@@ -46,7 +46,7 @@ func TestLossAfterTheFormerPrimaryReturns(t *testing.T) {
 		"semi-sync":             {failover: Failover{Lossless: true}, executed: "0-1-103", want: LossNone, says: "3 transactions"},
 	} {
 		f := &c.failover
-		f.PromotedAt = "0-1-100"
+		f.PromotedGTIDs = "0-1-100"
 		s := RoleChange{FromServer: "server-id:1", Failover: f}
 		if missing, ok := s.CountMissing(Observation{ServerUUID: s.FromServer, Executed: c.executed}, !c.unsafeCrash); ok {
 			f.Missing = missing
@@ -61,7 +61,7 @@ func TestLossAfterTheFormerPrimaryReturns(t *testing.T) {
 func TestNoCountWithoutEvidence(t *testing.T) {
 	for name, s := range map[string]RoleChange{
 		"recorded by an older release": {FromServer: "a", Failover: &Failover{}},
-		"another server":               {FromServer: "b", Failover: &Failover{PromotedAt: "a:1-5"}},
+		"another server":               {FromServer: "b", Failover: &Failover{PromotedGTIDs: "a:1-5"}},
 	} {
 		if missing, ok := s.CountMissing(Observation{ServerUUID: "a", Executed: "a:1-5"}, true); ok {
 			t.Errorf("%s: counted %+v", name, missing)

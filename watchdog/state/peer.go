@@ -193,7 +193,7 @@ func (r Report) stateWithDiagnosis(d Diagnosis) State {
 
 	s := r.ReportedState()
 	i := slices.Index(s.Conditions, s.MainCondition())
-	if i >= 0 && !r.SameTable() && s.MainCondition().Is(DataFault) {
+	if i >= 0 && !r.SameConditionTable() && s.MainCondition().Is(DataFault) {
 		s.Conditions[i].Quoted = d.Detail
 	}
 	return s

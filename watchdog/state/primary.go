@@ -12,22 +12,22 @@ import (
 // PrimaryRecord is the Raft record of which server is the primary. It survives crashes, and does not change
 // merely because a second server becomes writable.
 type PrimaryRecord struct {
-	Node   string `json:"node"`
-	Server string `json:"server"` // its server_uuid
-	Since  Stamp  `json:"since"`
-	By     string `json:"by,omitempty"` // the operator who chose it; empty if detected automatically
+	Node       string `json:"node"`
+	ServerUUID string `json:"server"` // its server_uuid
+	Since      Stamp  `json:"since"`
+	By         string `json:"by,omitempty"` // the operator who chose it; empty if detected automatically
 	// Epoch identifies the record, and increases with every new one.
 	Epoch uint64 `json:"index"`
 	// RoleChange is the role change that is in progress or that made this server the primary, if any.
 	RoleChange *RoleChange `json:"switch,omitempty"`
 	// Lease is nil unless automatic failover is active. With a lease, external promotions do not change the
 	// record.
-	Lease *WriteLease `json:"lease,omitempty"`
+	Lease *PrimaryLease `json:"lease,omitempty"`
 }
 
 // Matches reports whether n's server is the recorded primary. p may be nil.
 func (p *PrimaryRecord) Matches(n NodeView) bool {
-	return p != nil && n.Node == p.Node && (n.ServerUUID == p.Server || n.ServerUUID == "")
+	return p != nil && n.Node == p.Node && (n.ServerUUID == p.ServerUUID || n.ServerUUID == "")
 }
 
 // NextPrimary returns the record that should replace the current one, or nil to keep it. members lists all
@@ -106,7 +106,9 @@ func firstPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord
 	return recordOf(v.Nodes[primaries[0]])
 }
 
-func recordOf(n NodeView) *PrimaryRecord { return &PrimaryRecord{Node: n.Node, Server: n.ServerUUID} }
+func recordOf(n NodeView) *PrimaryRecord {
+	return &PrimaryRecord{Node: n.Node, ServerUUID: n.ServerUUID}
+}
 
 // promoted reports whether a statement has made n writable and n does not replicate. A stopped channel may
 // remain configured.

@@ -8,7 +8,7 @@ import (
 // What happens to the nodes of cluster(), whose primary db1 the group has recorded.
 func agreed() View {
 	v := cluster()
-	v.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1", Since: StampOf(now)}
+	v.Primary = &PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1", Since: StampOf(now)}
 	return v
 }
 
@@ -195,12 +195,12 @@ func TestNextPrimary(t *testing.T) {
 		}, ""},
 		"a report from before a switch shows the old primary open, and followed": {func(v View) {
 			promote(v, "db1")
-			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
+			*v.Primary = PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, ""},
 		"and one from after it": {func(v View) {
 			promote(v, "db1")
 			change(v, "db1", func(n *NodeView) { n.Epoch = 9 })
-			*v.Primary = PrimaryRecord{Node: "db2", Server: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
+			*v.Primary = PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", Epoch: 9, RoleChange: &RoleChange{Stage: StageDone}}
 		}, "db1"},
 		"one is promoted in the middle of a switch": {func(v View) {
 			lose(v, "db1")
@@ -215,8 +215,8 @@ func TestNextPrimary(t *testing.T) {
 		got := ""
 		if next := NextPrimary(v, []string{"db1", "db2", "db3"}, fresh); next != nil {
 			got = next.Node
-			if next.Server != v.Nodes[got].ServerUUID {
-				t.Errorf("%s: the record names %s for %s", name, next.Server, got)
+			if next.ServerUUID != v.Nodes[got].ServerUUID {
+				t.Errorf("%s: the record names %s for %s", name, next.ServerUUID, got)
 			}
 		}
 		if got != c.want {
@@ -228,7 +228,7 @@ func TestNextPrimary(t *testing.T) {
 // TestWhoseServerIsAsked: that of a primary whose sidecar is silent, before a server takes its place
 // that nobody follows.
 func TestWhoseServerIsAsked(t *testing.T) {
-	next := &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+	next := &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 	for name, c := range map[string]struct {
 		happens func(v View)
 		next    *PrimaryRecord
@@ -259,7 +259,7 @@ func TestOldPrimaryReturns(t *testing.T) {
 	lose(v, "db1")
 	promote(v, "db2")
 	attachTo(v, "db3", "db2")
-	v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+	v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 	comesBack(v, "db1")
 	if next := NextPrimary(v, []string{"db1", "db2", "db3"}, time.Minute); next != nil {
 		t.Errorf("the record moves to %+v", next)

@@ -27,7 +27,7 @@ func (p *promotion) detect(v View, former []string, obs *Observation, maxAge tim
 		return false
 	}
 
-	isPrimary := v.Primary != nil && v.Primary.Server == obs.ServerUUID
+	isPrimary := v.Primary != nil && v.Primary.ServerUUID == obs.ServerUUID
 	isFormer := slices.Contains(former, obs.ServerUUID)
 	if obs.Writable() && isFormer && p.wasWritable {
 		p.seenAsReplica = false

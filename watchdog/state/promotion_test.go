@@ -24,7 +24,7 @@ func TestAFormerPrimaryIsPromotedAgain(t *testing.T) {
 		var r promotion
 		v, former := agreed(), []string{"uuid-db1"}
 		r.detect(v, nil, &open, time.Minute)
-		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 		for _, obs := range c.since {
 			r.detect(v, former, &obs, time.Minute)
 		}
@@ -53,7 +53,7 @@ func TestOvertaken(t *testing.T) {
 	} {
 		var r promotion
 		v := agreed()
-		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2", By: c.by}
+		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2", By: c.by}
 		for _, obs := range c.before {
 			r.detect(v, nil, &obs, time.Minute)
 		}

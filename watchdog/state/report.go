@@ -122,14 +122,14 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 // Describe returns the text that came with the report, or else renders its conditions. It renders nothing during a
 // rebuild, which Progress describes.
 func (r *Report) Describe() Description {
-	if !r.SameTable() || r.Description != (Description{}) || r.Progress != nil {
+	if !r.SameConditionTable() || r.Description != (Description{}) || r.Progress != nil {
 		return r.Description
 	}
 	return State{Conditions: r.Conditions}.DescribeNode(r.Node, r.Outlook...)
 }
 
-// SameTable reports whether the sender has the same condition table as this sidecar.
-func (r *Report) SameTable() bool { return r.TableChecksum == tableChecksum }
+// SameConditionTable reports whether the sender has the same condition table as this sidecar.
+func (r *Report) SameConditionTable() bool { return r.TableChecksum == tableChecksum }
 
 // Abbreviated returns a copy of the report with each quoted message cut to about maxBytes.
 func (r Report) Abbreviated(maxBytes int) Report {

@@ -61,7 +61,7 @@ func blockedCluster(flavor string, change func(db2 *Observation)) View {
 		r.Node = name
 		return NodeView{Report: r.prerendered(), Alive: true, HasReport: true} // as beside an older release
 	}
-	return View{Self: "db2", Primary: &PrimaryRecord{Node: "db1", Server: primary.ServerUUID}, Nodes: map[string]NodeView{
+	return View{Self: "db2", Primary: &PrimaryRecord{Node: "db1", ServerUUID: primary.ServerUUID}, Nodes: map[string]NodeView{
 		"db1": node("db1", State{Role: RolePrimary}.With(Condition{ID: SemiSyncWait}), primary),
 		"db2": node("db2", FromObservation(replica), replica),
 		"db3": {Report: Report{Node: "db3"}},

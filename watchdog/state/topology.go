@@ -71,7 +71,7 @@ func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition 
 		return c
 	}
 
-	if v.Primary.RoleChange != nil && src.UUID == v.Primary.Server {
+	if v.Primary.RoleChange != nil && src.UUID == v.Primary.ServerUUID {
 		return Condition{} // already repointed; the node's report is one observation behind
 	}
 	if root, known := v.chainRoot(v.Nodes[v.Self]); known && !v.Primary.Matches(root) {
@@ -107,14 +107,14 @@ func (v View) writableFormerPrimary(cluster ClusterRecord, obs *Observation, sup
 
 	// A server that has rejoined starts writable if its option file is still that of a primary. One that
 	// replicates from outside the primary's chain is left alone.
-	if src := obs.Source(); src != nil && src.UUID != cluster.Primary.Server {
+	if src := obs.Source(); src != nil && src.UUID != cluster.Primary.ServerUUID {
 		if root, known := v.chainRoot(v.Nodes[v.Self]); !known || !cluster.Primary.Matches(root) {
 			return Condition{}
 		}
 	}
 
 	primary := v.Nodes[cluster.Primary.Node]
-	if primary.ServerUUID != cluster.Primary.Server || !v.isWritableRoot(primary, maxAge) {
+	if primary.ServerUUID != cluster.Primary.ServerUUID || !v.isWritableRoot(primary, maxAge) {
 		return Condition{}
 	}
 
@@ -130,7 +130,7 @@ func wasReplaced(v View, cluster ClusterRecord, obs *Observation) bool {
 	if primary == nil || primary.Node == v.Self {
 		return false
 	}
-	if primary.Server == "" || obs.ServerUUID == "" || primary.Server == obs.ServerUUID {
+	if primary.ServerUUID == "" || obs.ServerUUID == "" || primary.ServerUUID == obs.ServerUUID {
 		return false
 	}
 	return slices.Contains(cluster.FormerPrimaries, obs.ServerUUID) || cluster.Rejoined
@@ -142,7 +142,7 @@ func (v View) leftBehind(cluster ClusterRecord, obs *Observation, stuck stranded
 	if len(obs.Sources) > 1 || !v.PrimaryAvailable(maxAge) {
 		return Condition{}
 	}
-	if v.Primary.Node == v.Self || v.Primary.Server == obs.ServerUUID {
+	if v.Primary.Node == v.Self || v.Primary.ServerUUID == obs.ServerUUID {
 		return Condition{}
 	}
 

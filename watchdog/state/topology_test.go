@@ -15,7 +15,7 @@ func returned() (View, ClusterRecord, Observation) {
 		n.Channels, n.SourceUUID, n.SourceAddress, n.Writable, n.Promoted = 0, "", "", true, true
 	})
 	change(v, "db3", func(n *NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", v.Nodes["db2"].SQLAddress })
-	v.Self, v.Primary = "db1", &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+	v.Self, v.Primary = "db1", &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 	return v, ClusterRecord{Quorum: true, Primary: v.Primary, FormerPrimaries: []string{"uuid-db0", "uuid-db1"}},
 		Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
@@ -50,19 +50,19 @@ func TestOnlyAFormerPrimaryIsClosed(t *testing.T) {
 	}
 	for name, but := range map[string]func(v View, l *ClusterRecord, obs *Observation){
 		"the recorded primary itself": func(v View, l *ClusterRecord, _ *Observation) {
-			l.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-db1"}
+			l.Primary = &PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1"}
 		},
-		"the recorded server under another node's name": func(v View, l *ClusterRecord, _ *Observation) { l.Primary.Server = "uuid-db1" },
+		"the recorded server under another node's name": func(v View, l *ClusterRecord, _ *Observation) { l.Primary.ServerUUID = "uuid-db1" },
 		"the recorded node, with a server of another id": func(v View, l *ClusterRecord, obs *Observation) {
-			l.Primary = &PrimaryRecord{Node: "db1", Server: "uuid-other"}
+			l.Primary = &PrimaryRecord{Node: "db1", ServerUUID: "uuid-other"}
 		},
 		"a node that is being promoted": func(_ View, _ *ClusterRecord, obs *Observation) { obs.MadeWritable = true },
 		"no leader":                     func(_ View, l *ClusterRecord, _ *Observation) { l.Quorum = false },
 		"no record":                     func(_ View, l *ClusterRecord, _ *Observation) { l.Primary = nil },
 		"a record of a node that is unknown": func(_ View, l *ClusterRecord, _ *Observation) {
-			l.Primary = &PrimaryRecord{Node: "db9", Server: "uuid-db9"}
+			l.Primary = &PrimaryRecord{Node: "db9", ServerUUID: "uuid-db9"}
 		},
-		"a record without a server": func(_ View, l *ClusterRecord, _ *Observation) { l.Primary.Server = "" },
+		"a record without a server": func(_ View, l *ClusterRecord, _ *Observation) { l.Primary.ServerUUID = "" },
 		"a dead primary": func(v View, _ *ClusterRecord, _ *Observation) {
 			change(v, "db2", func(n *NodeView) { n.Alive = false })
 		},

@@ -70,7 +70,7 @@ func TestNoFormerPrimaryIsToBeOpened(t *testing.T) {
 		v := agreed()
 		promote(v, "db2")
 		change(v, "db1", func(n *NodeView) { n.Writable = false }) // db3 still follows it
-		v.Primary = &PrimaryRecord{Node: "db2", Server: "uuid-db2"}
+		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 		c.happens(v)
 		w := WritesOf(v, ClusterRecord{Quorum: true, FormerPrimaries: []string{"uuid-db1"}}, time.Minute)
 		if opens := strings.Contains(w.Hint, "on db1"); opens != c.opens || w.Hint == "" {
@@ -116,7 +116,7 @@ func TestIsolatedPrimary(t *testing.T) {
 		"set read-only by an operator":             {[]Condition{{ID: NoSource}}, true, false},
 	} {
 		v := agreed()
-		v.Self, v.Primary.Lease = "db1", &WriteLease{FailoverAfter: 10 * time.Second}
+		v.Self, v.Primary.Lease = "db1", &PrimaryLease{FailoverAfter: 10 * time.Second}
 		change(v, "db1", func(n *NodeView) { n.Writable, n.Conditions = false, c.conditions })
 		got := WritesOf(v, ClusterRecord{Quorum: c.quorum}, time.Minute)
 		if got.Isolated != c.isolated || strings.Contains(got.Reason, "another node may be the primary") != c.isolated || strings.Contains(got.Hint, "read_only") {

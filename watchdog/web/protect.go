@@ -70,7 +70,7 @@ func (o Options) keepLast(c *tls.Config) *tls.Config {
 		if last == nil {
 			return nil, err
 		}
-		if quote.News(&said, err.Error()) {
+		if quote.Changed(&said, err.Error()) {
 			o.Logger.Warn("cannot read http.web_config; keeping the previous TLS settings", "error", err)
 		}
 		return last, nil

@@ -78,8 +78,8 @@ func (d *daemon) Events(_ context.Context, since time.Time) ([]model.Event, erro
 }
 func (d *daemon) Primary(context.Context) (admin.Primary, error) { return admin.Primary{}, nil }
 
-func (d *daemon) Lease(context.Context) (model.LeaseState, error) {
-	return model.LeaseState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
+func (d *daemon) Lease(context.Context) (model.ConsensusState, error) {
+	return model.ConsensusState{ClusterID: "c1", Quorum: true, Leader: "db1", Voters: []string{"db1", "db2"}, LastToken: 9}, nil
 }
 func (d *daemon) Doctor(context.Context) (admin.Doctor, error) { return d.doctor, d.note("doctor") }
 func (d *daemon) Rebuild(_ context.Context, r admin.RebuildRequest) (admin.RebuildResponse, error) {
@@ -185,7 +185,7 @@ func healed() model.Record {
 // status is a cluster in which db2 is at a step of its rebuild, or at none.
 func status(step state.Step, bytes int64) admin.Status {
 	var progress *state.Progress
-	group := model.LeaseState{Leader: "db1"}
+	group := model.ConsensusState{Leader: "db1"}
 	health := state.HealthCatchingUp
 	if step != "" {
 		progress = &state.Progress{ID: "r1", Step: step, Method: "clone", Donor: "db3", Bytes: bytes, BytesTotal: 5 << 20, Rate: 1 << 20, ETASeconds: ptr(2.0)}

@@ -62,7 +62,7 @@ func TestStatusAfterAFailover(t *testing.T) {
 		"data loss":    {state.Failover{Missing: lostThree}, "DEGRADED: the primary db1 is writable; a failover LOST DATA\n", lostThreeText + fix},
 		"acknowledged": {state.Failover{Missing: lostThree, AckedBy: "ann"}, healthy, lostThreeText + "\n  acknowledged by ann"},
 	} {
-		group := model.LeaseState{Leader: "db1", Quorum: true, Failovers: []state.RoleChange{failoverWith(c.failover)}}
+		group := model.ConsensusState{Leader: "db1", Quorum: true, Failovers: []state.RoleChange{failoverWith(c.failover)}}
 		s := admin.StatusOf("orders", "db1", at(43), group)
 		s.Nodes = []admin.NodeStatus{{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy}}
 

@@ -63,7 +63,7 @@ func (f *progressWatcher) run(ctx context.Context) (model.Record, error) {
 			f.endLine()
 			return record, fmt.Errorf("stopped showing progress; rebuild %s continues, see `resilver status --watch`", f.id)
 		case goesOn(record):
-			if f.endStep(now); quote.News(&f.said, record.Error) {
+			if f.endStep(now); quote.Changed(&f.said, record.Error) {
 				say(f.out, "%s\n", record.Error)
 			}
 			f.step, known = "", now
@@ -138,7 +138,7 @@ func (f *progressWatcher) show(p state.Progress) {
 		redraw(f.out, line)
 		f.dirty = true
 	case now.Sub(f.printed) >= plainPace:
-		if text := progressText(p); quote.News(&f.said, text) {
+		if text := progressText(p); quote.Changed(&f.said, text) {
 			say(f.out, "%s\n", text)
 		}
 		f.printed = now

@@ -69,7 +69,7 @@ func (a *app) scan(c *cobra.Command, req admin.ScanRequest) error {
 	}
 	width, said := terminalWidth(a.Stdout), ""
 	for is.Requested > 0 {
-		if text := scanning(is); !a.json() && quote.News(&said, text) {
+		if text := scanning(is); !a.json() && quote.Changed(&said, text) {
 			if width > 0 {
 				redraw(a.Stdout, text[:min(len(text), width-1)])
 			} else if is.WaitReason != "" {

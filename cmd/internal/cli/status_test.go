@@ -42,7 +42,7 @@ rebuild lease: db2 rebuilds from db3, copying, token 9
 // TestStatusOfANewCluster: a sidecar that never ran is named, and so is what
 // comes of that.
 func TestStatusOfANewCluster(t *testing.T) {
-	s := admin.StatusOf("orders", "db1", at(5), model.LeaseState{})
+	s := admin.StatusOf("orders", "db1", at(5), model.ConsensusState{})
 	s.Nodes = append(s.Nodes, admin.NodeOf(state.NodeView{Report: state.Report{Node: "db1", Health: state.HealthHealthy}}, state.RolePrimary, nil))
 	s.NeverSeen, s.AwaitingUpgrade = append(s.NeverSeen, "10.0.0.3:7373"), []string{"db3"}
 	var b strings.Builder
@@ -73,7 +73,7 @@ func TestStatusOfANodeCutOff(t *testing.T) {
 		"  Fix: start the unreachable sidecars, or restore the network\n\n" +
 		"cluster orders, seen by db2 at 2026-01-02T03:04:59.000Z; Raft leader (unrelated to the primary): none\n"
 	held := &model.LeaseInfo{Token: 9, Holder: "db2", Donor: "db3", Phase: model.PhaseCritical}
-	for want, state := range map[string]model.LeaseState{
+	for want, state := range map[string]model.ConsensusState{
 		cut: {},
 		cut + "rebuild lease: unknown since 2026-01-02T03:04:03.000Z, when the last known lease expired\n": {Lease: held, ExpiredAt: at(3)},
 		cut + "rebuild lease: db2 rebuilds from db3, critical, token 9 (last known state)\n":               {Lease: held},
@@ -164,7 +164,7 @@ func TestLeaseLine(t *testing.T) {
 		"db2 repairs rows from db1, token 9":             {Donor: "db1", Trigger: state.TriggerScan},
 	} {
 		held.Holder, held.Token, held.Phase = "db2", 9, model.PhaseCopying
-		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), model.LeaseState{Leader: "db1", Lease: &held})); got != want {
+		if got := leaseLine(admin.StatusOf("orders", "db2", at(5), model.ConsensusState{Leader: "db1", Lease: &held})); got != want {
 			t.Errorf("%q, want %q", got, want)
 		}
 	}

@@ -40,7 +40,7 @@ func (f full) History(context.Context) ([]model.Record, error) {
 func (f full) Events(context.Context, time.Time) ([]model.Event, error) {
 	return []model.Event{filled(model.Event{Time: at(1)}, f.text)}, f.no
 }
-func (f full) Lease(ctx context.Context) (model.LeaseState, error) {
+func (f full) Lease(ctx context.Context) (model.ConsensusState, error) {
 	l, _ := f.daemon.Lease(ctx)
 	l.Lease, l.Pauses, l.Breaker = &model.LeaseInfo{}, []model.Pause{{}}, model.Breaker{Open: true}
 	return filled(l, f.text), f.no

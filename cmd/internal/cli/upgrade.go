@@ -84,7 +84,7 @@ func (s *upgradeWatcher) await(ctx context.Context) bool {
 			s.logger.Info("exiting so that systemd starts the new binary", "path", s.path, "new", version)
 			return true
 		}
-		if ctx.Err() == nil && quote.News(&said, why) {
+		if ctx.Err() == nil && quote.Changed(&said, why) {
 			s.logger.Info("postponing the restart into the new binary", "path", s.path, "for", why)
 		}
 	}

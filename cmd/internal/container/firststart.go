@@ -160,7 +160,7 @@ func (n *node) awaitRole(ctx context.Context, phase boot.Phase) (state.Role, err
 		if err != nil {
 			why = "the sidecar has not started yet"
 		}
-		if quote.News(&said, why) {
+		if quote.Changed(&said, why) {
 			n.o.Logger.Info("waiting to start mysqld", "as", first.Role, "reason", why)
 		}
 		if err == nil && first.Role != state.RoleUnknown {
@@ -212,7 +212,7 @@ func (n *node) join(ctx context.Context) {
 		if status, _ := n.status(ctx); status.Lease != nil && status.Lease.Holder != status.Node {
 			continue // another new node has asked in the same moment
 		}
-		if ctx.Err() == nil && quote.News(&said, err.Error()) {
+		if ctx.Err() == nil && quote.Changed(&said, err.Error()) {
 			n.o.Logger.Warn("cannot provision the empty server as a replica yet; retrying", "error", err, "cure", "run `resilver plan --provision` on "+n.cfg.Node.Name+" to see how to fix it")
 		}
 		if retry.Wait(ctx, joinPace) != nil {

@@ -91,7 +91,7 @@ func (n *node) keepOptions(ctx context.Context) {
 		if err == nil && !phase.IsFirstPrimary() {
 			return
 		}
-		if err != nil && quote.News(&said, err.Error()) {
+		if err != nil && quote.Changed(&said, err.Error()) {
 			n.o.Logger.Warn("cannot write mysqld's option file", "error", err)
 		}
 	}

@@ -191,6 +191,6 @@ func (s *Server) admits(ctx context.Context, o mysql.GrantsOptions) bool {
 		return false
 	}
 	defer func() { _ = as.Disconnect() }()
-	missing, err := as.MissingPrivileges(ctx, o.Checksum, o.Repair)
+	missing, err := as.MissingGrants(ctx, o.Checksum, o.Repair)
 	return err == nil && len(missing) == 0
 }

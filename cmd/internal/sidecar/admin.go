@@ -78,7 +78,7 @@ func copySeconds(r model.Record, bytes int64) *float64 {
 }
 
 // Lease is this node's copy of the lease machine.
-func (d *daemon) Lease(context.Context) (model.LeaseState, error) { return d.leases.State(), nil }
+func (d *daemon) Lease(context.Context) (model.ConsensusState, error) { return d.leases.State(), nil }
 
 // Rebuild is an operator's rebuild of this node, or a drill or backup: by the same
 // guards, which can be overridden one by one where that is allowed at all. A
@@ -245,7 +245,7 @@ func (d *daemon) setPrimary(ctx context.Context, r admin.AcceptRequest, by strin
 		return admin.Usage("%v", err)
 	}
 	n := view.Nodes[r.Node]
-	err = d.leases.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, Server: n.ServerUUID, By: by}, view.OtherWriterUUIDs(r.Node, d.maxReportAge()))
+	err = d.leases.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, ServerUUID: n.ServerUUID, By: by}, view.OtherWriterUUIDs(r.Node, d.maxReportAge()))
 	if err != nil && len(d.leases.State().AwaitingUpgrade) > 0 {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	}

@@ -66,7 +66,7 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 
 // uncountedFailover is the last failover from a node, if an observation of that node at the given
 // time still shows what it had when it failed.
-func uncountedFailover(group model.LeaseState, node string, observed time.Time) (state.RoleChange, bool) {
+func uncountedFailover(group model.ConsensusState, node string, observed time.Time) (state.RoleChange, bool) {
 	i := slices.IndexFunc(group.Failovers, func(s state.RoleChange) bool { return s.From == node })
 	if i < 0 || group.Primary == nil || group.Failovers[i].Failover.Missing.Compared {
 		return state.RoleChange{}, false

@@ -109,14 +109,14 @@ func (s *Sidecar) awaitRole(ctx context.Context) {
 func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 	var err error
 	compares := s.currentConfig().Verify.Checksum != config.ChecksumOff
-	if facts.Grants, err = s.server.MissingPrivileges(ctx, compares, false); err != nil {
+	if facts.Grants, err = s.server.MissingGrants(ctx, compares, false); err != nil {
 		facts.GrantsErr = err.Error()
 	} else if len(facts.Grants) == 0 {
 		if s.currentConfig().RepairEnabled() {
-			facts.RepairGrants, _ = s.server.MissingPrivileges(ctx, compares, true)
+			facts.RepairGrants, _ = s.server.MissingGrants(ctx, compares, true)
 		}
 		if s.currentConfig().Scan.Every > 0 {
-			facts.ChecksumGrants, _ = s.server.MissingPrivileges(ctx, true, false)
+			facts.ChecksumGrants, _ = s.server.MissingGrants(ctx, true, false)
 		}
 	}
 	if facts.Settings, err = s.doctorSettings(ctx); err != nil {

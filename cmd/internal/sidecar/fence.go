@@ -149,7 +149,7 @@ func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 			continue
 		}
 		err := runStandby(ctx, store, cfg, log)
-		if err != nil && quote.News(&lastLogged, err.Error()) {
+		if err != nil && quote.Changed(&lastLogged, err.Error()) {
 			log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
 		}
 	}
@@ -166,7 +166,7 @@ func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop 
 		lastLogged := ""
 		for ctx.Err() == nil {
 			err := RunStandby(ctx, stateDir, log)
-			if err != nil && quote.News(&lastLogged, err.Error()) {
+			if err != nil && quote.Changed(&lastLogged, err.Error()) {
 				log.Warn("cannot run the built-in fence process", "error", err)
 			}
 			_ = retry.Wait(ctx, 5*time.Second)

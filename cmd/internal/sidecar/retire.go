@@ -20,7 +20,7 @@ func (s *Sidecar) Busy() string {
 // operationInProgress is the rebuild, drill or backup that has the lease, whoever copies from
 // whom: a copy asks more nodes than its donor. A lease that is critical for too
 // long has opened the breaker, and may stay for ever.
-func operationInProgress(s model.LeaseState) string {
+func operationInProgress(s model.ConsensusState) string {
 	l := s.ActiveLease()
 	if l == nil || l.Phase == model.PhaseCritical && s.Breaker.Open {
 		return ""

@@ -11,14 +11,14 @@ import (
 func TestUnderWay(t *testing.T) {
 	copying, critical := &model.LeaseInfo{Phase: model.PhaseCopying}, &model.LeaseInfo{Phase: model.PhaseCritical}
 	for name, c := range map[string]struct {
-		state model.LeaseState
+		state model.ConsensusState
 		busy  bool
 	}{
-		"none":                {model.LeaseState{}, false},
-		"a copy":              {model.LeaseState{Lease: copying}, true},
-		"a copy, breaker":     {model.LeaseState{Lease: copying, Breaker: model.Breaker{Open: true}}, true},
-		"critical":            {model.LeaseState{Lease: critical}, true},
-		"critical, and stuck": {model.LeaseState{Lease: critical, Breaker: model.Breaker{Open: true}}, false},
+		"none":                {model.ConsensusState{}, false},
+		"a copy":              {model.ConsensusState{Lease: copying}, true},
+		"a copy, breaker":     {model.ConsensusState{Lease: copying, Breaker: model.Breaker{Open: true}}, true},
+		"critical":            {model.ConsensusState{Lease: critical}, true},
+		"critical, and stuck": {model.ConsensusState{Lease: critical, Breaker: model.Breaker{Open: true}}, false},
 	} {
 		if got := operationInProgress(c.state); (got != "") != c.busy {
 			t.Errorf("%s: %q", name, got)

@@ -58,7 +58,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 }
 
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.
-func (d *daemon) firstStart(view state.View, group model.LeaseState) policy.FirstStart {
+func (d *daemon) firstStart(view state.View, group model.ConsensusState) policy.FirstStart {
 	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
 	case boot.PhaseWaiting:
 		return d.secret.blocksFirstStart(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)

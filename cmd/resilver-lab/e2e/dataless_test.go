@@ -39,7 +39,7 @@ func (d *datalessCase) tracker() *dataless.Tracker {
 			return mysqld.LastSeen{Datadir: d.db2.Datadir, Paths: d.paths, Observation: d.own.Observe(d.Context())}, nil
 		},
 		View: func() state.View {
-			return state.View{Primary: &state.PrimaryRecord{Node: "db1", Server: d.primary.ServerUUID}}
+			return state.View{Primary: &state.PrimaryRecord{Node: "db1", ServerUUID: d.primary.ServerUUID}}
 		},
 		Members:          func() []string { return []string{"db1", "db2", "db3"} },
 		LastPrimaryGTIDs: func() string { return d.primary.Executed },

@@ -33,7 +33,7 @@ const hostileText = "Duplicate entry 'x -> `rm -rf /`<img src=x onerror=\"docume
 type hostile struct{}
 
 func (hostile) Status(context.Context) (admin.Status, error) {
-	s := admin.StatusOf("orders", "db1", state.Stamp{}, model.LeaseState{
+	s := admin.StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{
 		Pauses: []model.Pause{{By: hostileText, Reason: hostileText}}, Breaker: model.Breaker{Open: true, Reason: hostileText}})
 	progress := &state.Progress{ID: "r1", Trigger: "auto", Step: state.StepVerify, Donor: "db3", Method: "clone", WaitingFor: hostileText}
 	s.Nodes = append(s.Nodes,

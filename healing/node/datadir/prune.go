@@ -73,7 +73,7 @@ func (p StagingArea) Prune(l Limits) ([]Quarantined, error) {
 // short says whether a file system that k takes room on has too little left.
 func (p StagingArea) short(k Quarantined, want func(total int64) int64) (bool, error) {
 	paths := []string{p.Root}
-	for _, shelf := range k.ExternalDirs {
+	for _, shelf := range k.ExternalQuarantines {
 		paths = append(paths, shelf.Path)
 	}
 	for _, path := range paths {
@@ -96,7 +96,7 @@ func (p StagingArea) prune(k Quarantined) (err error) {
 	if err := p.markGoing(k); err != nil && !errors.Is(err, unix.ENOSPC) {
 		return err
 	}
-	for _, shelf := range k.ExternalDirs {
+	for _, shelf := range k.ExternalQuarantines {
 		if err := DiscardExternalQuarantine(shelf, k.ID, p.Live.UID); err != nil {
 			return err
 		}

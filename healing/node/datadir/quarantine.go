@@ -20,9 +20,9 @@ type Quarantined struct {
 	ID    string    `json:"id"` // of the rebuild that set it aside
 	Ref   Ref       `json:"ref"`
 	Since time.Time `json:"since"`
-	// ExternalDirs are the shelves with the entries of this datadir that lay
+	// ExternalQuarantines are the shelves with the entries of this datadir that lay
 	// elsewhere.
-	ExternalDirs []Ref `json:"outside,omitempty"`
+	ExternalQuarantines []Ref `json:"outside,omitempty"`
 	// Tablespaces are those of them that had paths of their own; earlier releases did not say.
 	Tablespaces []string `json:"tablespaces,omitempty"`
 	// ServerState is what its server was when it was ended; nil where that is not
@@ -52,12 +52,12 @@ type ServerState struct {
 
 // QuarantineRequest is a datadir that goes into quarantine.
 type QuarantineRequest struct {
-	ID           string   // of the rebuild
-	Old          Ref      // where it lies in the staging area
-	ExternalDirs []Ref    // of its entries elsewhere, which belong to it from now on
-	Tablespaces  []string // among them
-	ServerState  *ServerState
-	RestoredID   string // the id of the quarantined datadir that is live now, if any
+	ID                  string   // of the rebuild
+	Old                 Ref      // where it lies in the staging area
+	ExternalQuarantines []Ref    // of its entries elsewhere, which belong to it from now on
+	Tablespaces         []string // among them
+	ServerState         *ServerState
+	RestoredID          string // the id of the quarantined datadir that is live now, if any
 }
 
 // Quarantine labels the old datadir, and moves it to old/<id>. It is idempotent, told by inode,
@@ -71,7 +71,7 @@ func (p StagingArea) Quarantine(l QuarantineRequest) (_ Ref, err error) {
 	if live, err := RefOf(p.Live.Path); err != nil || live.Same(l.Old) {
 		return Ref{}, errors.Join(errors.New("the datadirs have not been swapped"), err)
 	}
-	k := Quarantined{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), ExternalDirs: l.ExternalDirs, Tablespaces: l.Tablespaces, ServerState: l.ServerState}
+	k := Quarantined{ID: l.ID, Ref: l.Old.At(filepath.Join(p.Path(NameOld), l.ID)), Since: time.Now().UTC().Truncate(time.Millisecond), ExternalQuarantines: l.ExternalQuarantines, Tablespaces: l.Tablespaces, ServerState: l.ServerState}
 	return k.Ref, asuser.With(p.Path(NameOld), func(shelf *asuser.Dir) error {
 		if l.RestoredID != "" {
 			if err := shelf.Rename(l.RestoredID+archiveSuffix, shelf, l.ID+archiveSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -15,9 +15,9 @@ func (m *Instance) DetectsOperator() bool {
 	return tells
 }
 
-// OperatorActivity asks mysqld's manager, where it can tell, whether an operator is at work
+// ServiceBlocker asks mysqld's manager, where it can tell, whether an operator is at work
 // on the server, and whether the guard against a start in mid-swap is in force.
-func (m *Instance) OperatorActivity(ctx context.Context) (string, error) {
+func (m *Instance) ServiceBlocker(ctx context.Context) (string, error) {
 	if s, ok := m.Service.(operatorDetector); ok {
 		if at, why, err := s.OperatorActive(ctx); err != nil || at {
 			return "an operator is working on mysqld: " + why, err

@@ -51,9 +51,9 @@ func ReadWipeMarker(stateDir string) (*WipeMarker, error) {
 	return note, nil
 }
 
-// RemoveWipeMarker removes the note once the node has data. Where there is no system tablespace at all
+// RemoveWipeMarkerIfStale removes the note once the node has data. Where there is no system tablespace at all
 // its volume may not be mounted yet; and a note that cannot be read is kept for who looks.
-func RemoveWipeMarker(stateDir string) (kept bool, err error) {
+func RemoveWipeMarkerIfStale(stateDir string) (kept bool, err error) {
 	var note WipeMarker
 	there, err := statedir.Load(WipeMarkerPath(stateDir), &note)
 	if !there {

@@ -79,7 +79,7 @@ func SplitCommandLine(args []string) (CommandLine, error) {
 	if i < 0 {
 		return CommandLine{}, errors.New("find the server binary: the command line contains neither mysqld nor mariadbd")
 	}
-	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == closedOption }) // which was for that start alone
+	own := slices.DeleteFunc(slices.Clone(args[i+1:]), func(word string) bool { return word == readOnlyOption }) // which was for that start alone
 	return CommandLine{Prefix: slices.Clone(args[:i+1]), Args: own}, nil
 }
 

@@ -12,14 +12,14 @@ import (
 // The option files of a former primary usually leave it writable. While the file at ReadOnlyEnvPath
 // exists, the service manager starts it read-only anyway.
 const (
-	// closedOption is appended to the command line. Its unusual spelling distinguishes it from the
+	// readOnlyOption is appended to the command line. Its unusual spelling distinguishes it from the
 	// operator's own options.
-	closedOption = "--loose-read_only=TRUE"
-	// closedVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
+	readOnlyOption = "--loose-read_only=TRUE"
+	// readOnlyVariable is what MariaDB's own unit puts at the end of that line. It is Galera's,
 	// and so empty here; MYSQLD_OPTS may hold an operator's options.
-	closedVariable = "_WSREP_NEW_CLUSTER"
+	readOnlyVariable = "_WSREP_NEW_CLUSTER"
 	// ReadOnlyEnv is what that file holds: to systemd it is an EnvironmentFile.
-	ReadOnlyEnv = closedVariable + "=" + closedOption + "\n"
+	ReadOnlyEnv = readOnlyVariable + "=" + readOnlyOption + "\n"
 )
 
 // ReadOnlyEnvPath is where that file is.
@@ -41,7 +41,7 @@ func takesOptions(command []string) bool {
 // closesBy says that the unit reads that file after all others, and hands it to the server.
 func (u unit) closesBy(path string) bool {
 	uses := func(word string) bool {
-		return strings.Contains(word, "$"+closedVariable)
+		return strings.Contains(word, "$"+readOnlyVariable)
 	}
 	return u.lastEnvironment == path && slices.ContainsFunc(slices.Concat(u.starts...), uses)
 }

@@ -40,7 +40,7 @@ type childExit struct {
 func spawn(o *SupervisorOptions) (*child, error) {
 	cmd := exec.Command(o.Command[0], o.Command[1:]...)
 	if ReadOnlyStartEnabled(o.ReadOnlyEnvFile) {
-		cmd.Args = append(cmd.Args, closedOption)
+		cmd.Args = append(cmd.Args, readOnlyOption)
 	}
 	cmd.Env = append(append([]string{}, o.Env...), "MYSQLD_PARENT_PID="+strconv.Itoa(os.Getpid()))
 	cmd.Stdout, cmd.Stderr = o.Stdout, o.Stderr

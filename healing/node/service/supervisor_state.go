@@ -17,7 +17,7 @@ func (s *Supervisor) start(ctx context.Context) error {
 	err := s.o.Guard(guarded)
 	cancel()
 	if err != nil {
-		if quote.News(&s.refused, err.Error()) {
+		if quote.Changed(&s.refused, err.Error()) {
 			s.o.Logger.Warn("mysqld start blocked", "reason", err)
 		}
 		s.again.Reset(s.refusedPause)

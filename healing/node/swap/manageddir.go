@@ -353,11 +353,11 @@ func (p ManagedDir) Bytes(by func(asuser.Info) int64) (sum int64, err error) {
 func ForRollback(p datadir.StagingArea, k datadir.Quarantined, parts []ManagedDir, tablespaces []string) (s Swap, err error) {
 	s = Swap{Live: p.Live.Ref, Copy: k.Ref, From: k.ID}
 	for _, part := range parts {
-		if !part.IsDatadir && !slices.ContainsFunc(k.ExternalDirs, func(shelf datadir.Ref) bool { return shelf.Path == part.QuarantineDir(k.ID) }) {
+		if !part.IsDatadir && !slices.ContainsFunc(k.ExternalQuarantines, func(shelf datadir.Ref) bool { return shelf.Path == part.QuarantineDir(k.ID) }) {
 			return s, datadir.WrapLayoutError(fmt.Errorf("old datadir %s has no files in %s", k.ID, part.Dir.Path))
 		}
 	}
-	for _, shelf := range k.ExternalDirs {
+	for _, shelf := range k.ExternalQuarantines {
 		part := ManagedDir{Dir: datadir.Ref{Path: filepath.Join(shelf.Path, "../../..")}, UID: p.Live.UID}
 		if i := slices.IndexFunc(parts, func(known ManagedDir) bool { return known.Dir.Path == part.Dir.Path }); i >= 0 {
 			part = parts[i]

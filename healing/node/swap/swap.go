@@ -379,7 +379,7 @@ func (s *Swap) Quarantine(p datadir.StagingArea, served *datadir.ServerState) er
 	if ByEntry(s.Dirs) != nil {
 		old, shelves = shelves[0], shelves[1:]
 	}
-	leaving := datadir.QuarantineRequest{ID: s.ID, Old: old, ExternalDirs: shelves, ServerState: served, RestoredID: s.From}
+	leaving := datadir.QuarantineRequest{ID: s.ID, Old: old, ExternalQuarantines: shelves, ServerState: served, RestoredID: s.From}
 	for _, part := range s.Dirs {
 		for _, name := range part.Files {
 			leaving.Tablespaces = append(leaving.Tablespaces, filepath.Join(part.Dir.Path, name))

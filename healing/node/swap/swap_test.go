@@ -415,7 +415,7 @@ func TestBackAndForth(t *testing.T) {
 		}
 		kept, err := n.p.Quarantined()
 		must(t, err)
-		for _, shelf := range kept[0].ExternalDirs {
+		for _, shelf := range kept[0].ExternalQuarantines {
 			must(t, datadir.DiscardExternalQuarantine(shelf, kept[0].ID, n.p.Live.UID))
 		}
 		if must(t, n.p.Discard(kept[0].Ref)); len(n.files(false)) > 0 {

@@ -62,7 +62,7 @@ func needsRecovery(j *journal.Journal) (bool, error) {
 
 	// Work on a copy, so that finish also detects a changed device number and saves it.
 	refreshed := *j
-	refreshed.ExternalDirs = slices.Clone(j.ExternalDirs)
+	refreshed.ManagedDirs = slices.Clone(j.ManagedDirs)
 	deviceChanged := refreshed.RefreshDeviceNumbers()
 
 	action := refreshed.RecoveryAction()

@@ -106,7 +106,7 @@ func TestSwapListsBeforeItMoves(t *testing.T) {
 // TestFinishFollowsTheDeviceOutside: the device of a directory elsewhere may have another number, too.
 func TestFinishFollowsTheDeviceOutside(t *testing.T) {
 	h, logs := journaltest.WithLogs(t)
-	h.Journal.ExternalDirs[0].Dir.Dev++
+	h.Journal.ManagedDirs[0].Dir.Dev++
 	h.Save(t)
 	finished(t, h, logs, "new data, new logs", "renumbered")
 }

@@ -22,11 +22,11 @@ func (w *harness) rejoined() bool { return !w.moved.IsZero() && w.now.Sub(w.move
 func (w *harness) leads() *state.PrimaryRecord {
 	switch {
 	case w.promoted:
-		return &state.PrimaryRecord{Node: "db2", Server: w.id}
+		return &state.PrimaryRecord{Node: "db2", ServerUUID: w.id}
 	case !w.moved.IsZero():
-		return &state.PrimaryRecord{Node: "db3", Server: "u3"}
+		return &state.PrimaryRecord{Node: "db3", ServerUUID: "u3"}
 	}
-	return &state.PrimaryRecord{Node: "db1", Server: "u1"}
+	return &state.PrimaryRecord{Node: "db1", ServerUUID: "u1"}
 }
 
 // repoint is what a failover tool does to the replicas that it reaches.
@@ -96,8 +96,8 @@ func (w *harness) State(name string) (model.PeerState, error) {
 
 // Raft, as far as a holder sees it.
 
-func (w *harness) Leases() model.LeaseState {
-	l := model.LeaseState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
+func (w *harness) Leases() model.ConsensusState {
+	l := model.ConsensusState{ClusterID: "c1", Quorum: !w.alone(), Leader: "db1", Lease: w.lease, History: w.history, LastToken: w.token, Clock: w.now}
 	if g := w.untold; g.ID != "" {
 		l.History = append([]model.Record{g}, w.history...)
 	}

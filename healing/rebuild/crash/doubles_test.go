@@ -183,8 +183,8 @@ type leases struct {
 	model.Leases // nothing else is asked
 }
 
-func (l leases) State() model.LeaseState {
-	s, _ := ask[model.LeaseState](l.rpcClient, "Leases")
+func (l leases) State() model.ConsensusState {
+	s, _ := ask[model.ConsensusState](l.rpcClient, "Leases")
 	return s
 }
 func (l leases) Acquire(_ context.Context, req model.LeaseRequest) (model.Lease, error) {

@@ -45,9 +45,9 @@ type CopyInfo struct {
 	Persisted mysql.Persisted `json:"persisted"`
 	// Source is the replication source for the attach step. The password is stored separately.
 	Source mysql.SourceConfig `json:"source"`
-	// TestStartedAt is when the clone was finished. It is zero if the clone is unfinished or is not
+	// FinishedAt is when the clone was finished. It is zero if the clone is unfinished or is not
 	// meant to be swapped in.
-	TestStartedAt state.Stamp `json:"rehearsed,omitzero"`
+	FinishedAt state.Stamp `json:"rehearsed,omitzero"`
 	// OfflineCount is how often the live server has been taken offline for this clone.
 	OfflineCount int `json:"closings,omitempty"`
 	// SwapAttempts is how often a job has resumed the clone after it was pending.
@@ -87,13 +87,13 @@ type OldServer struct {
 	DatadirInfo datadir.Dir `json:"was"`     // its owner and mode
 	// Wiped is true if the data has been removed and Live is only a placeholder.
 	Wiped bool `json:"bare,omitempty"`
-	// ExternalDirs are the directories that are swapped entry by entry.
-	ExternalDirs []swap.ManagedDir   `json:"outside,omitempty"`
-	Paths        map[string]string   `json:"paths,omitempty"` // the server variables that hold paths
-	CommandLine  service.CommandLine `json:"program"`
-	PIDFile      string              `json:"pid_file"`
-	Flavor       string              `json:"flavor,omitempty"`
-	UUID         string              `json:"server_uuid"`
+	// ManagedDirs are the directories that are swapped entry by entry.
+	ManagedDirs []swap.ManagedDir   `json:"outside,omitempty"`
+	Paths       map[string]string   `json:"paths,omitempty"` // the server variables that hold paths
+	CommandLine service.CommandLine `json:"program"`
+	PIDFile     string              `json:"pid_file"`
+	Flavor      string              `json:"flavor,omitempty"`
+	UUID        string              `json:"server_uuid"`
 
 	// OldSource is the server's replication source, unless NoSource is true.
 	OldSource mysql.SourceConfig `json:"follows,omitzero"`
@@ -125,7 +125,7 @@ type DatalessGTIDs struct {
 }
 
 // Finished reports whether the clone is complete and may be swapped in.
-func (c *CopyInfo) Finished() bool { return !c.TestStartedAt.IsZero() }
+func (c *CopyInfo) Finished() bool { return !c.FinishedAt.IsZero() }
 
 // MissingFields describes the first required piece of metadata that is missing, or returns "".
 func (c *CopyInfo) MissingFields() string {

@@ -84,7 +84,7 @@ func (j *Journal) Swap() *swap.Swap {
 		Live:       j.Live,
 		Copy:       j.Staged,
 		From:       j.RollbackID,
-		Dirs:       j.ExternalDirs,
+		Dirs:       j.ManagedDirs,
 		RenamePlan: j.Renames,
 	}
 	if !j.Wiping() {
@@ -120,8 +120,8 @@ func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 		changed = true
 	}
 
-	for i := range j.ExternalDirs {
-		recorded := &j.ExternalDirs[i].Dir
+	for i := range j.ManagedDirs {
+		recorded := &j.ManagedDirs[i].Dir
 		current, err := datadir.RefOf(recorded.Path)
 		if err == nil && current.Ino == recorded.Ino && current.Dev != recorded.Dev {
 			recorded.Dev = current.Dev
@@ -134,7 +134,7 @@ func (j *Journal) RefreshDeviceNumbers() (changed bool) {
 // StagingArea returns the staging area that preflight chose. For a datadir that is swapped entry by
 // entry it relies on the journal, because such a datadir cannot be inspected in the middle of a swap.
 func (j *Journal) StagingArea() (datadir.StagingArea, error) {
-	if swap.ByEntry(j.ExternalDirs) == nil {
+	if swap.ByEntry(j.ManagedDirs) == nil {
 		return datadir.StagingAreaFor(j.Live.Path, j.StagingDir)
 	}
 

@@ -75,7 +75,7 @@ func (j *Journal) upgradeLegacy(data []byte) error {
 // not listed the old entries yet.
 func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
 	var outgoing, data, incoming []swap.Rename
-	if swap.ByEntry(j.ExternalDirs) == nil {
+	if swap.ByEntry(j.ManagedDirs) == nil {
 		data = []swap.Rename{{
 			Stage:       swap.StageData,
 			From:        j.Staged.Path,
@@ -85,7 +85,7 @@ func (j *Journal) legacyRenames(legacy legacyJournal) []swap.Rename {
 		}}
 	}
 
-	for i, dir := range j.ExternalDirs {
+	for i, dir := range j.ManagedDirs {
 		entries := legacy.Outside[i]
 		if !entries.Listed {
 			return nil

@@ -22,9 +22,9 @@ type cachedLocalObjects struct {
 // localFor is how long that stands.
 const localFor = time.Minute
 
-// ResetCache has the next Gather list that anew: what was made here since would go
+// ResetLocalObjectsCache has the next Gather list that anew: what was made here since would go
 // unnamed with the old datadir.
-func (s *Checker) ResetCache() {
+func (s *Checker) ResetLocalObjectsCache() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.local = cachedLocalObjects{}

@@ -35,7 +35,7 @@ func TestLocalAnew(t *testing.T) {
 	if again := found(); !slices.Equal(first, again) {
 		t.Errorf("asked again at once: %v, then %v", first, again)
 	}
-	s.ResetCache()
+	s.ResetLocalObjectsCache()
 	if anew := found(); !slices.Contains(anew, "account new@%") {
 		t.Errorf("not named: %v", anew)
 	}

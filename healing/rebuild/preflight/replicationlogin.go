@@ -84,7 +84,7 @@ func (n *recordingLoginTester) note(ctx context.Context, source mysql.SourceConf
 		return
 	case errors.Is(err, mysql.ErrLoginRefused):
 		login.Outcome = model.LoginRefused
-	case ctx.Err() == nil && mysql.IsUnreachable(err) && !mysql.IsServerError(err): // not one that is full, or closed for a while
+	case ctx.Err() == nil && mysql.IsUnreachable(err) && !mysql.ServerResponded(err): // not one that is full, or closed for a while
 		login.Outcome = model.LoginUnreachable
 	}
 	n.logins = append(n.logins, login)

@@ -93,7 +93,7 @@ func (g *factCollector) service() {
 		g.f.Service = policy.CheckResultOf("`resilver supervise` runs an older release and would be unable to start mysqld after a rebuild: restart it, which also restarts mysqld", nil)
 		return
 	}
-	if why, err := g.s.OperatorActivity(g.ctx); err != nil || why != "" {
+	if why, err := g.s.ServiceBlocker(g.ctx); err != nil || why != "" {
 		g.f.Service = policy.CheckResultOf(why, err)
 		return
 	}

@@ -26,7 +26,7 @@ func (g *factCollector) kept(device uint64) {
 		return
 	}
 	for _, k := range all {
-		for _, ref := range append([]datadir.Ref{k.Ref}, k.ExternalDirs...) {
+		for _, ref := range append([]datadir.Ref{k.Ref}, k.ExternalQuarantines...) {
 			// A shelf's device may have another number since a reboot.
 			now, err := datadir.RefOf(ref.Path)
 			if err != nil || now.Ino != ref.Ino || now.Dev != device {

@@ -39,8 +39,8 @@ const (
 // them changes data.
 func (t *Tracker) classify(ctx context.Context, obs state.Observation, view state.View) error {
 	own, _ := splitByWriter(obs.Executed, obs.ServerUUID)
-	now := comparison{own, view.Primary.Server}
-	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.Server || t.stillRejected(obs, view) {
+	now := comparison{own, view.Primary.ServerUUID}
+	if own == "" || now == t.compared || obs.ServerUUID == view.Primary.ServerUUID || t.stillRejected(obs, view) {
 		return nil
 	}
 	primary, err := t.primaryState(ctx, view)

@@ -37,7 +37,7 @@ func (t *Tracker) coverOnPrimary(ctx context.Context, obs state.Observation, vie
 
 func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 	record := t.o.View().Primary
-	return record != nil && record.Node == t.o.Node && record.Server == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
+	return record != nil && record.Node == t.o.Node && record.ServerUUID == obs.ServerUUID && !record.ChangeInProgress() && obs.Writable()
 }
 
 // coverOnReplica covers the GTIDs without data that the primary wrote while it was a replica.

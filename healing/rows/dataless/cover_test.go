@@ -26,13 +26,13 @@ func newCluster() *cluster {
 		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "a", Executed: "a:1-9"},
 		there: model.PeerState{Dataless: model.DatalessGTIDs{GTIDs: "b:1"},
 			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "b", Executed: "a:1-9,b:1"}},
-		record:  state.PrimaryRecord{Node: "db1", Server: "a"},
+		record:  state.PrimaryRecord{Node: "db1", ServerUUID: "a"},
 		waiting: func() {},
 	}
 }
 
 func (c *cluster) promoteDB2() {
-	c.record = state.PrimaryRecord{Node: "db2", Server: "b"}
+	c.record = state.PrimaryRecord{Node: "db2", ServerUUID: "b"}
 	c.here.ReadOnly, c.here.Sources = true, []state.SourceStatus{{}}
 }
 
@@ -81,7 +81,7 @@ func TestWhenGTIDsAreCovered(t *testing.T) {
 		"gossip is outdated":             {func(c *cluster) { c.there.Dataless.GTIDs = "" }, ""},
 		"another server's GTID":          {func(c *cluster) { c.there.Dataless.GTIDs = "a:9" }, ""},
 		"a GTID that it has yet to give": {func(c *cluster) { c.there.Dataless.GTIDs = "b:1-2" }, ""},
-		"the same server_uuid":           {func(c *cluster) { c.here.ServerUUID, c.record.Server = "b", "b" }, ""},
+		"the same server_uuid":           {func(c *cluster) { c.here.ServerUUID, c.record.ServerUUID = "b", "b" }, ""},
 		"MariaDB":                        {func(c *cluster) { c.here.Flavor = "mariadb" }, ""},
 		"the primary is paused":          {func(c *cluster) { c.paused = "db1" }, ""},
 		"the replica is paused":          {func(c *cluster) { c.paused = "db2" }, ""},

@@ -101,7 +101,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case obs := <-t.observed:
-			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.News(&logged, err.Error()) {
+			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.Changed(&logged, err.Error()) {
 				t.o.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
 			}
 		}

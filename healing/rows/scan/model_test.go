@@ -241,10 +241,10 @@ func (m *fakeCluster) StartApplier(context.Context) error {
 
 // The lease, which db2 alone takes here.
 
-func (m *fakeCluster) State() model.LeaseState {
+func (m *fakeCluster) State() model.ConsensusState {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return model.LeaseState{Lease: m.holding}
+	return model.ConsensusState{Lease: m.holding}
 }
 
 func (m *fakeCluster) Acquire(_ context.Context, req model.LeaseRequest) (model.Lease, error) {

@@ -73,7 +73,7 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 	if d.Extra == 0 {
 		err = s.tell(d, e.text)
 	}
-	if quote.News(&why, d.Reason) {
+	if quote.Changed(&why, d.Reason) {
 		s.o.Logger.Warn("rows differ from the primary", "table", d.String(), "reason", d.Reason, "file", d.File)
 	}
 	return d, err

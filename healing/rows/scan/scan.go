@@ -150,7 +150,7 @@ func (s *Scanner) Run(ctx context.Context) error {
 		if pause = lookPace; err != nil && ctx.Err() == nil {
 			pause, why = againPace, err.Error()
 		}
-		if quote.News(&s.why, why) && why != "" {
+		if quote.Changed(&s.why, why) && why != "" {
 			s.o.Logger.Info("scan postponed", "reason", why)
 		}
 		s.mu.Unlock()

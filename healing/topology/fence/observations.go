@@ -57,7 +57,7 @@ func (h *observationHistory) report(now time.Duration) *model.LastSeen {
 	}
 	return &model.LastSeen{
 		Ago:            now - h.last.at,
-		Before:         h.last.at - h.settled.at,
+		GTIDsOlderBy:   h.last.at - h.settled.at,
 		Executed:       h.settled.Executed,
 		Replicated:     h.settled.Replicated,
 		ServerID:       h.last.ServerID,

@@ -20,7 +20,7 @@ func TestSights(t *testing.T) {
 		obs := state.Observation{Reachable: true, Executed: strconv.Itoa(c.at), SemiSync: state.SemiSync{On: true, Waiting: c.waiting, Acknowledged: c.through}}
 		s.add(observation{obs, time.Duration(c.at) * time.Second})
 		told := s.report(time.Duration(c.at) * time.Second)
-		if of := strconv.Itoa(c.at - int(told.Before.Seconds())); told.Executed != c.executed || of != c.executed || int(told.AckWait.Seconds()) != c.stuck || !told.SemiSyncActive {
+		if of := strconv.Itoa(c.at - int(told.GTIDsOlderBy.Seconds())); told.Executed != c.executed || of != c.executed || int(told.AckWait.Seconds()) != c.stuck || !told.SemiSyncActive {
 			t.Errorf("at %d: %+v", c.at, told)
 		}
 	}

@@ -38,7 +38,7 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 	return model.LeaseRenewal{
 		Epoch:           lease.Epoch,
 		TTL:             lease.TTL,
-		Writable:        extend,
+		Extend:          extend,
 		Stopping:        h.stopping.Load(),
 		UnresponsiveFor: now - h.lastAlive,
 		Last:            h.history.report(now),

@@ -60,7 +60,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 		refused = fmt.Errorf("a failover from %s is in progress", node)
 	}
 	until := now.Add(withDrift(req.TTL))
-	if req.Writable && refused == nil && until.After(v.promisedUntil) {
+	if req.Extend && refused == nil && until.After(v.promisedUntil) {
 		v.promisedUntil = until
 	}
 

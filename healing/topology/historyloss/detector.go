@@ -36,7 +36,7 @@ type Options struct {
 	LastSeen mysqld.LastSeenReader // of this node's server
 	Server   GTIDArithmetic
 	Cluster  model.Cluster
-	Leases   interface{ State() model.LeaseState }
+	Leases   interface{ State() model.ConsensusState }
 	Peers    model.Peers
 	// Origin asks a node for the original timestamp of a transaction in its binary logs.
 	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)

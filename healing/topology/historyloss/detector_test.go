@@ -45,7 +45,7 @@ type scene struct {
 	own     *words
 	view    state.View
 	state   model.PeerState
-	leases  model.LeaseState
+	leases  model.ConsensusState
 	datadir string
 	relayed string // received, and not executed yet
 	paths   map[string]string
@@ -56,7 +56,7 @@ func (s *scene) View() state.View { return s.view }
 
 func (s *scene) Publish(state.Report) {}
 
-func (s *scene) State() model.LeaseState { return s.leases }
+func (s *scene) State() model.ConsensusState { return s.leases }
 
 func (s *scene) LastSeen() (mysqld.LastSeen, error) {
 	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
@@ -262,7 +262,7 @@ func TestResetHereToo(t *testing.T) {
 func TestPrimaryOnceMore(t *testing.T) {
 	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
 		s, since := newScene(t), time.Now()
-		s.leases.Primary = &state.PrimaryRecord{Node: "db1", Server: "u1", Since: state.StampOf(since)}
+		s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "u1", Since: state.StampOf(since)}
 		s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
 		s.looks(t)
 		s.leases.Primary.Since = state.StampOf(since.Add(between))

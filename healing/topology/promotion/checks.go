@@ -319,8 +319,8 @@ func (p *planner) checkFetch(c *Candidate) Finding {
 	return finding
 }
 
-// checkFollowers fails if another node could not be repointed to c.
-func (p *planner) checkFollowers(c *Candidate) Finding {
+// checkOthersCanRepoint fails if another node could not be repointed to c.
+func (p *planner) checkOthersCanRepoint(c *Candidate) Finding {
 	var finding Finding
 	var replicas []string
 	for _, n := range p.futureReplicas(c) {

@@ -104,7 +104,7 @@ var rules = []rule{
 	},
 	{
 		guard:    "followers",
-		check:    (*planner).checkFollowers,
+		check:    (*planner).checkOthersCanRepoint,
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: refuses},
 	},
 	{

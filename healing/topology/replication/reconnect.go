@@ -82,7 +82,7 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 		return err
 	}
 	primary := peer.Observation
-	if !primary.Reachable || primary.ServerUUID != record.Server || !isSource(src, primary) {
+	if !primary.Reachable || primary.ServerUUID != record.ServerUUID || !isSource(src, primary) {
 		return nil
 	}
 

@@ -43,7 +43,7 @@ func TestReconnect(t *testing.T) {
 				Sources: []state.SourceStatus{{UUID: "p", AutoPosition: true, Retrieved: "p:9",
 					Receiver: state.ThreadStatus{Running: state.ThreadConnecting}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}},
 			primary: state.Observation{Reachable: true, ReadOnly: true, ServerUUID: "p"},
-			record:  &state.PrimaryRecord{Node: "db1", Server: "p"},
+			record:  &state.PrimaryRecord{Node: "db1", ServerUUID: "p"},
 		}
 		c.change(w)
 		got := 0

@@ -273,7 +273,7 @@ func (r *Remediator) Run(ctx context.Context) error {
 		err := r.resumePending(ctx)
 		if err == nil {
 			lastLogged = ""
-		} else if ctx.Err() == nil && quote.News(&lastLogged, err.Error()) {
+		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
 			r.Logger.Warn("cannot repoint to the primary yet", "error", err)
 		}
 

@@ -85,7 +85,7 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 		Request:  p.request,
 		Primary: promotion.Primary{
 			Name:       record.Node,
-			ServerUUID: record.Server,
+			ServerUUID: record.ServerUUID,
 			Zone:       p.view.Nodes[record.Node].Zone,
 			Events:     len(record.Lease.Events),
 			Scheduler:  record.Lease.Scheduler,
@@ -157,7 +157,7 @@ func (r *Reconciler) Advise(ctx context.Context) Advice {
 	view := r.opts.View()
 	cluster := promotion.Cluster{Purpose: promotion.Advice}
 	if record := r.record(); record != nil {
-		cluster.Primary = promotion.Primary{Name: record.Node, ServerUUID: record.Server}
+		cluster.Primary = promotion.Primary{Name: record.Node, ServerUUID: record.ServerUUID}
 	}
 
 	// Skip nodes that are down: the caller may be in the middle of a failover, and should not wait for them.

@@ -15,7 +15,7 @@ const confirmationTimeout = 10 * time.Second
 
 // ConsensusReader reads this node's copy of the Raft state.
 type ConsensusReader interface {
-	State() model.LeaseState
+	State() model.ConsensusState
 	// ReadBarrier returns once that copy includes everything that a quorum had committed.
 	ReadBarrier(ctx context.Context) error
 }

@@ -57,7 +57,7 @@ func (p *failoverPlan) replicasWithUnknownAcks() []string {
 	last := p.lastSeen()
 	return p.ranking.Filter(func(replica *promotion.Candidate) bool {
 		uptime := replica.Observation.At.Sub(replica.Observation.StartedAt)
-		return replica.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.Before+time.Second
+		return replica.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.GTIDsOlderBy+time.Second
 	}).Names()
 }
 
@@ -130,7 +130,7 @@ func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 // findLoss determines the transactions that are known to exist, and that the candidate will not get.
 func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candidate) {
 	if last := p.lastSeen(); last != nil {
-		p.missingGTIDs = complete.Missing(gtids, p.withoutCovered(gtids, last.Executed), complete.Expected)
+		p.missingGTIDs = complete.Missing(gtids, p.withoutEmptyTransactions(gtids, last.Executed), complete.Expected)
 		p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
 	}
 	for _, replica := range p.ranking.Reachable() {
@@ -144,9 +144,9 @@ func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candi
 	}
 }
 
-// withoutCovered removes from the primary's GTIDs the empty transactions that it has committed to match the replicas'
+// withoutEmptyTransactions removes from the primary's GTIDs the empty transactions that it has committed to match the replicas'
 // dataless errant GTIDs. Package promotion omits those from every replica, so they would appear lost.
-func (p *failoverPlan) withoutCovered(gtids *gtidCalculator, set string) string {
+func (p *failoverPlan) withoutEmptyTransactions(gtids *gtidCalculator, set string) string {
 	for _, status := range p.replicas {
 		set = gtids.Missing(set, 0, state.Observation{Executed: status.Dataless.GTIDs})
 	}

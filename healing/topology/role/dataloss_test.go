@@ -10,7 +10,7 @@ import (
 // If the primary needs more acknowledgements than the cluster has replicas, the semi-sync guard passes
 // even though no sidecar has seen the primary since it started.
 func TestUnseenPrimaryIsNotFailedOverAsLossless(t *testing.T) {
-	lease := &state.WriteLease{
+	lease := &state.PrimaryLease{
 		Members:  []string{"db1", "db2", "db3"},
 		SemiSync: map[string]string{"wait_for_replica_count": "3", "timeout": "3600000"},
 	}

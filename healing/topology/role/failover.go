@@ -34,7 +34,7 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 		record := r.record()
 		liveness, _ := r.opts.LeaseVoter.Liveness()
 		if record != nil {
-			r.history.add(record.Server, liveness.Last, time.Now())
+			r.history.add(record.ServerUUID, liveness.Last, time.Now())
 		}
 
 		if !r.failoverDue(record, liveness) {
@@ -56,7 +56,7 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 
 		blocked.Source = record.Node
 		r.failoverCondition.Store(&blocked)
-		if ctx.Err() == nil && quote.News(&lastLogged, blocked.Object) {
+		if ctx.Err() == nil && quote.Changed(&lastLogged, blocked.Object) {
 			r.opts.Logger.Error("the primary is unreachable, and automatic failover is blocked",
 				"primary", record.Node, "reason", blocked.Object, "way_out", blocked.CustomHint, "error", err)
 			r.opts.TriggerProbe()
@@ -217,7 +217,7 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 	if record.Stage() != state.StageLeaseExpiring {
 		r.opts.Logger.Warn("starting a failover", "primary", record.Node,
 			"silent", plan.unresponsiveFor().Round(time.Millisecond), "by", cmp.Or(plan.request.By, "auto"))
-		return r.proposeStage(ctx, record, record.Node, record.Server, plan.roleChange(state.StageLeaseExpiring))
+		return r.proposeStage(ctx, record, record.Node, record.ServerUUID, plan.roleChange(state.StageLeaseExpiring))
 	}
 	r.opts.Failpoint("failover-begun")
 
@@ -267,7 +267,7 @@ func (r *Reconciler) proposeCandidate(ctx context.Context, plan *failoverPlan) e
 
 	err := r.propose(ctx, plan.record, state.PrimaryRecord{
 		Node:       plan.candidate,
-		Server:     plan.replicas[plan.candidate].Observation.ServerUUID,
+		ServerUUID: plan.replicas[plan.candidate].Observation.ServerUUID,
 		RoleChange: &change,
 		Lease:      &lease,
 	})
@@ -286,7 +286,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	status.ChecksCrashes = true
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {
-		status.EarlierExecuted = r.history.earlier(record.Server)
+		status.EarlierExecuted = r.history.earlier(record.ServerUUID)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout/2)

@@ -57,7 +57,7 @@ func (p *failoverPlan) checkDead() (value, reason, hint string) {
 	name := p.record.Node
 	unresponsiveFor := p.unresponsiveFor()
 	old := p.oldPrimary
-	responding := old != nil && old.Observation.Reachable && old.Observation.ServerUUID == p.record.Server
+	responding := old != nil && old.Observation.Reachable && old.Observation.ServerUUID == p.record.ServerUUID
 	if responding || unresponsiveFor < p.record.Lease.TTL() {
 		return "alive", name + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
 	}

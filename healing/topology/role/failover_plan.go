@@ -15,7 +15,7 @@ import (
 type failoverPlan struct {
 	record             *state.PrimaryRecord
 	request            model.SwitchoverRequest
-	consensus          model.LeaseState // the Raft document, with the members and pauses
+	consensus          model.ConsensusState // the Raft document, with the members and pauses
 	view               state.View
 	maxLag             time.Duration
 	autoEnabled        bool // this node may start an automatic failover
@@ -140,7 +140,7 @@ func (p *failoverPlan) nodesToPrompt() (names []string) {
 // mustStopReceiver reports whether a replica has yet to stop receiving from the old primary.
 func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	obs := &replica.Observation
-	return replica.UnreachableReason == "" && receivesFrom(p.record.Server, obs) && !mustKeepReceiving(obs)
+	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && !mustKeepReceiving(obs)
 }
 
 // receiversToStop reports whether any replica has yet to stop its receiver, so that its GTIDs may still grow.
@@ -149,7 +149,7 @@ func (p *failoverPlan) receiversToStop() bool { return p.ranking.First(p.mustSto
 // receiverLeftRunning reports whether any receiver still runs against the old primary; see mustKeepReceiving.
 func (p *failoverPlan) receiverLeftRunning() bool {
 	return p.ranking.Reachable().First(func(replica *promotion.Candidate) bool {
-		return receivesFrom(p.record.Server, &replica.Observation)
+		return receivesFrom(p.record.ServerUUID, &replica.Observation)
 	}) != nil
 }
 
@@ -232,7 +232,7 @@ func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 		StartEpoch:      record.Epoch,
 		Stage:           stage,
 		From:            record.Node,
-		FromServer:      record.Server,
+		FromServer:      record.ServerUUID,
 		By:              p.request.By,
 		FromWasPromoted: record.PromotedByResilver(),
 		Events:          record.Lease.Events,

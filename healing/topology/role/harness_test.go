@@ -110,7 +110,7 @@ type setting struct {
 func newWorld(t *testing.T, is setting) *world {
 	semiSync, opens := is.semiSync, is.opens
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", Server: "db1", Epoch: 1}}
+	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", ServerUUID: "db1", Epoch: 1}}
 	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
 	for i := range max(3, is.nodes) {
 		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
@@ -617,9 +617,9 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 	return r
 }
 
-func (g group) State() (s model.LeaseState) {
+func (g group) State() (s model.ConsensusState) {
 	g.w.with(func() {
-		s = model.LeaseState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
+		s = model.ConsensusState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
 	})
 	return s
 }

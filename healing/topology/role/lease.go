@@ -93,7 +93,7 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 }
 
 // recordLease writes the lease to the record. A nil lease releases the current one and disarms the holders.
-func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.WriteLease) error {
+func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
 	if lease == nil {
@@ -125,7 +125,7 @@ func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecor
 // failover, the condition says why.
 func (r *Reconciler) desiredLease(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
-) (*state.WriteLease, state.Condition) {
+) (*state.PrimaryLease, state.Condition) {
 	after, disabledReason := r.opts.FailoverAfter(ctx)
 	consensus := r.opts.Consensus.State()
 	switch {
@@ -138,11 +138,11 @@ func (r *Reconciler) desiredLease(
 		return record.Lease, state.Condition{}
 	case len(consensus.Members) < minLeaseMembers:
 		return nil, failoverInactive("a cluster of fewer than three nodes loses quorum with its primary", "add a node: docs/install.md")
-	case record.Lease == nil && (!obs.Writable() || record.Server != obs.ServerUUID):
+	case record.Lease == nil && (!obs.Writable() || record.ServerUUID != obs.ServerUUID):
 		return nil, state.Condition{}
 	}
 
-	lease := state.WriteLease{Members: slices.Sorted(slices.Values(consensus.Members))}
+	lease := state.PrimaryLease{Members: slices.Sorted(slices.Values(consensus.Members))}
 	if record.Lease != nil {
 		lease = *record.Lease
 	}
@@ -166,8 +166,8 @@ func (r *Reconciler) desiredLease(
 // withCurrentSettings completes desiredLease with the primary's events and semi-sync settings. The lease carries them
 // because a successor cannot read them from a failed primary.
 func (r *Reconciler) withCurrentSettings(
-	ctx context.Context, record *state.PrimaryRecord, lease state.WriteLease,
-) (*state.WriteLease, state.Condition) {
+	ctx context.Context, record *state.PrimaryRecord, lease state.PrimaryLease,
+) (*state.PrimaryLease, state.Condition) {
 	settings, err := r.opts.Server.PrimarySettings(ctx)
 	r.precheck.settingsReadAt = time.Now()
 
@@ -194,7 +194,7 @@ func (r *Reconciler) withCurrentSettings(
 // endlessly.
 func (r *Reconciler) allOfThisRelease() bool {
 	view := r.opts.View()
-	return len(view.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameTable() })) == 0
+	return len(view.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameConditionTable() })) == 0
 }
 
 // stepMembership moves current towards target by one member, so that any old quorum overlaps any new one.
@@ -223,7 +223,7 @@ func (r *Reconciler) allReplicating(members []string) bool {
 // armLease configures mysqld to start read-only, and makes the holders enforce the lease. It returns a blocker if
 // this node cannot enforce a lease, and an error only if there is no quorum.
 func (r *Reconciler) armLease(
-	ctx context.Context, record *state.PrimaryRecord, lease *state.WriteLease, obs *state.Observation,
+	ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease, obs *state.Observation,
 ) (blocker state.Condition, err error) {
 	if !r.opts.LeaseHolder.StandbyRunning() {
 		return failoverInactive("no fence process is running to set it read-only if its sidecar fails", state.StartFenceHint(r.opts.Node)), nil

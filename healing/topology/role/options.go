@@ -55,7 +55,7 @@ type Repointer interface {
 // Consensus stores the primary record in Raft; see consensus.Node.
 type Consensus interface {
 	Primary() *state.PrimaryRecord
-	State() model.LeaseState
+	State() model.ConsensusState
 	ReadBarrier(ctx context.Context) error
 	UpdatePrimary(ctx context.Context, epoch uint64, next state.PrimaryRecord) error
 	YieldLeadership(ctx context.Context) error

@@ -110,5 +110,5 @@ func (e *ReadOnlyEnforcer) primaryIsWritable(ctx context.Context, primary *state
 	if err != nil {
 		return false, fmt.Errorf("ask %s whether it is writable: %w", primary.Node, err)
 	}
-	return peer.Observation.Writable() && peer.Observation.ServerUUID == primary.Server, nil
+	return peer.Observation.Writable() && peer.Observation.ServerUUID == primary.ServerUUID, nil
 }

@@ -126,7 +126,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 			lastLogged = ""
 			failures = 0
 			continue
-		case ctx.Err() == nil && quote.News(&lastLogged, err.Error()):
+		case ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()):
 			r.opts.Logger.Warn("the role change is not complete yet", "error", err)
 		}
 
@@ -210,7 +210,7 @@ func (r *Reconciler) confirmRecord(ctx context.Context) error {
 func (r *Reconciler) proposeStage(
 	ctx context.Context, record *state.PrimaryRecord, node, server string, change state.RoleChange,
 ) error {
-	return r.propose(ctx, record, state.PrimaryRecord{Node: node, Server: server, RoleChange: &change, Lease: record.Lease})
+	return r.propose(ctx, record, state.PrimaryRecord{Node: node, ServerUUID: server, RoleChange: &change, Lease: record.Lease})
 }
 
 // propose replaces record with next. It returns [model.ErrStateChanged] if record is no longer current.
@@ -226,7 +226,7 @@ func (r *Reconciler) abortRoleChange(ctx context.Context, record *state.PrimaryR
 	change := *record.RoleChange
 	change.Stage = state.StagePromoting
 	change.AbortReason = state.OneLine(reason)
-	err := r.proposeStage(ctx, record, record.Node, record.Server, change)
+	err := r.proposeStage(ctx, record, record.Node, record.ServerUUID, change)
 	if errors.Is(err, model.ErrStateChanged) && r.record().Epoch != record.Epoch {
 		return nil // another proposal has won
 	}

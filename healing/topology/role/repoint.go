@@ -33,7 +33,7 @@ func (r *Reconciler) wouldRepoint(obs *state.Observation) bool {
 	if record == nil {
 		return false
 	}
-	change := &state.RoleChange{FromServer: record.Server, Failover: record.LastFailover()}
+	change := &state.RoleChange{FromServer: record.ServerUUID, Failover: record.LastFailover()}
 	return r.savedSnapshot.Load().ReceiverStopped || needsRepoint(change, obs)
 }
 
@@ -173,7 +173,7 @@ func (r *Reconciler) repoint(
 		EventsDisabledEpoch:   r.saved.EventsDisabledEpoch,
 		SemiSyncConfiguredFor: state.StampOf(serverStart),
 	})
-	return r.awaitConnected(ctx, record.Node, record.Server)
+	return r.awaitConnected(ctx, record.Node, record.ServerUUID)
 }
 
 // awaitConnected waits until the receiver is connected to the given server. The watchdog loop would report a receiver

@@ -57,7 +57,7 @@ func (r *Reconciler) compareRestart(
 	// Replicas are ranked as in a failover, which takes its settings from the lease. Supply one if there is none.
 	leased := *record
 	if leased.Lease == nil {
-		leased.Lease = &state.WriteLease{SemiSync: r.semiSyncOf(record)}
+		leased.Lease = &state.PrimaryLease{SemiSync: r.semiSyncOf(record)}
 	}
 	if leased.Lease.SemiSync == nil && obs.SemiSync.On { // enabled in the option file
 		settings, err := r.opts.Server.PrimarySettings(ctx)
@@ -117,7 +117,7 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 
 		// Count only what the primary wrote. A replica's errant transactions are not a loss.
 		extra := gtids.Missing(received, 0, *c.primary)
-		if newest := state.LastGTIDsOf(extra, c.record.Server); newest != "" {
+		if newest := state.LastGTIDsOf(extra, c.record.ServerUUID); newest != "" {
 			c.ahead = append(c.ahead, name)
 			c.lostGTIDs = gtids.Union(c.lostGTIDs, newest)
 		}
@@ -126,7 +126,7 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 
 // findSuccessor chooses the best replica that has, or can still get, every transaction.
 func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
-	needed := c.withoutCovered(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
+	needed := c.withoutEmptyTransactions(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
 	hasAll := func(replica *promotion.Candidate) bool { return replica.Missing(gtids, needed, replica.Expected) == "" }
 	eligible := c.ranking.Filter(func(replica *promotion.Candidate) bool {
 		switch {
@@ -349,7 +349,7 @@ func (r *Reconciler) switchRestarted(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, handled bool, err error) {
 	obs := r.opts.Server.Observe(ctx)
-	if !obs.Reachable || obs.Writable() || obs.ServerUUID != record.Server || primaryIsChanging(record) {
+	if !obs.Reachable || obs.Writable() || obs.ServerUUID != record.ServerUUID || primaryIsChanging(record) {
 		return result, false, nil
 	}
 

@@ -62,7 +62,7 @@ func (h *primaryHistory) earlier(server string) string {
 // findStale sets staleGTIDs to the old transactions that even the most advanced replica lacks.
 func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Candidate) {
 	for _, status := range p.replicas {
-		earlier := p.withoutCovered(gtids, status.EarlierExecuted)
+		earlier := p.withoutEmptyTransactions(gtids, status.EarlierExecuted)
 		p.staleGTIDs = gtids.Union(p.staleGTIDs, complete.Missing(gtids, earlier, complete.Expected))
 	}
 }

@@ -33,7 +33,7 @@ type PersistentState struct {
 
 	// ReleasedLease is a lease that this primary has given up. It is kept until the server is seen writable, so that
 	// a fenced or restarted server is still made writable, with the lease's settings.
-	ReleasedLease *state.WriteLease `json:"leased,omitempty"`
+	ReleasedLease *state.PrimaryLease `json:"leased,omitempty"`
 	// HandoverEpoch is the epoch at which this node, as a restarted primary, last proposed a successor.
 	HandoverEpoch uint64 `json:"hands_over,omitempty"`
 	// Diverged is set if this replica was ahead of a writable primary; see noteDivergence.

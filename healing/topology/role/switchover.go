@@ -94,7 +94,7 @@ func (r *Reconciler) runSwitchover(
 	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, result *model.SwitchoverResult,
 ) error {
 	change := facts.roleChange(record, by)
-	if err := r.proposeStage(ctx, record, record.Node, record.Server, change); err != nil {
+	if err := r.proposeStage(ctx, record, record.Node, record.ServerUUID, change); err != nil {
 		return fmt.Errorf("%s was not demoted: %w", record.Node, err)
 	}
 	if record = r.record(); record.Stage() != state.StageDemoting {

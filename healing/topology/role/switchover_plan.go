@@ -23,9 +23,9 @@ type switchoverFacts struct {
 	candidate      string
 	nodes          []string // all nodes, sorted
 	statuses       map[string]peerResult[model.SwitchoverStatus]
-	primaryNow     state.Observation // observed after the replicas, so it includes all that they have received
-	consensus      model.LeaseState  // the Raft document
-	startsReadOnly peerResult[bool]  // whether the old primary would restart read-only
+	primaryNow     state.Observation    // observed after the replicas, so it includes all that they have received
+	consensus      model.ConsensusState // the Raft document
+	startsReadOnly peerResult[bool]     // whether the old primary would restart read-only
 }
 
 // switchoverStatusTimeout bounds a node's answer, which includes a test login at the candidate.
@@ -153,7 +153,7 @@ func (f *switchoverFacts) checkPrimary() (value, reason, hint string) {
 	switch {
 	case err != nil:
 		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, promote a replica (docs/failover.md)"
-	case obs.ServerUUID != f.consensus.Primary.Server:
+	case obs.ServerUUID != f.consensus.Primary.ServerUUID:
 		return "another server", f.self + " is not the server that was recorded as the primary", "run `resilver accept --role-only " + quote.Shell(f.self) + "`"
 	case !obs.Writable():
 		return "read-only", f.self + " is read-only", "run `resilver open` on " + f.self
@@ -185,7 +185,7 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) sta
 		StartEpoch:      record.Epoch,
 		Stage:           state.StageDemoting,
 		From:            record.Node,
-		FromServer:      record.Server,
+		FromServer:      record.ServerUUID,
 		To:              f.candidate,
 		By:              by,
 		FromWasPromoted: record.PromotedByResilver(),

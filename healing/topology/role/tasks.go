@@ -39,7 +39,7 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 	case isPrimary && record.Stage() == state.StageDemoting:
 		// A running switchover holds actionLock, so this one was interrupted.
 		return taskAbort
-	case isPrimary && failingOver && obs.Reachable && record.Server == obs.ServerUUID:
+	case isPrimary && failingOver && obs.Reachable && record.ServerUUID == obs.ServerUUID:
 		return taskAbort
 	case (failingOver || otherIsPrimary) && holder.ActiveLease() != nil && holder.MayBeWritable():
 		return taskFence
@@ -47,7 +47,7 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 		return taskNone
 	case failingOver:
 		leftRunning := r.saved.ReceiverStopped && mustKeepReceiving(obs)
-		if otherIsPrimary && receivesFrom(record.Server, obs) && !leftRunning {
+		if otherIsPrimary && receivesFrom(record.ServerUUID, obs) && !leftRunning {
 			return taskStopReceiver
 		}
 		return taskNone
@@ -67,7 +67,7 @@ func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.
 	if record == nil {
 		return r.saved.WasWritable && r.opts.AutoSetWritable()
 	}
-	if record.Server != obs.ServerUUID {
+	if record.ServerUUID != obs.ServerUUID {
 		return false
 	}
 	leased := record.Lease != nil || r.saved.ReleasedLease != nil

@@ -31,7 +31,7 @@ func (r *Reconciler) promote(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation, prompted bool,
 ) (writableAt time.Time, err error) {
 	change := *record.RoleChange
-	if obs.ServerUUID != record.Server {
+	if obs.ServerUUID != record.ServerUUID {
 		return writableAt, fmt.Errorf("mysqld was replaced during the switchover: make the old primary writable, then run `resilver accept --role-only %s`", quote.Shell(change.From))
 	}
 	if !obs.Writable() && !prompted {
@@ -63,9 +63,9 @@ func (r *Reconciler) promote(
 	if change.Failover != nil {
 		change.Failover = new(*change.Failover)
 		change.Failover.WritableAt = state.StampOf(cmp.Or(writableAt, time.Now()))
-		change.Failover.PromotedAt = record.RoleChange.Position
+		change.Failover.PromotedGTIDs = record.RoleChange.Position
 	}
-	if err = r.proposeStage(ctx, record, record.Node, record.Server, change); err == nil {
+	if err = r.proposeStage(ctx, record, record.Node, record.ServerUUID, change); err == nil {
 		r.logPromotion(change)
 		saved := r.saved
 		saved.WasWritable = true
@@ -296,7 +296,7 @@ func (r *Reconciler) checkSplitBrain(ctx context.Context) error {
 
 // peerWasPromoted reports whether a server has stopped replicating and was made writable. A former primary that has
 // merely stayed writable does not count: it is set read-only once the recorded primary serves.
-func peerWasPromoted(peer model.PeerState, consensus model.LeaseState) bool {
+func peerWasPromoted(peer model.PeerState, consensus model.ConsensusState) bool {
 	obs := peer.Observation
 	detached := len(obs.Sources) == 0 || obs.Source() != nil && obs.Source().BothStopped()
 	if !detached {

@@ -25,9 +25,9 @@ type Transaction struct {
 	Prepared bool
 }
 
-// HasFullImages says that the log has in full what was there before: of a row in part it does not
+// HasFullBeforeImages says that the log has in full what was there before: of a row in part it does not
 // tell which values were taken.
-func (t *Transaction) HasFullImages() bool {
+func (t *Transaction) HasFullBeforeImages() bool {
 	return !slices.ContainsFunc(t.Changes, func(c Change) bool { return c.Before != nil && len(c.Before.MissingColumns()) > 0 })
 }
 

@@ -64,7 +64,7 @@ func AssessOnce(obs state.Observation, doubts ...state.Condition) assessed {
 // ClusterWithRecordedPrimary returns [Cluster] with db1 recorded in Raft as the primary.
 func ClusterWithRecordedPrimary() state.View {
 	v := Cluster()
-	v.Primary = &state.PrimaryRecord{Node: "db1", Server: "uuid-db1", Since: state.StampOf(Now)}
+	v.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "uuid-db1", Since: state.StampOf(Now)}
 	return v
 }
 
@@ -85,14 +85,14 @@ func AttachTo(v state.View, name, source string) {
 
 // FormerPrimaryReturned returns the cluster as seen by the former primary db1, which has restarted and is writable. Meanwhile
 // db2 was promoted manually, and db3 replicates from it.
-func FormerPrimaryReturned() (state.View, model.LeaseState, state.Observation) {
+func FormerPrimaryReturned() (state.View, model.ConsensusState, state.Observation) {
 	v := Cluster()
 	Change(v, "db2", func(n *state.NodeView) {
 		n.Channels, n.SourceUUID, n.SourceAddress, n.Writable, n.Promoted = 0, "", "", true, true
 	})
 	Change(v, "db3", func(n *state.NodeView) { n.SourceUUID, n.SourceAddress = "uuid-db2", v.Nodes["db2"].SQLAddress })
-	v.Self, v.Primary = "db1", &state.PrimaryRecord{Node: "db2", Server: "uuid-db2"}
-	return v, model.LeaseState{Quorum: true, Primary: v.Primary, FormerPrimaries: []string{"uuid-db0", "uuid-db1"}},
+	v.Self, v.Primary = "db1", &state.PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
+	return v, model.ConsensusState{Quorum: true, Primary: v.Primary, FormerPrimaries: []string{"uuid-db0", "uuid-db1"}},
 		state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "uuid-db1"}
 }
 

@@ -47,7 +47,7 @@ func Broken() policy.Input {
 	return policy.Input{
 		View:   v,
 		State:  InState(state.RowMissing),
-		Lease:  model.LeaseState{Quorum: true, ClusterID: "c"},
+		Lease:  model.ConsensusState{Quorum: true, ClusterID: "c"},
 		Policy: DefaultPolicy(),
 		Facts: &policy.Facts{
 			Self: self, Primary: HealthyPeer(primary), FreeBytes: 100, RequiredBytes: 10, Methods: []string{"clone", "xtrabackup"},

@@ -38,13 +38,13 @@ func MountPoint(t *testing.T, externalDataHome bool) (r Interrupted, logs string
 	r.Must(t, err)
 	staging := datadir.StagingAreaInside(r.Journal.DatadirInfo)
 	r.Must(t, staging.Prepare())
-	r.Journal.ExternalDirs, err = layout.ExternalDirs(staging, paths, "")
+	r.Journal.ManagedDirs, err = layout.ExternalDirs(staging, paths, "")
 	r.Must(t, err)
-	if len(r.Journal.ExternalDirs) != 2 || swap.ByEntry(r.Journal.ExternalDirs) == nil {
-		t.Fatalf("outside: %+v", r.Journal.ExternalDirs)
+	if len(r.Journal.ManagedDirs) != 2 || swap.ByEntry(r.Journal.ManagedDirs) == nil {
+		t.Fatalf("outside: %+v", r.Journal.ManagedDirs)
 	}
 
-	for _, dir := range r.Journal.ExternalDirs {
+	for _, dir := range r.Journal.ManagedDirs {
 		r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }))
 	}
 	r.Must(t, datadir.MarkNoStart(live, "r1"))

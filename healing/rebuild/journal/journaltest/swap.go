@@ -27,13 +27,13 @@ func WithLogs(t *testing.T) (r Interrupted, logs string) {
 
 	area, err := datadir.StagingAreaFor(r.Journal.Live.Path, "")
 	r.Must(t, err)
-	r.Journal.ExternalDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
+	r.Journal.ManagedDirs, err = layout.ExternalDirs(area, map[string]string{"log_bin_basename": filepath.Join(logs, "binlog")}, "")
 	r.Must(t, err)
-	if len(r.Journal.ExternalDirs) != 1 {
-		t.Fatalf("outside: %+v", r.Journal.ExternalDirs)
+	if len(r.Journal.ManagedDirs) != 1 {
+		t.Fatalf("outside: %+v", r.Journal.ManagedDirs)
 	}
 
-	dir := &r.Journal.ExternalDirs[0]
+	dir := &r.Journal.ManagedDirs[0]
 	r.Must(t, dir.Prepare("r1"), dir.StageFrom(r.Journal.Staged, func(int64) int64 { return 0 }), datadir.MarkNoStart(r.Journal.Live.Path, "r1"))
 	r.Save(t)
 	return r, logs
