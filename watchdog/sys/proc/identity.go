@@ -60,7 +60,9 @@ func (i Identity) Exited() bool {
 // must kill when in doubt.
 func (i Identity) Kill() error {
 	handle, err := Open(i.PID)
-	defer handle.Close()
+	if err == nil {
+		defer handle.Close()
+	}
 
 	// Check after opening: otherwise the PID could be reused in between.
 	if i.Exited() {
