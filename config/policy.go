@@ -96,8 +96,8 @@ func defaultPolicy() Policy {
 	}
 }
 
-// maxErrantConfirm keeps the questions before a rebuild, and those of a plan, in
-// their own time limits.
+// maxErrantConfirm keeps the check for errant transactions within the timeouts of a rebuild's
+// preflight and of `resilver plan`.
 const maxErrantConfirm = time.Minute
 
 func (c *Config) checkPolicy(k *checker) {

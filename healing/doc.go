@@ -2,7 +2,7 @@
 // progress, and prunes old datadirs. A node runs at most one rebuild at a time. Package policy decides
 // whether one is needed, and package consensus grants the lease for it. Start reading at Healer.Begin.
 //
-// The packages below this one contain everything that changes a server or its files:
+// The packages below this one contain the procedures that change a server or its files:
 //
 //	rebuild   the steps of a rebuild, its journal, and recovery after a crash
 //	topology  switchover, failover, fencing and repointing

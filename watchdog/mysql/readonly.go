@@ -188,7 +188,7 @@ func (p demotedPrimary) Release(ctx context.Context) {
 }
 
 // Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a client receive
-// an OK for a commit that no replica has acknowledged. After an error the server may still be writable, possibly
+// an OK for a commit that is still waiting for semi-sync. After an error the server may still be writable, possibly
 // with semi-sync turned off, and the caller must kill the process.
 func (s *Server) Fence(ctx context.Context) error {
 	setter, err := s.session(ctx)

@@ -40,6 +40,7 @@
 //
 //   - One of the two holders runs as long as mysqld does. The "fenced" safety check of package role blocks a failover
 //     if mysqld was seen to outlive both.
+//   - mysqld restarts read-only. Package role checks that before it takes the lease, and periodically afterwards.
 //   - The host is not suspended past the lease. If it is, mysqld is writable for about a second after it resumes.
 //   - Clients cannot bypass read_only. MariaDB has no super_read_only, so an account with READ_ONLY ADMIN can
 //     reconnect and write. `resilver doctor` lists such accounts.

@@ -47,7 +47,7 @@
 //  1. When no reachable sidecar has had a response from the primary for one TTL, a coordinator records
 //     [state.StageLeaseExpiring]. Sidecars now refuse to renew the lease. Replicas stop their receivers, so they
 //     acknowledge no more commits and their GTID sets are final. (A MariaDB replica with a stopped applier is an
-//     exception; see failover.go.) A primary that returns now aborts the failover.
+//     exception; see repoint.go.) A primary that returns now aborts the failover.
 //  2. The candidate is the best eligible replica in the order of package promotion, unless an operator names one.
 //     It applies its relay log, and fetches what it lacks from a more advanced replica.
 //  3. Once it has caught up and the old primary is fenced, a coordinator records it as the primary, at
@@ -58,7 +58,8 @@
 // StageLeaseExpiring and every renewal they granted has expired. That quorum overlaps the one that granted the last
 // renewal, and the primary fences itself before a renewal expires; package fence gives the timing. A restart does
 // not undo the fencing: a primary takes the lease only if mysqld starts read-only (lease.go), and is made writable
-// only after checking the record and the lease (setServerWritable).
+// only after checking the record and the lease (setServerWritable). A primary that cannot enforce the lease removes
+// it from the record first, and is then not failed over.
 //
 // # Other files
 //
