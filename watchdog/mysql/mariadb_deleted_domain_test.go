@@ -39,8 +39,8 @@ func TestMariaDBTidiedDomains(t *testing.T) {
 func TestMariaDBDomainTidiedAway(t *testing.T) {
 	p := mariaPair(t)
 	ctx := t.Context()
-	p.source.must(t, "SET SESSION gtid_domain_id=7", "REPLACE INTO t.a VALUES (7101, 'in a domain of its own')", "SET SESSION gtid_domain_id=0",
-		"REPLACE INTO t.a VALUES (7102, 'in the usual one')")
+	p.source.must(t, "SET SESSION gtid_domain_id=7", "REPLACE INTO t.a VALUES (7301, 'in a domain of its own')", "SET SESSION gtid_domain_id=0",
+		"REPLACE INTO t.a VALUES (7302, 'in the usual one')")
 	p.healthy(t)
 	until(t, "the domain to arrive", func() bool { return strings.Contains(p.replica.own.Observe(ctx).Executed, "7-1-1") })
 	p.source.must(t, "FLUSH BINARY LOGS", "FLUSH BINARY LOGS")
@@ -66,8 +66,8 @@ func TestMariaDBDomainTidiedAway(t *testing.T) {
 		return err == nil
 	})
 	p.replica.must(t, "STOP SLAVE", "START SLAVE")
-	p.source.must(t, "REPLACE INTO t.a VALUES (7003, 'later')")
-	until(t, "the replica to go on", func() bool { return p.replica.value(t, "SELECT COUNT(*) FROM t.a WHERE id=7003") == "1" })
+	p.source.must(t, "REPLACE INTO t.a VALUES (7303, 'later')")
+	until(t, "the replica to go on", func() bool { return p.replica.value(t, "SELECT COUNT(*) FROM t.a WHERE id=7303") == "1" })
 	source, replica := p.source.own.Observe(ctx), p.replica.own.Observe(ctx)
 	if strings.Contains(source.Executed, "7-1-1") || strings.Contains(source.Purged, "7-1-1") || !strings.Contains(replica.Executed, "7-1-1") {
 		t.Errorf("the source has %s and purged %s, the replica has %s", source.Executed, source.Purged, replica.Executed)
