@@ -82,7 +82,7 @@ func takeBackup(user, socket, target string) error {
 	}
 	var file, gtids, ignored string
 	var at int64
-	if err := lock.QueryRowContext(ctx, series.Say("mysql", seriestest.Number(release), "SHOW BINARY LOG STATUS", "SHOW MASTER STATUS")).Scan(&file, &at, &ignored, &ignored, &gtids); err != nil {
+	if err := lock.QueryRowContext(ctx, series.FirstSupported("mysql", seriestest.Number(release), "SHOW BINARY LOG STATUS", "SHOW MASTER STATUS")).Scan(&file, &at, &ignored, &ignored, &gtids); err != nil {
 		return fmt.Errorf("read the position: %w", err)
 	}
 	if _, err := db.ExecContext(ctx, "CLONE LOCAL DATA DIRECTORY = '"+dir+"'"); err != nil {
