@@ -42,6 +42,13 @@ const (
 	FailoverNever = "never" // that is an operator's, or another tool's
 )
 
+// The values of policy.semi_sync.
+const (
+	SemiSyncManual = "manual" // the operator configures semi-sync
+	SemiSyncAuto   = "auto"   // resilver does; without a replica, writes continue and failover is suspended
+	SemiSyncStrict = "strict" // resilver does; without a replica, commits wait
+)
+
 // leastFailoverAfter leaves time to renew a lease several times, and to close a server.
 const leastFailoverAfter = 5 * time.Second
 
@@ -63,6 +70,7 @@ type Policy struct {
 	OpenPrimary    string        `yaml:"open_primary" shared:"yes"`
 	Failover       string        `yaml:"failover" shared:"yes"`
 	FailoverAfter  time.Duration `yaml:"failover_after" shared:"yes"`
+	SemiSync       string        `yaml:"semi_sync" shared:"yes"`
 	Drill          string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
 	Errors map[string]string `yaml:"errors" shared:"yes"`
@@ -92,6 +100,7 @@ func defaultPolicy() Policy {
 		OpenPrimary:    OpenPrimaryNever,
 		Failover:       FailoverNever,
 		FailoverAfter:  10 * time.Second,
+		SemiSync:       SemiSyncManual,
 		Errors:         map[string]string{},
 	}
 }
@@ -118,6 +127,7 @@ func (c *Config) checkPolicy(k *checker) {
 	k.oneOf("policy.follow", p.Follow, FollowAuto, FollowNever)
 	k.oneOf("policy.open_primary", p.OpenPrimary, OpenPrimaryAuto, OpenPrimaryNever)
 	k.oneOf("policy.failover", p.Failover, FailoverAuto, FailoverNever)
+	k.oneOf("policy.semi_sync", p.SemiSync, SemiSyncManual, SemiSyncAuto, SemiSyncStrict)
 	if p.FailoverAfter < leastFailoverAfter {
 		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
 	}

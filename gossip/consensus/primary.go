@@ -57,7 +57,10 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 			}
 			if c.Op == opPrimary {
 				next.Lease = current.Lease
+				next.SemiSync = current.SemiSync
 			}
+		} else if c.Op == opPrimary {
+			next.SemiSync = current.SemiSync.AfterExternalPromotion(s.stamp())
 		}
 		former = append(slices.Clone(current.Former), current.ServerUUID)
 		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)
@@ -89,6 +92,11 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 	}
 	if current.Node != c.Node && !current.isFailoverStep(next) {
 		return commandResult{Code: codeStale}
+	}
+
+	// An older release omits managed semi-sync from its proposals, and cannot tell whether a failover is lossless.
+	if current.Node != c.Node && current.SemiSync != nil && next.SemiSync == nil {
+		return refused("acknowledged", "the sidecar on "+c.Node+" does not support policy.semi_sync: upgrade it")
 	}
 
 	// A switchover starts only while no node is being rebuilt. A failover cannot wait for that, but must not promote

@@ -18,6 +18,7 @@ const (
 	movePath     = "/v1/switch/move"
 	testifyPath  = "/v1/switch/testimony"
 	fetchPath    = "/v1/switch/fetch"
+	semiSyncPath = "/v1/semi-sync"
 	renewPath    = "/v1/renew"
 )
 
@@ -63,6 +64,10 @@ func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, e
 func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
 	_, err := rpc[bool]{path: fetchPath, what: "to fetch transactions from " + from}.ask(ctx, p.c, p.node, roleChangeArgs{Epoch: epoch, From: from})
 	return err
+}
+
+func (p remotePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
+	return rpc[model.SemiSyncStatus]{path: semiSyncPath, what: "for its semi-sync status"}.ask(ctx, p.c, p.node, req)
 }
 
 // Renew asks a node for the primary's lease. It goes by the address, as not every asker has gossip:

@@ -70,6 +70,9 @@ var routes = map[string]rpcHandler{
 	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
 		return true, h.Peer.CatchUpFrom(ctx, q.Epoch, q.From)
 	}),
+	"POST " + semiSyncPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.SemiSyncRequest) (any, error) {
+		return h.Peer.SemiSyncStatus(ctx, q)
+	}),
 	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q model.LeaseRenewal) (any, error) {
 		node, err := h.Renew(caller, q)
 		return []byte(node), err

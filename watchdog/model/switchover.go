@@ -24,6 +24,8 @@ type Peer interface {
 	FailoverStatus(ctx context.Context) (FailoverStatus, error)
 	// CatchUpFrom makes the node replicate from another one, as long as the failover's record has the given epoch.
 	CatchUpFrom(ctx context.Context, epoch uint64, from string) error
+	// SemiSyncStatus reports the node's part in managed semi-sync, after the changes that the request asks for.
+	SemiSyncStatus(ctx context.Context, req SemiSyncRequest) (SemiSyncStatus, error)
 }
 
 // SwitchoverRequest asks the primary's sidecar to promote another node. See package healing/topology/role.

@@ -60,6 +60,8 @@ type Failover struct {
 	// GTIDs known to be missing. Any others are found when the old primary returns.
 	Lossless     bool   `json:"lossless"`
 	MissingGTIDs string `json:"lacks" tell:"always,all"`
+	// ManagedSemiSync is true if resilver managed semi-sync on the old primary.
+	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" tell:"-"`
 	// WritableAt is when the new primary became writable, and zero until then.
 	WritableAt Stamp `json:"opened"`
 	// PromotedGTIDs is the GTID set of the new primary when it was promoted; empty from older releases.

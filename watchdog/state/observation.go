@@ -151,6 +151,15 @@ type SemiSync struct {
 	Pending string `json:",omitempty"`
 }
 
+// HasPlugins reports whether the server supports both sides of semi-sync.
+func (s SemiSync) HasPlugins() bool { return s.SourceVariable != "" && s.ReplicaVariable != "" }
+
+// MayAcknowledge reports whether the server acknowledges commits now, or would when its I/O thread connects.
+func (o *Observation) MayAcknowledge() bool {
+	receiving := slices.ContainsFunc(o.Sources, func(s SourceStatus) bool { return s.Receiver.Running != ThreadStopped })
+	return o.SemiSync.ReplicaEnabled || o.SemiSync.Replica && receiving
+}
+
 // Logged is Executed plus the commits that wait for an acknowledgement. Compare a replica with this
 // set: it may already have applied commits that its source has not finished.
 func (o *Observation) Logged() string {

@@ -23,6 +23,9 @@ type PrimaryRecord struct {
 	// Lease is nil unless automatic failover is active. With a lease, external promotions do not change the
 	// record.
 	Lease *PrimaryLease `json:"lease,omitempty"`
+	// SemiSync is nil unless resilver manages semi-sync. It outlasts the lease, so that commits stay protected while
+	// automatic failover is inactive.
+	SemiSync *ManagedSemiSync `json:"managed_semi_sync,omitempty"`
 }
 
 // Matches reports whether n's server is the recorded primary. p may be nil.

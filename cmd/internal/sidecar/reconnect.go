@@ -13,7 +13,9 @@ func (s *Sidecar) reconnect(ctx context.Context) error {
 		Primary: func() *state.PrimaryRecord {
 			group, progress := s.leases.State(), s.healer.Progress()
 			busy := s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()
-			if busy || s.policy().ObserveOnly() || group.PausedOn(s.cfg.Node.Name) || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
+			// Managed semi-sync continues during a pause, and commits wait for this replica.
+			handsOff := (s.policy().ObserveOnly() || group.PausedOn(s.cfg.Node.Name)) && group.Primary.ManagedSemiSync() == nil
+			if busy || handsOff || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
 				return nil
 			}
 			return group.Primary

@@ -12,6 +12,7 @@ import (
 	"resilver/config"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/role"
+	"resilver/healing/topology/semisync"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -50,6 +51,11 @@ func (s *Sidecar) buildRole() error {
 			policy := s.currentConfig().Policy
 			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
 		},
+		SemiSyncPolicy: func() semisync.Policy {
+			policy := s.currentConfig().Policy
+			return semisync.Policy{Mode: state.SemiSyncMode(policy.SemiSync), DegradeAfter: policy.FailoverAfter}
+		},
+		SemiSyncObstacles: s.semiSyncObstacles,
 		OutOfService: func() bool {
 			rebuild := s.healer.Progress()
 			return rebuild != nil && rebuild.OutOfService()

@@ -27,6 +27,12 @@ func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, patience time.
 	})
 }
 
+// Exited reports whether it is proven that no server runs on the datadir now.
+func (m *Instance) Exited(ctx context.Context) bool {
+	last, err := m.LastSeen()
+	return err == nil && last.Datadir != "" && m.dead(ctx, &last) == nil
+}
+
 // errAlive is a server that was dead and answers again.
 var errAlive = errors.New("mysqld is reachable again")
 

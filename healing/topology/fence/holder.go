@@ -196,6 +196,13 @@ func (h *LeaseHolder) Fenced() bool {
 	return s.FencedAt > s.SetWritableAt
 }
 
+// Fencing reports whether a holder may be fencing the server right now. Unlike Fenced, it does not stay true for a
+// server that an operator has made writable again.
+func (h *LeaseHolder) Fencing() bool {
+	lease := h.ActiveLease()
+	return lease != nil && h.Fenced() && h.opts.Clock()-h.combinedState().FencedAt < lease.TTL
+}
+
 // remaining returns the time until the lease expires.
 func (h *LeaseHolder) remaining() time.Duration { return h.combinedState().ExpiresAt - h.opts.Clock() }
 

@@ -43,7 +43,9 @@ func (f *switchoverFacts) cluster(
 	if f.primaryNow.Reachable {
 		cluster.Primary.LastSeen = &f.primaryNow
 	}
-	if primary.PrimarySettings.SemiSync != nil {
+	if managed := f.consensus.Primary.ManagedSemiSync(); managed != nil {
+		cluster.Primary.RequiredAcks = max(managed.Mode.MinWaitFor(), min(1, managed.WaitFor))
+	} else if primary.PrimarySettings.SemiSync != nil {
 		cluster.Primary.RequiredAcks = max(1, primary.Observation.SemiSync.RequiredAcks)
 	}
 
@@ -98,7 +100,9 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 			ServerID:   last.ServerID,
 		}
 	}
-	if record.Lease.SemiSync != nil {
+	if record.SemiSync != nil {
+		cluster.Primary.RequiredAcks = record.SemiSync.Mode.MinWaitFor()
+	} else if record.Lease.SemiSync != nil {
 		cluster.Primary.RequiredAcks = record.Lease.RequiredAcks()
 	}
 

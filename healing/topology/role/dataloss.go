@@ -17,25 +17,65 @@ import (
 // seen, the lease's settings decide.
 func (p *failoverPlan) semiSyncWasActive() bool {
 	last := p.lastSeen()
-	return p.record.Lease.SemiSync != nil && (last == nil || last.SemiSyncActive)
+	seenOff := last != nil && !last.SemiSyncActive
+
+	managed := p.record.SemiSync
+	if managed == nil {
+		return p.record.Lease.SemiSync != nil && !seenOff
+	}
+
+	// The last probe may be from just before protection began. A later one shows that an operator turned it off.
+	turnedOff := seenOff && last.Ago < time.Since(managed.Since.Time)
+	return managed.Protected() && !turnedOff
+}
+
+// failoverSuspended reports whether managed semi-sync did not protect the primary's last commits.
+func (p *failoverPlan) failoverSuspended() bool {
+	return p.record.SemiSync != nil && !p.semiSyncWasActive()
+}
+
+// guaranteedCopies returns how many replicas have received each acknowledged commit, if semi-sync was active.
+func (p *failoverPlan) guaranteedCopies() int {
+	if managed := p.record.SemiSync; managed != nil {
+		return managed.Guaranteed
+	}
+	return p.record.Lease.RequiredAcks()
+}
+
+// acknowledgers returns the replicas that may have acknowledged commits. Unless semi-sync is managed, that is all.
+func (p *failoverPlan) acknowledgers() (names []string) {
+	if p.record.SemiSync == nil {
+		return p.ranking.Names()
+	}
+
+	for _, entry := range p.record.SemiSync.Acknowledgers {
+		if entry.Node != p.record.Node {
+			names = append(names, entry.Node)
+		}
+	}
+	return names
 }
 
 // checkAcknowledged fails if the failover could lose a write that semi-sync has acknowledged.
 //
-// Such a write is on at least RequiredAcks replicas. If fewer replicas than that are down or restarted, one of the
+// Such a write is on at least guaranteedCopies acknowledgers. If fewer than that are down or restarted, one of the
 // others has it. Writes from before the primary was last seen are also checked by GTID.
 //
 // Replicas outside the cluster are not asked. A write that only such a replica has acknowledged is lost unnoticed.
 func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
+	const lose = "accept the loss with `resilver switch --lose` on any replica"
+	if p.failoverSuspended() {
+		return "unprotected", "semi-sync did not protect the last commits on " + p.record.Node + ", so acknowledged writes may exist only there", "start " + p.record.Node + "; or " + lose
+	}
 	if !p.semiSyncWasActive() {
 		return "semi-sync was off", "", ""
 	}
 
-	const lose = "accept the loss with `resilver switch --lose` on any replica"
 	missing := p.replicasWithUnknownAcks()
-	value = fmt.Sprintf("%d of %d replicas compared", len(p.members)-1-len(missing), len(p.members)-1)
+	total := len(p.acknowledgers())
+	value = fmt.Sprintf("%d of %d replicas compared", total-len(missing), total)
 	switch {
-	case len(missing) >= p.record.Lease.RequiredAcks():
+	case len(missing) >= p.guaranteedCopies():
 		return value, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + p.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
 	case p.missingGTIDs != "":
 		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, "start " + p.record.Node, lose}, func(fix string) bool {
@@ -51,14 +91,32 @@ func (p *failoverPlan) missingText(gtids string) string {
 	return fmt.Sprintf("at least %s (GTID %s)", state.TransactionCount(max(1, p.missingCount)), state.OneLine(gtids))
 }
 
-// replicasWithUnknownAcks returns the replicas that cannot show what they have acknowledged. They are unreachable, or
-// have restarted since the primary's GTIDs were last known, which may have discarded their relay logs.
+// replicasWithUnknownAcks returns the replicas that cannot show what they have acknowledged.
 func (p *failoverPlan) replicasWithUnknownAcks() []string {
+	return slices.DeleteFunc(p.acknowledgers(), p.acksAreKnown)
+}
+
+// acksAreKnown reports whether a replica is reachable, and has kept its relay log for long enough.
+func (p *failoverPlan) acksAreKnown(name string) bool {
+	replica := p.ranking.ByName(name)
 	last := p.lastSeen()
-	return p.ranking.Filter(func(replica *promotion.Candidate) bool {
-		uptime := replica.Observation.At.Sub(replica.Observation.StartedAt)
-		return replica.UnreachableReason != "" || last == nil || uptime <= last.Ago+last.GTIDsOlderBy+time.Second
-	}).Names()
+	if replica == nil || replica.UnreachableReason != "" || last == nil {
+		return false
+	}
+	obs := &replica.Observation
+
+	if managed := p.record.SemiSync; managed != nil {
+		recorded := managed.Find(name).ServerStart
+		if recorded.IsZero() {
+			return false
+		}
+		if state.SameStart(recorded.Time, obs.StartedAt) {
+			return true
+		}
+	}
+
+	// A restart may discard the relay log. If the primary's GTIDs were read afterwards, they show what is missing.
+	return obs.At.Sub(obs.StartedAt) > last.Ago+last.GTIDsOlderBy+time.Second
 }
 
 // summary describes the failover's cause and data loss, for the record and the operator.
@@ -68,6 +126,7 @@ func (p *failoverPlan) summary() *state.Failover {
 		LastAliveAt:  state.StampOf(time.Now().Add(-p.unresponsiveFor())),
 		MissingGTIDs: state.OneLine(p.missingGTIDs),
 	}
+	failover.ManagedSemiSync = p.record.SemiSync != nil
 	failover.Missing.Transactions = p.missingCount
 
 	recorded := p.record.LastFailover()
@@ -134,6 +193,9 @@ func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candi
 		p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
 	}
 	for _, replica := range p.ranking.Reachable() {
+		if p.semiSyncWasActive() && !slices.Contains(p.acknowledgers(), replica.Name) {
+			continue // what only this replica has received was never acknowledged
+		}
 		if more := complete.Missing(gtids, replica.Received, complete.Expected); more != "" {
 			p.missingGTIDs = gtids.Union(p.missingGTIDs, more)
 			p.missingReason = unavailableReason(replica)

@@ -217,7 +217,7 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 	if record.Stage() != state.StageLeaseExpiring {
 		r.opts.Logger.Warn("starting a failover", "primary", record.Node,
 			"silent", plan.unresponsiveFor().Round(time.Millisecond), "by", cmp.Or(plan.request.By, "auto"))
-		return r.proposeStage(ctx, record, record.Node, record.ServerUUID, plan.roleChange(state.StageLeaseExpiring))
+		return r.proposeStage(ctx, record, plan.roleChange(state.StageLeaseExpiring))
 	}
 	r.opts.Failpoint("failover-begun")
 
@@ -270,6 +270,7 @@ func (r *Reconciler) proposeCandidate(ctx context.Context, plan *failoverPlan) e
 		ServerUUID: plan.replicas[plan.candidate].Observation.ServerUUID,
 		RoleChange: &change,
 		Lease:      &lease,
+		SemiSync:   plan.semiSyncAfterFailover(plan.ranking.ByName(plan.candidate)),
 	})
 	if _, refused := errors.AsType[*model.Refusal](err); refused {
 		plan.attempt.failed[plan.candidate] = plan.candidate + ": " + err.Error()

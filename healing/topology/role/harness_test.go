@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,7 +42,9 @@ type world struct {
 	born                   time.Time
 	story                  []string
 	// trouble is asked at each step; nil: there is none.
-	trouble func(n *node) injectedFault
+	trouble     func(n *node) injectedFault
+	currentStep string // the step for which trouble is asked
+	semiSyncWorld
 }
 
 // node is a server, and its sidecar.
@@ -78,6 +81,7 @@ type node struct {
 	note    PersistentState
 
 	machine
+	semiSyncServer
 }
 
 // sidecar is one process. One that was killed may run on here, and has no effect.
@@ -105,6 +109,9 @@ type setting struct {
 	semiSync, opens bool
 	nodes, wants    int // 0: three, and one
 	failsOver       time.Duration
+	mode            state.SemiSyncMode // set for managed semi-sync
+	mariadb         bool
+	seed            uint64
 }
 
 func newWorld(t *testing.T, is setting) *world {
@@ -114,6 +121,12 @@ func newWorld(t *testing.T, is setting) *world {
 	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
 	for i := range max(3, is.nodes) {
 		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
+	}
+	w.mode = is.mode
+	w.network = rand.New(rand.NewPCG(is.seed, 5))
+	for _, n := range w.nodes {
+		n.mariadb = is.mariadb
+		n.semiSyncServer = semiSyncServer{waitCount: 1, acks: map[string]int{}, lastReceived: map[string]int{}}
 	}
 	db1 := w.nodes[0]
 	db1.open, db1.runsEvent, db1.awaits = true, true, semiSync
@@ -154,7 +167,9 @@ func (w *world) after(d time.Duration, do func()) {
 }
 
 func (w *world) fail(format string, args ...any) {
-	if !w.t.Failed() {
+	if w.violation != nil {
+		*w.violation = cmp.Or(*w.violation, fmt.Sprintf(format, args...))
+	} else if !w.t.Failed() {
 		w.t.Errorf("%s, after:\n%s", fmt.Sprintf(format, args...), strings.Join(w.story[max(0, len(w.story)-120):], "\n"))
 	}
 }
@@ -183,7 +198,8 @@ func (w *world) check() {
 	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 || n.serves()) }); len(run) > 1 {
 		w.fail("%v run the event", run)
 	}
-	lossless := w.semiSync || w.failsOver == 0
+	w.checkManaged()
+	lossless := w.semiSync || w.protected || w.failsOver == 0
 	if lack := w.which(func(n *node) bool { return n.serves() && lossless && !n.rows.hold(w.acknowledged) }); len(lack) > 0 {
 		w.fail("%v is open, and lacks acknowledged rows", lack)
 	}
@@ -194,8 +210,13 @@ func (w *world) check() {
 
 // goOn has each replica apply and receive, and then a client write: replicas are always behind.
 func (w *world) goOn() {
+	if w.mode != "" {
+		w.replicateManaged()
+		return
+	}
+
 	for _, n := range w.nodes {
-		if n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != model.GlobalReadLock && !n.awaits && !n.slow.lasts() {
+		if n.applies() {
 			n.rows = n.rows.with(n.received)
 		}
 		if n.receives() {
@@ -221,6 +242,10 @@ func (w *world) goOn() {
 	}
 }
 
+func (n *node) applies() bool {
+	return n.runs() && n.source != nil && !n.halted && !n.idle && n.lock != model.GlobalReadLock && !n.awaits && !n.slow.lasts()
+}
+
 func (n *node) receives() bool {
 	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts()
 }
@@ -235,6 +260,8 @@ func (n *node) killServer(back time.Duration) {
 		n.down, n.shut, n.halted, n.deaf, n.started = false, false, false, false, time.Now()
 		n.open = first && !n.w.opens && !n.startsClosed
 		n.awaits, n.acknowledges = n.w.semiSync && first, n.w.semiSync && !first // by its option file
+		n.negotiated = false
+		clear(n.acks)
 	})
 }
 
@@ -258,6 +285,7 @@ func (n *node) startSidecar() {
 			return c, nil
 		},
 		AutoFailoverDisabled: func() bool { return false }, OutOfService: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		SemiSyncPolicy: s.semiSyncPolicy, SemiSyncObstacles: s.semiSyncObstacles,
 		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,
 		Self:            func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
 		AutoSetWritable: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
@@ -308,7 +336,7 @@ func (n *node) view() state.View {
 	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
-			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Zone: other.zone, Writable: other.open, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
 				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
@@ -327,6 +355,13 @@ func (n *node) look() state.Observation {
 		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
 	obs.SemiSync = state.SemiSync{On: n.awaits, RequiredAcks: n.w.wants, Replica: n.acknowledges && n.receives(),
 		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
+	if n.w.mode != "" {
+		obs.SemiSync = n.observeSemiSync()
+		if !n.mariadb {
+			obs.Executed = n.rows.without(n.unanswered).String()
+			obs.SemiSync.Pending = n.unanswered.String()
+		}
+	}
 	if n.mariadb {
 		obs.Flavor = "mariadb"
 	}
@@ -359,6 +394,7 @@ func (s *sidecar) step(what string, do func() error) (err error) {
 	var m injectedFault
 	s.w.with(func() {
 		if s.w.trouble != nil && s.node.sidecar == s {
+			s.w.currentStep = what
 			m = s.w.trouble(s.node)
 		}
 		if s.w.story = slices.Compact(append(s.w.story, strings.TrimSpace(s.name+" "+what+" "+strings.ToUpper(m.name)))); m.to != nil {
@@ -422,7 +458,7 @@ func (s *sidecar) PrimarySettings(context.Context) (d model.PrimarySettings, err
 }
 
 func (s *sidecar) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return rowsOf(set).without(rowsOf(primary.Executed)).String(), nil
+	return rowsOf(set).without(rowsOf(primary.Logged())).String(), nil
 }
 
 func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
@@ -502,6 +538,7 @@ func (s *sidecar) SetWritable(_ context.Context, semiSync map[string]string, may
 			return errors.New("its session has ended")
 		}
 		s.open, s.shut, s.awaits = true, true, s.awaits || semiSync != nil
+		s.waitCount = (&state.RoleChange{SemiSync: semiSync}).RequiredAcks()
 		return nil
 	})
 }
@@ -547,6 +584,7 @@ func (s *sidecar) Reconnect(context.Context) error {
 
 // startsThread comes before any start of a replication thread.
 func (n *node) startsThread() {
+	n.negotiated = n.acknowledges
 	if n.mariadb && (n.halted || n.idle && n.deaf) {
 		n.received = nil
 	}
@@ -605,6 +643,7 @@ func (s *sidecar) Repoint(_ context.Context, primary string, how model.RepointOp
 			return errors.New("it cannot")
 		}
 		s.source, s.halted, s.deaf, s.idle, s.received = p, false, false, how.LeaveApplierStopped, nil
+		s.negotiated = s.acknowledges
 		return nil
 	})
 }
@@ -635,7 +674,17 @@ func (g group) ReadBarrier(context.Context) error {
 }
 
 func (g group) UpdatePrimary(_ context.Context, was uint64, next state.PrimaryRecord) error {
-	return g.step(fmt.Sprint("proposes ", next.Node, " ", next.Stage()), func() error {
+	g.w.with(func() {
+		if g.w.beforeProposal != nil && g.w.record.Epoch == was {
+			g.w.beforeProposal(g.w.record, &next)
+		}
+	})
+
+	what := fmt.Sprint("proposes ", next.Node, " ", next.Stage())
+	if m := next.SemiSync; m != nil {
+		what += fmt.Sprintf(" %v of %d, waiting for %d, guaranteed %d", m.Active(), len(m.Acknowledgers), m.WaitFor, m.Guaranteed)
+	}
+	return g.step(what, func() error {
 		if !g.inTouch() {
 			return model.ErrNoQuorum
 		}
@@ -645,6 +694,7 @@ func (g group) UpdatePrimary(_ context.Context, was uint64, next state.PrimaryRe
 		if next.Epoch = was + 1; g.known.Stage() == state.StageLeaseExpiring && next.Node != g.known.Node {
 			g.w.failovers++
 		}
+		g.w.noteRecord(&next)
 		g.w.record, g.known = &next, &next
 		return nil
 	})
@@ -738,7 +788,7 @@ func (w *world) switches(o model.SwitchoverRequest) (model.SwitchoverResult, err
 func (w *world) amiss() string {
 	p := w.named(w.record.Node)
 	others := w.which(func(n *node) bool {
-		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != w.semiSync || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
+		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != (w.semiSync || w.mode != "") || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
 	})
 	switch {
 	case w.record.ChangeInProgress():
@@ -751,6 +801,8 @@ func (w *world) amiss() string {
 		return "acknowledged rows are nowhere: " + w.acknowledged.without(p.rows.with(w.archived)).String()
 	case len(others) > 0:
 		return fmt.Sprint(others, " do not follow as they should")
+	case w.mode != "":
+		return w.managedAmiss()
 	}
 	return ""
 }
@@ -760,13 +812,15 @@ func (w *world) settles() (primary string) {
 	w.with(func() { w.trouble = nil })
 	for began := time.Now(); ; time.Sleep(5 * time.Second) {
 		var amiss string
+		violated := false
 		w.with(func() {
 			primary, amiss = w.record.Node, w.amiss()
 			if amiss != "" && time.Since(began) > 3*time.Minute {
 				w.fail("%s", amiss)
 			}
+			violated = w.violation != nil && *w.violation != ""
 		})
-		if w.t.Failed() || amiss == "" && time.Since(began) > 30*time.Second {
+		if w.t.Failed() || violated || amiss == "" && time.Since(began) > 30*time.Second {
 			return primary
 		}
 	}

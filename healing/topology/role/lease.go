@@ -180,7 +180,9 @@ func (r *Reconciler) withCurrentSettings(
 			"run `resilver doctor` on "+r.opts.Node+" to list the missing privileges")
 	case err == nil && !r.opts.LeaseHolder.Fenced(): // fencing turns semi-sync off, which must not be recorded
 		lease.Events = settings.Events
-		lease.SemiSync = settings.SemiSync
+		if record.SemiSync == nil {
+			lease.SemiSync = settings.SemiSync
+		}
 		lease.Scheduler = settings.Scheduler && len(settings.Events) > 0 && (lease.Scheduler || r.allOfThisRelease())
 		if settings.Scheduler || len(settings.Events) == 0 {
 			r.schedulerFailure.Store(nil)

@@ -191,6 +191,7 @@ func (w *world) goesOn() {
 					n.astray = time.Now()
 				case time.Since(n.astray) > 30*time.Second:
 					w.archived, n.rows, n.received, n.source, n.halted = w.archived.with(own), n.rows.without(own), nil, p, false
+					n.negotiated = n.acknowledges
 				}
 			}
 		})

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/fence"
+	"resilver/healing/topology/semisync"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -13,7 +14,8 @@ import (
 
 // Server is the local mysqld; see mysql.Server.
 type Server interface {
-	Observe(ctx context.Context) state.Observation
+	semisync.Server
+
 	PrimarySettings(ctx context.Context) (model.PrimarySettings, error)
 	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
@@ -28,6 +30,8 @@ type Server interface {
 	StartScheduler(ctx context.Context) error
 	EnableSemiSyncReplica(ctx context.Context) (changed bool, err error)
 
+	SetSemiSyncReplica(ctx context.Context, on bool) error
+	LoadSemiSyncPlugins(ctx context.Context) error
 	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
@@ -42,6 +46,7 @@ type ServiceManager interface {
 	EnableReadOnlyStart() error
 	ReadOnlyStartEnabled() bool
 	DisableReadOnlyStart() error
+	Exited(ctx context.Context) bool
 	MayHaveLostRows(started time.Time) bool
 	Process(ctx context.Context, obs state.Observation) (proc.Identity, error)
 }
@@ -96,6 +101,10 @@ type Options struct {
 	// start a failover.
 	AutoFailoverDisabled func() bool
 
+	// SemiSyncPolicy returns policy.semi_sync and its delay.
+	SemiSyncPolicy func() semisync.Policy
+	// SemiSyncObstacles lists what keeps resilver from managing semi-sync on the observed server.
+	SemiSyncObstacles func(context.Context, state.Observation) []model.SemiSyncObstacle
 	// CrashUnverified returns [state.CrashUnverified] if the observed server has crashed and may lack rows.
 	CrashUnverified func(context.Context, state.Observation) (state.Condition, error)
 	// OutOfService reports whether a rebuild controls the server. Unlike a switchover, a failover can happen during a

@@ -32,12 +32,19 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	if err != nil {
 		return nil, err
 	}
-	return plan.readiness(), nil
+
+	readiness := plan.readiness()
+	if obstacle := r.SemiSyncObstacle(); obstacle != nil && readiness.Reason == "" {
+		readiness.Reason = state.OneLine("policy.semi_sync is not in effect, because " + obstacle.Reason)
+		readiness.Fix = "run `resilver doctor`"
+	}
+	return readiness, nil
 }
 
 // readiness reports the first obstacle to a failover, or else the likely candidates and any warning.
 func (p *failoverPlan) readiness() *state.Readiness {
 	checks := []func() promotion.Finding{
+		p.forecastProtection,
 		p.forecastAppliers,
 		p.forecastQuorum,
 		p.forecastAutomatic,
@@ -69,6 +76,20 @@ func (p *failoverPlan) readiness() *state.Readiness {
 // acknowledgesOnly reports whether a replica acknowledges commits that no other replica could fetch from it.
 func acknowledgesOnly(replica *promotion.Candidate) bool {
 	return replica.Observation.SemiSync.Replica && (replica.NotApplying.Reason != "" || replica.CannotServeReason != "")
+}
+
+// forecastProtection fails while managed semi-sync suspends automatic failover.
+func (p *failoverPlan) forecastProtection() promotion.Finding {
+	if !p.failoverSuspended() {
+		return promotion.Finding{}
+	}
+
+	fix := "get a replica replicating from " + p.record.Node + "; protection then returns automatically"
+	if p.record.SemiSync.ForeignClient {
+		fix = "turn semi-sync off on every other replica or binary log reader of " + p.record.Node + ", and reconnect it"
+	}
+	reason := cmp.Or(p.record.SemiSync.UnprotectedReason(), "semi-sync was turned off outside resilver")
+	return promotion.Finding{Reason: "automatic failover is suspended, because " + reason, Fix: fix}
 }
 
 // forecastQuorum fails if the reachable sidecars would not be a quorum without the primary.
@@ -142,7 +163,7 @@ func (p *failoverPlan) forecastCandidate() promotion.Finding {
 // forecastNeedsOperator fails if acknowledged commits could not be accounted for, or during failoverCooldown.
 func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	missing := p.replicasWithUnknownAcks()
-	if p.semiSyncWasActive() && len(missing) >= p.record.Lease.RequiredAcks() {
+	if p.semiSyncWasActive() && len(missing) >= p.guaranteedCopies() {
 		names := strings.Join(missing, ", ")
 		return promotion.Finding{
 			Reason: "it would need --lose: " + names + " is down or was just restarted, and may have acknowledged commits that no other replica has",
@@ -173,7 +194,7 @@ func (p *failoverPlan) forecastCommits() promotion.Finding {
 	}
 
 	acknowledgers := slices.DeleteFunc(slices.Clone(p.ranking.ByName(p.candidate).SemiSyncReplicas), fails)
-	if lease := p.record.Lease; lease.SemiSync == nil || len(acknowledgers) >= lease.RequiredAcks() {
+	if len(acknowledgers) >= p.cluster().Primary.RequiredAcks {
 		return promotion.Finding{}
 	}
 	return promotion.Finding{

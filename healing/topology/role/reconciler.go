@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/topology/semisync"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -18,17 +19,21 @@ import (
 type Reconciler struct {
 	opts         Options
 	observations chan state.Observation // from Notify; capacity 1
+	semiSync     *semisync.Controller
 
 	// actionLock is a semaphore, held while changing the local server. It guards the fields of this group.
-	actionLock      chan struct{}
-	saved           PersistentState
-	lastActionAt    time.Time         // observations from before this time are out of date
-	lastWritableObs state.Observation // the last observation in which the server was writable
-	restartTimer    restartTimer
-	precheck        leasePrecheck
+	actionLock       chan struct{}
+	saved            PersistentState
+	lastActionAt     time.Time         // observations from before this time are out of date
+	lastWritableObs  state.Observation // the last observation in which the server was writable
+	restartTimer     restartTimer
+	precheck         leasePrecheck
+	renegotiateAfter time.Time // before then, a receiver without semi-sync may still be negotiating it
+	pluginsFailedAt  time.Time
 
 	savedSnapshot atomic.Pointer[PersistentState] // copy of saved, for readers without actionLock
 	busy          atomic.Bool
+	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
 	history       primaryHistory
 
 	// Conditions reports those of the following that are not nil.
@@ -49,6 +54,7 @@ func New(opts Options) *Reconciler {
 		observations: make(chan state.Observation, 1),
 		actionLock:   make(chan struct{}, 1),
 	}
+	r.semiSync = r.newSemiSyncController()
 	r.savedSnapshot.Store(&opts.InitialState)
 	return r
 }
@@ -61,6 +67,8 @@ func (r *Reconciler) WritableRestoredFor() time.Time {
 // Notify queues an observation without blocking, and drops it if one is already queued. It is not called during a
 // rebuild.
 func (r *Reconciler) Notify(obs state.Observation) {
+	r.semiSync.Notify(obs)
+
 	select {
 	case r.observations <- obs:
 	default:
@@ -110,6 +118,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { r.monitorPrimary(ctx) })
+	monitor.Go(func() { r.semiSync.Run(ctx) })
 
 	lastLogged := ""
 	failures := 0
@@ -206,18 +215,29 @@ func (r *Reconciler) confirmRecord(ctx context.Context) error {
 	return r.opts.Consensus.ReadBarrier(ctx)
 }
 
-// proposeStage records the next stage of a role change, with node as the primary. That node inherits the lease.
-func (r *Reconciler) proposeStage(
-	ctx context.Context, record *state.PrimaryRecord, node, server string, change state.RoleChange,
+// proposeStage records the next stage of a role change, in which the recorded primary stays the same.
+func (r *Reconciler) proposeStage(ctx context.Context, record *state.PrimaryRecord, change state.RoleChange) error {
+	return r.proposePrimary(ctx, record, record.Node, record.ServerUUID, change, record.SemiSync)
+}
+
+// proposePrimary records the next stage of a role change, with node as the primary. That node inherits the lease.
+func (r *Reconciler) proposePrimary(
+	ctx context.Context, record *state.PrimaryRecord, node, server string, change state.RoleChange, semiSync *state.ManagedSemiSync,
 ) error {
-	return r.propose(ctx, record, state.PrimaryRecord{Node: node, ServerUUID: server, RoleChange: &change, Lease: record.Lease})
+	return r.propose(ctx, record, state.PrimaryRecord{
+		Node:       node,
+		ServerUUID: server,
+		RoleChange: &change,
+		Lease:      record.Lease,
+		SemiSync:   semiSync,
+	})
 }
 
 // propose replaces record with next. It returns [model.ErrStateChanged] if record is no longer current.
 func (r *Reconciler) propose(ctx context.Context, record *state.PrimaryRecord, next state.PrimaryRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	return r.opts.Consensus.UpdatePrimary(ctx, record.Epoch, next)
+	return r.opts.Consensus.UpdatePrimary(ctx, record.Epoch, withManagedSettings(next))
 }
 
 // abortRoleChange records that the old primary keeps its role. StagePromoting then has it made writable again. If a
@@ -226,7 +246,7 @@ func (r *Reconciler) abortRoleChange(ctx context.Context, record *state.PrimaryR
 	change := *record.RoleChange
 	change.Stage = state.StagePromoting
 	change.AbortReason = state.OneLine(reason)
-	err := r.proposeStage(ctx, record, record.Node, record.ServerUUID, change)
+	err := r.proposeStage(ctx, record, change)
 	if errors.Is(err, model.ErrStateChanged) && r.record().Epoch != record.Epoch {
 		return nil // another proposal has won
 	}

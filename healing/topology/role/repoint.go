@@ -159,7 +159,14 @@ func (r *Reconciler) repoint(
 	ctx context.Context, record *state.PrimaryRecord, serverStart time.Time, options model.RepointOptions,
 ) error {
 	change := cmp.Or(record.RoleChange, &state.RoleChange{}) // nil if an operator has since declared the primary
-	if slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
+	if managed := record.SemiSync; managed != nil {
+		// Replicating matters more than acknowledging, but a node outside the record must not acknowledge.
+		active := managed.IsActive(r.opts.Node)
+		if err := r.opts.Server.SetSemiSyncReplica(ctx, active); err != nil && !active {
+			return err
+		}
+		r.renegotiateAfter = time.Now().Add(quickQueryTimeout)
+	} else if slices.Contains(change.SemiSyncReplicas, r.opts.Node) {
 		if _, err := r.opts.Server.EnableSemiSyncReplica(ctx); err != nil {
 			return err
 		}
@@ -181,7 +188,7 @@ func (r *Reconciler) repoint(
 func (r *Reconciler) awaitConnected(ctx context.Context, node, server string) error {
 	return retry.Until(ctx, replicaConnectTimeout, serverPollInterval, func() (bool, error) {
 		obs := r.opts.Server.Observe(ctx)
-		if src := obs.Source(); src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server {
+		if connectedTo(server, &obs) {
 			return true, nil
 		}
 		return !obs.Reachable, fmt.Errorf("it does not replicate from %s yet: `resilver status` says why", node)

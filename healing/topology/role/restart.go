@@ -82,7 +82,7 @@ func (r *Reconciler) compareRestart(
 	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
 	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
 	if seen := r.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
-		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync
+		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync && !plan.failoverSuspended()
 		lease := leased.Lease
 		check.hadLosslessSemiSync = wasActive && lease.SemiSyncOutlasts(restartWait) && !lease.ExposesWaitingCommits()
 		check.downFor = time.Since(seen.At)
@@ -311,7 +311,8 @@ func (r *Reconciler) handOverRestarted(
 	saved := r.saved
 	saved.HandoverEpoch = record.Epoch
 	r.save(saved)
-	if err := r.proposeStage(ctx, record, next.Name, next.Observation.ServerUUID, change); err != nil {
+	err = r.proposePrimary(ctx, record, next.Name, next.Observation.ServerUUID, change, check.semiSyncAfterFailover(next))
+	if err != nil {
 		return nil, fmt.Errorf("record %s as the primary: %w", next.Name, err)
 	}
 

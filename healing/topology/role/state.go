@@ -28,6 +28,8 @@ type PersistentState struct {
 	ApplierWasRunning bool `json:"applied,omitempty"`
 	// ReceiverStopped is set while a role change controls the receiver, so this sidecar has to restart it.
 	ReceiverStopped bool `json:"stopped,omitempty"`
+	// Reconnecting is set while the receiver is restarted to change semi-sync, so this sidecar has to start it.
+	Reconnecting bool `json:"reconnecting,omitempty"`
 	// EventsDisabledEpoch identifies the last failover after which this former primary's events were disabled.
 	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
 
@@ -97,6 +99,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	saved.ReceiverStopped = saved.ReceiverStopped && obs.Source() != nil
 
 	src := obs.Source()
+	saved.Reconnecting = saved.Reconnecting && src != nil && src.Receiver.Running == state.ThreadStopped
 	sourceKnown := src != nil && src.UUID != ""
 	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
 		saved.RepointedEpoch = record.RoleChange.StartEpoch

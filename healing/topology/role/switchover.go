@@ -94,7 +94,7 @@ func (r *Reconciler) runSwitchover(
 	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, result *model.SwitchoverResult,
 ) error {
 	change := facts.roleChange(record, by)
-	if err := r.proposeStage(ctx, record, record.Node, record.ServerUUID, change); err != nil {
+	if err := r.proposeStage(ctx, record, change); err != nil {
 		return fmt.Errorf("%s was not demoted: %w", record.Node, err)
 	}
 	if record = r.record(); record.Stage() != state.StageDemoting {
@@ -129,7 +129,8 @@ func (r *Reconciler) runSwitchover(
 
 	r.opts.Failpoint("switch-caught-up")
 	change.Stage = state.StagePromoting
-	err = r.proposeStage(ctx, record, change.To, facts.statuses[change.To].value.Observation.ServerUUID, change)
+	server := facts.statuses[change.To].value.Observation.ServerUUID
+	err = r.proposePrimary(ctx, record, change.To, server, change, facts.semiSyncAfterSwitchover(record))
 	if errors.Is(err, model.ErrStateChanged) {
 		release()
 		return r.rollBackSwitchover(ctx, record, errors.New("an operator has chosen a primary in the meantime"))

@@ -21,6 +21,7 @@ const (
 	taskUndoPromotion        // candidate: become read-only, because an operator has chosen another primary
 	taskRepoint              // replica or old primary: replicate from the recorded primary
 	taskRestoreSemiSync      // replica: enable semi-sync again after a restart
+	taskManagedSemiSync      // replica: start or stop acknowledging commits, as recorded
 	taskFence                // old primary: stop writes, because it is being failed over or was replaced
 	taskStopReceiver         // replica: stop receiving from a primary that is being failed over
 	taskDisableEvents        // old primary: disable its scheduled events after a failover
@@ -52,7 +53,11 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 		}
 		return taskNone
 	case otherIsPrimary:
-		return r.nextReplicaTask(record, obs)
+		next := r.nextReplicaTask(record, obs)
+		if next == taskNone && r.replicaSideDue(record, obs) {
+			return taskManagedSemiSync
+		}
+		return next
 	case isPrimary && record.Stage() == state.StagePromoting:
 		return taskPromote
 	case restorable && r.mayRestoreWritable(record, obs):
@@ -186,6 +191,8 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 		err = r.repointOrRelease(ctx, record, &obs)
 	case pending == taskRestoreSemiSync:
 		err = r.restoreSemiSyncReplica(ctx, &obs)
+	case pending == taskManagedSemiSync:
+		err = r.configureReplicaSide(ctx, record, &obs)
 	case pending == taskStopReceiver:
 		err = r.stopReceiving(ctx, &obs)
 	case pending == taskDisableEvents:

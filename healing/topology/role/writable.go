@@ -11,7 +11,6 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 // This file makes the recorded primary writable: in a role change, after a restart or fencing, or on operator command.
@@ -46,7 +45,7 @@ func (r *Reconciler) promote(
 		}
 	}
 
-	writableAt, err = r.activatePrimary(ctx, record, obs)
+	record, writableAt, err = r.activatePrimary(ctx, record, obs)
 	if err == nil {
 		err = r.opts.Server.SetEventsEnabled(ctx, change.Events, true)
 	}
@@ -65,7 +64,13 @@ func (r *Reconciler) promote(
 		change.Failover.WritableAt = state.StampOf(cmp.Or(writableAt, time.Now()))
 		change.Failover.PromotedGTIDs = record.RoleChange.Position
 	}
-	if err = r.proposeStage(ctx, record, record.Node, record.ServerUUID, change); err == nil {
+	semiSync := record.SemiSync
+	if semiSync != nil && !writableAt.IsZero() { // setServerWritable has turned the replica side off
+		semiSync = semiSync.Clone()
+		semiSync.Remove(r.opts.Node)
+	}
+
+	if err = r.proposePrimary(ctx, record, record.Node, record.ServerUUID, change, semiSync); err == nil {
 		r.logPromotion(change)
 		saved := r.saved
 		saved.WasWritable = true
@@ -132,30 +137,33 @@ func (r *Reconciler) undoPromotion(ctx context.Context) error {
 }
 
 // activatePrimary makes the server writable and removes its source. This is the part of a promotion that load
-// balancers wait for. writableAt is zero if the server was already writable.
+// balancers wait for. It returns the record to continue with. writableAt is zero if the server was already writable.
 func (r *Reconciler) activatePrimary(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
-) (writableAt time.Time, err error) {
+) (_ *state.PrimaryRecord, writableAt time.Time, err error) {
 	defer r.markBusy()()
+
 	if !obs.Writable() {
 		r.markPromoting()
 		if err := r.prepareForWrites(ctx, record.RoleChange, obs); err != nil {
-			return writableAt, err
+			return record, writableAt, err
 		}
+		record = r.awaitSemiSyncReplicas(ctx, record)
 		if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
-			return writableAt, err
+			return record, writableAt, err
 		}
 		writableAt = time.Now()
 	}
-
 	r.opts.Failpoint("switch-opened")
+
 	if len(obs.Sources) > 0 {
 		err = r.opts.Server.ResetSource(ctx)
 	}
-	return writableAt, err
+	return record, writableAt, err
 }
 
-// setServerWritable is the only way in which this package makes the server writable.
+// setServerWritable is the only way in which this package makes the server writable. semiSync holds the operator's
+// settings, and is ignored if semi-sync is managed.
 //
 // It checks the record and the lease at the last moment, because the steps before may have been slow. That closes the
 // race with a failover: either its coordinator is told that this server may be writable, or this check sees the
@@ -164,6 +172,13 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 	saved := r.saved
 	saved.SemiSyncConfiguredFor = state.Stamp{} // must be configured again if it becomes a replica
 	r.save(saved)
+
+	if record := r.record(); record.ManagedSemiSync() != nil {
+		var err error
+		if semiSync, err = r.configureSemiSyncSource(ctx, record); err != nil {
+			return err
+		}
+	}
 
 	return r.opts.LeaseHolder.SetWritable(ctx, func(checkLease func() error) error {
 		return r.opts.Server.SetWritable(ctx, semiSync, func() error {
@@ -176,7 +191,7 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 	})
 }
 
-// prepareForWrites waits for the recorded position, stops replication, and waits for semi-sync replicas to connect.
+// prepareForWrites waits for the recorded position, and stops replication.
 func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleChange, obs *state.Observation) error {
 	// The candidate has already reached this position, unless its host has crashed since.
 	if err := r.opts.Server.WaitForPosition(ctx, change.Position, finalApplyTimeout); err != nil {
@@ -191,12 +206,6 @@ func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleCha
 	}
 
 	r.opts.Failpoint("switch-stopped")
-	if change.SemiSync != nil {
-		_ = retry.Until(ctx, replicaConnectTimeout, serverPollInterval, func() (bool, error) {
-			current := r.opts.Server.Observe(ctx)
-			return !current.Reachable || current.SemiSync.Clients >= change.RequiredAcks(), nil
-		})
-	}
 	return nil
 }
 
@@ -241,6 +250,9 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 // semiSyncOf returns the semi-sync settings that the recorded primary had before it was fenced or
 // restarted, either of which may have turned them off; nil if it had none.
 func (r *Reconciler) semiSyncOf(record *state.PrimaryRecord) map[string]string {
+	if managed := record.ManagedSemiSync(); managed != nil {
+		return state.ManagedSourceSettings(managed.WaitFor)
+	}
 	if lease := cmp.Or(record.CurrentLease(), r.saved.ReleasedLease); lease != nil {
 		return lease.SemiSync
 	}
@@ -358,7 +370,7 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 
 		if record.Stage() == state.StagePromoting {
 			r.opts.OnConfirmed(obs.StartedAt)
-			_, err := r.activatePrimary(ctx, record, &obs)
+			_, _, err := r.activatePrimary(ctx, record, &obs)
 			return err
 		}
 		return r.restoreWritable(ctx, record, &obs)

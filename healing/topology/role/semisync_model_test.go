@@ -1,0 +1,313 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"resilver/healing/topology/semisync"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file extends the simulated servers for managed semi-sync, with the behaviour that was measured on real ones:
+//   - The replica side changes only when the receiver restarts, and a restart of mysqld turns both sides off.
+//   - A replica acknowledges when it receives a commit, which covers all earlier ones, but not when it reconnects.
+//   - Lowering the count answers waiting clients with OK.
+
+// modelClients is how many commits can wait at once.
+const modelClients = 3
+
+// semiSyncWorld is the part of a world that only managed semi-sync uses.
+type semiSyncWorld struct {
+	mode    state.SemiSyncMode // policy.semi_sync; empty in other worlds
+	network *rand.Rand         // decides which replicas receive in a step
+	// protected is set once the record has promised protection. Commits from then on must survive.
+	protected bool
+	// beforeProposal lets a test break the protocol. It runs just before a proposal is sent.
+	beforeProposal func(current, next *state.PrimaryRecord)
+	// violation, if set, receives a failed invariant instead of the test.
+	violation *string
+	// onlyClientView turns off the invariants that a client could not observe.
+	onlyClientView bool
+	// degraded and removals count changes of the record, to show that a simulation has exercised them.
+	degraded, removals int
+}
+
+// semiSyncServer is the part of a node that only managed semi-sync uses.
+type semiSyncServer struct {
+	negotiated     bool // the current connection uses semi-sync
+	waitCount      int
+	acks           map[string]int // as a source: the last row that each replica has acknowledged
+	completed      int            // commits that have been acknowledged by replicas
+	lastCommit     int            // the last row for which a client received an OK since the promotion
+	lastReceived   map[string]int // by source, even if the relay log was lost since
+	foreignClients int
+	zone           string
+	obstacles      []model.SemiSyncObstacle
+}
+
+func (a rows) last() int {
+	if len(a) == 0 {
+		return 0
+	}
+	return a[len(a)-1].to
+}
+
+// replicateManaged is world.goOn with managed semi-sync. Replicas receive at different times, so the latest commits are
+// often on no more replicas than the primary waits for.
+func (w *world) replicateManaged() {
+	for _, n := range w.nodes {
+		if n.applies() {
+			n.rows = n.rows.with(n.received)
+		}
+		if n.receives() && w.network.IntN(3) > 0 {
+			n.receive()
+		}
+	}
+
+	for _, n := range w.nodes {
+		switch {
+		case !n.open:
+			n.unanswered = nil
+		case n.runs():
+			n.answerClients()
+			if n.unanswered.count() < modelClients {
+				n.write()
+				n.answerClients()
+			}
+		}
+	}
+}
+
+func (n *node) receive() {
+	fresh := n.source.rows.without(n.rows.with(n.received))
+	n.received = n.received.with(n.source.rows)
+	n.lastReceived[n.source.name] = n.source.rows.last()
+
+	if len(fresh) > 0 && n.negotiated {
+		n.source.acks[n.name] = fresh.last()
+	}
+}
+
+func (n *node) write() {
+	n.w.written++
+	row := rows{{n.name, n.w.written, n.w.written}}
+	n.rows = n.rows.with(row)
+	n.unanswered = n.unanswered.with(row)
+}
+
+// answerClients completes the commits that have enough acknowledgements.
+func (n *node) answerClients() {
+	if !n.awaits {
+		n.complete(n.unanswered)
+		return
+	}
+
+	acks := slices.Sorted(maps.Values(n.acks))
+	if len(acks) >= n.waitCount {
+		n.complete(n.unanswered.without(rows{{from: acks[len(acks)-n.waitCount] + 1, to: n.w.written + 1}}))
+	}
+}
+
+func (n *node) complete(commits rows) {
+	if n.awaits {
+		n.completed += commits.count()
+	}
+	n.lastCommit = max(n.lastCommit, commits.last())
+	n.w.acknowledged = n.w.acknowledged.with(commits)
+	n.unanswered = n.unanswered.without(commits)
+}
+
+func (n *node) observeSemiSync() state.SemiSync {
+	clients := n.w.which(func(r *node) bool { return r.source == n && r.negotiated && r.receives() })
+	return state.SemiSync{
+		On:              n.awaits,
+		RequiredAcks:    n.waitCount,
+		Clients:         len(clients) + n.foreignClients,
+		Waiting:         n.unanswered.count(),
+		Acknowledged:    n.completed,
+		Replica:         n.negotiated && n.source != nil && !n.halted && !n.deaf,
+		ReplicaEnabled:  n.acknowledges,
+		SourceVariable:  "rpl_semi_sync_source_enabled",
+		ReplicaVariable: "rpl_semi_sync_replica_enabled",
+	}
+}
+
+// checkManaged checks the invariants of package semisync. world.check verifies what they are for: no writable server
+// lacks an acknowledged row.
+func (w *world) checkManaged() {
+	record := w.record.ManagedSemiSync()
+	w.protected = w.protected || record.Protected()
+	if record == nil || w.onlyClientView {
+		return
+	}
+	primary := w.named(w.record.Node)
+
+	copies := 0
+	for _, n := range w.nodes {
+		recorded := record.Find(n.name) != nil
+		if !recorded && n.negotiated && n.source == primary && n.receives() {
+			w.fail("%s acknowledges, and is not in %+v", n.name, record)
+		}
+		if recorded && n.lastReceived[primary.name] >= primary.lastCommit {
+			copies++
+		}
+	}
+
+	if primary.lastCommit > 0 && copies < record.Guaranteed {
+		w.fail("row %d was acknowledged, and has reached %d of %+v", primary.lastCommit, copies, record)
+	}
+	if primary.open && primary.effectiveCount() < record.Guaranteed {
+		w.fail("%s waits for %d replicas, despite %+v", primary.name, primary.effectiveCount(), record)
+	}
+	if w.protected && w.mode == state.SemiSyncStrict && primary.open && !primary.awaits {
+		w.fail("%s commits without a replica in strict mode", primary.name)
+	}
+}
+
+// noteRecord is called just before next becomes the record.
+func (w *world) noteRecord(next *state.PrimaryRecord) {
+	before := w.record.SemiSync
+	switch {
+	case next.Node != w.record.Node:
+		w.named(next.Node).lastCommit = 0
+	case before == nil || next.SemiSync == nil || w.record.ChangeInProgress():
+	case before.Protected() && !next.SemiSync.Protected():
+		w.degraded++
+	case len(next.SemiSync.Acknowledgers) < len(before.Acknowledgers):
+		w.removals++
+	}
+}
+
+// managedAmiss says why a cluster is not fully protected; empty if it is.
+func (w *world) managedAmiss() string {
+	record := w.record.SemiSync
+	want := (len(w.nodes) - 1) / 2
+	if w.nodes[0].mariadb {
+		want = 1
+	}
+
+	acknowledging := w.which(func(n *node) bool { return n.negotiated && n.receives() })
+	complete := len(acknowledging) == len(w.nodes)-1 && record != nil && slices.Equal(record.Active(), acknowledging)
+	switch primary := w.named(w.record.Node); {
+	case !complete || len(record.Acknowledgers) != len(acknowledging) || record.Guaranteed != want:
+		return fmt.Sprintf("%v acknowledge, and the record is %+v", acknowledging, record)
+	case primary.unanswered.count() >= modelClients:
+		return "commits are blocked"
+	}
+	return ""
+}
+
+func (n *node) effectiveCount() int {
+	if !n.awaits {
+		return 0
+	}
+	return n.waitCount
+}
+
+func (n *node) setWaitCount(count int) {
+	n.awaits = count > 0
+	n.waitCount = max(1, count)
+	if n.open {
+		n.answerClients()
+	}
+}
+
+func (s *sidecar) semiSyncPolicy() (policy semisync.Policy) {
+	s.w.with(func() { policy = semisync.Policy{Mode: cmp.Or(s.w.mode, state.SemiSyncManual), DegradeAfter: after} })
+	return policy
+}
+
+func (s *sidecar) semiSyncObstacles(context.Context, state.Observation) (found []model.SemiSyncObstacle) {
+	s.w.with(func() { found = s.obstacles })
+	return found
+}
+
+func (s *sidecar) LoggedPosition(ctx context.Context) (string, error) { return s.Position(ctx) }
+
+func (s *sidecar) LoadSemiSyncPlugins(context.Context) error { return nil }
+
+func (s *sidecar) Exited(context.Context) (exited bool) {
+	s.w.with(func() { exited = s.down })
+	return exited
+}
+
+func (s *sidecar) SemiSyncWaitCount(context.Context) (count int, err error) {
+	err = s.sql("reads its wait count", func() error {
+		if !s.open {
+			return errors.New("it is read-only")
+		}
+		count = s.effectiveCount()
+		return nil
+	})
+	return count, err
+}
+
+func (s *sidecar) SetSemiSyncSource(_ context.Context, count int) error {
+	return s.set(fmt.Sprint("sets its wait count to ", count), func() {
+		s.acknowledges = false
+		s.setWaitCount(count)
+	})
+}
+
+func (s *sidecar) SetSemiSyncReplica(_ context.Context, on bool) error {
+	return s.set(fmt.Sprint("sets its replica side to ", on), func() {
+		s.acknowledges = on
+		s.awaits = s.awaits && s.open
+	})
+}
+
+func (s *sidecar) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
+	var waiting rows
+	if err := s.set("lists waiting commits", func() { waiting = s.unanswered }); err != nil {
+		return err
+	}
+	if err := confirm(ctx); err != nil {
+		return err
+	}
+
+	return s.set("releases commits", func() {
+		if s.mariadb {
+			s.complete(s.unanswered.without(s.unanswered.without(waiting)))
+		} else if s.open {
+			s.write()
+		}
+	})
+}
+
+func (p party) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
+	return call(p, "its semi-sync status", func(r *Reconciler) (model.SemiSyncStatus, error) {
+		return r.SemiSyncStatus(ctx, req)
+	})
+}
+
+// heal simulates a repair that discards the relay log without restarting mysqld.
+func (w *world) heal(n *node, duration time.Duration) error {
+	reconciler := w.keeperOf(n.name)
+	if reconciler == nil {
+		return errLost
+	}
+	rejoin, err := reconciler.LeaveSemiSync(w.life)
+	if err != nil {
+		return err
+	}
+	defer rejoin()
+
+	w.with(func() {
+		sameSidecar := n.sidecar != nil && n.sidecar.keeper == reconciler
+		if sameSidecar && n.name != w.record.Node && !w.record.ChangeInProgress() {
+			w.story = append(w.story, n.name+" DISCARDS ITS RELAY LOG")
+			n.received = nil
+			n.negotiated = n.acknowledges
+			n.stalled = time.Now().Add(duration)
+		}
+	})
+	return retry.Wait(w.life, duration)
+}

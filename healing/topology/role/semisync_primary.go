@@ -1,0 +1,148 @@
+package role
+
+import (
+	"context"
+	"reflect"
+
+	"resilver/healing/topology/promotion"
+	"resilver/healing/topology/semisync"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file connects package semisync to the record and to role changes.
+
+func (r *Reconciler) newSemiSyncController() *semisync.Controller {
+	return semisync.New(semisync.Options{
+		Node:    r.opts.Node,
+		Server:  r.opts.Server,
+		Policy:  r.opts.SemiSyncPolicy,
+		View:    r.opts.View,
+		Peer:    r.peer,
+		Members: func() []string { return r.opts.Consensus.State().Members },
+		Fenced:  r.opts.LeaseHolder.Fencing,
+		Record:  r.record,
+		Propose: func(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
+			return r.withActionLock(ctx, func(ctx context.Context) error { return r.proposeSemiSync(ctx, record, next) })
+		},
+		WhileCurrent: r.whileCurrent,
+		Logger:       r.opts.Logger,
+	})
+}
+
+// SemiSyncObstacle returns why policy.semi_sync has not taken effect, or nil. Only the primary knows that.
+func (r *Reconciler) SemiSyncObstacle() *model.SemiSyncObstacle { return r.semiSync.Obstacle() }
+
+// proposeSemiSync replaces only the semi-sync part of the record. The caller holds actionLock.
+func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
+	next := *record
+	next.SemiSync = managed
+	return r.propose(ctx, record, next)
+}
+
+// whileCurrent runs do under actionLock, if a quorum confirms that record is still current.
+func (r *Reconciler) whileCurrent(ctx context.Context, record *state.PrimaryRecord, do func(context.Context) error) error {
+	return r.withActionLock(ctx, func(ctx context.Context) error {
+		if err := r.confirmRecord(ctx); err != nil {
+			return err
+		}
+		if r.record().Epoch != record.Epoch {
+			return model.ErrStateChanged
+		}
+		return do(ctx)
+	})
+}
+
+// withManagedSettings makes the fields that describe an operator's semi-sync agree with managed semi-sync, if that is
+// in use. The lease shows the settings in force, and a role change has none to carry over.
+func withManagedSettings(record state.PrimaryRecord) state.PrimaryRecord {
+	if record.SemiSync == nil {
+		return record
+	}
+
+	if record.Lease != nil {
+		record.Lease = new(*record.Lease)
+		record.Lease.SemiSync = state.ManagedSourceSettings(record.SemiSync.WaitFor)
+	}
+	if record.RoleChange != nil {
+		record.RoleChange = new(*record.RoleChange)
+		record.RoleChange.SemiSync = nil
+		record.RoleChange.SemiSyncReplicas = nil
+	}
+	return record
+}
+
+// semiSyncAfterFailover returns the semi-sync record with which the candidate is promoted.
+func (p *failoverPlan) semiSyncAfterFailover(candidate *promotion.Candidate) *state.ManagedSemiSync {
+	return semisync.AfterPromotion(p.record.SemiSync, semisync.Promotion{
+		Candidate: candidate.Name,
+		Flavor:    candidate.Observation.Flavor,
+		Nodes:     len(p.members),
+		Replicas:  candidate.SemiSyncReplicas,
+	})
+}
+
+// semiSyncAfterSwitchover returns the semi-sync record with which the candidate is promoted.
+func (f *switchoverFacts) semiSyncAfterSwitchover(record *state.PrimaryRecord) *state.ManagedSemiSync {
+	primary := f.primaryStatus().Observation
+	return semisync.AfterPromotion(record.SemiSync, semisync.Promotion{
+		Candidate: f.candidate,
+		Flavor:    primary.Flavor,
+		Nodes:     len(f.nodes),
+		Replicas:  f.nodesToRepoint(),
+		Demoted:   &state.Acknowledger{Node: f.self, ServerStart: state.StampOf(primary.StartedAt)},
+	})
+}
+
+// awaitSemiSyncReplicas waits until enough semi-sync replicas have connected to a new primary. If they do not, and
+// semi-sync is managed, it records a lower count so that writes can start. It returns the record to continue with.
+func (r *Reconciler) awaitSemiSyncReplicas(ctx context.Context, record *state.PrimaryRecord) *state.PrimaryRecord {
+	managed := record.SemiSync
+	wanted := 0
+	switch {
+	case managed != nil:
+		wanted = min(managed.WaitFor, len(managed.Active()))
+	case record.RoleChange.SemiSync != nil:
+		wanted = record.RoleChange.RequiredAcks()
+	}
+	if wanted == 0 {
+		return record
+	}
+
+	var obs state.Observation
+	_ = retry.Until(ctx, replicaConnectTimeout, serverPollInterval, func() (bool, error) {
+		obs = r.opts.Server.Observe(ctx)
+		return !obs.Reachable || obs.SemiSync.Clients >= wanted, nil
+	})
+	if managed == nil || !obs.Reachable {
+		return record
+	}
+
+	lowered := semisync.Lowered(managed, obs.SemiSync.Clients)
+	if lowered.WaitFor == managed.WaitFor || r.proposeSemiSync(ctx, record, lowered) != nil {
+		return record // commits wait until the controller lowers the count
+	}
+	r.opts.Logger.Warn("too few semi-sync replicas have connected to the new primary", "wait_for", lowered.WaitFor)
+
+	if current := r.record(); current.Node == record.Node && reflect.DeepEqual(current.RoleChange, record.RoleChange) {
+		return current
+	}
+	return record
+}
+
+// configureSemiSyncSource sets managed semi-sync on a primary that is about to become writable, and returns the
+// settings for [Server.SetWritable]. Passing them again covers a restart of mysqld in between.
+func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.PrimaryRecord) (map[string]string, error) {
+	if record.Node != r.opts.Node {
+		return nil, model.ErrStateChanged
+	}
+
+	count := record.SemiSync.WaitFor
+	if count > 0 {
+		if err := r.opts.Server.LoadSemiSyncPlugins(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return state.ManagedSourceSettings(count), r.opts.Server.SetSemiSyncSource(ctx, count)
+}

@@ -1,0 +1,347 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"resilver/healing/topology/semisync"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file is a replica's part of managed semi-sync. Package semisync describes the protocol.
+
+const (
+	// renegotiateBackoff is the pause between reconnects that fail to start semi-sync.
+	renegotiateBackoff = 10 * time.Second
+	// pluginBackoff is the pause after a failure to load the plugins.
+	pluginBackoff = 10 * time.Second
+	// leaveTimeout is how long the primary may take to let a replica stop acknowledging.
+	leaveTimeout = 10 * time.Second
+	// removalWait is how long healing then waits for the replica's removal from the record. Going on without it is
+	// safe, but a failover would have to wait for this replica.
+	removalWait = 3 * time.Second
+)
+
+// replicaSideChange is what a replica must do to match the record.
+type replicaSideChange struct {
+	on        bool // the replica side should be on
+	set       bool // a variable has the wrong value
+	reconnect bool // the I/O thread must be restarted
+}
+
+func (c replicaSideChange) needed() bool { return c.set || c.reconnect }
+
+// keepsRelayLog reports whether restarting the receiver keeps the relay log, which may hold the only other copy of
+// acknowledged commits.
+func keepsRelayLog(obs *state.Observation) bool {
+	return obs.Source() != nil && !mustKeepReceiving(obs)
+}
+
+// planReplicaSide compares the server with the record. The caller holds actionLock.
+func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Observation) replicaSideChange {
+	managed := record.ManagedSemiSync()
+	if managed == nil || record.Node == r.opts.Node || record.Stage() == state.StageLeaseExpiring || !obs.Reachable {
+		return replicaSideChange{}
+	}
+
+	server := obs.SemiSync
+	change := replicaSideChange{on: managed.IsActive(r.opts.Node) && server.HasPlugins()}
+	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
+
+	switch {
+	case !keepsRelayLog(obs):
+	case obs.Source().Receiver.Running == state.ThreadStopped:
+		change.reconnect = r.saved.Reconnecting && !r.saved.ReceiverStopped
+	case !change.on:
+		change.reconnect = server.Replica
+	case !server.Replica && connectedTo(record.ServerUUID, obs):
+		change.reconnect = change.set || time.Now().After(r.renegotiateAfter)
+	}
+	return change
+}
+
+// connectedTo reports whether the receiver is connected to the server with this UUID.
+func connectedTo(server string, obs *state.Observation) bool {
+	src := obs.Source()
+	return src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == server
+}
+
+// healing reports whether a rebuild or repair controls the server's replication.
+func (r *Reconciler) healing() bool { return r.healers.Load() > 0 || r.opts.OutOfService() }
+
+// configureReplicaSide makes the server match a record that a quorum has confirmed. The caller holds actionLock.
+func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
+	change := r.planReplicaSide(record, obs)
+	switch {
+	case !change.needed():
+		return nil
+	case !change.reconnect:
+		return r.opts.Server.SetSemiSyncReplica(ctx, change.on)
+	}
+
+	// A receiver that was left stopped would appear stopped by an operator.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout)
+	defer cancel()
+	defer r.markBusy()()
+	defer func() { r.lastActionAt = time.Now() }()
+
+	if change.on {
+		r.renegotiateAfter = time.Now().Add(renegotiateBackoff)
+	}
+	r.saveReconnecting(true)
+	if err := r.opts.Server.StopReceiver(ctx); err != nil {
+		return err
+	}
+	r.opts.Failpoint("semi-sync-reconnect")
+	setErr := r.opts.Server.SetSemiSyncReplica(ctx, change.on)
+
+	if stopped := r.opts.Server.Observe(ctx); !keepsRelayLog(&stopped) {
+		return errors.New("the I/O thread stays stopped until the SQL thread runs, to keep the relay log")
+	}
+	if err := r.opts.Server.Reconnect(ctx); err != nil {
+		return err
+	}
+	r.saveReconnecting(false)
+
+	// The receiver reports that it is running a moment before it has negotiated semi-sync.
+	_ = retry.Until(ctx, quickQueryTimeout, serverPollInterval, func() (bool, error) {
+		current := r.opts.Server.Observe(ctx)
+		return !current.Reachable || connectedTo(record.ServerUUID, &current) && current.SemiSync.Replica == change.on, nil
+	})
+	return setErr
+}
+
+func (r *Reconciler) saveReconnecting(reconnecting bool) {
+	saved := r.saved
+	saved.Reconnecting = reconnecting
+	r.save(saved)
+}
+
+// SemiSyncStatus implements [model.Peer].
+func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
+	var status model.SemiSyncStatus
+	if req.StartRound {
+		r.semiSync.Trigger()
+		return status, nil
+	}
+
+	// The lock ensures that no step which acts on an older record can enable semi-sync after this answer.
+	var obs state.Observation
+	err := r.withActionLock(ctx, func(ctx context.Context) error {
+		record, self, err := r.applySemiSyncRequest(ctx, req)
+		if err == nil {
+			obs = self.Observation
+			status = r.describeReplicaSide(ctx, record, &self)
+		}
+		return err
+	})
+	if err != nil {
+		return status, err
+	}
+
+	if req.ListObstacles && obs.Reachable {
+		status.Obstacles = r.opts.SemiSyncObstacles(ctx, obs)
+	}
+	status.HasPosition = status.Connected && r.awaitReceived(ctx, req.Position, obs)
+	return status, nil
+}
+
+// applySemiSyncRequest makes the changes that a request asks for, and returns the state afterwards. A change that
+// fails shows in that state.
+func (r *Reconciler) applySemiSyncRequest(
+	ctx context.Context, req model.SemiSyncRequest,
+) (*state.PrimaryRecord, model.PeerState, error) {
+	self := r.opts.Self(ctx)
+	if req.LoadPlugins && r.loadMissingPlugins(ctx, &self.Observation) {
+		self = r.opts.Self(ctx)
+	}
+
+	record := r.record()
+	outdated := record == nil || record.Epoch < req.Epoch
+	if req.Epoch == 0 || !outdated && !r.replicaSideDue(record, &self.Observation) {
+		return record, self, nil
+	}
+
+	if err := r.confirmRecord(ctx); err != nil {
+		return nil, self, err
+	}
+	record = r.record()
+	if obs := r.opts.Server.Observe(ctx); r.replicaSideDue(record, &obs) {
+		if err := r.configureReplicaSide(ctx, record, &obs); err != nil {
+			r.opts.Logger.Debug("cannot configure semi-sync on this replica", "error", err)
+		}
+	}
+	return record, r.opts.Self(ctx), nil
+}
+
+// replicaSideDue reports whether the server differs from the record, and may be changed now.
+func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Observation) bool {
+	return !r.healing() && r.planReplicaSide(record, obs).needed()
+}
+
+// loadMissingPlugins reports whether it has loaded a plugin. The caller holds actionLock.
+func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observation) bool {
+	if !obs.Reachable || obs.SemiSync.HasPlugins() || r.healing() || time.Since(r.pluginsFailedAt) < pluginBackoff {
+		return false
+	}
+
+	if err := r.opts.Server.LoadSemiSyncPlugins(ctx); err != nil {
+		if r.pluginsFailedAt.IsZero() {
+			r.opts.Logger.Warn("cannot load the semi-sync plugins", "error", err)
+		}
+		r.pluginsFailedAt = time.Now()
+		return false
+	}
+	r.opts.Logger.Info("loaded the semi-sync plugins")
+	return true
+}
+
+func (r *Reconciler) describeReplicaSide(
+	ctx context.Context, record *state.PrimaryRecord, self *model.PeerState,
+) model.SemiSyncStatus {
+	record = cmp.Or(record, &state.PrimaryRecord{})
+	obs := &self.Observation
+	status := model.SemiSyncStatus{Epoch: record.Epoch, Healing: r.healing()}
+
+	if !obs.Reachable {
+		// A server that merely does not respond may still be replicating.
+		status.Exited = obs.Failure == state.FailureDown && r.opts.ServiceManager.Exited(ctx)
+		status.Off = status.Exited
+		return status
+	}
+
+	status.ServerStart = state.StampOf(obs.StartedAt)
+	status.Off = !obs.MayAcknowledge()
+	status.Connected = connectedTo(record.ServerUUID, obs)
+	status.Acknowledging = status.Connected && obs.SemiSync.Replica
+	status.IneligibleReason = whyNotAcknowledger(self)
+	return status
+}
+
+// whyNotAcknowledger returns why a failover could not get acknowledged commits from a replica, or why the replica
+// cannot start to acknowledge. The text follows the node's name.
+func whyNotAcknowledger(self *model.PeerState) string {
+	obs := &self.Observation
+	src := obs.Source()
+	switch {
+	case !obs.SemiSync.HasPlugins():
+		return "lacks a semi-sync plugin"
+	case !obs.LogBin || !obs.LogUpdates:
+		return "does not write replicated transactions to its binary log"
+	case src == nil:
+		return "does not replicate from a single source"
+	case src.Filters != "":
+		return "has replication filters"
+	case src.Delay > 0:
+		return "is a delayed replica"
+	case self.Report.ReportedState().Has(state.ErrantTransactions):
+		return "has errant transactions"
+	case !obs.SemiSync.Replica && !keepsRelayLog(obs):
+		return "has a stopped SQL thread, so reconnecting it would discard its relay log"
+	}
+	return ""
+}
+
+// awaitReceived reports whether the observed mysqld process receives the position within [semisync.PositionWait].
+func (r *Reconciler) awaitReceived(ctx context.Context, position string, obs state.Observation) bool {
+	deadline := time.Now().Add(semisync.PositionWait)
+	started := obs.StartedAt
+
+	for pause := serverPollInterval; obs.Source() != nil && state.SameStart(started, obs.StartedAt); pause *= 2 {
+		gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
+		received := state.Observation{Executed: gtids.Union(obs.Executed, obs.Source().Retrieved)}
+		if gtids.Missing(position, 0, received) == "" {
+			return gtids.err == nil
+		}
+
+		if !time.Now().Before(deadline) || retry.Wait(ctx, min(pause, time.Until(deadline))) != nil {
+			break
+		}
+		obs = r.opts.Server.Observe(ctx)
+	}
+	return false
+}
+
+// LeaveSemiSync takes this replica out of managed semi-sync. Healing must call it before it stops the receiver or
+// discards the relay log, and call rejoin when it has finished. It fails with [model.ErrLastAcknowledger] if commits
+// would block. Without managed semi-sync it returns at once. It must not be called inside [Reconciler.Exclusively].
+func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err error) {
+	r.healers.Add(1)
+	rejoin = sync.OnceFunc(func() { r.healers.Add(-1) })
+
+	if r.record().ManagedSemiSync() == nil {
+		return rejoin, nil
+	}
+	if err := r.leaveSemiSync(ctx); err != nil {
+		rejoin()
+		return nil, fmt.Errorf("stop %s from acknowledging commits: %w", r.opts.Node, err)
+	}
+	return rejoin, nil
+}
+
+func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
+	var obs state.Observation
+	err := retry.Until(ctx, leaveTimeout, roundInterval, func() (bool, error) {
+		err := r.withActionLock(ctx, func(ctx context.Context) error {
+			if err := r.confirmRecord(ctx); err != nil {
+				return err
+			}
+			record := r.record()
+			if err := r.checkReleased(record); err != nil {
+				return err
+			}
+			obs = r.opts.Server.Observe(ctx)
+			return r.configureReplicaSide(ctx, record, &obs)
+		})
+		r.promptPrimary(ctx)
+		return err == nil, err
+	})
+	if err != nil || mustKeepReceiving(&obs) {
+		return err
+	}
+
+	return retry.Until(ctx, removalWait, serverPollInterval, func() (bool, error) { return r.ownEntry() == nil, nil })
+}
+
+// checkReleased returns nil if neither commits nor a failover rely on this replica.
+func (r *Reconciler) checkReleased(record *state.PrimaryRecord) error {
+	managed := record.SemiSync
+	if managed == nil {
+		return nil
+	}
+
+	entry := managed.Find(r.opts.Node)
+	primary := r.opts.View().Nodes[record.Node]
+	switch {
+	case entry == nil, entry.Leaving && entry.ServerStart.IsZero():
+		return nil
+	case managed.Mode == state.SemiSyncStrict && primary.Alive && primary.Writable:
+		return model.ErrLastAcknowledger
+	}
+	return fmt.Errorf("the primary %s must be writable and its sidecar running: see `resilver status`", record.Node)
+}
+
+// ownEntry returns this node's entry among the acknowledgers, or nil.
+func (r *Reconciler) ownEntry() *state.Acknowledger {
+	if managed := r.record().ManagedSemiSync(); managed != nil {
+		return managed.Find(r.opts.Node)
+	}
+	return nil
+}
+
+// promptPrimary saves the wait for the primary's next round while this node is in the record.
+func (r *Reconciler) promptPrimary(ctx context.Context) {
+	if r.ownEntry() == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, quickQueryTimeout)
+	defer cancel()
+
+	_, _ = r.peer(r.record().Node).SemiSyncStatus(ctx, model.SemiSyncRequest{StartRound: true})
+}

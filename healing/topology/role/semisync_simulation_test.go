@@ -1,0 +1,212 @@
+package role
+
+import (
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// managedSettings are both modes on three and five nodes of both engines.
+func managedSettings() (all []setting) {
+	for _, mariadb := range []bool{false, true} {
+		for _, nodes := range []int{3, 5} {
+			for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
+				all = append(all, setting{mode: mode, nodes: nodes, mariadb: mariadb})
+			}
+		}
+	}
+	return all
+}
+
+// simulateManaged runs one seed. Replicas fail or are repaired, so that the record keeps changing, and then the primary
+// fails. Further faults strike before any statement, proposal or message of any sidecar.
+func simulateManaged(w *world, seed uint64) {
+	// random is used under the world's lock, and pace by this goroutine.
+	random := rand.New(rand.NewPCG(seed, 3))
+	pace := rand.New(rand.NewPCG(seed, 4))
+	anyNode := func() *node { return w.nodes[random.IntN(len(w.nodes))] }
+	anyDuration := func() time.Duration { return time.Duration(1+random.IntN(30)) * time.Second }
+	strike := func(fault injectedFault) {
+		w.story = append(w.story, strings.ToUpper(fault.name))
+		fault.to(w, nil)
+	}
+	primaryFails := func() injectedFault { return blows(w, w.named(w.record.Node), 25*time.Second)[random.IntN(7)] }
+
+	var epoch uint64
+	stepsSinceChange := 0
+	trouble := func(*node) injectedFault {
+		stepsSinceChange++
+		if w.record.Epoch != epoch {
+			epoch = w.record.Epoch
+			stepsSinceChange = 0
+		}
+
+		// Most steps are idle polling, so faults concentrate on the changes.
+		odds := 3000
+		if strings.Contains(w.currentStep, "proposes") || strings.Contains(w.currentStep, "sets its") {
+			odds = 40
+		} else if stepsSinceChange < 60 {
+			odds = 600
+		}
+
+		switch dice := random.IntN(odds); {
+		case dice < 4:
+			return mishaps()[dice]
+		case dice == 4:
+			return primaryFails()
+		case dice < 7:
+			all := blows(w, anyNode(), anyDuration())
+			return all[random.IntN(len(all))]
+		}
+		return injectedFault{}
+	}
+
+	for range 2 {
+		w.with(func() { w.trouble = trouble })
+
+		for _, n := range w.nodes {
+			w.with(func() {
+				duration := anyDuration()
+				all := blows(w, n, duration)
+				switch dice := random.IntN(8); {
+				case n.name == w.record.Node && dice < 2:
+					w.running.Go(func() { _, _ = w.switches(model.SwitchoverRequest{}) })
+				case n.name == w.record.Node:
+				case dice < 3:
+					strike(all[0]) // its mysqld dies
+				case dice < 5:
+					w.running.Go(func() { _ = w.heal(n, duration) })
+				case dice < 7:
+					strike(all[random.IntN(len(all))])
+				}
+			})
+			time.Sleep(time.Duration(pace.IntN(1500)) * time.Millisecond)
+		}
+
+		time.Sleep(time.Duration(pace.IntN(25000)) * time.Millisecond)
+		w.with(func() { strike(primaryFails()) })
+		time.Sleep(2 * after)
+		w.settles()
+	}
+}
+
+// TestManagedSemiSyncSimulation checks that no acknowledged write is lost and that full protection returns.
+// `make model` runs thousands of seeds.
+func TestManagedSemiSyncSimulation(t *testing.T) {
+	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
+	settings := managedSettings()
+	var failovers, degraded, removals int
+
+	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
+		is := settings[seed%len(settings)]
+		is.seed = uint64(seed)
+		inLeased(t, is, func(w *world) {
+			simulateManaged(w, is.seed)
+			w.with(func() {
+				failovers += w.failovers
+				degraded += w.degraded
+				removals += w.removals
+			})
+			if w.t.Failed() {
+				w.t.Logf("RESILVER_SEED=%d: %+v", seed, is)
+			}
+		})
+	}
+
+	t.Logf("%d seeds: %d failovers, %d suspensions, %d removals", *seeds, failovers, degraded, removals)
+	if failovers < *seeds/10 || removals < *seeds/10 {
+		t.Error("the simulation exercises too little")
+	}
+}
+
+// swappedOrders each reverse one rule of the protocol, by acting just before the proposal that should come first or by
+// recording a result before the servers have changed.
+var swappedOrders = map[string]func(w *world, current, next *state.ManagedSemiSync){
+	"the server lowers its count before the record": func(w *world, current, next *state.ManagedSemiSync) {
+		if next.WaitFor < current.WaitFor {
+			w.named(w.record.Node).setWaitCount(next.WaitFor)
+		}
+	},
+	"the record raises the guarantee before the server": func(_ *world, current, next *state.ManagedSemiSync) {
+		if next.WaitFor > current.WaitFor {
+			next.Guaranteed = next.WaitFor
+		}
+	},
+	"a replica acknowledges before it is recorded": func(w *world, current, next *state.ManagedSemiSync) {
+		for _, name := range next.Active() {
+			if current.Find(name) == nil {
+				w.named(name).acknowledges = true
+				w.named(name).negotiated = true
+			}
+		}
+	},
+	"a replica is removed before it is off": func(_ *world, _, next *state.ManagedSemiSync) {
+		next.Acknowledgers = slices.DeleteFunc(next.Acknowledgers, func(a state.Acknowledger) bool { return a.Leaving })
+	},
+}
+
+// TestSimulationDetectsSwappedOrder shows that the simulation is able to fail.
+func TestSimulationDetectsSwappedOrder(t *testing.T) {
+	for name, swap := range swappedOrders {
+		violation := ""
+		for seed := uint64(0); seed < 50 && violation == ""; seed++ {
+			inLeased(t, setting{mode: state.SemiSyncAuto, seed: seed}, func(w *world) {
+				w.with(func() {
+					w.violation = &violation
+					w.beforeProposal = func(current, next *state.PrimaryRecord) {
+						if !current.ChangeInProgress() && !next.ChangeInProgress() && next.SemiSync != current.SemiSync {
+							swap(w, current.SemiSync, next.SemiSync)
+						}
+					}
+				})
+				simulateManaged(w, seed)
+			})
+		}
+
+		t.Logf("%s: %s", name, violation)
+		if violation == "" {
+			t.Errorf("no seed fails if %s", name)
+		}
+	}
+}
+
+// TestSwappedOrderLosesWrites kills the primary between the two steps of lowering the count. In the right order the
+// failover is lossless. In the wrong order it promotes a replica without the acknowledged rows.
+func TestSwappedOrderLosesWrites(t *testing.T) {
+	for _, swapped := range []bool{false, true} {
+		inLeased(t, setting{mode: state.SemiSyncAuto}, func(w *world) {
+			violation := ""
+			db1 := w.nodes[0]
+			w.with(func() {
+				w.violation = &violation
+				w.onlyClientView = true
+				for _, n := range w.nodes[1:] {
+					n.stalled = time.Now().Add(15 * time.Second)
+				}
+				w.beforeProposal = func(current, next *state.PrimaryRecord) {
+					if current.ChangeInProgress() || next.SemiSync.WaitFor > 0 {
+						return
+					}
+					if swapped {
+						db1.setWaitCount(0)
+					}
+					db1.dies(time.Hour)
+				}
+			})
+
+			promoted, _ := w.opened(db1, time.Minute)
+			w.with(func() {
+				if promoted == "" || strings.Contains(violation, "lacks acknowledged rows") != swapped {
+					t.Errorf("swapped %t: %q was promoted, and the violation is %q", swapped, promoted, violation)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,380 @@
+package semisync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+const (
+	// PositionWait is how long a replica may take to receive the primary's position and still count as caught up.
+	PositionWait = time.Second
+	// statusTimeout bounds a replica's answer.
+	statusTimeout = PositionWait + time.Second
+	// activateTimeout bounds an answer that includes loading plugins and reading option files.
+	activateTimeout = 15 * time.Second
+
+	// idleInterval is how often the replicas are asked while nothing seems to have changed.
+	idleInterval = 5 * time.Second
+	// maxSteps bounds the changes that follow each other without a pause.
+	maxSteps = 8
+
+	// releaseAfter is how long commits may wait before the controller checks whether the replicas already have them.
+	releaseAfter = 500 * time.Millisecond
+	// foreignAfter is how long an unexplained client is tolerated. A replica that reconnects briefly counts twice.
+	foreignAfter = 3 * time.Second
+	// raiseBackoff keeps replicas that receive but do not acknowledge from blocking commits again and again.
+	raiseBackoff = time.Minute
+)
+
+// Server is the primary's mysqld; see mysql.Server.
+type Server interface {
+	Observe(ctx context.Context) state.Observation
+	LoggedPosition(ctx context.Context) (string, error)
+	SemiSyncWaitCount(ctx context.Context) (int, error)
+	SetSemiSyncSource(ctx context.Context, count int) error
+	ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error
+}
+
+// Policy is the configuration of a [Controller].
+type Policy struct {
+	Mode state.SemiSyncMode
+	// DegradeAfter is how long commits may be blocked before the count is lowered: policy.failover_after.
+	DegradeAfter time.Duration
+}
+
+// Options configures a [Controller]. All fields are required.
+type Options struct {
+	Node   string
+	Server Server
+	Policy func() Policy
+	View   func() state.View
+	Peer   func(node string) model.Peer
+	// Members returns the nodes of the Raft cluster, or nothing if they are unknown.
+	Members func() []string
+	// Fenced reports whether the server is fenced or being fenced.
+	Fenced func() bool
+
+	// Record returns the local copy of the primary record.
+	Record func() *state.PrimaryRecord
+	// Propose replaces the semi-sync part of record, unless record is no longer current.
+	Propose func(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error
+	// WhileCurrent runs do if a quorum confirms record, and keeps role changes off this server meanwhile.
+	WhileCurrent func(ctx context.Context, record *state.PrimaryRecord, do func(context.Context) error) error
+
+	Logger *slog.Logger
+}
+
+// Controller manages semi-sync while this node is the primary.
+type Controller struct {
+	opts     Options
+	probes   chan state.Observation
+	triggers chan struct{}
+	obstacle atomic.Pointer[model.SemiSyncObstacle]
+
+	// The remaining fields belong to Run.
+	commits     commitWatch
+	foreign     timer
+	raiseAfter  time.Time
+	lastRoundAt time.Time
+	lastSummary string
+	unsettled   bool // the last round left something to do
+}
+
+// New returns a Controller. Call [Controller.Run] to start it.
+func New(opts Options) *Controller {
+	return &Controller{opts: opts, probes: make(chan state.Observation, 1), triggers: make(chan struct{}, 1)}
+}
+
+// Notify passes on a probe of the local server without blocking.
+func (c *Controller) Notify(obs state.Observation) {
+	select {
+	case c.probes <- obs:
+	default:
+	}
+}
+
+// Trigger starts a round now, without blocking.
+func (c *Controller) Trigger() {
+	select {
+	case c.triggers <- struct{}{}:
+	default:
+	}
+}
+
+// Obstacle returns why policy.semi_sync has not taken effect, or nil.
+func (c *Controller) Obstacle() *model.SemiSyncObstacle { return c.obstacle.Load() }
+
+// Run keeps the record and the servers in line with the policy, until ctx is cancelled.
+func (c *Controller) Run(ctx context.Context) {
+	lastLogged := ""
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.triggers:
+		case obs := <-c.probes:
+			if !c.roundDue(&obs) {
+				continue
+			}
+		}
+
+		err := c.round(ctx)
+		if err == nil || errors.Is(err, model.ErrStateChanged) {
+			lastLogged = ""
+		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+			c.opts.Logger.Warn("cannot apply policy.semi_sync yet", "error", err)
+		}
+	}
+}
+
+// roundDue spares a healthy cluster the cost of asking every replica after each probe.
+func (c *Controller) roundDue(obs *state.Observation) bool {
+	record := c.opts.Record()
+	if record == nil {
+		return false
+	}
+
+	server := obs.SemiSync
+	reachable := c.opts.View().NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && n.Reachable })
+	summary := fmt.Sprint(record.Epoch, c.opts.Policy().Mode, reachable, len(obs.Attached),
+		obs.Writable(), server.On, server.FellBackToAsync, server.Clients, server.RequiredAcks)
+	changed := summary != c.lastSummary
+	c.lastSummary = summary
+
+	if record.SemiSync != nil && obs.At.After(c.lastRoundAt) {
+		c.commits.observe(record.SemiSync, server, time.Now())
+	}
+	return changed || c.unsettled || c.commits.elapsed > 0 || time.Since(c.lastRoundAt) >= idleInterval
+}
+
+// round takes steps until one changes nothing.
+func (c *Controller) round(ctx context.Context) error {
+	defer func() { c.lastRoundAt = time.Now() }()
+
+	for range maxSteps {
+		if changed, err := c.step(ctx); !changed || err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// step makes at most one change to the record or the server.
+func (c *Controller) step(ctx context.Context) (changed bool, err error) {
+	record := c.opts.Record()
+	policy := c.opts.Policy()
+	c.unsettled = false
+
+	switch {
+	case !c.inCharge(record):
+	case record.SemiSync != nil && policy.Mode == state.SemiSyncManual:
+		return c.deactivate(ctx, record)
+	case record.SemiSync != nil:
+		return c.maintain(ctx, record, policy)
+	case policy.Mode != state.SemiSyncManual && record.Lease != nil && !record.ChangeInProgress():
+		return c.activate(ctx, record, policy.Mode)
+	}
+
+	c.obstacle.Store(nil)
+	c.resetTimers()
+	return false, nil
+}
+
+// inCharge reports whether this node is the primary, and is not being replaced.
+func (c *Controller) inCharge(record *state.PrimaryRecord) bool {
+	if record == nil || record.Node != c.opts.Node || len(c.opts.Members()) == 0 {
+		return false
+	}
+	return !record.ChangeInProgress() || record.Stage() == state.StagePromoting
+}
+
+func (c *Controller) resetTimers() {
+	c.commits.timer = timer{}
+	c.foreign = timer{}
+}
+
+// maintain is step while semi-sync is managed.
+func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, policy Policy) (bool, error) {
+	current := record.SemiSync
+	c.unsettled = true
+
+	s, err := c.gather(ctx, record, policy)
+	if s == nil {
+		c.resetTimers()
+		return false, err
+	}
+	ready := count(current.Active(), s.ready)
+
+	if next := s.adjusted(current); !reflect.DeepEqual(next, current) {
+		if s.blockedTooLong && next.WaitFor < current.WaitFor && ready >= current.WaitFor {
+			c.raiseAfter = time.Now().Add(raiseBackoff)
+		}
+		return true, c.commit(ctx, record, next)
+	}
+
+	server := s.server.SemiSync
+	if s.waitCount != current.WaitFor || server.On != (current.WaitFor > 0) || server.ReplicaEnabled {
+		// Semi-sync that has timed out resumes only when a replica has caught up.
+		return !server.FellBackToAsync, c.configureServer(ctx, record)
+	}
+
+	if server.Waiting > 0 && c.commits.elapsed >= releaseAfter && ready >= current.WaitFor {
+		return false, c.releaseCommits(ctx, record, s)
+	}
+
+	if next := s.settled(current); !reflect.DeepEqual(next, current) {
+		if err := c.barrier(ctx, record, s, next.Guaranteed); err != nil {
+			return false, err
+		}
+		return true, c.commit(ctx, record, next)
+	}
+
+	c.unsettled = !current.Protected() || ready < len(current.Acknowledgers) || c.foreign.running()
+	return false, nil
+}
+
+// gather asks the replicas and probes the primary. It returns nil if the primary is not writable.
+func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, policy Policy) (*situation, error) {
+	position, err := c.opts.Server.LoggedPosition(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &situation{mode: policy.Mode, epoch: record.Epoch, primary: c.opts.Node, members: c.opts.Members()}
+	request := model.SemiSyncRequest{Epoch: record.Epoch, Position: position, LoadPlugins: true}
+	s.statuses, _ = c.ask(ctx, c.liveReplicas(), request, statusTimeout)
+	s.view = c.opts.View()
+
+	s.server = c.opts.Server.Observe(ctx)
+	if !s.server.Writable() || s.server.ServerUUID != record.ServerUUID || len(s.members) == 0 {
+		return nil, nil
+	}
+	// Fencing may turn semi-sync off just before the server becomes read-only.
+	if s.waitCount, err = c.opts.Server.SemiSyncWaitCount(ctx); err != nil || c.opts.Fenced() {
+		return nil, err
+	}
+
+	now := time.Now()
+	c.commits.observe(record.SemiSync, s.server.SemiSync, now)
+	c.foreign.update(s.hasUnexplainedClient(record.SemiSync), now)
+	s.blockedTooLong = c.commits.elapsed >= policy.DegradeAfter
+	s.foreignClient = c.foreign.elapsed >= foreignAfter
+	s.mayRaise = now.After(c.raiseAfter)
+	return s, nil
+}
+
+// errBarrier means that a barrier has not passed yet.
+var errBarrier = errors.New("too few semi-sync replicas have received the primary's latest commits")
+
+// barrier returns nil once this many active replicas have received everything that the primary has logged so far.
+func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s *situation, replicas int) error {
+	if replicas == 0 {
+		return nil
+	}
+	position, err := c.opts.Server.LoggedPosition(ctx)
+	if err != nil {
+		return err
+	}
+
+	nodes := slices.DeleteFunc(record.SemiSync.Active(), func(node string) bool { return !s.ready(node) })
+	var after situation
+	after.statuses, _ = c.ask(ctx, nodes, model.SemiSyncRequest{Position: position}, statusTimeout)
+	if count(nodes, after.ready) < replicas {
+		return errBarrier
+	}
+	return nil
+}
+
+// releaseCommits completes commits that enough replicas have received without acknowledging them.
+func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRecord, s *situation) error {
+	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
+		c.opts.Logger.Info("releasing waiting commits that the semi-sync replicas have already received")
+		return c.opts.Server.ReleaseCommits(ctx, func(ctx context.Context) error {
+			return c.barrier(ctx, record, s, record.SemiSync.WaitFor)
+		})
+	})
+}
+
+// commit records next, and only then changes the server's count.
+func (c *Controller) commit(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
+	current := record.SemiSync
+	if err := c.opts.Propose(ctx, record, stamped(current, next)); err != nil {
+		return fmt.Errorf("record the semi-sync replicas: %w", err)
+	}
+	c.logChange(current, next)
+
+	if current == nil || next == nil || next.WaitFor == current.WaitFor {
+		return nil
+	}
+	c.commits.timer = timer{}
+	return c.configureServer(ctx, c.opts.Record())
+}
+
+// configureServer sets the server's count from the record.
+func (c *Controller) configureServer(ctx context.Context, record *state.PrimaryRecord) error {
+	if !c.inCharge(record) || record.SemiSync == nil {
+		return model.ErrStateChanged
+	}
+	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
+		return c.opts.Server.SetSemiSyncSource(ctx, record.SemiSync.WaitFor)
+	})
+}
+
+func (c *Controller) logChange(current, next *state.ManagedSemiSync) {
+	switch {
+	case next == nil:
+		c.opts.Logger.Warn("turned semi-sync off, because policy.semi_sync is manual")
+	case current.Protected() && !next.Protected() && next.Mode != state.SemiSyncManual:
+		c.opts.Logger.Warn("writes are not protected by semi-sync, and automatic failover is suspended", "reason", next.UnprotectedReason())
+	default:
+		c.opts.Logger.Info("recorded the semi-sync replicas", "mode", next.Mode, "replicas", next.Active(),
+			"leaving", len(next.Acknowledgers)-len(next.Active()), "wait_for", next.WaitFor, "guaranteed", next.Guaranteed)
+	}
+}
+
+// liveReplicas omits the nodes that gossip reports as dead, so that a round does not wait for them.
+func (c *Controller) liveReplicas() []string {
+	members := c.opts.Members()
+	return c.opts.View().NamesWhere(func(name string, n state.NodeView) bool {
+		return name != c.opts.Node && n.Alive && slices.Contains(members, name)
+	})
+}
+
+// ask sends a request to the nodes concurrently. Each node appears in one of the two results.
+func (c *Controller) ask(
+	ctx context.Context, nodes []string, request model.SemiSyncRequest, timeout time.Duration,
+) (statuses map[string]model.SemiSyncStatus, failures map[string]error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	statuses = map[string]model.SemiSyncStatus{}
+	failures = map[string]error{}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, node := range nodes {
+		all.Go(func() {
+			status, err := c.opts.Peer(node).SemiSyncStatus(ctx, request)
+
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				failures[node] = err
+			} else {
+				statuses[node] = status
+			}
+		})
+	}
+	all.Wait()
+	return statuses, failures
+}

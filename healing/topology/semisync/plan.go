@@ -1,0 +1,220 @@
+package semisync
+
+import (
+	"maps"
+	"slices"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// situation is what the primary knows in one round.
+type situation struct {
+	mode    state.SemiSyncMode // policy.semi_sync
+	epoch   uint64             // of the record
+	primary string
+	server  state.Observation // of the primary
+	// waitCount is how many replicas the server really waits for.
+	waitCount int
+
+	members  []string // of the cluster, including the primary
+	view     state.View
+	statuses map[string]model.SemiSyncStatus // of the replicas whose sidecars answered
+
+	blockedTooLong bool // commits could not complete for policy.failover_after
+	foreignClient  bool // hasUnexplainedClient has been true for a while
+	mayRaise       bool // false for a while after replicas that looked healthy failed to acknowledge
+}
+
+// maxWaitFor is the count for a healthy cluster. On MySQL it lets a failover tolerate as many failed nodes as the
+// quorum does. MariaDB can only wait for one replica.
+func maxWaitFor(flavor string, nodes int) int {
+	if flavor == "mariadb" {
+		return 1
+	}
+	return max(1, (nodes-1)/2)
+}
+
+func (s *situation) maxWaitFor() int { return maxWaitFor(s.server.Flavor, len(s.members)) }
+
+// adjusted returns the record with all changes that need no barrier.
+func (s *situation) adjusted(current *state.ManagedSemiSync) *state.ManagedSemiSync {
+	next := current.Clone()
+	next.Mode = s.mode
+	next.ForeignClient = s.foreignClient || current.ForeignClient && s.hasUnexplainedClient(current)
+
+	for _, node := range current.Active() {
+		s.considerLeaving(next, node)
+	}
+	for _, node := range slices.Sorted(maps.Keys(s.statuses)) {
+		s.considerJoining(next, node)
+	}
+	next.WaitFor = s.waitFor(next)
+
+	next.Guaranteed = min(next.Guaranteed, next.WaitFor, s.waitCount)
+	if next.ForeignClient {
+		next.Guaranteed = 0
+	}
+	return next
+}
+
+// considerLeaving marks an active node as Leaving if it cannot or should not acknowledge any longer.
+func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
+	entry := next.Find(node)
+	status, answered := s.statuses[node]
+	others := slices.DeleteFunc(next.Active(), func(other string) bool { return other == node })
+
+	switch {
+	case node == s.primary, !slices.Contains(s.members, node), status.Exited:
+		entry.Leaving = true
+
+	case status.Healing:
+		remaining := count(others, s.probablyAcknowledges)
+		if status.Acknowledging && remaining < s.mode.MinWaitFor() {
+			return
+		}
+		entry.Leaving = true
+		next.WaitFor = min(next.WaitFor, max(remaining, s.mode.MinWaitFor()))
+
+	case answered && !s.wanted(next, node):
+		// An ineligible replica is still a second copy of each commit, so it stays unless it can be spared.
+		replacements := count(others, func(other string) bool { return s.ready(other) && s.wanted(next, other) })
+		entry.Leaving = replacements >= max(1, next.WaitFor)
+	}
+}
+
+// considerJoining updates the entry of a node that is not active.
+func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
+	if next.IsActive(node) {
+		return
+	}
+	entry := next.Find(node)
+	status := s.statuses[node]
+	joins := status.Connected && status.HasPosition && !status.Healing && s.wanted(next, node)
+
+	switch {
+	case entry == nil && !status.Off && !status.ServerStart.IsZero():
+		// Semi-sync was enabled outside resilver, and the node may have acknowledged commits.
+		next.Put(state.Acknowledger{Node: node, Leaving: !joins})
+	case entry == nil && joins:
+		next.Put(state.Acknowledger{Node: node, ServerStart: status.ServerStart})
+	case entry != nil && joins:
+		entry.Leaving = false
+	case entry != nil && status.Healing:
+		entry.ServerStart = state.Stamp{}
+	}
+}
+
+// wanted reports whether a replica should acknowledge. One in the primary's zone should not if the other zones have a
+// replica to spare, because a failover can then do without the whole zone.
+func (s *situation) wanted(record *state.ManagedSemiSync, node string) bool {
+	eligible := func(node string) bool { return s.statuses[node].IneligibleReason == "" }
+	primaryZone := s.view.Nodes[s.primary].Zone
+	if primaryZone == "" || s.view.Nodes[node].Zone != primaryZone {
+		return eligible(node)
+	}
+
+	remote := count(record.Active(), func(other string) bool {
+		zone := s.view.Nodes[other].Zone
+		return zone != "" && zone != primaryZone && s.statuses[other].Acknowledging && eligible(other)
+	})
+	return eligible(node) && remote <= s.maxWaitFor()
+}
+
+// waitFor returns how many replicas the primary should wait for.
+func (s *situation) waitFor(next *state.ManagedSemiSync) int {
+	active := next.Active()
+	ready := count(active, s.ready)
+
+	waitFor := next.WaitFor
+	switch {
+	case s.blockedTooLong:
+		waitFor = max(s.mode.MinWaitFor(), min(waitFor-1, ready))
+	case s.mayRaise:
+		waitFor = max(waitFor, ready)
+	}
+
+	// The count follows the loss of replicas at once, but falls to 0 only after the delay.
+	return min(waitFor, s.maxWaitFor(), max(1, len(active)))
+}
+
+// settled returns the record with the changes that need a barrier. It is valid only if its Guaranteed replicas have
+// received a position that was read after the situation.
+func (s *situation) settled(current *state.ManagedSemiSync) *state.ManagedSemiSync {
+	next := current.Clone()
+
+	for _, entry := range current.Acknowledgers {
+		status := s.statuses[entry.Node]
+		responds := !status.ServerStart.IsZero()
+		switch {
+		case entry.Leaving && s.confirmedOff(entry.Node):
+			next.Remove(entry.Node)
+		case !entry.Leaving && responds && !state.SameStart(entry.ServerStart.Time, status.ServerStart.Time):
+			next.Find(entry.Node).ServerStart = status.ServerStart
+		}
+	}
+
+	if !s.hasUnexplainedClient(current) {
+		provable := min(next.WaitFor, s.waitCount, count(next.Active(), s.ready))
+		next.Guaranteed = max(next.Guaranteed, provable)
+	}
+	return next
+}
+
+// confirmedOff reports whether a node that is Leaving can no longer acknowledge.
+func (s *situation) confirmedOff(node string) bool {
+	switch {
+	case node == s.primary:
+		return !s.server.MayAcknowledge()
+	case !slices.Contains(s.members, node):
+		return true // if it still acknowledges, it is detected as a foreign client
+	}
+
+	status := s.statuses[node]
+	return status.Off && status.Epoch == s.epoch
+}
+
+// ready reports whether a replica acknowledges and keeps up.
+func (s *situation) ready(node string) bool {
+	status := s.statuses[node]
+	return status.Acknowledging && status.HasPosition
+}
+
+// probablyAcknowledges is like ready, but also counts a connected replica whose sidecar is down.
+func (s *situation) probablyAcknowledges(node string) bool {
+	if _, answered := s.statuses[node]; answered {
+		return s.ready(node)
+	}
+	return s.attached(node) && s.server.SemiSync.Clients > count(s.members, s.acknowledges)
+}
+
+func (s *situation) acknowledges(node string) bool { return s.statuses[node].Acknowledging }
+
+// attached reports whether the primary has a dump thread for the node.
+func (s *situation) attached(node string) bool {
+	return slices.Contains(s.server.Attached, s.view.Nodes[node].ServerUUID)
+}
+
+// hasUnexplainedClient reports whether the primary has more semi-sync clients than the nodes account for.
+func (s *situation) hasUnexplainedClient(record *state.ManagedSemiSync) bool {
+	explained := count(s.members, func(node string) bool {
+		status, answered := s.statuses[node]
+		switch {
+		case status.Connected:
+			return status.Acknowledging
+		case answered: // a dump thread outlives its replica until the next event or heartbeat
+			return s.attached(node)
+		}
+		return s.attached(node) && record.Find(node) != nil
+	})
+	return s.server.SemiSync.Clients > explained
+}
+
+func count(nodes []string, matches func(string) bool) (n int) {
+	for _, node := range nodes {
+		if matches(node) {
+			n++
+		}
+	}
+	return n
+}

@@ -1,0 +1,56 @@
+package semisync
+
+import (
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Promotion describes a replica that is about to be recorded as the primary.
+type Promotion struct {
+	Candidate string
+	Flavor    string
+	Nodes     int // the size of the cluster
+	// Replicas are the nodes that are expected to connect to the candidate at once.
+	Replicas []string
+	// Demoted is the old primary in a switchover, which joins the acknowledgers.
+	Demoted *state.Acknowledger
+}
+
+// AfterPromotion returns the new primary's record, or nil if current is nil. It needs no barrier, because the count is
+// set before the server becomes writable.
+func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedSemiSync {
+	if current == nil || current.Mode == state.SemiSyncManual {
+		return current
+	}
+
+	next := current.Clone()
+	next.ForeignClient = false
+	if entry := next.Find(p.Candidate); entry != nil {
+		entry.Leaving = true // if the promotion fails, it is still a semi-sync replica
+	}
+	if p.Demoted != nil {
+		next.Put(*p.Demoted)
+	}
+
+	expected := count(p.Replicas, next.IsActive)
+	next.WaitFor = max(next.Mode.MinWaitFor(), min(expected, maxWaitFor(p.Flavor, p.Nodes)))
+	next.Guaranteed = next.WaitFor
+	return stamped(current, next)
+}
+
+// Lowered returns the record for a new primary to which only this many semi-sync replicas have connected.
+func Lowered(current *state.ManagedSemiSync, connected int) *state.ManagedSemiSync {
+	next := current.Clone()
+	next.WaitFor = min(next.WaitFor, max(connected, next.Mode.MinWaitFor()))
+	next.Guaranteed = min(next.Guaranteed, next.WaitFor)
+	return stamped(current, next)
+}
+
+// stamped updates next.Since and returns next. Either record may be nil.
+func stamped(current, next *state.ManagedSemiSync) *state.ManagedSemiSync {
+	if next != nil && (current == nil || current.Protected() != next.Protected()) {
+		next.Since = state.StampOf(time.Now())
+	}
+	return next
+}

@@ -1,0 +1,46 @@
+package semisync
+
+import (
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// maxTimerStep limits what one round adds to a timer. Nothing is known about a longer gap, in which the host may have
+// been suspended.
+const maxTimerStep = 3 * time.Second
+
+// timer measures how long something has been true in consecutive rounds.
+type timer struct {
+	last    time.Time // zero while it is false
+	elapsed time.Duration
+}
+
+func (t *timer) update(holds bool, now time.Time) {
+	switch {
+	case !holds:
+		*t = timer{}
+		return
+	case t.running():
+		t.elapsed += min(now.Sub(t.last), maxTimerStep)
+	}
+	t.last = now
+}
+
+func (t *timer) running() bool { return !t.last.IsZero() }
+
+// commitWatch measures how long the primary has been unable to complete a protected commit.
+type commitWatch struct {
+	timer
+	acknowledged int // [state.SemiSync.Acknowledged] at the last update
+}
+
+func (w *commitWatch) observe(record *state.ManagedSemiSync, server state.SemiSync, now time.Time) {
+	if server.Acknowledged != w.acknowledged {
+		*w = commitWatch{acknowledged: server.Acknowledged}
+	}
+
+	// Strict mode gives the replicas the same time to connect before it first blocks commits.
+	notStrictYet := record.WaitFor < record.Mode.MinWaitFor()
+	w.update(server.Waiting > 0 || server.Clients < record.WaitFor || notStrictYet, now)
+}

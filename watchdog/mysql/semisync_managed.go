@@ -1,0 +1,169 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"resilver/watchdog/state"
+)
+
+// This file has the statements of managed semi-sync. They use only SET GLOBAL, so a restarted server has both sides
+// off. Package healing/topology/semisync decides when each is safe.
+
+// errNoSemiSyncPlugin means that a side of semi-sync cannot be enabled.
+var errNoSemiSyncPlugin = errors.New("a semi-sync plugin is not loaded: run `resilver doctor`")
+
+// SemiSyncWaitCount returns how many replicas every commit waits for. That is 0 if semi-sync is off, has timed out, or
+// has other settings than [state.ManagedSourceSettings]. It fails on a read-only server, because a restart or fencing
+// turns semi-sync off without endangering a commit.
+func (s *Server) SemiSyncWaitCount(ctx context.Context) (int, error) {
+	return in(ctx, s, func(ss *session) (int, error) {
+		variables, err := ss.semiSync(ctx)
+		if err != nil {
+			return 0, err
+		}
+		acks, err := ss.ackState(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if err := ss.mustBeWritable(ctx); err != nil || !acks.active {
+			return 0, err
+		}
+
+		count, _ := strconv.Atoi(variables[sourceSide+"wait_for_replica_count"].Value) // MariaDB has no such variable
+		count = max(count, 1)
+		for name, want := range state.ManagedSourceSettings(count) {
+			if is, has := variables[sourceSide+name]; has && is.Value != want {
+				return 0, nil
+			}
+		}
+		return count, nil
+	})
+}
+
+func (ss *session) mustBeWritable(ctx context.Context) error {
+	access, err := ss.version.accessVariables(ctx, ss)
+	if err == nil && access.ReadOnly {
+		return errors.New("mysqld is read-only")
+	}
+	return err
+}
+
+// SetSemiSyncSource makes a primary's commits wait for count replicas, or for none. Lowering the count sends an OK to
+// clients whose commits are waiting. It also turns the replica side off, so that this server does not acknowledge
+// when it next becomes a replica.
+func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
+	return s.with(ctx, func(ss *session) error {
+		variables, err := ss.semiSync(ctx)
+		if err != nil {
+			return err
+		}
+		if err := variables.setEnabled(ctx, ss, replicaSide, false); err != nil {
+			return err
+		}
+
+		for name, value := range state.ManagedSourceSettings(count) {
+			if _, err := variables.set(ctx, ss, sourceSide+name, value); err != nil {
+				return err
+			}
+		}
+		return variables.setEnabled(ctx, ss, sourceSide, count > 0)
+	})
+}
+
+// SetSemiSyncReplica sets the replica side, which takes effect when the I/O thread next starts. On a read-only server
+// it also turns the source side off, which would block the SQL thread.
+func (s *Server) SetSemiSyncReplica(ctx context.Context, on bool) error {
+	return s.with(ctx, func(ss *session) error {
+		variables, err := ss.semiSync(ctx)
+		if err != nil {
+			return err
+		}
+		access, err := ss.version.accessVariables(ctx, ss)
+		if err != nil {
+			return err
+		}
+
+		if access.ReadOnly {
+			if err := variables.setEnabled(ctx, ss, sourceSide, false); err != nil {
+				return err
+			}
+		}
+		return variables.setEnabled(ctx, ss, replicaSide, on)
+	})
+}
+
+func (v semiSync) setEnabled(ctx context.Context, ss *session, side string, on bool) error {
+	value := "OFF"
+	if on {
+		value = "ON"
+		if _, loaded := v[side+"enabled"]; !loaded {
+			return errNoSemiSyncPlugin
+		}
+	}
+
+	_, err := v.set(ctx, ss, side+"enabled", value)
+	return err
+}
+
+// LoggedPosition is [Server.Position] including the commits that are in the binary log but have not finished.
+func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
+	return in(ctx, s, func(ss *session) (string, error) {
+		if ss.version.flavor == flavorMariaDB {
+			return ss.position(ctx)
+		}
+
+		// A finishing commit moves from gtid_owned to gtid_executed, so they are read in that order.
+		owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+		if err != nil {
+			return "", err
+		}
+		return ss.scalar(ctx, "read the logged GTIDs",
+			"SELECT GTID_SUBTRACT(CONCAT_WS(',', @@GLOBAL.gtid_executed, ?), '') AS answer", ownerThread.ReplaceAllString(owned, ""))
+	})
+}
+
+// errNoSuchQuery is MariaDB's ER_NO_SUCH_QUERY: the statement to kill has already ended.
+const errNoSuchQuery = 1957
+
+// ReleaseCommits ends the wait of commits that the replicas have received but will not acknowledge, which happens if
+// they reconnect in between. confirm must return nil only if enough replicas have received [Server.LoggedPosition].
+//
+// On MySQL it logs one statement without effect, whose acknowledgement covers all earlier commits. On MariaDB no
+// further commit may get through, so it interrupts the wait. It names the statement rather than the session, whose
+// next commit is not confirmed.
+func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Context) error) error {
+	return s.with(ctx, func(ss *session) error {
+		if ss.version.flavor == flavorMariaDB {
+			return ss.interruptAckWaits(ctx, confirm)
+		}
+
+		if err := errors.Join(confirm(ctx), ss.mustBeWritable(ctx)); err != nil {
+			return err
+		}
+		defer ss.disconnect() // no other statement may inherit sql_log_bin
+		return ss.run(ctx, coverLimit,
+			statement{what: "enable the binary log", text: "SET SESSION sql_log_bin = 1"},
+			statement{what: "release waiting commits", text: "FLUSH ERROR LOGS"})
+	})
+}
+
+func (ss *session) interruptAckWaits(ctx context.Context, confirm func(context.Context) error) error {
+	waiting, err := ss.query(ctx, "look for waiting commits",
+		"SELECT QUERY_ID AS id FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%'")
+	if err != nil || len(waiting) == 0 {
+		return err
+	}
+	if err := confirm(ctx); err != nil {
+		return err
+	}
+
+	for _, r := range waiting {
+		err := ss.exec(ctx, changeTimeout, "release a waiting commit", "KILL QUERY ID ?", r.unsigned("id"))
+		if err != nil && errno(err) != errNoSuchQuery {
+			return err
+		}
+	}
+	return waiting.err()
+}
