@@ -231,15 +231,21 @@ switches: lab ## run 100 switchovers under writes, and kill each process at each
 		.ci/gotest switches -tags proof -timeout 30m -parallel 4 -run '^TestSwitches/$(ENGINES)' $(e2e)
 
 .PHONY: failovers
-failovers: disks networks clients lab ## test failover with kills, partitions, hangs and full disks: six clusters for MINUTES=10 each, three at a time; accepts SEED=7 and ENGINES=mariadb
+failovers: disks networks clients lab ## test failover with kills, partitions, hangs and full disks: eight clusters for MINUTES=10 each, three at a time; accepts SEED=7, ENGINES=mariadb and MANAGED=1 (all with policy.semi_sync)
 	@SHOW='write downtime|check: ' RESILVER_SEED=$(SEED) \
-		.ci/gotest failovers -tags proof -timeout 0 -parallel 3 -run '^TestFailovers$$/$(ENGINES)' $(e2e) -failovers.minutes $(MINUTES)
+		.ci/gotest failovers -tags proof -timeout 0 -parallel 3 -run '^TestFailovers$$/$(ENGINES)' $(e2e) -failovers.minutes $(MINUTES) $(if $(MANAGED),-failovers.managed)
 
 CASES ?=
 .PHONY: incidents
-incidents: disks networks lab ## inject failures under 16 clients, and check the results that they received; accepts CASES='L1|L3', ENGINES=mariadb and COUNT=10
+incidents: disks networks lab ## inject failures under 16 clients, and check the results that they received; accepts CASES='L1|L3', ENGINES=mariadb, COUNT=10, PARALLEL=2, and SEMI_SYNC=strict with NODES=5
 	@SHOW='rows acknowledged' \
-		.ci/gotest incidents -tags proof -timeout 0 -parallel 2 -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e)
+		.ci/gotest incidents -tags proof -timeout 0 -parallel $(or $(PARALLEL),2) -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e) \
+		-incidents.semi_sync='$(SEMI_SYNC)' -incidents.nodes=$(or $(NODES),3)
+
+.PHONY: model
+model: ## simulate managed semi-sync with faults between any two steps, for SEEDS=4000, about 6 minutes; accepts SEED=7
+	@SHOW=' seeds: ' RESILVER_SEED=$(SEED) \
+		.ci/gotest model -timeout 0 -run 'ManagedSemiSyncSimulation|SwappedOrder' ./healing/topology/role -role.seeds $(or $(SEEDS),4000)
 
 .PHONY: deaths
 deaths: disks networks lab ## combine each replica fault with a primary failure; CASES='row-missing|purged' selects faults

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -27,14 +28,18 @@ import (
 	"resilver/watchdog/state"
 )
 
-var failoverMinutes = flag.Float64("failovers.minutes", 1, "how long each run of TestFailovers strikes")
+var (
+	failoversManaged = flag.Bool("failovers.managed", false, "run TestFailovers with both modes of managed semi-sync, on three and five nodes")
+	failoverMinutes  = flag.Float64("failovers.minutes", 1, "how long each run of TestFailovers strikes")
+)
 
 // failoverLab is a lab on hosts whose primary is failed over, under a client of HAProxy.
 type failoverLab struct {
 	*lab.Cluster
 	t        *testing.T
 	client   *lab.Load
-	semiSync bool
+	semiSync bool // hand-made
+	managed  state.SemiSyncMode
 
 	mu       sync.Mutex
 	asleep   map[*lab.Node]time.Time // until when it may be open beside another
@@ -46,11 +51,16 @@ type failoverLab struct {
 type failoverSetup struct {
 	engine   string
 	nodes    int
-	semiSync bool
+	semiSync bool // hand-made
+	managed  state.SemiSyncMode
 }
 
 func (k failoverSetup) String() string {
-	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, map[bool]string{true: "semi-sync", false: "asynchronous"}[k.semiSync])
+	replication := cmp.Or(string(k.managed), "asynchronous")
+	if k.semiSync {
+		replication = "semi-sync"
+	}
+	return fmt.Sprintf("%s-%d-%s", k.engine, k.nodes, replication)
 }
 
 // newFailing returns one without a cluster yet.
@@ -73,6 +83,10 @@ func upToFail(t *testing.T, k failoverSetup) *failoverLab {
 	o := lab.Options{Engine: k.engine, Nodes: k.nodes, Hosts: true, DataMB: 1, PoolMB: 32, Set: unattendedPolicy()}
 	if k.semiSync {
 		o.Mysqld = is.lines
+	}
+	if k.managed != "" {
+		f.managed = k.managed
+		o.Set["policy.semi_sync"] = string(k.managed)
 	}
 	f.Cluster = upWith(t, o)
 	db1 := f.Node(1)
@@ -164,6 +178,9 @@ func (f *failoverLab) leased() *lab.Node {
 		status, err := primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprintf("%+v, %v", status, err)
 	}))
+	if f.managed != "" {
+		f.awaitProtected()
+	}
 	_, err := f.client.Rested(f.t.Context(), time.Minute)
 	must(f.t, err)
 	must(f.t, lab.Pause(f.t.Context(), 2*time.Second)) // for it to note that the last failover has ended whole
@@ -289,7 +306,7 @@ func (f *failoverLab) lostNothing() {
 	result, err := f.client.Stop()
 	must(f.t, err)
 	archived := 0
-	if !f.semiSync {
+	if !f.semiSync && f.managed == "" {
 		archived, err = f.ForgetArchived(f.t.Context(), slices.Collect(maps.Keys(f.archives)))
 		must(f.t, err)
 	}
@@ -306,10 +323,34 @@ func seedOfRun() uint64 {
 	return seed
 }
 
+func failoverSetups() (setups []failoverSetup) {
+	if !*failoversManaged {
+		return []failoverSetup{
+			{engine: lab.MySQL, nodes: 3, semiSync: true},
+			{engine: lab.MariaDB, nodes: 5, semiSync: true},
+			{engine: lab.MariaDB, nodes: 3},
+			{engine: lab.MySQL, nodes: 5},
+			{engine: lab.MariaDB, nodes: 3, semiSync: true},
+			{engine: lab.MySQL, nodes: 3},
+			{engine: lab.MySQL, nodes: 3, managed: state.SemiSyncStrict},
+			{engine: lab.MariaDB, nodes: 3, managed: state.SemiSyncAuto},
+		}
+	}
+
+	for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
+		for _, engine := range lab.Engines() {
+			for _, nodes := range []int{3, 5} {
+				setups = append(setups, failoverSetup{engine: engine, nodes: nodes, managed: mode})
+			}
+		}
+	}
+	return setups
+}
+
 // TestFailovers is `make failovers`.
 func TestFailovers(t *testing.T) {
 	t.Parallel()
-	for i, k := range []failoverSetup{{lab.MySQL, 3, true}, {lab.MariaDB, 5, true}, {lab.MariaDB, 3, false}, {lab.MySQL, 5, false}, {lab.MariaDB, 3, true}, {lab.MySQL, 3, false}} {
+	for i, k := range failoverSetups() {
 		t.Run(k.String(), func(t *testing.T) {
 			t.Parallel()
 			f := upToFail(t, k)

@@ -17,15 +17,23 @@ import (
 	"resilver/watchdog/state"
 )
 
-var incidentBinary = flag.String("incidents.binary", "", "run the incidents against this resilver, such as an earlier release")
+var (
+	incidentMode   = flag.String("incidents.semi_sync", "", "repeat the incidents that allow it with this policy.semi_sync")
+	incidentNodes  = flag.Int("incidents.nodes", 3, "the cluster size for -incidents.semi_sync")
+	incidentBinary = flag.String("incidents.binary", "", "run the incidents against this resilver, such as an earlier release")
+)
 
-// incident is one row of `make incidents`: a three-node cluster with policy.failover: auto, db1 as
+// incident is one row of `make incidents`: a cluster with policy.failover: auto, db1 as
 // its primary and clients that write throughout.
 type incident struct {
 	name    string
 	engines []string // nil: both
 
-	semiSync bool              // as docs/failover.md prescribes; otherwise the engine's own defaults
+	managed state.SemiSyncMode // policy.semi_sync; empty: manual
+	anyMode bool               // the case also holds for the other mode and for five nodes
+	nodes   int                // 0: three
+
+	semiSync bool              // hand-made, as in docs/semi-sync.md; otherwise the engine's own defaults
 	mysqld   []string          // further lines of every option file, which override those
 	policy   map[string]string // further keys of the sidecars' configuration
 	ownDisks bool              // the power of each node can be cut
@@ -65,8 +73,13 @@ const (
 // TestIncidents is `make incidents`. Cases are selected as TestIncidents/NAME/ENGINE.
 func TestIncidents(t *testing.T) {
 	t.Parallel()
-	for _, c := range slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
-		acknowledgementIncidents, errantIncidents, promotionIncidents) {
+	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
+		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents)
+	if *incidentMode != "" {
+		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
+	}
+
+	for _, c := range all {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			for _, engine := range lab.Engines() {
@@ -129,10 +142,14 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	policy := unattendedPolicy()
 	policy["policy.failover"] = "auto"
 	policy["repair.max_rows"] = "1000"
+	if c.managed != "" {
+		policy["policy.semi_sync"] = string(c.managed)
+	}
 	maps.Copy(policy, c.policy)
 
 	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
-	r.Cluster = upWith(t, lab.Options{Engine: engine, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
+	r.managed = c.managed
+	r.Cluster = upWith(t, lab.Options{Engine: engine, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
 	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
 
@@ -149,6 +166,9 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	}
 	if policy["policy.failover"] == "auto" {
 		r.awaitLease(r.db1)
+	}
+	if c.managed != "" {
+		r.awaitProtected()
 	}
 
 	clients, err := r.StartClients(r.ctx, cmp.Or(c.clients, defaultClients))
@@ -168,7 +188,7 @@ func (c incident) serverOptions(engine string) []string {
 		lines = []string{"plugin_load_add=semisync_source.so;semisync_replica.so", "loose_rpl_semi_sync_replica_enabled=ON", "loose_rpl_semi_sync_source_timeout=36000000"}
 	case c.semiSync:
 		lines = []string{"rpl_semi_sync_slave_enabled=ON", "rpl_semi_sync_master_wait_point=AFTER_SYNC", "rpl_semi_sync_master_timeout=36000000"}
-	case engine == lab.MariaDB:
+	case engine == lab.MariaDB && c.managed == "":
 		lines = []string{"sync_binlog=0"} // its default, which the lab otherwise overrides
 	}
 	return append(lines, c.mysqld...)

@@ -21,7 +21,7 @@ import (
 func TestPrimaryDies(t *testing.T) { onEngines(t, failoverNight) }
 
 func failoverNight(t *testing.T, engine string) {
-	f, ctx := upToFail(t, failoverSetup{engine, 3, true}), t.Context()
+	f, ctx := upToFail(t, failoverSetup{engine: engine, nodes: 3, semiSync: true}), t.Context()
 	says := func(n *lab.Node, code int, words string, args ...string) {
 		t.Helper()
 		must(t, lab.WaitFor(ctx, time.Minute, "resilver "+strings.Join(args, " ")+" to say "+words, func(context.Context) (bool, string) {
