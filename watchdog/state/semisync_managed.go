@@ -52,6 +52,9 @@ func (p *PrimaryRecord) ManagedSemiSync() *ManagedSemiSync {
 	return p.SemiSync
 }
 
+// InUse reports whether semi-sync is managed, and is not being turned off. m may be nil.
+func (m *ManagedSemiSync) InUse() bool { return m != nil && m.Mode != SemiSyncManual }
+
 // Protected reports whether every acknowledged commit is on a recorded replica. m may be nil.
 func (m *ManagedSemiSync) Protected() bool { return m != nil && m.Guaranteed > 0 }
 

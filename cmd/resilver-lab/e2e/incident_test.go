@@ -127,6 +127,9 @@ func (c incident) run(t *testing.T, engine string) {
 	r.restart()
 	r.awaitVerified()
 	primary := r.wholeWithin(recoveryLimit)
+	if c.managed != "" {
+		r.awaitProtected()
+	}
 	r.clients.Stop()
 
 	missing := r.checkRows(primary, c.want)

@@ -198,9 +198,10 @@ func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observatio
 // confirmRecord.
 func (r *Reconciler) record() *state.PrimaryRecord { return r.opts.Consensus.Primary() }
 
-// startAsConfigured removes resilver's read-only start option from mysqld, unless an armed lease needs it.
+// startAsConfigured removes resilver's read-only start option from mysqld, unless an armed lease or managed
+// semi-sync needs it.
 func (r *Reconciler) startAsConfigured() {
-	if r.opts.LeaseHolder.ActiveLease() != nil {
+	if r.opts.LeaseHolder.ActiveLease() != nil || r.record().ManagedSemiSync().InUse() {
 		return
 	}
 	if err := r.opts.ServiceManager.DisableReadOnlyStart(); err != nil {

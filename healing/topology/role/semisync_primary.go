@@ -36,6 +36,10 @@ func (r *Reconciler) SemiSyncObstacle() *model.SemiSyncObstacle { return r.semiS
 
 // proposeSemiSync replaces only the semi-sync part of the record. The caller holds actionLock.
 func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
+	if managed == nil {
+		r.startAsConfigured()
+	}
+
 	next := *record
 	next.SemiSync = managed
 	return r.propose(ctx, record, next)
@@ -136,6 +140,13 @@ func (r *Reconciler) awaitSemiSyncReplicas(ctx context.Context, record *state.Pr
 func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.PrimaryRecord) (map[string]string, error) {
 	if record.Node != r.opts.Node {
 		return nil, model.ErrStateChanged
+	}
+
+	// A restart turns semi-sync off, so the server must start read-only even while it has no lease.
+	if record.SemiSync.InUse() && !r.opts.ServiceManager.ReadOnlyStartEnabled() {
+		if err := r.opts.ServiceManager.EnableReadOnlyStart(); err != nil {
+			r.opts.Logger.Warn("cannot make mysqld start read-only; after a restart it may briefly commit without semi-sync", "error", err)
+		}
 	}
 
 	count := record.SemiSync.WaitFor

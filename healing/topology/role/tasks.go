@@ -67,7 +67,8 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 }
 
 // mayRestoreWritable reports whether it is up to resilver to make this read-only primary writable: because resilver
-// promoted it, because a lease made it read-only, or by policy.open_primary. record is nil or names this node.
+// promoted it, because a lease or managed semi-sync made it read-only, or by policy.open_primary.
+// record is nil or names this node.
 func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.Observation) bool {
 	if record == nil {
 		return r.saved.WasWritable && r.opts.AutoSetWritable()
@@ -76,7 +77,7 @@ func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.
 		return false
 	}
 	leased := record.Lease != nil || r.saved.ReleasedLease != nil
-	return record.PromotedByResilver() || leased || r.opts.AutoSetWritable()
+	return record.PromotedByResilver() || leased || record.SemiSync != nil || r.opts.AutoSetWritable()
 }
 
 // nextReplicaTask is nextTask for a reachable server while the record names another node.

@@ -20,7 +20,7 @@ type Promotion struct {
 // AfterPromotion returns the new primary's record, or nil if current is nil. It needs no barrier, because the count is
 // set before the server becomes writable.
 func AfterPromotion(current *state.ManagedSemiSync, p Promotion) *state.ManagedSemiSync {
-	if current == nil || current.Mode == state.SemiSyncManual {
+	if !current.InUse() {
 		return current
 	}
 
