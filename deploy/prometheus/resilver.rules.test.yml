@@ -381,6 +381,21 @@ tests:
               description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
       - {alertname: ResilverCommitsBlocked, eval_time: 16m}
 
+  - name: the primary commits without a replica for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_semi_sync_guaranteed_copies{job="resilver",instance="db3:7375",cluster="orders",mode="auto"}', values: '1x4 0x9 1x5'}
+    alert_rule_test:
+      - {alertname: ResilverWritesUnprotected, eval_time: 9m}
+      - alertname: ResilverWritesUnprotected
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: page, job: resilver, instance: "db3:7375", cluster: orders}
+            exp_annotations:
+              summary: "db3: writes are not protected by semi-sync"
+              description: "If this primary fails, there is no lossless automatic failover. For the cause and the fix, run on any node: resilver status"
+      - {alertname: ResilverWritesUnprotected, eval_time: 16m}
+
   - name: the primary is failed over without semi-sync, to a node that cannot be failed over itself
     interval: 1m
     input_series:

@@ -49,6 +49,16 @@ groups:
           summary: "{{ $labels.instance | stripPort }}: commits are waiting for a semi-sync acknowledgement"
           description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
 
+      # Commits succeed, but exist only on the primary. A replica's restart is shorter than this.
+      - alert: ResilverWritesUnprotected
+        expr: max without (mode) (resilver_semi_sync_guaranteed_copies) == 0
+        for: 5m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.instance | stripPort }}: writes are not protected by semi-sync"
+          description: "If this primary fails, there is no lossless automatic failover. For the cause and the fix, run on any node: resilver status"
+
       # Only a ticket, because writes have resumed.
       - alert: ResilverFailedOver
         expr: |

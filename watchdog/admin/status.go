@@ -50,6 +50,8 @@ type Status struct {
 	FailoverSeconds *float64 `json:"failover_seconds"`
 	// Failover is the primary's forecast of one; null without automatic failover, or without a primary.
 	Failover *state.Readiness `json:"failover" tell:"all"`
+	// SemiSync is null with policy.semi_sync: manual.
+	SemiSync *SemiSync `json:"semi_sync" tell:"all"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *policy.FirstStart `json:"first_start"`

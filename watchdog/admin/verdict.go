@@ -101,6 +101,8 @@ func (s *Status) problems() []string {
 	add(len(s.NeverSeen) > 0, "no contact with "+strings.Join(s.NeverSeen, ", "))
 	add(s.Quorum && !s.IsolatedSince.IsZero(), s.Node+" is isolated")
 	add(len(s.Downgraded) > 0, "the sidecar on "+strings.Join(s.Downgraded, ", ")+" is too old")
+	add(s.SemiSync.Is(SemiSyncUnprotected), "writes are not protected by semi-sync")
+	add(s.SemiSync.Is(SemiSyncInactive) && s.FailoverSeconds != nil, "policy.semi_sync is not in effect")
 	add(s.Failover != nil && !s.Failover.Ready, "failover is not ready")
 	add(s.Breaker.Open, "the circuit breaker is open")
 	add(len(s.Pauses) > 0, "automatic recovery is paused for "+s.pausedNodes())

@@ -17,6 +17,7 @@ type ReportedState struct {
 	Nodes        map[string]*Tracker `json:"nodes"`
 	Primary      Tracker             `json:"primary"`
 	Connectivity Tracker             `json:"touch"` // of this node with its group
+	SemiSync     Tracker             `json:"semi_sync,omitzero"`
 	Cluster      string              `json:"cluster"`
 	Applied      uint64              `json:"applied"` // of raft's log, when it was last told of
 	Breaker      model.Breaker       `json:"breaker"`
@@ -81,6 +82,7 @@ func (k *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 		}
 	}
 	out = append(out, k.switched(s.Lease.Primary, now)...)
+	out = append(out, k.semiSync(s.Lease.Primary, now)...)
 	out = append(out, k.programs(s.View, now)...)
 	out = append(out, k.primary(s, now)...)
 	out = append(out, k.touch(s, now)...)

@@ -7,15 +7,16 @@ type EventKind string
 
 // The event kinds.
 const (
-	EventHealth  EventKind = "health"  // a node's health, and what is done about it
-	EventPrimary EventKind = "primary" // which node is the primary
-	EventOnRole  EventKind = "on-role" // the node.on_role hook has run
-	EventSidecar EventKind = "sidecar" // the sidecar restarted and has no earlier observations
-	EventQuorum  EventKind = "quorum"  // a node became isolated, or reconnected
-	EventBreaker EventKind = "breaker"
-	EventPause   EventKind = "pause"
-	EventAccept  EventKind = "accept"
-	EventRebuild EventKind = "rebuild" // a rebuild, drill, backup, rollback or other remedy started or ended
+	EventHealth   EventKind = "health"    // a node's health, and what is done about it
+	EventPrimary  EventKind = "primary"   // which node is the primary
+	EventOnRole   EventKind = "on-role"   // the node.on_role hook has run
+	EventSidecar  EventKind = "sidecar"   // the sidecar restarted and has no earlier observations
+	EventQuorum   EventKind = "quorum"    // a node became isolated, or reconnected
+	EventSemiSync EventKind = "semi-sync" // managed semi-sync starts or stops protecting writes
+	EventBreaker  EventKind = "breaker"
+	EventPause    EventKind = "pause"
+	EventAccept   EventKind = "accept"
+	EventRebuild  EventKind = "rebuild" // a rebuild, drill, backup, rollback or other remedy started or ended
 )
 
 // Event is something that resilver observed, decided or did in the cluster.

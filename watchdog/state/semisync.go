@@ -105,10 +105,14 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 	}
 	var fixes []string
 	released := false
+	managed := v.Primary.ManagedSemiSync()
 	for _, name := range v.NamesWhere(func(name string, _ NodeView) bool { return name != w.Node }) {
 		n := v.Nodes[name]
 		why := v.whyNoAck(n, primary, maxAge)
-		fix := releaseCommitsHint(n, primary)
+		fix := ""
+		if managed == nil { // otherwise resilver releases the commits
+			fix = releaseCommitsHint(n, primary)
+		}
 		switch {
 		case why != "":
 			fixes = append(fixes, name+" "+why)
@@ -119,8 +123,7 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 			fixes = append(fixes, name+" is connected: if it does not acknowledge, check its disk and network")
 		}
 	}
-	fixes = append(fixes, fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
-		primary.SemiSync.setSourceSide("OFF"), w.Node))
+	fixes = append(fixes, lastResort(managed, primary))
 
 	blocked := Writes{Node: w.Node, Blocked: true, Hint: strings.Join(fixes, ". "),
 		Reason: "commits on " + w.Node + " are waiting for a semi-sync acknowledgement"}
@@ -129,6 +132,18 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 		blocked.Hint += ". Also: " + w.Hint
 	}
 	return blocked
+}
+
+// lastResort says how commits can continue without any replica.
+func lastResort(managed *ManagedSemiSync, primary NodeView) string {
+	switch {
+	case managed == nil:
+		return fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
+			primary.SemiSync.setSourceSide("OFF"), primary.Node)
+	case managed.Mode == SemiSyncStrict:
+		return "As a last resort, run `resilver config set policy.semi_sync=auto` on " + primary.Node + "; writes then continue unprotected, and automatic failover is suspended"
+	}
+	return "Otherwise resilver lets writes continue unprotected after policy.failover_after, if a quorum of sidecars is running"
 }
 
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
@@ -141,6 +156,7 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 		connection.Channel = n.Channel
 	}
 	sql := func(text string) string { return connection.render(text, connection.quotedArgument, nil) }
+	managed := v.Primary.ManagedSemiSync() != nil
 	source, sourceIsMember := sourceOf(v, n)
 	receiverFault := s.first(func(c Condition) bool { return c.Thread == receiver })
 
@@ -161,16 +177,18 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 		return "replicates from " + source.Node + ", and only direct replicas acknowledge"
 	case !pointsTo(n, primary):
 		return "does not replicate from " + primary.Node + ": " + run("resilver rejoin")
-	case n.SemiSync.NoPlugin:
+	case n.SemiSync.NoPlugin && !managed:
 		return "lacks the semi-sync replica plugin: load and enable it in the option file, and restart its mysqld"
 	case receiverFault.ID == ReceiverStopped || receiverFault.ID == ThreadsStopped:
 		start := sql("START REPLICA[ {channel}]")
-		if n.SemiSync.Off {
+		if n.SemiSync.Off && !managed {
 			start = n.SemiSync.enableReplicaSide() + "; " + start
 		}
 		return "has a stopped I/O thread: " + run(start)
 	case receiverFault.ID != "":
 		return "is not receiving transactions: " + s.MessageFor(receiverFault)
+	case managed && (n.SemiSync.Off || n.SemiSync.NoPlugin):
+		return "does not acknowledge yet: it starts once it has caught up, unless `resilver doctor` names an obstacle"
 	case n.SemiSync.Off:
 		return "has semi-sync off: " + run(n.SemiSync.enableReplicaSide()+sql("; STOP REPLICA[ {channel}] IO_THREAD; START REPLICA[ {channel}] IO_THREAD"))
 	}

@@ -66,6 +66,9 @@ func clusterVerdictText(w io.Writer, s admin.Status) {
 		fixLine(w, s.Failover.Fix)
 	}
 
+	if s.SemiSync != nil {
+		say(w, "%s\n", s.SemiSync.Summary)
+	}
 	if s.FailoverSeconds != nil && s.Verdict.State == "" {
 		say(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", s.Node)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
+	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
@@ -37,6 +38,7 @@ type metrics struct {
 	outage                           *prometheus.GaugeVec
 	failover, rested, lossless       *prometheus.GaugeVec
 	ready, readyLossless, candidates *prometheus.GaugeVec
+	semiSyncCopies, semiSyncReplicas *prometheus.GaugeVec
 	scan                             scanMetrics
 }
 
@@ -81,6 +83,8 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m.ready = gauge("resilver_failover_ready", "1 if a failover would succeed now, 0 if not; only on the primary, with policy.failover: auto.")
 	m.readyLossless = gauge("resilver_failover_ready_lossless", "1 if a failover would succeed now and keep every acknowledged write, 0 if not; only on the primary, with policy.failover: auto.")
 	m.candidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
+	m.semiSyncCopies = gauge("resilver_semi_sync_guaranteed_copies", "Replicas that have each acknowledged commit; 0 if writes are unprotected or policy.semi_sync has not taken effect. Only on the primary, with auto or strict.", "mode")
+	m.semiSyncReplicas = gauge("resilver_semi_sync_replicas", "Replicas that are recorded as acknowledging commits; only on the primary, with auto or strict.")
 	m.scan = newScanMetrics(gauge)
 	build := gauge("resilver_build_info", "The running version.", "version", "goversion")
 	build.WithLabelValues(version, runtime.Version()).Set(1)
@@ -223,4 +227,20 @@ func (m *metrics) setLastFailover(all []state.RoleChange) {
 	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
 	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
 	m.lossless.WithLabelValues().Set(boolToFloat(last.Lossless))
+}
+
+// setSemiSync exports the status of managed semi-sync; nil removes it.
+func (m *metrics) setSemiSync(s *admin.SemiSync) {
+	for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
+		if s == nil || s.Mode != mode {
+			m.semiSyncCopies.DeleteLabelValues(string(mode))
+		}
+	}
+	if s == nil {
+		m.semiSyncReplicas.DeleteLabelValues()
+		return
+	}
+
+	m.semiSyncCopies.WithLabelValues(string(s.Mode)).Set(float64(s.Guaranteed))
+	m.semiSyncReplicas.WithLabelValues().Set(float64(len(s.Replicas)))
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -19,6 +20,8 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	var madeAt time.Time
 	var madeFor string
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		s.metrics.setSemiSync(s.ownSemiSync())
+
 		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner.
 		interval := readinessInterval
 		if last := s.readiness.Load(); last != nil && !last.Ready {
@@ -40,12 +43,21 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	return nil
 }
 
+// ownSemiSync returns the status of managed semi-sync if this node is the primary, and it should be in effect.
+func (s *Sidecar) ownSemiSync() *admin.SemiSync {
+	record := s.leases.Primary()
+	if record == nil || record.Node != s.cfg.Node.Name || record.Lease == nil && record.SemiSync == nil {
+		return nil
+	}
+	return admin.SemiSyncOf(s.semiSyncMode(), record, false)
+}
+
 // rankingKey changes whenever gossip or Raft shows something that may change the ranking of the replicas.
 func (s *Sidecar) rankingKey() string {
 	var b strings.Builder
 	view := s.gossip.View()
 	if view.Primary != nil {
-		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.leases.State().Pauses))
+		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.leases.State().Pauses), s.role.SemiSyncObstacle())
 	}
 	for _, name := range view.Names() {
 		n := view.Nodes[name]

@@ -52,8 +52,7 @@ func (s *Sidecar) buildRole() error {
 			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
 		},
 		SemiSyncPolicy: func() semisync.Policy {
-			policy := s.currentConfig().Policy
-			return semisync.Policy{Mode: state.SemiSyncMode(policy.SemiSync), DegradeAfter: policy.FailoverAfter}
+			return semisync.Policy{Mode: s.semiSyncMode(), DegradeAfter: s.currentConfig().Policy.FailoverAfter}
 		},
 		SemiSyncObstacles: s.semiSyncObstacles,
 		OutOfService: func() bool {
@@ -88,6 +87,10 @@ func (s *Sidecar) buildRole() error {
 		Logger:       s.o.Logger,
 	}
 	return nil
+}
+
+func (s *Sidecar) semiSyncMode() state.SemiSyncMode {
+	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
 }
 
 // newReadOnlyEnforcer returns an enforcer whose Loop is still to be set.

@@ -53,6 +53,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	}
 	out.Failover = view.Readiness(d.maxReportAge())
 	out.Writes, out.NeverSeen, out.Secret = &w, d.neverSeen(), d.secret.findings()
+	out.SemiSync = admin.SemiSyncOf(d.semiSyncMode(), group.Primary, w.Blocked)
 	out.Verdict = admin.VerdictOf(out)
 	return out, nil
 }

@@ -46,6 +46,7 @@ function render(s) {
   show($("seen"), [s.node, s.time], () => ["seen by ", el("b", {}, s.node), ", ", clock(s.time)]);
   verdict(level(s), s.verdict.summary);
   show($("readiness"), [s.verdict.failover, s.failover], () => [s.verdict.failover, cure(s.failover?.fix) ?? ""]);
+  show($("semi-sync"), [s.semi_sync], () => [s.semi_sync?.summary ?? ""]);
   show($("failovers"), s.recent_failovers, () => s.recent_failovers.map(failover));
   show($("notices"), notices(s), () => notices(s).map(([who, text, way, since]) =>
     el("li", {}, el("b", {}, who + ":"), " ", ...(since ? ["since ", clock(since), ": "] : []), text, cure(way))));

@@ -1,0 +1,89 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// SemiSyncState says what policy.semi_sync currently does for commits.
+type SemiSyncState string
+
+// The values of SemiSyncState.
+const (
+	SemiSyncProtected   SemiSyncState = "protected"   // every acknowledged commit is on a replica
+	SemiSyncUnprotected SemiSyncState = "unprotected" // automatic failover is suspended
+	SemiSyncBlocked     SemiSyncState = "blocked"     // commits are waiting for a replica
+	SemiSyncInactive    SemiSyncState = "inactive"    // resilver does not manage semi-sync yet
+)
+
+// SemiSync is the status of managed semi-sync; see [state.ManagedSemiSync].
+type SemiSync struct {
+	Mode       state.SemiSyncMode `json:"mode" tell:"all"`
+	State      SemiSyncState      `json:"state" tell:"all"`
+	Replicas   []string           `json:"replicas" tell:"always,all"`
+	Leaving    []string           `json:"leaving" tell:"always,all"`
+	WaitFor    int                `json:"wait_for"`
+	Guaranteed int                `json:"guaranteed"`
+	// Since is when protection last began or ended.
+	Since state.Stamp `json:"since"`
+	// Summary is the line that `resilver status` prints.
+	Summary string `json:"summary" tell:"all"`
+}
+
+// SemiSyncOf returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.
+func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
+	managed := record.ManagedSemiSync()
+	if !managed.InUse() {
+		return inactiveSemiSync(policy, record)
+	}
+
+	s := &SemiSync{
+		Mode:       managed.Mode,
+		Replicas:   managed.Active(),
+		WaitFor:    managed.WaitFor,
+		Guaranteed: managed.Guaranteed,
+		Since:      managed.Since,
+	}
+	for _, entry := range managed.Acknowledgers {
+		if entry.Leaving {
+			s.Leaving = append(s.Leaving, entry.Node)
+		}
+	}
+
+	switch {
+	case blocked:
+		s.describe(SemiSyncBlocked, "BLOCKED, commits are waiting for a replica")
+	case !managed.Protected():
+		s.describe(SemiSyncUnprotected, "UNPROTECTED since "+s.Since.UTC().Format(time.RFC3339)+", because "+managed.UnprotectedReason())
+	case len(s.Replicas) == 0:
+		s.describe(SemiSyncProtected, "protected, but no replica is left to acknowledge new commits")
+	default:
+		s.describe(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", ")))
+	}
+	return s
+}
+
+func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {
+	if policy == state.SemiSyncManual {
+		return nil
+	}
+
+	s := &SemiSync{Mode: policy}
+	if record.CurrentLease() == nil {
+		s.describe(SemiSyncInactive, "not in effect until automatic failover is active")
+	} else {
+		s.describe(SemiSyncInactive, "NOT IN EFFECT yet; `resilver doctor` lists what is in the way")
+	}
+	return s
+}
+
+func (s *SemiSync) describe(now SemiSyncState, text string) {
+	s.State = now
+	s.Summary = "semi-sync: " + string(s.Mode) + "; " + text
+}
+
+// Is reports whether managed semi-sync is in this state. s may be nil.
+func (s *SemiSync) Is(wanted SemiSyncState) bool { return s != nil && s.State == wanted }

@@ -1,0 +1,43 @@
+package events
+
+import (
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// The states of managed semi-sync.
+const (
+	protected   = "protected"
+	unprotected = "unprotected"
+	unmanaged   = "manual"
+)
+
+// semiSync reports when managed semi-sync starts or stops protecting writes.
+func (k *ReportedState) semiSync(record *state.PrimaryRecord, now time.Time) []model.Event {
+	managed := record.ManagedSemiSync()
+	if record == nil || managed == nil && k.SemiSync.State == "" {
+		return nil
+	}
+
+	current := unmanaged
+	text := "semi-sync was turned off, because policy.semi_sync is manual"
+	switch {
+	case managed.Protected():
+		current = protected
+		text = "writes are protected by semi-sync"
+	case managed.InUse():
+		current = unprotected
+		text = "writes are UNPROTECTED and automatic failover is suspended, because " + managed.UnprotectedReason()
+	}
+
+	change, report := k.SemiSync.look(now, observedState{is: current}, holds)
+	if !report {
+		return nil
+	}
+	if change.now.is == unsteady {
+		text = "semi-sync protection is flapping: " + change.often()
+	}
+	return []model.Event{{Time: state.StampOf(change.at), Node: record.Node, Kind: model.EventSemiSync, Text: text}}
+}
