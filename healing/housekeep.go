@@ -45,8 +45,8 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 // once someone has made the server writable. The server may be the primary by its next start.
 func (h *Healer) clearReadOnlyStartIfWritable(ctx context.Context) {
 	record := h.opts.Leases.State().Primary
-	if record.ChangeInProgress() || record.CurrentLease() != nil {
-		return // role changes and the primary lease rely on the read-only start
+	if record.ChangeInProgress() || record.CurrentLease() != nil || record.ManagedSemiSync().InUse() {
+		return // role changes, the primary lease and managed semi-sync rely on the read-only start
 	}
 
 	obs := h.opts.Server.Observe(ctx)

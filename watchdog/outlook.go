@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"resilver/config"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
@@ -44,7 +43,8 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 	next := remedyOutlook(current, l.decision, p.BrokenFor, l.opts.Node)
 
 	backingOff := l.cancelReason != "" && now.Before(l.notBefore)
-	errantWillBlock := current.Has(state.ErrantTransactions) && p.Errant != config.ErrantArchive
+	mayArchive := p.ArchivesErrant() || l.opts.Leases.State().Primary.LastFailover().LeftOnlyUnacknowledged()
+	errantWillBlock := current.Has(state.ErrantTransactions) && !mayArchive
 	hadNoSource := l.lastReachable.Reachable && len(l.lastReachable.Sources) == 0
 
 	switch {

@@ -92,7 +92,7 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 		return r.preventGTIDReuse(r.facts.Errant.Problem, finder)
 	}
 
-	if !r.archivesErrant() {
+	if !r.archivesErrant() && !r.facts.ErrantTransactions.Unacknowledged {
 		return nil
 	}
 	if err := r.archiveTransactions(ctx, finder, r.facts.Errant.Problem); err != nil {
@@ -161,6 +161,12 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	manifest := r.journal.Archived
 	manifest.Rebuild = r.journal.Record.ID
 	manifest.Node = r.opts.Node
+	manifest.Unacknowledged = r.facts.ErrantTransactions.Unacknowledged && set == r.facts.ErrantTransactions.GTIDs
+	if manifest.Unacknowledged { // no operator has asked for this, so none may have looked at it
+		if err := dir.KeepForever(); err != nil {
+			return err
+		}
+	}
 
 	newest, _ := r.newestBinlog(finder) // a dead server may have lost its binary log index
 	if err := r.updateJournal(func(j *journal.Journal) { j.ArchivedBinlog = newest }); err != nil {
@@ -171,7 +177,8 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 		return err
 	}
 
-	r.log.Warn("archived errant transactions", "gtids", set, "transactions", found.Count(), "path", dir.Ref.Path)
+	r.log.Warn("archived errant transactions", "gtids", set, "transactions", found.Count(), "path", dir.Ref.Path,
+		"never_acknowledged", manifest.Unacknowledged)
 	return r.recordArchive(manifest, dir.Ref.Path)
 }
 
@@ -180,11 +187,12 @@ func (r *Rebuild) recordArchive(manifest archive.Manifest, path string) error {
 	return r.updateJournal(func(j *journal.Journal) {
 		j.Archived = manifest
 		j.Record.Archive = &model.Archive{
-			Path:         path,
-			GTIDs:        gtids.Abbreviate(manifest.GTIDs),
-			Transactions: manifest.Transactions,
-			Bytes:        manifest.Bytes,
-			Objects:      len(manifest.Objects),
+			Path:           path,
+			GTIDs:          gtids.Abbreviate(manifest.GTIDs),
+			Transactions:   manifest.Transactions,
+			Bytes:          manifest.Bytes,
+			Objects:        len(manifest.Objects),
+			Unacknowledged: manifest.Unacknowledged,
 		}
 	})
 }

@@ -106,6 +106,7 @@ func (j job) insert(before state.Step, s step) job {
 func (r *Rebuild) Run() (ended bool) {
 	stopWatching := r.watchForPartition()
 	defer stopWatching()
+	defer r.returnToSemiSync()
 
 	if r.recovery != "" {
 		return r.resume()

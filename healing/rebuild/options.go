@@ -47,6 +47,9 @@ type Options struct {
 	SaveExtraRows func(
 		ctx context.Context, rebuild, primary string, reachable bool, checkSpace func(int64) error,
 	) (*model.ExtraRows, error)
+	// LeaveSemiSync, if set, takes the node out of managed semi-sync.
+	LeaveSemiSync model.LeaveSemiSync
+
 	// Refresh, if set, applies the current configuration to a copy of these options before each rebuild.
 	Refresh func(*Options)
 

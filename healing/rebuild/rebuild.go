@@ -40,6 +40,8 @@ type Rebuild struct {
 	deadline      pausableDeadline          // of the current step
 	lastPartition atomic.Pointer[time.Time] // when the cluster was last unreachable; nil if never
 
+	rejoinSemiSync func() // nil unless the node has left managed semi-sync
+
 	staging datadir.StagingArea
 	jobState
 

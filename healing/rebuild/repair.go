@@ -39,6 +39,8 @@ func (r *Rebuild) repair(ctx context.Context) error {
 		err = r.repairFailureCause(context.Cause(repairCtx), err)
 	}
 
+	r.returnToSemiSync() // a clone may follow, and take hours
+
 	summary, repairedBytes := repairer.Progress()
 	summary.From = r.journal.Primary
 	fallBack := err != nil && !errors.Is(err, errCancelled) && ctx.Err() == nil
@@ -78,6 +80,7 @@ func (r *Rebuild) repairOptions() repair.Options {
 		ResumeReplication: r.resumeAfterRepair,
 		Failpoint:         r.opts.Failpoint,
 		Logger:            r.log,
+		BeforePause:       r.leaveSemiSyncForRepair,
 		MayFix:            r.repairRestriction(),
 	}
 }

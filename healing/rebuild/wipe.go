@@ -77,6 +77,9 @@ func (r *Rebuild) prepareWipe(ctx context.Context) error {
 		return err
 	}
 
+	if err := r.leaveSemiSync(ctx); err != nil {
+		return err
+	}
 	if err := r.takeOfflineAndRecheck(ctx); err != nil {
 		return err
 	}

@@ -111,6 +111,9 @@ func end(r model.Record) model.Event {
 		if r.Method == model.MethodFlashback {
 			text += ": errant transactions were archived and rolled back in place"
 		}
+		if a := r.Archive; a != nil && a.Unacknowledged {
+			text += fmt.Sprintf("; %s keeps %s that no client saw succeed", a.Path, state.TransactionCount(int64(a.Transactions)))
+		}
 	case r.CopyPending:
 		text = short(r.Error)
 	case r.Outcome == model.Passed && r.Backup != "":

@@ -11,6 +11,9 @@ type ErrantTransactions struct {
 	Changes []string
 	// Harmless means that none changes rows or definitions. Examples are FLUSH and ANALYZE TABLE.
 	Harmless bool
+	// Unacknowledged means that they were waiting for managed semi-sync when their primary failed. They are then
+	// archived whatever policy.errant says.
+	Unacknowledged bool `json:",omitempty"`
 	// BlockReason is why harmless transactions still block a rebuild: the server's GTIDs would be reused.
 	BlockReason string
 	// Hint says how to fix BlockReason.
@@ -30,6 +33,9 @@ func (t ErrantTransactions) Describe() string {
 	summary := AbbreviateList(t.Changes)
 	if t.Harmless {
 		summary = "no data changes (" + summary + ")"
+	}
+	if t.Unacknowledged {
+		summary += " (never acknowledged to a client)"
 	}
 	return t.GTIDs + ": " + summary
 }

@@ -152,6 +152,8 @@ type Archive struct {
 	Transactions int    `json:"transactions"`
 	Bytes        int64  `json:"bytes"`
 	Objects      int    `json:"objects"` // local objects, saved with their definitions
+	// Unacknowledged means that no client received an OK for these transactions. Such an archive never expires.
+	Unacknowledged bool `json:"unacknowledged,omitempty"`
 }
 
 // Extensions describes the node-specific contents of the mysql schema: plugins, MySQL components and foreign

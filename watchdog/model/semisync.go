@@ -1,6 +1,7 @@
 package model
 
 import (
+	"context"
 	"errors"
 
 	"resilver/watchdog/state"
@@ -49,6 +50,10 @@ type SemiSyncObstacle struct {
 	Reason string `json:"reason"`
 	Fix    string `json:"fix"`
 }
+
+// LeaveSemiSync takes the local replica out of managed semi-sync until rejoin is called; see
+// role.Reconciler.LeaveSemiSync.
+type LeaveSemiSync func(ctx context.Context) (rejoin func(), err error)
 
 // ErrLastAcknowledger refuses to take a replica out of service under policy.semi_sync: strict.
 var ErrLastAcknowledger = errors.New("no other replica acknowledges commits, so they would block under policy.semi_sync: strict; " + LastAcknowledgerFix)

@@ -40,7 +40,8 @@ func (e *evaluator) checkErrant() {
 		return
 	}
 
-	if !e.in.Policy.ArchivesErrant() || facts.Errant.UnknownReason() != "" || facts.Errant.Problem == "" {
+	archives := e.in.Policy.ArchivesErrant() || facts.ErrantTransactions.Unacknowledged && !e.in.Rollback
+	if !archives || facts.Errant.UnknownReason() != "" || facts.Errant.Problem == "" {
 		e.checkNoErrantData()
 		return
 	}

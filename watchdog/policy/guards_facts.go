@@ -158,6 +158,12 @@ func (e *evaluator) checkSemiSync() {
 
 	semiSync := primary.Observation.SemiSync
 	remaining := semiSync.Clients - 1
+	managed := e.in.Lease.Primary.ManagedSemiSync()
+	if managed != nil { // the primary lowers its count before the node stops
+		semiSync.RequiredAcks = managed.Mode.MinWaitFor()
+		remaining = max(0, remaining)
+	}
+
 	value := ""
 	switch {
 	case !semiSync.On:
@@ -172,6 +178,14 @@ func (e *evaluator) checkSemiSync() {
 
 	if value != "" {
 		e.pass(id, value)
+		return
+	}
+
+	if managed != nil {
+		guard := e.require(id, false, "the last semi-sync replica",
+			"without "+e.node()+", commits on the primary would block, because policy.semi_sync is strict")
+		guard.Hint = model.LastAcknowledgerFix
+		guard.Overridable = false
 		return
 	}
 

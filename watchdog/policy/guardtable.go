@@ -323,7 +323,7 @@ var guardTable = []GuardSpec{
 		Overridable: true,
 		OnlyForCopy: true,
 		CheckedAt:   atStart | BeforeOffline,
-		PassesIf:    "the primary has enough semi-sync replicas without the node, semi-sync is inactive, or the node is not a semi-sync replica",
+		PassesIf:    "the primary has enough semi-sync replicas without the node, semi-sync is inactive, the node is not a semi-sync replica, or policy.semi_sync is auto. Under strict it cannot be overridden",
 		Hint:        "enable semi-sync on another replica; or, on the primary, lower the required acknowledgements or turn semi-sync off during the rebuild",
 	},
 	{

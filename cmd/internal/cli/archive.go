@@ -29,5 +29,9 @@ func printArchive(w io.Writer, r model.Record) {
 
 	say(w, "Errant transactions (%d) are archived on %s in %s\n", archive.Transactions, r.Node, archive.Path)
 	say(w, "The primary does not have these transactions, and resilver does not replay them.\n")
+	if archive.Unacknowledged {
+		say(w, "No client saw them succeed. The application may have retried them, so a replay could apply them twice.\n")
+		return
+	}
 	say(w, "Fix: copy the archive to the primary, review it, and replay it with the commands in its manifest.json (see docs/errant.md)\n")
 }

@@ -104,6 +104,9 @@ func recordText(w io.Writer, r model.Record) {
 	}
 	if a := r.Archive; a != nil {
 		rows = append(rows, []string{"archive", fmt.Sprintf("%d errant transactions (%s, %s) and the definitions of %d local-only objects, in %s", a.Transactions, orDash(a.GTIDs), size.Text(a.Bytes), a.Objects, a.Path)})
+		if a.Unacknowledged {
+			rows = append(rows, []string{"", "no client saw these transactions succeed; the archive does not expire"})
+		}
 	}
 	if o := r.ExtraRows; o != nil {
 		rows = append(rows, []string{"extra rows", o.String()})

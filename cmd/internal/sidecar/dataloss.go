@@ -82,6 +82,23 @@ func uncountedFailover(group model.ConsensusState, node string, observed time.Ti
 	return failover, observed.After(failed) && group.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
+// neverAcknowledged reports whether errant transactions are commits that a failed primary left waiting.
+func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation) bool {
+	cluster := s.leases.State()
+	evidence := state.TailEvidence{
+		Failovers:     cluster.Failovers,
+		FailoverAfter: s.currentConfig().Policy.FailoverAfter,
+		Self:          self,
+		FencedAt:      s.leaseHolder.FencedAt(),
+	}
+
+	// A node that was down receives the primary record some seconds before the history.
+	if record := cluster.Primary; record.LastFailover() != nil && record.RoleChange.From != record.Node {
+		evidence.Failovers = slices.Concat([]state.RoleChange{*record.RoleChange}, cluster.Failovers)
+	}
+	return evidence.NeverAcknowledged(span)
+}
+
 // AckDataLoss acknowledges every failover that lost data, or may have.
 func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
 	var answer admin.AckDataLossResponse

@@ -42,7 +42,7 @@ func (s *Sidecar) buildHealer() error {
 		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },
 		Methods:  methods, MinFree: cfg.Rebuild.MinFree.Of, Preserve: append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
 		User: cfg.MySQL.Replication.User, Password: s.replicationPassword, Account: s.port.Client().Account, Origin: s.port.Client().Origin,
-		Dataless: s.dataless,
+		Dataless: s.dataless, NeverAcknowledged: s.neverAcknowledged,
 	}
 	s.instance = facts.Instance
 	s.follower = facts.ReplicationLoginCheck
@@ -54,6 +54,7 @@ func (s *Sidecar) buildHealer() error {
 		AddHiddenErrant: func(ctx context.Context, own string, primary state.Observation) (string, error) {
 			return facts.AddHiddenErrant(ctx, facts.Server, own, primary)
 		},
+		LeaveSemiSync: s.leaveSemiSync,
 		Promoting: func(node string) bool {
 			r := s.leases.Primary()
 			return r.Stage() == state.StagePromoting && r.Node == node || r.Stage() == state.StageLeaseExpiring
@@ -66,7 +67,7 @@ func (s *Sidecar) buildHealer() error {
 			return mysql.Open(s.account(socket, own, max(s.cfg.Probe.Timeout, privateTimeout)))
 		},
 		Tunnel: s.port.Client().Tunnel, Backup: s.port.Client().Backup,
-		Checksums: s.port.Client().Checksums, Refresh: s.refresh,
+		Checksums: s.port.Client().Checksums, Refresh: s.refresh, LeaveSemiSync: s.leaveSemiSync,
 		CompareCopy: func(ctx context.Context, of scan.Copy) (model.ChecksumSummary, error) {
 			return s.scanner.CompareCopy(ctx, of)
 		},

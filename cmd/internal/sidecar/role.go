@@ -93,6 +93,11 @@ func (s *Sidecar) semiSyncMode() state.SemiSyncMode {
 	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
 }
 
+// leaveSemiSync serves the parts that are built before the reconciler.
+func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
+	return s.role.LeaveSemiSync(ctx)
+}
+
 // newReadOnlyEnforcer returns an enforcer whose Loop is still to be set.
 func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	return &role.ReadOnlyEnforcer{

@@ -13,7 +13,8 @@ import (
 // buildScan builds what compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
-		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
+		LeaveSemiSync: s.leaveSemiSync,
+		Node:          s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
 		Datadir: s.datadir, StagingDir: s.cfg.Rebuild.StagingDir,
 		LastObservation: s.lastObservation, MaxReportAge: s.maxReportAge(), Cluster: s.gossip, Leases: s.leases, Server: s.server, FetchChecksums: s.port.Client().Checksums, State: s.port.Client().State, AfterCrash: s.afterCrash, Failpoint: s.o.Failpoint, Logger: s.o.Logger,
 	})

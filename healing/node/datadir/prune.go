@@ -101,7 +101,7 @@ func (p StagingArea) prune(k Quarantined) (err error) {
 			return err
 		}
 	}
-	if err = p.Discard(k.Ref); err == nil && k.Archive != nil {
+	if err = p.Discard(k.Ref); err == nil && k.Archive != nil && (Archive{*k.Archive}).expires() {
 		err = p.Discard(*k.Archive)
 	}
 	if err != nil {

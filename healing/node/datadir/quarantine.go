@@ -213,6 +213,20 @@ func (a Archive) Replace(name string, data []byte) (err error) {
 	return a.Ref.With(func(dir *asuser.Dir) error { return dir.Write(name, data, 0o600) })
 }
 
+// keepMarker is the file that exempts an archive from pruning.
+const keepMarker = "KEEP"
+
+// KeepForever makes the archive outlast its old datadir.
+func (a Archive) KeepForever() error {
+	return a.Replace(keepMarker, []byte("resilver does not delete this archive.\n"))
+}
+
+// expires reports whether the archive is known not to be marked by KeepForever.
+func (a Archive) expires() bool {
+	_, err := os.Lstat(filepath.Join(a.Ref.Path, keepMarker))
+	return errors.Is(err, fs.ErrNotExist)
+}
+
 // DiscardArchive removes the archive of a rebuild that left the datadir in its
 // place; none there is fine.
 func (p StagingArea) DiscardArchive(id string) error {

@@ -196,3 +196,27 @@ func TestArchiveStaysInQuarantine(t *testing.T) {
 		t.Errorf("kept %+v", kept)
 	}
 }
+
+func TestPermanentArchiveOutlastsItsDatadir(t *testing.T) {
+	p, _ := setUp(t)
+	archive, err := p.Archive("r1")
+	must(t, err)
+	must(t, archive.Replace("manifest.json", []byte("{}")))
+	must(t, archive.KeepForever())
+
+	begin := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for i, id := range []string{"r1", "r2"} {
+		newDatadir(t, p.Path(NameNew), id)
+		_, err := p.Quarantine(QuarantineRequest{ID: id, Old: exchange(t, p)})
+		must(t, err)
+		since(t, p, id, begin.Add(time.Duration(i)*time.Hour))
+	}
+
+	for range 2 { // the second time, the archive has no label
+		_, err := p.Prune(Limits{Now: begin.AddDate(10, 0, 0), Retention: time.Hour})
+		must(t, err)
+	}
+	if exists(p.Path("old/r1")) || !exists(filepath.Join(archive.Ref.Path, "manifest.json")) {
+		t.Error("want the datadir deleted and its archive kept")
+	}
+}

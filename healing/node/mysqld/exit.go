@@ -30,7 +30,7 @@ func (m *Instance) AwaitExit(ctx context.Context, last *LastSeen, patience time.
 // Exited reports whether it is proven that no server runs on the datadir now.
 func (m *Instance) Exited(ctx context.Context) bool {
 	last, err := m.LastSeen()
-	return err == nil && last.Datadir != "" && m.dead(ctx, &last) == nil
+	return err == nil && last.Datadir != "" && m.checkNoProcess(ctx, &last) == nil
 }
 
 // errAlive is a server that was dead and answers again.
@@ -47,6 +47,11 @@ func (m *Instance) dead(ctx context.Context, last *LastSeen) error {
 		}
 		return fmt.Errorf("the service manager is running mysqld (process %d, after %d crashes)", status.PID, status.Crashes)
 	}
+	return m.checkNoProcess(ctx, last)
+}
+
+// checkNoProcess returns nil if no process holds the datadir's lock, the socket or the pid file.
+func (m *Instance) checkNoProcess(ctx context.Context, last *LastSeen) error {
 	id := service.ProcessLocator{Datadir: last.Datadir, Home: service.DataHomeDir(last.Datadir, last.Paths), Socket: m.Socket, PIDFile: last.Paths["pid_file"]}
 	if errors.Is(service.MayConnect(ctx, m.Service), service.ErrWouldSocketActivate) {
 		id.Socket = "" // the manager listens there, and no server

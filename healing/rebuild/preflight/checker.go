@@ -33,6 +33,8 @@ type Options struct {
 	Origin func(ctx context.Context, node, gtid string) (model.TransactionOrigin, error)
 	// Dataless returns this server's errant GTIDs that are known to change no data. It may be nil.
 	Dataless func() model.DatalessGTIDs
+	// NeverAcknowledged, if set, is as in [state.TailEvidence].
+	NeverAcknowledged func(span state.WriteSpan, self state.Observation) bool
 	// User and Password are for attach where the live server has none stored. Password is
 	// asked at each use, as it may change; it may be nil.
 	User     string

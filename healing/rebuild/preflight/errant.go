@@ -13,6 +13,7 @@ import (
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
 )
 
 // cachedErrantTrace is what was found in this node's own logs of a set that only it has:
@@ -25,6 +26,7 @@ type cachedErrantTrace struct {
 	at     time.Time
 	took   time.Duration
 	effect binlog.Effect
+	span   state.WriteSpan
 	err    error                // why not all of set was found
 	undo   policy.CheckResult   // why the logs do not take it back; asked of a node that is to follow the primary
 	tables []mysql.ChangedTable // whose rows that would change
@@ -63,6 +65,9 @@ func (g *factCollector) strays() {
 		g.f.Rejoin.Undo = policy.CheckResultOf(g.s.Server.UndoBlocker(g.ctx, t.tables))
 	}
 	s := model.ErrantTransactions{GTIDs: set, Changes: t.effect.Descriptions, Harmless: t.err == nil && t.effect.Dataless}
+	if t.err == nil && t.set == set && g.s.NeverAcknowledged != nil { // a cached trace may cover only part of the set
+		s.Unacknowledged = g.s.NeverAcknowledged(t.span, g.f.Self)
+	}
 	again := archive.CheckGTIDReuse(set, g.f.Primary.Observation.Executed, g.f.Self)
 	switch {
 	case t.err != nil:
@@ -76,7 +81,7 @@ func (g *factCollector) strays() {
 		g.f.Errant.Problem = ""
 		return
 	}
-	if !g.archives {
+	if !g.archives && !s.Unacknowledged {
 		return
 	}
 	err := t.err
@@ -104,7 +109,7 @@ func (g *factCollector) wayPast(set string) string {
 	}
 	way, _ := mysql.AdvanceSequenceHint(again, primary) // both sets were just read
 	if primary.SemiSync.TooFewReplicas() {
-		way = "the primary cannot commit, so first start another replica or turn semi-sync off (see `resilver status`); then: " + way
+		way = "the primary cannot commit, so first unblock it as the top of `resilver status` says; then: " + way
 	}
 	return way
 }
@@ -185,6 +190,9 @@ func (g *factCollector) find(paths map[string]string, set, kept string, now *cac
 		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
 	found, err := t.Find(ctx, set, kept)
 	if err != nil {
+		return err
+	}
+	if now.span, err = found.Span(ctx); err != nil {
 		return err
 	}
 	if now.effect, err = found.Effects(ctx); err == nil && g.rejoin {

@@ -21,10 +21,7 @@ func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error)
 	all := binlog.Effect{Dataless: true}
 	var idle []string // what the harmless ones do, of interest only where there are no others
 	for _, t := range f.list {
-		d, err := binlog.Describe(t, f.trail.Self.ServerID)
-		if err == nil && d.Dataless && len(d.Emptied) > 0 {
-			d.Dataless, err = f.trail.forgets(ctx, d.Emptied)
-		}
+		d, err := f.effectOf(ctx, t)
 		if err != nil {
 			return binlog.Effect{}, err
 		}
@@ -44,6 +41,14 @@ func (f *ErrantTransactions) Effects(ctx context.Context) (binlog.Effect, error)
 		all.Descriptions = idle
 	}
 	return all, nil
+}
+
+func (f *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction) (binlog.Effect, error) {
+	effect, err := binlog.Describe(t, f.trail.Self.ServerID)
+	if err == nil && effect.Dataless && len(effect.Emptied) > 0 {
+		effect.Dataless, err = f.trail.forgets(ctx, effect.Emptied)
+	}
+	return effect, err
 }
 
 // forgets says that no rows of these tables were to last, here and at the primary: a table is

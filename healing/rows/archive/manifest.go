@@ -21,6 +21,8 @@ type Manifest struct {
 	Bytes         int64       `json:"bytes"`
 	Files         []File      `json:"files"` // in the order in which they are replayed
 	Replay        []string    `json:"replay"`
+	// Unacknowledged means that no client received an OK for these transactions.
+	Unacknowledged bool `json:"unacknowledged,omitempty"`
 	// Objects were made by SQL on this node alone; how is in objects.sql. Their
 	// rows are in the old datadir.
 	Objects []string `json:"objects,omitempty"`

@@ -48,6 +48,9 @@ type Options struct {
 	// MayFix is asked before each stop is got over, where not all may be: an error ends it. Nil: all
 	// may.
 	MayFix func(context.Context) error
+	// BeforePause, if set, is called before [Repair.Run] stops replication at a position. After an error, the rows
+	// that need this are left to the scan.
+	BeforePause func(context.Context) error
 	// ResumeReplication has replication go on, and sees that it does. An *mysql.ApplierError means
 	// that it has stopped again.
 	ResumeReplication func(context.Context) error
@@ -107,7 +110,15 @@ func (r *Repair) Run(ctx context.Context) error {
 // another one, the primary's values as of one position. What does not come of it, the
 // comparison finds.
 func (r *Repair) complete(ctx context.Context, ranges []model.TableRange) error {
-	if err := r.replaceAndHalt(ctx, ranges); err != nil {
+	var err error
+	if r.o.BeforePause != nil {
+		err = r.o.BeforePause(ctx)
+	}
+	if err == nil {
+		err = r.replaceAndHalt(ctx, ranges)
+	}
+
+	if err != nil {
 		if ctx.Err() != nil {
 			return err
 		}

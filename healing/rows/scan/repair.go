@@ -44,6 +44,8 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 		switch {
 		case errors.As(err, &no):
 			d.Reason, d.Hint, d.Transient = "cannot acquire the rebuild lease: "+no.Reason, "wait for resilver to retry", true
+		case errors.Is(err, model.ErrLastAcknowledger):
+			d.Reason, d.Hint, d.Transient = errAcknowledges.Error(), model.LastAcknowledgerFix, true
 		case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges):
 			d.Reason, d.Hint, d.Transient = err.Error(), "wait for resilver to retry", true
 		case errors.Is(err, mysql.ErrExtraRowConflict):
@@ -116,7 +118,7 @@ func (s *Scanner) tell(d *difference, text string) error {
 func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *diffAnalysis) (done model.RepairSummary, err error) {
 	place, err := s.place()
 	if err == nil {
-		err = s.spares(ctx, primary)
+		err = s.checkCommitsContinue(ctx, primary)
 	}
 	if err != nil {
 		return done, err
@@ -127,7 +129,13 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *di
 	if err != nil {
 		return done, err
 	}
-	if err = s.noteApplierStopped(true); err == nil {
+
+	rejoin, err := s.leaveSemiSync(ctx)
+	if err == nil {
+		defer rejoin()
+		err = s.noteApplierStopped(true)
+	}
+	if err == nil {
 		done, err = s.replace(ctx, primary, id, place, lease, d, e)
 		released := repair.ResumeApplier(context.WithoutCancel(ctx), s.o.Server, s.o.Server.StartApplier, place.Live.Path, s.o.Logger)
 		if released == nil {
@@ -188,17 +196,39 @@ func (e *diffAnalysis) changed() (out []model.TableRange) {
 // errAcknowledges means that the primary's commits would wait for this replica.
 var errAcknowledges = errors.New("on MariaDB, row repair briefly stops the I/O thread, which would block commits on the primary while they wait for the replica's semi-sync acknowledgement")
 
-// spares says whether the primary can do without this replica's acknowledgements.
-func (s *Scanner) spares(ctx context.Context, primary string) error {
+// checkCommitsContinue fails if a repair would block the primary's commits.
+func (s *Scanner) checkCommitsContinue(ctx context.Context, primary string) error {
 	self := s.o.LastObservation()
 	if self.Flavor != "mariadb" || !self.SemiSync.Replica {
 		return nil
 	}
-	is, err := s.o.State(ctx, primary)
-	if sync := is.Observation.SemiSync; err == nil && sync.On && !sync.FellBackToAsync && sync.Clients-1 < sync.RequiredAcks {
-		err = errAcknowledges
+	peer, err := s.o.State(ctx, primary)
+	if err != nil {
+		return err
 	}
-	return err
+
+	source := peer.Observation.SemiSync
+	managed := s.o.Leases.State().Primary.ManagedSemiSync()
+	switch {
+	case !source.On, source.FellBackToAsync, source.Clients > source.RequiredAcks:
+		return nil
+	case managed == nil:
+		return errAcknowledges
+	case managed.Mode == state.SemiSyncStrict:
+		return model.ErrLastAcknowledger
+	}
+	return nil
+}
+
+// leaveSemiSync takes a MariaDB replica out of managed semi-sync. MySQL's I/O thread keeps running during a repair.
+func (s *Scanner) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
+	if s.o.LeaveSemiSync == nil || s.o.LastObservation().Flavor != "mariadb" {
+		return func() {}, nil
+	}
+	if rejoin, err = s.o.LeaveSemiSync(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", errAcknowledges, err)
+	}
+	return rejoin, nil
 }
 
 // noteApplierStopped notes that the applier is stopped, before it is.

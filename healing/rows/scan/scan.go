@@ -65,6 +65,8 @@ type Options struct {
 	State func(ctx context.Context, node string) (model.PeerState, error)
 	// AfterCrash is what crashes ask of the comparison now; it may be nil.
 	AfterCrash func() AfterCrash
+	// LeaveSemiSync is required if semi-sync may be managed.
+	LeaveSemiSync model.LeaveSemiSync
 	// Failpoint is called at named points of a repair, for crash tests; it may be nil.
 	Failpoint func(point string)
 	Logger    *slog.Logger

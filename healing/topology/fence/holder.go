@@ -196,11 +196,19 @@ func (h *LeaseHolder) Fenced() bool {
 	return s.FencedAt > s.SetWritableAt
 }
 
+// FencedAt returns when the server was fenced, or zero unless it is Fenced.
+func (h *LeaseHolder) FencedAt() time.Time {
+	if !h.Fenced() {
+		return time.Time{}
+	}
+	return time.Now().Add(h.combinedState().FencedAt - h.opts.Clock())
+}
+
 // Fencing reports whether a holder may be fencing the server right now. Unlike Fenced, it does not stay true for a
 // server that an operator has made writable again.
 func (h *LeaseHolder) Fencing() bool {
 	lease := h.ActiveLease()
-	return lease != nil && h.Fenced() && h.opts.Clock()-h.combinedState().FencedAt < lease.TTL
+	return lease != nil && time.Since(h.FencedAt()) < lease.TTL
 }
 
 // remaining returns the time until the lease expires.

@@ -138,7 +138,9 @@ func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *
 	if !c.sameServer() {
 		// On a former primary, the extra transactions are errant ones, which a rejoin preserves.
 		wasPrimary := c.previous.ServerUUID == c.local.ServerUUID
-		if d.opts.Policy().ArchivesErrant() || wasPrimary {
+		record := d.opts.Leases.State().Primary
+		unacknowledged := record.LastFailover().LeftOnlyUnacknowledged() && record.RoleChange.FromServer == c.previous.ServerUUID
+		if d.opts.Policy().ArchivesErrant() || wasPrimary || unacknowledged {
 			return nil, true, d.saveBaseline(c)
 		}
 

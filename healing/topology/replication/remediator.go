@@ -45,6 +45,8 @@ type Remediator struct {
 	// Promoting reports whether node is a valid source although it is read-only: a switchover is about
 	// to make it writable, or a failover lets replicas catch up from it.
 	Promoting func(node string) bool
+	// LeaveSemiSync, if set, is called before a remedy discards the relay logs.
+	LeaveSemiSync model.LeaveSemiSync
 	// RestoreClientAccess admits clients again if a failed rebuild left the server offline.
 	RestoreClientAccess func(ctx context.Context) error
 	StateDir            string
@@ -93,6 +95,13 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 	if refetch || startDiscardsRelayLogs(obs, restart) {
 		if err := checkSafe(ctx); err != nil {
 			return err
+		}
+		if r.LeaveSemiSync != nil {
+			rejoin, err := r.LeaveSemiSync(ctx)
+			if err != nil {
+				return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
+			}
+			defer rejoin()
 		}
 	}
 

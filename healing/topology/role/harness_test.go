@@ -786,9 +786,14 @@ func (w *world) switches(o model.SwitchoverRequest) (model.SwitchoverResult, err
 
 // amiss says how the cluster is not whole; empty: it is.
 func (w *world) amiss() string {
+	maxLag := 2
+	if w.mode != "" { // replicas receive at random times
+		maxLag = 30
+	}
+
 	p := w.named(w.record.Node)
 	others := w.which(func(n *node) bool {
-		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != (w.semiSync || w.mode != "") || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > 2)
+		return n != p && (n.source != p || !n.receives() || n.awaits || n.acknowledges != (w.semiSync || w.mode != "") || !p.rows.hold(n.rows) || p.rows.without(n.rows).count() > maxLag)
 	})
 	switch {
 	case w.record.ChangeInProgress():
@@ -800,7 +805,8 @@ func (w *world) amiss() string {
 	case !p.rows.with(w.archived).hold(w.acknowledged):
 		return "acknowledged rows are nowhere: " + w.acknowledged.without(p.rows.with(w.archived)).String()
 	case len(others) > 0:
-		return fmt.Sprint(others, " do not follow as they should")
+		first := w.named(others[0])
+		return fmt.Sprintf("%v do not replicate as they should; the first has %+v and %+v", others, first.look().Sources, first.note)
 	case w.mode != "":
 		return w.managedAmiss()
 	}

@@ -182,7 +182,11 @@ func (r *Reconciler) applySemiSyncRequest(
 
 // replicaSideDue reports whether the server differs from the record, and may be changed now.
 func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Observation) bool {
-	return !r.healing() && r.planReplicaSide(record, obs).needed()
+	change := r.planReplicaSide(record, obs)
+
+	// A node is out of service, and of no use to a failover, well before a rebuild stops its server. It leaves then.
+	mayChange := r.healers.Load() == 0 && !(change.on && r.opts.OutOfService())
+	return change.needed() && mayChange
 }
 
 // loadMissingPlugins reports whether it has loaded a plugin. The caller holds actionLock.

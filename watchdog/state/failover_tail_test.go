@@ -1,0 +1,50 @@
+package state
+
+import (
+	"testing"
+	"time"
+)
+
+func TestNeverAcknowledged(t *testing.T) {
+	at := func(seconds int64) time.Time { return time.Unix(1_800_000_000+seconds, 0) }
+	failover := func(seconds int64, lossless bool) RoleChange {
+		return RoleChange{
+			StartEpoch: uint64(1000 + seconds),
+			FromServer: "server-id:1",
+			Failover:   &Failover{LastAliveAt: StampOf(at(seconds)), Lossless: lossless, ManagedSemiSync: true},
+		}
+	}
+
+	for name, c := range map[string]struct {
+		change func(*TailEvidence, *WriteSpan)
+		want   bool
+	}{
+		"waiting commits":           {func(*TailEvidence, *WriteSpan) {}, true},
+		"received by a replica":     {func(e *TailEvidence, _ *WriteSpan) { e.Self.ServerUUID = "server-id:3" }, true},
+		"before a restart":          {func(e *TailEvidence, _ *WriteSpan) { e.Self.StartedAt = at(60) }, true},
+		"after a suspend":           {func(e *TailEvidence, s *WriteSpan) { s.Last, e.FencedAt = at(60), at(61) }, true},
+		"after an older lossy one":  {func(e *TailEvidence, _ *WriteSpan) { e.Failovers = append(e.Failovers, failover(-500, false)) }, true},
+		"written after the fencing": {func(_ *TailEvidence, s *WriteSpan) { s.Last = at(9) }, false},
+		"written after a restart":   {func(e *TailEvidence, _ *WriteSpan) { e.Self.StartedAt, e.FencedAt = at(2), at(60) }, false},
+		"written by another server": {func(_ *TailEvidence, s *WriteSpan) { s.GTIDs += ",0-3-12" }, false},
+		"a lossy failover":          {func(e *TailEvidence, _ *WriteSpan) { e.Failovers[0].Failover.Lossless = false }, false},
+		"manual mode":               {func(e *TailEvidence, _ *WriteSpan) { e.Failovers[0].Failover.ManagedSemiSync = false }, false},
+		"no failover":               {func(e *TailEvidence, _ *WriteSpan) { e.Failovers = nil }, false},
+		"unknown transactions":      {func(_ *TailEvidence, s *WriteSpan) { *s = WriteSpan{} }, false},
+		"from an older lossy one": {func(e *TailEvidence, _ *WriteSpan) {
+			e.Failovers = []RoleChange{failover(500, true), failover(0, false)}
+		}, false},
+	} {
+		evidence := TailEvidence{
+			Failovers:     []RoleChange{failover(0, true)},
+			FailoverAfter: 10 * time.Second,
+			Self:          Observation{ServerUUID: "server-id:1", StartedAt: at(-900)},
+		}
+		span := WriteSpan{GTIDs: "0-1-10", First: at(0), Last: at(4)}
+		c.change(&evidence, &span)
+
+		if got := evidence.NeverAcknowledged(span); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
