@@ -74,7 +74,7 @@ const (
 func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
-		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents)
+		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}
@@ -145,9 +145,6 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	policy := unattendedPolicy()
 	policy["policy.failover"] = "auto"
 	policy["repair.max_rows"] = "1000"
-	if c.managed != "" {
-		policy["policy.semi_sync"] = string(c.managed)
-	}
 	maps.Copy(policy, c.policy)
 
 	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
@@ -170,7 +167,8 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	if policy["policy.failover"] == "auto" {
 		r.awaitLease(r.db1)
 	}
-	if c.managed != "" {
+	if c.managed != "" { // not in the nodes' files, which `config set` could not override later
+		r.command(r.db1, "config", "set", "policy.semi_sync="+string(c.managed))
 		r.awaitProtected()
 	}
 
