@@ -105,6 +105,10 @@ func (facts *Facts) primary() string { return cmp.Or(facts.Failover.Primary, fac
 // whether all conditions for a lossless failover hold. A cluster with neither automatic failover
 // nor semi-sync expects no such guarantee, and gets no warnings.
 func (f *Findings) durability(facts Facts, settings map[string]map[string]string) bool {
+	if facts.SemiSync.Wanted() {
+		return f.managedSemiSync(facts)
+	}
+
 	primary := facts.primary()
 	live, answered := facts.Live[primary]
 	semiSync := live.SemiSync.On || facts.Failover.Lease != nil && facts.Failover.Lease.SemiSync != nil
@@ -148,7 +152,8 @@ func (f *Findings) semiSyncState(primary string, is state.SemiSync, settings map
 		if enabled == "" {
 			fix = "on every node, " + loadPlugins + "; " + fix
 		}
-		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received", fix)
+		f.Warn(id, "semi-sync is off on the primary "+primary+". A failover loses the acknowledged writes that no replica has received",
+			"run `resilver config set policy.semi_sync=auto`. Or configure it yourself: "+fix)
 	case is.FellBackToAsync:
 		f.Warn(id, "semi-sync has timed out on the primary "+primary+", which now replicates asynchronously. A failover can lose acknowledged writes",
 			"semi-sync resumes when a semi-sync replica has caught up. If `resilver status` shows no fault: "+connect)

@@ -13,6 +13,7 @@ type Failover struct {
 	Primary          string              // the recorded primary; empty: there is no record
 	Lease            *state.PrimaryLease // of the primary, on record
 	NoLeaseCondition state.Condition     // what that says where it has none
+	Suspended        bool                // managed semi-sync does not protect writes
 	StandbyRunning   bool                // a process does for this node's sidecar
 	OtherTools       []string            // of another tool that promotes
 	MissingGrant     string              // without which events are not moved to this node
@@ -33,6 +34,7 @@ func (f *Findings) failover(node string, is Failover, durable bool) {
 		f.Warn(id, "the primary: "+is.NoLeaseCondition.Message(), is.NoLeaseCondition.HintOn(is.Primary))
 	case l == nil:
 		f.Warn(id, "policy.failover is auto on "+node+", but the primary has not acquired the primary lease", "run `resilver config set policy.failover=auto` to set it on all nodes, then check `resilver status` for other problems")
+	case is.Suspended: // the semi-sync check has warned
 	case l.SemiSync == nil:
 		f.Pass(id, "resilver fails over %s after the primary fails; without semi-sync, the new primary lacks any transactions that no replica received, and resilver preserves them when the former primary returns", state.FormatDuration(l.FailoverAfter))
 	case !l.SemiSyncOutlasts(0):

@@ -39,6 +39,7 @@ type Facts struct {
 	Bytes            int64         // of the copy
 	MaxBytes         int64         // policy.max_bytes; 0: no limit
 	Failover         Failover
+	SemiSync         SemiSync
 	Live             map[string]LiveState // by node, of those that answered
 	Peers            []Peer
 	Ignored          []IgnoredSetting

@@ -15,6 +15,8 @@ type SemiSyncRequest struct {
 	Position string `json:"position,omitempty"`
 	// LoadPlugins makes the node load the semi-sync plugins that its server lacks.
 	LoadPlugins bool `json:"load_plugins,omitempty"`
+	// OldNames is the primary's [state.SemiSync.OldNames].
+	OldNames bool `json:"old_names,omitempty"`
 	// ListObstacles asks for [SemiSyncStatus.Obstacles].
 	ListObstacles bool `json:"list_obstacles,omitempty"`
 	// StartRound makes the primary ask its replicas now. The answer is then empty.

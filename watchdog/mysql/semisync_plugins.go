@@ -1,25 +1,28 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"time"
 )
 
-// LoadSemiSyncPlugins loads the semi-sync plugins that the server lacks, without creating a GTID.
-func (s *Server) LoadSemiSyncPlugins(ctx context.Context) error {
+// pluginGrant is for INSTALL PLUGIN. The privileges for row repair include it.
+var pluginGrant = grant{"INSERT", "mysql.plugin"}
+
+// pluginTimeout bounds the wait for a backup's lock.
+const pluginTimeout = 2 * time.Second
+
+// LoadSemiSyncPlugins loads the semi-sync plugins that MySQL lacks. That creates no GTID, and lasts over a restart.
+// oldNames asks for the master and slave plugins, if the server has no plugin yet and still ships those.
+func (s *Server) LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error {
 	return s.with(ctx, func(ss *session) error {
 		variables, err := ss.semiSync(ctx)
 		if err != nil {
 			return err
 		}
-
-		var installs []statement
-		for _, side := range []string{"source", "replica"} {
-			if _, loaded := variables["rpl_semi_sync_"+side+"_enabled"]; !loaded {
-				text := "INSTALL PLUGIN rpl_semi_sync_" + side + " SONAME 'semisync_" + side + ".so'"
-				installs = append(installs, statement{what: "load the semi-sync " + side + " plugin", text: text})
-			}
-		}
+		installs := variables.pluginInstalls(oldNames && ss.version.number < 90000)
 		if len(installs) == 0 {
 			return nil
 		}
@@ -28,6 +31,34 @@ func (s *Server) LoadSemiSyncPlugins(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(ss.run(ctx, changeTimeout, installs...), restore())
+		return errors.Join(ss.run(ctx, pluginTimeout, installs...), restore())
 	})
+}
+
+// pluginInstalls returns the statements that load the missing plugins, from the same family as a loaded one.
+func (v semiSync) pluginInstalls(oldNames bool) (installs []statement) {
+	source := v[sourceSide+"enabled"].Name
+	replica := v[replicaSide+"enabled"].Name
+	if loaded := cmp.Or(source, replica); loaded != "" {
+		oldNames = loaded != todaysName(loaded)
+	}
+
+	sides := []string{"source", "replica"}
+	if oldNames {
+		sides = []string{"master", "slave"}
+	}
+	for i, loaded := range []string{source, replica} {
+		if loaded == "" {
+			installs = append(installs, statement{
+				what: "load the semi-sync " + sides[i] + " plugin",
+				text: fmt.Sprintf("INSTALL PLUGIN rpl_semi_sync_%s SONAME 'semisync_%[1]s.so'", sides[i]),
+			})
+		}
+	}
+	return installs
+}
+
+// MissingPluginGrants returns the statements that let the sidecar's account load plugins, if it may not.
+func (s *Server) MissingPluginGrants(ctx context.Context) ([]string, error) {
+	return in(ctx, s, func(ss *session) ([]string, error) { return ss.lacking(ctx, []grant{pluginGrant}) })
 }

@@ -154,6 +154,11 @@ type SemiSync struct {
 // HasPlugins reports whether the server supports both sides of semi-sync.
 func (s SemiSync) HasPlugins() bool { return s.SourceVariable != "" && s.ReplicaVariable != "" }
 
+// OldNames reports whether the variables are called master and slave, as on MariaDB and with MySQL's older plugins.
+func (s SemiSync) OldNames() bool {
+	return strings.Contains(s.SourceVariable, "master") || strings.Contains(s.ReplicaVariable, "slave")
+}
+
 // MayAcknowledge reports whether the server acknowledges commits now, or would when its I/O thread connects.
 func (o *Observation) MayAcknowledge() bool {
 	receiving := slices.ContainsFunc(o.Sources, func(s SourceStatus) bool { return s.Receiver.Running != ThreadStopped })

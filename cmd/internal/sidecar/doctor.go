@@ -60,6 +60,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	facts.Failover = s.gatherFailoverFacts(ctx)
 	all.Wait()
 	facts.Live = s.gatherLiveStates(ctx, facts.Peers)
+	facts.SemiSync = s.gatherSemiSyncFacts(ctx, facts.Live)
 	if logins { // after the rest, which takes all sessions in the server
 		s.tryLogins(ctx, facts.Peers)
 	}
@@ -150,6 +151,7 @@ func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
 		is.Primary = r.Node
+		is.Suspended = r.SemiSync != nil && !r.SemiSync.Protected()
 		is.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
 	}
 	is.OtherTools, _ = s.server.DetectFailoverTools(ctx)

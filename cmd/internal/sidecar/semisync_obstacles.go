@@ -2,16 +2,61 @@ package sidecar
 
 import (
 	"context"
+	"errors"
+	"strings"
 
+	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
 // semiSyncObstacles lists what keeps resilver from managing semi-sync on this node's running server.
-func (s *Sidecar) semiSyncObstacles(_ context.Context, obs state.Observation) []model.SemiSyncObstacle {
-	if obs.SemiSync.HasPlugins() {
-		return nil
-	}
+func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) []model.SemiSyncObstacle {
 	node := s.cfg.Node.Name
-	return []model.SemiSyncObstacle{{Reason: node + " lacks a semi-sync plugin", Fix: "run `resilver doctor` on " + node}}
+	settings, settingsErr := s.doctorSettings(ctx)
+	enabledBy, optionsErr := s.instance.SemiSyncAtStart(ctx, obs)
+	if err := errors.Join(settingsErr, optionsErr); err != nil {
+		return []model.SemiSyncObstacle{{
+			Reason: "the server options of " + node + " cannot be read: " + state.OneLine(err.Error()),
+			Fix:    "run `resilver doctor` on " + node + ", and fix its other findings",
+		}}
+	}
+
+	obstacles := doctor.DurabilityObstacles(node, settings)
+	if len(enabledBy) > 0 {
+		obstacles = append(obstacles, model.SemiSyncObstacle{
+			Reason: "mysqld on " + node + " would start with semi-sync enabled",
+			Fix:    "on " + node + ", remove the rpl_semi_sync_*_enabled options from " + strings.Join(enabledBy, ", ") + " (`RESET PERSIST name` removes a persisted one); only a command line option needs a restart",
+		})
+	}
+
+	if !obs.SemiSync.HasPlugins() {
+		grants, _ := s.server.MissingPluginGrants(ctx) // if this fails, the attempt to load them reports the cause
+		for _, grant := range grants {
+			obstacles = append(obstacles, model.SemiSyncObstacle{
+				Reason: "the sidecar on " + node + " may not load the semi-sync plugins",
+				Fix:    "run as root on the primary: " + grant,
+			})
+		}
+	}
+	return obstacles
+}
+
+// gatherSemiSyncFacts asks every node about managed semi-sync, for doctor.
+func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]doctor.LiveState) doctor.SemiSync {
+	cluster := s.leases.State()
+	facts := doctor.SemiSync{Mode: s.semiSyncMode(), Record: cluster.Primary.ManagedSemiSync()}
+	if cluster.Primary == nil || !facts.Wanted() {
+		return facts
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
+	defer cancel()
+
+	request := model.SemiSyncRequest{ListObstacles: true, OldNames: live[cluster.Primary.Node].SemiSync.OldNames()}
+	if _, known := live[cluster.Primary.Node]; !known {
+		request.OldNames = s.lastObservation().SemiSync.OldNames()
+	}
+	facts.Nodes = s.role.SemiSyncOfAll(ctx, request)
+	return facts
 }

@@ -13,7 +13,7 @@ import (
 // ReadOnlyAtStart says what has the live server come up read-only the next time: lines of
 // option files, as FILE:LINE, or other places that hold options; empty for nothing.
 func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
-	return m.readOnlyWith(ctx, obs)
+	return m.startOptionOrigins(ctx, obs, sandbox.ReadOnly)
 }
 
 // CanStartReadOnly reports whether mysqld would start read-only after EnableReadOnlyStart, through
@@ -23,12 +23,28 @@ func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) 
 	if status, err := m.Service.Status(ctx); err == nil && status.SupportsReadOnlyStart {
 		added = []string{"--read_only=ON"}
 	}
-	by, err := m.readOnlyWith(ctx, obs, added...)
+	by, err := m.startOptionOrigins(ctx, obs, sandbox.ReadOnly, added...)
 	return len(by) > 0, err
 }
 
-// readOnlyWith is ReadOnlyAtStart with more options on the command line.
-func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, added ...string) ([]string, error) {
+// SemiSyncAtStart returns the places that enable a side of semi-sync at the next start.
+func (m *Instance) SemiSyncAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
+	return m.startOptionOrigins(ctx, obs, enablesSemiSync)
+}
+
+func enablesSemiSync(options []string) bool {
+	parsed := sandbox.ParseOptions(options)
+	return slices.ContainsFunc([]string{"source", "replica", "master", "slave"}, func(side string) bool {
+		name := "rpl_semi_sync_" + side + "_enabled"
+		return parsed[name] == "ON" || parsed["enable_"+name] == "ON"
+	})
+}
+
+// startOptionOrigins returns nothing unless the options of the next start match, and otherwise the places that make
+// them match. added is appended to the command line.
+func (m *Instance) startOptionOrigins(
+	ctx context.Context, obs state.Observation, matches func(options []string) bool, added ...string,
+) ([]string, error) {
 	p, err := m.Find(ctx, obs)
 	if err != nil {
 		return nil, err
@@ -50,25 +66,25 @@ func (m *Instance) readOnlyWith(ctx context.Context, obs state.Observation, adde
 	if err != nil {
 		return nil, err
 	}
-	return readOnlyAtStart(options, slices.Concat(program.Args, added), persisted), nil
+	return optionOrigins(matches, options, slices.Concat(program.Args, added), persisted), nil
 }
 
-func readOnlyAtStart(files, args []string, persisted map[string]string) (out []string) {
+func optionOrigins(matches func([]string) bool, files, args []string, persisted map[string]string) (out []string) {
 	kept := []string{}
 	for name, value := range persisted {
 		kept = append(kept, "--"+name+"="+value)
 	}
-	if !sandbox.ReadOnly(slices.Concat(files, args, kept)) {
+	if !matches(slices.Concat(files, args, kept)) {
 		return nil
 	}
-	if sandbox.ReadOnly(kept) {
+	if matches(kept) {
 		out = append(out, "mysqld-auto.cnf (SET PERSIST)")
 	}
-	if sandbox.ReadOnly(args) {
+	if matches(args) {
 		out = append(out, "mysqld's command line")
 	}
-	if sandbox.ReadOnly(files) {
-		out = append(out, sandbox.ReadOnlyLines(args)...)
+	if matches(files) {
+		out = append(out, sandbox.MatchingLines(args, matches)...)
 	}
 	if len(out) == 0 {
 		out = []string{"an option file"}

@@ -34,17 +34,17 @@ var group = regexp.MustCompile(`^\[(server|mysqld|mariadbd?)(-[0-9.]+)?\]$`)
 // deepest is how many option files may include each other.
 const deepest = 8
 
-// ReadOnlyLines are the lines of option files, as FILE:LINE, by which a server with these
-// options comes up read-only. A file that may not be read has none.
-func ReadOnlyLines(args []string) (out []string) {
+// MatchingLines returns the lines, as FILE:LINE, that a server with this command line reads from its option files and
+// that match on their own. Unreadable files are skipped.
+func MatchingLines(args []string, matches func(options []string) bool) (out []string) {
 	files, suffix := RootOptionFiles(args)
 	for _, file := range files {
-		out = append(out, readOnlyLines(file, suffix, 0)...)
+		out = append(out, matchingLines(file, suffix, matches, 0)...)
 	}
 	return out
 }
 
-func readOnlyLines(file, suffix string, depth int) (out []string) {
+func matchingLines(file, suffix string, matches func([]string) bool, depth int) (out []string) {
 	text, err := safefile.ReadConfigFile(file)
 	if err != nil || depth > deepest {
 		return nil
@@ -58,9 +58,9 @@ func readOnlyLines(file, suffix string, depth int) (out []string) {
 			ours = group.MatchString(line) || suffixed && group.MatchString(own+"]")
 		case len(word) == 2 && strings.HasPrefix(line, "!include"):
 			for _, other := range included(file, word[0], word[1]) {
-				out = append(out, readOnlyLines(other, suffix, depth+1)...)
+				out = append(out, matchingLines(other, suffix, matches, depth+1)...)
 			}
-		case ours && ReadOnly([]string{asOption(line)}):
+		case ours && matches([]string{asOption(line)}):
 			out = append(out, fmt.Sprintf("%s:%d", file, i+1))
 		}
 	}

@@ -25,7 +25,7 @@ func TestReadOnlyLines(t *testing.T) {
 		}
 	}
 	lines := func(args ...string) []string {
-		out := ReadOnlyLines(append([]string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}, args...))
+		out := MatchingLines(append([]string{"--defaults-file=" + filepath.Join(dir, "my.cnf")}, args...), ReadOnly)
 		for i := range out {
 			out[i] = strings.TrimPrefix(out[i], dir+"/")
 		}

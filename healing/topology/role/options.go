@@ -31,7 +31,7 @@ type Server interface {
 	EnableSemiSyncReplica(ctx context.Context) (changed bool, err error)
 
 	SetSemiSyncReplica(ctx context.Context, on bool) error
-	LoadSemiSyncPlugins(ctx context.Context) error
+	LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error
 	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error

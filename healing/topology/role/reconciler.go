@@ -29,6 +29,7 @@ type Reconciler struct {
 	restartTimer     restartTimer
 	precheck         leasePrecheck
 	renegotiateAfter time.Time // before then, a receiver without semi-sync may still be negotiating it
+	pluginError      error     // of the last attempt to load the semi-sync plugins
 	pluginsFailedAt  time.Time
 
 	savedSnapshot atomic.Pointer[PersistentState] // copy of saved, for readers without actionLock

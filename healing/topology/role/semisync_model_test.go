@@ -47,6 +47,7 @@ type semiSyncServer struct {
 	acks           map[string]int // as a source: the last row that each replica has acknowledged
 	completed      int            // commits that have been acknowledged by replicas
 	lastCommit     int            // the last row for which a client received an OK since the promotion
+	lastCommitAt   time.Time
 	lastReceived   map[string]int // by source, even if the relay log was lost since
 	foreignClients int
 	zone           string
@@ -119,6 +120,9 @@ func (n *node) answerClients() {
 func (n *node) complete(commits rows) {
 	if n.awaits {
 		n.completed += commits.count()
+	}
+	if len(commits) > 0 {
+		n.lastCommitAt = time.Now()
 	}
 	n.lastCommit = max(n.lastCommit, commits.last())
 	n.w.acknowledged = n.w.acknowledged.with(commits)
@@ -199,7 +203,7 @@ func (w *world) managedAmiss() string {
 	switch primary := w.named(w.record.Node); {
 	case !complete || len(record.Acknowledgers) != len(acknowledging) || record.Guaranteed != want:
 		return fmt.Sprintf("%v acknowledge, and the record is %+v", acknowledging, record)
-	case primary.unanswered.count() >= modelClients:
+	case time.Since(primary.lastCommitAt) > 5*time.Second:
 		return "commits are blocked"
 	}
 	return ""
@@ -232,7 +236,7 @@ func (s *sidecar) semiSyncObstacles(context.Context, state.Observation) (found [
 
 func (s *sidecar) LoggedPosition(ctx context.Context) (string, error) { return s.Position(ctx) }
 
-func (s *sidecar) LoadSemiSyncPlugins(context.Context) error { return nil }
+func (s *sidecar) LoadSemiSyncPlugins(context.Context, bool) error { return nil }
 
 func (s *sidecar) Exited(context.Context) (exited bool) {
 	s.w.with(func() { exited = s.down })

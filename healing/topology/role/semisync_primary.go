@@ -34,6 +34,11 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 // SemiSyncObstacle returns why policy.semi_sync has not taken effect, or nil. Only the primary knows that.
 func (r *Reconciler) SemiSyncObstacle() *model.SemiSyncObstacle { return r.semiSync.Obstacle() }
 
+// SemiSyncOfAll sends a request with ListObstacles to all members; see [semisync.Controller.Survey].
+func (r *Reconciler) SemiSyncOfAll(ctx context.Context, req model.SemiSyncRequest) map[string]model.SemiSyncStatus {
+	return r.semiSync.Survey(ctx, req)
+}
+
 // proposeSemiSync replaces only the semi-sync part of the record. The caller holds actionLock.
 func (r *Reconciler) proposeSemiSync(ctx context.Context, record *state.PrimaryRecord, managed *state.ManagedSemiSync) error {
 	if managed == nil {
@@ -151,7 +156,7 @@ func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.
 
 	count := record.SemiSync.WaitFor
 	if count > 0 {
-		if err := r.opts.Server.LoadSemiSyncPlugins(ctx); err != nil {
+		if err := r.opts.Server.LoadSemiSyncPlugins(ctx, false); err != nil {
 			return nil, err
 		}
 	}

@@ -138,6 +138,7 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 		if err == nil {
 			obs = self.Observation
 			status = r.describeReplicaSide(ctx, record, &self)
+			status.Obstacles = r.pluginObstacles(req, &obs)
 		}
 		return err
 	})
@@ -146,7 +147,7 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	}
 
 	if req.ListObstacles && obs.Reachable {
-		status.Obstacles = r.opts.SemiSyncObstacles(ctx, obs)
+		status.Obstacles = append(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles...)
 	}
 	status.HasPosition = status.Connected && r.awaitReceived(ctx, req.Position, obs)
 	return status, nil
@@ -158,7 +159,7 @@ func (r *Reconciler) applySemiSyncRequest(
 	ctx context.Context, req model.SemiSyncRequest,
 ) (*state.PrimaryRecord, model.PeerState, error) {
 	self := r.opts.Self(ctx)
-	if req.LoadPlugins && r.loadMissingPlugins(ctx, &self.Observation) {
+	if req.LoadPlugins && r.loadMissingPlugins(ctx, &self.Observation, req.OldNames) {
 		self = r.opts.Self(ctx)
 	}
 
@@ -190,20 +191,46 @@ func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Obse
 }
 
 // loadMissingPlugins reports whether it has loaded a plugin. The caller holds actionLock.
-func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observation) bool {
+func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observation, oldNames bool) bool {
 	if !obs.Reachable || obs.SemiSync.HasPlugins() || r.healing() || time.Since(r.pluginsFailedAt) < pluginBackoff {
 		return false
 	}
 
-	if err := r.opts.Server.LoadSemiSyncPlugins(ctx); err != nil {
+	if r.pluginError = r.opts.Server.LoadSemiSyncPlugins(ctx, oldNames); r.pluginError != nil {
 		if r.pluginsFailedAt.IsZero() {
-			r.opts.Logger.Warn("cannot load the semi-sync plugins", "error", err)
+			r.opts.Logger.Warn("cannot load the semi-sync plugins", "error", r.pluginError)
 		}
 		r.pluginsFailedAt = time.Now()
 		return false
 	}
 	r.opts.Logger.Info("loaded the semi-sync plugins")
 	return true
+}
+
+// pluginObstacles reports plugins that could not be loaded, or that are from another family than the primary's. The
+// caller holds actionLock.
+func (r *Reconciler) pluginObstacles(req model.SemiSyncRequest, obs *state.Observation) []model.SemiSyncObstacle {
+	node := r.opts.Node
+	loaded := obs.SemiSync.HasPlugins()
+	const loadNew = "load semisync_source.so and semisync_replica.so with `plugin_load_add` in the option file, and restart mysqld"
+
+	var obstacle model.SemiSyncObstacle
+	switch {
+	case !req.ListObstacles || !obs.Reachable:
+		return nil
+	case loaded && obs.SemiSync.OldNames() != req.OldNames:
+		obstacle.Reason = node + " and the primary use different families of semi-sync plugins"
+		obstacle.Fix = "on each node with semisync_master.so and semisync_slave.so, remove those, " + loadNew
+	case !loaded && r.pluginError != nil:
+		obstacle.Reason = "the semi-sync plugins cannot be loaded on " + node
+		obstacle.Fix = "fix this error: " + state.OneLine(r.pluginError.Error()) + "; or on " + node + ", " + loadNew
+	case !loaded && req.LoadPlugins:
+		obstacle.Reason = node + " is being rebuilt or repaired"
+		obstacle.Fix = "wait until that has finished"
+	default:
+		return nil
+	}
+	return []model.SemiSyncObstacle{obstacle}
 }
 
 func (r *Reconciler) describeReplicaSide(

@@ -3,6 +3,8 @@ package semisync
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -11,13 +13,15 @@ import (
 // activate records that semi-sync is managed, once no node has an obstacle. Semi-sync that an operator has set up
 // stays on throughout.
 func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, mode state.SemiSyncMode) (bool, error) {
-	members := c.opts.Members()
-	request := model.SemiSyncRequest{LoadPlugins: true, ListObstacles: true}
-	statuses, failures := c.ask(ctx, members, request, activateTimeout)
+	server := c.opts.Server.Observe(ctx)
+	if !server.Writable() {
+		return false, nil
+	}
+	statuses := c.Survey(ctx, model.SemiSyncRequest{LoadPlugins: true, ListObstacles: true, OldNames: server.SemiSync.OldNames()})
 
 	next := &state.ManagedSemiSync{Mode: mode}
-	for _, node := range members {
-		if obstacles := Obstacles(node, statuses[node], failures[node]); len(obstacles) > 0 {
+	for _, node := range slices.Sorted(maps.Keys(statuses)) {
+		if obstacles := statuses[node].Obstacles; len(obstacles) > 0 {
 			c.obstacle.Store(&obstacles[0])
 			return false, errors.New(obstacles[0].Reason + ": " + obstacles[0].Fix)
 		}
@@ -26,10 +30,6 @@ func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, 
 		}
 	}
 
-	server := c.opts.Server.Observe(ctx)
-	if !server.Writable() {
-		return false, nil
-	}
 	if server.SemiSync.On && !server.SemiSync.FellBackToAsync {
 		next.WaitFor = max(1, server.SemiSync.RequiredAcks)
 	}
@@ -38,8 +38,21 @@ func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, 
 	return true, c.commit(ctx, record, next)
 }
 
-// Obstacles returns a node's obstacles, given its answer to a request with ListObstacles or the error of that request.
-func Obstacles(node string, status model.SemiSyncStatus, err error) []model.SemiSyncObstacle {
+// Survey sends a request with ListObstacles to all members. The lack of an answer becomes that node's obstacle. It may be
+// called on any node.
+func (c *Controller) Survey(ctx context.Context, request model.SemiSyncRequest) map[string]model.SemiSyncStatus {
+	members := c.opts.Members()
+	statuses, failures := c.ask(ctx, members, request, activateTimeout)
+
+	for _, node := range members {
+		status := statuses[node]
+		status.Obstacles = obstaclesOf(node, status, failures[node])
+		statuses[node] = status
+	}
+	return statuses
+}
+
+func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.SemiSyncObstacle {
 	var obstacle model.SemiSyncObstacle
 	switch {
 	case errors.Is(err, model.ErrOlderRelease):

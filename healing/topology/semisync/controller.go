@@ -88,6 +88,7 @@ type Controller struct {
 	raiseAfter  time.Time
 	lastRoundAt time.Time
 	lastSummary string
+	oldNames    bool // [state.SemiSync.OldNames] at the last probe
 	unsettled   bool // the last round left something to do
 }
 
@@ -124,6 +125,9 @@ func (c *Controller) Run(ctx context.Context) {
 			return
 		case <-c.triggers:
 		case obs := <-c.probes:
+			if obs.Reachable {
+				c.oldNames = obs.SemiSync.OldNames()
+			}
 			if !c.roundDue(&obs) {
 				continue
 			}
@@ -252,7 +256,7 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 	}
 
 	s := &situation{mode: policy.Mode, epoch: record.Epoch, primary: c.opts.Node, members: c.opts.Members()}
-	request := model.SemiSyncRequest{Epoch: record.Epoch, Position: position, LoadPlugins: true}
+	request := model.SemiSyncRequest{Epoch: record.Epoch, Position: position, LoadPlugins: true, OldNames: c.oldNames}
 	s.statuses, _ = c.ask(ctx, c.liveReplicas(), request, statusTimeout)
 	s.view = c.opts.View()
 

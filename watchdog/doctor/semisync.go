@@ -1,0 +1,86 @@
+package doctor
+
+import (
+	"maps"
+	"slices"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// SemiSync holds the facts about managed semi-sync.
+type SemiSync struct {
+	Mode   state.SemiSyncMode     // policy.semi_sync on this node
+	Record *state.ManagedSemiSync // nil until that has taken effect
+	// Nodes has every member. One that did not answer has that as its obstacle.
+	Nodes map[string]model.SemiSyncStatus
+}
+
+// Wanted reports whether semi-sync is managed, or should be.
+func (s SemiSync) Wanted() bool {
+	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
+}
+
+// DurabilityObstacles returns the settings with which a crash could cost a server acknowledged commits.
+func DurabilityObstacles(node string, settings map[string]string) (obstacles []model.SemiSyncObstacle) {
+	for _, r := range requirements {
+		if name, value := r.find(settings); name != "" && !r.semiSync && !r.met(value) {
+			obstacles = append(obstacles, model.SemiSyncObstacle{Reason: name + " is " + value + " on " + node, Fix: r.fix(name, node)})
+		}
+	}
+	return obstacles
+}
+
+// managedSemiSync replaces the durability checks under policy.semi_sync: auto and strict. It reports whether a failover
+// would be lossless.
+func (f *Findings) managedSemiSync(facts Facts) bool {
+	const id = "semi-sync"
+	record := facts.SemiSync.Record
+	before := len(*f)
+
+	consequence := "policy.semi_sync cannot take effect"
+	if record != nil {
+		consequence = "lossless failover is at risk"
+	}
+	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
+		for _, obstacle := range facts.SemiSync.Nodes[node].Obstacles {
+			f.Warn(id, consequence+", because "+obstacle.Reason, obstacle.Fix)
+		}
+	}
+	unobstructed := len(*f) == before
+
+	switch {
+	case record == nil && !facts.Failover.Auto:
+		f.Warn(id, "policy.semi_sync has no effect without automatic failover", "run `resilver config set policy.failover=auto`")
+	case record == nil && unobstructed:
+		f.Pass(id, "nothing is in the way of policy.semi_sync; it takes effect when the primary has this setting and automatic failover is active")
+	case record == nil:
+	case record.Protected():
+		f.Pass(id, "resilver manages semi-sync (%s): every acknowledged commit is on at least %d replica(s)", record.Mode, record.Guaranteed)
+	default:
+		f.Warn(id, "writes are unprotected and automatic failover is suspended, because "+record.UnprotectedReason(), "`resilver status` names the fix")
+	}
+
+	if record != nil {
+		f.nonAcknowledgers(facts)
+	}
+	return record.Protected() && unobstructed
+}
+
+// nonAcknowledgers says why a replica takes no part. That is a warning only if none does, because a delayed or filtered
+// replica is deliberate.
+func (f *Findings) nonAcknowledgers(facts Facts) {
+	for _, node := range slices.Sorted(maps.Keys(facts.SemiSync.Nodes)) {
+		status := facts.SemiSync.Nodes[node]
+		if node == facts.primary() || status.Acknowledging || status.IneligibleReason == "" {
+			continue
+		}
+
+		text := node + " does not acknowledge commits, because it " + status.IneligibleReason
+		if len(facts.SemiSync.Record.Active()) > 0 {
+			f.Pass("semi-sync", "%s", text)
+		} else {
+			f.Warn("semi-sync", text, "change that on "+node+", or bring another replica back")
+		}
+	}
+}
