@@ -31,8 +31,21 @@ const SetupComment = "# says what it would do; heal acts"
 
 // bySetup says that a line of the file is one of SetupPolicy.
 func bySetup(path string, value *yaml.Node) bool {
-	return path == "policy.mode" && value.LineComment == SetupComment ||
-		(path == "policy.former_primary" && value.Value == FormerPrimaryReadOnly || path == "policy.open_primary" && value.Value == OpenPrimaryAuto || path == "policy.failover") && value.LineComment == ""
+	uncommented := value.LineComment == ""
+	switch path {
+	case "policy.mode":
+		return value.LineComment == SetupComment
+	case "policy.former_primary":
+		return uncommented && value.Value == FormerPrimaryReadOnly
+	case "policy.open_primary":
+		return uncommented && value.Value == OpenPrimaryAuto
+	case "policy.failover":
+		return uncommented
+	case "policy.semi_sync":
+		// Even a container's variable yields, because `config set` is the way to unblock commits under strict.
+		return uncommented || value.LineComment == "# "+variablePrefix+"POLICY_SEMI_SYNC"
+	}
+	return false
 }
 
 func (o *origin) setup(path string) {

@@ -19,6 +19,8 @@ if [ ! -e deploy/secrets ] && [ ! -e deploy/.env ]; then
 			RESILVER_IMAGE=${image:-$name}
 			# Automatic failover. Writes stop if two of the three nodes are down.
 			RESILVER_POLICY_FAILOVER=auto
+			# Managed semi-sync, so that a failover loses no acknowledged write.
+			RESILVER_POLICY_SEMI_SYNC=auto
 		END
 		echo "the Compose project is named $name (set in deploy/.env)"
 		if docker volume inspect deploy_db1 >/dev/null 2>&1; then

@@ -36,7 +36,7 @@ type SemiSync struct {
 // SemiSyncOf returns the status of managed semi-sync, or nil in manual mode. blocked says that commits are waiting.
 func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked bool) *SemiSync {
 	managed := record.ManagedSemiSync()
-	if !managed.InUse() {
+	if managed == nil {
 		return inactiveSemiSync(policy, record)
 	}
 
@@ -54,6 +54,8 @@ func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked 
 	}
 
 	switch {
+	case !managed.InUse():
+		s.describe(SemiSyncUnprotected, "resilver is turning it off")
 	case blocked:
 		s.describe(SemiSyncBlocked, "BLOCKED, commits are waiting for a replica")
 	case !managed.Protected():

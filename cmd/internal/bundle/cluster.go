@@ -41,6 +41,8 @@ type Cluster struct {
 	Nodes []Node `yaml:"nodes"`
 	// Failover is policy.failover in its bundles; empty: nobody has chosen.
 	Failover string `yaml:"failover,omitempty"`
+	// SemiSync is policy.semi_sync in its bundles; empty unless the cluster was created with automatic failover.
+	SemiSync string `yaml:"semi_sync,omitempty"`
 }
 
 // ErrNoCluster means that the directory holds no cluster yet.
@@ -221,6 +223,9 @@ cluster:
 `+policyComment+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name), ConfigDir)
 	if c.Failover != "" {
 		text += "  failover: " + c.Failover + "\n"
+	}
+	if c.SemiSync != "" {
+		text += "  semi_sync: " + c.SemiSync + "\n"
 	}
 	return text, nil
 }

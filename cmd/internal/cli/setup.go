@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
+	"resilver/config"
 	"resilver/config/quote"
 )
 
@@ -145,6 +146,11 @@ func (a *app) chooseFailover(cluster *bundle.Cluster, f setupFlags) (err error) 
 	}
 	if err != nil || f.failover == "" {
 		return err
+	}
+
+	// An existing cluster changes its mode only with `config set`, for all nodes at once.
+	if f.failover == config.FailoverAuto && !f.add && !f.renew {
+		cluster.SemiSync = config.SemiSyncAuto
 	}
 	return cluster.SetFailover(f.failover)
 }

@@ -88,7 +88,11 @@ func (p *planner) planOptions(ctx context.Context) error {
 	s := p.Server
 	has := sandbox.ParseOptions(s.StartupOptions)
 	opens := p.opensPrimary(ctx)
-	p.lacking = lacking(s.wanted(opens), has, s.plugins())
+	wanted := s.wanted(opens)
+	if p.Config.Policy.SemiSync != config.SemiSyncManual {
+		wanted = append(wanted, s.durableBinlog())
+	}
+	p.lacking = lacking(wanted, has, s.plugins())
 	p.Notes = append(p.Notes, append(p.lacking.Conflicting, s.doubts(has, opens)...)...)
 	if note := filepath.Join(p.Config.StateDir, role.StateFile); opens && s.Observation.Writable() && !s.IsReplica() && !s.bare && !p.exists(note) {
 		p.Notes = append(p.Notes, "from now on this primary starts read-only, and its sidecar makes it writable; if another failover tool does that, run `resilver config set policy.open_primary=never`")
@@ -140,7 +144,7 @@ func (s *Server) reads(ctx context.Context, path string, lines []string) error {
 	has := sandbox.ParseOptions(now)
 	for _, line := range lines {
 		name, value, _ := strings.Cut(line, "=")
-		if !strings.Contains(has[name], value) {
+		if !strings.Contains(has[name], asParsed(value)) {
 			return fmt.Errorf("mysqld does not read %s: copy its lines into an option file that mysqld reads, then retry", path)
 		}
 	}

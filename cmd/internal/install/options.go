@@ -55,6 +55,16 @@ func (s *Server) wanted(opens bool) []option {
 	return out
 }
 
+// durableBinlog is the one requirement of managed semi-sync that is not a default of both engines.
+func (s *Server) durableBinlog() option {
+	return option{name: "sync_binlog", value: "1", now: s.Variables["sync_binlog"], live: true, why: "required by policy.semi_sync"}
+}
+
+// asParsed returns an option's value as [sandbox.ParseOptions] does, which turns 1 into ON.
+func asParsed(value string) string {
+	return sandbox.ParseOptions([]string{"--option=" + value})["option"]
+}
+
 // joining are options that a server has to replicate with, and that its package leaves as
 // they are for one that is alone.
 func (s *Server) joining() (out []option) {
@@ -137,7 +147,7 @@ func lacking(wanted []option, given map[string]string, plugins []string) Missing
 		if o.name == "log_bin" && is && set != "OFF" {
 			set = o.value // whatever name the log has
 		}
-		if is && !strings.EqualFold(set, o.value) {
+		if is && !strings.EqualFold(set, asParsed(o.value)) {
 			out.Conflicting = append(out.Conflicting, fmt.Sprintf("%s=%s is set in the server's options and was left unchanged; resilver needs %s: %s", o.name, set, o.value, o.why))
 			continue
 		}

@@ -155,3 +155,23 @@ func TestUninstallLeavesThePrimaryOpen(t *testing.T) {
 		}
 	}
 }
+
+func TestDurableBinlog(t *testing.T) {
+	for _, c := range []struct {
+		running, option           string
+		lines, globals, conflicts int
+	}{
+		{running: "0", lines: 1, globals: 1},
+		{running: "1"},
+		{running: "1", option: "--sync-binlog=1"},
+		{running: "0", option: "--sync_binlog=1", globals: 1},
+		{running: "100", option: "--sync_binlog=100", conflicts: 1},
+	} {
+		server := &Server{Variables: map[string]string{"sync_binlog": c.running}}
+		got := lacking([]option{server.durableBinlog()}, sandbox.ParseOptions(strings.Fields(c.option)), nil)
+
+		if len(got.Lines) != c.lines || len(got.Globals) != c.globals || len(got.Conflicting) != c.conflicts {
+			t.Errorf("%+v: %+v", c, got)
+		}
+	}
+}

@@ -196,7 +196,7 @@ func (s *Server) read(ctx context.Context) (err error) {
 	if dir, err := datadir.Inspect(s.Observation.Datadir); err == nil {
 		s.mounted = dir.MountPoint
 	}
-	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "master_info_repository"); err != nil {
+	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "sync_binlog", "master_info_repository"); err != nil {
 		return err
 	}
 	if s.InactivePlugins, err = s.sql.InactivePlugins(ctx); err != nil {

@@ -66,6 +66,9 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	if err := p.atRest(ctx, last.Datadir); err != nil {
 		return nil, err
 	}
+	if err := p.checkSemiSyncReleased(ctx); err != nil {
+		return nil, err
+	}
 	if err := p.leaveOpen(last); err != nil {
 		return nil, err
 	}
@@ -111,6 +114,21 @@ func (p *planner) heard(ctx context.Context) (node string, others []string) {
 		}
 	}
 	return status.Node, others
+}
+
+// checkSemiSyncReleased refuses to leave a primary with managed semi-sync behind. Its commits would block for good once
+// the replicas had restarted. A sidecar that does not answer cannot prevent its removal.
+func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
+	var status admin.Status
+	if daemon, err := admin.Dial(p.Root + p.Config.Admin.Socket); err == nil {
+		status, _ = daemon.Status(ctx)
+	}
+
+	managed := status.SemiSync != nil && !status.SemiSync.Is(admin.SemiSyncInactive)
+	if managed && status.Quorum && status.Writes.Node == status.Node {
+		return errors.New("resilver manages semi-sync on this primary: run `resilver config set policy.semi_sync=manual` to turn it off, or `resilver switch` to remove only this node, then retry")
+	}
+	return nil
 }
 
 // atRest refuses while there are files without which nobody would know which data

@@ -231,7 +231,7 @@ func (m *metrics) setLastFailover(all []state.RoleChange) {
 
 // setSemiSync exports the status of managed semi-sync; nil removes it.
 func (m *metrics) setSemiSync(s *admin.SemiSync) {
-	for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
+	for _, mode := range []state.SemiSyncMode{state.SemiSyncManual, state.SemiSyncAuto, state.SemiSyncStrict} {
 		if s == nil || s.Mode != mode {
 			m.semiSyncCopies.DeleteLabelValues(string(mode))
 		}

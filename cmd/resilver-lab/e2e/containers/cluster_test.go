@@ -91,7 +91,7 @@ func up(t *testing.T, name, secret string) *cluster {
 	}
 	c.write("compose.yaml", string(text))
 	c.project = fmt.Sprintf("resilver-test-%s-%d", name, os.Getpid())
-	c.write(".env", "COMPOSE_PROJECT_NAME="+c.project+"\nRESILVER_IMAGE="+c.image+"\nRESILVER_POLICY_FAILOVER=auto\n") // as `make image` has it
+	c.write(".env", "COMPOSE_PROJECT_NAME="+c.project+"\nRESILVER_IMAGE="+c.image+"\nRESILVER_POLICY_FAILOVER=auto\nRESILVER_POLICY_SEMI_SYNC=auto\n") // as `make image` has it
 	c.environ = append(os.Environ(), "RESILVER_IMAGE="+c.image, "COMPOSE_PROJECT_NAME="+c.project)
 	t.Cleanup(func() {
 		if t.Failed() {
