@@ -230,7 +230,7 @@ func demoCmd() *cobra.Command {
 	o := demo.Options{Out: os.Stdout}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Demonstrate a row repair, a rebuild and a switchover under load, then check for data loss",
+		Short: "Demonstrate a row repair, a rebuild, a switchover and a failover under load, then check for data loss",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			o.Live = term.IsTerminal(int(os.Stdout.Fd()))

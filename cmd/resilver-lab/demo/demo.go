@@ -1,4 +1,4 @@
-// Package demo implements `make demo`: it breaks the replicas of a lab and narrates how they heal. demo.go runs and
+// Package demo implements `make demo`: it breaks the nodes of a lab and narrates how they recover. demo.go runs and
 // prints the scenario, and story.go turns a sidecar's reports into milestones.
 //
 // The sidecars heal automatically; the demo requests only the switchover. It may import the product, which never
@@ -63,7 +63,7 @@ type act struct {
 }
 
 // Run shows a cluster that heals itself: three nodes under steady writes,
-// two faults one after the other, another primary, and the proof that nothing was lost. Its
+// two faults one after the other, a switchover, a failover, and the proof that nothing was lost. Its
 // error is nil only if all of that is true. It leaves nothing behind.
 func Run(ctx context.Context, o Options) (err error) {
 	d := &demo{Options: o, start: time.Now()}
@@ -82,7 +82,13 @@ func Run(ctx context.Context, o Options) (err error) {
 	defer func() { err = errors.Join(err, release()) }()
 	d.heading("Starting three " + title + " servers on this machine, each with a resilver sidecar")
 	d.cluster, err = lab.Up(ctx, lab.Options{Dir: dir, Engine: d.Engine, Server: d.Server, Binary: o.Binary, DataMB: d.DataMB, Out: indented{o.Out},
-		Set: map[string]string{"donor.max_rate": watchableRate, "policy.broken_for": watchableWait}})
+		Set: map[string]string{
+			"donor.max_rate":      watchableRate,
+			"policy.broken_for":   watchableWait,
+			"policy.open_primary": "auto",
+			"policy.failover":     "auto",
+			"policy.semi_sync":    "auto",
+		}})
 	if err != nil {
 		return err
 	}
@@ -92,6 +98,10 @@ func Run(ctx context.Context, o Options) (err error) {
 
 func (d *demo) run(ctx context.Context) (err error) {
 	d.say("db1 is the primary, db2 and db3 are replicas; each has %d MB of data", d.DataMB)
+	if err := d.cluster.Node(1).WaitLossless(ctx, time.Minute); err != nil {
+		return err
+	}
+	d.say("automatic failover is on, and resilver has set up semi-sync (policy.semi_sync: auto)")
 	load, err := d.cluster.StartClient(ctx, d.Rate, d.cluster.Addresses()...)
 	if err != nil {
 		return err
@@ -114,6 +124,11 @@ func (d *demo) run(ctx context.Context) (err error) {
 	if err := d.switchTo(ctx, d.cluster.Node(2), load); err != nil {
 		return err
 	}
+	d.heading("Failover: the primary db2 dies while the client writes")
+	if err := d.failOver(ctx, d.cluster.Node(2), load); err != nil {
+		return err
+	}
+
 	d.heading("Checking for data loss")
 	result, err := load.Stop()
 	if err != nil {
@@ -216,7 +231,7 @@ func (d *demo) conclude(ctx context.Context) error {
 	if !result.OK() {
 		return errors.New("data differs between the nodes")
 	}
-	d.say("resilver fixed both replicas automatically; the demo took %.0f s", time.Since(d.start).Seconds())
+	d.say("resilver fixed both replicas and replaced the primary automatically; the demo took %.0f s", time.Since(d.start).Seconds())
 	return nil
 }
 

@@ -44,6 +44,7 @@ func demo(t *testing.T, engine string) {
 	text = d.text()
 	for _, want := range []string{`(?m)^NODE +FAULT +DETECTED +FIXED BY +FROM +DOWNTIME +TOTAL$`, `(?m)^db2 +row-missing +after .* rows? in .* s$`,
 		`(?m)^db3 +purged +after .* MB in .* s$`, `(?s)resilver switch db2.* promoted .* the client now writes to db2.*Checking for data loss`,
+		`(?s)SIGKILL.* promoted +db[13] replaced db2.* rejoined +db2 .*Checking for data loss`,
 		`have identical data`, `the demo took \d+ s`, `deleted its directory`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("it does not say %s", want)
