@@ -35,7 +35,7 @@ func benchCmd() *cobra.Command {
 	var f benchFlags
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover and failover",
+		Short: "Benchmark rebuilds, row repair, rejoin, scans, switchover, failover and semi-sync",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.read(&o); err != nil {

@@ -9,6 +9,7 @@
 //   - part_rejoin.go: rejoin of a former primary
 //   - part_scan.go: a scan of all rows, compared with pt-table-checksum
 //   - part_switch.go: switchover, compared with a restart of the primary
+//   - part_commit.go: commits with managed semi-sync, compared with hand-made semi-sync and with none
 //
 // All parts start their labs with site.go and time their rounds with rounds.go. They measure healing by resilver
 // (heal.go), the manual procedure (byhand.go), the effect on clients (clients.go), busy servers (dirtypages.go) and
@@ -74,6 +75,7 @@ const (
 	OfRejoin = "rejoin"
 	OfScan   = "scan"
 	OfSwitch = "switch"
+	OfCommit = "commit"
 )
 
 // part is all that one part of the bench has of its own.
@@ -93,6 +95,7 @@ var parts = []part{
 	{OfRejoin, rejoinSettings, rejoinFigures, rejoinLines, rejoinGoals, (*bench).rejoins},
 	{OfScan, nil, scanFigures, scanLines, scanGoals, (*bench).scans},
 	{OfSwitch, switchSettings, switchFigures, switchLines, switchGoals, (*bench).switches},
+	{OfCommit, commitSettings, commitFigures, commitLines, commitGoals, (*bench).commitCosts},
 }
 
 // Parts are the names of all of them.

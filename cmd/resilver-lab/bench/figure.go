@@ -9,6 +9,8 @@ import (
 const (
 	seconds      = "s"
 	milliseconds = "ms"
+	microseconds = "µs"
+	perSecond    = "commits/s"
 	megabytes    = "MB"
 	percent      = "%"
 	kilobytes    = "kB"
@@ -95,6 +97,8 @@ func (fs figures) medianOf(name string) (float64, bool) {
 func quantity(value float64, unit string) string {
 	digits := 2
 	switch {
+	case unit == microseconds, unit == perSecond:
+		digits = 0
 	case unit == milliseconds || unit == pages || unit == rows || unit == kilobytes || unit == megabytes && value >= 100:
 		digits = 0
 	case unit == megabytes && value >= 1 || unit == count || unit == seconds && value >= 20:

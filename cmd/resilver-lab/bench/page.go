@@ -61,6 +61,17 @@ func (t topic) Part() string { return t[0].part() }
 
 // Table has the medians of the part's lines, a column for each run.
 func (t topic) Table() (string, error) {
+	return t.table(func(f *Figure) string { return quantity(f.Median, f.Unit) })
+}
+
+// TableWithSpread is Table with the lowest and the highest round after each median.
+func (t topic) TableWithSpread() (string, error) {
+	return t.table(func(f *Figure) string {
+		return fmt.Sprintf("%s (%.0f–%.0f)", quantity(f.Median, f.Unit), slices.Min(f.Values), slices.Max(f.Values))
+	})
+}
+
+func (t topic) table(format func(*Figure) string) (string, error) {
 	p, err := partNamed(t.Part())
 	if err != nil {
 		return "", err
@@ -74,8 +85,8 @@ func (t topic) Table() (string, error) {
 		measured := false
 		for _, r := range t {
 			cell := table.Missing
-			if value, ok := figures(r.Figures).medianOf(l.figure.Name); ok {
-				cell = quantity(value, l.figure.Unit)
+			if f := figures(r.Figures).measured().find(l.figure.Name); f != nil {
+				cell = format(f)
 				measured = true
 			}
 			row = append(row, cell)
