@@ -102,10 +102,11 @@ func (t topic) table(format func(*Figure) string) (string, error) {
 // Origin states the date, rounds and hardware of the runs, once if they are the same.
 func (t topic) Origin() string {
 	var each []string
-	for _, r := range t {
+	for i, r := range t {
 		m := r.Machine
 		text := fmt.Sprintf("Measured on %s in %d rounds (%s, %d cores, %.0f GB RAM)", r.Time.Format(time.DateOnly), r.Rounds, m.Processor, m.Cores, m.Memory/1e9)
-		if m.Load > busy*float64(m.Cores) {
+		ownLoad := i > 0 && r.Part == OfCommit // the clients of the run before saturate the machine
+		if m.Load > busy*float64(m.Cores) && !ownLoad {
 			text += fmt.Sprintf(". The machine was busy with other work (load average %.0f)", m.Load)
 		}
 		each = append(each, text)
