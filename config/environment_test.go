@@ -83,3 +83,22 @@ func TestMistakeNamesItsVariable(t *testing.T) {
 		t.Errorf("%v\n%s", err, text)
 	}
 }
+
+func TestSemiSyncYieldsToTheCluster(t *testing.T) {
+	const key = "policy.semi_sync"
+	unnamed := fromEnvironment(t)
+	if unnamed.Policy.SemiSync != SemiSyncManual || unnamed.IsSet(key) {
+		t.Errorf("without the key, the mode is %s", unnamed.Policy.SemiSync)
+	}
+
+	strict, _ := fromEnvironment(t, "RESILVER_POLICY_SEMI_SYNC=strict").WithShared(nil)
+	if strict.Policy.SemiSync != SemiSyncStrict || !strict.IsSet(key) {
+		t.Errorf("with the variable, the mode is %s", strict.Policy.SemiSync)
+	}
+
+	for _, c := range []*Config{unnamed, strict} {
+		if shared, problems := c.WithShared(map[string]string{key: SemiSyncAuto}); shared.Policy.SemiSync != SemiSyncAuto || !shared.IsSet(key) {
+			t.Errorf("with a cluster-wide value, the mode is %s: %v", shared.Policy.SemiSync, problems)
+		}
+	}
+}

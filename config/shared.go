@@ -66,6 +66,13 @@ type Key struct {
 	BySetup bool
 }
 
+// IsSet reports whether the node's file or a cluster-wide setting names a key, as opposed to leaving its default.
+func (c *Config) IsSet(path string) bool {
+	_, inFile := c.origin.at[path]
+	_, shared := c.origin.shared[path]
+	return inFile || shared
+}
+
 // LiveKeys are all of them, in the order of the manual.
 func (c *Config) LiveKeys() (out []Key) {
 	for _, section := range liveSections {

@@ -361,3 +361,26 @@ func TestEpochsOnlyGrow(t *testing.T) {
 		t.Errorf("epochs %d, %d, %d", first, second, third)
 	}
 }
+
+func TestManagedSemiSyncSurvivesOtherProposals(t *testing.T) {
+	w := newWorld(t)
+	w.want(codeOK, w.do(found("db1", 0)))
+
+	managed := staged("db1", w.s.Primary.Epoch, state.StageDone, "db1")
+	managed.Primary.Lease = &state.PrimaryLease{FailoverAfter: time.Minute}
+	managed.Primary.SemiSync = &state.ManagedSemiSync{Mode: state.SemiSyncStrict, WaitFor: 2, Guaranteed: 2}
+	w.want(codeOK, w.do(managed))
+
+	fromOlderRelease := staged("db2", w.s.Primary.Epoch, state.StageLeaseExpiring, "db1")
+	w.wantGuard("acknowledged", w.do(fromOlderRelease))
+
+	w.want(codeOK, w.do(found("db1", w.s.Primary.Epoch)))
+	if !w.s.Primary.SemiSync.Protected() {
+		t.Errorf("after confirming the primary: %+v", w.s.Primary.SemiSync)
+	}
+
+	w.want(codeOK, w.do(found("db2", w.s.Primary.Epoch)))
+	if m := w.s.Primary.SemiSync; !m.InUse() || m.Protected() || m.WaitFor != 1 {
+		t.Errorf("after an external promotion: %+v", m)
+	}
+}

@@ -19,6 +19,8 @@ type SemiSyncRequest struct {
 	OldNames bool `json:"old_names,omitempty"`
 	// ListObstacles asks for [SemiSyncStatus.Obstacles].
 	ListObstacles bool `json:"list_obstacles,omitempty"`
+	// Mode is the cluster's mode. A node that is configured with another lists that as an obstacle.
+	Mode state.SemiSyncMode `json:"mode,omitempty"`
 	// StartRound makes the primary ask its replicas now. The answer is then empty.
 	StartRound bool `json:"start_round,omitempty"`
 }
@@ -40,6 +42,8 @@ type SemiSyncStatus struct {
 	HasPosition bool `json:"has_position,omitempty"`
 	// Healing means that a rebuild or repair needs the node to stop acknowledging.
 	Healing bool `json:"healing,omitempty"`
+	// Discarding means that it is also about to discard the relay log.
+	Discarding bool `json:"discarding,omitempty"`
 	// IneligibleReason is why the node should not acknowledge, such as "has replication filters".
 	IneligibleReason string `json:"ineligible,omitempty"`
 	// Obstacles keep the cluster from changing over to managed semi-sync.

@@ -1,9 +1,12 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"regexp"
 	"strconv"
+	"strings"
 
 	"resilver/watchdog/state"
 )
@@ -68,8 +71,20 @@ func (s *Server) SetSemiSyncSource(ctx context.Context, count int) error {
 				return err
 			}
 		}
-		return variables.setEnabled(ctx, ss, sourceSide, count > 0)
+		if err := variables.setEnabled(ctx, ss, sourceSide, count > 0); err != nil || count == 0 {
+			return err
+		}
+		return ss.resumeIfTimedOut(ctx, variables[sourceSide+"enabled"].Name)
 	})
+}
+
+// resumeIfTimedOut makes commits wait again after an operator's short timeout has expired. By itself the server would
+// resume only when a replica has caught up.
+func (ss *session) resumeIfTimedOut(ctx context.Context, enabledVariable string) error {
+	if acks, err := ss.ackState(ctx); err != nil || acks.active {
+		return err
+	}
+	return errors.Join(ss.set(ctx, Setting{enabledVariable, "OFF"}), ss.set(ctx, Setting{enabledVariable, "ON"}))
 }
 
 // SetSemiSyncReplica sets the replica side, which takes effect when the I/O thread next starts. On a read-only server
@@ -116,6 +131,9 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 
 		// A finishing commit moves from gtid_owned to gtid_executed, so they are read in that order.
 		owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+		if err == nil && owned != "" {
+			owned, err = ss.withoutIdleOwners(ctx, owned)
+		}
 		if err != nil {
 			return "", err
 		}
@@ -124,8 +142,31 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 	})
 }
 
+// ownedGTID is one entry of gtid_owned, with its session.
+var ownedGTID = regexp.MustCompile(`:\d+#\d+`)
+
+// withoutIdleOwners removes from gtid_owned what sessions have reserved with gtid_next, and may never commit.
+func (ss *session) withoutIdleOwners(ctx context.Context, owned string) (string, error) {
+	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" WHERE COMMAND = 'Sleep'")
+	idle := map[string]bool{}
+	for _, r := range rows {
+		idle[r.text("id")] = true
+	}
+
+	rest := ownedGTID.ReplaceAllStringFunc(owned, func(entry string) string {
+		if _, session, _ := strings.Cut(entry, "#"); idle[session] {
+			return ""
+		}
+		return entry
+	})
+	return rest, errors.Join(err, rows.err())
+}
+
 // errNoSuchQuery is MariaDB's ER_NO_SUCH_QUERY: the statement to kill has already ended.
 const errNoSuchQuery = 1957
+
+// releaseStatement is written to the binary log, and changes no data.
+const releaseStatement = "FLUSH ERROR LOGS"
 
 // ReleaseCommits ends the wait of commits that the replicas have received but will not acknowledge, which happens if
 // they reconnect in between. confirm must return nil only if enough replicas have received [Server.LoggedPosition].
@@ -142,10 +183,17 @@ func (s *Server) ReleaseCommits(ctx context.Context, confirm func(context.Contex
 		if err := errors.Join(confirm(ctx), ss.mustBeWritable(ctx)); err != nil {
 			return err
 		}
+
+		// Behind a log rotation the statement hangs and cannot be killed, so a second one would only use up a connection.
+		earlier, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().sessions+" WHERE INFO = ?", releaseStatement)
+		if err != nil || len(earlier) > 0 {
+			return cmp.Or(err, ErrCommitsWait)
+		}
+
 		defer ss.disconnect() // no other statement may inherit sql_log_bin
 		return ss.run(ctx, coverLimit,
 			statement{what: "enable the binary log", text: "SET SESSION sql_log_bin = 1"},
-			statement{what: "release waiting commits", text: "FLUSH ERROR LOGS"})
+			statement{what: "release waiting commits", text: releaseStatement})
 	})
 }
 

@@ -21,7 +21,7 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 			return nil, err
 		}
 		r := rows[0]
-		text := fmt.Sprintf("the commit of session %d (%s) has waited %s for a semi-sync acknowledgement and would block a clone; connect a semi-sync replica, or turn semi-sync off on the donor",
+		text := fmt.Sprintf("the commit of session %d (%s) has waited %s for a semi-sync acknowledgement and would block a clone; connect a semi-sync replica, or see `resilver status` for another fix",
 			r.unsigned("id"), r.text("user"), time.Duration(r.int("seconds"))*time.Second)
 		return []string{text}, rows.err()
 	})

@@ -9,6 +9,8 @@ import (
 type WriteSpan struct {
 	GTIDs       string
 	First, Last time.Time
+	// ShutdownAt is when a clean shutdown ended the log with the last of them; zero if none did.
+	ShutdownAt time.Time
 }
 
 // LeftOnlyUnacknowledged reports whether managed semi-sync shows that no client received an OK for a commit that the
@@ -35,23 +37,43 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 	for _, change := range slices.Backward(e.Failovers) {
 		end := e.lastWaitingCommit(change)
 		if AllWrittenBy(span.GTIDs, change.FromServer) && !span.First.After(end) {
-			return change.Failover.LeftOnlyUnacknowledged() && !span.Last.After(end)
+			return change.Failover.LeftOnlyUnacknowledged() && !span.Last.After(end) && !e.mayHaveBeenAnswered(change, span, end)
 		}
 	}
 	return false
+}
+
+// mayHaveBeenAnswered reports whether the former primary has evidence against the failover's verdict, which the other
+// nodes reached without it.
+func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end time.Time) bool {
+	if e.Self.ServerUUID != change.FromServer {
+		return false
+	}
+
+	// Fencing kills MariaDB if commits wait. So a process that has survived got these from a privileged account.
+	if e.Self.Flavor == mariadb && e.Self.StartedAt.Before(span.First.Add(-time.Second)) {
+		return true
+	}
+
+	// A shutdown answers waiting clients, unless it is known to have disconnected them first.
+	shutDownUnfenced := !span.ShutdownAt.IsZero() && !span.ShutdownAt.After(end.Add(time.Second))
+	return shutDownUnfenced && change.Failover.Cause != ShutDown
 }
 
 // lastWaitingCommit returns the latest time at which the failed primary may have begun a commit with semi-sync on.
 func (e TailEvidence) lastWaitingCommit(change RoleChange) time.Time {
 	failed := change.Failover.LastAliveAt.Time
 	end := failed.Add((&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())
+	if replaced := change.Failover.WritableAt; !replaced.IsZero() && replaced.Before(end) {
+		end = replaced.Time
+	}
 	if e.Self.ServerUUID != change.FromServer {
 		return end
 	}
 
-	// A suspended host is fenced only when it resumes.
+	// Fencing usually precedes the end of the lease, but a suspended host is fenced only when it resumes.
 	latest := change.StartEpoch == e.Failovers[0].StartEpoch
-	if latest && e.FencedAt.After(end) {
+	if latest && e.FencedAt.After(failed) {
 		end = e.FencedAt
 	}
 

@@ -136,14 +136,16 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 
 // lastResort says how commits can continue without any replica.
 func lastResort(managed *ManagedSemiSync, primary NodeView) string {
+	noQuorum := fmt.Sprintf(". That needs a quorum of sidecars; without one, run `%s` on %s", primary.SemiSync.setSourceSide("OFF"), primary.Node)
+
 	switch {
 	case managed == nil:
 		return fmt.Sprintf("As a last resort, run `%s` on %s; a failover can then lose writes until you turn semi-sync on again",
 			primary.SemiSync.setSourceSide("OFF"), primary.Node)
 	case managed.Mode == SemiSyncStrict:
-		return "As a last resort, run `resilver config set policy.semi_sync=auto` on " + primary.Node + "; writes then continue unprotected, and automatic failover is suspended"
+		return "As a last resort, run `resilver config set policy.semi_sync=auto` on " + primary.Node + "; writes then continue unprotected, and automatic failover is suspended" + noQuorum
 	}
-	return "Otherwise resilver lets writes continue unprotected after policy.failover_after, if a quorum of sidecars is running"
+	return "Otherwise resilver lets writes continue unprotected after policy.failover_after" + noQuorum
 }
 
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The

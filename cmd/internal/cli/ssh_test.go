@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"resilver/cmd/internal/bundle"
 )
 
 // fakes are ssh and scp that write down what they were asked for; ssh fails where the
@@ -145,5 +147,20 @@ func TestSetupMistakes(t *testing.T) {
 	made, err := filepath.Glob("*.bundle")
 	if err != nil || len(made) > 0 {
 		t.Errorf("made %v, %v", made, err)
+	}
+}
+
+func TestSetupManagesSemiSyncOnlyInNewClusters(t *testing.T) {
+	for failover, want := range map[string]string{"auto": "auto", "never": ""} {
+		t.Chdir(t.TempDir())
+
+		for _, args := range []string{"--failover " + failover + " db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13", "--failover auto --add db4=10.0.0.14"} {
+			if out, stderr, code := run(t.Context(), strings.Fields("setup --cluster orders "+args)...); code != 0 {
+				t.Fatalf("exit %d\n%s%s", code, out, stderr)
+			}
+			if cluster, err := bundle.Open("orders.ca"); err != nil || cluster.SemiSync != want {
+				t.Errorf("created with %s, after %s: %+v, %v", failover, args, cluster, err)
+			}
+		}
 	}
 }

@@ -46,7 +46,12 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 // ownSemiSync returns the status of managed semi-sync if this node is the primary, and it should be in effect.
 func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 	record := s.leases.Primary()
-	if record == nil || record.Node != s.cfg.Node.Name || record.Lease == nil && record.SemiSync == nil {
+	if record == nil || record.Node != s.cfg.Node.Name {
+		return nil
+	}
+
+	// Until it takes effect, an alert is due only for automatic failover without any semi-sync.
+	if record.SemiSync == nil && (record.Lease == nil || record.Lease.SemiSync != nil) {
 		return nil
 	}
 	return admin.SemiSyncOf(s.semiSyncMode(), record, false)

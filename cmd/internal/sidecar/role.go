@@ -51,9 +51,7 @@ func (s *Sidecar) buildRole() error {
 			policy := s.currentConfig().Policy
 			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
 		},
-		SemiSyncPolicy: func() semisync.Policy {
-			return semisync.Policy{Mode: s.semiSyncMode(), DegradeAfter: s.currentConfig().Policy.FailoverAfter}
-		},
+		SemiSyncPolicy:    s.semiSyncPolicy,
 		SemiSyncObstacles: s.semiSyncObstacles,
 		OutOfService: func() bool {
 			rebuild := s.healer.Progress()
@@ -87,6 +85,15 @@ func (s *Sidecar) buildRole() error {
 		Logger:       s.o.Logger,
 	}
 	return nil
+}
+
+func (s *Sidecar) semiSyncPolicy() semisync.Policy {
+	cfg := s.currentConfig()
+	policy := semisync.Policy{DegradeAfter: cfg.Policy.FailoverAfter}
+	if cfg.IsSet("policy.semi_sync") {
+		policy.Mode = state.SemiSyncMode(cfg.Policy.SemiSync)
+	}
+	return policy
 }
 
 func (s *Sidecar) semiSyncMode() state.SemiSyncMode {

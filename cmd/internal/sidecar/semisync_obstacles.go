@@ -53,7 +53,10 @@ func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, live map[string]docto
 	ctx, cancel := context.WithTimeout(ctx, liveStateLimit)
 	defer cancel()
 
-	request := model.SemiSyncRequest{ListObstacles: true, OldNames: live[cluster.Primary.Node].SemiSync.OldNames()}
+	request := model.SemiSyncRequest{ListObstacles: true, Mode: facts.Mode, OldNames: live[cluster.Primary.Node].SemiSync.OldNames()}
+	if facts.Record != nil {
+		request.Mode = facts.Record.Mode
+	}
 	if _, known := live[cluster.Primary.Node]; !known {
 		request.OldNames = s.lastObservation().SemiSync.OldNames()
 	}

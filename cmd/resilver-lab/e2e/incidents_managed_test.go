@@ -62,6 +62,18 @@ var managedIncidents = []incident{
 		want:    outcome{downtime: time.Minute},
 	},
 	{
+		name:    "managed-log-rotation-while-blocked",
+		managed: state.SemiSyncStrict,
+		event:   logsRotateWhileCommitsWait,
+		want:    outcome{downtime: time.Minute},
+	},
+	{
+		name:    "managed-timeout-set-by-hand",
+		managed: state.SemiSyncStrict,
+		event:   semiSyncTimesOut,
+		want:    outcome{downtime: time.Minute},
+	},
+	{
 		name:    "managed-W10-only-copy-in-relay-log",
 		managed: state.SemiSyncAuto,
 		before: func(r *incidentRun) {
@@ -159,6 +171,9 @@ func primaryDiesBesideAStoppedReplica(r *incidentRun) {
 // before semi-sync is on again, so they need to be released.
 func allReplicasStopAndReturn(r *incidentRun) {
 	pid := r.db1.PID(lab.Mysqld)
+	if r.Engine() == lab.MySQL { // no replica will ever receive this GTID
+		r.hold(r.db1, "SET gtid_next = 'aaaaaaaa-aaaa-aaaa-aaaa-aaaaaaaaaaaa:1'")
+	}
 	for _, n := range r.Nodes[1:] {
 		must(r.t, n.Kill(r.ctx, lab.Supervisor))
 	}
@@ -166,6 +181,12 @@ func allReplicasStopAndReturn(r *incidentRun) {
 	if r.managed == state.SemiSyncAuto {
 		r.awaitSemiSync("unprotected")
 		r.awaitCommits(false)
+		statusSays(r.t, r.db1, "writes are not protected by semi-sync")
+		checked(r.t, r.db1, "/metrics", 200, `resilver_semi_sync_guaranteed_copies{cluster="lab",mode="auto"} 0`)
+		r.pause(4 * time.Second) // shorter states are not events
+		if events := r.command(r.db1, "events"); !strings.Contains(events, "writes are UNPROTECTED") {
+			r.t.Errorf("the events are:\n%s", events)
+		}
 		r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "suspended") })
 		if gap := r.clients.Commits().LongestGap(r.began); gap > failoverDowntime {
 			r.t.Errorf("commits were blocked for %s", gap)
@@ -181,6 +202,35 @@ func allReplicasStopAndReturn(r *incidentRun) {
 	if r.db1.PID(lab.Mysqld) != pid {
 		r.t.Error("the primary was restarted")
 	}
+}
+
+// logsRotateWhileCommitsWait keeps any further commit out of the binary log, so none can release the waiting ones.
+func logsRotateWhileCommitsWait(r *incidentRun) {
+	must(r.t, r.db2.Kill(r.ctx, lab.Supervisor))
+	must(r.t, r.db3.Kill(r.ctx, lab.Supervisor))
+	r.awaitSemiSync("blocked")
+
+	rotated := make(chan error, 1)
+	go func() { rotated <- r.db1.SQL(r.ctx, "FLUSH BINARY LOGS") }()
+	r.pause(time.Second)
+
+	r.restart()
+	r.awaitCommits(false)
+	r.t.Logf("FLUSH BINARY LOGS: %v", <-rotated) // fencing may have disconnected it
+}
+
+// semiSyncTimesOut lets the server fall back to asynchronous commits, which strict mode must end.
+func semiSyncTimesOut(r *incidentRun) {
+	must(r.t, r.db1.StopSidecar(r.ctx))
+	r.sql(r.db1, "SET GLOBAL "+r.sourceVariable("timeout")+"=100")
+	r.sql(r.db2, "STOP REPLICA IO_THREAD")
+	r.sql(r.db3, "STOP REPLICA IO_THREAD")
+	r.awaitCommits(false)
+
+	must(r.t, r.db1.StartSidecar())
+	r.awaitSemiSync("blocked")
+	r.requireNoCommits(2 * time.Second)
+	startStoppedReceivers(r)
 }
 
 // changeOverUnderWrites goes from asynchronous replication through both modes and back.

@@ -192,8 +192,8 @@ func (g *factCollector) find(paths map[string]string, set, kept string, now *cac
 	if err != nil {
 		return err
 	}
-	if now.span, err = found.Span(ctx); err != nil {
-		return err
+	if now.span, err = found.Span(ctx); err != nil { // policy.errant then decides
+		g.s.Logger.Debug("cannot read when the errant transactions were written", "error", err)
 	}
 	if now.effect, err = found.Effects(ctx); err == nil && g.rejoin {
 		now.undoable(ctx, found)

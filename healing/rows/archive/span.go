@@ -40,6 +40,12 @@ func (f *ErrantTransactions) Span(ctx context.Context) (span state.WriteSpan, er
 		withData = append(withData, t)
 	}
 
+	if len(withData) == 0 {
+		return span, nil
+	}
+	if span.ShutdownAt, err = binlog.ShutdownAfter(withData[len(withData)-1]); err != nil {
+		return state.WriteSpan{}, err
+	}
 	span.GTIDs, err = binlog.SetOf(f.trail.Self.Flavor, withData)
 	return span, err
 }

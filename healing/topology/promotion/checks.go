@@ -388,7 +388,7 @@ func (p *planner) checkSemiSyncReplicas(c *Candidate) Finding {
 	finding := Finding{Value: "acknowledged by " + cmp.Or(strings.Join(c.SemiSyncReplicas, ", "), "nobody")}
 	if len(c.SemiSyncReplicas) < wanted {
 		finding.Reason = fmt.Sprintf("commits on %s would wait: they need %d semi-sync acknowledgement(s), and %d replica(s) would give one", c.Name, wanted, len(c.SemiSyncReplicas))
-		finding.Fix = "connect another replica with semi-sync enabled; on MySQL, " + loadSemiSync
+		finding.Fix = "connect another semi-sync replica; with policy.semi_sync: manual on MySQL, " + loadSemiSync
 	}
 	return finding
 }

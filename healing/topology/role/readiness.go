@@ -199,6 +199,6 @@ func (p *failoverPlan) forecastCommits() promotion.Finding {
 	}
 	return promotion.Finding{
 		Reason: p.candidate + " would be promoted, but too few replicas would acknowledge its commits",
-		Fix:    "get another replica replicating with semi-sync enabled; `resilver status` lists each replica's problem",
+		Fix:    "get another replica replicating and acknowledging; `resilver status` lists each replica's problem",
 	}
 }

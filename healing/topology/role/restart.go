@@ -220,13 +220,20 @@ func (c *restartCheck) behindCondition() state.Condition {
 // if the restart has turned it off.
 func (c *restartCheck) setWritableSQL() string {
 	const writable = "SET GLOBAL read_only=OFF"
-	switch {
-	case c.record.Lease.SemiSync == nil || c.primary.SemiSync.On:
+	settings := c.record.Lease.SemiSync
+	if settings == nil || c.primary.SemiSync.On {
 		return writable
-	case c.primary.Flavor == "mariadb":
-		return "SET GLOBAL rpl_semi_sync_master_enabled=ON; " + writable
 	}
-	return "SET GLOBAL rpl_semi_sync_source_enabled=ON; " + writable
+
+	set := "SET GLOBAL rpl_semi_sync_source_"
+	if c.primary.Flavor == "mariadb" || c.primary.SemiSync.OldNames() {
+		set = "SET GLOBAL rpl_semi_sync_master_"
+	}
+	statements := set + "enabled=ON; " + writable
+	if c.record.SemiSync != nil { // no option file has the managed settings
+		statements = set + "timeout=" + settings["timeout"] + "; " + set + "wait_point=" + settings["wait_point"] + "; " + statements
+	}
+	return statements
 }
 
 // checkRestart returns nil if the recorded primary may be made writable, and a keepReadOnlyError if not. If a replica

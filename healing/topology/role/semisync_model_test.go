@@ -50,6 +50,8 @@ type semiSyncServer struct {
 	lastCommitAt   time.Time
 	lastReceived   map[string]int // by source, even if the relay log was lost since
 	foreignClients int
+	ownMode        *state.SemiSyncMode // overrides the world's
+	acksLost       bool                // its acknowledgements do not arrive
 	zone           string
 	obstacles      []model.SemiSyncObstacle
 }
@@ -92,7 +94,7 @@ func (n *node) receive() {
 	n.received = n.received.with(n.source.rows)
 	n.lastReceived[n.source.name] = n.source.rows.last()
 
-	if len(fresh) > 0 && n.negotiated {
+	if len(fresh) > 0 && n.negotiated && !n.acksLost {
 		n.source.acks[n.name] = fresh.last()
 	}
 }
@@ -225,7 +227,7 @@ func (n *node) setWaitCount(count int) {
 }
 
 func (s *sidecar) semiSyncPolicy() (policy semisync.Policy) {
-	s.w.with(func() { policy = semisync.Policy{Mode: cmp.Or(s.w.mode, state.SemiSyncManual), DegradeAfter: after} })
+	s.w.with(func() { policy = semisync.Policy{Mode: *cmp.Or(s.ownMode, &s.w.mode), DegradeAfter: after} })
 	return policy
 }
 

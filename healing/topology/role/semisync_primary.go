@@ -22,6 +22,7 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 		Peer:    r.peer,
 		Members: func() []string { return r.opts.Consensus.State().Members },
 		Fenced:  r.opts.LeaseHolder.Fencing,
+		Fence:   r.opts.LeaseHolder.Fence,
 		Record:  r.record,
 		Propose: func(ctx context.Context, record *state.PrimaryRecord, next *state.ManagedSemiSync) error {
 			return r.withActionLock(ctx, func(ctx context.Context) error { return r.proposeSemiSync(ctx, record, next) })

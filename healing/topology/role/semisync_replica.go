@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -147,7 +149,7 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	}
 
 	if req.ListObstacles && obs.Reachable {
-		status.Obstacles = append(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles...)
+		status.Obstacles = slices.Concat(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles, r.modeObstacles(req.Mode))
 	}
 	status.HasPosition = status.Connected && r.awaitReceived(ctx, req.Position, obs)
 	return status, nil
@@ -207,6 +209,19 @@ func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observat
 	return true
 }
 
+// modeObstacles reports a policy with which this node would change the cluster's mode when it is promoted.
+func (r *Reconciler) modeObstacles(clusterMode state.SemiSyncMode) []model.SemiSyncObstacle {
+	own := r.opts.SemiSyncPolicy().Mode
+	if own == "" || own == clusterMode {
+		return nil
+	}
+
+	return []model.SemiSyncObstacle{{
+		Reason: fmt.Sprintf("policy.semi_sync is %s on %s, not %s", own, r.opts.Node, clusterMode),
+		Fix:    "run `resilver config set policy.semi_sync=" + quote.Shell(string(clusterMode)) + "`, and remove the key from the configuration file of " + r.opts.Node,
+	}}
+}
+
 // pluginObstacles reports plugins that could not be loaded, or that are from another family than the primary's. The
 // caller holds actionLock.
 func (r *Reconciler) pluginObstacles(req model.SemiSyncRequest, obs *state.Observation) []model.SemiSyncObstacle {
@@ -238,7 +253,8 @@ func (r *Reconciler) describeReplicaSide(
 ) model.SemiSyncStatus {
 	record = cmp.Or(record, &state.PrimaryRecord{})
 	obs := &self.Observation
-	status := model.SemiSyncStatus{Epoch: record.Epoch, Healing: r.healing()}
+	status := model.SemiSyncStatus{Epoch: record.Epoch, Discarding: r.healers.Load() > 0}
+	status.Healing = status.Discarding || r.opts.OutOfService()
 
 	if !obs.Reachable {
 		// A server that merely does not respond may still be replicating.

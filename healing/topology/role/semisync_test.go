@@ -260,3 +260,36 @@ func TestProtectionOutlastsTheLease(t *testing.T) {
 		w.expectCommits(true)
 	})
 }
+
+func TestNodeWithoutTheKeyKeepsTheMode(t *testing.T) {
+	inLeased(t, strictMode, func(w *world) {
+		w.with(func() { w.nodes[1].ownMode = new(state.SemiSyncMode) })
+		if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil {
+			t.Fatal(err)
+		}
+		w.expectRecord(after, "db1 db3", 2, 1)
+	})
+}
+
+func TestDifferentModesAreAnObstacle(t *testing.T) {
+	inLeased(t, setting{mode: state.SemiSyncManual}, func(w *world) {
+		w.with(func() { w.nodes[0].ownMode = new(state.SemiSyncStrict) })
+		time.Sleep(after)
+
+		if obstacle := w.keeperOf("db1").SemiSyncObstacle(); obstacle == nil || !strings.Contains(obstacle.Reason, "is manual on db2") {
+			t.Errorf("the obstacle is %+v", obstacle)
+		}
+	})
+}
+
+// TestReleasesAreNotProgress has replicas that receive every commit, and never acknowledge one.
+func TestReleasesAreNotProgress(t *testing.T) {
+	inLeased(t, setting{mode: state.SemiSyncAuto, mariadb: true}, func(w *world) {
+		w.with(func() {
+			w.nodes[1].acksLost = true
+			w.nodes[2].acksLost = true
+		})
+		w.expectRecord(2*after, "db2 db3", 2, 0)
+		w.expectRecord(2*after, "db2 db3", 2, 0)
+	})
+}

@@ -17,7 +17,7 @@ func (c *Controller) activate(ctx context.Context, record *state.PrimaryRecord, 
 	if !server.Writable() {
 		return false, nil
 	}
-	statuses := c.Survey(ctx, model.SemiSyncRequest{LoadPlugins: true, ListObstacles: true, OldNames: server.SemiSync.OldNames()})
+	statuses := c.Survey(ctx, model.SemiSyncRequest{LoadPlugins: true, ListObstacles: true, Mode: mode, OldNames: server.SemiSync.OldNames()})
 
 	next := &state.ManagedSemiSync{Mode: mode}
 	for _, node := range slices.Sorted(maps.Keys(statuses)) {

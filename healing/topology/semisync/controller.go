@@ -1,10 +1,12 @@
 package semisync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"reflect"
 	"slices"
 	"sync"
@@ -33,6 +35,8 @@ const (
 	releaseAfter = 500 * time.Millisecond
 	// foreignAfter is how long an unexplained client is tolerated. A replica that reconnects briefly counts twice.
 	foreignAfter = 3 * time.Second
+	// dumpThreadLinger is how long a dump thread may outlive its replica on an idle primary: a few heartbeats.
+	dumpThreadLinger = 2 * time.Minute
 	// raiseBackoff keeps replicas that receive but do not acknowledge from blocking commits again and again.
 	raiseBackoff = time.Minute
 )
@@ -48,6 +52,8 @@ type Server interface {
 
 // Policy is the configuration of a [Controller].
 type Policy struct {
+	// Mode is empty if the configuration does not name it. The cluster then keeps its mode, so that promoting such a
+	// node does not turn protection off.
 	Mode state.SemiSyncMode
 	// DegradeAfter is how long commits may be blocked before the count is lowered: policy.failover_after.
 	DegradeAfter time.Duration
@@ -64,6 +70,8 @@ type Options struct {
 	Members func() []string
 	// Fenced reports whether the server is fenced or being fenced.
 	Fenced func() bool
+	// Fence fences the server if it holds the primary lease.
+	Fence func(ctx context.Context, reason string)
 
 	// Record returns the local copy of the primary record.
 	Record func() *state.PrimaryRecord
@@ -83,18 +91,25 @@ type Controller struct {
 	obstacle atomic.Pointer[model.SemiSyncObstacle]
 
 	// The remaining fields belong to Run.
-	commits     commitWatch
-	foreign     timer
-	raiseAfter  time.Time
-	lastRoundAt time.Time
-	lastSummary string
-	oldNames    bool // [state.SemiSync.OldNames] at the last probe
-	unsettled   bool // the last round left something to do
+	commits        commitWatch
+	foreign        timer
+	releases       releaseSeries
+	disconnectedAt map[string]time.Time // see situation
+	raiseAfter     time.Time
+	lastRoundAt    time.Time
+	lastSummary    string
+	oldNames       bool // [state.SemiSync.OldNames] at the last probe
+	unsettled      bool // the last round left something to do
 }
 
 // New returns a Controller. Call [Controller.Run] to start it.
 func New(opts Options) *Controller {
-	return &Controller{opts: opts, probes: make(chan state.Observation, 1), triggers: make(chan struct{}, 1)}
+	return &Controller{
+		opts:           opts,
+		probes:         make(chan state.Observation, 1),
+		triggers:       make(chan struct{}, 1),
+		disconnectedAt: map[string]time.Time{},
+	}
 }
 
 // Notify passes on a probe of the local server without blocking.
@@ -178,6 +193,10 @@ func (c *Controller) round(ctx context.Context) error {
 func (c *Controller) step(ctx context.Context) (changed bool, err error) {
 	record := c.opts.Record()
 	policy := c.opts.Policy()
+	if managed := record.ManagedSemiSync(); managed != nil {
+		policy.Mode = cmp.Or(policy.Mode, managed.Mode)
+	}
+	policy.Mode = cmp.Or(policy.Mode, state.SemiSyncManual)
 	c.unsettled = false
 
 	switch {
@@ -206,6 +225,7 @@ func (c *Controller) inCharge(record *state.PrimaryRecord) bool {
 func (c *Controller) resetTimers() {
 	c.commits.timer = timer{}
 	c.foreign = timer{}
+	c.releases = releaseSeries{}
 }
 
 // maintain is step while semi-sync is managed.
@@ -229,8 +249,7 @@ func (c *Controller) maintain(ctx context.Context, record *state.PrimaryRecord, 
 
 	server := s.server.SemiSync
 	if s.waitCount != current.WaitFor || server.On != (current.WaitFor > 0) || server.ReplicaEnabled {
-		// Semi-sync that has timed out resumes only when a replica has caught up.
-		return !server.FellBackToAsync, c.configureServer(ctx, record)
+		return true, c.configureServer(ctx, record)
 	}
 
 	if server.Waiting > 0 && c.commits.elapsed >= releaseAfter && ready >= current.WaitFor {
@@ -271,11 +290,24 @@ func (c *Controller) gather(ctx context.Context, record *state.PrimaryRecord, po
 
 	now := time.Now()
 	c.commits.observe(record.SemiSync, s.server.SemiSync, now)
+	c.trackLeftoverDumpThreads(s, now)
 	c.foreign.update(s.hasUnexplainedClient(record.SemiSync), now)
-	s.blockedTooLong = c.commits.elapsed >= policy.DegradeAfter
+	s.blockedTooLong = max(c.commits.elapsed, c.releases.duration(now)) >= policy.DegradeAfter
 	s.foreignClient = c.foreign.elapsed >= foreignAfter
 	s.mayRaise = now.After(c.raiseAfter)
 	return s, nil
+}
+
+// trackLeftoverDumpThreads keeps the dump thread of a replica that was shut down, and then its sidecar, from counting as
+// a foreign client.
+func (c *Controller) trackLeftoverDumpThreads(s *situation, now time.Time) {
+	for node := range s.statuses {
+		c.disconnectedAt[node] = now
+	}
+	maps.DeleteFunc(c.disconnectedAt, func(node string, at time.Time) bool {
+		return s.statuses[node].Connected || !s.attached(node) || now.Sub(at) > dumpThreadLinger
+	})
+	s.disconnectedAt = c.disconnectedAt
 }
 
 // errBarrier means that a barrier has not passed yet.
@@ -301,11 +333,24 @@ func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s
 }
 
 // releaseCommits completes commits that enough replicas have received without acknowledging them.
+//
+// That can fail, for example behind a FLUSH BINARY LOGS. In auto mode the count is then lowered. Strict mode can only
+// end the commits with an error, by fencing the server. Package role makes it writable again.
 func (c *Controller) releaseCommits(ctx context.Context, record *state.PrimaryRecord, s *situation) error {
 	return c.opts.WhileCurrent(ctx, record, func(ctx context.Context) error {
-		c.opts.Logger.Info("releasing waiting commits that the semi-sync replicas have already received")
+		if c.releases.duration(time.Now()) >= c.opts.Policy().DegradeAfter {
+			c.resetTimers()
+			c.opts.Fence(ctx, "commits keep waiting although the semi-sync replicas have received them")
+			return nil
+		}
+
 		return c.opts.Server.ReleaseCommits(ctx, func(ctx context.Context) error {
-			return c.barrier(ctx, record, s, record.SemiSync.WaitFor)
+			if err := c.barrier(ctx, record, s, record.SemiSync.WaitFor); err != nil {
+				return err
+			}
+			c.opts.Logger.Info("releasing waiting commits that the semi-sync replicas have already received")
+			c.releases.add(time.Now())
+			return nil
 		})
 	})
 }
@@ -321,7 +366,7 @@ func (c *Controller) commit(ctx context.Context, record *state.PrimaryRecord, ne
 	if current == nil || next == nil || next.WaitFor == current.WaitFor {
 		return nil
 	}
-	c.commits.timer = timer{}
+	c.resetTimers()
 	return c.configureServer(ctx, c.opts.Record())
 }
 

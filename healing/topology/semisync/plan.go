@@ -3,6 +3,7 @@ package semisync
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -20,6 +21,8 @@ type situation struct {
 	members  []string // of the cluster, including the primary
 	view     state.View
 	statuses map[string]model.SemiSyncStatus // of the replicas whose sidecars answered
+	// disconnectedAt is when a replica last confirmed that its dump thread on the primary is a leftover.
+	disconnectedAt map[string]time.Time
 
 	blockedTooLong bool // commits could not complete for policy.failover_after
 	foreignClient  bool // hasUnexplainedClient has been true for a while
@@ -100,7 +103,7 @@ func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 		next.Put(state.Acknowledger{Node: node, ServerStart: status.ServerStart})
 	case entry != nil && joins:
 		entry.Leaving = false
-	case entry != nil && status.Healing:
+	case entry != nil && status.Discarding:
 		entry.ServerStart = state.Stamp{}
 	}
 }
@@ -198,14 +201,11 @@ func (s *situation) attached(node string) bool {
 // hasUnexplainedClient reports whether the primary has more semi-sync clients than the nodes account for.
 func (s *situation) hasUnexplainedClient(record *state.ManagedSemiSync) bool {
 	explained := count(s.members, func(node string) bool {
-		status, answered := s.statuses[node]
-		switch {
-		case status.Connected:
+		if status := s.statuses[node]; status.Connected {
 			return status.Acknowledging
-		case answered: // a dump thread outlives its replica until the next event or heartbeat
-			return s.attached(node)
 		}
-		return s.attached(node) && record.Find(node) != nil
+		_, leftover := s.disconnectedAt[node]
+		return s.attached(node) && (leftover || record.Find(node) != nil)
 	})
 	return s.server.SemiSync.Clients > explained
 }

@@ -44,3 +44,26 @@ func (w *commitWatch) observe(record *state.ManagedSemiSync, server state.SemiSy
 	notStrictYet := record.WaitFor < record.Mode.MinWaitFor()
 	w.update(server.Waiting > 0 || server.Clients < record.WaitFor || notStrictYet, now)
 }
+
+// releaseGap is the longest pause within a releaseSeries.
+const releaseGap = 8 * time.Second
+
+// releaseSeries measures for how long commits have had to be released again and again. commitWatch does not see that,
+// because each release counts as progress.
+type releaseSeries struct {
+	first, last time.Time
+}
+
+func (r *releaseSeries) add(now time.Time) {
+	if now.Sub(r.last) > releaseGap {
+		r.first = now
+	}
+	r.last = now
+}
+
+func (r *releaseSeries) duration(now time.Time) time.Duration {
+	if now.Sub(r.last) > releaseGap {
+		return 0
+	}
+	return r.last.Sub(r.first)
+}
