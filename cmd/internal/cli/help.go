@@ -25,7 +25,8 @@ value in a node's configuration file overrides the cluster-wide value, unless
 
 const modeHelp = `Set policy.mode on all nodes. In heal mode, resilver fixes broken replicas
 automatically. In observe mode, it only reports what it would do. Automatic
-failover (policy.failover: auto) is active only in heal mode.
+failover (policy.failover: auto) is active only in heal mode. Managed semi-sync
+(policy.semi_sync) continues in both.
 
 Observe mode takes effect immediately. Heal mode takes effect on each node as
 soon as "resilver doctor" finds no blocking problem on it.
@@ -206,7 +207,8 @@ Use --no-majority only if quorum cannot be restored. First make sure that no
 other node was promoted, or both will accept writes (split brain).`
 
 const uninstallHelp = `Remove the sidecar from this node. mysqld keeps running, and can be restarted at
-any point. The command refuses to run during an unfinished rebuild.
+any point. The command refuses to run during an unfinished rebuild, or on a
+primary whose semi-sync is managed (policy.semi_sync).
 
 Old datadirs, configuration and state are kept and listed, unless you use
 --purge.`

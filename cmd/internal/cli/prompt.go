@@ -53,6 +53,7 @@ func typed(prompt string) (secret.Secret, error) {
 
 const failoverQuestion = `Automatic failover (policy.failover: auto) promotes a replica when the primary fails.
 It also stops writes if the primary loses quorum: resilver sets it read-only, or kills mysqld.
+To make it lossless, "resilver setup" also enables semi-sync and sync_binlog=1, which slow commits.
 It takes effect after "resilver mode heal". Answer no if another tool handles failover.
 Enable automatic failover? [y/N] `
 

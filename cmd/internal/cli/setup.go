@@ -54,7 +54,7 @@ func (a *app) setupCommand() *cobra.Command {
 	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart mysqld if a changed option requires it")
 	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: turn empty servers into replicas")
 	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh: heal | observe")
-	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover (default: prompt)")
+	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover, in a new cluster with managed semi-sync (default: prompt)")
 	_ = c.MarkFlagRequired("cluster")
 	return c
 }

@@ -132,7 +132,7 @@ func (p *planner) chooseFailover(first bool) (err error) {
 		return err
 	}
 	if p.Failover == config.FailoverAuto {
-		p.Notes = append(p.Notes, "policy.failover must be auto on all nodes: after installing them, run `resilver config set policy.failover=auto`; add `policy.semi_sync=auto` to make it lossless")
+		p.Notes = append(p.Notes, "policy.failover must be auto on all nodes: after installing them, run `resilver config set policy.failover=auto policy.semi_sync=auto` (the second key makes it lossless)")
 	}
 	return p.set("policy.failover", p.Failover)
 }

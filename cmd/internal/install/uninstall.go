@@ -125,8 +125,12 @@ func (p *planner) checkSemiSyncReleased(ctx context.Context) error {
 	}
 
 	managed := status.SemiSync != nil && !status.SemiSync.Is(admin.SemiSyncInactive)
-	if managed && status.Quorum && status.Writes.Node == status.Node {
+	switch {
+	case !managed:
+	case status.Quorum && status.Writes.Node == status.Node:
 		return errors.New("resilver manages semi-sync on this primary: run `resilver config set policy.semi_sync=manual` to turn it off, or `resilver switch` to remove only this node, then retry")
+	default:
+		p.Notes = append(p.Notes, "the semi-sync settings of the running mysqld, which can block commits or suspend failover: restart or stop mysqld to clear them")
 	}
 	return nil
 }
