@@ -51,7 +51,7 @@ type SemiSyncStatus struct {
 }
 
 // SemiSyncObstacle is something on a node that an operator must change before resilver can manage semi-sync. Both
-// texts name the node.
+// texts name the node. Reason is shown on the public status page, so it must not quote a server.
 type SemiSyncObstacle struct {
 	Reason string `json:"reason"`
 	Fix    string `json:"fix"`

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"time"
+
+	"resilver/config/quote"
 )
 
 // pluginGrant is for INSTALL PLUGIN. The privileges for row repair include it.
@@ -49,9 +50,10 @@ func (v semiSync) pluginInstalls(oldNames bool) (installs []statement) {
 	}
 	for i, loaded := range []string{source, replica} {
 		if loaded == "" {
+			plugin := "rpl_semi_sync_" + sides[i]
 			installs = append(installs, statement{
 				what: "load the semi-sync " + sides[i] + " plugin",
-				text: fmt.Sprintf("INSTALL PLUGIN rpl_semi_sync_%s SONAME 'semisync_%[1]s.so'", sides[i]),
+				text: "INSTALL PLUGIN " + plugin + " SONAME " + quote.Literal("semisync_"+sides[i]+".so"),
 			})
 		}
 	}

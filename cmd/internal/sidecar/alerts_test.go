@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 	"go.yaml.in/yaml/v4"
 
+	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
@@ -44,6 +45,7 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
 	s.metrics.setServesWrites(true)
 	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})
+	s.metrics.setSemiSync(&admin.SemiSync{Mode: state.SemiSyncAuto})
 	s.metrics.setIsolation(&model.Isolation{Since: state.StampOf(now)})
 	s.metrics.setPurgeTime(state.StampOf(now.Add(time.Hour)), now)
 	s.metrics.scan.update(model.ScanStatus{VerifiedAt: state.StampOf(now)})

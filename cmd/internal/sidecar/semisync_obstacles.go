@@ -17,8 +17,8 @@ func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) 
 	enabledBy, optionsErr := s.instance.SemiSyncAtStart(ctx, obs)
 	if err := errors.Join(settingsErr, optionsErr); err != nil {
 		return []model.SemiSyncObstacle{{
-			Reason: "the server options of " + node + " cannot be read: " + state.OneLine(err.Error()),
-			Fix:    "run `resilver doctor` on " + node + ", and fix its other findings",
+			Reason: "the server options of " + node + " cannot be read",
+			Fix:    "fix this error on " + node + ": " + state.OneLine(err.Error()),
 		}}
 	}
 

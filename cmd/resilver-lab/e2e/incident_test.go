@@ -28,6 +28,7 @@ var (
 type incident struct {
 	name    string
 	engines []string // nil: both
+	series  string   // of the server; empty: the default
 
 	managed state.SemiSyncMode // policy.semi_sync; empty: manual
 	anyMode bool               // the case also holds for the other mode and for five nodes
@@ -149,7 +150,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 
 	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
 	r.managed = c.managed
-	r.Cluster = upWith(t, lab.Options{Engine: engine, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
+	r.Cluster = upWith(t, lab.Options{Engine: engine, Server: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
 	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
 

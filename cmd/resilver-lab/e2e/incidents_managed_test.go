@@ -62,6 +62,14 @@ var managedIncidents = []incident{
 		want:    outcome{downtime: time.Minute},
 	},
 	{
+		name:    "managed-all-replicas-down-11.8", // the release of commits depends on the server's internals
+		engines: []string{lab.MariaDB},
+		series:  "11.8",
+		managed: state.SemiSyncStrict,
+		event:   allReplicasStopAndReturn,
+		want:    outcome{downtime: time.Minute},
+	},
+	{
 		name:    "managed-log-rotation-while-blocked",
 		managed: state.SemiSyncStrict,
 		event:   logsRotateWhileCommitsWait,

@@ -1,7 +1,8 @@
 package binlog
 
 import (
-	"encoding/binary"
+	"hash/crc32"
+	"io"
 	"time"
 
 	"resilver/watchdog/mysql/rowlog"
@@ -17,11 +18,14 @@ func TimeOf(t Transaction) (time.Time, error) {
 	}
 	defer f.Close()
 
-	var seconds [4]byte
-	if _, err := f.ReadAt(seconds[:], t.Events[0].Offset); err != nil {
-		return time.Time{}, err
-	}
-	return time.Unix(int64(binary.LittleEndian.Uint32(seconds[:])), 0), nil
+	header, err := headerAt(f, t.Events[0].Offset)
+	return time.Unix(int64(header.Time), 0), err
+}
+
+func headerAt(f io.ReaderAt, offset int64) (rowlog.Header, error) {
+	b := make([]byte, rowlog.HeaderSize)
+	_, err := f.ReadAt(b, offset)
+	return rowlog.ParseHeader(b), err
 }
 
 // ShutdownAfter returns the time of the clean shutdown that ended the transaction's log file, or zero if none did.
@@ -38,13 +42,13 @@ func ShutdownAfter(t Transaction) (time.Time, error) {
 	}
 
 	// A stop event is a bare header, with or without a checksum.
-	var header [19]byte
-	for _, length := range []uint32{19 + 4, 19} {
-		if _, err := f.ReadAt(header[:], info.Size()-int64(length)); err != nil {
+	for _, length := range []int64{rowlog.HeaderSize + crc32.Size, rowlog.HeaderSize} {
+		header, err := headerAt(f, info.Size()-length)
+		if err != nil {
 			return time.Time{}, err
 		}
-		if header[4] == rowlog.StopEvent && binary.LittleEndian.Uint32(header[9:]) == length {
-			return time.Unix(int64(binary.LittleEndian.Uint32(header[:])), 0), nil
+		if header.Type == rowlog.StopEvent && header.Length == length {
+			return time.Unix(int64(header.Time), 0), nil
 		}
 	}
 	return time.Time{}, nil

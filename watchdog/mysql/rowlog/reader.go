@@ -9,6 +9,7 @@ import (
 
 // Header is the fixed part at the start of every event.
 type Header struct {
+	Time     uint32 // in seconds since 1970
 	Type     byte
 	ServerID uint32 // of the server that first wrote the event
 	Length   int64  // of the whole event
@@ -18,6 +19,7 @@ type Header struct {
 // ParseHeader decodes the first HeaderSize bytes of b.
 func ParseHeader(b []byte) Header {
 	return Header{
+		Time:     binary.LittleEndian.Uint32(b),
 		Type:     b[TypeOffset],
 		ServerID: binary.LittleEndian.Uint32(b[ServerIDOffset:]),
 		Length:   int64(binary.LittleEndian.Uint32(b[LengthOffset:])),
