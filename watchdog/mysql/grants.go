@@ -65,7 +65,7 @@ func Grants(o GrantsOptions) ([]string, error) {
 		if o.OSUser != "" {
 			by = " IDENTIFIED WITH auth_socket AS " + quote.Literal(o.OSUser)
 		}
-		rights = map[Account][]grant{AccountSidecar: sidecarGrants, AccountClone: {{"BACKUP_ADMIN", "*.*"}}}[o.Account]
+		rights = map[Account][]grant{AccountSidecar: append(slices.Clone(sidecarGrants), pluginGrant), AccountClone: {{"BACKUP_ADMIN", "*.*"}}}[o.Account]
 	case flavorMariaDB:
 		if o.OSUser != "" && o.OSUser != o.Name {
 			return nil, fmt.Errorf("grants: on MariaDB, the account for system user %q must have the same name, not %q", o.OSUser, o.Name)

@@ -9,7 +9,7 @@ import (
 	"resilver/config/quote"
 )
 
-// pluginGrant is for INSTALL PLUGIN. The privileges for row repair include it.
+// pluginGrant is for INSTALL PLUGIN. An older installation has it only through the privileges for row repair.
 var pluginGrant = grant{"INSERT", "mysql.plugin"}
 
 // pluginTimeout bounds the wait for a backup's lock.
