@@ -799,7 +799,7 @@ func (w *world) amiss() string {
 	case w.record.ChangeInProgress():
 		return "the switch is at " + string(w.record.Stage())
 	case !p.open || p.source != nil || !p.runsEvent || p.locked:
-		return fmt.Sprintf("%s: open %t, has a source %t, runs the event %t", p.name, p.open, p.source != nil, p.runsEvent)
+		return fmt.Sprintf("%s: open %t, has a source %t, runs the event %t, saved %+v", p.name, p.open, p.source != nil, p.runsEvent, p.note)
 	case w.failsOver > 0 && w.record.Lease == nil:
 		return "the primary has no lease"
 	case !p.rows.with(w.archived).hold(w.acknowledged):
