@@ -428,3 +428,22 @@ func TestFailoversAmidMishaps(t *testing.T) {
 		t.Error("too few")
 	}
 }
+
+// TestFencedWhileReleasingTheLease must not pass for an operator's read_only=ON.
+func TestFencedWhileReleasingTheLease(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			db1.mute = lasting(25 * time.Second)
+			db1.killStandby(8 * time.Second)
+			w.trouble = func(*node) injectedFault {
+				if strings.HasPrefix(w.currentStep, "proposes") {
+					return injectedFault{name: "pauses", pause: 20 * time.Second}
+				}
+				return injectedFault{}
+			}
+		})
+		time.Sleep(after)
+		w.settles()
+	})
+}

@@ -114,6 +114,9 @@ func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecor
 	if err := r.opts.LeaseHolder.Disarm(); err != nil {
 		return err
 	}
+
+	// The server may have been fenced meanwhile. An earlier observation must not count as seeing it writable.
+	r.lastActionAt = time.Now()
 	// If a lease was recorded, the read-only start option stays until updateSavedState sees the server writable.
 	if record.Lease == nil {
 		r.startAsConfigured()
