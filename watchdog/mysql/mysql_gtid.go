@@ -76,13 +76,26 @@ func (mySQL) observePending(ctx context.Context, ss *session, obs *state.Observa
 	if !obs.SemiSync.On || obs.SemiSync.Waiting == 0 {
 		return nil
 	}
-	owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+	owned, err := ss.gtidOwned(ctx)
 	if err != nil {
 		return err
 	}
 	obs.SemiSync.Pending, err = ss.scalar(ctx, "read the GTIDs of waiting commits",
 		"SELECT GTID_SUBTRACT(CONCAT_WS(',', @@GLOBAL.gtid_executed, ?), ?) AS answer", ownedBy(obs.ServerUUID, owned), obs.Executed)
 	return err
+}
+
+// gtidOwned returns gtid_owned with a comma between the UUIDs.
+func (ss *session) gtidOwned(ctx context.Context) (string, error) {
+	owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+	return separateUUIDs(owned), err
+}
+
+var ownerUUID = regexp.MustCompile(`,?\s*([0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})`)
+
+// separateUUIDs is needed because MySQL prints a UUID directly after the previous entry's session id.
+func separateUUIDs(owned string) string {
+	return strings.TrimPrefix(ownerUUID.ReplaceAllString(owned, ",$1"), ",")
 }
 
 // ownerThread follows each number in gtid_owned, as in "uuid:7#41:8#42".

@@ -130,7 +130,7 @@ func (s *Server) LoggedPosition(ctx context.Context) (string, error) {
 		}
 
 		// A finishing commit moves from gtid_owned to gtid_executed, so they are read in that order.
-		owned, err := ss.scalar(ctx, "read gtid_owned", "SELECT @@GLOBAL.gtid_owned AS answer")
+		owned, err := ss.gtidOwned(ctx)
 		if err == nil && owned != "" {
 			owned, err = ss.withoutIdleOwners(ctx, owned)
 		}
