@@ -447,3 +447,20 @@ func TestFencedWhileReleasingTheLease(t *testing.T) {
 		w.settles()
 	})
 }
+
+// TestFencedWhileAcquiringTheLease partitions the primary after it has armed the lease, and before that is recorded.
+func TestFencedWhileAcquiringTheLease(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			db1.killStandby(5 * time.Second)
+			w.beforeProposal = func(current, _ *state.PrimaryRecord) {
+				if current.Lease == nil && db1.severed.IsZero() {
+					db1.severed = lasting(25 * time.Second)
+				}
+			}
+		})
+		time.Sleep(after)
+		w.settles()
+	})
+}

@@ -96,9 +96,9 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
-	if lease == nil {
+	if lease == nil || record.Lease == nil { // a lease that is armed can fence the server even if it is never recorded
 		saved := r.saved
-		saved.ReleasedLease = cmp.Or(record.Lease, saved.ReleasedLease)
+		saved.ReleasedLease = cmp.Or(record.Lease, lease, saved.ReleasedLease)
 		r.save(saved)
 	}
 	if err := r.propose(ctx, record, next); err != nil {

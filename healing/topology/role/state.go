@@ -33,8 +33,8 @@ type PersistentState struct {
 	// EventsDisabledEpoch identifies the last failover after which this former primary's events were disabled.
 	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
 
-	// ReleasedLease is a lease that this primary has given up. It is kept until the server is seen writable, so that
-	// a fenced or restarted server is still made writable, with the lease's settings.
+	// ReleasedLease is a lease that this primary has given up, or failed to record. It is kept until the server is seen
+	// writable, so that a fenced or restarted server is still made writable, with the lease's settings.
 	ReleasedLease *state.PrimaryLease `json:"leased,omitempty"`
 	// HandoverEpoch is the epoch at which this node, as a restarted primary, last proposed a successor.
 	HandoverEpoch uint64 `json:"hands_over,omitempty"`
@@ -82,7 +82,10 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		if (!saved.WasWritable || saved.ReleasedLease != nil) && record != nil {
 			r.startAsConfigured()
 		}
-		saved.ReleasedLease = nil
+		armedButUnrecorded := r.opts.LeaseHolder.ActiveLease() != nil && record.CurrentLease() == nil
+		if !armedButUnrecorded {
+			saved.ReleasedLease = nil
+		}
 		saved.WasWritable = true
 		saved.HadSource = len(obs.Sources) > 0
 		saved.Async = !obs.SemiSync.On
