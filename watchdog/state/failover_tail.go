@@ -24,6 +24,8 @@ type TailEvidence struct {
 	// Self is the node's own server, and FencedAt when it was last fenced; zero if that is unknown.
 	Self     Observation
 	FencedAt time.Time
+	// UnprotectedAt is when that server was last found able to complete commits without semi-sync; zero if unknown.
+	UnprotectedAt time.Time
 }
 
 // NeverAcknowledged reports whether errant transactions are commits that were still waiting when their primary failed.
@@ -48,6 +50,11 @@ func (e TailEvidence) NeverAcknowledged(span WriteSpan) bool {
 func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end time.Time) bool {
 	if e.Self.ServerUUID != change.FromServer {
 		return false
+	}
+
+	// Behind a partition, someone has shut it down, turned semi-sync off, or made it writable after the fencing.
+	if e.UnprotectedAt.After(change.Failover.LastAliveAt.Time) {
+		return true
 	}
 
 	// Fencing kills MariaDB if commits wait. So a process that has survived got these from a privileged account.

@@ -30,6 +30,8 @@ func TestNeverAcknowledged(t *testing.T) {
 		"shut down after the fencing": {func(_ *TailEvidence, s *WriteSpan) { s.ShutdownAt = at(60) }, true},
 		"shut down while waiting":     {func(_ *TailEvidence, s *WriteSpan) { s.ShutdownAt = at(5) }, false},
 		"after an early fencing":      {func(e *TailEvidence, _ *WriteSpan) { e.FencedAt = at(3) }, false},
+		"unprotected earlier":         {func(e *TailEvidence, _ *WriteSpan) { e.UnprotectedAt = at(-5) }, true},
+		"unprotected when isolated":   {func(e *TailEvidence, _ *WriteSpan) { e.UnprotectedAt = at(2) }, false},
 		"MariaDB was not killed":      {func(e *TailEvidence, _ *WriteSpan) { e.Self.Flavor = mariadb }, false},
 		"a lossy failover":            {func(e *TailEvidence, _ *WriteSpan) { e.Failovers[0].Failover.Lossless = false }, false},
 		"manual mode":                 {func(e *TailEvidence, _ *WriteSpan) { e.Failovers[0].Failover.ManagedSemiSync = false }, false},

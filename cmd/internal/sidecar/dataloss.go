@@ -90,6 +90,7 @@ func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation
 		FailoverAfter: s.currentConfig().Policy.FailoverAfter,
 		Self:          self,
 		FencedAt:      s.leaseHolder.FencedAt(),
+		UnprotectedAt: s.leaseHolder.UnprotectedAt(),
 	}
 
 	// A node that was down receives the primary record some seconds before the history.

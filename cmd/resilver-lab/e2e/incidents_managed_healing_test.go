@@ -78,7 +78,16 @@ var managedHealingIncidents = []incident{
 		policy:  refusesErrant,
 		event:   primaryDies,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
-		after:   laterWriteWaitsForAnOperator,
+		after:   writeAfterTheRestart,
+	},
+	{
+		name:    "managed-old-primary-made-writable",
+		engines: []string{lab.MySQL}, // fencing kills MariaDB, which is the previous case
+		managed: state.SemiSyncAuto,
+		policy:  refusesErrant,
+		event:   isolateAmidGroupCommits,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+		after:   writeBetweenTwoFencings,
 	},
 }
 
@@ -157,12 +166,27 @@ func (r *incidentRun) requireUnattendedRejoin(byFlashback bool) {
 	}
 }
 
-// laterWriteWaitsForAnOperator commits a row on db1 after its restart. That commit did succeed.
-func laterWriteWaitsForAnOperator(r *incidentRun) {
-	must(r.t, r.db1.StartServer(r.ctx))
-	must(r.t, r.db1.Alone(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'later')"))
-	must(r.t, r.db1.StartSidecar())
+const laterInsert = "INSERT INTO lab.faults (id, note) VALUES (900000, 'later')"
 
+func writeAfterTheRestart(r *incidentRun) {
+	must(r.t, r.db1.StartServer(r.ctx))
+	must(r.t, r.db1.Alone(r.ctx, "SET SESSION sql_log_bin=1", laterInsert))
+	must(r.t, r.db1.StartSidecar())
+	r.requireRejoinByAnOperator()
+}
+
+// writeBetweenTwoFencings makes db1 writable during the partition. The first fencing has turned its semi-sync off.
+func writeBetweenTwoFencings(r *incidentRun) {
+	r.pause(2 * time.Second) // all clients have moved to the new primary
+	r.sql(r.db1, "SET GLOBAL read_only=OFF", laterInsert)
+	r.awaitVariable(r.db1, "super_read_only", "1")
+
+	must(r.t, r.Mend(r.ctx))
+	r.requireRejoinByAnOperator()
+}
+
+// requireRejoinByAnOperator checks that db1 keeps the row of laterInsert, whose commit did succeed.
+func (r *incidentRun) requireRejoinByAnOperator() {
 	statusSays(r.t, r.db2, "`resilver rejoin` on db1")
 	r.pause(10 * time.Second)
 	if note, err := r.db1.Value(r.ctx, "SELECT note FROM lab.faults WHERE id = 900000"); note != "later" {

@@ -178,6 +178,7 @@ func (h *LeaseHolder) combinedState() HolderState {
 	merged.ExpiresAt = max(merged.ExpiresAt, other.ExpiresAt)
 	merged.SetWritableAt = max(merged.SetWritableAt, other.SetWritableAt)
 	merged.FencedAt = max(merged.FencedAt, other.FencedAt)
+	merged.UnprotectedAt = max(merged.UnprotectedAt, other.UnprotectedAt)
 	merged.WritablePending = merged.WritablePending || other.WritablePending
 	return merged
 }
@@ -202,6 +203,17 @@ func (h *LeaseHolder) FencedAt() time.Time {
 		return time.Time{}
 	}
 	return time.Now().Add(h.combinedState().FencedAt - h.opts.Clock())
+}
+
+// UnprotectedAt returns when a holder last found that clients could receive an OK without any replica's
+// acknowledgement. It is zero if none has since the host booted.
+func (h *LeaseHolder) UnprotectedAt() time.Time {
+	h.readOther()
+	at := h.combinedState().UnprotectedAt
+	if at == 0 {
+		return time.Time{}
+	}
+	return time.Now().Add(at - h.opts.Clock())
 }
 
 // Fencing reports whether a holder may be fencing the server right now. Unlike Fenced, it does not stay true for a

@@ -18,6 +18,15 @@ type probeResult struct {
 	drained      bool // its clients were disconnected for a shutdown
 }
 
+// unprotected reports whether clients can receive an OK for a commit that no replica has. A shutdown ends the wait
+// for acknowledgements, unless the server was read-only or drained by then.
+func (r *probeResult) unprotected(mayBeWritable bool) bool {
+	if r.shuttingDown {
+		return mayBeWritable && !r.drained
+	}
+	return r.Writable() && (!r.SemiSync.On || r.SemiSync.FellBackToAsync)
+}
+
 // probe finds out whether mysqld is alive and whether it accepts writes.
 func (h *LeaseHolder) probe(ctx context.Context, lease *LeaseConfig) {
 	if h.standbyIdle(lease) {
@@ -59,7 +68,12 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 
 func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	mayBeWritable := h.MayBeWritable()
-	renewedAt := h.combinedState().ExpiresAt - lease.TTL
+	before := h.combinedState()
+	renewedAt := before.ExpiresAt - lease.TTL
+
+	// Fencing disconnects the clients, and then turns semi-sync off or kills the server. That endangers no commit.
+	fenced := before.FencedAt > before.SetWritableAt
+	overlapsFencing := fenced && (mayBeWritable || result.at <= before.FencedAt)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,6 +87,9 @@ func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 		result.notWritable = true
 	}
 
+	if result.unprotected(mayBeWritable) && !overlapsFencing {
+		h.own.UnprotectedAt = result.at
+	}
 	if result.alive {
 		h.lastAlive = h.opts.Clock()
 	}

@@ -26,6 +26,7 @@ type HolderState struct {
 	WritablePending  bool          // the sidecar may make the server writable at any moment
 	SetWritableAt    time.Duration // when the server was last made writable
 	FencedAt         time.Duration // when it was last fenced
+	UnprotectedAt    time.Duration // when it was last found able to complete commits without semi-sync
 }
 
 // Store is the storage that the two holders of a node share.
