@@ -42,8 +42,8 @@ func bySetup(path string, value *yaml.Node) bool {
 	case "policy.failover":
 		return uncommented
 	case "policy.semi_sync":
-		// Even a container's variable yields, because `config set` is the way to unblock commits under strict.
-		return uncommented || value.LineComment == "# "+variablePrefix+"POLICY_SEMI_SYNC"
+		// A node cannot pin this key, because `config set` is the way to unblock commits under strict.
+		return true
 	}
 	return false
 }
@@ -69,8 +69,13 @@ type Key struct {
 // IsSet reports whether the node's file or a cluster-wide setting names a key, as opposed to leaving its default.
 func (c *Config) IsSet(path string) bool {
 	_, inFile := c.origin.at[path]
+	return inFile || c.IsSetClusterWide(path)
+}
+
+// IsSetClusterWide reports whether `resilver config set` has given a key a value.
+func (c *Config) IsSetClusterWide(path string) bool {
 	_, shared := c.origin.shared[path]
-	return inFile || shared
+	return shared
 }
 
 // LiveKeys are all of them, in the order of the manual.

@@ -19,7 +19,7 @@ type SemiSyncRequest struct {
 	OldNames bool `json:"old_names,omitempty"`
 	// ListObstacles asks for [SemiSyncStatus.Obstacles].
 	ListObstacles bool `json:"list_obstacles,omitempty"`
-	// Mode is the cluster's mode. A node that is configured with another lists that as an obstacle.
+	// Mode, if set, makes a node that is configured with another mode list that as an obstacle.
 	Mode state.SemiSyncMode `json:"mode,omitempty"`
 	// StartRound makes the primary ask its replicas now. The answer is then empty.
 	StartRound bool `json:"start_round,omitempty"`

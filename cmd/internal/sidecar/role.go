@@ -88,9 +88,10 @@ func (s *Sidecar) buildRole() error {
 }
 
 func (s *Sidecar) semiSyncPolicy() semisync.Policy {
+	const key = "policy.semi_sync"
 	cfg := s.currentConfig()
-	policy := semisync.Policy{DegradeAfter: cfg.Policy.FailoverAfter}
-	if cfg.IsSet("policy.semi_sync") {
+	policy := semisync.Policy{ClusterWide: cfg.IsSetClusterWide(key), DegradeAfter: cfg.Policy.FailoverAfter}
+	if cfg.IsSet(key) {
 		policy.Mode = state.SemiSyncMode(cfg.Policy.SemiSync)
 	}
 	return policy

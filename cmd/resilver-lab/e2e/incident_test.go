@@ -168,7 +168,7 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	if policy["policy.failover"] == "auto" {
 		r.awaitLease(r.db1)
 	}
-	if c.managed != "" { // not in the nodes' files, which `config set` could not override later
+	if c.managed != "" {
 		r.command(r.db1, "config", "set", "policy.semi_sync="+string(c.managed))
 		r.awaitProtected()
 	}

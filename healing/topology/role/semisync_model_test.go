@@ -50,7 +50,7 @@ type semiSyncServer struct {
 	lastCommitAt   time.Time
 	lastReceived   map[string]int // by source, even if the relay log was lost since
 	foreignClients int
-	ownMode        *state.SemiSyncMode // overrides the world's
+	ownMode        *state.SemiSyncMode // from its file; nil: the world's, which is cluster-wide
 	acksLost       bool                // its acknowledgements do not arrive
 	zone           string
 	obstacles      []model.SemiSyncObstacle
@@ -227,7 +227,9 @@ func (n *node) setWaitCount(count int) {
 }
 
 func (s *sidecar) semiSyncPolicy() (policy semisync.Policy) {
-	s.w.with(func() { policy = semisync.Policy{Mode: *cmp.Or(s.ownMode, &s.w.mode), DegradeAfter: after} })
+	s.w.with(func() {
+		policy = semisync.Policy{Mode: *cmp.Or(s.ownMode, &s.w.mode), ClusterWide: s.ownMode == nil, DegradeAfter: after}
+	})
 	return policy
 }
 

@@ -149,8 +149,9 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 	}
 
 	if req.ListObstacles && obs.Reachable {
-		status.Obstacles = slices.Concat(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles, r.modeObstacles(req.Mode))
+		status.Obstacles = slices.Concat(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles)
 	}
+	status.Obstacles = append(status.Obstacles, r.modeObstacles(req.Mode)...)
 	status.HasPosition = status.Connected && r.awaitReceived(ctx, req.Position, obs)
 	return status, nil
 }
@@ -209,16 +210,16 @@ func (r *Reconciler) loadMissingPlugins(ctx context.Context, obs *state.Observat
 	return true
 }
 
-// modeObstacles reports a policy with which this node would change the cluster's mode when it is promoted.
+// modeObstacles reports whether this node's file names another mode than the one in a request.
 func (r *Reconciler) modeObstacles(clusterMode state.SemiSyncMode) []model.SemiSyncObstacle {
 	own := r.opts.SemiSyncPolicy().Mode
-	if own == "" || own == clusterMode {
+	if clusterMode == "" || own == "" || own == clusterMode {
 		return nil
 	}
 
 	return []model.SemiSyncObstacle{{
 		Reason: fmt.Sprintf("policy.semi_sync is %s on %s, not %s", own, r.opts.Node, clusterMode),
-		Fix:    "run `resilver config set policy.semi_sync=" + quote.Shell(string(clusterMode)) + "`, and remove the key from the configuration file of " + r.opts.Node,
+		Fix:    "run `resilver config set policy.semi_sync=" + quote.Shell(string(clusterMode)) + "`, or correct the configuration file of " + r.opts.Node,
 	}}
 }
 

@@ -271,6 +271,37 @@ func TestNodeWithoutTheKeyKeepsTheMode(t *testing.T) {
 	})
 }
 
+func TestOneFileDoesNotChangeTheMode(t *testing.T) {
+	inLeased(t, autoMode, func(w *world) {
+		setFiles := func(modes ...state.SemiSyncMode) {
+			w.with(func() {
+				for i, mode := range modes {
+					w.nodes[i].ownMode = &mode
+				}
+			})
+		}
+
+		setFiles(state.SemiSyncAuto, state.SemiSyncManual, state.SemiSyncAuto)
+		if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil {
+			t.Fatal(err)
+		}
+		w.expectRecord(after, "db1 db3", 2, 1)
+
+		setFiles(state.SemiSyncManual)
+		w.with(func() { w.nodes[2].killSidecar(2 * after) })
+		w.expectRecord(after, "db1 db3", 2, 1)
+		w.expectRecord(2*after, "db1 db3", 2, 1)
+
+		setFiles(state.SemiSyncManual, state.SemiSyncManual, state.SemiSyncManual)
+		time.Sleep(after)
+		w.with(func() {
+			if w.record.SemiSync != nil {
+				w.fail("all files say manual, and the record is %+v", w.record.SemiSync)
+			}
+		})
+	})
+}
+
 func TestDifferentModesAreAnObstacle(t *testing.T) {
 	inLeased(t, setting{mode: state.SemiSyncManual}, func(w *world) {
 		w.with(func() { w.nodes[0].ownMode = new(state.SemiSyncStrict) })

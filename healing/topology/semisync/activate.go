@@ -70,6 +70,25 @@ func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.Se
 	return []model.SemiSyncObstacle{obstacle}
 }
 
+// nextMode returns the mode for a cluster whose semi-sync is managed. One node's file cannot change it, because
+// promoting that node would then weaken the guarantee unnoticed.
+func (c *Controller) nextMode(ctx context.Context, current state.SemiSyncMode, policy Policy) state.SemiSyncMode {
+	switch {
+	case policy.Mode == "" || policy.Mode == current:
+		return current
+	case policy.ClusterWide || c.allNodesAccept(ctx, policy.Mode):
+		return policy.Mode
+	}
+	return current
+}
+
+// allNodesAccept reports whether every other member answers, and none is configured with another mode.
+func (c *Controller) allNodesAccept(ctx context.Context, mode state.SemiSyncMode) bool {
+	statuses, _ := c.ask(ctx, c.liveReplicas(), model.SemiSyncRequest{Mode: mode}, statusTimeout)
+	accepting := count(slices.Collect(maps.Keys(statuses)), func(node string) bool { return len(statuses[node].Obstacles) == 0 })
+	return accepting == len(c.opts.Members())-1
+}
+
 // deactivate turns semi-sync off and removes the record. If it were left on, commits would block as soon as the
 // replicas had restarted.
 func (c *Controller) deactivate(ctx context.Context, record *state.PrimaryRecord) (bool, error) {

@@ -1,7 +1,6 @@
 package semisync
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -52,9 +51,10 @@ type Server interface {
 
 // Policy is the configuration of a [Controller].
 type Policy struct {
-	// Mode is empty if the configuration does not name it. The cluster then keeps its mode, so that promoting such a
-	// node does not turn protection off.
+	// Mode is empty if the configuration does not name it.
 	Mode state.SemiSyncMode
+	// ClusterWide means that Mode comes from `resilver config set`, and not from this node's file.
+	ClusterWide bool
 	// DegradeAfter is how long commits may be blocked before the count is lowered: policy.failover_after.
 	DegradeAfter time.Duration
 }
@@ -193,19 +193,17 @@ func (c *Controller) round(ctx context.Context) error {
 func (c *Controller) step(ctx context.Context) (changed bool, err error) {
 	record := c.opts.Record()
 	policy := c.opts.Policy()
-	if managed := record.ManagedSemiSync(); managed != nil {
-		policy.Mode = cmp.Or(policy.Mode, managed.Mode)
-	}
-	policy.Mode = cmp.Or(policy.Mode, state.SemiSyncManual)
 	c.unsettled = false
 
 	switch {
 	case !c.inCharge(record):
-	case record.SemiSync != nil && policy.Mode == state.SemiSyncManual:
-		return c.deactivate(ctx, record)
 	case record.SemiSync != nil:
+		policy.Mode = c.nextMode(ctx, record.SemiSync.Mode, policy)
+		if policy.Mode == state.SemiSyncManual {
+			return c.deactivate(ctx, record)
+		}
 		return c.maintain(ctx, record, policy)
-	case policy.Mode != state.SemiSyncManual && record.Lease != nil && !record.ChangeInProgress():
+	case policy.Mode != "" && policy.Mode != state.SemiSyncManual && record.Lease != nil && !record.ChangeInProgress():
 		return c.activate(ctx, record, policy.Mode)
 	}
 
