@@ -66,7 +66,7 @@ func TestMariaDBWithWaitingCommits(t *testing.T) {
 	if _, err := n.own.PrimarySettings(ctx); err != nil {
 		t.Errorf("Duties: %v", err)
 	}
-	_, shutdown := n.own.PrepareShutdown(ctx)
+	shutdown := n.own.PrepareShutdown(ctx, func() error { return errors.New("MariaDB cannot be drained") })
 	for name, err := range map[string]error{"Fence": fenceWithin(t, n), "CloseToWriters": n.own.SetReadOnly(ctx, true), "PrepareShutdown": shutdown} {
 		if !errors.Is(err, ErrCommitsWait) {
 			t.Errorf("%s: %v", name, err)
@@ -93,13 +93,45 @@ func TestMariaDBFenceInterruptsLongStatement(t *testing.T) {
 	}
 }
 
-// TestFenceWithWaitingCommits: MySQL becomes read-only without being killed, and no client receives an OK.
-func TestFenceWithWaitingCommits(t *testing.T) {
-	testtier.Integration(t)
-	n := ownServer(t, "fence")
+// semiSyncMySQL is like semiSyncMariaDB.
+func semiSyncMySQL(t *testing.T, name string) *node {
+	t.Helper()
+	n := ownServer(t, name)
 	n.must(t, "CREATE DATABASE t", "CREATE TABLE t.a (id INT PRIMARY KEY)", "CREATE USER app@localhost", "GRANT ALL ON t.* TO app@localhost",
 		"INSTALL PLUGIN rpl_semi_sync_source SONAME 'semisync_source.so'",
 		"SET GLOBAL rpl_semi_sync_source_timeout = 3600000", "SET GLOBAL rpl_semi_sync_source_enabled = ON")
+	return n
+}
+
+// TestShutdownWithWaitingCommits: the shutdown finishes, no client receives an OK, and an administrator cannot write
+// meanwhile.
+func TestShutdownWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
+	n := semiSyncMySQL(t, "shutdown")
+	acknowledged := write(t, n, 8)
+
+	drained := false
+	err := n.own.PrepareShutdown(t.Context(), func() error { drained = true; return nil })
+	if err != nil || !drained {
+		t.Fatalf("drained: %t, %v", drained, err)
+	}
+	if obs := n.own.Observe(t.Context()); !obs.SuperReadOnly || !obs.OfflineMode {
+		t.Errorf("an administrator can write: %+v", obs)
+	}
+
+	n.stop()
+	if !n.cmd.ProcessState.Success() {
+		t.Errorf("the shutdown did not finish: %s", n.cmd.ProcessState)
+	}
+	if got := acknowledged.Load(); got > 0 {
+		t.Errorf("%d commits were acknowledged without a replica", got)
+	}
+}
+
+// TestFenceWithWaitingCommits: MySQL becomes read-only without being killed, and no client receives an OK.
+func TestFenceWithWaitingCommits(t *testing.T) {
+	testtier.Integration(t)
+	n := semiSyncMySQL(t, "fence")
 	acknowledged := write(t, n, 8)
 	if err := fenceWithin(t, n); err != nil || n.value(t, "SELECT @@GLOBAL.super_read_only") != "1" {
 		t.Fatalf("the server is not read-only: %v", err)

@@ -67,12 +67,12 @@ func (s *Sidecar) buildFence() error {
 	store := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
 
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
-		Node:     fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
-		Store:    store,
-		Drained:  store.Drained,
-		Clock:    retry.SinceBoot,
-		OnFenced: func() { s.loop.TriggerProbe() },
-		Logger:   s.o.Logger,
+		Node:      fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
+		Store:     store,
+		DrainMark: store,
+		Clock:     retry.SinceBoot,
+		OnFenced:  func() { s.loop.TriggerProbe() },
+		Logger:    s.o.Logger,
 	})
 	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
@@ -202,13 +202,13 @@ func runStandby(ctx context.Context, store fence.FileStore, cfg fence.StandbyCon
 	}
 
 	holder := fence.NewLeaseHolder(fence.Options{
-		Standby:  true,
-		Node:     fenceTarget{Server: server, Client: peers},
-		Store:    store,
-		Drained:  store.Drained,
-		Clock:    retry.SinceBoot,
-		OnFenced: func() {},
-		Logger:   log,
+		Standby:   true,
+		Node:      fenceTarget{Server: server, Client: peers},
+		Store:     store,
+		DrainMark: store,
+		Clock:     retry.SinceBoot,
+		OnFenced:  func() {},
+		Logger:    log,
 	})
 	done := make(chan error, 1)
 	go func() { done <- holder.Run(ctx) }()
@@ -273,7 +273,7 @@ func BeforeStop(stateDir string, log *slog.Logger) {
 		err = ctx.Err()
 	}
 	if err != nil {
-		log.Warn("could not disconnect clients before stopping mysqld; commits that wait for a replica may be acknowledged", "error", err)
+		log.Warn("could not prepare mysqld for its shutdown; commits that wait for a replica may be acknowledged", "error", err)
 	}
 }
 
@@ -292,14 +292,13 @@ func beforeStop(ctx context.Context, store fence.FileStore, log *slog.Logger) er
 	}
 	defer func() { _ = server.Disconnect() }()
 
-	drained, err := server.PrepareShutdown(ctx)
-	switch {
-	case errors.Is(err, mysql.ErrCommitsWait):
-		log.Warn("killing mysqld because a shutdown would acknowledge commits that no replica has", "pid", lease.Process.PID)
-		return lease.Process.Kill()
-	case drained:
+	err = server.PrepareShutdown(ctx, func() error {
 		log.Info("set offline_mode and disconnected clients before stopping mysqld")
 		return store.MarkDrained(lease.Process)
+	})
+	if errors.Is(err, mysql.ErrCommitsWait) {
+		log.Warn("killing mysqld because commits are waiting for a replica; a shutdown would acknowledge them, or hang", "pid", lease.Process.PID)
+		return lease.Process.Kill()
 	}
 	return err
 }

@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"os"
 	"syscall"
 	"time"
 
@@ -52,6 +54,23 @@ var fencingIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true); startOldPrimary(r) },
 	},
 	{
+		name:     "L2-restart-with-waiting-commits",
+		engines:  []string{lab.MySQL}, // MariaDB is killed
+		semiSync: true,
+		policy:   slowFailover,
+		event:    restartWhileCommitsWait,
+		want:     outcome{downtime: restartDowntime},
+		after:    func(r *incidentRun) { r.requirePrimary(r.db1); r.requireSemiSyncSource(r.db1) },
+	},
+	{
+		name:     "L2-stop-with-waiting-commits",
+		engines:  []string{lab.MySQL},
+		semiSync: true,
+		event:    stopWhileCommitsWait,
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+		after:    func(r *incidentRun) { r.wantLossless(true) },
+	},
+	{
 		name:     "W1-replica-attaches-while-commits-wait",
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
@@ -75,6 +94,41 @@ func isolateThenTerminate(p lab.Program) func(*incidentRun) {
 		r.pause(time.Second)
 		must(r.t, r.db1.Signal(p, syscall.SIGTERM))
 	}
+}
+
+// stopWhileCommitsWait requires a clean shutdown of db1, with commits that no replica has received.
+func stopWhileCommitsWait(r *incidentRun) {
+	for _, n := range r.Nodes[1:] {
+		r.sql(n, "STOP REPLICA IO_THREAD")
+	}
+	r.pause(time.Second)
+
+	must(r.t, r.db1.Signal(lab.Supervisor, syscall.SIGTERM))
+	must(r.t, lab.WaitFor(r.ctx, 5*time.Second, "db1 to refuse connections", func(ctx context.Context) (bool, string) {
+		return r.db1.SQL(ctx, "DO 1") != nil, "it answers"
+	}))
+	for _, n := range r.Nodes[1:] {
+		r.sql(n, "START REPLICA IO_THREAD")
+	}
+
+	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the shutdown", func(context.Context) (bool, string) {
+		return r.db1.PID(lab.Supervisor) == 0, "mysqld is still running"
+	}))
+	log, err := os.ReadFile(r.db1.ErrorLog)
+	must(r.t, err)
+	if !bytes.Contains(log, []byte("Shutdown complete")) {
+		r.t.Error("the shutdown did not finish")
+	}
+}
+
+func restartWhileCommitsWait(r *incidentRun) {
+	stopWhileCommitsWait(r)
+	must(r.t, r.db1.StartServer(r.ctx))
+}
+
+func (r *incidentRun) requireSemiSyncSource(n *lab.Node) {
+	r.t.Helper()
+	r.awaitVariable(n, r.sourceVariable("enabled"), "1")
 }
 
 // startOldPrimary waits for the shutdown on db1 to finish, and starts its server again.

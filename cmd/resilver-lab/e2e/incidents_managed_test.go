@@ -19,6 +19,7 @@ import (
 var repeatableWhenManaged = []string{
 	"primary-dies-semi-sync", "priority",
 	"L1-isolated-with-waiting-commits", "L2-isolated-then-sigterm", "L2-isolated-then-service-stop", "L2-service-stop-is-lossless",
+	"L2-restart-with-waiting-commits", "L2-stop-with-waiting-commits",
 	"W1-replica-attaches-while-commits-wait", "W2-applier-broken", "W4-flush", "W4-debian-switchover",
 	"W5-read-lock", "W5-backup-lock", "W5-switchover", "W6-primary-restarts-with-default-connect-retry", "W9-events",
 }

@@ -29,16 +29,21 @@ type Node interface {
 	ProbeTCP(ctx context.Context, address string) error
 }
 
-// Options configures a [LeaseHolder]. All fields except Drained are required.
+// Options configures a [LeaseHolder]. All fields except DrainMark are required.
 type Options struct {
-	Standby  bool // this is the standby process, not the sidecar
-	Node     Node
-	Store    Store
-	Clock    func() time.Duration // retry.SinceBoot
-	OnFenced func()               // called after each attempt to fence the server
-	Logger   *slog.Logger
-	// Drained reports whether the clients of a process were disconnected before its shutdown: FileStore.Drained.
-	Drained func(proc.Identity) bool
+	Standby   bool // this is the standby process, not the sidecar
+	Node      Node
+	Store     Store
+	Clock     func() time.Duration // retry.SinceBoot
+	OnFenced  func()               // called after each attempt to fence the server
+	Logger    *slog.Logger
+	DrainMark DrainMark
+}
+
+// DrainMark names the mysqld whose clients were disconnected for a shutdown; see [FileStore.MarkDrained].
+type DrainMark interface {
+	Drained(p proc.Identity) bool
+	ClearDrained() error
 }
 
 // LeaseHolder renews and enforces the primary lease in one process. Its timestamps are readings of Options.Clock,
@@ -49,6 +54,8 @@ type LeaseHolder struct {
 	stopping  atomic.Bool   // the sidecar is shutting down
 	writeMu   sync.Mutex    // serializes writes to the store
 	fenceLock chan struct{} // semaphore, held during Fence
+
+	drainNoticedAt atomic.Pointer[time.Time] // when a probe first found the DrainMark; nil without one
 
 	mu           sync.Mutex
 	lease        *LeaseConfig  // nil while disarmed
@@ -216,11 +223,19 @@ func (h *LeaseHolder) UnprotectedAt() time.Time {
 	return time.Now().Add(at - h.opts.Clock())
 }
 
-// Fencing reports whether a holder may be fencing the server right now. Unlike Fenced, it does not stay true for a
-// server that an operator has made writable again.
+// Fencing reports whether the server may be being fenced right now, by a holder or for a shutdown. Unlike Fenced, it
+// does not stay true for a server that an operator has made writable again.
 func (h *LeaseHolder) Fencing() bool {
 	lease := h.ActiveLease()
-	return lease != nil && time.Since(h.FencedAt()) < lease.TTL
+	return lease != nil && time.Since(h.FencedAt()) < lease.TTL || h.Drained()
+}
+
+// Drained reports whether the server is being prepared for a shutdown. That sets it read-only and may turn semi-sync
+// off, and neither must be taken for an operator's choice.
+func (h *LeaseHolder) Drained() bool { return h.drained(h.ActiveLease()) }
+
+func (h *LeaseHolder) drained(lease *LeaseConfig) bool {
+	return lease != nil && h.opts.DrainMark != nil && h.opts.DrainMark.Drained(lease.Process)
 }
 
 // remaining returns the time until the lease expires.

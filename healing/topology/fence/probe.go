@@ -21,8 +21,11 @@ type probeResult struct {
 // unprotected reports whether clients can receive an OK for a commit that no replica has. A shutdown ends the wait
 // for acknowledgements, unless the server was read-only or drained by then.
 func (r *probeResult) unprotected(mayBeWritable bool) bool {
-	if r.shuttingDown {
-		return mayBeWritable && !r.drained
+	switch {
+	case r.drained:
+		return false
+	case r.shuttingDown:
+		return mayBeWritable
 	}
 	return r.Writable() && (!r.SemiSync.On || r.SemiSync.FellBackToAsync)
 }
@@ -62,8 +65,28 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 		result.alive = false
 	}
 
-	result.drained = (!obs.Reachable || obs.OfflineMode) && h.opts.Drained != nil && h.opts.Drained(lease.Process)
+	result.drained = h.stillDrained(lease, &obs)
 	return result
+}
+
+// stillDrained reports whether the server was drained for a shutdown. It removes the mark if the server is online
+// again, because it was restarted or the shutdown was called off.
+func (h *LeaseHolder) stillDrained(lease *LeaseConfig, obs *state.Observation) bool {
+	if !h.drained(lease) {
+		h.drainNoticedAt.Store(nil)
+		return false
+	}
+
+	// An observation can be older than the mark, and must not remove it then.
+	h.drainNoticedAt.CompareAndSwap(nil, new(time.Now()))
+	noticedAt := h.drainNoticedAt.Load()
+	if !obs.Reachable || obs.OfflineMode || noticedAt == nil || !obs.At.After(*noticedAt) {
+		return true
+	}
+
+	_ = h.opts.DrainMark.ClearDrained() // if this fails, the next probe repeats it
+	h.drainNoticedAt.Store(nil)
+	return false
 }
 
 func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
@@ -93,7 +116,7 @@ func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	if result.alive {
 		h.lastAlive = h.opts.Clock()
 	}
-	if result.Reachable {
+	if result.Reachable && !result.drained { // a drained server completes its waiting commits, but answers no client
 		h.history.add(result.observation)
 	}
 	if (result.notWritable || result.Reachable) && result.at > h.own.ObservedAt {

@@ -1,10 +1,12 @@
 package fence
 
 import (
+	"context"
 	"testing"
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 func TestUnprotectedCommitsAreRemembered(t *testing.T) {
@@ -50,6 +52,55 @@ func TestUnprotectedCommitsAreRemembered(t *testing.T) {
 
 		if got := !sidecar.UnprotectedAt().IsZero(); got != c.want {
 			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
+
+// observedNode is a server of which only the probe is used.
+type observedNode struct {
+	Node
+	observe func() state.Observation
+}
+
+func (n observedNode) Observe(context.Context) state.Observation { return n.observe() }
+
+// TestDrainedServerKeepsItsLastReport checks that the voters do not learn of the commits that a shutdown completes
+// after it has disconnected their clients. They would block the failover.
+func TestDrainedServerKeepsItsLastReport(t *testing.T) {
+	store := FileStore{Dir: t.TempDir()}
+	lease := &LeaseConfig{TTL: 7 * time.Second, Process: proc.Identity{PID: 7}}
+	if err := store.Write(false, HolderState{}); err != nil {
+		t.Fatal(err)
+	}
+
+	node := &observedNode{}
+	holder := NewLeaseHolder(Options{Node: node, Store: store, DrainMark: store, Clock: func() time.Duration { return time.Minute }})
+	holder.setLease(lease)
+
+	for _, step := range []struct {
+		executed     string
+		offline      bool
+		age          time.Duration // of the observation, which the sidecar may share with its loop
+		drainedAmid  bool          // the mark appears during the probe
+		wantReported string
+		wantDrained  bool
+	}{
+		{executed: "serving", wantReported: "serving"},
+		{executed: "being drained", drainedAmid: true, wantReported: "serving", wantDrained: true},
+		{executed: "outdated", age: time.Second, wantReported: "serving", wantDrained: true},
+		{executed: "drained", offline: true, wantReported: "serving", wantDrained: true},
+		{executed: "called off", wantReported: "called off"},
+	} {
+		node.observe = func() state.Observation {
+			if step.drainedAmid && store.MarkDrained(lease.Process) != nil {
+				t.Error("cannot write the mark")
+			}
+			return state.Observation{At: time.Now().Add(-step.age), Reachable: true, Executed: step.executed, OfflineMode: step.offline}
+		}
+		holder.probe(t.Context(), lease)
+
+		if got := holder.history.report(time.Minute).Executed; got != step.wantReported || holder.Drained() != step.wantDrained {
+			t.Errorf("%s: reported %q, drained %t", step.executed, got, holder.Drained())
 		}
 	}
 }

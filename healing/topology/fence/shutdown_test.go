@@ -48,4 +48,7 @@ func TestDrainedMarkNamesOneProcess(t *testing.T) {
 	if err := f.MarkDrained(p); err != nil || !f.Drained(p) || f.Drained(proc.Identity{PID: 7, StartTicks: 2}) || f.Read(true) != slot {
 		t.Errorf("the mark is wrong, or has changed a slot: %v", err)
 	}
+	if err := f.ClearDrained(); err != nil || f.Drained(p) {
+		t.Errorf("the mark was not cleared: %v", err)
+	}
 }

@@ -166,6 +166,9 @@ func (f FileStore) MarkDrained(p proc.Identity) error {
 	return errors.Join(err, file.Close())
 }
 
+// ClearDrained undoes MarkDrained.
+func (f FileStore) ClearDrained() error { return f.MarkDrained(proc.Identity{PID: -1}) }
+
 // Drained reports whether MarkDrained was last called for this process.
 func (f FileStore) Drained(p proc.Identity) bool {
 	file, err := f.openSlots(os.O_RDONLY)

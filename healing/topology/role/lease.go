@@ -181,7 +181,8 @@ func (r *Reconciler) withCurrentSettings(
 	case err != nil && record.Lease == nil:
 		return nil, failoverInactive("its scheduled events and semi-sync settings cannot be read",
 			"run `resilver doctor` on "+r.opts.Node+" to list the missing privileges")
-	case err == nil && !r.opts.LeaseHolder.Fenced(): // fencing turns semi-sync off, which must not be recorded
+	case err == nil && !r.opts.LeaseHolder.Fenced() && !r.opts.LeaseHolder.Drained():
+		// Both turn semi-sync off, which must not be recorded.
 		lease.Events = settings.Events
 		if record.SemiSync == nil {
 			lease.SemiSync = settings.SemiSync

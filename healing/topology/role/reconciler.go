@@ -170,7 +170,8 @@ func (r *Reconciler) withActionLock(ctx context.Context, do func(context.Context
 // handleObservation updates the saved state and the lease. It reconciles only if the observation suggests a task,
 // because reconciling costs a quorum read.
 func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observation) error {
-	if obs.At.Before(r.lastActionAt) {
+	aboutToStop := obs.OfflineMode && r.opts.LeaseHolder.Drained()
+	if aboutToStop || obs.At.Before(r.lastActionAt) {
 		return nil
 	}
 	if obs.Writable() {

@@ -1,0 +1,61 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// shutdownFenceTimeout bounds the attempt to set a server read-only before its shutdown.
+const shutdownFenceTimeout = 2 * time.Second
+
+// PrepareShutdown keeps a shutdown from sending an OK to clients whose commits wait for a semi-sync ACK. It changes
+// nothing on a server whose commits do not wait for replicas. After [ErrCommitsWait] the caller must kill the process.
+//
+// MySQL turns semi-sync off as it shuts down, so its clients are disconnected first, and then onDrained is called.
+// MariaDB has no offline_mode, so it is only checked for stalled commits.
+func (s *Server) PrepareShutdown(ctx context.Context, onDrained func() error) error {
+	drained, err := in(ctx, s, func(ss *session) (bool, error) { return ss.drain(ctx) })
+	if err != nil || !drained {
+		return err
+	}
+	if err := onDrained(); err != nil {
+		return err
+	}
+	return s.endWaitingCommits(ctx)
+}
+
+func (ss *session) drain(ctx context.Context) (drained bool, err error) {
+	if acks, err := ss.ackState(ctx); err != nil || !acks.active {
+		return false, err
+	}
+	if ss.version.flavor == flavorMariaDB {
+		return false, ss.checkCommitsNotStalled(ctx)
+	}
+
+	if err := ss.exec(ctx, changeTimeout, "set offline_mode", "SET GLOBAL offline_mode = ON"); err != nil {
+		return false, err
+	}
+	return true, ss.disconnectClients(ctx) // offline_mode spares accounts with CONNECTION_ADMIN
+}
+
+// endWaitingCommits fences a drained server. offline_mode has also disconnected the replicas, so no ACK can arrive, and
+// the shutdown would wait for any commit until the semi-sync timeout. Fencing ends those commits, and keeps accounts
+// with CONNECTION_ADMIN from starting new ones.
+func (s *Server) endWaitingCommits(ctx context.Context) error {
+	fenceCtx, cancel := context.WithTimeout(ctx, shutdownFenceTimeout)
+	defer cancel()
+	fenceErr := s.Fence(fenceCtx)
+	if fenceErr == nil {
+		return nil
+	}
+
+	// A long rollback also blocks fencing. That is no reason for a crash recovery.
+	return s.with(ctx, func(ss *session) error {
+		acks, err := ss.ackState(ctx)
+		if err == nil && acks.waiting > 0 {
+			return ErrCommitsWait
+		}
+		return errors.Join(fenceErr, err)
+	})
+}
