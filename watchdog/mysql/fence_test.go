@@ -108,6 +108,7 @@ func semiSyncMySQL(t *testing.T, name string) *node {
 func TestShutdownWithWaitingCommits(t *testing.T) {
 	testtier.Integration(t)
 	n := semiSyncMySQL(t, "shutdown")
+	n.must(t, "SET GLOBAL rpl_semi_sync_source_wait_for_replica_count = 2") // with 1, a shutdown ends the wait itself
 	acknowledged := write(t, n, 8)
 
 	drained := false

@@ -39,9 +39,9 @@ func (ss *session) drain(ctx context.Context) (drained bool, err error) {
 	return true, ss.disconnectClients(ctx) // offline_mode spares accounts with CONNECTION_ADMIN
 }
 
-// endWaitingCommits fences a drained server. offline_mode has also disconnected the replicas, so no ACK can arrive, and
-// the shutdown would wait for any commit until the semi-sync timeout. Fencing ends those commits, and keeps accounts
-// with CONNECTION_ADMIN from starting new ones.
+// endWaitingCommits fences a drained server. offline_mode has also disconnected the replicas, so no ACK can arrive. A
+// commit that waits for two or more replicas would then block the shutdown until the semi-sync timeout. Fencing ends
+// those commits, and keeps accounts with CONNECTION_ADMIN from starting new ones.
 func (s *Server) endWaitingCommits(ctx context.Context) error {
 	fenceCtx, cancel := context.WithTimeout(ctx, shutdownFenceTimeout)
 	defer cancel()
