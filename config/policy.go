@@ -56,22 +56,23 @@ const leastFailoverAfter = 5 * time.Second
 // what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
 // The tag shared is explained at Shared.
 type Policy struct {
-	Mode           string        `yaml:"mode" shared:"yes"`
-	BrokenFor      time.Duration `yaml:"broken_for" shared:"yes"`
-	Cooldown       time.Duration `yaml:"cooldown" shared:"yes"`
-	Budget         Budget        `yaml:"budget"`
-	KeepServing    int           `yaml:"keep_serving" shared:"yes"` // healthy nodes, the primary included
-	MaxBytes       Size          `yaml:"max_bytes" shared:"yes"`    // 0: no limit
-	SystemicWindow time.Duration `yaml:"systemic_window" shared:"yes"`
-	Errant         string        `yaml:"errant" shared:"yes"`
-	ErrantConfirm  time.Duration `yaml:"errant_confirm" shared:"yes"`
-	FormerPrimary  string        `yaml:"former_primary" shared:"yes"`
-	Follow         string        `yaml:"follow" shared:"yes"`
-	OpenPrimary    string        `yaml:"open_primary" shared:"yes"`
-	Failover       string        `yaml:"failover" shared:"yes"`
-	FailoverAfter  time.Duration `yaml:"failover_after" shared:"yes"`
-	SemiSync       string        `yaml:"semi_sync" shared:"yes"`
-	Drill          string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
+	Mode               string        `yaml:"mode" shared:"yes"`
+	BrokenFor          time.Duration `yaml:"broken_for" shared:"yes"`
+	Cooldown           time.Duration `yaml:"cooldown" shared:"yes"`
+	Budget             Budget        `yaml:"budget"`
+	KeepServing        int           `yaml:"keep_serving" shared:"yes"` // healthy nodes, the primary included
+	MaxBytes           Size          `yaml:"max_bytes" shared:"yes"`    // 0: no limit
+	SystemicWindow     time.Duration `yaml:"systemic_window" shared:"yes"`
+	Errant             string        `yaml:"errant" shared:"yes"`
+	ErrantConfirm      time.Duration `yaml:"errant_confirm" shared:"yes"`
+	FormerPrimary      string        `yaml:"former_primary" shared:"yes"`
+	Follow             string        `yaml:"follow" shared:"yes"`
+	OpenPrimary        string        `yaml:"open_primary" shared:"yes"`
+	Failover           string        `yaml:"failover" shared:"yes"`
+	FailoverAfter      time.Duration `yaml:"failover_after" shared:"yes"`
+	FailoverAfterStall time.Duration `yaml:"failover_after_stall" shared:"yes"`
+	SemiSync           string        `yaml:"semi_sync" shared:"yes"`
+	Drill              string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
 	Errors map[string]string `yaml:"errors" shared:"yes"`
 }
@@ -87,21 +88,22 @@ type Budget struct {
 
 func defaultPolicy() Policy {
 	return Policy{
-		Mode:           ModeHeal,
-		BrokenFor:      time.Minute,
-		Cooldown:       10 * time.Minute,
-		Budget:         Budget{NodePerDay: 2, ClusterPerHour: 3},
-		KeepServing:    1,
-		SystemicWindow: 10 * time.Minute,
-		Errant:         ErrantRefuse,
-		ErrantConfirm:  10 * time.Second,
-		FormerPrimary:  FormerPrimaryLeave,
-		Follow:         FollowAuto,
-		OpenPrimary:    OpenPrimaryNever,
-		Failover:       FailoverNever,
-		FailoverAfter:  10 * time.Second,
-		SemiSync:       SemiSyncManual,
-		Errors:         map[string]string{},
+		Mode:               ModeHeal,
+		BrokenFor:          time.Minute,
+		Cooldown:           10 * time.Minute,
+		Budget:             Budget{NodePerDay: 2, ClusterPerHour: 3},
+		KeepServing:        1,
+		SystemicWindow:     10 * time.Minute,
+		Errant:             ErrantRefuse,
+		ErrantConfirm:      10 * time.Second,
+		FormerPrimary:      FormerPrimaryLeave,
+		Follow:             FollowAuto,
+		OpenPrimary:        OpenPrimaryNever,
+		Failover:           FailoverNever,
+		FailoverAfter:      10 * time.Second,
+		FailoverAfterStall: time.Minute,
+		SemiSync:           SemiSyncManual,
+		Errors:             map[string]string{},
 	}
 }
 
@@ -130,6 +132,9 @@ func (c *Config) checkPolicy(k *checker) {
 	k.oneOf("policy.semi_sync", p.SemiSync, SemiSyncManual, SemiSyncAuto, SemiSyncStrict)
 	if p.FailoverAfter < leastFailoverAfter {
 		k.bad("policy.failover_after", p.FailoverAfter.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
+	}
+	if p.FailoverAfterStall < leastFailoverAfter {
+		k.bad("policy.failover_after_stall", p.FailoverAfterStall.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
 	}
 	for errno, cure := range p.Errors {
 		path := "policy.errors." + errno
