@@ -78,6 +78,9 @@ func (c *Cluster) StartClients(ctx context.Context, count int) (*Clients, error)
 	for i := range count {
 		clients.running.Go(func() { clients.run(ctx, servers, i) })
 	}
+	for _, server := range servers {
+		clients.running.Go(func() { clients.standBy(ctx, server, &c.hangInjected) })
+	}
 	context.AfterFunc(ctx, func() {
 		for _, s := range servers {
 			_ = s.db.Close() // its connections may be broken already
@@ -95,6 +98,17 @@ func (c *Clients) run(ctx context.Context, servers []clientServer, index int) {
 	roams := index%roamingShare == roamingShare-1
 	for turn := index; Pause(ctx, clientRetryPause) == nil; turn++ {
 		c.session(ctx, servers[turn%len(servers)], roams)
+	}
+}
+
+// standBy is an extra client for one server, which starts writing once connections may hang.
+// The other clients then wait up to clientCommitTimeout on the old primary, which would count as
+// write downtime although a new primary is available.
+func (c *Clients) standBy(ctx context.Context, server clientServer, needed *atomic.Bool) {
+	for Pause(ctx, clientRetryPause) == nil {
+		if needed.Load() {
+			c.session(ctx, server, true)
+		}
 	}
 }
 

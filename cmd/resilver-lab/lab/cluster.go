@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/renameio/v2"
@@ -28,6 +29,9 @@ type Cluster struct {
 	engine *engine
 	id     identity
 	out    io.Writer
+
+	// hangInjected is set by the first fault that makes client connections hang without an error.
+	hangInjected atomic.Bool
 }
 
 // The files that describe a lab: one for its users, one for the lab itself.
@@ -227,6 +231,8 @@ type Node struct {
 	env []string
 	// program takes the place of the lab's resilver here; empty: none does.
 	program string
+	// frozen is set between FreezeDisk and ThawDisk.
+	frozen atomic.Bool
 }
 
 // newNode describes the lab's node number index.

@@ -154,6 +154,9 @@ func (n *Node) Install(program string) { n.program = program }
 func (n *Node) resilver() string { return cmp.Or(n.program, n.cluster.setup.Resilver) }
 
 func (n *Node) writeConfig() error {
+	if err := n.checkThawed(); err != nil {
+		return fmt.Errorf("%s: %w", n.Name, err)
+	}
 	conf := n.cluster.sidecarConfig(n)
 	for _, set := range []map[string]string{n.cluster.setup.Set, n.set} {
 		for _, key := range slices.Sorted(maps.Keys(set)) {

@@ -194,6 +194,9 @@ func (n *Node) mountDisk(ctx context.Context) error {
 // synced is lost, and every process of it dies. The disk is there again when
 // it returns, as after a reboot; nothing has been started.
 func (n *Node) PowerCut(ctx context.Context) error {
+	if err := n.ThawDisk(); err != nil {
+		return err
+	}
 	// As xfstests do it: ext4 drops what it has not
 	// committed and writes nothing any more.
 	const ext4Shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH

@@ -265,9 +265,11 @@ func (n *Node) OnHost(f func() error) error {
 }
 
 // makeCuts prepares the switch for cuts: a table whose rules drop packets on
-// their way from port to port.
+// their way from port to port (forward), or from the clients to a port (output).
 func (c *Cluster) makeCuts(ctx context.Context) error {
-	return c.filter(ctx, "add table bridge cuts", "add chain bridge cuts forward { type filter hook forward priority 0; }")
+	return c.filter(ctx, "add table bridge cuts",
+		"add chain bridge cuts forward { type filter hook forward priority 0; }",
+		"add chain bridge cuts output { type filter hook output priority 0; }")
 }
 
 // filter gives commands to the packet filter of the switch: all or none.
@@ -329,7 +331,35 @@ func (c *Cluster) CutOff(ctx context.Context, a *Node) error {
 	return c.filter(ctx, rules...)
 }
 
-// Mend ends all cuts.
+// BlockPeerPort drops the sidecars' peer connections to and from a node, until Mend.
+// Gossip and SQL are unaffected.
+func (c *Cluster) BlockPeerPort(ctx context.Context, n *Node) error {
+	var rules []string
+	for _, direction := range []string{"iifname", "oifname"} {
+		for _, end := range []string{"sport", "dport"} {
+			rules = append(rules, fmt.Sprintf("add rule bridge cuts forward %s %s tcp %s %d drop", direction, n.Name, end, peerPort))
+		}
+	}
+	return c.filter(ctx, rules...)
+}
+
+// BlockSQLPort drops what the other nodes and the clients send to a node's SQL port, until Mend.
+// The Unix socket keeps working, and so do connections from the node itself.
+func (c *Cluster) BlockSQLPort(ctx context.Context, n *Node) error {
+	c.hangInjected.Store(true)
+	return c.filter(ctx, dropSQLRule("forward", n), dropSQLRule("output", n))
+}
+
+// BlockSQLPortForNodes is like BlockSQLPort, but the clients still reach the node.
+func (c *Cluster) BlockSQLPortForNodes(ctx context.Context, n *Node) error {
+	return c.filter(ctx, dropSQLRule("forward", n))
+}
+
+func dropSQLRule(chain string, n *Node) string {
+	return fmt.Sprintf("add rule bridge cuts %s oifname %s tcp dport %d drop", chain, n.Name, n.Port)
+}
+
+// Mend ends all cuts and unblocks all ports.
 func (c *Cluster) Mend(ctx context.Context) error {
-	return c.filter(ctx, "flush chain bridge cuts forward")
+	return c.filter(ctx, "flush table bridge cuts")
 }

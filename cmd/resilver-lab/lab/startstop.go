@@ -61,7 +61,7 @@ func (n *Node) logTails() string {
 
 // launchServer starts what is missing.
 func (n *Node) launchServer(ctx context.Context, ended func()) error {
-	if err := n.mount(); err != nil {
+	if err := errors.Join(n.checkThawed(), n.mount()); err != nil {
 		return err
 	}
 	c := n.cluster
@@ -125,6 +125,9 @@ func (n *Node) StartSidecar() error {
 	if n.PID(Sidecar) != 0 {
 		return nil
 	}
+	if err := n.checkThawed(); err != nil {
+		return fmt.Errorf("%s: %w", n.Name, err)
+	}
 	argv := []string{n.resilver(), "run", "--config", n.Config}
 	if err := launch(n.inside(argv), append(c.pathEnv(), n.env...), n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)
@@ -178,7 +181,7 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 // Stop ends every program of the lab in good order and keeps its files, for
 // Start.
 func (c *Cluster) Stop(ctx context.Context) error {
-	var errs []error
+	errs := []error{c.thawDisks()}
 	for _, n := range c.Nodes {
 		errs = append(errs, n.StopSidecar(ctx))
 	}
@@ -192,7 +195,7 @@ func (c *Cluster) Stop(ctx context.Context) error {
 // Down ends every program of the lab, each by its pid, and removes its
 // directory with all data. It gives back this process's connections too.
 func (c *Cluster) Down(ctx context.Context) error {
-	var errs []error
+	errs := []error{c.thawDisks()}
 	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
 		for _, n := range c.Nodes {
 			errs = append(errs, n.end(ctx, p, 0))
