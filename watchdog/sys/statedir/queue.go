@@ -1,0 +1,113 @@
+package statedir
+
+import (
+	"errors"
+	"math"
+	"sync"
+	"time"
+)
+
+// Timeouts for [Queue.Write] and [Reader.Read].
+const (
+	// ShortTimeout is for operations that the page cache normally serves, and for callers that must not stall.
+	ShortTimeout = 250 * time.Millisecond
+	// SyncTimeout is for writes that wait for fsync. It leaves room for a disk that is merely busy.
+	SyncTimeout = 3 * time.Second
+	// NoTimeout waits until the operation ends.
+	NoTimeout time.Duration = math.MaxInt64
+)
+
+// ErrTimeout means that the caller has stopped waiting for the disk. The operation may still complete.
+var ErrTimeout = errors.New("the disk is not responding")
+
+// Queue runs the writes to one file in the background, in order and one at a time. Each write must make all earlier
+// ones obsolete, because only the newest waiting write is kept. The zero value is ready to use.
+type Queue struct {
+	mu      sync.Mutex
+	running *queuedWrite // nil while idle
+	next    *queuedWrite // nil if none is waiting
+}
+
+type queuedWrite struct {
+	write     func() error
+	startedAt time.Time
+	done      chan struct{}
+	err       error // set before done is closed
+}
+
+// Write submits write and returns its result, or that of the newer write that replaced it. It returns [ErrTimeout]
+// after timeout, or at once if an earlier write has already taken that long. The write stays queued in that case.
+func (q *Queue) Write(timeout time.Duration, write func() error) error {
+	queued, stalledFor := q.submit(write)
+	if stalledFor >= timeout || !closedWithin(queued.done, timeout) {
+		return ErrTimeout
+	}
+	return queued.err
+}
+
+// Submit queues write without waiting for it.
+func (q *Queue) Submit(write func() error) { q.submit(write) }
+
+// submit also returns how long the write that is ahead of this one has been running.
+func (q *Queue) submit(write func() error) (queued *queuedWrite, stalledFor time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	if q.running == nil {
+		q.start(&queuedWrite{write: write, done: make(chan struct{})})
+		return q.running, 0
+	}
+
+	if q.next == nil {
+		q.next = &queuedWrite{done: make(chan struct{})}
+	}
+	q.next.write = write
+	return q.next, time.Since(q.running.startedAt)
+}
+
+// start runs w, and then the write that is waiting by then. The caller holds q.mu.
+func (q *Queue) start(w *queuedWrite) {
+	w.startedAt = time.Now()
+	q.running, q.next = w, nil
+
+	go func() {
+		w.err = w.write()
+
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.running = nil
+		if q.next != nil {
+			q.start(q.next)
+		}
+		close(w.done)
+	}()
+}
+
+// Busy reports whether any submitted write has not completed yet.
+func (q *Queue) Busy() bool { return q.current() != nil }
+
+// Wait returns once all submitted writes have completed, however long that takes. Call it before something else takes
+// over the file.
+func (q *Queue) Wait() {
+	for w := q.current(); w != nil; w = q.current() {
+		<-w.done
+	}
+}
+
+func (q *Queue) current() *queuedWrite {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.running
+}
+
+func closedWithin(done <-chan struct{}, timeout time.Duration) bool {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+
+	select {
+	case <-done:
+		return true
+	case <-timer.C:
+		return false
+	}
+}

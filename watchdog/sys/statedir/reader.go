@@ -1,0 +1,69 @@
+package statedir
+
+import (
+	"sync"
+	"time"
+)
+
+// firstReadTimeout is the least that a Reader waits while it has no earlier result to fall back on.
+const firstReadTimeout = 2 * time.Second
+
+// Reader repeats a read that may hang, and falls back on its last result. It starts no read while an earlier one is
+// overdue, so a hung disk does not accumulate threads. The zero value is ready to use.
+type Reader[T any] struct {
+	mu      sync.Mutex
+	started uint64 // the number of reads so far
+	overdue int    // reads that have timed out and are still running
+	last    T
+	lastSeq uint64 // which read returned last; 0 if none has completed
+}
+
+// Read returns the result of read. After timeout, or at once while an earlier read is overdue, it returns the last
+// result and [ErrTimeout]. That is the zero value if no read has completed yet.
+func (r *Reader[T]) Read(timeout time.Duration, read func() T) (T, error) {
+	r.mu.Lock()
+	if r.overdue > 0 {
+		defer r.mu.Unlock()
+		return r.last, ErrTimeout
+	}
+	if r.lastSeq == 0 {
+		timeout = max(timeout, firstReadTimeout)
+	}
+	r.started++
+	seq := r.started
+	r.mu.Unlock()
+
+	var result T
+	var finished, abandoned bool // guarded by r.mu
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		value := read()
+
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		result, finished = value, true
+		if seq > r.lastSeq {
+			r.last, r.lastSeq = value, seq
+		}
+		if abandoned {
+			r.overdue--
+		}
+	}()
+	closedWithin(done, timeout)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if finished {
+		return result, nil
+	}
+	abandoned = true
+	r.overdue++
+	return r.last, ErrTimeout
+}
+
+// Latest returns the result of read, or the last result if read takes longer than [ShortTimeout].
+func (r *Reader[T]) Latest(read func() T) T {
+	value, _ := r.Read(ShortTimeout, read)
+	return value
+}
