@@ -64,7 +64,8 @@ func (s *Sidecar) buildFence() error {
 	if s.cfg.MySQL.Service.Kind == config.ServiceSystemd {
 		standby.Unit = s.cfg.MySQL.Service.Unit
 	}
-	store := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
+	store := fence.NewBoundedStore(fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby})
+	s.onStop("writes of the primary lease", func() error { store.Wait(); return nil })
 
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
 		Node:      fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
@@ -141,6 +142,8 @@ func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 		return err
 	}
 	defer func() { _ = release() }()
+	bounded := fence.NewBoundedStore(store)
+	defer bounded.Wait()
 
 	lastLogged := ""
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
@@ -148,7 +151,7 @@ func RunStandby(ctx context.Context, stateDir string, log *slog.Logger) error {
 		if !found {
 			continue
 		}
-		err := runStandby(ctx, store, cfg, log)
+		err := runStandby(ctx, store, bounded, cfg, log)
 		if err != nil && quote.Changed(&lastLogged, err.Error()) {
 			log.Error("the fence process is not working; it cannot take over if the sidecar fails", "error", err)
 		}
@@ -181,7 +184,9 @@ func StartStandby(ctx context.Context, stateDir string, log *slog.Logger) (stop 
 
 // runStandby runs a standby lease holder with one configuration. It returns when ctx ends, when the saved
 // configuration changes, or when that is gone and no lease is active.
-func runStandby(ctx context.Context, store fence.FileStore, cfg fence.StandbyConfig, log *slog.Logger) error {
+func runStandby(
+	ctx context.Context, store fence.FileStore, bounded *fence.BoundedStore, cfg fence.StandbyConfig, log *slog.Logger,
+) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -204,8 +209,8 @@ func runStandby(ctx context.Context, store fence.FileStore, cfg fence.StandbyCon
 	holder := fence.NewLeaseHolder(fence.Options{
 		Standby:   true,
 		Node:      fenceTarget{Server: server, Client: peers},
-		Store:     store,
-		DrainMark: store,
+		Store:     bounded,
+		DrainMark: bounded,
 		Clock:     retry.SinceBoot,
 		OnFenced:  func() {},
 		Logger:    log,
