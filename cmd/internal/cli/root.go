@@ -40,15 +40,17 @@ type app struct {
 	// answered: JSON was printed, so that an error must not print any more.
 	answered bool
 	secret   *clustersecret.Keyring // of a sidecar in a container; it outlasts those that a reload ends
+	logs     *logWriter             // stderr, for all loggers
 }
 
 // Main runs the command that args name and returns the exit code.
 func (p Program) Main(ctx context.Context, args []string) int {
 	p.Stdout, p.Stderr = onTerminal(p.Stdout), onTerminal(p.Stderr)
-	a := &app{Program: p}
+	a := &app{Program: p, logs: &logWriter{out: beneath(p.Stderr)}}
 	root := a.root()
 	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
+	a.logs.flush()
 	if err != nil && !a.began {
 		err = &usageError{fmt.Errorf("%w; see `resilver --help`", err)}
 		if asksJSON(args) { // behind what was not understood

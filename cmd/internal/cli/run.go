@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"sync"
@@ -110,15 +111,23 @@ func (a *app) runBy(ctx context.Context, cfg *config.Config, m *sdNotifier, r re
 	return next, err
 }
 
-// logger writes to stderr as the configuration says.
+// logger writes to stderr as the configuration says. Its calls do not block if stderr does.
 func (a *app) logger(l config.Log) *slog.Logger {
+	direct := newLogger(a.logs.out, l)
+	a.logs.setOnDropped(func(lines int) {
+		direct.Error("dropped log lines because writing to stderr was blocked", "lines", lines)
+	})
+	return newLogger(a.logs, l)
+}
+
+func newLogger(w io.Writer, l config.Log) *slog.Logger {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(l.Level)); err != nil {
 		level = slog.LevelInfo // Validate lets no other name through
 	}
 	options := &slog.HandlerOptions{Level: level}
 	if l.Format == config.FormatJSON {
-		return slog.New(slog.NewJSONHandler(asJSON(a.Stderr), options))
+		return slog.New(slog.NewJSONHandler(asJSON(w), options))
 	}
-	return slog.New(slog.NewTextHandler(a.Stderr, options))
+	return slog.New(slog.NewTextHandler(onTerminal(w), options))
 }
