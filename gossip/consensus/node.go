@@ -148,12 +148,7 @@ func (n *Node) Stop(ctx context.Context) error {
 // supervise runs the instance, and makes a new one when it fails.
 func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 	for {
-		n.serve(ctx, inst)
-		heard := inst.heard()
-		n.mu.Lock()
-		n.inst, n.heard = nil, heard
-		n.mu.Unlock()
-		n.gate.set(nil)
+		heard := n.serve(ctx, inst)
 		if err := inst.close(); err != nil {
 			n.log.Warn("raft closed with an error", "err", err)
 		}
@@ -175,8 +170,9 @@ func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 	}
 }
 
-// serve runs the loops of one instance until it fails or the node stops.
-func (n *Node) serve(ctx context.Context, inst *raftInstance) {
+// serve runs the loops of one instance until it fails or the node stops, and then takes the instance out of service.
+// It returns when that last heard of a leader.
+func (n *Node) serve(ctx context.Context, inst *raftInstance) (heard time.Time) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var loops sync.WaitGroup
@@ -189,7 +185,17 @@ func (n *Node) serve(ctx context.Context, inst *raftInstance) {
 		n.log.Error("raft suspended; this node does not count towards quorum until raft restarts", "err", inst.reason)
 	}
 	cancel()
+
+	// Do this before waiting for the loops, which may be blocked on the disk. Until then, commands would go to the
+	// failed instance instead of being forwarded to the leader.
+	heard = inst.heard()
+	n.mu.Lock()
+	n.inst, n.heard = nil, heard
+	n.mu.Unlock()
+	n.gate.set(nil)
+
 	loops.Wait()
+	return heard
 }
 
 // reopen waits until the disk takes writes again, and starts raft on it; nil
