@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/watchdog/sys/statedir"
 )
 
 // identity is this node's certificate and the CA it trusts, re-read when the
@@ -32,6 +33,7 @@ type identity struct {
 	lastExpiryAlarm time.Time
 	// authorities are the fingerprints of the roots, for each read and write of a connection.
 	authorities atomic.Pointer[[]string]
+	inForce     statedir.Reader[credentials]
 }
 
 // fileStamp is what changes when a file is replaced or rewritten.
@@ -63,6 +65,8 @@ func loadIdentity(o Options) (*identity, error) {
 		return nil, err
 	}
 	id.stamps = stamps
+	// Give current a result to fall back on. This cannot time out.
+	_, _ = id.inForce.Read(statedir.NoTimeout, func() credentials { return credentials{id.pair, id.roots} })
 	return id, nil
 }
 
@@ -140,8 +144,21 @@ func (id *identity) trusts(authority string) error {
 	return nil
 }
 
-// current returns the identity in force, after a look at the files.
+// credentials are what a TLS handshake needs of an identity.
+type credentials struct {
+	pair  *tls.Certificate
+	roots *x509.CertPool
+}
+
+// current returns the identity in force, after a look at the files. It returns the last one if their disk hangs,
+// because renewals of the primary lease need new connections.
 func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
+	c := id.inForce.Latest(id.reload)
+	return c.pair, c.roots
+}
+
+// reload reads the files again if they have changed.
+func (id *identity) reload() credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	stamps, err := id.stampAll()
@@ -161,7 +178,7 @@ func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
 		id.lastExpiryAlarm = time.Now()
 		id.log.Warn("certificate expires soon", "not_after", id.pair.Leaf.NotAfter.UTC())
 	}
-	return id.pair, id.roots
+	return credentials{id.pair, id.roots}
 }
 
 // serverConfig is the TLS configuration of one accepted connection.
