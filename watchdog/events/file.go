@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/model"
@@ -22,7 +23,7 @@ const maxFile = 1 << 20
 type file struct {
 	path string
 	log  *slog.Logger
-	torn bool // it was said that there are such lines
+	torn atomic.Bool // it was said that there are such lines
 }
 
 func (f *file) older() string { return f.path + ".1" }
@@ -122,8 +123,7 @@ func newest(path string) ([]byte, error) {
 }
 
 func (f *file) complain(path string, err error) {
-	if !f.torn {
+	if !f.torn.Swap(true) {
 		f.log.Warn("skipping unreadable events", "file", path, "error", err)
 	}
-	f.torn = true
 }

@@ -2,11 +2,13 @@ package events
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,14 +36,18 @@ type Options struct {
 
 // Log watches for changes and keeps them in the state directory.
 type Log struct {
-	o     Options
-	known ReportedState // of Run alone
+	o      Options
+	file   file
+	writes statedir.Queue
+	reads  statedir.Reader[*[]model.Event]
 
-	mu      sync.Mutex
-	file    file
-	unkept  []model.Event // not on disk yet
-	failing bool          // it was said that the disk takes nothing
-	tried   time.Time     // when the disk was last written to
+	// Only Run uses these.
+	known   ReportedState
+	failure error     // of the last write
+	tried   time.Time // when the disk was last written to
+
+	mu     sync.Mutex    // never held during disk I/O
+	unkept []model.Event // not on disk yet
 }
 
 // New makes a Log that notes nothing until it runs.
@@ -59,7 +65,8 @@ func (l *Log) Run(ctx context.Context) error {
 		now := time.Now()
 		l.note(l.known.Compare(l.o.Observe(), now), now)
 	}
-	l.touch(time.Now())
+	l.writes.Wait()
+	_ = l.touch(time.Now())
 	return nil
 }
 
@@ -83,15 +90,18 @@ func (l *Log) resume(now time.Time) []model.Event {
 // note keeps what has happened. What the disk does not take waits in memory.
 func (l *Log) note(happened []model.Event, now time.Time) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.unkept = append(l.unkept, happened...)
 	l.unkept = l.unkept[max(0, len(l.unkept)-maxUnkept):]
-	due, idle := now.Sub(l.tried) >= touchEvery, len(l.unkept) == 0 && !l.failing
-	switch {
-	case !due && (idle || l.failing):
+	idle := len(l.unkept) == 0 && l.failure == nil
+	l.mu.Unlock()
+
+	// A hung disk is tried every time, which only replaces the queued write.
+	backingOff := l.failure != nil && !errors.Is(l.failure, statedir.ErrTimeout)
+	switch due := now.Sub(l.tried) >= touchEvery; {
+	case !due && (idle || backingOff):
 		return
 	case idle:
-		l.touch(now)
+		_ = l.writes.Write(statedir.ShortTimeout, func() error { return l.touch(now) })
 	default:
 		l.keep()
 	}
@@ -99,24 +109,57 @@ func (l *Log) note(happened []model.Event, now time.Time) {
 }
 
 func (l *Log) keep() {
-	err := l.file.add(l.unkept)
+	known, err := json.Marshal(&l.known) // now, because the write may run much later
 	if err == nil {
-		l.unkept = nil
-		err = statedir.Store(l.knownPath(), &l.known)
+		err = l.writes.Write(statedir.SyncTimeout, func() error { return l.write(known) })
 	}
-	if err != nil && !l.failing {
+	if err != nil && l.failure == nil {
 		l.o.Logger.Warn("cannot write the event log; new events will be lost when the sidecar stops", "error", err)
 	}
-	l.failing = err != nil
+	l.failure = err
+}
+
+// write appends the waiting events to the file, and then saves what has been reported.
+func (l *Log) write(known json.RawMessage) error {
+	events := l.waiting()
+	if err := l.file.add(events); err != nil {
+		return err
+	}
+
+	l.mu.Lock()
+	l.unkept = without(l.unkept, events)
+	l.mu.Unlock()
+	return statedir.Store(l.knownPath(), known)
 }
 
 // touch says that this process lives. Where that fails, the gap before the next one
 // seems longer.
-func (l *Log) touch(now time.Time) { _ = os.Chtimes(l.knownPath(), now, now) }
+func (l *Log) touch(now time.Time) error { return os.Chtimes(l.knownPath(), now, now) }
 
-// Since are the events noted from a time on, in no order.
-func (l *Log) Since(t time.Time) []model.Event {
+func (l *Log) waiting() []model.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return append(l.file.since(t), l.unkept...)
+	return slices.Clone(l.unkept)
+}
+
+// Since are the events noted from a time on, in no order. If the file cannot be read in time, they are only those
+// that wait to be written.
+func (l *Log) Since(t time.Time) []model.Event {
+	waiting := l.waiting() // first, so that an event that is being written is not missed
+
+	var written []model.Event
+	result, err := l.reads.Read(statedir.SyncTimeout, func() *[]model.Event { return new(l.file.since(t)) })
+	if err == nil {
+		written, *result = *result, nil // the reader need not keep them in memory
+	}
+	return append(written, without(waiting, written)...)
+}
+
+// without deletes from events those that are also in other.
+func without(events, other []model.Event) []model.Event {
+	return slices.DeleteFunc(events, func(e model.Event) bool {
+		return slices.ContainsFunc(other, func(o model.Event) bool {
+			return e.Time.UnixMilli() == o.Time.UnixMilli() && e.Node == o.Node && e.Text == o.Text
+		})
+	})
 }

@@ -168,3 +168,25 @@ func TestDiskThatTakesNothing(t *testing.T) {
 		t.Errorf("%d events on disk, %d not", len(got), len(l.unkept))
 	}
 }
+
+// TestHungDisk: events can be noted and read meanwhile, and each is written once when the disk returns.
+func TestHungDisk(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := newLog(t, dir, cluster)
+		thaw := make(chan struct{})
+		l.writes.Submit(func() error { <-thaw; return nil })
+
+		l.note([]model.Event{{Time: at(1), Text: "one"}}, at(1).Time)
+		l.note([]model.Event{{Time: at(2), Text: "two"}}, at(2).Time)
+		if got := texts(l.Since(time.Time{})); got != "one\ntwo" {
+			t.Errorf("while the disk hangs: %q", got)
+		}
+
+		close(thaw)
+		l.writes.Wait()
+		if got := texts(l.file.since(time.Time{})); got != "one\ntwo" || len(l.unkept) != 0 {
+			t.Errorf("on disk: %q; %d events still wait", got, len(l.unkept))
+		}
+	})
+}
