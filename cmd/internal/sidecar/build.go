@@ -40,6 +40,7 @@ func (s *Sidecar) buildState() error {
 		return err
 	}
 	s.onStop("lock on state_dir", unlock)
+	s.onStop("writes to state_dir", func() error { s.disk.wait(); return nil })
 	return nil
 }
 
@@ -248,6 +249,7 @@ func (s *Sidecar) buildRecorder() (err error) {
 	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
 		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.o.Logger})
 	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.o.Logger)
+	s.onStop("writes of the crash record", func() error { s.crashes.Wait(); return nil })
 	return err
 }
 
@@ -269,7 +271,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Cluster:    s.gossip,
 		Leases:     s.leases,
 		Gatherer:   s.healer,
-		Healer:     s.healer,
+		Healer:     &boundedHealer{Healer: s.healer},
 		Remediator: s.remediator,
 		Enforcer:   enforcer,
 		Confirmer:  s.confirmer,
@@ -285,11 +287,11 @@ func (s *Sidecar) buildLoop() (err error) {
 		DataConditions:      s.dataConditions,
 		RoleConditions:      s.roleConditions,
 		FirstStart:          s.firstStartCondition,
-		NoData:              func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) },
+		NoData:              latestOf(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),
 		WritableRestoredFor: s.role.WritableRestoredFor,
 		VerifiedSeries:      s.instance.VerifiedSeries,
 
-		CurrentBinlog:  (&historyloss.NewestBinlog{LastSeen: s.recorder}).Name,
+		CurrentBinlog:  latestOf((&historyloss.NewestBinlog{LastSeen: s.recorder}).Name),
 		Readiness:      s.readiness.Load,
 		UpcomingPurges: s.retention.UpcomingPurges,
 		RowsVerifiedAt: s.scanner.VerifiedSince,
@@ -311,7 +313,7 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
 	s.metrics.setServesWrites(leads)
 	if leads && !s.servesWrites { // what only it had is everybody's now
-		if err := s.forgetErrant(); err != nil {
+		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.forgetErrant); err != nil {
 			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}

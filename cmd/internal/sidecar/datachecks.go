@@ -67,7 +67,7 @@ func (s *Sidecar) repairCondition() *state.Condition {
 	if dir == "" {
 		return nil
 	}
-	return s.scanner.UnverifiedRepairs(dir)
+	return s.disk.repairs.Latest(func() *state.Condition { return s.scanner.UnverifiedRepairs(dir) })
 }
 
 // lastObservation is the last look at this node's server. It is handed out before there is a loop.

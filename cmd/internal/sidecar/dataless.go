@@ -2,6 +2,7 @@ package sidecar
 
 import (
 	"context"
+	"time"
 
 	"resilver/healing/rows/dataless"
 	"resilver/watchdog/model"
@@ -30,5 +31,12 @@ func (s *Sidecar) buildDataless() error {
 	return nil
 }
 
-// dataless returns this server's errant GTIDs without data. It does not query the server.
-func (s *Sidecar) dataless() model.DatalessGTIDs { return s.datalessTracker.Current() }
+// dataless returns this server's errant GTIDs without data. It does not query the server. It returns none
+// while the binary logs cannot be read, because the GTIDs may have been reused.
+func (s *Sidecar) dataless() model.DatalessGTIDs {
+	gtids, err := s.disk.dataless.Read(time.Second, s.datalessTracker.Current)
+	if err != nil {
+		return model.DatalessGTIDs{}
+	}
+	return gtids
+}

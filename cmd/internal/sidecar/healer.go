@@ -36,7 +36,7 @@ func (s *Sidecar) buildHealer() error {
 	facts := preflight.Options{
 		Instance: mysqld.Instance{
 			StateDir: cfg.StateDir, Socket: cfg.MySQL.Socket, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
-			Service: s.service, LastSeenReader: s.recorder, Logger: s.o.Logger,
+			Service: s.service, LastSeenReader: s.recorder, Logger: s.o.Logger, ReadOnlyStart: &s.disk.readOnlyStart,
 		},
 		Node: cfg.Node.Name, StagingDir: cfg.Rebuild.StagingDir, Policy: s.policy, Peers: s.port.Client(),
 		Accounts: func(obs state.Observation) []string { return []string{cfg.MySQL.User, donor.Account(obs)} },

@@ -43,7 +43,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState
 	contents := s.contents.latest()
 	if obs.Reachable {
 		contents = s.contents.wait(ctx)
-		contents.MissingForClone = s.mysqld.MissingPrerequisites(ctx, obs)
+		contents.MissingForClone = s.missingPrerequisites(ctx, obs)
 		if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
 			s.o.Logger.Debug("cannot check for blocked commits", "error", err)
 		} else {

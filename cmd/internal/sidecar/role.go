@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/role"
 	"resilver/healing/topology/semisync"
@@ -34,7 +35,7 @@ func (s *Sidecar) buildRole() error {
 		Node:            s.cfg.Node.Name,
 		Priority:        s.cfg.Node.Priority,
 		Server:          s.server,
-		ServiceManager:  &s.instance,
+		ServiceManager:  &mysqld.BoundedInstance{Instance: &s.instance},
 		Repointer:       s.remediator,
 		Consensus:       s.leases,
 		Peers:           s.port.Client(),

@@ -127,6 +127,7 @@ type Sidecar struct {
 	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
 	primaryCrash primaryCrash
+	disk         boundedDisk
 
 	teardowns []teardown
 }

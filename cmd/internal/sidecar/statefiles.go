@@ -32,8 +32,22 @@ func loadState[T any](s *Sidecar, k stateFile) T {
 	return is
 }
 
+// saveState replaces the file. If the disk hangs, the newest state is written when it returns, so the caller must
+// not modify what afterwards.
 func (s *Sidecar) saveState(k stateFile, what any) {
-	if err := statedir.Store(filepath.Join(s.cfg.StateDir, k.name), what); err != nil {
-		s.o.Logger.Warn(k.lost, "error", err)
+	timeout := statedir.SyncTimeout
+	if k == remediesFile || k == confirmedFile { // saved under locks that status and health checks need
+		timeout = statedir.ShortTimeout
+	}
+
+	err := s.disk.queue(k.name).Write(timeout, func() error {
+		// Log the error here, because the caller may have stopped waiting.
+		if err := statedir.Store(filepath.Join(s.cfg.StateDir, k.name), what); err != nil {
+			s.o.Logger.Warn(k.lost, "error", err)
+		}
+		return nil
+	})
+	if err != nil {
+		s.o.Logger.Warn("a state file will be saved when the disk responds", "file", k.name)
 	}
 }

@@ -60,7 +60,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.
 func (d *daemon) firstStart(view state.View, group model.ConsensusState) policy.FirstStart {
-	switch phase, _ := boot.FirstStart(d.cfg.StateDir); phase {
+	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
 		return d.secret.blocksFirstStart(policy.FirstStartOf(view, group, d.gossip.NeverSeen(), d.maxReportAge()), view)
 	case boot.PhaseExistingData:
@@ -73,7 +73,7 @@ func (d *daemon) firstStart(view state.View, group model.ConsensusState) policy.
 
 // firstStartCondition is what a first start does once it is known whose data the node gets.
 func (s *Sidecar) firstStartCondition() state.Condition {
-	switch phase, _ := boot.FirstStart(s.cfg.StateDir); {
+	switch phase := s.firstStartPhase(); {
 	case phase == boot.PhaseBootstrapping:
 		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
 	case phase.IsFirstPrimary():

@@ -51,6 +51,7 @@ type CrashDetector struct {
 	server Server
 	known  LastSeenReader
 	log    *slog.Logger
+	writes statedir.Queue
 
 	checking sync.Mutex // held across questions to the server; mu is not
 	mu       sync.Mutex
@@ -179,16 +180,29 @@ func (d *CrashDetector) Resolve(crash Crash) {
 	})
 }
 
-// update changes the record. It counts for this process even if the disk is full.
+// update changes the record. It counts for this process even if the disk is full or hung.
 func (d *CrashDetector) update(change func(*crashRecord)) {
 	d.mu.Lock()
-	defer d.mu.Unlock()
 	before := d.record
 	change(&d.record)
-	if d.record == before {
+	changed := d.record != before
+	d.mu.Unlock()
+	if !changed {
 		return
 	}
-	if err := statedir.Store(d.path, d.record); err != nil {
+
+	if err := d.writes.Write(statedir.SyncTimeout, d.save); err != nil {
 		d.log.Warn("cannot save the result of the mysqld crash check", "error", err)
 	}
 }
+
+// save writes the current record, so the order in which updates are queued does not matter.
+func (d *CrashDetector) save() error {
+	d.mu.Lock()
+	record := d.record
+	d.mu.Unlock()
+	return statedir.Store(d.path, record)
+}
+
+// Wait returns once the record is written, however long the disk takes.
+func (d *CrashDetector) Wait() { d.writes.Wait() }

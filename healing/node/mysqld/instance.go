@@ -18,6 +18,8 @@ type Instance struct {
 	Service        service.Service // its manager
 	LastSeenReader LastSeenReader  // what is known of it once it is dead
 	Logger         *slog.Logger
+	// ReadOnlyStart orders the changes that all copies of this Instance make. It may be nil if there is only one caller.
+	ReadOnlyStart *ReadOnlyStart
 }
 
 // Identify finds the live server's process beyond doubt.

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 
 	"resilver/healing/node/datadir"
-	"resilver/healing/node/service"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/statedir"
 )
@@ -70,22 +69,6 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 		return err
 	}
 	return statedir.Remove(OfflineMarkerPath(m.StateDir))
-}
-
-// EnableReadOnlyStart makes the service manager start mysqld read-only from now on, if it supports that.
-// The setting survives reboots and rebuilds.
-func (m *Instance) EnableReadOnlyStart() error {
-	return statedir.Save(service.ReadOnlyEnvPath(m.StateDir), []byte(service.ReadOnlyEnv))
-}
-
-// ReadOnlyStartEnabled reports whether EnableReadOnlyStart is in effect.
-func (m *Instance) ReadOnlyStartEnabled() bool {
-	return service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(m.StateDir))
-}
-
-// DisableReadOnlyStart undoes EnableReadOnlyStart.
-func (m *Instance) DisableReadOnlyStart() error {
-	return statedir.Remove(service.ReadOnlyEnvPath(m.StateDir))
 }
 
 // LeftOfflineBy is the id of the rebuild that failed and left the server on this

@@ -11,6 +11,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // How often things are read and written. Sets move with every transaction, so
@@ -39,12 +40,19 @@ type RecorderOptions struct {
 // Recorder keeps what is known of this node's server, in memory and in
 // state_dir/last.json, for the time when it is dead.
 type Recorder struct {
-	o    RecorderOptions
-	wake chan struct{}
+	o       RecorderOptions
+	wake    chan struct{}
+	datadir statedir.Reader[datadirInode]
 
 	mu   sync.Mutex
 	last LastSeen
 	err  error // why what an earlier process kept is lost
+}
+
+// datadirInode is the inode of a datadir, or 0 if that cannot be determined.
+type datadirInode struct {
+	path  string
+	inode uint64
 }
 
 // NewRecorder begins with what an earlier process kept. A file that cannot be
@@ -65,13 +73,10 @@ func NewRecorder(o RecorderOptions) (*Recorder, error) {
 	return k, nil
 }
 
-// Notify takes in an observation in which the server answered. It does
-// not wait.
+// Notify takes in an observation in which the server answered. It waits
+// only briefly for a hung disk.
 func (k *Recorder) Notify(obs state.Observation, role state.Role) {
-	inode := uint64(0)
-	if ref, err := refOfLive(obs.Datadir); err == nil {
-		inode = ref.Ino
-	}
+	inode := k.inodeOf(obs.Datadir)
 	k.mu.Lock()
 	k.last.seen(obs, role, inode, k.o.MaxProbeGap)
 	k.err = nil
@@ -80,6 +85,21 @@ func (k *Recorder) Notify(obs state.Observation, role state.Role) {
 	case k.wake <- struct{}{}:
 	default:
 	}
+}
+
+// inodeOf returns the inode of the datadir, the last known one if its disk hangs, or 0.
+func (k *Recorder) inodeOf(dir string) uint64 {
+	found := k.datadir.Latest(func() datadirInode {
+		ref, err := refOfLive(dir)
+		if err != nil {
+			return datadirInode{}
+		}
+		return datadirInode{dir, ref.Ino}
+	})
+	if found.path != dir {
+		return 0
+	}
+	return found.inode
 }
 
 // LastSeen is what is known; its Datadir is empty where nothing is.

@@ -1,0 +1,92 @@
+package sidecar
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"resilver/healing"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// boundedDisk limits how long the loop, status and the peer API wait for state_dir and the datadir. They must keep
+// working while a disk hangs, or the other nodes could not tell that from a dead host.
+type boundedDisk struct {
+	firstStart    statedir.Reader[boot.Phase]
+	repairs       statedir.Reader[*state.Condition]
+	dataless      statedir.Reader[model.DatalessGTIDs]
+	prerequisites statedir.Reader[[]string]
+	readOnlyStart mysqld.ReadOnlyStart
+
+	mu     sync.Mutex
+	queues map[string]*statedir.Queue
+}
+
+// queue returns the queue for the writes to one file.
+func (d *boundedDisk) queue(name string) *statedir.Queue {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.queues == nil {
+		d.queues = map[string]*statedir.Queue{}
+	}
+	if d.queues[name] == nil {
+		d.queues[name] = &statedir.Queue{}
+	}
+	return d.queues[name]
+}
+
+// wait returns once all writes have completed. The sidecar holds the lock on state_dir until then, so that a late
+// write cannot replace one of its successor.
+func (d *boundedDisk) wait() {
+	d.mu.Lock()
+	queues := slices.Collect(maps.Values(d.queues))
+	d.mu.Unlock()
+
+	for _, q := range queues {
+		q.Wait()
+	}
+	d.readOnlyStart.Wait()
+}
+
+// latestOf returns a function that calls read, and returns its last result while the disk hangs.
+func latestOf[T any](read func() T) func() T {
+	var reader statedir.Reader[T]
+	return func() T { return reader.Latest(read) }
+}
+
+// firstStartPhase returns the saved phase, or [boot.PhaseNone] if the file cannot be read.
+func (s *Sidecar) firstStartPhase() boot.Phase {
+	return s.disk.firstStart.Latest(func() boot.Phase {
+		phase, _ := boot.FirstStart(s.cfg.StateDir)
+		return phase
+	})
+}
+
+// missingPrerequisites returns why this node cannot be a donor.
+func (s *Sidecar) missingPrerequisites(ctx context.Context, obs state.Observation) []string {
+	missing, err := s.disk.prerequisites.Read(statedir.SyncTimeout, func() []string {
+		return s.mysqld.MissingPrerequisites(ctx, obs)
+	})
+	if err != nil {
+		return []string{"cannot determine whether it can be cloned: the check timed out"}
+	}
+	return missing
+}
+
+// boundedHealer is the healer as the loop sees it. While the disk hangs, it returns the last known markers.
+type boundedHealer struct {
+	*healing.Healer
+	wiped         statedir.Reader[*model.Wiped]
+	leftOfflineBy statedir.Reader[string]
+}
+
+func (h *boundedHealer) Wiped() *model.Wiped { return h.wiped.Latest(h.Healer.Wiped) }
+
+func (h *boundedHealer) LeftOfflineBy(dir string) string {
+	return h.leftOfflineBy.Latest(func() string { return h.Healer.LeftOfflineBy(dir) })
+}
