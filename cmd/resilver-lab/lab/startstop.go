@@ -203,7 +203,7 @@ func (c *Cluster) Down(ctx context.Context) error {
 	}
 	errs = append(errs, c.killStrays(ctx, c.Nodes...), c.Close())
 	for _, n := range c.Nodes {
-		errs = append(errs, n.unmount())
+		errs = append(errs, n.removeCgroups(ctx), n.unmount())
 	}
 	if err := errors.Join(append(errs, c.removeHosts(ctx))...); err != nil {
 		return fmt.Errorf("stop the lab: %w", err)
