@@ -75,7 +75,8 @@ const (
 func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
-		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents)
+		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
+		busyIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}
