@@ -141,3 +141,22 @@ func TestFenceWithWaitingCommits(t *testing.T) {
 		t.Errorf("%d commits were acknowledged without a replica", got)
 	}
 }
+
+// TestPendingSuperReadOnlyIsWritable: MySQL shows super_read_only=ON before the statement has its locks. If that
+// counted as read-only, a primary whose commits hang would not be killed before its lease expires.
+func TestPendingSuperReadOnlyIsWritable(t *testing.T) {
+	testtier.Integration(t)
+	n := semiSyncMySQL(t, "pending")
+	t.Cleanup(n.kill)
+	write(t, n, 1)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	root, ended := n.as(t, "root"), make(chan struct{})
+	go func() { _, _ = root.ExecContext(ctx, "SET GLOBAL super_read_only = ON"); close(ended) }()
+	defer func() { cancel(); <-ended }()
+	until(t, "the statement waits", func() bool { return n.value(t, "SELECT @@GLOBAL.super_read_only") == "1" })
+
+	if obs := n.own.Observe(t.Context()); !obs.Writable() {
+		t.Errorf("the server does not count as writable: %+v", obs)
+	}
+}

@@ -59,7 +59,10 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 	}
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
 	obs.Address = address(r)
-	obs.ReadOnly, obs.SuperReadOnly = r.yes("read_only"), r.yes("super_read_only")
+	obs.ReadOnly = r.yes("read_only")
+	// MySQL shows super_read_only=ON, but not read_only=ON, while the statement that sets it still waits for its
+	// locks. Commits in progress can then complete, and the server is writable again if the statement is killed.
+	obs.SuperReadOnly = r.yes("super_read_only") && obs.ReadOnly
 	obs.MadeWritable, obs.MadeReadOnly = r.yes("by_statement") && !obs.ReadOnly && !obs.SuperReadOnly, r.yes("by_statement") && obs.ReadOnly
 	obs.OfflineMode, obs.StartsReplica = r.yes("offline_mode"), !r.yes("skips")
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
