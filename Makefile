@@ -266,8 +266,9 @@ chaos: disks build cc lab ## inject kills and power loss into real rebuilds for 
 		bin/resilver-lab reliability --from .lab/chaos.jsonl --markdown docs/reliability.md; exit $$failed
 
 .PHONY: hiccups
-hiccups: networks cc lab ## check that MINUTES=10 of brief partitions, restarts and locks cause no needless rebuild; accepts SEED=7
+hiccups: networks cc lab ## check that MINUTES=10 of brief partitions, restarts and locks cause no needless rebuild; accepts SEED=7, FAILOVER=auto (and no failover) and SATURATE=1 (keeps all cores busy)
 	@SHOW='^ +[0-9.]+ s  db|for nothing' RESILVER_HICCUPS_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
+		RESILVER_HICCUPS_FAILOVER='$(FAILOVER)' RESILVER_HICCUPS_SATURATE='$(SATURATE)' \
 		.ci/gotest hiccups -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^TestHiccups$$' $(e2e)
 
 .PHONY: divergence

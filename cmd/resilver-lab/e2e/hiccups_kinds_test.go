@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -18,23 +19,55 @@ type transientFault struct {
 	name    string
 	primary bool          // it befalls the primary, else a replica
 	most    time.Duration // how long it may last
+	effect  faultEffect
 	bring   func(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error
 }
 
+// faultEffect is what a fault means for automatic failover.
+type faultEffect int
+
+const (
+	harmless     faultEffect = iota
+	stopsServer              // mysqld is down, and a busy machine may take any time to restart it
+	stopsSidecar             // the node does not count towards the quorum
+	isolates                 // neither mysqld nor the sidecar can be reached
+)
+
 var hiccupKinds = []transientFault{
-	{"is cut off", false, 90 * time.Second, isCutOff},
-	{"is cut off", true, 90 * time.Second, isCutOff},
-	{"is killed", false, time.Second, isKilled},
-	{"is killed", true, time.Second, isKilled},
-	{"is shut down", false, 20 * time.Second, isShutDown},
-	{"is shut down", true, time.Minute, isShutDown},
-	{"is stopped by an operator", false, 30 * time.Second, isStopped},
-	{"has a row locked", false, 30 * time.Second, isLocked},
-	{"has its applier killed", false, 10 * time.Second, hasKilled("applier")},
-	{"has its receiver killed", false, 10 * time.Second, hasKilled("receiver")},
-	{"has its sidecar killed", false, 20 * time.Second, losesSidecar},
-	{"has its sidecar killed", true, 20 * time.Second, losesSidecar},
-	{"has too many connections", true, 30 * time.Second, isCrowded},
+	{"is cut off", false, 90 * time.Second, isolates, isCutOff},
+	{"is cut off", true, 90 * time.Second, isolates, isCutOff},
+	{"is killed", false, time.Second, stopsServer, isKilled},
+	{"is killed", true, time.Second, stopsServer, isKilled},
+	{"is shut down", false, 20 * time.Second, stopsServer, isShutDown},
+	{"is shut down", true, time.Minute, stopsServer, isShutDown},
+	{"is stopped by an operator", false, 30 * time.Second, harmless, isStopped},
+	{"has a row locked", false, 30 * time.Second, harmless, isLocked},
+	{"has its applier killed", false, 10 * time.Second, harmless, hasKilled("applier")},
+	{"has its receiver killed", false, 10 * time.Second, harmless, hasKilled("receiver")},
+	{"has its sidecar killed", false, 20 * time.Second, stopsSidecar, losesSidecar},
+	{"has its sidecar killed", true, 20 * time.Second, stopsSidecar, losesSidecar},
+	{"has too many connections", true, 30 * time.Second, harmless, isCrowded},
+}
+
+// briefOutage stays below policy.failover_after (10 s) even though TCP's retransmission backoff can
+// double it, and a Raft election may follow.
+const briefOutage = 3 * time.Second
+
+// withoutPrimaryDeaths leaves out the faults after which a failover is correct however short they are.
+func withoutPrimaryDeaths(faults []transientFault) []transientFault {
+	return slices.DeleteFunc(slices.Clone(faults), func(f transientFault) bool { return f.primary && f.effect == stopsServer })
+}
+
+// shortenOutages limits simultaneous faults to briefOutage if they isolate the primary, or if
+// together they leave it without a quorum.
+func shortenOutages(faults []transientFault) {
+	leavesQuorum := func(f transientFault) bool { return f.effect == isolates || f.effect == stopsSidecar }
+	noQuorum := len(faults) > 1 && leavesQuorum(faults[0]) && leavesQuorum(faults[1])
+	for i, f := range faults {
+		if noQuorum || f.primary && f.effect == isolates {
+			faults[i].most = min(f.most, briefOutage)
+		}
+	}
 }
 
 func isCutOff(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error {
