@@ -178,8 +178,8 @@ const logEngine = "binlog_storage_engine"
 // refuseLogsIn refuses a server whose binary log an engine keeps.
 func refuseLogsIn(ctx context.Context, conn *sql.Conn, variable string) error {
 	var engine string
-	err := conn.QueryRowContext(ctx, `SELECT GLOBAL_VALUE FROM information_schema.SYSTEM_VARIABLES
-		WHERE VARIABLE_NAME = ? AND GLOBAL_VALUE <> '' AND @@GLOBAL.log_bin`, strings.ToUpper(variable)).Scan(&engine)
+	err := conn.QueryRowContext(ctx, `SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES
+		WHERE VARIABLE_NAME = ? AND VARIABLE_VALUE <> '' AND @@GLOBAL.log_bin`, strings.ToUpper(variable)).Scan(&engine)
 	switch {
 	case errors.Is(err, sql.ErrNoRows):
 		return nil

@@ -141,7 +141,7 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 // path in it. Relative ones are relative to datadir. What a server without
 // such options does not say is filled in, see FillDefaultPaths.
 func (s *Server) Paths(ctx context.Context) (map[string]string, error) {
-	return in(ctx, s, func(ss *session) (map[string]string, error) {
+	return in(ctx, s.urgent(), func(ss *session) (map[string]string, error) {
 		rows, err := ss.query(ctx, "read path variables", "SHOW GLOBAL VARIABLES")
 		if err != nil {
 			return nil, err

@@ -114,7 +114,6 @@ type sqlSyntax struct {
 	readOnlyVariable string // the variable that keeps writers out
 	lockFirst        string // a lock to take before setting that variable; empty if none is needed
 	sessions         string // the table of all sessions
-	stuckCommit      string // commits that wait for an acknowledgement, the longest first
 	events           string // those that are enabled, or those that are not: a placeholder
 	setAtRunTime     string // variables that a statement has set, and no file
 

@@ -8,7 +8,7 @@
 //
 // Every statement has a deadline. A statement that exceeds it returns [ErrStatementTimeout] and is killed on the
 // server. It occupies one of the few sessions until it has really ended, so that a hung server is not flooded with
-// connections.
+// connections. Probing and fencing then use a second, equally small set of sessions.
 //
 // Sessions run with sql_log_bin=0. Only empty_transactions.go and passwords.go turn it on, for changes that must
 // replicate. The package makes no decisions (see watchdog/policy), starts and stops no process, and writes no file.
@@ -23,6 +23,7 @@
 //   - gtid.go, gtid_reuse.go: GTID sets
 //   - source.go, attach.go, filters.go, threads.go, login.go, replicate_until.go: replication from a source
 //   - readonly.go: the four ways to set a server read-only; killclients.go: disconnecting clients
+//   - commits.go, processlist.go: whether commits complete, also while the disk is full or hangs
 //   - primary.go, semisync.go, events.go: promotion, semi-sync and scheduled events
 //   - offline.go, offline_lock.go, persist_offline.go: keeping a server offline; blockers.go: sessions that prevent
 //     it

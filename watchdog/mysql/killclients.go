@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 )
@@ -30,21 +29,20 @@ func (ss *session) disconnectClients(ctx context.Context) error {
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID AS id FROM "+ss.version.syntax().sessions+" "+whereClientSessions)
+	list, err := ss.processList(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, r := range rows {
-		id := r.unsigned("id")
-		if r.err() != nil {
-			return nil, r.err()
+	for _, p := range list {
+		if !ss.isClient(p) {
+			continue
 		}
-		err := ss.exec(ctx, changeTimeout, "kill a client session", "KILL CONNECTION ?", id)
+		err := ss.exec(ctx, changeTimeout, "kill a client session", "KILL CONNECTION ?", p.id)
 		if err != nil && errno(err) != errNoSuchThread {
 			return nil, err
 		}
-		ids = append(ids, id)
+		ids = append(ids, p.id)
 	}
 	return ids, nil
 }
@@ -84,7 +82,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 
 	// Wait for the killed sessions to end: one of them could lead a group commit once the lock is released.
 	for {
-		running, err := ss.anySession(ctx, killed, func(*row) bool { return true })
+		running, err := ss.anySession(ctx, killed, func(processInfo) bool { return true })
 		time.Sleep(positionPollInterval / 5)
 		if err != nil || !running {
 			return err
@@ -93,8 +91,7 @@ func (ss *session) disconnectBlockingClients(ctx context.Context, lockTimeout ti
 }
 
 // anySession reports whether one of these sessions still exists and matches.
-func (ss *session) anySession(ctx context.Context, ids []uint64, matches func(*row) bool) (bool, error) {
-	rows, err := ss.query(ctx, "list sessions", "SHOW PROCESSLIST") // performance_schema does not show that a session is killed
-	found := slices.ContainsFunc(rows, func(r *row) bool { return slices.Contains(ids, r.unsigned("Id")) && matches(r) })
-	return found, errors.Join(err, rows.err())
+func (ss *session) anySession(ctx context.Context, ids []uint64, matches func(processInfo) bool) (bool, error) {
+	list, err := ss.processList(ctx)
+	return slices.ContainsFunc(list, func(p processInfo) bool { return slices.Contains(ids, p.id) && matches(p) }), err
 }

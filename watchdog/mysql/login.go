@@ -89,6 +89,9 @@ func ServerResponded(err error) bool {
 	return err == nil || errno(err) != 0 || errors.Is(err, ErrLoginRefused) || errors.Is(err, errKeyless) || errors.Is(err, mysql.ErrUnknownPlugin)
 }
 
+// LoginRejected says of an error that repeating the login is pointless, and may lock the account or block this host.
+func LoginRejected(err error) bool { return err != nil && ServerResponded(err) && !IsUnreachable(err) }
+
 // ProbeTCP asks the server at host:port for any answer: nil where it gives one.
 func ProbeTCP(ctx context.Context, address string) error {
 	host, port, err := net.SplitHostPort(address)

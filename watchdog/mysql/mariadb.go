@@ -18,7 +18,6 @@ func (mariaDB) syntax() *sqlSyntax { return &mariadbSyntax }
 func (mariaDB) logStatus() string { return "SHOW MASTER STATUS" }
 
 var mariadbSyntax = sqlSyntax{
-	stuckCommit:  "SELECT ID AS id, USER AS user, TIME AS seconds FROM information_schema.PROCESSLIST WHERE STATE LIKE 'Waiting for semi-sync ACK%' AND TIME >= ? ORDER BY TIME DESC LIMIT 1",
 	setAtRunTime: "SELECT VARIABLE_NAME AS name, GLOBAL_VALUE AS value FROM information_schema.SYSTEM_VARIABLES WHERE GLOBAL_VALUE_ORIGIN = 'SQL'",
 	events: `SELECT db, name, definer, character_set_client AS charset, collation_connection AS collation, db_collation
 		FROM mysql.event WHERE (status = 'ENABLED') = ? ORDER BY 1, 2`,

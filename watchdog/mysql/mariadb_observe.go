@@ -26,10 +26,10 @@ func (d mariaDB) observers() []observer {
 	return []observer{d.observeServer, d.observeSources, d.observeAttached}
 }
 
-// observeServer reads variables and status at once. wsrep_on is not there in
-// every build.
-func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
-	r, err := ss.one(ctx, "read variables and status", `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
+// mariadbServerQuery reads variables and status at once. wsrep_on is not there in every build. The values are
+// shortened because wide ones would put the derived table on disk.
+func mariadbServerQuery(byStatement string) string {
+	return `SELECT @@GLOBAL.server_id AS server_id, @@GLOBAL.datadir AS datadir,
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
 		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
@@ -37,27 +37,37 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
 		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
-		`+mariadbSyntax.readOnlySetBySQL+` AS by_statement,
+		` + byStatement + ` AS by_statement,
 		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, acknowledges, uptime, connected
-		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', VARIABLE_VALUE, NULL)) AS clients,
-			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', VARIABLE_VALUE, NULL)) AS waits,
-			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', VARIABLE_VALUE, NULL)) AS waiting,
-			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_YES_TX', VARIABLE_VALUE, NULL)) AS through,
-			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_SLAVE_STATUS', VARIABLE_VALUE, NULL)) AS acknowledges,
-			MAX(IF(VARIABLE_NAME = 'UPTIME', VARIABLE_VALUE, NULL)) AS uptime,
-			MAX(IF(VARIABLE_NAME = 'THREADS_CONNECTED', VARIABLE_VALUE, NULL)) AS connected FROM information_schema.GLOBAL_STATUS
+		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', LEFT(VARIABLE_VALUE, 32), NULL)) AS clients,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', LEFT(VARIABLE_VALUE, 32), NULL)) AS waits,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', LEFT(VARIABLE_VALUE, 32), NULL)) AS waiting,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_YES_TX', LEFT(VARIABLE_VALUE, 32), NULL)) AS through,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_SLAVE_STATUS', LEFT(VARIABLE_VALUE, 32), NULL)) AS acknowledges,
+			MAX(IF(VARIABLE_NAME = 'UPTIME', LEFT(VARIABLE_VALUE, 32), NULL)) AS uptime,
+			MAX(IF(VARIABLE_NAME = 'THREADS_CONNECTED', LEFT(VARIABLE_VALUE, 32), NULL)) AS connected FROM information_schema.GLOBAL_STATUS
 			WHERE VARIABLE_NAME IN ('RPL_SEMI_SYNC_MASTER_CLIENTS', 'RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', 'RPL_SEMI_SYNC_MASTER_YES_TX',
-				'RPL_SEMI_SYNC_SLAVE_STATUS', 'UPTIME', 'THREADS_CONNECTED')) AS status`)
+				'RPL_SEMI_SYNC_SLAVE_STATUS', 'UPTIME', 'THREADS_CONNECTED')) AS status`
+}
+
+func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
+	const what = "read variables and status"
+	origin := ss.s.origin
+	r, originErr := origin.query(ctx, ss, what, mariadbServerQuery(mariadbSyntax.readOnlySetBySQL))
+	err := originErr
+	if mayDoWithout(originErr) {
+		r, err = ss.one(ctx, what, mariadbServerQuery("FALSE"))
+	}
 	if err != nil {
 		return err
 	}
+
 	id := r.int("server_id")
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), identity(id), r.text("datadir")
 	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")
-	obs.MadeWritable, obs.MadeReadOnly = r.yes("by_statement") && !obs.ReadOnly, r.yes("by_statement") && obs.ReadOnly
 	// One acknowledgement is all that a source here ever waits for.
 	on := r.yes("semi_sync")
 	obs.SemiSync = state.SemiSync{On: on, FellBackToAsync: on && !r.yes("waits"), Clients: r.int("clients"), RequiredAcks: 1, Waiting: r.int("waiting"), Acknowledged: r.int("through"),
@@ -71,6 +81,16 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	if r.err() != nil {
 		return r.err()
 	}
+
+	byStatement, known := r.yes("by_statement"), originErr == nil
+	if known {
+		origin.remember(obs, byStatement)
+	} else if byStatement, known = origin.recall(obs); !known {
+		return originErr
+	}
+	obs.MadeWritable = byStatement && !obs.ReadOnly
+	obs.MadeReadOnly = byStatement && obs.ReadOnly
+
 	obs.Executed, obs.Replicated = logged.plus(replicated).String(), replicated.String()
 	obs.Purged, err = d.purged(ctx, ss, logged, replicated, obs.LogBin)
 	return err

@@ -15,8 +15,6 @@ func (mySQL) syntax() *sqlSyntax { return &mysqlSyntax }
 func (d mySQL) logStatus() string { return d.say("SHOW BINARY LOG STATUS", "SHOW MASTER STATUS") }
 
 var mysqlSyntax = sqlSyntax{
-	stuckCommit: `SELECT PROCESSLIST_ID AS id, PROCESSLIST_USER AS user, PROCESSLIST_TIME AS seconds FROM performance_schema.threads
-		WHERE PROCESSLIST_STATE LIKE 'Waiting for semi-sync ACK%' AND PROCESSLIST_TIME >= ? ORDER BY PROCESSLIST_TIME DESC LIMIT 1`,
 	setAtRunTime: `SELECT i.VARIABLE_NAME AS name, g.VARIABLE_VALUE AS value FROM performance_schema.variables_info i
 		JOIN performance_schema.global_variables g USING (VARIABLE_NAME)
 		LEFT JOIN performance_schema.persisted_variables p USING (VARIABLE_NAME)

@@ -26,7 +26,7 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 }
 
 func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
-	ss, err := s.session(ctx)
+	ss, err := s.urgent().session(ctx)
 	if err != nil {
 		return err
 	}

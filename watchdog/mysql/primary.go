@@ -19,8 +19,7 @@ import (
 // MariaDB, the connected accounts that bypass read_only.
 func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, error) {
 	return in(ctx, s, func(ss *session) (model.PrimarySettings, error) {
-		var settings model.PrimarySettings
-		err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
+		settings, err := ss.inheritedSettings(ctx)
 		if err == nil && ss.version.flavor == flavorMariaDB {
 			err = ss.readOnlyBypassers(ctx, &settings)
 		}
@@ -28,9 +27,21 @@ func (s *Server) PrimarySettings(ctx context.Context) (model.PrimarySettings, er
 	})
 }
 
+// InheritedSettings is [Server.PrimarySettings] without the connected accounts. MariaDB cannot list those while its
+// disk is full or hangs, and a failover does not need them.
+func (s *Server) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
+	return in(ctx, s.urgent(), func(ss *session) (model.PrimarySettings, error) { return ss.inheritedSettings(ctx) })
+}
+
+func (ss *session) inheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
+	var settings model.PrimarySettings
+	err := errors.Join(ss.readSemiSyncSettings(ctx, &settings), ss.readEventSettings(ctx, &settings))
+	return settings, err
+}
+
 // Position returns the GTID position of everything that the server has committed, for [Server.WaitForPosition].
 func (s *Server) Position(ctx context.Context) (string, error) {
-	return in(ctx, s, func(ss *session) (string, error) { return ss.position(ctx) })
+	return in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.position(ctx) })
 }
 
 func (ss *session) position(ctx context.Context) (string, error) {

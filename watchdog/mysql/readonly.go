@@ -22,7 +22,7 @@ import (
 //   - On MariaDB it keeps the global read lock until Release, which also stops accounts that bypass read_only.
 //   - After an error the server may or may not be read-only.
 //
-// Fence is for a primary that loses its lease, and must stop writes to prevent split brain.
+// Fence is for a primary that must stop writes, because it loses its lease or is replaced by force.
 //   - Clients that block it are killed almost at once. On MySQL it may turn semi-sync off to release their commits.
 //   - No client receives an OK for a commit that is still waiting for a replica.
 //   - It keeps no lock, so MariaDB accounts that bypass read_only can reconnect and write.
@@ -190,7 +190,9 @@ func (p demotedPrimary) Release(ctx context.Context) {
 // Fence sets a primary read-only when its lease ends, and disconnects its clients. It never lets a client receive
 // an OK for a commit that is still waiting for semi-sync. After an error the server may still be writable, possibly
 // with semi-sync turned off, and the caller must kill the process.
-func (s *Server) Fence(ctx context.Context) error {
+func (s *Server) Fence(ctx context.Context) error { return s.urgent().fence(ctx) }
+
+func (s *Server) fence(ctx context.Context) error {
 	setter, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -214,8 +216,8 @@ func (s *Server) Fence(ctx context.Context) error {
 	go func() {
 		defer setter.disconnect()
 		// The statement outlives ctx: until the process is killed, it is what blocks new writers.
-		query := "SET GLOBAL " + setter.version.syntax().readOnlyVariable + " = ON"
-		done <- setter.exec(context.WithoutCancel(ctx), changeTimeout, "set the primary read-only", query)
+		query := setter.version.syntax().fenceStatement()
+		done <- setter.exec(context.WithoutCancel(ctx), slowLimit, "set the primary read-only", query)
 	}()
 
 	return s.with(ctx, func(ss *session) error {
@@ -231,6 +233,8 @@ func (s *Server) Fence(ctx context.Context) error {
 		}
 	})
 }
+
+func (s *sqlSyntax) fenceStatement() string { return "SET GLOBAL " + s.readOnlyVariable + " = ON" }
 
 // fenceLockTimeout is how long one attempt at the global read lock may take while fencing.
 const fenceLockTimeout = 400 * time.Millisecond
@@ -269,7 +273,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 	}
 
 	// MySQL defers a KILL during parts of DDL, so a killed client may still be connected.
-	stillConnected := func(r *row) bool { return r.text("Command") != "Killed" }
+	stillConnected := func(p processInfo) bool { return !p.disconnected() }
 	if found, err := ss.anySession(ctx, killed, stillConnected); err != nil || found {
 		return err
 	}
@@ -288,8 +292,7 @@ func (ss *session) unblockFence(ctx context.Context, setterID uint64) error {
 
 // isWaitingForLock reports whether a session waits for a lock. Its request blocks later writers.
 func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error) {
-	rows, err := ss.query(ctx, "list sessions", "SELECT ID FROM "+ss.version.syntax().sessions+" WHERE ID = ? AND COMMAND = 'Query' AND STATE LIKE 'Waiting for %'", id)
-	return len(rows) > 0, err
+	return ss.anySession(ctx, []uint64{id}, processInfo.waitsForLock)
 }
 
 // TakeOffline puts the server in the state that [OfflineLock] describes. If a statement fails or times out, it

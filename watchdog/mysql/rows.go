@@ -128,8 +128,10 @@ func (a resultSet) err() error {
 
 // readOnly is the column as read_only has it. MariaDB 12 knows more ways to be so
 // than ON: NO_LOCK and NO_LOCK_NO_ADMIN, and what may yet come is no OFF either.
-func (r *row) readOnly(name string) bool {
-	switch strings.ToUpper(r.text(name)) {
+func (r *row) readOnly(name string) bool { return isReadOnly(r.text(name)) }
+
+func isReadOnly(value string) bool {
+	switch strings.ToUpper(value) {
 	case "", "0", "OFF":
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
@@ -54,7 +55,12 @@ type Server struct {
 	end  context.CancelFunc
 	late sync.WaitGroup // statements under way, given up or not
 
-	proven verifiedSource // which server the source is, on MariaDB
+	hung atomic.Int32 // statements that were given up, and have not ended
+	// reserve has sessions of its own; see urgent. It is nil in the reserve itself.
+	reserve *Server
+
+	proven *verifiedSource // which server the source is, on MariaDB
+	origin *readOnlyOrigin
 
 	mu         sync.Mutex
 	opening    int // attempts at a session under way
@@ -75,7 +81,14 @@ func Open(o Options) (*Server, error) {
 	case o.Logger == nil:
 		return nil, errors.New("open server: no logger")
 	}
-	s := &Server{o: o, identified: map[any]connIdentity{}}
+
+	s := newServer(o, new(verifiedSource), newReadOnlyOrigin())
+	s.reserve = newServer(o, s.proven, s.origin)
+	return s, nil
+}
+
+func newServer(o Options, proven *verifiedSource, origin *readOnlyOrigin) *Server {
+	s := &Server{o: o, proven: proven, origin: origin, identified: map[any]connIdentity{}}
 	connector := connector{s, driverConfig(o)}
 	s.db, s.kills = sql.OpenDB(connector), sql.OpenDB(connector)
 	s.db.SetMaxOpenConns(maxSessions)
@@ -85,7 +98,16 @@ func Open(o Options) (*Server, error) {
 	s.kills.SetMaxOpenConns(1)
 	s.kills.SetMaxIdleConns(-1)
 	s.life, s.end = context.WithCancel(context.Background())
-	return s, nil
+	return s
+}
+
+// urgent returns the Server for probing and fencing. On a hung disk, the statements of background checks never end,
+// and would soon occupy every session.
+func (s *Server) urgent() *Server {
+	if s.reserve != nil && s.hung.Load() >= maxSessions/2 {
+		return s.reserve
+	}
+	return s
 }
 
 // driverConfig makes sessions that write no binary log, speak English and
@@ -149,6 +171,9 @@ func (s *Server) Disconnect() error {
 	defer hangs.Stop()
 	s.late.Wait()
 	s.end()
+	if s.reserve != nil {
+		return s.reserve.Disconnect()
+	}
 	return nil
 }
 

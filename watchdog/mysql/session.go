@@ -130,6 +130,10 @@ func (ss *session) one(ctx context.Context, what, text string, args ...any) (*ro
 	if err != nil {
 		return nil, err
 	}
+	return rows.only(what)
+}
+
+func (rows resultSet) only(what string) (*row, error) {
 	if len(rows) != 1 {
 		return nil, fmt.Errorf("%s: %d rows instead of one", what, len(rows))
 	}
@@ -177,9 +181,11 @@ func (ss *session) do(ctx context.Context, limit, grace time.Duration, what stri
 	case <-ctx.Done():
 	}
 	ss.lost = true
+	ss.s.hung.Add(1)
 	ended := make(chan struct{})
 	go func() {
 		defer ss.s.late.Done()
+		defer ss.s.hung.Add(-1)
 		defer close(ended)
 		ss.giveUp(what, done)
 	}()

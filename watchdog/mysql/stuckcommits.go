@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"resilver/watchdog/state"
@@ -16,14 +17,21 @@ func (s *Server) StuckCommits(ctx context.Context, obs state.Observation) ([]str
 		return nil, nil
 	}
 	return in(ctx, s, func(ss *session) ([]string, error) {
-		rows, err := ss.query(ctx, "look for waiting commits", ss.version.syntax().stuckCommit, int(longRunningAge.Seconds()))
-		if err != nil || len(rows) == 0 {
+		list, err := ss.processList(ctx)
+		var oldest processInfo
+		for _, p := range list {
+			if strings.HasPrefix(p.state, "Waiting for semi-sync ACK") && p.seconds > oldest.seconds {
+				oldest = p
+			}
+		}
+
+		waited := time.Duration(oldest.seconds) * time.Second
+		if err != nil || waited < longRunningAge {
 			return nil, err
 		}
-		r := rows[0]
 		text := fmt.Sprintf("the commit of session %d (%s) has waited %s for a semi-sync acknowledgement and would block a clone; connect a semi-sync replica, or see `resilver status` for another fix",
-			r.unsigned("id"), r.text("user"), time.Duration(r.int("seconds"))*time.Second)
-		return []string{text}, rows.err()
+			oldest.id, oldest.user, waited)
+		return []string{text}, nil
 	})
 }
 

@@ -1,10 +1,12 @@
 package binlog
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 
@@ -29,6 +31,19 @@ func (l Logs) Newest() (string, error) {
 		return "", fmt.Errorf("inspect the newest log: %w", err)
 	}
 	return newest, nil
+}
+
+// End returns the name and size of the newest log. It changes whenever anything is written.
+func (l Logs) End() (string, error) {
+	files, err := l.files()
+	if err != nil || len(files) == 0 {
+		return "", cmp.Or(err, errors.New("no logs found"))
+	}
+	info, err := os.Stat(files[len(files)-1])
+	if err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("%s:%d", info.Name(), info.Size()), nil
 }
 
 func begun(path string) (string, error) {

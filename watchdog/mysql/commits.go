@@ -1,0 +1,178 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"database/sql/driver"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file finds out whether commits complete, and which ones have. Its statements write nothing, not even a
+// temporary table, so that they work while the disk is full or hangs.
+
+// commitStates are the prefixes of the states in which a session commits, or waits for a lock that blocks every
+// commit. MySQL's "Waiting for backup lock" is not among them, because that lock blocks only DDL.
+var commitStates = map[string][]string{
+	flavorMySQL: {
+		"waiting for handler commit", "query end", "Waiting for commit lock", "Waiting for global read lock",
+		"Waiting for semi-sync ACK",
+	},
+	flavorMariaDB: {
+		"Commit", "Query end", "Waiting for someone to free space", "Waiting for backup lock", "Waiting for semi-sync ACK",
+	},
+}
+
+// WaitingCommits returns how many client sessions are committing now, or are blocked by a lock that stops all writes.
+func (s *Server) WaitingCommits(ctx context.Context) (int, error) {
+	return in(ctx, s.urgent(), func(ss *session) (waiting int, err error) {
+		list, err := ss.processList(ctx)
+		for _, p := range list {
+			inState := func(prefix string) bool { return strings.HasPrefix(p.state, prefix) }
+			if ss.isClient(p) && slices.ContainsFunc(commitStates[ss.version.flavor], inState) {
+				waiting++
+			}
+		}
+		return waiting, err
+	})
+}
+
+// CommittedPosition returns a GTID position that includes every commit for which a client has received an OK. Unlike
+// [Server.Position], it omits the commits that MariaDB has only begun to write, if the server can tell them apart.
+func (s *Server) CommittedPosition(ctx context.Context) (string, error) {
+	position, err := in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
+	if err != nil {
+		s.o.Logger.Debug("cannot read the position of the completed commits", "error", err)
+		return s.Position(ctx)
+	}
+	return position, nil
+}
+
+var errBinlogUnreadable = errors.New("the binary log cannot be read")
+
+// BinlogWriteFailed reports whether the server has given up a write to its binary log. MySQL then exits. MariaDB fails
+// those commits, but keeps their GTIDs and a position beyond the end of the file.
+func (s *Server) BinlogWriteFailed(ctx context.Context) bool {
+	_, err := in(ctx, s.urgent(), func(ss *session) (string, error) { return ss.engineCommittedPosition(ctx) })
+	return errors.Is(err, errBinlogUnreadable) || errors.Is(err, ErrDown)
+}
+
+// binlogScanTimeout bounds BINLOG_GTID_POS, which reads the binary log from its beginning.
+const binlogScanTimeout = 10 * time.Second
+
+// engineCommittedPosition returns the position of the last commit in the storage engine. Outside a transaction, that
+// is what MariaDB's Binlog_snapshot variables show.
+func (ss *session) engineCommittedPosition(ctx context.Context) (string, error) {
+	if ss.version.flavor != flavorMariaDB {
+		return ss.position(ctx)
+	}
+
+	const what = "read the position of the last completed commit"
+	rows, err := ss.query(ctx, what, "SHOW STATUS LIKE 'Binlog_snapshot_%'")
+	if err != nil {
+		return "", err
+	}
+	status := map[string]string{}
+	for _, r := range rows {
+		status[r.text("Variable_name")] = r.text("Value")
+	}
+	offset, err := strconv.ParseUint(status["Binlog_snapshot_position"], 10, 64)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", what, err)
+	}
+
+	rows, err = ss.queryWithin(ctx, binlogScanTimeout, what, "SELECT BINLOG_GTID_POS(?, ?) AS answer", status["Binlog_snapshot_file"], offset)
+	if err != nil {
+		return "", err
+	}
+	if len(rows) != 1 || rows[0].null("answer") {
+		return "", named(what, errBinlogUnreadable)
+	}
+	return rows[0].gtids("answer"), rows.err()
+}
+
+// errStillWritable means that a client may still receive an OK for another commit.
+var errStillWritable = errors.New("clients may still be able to commit")
+
+// FinalPosition is [Server.CommittedPosition] after [Server.Fence]. It fails unless no client can receive an OK for
+// a later commit.
+//
+// That holds even if Fence has failed, as long as its statement still waits for the global read lock. The request
+// blocks new writers, so it is enough that all earlier clients are disconnected. The statement waits for 30 s,
+// and the caller must kill mysqld before then.
+func (s *Server) FinalPosition(ctx context.Context) (string, error) {
+	readOnly, err := in(ctx, s.urgent(), func(ss *session) (bool, error) {
+		access, err := ss.version.accessVariables(ctx, ss)
+		if err != nil || access.ReadOnly {
+			return access.ReadOnly, err
+		}
+		return false, ss.disconnectBehindFence(ctx)
+	})
+	switch {
+	case err != nil:
+		return "", err
+	case readOnly:
+		return s.Position(ctx)
+	}
+	return s.CommittedPosition(ctx)
+}
+
+// disconnectBehindFence disconnects all clients while the statement of [Server.Fence] blocks new writers.
+func (ss *session) disconnectBehindFence(ctx context.Context) error {
+	isWaitingFence := func(p processInfo) bool {
+		return p.user == ss.s.o.User && p.query == ss.version.syntax().fenceStatement() && p.waitsForLock()
+	}
+
+	before, err := ss.processList(ctx)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(before, isWaitingFence) {
+		return errStillWritable
+	}
+
+	killed, err := ss.killClients(ctx)
+	if err != nil {
+		return err
+	}
+	after, err := ss.processList(ctx)
+	if err != nil {
+		return err
+	}
+
+	stillConnected := func(p processInfo) bool { return slices.Contains(killed, p.id) && !p.disconnected() }
+	if !slices.ContainsFunc(after, isWaitingFence) || slices.ContainsFunc(after, stillConnected) {
+		return errStillWritable
+	}
+	return nil
+}
+
+// SourceIsReadOnly logs in at a source as [TryLogin] does, and returns its read_only setting. That needs no privilege.
+func SourceIsReadOnly(ctx context.Context, c SourceConfig) (readOnly bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	defer cancel()
+
+	_, err = login(ctx, c, false, func(ctx context.Context, q driver.QueryerContext) error {
+		rows, err := q.QueryContext(ctx, "SELECT CONCAT(@@GLOBAL.read_only) AS read_only", nil)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = rows.Close() }()
+
+		cells := make([]driver.Value, len(rows.Columns()))
+		if err := rows.Next(cells); err != nil || len(cells) != 1 {
+			return cmp.Or(err, errors.New("unexpected result"))
+		}
+		value, _ := cells[0].([]byte)
+		readOnly = isReadOnly(string(value))
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("read read_only on %s: %w", c.Host, scrub(err, c.Password))
+	}
+	return readOnly, nil
+}

@@ -1,0 +1,108 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// MariaDB shows whether a statement has set read_only only in information_schema.SYSTEM_VARIABLES. Reading that
+// table creates a temporary table on disk, which fails on a full disk and never returns on a hung one. The probe then
+// does without it, so that resilver can still tell what is wrong.
+
+// originWait is how long a probe waits for another probe's temporary table.
+const originWait = 500 * time.Millisecond
+
+var errOriginBusy = fmt.Errorf("%w: an earlier probe still waits for the disk", ErrStatementTimeout)
+
+// readOnlyOrigin lets one statement at a time read that table, and remembers the last result.
+type readOnlyOrigin struct {
+	slot chan struct{} // semaphore, held until the statement has ended on the server
+
+	mu          sync.Mutex
+	busySince   time.Time
+	startedAt   time.Time // of the mysqld that the remaining fields describe; zero if there is none
+	readOnly    bool
+	byStatement bool
+}
+
+func newReadOnlyOrigin() *readOnlyOrigin { return &readOnlyOrigin{slot: make(chan struct{}, 1)} }
+
+// acquire takes the slot, unless its holder keeps it for longer than wait.
+func (o *readOnlyOrigin) acquire(wait time.Duration) bool {
+	select {
+	case o.slot <- struct{}{}:
+	default:
+		o.mu.Lock()
+		deadline := o.busySince.Add(wait)
+		o.mu.Unlock()
+		select {
+		case o.slot <- struct{}{}:
+		case <-time.After(time.Until(deadline)):
+			return false
+		}
+	}
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.busySince = time.Now()
+	return true
+}
+
+// query runs a statement that reads the table, and returns its only row.
+func (o *readOnlyOrigin) query(ctx context.Context, ss *session, what, text string) (*row, error) {
+	wait := originWait
+	if !o.remembers() { // there is nothing to fall back on
+		wait = ss.s.o.Timeout
+	}
+	if ss.lost || !o.acquire(wait) {
+		return nil, named(what, errOriginBusy)
+	}
+
+	release := sync.OnceFunc(func() { <-o.slot })
+	var rows resultSet
+	err := ss.do(ctx, ss.s.o.Timeout, 0, what, func(ctx context.Context) (err error) {
+		defer release()
+		rows, err = readRows(ctx, ss.conn, what, text, nil)
+		return err
+	})
+	if !ss.lost {
+		release() // in case the statement was never started
+	}
+	if err != nil {
+		return nil, err
+	}
+	return rows.only(what)
+}
+
+// mayDoWithout reports whether the probe should be repeated without the table after this error.
+func mayDoWithout(err error) bool { return errors.Is(err, errOriginBusy) || errno(err) != 0 }
+
+func (o *readOnlyOrigin) remembers() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.startedAt.IsZero()
+}
+
+func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.startedAt = obs.StartedAt
+	o.readOnly = obs.ReadOnly
+	o.byStatement = byStatement
+}
+
+// recall infers the origin from the last known one. Within one run of mysqld, only a statement changes the value.
+func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.startedAt.IsZero() || !state.SameStart(o.startedAt, obs.StartedAt) {
+		return false, false
+	}
+	o.byStatement = o.byStatement || o.readOnly != obs.ReadOnly
+	return o.byStatement, true
+}
