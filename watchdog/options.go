@@ -114,11 +114,12 @@ type LoopOptions struct {
 	VerifiedSeries func() model.VerifiedSeries
 
 	// These supply fields of the [state.Report] that is sent to peers.
-	CurrentBinlog  func() string
-	Readiness      func() *state.Readiness
-	UpcomingPurges func() map[string]state.Stamp
-	RowsVerifiedAt func() state.Stamp
-	Dataless       func() model.DatalessGTIDs
+	CurrentBinlog   func() string
+	Readiness       func() *state.Readiness
+	UpcomingPurges  func() map[string]state.Stamp
+	RowsVerifiedAt  func() state.Stamp
+	Dataless        func() model.DatalessGTIDs
+	CannotConnectTo func() string
 }
 
 func (o *LoopOptions) validate() error {

@@ -34,6 +34,7 @@ func (l *Loop) Report() state.Report {
 	report.Purges = purges
 	report.NoData = noData && !report.Reachable
 	report.Dataless = state.LastGTIDsOf(dataless.GTIDs, report.ServerUUID)
+	report.CannotConnectTo = callOptional(l.opts.CannotConnectTo)
 	report.Readiness = callOptional(l.opts.Readiness)
 
 	if rebuild == nil {

@@ -50,6 +50,17 @@ type LastSeen struct {
 	AckWait time.Duration `json:"stuck,omitempty"`
 }
 
+// ProbeReply is what a connection to the primary's SQL port has shown.
+type ProbeReply string
+
+// The results of a probe.
+const (
+	NoReply           ProbeReply = ""
+	ReplyWithoutLogin ProbeReply = "no-login" // mysqld answers, but its state is unknown
+	ReplyWritable     ProbeReply = "writable"
+	ReplyReadOnly     ProbeReply = "read-only"
+)
+
 // Liveness is what a sidecar knows about whether the recorded primary is alive. It uses durations instead of
 // timestamps, because clocks differ.
 type Liveness struct {
@@ -65,7 +76,9 @@ type Liveness struct {
 	// SinceProbeReply is the time since mysqld last answered a direct probe; nil if it has not since the last
 	// renewal.
 	SinceProbeReply *time.Duration `json:"greeted,omitempty"`
-	Last            *LastSeen      `json:"last,omitempty"`
+	// ProbeReply is the result of the last direct probe since the last renewal.
+	ProbeReply ProbeReply `json:"probe_reply,omitempty"`
+	Last       *LastSeen  `json:"last,omitempty"`
 	// Shutdown comes from the last renewal.
 	Shutdown Shutdown `json:"shutdown,omitempty"`
 }

@@ -11,7 +11,7 @@ import (
 
 // Peer is a node's sidecar as seen by the coordinator of a switchover or failover.
 type Peer interface {
-	// Switchover is sent to the primary. Failing guards are part of the result, not an error.
+	// Switchover is sent to the primary, unless it has a Proposal. Failing guards are part of the result, not an error.
 	Switchover(ctx context.Context, req SwitchoverRequest) (SwitchoverResult, error)
 	// SwitchoverStatus returns the node's status before next is promoted.
 	SwitchoverStatus(ctx context.Context, next string) (SwitchoverStatus, error)
@@ -38,6 +38,11 @@ type SwitchoverRequest struct {
 	// Epoch is the epoch of the primary record that the caller saw, so that a duplicate request causes only one
 	// switchover.
 	Epoch uint64 `json:"epoch"`
+	// Force allows ending the primary's sessions, and killing its mysqld, if it cannot be demoted otherwise.
+	Force bool `json:"force,omitempty"`
+	// Proposal is set only by a primary that steps down, in its request to the replica that coordinates the failover.
+	// It is the record that starts the failover.
+	Proposal *state.PrimaryRecord `json:"proposal,omitempty" tell:"-"`
 }
 
 // SwitchoverResult is the outcome of a switchover, or the plan of a dry run.

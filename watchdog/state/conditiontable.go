@@ -146,6 +146,13 @@ var (
 	})
 
 	// Failover.
+	CrashLoop = register(conditionSpec{
+		id:      "crash-loop",
+		reason:  sameAsID,
+		traits:  noExtraData,
+		message: "mysqld keeps crashing[ (at least {n} times within {span})]",
+		hint:    "check mysqld's error log on {self}",
+	})
 	NotCandidate = register(conditionSpec{
 		id:      "no-candidate",
 		forbids: Promote,
@@ -205,6 +212,33 @@ var (
 		traits:  noExtraData,
 		message: "commits are waiting for a semi-sync acknowledgement[ ({object})]",
 		hint:    "get a replica to acknowledge again; the top of `resilver status` says how",
+	})
+
+	// mysqld runs, but clients cannot commit. See healing/topology/liveness.
+	CommitsStalled = register(conditionSpec{
+		id:      "commits-stalled",
+		reason:  sameAsID,
+		health:  HealthBroken,
+		traits:  noExtraData,
+		message: "commits are waiting, and none completes",
+		hint:    "look for a lock or a large transaction in `SHOW PROCESSLIST` on {self}",
+	})
+	SQLPortUnreachable = register(conditionSpec{
+		id:      "sql-port-unreachable",
+		reason:  sameAsID,
+		health:  HealthBroken,
+		traits:  noExtraData,
+		message: "the replicas cannot connect to its SQL port[ ({object})], so clients probably cannot either",
+		hint:    "check the firewall and the network of {self}",
+	})
+	DiskHung = register(conditionSpec{
+		id:      "disk-hung",
+		reason:  sameAsID,
+		health:  HealthBroken,
+		forbids: Write | HoldOnlyCopy | Promote,
+		traits:  noExtraData,
+		message: "the file system of {path} completes no writes",
+		hint:    "check `dmesg` on {self}, and repair or unfreeze the disk",
 	})
 
 	// Reasons why a restarted primary stays read-only.

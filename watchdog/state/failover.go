@@ -95,6 +95,18 @@ func (f *Failover) CauseMessage(node string) string {
 		return "mysqld on " + node + " crashed and may have lacked rows after its restart"
 	case ProbeTimedOut:
 		return "mysqld on " + node + " hung"
+	case Fenced:
+		return node + " fenced itself, because it could not reach the other sidecars"
+	case DiskHung, DiskUnresponsive, DiskReadOnly:
+		return "the disk of " + node + " completed no writes"
+	case DiskFull, NoInodes:
+		return "the disk of " + node + " was full"
+	case SQLPortUnreachable:
+		return "the SQL port of " + node + " was unreachable"
+	case CommitsStalled:
+		return "commits on " + node + " did not complete"
+	case CrashLoop:
+		return "mysqld on " + node + " kept crashing"
 	}
 	return "mysqld on " + node + " crashed"
 }

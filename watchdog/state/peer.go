@@ -58,7 +58,10 @@ func (r *Report) ReportedState() State {
 // withoutWarnings leaves out conditions that forbid nothing, but that a release which does not know
 // them would take to forbid everything.
 func (r Report) withoutWarnings() Report {
-	warnings := []ID{WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute}
+	warnings := []ID{
+		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
+		CrashLoop, CommitsStalled, SQLPortUnreachable,
+	}
 	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
 		return slices.Contains(warnings, c.ID)
 	})

@@ -67,6 +67,8 @@ type Report struct {
 	Readiness *Readiness `json:"readiness,omitempty"`
 	// NoData is true while the node has no datadir and is waiting for its first start.
 	NoData bool `json:"no_data,omitempty"`
+	// CannotConnectTo names the primary if its mysqld runs, but this node cannot connect to its SQL port.
+	CannotConnectTo string `json:"cannot_connect,omitempty"`
 	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
 }

@@ -46,6 +46,9 @@ type RoleChange struct {
 	SemiSyncReplicas []string          `json:"acknowledge,omitempty"`
 	// Failover is nil in a switchover.
 	Failover *Failover `json:"failover,omitempty"`
+	// StepDown is set at [StageLeaseExpiring] if the old primary has fenced itself and started the failover. To is
+	// then the operator's choice, if any.
+	StepDown *StepDown `json:"step_down,omitempty"`
 }
 
 // Event identifies a scheduled event.

@@ -127,11 +127,7 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 
 	blocked := Writes{Node: w.Node, Blocked: true, Hint: strings.Join(fixes, ". "),
 		Reason: "commits on " + w.Node + " are waiting for a semi-sync acknowledgement"}
-	if w.Reason != "" {
-		blocked.Reason += "; " + w.Reason
-		blocked.Hint += ". Also: " + w.Hint
-	}
-	return blocked
+	return blocked.alsoReporting(w)
 }
 
 // lastResort says how commits can continue without any replica.

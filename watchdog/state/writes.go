@@ -19,17 +19,25 @@ type Writes struct {
 	// Isolated is true if this node was the primary and has lost the quorum. It takes no writes, and
 	// cannot know whether another node does.
 	Isolated bool `json:"isolated,omitempty"`
-	// Blocked is true if Node accepts writes, but its commits wait for a semi-sync acknowledgement.
+	// Blocked is true if Node accepts writes, but clients cannot commit there.
 	Blocked bool `json:"blocked,omitempty"`
 }
 
 // WritesOf finds the node that load balancers send writes to.
 func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
+	impaired := v.impairedWrites(maxAge)
 	writers := v.NamesWhere(func(name string, n NodeView) bool {
 		writable := n.Fresh(maxAge) && n.Writable
 		presumedWritable := v.Primary.Matches(n) && n.ProbeInconclusive(maxAge)
 		return (writable || presumedWritable) && RoleOf(v, name, maxAge).Role == RolePrimary
 	})
+	self := v.Nodes[v.Self]
+
+	// If state_dir is on the hung disk, this node has left Raft, but has not lost the quorum.
+	ownDiskHangs := impaired.Node == v.Self && self.ReportedState().Has(DiskHung)
+	if impaired.Node != "" && (len(writers) == 0 || ownDiskHangs) {
+		return impaired
+	}
 	if len(writers) == 0 && v.isolatedPrimary(cluster, maxAge) {
 		return Writes{
 			Isolated: true,
@@ -56,7 +64,19 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 		}
 		w.Hint = v.SecondWriterHint(other, maxAge)
 	}
+	if impaired.Node == w.Node {
+		return impaired.alsoReporting(w)
+	}
 	return v.withBlockedCommits(w, maxAge)
+}
+
+// alsoReporting appends the problem of other to w, if it has one.
+func (w Writes) alsoReporting(other Writes) Writes {
+	if other.Reason != "" {
+		w.Reason += "; " + other.Reason
+		w.Hint += ". Also: " + other.Hint
+	}
+	return w
 }
 
 // isolatedPrimary reports whether this node is the primary by its own copy of the record, and cannot renew

@@ -30,6 +30,7 @@ var examplePaths = map[state.ID]string{
 	"half-repaired": "/var/lib/mysql/resilver.repair", "ownership": "/var/lib/mysql",
 	"own-account": "/run/mysqld/mysqld.sock", "server-down": "/run/mysqld/mysqld.sock",
 	"disk-full": "/var/lib/mysql", "no-inodes": "/var/lib/mysql", "disk-read-only": "/var/lib/mysql", "disk-silent": "/var/lib/mysql",
+	"disk-hung": "/var/lib/mysql",
 }
 
 // example is a condition of db2, with typical arguments.

@@ -43,6 +43,8 @@ type crashRecord struct {
 	Crash Crash      `json:"crash,omitzero"`
 	// Intact says that the server was seen writable, and has since had neither another datadir nor a Crash.
 	Intact bool `json:"intact,omitempty"`
+	// Recent holds when the last crashes of any kind were detected, the newest first.
+	Recent [3]state.Stamp `json:"recent,omitzero"`
 }
 
 // CrashDetector checks each start of the server for a crash before it that may have cost rows.
@@ -102,9 +104,15 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	run.Log, _ = logs.Newest() // without binary logs there is none
 
 	setting := unsafeSetting(previous, run, obs.LogBin)
-	crashed := setting != "" && d.crashedSince(ctx, logs, previous, obs)
+	sameData := previous.DataID != "" && previous.DataID == run.DataID
+	unclean := sameData && d.crashedSince(ctx, logs, previous, obs)
+	crashed := setting != "" && unclean
 	d.update(func(r *crashRecord) {
 		r.Run = run
+		if unclean && obs.LogBin { // without binary logs every restart looks like a crash
+			copy(r.Recent[1:], r.Recent[:])
+			r.Recent[0] = state.StampOf(time.Now())
+		}
 		r.Intact = r.Intact && !crashed && run.DataID != "" && run.DataID == previous.DataID
 		if crashed {
 			unacknowledged := r.Crash.DataID == run.DataID && r.Crash.PossibleLoss
@@ -162,6 +170,18 @@ func (d *CrashDetector) Crash() (Crash, bool) {
 		return crash, true
 	}
 	return Crash{}, false
+}
+
+// CrashesSince returns how many crashes were detected after t, up to three. It counts harmless ones too.
+func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, at := range d.record.Recent {
+		if at.After(t) {
+			n++
+		}
+	}
+	return n
 }
 
 // Intact says that the server is known to have everything that it had when it was last writable.

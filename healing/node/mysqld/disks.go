@@ -25,6 +25,11 @@ const (
 // writtenDir is a directory that the server writes to.
 type writtenDir struct{ path, holds string }
 
+const (
+	holdsRelayLogs      = "relay logs"
+	holdsTemporaryFiles = "temporary files"
+)
+
 // placesOf are the directories in which the server that was last seen writes.
 func placesOf(last *LastSeen) []writtenDir {
 	if last.Datadir == "" {
@@ -40,7 +45,7 @@ func placesOf(last *LastSeen) []writtenDir {
 		}
 		out = append(out, writtenDir{filepath.Clean(path), holds})
 	}
-	for _, v := range []struct{ name, holds string }{{"relay_log_basename", "relay logs"}, {"log_bin_basename", "binary logs"}} {
+	for _, v := range []struct{ name, holds string }{{"relay_log_basename", holdsRelayLogs}, {"log_bin_basename", "binary logs"}} {
 		if base := last.Paths[v.name]; base != "" {
 			add(filepath.Dir(base), v.holds)
 		}
@@ -49,9 +54,19 @@ func placesOf(last *LastSeen) []writtenDir {
 		add(last.Paths[v.name], v.holds)
 	}
 	for dir := range strings.SplitSeq(last.Paths["tmpdir"], ":") {
-		add(dir, "temporary files")
+		add(dir, holdsTemporaryFiles)
 	}
 	return out
+}
+
+// CommitDirectories returns the directories without which the server cannot commit.
+func (l *LastSeen) CommitDirectories() (dirs []string) {
+	for _, dir := range placesOf(l) {
+		if dir.holds != holdsRelayLogs && dir.holds != holdsTemporaryFiles {
+			dirs = append(dirs, dir.path)
+		}
+	}
+	return dirs
 }
 
 // diskMonitor looks at the file systems of a server.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/node/service"
+	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
@@ -68,6 +69,8 @@ type BoundedInstance struct {
 
 	enabled        statedir.Reader[bool]
 	startsReadOnly statedir.Reader[outcome[bool]]
+	origins        statedir.Reader[outcome[[]string]]
+	binlogEnd      statedir.Reader[outcome[string]]
 	process        statedir.Reader[outcome[proc.Identity]]
 }
 
@@ -102,6 +105,22 @@ func (b *BoundedInstance) CanStartReadOnly(ctx context.Context, obs state.Observ
 // Process is [Instance.Process], but may return [statedir.ErrTimeout].
 func (b *BoundedInstance) Process(ctx context.Context, obs state.Observation) (proc.Identity, error) {
 	return inspect(&b.process, func() (proc.Identity, error) { return b.Instance.Process(ctx, obs) })
+}
+
+// ReadOnlyAtStart is [Instance.ReadOnlyAtStart], but may return [statedir.ErrTimeout].
+func (b *BoundedInstance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
+	return inspect(&b.origins, func() ([]string, error) { return b.Instance.ReadOnlyAtStart(ctx, obs) })
+}
+
+// BinlogEnd returns the name and size of the newest binary log on disk. It also works if mysqld is down.
+func (b *BoundedInstance) BinlogEnd() (string, error) {
+	return inspect(&b.binlogEnd, func() (string, error) {
+		last, err := b.LastSeenReader.LastSeen()
+		if err != nil {
+			return "", err
+		}
+		return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).End()
+	})
 }
 
 type outcome[T any] struct {

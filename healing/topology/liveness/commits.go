@@ -1,0 +1,127 @@
+package liveness
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// checkInterval is how often a server without new commits is examined.
+	checkInterval = 5 * time.Second
+	// reportAfter is how long a disk or a commit must make no progress before that is reported. A snapshot freezes a
+	// file system for a few seconds, and load balancers should not disconnect clients for that.
+	reportAfter = 10 * time.Second
+)
+
+// CommitMonitor reports a hung disk on any node, and stalled commits on a writable one. All exported fields are
+// required.
+type CommitMonitor struct {
+	// LastObservation returns the last probe of this node's server.
+	LastObservation func() state.Observation
+	// Directories returns the directories that a commit writes to.
+	Directories func() []string
+	// WaitingCommits returns how many sessions are committing now.
+	WaitingCommits func(context.Context) (int, error)
+	Disk           Disk
+
+	// These belong to Run.
+	executed     string
+	progressAt   time.Time // when a commit last completed
+	checkedAt    time.Time
+	waitingSince time.Time // since when every check has found waiting commits; zero if the last one did not
+	write        *diskWrite
+
+	mu         sync.Mutex
+	conditions []state.Condition
+}
+
+// Conditions returns the problems found. It never blocks.
+func (m *CommitMonitor) Conditions() []state.Condition {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.conditions
+}
+
+// Run monitors the server until ctx is cancelled. It does not wait for a write that hangs.
+func (m *CommitMonitor) Run(ctx context.Context) error {
+	m.progressAt = time.Now()
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		obs := m.LastObservation()
+		m.check(ctx, &obs)
+		conditions := m.assess(&obs)
+
+		m.mu.Lock()
+		m.conditions = conditions
+		m.mu.Unlock()
+	}
+	return nil
+}
+
+// check collects new evidence.
+func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
+	now := time.Now()
+	if m.write != nil && m.write.finished() {
+		m.write = nil
+	}
+	if obs.Reachable && obs.Executed != m.executed {
+		m.executed = obs.Executed
+		m.progressAt = now
+		m.waitingSince = time.Time{}
+		return
+	}
+	if obs.Failure == state.FailureDown { // its files may be being replaced
+		m.waitingSince = time.Time{}
+		return
+	}
+	if now.Sub(m.checkedAt) < checkInterval || now.Sub(m.progressAt) < checkInterval/2 {
+		return
+	}
+
+	m.checkedAt = now
+	if m.write == nil {
+		m.write = startDiskWrite(m.Disk, m.Directories())
+	}
+	if obs.Reachable {
+		m.checkSessions(ctx, obs)
+	}
+}
+
+func (m *CommitMonitor) checkSessions(ctx context.Context, obs *state.Observation) {
+	if !obs.Writable() {
+		m.waitingSince = time.Time{}
+		return
+	}
+
+	waiting, err := m.WaitingCommits(ctx)
+	switch {
+	case err != nil: // says nothing about commits
+	case waiting == 0:
+		m.waitingSince = time.Time{}
+	case m.waitingSince.IsZero():
+		m.waitingSince = m.checkedAt
+	}
+}
+
+// assess turns the evidence into conditions.
+func (m *CommitMonitor) assess(obs *state.Observation) (found []state.Condition) {
+	if m.write != nil {
+		dir, since := m.write.stalled()
+		if m.progressAt.After(since) {
+			since = m.progressAt
+		}
+		if time.Since(since) >= reportAfter {
+			found = append(found, state.Condition{ID: state.DiskHung, Path: dir, Since: state.StampOf(since)})
+		}
+	}
+
+	// A wait for a replica has its own condition, which is reported sooner.
+	waitsForReplica := obs.SemiSync.Waiting > 0
+	if !m.waitingSince.IsZero() && m.checkedAt.Sub(m.waitingSince) >= reportAfter && !waitsForReplica {
+		found = append(found, state.Condition{ID: state.CommitsStalled, Since: state.StampOf(m.waitingSince)})
+	}
+	return found
+}

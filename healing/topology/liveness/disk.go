@@ -1,0 +1,133 @@
+package liveness
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/safefile"
+)
+
+// Disk is the access to file systems that a [CommitMonitor] needs.
+type Disk interface {
+	// Device returns the device of a directory. It may block for ever.
+	Device(dir string) (device uint64, ok bool)
+	// WriteAndSync returns once the directory's file system has completed or refused a synced write. It may block for
+	// ever.
+	WriteAndSync(dir string)
+	// SectorsWritten returns a value that changes whenever the device completes a write; empty if unknown.
+	SectorsWritten(device uint64) string
+}
+
+// diskWrite is one test of a server's file systems. No deadline interrupts a call to a hung disk, so the test runs in
+// its own goroutine, which nobody waits for.
+type diskWrite struct {
+	disk Disk
+
+	mu         sync.Mutex
+	done       bool
+	dir        string // being tested now
+	device     uint64 // of dir; 0 if not known yet
+	sectors    string
+	progressAt time.Time
+}
+
+func startDiskWrite(disk Disk, dirs []string) *diskWrite {
+	w := &diskWrite{disk: disk, progressAt: time.Now()}
+	go w.run(dirs)
+	return w
+}
+
+func (w *diskWrite) run(dirs []string) {
+	tested := map[uint64]bool{}
+	for _, dir := range dirs {
+		w.begin(dir, 0)
+		device, ok := w.disk.Device(dir)
+		if !ok || tested[device] {
+			continue
+		}
+		tested[device] = true
+		w.begin(dir, device)
+		w.disk.WriteAndSync(dir)
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.done = true
+}
+
+func (w *diskWrite) begin(dir string, device uint64) {
+	sectors := w.disk.SectorsWritten(device)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.dir = dir
+	w.device = device
+	w.sectors = sectors
+	w.progressAt = time.Now()
+}
+
+func (w *diskWrite) finished() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.done
+}
+
+// stalled returns the directory that is being tested, and when its disk last made progress. An fsync can queue behind
+// gigabytes of other writes, so any write that the device completes counts as progress.
+func (w *diskWrite) stalled() (dir string, since time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if sectors := w.disk.SectorsWritten(w.device); sectors != w.sectors || w.done {
+		w.sectors = sectors
+		w.progressAt = time.Now()
+	}
+	return w.dir, w.progressAt
+}
+
+// HostDisk implements [Disk] with the file systems of this host.
+type HostDisk struct{}
+
+// Device implements [Disk].
+func (HostDisk) Device(dir string) (device uint64, ok bool) {
+	var stat unix.Stat_t
+	err := unix.Stat(dir, &stat)
+	return stat.Dev, err == nil
+}
+
+// WriteAndSync implements [Disk]. It writes to a file without a name, so it leaves nothing in the directory. An fsync
+// alone would not do, because it succeeds on a frozen file system.
+//
+// Errors are ignored: a disk that returns one does not hang, and full or read-only disks have their own conditions.
+func (HostDisk) WriteAndSync(dir string) {
+	file, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		// NFS has no such files, but it sends this query to its server.
+		_ = unix.Statfs(dir, new(unix.Statfs_t))
+		return
+	}
+	defer func() { _ = file.Close() }()
+
+	if _, err := file.Write([]byte{0}); err == nil {
+		_ = file.Sync()
+	}
+}
+
+// sectorsWrittenField is the index of that counter in a block device's stat file; see the kernel's block/stat.rst.
+const sectorsWrittenField = 6
+
+const maxStatSize = 1 << 16
+
+// SectorsWritten implements [Disk]. File systems such as Btrfs, ZFS and NFS have no such counter.
+func (HostDisk) SectorsWritten(device uint64) string {
+	stat, err := safefile.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(device), unix.Minor(device)), maxStatSize)
+	fields := strings.Fields(string(stat))
+	if err != nil || len(fields) <= sectorsWrittenField {
+		return ""
+	}
+	return fields[sectorsWrittenField]
+}

@@ -1,0 +1,229 @@
+package liveness
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	driver "github.com/go-sql-driver/mysql"
+	"golang.org/x/sys/unix"
+
+	"resilver/config/secret"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+// fakeHost is a server and its disk.
+type fakeHost struct {
+	syncTime   time.Duration // of the monitor's write
+	diskWorks  bool          // the device completes other writes
+	committing bool          // the GTIDs advance
+	waiting    int
+	replica    bool
+	ended      <-chan struct{}
+}
+
+func (h *fakeHost) Device(string) (uint64, bool) { return 1, true }
+
+func (h *fakeHost) WriteAndSync(string) {
+	select {
+	case <-time.After(h.syncTime):
+	case <-h.ended:
+	}
+}
+
+func (h *fakeHost) SectorsWritten(uint64) string { return changesIf(h.diskWorks) }
+
+func changesIf(changing bool) string {
+	if changing {
+		return time.Now().String()
+	}
+	return "constant"
+}
+
+func TestCommitMonitor(t *testing.T) {
+	const forever = time.Hour
+	for name, c := range map[string]struct {
+		host fakeHost
+		want string
+	}{
+		"idle":                         {fakeHost{}, "[]"},
+		"busy":                         {fakeHost{committing: true, waiting: 9}, "[]"},
+		"slow disk":                    {fakeHost{syncTime: 8 * time.Second}, "[]"},
+		"fsync behind other writes":    {fakeHost{syncTime: forever, diskWorks: true}, "[]"},
+		"commits that need no fsync":   {fakeHost{syncTime: forever, committing: true}, "[]"},
+		"large commit":                 {fakeHost{syncTime: forever, diskWorks: true, waiting: 9}, "[commits-stalled]"},
+		"lock":                         {fakeHost{waiting: 1}, "[commits-stalled]"},
+		"hung disk":                    {fakeHost{syncTime: forever, waiting: 9}, "[disk-hung commits-stalled]"},
+		"hung disk of an idle primary": {fakeHost{syncTime: forever}, "[disk-hung]"},
+		"hung disk of a replica":       {fakeHost{syncTime: forever, waiting: 1, replica: true}, "[disk-hung]"},
+		"hung disk that has come back": {fakeHost{syncTime: 55 * time.Second}, "[]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Second/2)
+			defer cancel()
+			host := c.host
+			host.ended = ctx.Done()
+
+			monitor := &CommitMonitor{
+				Disk:           &host,
+				Directories:    func() []string { return []string{"/data"} },
+				WaitingCommits: func(context.Context) (int, error) { return host.waiting, nil },
+				LastObservation: func() state.Observation {
+					return state.Observation{Reachable: true, ReadOnly: host.replica, Executed: changesIf(host.committing)}
+				},
+			}
+			_ = monitor.Run(ctx)
+
+			var ids []state.ID
+			for _, found := range monitor.Conditions() {
+				ids = append(ids, found.ID)
+			}
+			if got := fmt.Sprint(ids); got != c.want {
+				t.Errorf("%s: got %s, want %s", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestHostDiskLeavesNoFile(t *testing.T) {
+	dir := t.TempDir()
+	HostDisk{}.WriteAndSync(dir)
+	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
+		t.Errorf("the directory holds %v, %v", entries, err)
+	}
+}
+
+// fakePrimary answers the logins of a replica.
+type fakePrimary struct {
+	mu       sync.Mutex
+	err      error
+	readOnly bool
+	receiver state.Thread
+	logins   int
+}
+
+func (f *fakePrimary) set(err error, receiver state.Thread) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.err = err
+	f.receiver = receiver
+}
+
+func (f *fakePrimary) probe() *PrimaryProbe {
+	primary := state.NodeView{Alive: true, Report: state.Report{Node: "db1", Reachable: true, SQLAddress: "db1:3306"}}
+	return &PrimaryProbe{
+		View: func() state.View {
+			return state.View{Self: "db2", Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{"db1": primary}}
+		},
+		LastObservation: func() state.Observation {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return state.Observation{Reachable: true, Sources: []state.SourceStatus{{Receiver: state.ThreadStatus{Running: f.receiver}}}}
+		},
+		Source: func(context.Context) (mysql.SourceConfig, error) {
+			return mysql.SourceConfig{User: "repl", Password: secret.New("password")}, nil
+		},
+		ReadOnly: func(context.Context, mysql.SourceConfig) (bool, error) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.logins++
+			return f.readOnly, f.err
+		},
+		Connect: func(context.Context, string) error { return nil },
+	}
+}
+
+var (
+	errDial   = &net.OpError{Op: "dial", Err: syscall.ETIMEDOUT}
+	errDenied = &driver.MySQLError{Number: 1045}
+	errFull   = &driver.MySQLError{Number: 1040}
+)
+
+func TestSQLPort(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after error
+		receiver      state.Thread
+		unreachable   bool
+	}{
+		"blocked":                       {nil, errDial, state.ThreadRunning, true},
+		"unblocked":                     {errDial, nil, state.ThreadConnecting, false},
+		"never reached by this sidecar": {errDial, errDial, state.ThreadRunning, false},
+		"nor by the I/O thread":         {errDial, errDial, state.ThreadConnecting, true},
+		"too many connections":          {nil, errFull, state.ThreadRunning, false},
+		"slow greeting":                 {nil, context.DeadlineExceeded, state.ThreadRunning, false},
+		"DNS failure":                   {nil, &net.OpError{Op: "dial", Err: &net.DNSError{}}, state.ThreadRunning, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			primary := &fakePrimary{}
+			probe := primary.probe()
+			go func() { _ = probe.Run(t.Context()) }()
+
+			for _, err := range []error{c.before, c.after} {
+				primary.set(err, c.receiver)
+				time.Sleep(2 * quietInterval)
+			}
+			if got := probe.Unreachable() != ""; got != c.unreachable {
+				t.Errorf("%s: unreachable is %t", name, got)
+			}
+		})
+	}
+}
+
+func TestRejectedLoginIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := &fakePrimary{err: errDenied, receiver: state.ThreadRunning}
+		probe := primary.probe()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_ = probe.Run(ctx)
+
+		if reply := probe.Probe(t.Context(), "db1"); reply != model.ReplyWithoutLogin || primary.logins != 1 {
+			t.Errorf("the reply is %q after %d logins", reply, primary.logins)
+		}
+	})
+}
+
+// TestProbe checks that only a successful query is evidence of fencing.
+func TestProbe(t *testing.T) {
+	for _, c := range []struct {
+		readOnly bool
+		err      error
+		want     model.ProbeReply
+	}{
+		{true, nil, model.ReplyReadOnly},
+		{false, nil, model.ReplyWritable},
+		{true, errDenied, model.ReplyWithoutLogin},
+		{true, errFull, model.ReplyWithoutLogin},
+		{true, errors.New("x509: unknown authority"), model.ReplyWithoutLogin},
+		{true, errDial, model.NoReply},
+	} {
+		primary := &fakePrimary{readOnly: c.readOnly, err: c.err}
+		if got := primary.probe().Probe(t.Context(), "db1"); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestHostDiskReadsTheDeviceCounter(t *testing.T) {
+	devices, err := os.ReadDir("/sys/dev/block")
+	if err != nil || len(devices) == 0 {
+		t.Skip("this host shows no block device")
+	}
+
+	var major, minor uint32
+	if _, err := fmt.Sscanf(devices[0].Name(), "%d:%d", &major, &minor); err != nil {
+		t.Fatal(err)
+	}
+	if sectors := (HostDisk{}).SectorsWritten(unix.Mkdev(major, minor)); sectors == "" {
+		t.Errorf("no counter for device %s", devices[0].Name())
+	}
+}

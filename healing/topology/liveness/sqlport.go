@@ -1,0 +1,176 @@
+package liveness
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// quietInterval is how often a replica that receives nothing tests the primary's SQL port.
+	quietInterval = 5 * time.Second
+	// busyInterval is the same while transactions arrive. A firewall may still block new connections.
+	busyInterval = 30 * time.Second
+)
+
+// PrimaryProbe connects to the primary's SQL port. All exported fields are required.
+//
+// It logs in with the replication account. A connection without a login would count towards max_connect_errors, and
+// a login without an account adds a line to the primary's error log.
+type PrimaryProbe struct {
+	View            func() state.View
+	LastObservation func() state.Observation
+	// Source returns this replica's connection settings, with the password.
+	Source func(context.Context) (mysql.SourceConfig, error)
+	// ReadOnly is [mysql.SourceIsReadOnly], and Connect is [mysql.ProbeTCP].
+	ReadOnly func(context.Context, mysql.SourceConfig) (bool, error)
+	Connect  func(ctx context.Context, address string) error
+
+	// These belong to Run.
+	received  string
+	connected bool // the I/O thread was connected
+	testedAt  time.Time
+	reachedAt string // the address at which a primary last answered
+
+	mu          sync.Mutex
+	rejected    *mysql.SourceConfig // a login that is not repeated, because that could lock the account
+	unreachable string
+}
+
+// Unreachable returns the name of the primary if its mysqld runs but this node cannot connect to it, or else "".
+func (p *PrimaryProbe) Unreachable() string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unreachable
+}
+
+func (p *PrimaryProbe) setUnreachable(node string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unreachable = node
+}
+
+// Run tests the port periodically, until ctx is cancelled.
+func (p *PrimaryProbe) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		p.test(ctx)
+	}
+	return nil
+}
+
+func (p *PrimaryProbe) test(ctx context.Context) {
+	view := p.View()
+	obs := p.LastObservation()
+	src := obs.Source()
+	if view.Primary == nil || view.Primary.Node == view.Self || src == nil {
+		p.setUnreachable("")
+		return
+	}
+	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
+
+	primary := view.Nodes[view.Primary.Node]
+	if !primary.Alive || !primary.Reachable || p.Unreachable() != primary.Node {
+		p.setUnreachable("")
+	}
+
+	interval := quietInterval
+	if src.Retrieved != p.received && p.reachedAt == primary.SQLAddress && p.Unreachable() == "" {
+		interval = busyInterval
+	}
+	p.received = src.Retrieved
+	if !primary.Alive || !primary.Reachable || time.Since(p.testedAt) < interval {
+		return
+	}
+	p.testedAt = time.Now()
+
+	disconnected := src.Receiver.Running == state.ThreadConnecting
+	_, err := p.login(ctx, primary.SQLAddress)
+	if errors.Is(err, errNoLogin) && (disconnected || p.Unreachable() != "") {
+		err = p.Connect(ctx, primary.SQLAddress)
+	}
+
+	// An address that has never worked may just be the wrong one for this sidecar.
+	switch {
+	case errors.Is(err, errNoLogin):
+	case !connectFailed(err):
+		p.reachedAt = primary.SQLAddress
+		p.setUnreachable("")
+	case p.reachedAt == primary.SQLAddress || disconnected:
+		p.setUnreachable(primary.Node)
+	}
+}
+
+// noteConnection allows a rejected login again once the I/O thread has logged in with the same account.
+func (p *PrimaryProbe) noteConnection(connected bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if connected && !p.connected {
+		p.rejected = nil
+	}
+	p.connected = connected
+}
+
+// connectFailed reports whether the TCP connection was refused or timed out. The kernel accepts connections, so a
+// mysqld that is merely slow or full does not cause that.
+func connectFailed(err error) bool {
+	op, isNetwork := errors.AsType[*net.OpError](err)
+	_, isDNS := errors.AsType[*net.DNSError](err)
+	return isNetwork && op.Op == "dial" && !isDNS
+}
+
+// Probe connects to a node's mysqld, and reads whether it is read-only if the replication account allows that.
+func (p *PrimaryProbe) Probe(ctx context.Context, node string) model.ProbeReply {
+	address := p.View().Nodes[node].SQLAddress
+	readOnly, err := p.login(ctx, address)
+	switch {
+	case err == nil && readOnly:
+		return model.ReplyReadOnly
+	case err == nil:
+		return model.ReplyWritable
+	case mysql.IsUnreachable(err) && !mysql.ServerResponded(err):
+		return model.NoReply
+	case mysql.ServerResponded(err), p.Connect(ctx, address) == nil:
+		return model.ReplyWithoutLogin
+	}
+	return model.NoReply
+}
+
+// errNoLogin means that no connection was attempted.
+var errNoLogin = errors.New("the replication account cannot be used")
+
+// login reads read_only at the address, with this replica's account.
+func (p *PrimaryProbe) login(ctx context.Context, address string) (readOnly bool, err error) {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil || state.AccountRefused(p.LastObservation()) {
+		return false, errNoLogin
+	}
+	source, err := p.Source(ctx)
+	if err != nil || source.Password.IsZero() {
+		return false, errNoLogin
+	}
+	source.Host = host
+	source.Port, _ = strconv.Atoi(port)
+
+	p.mu.Lock()
+	rejected := p.rejected != nil && len(source.Changes(*p.rejected)) == 0
+	p.mu.Unlock()
+	if rejected {
+		return false, errNoLogin
+	}
+
+	readOnly, err = p.ReadOnly(ctx, source)
+	if mysql.LoginRejected(err) {
+		p.mu.Lock()
+		p.rejected = &source
+		p.mu.Unlock()
+	}
+	return readOnly, err
+}

@@ -1,0 +1,112 @@
+package state
+
+import "time"
+
+// This file is about a primary that runs, but on which clients cannot commit.
+
+// impairments are the conditions of such a primary, causes before symptoms.
+var impairments = []ID{DiskHung, SQLPortUnreachable, CommitsStalled}
+
+// Impairment returns why clients cannot commit on a running primary, or the zero Condition. It does not cover
+// [SemiSyncWait], whose cause is on the replicas.
+func (s State) Impairment() Condition {
+	for _, id := range impairments {
+		if s.Has(id) {
+			return s.Get(id)
+		}
+	}
+	return Condition{}
+}
+
+// CannotCommit reports whether clients are known to be unable to commit, even if the server is writable.
+func (s State) CannotCommit() bool { return s.Impairment().ID != "" || s.Has(SemiSyncWait) }
+
+// ReplacesPrimary reports whether automatic failover replaces a primary that has this condition for long enough.
+// Stalled commits alone do not count, because a lock or a large transaction causes them as well.
+func (c Condition) ReplacesPrimary() bool { return c.ID == DiskHung || c.ID == SQLPortUnreachable }
+
+// ForceCommand is the operator's command for replacing a primary that cannot be demoted.
+const ForceCommand = "resilver switch --force"
+
+// impairedWrites explains why clients cannot commit on the recorded primary. The result is zero if it has no
+// impairment, or if something else explains that there are no writes.
+func (v View) impairedWrites(maxAge time.Duration) Writes {
+	if v.Primary == nil || v.Primary.ChangeInProgress() {
+		return Writes{}
+	}
+	n := v.Nodes[v.Primary.Node]
+	reported := n.ReportedState()
+	impairment := reported.Impairment()
+	running := n.Writable || !n.Reachable && !reported.Is(Dead)
+	if impairment.ID == "" || !n.Fresh(maxAge) || !running {
+		return Writes{}
+	}
+
+	w := Writes{Node: n.Node, Blocked: true, Reason: n.Node + ": " + impairment.Message(), Hint: impairment.HintOn(n.Node)}
+	if disk := reported.Find(HostFault); disk.ID != "" && impairment.ID == CommitsStalled {
+		w.Reason += ", because " + disk.Message()
+		w.Hint = disk.HintOn(n.Node)
+	}
+
+	switch blocked := reported.Get(FailoverBlocked); {
+	case blocked.ID != "":
+		w.Reason += "; automatic failover is blocked: " + blocked.Object
+		w.Hint += ". Or " + blocked.Hint()
+	case v.Primary.Lease != nil && impairment.ReplacesPrimary():
+		w.Hint += ". Otherwise resilver promotes a replica after policy.failover_after_stall; to do that now, run `" + ForceCommand + "` on any node"
+	default:
+		w.Hint += ". To promote a replica instead, run `" + ForceCommand + "` on any node"
+	}
+	return w
+}
+
+// SQLPortCondition returns [SQLPortUnreachable] if most other nodes report that they cannot connect to this node's
+// SQL port, and otherwise the zero Condition. Fewer reports may be the reporters' own fault.
+func (v View) SQLPortCondition(maxAge time.Duration) Condition {
+	reporters := v.NamesWhere(func(name string, n NodeView) bool {
+		return name != v.Self && n.Fresh(maxAge) && n.CannotConnectTo == v.Self
+	})
+	if 2*len(reporters) <= len(v.Nodes)-1 {
+		return Condition{}
+	}
+	return Condition{ID: SQLPortUnreachable, Object: v.Nodes[v.Self].SQLAddress}
+}
+
+// StepDown holds what a running primary knew when it stopped its own writes and asked for a failover. It replaces
+// what the replicas have learned from lease renewals.
+type StepDown struct {
+	At Stamp `json:"at"`
+	// Forced is set for `resilver switch --force`, which loses nothing without --lose.
+	Forced bool `json:"forced,omitempty"`
+	// Excluded holds the replicas that must not be promoted, and why.
+	Excluded map[string]string `json:"excluded,omitempty"`
+	// Server is nil if mysqld did not answer.
+	Server *StepDownServer `json:"server,omitempty"`
+}
+
+// StepDownServer is the state of mysqld in a [StepDown].
+type StepDownServer struct {
+	// ServerID, Executed and Replicated are as in [Observation].
+	ServerID   uint32 `json:"server_id"`
+	Executed   string `json:"executed"`
+	Replicated string `json:"replicated,omitempty"`
+	// SemiSyncActive means that commits waited for replicas, and AckWait is the longest that one may have waited.
+	SemiSyncActive bool          `json:"semi_sync_active,omitempty"`
+	AckWait        time.Duration `json:"ack_wait,omitempty"`
+
+	// Earlier is what it had executed well before its writes stopped; empty if unknown.
+	Earlier string `json:"earlier,omitempty"`
+	// Committed is the position of the completed commits just before it was fenced.
+	Committed string `json:"committed"`
+	// Final is the position after which no client can have received an OK; nil if that is unknown. It may include
+	// commits that fencing has completed without an OK.
+	Final *string `json:"final,omitempty"`
+}
+
+// StepDown returns the facts of the failover in progress if the primary itself has started it, or nil. p may be nil.
+func (p *PrimaryRecord) StepDown() *StepDown {
+	if p.Stage() != StageLeaseExpiring {
+		return nil
+	}
+	return p.RoleChange.StepDown
+}
