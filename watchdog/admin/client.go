@@ -144,7 +144,14 @@ func (c *Client) Accept(ctx context.Context, r AcceptRequest) error {
 // Switchover makes another node the primary; its plan is open to those who may only look.
 func (c *Client) Switchover(ctx context.Context, o model.SwitchoverRequest) (out model.SwitchoverResult, err error) {
 	if o.DryRun {
-		return get[model.SwitchoverResult](ctx, c, "switch?"+url.Values{"to": {o.To}, "override": o.Override}.Encode())
+		query := url.Values{"to": {o.To}, "override": o.Override}
+		if o.Force {
+			query.Set("force", "true")
+		}
+		if o.AllowDataLoss {
+			query.Set("lose", "true")
+		}
+		return get[model.SwitchoverResult](ctx, c, "switch?"+query.Encode())
 	}
 	err = c.post(ctx, "switch", o, &out)
 	return out, err

@@ -139,7 +139,13 @@ func (s *Server) routes() http.Handler {
 	act("/v1/accept", memberRoute, change(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
-		return d.Switchover(r.Context(), model.SwitchoverRequest{To: q.Get("to"), Override: q["override"], DryRun: true}, by)
+		return d.Switchover(r.Context(), model.SwitchoverRequest{
+			To:            q.Get("to"),
+			Override:      q["override"],
+			Force:         q.Get("force") == "true",
+			AllowDataLoss: q.Get("lose") == "true",
+			DryRun:        true,
+		}, by)
 	})
 	act("/v1/switch", weighRoute, answering(d.Switchover))
 	act("/v1/open", memberRoute, change(d.SetWritable))

@@ -195,6 +195,10 @@ Run it on any node. If a step fails before the cluster has recorded NODE as the
 primary, the old primary becomes writable again. After that point, resilver
 completes the switchover automatically.
 
+Use --force if the primary cannot be set read-only, as with a long write or a
+full or hung disk. resilver then ends its client sessions, and kills mysqld if
+that does not help within 5 s. It loses no acknowledged write without --lose.
+
 With policy.failover: auto, this command also performs a manual failover if the
 primary is dead and automatic failover is blocked. Without semi-sync, the new
 primary then lacks any transactions that the dead primary had not sent.`

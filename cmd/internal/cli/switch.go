@@ -42,7 +42,8 @@ func (a *app) switchCommand() *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&order.DryRun, "plan", false, "show the steps and safety checks without changing anything")
-	c.Flags().BoolVar(&order.AllowDataLoss, "lose", false, "fail over from a dead primary even if acknowledged writes may be lost")
+	c.Flags().BoolVar(&order.AllowDataLoss, "lose", false, "fail over from a dead primary, or with --force, even if acknowledged writes may be lost")
+	c.Flags().BoolVar(&order.Force, "force", false, "end the primary's sessions, or kill its mysqld, if it cannot be demoted otherwise")
 	c.Flags().StringSliceVar(&order.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(role.OverridableGuards(), ", "))
 	return c
 }

@@ -41,7 +41,7 @@ func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 	}()
 	now, outage := time.Now(), 1.5
 	s.metrics.recordObservation(state.State{Lag: state.Lag{Known: true}}.With(state.Condition{ID: state.Filtered}, state.Condition{ID: state.FailoverInactive},
-		state.Condition{ID: state.SemiSyncWait}), model.Decision{})
+		state.Condition{ID: state.SemiSyncWait}, state.Condition{ID: state.DiskHung}, state.Condition{ID: state.CrashLoop}), model.Decision{})
 	s.metrics.setLastFailover([]state.RoleChange{{Failover: &state.Failover{}}})
 	s.metrics.setServesWrites(true)
 	s.metrics.setReadiness(&state.Readiness{Ready: true, Candidates: []string{"db2"}})

@@ -291,11 +291,12 @@ func (s *Sidecar) buildLoop() (err error) {
 		WritableRestoredFor: s.role.WritableRestoredFor,
 		VerifiedSeries:      s.instance.VerifiedSeries,
 
-		CurrentBinlog:  latestOf((&historyloss.NewestBinlog{LastSeen: s.recorder}).Name),
-		Readiness:      s.readiness.Load,
-		UpcomingPurges: s.retention.UpcomingPurges,
-		RowsVerifiedAt: s.scanner.VerifiedSince,
-		Dataless:       s.dataless,
+		CurrentBinlog:   latestOf((&historyloss.NewestBinlog{LastSeen: s.recorder}).Name),
+		Readiness:       s.readiness.Load,
+		UpcomingPurges:  s.retention.UpcomingPurges,
+		RowsVerifiedAt:  s.scanner.VerifiedSince,
+		Dataless:        s.dataless,
+		CannotConnectTo: s.primaryProbe.Unreachable,
 	})
 	enforcer.Loop = s.loop
 	return err
@@ -311,7 +312,7 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	s.metrics.setRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
 	serving := s.loop.Serving()
 	leads := serving.WhyNotPrimary() == "" // which a majority has confirmed since the server's start
-	s.metrics.setServesWrites(leads)
+	s.metrics.setServesWrites(leads && !is.CannotCommit())
 	if leads && !s.servesWrites { // what only it had is everybody's now
 		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.forgetErrant); err != nil {
 			s.o.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)

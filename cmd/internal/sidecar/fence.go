@@ -86,9 +86,7 @@ func (s *Sidecar) handleLeaseRenewal(caller string, r model.LeaseRenewal) (strin
 
 // runLeaseVoter runs the voter until ctx ends, and gives it a way to probe the primary's SQL port.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
-	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, func(ctx context.Context, node string) bool {
-		return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
-	})
+	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, s.primaryProbe.Probe)
 }
 
 // certificateExpiryMargin is how long before certificates expire the primary gives up its lease. After the expiry no

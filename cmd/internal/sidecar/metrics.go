@@ -59,7 +59,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		others:   prometheus.WrapRegistererWith(labels, r),
 		nodes:    gauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join."),
 		role:     gauge("resilver_role", "1 for the node's current role, 0 for the others.", "role"),
-		writes:   gauge("resilver_takes_writes", "1 if the node takes the cluster's writes, as reported by /primary."),
+		writes:   gauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing."),
 		class:    gauge("resilver_diagnosis", "1 for the replica's current fault class, 0 for the others.", "class"),
 		is:       gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
 		lag:      gauge("resilver_replica_lag_seconds", "Replication lag; absent if unknown."),

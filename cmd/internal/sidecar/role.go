@@ -16,6 +16,7 @@ import (
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -32,22 +33,27 @@ func (s *Sidecar) buildRole() error {
 	})
 
 	s.role = role.New(role.Options{
-		Node:            s.cfg.Node.Name,
-		Priority:        s.cfg.Node.Priority,
-		Server:          s.server,
-		ServiceManager:  &mysqld.BoundedInstance{Instance: &s.instance},
-		Repointer:       s.remediator,
-		Consensus:       s.leases,
-		Peers:           s.port.Client(),
-		View:            s.gossip.View,
-		Self:            s.selfAsPeer,
-		CrashUnverified: s.crashUnverified,
-		AutoSetWritable: func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
-		MaxLag:          func() time.Duration { return s.currentConfig().Verify.MaxLag },
-		LeaseHolder:     s.leaseHolder,
-		LeaseVoter:      s.leaseVoter,
-		FailoverAfter:   s.autoFailover,
-		Addresses:       s.peerAddresses,
+		Node:               s.cfg.Node.Name,
+		Priority:           s.cfg.Node.Priority,
+		Server:             s.server,
+		ServiceManager:     &mysqld.BoundedInstance{Instance: &s.instance},
+		Repointer:          s.remediator,
+		Consensus:          s.leases,
+		Peers:              s.port.Client(),
+		View:               s.gossip.View,
+		Self:               s.selfAsPeer,
+		CrashUnverified:    s.crashUnverified,
+		AutoSetWritable:    func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
+		MaxLag:             func() time.Duration { return s.currentConfig().Verify.MaxLag },
+		LeaseHolder:        s.leaseHolder,
+		LeaseVoter:         s.leaseVoter,
+		FailoverAfter:      s.autoFailover,
+		Addresses:          s.peerAddresses,
+		CrashLoop:          s.crashLoop,
+		FailoverAfterStall: func() time.Duration { return s.currentConfig().Policy.FailoverAfterStall },
+		ProbeSQLPort: func(ctx context.Context, node string) bool {
+			return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
+		},
 		AutoFailoverDisabled: func() bool {
 			policy := s.currentConfig().Policy
 			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
@@ -154,7 +160,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions())
+	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions(), s.livenessConditions())
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
 	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
@@ -193,6 +199,7 @@ func (d *daemon) Switchover(ctx context.Context, o model.SwitchoverRequest, by s
 	}
 
 	o.By = by
+	o.Proposal = nil // only a primary's sidecar makes one
 	out, err = d.dispatcher.Switchover(ctx, o)
 	if err != nil || o.DryRun || len(model.Failing(out.Guards)) == 0 {
 		return out, err

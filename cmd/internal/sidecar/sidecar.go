@@ -3,7 +3,7 @@
 // any package except resilver-lab's.
 //
 // Start with sidecar.go and build.go, which list the components and their order. Then:
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, crash.go: wiring of the healing packages
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, liveness.go, crash.go: wiring of the healing packages
 //   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - admin.go: the admin socket; status.go, history.go, nodes.go and doctor.go serve the commands of those names
@@ -42,6 +42,7 @@ import (
 	"resilver/healing/rows/schemadiff"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/historyloss"
+	"resilver/healing/topology/liveness"
 	"resilver/healing/topology/replication"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
@@ -99,6 +100,8 @@ type Sidecar struct {
 	onRole             *role.Hook
 	leaseHolder        *fence.LeaseHolder
 	leaseVoter         *fence.LeaseVoter
+	commitMonitor      *liveness.CommitMonitor
+	primaryProbe       *liveness.PrimaryProbe
 	historyLoss        *historyloss.Detector
 	schemaChecker      *schemadiff.Checker
 	errantDetector     *schemadiff.ErrantDetector
@@ -150,7 +153,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 		o.Heartbeat = func() {}
 	}
 	s := &Sidecar{cfg: cfg, o: o, firstProbe: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildRole, s.buildLoop, s.buildEvents} {
+	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())
 		}
@@ -217,7 +220,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.forecastFailover, s.countLosses,
+		s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

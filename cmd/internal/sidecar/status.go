@@ -42,7 +42,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 		out.Nodes = append(out.Nodes, node)
 	}
 	w := state.WritesOf(view, group.ClusterRecord(view.Self), d.maxReportAge())
-	if serving := d.Serving(); w.Node == d.cfg.Node.Name && serving.WhyNotPrimary() != "" { // which knows more of its own server
+	if serving := d.Serving(); w.Node == d.cfg.Node.Name && !w.Blocked && serving.WhyNotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint}
 	}
 	if unheard := d.neverSeen(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
@@ -53,7 +53,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 	}
 	out.Failover = view.Readiness(d.maxReportAge())
 	out.Writes, out.NeverSeen, out.Secret = &w, d.neverSeen(), d.secret.findings()
-	out.SemiSync = admin.SemiSyncOf(d.semiSyncMode(), group.Primary, w.Blocked)
+	out.SemiSync = admin.SemiSyncOf(d.semiSyncMode(), group.Primary, w.Blocked && view.Nodes[w.Node].SemiSync.Blocked)
 	out.Verdict = admin.VerdictOf(out)
 	return out, nil
 }

@@ -40,13 +40,14 @@
 //
 //   - One of the two holders runs as long as mysqld does. The "fenced" safety check of package role blocks a failover
 //     if mysqld was seen to outlive both.
+//     While the disk of state_dir hangs, the two cannot see each other's state, and each renews and fences alone.
 //   - mysqld restarts read-only. Package role checks that before it takes the lease, and periodically afterwards.
 //   - The host is not suspended past the lease. If it is, mysqld is writable for about a second after it resumes.
 //   - Clients cannot bypass read_only. MariaDB has no super_read_only, so an account with READ_ONLY ADMIN can
 //     reconnect and write. `resilver doctor` lists such accounts.
 //   - A sidecar whose port refuses connections, while its mysqld replicates from the primary, is stopped and need not
 //     vote (renew.go). A firewall that rejects only that port looks the same. The voters then still reach the
-//     primary's SQL port, and do not start a failover while it answers.
+//     primary's SQL port, and do not start a failover unless they find it read-only.
 //   - An operator who bypasses the quorum (`open --no-majority`, `switch --override fenced`, removing nodes) has made
 //     sure that no other server is writable.
 //
@@ -54,5 +55,6 @@
 //
 // Start with holder.go. Its three loops are in probe.go, renew.go and fence.go, and voter.go is the other side of a
 // renewal. store.go has the files that the two holders share. observations.go tracks the GTIDs that a renewal
-// reports, and shutdown.go decides when a server that is shutting down counts as fenced.
+// reports, and shutdown.go decides when a server that is shutting down counts as fenced. stepdown.go fences a primary
+// that gives up its role voluntarily.
 package fence

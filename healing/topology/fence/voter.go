@@ -25,6 +25,7 @@ type LeaseVoter struct {
 	renewedAt        time.Time // when its last renewal arrived
 	probeReplyAt     time.Time // when its mysqld last answered this voter's probe; reset by a renewal
 	sidecarStoppedAt time.Time // when its sidecar announced that it was stopping
+	probeReply       model.ProbeReply
 	lastSeen         *model.LastSeen
 	lastSeenAt       time.Time
 	shutdown         model.Shutdown
@@ -67,6 +68,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	v.trackPrimary(node)
 	v.renewedAt = now
 	v.probeReplyAt = time.Time{}
+	v.probeReply = model.NoReply
 	v.shutdown = req.Shutdown
 	if req.Stopping {
 		v.sidecarStoppedAt = now
@@ -91,6 +93,7 @@ func (v *LeaseVoter) trackPrimary(node string) {
 		v.aliveAt = now
 		v.renewedAt = now
 		v.probeReplyAt = time.Time{}
+		v.probeReply = model.NoReply
 		v.lastSeen = nil
 		v.lastSeenAt = time.Time{}
 	}
@@ -113,6 +116,7 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	liveness.SinceRenewal = time.Since(v.renewedAt)
 	liveness.SidecarStopped = v.aliveAt.Sub(v.sidecarStoppedAt) < maxShutdownTime
 	liveness.Shutdown = v.shutdown
+	liveness.ProbeReply = v.probeReply
 	if !v.probeReplyAt.IsZero() {
 		liveness.SinceProbeReply = new(time.Since(v.probeReplyAt))
 	}
@@ -123,33 +127,45 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	return liveness, record.Epoch
 }
 
-// Run probes the mysqld of a primary that has stopped renewing, until ctx is cancelled. probe reports whether it
-// answers a new connection. The replication connection is no substitute: it takes a minute to notice a dead host.
-func (v *LeaseVoter) Run(ctx context.Context, self string, probe func(ctx context.Context, node string) bool) error {
+// Run probes the mysqld of a primary that has stopped renewing, until ctx is cancelled. probe opens a new
+// connection. The replication connection is no substitute: it takes a minute to notice a dead host.
+func (v *LeaseVoter) Run(
+	ctx context.Context, self string, probe func(ctx context.Context, node string) model.ProbeReply,
+) error {
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		record := v.record()
 		liveness, _ := v.Liveness()
 		if record.CurrentLease() == nil || record.Node == self || liveness.SinceRenewal < record.Lease.TTL()/2 {
 			continue
 		}
-		if liveness.SinceProbeReply != nil && *liveness.SinceProbeReply < record.Lease.TTL()/3 {
-			// Probe sparingly: each probe adds a line to the server's error log.
+		if liveness.ProbeReply == model.ReplyWithoutLogin && *liveness.SinceProbeReply < record.Lease.TTL()/3 {
+			// Probe sparingly: each failed login adds a line to the server's error log.
 			continue
 		}
 
 		asked := time.Now()
-		if probe(ctx, record.Node) {
-			v.recordProbeReply(record.Node, asked)
-		}
+		v.recordProbe(record.Node, asked, probe(ctx, record.Node))
 	}
 	return nil
 }
 
-// recordProbeReply counts an answered probe as a sign of life, unless a renewal has arrived since it was sent.
-func (v *LeaseVoter) recordProbeReply(node string, asked time.Time) {
+// recordProbe records the result of a probe, unless a renewal has arrived since it was sent.
+//
+// An answer counts as a sign of life, except from a read-only server. Together with the missing renewals, that is the
+// evidence that the primary has fenced itself. It cannot become writable again without a quorum.
+func (v *LeaseVoter) recordProbe(node string, asked time.Time, reply model.ProbeReply) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.primary == node && asked.After(v.renewedAt) {
+	if v.primary != node || !asked.After(v.renewedAt) {
+		return
+	}
+
+	v.probeReply = reply
+	switch reply {
+	case model.NoReply:
+	case model.ReplyReadOnly:
+		v.probeReplyAt = time.Time{}
+	case model.ReplyWritable, model.ReplyWithoutLogin:
 		v.aliveAt = time.Now()
 		v.probeReplyAt = asked
 	}

@@ -111,7 +111,7 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 			continue
 		}
 		node := nodeOf(name, p.replicas[name])
-		node.PromotionFailure = p.attempt.failed[name]
+		node.PromotionFailure = cmp.Or(p.attempt.failed[name], p.whyExcluded(name))
 		node.Stalled = p.attempt.progress[name].stalled
 		node.Abandoned = p.attempt.abandoned[name]
 		if pause, paused := p.pauseFor(name); paused && pause.Node != "" {
@@ -120,6 +120,18 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 		cluster.Replicas = append(cluster.Replicas, node)
 	}
 	return cluster
+}
+
+// whyExcluded returns why a replica must not replace a primary that steps down; empty if it may.
+func (p *failoverPlan) whyExcluded(name string) string {
+	down := p.record.StepDown()
+	switch {
+	case down == nil:
+		return ""
+	case down.Forced:
+		return down.Excluded[name]
+	}
+	return cmp.Or(down.Excluded[name], p.recentTrouble(name))
 }
 
 // nodeOf converts a sidecar's answer, which is nil if it did not respond.

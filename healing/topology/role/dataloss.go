@@ -56,6 +56,26 @@ func (p *failoverPlan) acknowledgers() (names []string) {
 	return names
 }
 
+// checkNothingLost is checkAcknowledged, and stricter for `resilver switch --force`. That command replaces a primary
+// that still has its data, so it needs --lose even without semi-sync.
+func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
+	value, reason, hint = p.checkAcknowledged()
+	down := p.record.StepDown()
+	if reason != "" || down == nil || !down.Forced || p.candidate == "" || p.lossless() {
+		return value, reason, hint
+	}
+
+	hint = p.restoreHint() + "; or " + p.loseHint()
+	if p.missingGTIDs != "" {
+		return "incomplete", "promoting a replica would lose " + p.missingText(p.missingGTIDs) + "; " + p.missingReason.Reason, hint
+	}
+	return "unknown", "the last commits on " + p.record.Node + " cannot be determined, so a replica may lack them", hint
+}
+
+func (p *failoverPlan) loseHint() string {
+	return "accept the loss with `" + p.switchCommand() + " --lose` on any replica"
+}
+
 // checkAcknowledged fails if the failover could lose a write that semi-sync has acknowledged.
 //
 // Such a write is on at least guaranteedCopies acknowledgers. If fewer than that are down or restarted, one of the
@@ -63,9 +83,12 @@ func (p *failoverPlan) acknowledgers() (names []string) {
 //
 // Replicas outside the cluster are not asked. A write that only such a replica has acknowledged is lost unnoticed.
 func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
-	const lose = "accept the loss with `resilver switch --lose` on any replica"
+	lose := p.loseHint()
+	if p.hasEverything {
+		return "the replicas have every commit", "", ""
+	}
 	if p.failoverSuspended() {
-		return "unprotected", "semi-sync did not protect the last commits on " + p.record.Node + ", so acknowledged writes may exist only there", "start " + p.record.Node + "; or " + lose
+		return "unprotected", "semi-sync did not protect the last commits on " + p.record.Node + ", so acknowledged writes may exist only there", p.restoreHint() + "; or " + lose
 	}
 	if !p.semiSyncWasActive() {
 		return "semi-sync was off", "", ""
@@ -76,9 +99,9 @@ func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
 	value = fmt.Sprintf("%d of %d replicas compared", total-len(missing), total)
 	switch {
 	case len(missing) >= p.guaranteedCopies():
-		return value, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", "start " + p.record.Node + " or " + strings.Join(missing, ", ") + "; or " + lose
+		return value, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", p.restoreHint() + " or start " + strings.Join(missing, ", ") + "; or " + lose
 	case p.missingGTIDs != "":
-		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, "start " + p.record.Node, lose}, func(fix string) bool {
+		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, p.restoreHint(), lose}, func(fix string) bool {
 			return fix == ""
 		})
 		return value, "promoting a replica would lose " + p.missingText(p.missingGTIDs) + " that may have been acknowledged; " + p.missingReason.Reason, strings.Join(fixes, "; or ")
@@ -135,19 +158,26 @@ func (p *failoverPlan) summary() *state.Failover {
 		// Keep the original cause: fencing may have killed the server since.
 		failover.Cause = recorded.Cause
 		failover.LastAliveAt = recorded.LastAliveAt
+	case p.probeShowed(model.ReplyReadOnly):
+		failover.Cause = state.Fenced
 	case p.oldPrimary != nil && p.oldPrimary.Observation.Failure == state.FailureHung:
 		failover.Cause = state.ProbeTimedOut
 	case p.oldPrimary != nil:
 		failover.Cause = state.ServerDown
 	}
-	if p.primaryWasShutDown() {
+	if p.record.StepDown() == nil && p.primaryWasShutDown() {
 		failover.Cause = state.ShutDown
 	}
 
 	// A shutdown sends an OK for commits that still wait, unless the clients were disconnected first.
 	undrained := failover.Cause == state.ShutDown && !p.shutdownReported(model.ShutdownDrained)
-	failover.Lossless = !undrained && p.semiSyncPreventsLoss()
+	failover.Lossless = !undrained && p.lossless()
 	return failover
+}
+
+// lossless reports whether the candidate gets every write for which a client has received an OK.
+func (p *failoverPlan) lossless() bool {
+	return p.hasEverything && !p.candidateUnverified() || p.semiSyncPreventsLoss()
 }
 
 // primaryWasShutDown reports whether any node knows that the primary was stopped deliberately.
@@ -188,10 +218,24 @@ func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 
 // findLoss determines the transactions that are known to exist, and that the candidate will not get.
 func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candidate) {
-	if last := p.lastSeen(); last != nil {
-		p.missingGTIDs = complete.Missing(gtids, p.withoutEmptyTransactions(gtids, last.Executed), complete.Expected)
-		p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
+	lacks := func(set string) string {
+		return complete.Missing(gtids, p.withoutEmptyTransactions(gtids, set), complete.Expected)
 	}
+	p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
+
+	server := p.steppedDownServer()
+	switch last := p.lastSeen(); {
+	case server != nil && server.Final != nil && lacks(*server.Final) == "":
+		p.hasEverything = true
+		return
+	case server != nil && server.Final != nil && !p.semiSyncWasActive():
+		p.missingGTIDs = lacks(*server.Final)
+	case server != nil:
+		p.missingGTIDs = lacks(server.Committed)
+	case last != nil:
+		p.missingGTIDs = lacks(last.Executed)
+	}
+
 	for _, replica := range p.ranking.Reachable() {
 		if p.semiSyncWasActive() && !slices.Contains(p.acknowledgers(), replica.Name) {
 			continue // what only this replica has received was never acknowledged

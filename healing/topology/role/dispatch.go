@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"resilver/watchdog/model"
@@ -47,7 +48,7 @@ func (d *Dispatcher) Switchover(ctx context.Context, req model.SwitchoverRequest
 	var result model.SwitchoverResult
 	err := retry.Until(ctx, 3*d.ProbeInterval, d.ProbeInterval/2, func() (final bool, err error) {
 		result, err = d.dispatch(ctx, req)
-		return !d.shouldRetry(result, err), err
+		return req.Force || !d.shouldRetry(result, err), err // a refused attempt may have ended sessions
 	})
 
 	refused := err == nil && !req.DryRun && len(model.Failing(result.Guards)) > 0
@@ -91,7 +92,7 @@ func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) 
 		return refusedRequest(req, "lease", state.UpgradePendingMessage(cluster.AwaitingUpgrade), "upgrade the sidecars"), nil
 	case primary == nil:
 		return refusedRequest(req, "primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why"), nil
-	case primary.Lease != nil && d.primaryDown(checkCtx, primary) && primary.Node != req.To:
+	case primary.Lease != nil && d.needsFailover(checkCtx, primary, req) && primary.Node != req.To:
 		return d.failOver(ctx, primary, req)
 	case primary.Node == req.To && !primary.ChangeInProgress():
 		return model.SwitchoverResult{From: primary.Node, To: primary.Node}, nil
@@ -100,9 +101,13 @@ func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) 
 	var coordinator model.Peer = d.Local
 	remote := primary.Node != d.Node
 	if remote {
-		if _, err := d.Peers.State(checkCtx, primary.Node); err != nil {
+		// Unlike Peers.State, this request does not wait for a mysqld that hangs.
+		if _, err := d.Peers.Peer(primary.Node).FailoverStatus(checkCtx); err != nil {
 			reason := "a switchover needs the primary's sidecar, which is unreachable: " + err.Error()
 			hint := "start resilver on " + primary.Node + "; if that host has failed, promote a replica (docs/failover.md)"
+			if primary.Lease != nil {
+				hint += "; if its mysqld is read-only, run `resilver switch --override " + guardFenced + "` on any replica"
+			}
 			return refusedRequest(req, "primary", reason, hint), nil
 		}
 		coordinator = d.Peers.Peer(primary.Node)
@@ -122,16 +127,22 @@ func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) 
 	return result, err
 }
 
-// primaryDown is a quick check that only selects between switchover and failover. The failover has its
+// needsFailover is a quick check that only selects between switchover and failover. The failover has its
 // own, stricter guards.
-func (d *Dispatcher) primaryDown(ctx context.Context, primary *state.PrimaryRecord) bool {
+func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRecord, req model.SwitchoverRequest) bool {
 	if primary.Node == d.Node {
 		return d.Server.Observe(ctx).Failure == state.FailureDown || primary.Stage() == state.StageLeaseExpiring
 	}
 	if d.Local.PrimaryUnresponsive() {
 		return true
 	}
-	if mysql.ProbeTCP(ctx, d.View().Nodes[primary.Node].SQLAddress) == nil {
+	if slices.Contains(req.Override, guardFenced) && d.Local.leaseOverdue() {
+		return true
+	}
+
+	node := d.View().Nodes[primary.Node]
+	impaired := node.Fresh(d.MaxReportAge) && node.ReportedState().Impairment().ID != ""
+	if impaired || mysql.ProbeTCP(ctx, node.SQLAddress) == nil {
 		return false
 	}
 

@@ -61,10 +61,21 @@
 // only after checking the record and the lease (setServerWritable). A primary that cannot enforce the lease removes
 // it from the record first, and is then not failed over.
 //
+// # A primary that runs, but cannot commit
+//
+// A primary with a hung disk or an unreachable SQL port still renews its lease, so no replica starts a failover.
+// Instead its own sidecar steps down (impaired.go, stepdown.go). `resilver switch --force` does the same (force.go).
+//
+//  1. A replica evaluates the guards of the failover that the primary proposes. Nothing changes if one fails.
+//  2. The primary fences its server, reads the final position if it can, and lets the replicas receive it.
+//  3. It records [state.StageLeaseExpiring] with that position. No lease has to expire, because the sidecar that has
+//     fenced the server makes this proposal.
+//  4. The replica completes the failover. If it cannot, and the old primary still runs, that aborts the failover.
+//
 // # Other files
 //
-// restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions. dataloss.go,
-// stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
+// restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions or keeps
+// crashing. dataloss.go, stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
 // candidates.go builds the input of package promotion, and hook.go runs node.on_role.
 //
 // dispatch.go routes an operator's `resilver switch`. readonly.go and readonly_replica.go set a server read-only

@@ -23,6 +23,9 @@ const (
 	failoverStatusTimeout = 2 * time.Second
 	// deadPrimaryTimeout is the same for the failed primary's sidecar, which usually does not answer at all.
 	deadPrimaryTimeout = 300 * time.Millisecond
+	// stepDownHeadStart is how long a failover is left to the replica that the primary has asked, counting from before
+	// the fencing. Only that replica knows the operator's options.
+	stepDownHeadStart = 15 * time.Second
 )
 
 // monitorPrimary starts or joins a failover whenever the primary is unresponsive, until ctx is cancelled.
@@ -69,6 +72,9 @@ func (r *Reconciler) failoverDue(record *state.PrimaryRecord, liveness model.Liv
 	if record.CurrentLease() == nil || record.Node == r.opts.Node {
 		return false
 	}
+	if down := record.StepDown(); down != nil && time.Since(down.At.Time).Abs() < stepDownHeadStart {
+		return false
+	}
 	return liveness.UnresponsiveFor >= record.Lease.TTL() || record.Stage() == state.StageLeaseExpiring
 }
 
@@ -98,6 +104,13 @@ func (r *Reconciler) PrimaryUnresponsive() bool {
 	}
 	overdue := record.Node != r.opts.Node && liveness.UnresponsiveFor > record.Lease.TTL()/2
 	return overdue || record.Stage() == state.StageLeaseExpiring
+}
+
+// leaseOverdue reports whether the primary has not renewed its lease with this node for half the TTL.
+func (r *Reconciler) leaseOverdue() bool {
+	lease := r.record().CurrentLease()
+	liveness, _ := r.opts.LeaseVoter.Liveness()
+	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
 }
 
 // FailOver replaces a failed primary. It runs rounds until the record names a new primary or a guard fails. An empty
@@ -239,7 +252,7 @@ func (r *Reconciler) advanceFailover(ctx context.Context, plan *failoverPlan) er
 		return nil
 	case !plan.caughtUp, !plan.oldPrimaryFenced():
 		return nil
-	case plan.request.By == "" && plan.unresponsiveFor() < record.Lease.FailoverAfter-roundInterval:
+	case plan.request.By == "" && record.StepDown() == nil && plan.unresponsiveFor() < record.Lease.FailoverAfter-roundInterval:
 		return nil
 	}
 	r.opts.Failpoint("failover-compared")
@@ -300,7 +313,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 
 	status.PeerState = r.opts.Self(ctx)
 	if status.Observation.Reachable {
-		if status.PrimarySettings, err = r.opts.Server.PrimarySettings(ctx); err != nil {
+		if status.PrimarySettings, err = r.opts.Server.InheritedSettings(ctx); err != nil {
 			// Answer anyway: this node may be needed for the quorum.
 			r.opts.Logger.Debug("cannot read the local semi-sync settings and scheduled events", "error", err)
 		}
@@ -315,8 +328,9 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 // disableOldEvents disables the scheduled events of a primary that was failed over. It skips MySQL under
 // super_read_only, which neither runs events nor allows altering them.
 func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	if record.Node != r.opts.Node && record.Lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
-		if err := r.opts.Server.SetEventsEnabled(ctx, record.Lease.Events, false); err != nil {
+	lease := cmp.Or(record.Lease, r.saved.ReleasedLease)
+	if record.Node != r.opts.Node && lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
+		if err := r.opts.Server.SetEventsEnabled(ctx, lease.Events, false); err != nil {
 			if !r.opts.Server.Observe(ctx).Reachable {
 				return err
 			}
@@ -334,6 +348,10 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 func (r *Reconciler) planFailover(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest, attempt *failoverAttempt,
 ) (*failoverPlan, error) {
+	if record.StepDown() != nil && req.By == "" {
+		req.To = record.RoleChange.To
+	}
+
 	after, disabledReason := r.opts.FailoverAfter(ctx)
 	plan := &failoverPlan{
 		record:             record,

@@ -40,7 +40,7 @@ func (p *failoverPlan) guards() []model.Guard {
 		{
 			id:         "acknowledged",
 			want:       "every acknowledged write is available, or semi-sync was off",
-			check:      p.checkAcknowledged,
+			check:      p.checkNothingLost,
 			overridden: p.request.AllowDataLoss,
 		},
 		{
@@ -52,14 +52,40 @@ func (p *failoverPlan) guards() []model.Guard {
 	})
 }
 
-// checkDead fails if the primary's mysqld responds now, or has responded within the last TTL.
+// switchCommand returns the command with which an operator performs this failover.
+func (p *failoverPlan) switchCommand() string {
+	if p.record.StepDown() != nil {
+		return state.ForceCommand
+	}
+	return "resilver switch"
+}
+
+// restoreHint tells the operator how to avoid this failover.
+func (p *failoverPlan) restoreHint() string {
+	if p.record.StepDown() != nil {
+		return "repair " + p.record.Node
+	}
+	return "start " + p.record.Node
+}
+
+// checkDead fails if the primary's mysqld responds now, or has responded within the last TTL. A server that has lost
+// its lease and is read-only does not count as responding.
 func (p *failoverPlan) checkDead() (value, reason, hint string) {
-	name := p.record.Node
-	unresponsiveFor := p.unresponsiveFor()
+	if p.record.StepDown() != nil {
+		return "clients cannot commit", "", ""
+	}
+
+	ttl := p.record.Lease.TTL()
 	old := p.oldPrimary
+	leaseLost := p.sinceRenewal() >= ttl && (old == nil || old.Fenced)
+	if leaseLost && slices.Contains(p.request.Override, guardFenced) && !p.probeShowed(model.ReplyWritable) {
+		return "its lease has expired", "", ""
+	}
+
 	responding := old != nil && old.Observation.Reachable && old.Observation.ServerUUID == p.record.ServerUUID
-	if responding || unresponsiveFor < p.record.Lease.TTL() {
-		return "alive", name + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
+	unresponsiveFor := p.unresponsiveFor()
+	if responding && !leaseLost || unresponsiveFor < ttl {
+		return "alive", p.record.Node + " has responded recently", "try again: if the primary is up, resilver performs a switchover instead"
 	}
 	return "no response for " + state.FormatDuration(unresponsiveFor), "", ""
 }
@@ -80,11 +106,11 @@ func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 
 // checkAutomaticAllowed fails if policy, a pause or failoverCooldown forbids starting an automatic failover.
 func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
-	const manualHint = "run `resilver switch` on any replica to fail over manually"
+	manualHint := "run `" + p.switchCommand() + "` on any replica to fail over manually"
 	if p.request.By != "" {
 		return "by " + p.request.By, "", ""
 	}
-	if p.record.Stage() == state.StageLeaseExpiring {
+	if p.record.Stage() == state.StageLeaseExpiring && p.request.Proposal == nil {
 		return "already in progress", "", ""
 	}
 	if !p.autoEnabled {
@@ -116,11 +142,12 @@ func (p *failoverPlan) pauseFor(node string) (model.Pause, bool) {
 func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
 	hint = "start " + p.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
 	sinceProbeReply, answered := p.minAge(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
-	sinceRenewal, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
 	switch {
+	case p.record.StepDown() != nil:
+		return "by its own sidecar", "", ""
 	case p.lastSeen() == nil:
 		return "unknown", "no sidecar has reached the primary since starting, so it may still be starting too", hint
-	case answered && sinceProbeReply+p.record.Lease.TTL()/4 < sinceRenewal && p.oldPrimary == nil:
+	case answered && sinceProbeReply+p.record.Lease.TTL()/4 < p.sinceRenewal() && p.oldPrimary == nil:
 		return "unknown", "its mysqld kept running after its sidecar and fence stopped, so it may still be writable behind a network partition", hint
 	}
 	return "its lease has expired", "", ""
@@ -145,7 +172,10 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 	}
 
 	var reasons []string
-	fixes := []string{"start " + p.record.Node}
+	fixes := []string{p.restoreHint()}
+	if down := p.record.StepDown(); down != nil && !down.Forced {
+		fixes = append(fixes, "run `"+state.ForceCommand+"`, which also accepts a replica that has failed recently")
+	}
 	for _, replica := range p.ranking {
 		if p.request.To != "" && replica.Name != p.request.To {
 			continue
@@ -154,7 +184,7 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 		if obstacle.Reason == "" {
 			obstacle = promotion.Finding{
 				Reason: replica.Name + " lacks transactions of another replica, and none has them all",
-				Fix:    "accept the loss with `resilver switch " + quote.Shell(replica.Name) + " --lose`",
+				Fix:    "accept the loss with `" + p.switchCommand() + " " + quote.Shell(replica.Name) + " --lose`",
 			}
 		}
 		reasons = append(reasons, obstacle.Reason)

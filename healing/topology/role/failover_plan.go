@@ -33,6 +33,8 @@ type failoverPlan struct {
 	awaitedAppliers promotion.Ranking // one of these replicas has to apply its relay log first
 	catchUpSource   string            // the replica to which the candidate must be repointed now, if any
 
+	hasEverything bool // the candidate will have every commit up to the old primary's final position
+
 	missingGTIDs  string            // transactions that are known to exist, and that the candidate will not get
 	missingReason promotion.Finding // why they are unavailable
 	missingCount  int64             // how many they are
@@ -55,6 +57,9 @@ func (p *failoverPlan) result() model.SwitchoverResult {
 		"wait until " + p.candidate + " has applied every available transaction; expected result: " + result.Failover.DataLossMessage(result.From),
 		"record it as the primary, repoint the other nodes to it, and make it writable",
 	}
+	if p.record.StepDown() != nil {
+		result.Steps[0] = fenceStep(result.From)
+	}
 	return result
 }
 
@@ -76,9 +81,39 @@ func (p *failoverPlan) unresponsiveFor() time.Duration {
 	return d
 }
 
+// sinceRenewal returns the time since any replica received a renewal of the lease.
+func (p *failoverPlan) sinceRenewal() time.Duration {
+	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
+	return d
+}
+
+// probeShowed reports whether any replica's last probe of the primary had this result.
+func (p *failoverPlan) probeShowed(reply model.ProbeReply) bool {
+	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.ProbeReply == reply }) > 0
+}
+
+// steppedDownServer returns the state that the primary recorded when it stepped down, or nil.
+func (p *failoverPlan) steppedDownServer() *state.StepDownServer {
+	if down := p.record.StepDown(); down != nil {
+		return down.Server
+	}
+	return nil
+}
+
 // lastSeen returns the primary's most recent state that any replica knows, or nil. A primary that was just promoted
 // and never renewed its lease has the position at which it was promoted.
 func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
+	if server := p.steppedDownServer(); server != nil {
+		return &model.LastSeen{
+			Ago:            max(0, time.Since(p.record.StepDown().At.Time)),
+			Executed:       server.Executed,
+			Replicated:     server.Replicated,
+			ServerID:       server.ServerID,
+			SemiSyncActive: server.SemiSyncActive,
+			AckWait:        server.AckWait,
+		}
+	}
+
 	for _, status := range p.replicas {
 		if seen := status.Liveness.Last; seen != nil && (last == nil || seen.Ago < last.Ago) {
 			last = seen
@@ -114,6 +149,9 @@ func (p *failoverPlan) countVoters(matches func(*model.FailoverStatus) bool) (n 
 // The record must be at StageLeaseExpiring. An answer counts only if it has the record's epoch, which proves that the
 // sidecar has seen that stage. It will then neither grant a renewal nor make its server writable.
 func (p *failoverPlan) oldPrimaryFenced() bool {
+	if p.record.StepDown() != nil { // recorded by its own sidecar, after fencing
+		return true
+	}
 	if p.oldPrimary != nil && p.oldPrimary.Fenced && p.oldPrimary.Epoch == p.record.Epoch {
 		return true
 	}
@@ -125,7 +163,8 @@ func (p *failoverPlan) oldPrimaryFenced() bool {
 
 // nodesToPrompt returns the nodes that have yet to see the record, fence their server or stop their receiver.
 func (p *failoverPlan) nodesToPrompt() (names []string) {
-	if p.oldPrimary != nil && (p.oldPrimary.Epoch != p.record.Epoch || !p.oldPrimary.Fenced) {
+	unfenced := p.oldPrimary != nil && (p.oldPrimary.Epoch != p.record.Epoch || !p.oldPrimary.Fenced)
+	if unfenced && p.record.StepDown() == nil {
 		names = append(names, p.record.Node)
 	}
 	for name, status := range p.replicas {
@@ -219,7 +258,7 @@ func (p *failoverPlan) condition() state.Condition {
 		CustomHint: "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")",
 	}
 	if p.hasUnstalledCandidate() {
-		c.CustomHint += "; or accept the loss with `resilver switch --lose` on any replica"
+		c.CustomHint += "; or accept the loss with `" + p.switchCommand() + " --lose` on any replica"
 	}
 	return c
 }
@@ -242,6 +281,9 @@ func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 	}
 	if stage == state.StagePromoting {
 		change.StartEpoch = before.StartEpoch
+		if before.StepDown != nil {
+			change.By = cmp.Or(change.By, before.By)
+		}
 		change.FromWasPromoted = before.FromWasPromoted
 		change.To = p.candidate
 		change.Position = p.replicas[p.candidate].Observation.Executed

@@ -39,6 +39,7 @@ type world struct {
 	wants                  int           // acknowledgements
 	pauses                 []model.Pause
 	failovers              int
+	history                []state.RoleChange // of failovers
 	born                   time.Time
 	story                  []string
 	// trouble is asked at each step; nil: there is none.
@@ -81,6 +82,7 @@ type node struct {
 	note    PersistentState
 
 	machine
+	impairable
 	semiSyncServer
 }
 
@@ -228,6 +230,9 @@ func (w *world) goOn() {
 			n.unanswered = nil
 			continue
 		}
+		if n.diskHung.lasts() {
+			continue
+		}
 		have := w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() })
 		if len(have) >= w.wants {
 			w.acknowledged, n.unanswered = w.acknowledged.with(n.unanswered), nil
@@ -247,7 +252,7 @@ func (n *node) applies() bool {
 }
 
 func (n *node) receives() bool {
-	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts()
+	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts() && !n.source.portBlocked.lasts()
 }
 
 func (n *node) killServer(back time.Duration) {
@@ -285,6 +290,8 @@ func (n *node) startSidecar() {
 			return c, nil
 		},
 		AutoFailoverDisabled: func() bool { return false }, OutOfService: func() bool { return false }, Addresses: func() map[string]string { return nil },
+		FailoverAfterStall: func() time.Duration { return stallAfter }, CrashLoop: s.crashLoop,
+		ProbeSQLPort:   func(ctx context.Context, node string) bool { return s.probeSQLPort(ctx, node) != model.NoReply },
 		SemiSyncPolicy: s.semiSyncPolicy, SemiSyncObstacles: s.semiSyncObstacles,
 		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,
 		Self:            func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
@@ -301,9 +308,7 @@ func (n *node) startSidecar() {
 	n.sidecar = s
 	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
 	n.w.running.Go(func() { _ = holder.Run(ctx) })
-	n.w.running.Go(func() {
-		_ = s.witness.Run(ctx, n.name, func(ctx context.Context, node string) bool { return process{n, ctx, false}.ProbeTCP(ctx, node) == nil })
-	})
+	n.w.running.Go(func() { _ = s.witness.Run(ctx, n.name, s.probeSQLPort) })
 	n.w.running.Go(func() {
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
 			var obs state.Observation
@@ -337,7 +342,7 @@ func (n *node) view() state.View {
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
 			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Zone: other.zone, Writable: other.open, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
-				Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
+				Conditions: other.impairments(), Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
 	return v
@@ -384,7 +389,7 @@ func (n *node) look() state.Observation {
 
 func (n *node) peerState(obs state.Observation) (p model.PeerState) {
 	n.w.with(func() {
-		p = model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: n.conditions}}
+		p = model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: slices.Concat(n.conditions, n.impairments())}}
 	})
 	return p
 }
@@ -658,7 +663,7 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 
 func (g group) State() (s model.ConsensusState) {
 	g.w.with(func() {
-		s = model.ConsensusState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members()}
+		s = model.ConsensusState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members(), Failovers: g.w.history}
 	})
 	return s
 }
@@ -737,8 +742,8 @@ func call[A any](p party, what string, ask func(*Reconciler) (A, error)) (answer
 	return got, failed
 }
 
-func (p party) Switchover(context.Context, model.SwitchoverRequest) (model.SwitchoverResult, error) {
-	return model.SwitchoverResult{}, errors.New("only an operator asks for that")
+func (p party) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	return call(p, "a failover", func(k *Reconciler) (model.SwitchoverResult, error) { return k.Switchover(ctx, req) })
 }
 
 func (p party) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {

@@ -171,7 +171,7 @@ func (r *Reconciler) desiredLease(
 func (r *Reconciler) withCurrentSettings(
 	ctx context.Context, record *state.PrimaryRecord, lease state.PrimaryLease,
 ) (*state.PrimaryLease, state.Condition) {
-	settings, err := r.opts.Server.PrimarySettings(ctx)
+	settings, err := r.opts.Server.InheritedSettings(ctx)
 	r.precheck.settingsReadAt = time.Now()
 
 	switch {
@@ -270,7 +270,7 @@ func (r *Reconciler) armLease(
 		}
 	}
 
-	c := failoverInactive("its sidecar cannot write to state_dir", "free space in state_dir on "+r.opts.Node)
+	c := failoverInactive("its sidecar cannot write to state_dir", "check the disk of state_dir on "+r.opts.Node+", and free space on it")
 	c.Quoted = state.OneLine(err.Error())
 	return c, nil
 }

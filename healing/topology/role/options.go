@@ -17,6 +17,11 @@ type Server interface {
 	semisync.Server
 
 	PrimarySettings(ctx context.Context) (model.PrimarySettings, error)
+	InheritedSettings(ctx context.Context) (model.PrimarySettings, error)
+	WaitingCommits(ctx context.Context) (int, error)
+	CommittedPosition(ctx context.Context) (string, error)
+	FinalPosition(ctx context.Context) (string, error)
+	BinlogWriteFailed(ctx context.Context) bool
 	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	PromotionLock(ctx context.Context) (model.Lock, error)
@@ -43,9 +48,11 @@ type Server interface {
 // ServiceManager controls how the local mysqld starts; see mysqld.Instance.
 type ServiceManager interface {
 	CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error)
+	ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error)
 	EnableReadOnlyStart() error
 	ReadOnlyStartEnabled() bool
 	DisableReadOnlyStart() error
+	BinlogEnd() (string, error)
 	Exited(ctx context.Context) bool
 	MayHaveLostRows(started time.Time) bool
 	Process(ctx context.Context, obs state.Observation) (proc.Identity, error)
@@ -97,6 +104,12 @@ type Options struct {
 	// FailoverAfter returns policy.failover_after, or 0 if automatic failover is off. disabledReason is set if it is
 	// off despite policy.failover: auto.
 	FailoverAfter func(context.Context) (after time.Duration, disabledReason state.Condition)
+	// FailoverAfterStall returns policy.failover_after_stall.
+	FailoverAfterStall func() time.Duration
+	// ProbeSQLPort reports whether another node's mysqld answers a connection from this one.
+	ProbeSQLPort func(ctx context.Context, node string) bool
+	// CrashLoop returns [state.CrashLoop] if the server has crashed repeatedly, as of the last CrashUnverified.
+	CrashLoop func() state.Condition
 	// AutoFailoverDisabled reports, without blocking, whether policy.failover or policy.mode forbids this node to
 	// start a failover.
 	AutoFailoverDisabled func() bool

@@ -41,6 +41,7 @@ type Reconciler struct {
 	waitingFor        atomic.Pointer[state.Condition] // why the current task is not done
 	noLeaseReason     atomic.Pointer[state.Condition] // why this primary would not be failed over
 	failoverCondition atomic.Pointer[state.Condition] // a failover is in progress or blocked
+	stepDownBlocked   atomic.Pointer[state.Condition] // this impaired primary cannot be replaced
 	schedulerFailure  atomic.Pointer[state.Condition] // this primary's event scheduler could not be started
 }
 
@@ -69,6 +70,9 @@ func (r *Reconciler) WritableRestoredFor() time.Time {
 // rebuild.
 func (r *Reconciler) Notify(obs state.Observation) {
 	r.semiSync.Notify(obs)
+	if record := r.record(); record != nil && record.Node == r.opts.Node && obs.Reachable {
+		r.history.add(record.ServerUUID, &model.LastSeen{Executed: obs.Executed}, obs.At)
+	}
 
 	select {
 	case r.observations <- obs:
@@ -95,6 +99,7 @@ func (r *Reconciler) Conditions() (out []state.Condition) {
 		r.waitingFor.Load(),
 		r.noLeaseReason.Load(),
 		r.failoverCondition.Load(),
+		r.stepDownBlocked.Load(),
 		r.schedulerFailure.Load(),
 	}
 	for _, c := range all {
@@ -119,6 +124,7 @@ func (r *Reconciler) Run(ctx context.Context) error {
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { r.monitorPrimary(ctx) })
+	monitor.Go(func() { r.monitorOwnServer(ctx) })
 	monitor.Go(func() { r.semiSync.Run(ctx) })
 
 	lastLogged := ""
@@ -248,6 +254,7 @@ func (r *Reconciler) propose(ctx context.Context, record *state.PrimaryRecord, n
 func (r *Reconciler) abortRoleChange(ctx context.Context, record *state.PrimaryRecord, reason string) error {
 	change := *record.RoleChange
 	change.Stage = state.StagePromoting
+	change.StepDown = nil
 	change.AbortReason = state.OneLine(reason)
 	err := r.proposeStage(ctx, record, change)
 	if errors.Is(err, model.ErrStateChanged) && r.record().Epoch != record.Epoch {

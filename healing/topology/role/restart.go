@@ -17,11 +17,15 @@ import (
 )
 
 // This file checks a restarted primary before it is made writable. A crash can leave it with less
-// than its replicas have received. Then it stays read-only, and hands the role to one of them.
+// than its replicas have received. Then it stays read-only, and hands the role to one of them. So does a primary
+// that keeps crashing.
 
 // restartWait bounds the write downtime while data loss is only suspected. It covers the wait for nodes that are
 // down, and for an intact replica to catch up.
 const restartWait = 30 * time.Second
+
+// crashLoopWait is how long a primary that keeps crashing, but has lost nothing, waits for a replica to catch up.
+const crashLoopWait = 10 * time.Second
 
 // keepReadOnlyError is why a restarted primary stays read-only for now.
 type keepReadOnlyError struct{ state.Condition }
@@ -31,8 +35,9 @@ func (e keepReadOnlyError) Error() string { return e.Detail() }
 // restartCheck compares a read-only primary with its replicas.
 type restartCheck struct {
 	*failoverPlan
-	primary *state.Observation
-	crashed bool // the primary may lack rows of transactions in its GTID set
+	primary   *state.Observation
+	crashed   bool // the primary may lack rows of transactions in its GTID set
+	crashLoop bool // it has crashed repeatedly
 
 	hadLosslessSemiSync bool          // semi-sync protected every commit when the primary was last seen writable
 	downFor             time.Duration // the time since then
@@ -60,7 +65,7 @@ func (r *Reconciler) compareRestart(
 		leased.Lease = &state.PrimaryLease{SemiSync: r.semiSyncOf(record)}
 	}
 	if leased.Lease.SemiSync == nil && obs.SemiSync.On { // enabled in the option file
-		settings, err := r.opts.Server.PrimarySettings(ctx)
+		settings, err := r.opts.Server.InheritedSettings(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -81,6 +86,7 @@ func (r *Reconciler) compareRestart(
 
 	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
 	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
+	check.crashLoop = r.opts.CrashLoop().ID != "" && !obs.MadeReadOnly
 	if seen := r.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
 		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync && !plan.failoverSuspended()
 		lease := leased.Lease
@@ -134,6 +140,8 @@ func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
 			return false
 		case c.lostGTIDs != "":
 			return hasAll(replica)
+		case c.intact() && c.request.By == "" && c.recentTrouble(replica.Name) != "":
+			return false
 		}
 		// The primary has lost no GTIDs, so an intact replica can fetch the rest from its binary log.
 		return !replica.Unverified() && c.replicas[replica.Name].ChecksCrashes && replica.Observation.Source() != nil
@@ -150,6 +158,9 @@ func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
 	c.successorCaughtUp = next.Missing(gtids, gtids.Union(needed, next.Expected), next.Executed) == ""
 }
 
+// intact reports whether nothing suggests that the primary has lost data.
+func (c *restartCheck) intact() bool { return c.lostGTIDs == "" && !c.crashed }
+
 // automatic reports whether resilver may promote a replica without an operator.
 func (c *restartCheck) automatic() bool {
 	_, paused := c.pauseFor(c.record.Node)
@@ -165,8 +176,8 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 	switch {
 	case c.lostGTIDs != "" && (c.successor == nil || !c.automatic()):
 		return false, c.behindCondition()
-	case c.lostGTIDs == "" && !c.crashed:
-		return false, state.Condition{}
+	case c.intact():
+		return c.decideCrashLoop(waited)
 	case 2*len(c.unreachable) >= len(c.members) && (c.autoEnabled || c.record.Lease.SemiSync != nil):
 		blocker = waitFor("waiting for " + strings.Join(c.unreachable, ", ") + ", because it cannot be compared with a quorum")
 		blocker.CustomHint = "start mysqld on those nodes; or run `resilver open` on " + c.record.Node + " and lose what only they have"
@@ -181,6 +192,18 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 		return false, waitFor(c.successor.Name + " is promoted once it has caught up")
 	}
 	return false, state.Condition{}
+}
+
+// decideCrashLoop is decide for a primary that has all its data. It keeps its role unless it keeps crashing.
+func (c *restartCheck) decideCrashLoop(waited time.Duration) (handOver bool, blocker state.Condition) {
+	switch {
+	case !c.crashLoop || c.successor == nil || !c.automatic():
+	case c.successorCaughtUp:
+		return true, state.Condition{}
+	case waited < crashLoopWait:
+		blocker = state.Condition{ID: state.CrashCheck, Object: "it keeps crashing, so " + c.successor.Name + " is promoted once it has caught up"}
+	}
+	return false, blocker
 }
 
 // behindCondition describes a primary that has lost transactions, and the operator's options.
@@ -287,7 +310,7 @@ func (r *Reconciler) revokeHandOver(ctx context.Context, record *state.PrimaryRe
 func (r *Reconciler) handOverRestarted(
 	ctx context.Context, record *state.PrimaryRecord, check *restartCheck,
 ) (*state.Failover, error) {
-	settings, err := r.opts.Server.PrimarySettings(ctx)
+	settings, err := r.opts.Server.InheritedSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +328,10 @@ func (r *Reconciler) handOverRestarted(
 	change.Failover = &state.Failover{
 		Cause:       state.PrimaryBehind,
 		LastAliveAt: r.downtimeStart(check.primary),
-		Lossless:    check.lossless(),
+		Lossless:    check.successorHasAll(),
+	}
+	if check.intact() && check.crashLoop {
+		change.Failover.Cause = state.CrashLoop
 	}
 	if record.Lease == nil {
 		change.Events = settings.Events
@@ -323,7 +349,7 @@ func (r *Reconciler) handOverRestarted(
 		return nil, fmt.Errorf("record %s as the primary: %w", next.Name, err)
 	}
 
-	r.opts.Logger.Warn("promoting a replica, because this primary may lack rows after its restart",
+	r.opts.Logger.Warn("promoting a replica in place of this restarted primary", "cause", change.Failover.Cause,
 		"to", next.Name, "lacks", check.lostGTIDs, "lossless", change.Failover.Lossless)
 
 	if record.Lease == nil && check.primary.Flavor == "mariadb" {
@@ -340,9 +366,13 @@ func (r *Reconciler) downtimeStart(obs *state.Observation) state.Stamp {
 	return state.StampOf(cmp.Or(r.lastWritableObs.At, obs.StartedAt))
 }
 
-// lossless reports whether the successor has every acknowledged write: semi-sync was in force when the
-// primary was last writable, and no replica has been restarted since, which may cost its relay log.
-func (c *restartCheck) lossless() bool {
+// successorHasAll reports whether the successor has every acknowledged write. Either the crash has cost the primary
+// nothing. Or semi-sync was in force when the primary was last writable, and no replica has been restarted since,
+// which may cost its relay log.
+func (c *restartCheck) successorHasAll() bool {
+	if c.intact() {
+		return true
+	}
 	if len(c.unreachable) > 0 || c.successor.Unverified() || !c.hadLosslessSemiSync {
 		return false
 	}

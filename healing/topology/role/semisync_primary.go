@@ -17,7 +17,7 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 	return semisync.New(semisync.Options{
 		Node:    r.opts.Node,
 		Server:  r.opts.Server,
-		Policy:  r.opts.SemiSyncPolicy,
+		Policy:  r.semiSyncPolicy,
 		View:    r.opts.View,
 		Peer:    r.peer,
 		Members: func() []string { return r.opts.Consensus.State().Members },

@@ -13,11 +13,12 @@ import (
 // lose the last few commits, but a replica that lacks older ones had stopped receiving or fallen behind.
 const staleAfter = 10 * time.Second
 
-// primaryHistory samples the primary's GTIDs over the last staleAfter in which it was seen.
+// primaryHistory holds the primary's GTIDs over the last staleAfter in which they changed.
 type primaryHistory struct {
 	mu      sync.Mutex
 	server  string
-	samples []executedAt // the oldest first
+	samples []executedAt // the oldest first; each differs from the one before
+	seenAt  time.Time
 }
 
 type executedAt struct {
@@ -37,13 +38,16 @@ func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time)
 		return
 	}
 
-	at := now.Add(-last.Ago)
-	if n := len(h.samples); n > 0 && at.Sub(h.samples[n-1].at) < staleAfter/20 {
-		return
+	h.seenAt = now.Add(-last.Ago)
+	if n := len(h.samples); n > 0 {
+		newest := h.samples[n-1]
+		if newest.gtids == last.Executed || h.seenAt.Sub(newest.at) < staleAfter/20 {
+			return
+		}
 	}
 
-	h.samples = append(h.samples, executedAt{at, last.Executed})
-	for len(h.samples) > 1 && at.Sub(h.samples[1].at) >= staleAfter {
+	h.samples = append(h.samples, executedAt{h.seenAt, last.Executed})
+	for len(h.samples) > 1 && h.seenAt.Sub(h.samples[1].at) >= staleAfter {
 		h.samples = h.samples[1:]
 	}
 }
@@ -51,26 +55,56 @@ func (h *primaryHistory) add(server string, last *model.LastSeen, now time.Time)
 // earlier returns what the primary had executed staleAfter before it was last seen; empty if unknown.
 func (h *primaryHistory) earlier(server string) string {
 	h.mu.Lock()
+	seenAt := h.seenAt
+	h.mu.Unlock()
+	return h.before(server, seenAt)
+}
+
+// before returns what the primary had executed staleAfter before t; empty if unknown.
+func (h *primaryHistory) before(server string, t time.Time) (gtids string) {
+	h.mu.Lock()
 	defer h.mu.Unlock()
-	n := len(h.samples)
-	if server != h.server || n == 0 || h.samples[n-1].at.Sub(h.samples[0].at) < staleAfter {
-		return ""
+	for _, sample := range h.samples {
+		if server == h.server && t.Sub(sample.at) >= staleAfter {
+			gtids = sample.gtids
+		}
 	}
-	return h.samples[0].gtids
+	return gtids
+}
+
+// changedAt returns when the primary's GTIDs last changed; zero if no change was seen.
+func (h *primaryHistory) changedAt(server string) time.Time {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if server != h.server || len(h.samples) < 2 {
+		return time.Time{}
+	}
+	return h.samples[len(h.samples)-1].at
 }
 
 // findStale sets staleGTIDs to the old transactions that even the most advanced replica lacks.
 func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Candidate) {
-	for _, status := range p.replicas {
-		earlier := p.withoutEmptyTransactions(gtids, status.EarlierExecuted)
+	add := func(earlier string) {
+		earlier = p.withoutEmptyTransactions(gtids, earlier)
 		p.staleGTIDs = gtids.Union(p.staleGTIDs, complete.Missing(gtids, earlier, complete.Expected))
+	}
+
+	// The replicas have seen a primary that steps down for long after its writes stopped.
+	if server := p.steppedDownServer(); server != nil {
+		if !p.semiSyncWasActive() { // otherwise the set may include commits that were never acknowledged
+			add(server.Earlier)
+		}
+		return
+	}
+	for _, status := range p.replicas {
+		add(status.EarlierExecuted)
 	}
 }
 
 // checkUpToDate fails if the candidate lacks transactions older than staleAfter, or may have lost acknowledged rows
 // in a crash.
 func (p *failoverPlan) checkUpToDate() (value, reason, hint string) {
-	hint = "start " + p.record.Node + "; or run `resilver switch --lose` on any replica to promote " + p.candidate + " and accept the data loss"
+	hint = p.restoreHint() + "; or run `" + p.switchCommand() + " --lose` on any replica to promote " + p.candidate + " and accept the data loss"
 	switch {
 	case p.staleGTIDs != "":
 		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + p.candidate + " lacks " + p.missingText(p.staleGTIDs), hint

@@ -77,7 +77,9 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.WasWritable = false
 		saved.HadSource = false
 		saved.ManualReadOnly = false
-		saved.ReleasedLease = nil
+		if !r.mustDisableEvents(record) { // that needs the lease's list
+			saved.ReleasedLease = nil
+		}
 	case obs.Writable():
 		if (!saved.WasWritable || saved.ReleasedLease != nil) && record != nil {
 			r.startAsConfigured()

@@ -36,6 +36,10 @@ const (
 func (r *Reconciler) Switchover(
 	ctx context.Context, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, err error) {
+	if req.Proposal != nil {
+		return r.coordinateStepDown(ctx, req)
+	}
+
 	err = r.withActionLock(ctx, func(ctx context.Context) error {
 		defer func() { r.lastActionAt = time.Now() }()
 		if err := r.confirmRecord(ctx); err != nil {
@@ -49,21 +53,49 @@ func (r *Reconciler) Switchover(
 			result = restarted
 			return err
 		}
-
-		facts, planned, err := r.planSwitchover(ctx, record, req)
-		result = planned
-		if err != nil || req.DryRun || len(model.Failing(result.Guards)) > 0 {
+		if forced, handled, err := r.stepDownByForce(ctx, record, req); handled {
+			result = forced
 			return err
 		}
-		if err := r.catchUp(ctx, facts.candidate); err != nil {
-			return fmt.Errorf("nothing was changed: %w", err)
-		}
 
-		// From here on the switchover continues even if the caller disconnects.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roleChangeTimeout)
-		defer cancel()
-		return r.runSwitchover(ctx, record, facts, req.By, &result)
+		result, err = r.switchOver(ctx, record, req)
+		return err
 	})
+	return result, err
+}
+
+// switchOver plans a switchover, and performs it if its guards pass.
+func (r *Reconciler) switchOver(
+	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
+) (model.SwitchoverResult, error) {
+	if c := r.ownState().Impairment(); !req.Force && (c.ID == state.DiskHung || c.ID == state.CommitsStalled) {
+		return refusedRequest(req, "primary", record.Node+": "+c.Message(), forceHint), nil
+	}
+
+	facts, result, err := r.planSwitchover(ctx, record, req)
+	if err != nil || req.DryRun || len(model.Failing(result.Guards)) > 0 {
+		return result, err
+	}
+
+	var forced *stepDown
+	if req.Force {
+		req.To = facts.candidate
+		if forced, err = r.prepareStepDown(ctx, record, req, state.Condition{ID: state.CommitsStalled}); err != nil {
+			return result, fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
+	if err := r.catchUp(ctx, facts.candidate); err != nil {
+		return result, fmt.Errorf("nothing was changed: %w", err)
+	}
+
+	// From here on the switchover continues even if the caller disconnects.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roleChangeTimeout)
+	defer cancel()
+	err = r.runSwitchover(ctx, record, facts, req.By, forced, &result)
+	if errors.Is(err, errKilled) {
+		forced.from = r.record()
+		return forced.failOver(ctx)
+	}
 	return result, err
 }
 
@@ -89,9 +121,10 @@ func (r *Reconciler) catchUp(ctx context.Context, candidate string) error {
 	}
 }
 
-// runSwitchover performs a switchover whose guards have passed.
+// runSwitchover performs a switchover whose guards have passed. forced is nil without --force.
 func (r *Reconciler) runSwitchover(
-	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, result *model.SwitchoverResult,
+	ctx context.Context, record *state.PrimaryRecord, facts *switchoverFacts, by string, forced *stepDown,
+	result *model.SwitchoverResult,
 ) error {
 	change := facts.roleChange(record, by)
 	if err := r.proposeStage(ctx, record, change); err != nil {
@@ -105,7 +138,7 @@ func (r *Reconciler) runSwitchover(
 	r.opts.Failpoint("switch-begun")
 
 	// Before another server becomes writable, this one must be unable to restart writable.
-	err := errors.Join(r.opts.ServiceManager.EnableReadOnlyStart(), r.disableEvents(ctx, change.Events))
+	err := errors.Join(r.requireReadOnlyStart(ctx), r.disableEvents(ctx, change.Events))
 	if err != nil {
 		return r.rollBackSwitchover(ctx, record, err)
 	}
@@ -113,7 +146,10 @@ func (r *Reconciler) runSwitchover(
 	clearBusy := r.markBusy()
 	defer clearBusy()
 	downtimeStart := time.Now()
-	demoted, err := r.opts.Server.Demote(ctx)
+	demoted, err := r.demote(ctx, forced)
+	if errors.Is(err, errKilled) {
+		return err
+	}
 	if err != nil {
 		return r.rollBackSwitchover(ctx, record, fmt.Errorf("set %s read-only: %w", record.Node, err))
 	}

@@ -84,7 +84,7 @@ func (r *Reconciler) planSwitchover(
 		result.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
 	if chosen.Eligible() {
-		result.Steps = facts.steps()
+		result.Steps = facts.steps(req.Force)
 		result.Warnings = facts.warnings()
 	}
 	return facts, result, nil
@@ -152,7 +152,7 @@ func (f *switchoverFacts) checkPrimary() (value, reason, hint string) {
 	err := f.statuses[f.self].err
 	switch {
 	case err != nil:
-		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, promote a replica (docs/failover.md)"
+		return "unknown", f.self + ": " + err.Error(), "fix that error; if the primary has failed, run `" + state.ForceCommand + "`, or promote a replica manually (docs/failover.md)"
 	case obs.ServerUUID != f.consensus.Primary.ServerUUID:
 		return "another server", f.self + " is not the server that was recorded as the primary", "run `resilver accept --role-only " + quote.Shell(f.self) + "`"
 	case !obs.Writable():
@@ -210,7 +210,7 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) sta
 }
 
 // steps describes the switchover for the operator.
-func (f *switchoverFacts) steps() []string {
+func (f *switchoverFacts) steps(force bool) []string {
 	settings := f.primaryStatus().PrimarySettings
 	steps := []string{"wait until " + f.candidate + " has caught up, then block new rebuilds"}
 	addIf := func(applies bool, format string, args ...any) {
@@ -220,7 +220,8 @@ func (f *switchoverFacts) steps() []string {
 	}
 
 	addIf(len(settings.Events) > 0, "disable the events on %s (%d)", f.self, len(settings.Events))
-	addIf(true, "set %s read-only and disconnect its clients", f.self)
+	addIf(!force, "set %s read-only and disconnect its clients", f.self)
+	addIf(force, "%s", fenceStep(f.self))
 	addIf(len(settings.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, readLockHold)
 	addIf(true, "wait until %s has applied everything, and record it as the primary; any earlier failure makes %s writable again", f.candidate, f.self)
 	addIf(true, "repoint %s to %s", strings.Join(f.nodesToRepoint(), ", "), f.candidate)

@@ -92,7 +92,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskRepoint
 	case !record.PromotedByResilver(), obs.Writable():
 		return taskNone
-	case record.LastFailover() != nil && change.From == r.opts.Node && r.saved.EventsDisabledEpoch != change.StartEpoch:
+	case r.mustDisableEvents(record):
 		return taskDisableEvents
 	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
 		// A former primary that may have crashed is left to the watchdog loop, which checks for that.
@@ -106,6 +106,14 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskRestoreSemiSync
 	}
 	return taskNone
+}
+
+// mustDisableEvents reports whether this node was failed over, and has yet to disable its scheduled events.
+func (r *Reconciler) mustDisableEvents(record *state.PrimaryRecord) bool {
+	if record.LastFailover() == nil {
+		return false
+	}
+	return record.RoleChange.From == r.opts.Node && r.saved.EventsDisabledEpoch != record.RoleChange.StartEpoch
 }
 
 // reportWaiting publishes the condition that explains why a task is not done yet.
@@ -212,6 +220,9 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 
 // abortReason explains a taskAbort to the operator.
 func (r *Reconciler) abortReason(record *state.PrimaryRecord) string {
+	if record.StepDown() != nil {
+		return "no replica could be promoted after " + r.opts.Node + " had stepped down"
+	}
 	if record.LastFailover() != nil {
 		return r.opts.Node + " is back"
 	}

@@ -1,0 +1,96 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file implements `resilver switch --force`. A primary whose commits complete performs a switchover, in which it
+// is fenced instead of demoted. Any other primary steps down.
+
+// stallCheckTime is how long commits must wait without progress to rule out a switchover.
+const stallCheckTime = time.Second
+
+// forceHint is appended to the error of a switchover that the primary itself has prevented.
+const forceHint = "to end the blocking sessions, or mysqld if necessary, run `" + state.ForceCommand + "`"
+
+// whyNoSwitchover returns the condition that keeps this primary from completing a switchover, or the zero Condition.
+func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
+	own := r.ownState()
+	if c := own.Impairment(); c.ReplacesPrimary() {
+		return c
+	}
+	if c := own.Find(state.HostFault); c.ID != "" {
+		return c
+	}
+
+	before := r.opts.Server.Observe(ctx)
+	if !before.Reachable {
+		return state.Condition{ID: state.ProbeTimedOut}
+	}
+	for i := range 2 {
+		if waiting, err := r.opts.Server.WaitingCommits(ctx); err != nil || waiting == 0 {
+			return state.Condition{}
+		}
+		if i == 0 && retry.Wait(ctx, stallCheckTime) != nil {
+			return state.Condition{}
+		}
+	}
+	if after := r.opts.Server.Observe(ctx); after.Reachable && after.Executed != before.Executed {
+		return state.Condition{}
+	}
+	return state.Condition{ID: state.CommitsStalled, Since: own.Get(state.CommitsStalled).Since}
+}
+
+// stepDownByForce replaces a primary that cannot complete a switchover. handled is false for any other primary.
+func (r *Reconciler) stepDownByForce(
+	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
+) (result model.SwitchoverResult, handled bool, err error) {
+	if !req.Force || record.ChangeInProgress() {
+		return result, false, nil
+	}
+	cause := r.whyNoSwitchover(ctx)
+	if cause.ID == "" {
+		return result, false, nil
+	}
+
+	s, err := r.prepareStepDown(ctx, record, req, cause)
+	if err != nil {
+		return result, true, fmt.Errorf("nothing was changed: %w", err)
+	}
+	result, err = s.run(ctx)
+	return result, true, err
+}
+
+// errKilled means that a forced switchover has killed the old primary, and must continue as a failover.
+var errKilled = errors.New("mysqld was killed")
+
+// demote sets the old primary read-only. If forced is not nil, it first ends the sessions that would block that.
+func (r *Reconciler) demote(ctx context.Context, forced *stepDown) (model.DemotedPrimary, error) {
+	if forced == nil {
+		demoted, err := r.opts.Server.Demote(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("%w; %s", err, forceHint)
+		}
+		return demoted, nil
+	}
+
+	if err := forced.fence(ctx); err != nil {
+		return nil, err
+	}
+	if forced.killed {
+		return nil, errKilled
+	}
+	return r.opts.Server.Demote(ctx)
+}
+
+// fenceStep describes, for the operator, how a primary is stopped by force.
+func fenceStep(node string) string {
+	return "END THE CLIENT SESSIONS on " + node + ", rolling back their transactions, and set it read-only; KILL MYSQLD if that takes more than 5 s, or if its binary log cannot be written"
+}

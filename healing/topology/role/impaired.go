@@ -1,0 +1,168 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/topology/semisync"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file decides when a primary that still runs, or keeps restarting, is replaced automatically.
+
+const (
+	// stepDownRetryInterval is how often a primary checks again whether a blocked step-down has become possible.
+	stepDownRetryInterval = 5 * time.Second
+	// recoveryGrace is how long a step-down waits after it has ceased to be blocked. If the replicas have just
+	// recovered from a fault that they shared with the primary, the primary may be about to recover as well.
+	recoveryGrace = 15 * time.Second
+	// flappingWindow is how long a node that has lost the role in a failover does not get it back from a primary
+	// that still runs. A fault that follows the role, such as a query that crashes mysqld, then moves it once per node.
+	flappingWindow = time.Hour
+)
+
+// monitorOwnServer makes this primary step down when it has been impaired for too long, until ctx is cancelled.
+func (r *Reconciler) monitorOwnServer(ctx context.Context) {
+	var notBefore time.Time
+	lastLogged := ""
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		cause := r.overdueImpairment()
+		if cause.ID == "" {
+			r.stepDownBlocked.Store(nil)
+			lastLogged = ""
+			continue
+		}
+		if time.Now().Before(notBefore) {
+			continue
+		}
+
+		wasBlocked := r.stepDownBlocked.Load() != nil
+		blocked, fenced := r.stepDownAutomatically(ctx, cause, wasBlocked)
+		notBefore = time.Now().Add(stepDownRetryInterval)
+		if blocked.ID == "" {
+			if wasBlocked {
+				notBefore = time.Now().Add(recoveryGrace)
+			}
+			r.stepDownBlocked.Store(nil)
+			continue
+		}
+		if fenced { // clients would be disconnected at each attempt
+			notBefore = time.Now().Add(failoverCooldown)
+		}
+
+		blocked.Source = r.opts.Node
+		r.stepDownBlocked.Store(&blocked)
+		if ctx.Err() == nil && quote.Changed(&lastLogged, blocked.Object) {
+			r.opts.Logger.Error("clients cannot commit on this primary, and automatic failover is blocked",
+				"cause", cause.ID, "reason", blocked.Object, "way_out", blocked.CustomHint)
+			r.opts.TriggerProbe()
+		}
+	}
+}
+
+// ownState returns this node's state as of its last probe.
+func (r *Reconciler) ownState() state.State {
+	self := r.opts.View().Nodes[r.opts.Node]
+	return self.ReportedState()
+}
+
+// overdueImpairment returns the condition for which this node should give up the role now, or the zero Condition.
+func (r *Reconciler) overdueImpairment() state.Condition {
+	record := r.record()
+	if record.CurrentLease() == nil || record.Node != r.opts.Node || record.ChangeInProgress() {
+		return state.Condition{}
+	}
+	if r.savedSnapshot.Load().ManualReadOnly {
+		return state.Condition{}
+	}
+
+	own := r.ownState()
+	if own.Is(state.Dead) {
+		// The check after its last restart has not handed the role over, so the next one will hardly do better.
+		if own.Has(state.CrashLoop) && !own.Has(state.ShutDown) {
+			return state.Condition{ID: state.CrashLoop, Since: state.StampOf(time.Now())}
+		}
+		return state.Condition{}
+	}
+
+	impairment := own.Impairment()
+	delay := max(r.opts.FailoverAfterStall(), record.Lease.FailoverAfter)
+	if !impairment.ReplacesPrimary() || time.Since(impairment.Since.Time) < delay {
+		return state.Condition{}
+	}
+	return impairment
+}
+
+// stepDownAutomatically makes one attempt, or only evaluates its guards. It returns what blocks it, or the zero
+// Condition, and whether the server was fenced.
+func (r *Reconciler) stepDownAutomatically(
+	ctx context.Context, cause state.Condition, dryRun bool,
+) (blocked state.Condition, fenced bool) {
+	var result model.SwitchoverResult
+	err := r.withActionLock(ctx, func(ctx context.Context) error {
+		defer func() { r.lastActionAt = time.Now() }()
+		if err := r.confirmRecord(ctx); err != nil {
+			return err
+		}
+		if r.overdueImpairment().ID != cause.ID {
+			return model.ErrStateChanged
+		}
+
+		s, err := r.prepareStepDown(ctx, r.record(), model.SwitchoverRequest{DryRun: dryRun}, cause)
+		if err != nil {
+			return err
+		}
+		result, err = s.run(ctx)
+		fenced = s.fenced
+		return err
+	})
+
+	blocked = blockedCondition(result, err)
+	replaced := r.record().Node != r.opts.Node
+	switch {
+	case replaced, errors.Is(err, model.ErrStateChanged) && !fenced:
+		return state.Condition{}, fenced
+	case blocked.ID == "" && err != nil:
+		blocked = state.Condition{
+			ID:         state.FailoverBlocked,
+			Object:     state.OneLine(err.Error()),
+			CustomHint: "run `" + state.ForceCommand + "` on any node",
+		}
+	}
+	return blocked, fenced
+}
+
+// semiSyncPolicy keeps commits protected while this primary waits to be replaced for an unreachable SQL port. Commits
+// without semi-sync would reach no replica, and so rule out that failover.
+func (r *Reconciler) semiSyncPolicy() semisync.Policy {
+	policy := r.opts.SemiSyncPolicy()
+	if r.record().CurrentLease() == nil || r.stepDownBlocked.Load() != nil || !r.ownState().Has(state.SQLPortUnreachable) {
+		return policy
+	}
+	if !r.opts.Consensus.State().PausedOn(r.opts.Node) {
+		policy.DegradeAfter += max(r.opts.FailoverAfterStall(), policy.DegradeAfter) + stepDownRetryInterval
+	}
+	return policy
+}
+
+// recentTrouble returns why a replica should not automatically replace a primary that still runs; empty if it may.
+func (p *failoverPlan) recentTrouble(name string) string {
+	if status := p.replicas[name]; status != nil {
+		if c := status.Report.ReportedState().Get(state.CrashLoop); c.ID != "" {
+			return name + ": " + c.Message()
+		}
+	}
+
+	for _, change := range p.consensus.Failovers {
+		at := change.Failover.WritableAt
+		if change.From == name && time.Since(at.Time) < flappingWindow {
+			return fmt.Sprintf("%s failed as the primary at %s, and does not get the role back automatically within %s", name, at, state.FormatDuration(flappingWindow))
+		}
+	}
+	return ""
+}

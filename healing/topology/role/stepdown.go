@@ -1,0 +1,344 @@
+package role
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file runs on a primary that cannot take part in a switchover. It fences its own server, and then records the
+// first stage of a failover. A replica's sidecar plans and completes that failover, because GTID arithmetic needs a
+// working server.
+
+const (
+	// receiveTimeout is how long the replicas get to receive the primary's last commits.
+	receiveTimeout = 3 * time.Second
+	// temporaryFailoverAfter completes the lease with which a primary steps down if it has none.
+	temporaryFailoverAfter = 10 * time.Second
+)
+
+// stepDown is one attempt of this primary to give up its role. Its methods need actionLock.
+type stepDown struct {
+	*Reconciler
+	from    *state.PrimaryRecord // the current record
+	request model.SwitchoverRequest
+	lease   *state.PrimaryLease // the settings that the successor inherits
+	process proc.Identity
+	failure state.Failover // its cause, and when writes stopped
+	facts   state.StepDown
+
+	fenced bool // an attempt to fence the server was made
+	killed bool
+}
+
+// prepareStepDown reads what a failover needs to know about this primary. It changes nothing.
+func (r *Reconciler) prepareStepDown(
+	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest, cause state.Condition,
+) (*stepDown, error) {
+	if !r.allOfThisRelease() {
+		return nil, errors.New("not all sidecars run the same release: upgrade them")
+	}
+
+	s := &stepDown{Reconciler: r, from: record, request: req, lease: record.Lease}
+	s.facts = state.StepDown{At: state.StampOf(time.Now()), Forced: req.Force}
+	stoppedAt := cmp.Or(cause.Since.Time, time.Now())
+	if lastCommit := r.history.changedAt(record.ServerUUID); lastCommit.After(stoppedAt) {
+		stoppedAt = lastCommit
+	}
+	s.failure = state.Failover{Cause: cause.ID, LastAliveAt: state.StampOf(stoppedAt)}
+
+	obs := r.opts.Server.Observe(ctx)
+	if obs.Reachable && obs.ServerUUID != record.ServerUUID {
+		return nil, errors.New("this is not the server that was recorded as the primary")
+	}
+	if active := r.opts.LeaseHolder.ActiveLease(); active != nil && record.Lease != nil {
+		s.process = active.Process
+	} else if err := s.prepareWithoutLease(ctx, &obs); err != nil {
+		return nil, err
+	}
+
+	if cause.ID == state.SQLPortUnreachable {
+		s.facts.Excluded = r.unreachableReplicas(ctx)
+	}
+	s.facts.Server = s.readServer(ctx)
+	return s, nil
+}
+
+// prepareWithoutLease collects what a primary with automatic failover has in its lease. The successor inherits the
+// resulting lease like any other, and releases it if the policy asks for none.
+func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observation) error {
+	const byHand = "kill mysqld on the primary and promote a replica manually (docs/failover.md)"
+	settings, err := s.opts.Server.InheritedSettings(ctx)
+	if err != nil {
+		return fmt.Errorf("read the primary's semi-sync settings and scheduled events: %w; %s", err, byHand)
+	}
+	if s.process, err = s.opts.ServiceManager.Process(ctx, *obs); err != nil {
+		return fmt.Errorf("find the mysqld process: %w; %s", err, byHand)
+	}
+	readOnly, err := s.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
+	if err != nil {
+		return fmt.Errorf("check whether mysqld restarts read-only: %w; %s", err, byHand)
+	}
+	if !readOnly {
+		return errors.New("mysqld would restart writable, which risks split brain: " + startReadOnlyHint)
+	}
+
+	members := s.opts.Consensus.State().Members
+	if len(members) == 0 { // Raft does not run on a failed disk
+		members = s.opts.View().Names()
+	}
+	s.lease = &state.PrimaryLease{
+		FailoverAfter: temporaryFailoverAfter,
+		Members:       slices.Sorted(slices.Values(members)),
+		Events:        settings.Events,
+		SemiSync:      settings.SemiSync,
+		Scheduler:     settings.Scheduler && len(settings.Events) > 0,
+	}
+	return nil
+}
+
+// unreachableReplicas returns the replicas whose SQL port no other node reaches either.
+func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string {
+	view := r.opts.View()
+	replicas := view.NamesWhere(func(name string, n state.NodeView) bool { return name != r.opts.Node && n.Alive })
+	answers := askAll(replicas, func(candidate string) (reached bool, _ error) {
+		if r.opts.ProbeSQLPort(ctx, candidate) {
+			return true, nil
+		}
+		// This host's own connections may be blocked as well.
+		return slices.ContainsFunc(replicas, func(other string) bool {
+			if other == candidate {
+				return false
+			}
+			ctx, cancel := context.WithTimeout(ctx, switchoverStatusTimeout)
+			defer cancel()
+			status, err := r.peer(other).SwitchoverStatus(ctx, candidate)
+			return err == nil && status.WillRepoint && status.RepointBlocker == ""
+		}), nil
+	})
+
+	excluded := map[string]string{}
+	for name, answer := range answers {
+		if !answer.value {
+			excluded[name] = "no other node can connect to the SQL port of " + name
+		}
+	}
+	return excluded
+}
+
+// readServer returns the server's state, or nil if it does not answer. Until the server is fenced, Final is a forecast.
+func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
+	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
+	committed, err := s.opts.Server.CommittedPosition(ctx)
+	obs := s.opts.Server.Observe(ctx)
+	if err != nil || !obs.Writable() {
+		return nil
+	}
+
+	server := &state.StepDownServer{
+		ServerID:       obs.ServerID,
+		Executed:       obs.Executed,
+		Replicated:     obs.Replicated,
+		SemiSyncActive: obs.SemiSync.On && !obs.SemiSync.FellBackToAsync,
+		AckWait:        time.Since(s.failure.LastAliveAt.Time),
+		Earlier:        s.history.before(s.from.ServerUUID, s.failure.LastAliveAt.Time),
+		Committed:      committed,
+		Final:          &committed,
+	}
+	if server.SemiSyncActive && obs.SemiSync.Waiting > 0 && s.lease.ExposesWaitingCommits() {
+		server.Committed = server.Earlier // the position includes commits that still wait
+	}
+	return server
+}
+
+// run replaces this primary. A failed guard is reported in the result, not as an error.
+func (s *stepDown) run(ctx context.Context) (model.SwitchoverResult, error) {
+	result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return len(model.Failing(result.Guards)) == 0 })
+	if err != nil || s.request.DryRun || len(model.Failing(result.Guards)) > 0 {
+		return result, err
+	}
+
+	// From here on it continues even if the caller disconnects.
+	ctx = context.WithoutCancel(ctx)
+	s.opts.Logger.Warn("stepping down as the primary", "cause", s.failure.Cause, "by", cmp.Or(s.request.By, "auto"))
+	if err := s.fence(ctx); err != nil {
+		return result, err
+	}
+	return s.failOver(ctx)
+}
+
+// plan has a replica evaluate the failover, until done accepts the result or receiveTimeout has passed.
+func (s *stepDown) plan(
+	ctx context.Context, done func(model.SwitchoverResult) bool,
+) (result model.SwitchoverResult, err error) {
+	err = retry.Until(ctx, receiveTimeout, roundInterval, func() (final bool, err error) {
+		result, err = s.askReplica(ctx, true)
+		hopeless := err == nil && result.To == ""
+		return err != nil || hopeless || done(result), err
+	})
+	return result, err
+}
+
+// askReplica sends the proposal to the first working replica whose sidecar answers.
+func (s *stepDown) askReplica(ctx context.Context, dryRun bool) (result model.SwitchoverResult, err error) {
+	req := s.request
+	req.DryRun = dryRun
+	req.Proposal = s.proposal()
+
+	timeout := roleChangeTimeout + finalApplyTimeout + replicaConnectTimeout
+	if dryRun {
+		timeout = switchoverStatusTimeout
+	}
+
+	err = errors.New("every replica is down, or its disk completes no writes")
+	for _, name := range s.opts.View().NamesWhere(func(name string, n state.NodeView) bool {
+		return name != s.opts.Node && n.Alive && n.Reachable && !n.ReportedState().Has(state.DiskHung)
+	}) {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		result, err = s.opts.Peers.Peer(name).Switchover(ctx, req)
+		cancel()
+		if _, answered := errors.AsType[peerAnswerError](err); err == nil || answered && !dryRun {
+			break
+		}
+	}
+	return result, err
+}
+
+// proposal returns the record that starts the failover.
+func (s *stepDown) proposal() *state.PrimaryRecord {
+	next := *s.from
+	next.Lease = s.lease
+	plan := failoverPlan{record: &next, request: s.request, members: s.lease.Members}
+
+	change := plan.roleChange(state.StageLeaseExpiring)
+	change.To = s.request.To
+	change.Failover = &s.failure
+	change.StepDown = &s.facts
+	next.RoleChange = &change
+	return new(withManagedSettings(next))
+}
+
+// fence sets the server read-only or kills it, and reads its final position if it can.
+func (s *stepDown) fence(ctx context.Context) error {
+	if s.from.Lease == nil {
+		if err := s.requireReadOnlyStart(ctx); err != nil {
+			return err
+		}
+		// This has the server made writable again if the role does not move.
+		saved := s.saved
+		saved.ReleasedLease = s.lease
+		s.save(saved)
+	}
+
+	var binlogEnd string
+	if s.failure.Cause == state.DiskFull || s.failure.Cause == state.CommitsStalled { // a full disk is reported late
+		binlogEnd, _ = s.opts.ServiceManager.BinlogEnd() // without it, the final position may stay unknown
+	}
+	// Fencing may turn semi-sync off, so this is the last moment at which to read it.
+	s.facts.At = state.StampOf(time.Now())
+	s.facts.Server = s.readServer(ctx)
+
+	var err error
+	s.fenced = true
+	s.killed, err = s.opts.LeaseHolder.StepDown(ctx, s.process, func() error { return s.readFinalPosition(ctx, binlogEnd) })
+	return err
+}
+
+// errBinlogWriteFailed requires a kill. MariaDB keeps the GTIDs of the failed commits until its crash recovery.
+var errBinlogWriteFailed = errors.New("a write to the binary log has failed")
+
+// readFinalPosition determines the position after which no client can have received an OK, if that is possible.
+// binlogEnd is the end of the binary log before the server was last read, if the disk may be full.
+func (s *stepDown) readFinalPosition(ctx context.Context, binlogEnd string) error {
+	server := s.facts.Server
+	if server == nil {
+		return nil
+	}
+
+	// Ending a session that waits for disk space makes its write fail. If the log has not grown, no commit has
+	// succeeded since the server was read, and the forecast stands.
+	if binlogEnd != "" && s.opts.Server.BinlogWriteFailed(ctx) {
+		if end, _ := s.opts.ServiceManager.BinlogEnd(); end != binlogEnd {
+			server.Final = nil
+		}
+		return errBinlogWriteFailed
+	}
+
+	final, err := s.opts.Server.FinalPosition(ctx)
+	server.Final = &final
+	if err != nil {
+		s.opts.Logger.Warn("cannot read the primary's final position", "error", err)
+		server.Final = nil
+	}
+	return nil
+}
+
+// requireReadOnlyStart makes sure that a restart does not make a demoted server writable. The disk may be too full for resilver's
+// own start option, which is not needed if the option files already have that effect.
+func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
+	manager := r.opts.ServiceManager
+	if manager.ReadOnlyStartEnabled() {
+		return nil
+	}
+	err := manager.EnableReadOnlyStart()
+	if err == nil {
+		return nil
+	}
+	if origins, _ := manager.ReadOnlyAtStart(ctx, r.opts.Server.Observe(ctx)); len(origins) > 0 {
+		return nil
+	}
+	return fmt.Errorf("mysqld would restart writable: %w; make state_dir writable, or %s", err, startReadOnlyHint)
+}
+
+// failOver records the failover of the fenced server, and has a replica complete it. If the role does not move and
+// mysqld still runs, the next reconcile makes it writable again.
+func (s *stepDown) failOver(ctx context.Context) (model.SwitchoverResult, error) {
+	defer s.opts.TriggerProbe()
+	if !s.killed {
+		// The failover stops the receivers, so let them fetch the last commits first.
+		result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return result.Failover.Lossless })
+		if err != nil || len(model.Failing(result.Guards)) > 0 {
+			return result, err
+		}
+	}
+
+	saved := s.saved
+	saved.HandoverEpoch = s.from.Epoch
+	s.save(saved)
+	if err := s.propose(ctx, s.from, *s.proposal()); err != nil {
+		return model.SwitchoverResult{From: s.from.Node}, fmt.Errorf("%s is fenced, but the failover could not be recorded, see `resilver status`: %w", s.from.Node, err)
+	}
+	return s.askReplica(ctx, false)
+}
+
+// coordinateStepDown runs on the replica that a primary has asked to plan or complete its failover.
+func (r *Reconciler) coordinateStepDown(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	proposal := req.Proposal
+	if proposal.StepDown() == nil || proposal.Lease == nil || proposal.LastFailover() == nil {
+		return model.SwitchoverResult{}, errors.New("the request describes no failover")
+	}
+	if req.DryRun {
+		plan, err := r.planFailover(ctx, proposal, req, newAttempt())
+		if err != nil {
+			return model.SwitchoverResult{}, err
+		}
+		return plan.result(), nil
+	}
+
+	if err := r.confirmRecord(ctx); err != nil {
+		return model.SwitchoverResult{}, err
+	}
+	if record := r.record(); record.StepDown() == nil || record.Node != proposal.Node {
+		return r.finishFailover(ctx, proposal, model.SwitchoverResult{})
+	}
+	req.Proposal = nil
+	return r.FailOver(ctx, req)
+}

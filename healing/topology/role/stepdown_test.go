@@ -1,0 +1,322 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// stallAfter is policy.failover_after_stall.
+const stallAfter = 30 * time.Second
+
+// impairable is the part of a node that fails while its server runs.
+type impairable struct {
+	diskHung    until
+	portBlocked until
+	impairedAt  time.Time
+	crashes     int
+}
+
+// hangDisk stops all commits. The server answers, but cannot be set read-only.
+func (n *node) hangDisk(d time.Duration) {
+	n.diskHung = lasting(d)
+	n.stuck = lasting(d)
+	n.impairedAt = time.Now()
+}
+
+// blockSQLPort cuts the replicas off. Clients keep writing, as local ones would.
+func (n *node) blockSQLPort(d time.Duration) {
+	n.portBlocked = lasting(d)
+	n.impairedAt = time.Now()
+}
+
+// impairments returns what package liveness would report.
+func (n *node) impairments() (found []state.Condition) {
+	if n.diskHung.lasts() {
+		found = append(found, state.Condition{ID: state.DiskHung, Since: state.StampOf(n.impairedAt)})
+	}
+	if n.portBlocked.lasts() {
+		found = append(found, state.Condition{ID: state.SQLPortUnreachable, Since: state.StampOf(n.impairedAt)})
+	}
+	if n.crashes >= 3 {
+		found = append(found, state.Condition{ID: state.CrashLoop})
+		if n.down {
+			found = append(found, state.Condition{ID: state.ServerDown})
+		}
+	}
+	return found
+}
+
+func (s *sidecar) crashLoop() (c state.Condition) {
+	s.w.with(func() { c = state.State{Conditions: s.impairments()}.Get(state.CrashLoop) })
+	return c
+}
+
+// probeSQLPort is what a login at another node's server shows.
+func (s *sidecar) probeSQLPort(ctx context.Context, name string) (reply model.ProbeReply) {
+	if (process{s.node, ctx, false}).ProbeTCP(ctx, name) != nil {
+		return model.NoReply
+	}
+	s.w.with(func() {
+		switch n := s.w.named(name); {
+		case n.portBlocked.lasts():
+		case n.open:
+			reply = model.ReplyWritable
+		default:
+			reply = model.ReplyReadOnly
+		}
+	})
+	return reply
+}
+
+func (s *sidecar) InheritedSettings(ctx context.Context) (model.PrimarySettings, error) {
+	return s.PrimarySettings(ctx)
+}
+
+func (s *sidecar) ReadOnlyAtStart(context.Context, state.Observation) ([]string, error) {
+	return nil, nil
+}
+
+func (s *sidecar) BinlogEnd() (string, error) { return "", errLost }
+
+func (s *sidecar) BinlogWriteFailed(context.Context) bool { return false }
+
+func (s *sidecar) WaitingCommits(context.Context) (waiting int, err error) {
+	err = s.set("lists its sessions", func() {
+		if s.diskHung.lasts() {
+			waiting = 1
+		}
+	})
+	return waiting, err
+}
+
+func (s *sidecar) CommittedPosition(context.Context) (position string, err error) {
+	err = s.set("reads its completed commits", func() { position = s.rows.without(s.unanswered).String() })
+	return position, err
+}
+
+// FinalPosition is known only for a read-only server, the worst case.
+func (s *sidecar) FinalPosition(context.Context) (position string, err error) {
+	err = s.sql("reads its final position", func() error {
+		if position = s.rows.String(); s.open {
+			return errors.New("it is writable")
+		}
+		return nil
+	})
+	return position, err
+}
+
+func TestImpairedPrimaryStepsDown(t *testing.T) {
+	for cause, impair := range map[state.ID]func(*node, time.Duration){
+		state.DiskHung:           (*node).hangDisk,
+		state.SQLPortUnreachable: (*node).blockSQLPort,
+	} {
+		for _, is := range []setting{{semiSync: true}, {semiSync: true, nodes: 5, wants: 2}} {
+			inLeased(t, is, func(w *world) {
+				db1 := w.nodes[0]
+				w.with(func() { impair(db1, time.Minute) })
+				next, took := w.opened(db1, time.Minute)
+				time.Sleep(time.Second)
+				w.with(func() {
+					f := w.record.LastFailover()
+					if took < stallAfter-time.Second || took > stallAfter+after || f == nil || f.Cause != cause || !f.Lossless {
+						w.fail("%s, %+v: %q is writable after %s: %+v", cause, is, next, took, f)
+					}
+				})
+				w.settles()
+			})
+		}
+	}
+}
+
+// TestImpairedPrimaryKeepsItsRole checks that it is not even fenced, and that it reports why.
+func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
+	const lasts = 3 * stallAfter
+	for name, c := range map[string]struct {
+		happens func(w *world, db1 *node)
+		reason  string
+	}{
+		"it recovers in time": {happens: func(_ *world, db1 *node) { db1.hangDisk(stallAfter - 2*time.Second) }},
+		"every disk hangs": {reason: "completes no writes", happens: func(w *world, _ *node) {
+			for _, n := range w.nodes {
+				n.hangDisk(lasts)
+			}
+		}},
+		"the replicas' disks return first": {reason: "completes no writes", happens: func(w *world, db1 *node) {
+			for _, n := range w.nodes {
+				n.hangDisk(lasts - after)
+			}
+			db1.hangDisk(lasts)
+		}},
+		"every port is blocked": {reason: "no other node can connect", happens: func(w *world, _ *node) {
+			for _, n := range w.nodes {
+				n.blockSQLPort(lasts)
+				n.stays = errLost
+			}
+		}},
+		"a pause": {reason: "paused", happens: func(w *world, db1 *node) {
+			w.pauses = []model.Pause{{By: "ann"}}
+			db1.hangDisk(lasts)
+		}},
+		"commits reach no replica": {reason: "fallen behind", happens: func(_ *world, db1 *node) { db1.blockSQLPort(lasts) }},
+		"both replicas have failed as the primary": {reason: "does not get the role back", happens: func(w *world, db1 *node) {
+			for _, n := range w.nodes[1:] {
+				w.history = append(w.history, state.RoleChange{From: n.name, Failover: &state.Failover{WritableAt: state.StampOf(time.Now())}})
+			}
+			db1.hangDisk(lasts)
+		}},
+	} {
+		inLeased(t, setting{}, func(w *world) {
+			db1 := w.nodes[0]
+			w.with(func() { c.happens(w, db1) })
+			time.Sleep(2 * stallAfter)
+			blocked := state.State{Conditions: w.keeperOf("db1").Conditions()}.Get(state.FailoverBlocked)
+			time.Sleep(stallAfter)
+
+			primary := w.settles()
+			w.with(func() {
+				if primary != "db1" || db1.shut || db1.kills > 0 || !strings.Contains(blocked.Object, c.reason) {
+					w.fail("%s: the primary is %s; db1 was fenced: %t; it reports %q", name, primary, db1.shut, blocked.Object)
+				}
+			})
+		})
+	}
+}
+
+// TestStepDownAmidFaults injects a fault at each step. The world fails if two servers are writable, or if an
+// acknowledged row is lost.
+func TestStepDownAmidFaults(t *testing.T) {
+	faults := append(mishaps(),
+		injectedFault{name: "recovers", to: func(w *world, _ *node) { w.nodes[0].impairable, w.nodes[0].stuck = impairable{}, until{} }},
+		injectedFault{name: "loses db2", to: func(w *world, _ *node) { w.nodes[1].dies(20 * time.Second) }},
+	)
+	for i, fault := range faults {
+		for step := 1 + i%3; step < 150; step += 3 {
+			inLeased(t, setting{semiSync: true}, func(w *world) {
+				db1, steps := w.nodes[0], 0
+				w.with(func() {
+					[]func(time.Duration){db1.hangDisk, db1.blockSQLPort}[step%2](2 * stallAfter)
+					w.trouble = func(*node) injectedFault {
+						if steps > 0 || w.currentStep == "reads its completed commits" {
+							steps++
+						}
+						if steps != step {
+							return injectedFault{}
+						}
+						return fault
+					}
+				})
+				time.Sleep(2 * stallAfter)
+				w.settles()
+			})
+		}
+	}
+}
+
+func TestSelfFencedPrimaryIsReplaced(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() { db1.cut = time.Now().Add(time.Minute) })
+		next, took := w.opened(db1, time.Minute)
+		time.Sleep(time.Second)
+		w.with(func() {
+			if f := w.record.LastFailover(); next == "" || took > 2*after || f.Cause != state.Fenced || !f.Lossless {
+				w.fail("%q is writable after %s: %+v", next, took, f)
+			}
+		})
+		w.settles()
+	})
+}
+
+func TestUnfencedPrimaryIsNotReplaced(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			db1.cut = time.Now().Add(time.Minute)
+			db1.killSidecar(time.Minute)
+			db1.killStandby(time.Minute)
+		})
+		time.Sleep(2 * after)
+
+		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
+		if err != nil || len(model.Failing(result.Guards)) == 0 {
+			t.Errorf("the override replaced a primary that is evidently writable: %+v, %v", result, err)
+		}
+		if primary := w.settles(); primary != "db1" {
+			t.Errorf("the primary is %s", primary)
+		}
+	})
+}
+
+// TestCrashLoopMovesTheRoleOncePerNode has a crash that follows the role.
+func TestCrashLoopMovesTheRoleOncePerNode(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		var primaries []string
+		for range 15 {
+			w.with(func() {
+				n := w.named(w.record.Node)
+				primaries = append(primaries, n.name)
+				n.killServer(2 * time.Second)
+				w.after(time.Second, func() { n.crashes++ })
+			})
+			time.Sleep(45 * time.Second)
+			w.with(func() {
+				if change := w.record.RoleChange; change != nil && change.Failover != nil {
+					w.history = append(w.history, *change)
+					w.named(change.From).crashes = 0
+				}
+			})
+		}
+
+		if got, want := fmt.Sprint(primaries), "[db1 db1 db1 db2 db2 db2"+strings.Repeat(" db3", 9)+"]"; got != want {
+			t.Errorf("the primaries were %s, want %s", got, want)
+		}
+		w.settles()
+	})
+}
+
+// TestForce runs without semi-sync and without a lease, so only the final position can show that nothing is lost.
+func TestForce(t *testing.T) {
+	for name, c := range map[string]struct {
+		before   func(db1 *node)
+		lose     bool
+		promoted bool
+	}{
+		"a healthy primary":              {before: func(*node) {}, promoted: true},
+		"unreplicated commits":           {before: func(n *node) { n.blockSQLPort(time.Minute) }},
+		"unreplicated commits, --lose":   {before: func(n *node) { n.blockSQLPort(time.Minute) }, lose: true, promoted: true},
+		"unknown final position":         {before: func(n *node) { n.hangDisk(time.Minute) }},
+		"unknown final position, --lose": {before: func(n *node) { n.hangDisk(time.Minute) }, lose: true, promoted: true},
+		"it cannot be set read-only":     {before: func(n *node) { n.stuck = lasting(time.Minute) }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, setting{})
+			w.running.Go(w.goesOn)
+			w.with(func() {
+				w.overruled = c.lose
+				c.before(w.nodes[0])
+			})
+			time.Sleep(2 * time.Second)
+
+			result, err := w.switches(model.SwitchoverRequest{Force: true, AllowDataLoss: c.lose})
+			if promoted := err == nil && result.WriteDowntimeSeconds != nil; promoted != c.promoted {
+				t.Errorf("%s: %+v, %v", name, result, err)
+			}
+			if primary := w.settles(); (primary != "db1") != c.promoted {
+				t.Errorf("%s: the primary is %s", name, primary)
+			}
+			w.with(func() {
+				if w.record.Lease != nil {
+					w.fail("%s: the temporary lease is still recorded", name)
+				}
+			})
+		})
+	}
+}
