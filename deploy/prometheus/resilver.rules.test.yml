@@ -362,7 +362,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, job: resilver, cluster: orders}
             exp_annotations:
-              summary: "orders: no writable primary"
+              summary: "orders: no primary accepts writes"
               description: "Cluster orders cannot accept writes. For the cause and the fix, run on any node: resilver status"
       - {alertname: ResilverNoPrimary, eval_time: 25m}
 
@@ -370,7 +370,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'resilver_condition{job="resilver",instance="db3:7375",cluster="orders",condition="semi-sync-wait"}', values: '_x5 1x9 stale'}
+      - {series: 'resilver_takes_writes{job="resilver",instance="db3:7375",cluster="orders"}', values: '1x4 0x9 1x5'}
     alert_rule_test:
+      - {alertname: ResilverNoPrimary, eval_time: 7m}
       - {alertname: ResilverCommitsBlocked, eval_time: 5m}
       - alertname: ResilverCommitsBlocked
         eval_time: 7m
@@ -380,6 +382,28 @@ tests:
               summary: "db3: commits are waiting for a semi-sync acknowledgement"
               description: "Too few replicas acknowledge, so writes hang. For the cause and the fix, run on any node: resilver status"
       - {alertname: ResilverCommitsBlocked, eval_time: 16m}
+
+  - name: the disk of the primary hangs for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'resilver_condition{job="resilver",instance="db3:7375",cluster="orders",condition="disk-hung"}', values: '_x5 1x9 stale'}
+      - {series: 'resilver_takes_writes{job="resilver",instance="db3:7375",cluster="orders"}', values: '1x4 0x9 1x5'}
+    alert_rule_test:
+      - alertname: ResilverNoPrimary
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: page, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: no primary accepts writes"
+              description: "Cluster orders cannot accept writes. For the cause and the fix, run on any node: resilver status"
+      - alertname: ResilverNodeImpaired
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: resilver, instance: "db3:7375", cluster: orders, condition: disk-hung}
+            exp_annotations:
+              summary: "db3: its disk completes no writes"
+              description: "Check dmesg and mysqld's error log on db3. For details, run on any node: resilver status"
+      - {alertname: ResilverNodeImpaired, eval_time: 16m}
 
   - name: the primary commits without a replica for ten minutes
     interval: 1m

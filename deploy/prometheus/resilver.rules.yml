@@ -26,20 +26,21 @@ groups:
           summary: "{{ $labels.cluster }}: {{ if eq $value 0.0 }}no server is{{ else }}only one server is{{ end }} known to be healthy"
           description: "The remaining nodes of cluster {{ $labels.cluster }} are down, broken or unreachable, and no rebuild is running. Run on any node: resilver status"
 
-      # No sidecar reports a writable primary. Suppressed if a sidecar of an older release
-      # lacks this metric, because its node may be the primary.
+      # No sidecar reports a primary on which clients can commit. Suppressed if a sidecar of an
+      # older release lacks this metric, because its node may be the primary, and if
+      # ResilverCommitsBlocked names the cause.
       - alert: ResilverNoPrimary
         expr: |
           max by (job, cluster) (resilver_takes_writes) == 0
             unless count by (job, cluster) (resilver_build_info) > count by (job, cluster) (resilver_takes_writes)
+            unless max by (job, cluster) (resilver_condition{condition="semi-sync-wait"}) == 1
         for: 1m
         labels:
           severity: page
         annotations:
-          summary: "{{ $labels.cluster }}: no writable primary"
+          summary: "{{ $labels.cluster }}: no primary accepts writes"
           description: "Cluster {{ $labels.cluster }} cannot accept writes. For the cause and the fix, run on any node: resilver status"
 
-      # Commits hang, but the primary is writable, so ResilverNoPrimary does not fire.
       - alert: ResilverCommitsBlocked
         expr: max without (condition) (resilver_condition{condition="semi-sync-wait"}) == 1
         for: 1m
@@ -117,6 +118,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance | stripPort }}: manual action needed; a rebuild cannot fix this fault"
           description: "Diagnosis:{{ range query (printf `resilver_diagnosis{job=%q,instance=%q} == 1` $labels.job $labels.instance) }} {{ .Labels.class }}{{ end }}. Run on {{ $labels.instance | stripPort }}: resilver plan"
+
+      # The node cannot replace the primary. If it is the primary, ResilverNoPrimary or
+      # ResilverFailedOver fires as well.
+      - alert: ResilverNodeImpaired
+        expr: resilver_condition{condition=~"disk-hung|crash-loop"} == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance | stripPort }}: {{ if eq $labels.condition `disk-hung` }}its disk completes no writes{{ else }}mysqld keeps crashing{{ end }}"
+          description: "Check dmesg and mysqld's error log on {{ $labels.instance | stripPort }}. For details, run on any node: resilver status"
 
       # Ignores nodes without quorum, whose view of the circuit breaker may be stale.
       - alert: ResilverBreakerOpen
