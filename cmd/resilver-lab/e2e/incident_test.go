@@ -76,7 +76,7 @@ func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
 		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
-		busyIncidents)
+		busyIncidents, partialIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}

@@ -23,11 +23,9 @@ import (
 // such as resilver_guard_failing{guard="lease"}.
 type samples map[string]float64
 
-// scrape reads a node's metrics as Prometheus does.
-func scrape(ctx context.Context, n *lab.Node) (samples, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddress()+"/metrics", nil)
+// httpGet requests a path from a node's sidecar, also if the node has its own network namespace.
+func httpGet(ctx context.Context, n *lab.Node, path string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTPAddress()+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +37,14 @@ func scrape(ctx context.Context, n *lab.Node) (samples, error) {
 		return conn, err
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
-	resp, err := client.Do(req)
+	return client.Do(req)
+}
+
+// scrape reads a node's metrics as Prometheus does.
+func scrape(ctx context.Context, n *lab.Node) (samples, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	resp, err := httpGet(ctx, n, "/metrics")
 	if err != nil {
 		return nil, err
 	}
