@@ -126,9 +126,9 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 func (p *failoverPlan) whyExcluded(name string) string {
 	down := p.record.StepDown()
 	switch {
-	case down == nil:
+	case down == nil, p.request.By != "" && p.request.To == name:
 		return ""
-	case down.Forced:
+	case down.Forced, p.request.By != "":
 		return down.Excluded[name]
 	}
 	return cmp.Or(down.Excluded[name], p.recentTrouble(name))

@@ -57,11 +57,10 @@ func (p *failoverPlan) acknowledgers() (names []string) {
 }
 
 // checkNothingLost is checkAcknowledged, and stricter for `resilver switch --force`. That command replaces a primary
-// that still has its data, so it needs --lose even without semi-sync.
+// that may still have its data, so it needs --lose even without semi-sync.
 func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 	value, reason, hint = p.checkAcknowledged()
-	down := p.record.StepDown()
-	if reason != "" || down == nil || !down.Forced || p.candidate == "" || p.lossless() {
+	if reason != "" || !p.forced() || p.candidate == "" || p.lossless() {
 		return value, reason, hint
 	}
 

@@ -52,9 +52,15 @@ func (p *failoverPlan) guards() []model.Guard {
 	})
 }
 
+// forced reports whether `resilver switch --force` has started this failover, or is running this round.
+func (p *failoverPlan) forced() bool {
+	down := p.record.StepDown()
+	return p.request.Force || down != nil && down.Forced
+}
+
 // switchCommand returns the command with which an operator performs this failover.
 func (p *failoverPlan) switchCommand() string {
-	if p.record.StepDown() != nil {
+	if p.request.Force || p.record.StepDown() != nil {
 		return state.ForceCommand
 	}
 	return "resilver switch"
@@ -173,7 +179,7 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 
 	var reasons []string
 	fixes := []string{p.restoreHint()}
-	if down := p.record.StepDown(); down != nil && !down.Forced {
+	if p.record.StepDown() != nil && !p.forced() {
 		fixes = append(fixes, "run `"+state.ForceCommand+"`, which also accepts a replica that has failed recently")
 	}
 	for _, replica := range p.ranking {

@@ -34,6 +34,9 @@ func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 	if !before.Reachable {
 		return state.Condition{ID: state.ProbeTimedOut}
 	}
+	if r.candidacy(ctx).Lock.Kind != "" { // a switchover could not even disable the scheduled events
+		return state.Condition{ID: state.CommitsStalled}
+	}
 	for i := range 2 {
 		if waiting, err := r.opts.Server.WaitingCommits(ctx); err != nil || waiting == 0 {
 			return state.Condition{}

@@ -230,7 +230,7 @@ func (w *world) goOn() {
 			n.unanswered = nil
 			continue
 		}
-		if n.diskHung.lasts() {
+		if n.diskHung.lasts() || n.idleClients.lasts() {
 			continue
 		}
 		have := w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() })

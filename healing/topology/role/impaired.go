@@ -28,9 +28,17 @@ const (
 
 // monitorOwnServer makes this primary step down when it has been impaired for too long, until ctx is cancelled.
 func (r *Reconciler) monitorOwnServer(ctx context.Context) {
-	var notBefore time.Time
+	var notBefore, impairedAt time.Time
+	var blocked state.Condition // of the last attempt
 	lastLogged := ""
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		// Fencing can hide a fault for a while, so only a longer recovery ends the wait after a failed attempt.
+		if r.ownState().Impairment().ID != "" {
+			impairedAt = time.Now()
+		} else if time.Since(impairedAt) > recoveryGrace && !r.ownState().Has(state.CrashLoop) {
+			notBefore = time.Time{}
+		}
+
 		cause := r.overdueImpairment()
 		if cause.ID == "" {
 			r.stepDownBlocked.Store(nil)
@@ -38,11 +46,15 @@ func (r *Reconciler) monitorOwnServer(ctx context.Context) {
 			continue
 		}
 		if time.Now().Before(notBefore) {
+			if blocked.ID != "" {
+				r.stepDownBlocked.Store(new(blocked))
+			}
 			continue
 		}
 
 		wasBlocked := r.stepDownBlocked.Load() != nil
-		blocked, fenced := r.stepDownAutomatically(ctx, cause, wasBlocked)
+		var fenced bool
+		blocked, fenced = r.stepDownAutomatically(ctx, cause, wasBlocked)
 		notBefore = time.Now().Add(stepDownRetryInterval)
 		if blocked.ID == "" {
 			if wasBlocked {
@@ -56,7 +68,7 @@ func (r *Reconciler) monitorOwnServer(ctx context.Context) {
 		}
 
 		blocked.Source = r.opts.Node
-		r.stepDownBlocked.Store(&blocked)
+		r.stepDownBlocked.Store(new(blocked))
 		if ctx.Err() == nil && quote.Changed(&lastLogged, blocked.Object) {
 			r.opts.Logger.Error("clients cannot commit on this primary, and automatic failover is blocked",
 				"cause", cause.ID, "reason", blocked.Object, "way_out", blocked.CustomHint)
@@ -127,6 +139,12 @@ func (r *Reconciler) stepDownAutomatically(
 	switch {
 	case replaced, errors.Is(err, model.ErrStateChanged) && !fenced:
 		return state.Condition{}, fenced
+	case errors.Is(err, errMixedReleases):
+		blocked = state.Condition{
+			ID:         state.FailoverBlocked,
+			Object:     "not all sidecars run the same release",
+			CustomHint: "upgrade them, or promote a replica manually (docs/failover.md)",
+		}
 	case blocked.ID == "" && err != nil:
 		blocked = state.Condition{
 			ID:         state.FailoverBlocked,

@@ -72,6 +72,16 @@ func (h *primaryHistory) before(server string, t time.Time) (gtids string) {
 	return gtids
 }
 
+// oldest returns the oldest GTIDs that are known; empty if there are none.
+func (h *primaryHistory) oldest(server string) string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if server != h.server || len(h.samples) == 0 {
+		return ""
+	}
+	return h.samples[0].gtids
+}
+
 // changedAt returns when the primary's GTIDs last changed; zero if no change was seen.
 func (h *primaryHistory) changedAt(server string) time.Time {
 	h.mu.Lock()

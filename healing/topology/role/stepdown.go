@@ -25,6 +25,8 @@ const (
 	temporaryFailoverAfter = 10 * time.Second
 )
 
+var errMixedReleases = errors.New("not all sidecars run the same release: upgrade them, or promote a replica manually (docs/failover.md)")
+
 // stepDown is one attempt of this primary to give up its role. Its methods need actionLock.
 type stepDown struct {
 	*Reconciler
@@ -44,7 +46,7 @@ func (r *Reconciler) prepareStepDown(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest, cause state.Condition,
 ) (*stepDown, error) {
 	if !r.allOfThisRelease() {
-		return nil, errors.New("not all sidecars run the same release: upgrade them")
+		return nil, errMixedReleases
 	}
 
 	s := &stepDown{Reconciler: r, from: record, request: req, lease: record.Lease}
@@ -143,13 +145,17 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 		return nil
 	}
 
+	// What the server had when this sidecar started may be of any age.
+	uuid := s.from.ServerUUID
+	earlier := cmp.Or(s.history.before(uuid, s.failure.LastAliveAt.Time), s.history.oldest(uuid), committed)
+
 	server := &state.StepDownServer{
 		ServerID:       obs.ServerID,
 		Executed:       obs.Executed,
 		Replicated:     obs.Replicated,
 		SemiSyncActive: obs.SemiSync.On && !obs.SemiSync.FellBackToAsync,
 		AckWait:        time.Since(s.failure.LastAliveAt.Time),
-		Earlier:        s.history.before(s.from.ServerUUID, s.failure.LastAliveAt.Time),
+		Earlier:        earlier,
 		Committed:      committed,
 		Final:          &committed,
 	}
@@ -303,6 +309,8 @@ func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
 func (s *stepDown) failOver(ctx context.Context) (model.SwitchoverResult, error) {
 	defer s.opts.TriggerProbe()
 	if !s.killed {
+		defer s.blockPrivilegedWrites(ctx)()
+
 		// The failover stops the receivers, so let them fetch the last commits first.
 		result, err := s.plan(ctx, func(result model.SwitchoverResult) bool { return result.Failover.Lossless })
 		if err != nil || len(model.Failing(result.Guards)) > 0 {
@@ -317,6 +325,26 @@ func (s *stepDown) failOver(ctx context.Context) (model.SwitchoverResult, error)
 		return model.SwitchoverResult{From: s.from.Node}, fmt.Errorf("%s is fenced, but the failover could not be recorded, see `resilver status`: %w", s.from.Node, err)
 	}
 	return s.askReplica(ctx, false)
+}
+
+// blockPrivilegedWrites keeps the final position true until release is called. On MariaDB, scheduled events and some
+// accounts can write despite read_only.
+func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
+	release = func() {}
+	server := s.facts.Server
+	if server == nil || server.Final == nil {
+		return release
+	}
+
+	// A hung disk can prevent the lock. It then prevents commits too.
+	if demoted, err := s.opts.Server.Demote(ctx); err == nil {
+		release = func() { demoted.Release(ctx) }
+	}
+	server.Final = nil
+	if final, err := s.opts.Server.FinalPosition(ctx); err == nil {
+		server.Final = &final
+	}
+	return release
 }
 
 // coordinateStepDown runs on the replica that a primary has asked to plan or complete its failover.

@@ -20,6 +20,7 @@ const stallAfter = 30 * time.Second
 type impairable struct {
 	diskHung    until
 	portBlocked until
+	idleClients until
 	impairedAt  time.Time
 	crashes     int
 }
@@ -166,6 +167,13 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 			db1.hangDisk(lasts)
 		}},
 		"commits reach no replica": {reason: "fallen behind", happens: func(_ *world, db1 *node) { db1.blockSQLPort(lasts) }},
+		"its sidecar has forgotten their age": {reason: "fallen behind", happens: func(w *world, db1 *node) {
+			db1.blockSQLPort(lasts)
+			w.after(stallAfter/2, func() {
+				db1.idleClients = lasting(lasts - stallAfter/2)
+				db1.killSidecar(time.Second)
+			})
+		}},
 		"both replicas have failed as the primary": {reason: "does not get the role back", happens: func(w *world, db1 *node) {
 			for _, n := range w.nodes[1:] {
 				w.history = append(w.history, state.RoleChange{From: n.name, Failover: &state.Failover{WritableAt: state.StampOf(time.Now())}})
@@ -319,4 +327,46 @@ func TestForce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestForceOnADeadPrimaryNeedsLose has no semi-sync, so the last commits are unknown.
+func TestForceOnADeadPrimaryNeedsLose(t *testing.T) {
+	inLeased(t, setting{}, func(w *world) {
+		w.with(func() {
+			w.pauses = []model.Pause{{By: "ann"}}
+			w.nodes[0].dies(time.Minute)
+		})
+		time.Sleep(after)
+
+		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Force: true})
+		if failing := model.Failing(result.Guards); err != nil || len(failing) != 1 || failing[0].ID != "acknowledged" {
+			t.Errorf("%+v, %v", result, err)
+		}
+		w.settles()
+	})
+}
+
+// TestForceAfterAnotherFailover stalls the old primary's sidecar until the replicas have replaced it.
+func TestForceAfterAnotherFailover(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			w.trouble = func(n *node) injectedFault {
+				if n != db1 || w.record.Stage() != state.StageDemoting || w.currentStep != "reads its completed commits" {
+					return injectedFault{}
+				}
+				return injectedFault{name: "stalls", pause: 2 * after, to: func(*world, *node) { db1.hung = lasting(3 * after) }}
+			}
+			w.beforeProposal = func(_, next *state.PrimaryRecord) {
+				if next.StepDown() != nil && next.Node != "db1" {
+					w.fail("db1 records that %s has stepped down", next.Node)
+				}
+			}
+		})
+
+		if _, err := w.switches(model.SwitchoverRequest{Force: true}); err == nil {
+			t.Error("the switchover has succeeded")
+		}
+		w.settles()
+	})
 }

@@ -73,16 +73,18 @@ func (r *Reconciler) switchOver(
 	}
 
 	facts, result, err := r.planSwitchover(ctx, record, req)
-	if err != nil || req.DryRun || len(model.Failing(result.Guards)) > 0 {
+	if err != nil || len(model.Failing(result.Guards)) > 0 {
 		return result, err
 	}
 
 	var forced *stepDown
 	if req.Force {
-		req.To = facts.candidate
 		if forced, err = r.prepareStepDown(ctx, record, req, state.Condition{ID: state.CommitsStalled}); err != nil {
 			return result, fmt.Errorf("nothing was changed: %w", err)
 		}
+	}
+	if req.DryRun {
+		return result, nil
 	}
 	if err := r.catchUp(ctx, facts.candidate); err != nil {
 		return result, fmt.Errorf("nothing was changed: %w", err)
@@ -92,11 +94,16 @@ func (r *Reconciler) switchOver(
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), roleChangeTimeout)
 	defer cancel()
 	err = r.runSwitchover(ctx, record, facts, req.By, forced, &result)
-	if errors.Is(err, errKilled) {
-		forced.from = r.record()
-		return forced.failOver(ctx)
+	if !errors.Is(err, errKilled) {
+		return result, err
 	}
-	return result, err
+
+	// The record must not claim that another node has fenced itself.
+	forced.from = r.record()
+	if forced.from.Node != r.opts.Node || forced.from.Stage() != state.StageDemoting {
+		return result, fmt.Errorf("mysqld on %s was killed, and another change of primary has taken over: see `resilver status`", r.opts.Node)
+	}
+	return forced.failOver(ctx)
 }
 
 // catchUp waits, while writes continue, until the candidate is close enough for a short write downtime. After a third
