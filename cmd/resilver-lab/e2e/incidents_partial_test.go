@@ -40,9 +40,8 @@ var partialIncidents = []incident{
 	{
 		name:     "G1-hung-disk-defaults",
 		ownDisks: true,
-		policy:   shortStall,
 		event:    primaryDiskHangs,
-		want:     outcome{newPrimary: true, downtime: stallDowntime, mayLose: true},
+		want:     outcome{newPrimary: true, downtime: stallDowntime + 45*time.Second, mayLose: true},
 		after:    func(r *incidentRun) { r.wantCause(state.DiskHung); r.thaw() },
 	},
 	{
