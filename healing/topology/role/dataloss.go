@@ -72,7 +72,7 @@ func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 }
 
 func (p *failoverPlan) loseHint() string {
-	return "accept the loss with `" + p.switchCommand() + " --lose` on any replica"
+	return "accept the loss with " + p.switchAdvice("", true) + " on any replica"
 }
 
 // checkAcknowledged fails if the failover could lose a write that semi-sync has acknowledged.

@@ -58,12 +58,19 @@ func (p *failoverPlan) forced() bool {
 	return p.request.Force || down != nil && down.Forced
 }
 
-// switchCommand returns the command with which an operator performs this failover.
-func (p *failoverPlan) switchCommand() string {
-	if p.request.Force || p.record.StepDown() != nil {
-		return state.ForceCommand
+// switchAdvice returns, in backquotes, the command with which an operator performs this failover. node may be empty.
+func (p *failoverPlan) switchAdvice(node string, lose bool) string {
+	quotedCommand := "resilver switch"
+	if node != "" {
+		quotedCommand += " " + quote.Shell(node)
 	}
-	return "resilver switch"
+	if p.request.Force || p.record.StepDown() != nil {
+		quotedCommand += " --force"
+	}
+	if lose {
+		quotedCommand += " --lose"
+	}
+	return "`" + quotedCommand + "`"
 }
 
 // restoreHint tells the operator how to avoid this failover.
@@ -112,7 +119,7 @@ func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 
 // checkAutomaticAllowed fails if policy, a pause or failoverCooldown forbids starting an automatic failover.
 func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
-	manualHint := "run `" + p.switchCommand() + "` on any replica to fail over manually"
+	manualHint := "run " + p.switchAdvice("", false) + " on any replica to fail over manually"
 	if p.request.By != "" {
 		return "by " + p.request.By, "", ""
 	}
@@ -190,7 +197,7 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 		if obstacle.Reason == "" {
 			obstacle = promotion.Finding{
 				Reason: replica.Name + " lacks transactions of another replica, and none has them all",
-				Fix:    "accept the loss with `" + p.switchCommand() + " " + quote.Shell(replica.Name) + " --lose`",
+				Fix:    "accept the loss with " + p.switchAdvice(replica.Name, true),
 			}
 		}
 		reasons = append(reasons, obstacle.Reason)

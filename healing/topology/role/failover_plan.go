@@ -258,7 +258,7 @@ func (p *failoverPlan) condition() state.Condition {
 		CustomHint: "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")",
 	}
 	if p.hasUnstalledCandidate() {
-		c.CustomHint += "; or accept the loss with `" + p.switchCommand() + " --lose` on any replica"
+		c.CustomHint += "; or " + p.loseHint()
 	}
 	return c
 }

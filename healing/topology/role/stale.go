@@ -114,7 +114,7 @@ func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Cand
 // checkUpToDate fails if the candidate lacks transactions older than staleAfter, or may have lost acknowledged rows
 // in a crash.
 func (p *failoverPlan) checkUpToDate() (value, reason, hint string) {
-	hint = p.restoreHint() + "; or run `" + p.switchCommand() + " --lose` on any replica to promote " + p.candidate + " and accept the data loss"
+	hint = p.restoreHint() + "; or run " + p.switchAdvice("", true) + " on any replica to promote " + p.candidate + " and accept the data loss"
 	switch {
 	case p.staleGTIDs != "":
 		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + p.candidate + " lacks " + p.missingText(p.staleGTIDs), hint
