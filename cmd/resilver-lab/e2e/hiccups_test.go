@@ -115,6 +115,11 @@ func impatient(t *testing.T, engine string, failover bool) *transientFaultLab {
 func (h *transientFaultLab) awaitLease(ctx context.Context) error {
 	db1 := h.Node(1)
 	err := lab.WaitFor(ctx, time.Minute, "db1 to hold the primary lease", func(ctx context.Context) (bool, string) {
+		for _, n := range h.Nodes { // a sidecar that was killed may still be starting
+			if _, err := n.Status(ctx); err != nil {
+				return false, err.Error()
+			}
+		}
 		status, err := db1.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil && status.Writes.Node == db1.Name, fmt.Sprintf("%+v, %v", status.Writes, err)
 	})
