@@ -50,6 +50,7 @@ func (s *Sidecar) buildRole() error {
 		FailoverAfter:      s.autoFailover,
 		Addresses:          s.peerAddresses,
 		CrashLoop:          s.crashLoop,
+		DiskHangs:          s.commitMonitor.DiskHangs,
 		FailoverAfterStall: func() time.Duration { return s.currentConfig().Policy.FailoverAfterStall },
 		ProbeSQLPort: func(ctx context.Context, node string) bool {
 			return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil

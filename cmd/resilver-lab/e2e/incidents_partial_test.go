@@ -167,6 +167,11 @@ var partialIncidents = []incident{
 // primaryDiskHangs freezes the data, the logs and state_dir of db1, and checks that resilver says so.
 func primaryDiskHangs(r *incidentRun) {
 	must(r.t, r.db1.FreezeDisk())
+	r.t.Cleanup(func() { // a failed test prints the logs, which the sidecar has queued meanwhile
+		if r.t.Failed() && r.db1.ThawDisk() == nil {
+			time.Sleep(time.Second)
+		}
+	})
 	r.requireNoWritesReported(state.DiskHung)
 
 	ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)

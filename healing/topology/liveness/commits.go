@@ -3,6 +3,7 @@ package liveness
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/state"
@@ -33,7 +34,8 @@ type CommitMonitor struct {
 	progressAt   time.Time // when a commit last completed
 	checkedAt    time.Time
 	waitingSince time.Time // since when every check has found waiting commits; zero if the last one did not
-	write        *diskWrite
+
+	write atomic.Pointer[diskWrite] // the last test of the disks
 
 	mu         sync.Mutex
 	conditions []state.Condition
@@ -44,6 +46,17 @@ func (m *CommitMonitor) Conditions() []state.Condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.conditions
+}
+
+// DiskHangs reports whether a disk has made no progress from some time ago until this moment. Conditions may be a
+// second old.
+func (m *CommitMonitor) DiskHangs() bool {
+	write := m.write.Load()
+	if write == nil {
+		return false
+	}
+	_, since := write.stalled()
+	return time.Since(since) >= reportAfter
 }
 
 // Run monitors the server until ctx is cancelled. It does not wait for a write that hangs.
@@ -64,9 +77,6 @@ func (m *CommitMonitor) Run(ctx context.Context) error {
 // check collects new evidence.
 func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
 	now := time.Now()
-	if m.write != nil && m.write.finished() {
-		m.write = nil
-	}
 	if obs.Reachable && obs.Executed != m.executed {
 		m.executed = obs.Executed
 		m.progressAt = now
@@ -82,8 +92,8 @@ func (m *CommitMonitor) check(ctx context.Context, obs *state.Observation) {
 	}
 
 	m.checkedAt = now
-	if m.write == nil {
-		m.write = startDiskWrite(m.Disk, m.Directories())
+	if write := m.write.Load(); write == nil || write.finished() {
+		m.write.Store(startDiskWrite(m.Disk, m.Directories()))
 	}
 	if obs.Reachable {
 		m.checkSessions(ctx, obs)
@@ -108,8 +118,8 @@ func (m *CommitMonitor) checkSessions(ctx context.Context, obs *state.Observatio
 
 // assess turns the evidence into conditions.
 func (m *CommitMonitor) assess(obs *state.Observation) (found []state.Condition) {
-	if m.write != nil {
-		dir, since := m.write.stalled()
+	if write := m.write.Load(); write != nil {
+		dir, since := write.stalled()
 		if m.progressAt.After(since) {
 			since = m.progressAt
 		}

@@ -82,7 +82,10 @@ func (w *diskWrite) finished() bool {
 func (w *diskWrite) stalled() (dir string, since time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if sectors := w.disk.SectorsWritten(w.device); sectors != w.sectors || w.done {
+	if w.done {
+		return w.dir, time.Now()
+	}
+	if sectors := w.disk.SectorsWritten(w.device); sectors != w.sectors {
 		w.sectors = sectors
 		w.progressAt = time.Now()
 	}

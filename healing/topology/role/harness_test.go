@@ -197,7 +197,7 @@ func (w *world) check() {
 	if open := w.which((*node).serves); len(open) > 1 {
 		w.fail("%v are open", open)
 	}
-	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 || n.serves()) }); len(run) > 1 {
+	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 && w.failovers == 0 || n.serves()) }); len(run) > 1 {
 		w.fail("%v run the event", run)
 	}
 	w.checkManaged()
@@ -290,7 +290,7 @@ func (n *node) startSidecar() {
 			return c, nil
 		},
 		AutoFailoverDisabled: func() bool { return false }, OutOfService: func() bool { return false }, Addresses: func() map[string]string { return nil },
-		FailoverAfterStall: func() time.Duration { return stallAfter }, CrashLoop: s.crashLoop,
+		FailoverAfterStall: func() time.Duration { return stallAfter }, CrashLoop: s.crashLoop, DiskHangs: s.diskHangs,
 		ProbeSQLPort:   func(ctx context.Context, node string) bool { return s.probeSQLPort(ctx, node) != model.NoReply },
 		SemiSyncPolicy: s.semiSyncPolicy, SemiSyncObstacles: s.semiSyncObstacles,
 		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,

@@ -108,6 +108,8 @@ type Options struct {
 	FailoverAfterStall func() time.Duration
 	// ProbeSQLPort reports whether another node's mysqld answers a connection from this one.
 	ProbeSQLPort func(ctx context.Context, node string) bool
+	// DiskHangs reports whether a disk of the server has completed no write for some time, up to this moment.
+	DiskHangs func() bool
 	// CrashLoop returns [state.CrashLoop] if the server has crashed repeatedly, as of the last CrashUnverified.
 	CrashLoop func() state.Condition
 	// AutoFailoverDisabled reports, without blocking, whether policy.failover or policy.mode forbids this node to

@@ -245,46 +245,54 @@ func (s *stepDown) fence(ctx context.Context) error {
 	}
 
 	var binlogEnd string
-	if s.failure.Cause == state.DiskFull || s.failure.Cause == state.CommitsStalled { // a full disk is reported late
+	if slices.Contains([]state.ID{state.DiskHung, state.DiskFull, state.CommitsStalled}, s.failure.Cause) {
 		binlogEnd, _ = s.opts.ServiceManager.BinlogEnd() // without it, the final position may stay unknown
 	}
 	// Fencing may turn semi-sync off, so this is the last moment at which to read it.
 	s.facts.At = state.StampOf(time.Now())
-	s.facts.Server = s.readServer(ctx)
+	server := s.readServer(ctx)
+	s.facts.Server = server
 
+	var final *string
+	var writeFailed bool
 	var err error
 	s.fenced = true
-	s.killed, err = s.opts.LeaseHolder.StepDown(ctx, s.process, func() error { return s.readFinalPosition(ctx, binlogEnd) })
-	return err
+	s.killed, err = s.opts.LeaseHolder.StepDown(ctx, s.process, func() error {
+		// Ending a session that waits for disk space makes its write fail. A full disk may not be reported yet.
+		writeFailed = binlogEnd != "" && s.failure.Cause != state.DiskHung && s.opts.Server.BinlogWriteFailed(ctx)
+		if writeFailed {
+			return errBinlogWriteFailed
+		}
+		final = s.finalPosition(ctx)
+		return nil
+	})
+	if err != nil || server == nil {
+		return err
+	}
+
+	// A server that cannot be asked any more has completed no commit since it was read, if its disk has refused or
+	// held up every write, and its binary log has not grown.
+	if final == nil && binlogEnd != "" && (writeFailed || s.opts.DiskHangs()) {
+		if end, _ := s.opts.ServiceManager.BinlogEnd(); end == binlogEnd {
+			final = server.Final
+		}
+	}
+	server.Final = final
+	return nil
 }
 
 // errBinlogWriteFailed requires a kill. MariaDB keeps the GTIDs of the failed commits until its crash recovery.
 var errBinlogWriteFailed = errors.New("a write to the binary log has failed")
 
-// readFinalPosition determines the position after which no client can have received an OK, if that is possible.
-// binlogEnd is the end of the binary log before the server was last read, if the disk may be full.
-func (s *stepDown) readFinalPosition(ctx context.Context, binlogEnd string) error {
-	server := s.facts.Server
-	if server == nil {
+// finalPosition asks the fenced server for the position after which no client can have received an OK. It returns nil
+// if that is unknown.
+func (s *stepDown) finalPosition(ctx context.Context) *string {
+	final, err := s.opts.Server.FinalPosition(ctx)
+	if err != nil {
+		s.opts.Logger.Warn("mysqld cannot report its final position", "error", err)
 		return nil
 	}
-
-	// Ending a session that waits for disk space makes its write fail. If the log has not grown, no commit has
-	// succeeded since the server was read, and the forecast stands.
-	if binlogEnd != "" && s.opts.Server.BinlogWriteFailed(ctx) {
-		if end, _ := s.opts.ServiceManager.BinlogEnd(); end != binlogEnd {
-			server.Final = nil
-		}
-		return errBinlogWriteFailed
-	}
-
-	final, err := s.opts.Server.FinalPosition(ctx)
-	server.Final = &final
-	if err != nil {
-		s.opts.Logger.Warn("cannot read the primary's final position", "error", err)
-		server.Final = nil
-	}
-	return nil
+	return &final
 }
 
 // requireReadOnlyStart makes sure that a restart does not make a demoted server writable. The disk may be too full for resilver's
@@ -340,10 +348,7 @@ func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 	if demoted, err := s.opts.Server.Demote(ctx); err == nil {
 		release = func() { demoted.Release(ctx) }
 	}
-	server.Final = nil
-	if final, err := s.opts.Server.FinalPosition(ctx); err == nil {
-		server.Final = &final
-	}
+	server.Final = s.finalPosition(ctx)
 	return release
 }
 

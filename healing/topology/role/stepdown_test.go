@@ -85,7 +85,15 @@ func (s *sidecar) ReadOnlyAtStart(context.Context, state.Observation) ([]string,
 	return nil, nil
 }
 
-func (s *sidecar) BinlogEnd() (string, error) { return "", errLost }
+func (s *sidecar) diskHangs() (hangs bool) {
+	s.w.with(func() { hangs = s.diskHung.lasts() })
+	return hangs
+}
+
+func (s *sidecar) BinlogEnd() (end string, _ error) {
+	s.w.with(func() { end = s.rows.String() })
+	return end, nil
+}
 
 func (s *sidecar) BinlogWriteFailed(context.Context) bool { return false }
 
@@ -297,12 +305,13 @@ func TestForce(t *testing.T) {
 		lose     bool
 		promoted bool
 	}{
-		"a healthy primary":              {before: func(*node) {}, promoted: true},
-		"unreplicated commits":           {before: func(n *node) { n.blockSQLPort(time.Minute) }},
-		"unreplicated commits, --lose":   {before: func(n *node) { n.blockSQLPort(time.Minute) }, lose: true, promoted: true},
-		"unknown final position":         {before: func(n *node) { n.hangDisk(time.Minute) }},
-		"unknown final position, --lose": {before: func(n *node) { n.hangDisk(time.Minute) }, lose: true, promoted: true},
-		"it cannot be set read-only":     {before: func(n *node) { n.stuck = lasting(time.Minute) }},
+		"a healthy primary":                           {before: func(*node) {}, promoted: true},
+		"unreplicated commits":                        {before: func(n *node) { n.blockSQLPort(time.Minute) }},
+		"unreplicated commits, --lose":                {before: func(n *node) { n.blockSQLPort(time.Minute) }, lose: true, promoted: true},
+		"a hung disk":                                 {before: func(n *node) { n.hangDisk(time.Minute) }, promoted: true},
+		"a hung disk that returns during the fencing": {before: func(n *node) { n.hangDisk(5 * time.Second); n.stuck = lasting(time.Minute) }},
+		"unknown final position":                      {before: func(n *node) { n.stuck = lasting(time.Minute) }},
+		"unknown final position, --lose":              {before: func(n *node) { n.stuck = lasting(time.Minute) }, lose: true, promoted: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, setting{})
