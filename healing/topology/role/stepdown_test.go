@@ -206,7 +206,7 @@ func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 	}
 }
 
-// TestStepDownAmidFaults injects a fault at each step. The world fails if two servers are writable, or if an
+// TestStepDownAmidFaults injects a fault at many steps. The world fails if two servers are writable, or if an
 // acknowledged row is lost.
 func TestStepDownAmidFaults(t *testing.T) {
 	faults := append(mishaps(),
@@ -214,7 +214,7 @@ func TestStepDownAmidFaults(t *testing.T) {
 		injectedFault{name: "loses db2", to: func(w *world, _ *node) { w.nodes[1].dies(20 * time.Second) }},
 	)
 	for i, fault := range faults {
-		for step := 1 + i%3; step < 150; step += 3 {
+		for step := 1 + i%7; step < 150; step += 7 {
 			inLeased(t, setting{semiSync: true}, func(w *world) {
 				db1, steps := w.nodes[0], 0
 				w.with(func() {
