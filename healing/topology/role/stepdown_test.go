@@ -23,6 +23,7 @@ type impairable struct {
 	idleClients until
 	impairedAt  time.Time
 	crashes     int
+	noLogin     bool // the other sidecars cannot log in
 }
 
 // hangDisk stops all commits. The server answers, but cannot be set read-only.
@@ -68,6 +69,8 @@ func (s *sidecar) probeSQLPort(ctx context.Context, name string) (reply model.Pr
 	s.w.with(func() {
 		switch n := s.w.named(name); {
 		case n.portBlocked.lasts():
+		case n.noLogin:
+			reply = model.ReplyWithoutLogin
 		case n.open:
 			reply = model.ReplyWritable
 		default:
@@ -247,6 +250,26 @@ func TestSelfFencedPrimaryIsReplaced(t *testing.T) {
 				w.fail("%q is writable after %s: %+v", next, took, f)
 			}
 		})
+		w.settles()
+	})
+}
+
+// TestFencingWithoutEvidenceNeedsAnOverride has replicas whose sidecars cannot read the primary's read_only.
+func TestFencingWithoutEvidenceNeedsAnOverride(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() {
+			db1.noLogin = true
+			db1.cut = time.Now().Add(2 * time.Minute)
+		})
+		if next, _ := w.opened(db1, 3*after); next != "" {
+			t.Errorf("%s was promoted without evidence of the fencing", next)
+		}
+
+		result, err := w.keeperOf("db2").FailOver(w.life, model.SwitchoverRequest{By: "ann", Override: []string{guardFenced}})
+		if err != nil || result.WriteDowntimeSeconds == nil {
+			t.Errorf("the override has promoted no replica: %+v, %v", result, err)
+		}
 		w.settles()
 	})
 }
