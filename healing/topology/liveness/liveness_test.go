@@ -216,7 +216,7 @@ func TestProbe(t *testing.T) {
 func TestHostDiskReadsTheDeviceCounter(t *testing.T) {
 	devices, err := os.ReadDir("/sys/dev/block")
 	if err != nil || len(devices) == 0 {
-		t.Skip("this host shows no block device")
+		t.Fatalf("this host shows no block device: %v", err)
 	}
 
 	var major, minor uint32
