@@ -37,18 +37,25 @@ func (r *Reconciler) whyNoSwitchover(ctx context.Context) state.Condition {
 	if r.candidacy(ctx).Lock.Kind != "" { // a switchover could not even disable the scheduled events
 		return state.Condition{ID: state.CommitsStalled}
 	}
-	for i := range 2 {
-		if waiting, err := r.opts.Server.WaitingCommits(ctx); err != nil || waiting == 0 {
-			return state.Condition{}
-		}
-		if i == 0 && retry.Wait(ctx, stallCheckTime) != nil {
-			return state.Condition{}
-		}
+	if r.commitsStalledSince(ctx, &before) {
+		return state.Condition{ID: state.CommitsStalled, Since: own.Get(state.CommitsStalled).Since}
 	}
-	if after := r.opts.Server.Observe(ctx); after.Reachable && after.Executed != before.Executed {
-		return state.Condition{}
+	return state.Condition{}
+}
+
+// commitsStalledSince reports whether commits wait for stallCheckTime, and none has completed since the observation.
+// If that is unknown it returns false, because a switchover that cannot finish is rolled back.
+func (r *Reconciler) commitsStalledSince(ctx context.Context, before *state.Observation) bool {
+	commitsWait := func() bool {
+		waiting, err := r.opts.Server.WaitingCommits(ctx)
+		return err == nil && waiting > 0
 	}
-	return state.Condition{ID: state.CommitsStalled, Since: own.Get(state.CommitsStalled).Since}
+	if !commitsWait() || retry.Wait(ctx, stallCheckTime) != nil || !commitsWait() {
+		return false
+	}
+
+	after := r.opts.Server.Observe(ctx)
+	return !after.Reachable || after.Executed == before.Executed
 }
 
 // stepDownByForce replaces a primary that cannot complete a switchover. handled is false for any other primary.
