@@ -11,7 +11,7 @@
 //   - The candidate is the replica chosen to become the primary. To repoint a replica is to change its source.
 //   - The primary lease is a permission to be writable that a quorum (majority) of sidecars must renew within its
 //     TTL. A primary that cannot renew it is fenced: set read-only, or killed. Only a primary with a lease is
-//     failed over. To arm the lease is to start enforcing it.
+//     failed over automatically. To arm the lease is to start enforcing it.
 //   - A guard is a safety check with an id, shown to the operator. Guard ids, JSON names and log keys are stable
 //     interfaces, so some differ from the Go names beside them.
 //   - An observation is the result of one probe of mysqld. The watchdog loop makes one every probe.interval.
