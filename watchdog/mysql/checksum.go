@@ -74,76 +74,99 @@ func (ss *session) mayCompare(ctx context.Context) error {
 	return r.err()
 }
 
-// Checksums walks as it is told, in one snapshot, and says what executed set
-// that is as of. A chunk has at most rows rows, 0: as many as take a short
-// while. It needs no lock. On MySQL a transaction that ends while the snapshot
-// is taken may be in it and not yet in the set (2 batches of 40 under 150
-// commits a second, 9.7.4): a difference counts only when it is found again
-// and again. Where the very first chunk takes too long the error is
-// model.ErrChunkTimeout.
-func (s *Server) Checksums(ctx context.Context, order model.ChecksumRequest) (out model.Checksums, err error) {
+// Checksums reads the requested ranges in one snapshot, without locks, until the request's time is up. It always
+// reads at least one chunk, and fails with model.ErrChunkTimeout if that one takes too long.
+//
+// On MySQL, a transaction that commits while the snapshot is taken may be in the snapshot but not yet in the reported
+// position (2 of 40 snapshots at 150 commits a second, on 9.7.4). Callers must therefore confirm a difference.
+func (s *Server) Checksums(ctx context.Context, request model.ChecksumRequest) (out model.Checksums, err error) {
 	ss, err := s.session(ctx)
 	if err != nil {
 		return out, err
 	}
-	defer ss.disconnect() // whatever happens, the snapshot goes with the session
+	defer ss.disconnect() // which also ends the snapshot
 	if err := ss.mayCompare(ctx); err != nil {
 		return out, err
 	}
-	if order.RequirePrimary {
+	if request.RequirePrimary {
 		if err := ss.mustBeReplica(ctx); !errors.Is(err, errPromoted) {
 			return out, errors.Join(model.ErrNotPrimary, err)
 		}
 	}
-	if order.AllowLaterPosition {
+	if request.AllowLaterPosition {
 		if err = ss.beginSnapshot(ctx); err == nil {
 			out.Position, err = ss.version.reached(ctx, ss)
 		}
 	} else {
 		out.Position, err = ss.snapshot(ctx)
 	}
+	if err == nil {
+		err = ss.keepSavepoint(ctx)
+	}
 	if err != nil {
 		return out, err
 	}
+
 	began := time.Now()
-	defer func() { out.Seconds = time.Since(began).Seconds() }()
+	err = ss.checksumRanges(ctx, request, &out)
+	out.Seconds = time.Since(began).Seconds()
+	return out, err
+}
+
+// checksumRanges appends the chunks of the requested ranges to out.
+func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumRequest, out *model.Checksums) error {
 	span := walkFor
-	if order.MaxSeconds > 0 {
-		span = min(span, time.Duration(order.MaxSeconds*float64(time.Second)))
+	if request.MaxSeconds > 0 {
+		span = min(span, time.Duration(request.MaxSeconds*float64(time.Second)))
 	}
-	until := began.Add(span)
-	hash := order.Hash
-	if hash != model.HashCRC && hash != model.HashLegacy { // it is of a later release, which knows the first one
+	deadline := time.Now().Add(span)
+
+	hash := request.Hash
+	if hash != model.HashCRC && hash != model.HashLegacy { // a later release asks, and it also knows the first hash
 		hash = ""
 	}
-	var l *tableLayout
-	for i, w := range order.Ranges {
-		if order.WithRows && sizeOf(out.Chunks) > dataEnough {
-			return out, nil
+	tables := make([]model.TableName, len(request.Ranges))
+	for i, r := range request.Ranges {
+		tables[i] = r.TableName
+	}
+	layouts := ss.newLayoutReader(hash)
+
+	for i, r := range request.Ranges {
+		if i > 0 && time.Now().After(deadline) || request.WithRows && sizeOf(out.Chunks) > dataEnough {
+			return nil
 		}
-		through := false
-		if l, err = ss.layoutAfter(ctx, l, w.TableName, hash); err == nil {
-			through, err = ss.walk(ctx, l, w, order, until, &out)
+
+		// The first table is often a large one that takes the whole snapshot, so its layout is read alone.
+		upcoming := tables[i:]
+		if i == 0 {
+			upcoming = nil
+		}
+		readStart := time.Now()
+		l, err := layouts.read(ctx, r.TableName, upcoming)
+		deadline = deadline.Add(time.Since(readStart)) // or the layouts would be read again in the next snapshot
+
+		finished := false
+		if err == nil {
+			finished, err = ss.walk(ctx, l, r, request, deadline, out)
 		}
 		if missing(err) { // dropped since
-			through, err = true, nil
+			finished, err = true, nil
 		}
 		if err != nil && ctx.Err() == nil && (i > 0 || len(out.Chunks) > 0) {
-			return out, nil // of the rest a later snapshot will tell, or the error of that table alone
+			return nil // the next request starts with this table, and gets the error if it persists
 		}
-		if err != nil || !through {
-			return out, err
+		if err != nil || !finished {
+			return err
 		}
 		out.RangesDone = i + 1
 	}
-	return out, nil
+	return nil
 }
 
 // missing says that a table has gone (ER_NO_SUCH_TABLE).
 func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
 
-// walk goes on along one table until its end or until, and says whether it is
-// through.
+// walk reads a range chunk by chunk until its end or the deadline, and reports whether it reached the end.
 func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, until time.Time, out *model.Checksums) (through bool, err error) {
 	if order.WithRows {
 		if err := l.writable(); err != nil {
@@ -173,9 +196,6 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 		}
 	}
 	for {
-		if time.Now().After(until) {
-			return false, nil
-		}
 		var upto model.Key
 		if !w.SingleChunk {
 			if upto, err = ss.nth(ctx, l, after, w.Upto); err != nil {
@@ -196,6 +216,9 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 		out.Chunks, out.Bytes = append(out.Chunks, c), out.Bytes+c.Rows*int64(l.length)
 		if last || w.Random {
 			return true, nil
+		}
+		if time.Now().After(until) {
+			return false, nil
 		}
 		after = upto
 	}
@@ -225,15 +248,19 @@ func (ss *session) nth(ctx context.Context, l *tableLayout, after, last model.Ke
 	return l.keyOf(rows[0])
 }
 
-// sum reads one chunk. A sum of hashes is one of rows in any order, and two
-// changes of the same kind do not cancel each other as they would in an XOR.
+// sum computes the checksum of one chunk in the session's transaction.
 func (ss *session) sum(ctx context.Context, limit time.Duration, l *tableLayout, after, upto model.Key) (model.Chunk, error) {
+	return l.sum(after, upto, func(what, text string) (resultSet, error) { return ss.within(ctx, limit, what, text) })
+}
+
+// sum adds up the row hashes of a range. Unlike with XOR, two changes of the same kind do not cancel each other.
+func (l *tableLayout) sum(after, upto model.Key, query func(what, text string) (resultSet, error)) (model.Chunk, error) {
 	c := model.Chunk{TableName: l.TableName, After: after, Upto: upto, ColumnSignature: l.shape, Hash: l.hash}
 	from, err := l.where(after, upto)
 	if err != nil {
 		return c, err
 	}
-	rows, err := ss.within(ctx, limit, "read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.hashed+"), 0) AS total"+from)
+	rows, err := query("read a chunk of "+l.String(), "SELECT COUNT(*) AS n, COALESCE(SUM("+l.hashed+"), 0) AS total"+from)
 	if err != nil {
 		return c, err
 	}

@@ -20,14 +20,16 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 	if err := ss.beginSnapshot(ctx); err != nil {
 		return nil, err
 	}
+	if err := ss.keepSavepoint(ctx); err != nil {
+		return nil, err
+	}
+	layouts, err := ss.layoutsOfChunks(ctx, chunks)
+	if err != nil {
+		return nil, err
+	}
 	var out []model.Chunk
-	var l *tableLayout
-	for _, c := range chunks {
-		if l == nil || l.TableName != c.TableName || l.hash != c.Hash {
-			if l, err = ss.layoutOf(ctx, c.TableName, c.Hash); err != nil && !missing(err) {
-				return nil, err
-			}
-		}
+	for i, c := range chunks {
+		l := layouts[i]
 		own := model.Chunk{TableName: c.TableName, After: c.After, Upto: c.Upto, Rows: -1}
 		switch {
 		case l == nil: // no such table
@@ -41,6 +43,58 @@ func (s *Server) ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]mo
 		out = append(out, own)
 	}
 	return out, nil
+}
+
+// SampleChunks computes the checksums of small chunks over and over, each time on the latest committed rows, and
+// passes them to record with the chunk's index until record returns false. It skips tables that this server lacks or
+// has with other columns, and returns at once if there are no others.
+func (s *Server) SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) (more bool)) error {
+	ss, err := s.session(ctx)
+	if err != nil {
+		return err
+	}
+	defer ss.disconnect() // reading layouts changes a session variable
+	layouts, err := ss.layoutsOfChunks(ctx, chunks)
+	if err != nil {
+		return err
+	}
+
+	query := func(what, text string) (resultSet, error) { return ss.queryWithin(ctx, chunkLimit, what, text) }
+	for sampled := true; sampled; {
+		sampled = false
+		for i, c := range chunks {
+			if layouts[i] == nil || layouts[i].shape != c.ColumnSignature {
+				continue
+			}
+			sample, err := layouts[i].sum(c.After, c.Upto, query)
+			if err != nil || !record(i, sample) {
+				return err
+			}
+			sampled = true
+		}
+	}
+	return nil
+}
+
+// layoutsOfChunks returns the layout of each chunk's table, or nil if this server lacks the table.
+func (ss *session) layoutsOfChunks(ctx context.Context, chunks []model.Chunk) ([]*tableLayout, error) {
+	tables := make([]model.TableName, len(chunks))
+	for i, c := range chunks {
+		tables[i] = c.TableName
+	}
+
+	layouts := make([]*tableLayout, len(chunks))
+	var reader *layoutReader
+	for i, c := range chunks {
+		if reader == nil || reader.hash != c.Hash {
+			reader = ss.newLayoutReader(c.Hash)
+		}
+		var err error
+		if layouts[i], err = reader.read(ctx, c.TableName, tables[i:]); err != nil && !missing(err) {
+			return nil, err
+		}
+	}
+	return layouts, nil
 }
 
 // manyRows are so many more than the primary has in a range that they are not read.

@@ -108,6 +108,8 @@ func checksums(t *testing.T, p *pair) {
 	randomChunks(t, source, private)
 	refusedKeys(t, source)
 	exchanged(t, p, source)
+	sampling(t, p, source)
+	manyTables(t, p, source)
 }
 
 // comparePair is the source, and a private server on a copy of its replica

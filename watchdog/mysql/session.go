@@ -23,6 +23,8 @@ type session struct {
 	// denied: a right was missing, which may be granted any time, but never to
 	// a session that has begun.
 	denied bool
+	// savepointKept is set by keepSavepoint.
+	savepointKept bool
 }
 
 // session checks a connection out and asks a new one for the server's version.

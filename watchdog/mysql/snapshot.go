@@ -119,12 +119,22 @@ func (ss *session) endOfLog(ctx context.Context, file, at string) (string, error
 	return set, nil
 }
 
-// within runs a statement of a snapshot and lets go of the table's metadata
-// lock, which it would otherwise keep until the snapshot ends, with every ALTER
-// TABLE and all that comes after one waiting for it.
+var setSavepoint = statement{what: "set a savepoint", text: "SAVEPOINT chunk"}
+
+// keepSavepoint lets all later calls of within share one savepoint, which saves a round trip each. The session must
+// be in a read-only snapshot, and be disconnected afterwards: within would roll back any write.
+func (ss *session) keepSavepoint(ctx context.Context) error {
+	ss.savepointKept = true
+	return ss.run(ctx, changeTimeout, setSavepoint)
+}
+
+// within runs a query in the session's transaction, and then releases the table's metadata lock. The transaction
+// would otherwise keep it to its end, and block ALTER TABLE and every statement queued behind that.
 func (ss *session) within(ctx context.Context, limit time.Duration, what, text string) (resultSet, error) {
-	if err := ss.exec(ctx, changeTimeout, "set a savepoint", "SAVEPOINT chunk"); err != nil {
-		return nil, err
+	if !ss.savepointKept {
+		if err := ss.run(ctx, changeTimeout, setSavepoint); err != nil {
+			return nil, err
+		}
 	}
 	rows, err := ss.queryWithin(ctx, limit, what, text)
 	if errors.Is(err, ErrStatementTimeout) {

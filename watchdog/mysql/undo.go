@@ -80,7 +80,7 @@ func (ss *session) lacks(ctx context.Context, t ChangedTable) (bool, error) {
 	if len(t.MissingColumns) == 0 {
 		return false, nil
 	}
-	if err := ss.showKeys(ctx, model.HashCRC); err != nil {
+	if err := ss.showGeneratedKeys(ctx, model.HashCRC); err != nil {
 		return false, err
 	}
 	rows, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS

@@ -1,0 +1,210 @@
+package mysql
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/watchdog/model"
+)
+
+// Bounds on the number of tables whose layouts are read together. MariaDB finds a single table directly, but lists
+// the whole schema to find several, which is only worth it for many.
+const (
+	minLayoutBatch = 16
+	maxLayoutBatch = 500
+)
+
+// layoutReader reads each table's layout once, and those of many tables together.
+type layoutReader struct {
+	ss      *session
+	hash    string
+	layouts map[model.TableName]*tableLayout // nil for a table that a batch could not read
+}
+
+func (ss *session) newLayoutReader(hash string) *layoutReader {
+	return &layoutReader{ss: ss, hash: hash, layouts: map[model.TableName]*tableLayout{}}
+}
+
+// read returns a table's layout, or errNoTable. upcoming are the tables that the caller needs next, including this one.
+func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming []model.TableName) (*tableLayout, error) {
+	if _, tried := r.layouts[table]; !tried {
+		if err := r.readBatch(ctx, table.Schema, upcoming); err != nil {
+			return nil, err
+		}
+	}
+	if l := r.layouts[table]; l != nil {
+		return l, nil
+	}
+
+	// Only the server knows whether a name in another case is the same table, so a batch cannot prove absence.
+	l, err := r.ss.layoutOf(ctx, table, r.hash)
+	r.layouts[table] = l
+	return l, err
+}
+
+// readBatch reads the layouts of the leading tables that are in schema, if there are enough of them.
+func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []model.TableName) error {
+	var names []string
+	for _, t := range upcoming {
+		if t.Schema != schema || len(names) == maxLayoutBatch {
+			break
+		}
+		if len(names) == 0 || names[len(names)-1] != t.Table {
+			names = append(names, t.Table)
+		}
+	}
+	if len(names) < minLayoutBatch {
+		return nil
+	}
+
+	definitions, err := r.ss.tableDefinitions(ctx, r.hash, schema, names)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		table := model.TableName{Schema: schema, Table: name}
+		if r.layouts[table], err = definitions[name].layout(table, r.hash); err != nil {
+			r.layouts[table] = nil // read tries it alone, so that its error does not affect the others
+		}
+	}
+	return nil
+}
+
+// layoutAfter is layoutOf for consecutive ranges: it reuses the last layout if the table is the same.
+func (ss *session) layoutAfter(ctx context.Context, last *tableLayout, t model.TableName, hash string) (*tableLayout, error) {
+	if last != nil && last.TableName == t && last.hash == hash {
+		return last, nil
+	}
+	return ss.layoutOf(ctx, t, hash)
+}
+
+// layoutOf reads one table's layout for the given hash function. It returns errNoTable if there is no such base table.
+func (ss *session) layoutOf(ctx context.Context, t model.TableName, hash string) (*tableLayout, error) {
+	definitions, err := ss.tableDefinitions(ctx, hash, t.Schema, []string{t.Table})
+	if err != nil {
+		return nil, err
+	}
+	return definitions[t.Table].layout(t, hash)
+}
+
+// tableDefinition holds a table's rows from information_schema.
+type tableDefinition struct {
+	table   *row
+	columns resultSet
+	key     resultSet
+}
+
+// tableDefinitions reads the definitions of tables in one schema, by name.
+//
+// The three views are not joined. MariaDB ignores the ON clause of an outer join when it fills such a view, and would
+// open every table on the server.
+func (ss *session) tableDefinitions(ctx context.Context, hash, schema string, names []string) (map[string]tableDefinition, error) {
+	if err := ss.showGeneratedKeys(ctx, hash); err != nil {
+		return nil, err
+	}
+
+	where, args := " WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", []any{schema}
+	if len(names) > 1 {
+		where = " WHERE TABLE_SCHEMA = ? AND TABLE_NAME IN (?" + strings.Repeat(", ?", len(names)-1) + ")"
+	}
+	for _, name := range names {
+		args = append(args, name)
+	}
+
+	definitions := map[string]tableDefinition{}
+	for _, view := range []struct {
+		query string
+		add   func(*tableDefinition, *row)
+	}{{
+		`SELECT TABLE_NAME AS table_name, COALESCE(AVG_ROW_LENGTH, 0) AS length FROM information_schema.TABLES` + where +
+			` AND TABLE_TYPE = 'BASE TABLE' AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`,
+		func(d *tableDefinition, r *row) { d.table = r },
+	}, {
+		`SELECT TABLE_NAME AS table_name, ORDINAL_POSITION AS position, COLUMN_NAME AS name, LOWER(DATA_TYPE) AS kind, COLUMN_TYPE AS type,
+			COALESCE(CHARACTER_SET_NAME, '') AS charset, IS_NULLABLE AS nullable, UPPER(EXTRA) LIKE '%VIRTUAL GENERATED%' AS computed,
+			COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS` + where,
+		func(d *tableDefinition, r *row) { d.columns = append(d.columns, r) },
+	}, {
+		`SELECT TABLE_NAME AS table_name, COLUMN_NAME AS name, SEQ_IN_INDEX AS place, SUB_PART AS part FROM information_schema.STATISTICS` + where +
+			` AND INDEX_NAME = 'PRIMARY'`,
+		func(d *tableDefinition, r *row) { d.key = append(d.key, r) },
+	}} {
+		rows, err := ss.queryWithin(ctx, max(ss.s.o.Timeout, chunkLimit), "read table definitions", view.query, args...)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range rows {
+			name := names[0] // the server may spell it in another case
+			if len(names) > 1 {
+				name = r.text("table_name")
+			}
+			d := definitions[name]
+			view.add(&d, r)
+			definitions[name] = d
+		}
+	}
+	return definitions, nil
+}
+
+// showGeneratedKeys makes information_schema list MySQL's generated primary keys, whatever the server's setting is.
+// Peers that ask for an older hash function follow that setting, so the session then follows it too.
+func (ss *session) showGeneratedKeys(ctx context.Context, hash string) error {
+	if ss.version.flavor != flavorMySQL {
+		return nil
+	}
+	value := "ON"
+	if hash != model.HashCRC {
+		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
+	}
+	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys", "SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
+}
+
+// layout derives the key, the row hash and the column signature. Peers compare the last two, so they must not change.
+func (d tableDefinition) layout(t model.TableName, hash string) (*tableLayout, error) {
+	if d.table == nil || len(d.columns) == 0 {
+		return nil, errNoTable
+	}
+	l := &tableLayout{TableName: t, hash: hash, rows: defaultRows}
+	if n := d.table.int("length"); n > 0 {
+		l.rows, l.length = min(max(chunkBytes/n, minRows), maxRows), n
+	}
+	slices.SortFunc(d.columns, func(a, b *row) int { return a.int("position") - b.int("position") })
+
+	var slow, fast, signature []string
+	keyColumns, keyUsable := map[int]column{}, true
+	for _, r := range d.columns {
+		c := columnOf(r.text("name"), r.text("kind"), r.text("type"), r.text("charset"))
+		place := ""
+		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == c.name }); i >= 0 {
+			part := d.key[i]
+			keyUsable = keyUsable && c.ordered(hash) && part.null("part") && charsetName.MatchString(c.charset)
+			keyColumns[part.int("place")], place = c, part.text("place")
+		}
+		signature = append(signature, fmt.Sprintf("%q %q %q %s", c.name, r.text("type"), c.charset, place))
+		if !r.yes("computed") { // a virtual column stores nothing
+			slow, fast = append(slow, expression(c.name, r.text("kind"))), append(fast, c.parts(r.yes("nullable"))...)
+		}
+		if !r.yes("made") {
+			l.columns = append(l.columns, c)
+		}
+	}
+	if len(keyColumns) != len(d.key) {
+		return nil, fmt.Errorf("%s was altered while its definition was read: %w", t, model.ErrPrimaryKeyChanged)
+	}
+	for i := 1; keyUsable && i <= len(keyColumns); i++ {
+		l.key = append(l.key, keyColumns[i])
+	}
+
+	sum := sha256.Sum256([]byte(strings.Join(signature, "\n")))
+	l.shape = hex.EncodeToString(sum[:8])
+	// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
+	l.hashed = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(fast, ", ") + ")))"
+	if hash == "" {
+		l.hashed = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(slow, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
+	}
+	return l, slices.Concat(resultSet{d.table}, d.columns, d.key).err()
+}
