@@ -114,6 +114,8 @@ type ChecksumRequest struct {
 	AllowLaterPosition bool `json:"later,omitempty"`
 	// MaxSeconds is how long the node keeps starting new chunks; 0 lets the node choose.
 	MaxSeconds float64 `json:"span,omitempty"`
+	// Urgent keeps the request from queuing behind routine scans. Requests with a Token are always urgent.
+	Urgent bool `json:"urgent,omitempty"`
 }
 
 // Checksums is the response to a [ChecksumRequest].

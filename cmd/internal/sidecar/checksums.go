@@ -9,15 +9,36 @@ import (
 	"resilver/watchdog/model"
 )
 
-// errComparing means that an earlier question for checksums is still answered.
-var errComparing = errors.New("an earlier checksum request is still running")
+// errLaneBusy means that an earlier checksum request did not finish within laneTimeout.
+var errLaneBusy = errors.New("an earlier checksum request is still running")
 
-// comparingFor is how long a question waits for an earlier one.
-const comparingFor = 10 * time.Second
+const laneTimeout = 10 * time.Second
 
-// peerChecksums reads this node's tables for a member, one question at a time. Who holds the
-// lease says so, and is refused once he does no more. The sidecar's account may lack the
-// right to.
+// checksumLanes let a server answer one routine and one urgent checksum request at a time. More would load it, and
+// take the sessions that the probe and fencing need.
+type checksumLanes struct{ routine, urgent chan struct{} }
+
+func newChecksumLanes() checksumLanes {
+	return checksumLanes{routine: make(chan struct{}, 1), urgent: make(chan struct{}, 1)}
+}
+
+// enter waits for the request's turn.
+func (l checksumLanes) enter(ctx context.Context, request model.ChecksumRequest) (leave func(), err error) {
+	lane := l.routine
+	if request.Urgent || request.Token != 0 {
+		lane = l.urgent
+	}
+	select {
+	case lane <- struct{}{}:
+		return func() { <-lane }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	case <-time.After(laneTimeout):
+		return nil, errLaneBusy
+	}
+}
+
+// peerChecksums reads this node's tables for a peer. A request with a lease token is refused once the token is stale.
 func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error) {
 	asked := time.Now()
 	if order.Token != 0 {
@@ -25,26 +46,36 @@ func (s *Sidecar) peerChecksums(ctx context.Context, caller string, order model.
 			return model.Checksums{}, err
 		}
 	}
-	select {
-	case s.comparing <- struct{}{}:
-		defer func() { <-s.comparing }()
-	case <-ctx.Done():
-		return model.Checksums{}, context.Cause(ctx)
-	case <-time.After(comparingFor):
-		return model.Checksums{}, errComparing
-	}
-	if order.ListTables {
-		tables, out, err := s.server.ComparableTables(ctx)
-		return model.Checksums{Tables: tables, Skipped: out}, err
-	}
-	now := s.lastObservation()
-	if sums, there := s.answers.find(order, asked); there && (!order.RequirePrimary || now.Writable()) {
+	if sums, ok := s.sharedChecksums(order, asked); ok {
 		return sums, nil
 	}
+
+	leave, err := s.checksumLanes.enter(ctx, order)
+	if err != nil {
+		return model.Checksums{}, err
+	}
+	defer leave()
+	if order.ListTables {
+		tables, skipped, err := s.server.ComparableTables(ctx)
+		return model.Checksums{Tables: tables, Skipped: skipped}, err
+	}
+	if sums, ok := s.sharedChecksums(order, asked); ok { // read by the request that this one waited for
+		return sums, nil
+	}
+
 	began := time.Now()
 	sums, err := s.server.Checksums(ctx, order)
 	if err == nil {
 		s.answers.put(order, began, sums)
 	}
 	return sums, err
+}
+
+// sharedChecksums answers a request with checksums that were computed for another replica, if it allows that.
+func (s *Sidecar) sharedChecksums(request model.ChecksumRequest, asked time.Time) (model.Checksums, bool) {
+	sums, ok := s.answers.find(request, asked)
+	if now := s.lastObservation(); !ok || request.RequirePrimary && !now.Writable() {
+		return model.Checksums{}, false
+	}
+	return sums, true
 }

@@ -61,9 +61,11 @@ func (a *checksumCache) put(order model.ChecksumRequest, at time.Time, sums mode
 	}
 }
 
-// checksumCacheKey is a question, wherever in its first table it begins: the ranges there are the same.
+// checksumCacheKey identifies a request apart from where it starts in its first table and how it wants the ranges
+// divided. Replicas adapt their chunk sizes separately, and would otherwise never ask for the same chunks.
 func checksumCacheKey(order model.ChecksumRequest) string {
 	order.Token, order.ClusterID, order.MaxAgeSeconds, order.MaxSeconds = 0, "", 0, 0
+	order.MaxRows, order.Urgent = 0, false
 	order.Ranges = slices.Clone(order.Ranges)
 	order.Ranges[0].After = nil
 	text, _ := json.Marshal(order) // which has no value that JSON does not know

@@ -40,7 +40,11 @@ func TestAnswersForOthers(t *testing.T) {
 	}
 	other := order(key(0), 11)
 	other.MaxRows = 10
+	if _, there := a.find(other, asked); !there {
+		t.Error("replicas with different chunk sizes do not share checksums")
+	}
+	other.WithRows = true
 	if _, there := a.find(other, asked); there {
-		t.Error("ranges of another size are taken for the same")
+		t.Error("checksums without rows were returned for a request for rows")
 	}
 }

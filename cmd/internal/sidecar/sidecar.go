@@ -121,7 +121,7 @@ type Sidecar struct {
 	expiringCertsCache ttlCache[string]      // see expiringCertificates
 	firstProbe         chan struct{}         // closed after the first look at the server
 	once               sync.Once             // closes it
-	comparing          chan struct{}         // one question for checksums at a time
+	checksumLanes      checksumLanes
 	answers            checksumCache
 	cores              procLimiter
 	startedAt          time.Time   // when it began to serve
@@ -152,7 +152,7 @@ func New(cfg *config.Config, o Options) (*Sidecar, error) {
 	if o.Heartbeat == nil {
 		o.Heartbeat = func() {}
 	}
-	s := &Sidecar{cfg: cfg, o: o, firstProbe: make(chan struct{}), comparing: make(chan struct{}, 1), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
+	s := &Sidecar{cfg: cfg, o: o, firstProbe: make(chan struct{}), checksumLanes: newChecksumLanes(), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
 	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents} {
 		if err := build(); err != nil {
 			return nil, errors.Join(err, s.stop())

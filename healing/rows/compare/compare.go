@@ -13,63 +13,62 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// againPause is before a batch is asked for again that was not compared.
-const againPause = 500 * time.Millisecond
+// retryPause is the wait before a failed batch is requested again.
+const retryPause = 500 * time.Millisecond
 
-// maxWalks bounds one question.
-const maxWalks = 200
+// maxRanges is the most ranges in one request.
+const maxRanges = 500
 
 // Options is what a Comparison needs.
 type Options struct {
-	Primary string // its node
-	Mode    string // as history has it
-	// QueryPrimary asks the primary once; SyncTo has this server stand at a position, and Checksums
-	// reads the same chunks there.
-	QueryPrimary func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error)
+	Primary string // node name
+	Mode    string // as recorded in the history
+	// QueryPrimary sends one request to the primary. SyncTo brings the local server to the response's position, and
+	// Checksums then reads the same chunks locally.
+	QueryPrimary func(ctx context.Context, request model.ChecksumRequest) (model.Checksums, error)
 	SyncTo       func(ctx context.Context, position string) error
 	Checksums    func(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
-	// OnDifference is told of chunks that are not the same at one position; an error ends it.
+	// Sample is mysql.Server.SampleChunks of a local server whose applier keeps running. It may be nil.
+	Sample func(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
+	// OnDifference receives the chunks whose checksums differed once. An error ends the comparison.
 	OnDifference func(ctx context.Context, found []Difference) error
-	// OnProgress is told after each batch how many walks are left, where the first of them goes
-	// on, and what was read; an error ends the comparison. It may be nil.
-	OnProgress func(ctx context.Context, left []model.TableRange, batch model.Checksums) error
-	// Exclude are tables that Tables leaves out: model.TableName.ExcludedBy.
+	// OnProgress receives the ranges that are left and the chunks that were read since its last call, after
+	// OnDifference has seen their differences. An error ends the comparison. It may be nil.
+	OnProgress func(ctx context.Context, left []model.TableRange, read model.Checksums) error
+	// Exclude lists the tables that Tables omits, as patterns for model.TableName.ExcludedBy.
 	Exclude []string
-	// Since lets the primary answer with what it has read for others since then; zero: never.
+	// Since allows checksums that the primary has computed for other replicas since then. Zero allows none.
 	Since time.Time
-	// AllowAhead lets this server have applied more than the chunks are as of.
+	// AllowAhead allows the local server to be past the position of the primary's chunks.
 	AllowAhead bool
-	// Prefetch has the primary read on while this server reads the same.
+	// Prefetch lets the primary read the next chunks while the local server reads the previous ones.
 	Prefetch bool
-	// Lags are how far the other replicas are behind, in seconds; MaxLag how far they
-	// may be.
+	// Lags returns each replica's lag in seconds. The comparison pauses while one exceeds MaxLag.
 	Lags    func() map[string]float64
 	MaxLag  time.Duration
-	Timeout time.Duration // without an answer, or without progress
+	Timeout time.Duration // without a response, or without progress
 	Logger  *slog.Logger
 }
 
-// Comparison goes along tables.
+// Comparison compares ranges of tables with the primary's.
 type Comparison struct {
-	o     Options
-	small int              // how small the chunks are that the primary reads in time: an index of fewer
-	most  int              // rows in a chunk; 0: as many as the primary sees fit
-	took  time.Duration    // of the last answer, without what was asked in vain before
-	next  time.Time        // when the primary has rested
-	early *primaryResponse // to the next question; nil: it was not asked yet
-	span  float64          // see pace
-	// written says that something differed in the last batch.
-	written bool
-	lag     map[string]float64
-	seen    map[model.TableName]bool // compared so far
-	out     model.ChecksumSummary
-	// listed says that the tables were asked for before.
-	listed bool
+	o          Options
+	window     window
+	timeouts   int              // index into fewerRows, raised when the primary cannot read a chunk in time
+	maxRows    int              // per chunk; 0 for no limit
+	took       time.Duration    // of the last response, without failed attempts
+	next       time.Time        // earliest time of the next request
+	prefetched *primaryResponse // nil if the next request was not sent yet
+	lag        map[string]float64
+	seen       map[model.TableName]bool // compared so far
+	out        model.ChecksumSummary
+	listed     bool // Tables was called before
 }
 
 // New begins a comparison.
 func New(o Options) *Comparison {
-	return &Comparison{o: o, lag: o.Lags(), span: firstSpan, seen: map[model.TableName]bool{}, out: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
+	return &Comparison{o: o, lag: o.Lags(), window: newWindow(o.AllowAhead), seen: map[model.TableName]bool{},
+		out: model.ChecksumSummary{Mode: o.Mode, Primary: o.Primary}}
 }
 
 // InconclusiveError says nothing of the data: they were not compared.
@@ -124,52 +123,111 @@ func (c *Comparison) Tables(ctx context.Context) ([]model.TableSize, error) {
 // Fetch asks the primary for rows, as of one position, for as many of the walks as one
 // answer holds.
 func (c *Comparison) Fetch(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
-	out, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxWalks)], WithRows: true, Hash: model.HashCRC})
+	out, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks[:min(len(walks), maxRanges)], WithRows: true, Hash: model.HashCRC})
 	if err != nil {
 		return out, &InconclusiveError{err}
 	}
 	return out, nil
 }
 
-// CompareRanges goes along all walks, or until a time.
-func (c *Comparison) CompareRanges(ctx context.Context, walks []model.TableRange, until time.Time) error {
-	at := time.Now()
-	c.early = nil
-	for len(walks) > 0 && (until.IsZero() || time.Now().Before(until)) {
-		if err := c.throttle(ctx); err != nil {
-			return err
+// CompareRanges compares ranges in order, until all are done or, if until is not zero, that time has passed.
+func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRange, until time.Time) error {
+	c.prefetched = nil
+	inTime := func() bool { return until.IsZero() || time.Now().Before(until) }
+	for len(ranges) > 0 && inTime() {
+		// Differences are examined after several snapshots, not after each: the examination makes the prefetched
+		// response stale, and lets this replica fall behind another one that shares the primary's responses.
+		r := round{left: ranges, began: time.Now()}
+		err := c.advance(ctx, &r)
+		for err == nil && len(r.left) > 0 && !r.full() && c.o.AllowAhead && inTime() {
+			err = c.advance(ctx, &r)
 		}
-		batch, differ, err := c.batch(ctx, walks[:min(len(walks), maxWalks)])
-		if passing(err) && time.Since(at) < c.o.Timeout {
-			c.o.Logger.Warn("cannot compare a batch of rows", "error", err)
-			if err := retry.Wait(ctx, againPause); err != nil {
+
+		if r.snapshots > 0 && ctx.Err() == nil { // also after an error, so that it is attributed to the right table
+			if err := c.report(ctx, &r); err != nil {
 				return err
 			}
-			continue
-		}
-		if err == nil && len(differ) > 0 {
-			err = c.o.OnDifference(ctx, differ)
 		}
 		if err != nil {
 			return err
 		}
-		if batch.RangesDone > 0 || len(batch.Chunks) > 0 {
-			at = time.Now()
-		} else if time.Since(at) > c.o.Timeout {
-			return &InconclusiveError{fmt.Errorf("the scan made no progress for %s", c.o.Timeout)}
-		}
-		walks = c.count(walks, batch)
-		if c.o.OnProgress != nil {
-			if err := c.o.OnProgress(ctx, walks, batch); err != nil {
-				return err
-			}
-		}
+		ranges = r.left
 	}
 	return nil
 }
 
-// count adds a batch up, and returns what of the walks is left.
-func (c *Comparison) count(walks []model.TableRange, batch model.Checksums) []model.TableRange {
+// round is the result of consecutive snapshots that the callbacks have not seen yet.
+type round struct {
+	began     time.Time
+	snapshots int
+	read      model.Checksums
+	differ    []Difference
+	left      []model.TableRange
+}
+
+// Limits of a round.
+const (
+	roundSeconds     = 0.5 // of reading on the primary
+	roundDuration    = time.Second
+	roundDifferences = 200
+)
+
+func (r *round) full() bool {
+	return r.read.Seconds >= roundSeconds || time.Since(r.began) >= roundDuration || len(r.differ) >= roundDifferences
+}
+
+func (r *round) add(batch model.Checksums, differ []Difference) {
+	r.snapshots++
+	r.differ = append(r.differ, differ...)
+	r.read.Position = batch.Position
+	r.read.Chunks = append(r.read.Chunks, batch.Chunks...)
+	r.read.Skipped = append(r.read.Skipped, batch.Skipped...)
+	r.read.RangesDone += batch.RangesDone
+	r.read.Seconds += batch.Seconds
+	r.read.Bytes += batch.Bytes
+}
+
+// report passes a round to the callbacks.
+func (c *Comparison) report(ctx context.Context, r *round) error {
+	if len(r.differ) > 0 {
+		if err := c.o.OnDifference(ctx, r.differ); err != nil {
+			return err
+		}
+	}
+	if c.o.OnProgress == nil {
+		return nil
+	}
+	return c.o.OnProgress(ctx, r.left, r.read)
+}
+
+// advance compares one more snapshot and adds it to the round. It retries until Options.Timeout.
+func (c *Comparison) advance(ctx context.Context, r *round) error {
+	if err := c.throttle(ctx); err != nil {
+		return err
+	}
+	for began := time.Now(); ; {
+		batch, differ, err := c.batch(ctx, r.left[:min(len(r.left), maxRanges)])
+		switch {
+		case err == nil && (batch.RangesDone > 0 || len(batch.Chunks) > 0):
+			r.add(batch, differ)
+			r.left = c.count(r.left, batch)
+			return nil
+		case err == nil && time.Since(began) > c.o.Timeout:
+			return &InconclusiveError{fmt.Errorf("the scan made no progress for %s", c.o.Timeout)}
+		case err == nil:
+			continue
+		case !passing(err) || time.Since(began) >= c.o.Timeout:
+			return err
+		}
+		c.o.Logger.Warn("cannot compare a batch of rows", "error", err)
+		if err := retry.Wait(ctx, retryPause); err != nil {
+			return err
+		}
+	}
+}
+
+// count adds a batch to the summary, and returns the ranges that are left.
+func (c *Comparison) count(ranges []model.TableRange, batch model.Checksums) []model.TableRange {
 	for _, o := range batch.Skipped {
 		c.out.Skip(o)
 	}
@@ -180,52 +238,25 @@ func (c *Comparison) count(walks []model.TableRange, batch model.Checksums) []mo
 	}
 	c.out.Position = gtids.Abbreviate(batch.Position)
 	c.grow(batch)
-	return beyond(walks, &batch)
+	return beyond(ranges, &batch)
 }
 
-// age is how old an answer may be, in seconds: none is of use where others write.
-func (c *Comparison) age() float64 {
-	if c.o.Since.IsZero() || c.written {
-		return 0
-	}
-	return time.Since(c.o.Since).Seconds()
-}
-
-// The primary reads for so many seconds before this server does the same.
-const (
-	firstSpan = 0.2
-	longSpan  = 1.0
-	shortSpan = 0.05
-)
-
-// pace has fewer chunks read at once where many differ at the first look: others write all over
-// the table, and the less time there is between both looks, the fewer have changed.
-func (c *Comparison) pace(chunks, differ int) {
-	c.written = differ > 0
-	switch {
-	case 4*differ > chunks:
-		c.span = max(c.span/2, shortSpan)
-	case 10*differ < chunks:
-		c.span = min(c.span*2, longSpan)
-	}
-}
-
-// batch asks the primary for chunks as of one position, has this server follow to
-// it and reads the same there. The primary reads for two thirds of the time at most, or four fifths.
-func (c *Comparison) batch(ctx context.Context, walks []model.TableRange) (model.Checksums, []Difference, error) {
-	batch, err := c.answer(ctx, walks)
+// batch requests the chunks of one snapshot, brings the local server to its position and reads the same chunks there.
+func (c *Comparison) batch(ctx context.Context, ranges []model.TableRange) (model.Checksums, []Difference, error) {
+	response := c.answer(ctx, ranges)
+	batch, err := response.sums, response.err
 	if err != nil {
 		return batch, nil, &InconclusiveError{err}
 	}
-	if batch.RangesDone > len(walks) {
-		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.RangesDone, len(walks))
+	if batch.RangesDone > len(ranges) {
+		return batch, nil, fmt.Errorf("%s returned results for %d ranges, but %d were requested", c.o.Primary, batch.RangesDone, len(ranges))
 	}
 	var own []model.Chunk
-	read := c.askAhead(ctx, beyond(walks, &batch))
+	finishPrefetch := c.prefetch(ctx, beyond(ranges, &batch))
 	if err = c.o.SyncTo(ctx, batch.Position); err == nil {
 		own, err = c.o.Checksums(ctx, batch.Chunks)
 	}
-	read(err == nil)
+	finishPrefetch(err == nil)
 	if silent(err) {
 		err = &InconclusiveError{err}
 	}
@@ -238,7 +269,7 @@ func (c *Comparison) batch(ctx context.Context, walks []model.TableRange) (model
 			differ = append(differ, Difference{there, own[i], batch.Position})
 		}
 	}
-	c.pace(len(batch.Chunks), len(differ))
+	c.window.observe(response.step, &batch, len(differ))
 	return batch, differ, nil
 }
 

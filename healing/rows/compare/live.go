@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -16,21 +15,20 @@ var ErrRebuilt = errors.New("the node is being rebuilt")
 // LiveReplica is a replica that is compared while it serves, and its applier runs.
 type LiveReplica struct {
 	Server interface {
-		Observe(ctx context.Context) state.Observation
+		Executed(ctx context.Context) (string, error)
 		GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	}
 	Idle         func() bool // it is not being rebuilt
 	StallTimeout func() time.Duration
 }
 
-// WaitForPosition waits until the replica has applied what the primary had. It may have applied more:
-// a range that is written to just then differs, and is asked for again.
+// WaitForPosition waits until the replica has applied the position. It polls quickly at first, because every write
+// that the replica applies beyond the position makes a chunk differ.
 func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error {
 	stall := l.StallTimeout()
-	for began := time.Now(); ; {
-		obs := l.Server.Observe(ctx)
-		if obs.Reachable {
-			left, err := l.Server.GTIDSubtract(ctx, position, obs.Executed)
+	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, 10*time.Millisecond) {
+		if executed, err := l.Server.Executed(ctx); err == nil { // a server that does not respond is waited for
+			left, err := l.Server.GTIDSubtract(ctx, position, executed)
 			if err != nil || left == "" {
 				return err
 			}
@@ -41,7 +39,7 @@ func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error
 		case time.Since(began) > stall:
 			return &BlockedError{fmt.Errorf("the replica did not catch up with the primary within %s", stall)}
 		}
-		if err := retry.Wait(ctx, 20*time.Millisecond); err != nil {
+		if err := retry.Wait(ctx, pause); err != nil {
 			return err
 		}
 	}

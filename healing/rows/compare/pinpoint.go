@@ -32,6 +32,9 @@ func (c *Comparison) Pinpoint(ctx context.Context, found []Difference) (differ [
 	if found, err = c.narrow(ctx, found); err != nil {
 		return nil, nil, err
 	}
+	if found, err = c.dismissHot(ctx, found); err != nil {
+		return nil, nil, err
+	}
 	differ, left, err := c.settle(ctx, found)
 	if err != nil || len(left) == 0 || len(left) > maxFine {
 		return differ, Ranges(left), err
@@ -90,7 +93,7 @@ func (c *Comparison) settle(ctx context.Context, found []Difference) (differ, le
 		if err := retry.Wait(ctx, time.Duration(min(try, 10))*settlePause); err != nil {
 			return nil, nil, err
 		}
-		again, err := c.look(ctx, Ranges(found))
+		again, err := c.lookWhileSampling(ctx, found)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -129,7 +132,7 @@ func (c *Comparison) CompareInChunks(ctx context.Context, walks []model.TableRan
 	o.OnProgress, o.Since, o.Prefetch = nil, time.Time{}, false
 	o.OnDifference = func(_ context.Context, some []Difference) error { out = append(out, some...); return nil }
 	one := New(o)
-	one.most, one.span = rows, c.span
+	one.maxRows, one.window.step = rows, c.window.step
 	err = one.CompareRanges(ctx, walks, time.Time{})
 	return out, one.out.Chunks, err
 }

@@ -9,23 +9,26 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// primaryResponse is what the primary has said to a question.
+// primaryResponse is the outcome of a request to the primary.
 type primaryResponse struct {
 	sums model.Checksums
 	err  error
+	step int // of the window that was requested
 }
 
-// answer is the one that was asked for ahead, or else a new one.
-func (c *Comparison) answer(ctx context.Context, walks []model.TableRange) (model.Checksums, error) {
-	if early := c.early; early != nil {
-		c.early = nil
-		return early.sums, early.err
+// answer returns the prefetched response, or else sends the request. It leaves the primary idle for at least a third
+// of the time, or a fifth with Options.Prefetch.
+func (c *Comparison) answer(ctx context.Context, ranges []model.TableRange) primaryResponse {
+	if response := c.prefetched; response != nil {
+		c.prefetched = nil
+		return *response
 	}
 	if err := retry.Wait(ctx, time.Until(c.next)); err != nil {
-		return model.Checksums{}, err
+		return primaryResponse{err: err}
 	}
-	sums, err := c.ask(ctx, model.ChecksumRequest{Ranges: walks, Hash: model.HashCRC, MaxAgeSeconds: c.age(), MaxSeconds: c.span, AllowLaterPosition: c.o.AllowAhead})
-	if sums.Seconds == 0 { // an older release does not say
+	sums, err := c.ask(ctx, model.ChecksumRequest{Ranges: ranges, Hash: model.HashCRC, MaxAgeSeconds: c.maxAge().Seconds(),
+		MaxSeconds: c.window.span().Seconds(), MaxRows: c.window.rows(), AllowLaterPosition: c.o.AllowAhead})
+	if sums.Seconds == 0 { // an older release does not report it
 		sums.Seconds = c.took.Seconds()
 	}
 	rest := c.took / 2
@@ -33,29 +36,33 @@ func (c *Comparison) answer(ctx context.Context, walks []model.TableRange) (mode
 		rest /= 2
 	}
 	c.next = time.Now().Add(rest)
-	return sums, err
+	return primaryResponse{sums, err, c.window.step}
 }
 
-// askAhead has the primary read what comes next, where somebody waits for the end, and nobody
-// writes: else it would be old by then. The function returned waits for that; good says that
-// this server has read its own rows.
-func (c *Comparison) askAhead(ctx context.Context, left []model.TableRange) (wait func(good bool)) {
-	if !c.o.Prefetch || c.written || len(left) == 0 {
+// maxAge is how old the checksums may be that the primary has computed for another replica.
+func (c *Comparison) maxAge() time.Duration {
+	if c.o.Since.IsZero() {
+		return 0
+	}
+	return min(time.Since(c.o.Since), c.window.maxAge())
+}
+
+// prefetch sends the next request in the background if Options.Prefetch is set. The returned function waits for the
+// response, and keeps it or cancels the request.
+func (c *Comparison) prefetch(ctx context.Context, left []model.TableRange) (finish func(keep bool)) {
+	if !c.o.Prefetch || len(left) == 0 {
 		return func(bool) {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan primaryResponse, 1)
-	go func() {
-		sums, err := c.answer(ctx, left)
-		done <- primaryResponse{sums, err}
-	}()
-	return func(good bool) {
-		if !good {
+	go func() { done <- c.answer(ctx, left) }()
+	return func(keep bool) {
+		if !keep {
 			cancel()
 		}
 		defer cancel()
-		if a := <-done; good {
-			c.early = &a
+		if response := <-done; keep {
+			c.prefetched = &response
 		}
 	}
 }

@@ -11,9 +11,8 @@ import (
 	"resilver/watchdog/sys/retry"
 )
 
-// fewer are bounds on the rows of a chunk, for tables whose rows take long; 0:
-// as many as the primary sees fit.
-var fewer = []int{0, 1000, 100, 10, 1}
+// fewerRows are successive limits on the rows of a chunk, for tables that are slow to read. 0 is no limit.
+var fewerRows = []int{0, 1000, 100, 10, 1}
 
 // growAt is how many chunks along one table a batch has, in seconds, where the
 // next larger ones are read in time as well.
@@ -23,11 +22,8 @@ const growAt = 20
 // asked for in smaller chunks; any other error says nothing about them.
 func (c *Comparison) ask(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 	deadline := time.Now().Add(c.o.Timeout)
-	for {
-		order.MaxRows = fewer[c.small]
-		if c.most > 0 && (order.MaxRows == 0 || c.most < order.MaxRows) {
-			order.MaxRows = c.most
-		}
+	for wanted := order.MaxRows; ; {
+		order.MaxRows = tightest(wanted, fewerRows[c.timeouts], c.maxRows)
 		began := time.Now()
 		out, err := c.o.QueryPrimary(ctx, order)
 		c.took = time.Since(began)
@@ -36,12 +32,22 @@ func (c *Comparison) ask(ctx context.Context, order model.ChecksumRequest) (mode
 		}
 		c.o.Logger.Debug("checksum request failed", "error", err, "rows", order.MaxRows)
 		if errors.Is(err, model.ErrChunkTimeout) && len(order.Ranges) > 0 && !order.Ranges[0].SingleChunk {
-			c.small = min(c.small+1, len(fewer)-1)
+			c.timeouts = min(c.timeouts+1, len(fewerRows)-1)
 		}
 		if err := retry.Wait(ctx, time.Second); err != nil {
 			return out, err
 		}
 	}
+}
+
+// tightest returns the lowest of limits for which 0 means none.
+func tightest(limits ...int) (lowest int) {
+	for _, limit := range limits {
+		if limit > 0 && (lowest == 0 || limit < lowest) {
+			lowest = limit
+		}
+	}
+	return lowest
 }
 
 // final says that the same question gets the same answer.
@@ -55,9 +61,9 @@ func final(err error) bool {
 func (c *Comparison) grow(batch model.Checksums) {
 	switch {
 	case batch.RangesDone > 0:
-		c.small = 0
+		c.timeouts = 0
 	case len(batch.Chunks) >= growAt:
-		c.small = max(c.small-1, 0)
+		c.timeouts = max(c.timeouts-1, 0)
 	}
 }
 

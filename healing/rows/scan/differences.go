@@ -101,9 +101,11 @@ func (s *Scanner) found(ctx context.Context, c *compare.Comparison, found []comp
 	if err != nil {
 		return err
 	}
-	traced, err := s.o.Server.TrackTables(ctx, tablesOf(sure))
-	if err != nil {
-		return err
+	var traced []model.TrackedTable
+	if len(sure) > 0 {
+		if traced, err = s.o.Server.TrackTables(ctx, tablesOf(sure)); err != nil {
+			return err
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

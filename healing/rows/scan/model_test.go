@@ -49,6 +49,9 @@ type fakeCluster struct {
 	dir      string
 	data     string
 	ids      comparetest.IDs // of db2's tables
+	crash    AfterCrash
+
+	lists, urgentRequests int // received by any node
 }
 
 func newModel(t *testing.T, seed uint64) *fakeCluster {
@@ -71,7 +74,8 @@ func newModel(t *testing.T, seed uint64) *fakeCluster {
 func (m *fakeCluster) start(ctx context.Context) *Scanner {
 	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir:         func() string { return filepath.Join(m.dir, "data") },
-		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler)})
+		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
+		AfterCrash: func() AfterCrash { return locked(m, &m.crash) }})
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -102,6 +106,12 @@ func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumRe
 	defer m.mu.Unlock()
 	if order.RequirePrimary && node != "db1" {
 		return model.Checksums{}, model.ErrNotPrimary
+	}
+	if order.ListTables {
+		m.lists++
+	}
+	if order.Urgent {
+		m.urgentRequests++
 	}
 	if node == m.dark {
 		return model.Checksums{}, fmt.Errorf("%s does not answer", node)
@@ -138,6 +148,19 @@ func (m *fakeCluster) Observe(context.Context) state.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
+}
+
+func (m *fakeCluster) Executed(context.Context) (string, error) {
+	return strconv.Itoa(locked(m, &m.position)), nil
+}
+
+// SampleChunks takes one sample, so that hot ranges sometimes match and sometimes do not.
+func (m *fakeCluster) SampleChunks(ctx context.Context, chunks []model.Chunk, record func(int, model.Chunk) bool) error {
+	samples, err := m.ChecksumChunks(ctx, chunks)
+	for i, sample := range samples {
+		record(i, sample)
+	}
+	return err
 }
 
 func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, error) {

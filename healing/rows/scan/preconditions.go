@@ -49,10 +49,7 @@ func (s *Scanner) disturbs() error {
 	if !s.o.Idle() {
 		return compare.ErrRebuilt
 	}
-	s.mu.Lock()
-	urgent := s.unproven != nil // until then no other node is copied from this one
-	s.mu.Unlock()
-	if l := s.o.Leases.State().ActiveLease(); l != nil && !urgent {
+	if l := s.o.Leases.State().ActiveLease(); l != nil && !s.urgent() {
 		return fmt.Errorf("%s holds the rebuild lease (trigger: %s)", l.Holder, l.Trigger)
 	}
 	if d := repair.DataCondition(s.o.Datadir()); d != nil && d.ID == state.RepairUnfinished {

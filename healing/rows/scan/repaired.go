@@ -20,7 +20,7 @@ const unprovenAgain = time.Minute
 // others, whatever scan.every is.
 func (s *Scanner) repaired(ctx context.Context) error {
 	dir := s.o.Datadir()
-	if dir == "" {
+	if dir == "" || !s.o.Idle() { // a repair that is running may still add tables
 		return nil
 	}
 	left, err := repair.LoadUnverified(dir)
@@ -86,6 +86,11 @@ func (s *Scanner) unprovenTables() (left, now []*tableState) {
 // of a repair; with the lock.
 func (s *Scanner) absent(tables []model.TableName) bool {
 	return slices.ContainsFunc(tables, func(t model.TableName) bool { return s.is.find(t) == nil && !slices.Contains(s.local, t) })
+}
+
+// listedAll reports whether the primary's last list is still valid and has all these tables. It needs the lock.
+func (s *Scanner) listedAll(tables []model.TableName) bool {
+	return !s.heard.IsZero() && !slices.ContainsFunc(tables, func(t model.TableName) bool { return s.is.find(t) == nil })
 }
 
 // localTables finds out which new tables only this replica has, and which so have no rows of a

@@ -83,10 +83,7 @@ func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removes b
 			delete(s.is.Repaired, key)
 		}
 	}
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	s.wakeUp()
 	return nil
 }
 
@@ -140,35 +137,6 @@ func (s *Scanner) unknown(tables []model.TableName) error {
 	return nil
 }
 
-// todo are the tables that are compared next: those of a repair, what was asked for, or else what
-// is due.
-func (s *Scanner) todo() []*tableState {
-	every := s.o.Settings().Interval
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.asked = slices.DeleteFunc(s.asked, func(r *request) bool { return r.listed && len(r.left) == 0 && !s.postponed(r) }) // and what differed is judged
-	s.stopped = false
-	for _, r := range s.asked {
-		r.begun = r.listed
-	}
-	_, out := s.unprovenTables()
-	for _, t := range s.is.Tables {
-		if !slices.Contains(out, t) && slices.ContainsFunc(s.asked, func(r *request) bool { return r.left[t.TableName] }) {
-			out = append(out, t)
-		}
-	}
-	if len(out) == 0 && every > 0 {
-		out = s.is.due(dueBefore(every))
-	}
-	if len(out) == 0 || s.now.todo <= 0 {
-		s.now = progress{todo: len(out)}
-		for _, t := range out {
-			s.now.bytes += t.Bytes
-		}
-	}
-	return out[:min(len(out), maxTodo)]
-}
-
 // postponed says that rows which differ are not judged yet, as their table is compared once more
 // after a repair; with the lock. One that cannot be compared holds up nobody.
 func (s *Scanner) postponed(r *request) bool {
@@ -211,7 +179,8 @@ func (s *Scanner) hurries(every time.Duration) bool {
 
 // overdue says that a table was not compared for longer than it should; with the lock.
 func (s *Scanner) overdue(every time.Duration) bool {
+	limit := time.Now().Add(-every)
 	return every > 0 && slices.ContainsFunc(s.is.Tables, func(t *tableState) bool {
-		return !t.VerifiedAt.IsZero() && time.Since(t.VerifiedAt.Time) > every && t.SkipReason+t.Failed == ""
+		return !t.VerifiedAt.IsZero() && t.VerifiedAt.Before(limit) && t.SkipReason+t.Failed == ""
 	})
 }

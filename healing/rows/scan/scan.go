@@ -36,7 +36,8 @@ type Settings struct {
 // Server is what is asked of this node's server; see mysql.Server.
 type Server interface {
 	mysqld.Repairer
-	Observe(ctx context.Context) state.Observation
+	Executed(ctx context.Context) (string, error)
+	SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
 	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
@@ -130,7 +131,7 @@ const (
 	lookPace  = time.Second
 	againPace = 5 * time.Second // where it could not go on
 	saveEvery = 20 * time.Second
-	maxTodo   = 200 // tables in one go
+	maxTodo   = 500 // tables in one comparison
 	// absentAgain is before the primary is asked again for a table that it did not have.
 	absentAgain = 10 * time.Second
 )
@@ -145,7 +146,7 @@ func listing(every time.Duration) time.Duration {
 
 // Run compares until ctx ends.
 func (s *Scanner) Run(ctx context.Context) error {
-	for pause := lookPace; s.wait(ctx, retry.UntilNextTick(pause)); {
+	for pause := lookPace; s.wait(ctx, pause); {
 		err := s.look(ctx)
 		s.mu.Lock()
 		why := ""
@@ -169,14 +170,29 @@ func (s *Scanner) place() (datadir.StagingArea, error) {
 	return datadir.StagingAreaFor(dir, s.o.StagingDir)
 }
 
+// wait pauses until the next look, or until an operator or urgent work needs one. It returns false if ctx has ended.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-s.wake:
-	case <-time.After(pause):
+	for left := pause; left > 0; left -= lookPace {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-s.wake:
+			return true
+		case <-time.After(retry.UntilNextTick(lookPace)):
+		}
+		if left > lookPace && s.urgentWorkArrived() {
+			break
+		}
 	}
 	return true
+}
+
+// wakeUp ends the current or the next wait.
+func (s *Scanner) wakeUp() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
 }
 
 // look does what is due: tables to be compared, or rows that differ.
@@ -221,6 +237,10 @@ func (s *Scanner) look(ctx context.Context) error {
 		if err := s.judge(ctx, primary); err != nil || s.unproven != nil { // which is read anew before the next round
 			return err
 		}
+		if s.urgentWorkArrived() {
+			s.wakeUp()
+			return nil
+		}
 	}
 	return s.judge(ctx, primary)
 }
@@ -251,7 +271,9 @@ func (s *Scanner) exclude(set Settings) bool {
 func (s *Scanner) list(ctx context.Context, primary string) error {
 	s.mu.Lock()
 	known := time.Since(s.heard) < listing(s.o.Settings().Interval)
-	if s.unproven != nil {
+	if s.unproven != nil && s.listedAll(s.unproven.Tables) {
+		known = true // listing many tables takes seconds, during which the node is no candidate
+	} else if s.unproven != nil {
 		known = known && s.heard.After(s.unproven.At.Time) && !(s.absent(s.unproven.Tables) && time.Since(s.heard) > absentAgain)
 	}
 	asked := slices.Clone(s.asked) // a later one may be about a table that was made meanwhile
@@ -262,7 +284,7 @@ func (s *Scanner) list(ctx context.Context, primary string) error {
 	if known {
 		return nil
 	}
-	all, err := s.o.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true})
+	all, err := s.o.FetchChecksums(ctx, primary, model.ChecksumRequest{ListTables: true, Urgent: s.urgent()})
 	if err != nil {
 		return err
 	}

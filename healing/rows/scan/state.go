@@ -35,6 +35,8 @@ type persistentState struct {
 	Moved      state.Stamp       `json:"moved"`
 	// ApplierStopped says that the applier was stopped to repair rows, and not started again yet.
 	ApplierStopped bool `json:"stands"`
+
+	byName map[model.TableName]*tableState // index of Tables
 }
 
 // tableState is how far the comparison of one came.
@@ -74,22 +76,19 @@ func load(stateDir string) (*persistentState, error) {
 	if s.Repaired == nil {
 		s.Repaired = map[string]repairedRow{}
 	}
+	s.index()
 	return s, err
 }
 
 // listed takes up which tables there are. Those that are new are to be compared first.
 func (s *persistentState) listed(now []model.TableSize, leftOut []model.SkippedTable) {
-	known := map[model.TableName]*tableState{}
-	for _, t := range s.Tables {
-		known[t.TableName] = t
-	}
 	s.Tables, s.Excluded = nil, nil
 	for _, is := range now {
 		if is.ExcludedBy(s.Exclude) != "" {
 			s.Excluded = append(s.Excluded, is)
 			continue
 		}
-		t := known[is.TableName]
+		t := s.find(is.TableName)
 		if t == nil {
 			t = &tableState{TableName: is.TableName}
 		}
@@ -97,6 +96,7 @@ func (s *persistentState) listed(now []model.TableSize, leftOut []model.SkippedT
 		s.Tables = append(s.Tables, t)
 	}
 	s.Skipped = leftOut
+	s.index()
 	for _, d := range s.Differences {
 		if s.find(d.TableName) == nil { // its rows may be in another one now
 			d.CheckedAt = state.Stamp{}
@@ -129,13 +129,15 @@ func (s *persistentState) leftOut() []model.SkippedTable {
 	return out
 }
 
-func (s *persistentState) find(name model.TableName) *tableState {
-	i := slices.IndexFunc(s.Tables, func(t *tableState) bool { return t.TableName == name })
-	if i < 0 {
-		return nil
+func (s *persistentState) index() {
+	s.byName = make(map[model.TableName]*tableState, len(s.Tables))
+	for _, t := range s.Tables {
+		s.byName[t.TableName] = t
 	}
-	return s.Tables[i]
 }
+
+// find returns a table's state, or nil.
+func (s *persistentState) find(name model.TableName) *tableState { return s.byName[name] }
 
 // asideFor is how long a table is left alone that could not be compared.
 const asideFor = time.Hour

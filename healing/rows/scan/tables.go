@@ -34,6 +34,9 @@ func (s *Scanner) compare(ctx context.Context, primary string, todo []*tableStat
 		OnDifference: func(ctx context.Context, found []compare.Difference) error { return s.found(ctx, c, found) },
 		OnProgress: func(ctx context.Context, left []model.TableRange, batch model.Checksums) error {
 			err := s.went(todo, left, batch)
+			if done := len(todo) - len(left); err == nil && s.needRepair(todo[done-batch.RangesDone:done]) {
+				err = errOvertaken
+			}
 			if err == nil {
 				err = s.rest(ctx, primary, batch)
 			}
@@ -47,7 +50,7 @@ func (s *Scanner) compare(ctx context.Context, primary string, todo []*tableStat
 	_, interrupted := errors.AsType[*interruption](err)
 	_, heldUp := errors.AsType[*compare.BlockedError](err)
 	switch {
-	case errors.Is(err, errAsked):
+	case errors.Is(err, errOvertaken):
 		return nil
 	case err == nil || interrupted || heldUp || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, mysql.ErrDenied) || ctx.Err() != nil:
 		return err
@@ -91,19 +94,19 @@ func (s *Scanner) since(todo []*tableState) time.Time {
 	return slices.MaxFunc(todo, func(a, b *tableState) int { return a.Began.Compare(b.Began.Time) }).Began.Time
 }
 
-// errAsked ends a comparison for another one that an operator waits for.
-var errAsked = errors.New("an operator requested a scan of other tables")
+// errOvertaken interrupts a comparison for more urgent work. The comparison continues later from where it stopped.
+var errOvertaken = errors.New("other work is more urgent")
 
 // comparing are the options of all comparisons with the primary.
 func (s *Scanner) comparing(set Settings, primary string, o compare.Options) compare.Options {
 	o.Primary, o.Mode, o.MaxLag, o.Timeout, o.Logger = primary, state.TriggerScan, set.MaxLag, min(set.StallTimeout, patience), s.o.Logger
 	o.QueryPrimary = func(ctx context.Context, order model.ChecksumRequest) (model.Checksums, error) {
-		order.RequirePrimary = true
+		order.RequirePrimary, order.Urgent = true, s.urgent()
 		return s.o.FetchChecksums(ctx, primary, order)
 	}
 	if o.SyncTo == nil { // the applier runs
 		o.AllowAhead, o.SyncTo = true, compare.LiveReplica{Server: s.o.Server, Idle: s.o.Idle, StallTimeout: func() time.Duration { return patience }}.WaitForPosition
-		o.Checksums = s.o.Server.ChecksumChunks
+		o.Checksums, o.Sample = s.o.Server.ChecksumChunks, s.o.Server.SampleChunks
 	}
 	o.Lags = func() map[string]float64 { return s.o.Cluster.View().Lags("", s.o.MaxReportAge) }
 	return o

@@ -82,8 +82,8 @@ func (s *Scanner) rest(ctx context.Context, primary string, batch model.Checksum
 		asked := s.exclude(set) || s.interrupted(set.Interval)
 		s.mu.Unlock()
 		switch {
-		case err == nil && asked:
-			err = errAsked
+		case err == nil && (asked || s.urgentWorkArrived()):
+			err = errOvertaken
 		case err == nil && now != primary:
 			err = errElsewhere
 		}

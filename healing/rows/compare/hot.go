@@ -1,0 +1,91 @@
+package compare
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// A hot range, such as a counter row or the end of a table that is appended to, changes between any two reads. A
+// live replica still passes through the state that the primary read. The replica therefore samples the range
+// continuously from before the primary's read until after it has applied that position, and the range is equal if
+// any sample matches.
+const (
+	maxSampledRows = 2000        // a larger range takes longer to read than one of its states lasts
+	maxSampleTime  = time.Second // sampling keeps one of the replica's cores busy
+	hotLooks       = 5
+)
+
+// dismissHot removes the ranges that differed only because they are hot. It does not pause between reads, and leaves
+// ranges that do not change to the caller.
+func (c *Comparison) dismissHot(ctx context.Context, found []Difference) ([]Difference, error) {
+	if c.o.Sample == nil {
+		return found, nil
+	}
+	for range hotLooks {
+		again, err := c.lookWhileSampling(ctx, found)
+		unchanged := slices.EqualFunc(found, again, func(a, b Difference) bool { return a.Primary.Equal(b.Primary) && a.Local.Equal(b.Local) })
+		if err != nil || unchanged {
+			return again, err
+		}
+		found = again
+	}
+	return found, nil
+}
+
+// sampleKey identifies one state of one range.
+type sampleKey struct {
+	place     string
+	rows      int64
+	sum       string
+	signature string
+}
+
+func sampleKeyOf(place string, c model.Chunk) sampleKey {
+	return sampleKey{place, c.Rows, c.Sum, c.ColumnSignature}
+}
+
+// lookWhileSampling compares ranges again, and returns those in which the primary's checksum matches neither the
+// local one nor a sample.
+func (c *Comparison) lookWhileSampling(ctx context.Context, found []Difference) ([]Difference, error) {
+	var chunks []model.Chunk
+	var places []string
+	for i := range found {
+		if d := &found[i]; d.Local.Rows >= 0 && d.Local.Rows <= maxSampledRows {
+			chunks, places = append(chunks, d.Primary), append(places, d.place())
+		}
+	}
+	if c.o.Sample == nil || len(chunks) == 0 {
+		return c.look(ctx, Ranges(found))
+	}
+
+	samples := map[sampleKey]bool{}
+	started, ended := make(chan struct{}), make(chan struct{})
+	var stop atomic.Bool
+	go func() {
+		defer close(ended)
+		deadline := time.Now().Add(maxSampleTime)
+		err := c.o.Sample(ctx, chunks, func(i int, sample model.Chunk) bool {
+			if len(samples) == 0 {
+				close(started)
+			}
+			samples[sampleKeyOf(places[i], sample)] = true
+			return !stop.Load() && time.Now().Before(deadline)
+		})
+		if err != nil { // the ordinary read reports an error that persists
+			c.o.Logger.Debug("cannot sample ranges", "error", err)
+		}
+	}()
+
+	select {
+	case <-started:
+	case <-ended:
+	}
+	again, err := c.look(ctx, Ranges(found))
+	stop.Store(true)
+	<-ended
+	return slices.DeleteFunc(again, func(d Difference) bool { return samples[sampleKeyOf(d.place(), d.Primary)] }), err
+}

@@ -1,0 +1,91 @@
+package compare
+
+import (
+	"math"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// window sizes snapshots and chunks so that few chunks have to be read twice.
+//
+// A live replica reads a chunk one snapshot later than the primary, and a write in between makes the checksums
+// differ. The chance of that is proportional to the snapshot's duration and to the chunk's size. The window shrinks
+// both while many chunks differ, and grows them again while few do, because small ones cost more statements.
+type window struct {
+	live bool // the local server keeps applying writes
+	step int  // index into windowSteps
+	// chunks were compared at this step, and differ of them differed.
+	chunks, differ int
+	sawWrites      bool
+	// shrunk counts how often the window was too large. Each time doubles the evidence needed to grow it again.
+	shrunk int
+}
+
+// windowSteps go from the largest window to the smallest. Each is about a third of the one before.
+var windowSteps = []struct {
+	span time.Duration // of the primary's snapshot
+	rows int           // per chunk; 0 lets the primary choose
+}{
+	{time.Second, 0},
+	{400 * time.Millisecond, 0},
+	{150 * time.Millisecond, 0},
+	{60 * time.Millisecond, 0},
+	{25 * time.Millisecond, 0},
+	{25 * time.Millisecond, 2000},
+	{25 * time.Millisecond, 600},
+	{25 * time.Millisecond, 200},
+}
+
+// The steps that comparisons start with.
+const (
+	firstExactStep = 2
+	firstLiveStep  = 3
+)
+
+const maxShrunk = 5
+
+func newWindow(live bool) window {
+	if live {
+		return window{live: true, step: firstLiveStep}
+	}
+	return window{step: firstExactStep}
+}
+
+func (w *window) span() time.Duration { return windowSteps[w.step].span }
+
+func (w *window) rows() int { return windowSteps[w.step].rows }
+
+// maxAge is the age up to which checksums that the primary has computed for another replica are likely to match.
+func (w *window) maxAge() time.Duration {
+	if !w.sawWrites {
+		return math.MaxInt64
+	}
+	return max(w.span(), 150*time.Millisecond)
+}
+
+// observe adapts the window to a batch that was requested at step, and of which differ chunks differed.
+func (w *window) observe(step int, batch *model.Checksums, differ int) {
+	w.sawWrites = w.sawWrites || differ > 0
+	if step != w.step { // prefetched before the last move
+		return
+	}
+	w.chunks, w.differ = w.chunks+len(batch.Chunks), w.differ+differ
+
+	switch {
+	case !w.live: // both servers are at the same position, so the window cannot cause a difference
+		w.move(-1)
+	case len(batch.Chunks) == 0 && batch.RangesDone == 0: // an older primary may spend a short snapshot on metadata
+		w.move(-1)
+	case w.differ >= 2 && 8*w.differ > w.chunks:
+		w.shrunk = min(w.shrunk+1, maxShrunk)
+		w.move(+1)
+	case w.chunks >= 40<<w.shrunk && 40*w.differ < w.chunks, w.chunks >= 8 && !w.sawWrites:
+		w.move(-1)
+	}
+}
+
+func (w *window) move(steps int) {
+	w.step = min(max(w.step+steps, 0), len(windowSteps)-1)
+	w.chunks, w.differ = 0, 0
+}

@@ -1,0 +1,94 @@
+package scan
+
+import (
+	"slices"
+
+	"resilver/healing/rows/repair"
+)
+
+// todo returns the tables to compare next. They all have the same priority, so that the most urgent work finishes
+// without waiting for other tables. From highest to lowest:
+//  1. tables that a row repair has changed;
+//  2. tables that an operator has named;
+//  3. all tables, after a crash or at an operator's request;
+//  4. tables that are due by scan.every.
+func (s *Scanner) todo() []*tableState {
+	every := s.o.Settings().Interval
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.asked = slices.DeleteFunc(s.asked, func(r *request) bool { return r.listed && len(r.left) == 0 && !s.postponed(r) })
+	s.stopped = false
+	for _, r := range s.asked {
+		r.begun = r.listed
+	}
+
+	_, repaired := s.unprovenTables()
+	named, unnamed := s.requestedTables(repaired)
+	tiers := [][]*tableState{repaired, named, unnamed}
+	if len(repaired)+len(named)+len(unnamed) == 0 && every > 0 {
+		tiers = [][]*tableState{s.is.due(dueBefore(every))}
+	}
+
+	all := slices.Concat(tiers...)
+	if len(all) == 0 || s.now.todo <= 0 {
+		s.now = progress{todo: len(all)}
+		for _, t := range all {
+			s.now.bytes += t.Bytes
+		}
+	}
+	for _, tier := range tiers {
+		if len(tier) > 0 {
+			return tier[:min(len(tier), maxTodo)]
+		}
+	}
+	return nil
+}
+
+// requestedTables returns the tables that requests still wait for, apart from those in except. It needs the lock.
+func (s *Scanner) requestedTables(except []*tableState) (named, unnamed []*tableState) {
+	for _, t := range s.is.Tables {
+		wantedBy := func(r *request) bool { return r.left[t.TableName] }
+		switch {
+		case !slices.ContainsFunc(s.asked, wantedBy) || slices.Contains(except, t):
+		case slices.ContainsFunc(s.asked, func(r *request) bool { return len(r.tables) > 0 && wantedBy(r) }):
+			named = append(named, t)
+		default:
+			unnamed = append(unnamed, t)
+		}
+	}
+	return named, unnamed
+}
+
+// urgent reports whether this node is unfit to be a donor or a candidate until the comparison has finished.
+func (s *Scanner) urgent() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unproven != nil || slices.ContainsFunc(s.asked, func(r *request) bool { return r.afterCrash })
+}
+
+// urgentWorkArrived reports whether a crash or a finished row repair has happened that look has not seen yet.
+func (s *Scanner) urgentWorkArrived() bool {
+	dir := s.o.Datadir()
+	if dir == "" || !s.o.Idle() || s.off() != "" {
+		return false
+	}
+	crash := s.o.AfterCrash()
+	repaired, err := repair.LoadUnverified(dir)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !crash.Since.IsZero() && !crash.Since.Equal(s.crash.Since) {
+		return true
+	}
+	// The next look reports the error.
+	return err == nil && repaired != nil && (s.unproven == nil || repaired.At.After(s.unproven.At.Time))
+}
+
+// needRepair reports whether one of the tables has differences that were not examined yet.
+func (s *Scanner) needRepair(tables []*tableState) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.is.Differences, func(d *difference) bool {
+		return d.CheckedAt.IsZero() && slices.Contains(tables, s.is.find(d.TableName))
+	})
+}
