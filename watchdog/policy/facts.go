@@ -45,6 +45,7 @@ type Facts struct {
 	Repair          CheckResult // why row repair is impossible; only if it is allowed
 	AlreadyHasRows  bool        // the failed transaction only inserts existing rows and deletes absent ones
 	AlternativeFix  CheckResult // another fix, or why a clone would not help; only for some faults
+	IncidentLog     string      // the primary's current binary log, if it has an incident that would stop a clone too
 	Extensions      CheckResult // why the node-specific contents of the mysql schema are unknown
 	Account         CheckResult // why the rebuilt server could not log in to its source
 	Encrypted       CheckResult // encrypted data, which cannot be cloned

@@ -42,6 +42,11 @@ const reasonNoErrantFound = "the SQL thread stopped on a conflict with a local t
 func (e *evaluator) checkFixableByRebuild() {
 	current := e.in.State
 	facts := e.in.Facts
+	if facts != nil && facts.IncidentLog != "" && !e.in.PastPreflight {
+		e.refuseForIncident(facts.IncidentLog)
+		return
+	}
+
 	down := facts != nil && facts.Down != nil
 	// If mysqld is not confirmed dead, `resilver rebuild` refuses too and must not be suggested.
 	unconfirmed := down && !facts.serverKnown()
@@ -72,6 +77,15 @@ func (e *evaluator) checkFixableByRebuild() {
 	if alternativeChecked && !e.in.Manual && !e.in.PastPreflight {
 		e.applyAlternativeFix(guard, facts.AlternativeFix)
 	}
+}
+
+// refuseForIncident fails the fixable-by-rebuild guard, even for a manual request: the clone would stop with the
+// same error.
+func (e *evaluator) refuseForIncident(log string) {
+	primary := e.localRole.Primary
+	reason := primary + " is still writing " + log + ", which contains a LOST_EVENTS incident; a clone would stop with the same error"
+	guard := e.require("fixable-by-rebuild", false, string(state.LostEvents), reason)
+	guard.Hint = "run `FLUSH BINARY LOGS` on " + primary + ", then `resilver rebuild --override not-systemic` on " + e.node()
 }
 
 // fixableByRebuild reports whether a clone fixes the fault. An applier that stopped on a conflict with a local

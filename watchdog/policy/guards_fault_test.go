@@ -26,3 +26,21 @@ func TestNoWordIsSaidTwice(t *testing.T) {
 		t.Errorf("refused with %q", got)
 	}
 }
+
+func TestIncidentBlocksManualRebuildToo(t *testing.T) {
+	for _, manual := range []bool{false, true} {
+		in := Broken()
+		in.State = InState(state.LostEvents)
+		in.Manual = manual
+		in.Override = []string{"not-systemic"}
+		if d := policy.Decide(in, Now); !d.WouldAct {
+			t.Fatalf("manual %t: refused after the log was rotated: %+v", manual, model.Failing(d.Guards))
+		}
+
+		in.Facts.IncidentLog = "binlog.000003"
+		failing := model.Failing(policy.Decide(in, Now).Guards)
+		if len(failing) != 1 || !strings.Contains(failing[0].Hint, "`FLUSH BINARY LOGS` on db1") {
+			t.Errorf("manual %t: %+v", manual, failing)
+		}
+	}
+}

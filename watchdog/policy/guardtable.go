@@ -68,7 +68,7 @@ var guardTable = []GuardSpec{
 		Want:      "a fault that only a rebuild fixes",
 		Cheap:     true,
 		CheckedAt: atStart,
-		PassesIf:  "a rebuild fixes the fault, [no cheaper recovery step does](errors.md#recovery-steps), and mysqld responds; or the rebuild is manual",
+		PassesIf:  "a rebuild fixes the fault, [no cheaper recovery step does](errors.md#recovery-steps), and mysqld responds; or the rebuild is manual. On MariaDB, error 1590 also requires a new binary log on the primary",
 		Hint:      "on {node}, fix the fault that `resilver plan` reports, or run `resilver rebuild` to rebuild anyway",
 	},
 	{

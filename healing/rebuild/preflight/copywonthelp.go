@@ -16,31 +16,32 @@ import (
 // is one of missing data: files that mysqld may not read look as if they were gone, and
 // a statement on a temporary table fails in any copy.
 func (g *factCollector) milder() {
-	if !g.f.Self.Reachable || g.manual {
+	if !g.f.Self.Reachable {
 		return
 	}
 	fault := state.FromObservation(g.f.Self).Fault()
+	if fault.ID == state.LostEvents && g.f.Primary != nil {
+		g.f.IncidentLog = g.incidentLog()
+	}
+	if g.manual {
+		return
+	}
 	if fault.Is(state.FileFault) {
 		g.f.AlternativeFix = policy.CheckResultOf(g.unreadable())
 	}
-	switch {
-	case g.f.AlternativeFix.Problem != "" || g.f.Primary == nil:
-	case fault.ID == state.TableMissing:
+	if fault.ID == state.TableMissing && g.f.AlternativeFix.Problem == "" && g.f.Primary != nil {
 		g.f.AlternativeFix = policy.CheckResultOf(g.temporary())
-	case fault.ID == state.LostEvents:
-		g.f.AlternativeFix = policy.CheckResultOf(g.toldAgain(), nil)
 	}
 }
 
-// toldAgain: MariaDB says that a log lacks events to each replica that begins to read
-// in that log, also past the place. Until the primary writes the next one, a copy would
-// stop at the same error.
-func (g *factCollector) toldAgain() string {
+// incidentLog returns the binary log with the LOST_EVENTS incident if a MariaDB primary is still writing it.
+// MariaDB sends the incident to every replica that starts in that log, even at a later GTID.
+func (g *factCollector) incidentLog() string {
 	log, _, _ := strings.Cut(g.f.Primary.Report.Log, "@")
-	if g.f.Self.Flavor != "mariadb" || log == "" || log != g.f.Self.Source().Log {
+	if g.f.Self.Flavor != "mariadb" || log != g.f.Self.Source().Log {
 		return ""
 	}
-	return fmt.Sprintf("%[1]s is still writing %[2]s, which reports lost events to every replica that reads it: run FLUSH BINARY LOGS on %[1]s so that a rebuild can proceed", g.role.Primary, log)
+	return log
 }
 
 // unreadable names a file of the datadir that mysqld may not read and write.

@@ -76,18 +76,32 @@ func TestTemporary(t *testing.T) {
 	}
 }
 
-// TestToldAgain: MariaDB's new copy would stop at the same word of lost events until
-// the primary writes another log.
-func TestToldAgain(t *testing.T) {
+// A MariaDB clone would stop at the same incident until the primary starts a new binary log, whoever asks for it.
+func TestIncidentLog(t *testing.T) {
 	for _, c := range []struct {
-		flavor, log string
-		refuses     bool
-	}{{"mariadb", "binlog.000003@4d2", true}, {"mariadb", "binlog.000004@4d2", false}, {"mariadb", "", false}, {"mysql", "binlog.000003@4d2", false}} {
-		g := factCollector{}
-		g.f.Self = state.Observation{Flavor: c.flavor, Sources: []state.SourceStatus{{Log: "binlog.000003"}}}
-		g.f.Primary = &model.PeerState{Report: state.Report{Log: c.log}}
-		if why := g.toldAgain(); (why != "") != c.refuses {
-			t.Errorf("%+v: %q", c, why)
+		flavor, primaryLog, want string
+		errno                    int
+	}{
+		{"mariadb", "binlog.000003@4d2", "binlog.000003", 1590},
+		{"mariadb", "binlog.000004@4d2", "", 1590},
+		{"mariadb", "", "", 1590},
+		{"mariadb", "binlog.000003@4d2", "", 1032},
+		{"mysql", "binlog.000003@4d2", "", 13119},
+	} {
+		for _, manual := range []bool{false, true} {
+			g := factCollector{manual: manual}
+			g.f.Self = state.Observation{Reachable: true, ReadOnly: true, Flavor: c.flavor, Sources: []state.SourceStatus{{
+				Log:      "binlog.000003",
+				Receiver: state.ThreadStatus{Running: state.ThreadRunning},
+				Applier:  state.ThreadStatus{Running: state.ThreadStopped, Errno: c.errno, Message: "LOST_EVENTS"},
+			}}}
+			g.f.Primary = &model.PeerState{Report: state.Report{Log: c.primaryLog}}
+
+			g.milder()
+
+			if g.f.IncidentLog != c.want {
+				t.Errorf("%+v, manual %t: got %q", c, manual, g.f.IncidentLog)
+			}
 		}
 	}
 }
