@@ -21,12 +21,15 @@ const (
 	requiredAdvances = 2
 	// repairWatchTime is how long a lagging replica is watched after a row repair, in case it stops on another row.
 	repairWatchTime = 20 * time.Second
+	// idleWatchTime is how long both threads must run on a replica that has had nothing to apply. They report
+	// that they are running before the source has sent its first event or error.
+	idleWatchTime = time.Second
 	// fetchOnlyStallFactor, multiplied by verify.stall, is how long fetching without applying counts as progress.
 	fetchOnlyStallFactor = 10
 )
 
-// verify admits clients once the new server is shown to work (invariant 12): both threads run, GTIDs advance or
-// there is nothing to fetch, identity and file ownership are correct, and no transaction is errant.
+// verify admits clients once the new server is shown to work (invariant 12): both threads run, it is past the
+// fault, identity and file ownership are correct, and no transaction is errant.
 func (r *Rebuild) verify(ctx context.Context) error {
 	if err := r.awaitReplication(ctx); err != nil {
 		return err
@@ -52,8 +55,8 @@ func (r *Rebuild) verify(ctx context.Context) error {
 	return r.updateJournal((*journal.Journal).EndDowntime)
 }
 
-// awaitReplication waits until the replica has caught up or is advancing. It fails after verify.stall without
-// progress. During a row repair, it also fails as soon as the SQL thread stops with an error.
+// awaitReplication waits until the replica has caught up, or is advancing and past the fault. It fails after
+// verify.stall without progress. During a row repair, it also fails as soon as the SQL thread stops with an error.
 func (r *Rebuild) awaitReplication(ctx context.Context) error {
 	primary, err := r.awaitPrimary(ctx)
 	if err != nil {
@@ -72,13 +75,17 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 		running, threads := threadStatus(obs)
 		progress.update(obs, time.Now())
 
+		watchingIdle := false
 		if running {
 			missing, err := r.opts.Server.GTIDSubtract(ctx, target, obs.Executed)
 			watchingRepair := repairing && time.Since(started) < repairWatchTime
 			advancing := progress.advances >= requiredAdvances && !watchingRepair
-			if err == nil && (missing == "" || advancing) {
+			caughtUp := missing == "" && (time.Since(progress.runningSince) >= idleWatchTime || r.hasApplied(ctx, obs))
+			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(ctx, obs)) {
 				return nil
 			}
+			// Threads that start just before the stall timeout still get their full watch time.
+			watchingIdle = err == nil && missing == ""
 		}
 
 		src := obs.Source()
@@ -92,7 +99,7 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			progress.resetTimers(time.Now())
 		}
 		progress.exclude(time.Since(pollStarted))
-		if progress.stalled(time.Now()) {
+		if progress.stalled(time.Now()) && !watchingIdle {
 			return fmt.Errorf("no progress within %s: %s", r.opts.VerifyStall, threads)
 		}
 
@@ -100,6 +107,25 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back. After a
+// row repair that is true once it has caught up, because it lacked the failed transaction.
+func (r *Rebuild) hasApplied(ctx context.Context, obs state.Observation) bool {
+	applied, err := r.opts.Server.GTIDSubtract(ctx, obs.Executed, r.journal.Executed)
+	return err == nil && applied != ""
+}
+
+// pastFailedTransaction reports whether the server has the transaction at which replication had failed, or none is
+// known. Advancing does not prove that: a clone may be older than the fault, and parallel workers apply other
+// transactions meanwhile.
+func (r *Rebuild) pastFailedTransaction(ctx context.Context, obs state.Observation) bool {
+	failed := r.journal.Record.Cause.GTID
+	if failed == "" {
+		return true
+	}
+	missing, err := r.opts.Server.GTIDSubtract(ctx, failed, obs.Executed)
+	return err == nil && missing == ""
 }
 
 // threadStatus reports whether both replication threads run, and describes their state.
@@ -171,6 +197,7 @@ type catchUpProgress struct {
 	executed     string    // executed GTIDs, as last seen with both threads running
 	fetched      string    // retrieved GTIDs, likewise
 	advances     int       // how often executed has changed since a thread was last seen not running
+	runningSince time.Time // since when both threads have been running; zero if they are not
 	lastApplied  time.Time // when executed last changed
 	lastProgress time.Time // when the replica last applied or fetched something
 }
@@ -181,7 +208,11 @@ func (p *catchUpProgress) update(obs state.Observation, now time.Time) {
 	if running, _ := threadStatus(obs); !running {
 		p.executed = ""
 		p.advances = 0
+		p.runningSince = time.Time{}
 		return
+	}
+	if p.runningSince.IsZero() {
+		p.runningSince = now
 	}
 	if p.executed != "" && obs.Executed != p.executed {
 		p.advances++

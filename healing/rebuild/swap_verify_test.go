@@ -3,6 +3,8 @@ package rebuild
 import (
 	"context"
 	"fmt"
+	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -154,4 +156,85 @@ func TestConnectingAnewIsNoStall(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// scripted is a replica whose GTID sets are plain counters. Its state depends on the time since it started.
+type scripted struct {
+	mysqld.Server
+	started time.Time
+	target  int // what the primary has
+	at      func(elapsed time.Duration) (executed, errno int)
+}
+
+func (s *scripted) Observe(context.Context) state.Observation {
+	executed, errno := s.at(time.Since(s.started))
+	running := state.ThreadStatus{Running: state.ThreadRunning}
+	src := state.SourceStatus{Receiver: running, Applier: running}
+	if errno != 0 {
+		src.Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: errno, Message: fmt.Sprint("error ", errno)}
+	}
+	return state.Observation{Reachable: true, ReadOnly: true, Executed: strconv.Itoa(executed), Sources: []state.SourceStatus{src}}
+}
+
+func (s *scripted) GTIDSubtract(_ context.Context, set, minus string) (string, error) {
+	a, err := strconv.Atoi(set)
+	if err != nil {
+		a = s.target // the set came from the fake primary
+	}
+	if b, _ := strconv.Atoi(minus); a > b {
+		return strconv.Itoa(a), nil
+	}
+	return "", nil
+}
+
+// Invariant 12: running threads are not enough. The clone has 10 transactions in every case.
+func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
+	const tick = 100 * time.Millisecond
+	for name, c := range map[string]struct {
+		target     int
+		failedGTID string
+		at         func(time.Duration) (executed, errno int)
+		wantErr    string
+		within     time.Duration
+	}{
+		"idle": {
+			target: 10, within: idleWatchTime + tick,
+			at: func(time.Duration) (int, int) { return 10, 0 },
+		},
+		"idle, and the error returns": {
+			target: 10, wantErr: "error 1590",
+			at: func(d time.Duration) (int, int) { return 10, 1590 * min(int(d/tick), 1) },
+		},
+		"caught up by replicating": {
+			target: 11, within: tick,
+			at: func(time.Duration) (int, int) { return 11, 0 },
+		},
+		"advances, then stops at the same transaction": {
+			target: 1000, failedGTID: "20", wantErr: "error 1032",
+			at: func(d time.Duration) (int, int) { return min(10+int(d/tick), 19), 1032 * min(int(d/time.Second), 1) },
+		},
+		"advances past that transaction": {
+			target: 1000, failedGTID: "20", within: 11 * tick,
+			at: func(d time.Duration) (int, int) { return 10 + int(d/tick), 0 },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := copied(t, &trio{})
+				server := &scripted{started: time.Now(), target: c.target, at: c.at}
+				r.opts.Server, r.opts.VerifyStall = server, 10*time.Second
+				r.journal.Executed, r.journal.Record.Cause.GTID = "10", c.failedGTID
+
+				err := r.awaitReplication(t.Context())
+
+				took := time.Since(server.started)
+				if c.wantErr == "" && (err != nil || took > c.within) {
+					t.Errorf("returned %v after %s, want success within %s", err, took, c.within)
+				}
+				if c.wantErr != "" && (err == nil || !strings.Contains(err.Error(), c.wantErr)) {
+					t.Errorf("returned %v, want %q", err, c.wantErr)
+				}
+			})
+		})
+	}
 }
