@@ -90,9 +90,7 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 
 	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
 	input := l.policyInput()
-	if req.Manual && facts.Self.Reachable && input.State.Is(state.Dead) {
-		// mysqld has started since the last probe. With that probe's cause on record, the
-		// rebuild would count as one for a dead server and be cancelled once replication runs.
+	if facts.Self.Reachable && needsFreshCause(input.State, req) {
 		probeCtx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 		_, input.State = l.Reassess(probeCtx)
 		cancel()
@@ -110,6 +108,15 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 		Primary:        input.LocalRole().Primary,
 		Cause:          input.State.Cause(),
 	}
+}
+
+// needsFreshCause reports whether it would be harmful to request the lease for the cause that the last probe
+// found, if that has been fixed since:
+//   - A rebuild for a dead server is cancelled once replication runs.
+//   - A failed transaction that a row repair has just got past looks like the same fault again, which opens the
+//     circuit breaker. The new probe must follow the read of the lease, so that it cannot predate the repair's end.
+func needsFreshCause(last state.State, req policy.RebuildRequest) bool {
+	return req.Manual && last.Is(state.Dead) || last.Cause().GTID != ""
 }
 
 // policyInput returns the input of [policy.Decide] for an automatic decision, without facts.

@@ -48,3 +48,37 @@ func TestManualRebuildRightAfterRestart(t *testing.T) {
 		}
 	}
 }
+
+// The Raft leader opens the circuit breaker if a node requests the lease for the fault that it was just healed of.
+func TestRebuildRightAfterRowRepair(t *testing.T) {
+	const failed = "0-1-7"
+	replica := func(applier state.ThreadStatus) state.Observation {
+		return state.Observation{
+			At: Now, Reachable: true, Flavor: "mariadb", ServerUUID: "uuid-db2", ReadOnly: true,
+			Sources: []state.SourceStatus{{UUID: "uuid-db1", Receiver: state.ThreadStatus{Running: state.ThreadRunning}, Applier: applier}},
+		}
+	}
+	broken := replica(state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032, GTID: failed})
+
+	for name, c := range map[string]struct {
+		server   state.Observation
+		wantGTID string
+	}{
+		"repaired since the last probe": {server: replica(state.ThreadStatus{Running: state.ThreadRunning})},
+		"still broken":                  {server: broken, wantGTID: failed},
+	} {
+		for _, manual := range []bool{true, false} {
+			f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+			l := f.loop(Broken().Policy)
+			l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", observedOnly{f}, observedOnly{f}
+			l.assess(broken, nil, Now)
+
+			f.obs = c.server
+			_, plan := l.Evaluate(t.Context(), policy.RebuildRequest{Manual: manual})
+
+			if plan.Cause.GTID != c.wantGTID {
+				t.Errorf("%s, manual %t: the recorded cause is %+v", name, manual, plan.Cause)
+			}
+		}
+	}
+}
