@@ -54,6 +54,10 @@ func (s *clusterState) retime(to func(at int64) int64) {
 	for i, c := range s.Charges {
 		s.Charges[i].At = to(c.At)
 	}
+	s.Flashbacks = slices.Clone(s.Flashbacks)
+	for i, c := range s.Flashbacks {
+		s.Flashbacks[i].At = to(c.At)
+	}
 	for name, n := range s.Nodes {
 		if n.LastEnded != 0 {
 			n.LastEnded = to(n.LastEnded)
@@ -83,7 +87,7 @@ func shifted(at state.Stamp, step int64) state.Stamp {
 // timed says that a pause, a budget or a cooldown may still have to run out.
 func (s *clusterState) timed() bool {
 	last := int64(0)
-	for _, c := range s.Charges {
+	for _, c := range slices.Concat(s.Charges, s.Flashbacks) {
 		last = max(last, c.At)
 	}
 	for _, n := range s.Nodes {

@@ -81,7 +81,11 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 		return nil // it is not charged, or was when its copy was made
 	}
 	now := time.UnixMilli(s.Clock)
-	for _, b := range s.RateLimits(req.Budget, node, now) {
+	limits := s.RateLimits(req.Budget, node, now)
+	if req.Flashback {
+		limits = s.FlashbackLimits(req.Budget, node, now)
+	}
+	for _, b := range limits {
 		if b.Exhausted && !over(b.Guard) {
 			return no(b.Guard, "%s", b.Message(node))
 		}
@@ -129,10 +133,14 @@ func (s *clusterState) begin(node string, req *model.LeaseRequest) {
 		before, rec.Started = s.History[i], s.History[i].Started
 		s.History = slices.Delete(s.History, i, i+1)
 	}
-	if before.CopyPending {
+	charge := model.BudgetCharge{Token: rec.Token, Node: node, At: s.Clock}
+	switch {
+	case before.CopyPending:
 		s.MoveCharge(before.Token, rec.Token)
-	} else {
-		s.Charge(model.BudgetCharge{Token: rec.Token, Node: node, At: s.Clock}, rec.IsHealAttempt())
+	case req.Flashback:
+		s.ChargeFlashback(charge)
+	default:
+		s.Charge(charge, rec.IsHealAttempt())
 	}
 	s.History = slices.Insert(s.History, 0, rec)
 	s.forget()
@@ -161,6 +169,7 @@ func (s *clusterState) end(rec model.Record) {
 	rec = s.amend(g.Token, rec)
 	rec.Token = g.Token
 	s.Refund(rec)
+	s.ChargeFallback(rec)
 	s.RecordOutcome(rec, s.Clock)
 }
 

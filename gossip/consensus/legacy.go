@@ -131,6 +131,7 @@ func (m *stateMachine) byLaterRules(index uint64, c command) commandResult {
 		return commandResult{Code: codeStale}
 	case c.Op == opAcquire && c.Request != nil:
 		c.Request.Provisioning = c.Request.Provisioning && m.rules >= lastRules
+		c.Request.Flashback = false // every member evaluates these commands, and older ones do not know the field
 	case c.Op == opPause && c.Pause != nil: // it replaced the node's last, and ended by its asker's clock
 		s.Pauses = slices.DeleteFunc(s.Pauses, func(p model.Pause) bool { return p.Node == cut(c.Pause.Node) })
 		c.TTL = 0

@@ -88,6 +88,7 @@ func (s *clusterState) complete(c command) {
 		s.RecordOutcome(rec, s.Clock)
 	}
 	s.Refund(rec)
+	s.ChargeFallback(rec)
 }
 
 func (s *clusterState) openAfterFailures(node string) {

@@ -171,6 +171,7 @@ func (r *Rebuild) acquire(ctx context.Context) error {
 		Budget:       r.opts.Policy().Limits(),
 		Provisioning: r.journal.Provision,
 		Override:     r.journal.Override,
+		Flashback:    r.journal.Flashback != nil,
 	})
 	if err != nil {
 		return fmt.Errorf("acquire the rebuild lease: %w", err)

@@ -21,6 +21,9 @@ type Budget struct {
 type Attempts struct {
 	Charges []BudgetCharge          `json:"charges"` // oldest first
 	Nodes   map[string]NodeAttempts `json:"nodes"`
+	// Flashbacks are the charges of rejoins without a clone. They have the same limits as Charges, but are
+	// counted separately. Older releases ignore them.
+	Flashbacks []BudgetCharge `json:"flashbacks,omitempty"`
 }
 
 // BudgetCharge is one rebuild counted against the budgets.
@@ -44,20 +47,39 @@ const day = 24 * time.Hour
 
 // Charge drops expired charges, and adds c if the rebuild is a healing attempt.
 func (a *Attempts) Charge(c BudgetCharge, isAttempt bool) {
-	a.Charges = slices.DeleteFunc(a.Charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
-	if isAttempt {
-		a.Charges = append(a.Charges, c)
+	a.Charges = charged(a.Charges, c, isAttempt)
+}
+
+// ChargeFlashback is [Attempts.Charge] for a rejoin without a clone.
+func (a *Attempts) ChargeFlashback(c BudgetCharge) { a.Flashbacks = charged(a.Flashbacks, c, true) }
+
+func charged(charges []BudgetCharge, c BudgetCharge, add bool) []BudgetCharge {
+	charges = slices.DeleteFunc(charges, func(old BudgetCharge) bool { return !old.within(day, c.At) })
+	if add {
+		charges = append(charges, c)
 	}
-	if excess := len(a.Charges) - maxCharges; excess > 0 {
-		a.Charges = slices.Delete(a.Charges, 0, excess)
+	if excess := len(charges) - maxCharges; excess > 0 {
+		charges = slices.Delete(charges, 0, excess)
 	}
+	return charges
+}
+
+// ChargeFallback moves the charge of a flashback that fell back to a clone to the budgets for clones.
+func (a *Attempts) ChargeFallback(rec Record) {
+	i := slices.IndexFunc(a.Flashbacks, func(c BudgetCharge) bool { return c.Token == rec.Token })
+	if i < 0 || rec.Method == "" || rec.Method == MethodFlashback {
+		return
+	}
+	charge := a.Flashbacks[i]
+	*a = a.Without(rec.Token)
+	a.Charge(charge, true)
 }
 
 // Refund removes the charge of a rebuild that turned out not to be an attempt. Only the node's own sidecar can
 // report that, so a sidecar that crashes during every clone still exhausts its budget.
 func (a *Attempts) Refund(rec Record) {
 	if rec.NotAttempted && !rec.CopyPending {
-		a.Charges = a.Without(rec.Token).Charges
+		*a = a.Without(rec.Token)
 	}
 }
 
@@ -71,7 +93,9 @@ func (a *Attempts) MoveCharge(from, to uint64) {
 
 // Without returns a copy of a without the charge of the given token.
 func (a Attempts) Without(token uint64) Attempts {
-	a.Charges = slices.DeleteFunc(slices.Clone(a.Charges), func(c BudgetCharge) bool { return c.Token == token })
+	hasToken := func(c BudgetCharge) bool { return c.Token == token }
+	a.Charges = slices.DeleteFunc(slices.Clone(a.Charges), hasToken)
+	a.Flashbacks = slices.DeleteFunc(slices.Clone(a.Flashbacks), hasToken)
 	return a
 }
 
@@ -108,15 +132,21 @@ type RateLimit struct {
 	Max       int         // rebuilds allowed; budgets only
 	Until     state.Stamp // when the next rebuild may start, if known
 	Exhausted bool        // no rebuild may start now
+	Flashback bool        // the limit counts rejoins without a clone instead of rebuilds
 }
 
 // Message describes the limit's usage for the given node.
 func (l RateLimit) Message(node string) string {
+	counted := "rebuilds"
+	if l.Flashback {
+		counted = "rejoins"
+	}
+
 	switch l.Guard {
 	case "budget-node":
-		return fmt.Sprintf("%d of %d allowed rebuilds of %s started within the last day", l.Used, l.Max, node)
+		return fmt.Sprintf("%d of %d allowed %s of %s started within the last day", l.Used, l.Max, counted, node)
 	case "budget-cluster":
-		return fmt.Sprintf("%d of %d allowed rebuilds started in the cluster within the last hour", l.Used, l.Max)
+		return fmt.Sprintf("%d of %d allowed %s started in the cluster within the last hour", l.Used, l.Max, counted)
 	}
 	return fmt.Sprintf("%s is in its rebuild cooldown until %s", node, l.Until)
 }
@@ -135,6 +165,15 @@ func (a Attempts) RateLimits(b Budget, node string, now time.Time) []RateLimit {
 		a.budget("budget-cluster", "", time.Hour, b.ClusterPerHour, now),
 		cooldownLimit,
 	}
+}
+
+// FlashbackLimits is [Attempts.RateLimits] for a rejoin without a clone. The cooldown is the same for both.
+func (a Attempts) FlashbackLimits(b Budget, node string, now time.Time) []RateLimit {
+	limits := Attempts{Charges: a.Flashbacks, Nodes: a.Nodes}.RateLimits(b, node, now)
+	for i := range limits {
+		limits[i].Flashback = true
+	}
+	return limits
 }
 
 // budget counts the charges within the window, for one node or, if node is empty, for all.

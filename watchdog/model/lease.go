@@ -101,6 +101,8 @@ type LeaseRequest struct {
 	Budget       Budget      `json:"budget"`
 	Provisioning bool        `json:"joins,omitempty"`    // see [Record.Provisioning]
 	Override     []string    `json:"override,omitempty"` // any of budget-node, budget-cluster, cooldown, breaker
+	// Flashback asks to be charged to [Attempts.Flashbacks]. A leader of an older release ignores it.
+	Flashback bool `json:"flashback,omitempty"`
 }
 
 // LeaseInfo is the rebuild lease as stored in Raft.

@@ -141,7 +141,12 @@ func (e *evaluator) checkRateLimits() {
 		attempts = attempts.Without(raft.History[i].Token)
 	}
 
-	for _, limit := range attempts.RateLimits(e.in.Policy.Limits(), self, now) {
+	limits := attempts.RateLimits(e.in.Policy.Limits(), self, now)
+	if flashback, _ := e.in.canFlashback(); flashback {
+		limits = attempts.FlashbackLimits(e.in.Policy.Limits(), self, now)
+	}
+
+	for _, limit := range limits {
 		value := fmt.Sprint(limit.Used)
 		if limit.Guard == "cooldown" {
 			value = textOrNone(limit.Until.String())
