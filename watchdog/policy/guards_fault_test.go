@@ -1,8 +1,10 @@
 package policy_test
 
 import (
+	"strings"
 	"testing"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
