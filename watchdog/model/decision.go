@@ -82,5 +82,10 @@ func WaitHint(at state.Stamp) string {
 
 // OverrideHint returns a suffix for a hint that says how to skip a guard on a node.
 func OverrideHint(id, node string) string {
-	return fmt.Sprintf("; to skip this check, run `resilver rebuild --override %s` on %s", id, node)
+	return SkipHint("resilver rebuild --override "+id, node)
+}
+
+// SkipHint is [OverrideHint] for any command line.
+func SkipHint(command, node string) string {
+	return fmt.Sprintf("; to skip this check, run `%s` on %s", command, node)
 }

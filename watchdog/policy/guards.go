@@ -24,6 +24,16 @@ type evaluator struct {
 // node returns the name of the node being checked.
 func (e *evaluator) node() string { return e.in.View.Self }
 
+// request returns the request as hints repeat it, without the overrides that a wiped node gets automatically.
+func (e *evaluator) request() RebuildRequest {
+	req := e.in.RebuildRequest
+	if e.in.Wiped != nil {
+		automatic := func(id string) bool { return slices.Contains(overriddenIfWiped, id) }
+		req.Override = slices.DeleteFunc(slices.Clone(req.Override), automatic)
+	}
+	return req
+}
+
 // require adds a guard that passes if ok is true, and otherwise fails with reason.
 func (e *evaluator) require(id string, ok bool, value, reason string) *model.Guard {
 	if ok {
@@ -45,7 +55,7 @@ func (e *evaluator) record(id string, verdict model.Verdict, value, reason strin
 	spec := SpecOf(id)
 	hint := ""
 	if verdict != model.Pass {
-		hint = GuardHintForNode(id, e.node())
+		hint = e.request().GuardHint(id, e.node())
 	}
 
 	e.results = append(e.results, model.Guard{

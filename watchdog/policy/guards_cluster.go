@@ -3,6 +3,7 @@ package policy
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"resilver/config/size"
 	"resilver/watchdog/model"
@@ -32,6 +33,9 @@ func (e *evaluator) checkMode() {
 	guard := e.require("mode", !e.in.Policy.ObserveOnly() || e.in.Manual, mode, reason)
 	if guard.Verdict == model.Fail && e.in.Policy.ObserveReason != "" {
 		guard.Hint = "on " + e.node() + ", fix what `resilver doctor` reports, or run `resilver rebuild` to rebuild now"
+	}
+	if e.in.AvoidsCopy() {
+		guard.Hint = strings.NewReplacer("`resilver rebuild`", "`resilver rejoin`", "to rebuild now", "to rejoin now").Replace(guard.Hint)
 	}
 }
 
@@ -158,13 +162,14 @@ func (e *evaluator) checkRateLimits() {
 		case "budget-cluster":
 			guard.Want = fmt.Sprintf("fewer than %d per hour", limit.Max)
 		}
-		setWaitHint(guard, limit.Until, self)
+		e.setWaitHint(guard, limit.Until)
 	}
 }
 
 // setWaitHint tells the operator when a failing guard clears, and how to override it before then.
-func setWaitHint(g *model.Guard, at state.Stamp, node string) {
-	if g.Verdict != model.Pass && !at.IsZero() {
-		g.Hint = fmt.Sprintf("%s; to start now, run `resilver rebuild --override %s` on %s", model.WaitHint(at), g.ID, node)
+func (e *evaluator) setWaitHint(g *model.Guard, at state.Stamp) {
+	if g.Verdict == model.Pass || at.IsZero() {
+		return
 	}
+	g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), e.request().overriding(g.ID).Command(), e.node())
 }

@@ -75,7 +75,10 @@ func (e *evaluator) checkDonors(candidates []model.Candidate) {
 
 	guard := e.require("donor", false, "none", textOrNone(strings.Join(reasons, " | ")))
 	if len(temporary) > 0 {
-		guard.Hint = "wait for a donor to become eligible, or choose one with `resilver rebuild --from NODE` on " + e.node()
+		chosen := e.request()
+		chosen.From = "NODE"
+		chosen.Rejoin = false // `resilver rejoin` has no --from
+		guard.Hint = "wait for a donor to become eligible, or choose one with `" + chosen.Command() + "` on " + e.node()
 	}
 
 	e.require("donor-not-backuping", len(temporary) == 0, listOrNone(temporary), strings.Join(temporary, " | "))

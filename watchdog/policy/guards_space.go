@@ -43,6 +43,9 @@ func (e *evaluator) checkDiskSpace() {
 
 	guard := e.require(id, available >= facts.RequiredBytes, value, reason)
 	guard.Want = "at least " + size.Text(facts.RequiredBytes)
+	if guard.Verdict == model.Fail && (e.in.Drill || e.in.Provision || e.in.WipeFirst) { // --wipe-first is no way out
+		guard.Hint = "free disk space on " + e.node() + " (check the old datadirs with `du`, see docs/files.md)"
+	}
 	if guard.Verdict == model.Fail && mayFreeEnough(facts.OldDatadirs, facts.RequiredBytes-available) {
 		guard.Hint = removeOldDatadirsHint(facts.OldDatadirs, e.node())
 	}

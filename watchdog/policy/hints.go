@@ -3,8 +3,10 @@ package policy
 import (
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/watchdog/model"
 )
 
@@ -13,13 +15,56 @@ import (
 func GuardHint(id string) string { return GuardHintForNode(id, model.AffectedNode) }
 
 // GuardHintForNode is [GuardHint] with the name of the node, because hints are also shown on other hosts.
-func GuardHintForNode(id, node string) string {
+func GuardHintForNode(id, node string) string { return RebuildRequest{}.GuardHint(id, node) }
+
+// GuardHint is [GuardHintForNode] for a guard that refused this request. The override command repeats the request.
+func (r RebuildRequest) GuardHint(id, node string) string {
 	spec := SpecOf(id)
-	hint := replaceLinks(spec.Hint)
+	hint := withNode(replaceLinks(spec.Hint), node)
 	if spec.Overridable && !spec.SkippedIfManual {
-		hint += model.OverrideHint(id, "{node}")
+		hint += model.SkipHint(r.overriding(id).Command(), node)
 	}
-	return withNode(hint, node)
+	return hint
+}
+
+// overriding returns the request with one more guard overridden.
+func (r RebuildRequest) overriding(id string) RebuildRequest {
+	if !slices.Contains(r.Override, id) {
+		r.Override = append(slices.Clone(r.Override), id)
+	}
+	return r
+}
+
+// Command returns the command line with which an operator makes this request.
+func (r RebuildRequest) Command() string {
+	args := []string{"resilver"}
+	switch {
+	case r.BackupTo != "":
+		args = append(args, "backup", "--to", r.BackupTo)
+	case r.Drill:
+		args = append(args, "drill")
+	case r.Rollback:
+		args = append(args, "rollback")
+	case r.WipeFirst:
+		args = append(args, "rebuild", "--wipe-first")
+	case r.Provision:
+		args = append(args, "rebuild", "--provision")
+	case r.AvoidsCopy():
+		args = append(args, "rejoin")
+	default:
+		args = append(args, "rebuild")
+	}
+
+	if r.From != "" {
+		args = append(args, "--from", r.From)
+	}
+	if r.Method != "" {
+		args = append(args, "--method", r.Method)
+	}
+	for _, id := range r.Override {
+		args = append(args, "--override", id)
+	}
+	return quote.Shell(args...)
 }
 
 // withNode fills in the {node} placeholder of a hint.

@@ -51,3 +51,38 @@ func TestRefusalsNameTheNode(t *testing.T) {
 		}
 	}
 }
+
+// An override must repeat the refused command with its flags, or the operator would start something else.
+func TestRefusalAdvisesTheRequestedCommand(t *testing.T) {
+	for want, req := range map[string]policy.RebuildRequest{
+		"resilver rebuild --override breaker":                           {Manual: true},
+		"resilver rebuild --override cooldown --override breaker":       {Manual: true, Override: []string{"cooldown"}},
+		"resilver rebuild --from db3 --method clone --override breaker": {Manual: true, From: "db3", Method: "clone"},
+		"resilver rebuild --wipe-first --override breaker":              {Manual: true, WipeFirst: true},
+		"resilver rebuild --provision --override breaker":               {Manual: true, Provision: true},
+		"resilver drill --override breaker":                             {Manual: true, Drill: true},
+		"resilver backup --to '/my backups' --override breaker":         {Manual: true, Drill: true, BackupTo: "/my backups"},
+	} {
+		in := Broken()
+		in.RebuildRequest = req
+		in.Lease.Breaker.Open = true
+
+		if hint := hintOf(policy.Decide(in, Now), "breaker"); !strings.Contains(hint, "`"+want+"` on db2") {
+			t.Errorf("want %q in %q", want, hint)
+		}
+	}
+
+	rollback := policy.RebuildRequest{Manual: true, Rollback: true}
+	if hint := rollback.GuardHint("local-objects", "db2"); !strings.Contains(hint, "`resilver rollback --override local-objects`") {
+		t.Error(hint)
+	}
+}
+
+func hintOf(d model.Decision, id string) string {
+	for _, g := range d.Guards {
+		if g.ID == id {
+			return g.Hint
+		}
+	}
+	return ""
+}

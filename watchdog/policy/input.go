@@ -59,6 +59,7 @@ type RebuildRequest struct {
 	From     string   // the requested donor; empty for the best one
 	Method   string   // the requested clone method; empty for the first compatible one
 	Override []string // ids of overridable guards that are allowed to fail
+	BackupTo string   // the destination of a drill that is a backup
 }
 
 // Overrides returns the ids of the overridden guards. A wiped node also overrides the guards that protect the data
@@ -67,8 +68,10 @@ func (in Input) Overrides() []string {
 	if in.Wiped == nil {
 		return in.Override
 	}
-	return append(slices.Clone(in.Override), "keep-serving", "budget-node", "budget-cluster", "cooldown", "size")
+	return slices.Concat(in.Override, overriddenIfWiped)
 }
+
+var overriddenIfWiped = []string{"keep-serving", "budget-node", "budget-cluster", "cooldown", "size"}
 
 // cloneMethod returns the requested method or, if none was requested, the first compatible one. It returns "" if
 // that method is incompatible or there is none.

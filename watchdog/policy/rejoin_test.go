@@ -1,6 +1,7 @@
 package policy_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -137,6 +138,49 @@ func TestWhatHistorySaysOfANode(t *testing.T) {
 	} {
 		if g := (model.ConsensusState{History: c.history}).ClusterRecord("db1"); g.Rejoined != c.home || g.RewindUnfinished != c.half {
 			t.Errorf("%s: %+v", name, g)
+		}
+	}
+}
+
+// A flashback has its own budgets, and its refusals advise `resilver rejoin`, whoever requested it.
+func TestRateLimitsOfRejoin(t *testing.T) {
+	spent := slices.Repeat([]model.BudgetCharge{{Token: 1, Node: "db3", At: Now.UnixMilli()}}, 100)
+	cooling := map[string]model.NodeAttempts{"db1": {LastEnded: Now.UnixMilli()}}
+
+	for name, c := range map[string]struct {
+		attempts  model.Attempts
+		needsCopy bool
+		refusedBy string
+	}{
+		"clones are used up":            {attempts: model.Attempts{Charges: spent}},
+		"rejoins are used up":           {attempts: model.Attempts{Flashbacks: spent}, refusedBy: "budget-cluster"},
+		"it needs a clone, none left":   {attempts: model.Attempts{Charges: spent}, needsCopy: true, refusedBy: "budget-cluster"},
+		"it needs a clone, and has one": {attempts: model.Attempts{Flashbacks: spent}, needsCopy: true},
+		"cooldown":                      {attempts: model.Attempts{Nodes: cooling}, refusedBy: "cooldown"},
+	} {
+		for _, manual := range []bool{true, false} {
+			in := Broken()
+			in.View, in.Lease, in.Facts.Self = homecoming()
+			in.Facts.Self.Version, in.Facts.Self.VersionNumber = "9.7.4", 90704
+			in.Facts.Donors[0].Node, in.Facts.Donors[1].Node = "db2", "db3"
+			in.Facts.Errant, in.Facts.Archive = policy.CheckResultOf("uuid-db1:101", nil), NoProblem
+			in.Facts.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: NoProblem}
+			if c.needsCopy {
+				in.Facts.Rejoin.Undo = policy.CheckResultOf("a statement", nil)
+			}
+			in.Policy.Follow, in.Policy.Errant = config.FollowAuto, config.ErrantArchive
+			in.State = leftFor(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
+			in.RebuildRequest = policy.RebuildRequest{Rejoin: true, Manual: manual, Archive: manual}
+			in.Lease.Attempts = c.attempts
+
+			d := policy.Decide(in, Now)
+
+			if refusedBy := strings.TrimSpace(policy.JoinGuardIDs(model.Failing(d.Guards))); refusedBy != c.refusedBy {
+				t.Errorf("%s, manual %t: refused by %q", name, manual, refusedBy)
+			}
+			if hint := hintOf(d, c.refusedBy); c.refusedBy != "" && !strings.Contains(hint, "`resilver rejoin --override "+c.refusedBy+"`") {
+				t.Errorf("%s, manual %t: the fix is %q", name, manual, hint)
+			}
 		}
 	}
 }

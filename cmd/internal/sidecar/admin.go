@@ -103,7 +103,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 		return admin.RebuildResponse{}, err
 	}
 	wish := policy.RebuildRequest{Manual: true, Drill: state.IsDrill(r.Trigger), Rollback: r.Trigger == state.TriggerRollback, From: r.From, Method: r.Method, Override: r.Override,
-		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin}
+		WipeFirst: r.WipeFirst, Provision: r.Provision, Rejoin: r.Rejoin, Archive: r.Rejoin, BackupTo: into}
 	if r.Method == "auto" {
 		wish.Method = ""
 	}
@@ -120,7 +120,7 @@ func (d *daemon) Rebuild(ctx context.Context, r admin.RebuildRequest) (admin.Reb
 	}
 	rec, err := d.healer.Begin(ctx, order)
 	if refusal, is := errors.AsType[*model.Refusal](err); is {
-		return admin.RebuildResponse{}, leaseRefusal(decision, refusal)
+		return admin.RebuildResponse{}, leaseRefusal(decision, refusal, wish.GuardHint(refusal.Guard, d.cfg.Node.Name))
 	}
 	if err != nil {
 		return admin.RebuildResponse{}, err
@@ -162,13 +162,13 @@ func (d *daemon) backupDir(r admin.RebuildRequest) (string, error) {
 
 // leaseRefusal is a refusal that came after every guard had passed, told as that
 // guard's: what it wants, and whether it may be overridden.
-func leaseRefusal(d model.Decision, no *model.Refusal) error {
+func leaseRefusal(d model.Decision, no *model.Refusal, hint string) error {
 	i := slices.IndexFunc(d.Guards, func(g model.Guard) bool { return g.ID == no.Guard })
 	if i < 0 {
 		return no
 	}
 	g := d.Guards[i]
-	g.Verdict, g.Reason = model.Fail, no.Reason
+	g.Verdict, g.Reason, g.Hint = model.Fail, no.Reason, hint
 	return admin.Refuse([]model.Guard{g})
 }
 

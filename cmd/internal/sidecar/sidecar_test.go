@@ -163,17 +163,17 @@ func TestRefusedAtTheGrant(t *testing.T) {
 		{ID: "paused", Verdict: model.Pass, Value: "no", Want: "no"},
 	}}
 	for _, want := range []model.Guard{
-		{ID: "cooldown", Verdict: model.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true},
-		{ID: "paused", Verdict: model.Fail, Value: "no", Want: "no", Reason: "why"},
+		{ID: "cooldown", Verdict: model.Fail, Value: "none", Want: "over", Reason: "why", Overridable: true, Hint: "fix"},
+		{ID: "paused", Verdict: model.Fail, Value: "no", Want: "no", Reason: "why", Hint: "fix"},
 	} {
-		err := leaseRefusal(d, &model.Refusal{Guard: want.ID, Reason: "why"})
+		err := leaseRefusal(d, &model.Refusal{Guard: want.ID, Reason: "why"}, "fix")
 		var no *admin.Error
 		if !errors.As(err, &no) || no.Code != admin.CodeRefused || len(no.Guards) != 1 || no.Guards[0] != want {
 			t.Errorf("%s: %#v", want.ID, err)
 		}
 	}
 	var other *model.Refusal
-	if err := leaseRefusal(d, &model.Refusal{Guard: "step"}); !errors.As(err, &other) {
+	if err := leaseRefusal(d, &model.Refusal{Guard: "step"}, "fix"); !errors.As(err, &other) {
 		t.Errorf("a guard that no decision has: %v", err)
 	}
 }
