@@ -3,11 +3,13 @@ package watchdog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // applyLightweightRemedy restarts replication or refetches the relay log.
@@ -60,11 +62,14 @@ func (l *Loop) repointIfStillNeeded(ctx context.Context, plan RebuildPlan) {
 	}
 }
 
-// Repoint makes this node replicate from the primary. The plan must come from Evaluate.
+// Repoint makes this node replicate from the primary, and confirms that it does. The plan must come from Evaluate.
 func (l *Loop) Repoint(ctx context.Context, plan RebuildPlan) error {
 	cause := l.State().Cause() // read first: the next probe may find the server between two sources
 
 	err := l.opts.Remediator.ReplicateFrom(ctx, plan.Primary)
+	if err == nil {
+		err = l.confirmRepoint(ctx, plan.Primary)
+	}
 	now := time.Now()
 
 	l.mu.Lock()
@@ -81,6 +86,43 @@ func (l *Loop) Repoint(ctx context.Context, plan RebuildPlan) error {
 	}
 	l.opts.Logger.Info("now replicating from the primary", "primary", plan.Primary)
 	return nil
+}
+
+// After a repoint, both threads must run for repointWatchTime, because they report that they are running
+// before the source has sent its first event or error.
+const (
+	repointWatchTime    = time.Second
+	repointTimeout      = 10 * time.Second
+	repointPollInterval = 100 * time.Millisecond
+)
+
+// confirmRepoint returns an error unless replication keeps running after a repoint.
+func (l *Loop) confirmRepoint(ctx context.Context, primary string) error {
+	started := time.Now()
+	lastNotRunning := started
+	for {
+		probeCtx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
+		obs := l.opts.Prober.Observe(probeCtx)
+		cancel()
+
+		src := obs.Source()
+		stopped := src != nil && (src.Receiver.Running == state.ThreadStopped || src.Applier.Running == state.ThreadStopped)
+		switch {
+		case obs.BothThreadsRunning():
+			if time.Since(lastNotRunning) >= repointWatchTime {
+				return nil
+			}
+		case stopped || time.Since(started) >= repointTimeout:
+			return fmt.Errorf("%[1]s was repointed to %[2]s but does not replicate: %[3]s; run `resilver plan` on %[1]s",
+				l.opts.Node, primary, state.FromObservation(obs).Describe().Detail)
+		default:
+			lastNotRunning = time.Now()
+		}
+
+		if err := retry.Wait(ctx, repointPollInterval); err != nil {
+			return err
+		}
+	}
 }
 
 // recordRemedyOutcomeLocked completes the record of the last remedy once the state shows its outcome.
