@@ -14,10 +14,13 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // repairTimeout is how long a row repair may run before cloning takes over. rebuild.deadlines overrides it.
 const repairTimeout = 10 * time.Minute
+
+const backlogPollInterval = 100 * time.Millisecond
 
 // repair fixes single rows on the live server. If that fails or times out, cloning follows under the same lease.
 func (r *Rebuild) repair(ctx context.Context) error {
@@ -80,8 +83,46 @@ func (r *Rebuild) repairOptions() repair.Options {
 		ResumeReplication: r.resumeAfterRepair,
 		Failpoint:         r.opts.Failpoint,
 		Logger:            r.log,
-		BeforePause:       r.leaveSemiSyncForRepair,
+		BeforePause:       r.prepareRepairPause,
 		MayFix:            r.repairRestriction(),
+	}
+}
+
+// prepareRepairPause runs before a repair stops the replica at the primary's current position to compare rows.
+func (r *Rebuild) prepareRepairPause(ctx context.Context) error {
+	if err := r.awaitBacklog(ctx); err != nil {
+		return err
+	}
+	return r.leaveSemiSyncForRepair(ctx)
+}
+
+// awaitBacklog waits until the replica has what the primary has now, for at most half of the time that ctx has
+// left. A replica that waited long for its repair may need longer. It replicates again by now, so the rows are
+// then left to the scan, instead of letting the repair time out and fall back to a clone.
+func (r *Rebuild) awaitBacklog(ctx context.Context) error {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel func()
+		ctx, cancel = context.WithTimeoutCause(ctx, time.Until(deadline)/2, errors.New("the replica is still catching up"))
+		defer cancel()
+	}
+
+	primary, err := r.awaitPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	for {
+		obs := r.opts.Server.Observe(ctx)
+		if src := obs.Source(); src != nil && src.Applier.Running == state.ThreadStopped {
+			return errors.New("the SQL thread has stopped again")
+		}
+
+		missing, err := r.opts.Server.GTIDSubtract(ctx, primary.Observation.Executed, obs.Executed)
+		if err == nil && missing == "" {
+			return nil
+		}
+		if retry.Wait(ctx, backlogPollInterval) != nil {
+			return context.Cause(ctx)
+		}
 	}
 }
 

@@ -171,5 +171,21 @@ func (e *evaluator) setWaitHint(g *model.Guard, at state.Stamp) {
 	if g.Verdict == model.Pass || at.IsZero() {
 		return
 	}
-	g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), e.request().overriding(g.ID).Command(), e.node())
+
+	override := e.request().overriding(g.ID).Command()
+	if !e.in.mayRepairRows() {
+		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), override, e.node())
+		return
+	}
+
+	// A manual rebuild always clones, so only a higher limit starts the row repair sooner.
+	g.Hint = fmt.Sprintf("%s; to repair the rows sooner, %s with `resilver config set`; `%s` on %s makes a full clone instead",
+		model.WaitHint(at), relaxedLimit[g.ID], override, e.node())
+}
+
+// relaxedLimit says how to relax each rate limit.
+var relaxedLimit = map[string]string{
+	"budget-node":    "raise policy.budget.node_per_day",
+	"budget-cluster": "raise policy.budget.cluster_per_hour",
+	"cooldown":       "lower policy.cooldown",
 }

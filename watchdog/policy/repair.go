@@ -31,3 +31,12 @@ func (in Input) canRepairRows() (ok bool, whyNot string) {
 
 	return true, ""
 }
+
+// mayRepairRows is [Input.canRepairRows] for a decision that may have no facts yet.
+func (in Input) mayRepairRows() bool {
+	if in.Facts != nil {
+		ok, _ := in.canRepairRows()
+		return ok
+	}
+	return in.Policy.RepairRows && !in.Manual && !in.Drill && in.State.MainCondition().Is(state.RowFault)
+}

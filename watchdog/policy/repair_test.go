@@ -60,3 +60,25 @@ func TestRowsAreRepairedFirst(t *testing.T) {
 		})
 	}
 }
+
+// A repair that waits for a rate limit remains a repair, and the advice must not turn it into a clone unawares.
+func TestWaitingRepairRemainsARepair(t *testing.T) {
+	in := Broken()
+	in.Policy.RepairRows, in.Facts.Repair = true, NoProblem
+	in.Facts.Self.Sources[0].AutoPosition = true
+	in.Lease.Charges = slices.Repeat([]model.BudgetCharge{{Token: 1, Node: "db3", At: Now.UnixMilli()}}, in.Policy.Budget.ClusterPerHour)
+
+	withoutFacts := in
+	withoutFacts.Facts = nil
+	for _, in := range []policy.Input{in, withoutFacts} {
+		hint := hintOf(policy.Decide(in, Now), "budget-cluster")
+		if !strings.Contains(hint, "raise policy.budget.cluster_per_hour") || !strings.Contains(hint, "full clone") {
+			t.Errorf("the fix is %q", hint)
+		}
+	}
+
+	in.Policy.Budget.ClusterPerHour++
+	if d := policy.Decide(in, Now); !d.WouldAct || !d.RepairRows {
+		t.Errorf("after raising the budget: repairs %t, refused by %+v", d.RepairRows, model.Failing(d.Guards))
+	}
+}
