@@ -66,7 +66,7 @@ func TestWaitingRepairRemainsARepair(t *testing.T) {
 	in := Broken()
 	in.Policy.RepairRows, in.Facts.Repair = true, NoProblem
 	in.Facts.Self.Sources[0].AutoPosition = true
-	in.Lease.Charges = slices.Repeat([]model.BudgetCharge{{Token: 1, Node: "db3", At: Now.UnixMilli()}}, in.Policy.Budget.ClusterPerHour)
+	in.Lease.Attempts.Charges = slices.Repeat([]model.BudgetCharge{{Token: 1, Node: "db3", At: Now.UnixMilli()}}, in.Policy.Budget.ClusterPerHour)
 
 	withoutFacts := in
 	withoutFacts.Facts = nil
