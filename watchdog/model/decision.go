@@ -86,6 +86,6 @@ func OverrideHint(id, node string) string {
 }
 
 // SkipHint is [OverrideHint] for any command line.
-func SkipHint(command, node string) string {
-	return fmt.Sprintf("; to skip this check, run `%s` on %s", command, node)
+func SkipHint(quotedCommand, node string) string {
+	return fmt.Sprintf("; to skip this check, run `%s` on %s", quotedCommand, node)
 }

@@ -172,15 +172,15 @@ func (e *evaluator) setWaitHint(g *model.Guard, at state.Stamp) {
 		return
 	}
 
-	override := e.request().overriding(g.ID).Command()
+	quotedCommand := e.request().overriding(g.ID).QuotedCommand()
 	if !e.in.mayRepairRows() {
-		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), override, e.node())
+		g.Hint = fmt.Sprintf("%s; to start now, run `%s` on %s", model.WaitHint(at), quotedCommand, e.node())
 		return
 	}
 
 	// A manual rebuild always clones, so only a higher limit starts the row repair sooner.
 	g.Hint = fmt.Sprintf("%s; to repair the rows sooner, %s with `resilver config set`; `%s` on %s makes a full clone instead",
-		model.WaitHint(at), relaxedLimit[g.ID], override, e.node())
+		model.WaitHint(at), relaxedLimit[g.ID], quotedCommand, e.node())
 }
 
 // relaxedLimit says how to relax each rate limit.

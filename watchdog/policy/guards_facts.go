@@ -78,7 +78,7 @@ func (e *evaluator) checkDonors(candidates []model.Candidate) {
 		chosen := e.request()
 		chosen.From = "NODE"
 		chosen.Rejoin = false // `resilver rejoin` has no --from
-		guard.Hint = "wait for a donor to become eligible, or choose one with `" + chosen.Command() + "` on " + e.node()
+		guard.Hint = "wait for a donor to become eligible, or choose one with `" + chosen.QuotedCommand() + "` on " + e.node()
 	}
 
 	e.require("donor-not-backuping", len(temporary) == 0, listOrNone(temporary), strings.Join(temporary, " | "))

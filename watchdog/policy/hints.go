@@ -22,7 +22,7 @@ func (r RebuildRequest) GuardHint(id, node string) string {
 	spec := SpecOf(id)
 	hint := withNode(replaceLinks(spec.Hint), node)
 	if spec.Overridable && !spec.SkippedIfManual {
-		hint += model.SkipHint(r.overriding(id).Command(), node)
+		hint += model.SkipHint(r.overriding(id).QuotedCommand(), node)
 	}
 	return hint
 }
@@ -35,8 +35,8 @@ func (r RebuildRequest) overriding(id string) RebuildRequest {
 	return r
 }
 
-// Command returns the command line with which an operator makes this request.
-func (r RebuildRequest) Command() string {
+// QuotedCommand returns the shell command line with which an operator makes this request.
+func (r RebuildRequest) QuotedCommand() string {
 	args := []string{"resilver"}
 	switch {
 	case r.BackupTo != "":
