@@ -45,16 +45,16 @@ func (s *Server) Objects(ctx context.Context) ([]Object, error) {
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return nil, err
 		}
-		rows, err := ss.queryWithin(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().objects+
-			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3")
+		out := []Object{}
+		err := ss.each(ctx, slowLimit, what, "SELECT kind, db, name, engine FROM ("+commonObjects+ss.version.syntax().objects+
+			") AS o WHERE kind = 'account' OR db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2, 3",
+			func(r *row) {
+				out = append(out, Object{r.text("kind"), r.text("db"), r.text("name"), r.text("engine")})
+			})
 		if err != nil {
 			return nil, err
 		}
-		out := make([]Object, 0, len(rows))
-		for _, r := range rows {
-			out = append(out, Object{r.text("kind"), r.text("db"), r.text("name"), r.text("engine")})
-		}
-		return out, rows.err()
+		return out, nil
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -23,32 +24,43 @@ type row struct {
 type resultSet []*row
 
 func readRows(ctx context.Context, conn *sql.Conn, what, text string, args []any) (resultSet, error) {
+	var out resultSet
+	err := scanRows(ctx, conn, what, text, args, func(r *row) {
+		out = append(out, &row{what: what, cells: maps.Clone(r.cells)})
+	})
+	return out, err
+}
+
+// scanRows calls visit for each row of a result, and reuses the row afterwards. It stops at the first row of which
+// visit could not read a column.
+func scanRows(ctx context.Context, conn *sql.Conn, what, text string, args []any, visit func(*row)) error {
 	rows, err := conn.QueryContext(ctx, text, args...)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { _ = rows.Close() }()
 	names, err := rows.Columns()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	cells := make([]sql.NullString, len(names))
 	into := make([]any, len(names))
 	for i := range cells {
 		into[i] = &cells[i]
 	}
-	var out resultSet
+	r := &row{what: what, cells: make(map[string]sql.NullString, len(names))}
 	for rows.Next() {
 		if err := rows.Scan(into...); err != nil {
-			return nil, err
+			return err
 		}
-		r := &row{what: what, cells: make(map[string]sql.NullString, len(names))}
 		for i, c := range cells {
 			r.cells[names[i]] = c
 		}
-		out = append(out, r)
+		if visit(r); r.bad != nil {
+			return r.bad
+		}
 	}
-	return out, rows.Err()
+	return rows.Err()
 }
 
 func (r *row) fail(err error) { r.bad = errors.Join(r.bad, err) }

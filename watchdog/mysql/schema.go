@@ -24,27 +24,11 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 		if err := ss.mustSeeAll(ctx, what); err != nil {
 			return out, err
 		}
-		rows, err := ss.queryWithin(ctx, structureLimit, what, "SELECT kind, db, tab, name, hash FROM ("+commonDefinitions+ss.version.syntax().definitions+
-			") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'")
+		hashes, err := ss.definitionHashes(ctx, what)
 		if err != nil {
 			return out, err
 		}
-		columns, err := ss.queryWithin(ctx, structureLimit, what, columns)
-		if err != nil {
-			return out, err
-		}
-		for _, r := range columns {
-			out.Hashes[model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
-		}
-		for _, r := range rows {
-			d := model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}
-			out.Hashes[d] = r.text("hash")
-		}
-		for d := range out.Hashes { // columns do not say whose they are
-			if d.Kind == "view" || d.Kind == "sequence" {
-				delete(out.Hashes, model.SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Name})
-			}
-		}
+		out.Hashes = hashes
 		id, err := ss.one(ctx, what, "SELECT @@GLOBAL.server_id AS id")
 		if err != nil {
 			return out, err
@@ -58,8 +42,33 @@ func (s *Server) Structure(ctx context.Context) (model.SchemaSnapshot, error) {
 			out.BinlogDoDB, out.BinlogIgnoreDB = schemasOf(r.text("Binlog_Do_DB")), schemasOf(r.text("Binlog_Ignore_DB"))
 		}
 		out.Executed, err = ss.version.executed(ctx, ss)
-		return out, errors.Join(err, columns.err(), rows.err(), id.err(), status.err())
+		return out, errors.Join(err, id.err(), status.err())
 	})
+}
+
+// definitionHashes reads the value of [model.SchemaSnapshot.Hashes].
+func (ss *session) definitionHashes(ctx context.Context, what string) (map[model.SchemaObject]string, error) {
+	hashes := map[model.SchemaObject]string{}
+	definitions := "SELECT kind, db, tab, name, hash FROM (" + commonDefinitions + ss.version.syntax().definitions +
+		") AS d WHERE db NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') AND db NOT LIKE '#mysql50#%'"
+	err := ss.each(ctx, structureLimit, what, definitions, func(r *row) {
+		hashes[model.SchemaObject{Kind: r.text("kind"), Schema: r.text("db"), Table: r.text("tab"), Name: r.text("name")}] = r.text("hash")
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = ss.each(ctx, structureLimit, what, columns, func(r *row) {
+		hashes[model.SchemaObject{Kind: "table", Schema: r.text("db"), Name: r.text("tab")}] += fmt.Sprintf("%08x", r.unsigned("hash"))
+	})
+	if err != nil {
+		return nil, err
+	}
+	for d := range hashes { // the columns of views and sequences were counted as those of tables
+		if d.Kind == "view" || d.Kind == "sequence" {
+			delete(hashes, model.SchemaObject{Kind: "table", Schema: d.Schema, Name: d.Name})
+		}
+	}
+	return hashes, nil
 }
 
 func schemasOf(list string) []string {

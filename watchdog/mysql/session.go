@@ -126,6 +126,15 @@ func (ss *session) queryWithin(ctx context.Context, limit time.Duration, what, t
 	return rows, nil
 }
 
+// each is queryWithin for results that grow with the number of tables. It calls visit for each row and keeps none,
+// because a kept row takes about 500 bytes. After an error the caller must not use what visit writes to: a statement
+// that has timed out may still be running.
+func (ss *session) each(ctx context.Context, limit time.Duration, what, text string, visit func(*row)) error {
+	return ss.do(ctx, limit, 0, what, func(ctx context.Context) error {
+		return scanRows(ctx, ss.conn, what, text, nil, visit)
+	})
+}
+
 // one is query for a statement that must yield exactly one row.
 func (ss *session) one(ctx context.Context, what, text string, args ...any) (*row, error) {
 	rows, err := ss.query(ctx, what, text, args...)

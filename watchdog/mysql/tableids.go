@@ -27,8 +27,9 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 		out := make([]model.TrackedTable, len(tables))
 		for i, t := range tables {
 			out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
+			name := fileName(t)
 			for _, is := range ids {
-				if !is.building && is.name == fileName(t) {
+				if !is.building && is.name == name {
 					out[i].IDs = append(out[i].IDs, is.id)
 				}
 			}
@@ -42,15 +43,15 @@ func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]m
 // name, or in any made since, which are newer.
 func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTable) (found, newer []model.TableName, err error) {
 	err = s.with(ctx, func(ss *session) error {
-		rows, err := ss.queryWithin(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
-			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`)
+		named := map[string][]model.TableName{}
+		err := ss.each(ctx, slowLimit, "list tables", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+			WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema')`, func(r *row) {
+			t := model.TableName{Schema: r.text("db"), Table: r.text("name")}
+			name := fileName(t)
+			named[name] = append(named[name], t)
+		})
 		if err != nil {
 			return err
-		}
-		named := map[string][]model.TableName{}
-		for _, r := range rows {
-			t := model.TableName{Schema: r.text("db"), Table: r.text("name")}
-			named[fileName(t)] = append(named[fileName(t)], t)
 		}
 		from := uint64(1) << 63
 		for _, t := range traced {
@@ -80,7 +81,7 @@ func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTa
 				}
 			}
 		}
-		return rows.err()
+		return nil
 	})
 	found = sorted(found)
 	newer = slices.DeleteFunc(sorted(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
@@ -101,21 +102,30 @@ type tableID struct {
 
 // tableIDs lists those from one id on, the oldest first.
 func (ss *session) tableIDs(ctx context.Context, from uint64) ([]tableID, error) {
-	rows, err := ss.queryWithin(ctx, slowLimit, "read the ids of tables", fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().tableIDs, from))
+	var out []tableID
+	query := fmt.Sprintf("SELECT TABLE_ID AS id, NAME AS name FROM %s WHERE TABLE_ID >= %d ORDER BY TABLE_ID", ss.version.syntax().tableIDs, from)
+	err := ss.each(ctx, slowLimit, "read the ids of tables", query, func(r *row) {
+		name := innodbName(r.text("name"))
+		out = append(out, tableID{r.unsigned("id"), name, strings.HasSuffix(name, "/")})
+	})
 	if err != nil {
 		return nil, err
 	}
-	out := make([]tableID, 0, len(rows))
-	for _, r := range rows {
-		whole, _, _ := strings.Cut(r.text("name"), "#") // of a partition
-		out = append(out, tableID{r.unsigned("id"), encoded.ReplaceAllStringFunc(whole, func(code string) string {
-			if len(code) == 5 && code < "@0080" {
-				return code
-			}
-			return "?"
-		}), strings.HasSuffix(whole, "/")})
+	return out, nil
+}
+
+// innodbName converts a name in InnoDB's dictionary to the form of fileName. A partition gets its table's name.
+func innodbName(name string) string {
+	table, _, _ := strings.Cut(name, "#")
+	if !strings.Contains(table, "@") {
+		return table
 	}
-	return out, rows.err()
+	return encoded.ReplaceAllStringFunc(table, func(code string) string {
+		if len(code) == 5 && code < "@0080" {
+			return code
+		}
+		return "?"
+	})
 }
 
 // encoded is a character in a file's name: by its number, or by the server's own table of letters.
