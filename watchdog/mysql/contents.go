@@ -86,13 +86,59 @@ func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
 }
 
 func (ss *session) scattered(ctx context.Context) ([]string, error) {
-	w := ss.version.syntax()
-	out, err := ss.beyondHomes(ctx, w.elsewhere)
-	if err != nil || w.directories == "" {
-		return out, err
+	out, err := ss.beyondHomes(ctx, ss.version.syntax().elsewhere)
+	if err != nil {
+		return nil, err
 	}
-	tables, err := ss.names(ctx, "list tables with directories", w.directories)
-	return append(out, tables...), err
+	others, err := ss.otherEngineTables(ctx)
+	for _, t := range others {
+		if t.hasDirectory {
+			out = append(out, t.Schema+"."+t.Table)
+		}
+	}
+	return out, err
+}
+
+// otherEngineTable is a table of MariaDB that InnoDB does not store.
+type otherEngineTable struct {
+	model.TableName
+	bytes        int64
+	hasDirectory bool // it has a DATA DIRECTORY or an INDEX DIRECTORY
+}
+
+// otherEngineTables lists the tables with files that InnoDB does not know. On MySQL it returns none, because a clone
+// has no such files.
+//
+// To report sizes or options, MariaDB opens every table that the query does not rule out by name, whatever its
+// engine. That takes half a minute for 20,000 tables and empties the table cache. The engine alone comes from the
+// table's definition, so the tables are listed first and then queried by name.
+func (ss *session) otherEngineTables(ctx context.Context) ([]otherEngineTable, error) {
+	const what = "list non-InnoDB tables"
+	if ss.version.flavor != flavorMariaDB {
+		return nil, nil
+	}
+	var names []model.TableName
+	err := ss.each(ctx, slowLimit, what, `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES
+		WHERE TABLE_SCHEMA NOT IN ('information_schema', 'performance_schema') AND ENGINE NOT IN ('InnoDB', 'MEMORY')`, func(r *row) {
+		names = append(names, model.TableName{Schema: r.text("db"), Table: r.text("name")})
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	const details = `SELECT DATA_LENGTH + INDEX_LENGTH AS bytes,
+		CREATE_OPTIONS LIKE '% DIRECTORY=%' AS has_directory FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?`
+	var out []otherEngineTable
+	for _, name := range names {
+		rows, err := ss.queryWithin(ctx, slowLimit, what, details, name.Schema, name.Table)
+		for _, r := range rows { // none if the table was dropped meanwhile
+			out = append(out, otherEngineTable{name, int64(r.int("bytes")), r.yes("has_directory")})
+		}
+		if err := errors.Join(err, rows.err()); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
 }
 
 // beyondHomes lists paths, but for those of undo, and of the system and the
@@ -121,7 +167,7 @@ func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, erro
 
 // DataBytes is the size of the data that a copy carries, without redo and
 // temporary tables: on MySQL all of InnoDB's, on MariaDB also the tables of other
-// engines. It opens every file, so ask rarely. Needs PROCESS.
+// engines. It takes longer with more tables, so ask rarely. Needs PROCESS.
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
 	return in(ctx, s, func(ss *session) (int64, error) {
@@ -132,7 +178,12 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 		if len(rows) != 1 || rows[0].null("size") {
 			return 0, fmt.Errorf("%s: the server returned no result", what)
 		}
-		return int64(rows[0].int("size")), rows.err()
+		size := int64(rows[0].int("size"))
+		others, err := ss.otherEngineTables(ctx)
+		for _, t := range others {
+			size += t.bytes
+		}
+		return size, errors.Join(err, rows.err())
 	})
 }
 

@@ -117,12 +117,11 @@ type sqlSyntax struct {
 	events           string // those that are enabled, or those that are not: a placeholder
 	setAtRunTime     string // variables that a statement has set, and no file
 
-	dataBytes   string // the size of what a copy carries
-	encrypted   string // tablespaces, and settings that encrypt logs
-	notCopied   string // which tables a copy brings over empty or not at all
-	elsewhere   string // tablespaces outside the datadir
-	tableIDs    string // the table with InnoDB's ids
-	directories string // tables of other engines with a directory of their own; empty: there are none
+	dataBytes string // the size of InnoDB's files
+	encrypted string // tablespaces, and settings that encrypt logs
+	notCopied string // which tables a copy brings over empty or not at all
+	elsewhere string // tablespaces outside the datadir
+	tableIDs  string // the table with InnoDB's ids
 
 	repairs     []string // rights that a repair of rows needs
 	sees        []string // rights without which lists of objects are cut short in silence

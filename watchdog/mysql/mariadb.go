@@ -36,10 +36,8 @@ var mariadbSyntax = sqlSyntax{
 		FROM information_schema.SYSTEM_VARIABLES WHERE VARIABLE_NAME = 'READ_ONLY'`,
 
 	// Each table has a definition beside it, of a block on most file systems.
-	dataBytes: `SELECT CAST(
-		(SELECT COALESCE(SUM(FILE_SIZE + 4096), 0) FROM information_schema.INNODB_SYS_TABLESPACES WHERE NAME <> 'innodb_temporary') +
-		(SELECT COALESCE(SUM(DATA_LENGTH + INDEX_LENGTH), 0) FROM information_schema.TABLES
-			WHERE ENGINE IS NOT NULL AND ENGINE NOT IN ('InnoDB', 'PERFORMANCE_SCHEMA', 'MEMORY')) AS SIGNED) AS size`,
+	dataBytes: `SELECT CAST(COALESCE(SUM(FILE_SIZE + 4096), 0) AS SIGNED) AS size
+		FROM information_schema.INNODB_SYS_TABLESPACES WHERE NAME <> 'innodb_temporary'`,
 	encrypted: `(SELECT NAME AS name
 			FROM information_schema.INNODB_TABLESPACES_ENCRYPTION WHERE ENCRYPTION_SCHEME <> 0 OR CURRENT_KEY_VERSION <> 0 LIMIT 10)
 		UNION ALL SELECT LOWER(VARIABLE_NAME) FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_VALUE = 'ON'
@@ -55,8 +53,6 @@ var mariadbSyntax = sqlSyntax{
 	elsewhere: `SELECT FILENAME AS name, NAME LIKE 'innodb\_undo%' AS of_undo,
 			NAME IN ('innodb_system', 'innodb_temporary') AS of_system FROM information_schema.INNODB_SYS_TABLESPACES
 		WHERE FILENAME LIKE '/%' OR FILENAME LIKE '../%'`,
-	directories: `SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) AS name FROM information_schema.TABLES
-		WHERE ENGINE <> 'InnoDB' AND CREATE_OPTIONS LIKE '% DIRECTORY=%'`,
 
 	own: []string{ownPlugins, ownFunctions, ownServers},
 

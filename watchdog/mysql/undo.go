@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
@@ -56,11 +57,7 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 			if err != nil || n == "0" {
 				return t.String() + " is not an InnoDB table", err
 			}
-			n, err = ss.scalar(ctx, "read the foreign keys that reference a table", `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
-				WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
-				AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
-				AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
-			if err != nil || n != "0" {
+			if cascades, err := ss.hasUnloggedCascades(ctx, t); cascades || err != nil {
 				return "a foreign key cascades changes from " + t.String() + " to other rows, which the binary log may not record", err
 			}
 			if lacks, err := ss.lacks(ctx, t); lacks || err != nil {
@@ -72,6 +69,29 @@ func (s *Server) UndoBlocker(ctx context.Context, tables []ChangedTable) (string
 		}
 		return "", nil
 	})
+}
+
+// hasUnloggedCascades reports whether a foreign key passes changes of t on to rows that the binary log may not have.
+func (ss *session) hasUnloggedCascades(ctx context.Context, t ChangedTable) (bool, error) {
+	const what = "read the foreign keys that reference a table"
+	if ss.version.flavor != flavorMariaDB {
+		n, err := ss.scalar(ctx, what, `SELECT COUNT(*) AS answer FROM information_schema.REFERENTIAL_CONSTRAINTS
+			WHERE UNIQUE_CONSTRAINT_SCHEMA = ? AND REFERENCED_TABLE_NAME = ?
+			AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))
+			AND NOT (? AND CONSTRAINT_SCHEMA = UNIQUE_CONSTRAINT_SCHEMA)`, t.Schema, t.Table, t.Cascades)
+		return n != "0", err
+	}
+
+	// MariaDB would open every table to answer from REFERENTIAL_CONSTRAINTS. The low four bits of TYPE are CASCADE
+	// and SET NULL, on delete and on update. A table with a similar name can match, which only refuses too much.
+	found, name := false, fileName(t.TableName)
+	const query = `SELECT REF_NAME AS parent, BINARY SUBSTRING_INDEX(REF_NAME, '/', 1) = SUBSTRING_INDEX(FOR_NAME, '/', 1) AS same_schema
+		FROM information_schema.INNODB_SYS_FOREIGN WHERE TYPE & 15`
+	err := ss.each(ctx, slowLimit, what, query, func(r *row) {
+		logged := t.Cascades && r.yes("same_schema")
+		found = found || !logged && strings.EqualFold(innodbName(r.text("parent")), name)
+	})
+	return err != nil || found, err
 }
 
 // lacks says that a log does not have a column that is not made from others. MariaDB leaves those
