@@ -41,7 +41,7 @@ func (t TableName) Exclusion(pattern string) SkippedTable {
 type TrackedTable struct {
 	TableName
 	// IDs are the InnoDB ids of the table or its partitions, which stay with the rows. Older releases recorded
-	// none.
+	// none. On MySQL they may be tablespace ids, which only package mysql tells apart.
 	IDs []uint64 `json:"ids,omitempty"`
 	// MaxTableID was the highest id of any table at the time. A table that is rebuilt later gets a higher one.
 	MaxTableID uint64 `json:"newest,omitempty"`

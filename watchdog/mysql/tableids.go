@@ -13,29 +13,37 @@ import (
 // TrackTables says how the rows of tables are found again later, under whatever name.
 func (s *Server) TrackTables(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
 	return in(ctx, s, func(ss *session) ([]model.TrackedTable, error) {
+		if tracked, err := ss.trackByTablespace(ctx, tables); tracked != nil || err != nil {
+			return tracked, err
+		}
 		ids, err := ss.tableIDs(ctx, 0)
 		if err != nil {
 			return nil, err
 		}
-		newest := uint64(0)
-		for i, is := range ids {
-			if is.building { // it takes the place of its table when that statement ends
-				break
-			}
-			newest = ids[i].id
-		}
-		out := make([]model.TrackedTable, len(tables))
-		for i, t := range tables {
-			out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
-			name := fileName(t)
-			for _, is := range ids {
-				if !is.building && is.name == name {
-					out[i].IDs = append(out[i].IDs, is.id)
-				}
-			}
-		}
-		return out, nil
+		return track(tables, ids), nil
 	})
+}
+
+// track notes the ids of tables, and the newest id of all.
+func track(tables []model.TableName, ids []tableID) []model.TrackedTable {
+	newest := uint64(0)
+	for i, is := range ids {
+		if is.building { // it takes the place of its table when that statement ends
+			break
+		}
+		newest = ids[i].id
+	}
+	out := make([]model.TrackedTable, len(tables))
+	for i, t := range tables {
+		out[i] = model.TrackedTable{TableName: t, MaxTableID: newest}
+		name := fileName(t)
+		for _, is := range ids {
+			if !is.building && is.name == name {
+				out[i].IDs = append(out[i].IDs, is.id)
+			}
+		}
+	}
+	return out
 }
 
 // FindTrackedTables says which tables have the rows now that others had. Where some are not found any more,
@@ -53,15 +61,15 @@ func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTa
 		if err != nil {
 			return err
 		}
-		from := uint64(1) << 63
-		for _, t := range traced {
-			from = slices.Min(append([]uint64{from, t.MaxTableID + 1}, t.IDs...))
-		}
-		ids, err := ss.tableIDs(ctx, from)
+		byTable, byTablespace, err := ss.idsFor(ctx, traced)
 		if err != nil {
 			return err
 		}
 		for _, t := range traced {
+			ids := byTable
+			if trackedByTablespace(t) {
+				ids = byTablespace
+			}
 			left := len(t.IDs)
 			for _, is := range ids {
 				if slices.Contains(t.IDs, is.id) {
@@ -86,6 +94,27 @@ func (s *Server) FindTrackedTables(ctx context.Context, traced []model.TrackedTa
 	found = sorted(found)
 	newer = slices.DeleteFunc(sorted(newer), func(t model.TableName) bool { return slices.Contains(found, t) })
 	return found, newer, err
+}
+
+// idsFor reads the table ids and the tablespace ids, each only if one of the tracked tables needs them.
+func (ss *session) idsFor(ctx context.Context, tracked []model.TrackedTable) (byTable, byTablespace []tableID, err error) {
+	var needed []uint64
+	for _, t := range tracked {
+		if !trackedByTablespace(t) {
+			needed = append(append(needed, t.MaxTableID+1), t.IDs...)
+		}
+	}
+	if len(needed) > 0 {
+		if byTable, err = ss.tableIDs(ctx, slices.Min(needed)); err != nil {
+			return nil, nil, err
+		}
+	}
+	if slices.ContainsFunc(tracked, trackedByTablespace) {
+		if byTablespace, err = ss.tablespaceIDs(ctx); err == nil {
+			byTablespace, err = ss.addSharedTables(ctx, byTablespace)
+		}
+	}
+	return byTable, byTablespace, err
 }
 
 func sorted(tables []model.TableName) []model.TableName {

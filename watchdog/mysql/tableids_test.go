@@ -62,6 +62,28 @@ func traces(t *testing.T, p *pair) {
 		t.Errorf("%v, %v", found, err)
 	}
 	whileBuilt(t, p, server)
+	if !p.source.maria {
+		sharedTablespace(t, p, server)
+	}
+}
+
+// sharedTablespace: MySQL tracks a table by its own tablespace, because that opens no tables. The table is still found
+// after it has moved to a shared tablespace, and is then tracked by its table id.
+func sharedTablespace(t *testing.T, p *pair, server *Server) {
+	p.source.must(t, "CREATE TABLE cmp.own (id INT PRIMARY KEY)")
+	table := model.TableName{Schema: "cmp", Table: "own"}
+	for i, statement := range []string{"ALTER TABLE cmp.own TABLESPACE innodb_system, RENAME cmp.shared", "RENAME TABLE cmp.shared TO cmp.renamed"} {
+		tracked, err := server.TrackTables(t.Context(), []model.TableName{table})
+		if err != nil || len(tracked[0].IDs) != 1 || trackedByTablespace(tracked[0]) != (i == 0) {
+			t.Fatalf("%s is tracked as %+v, %v", table, tracked, err)
+		}
+		p.source.must(t, statement)
+		table.Table = statement[strings.LastIndex(statement, ".")+1:]
+		found, newer, err := server.FindTrackedTables(t.Context(), tracked)
+		if err != nil || !slices.Equal(append(found, newer...), []model.TableName{table}) {
+			t.Errorf("%s: found %v and %v, %v", statement, found, newer, err)
+		}
+	}
 }
 
 // whileBuilt: a table that is just being rebuilt is found under the id that it gets.

@@ -1,0 +1,81 @@
+package mysql
+
+import (
+	"context"
+	"math"
+	"path"
+	"strconv"
+	"strings"
+
+	"resilver/watchdog/model"
+)
+
+// MySQL opens every table to list InnoDB's table ids, which takes up to half a minute for 20,000 tables. It lists
+// tablespace ids from its data dictionary. A table with a tablespace of its own keeps that id when it is renamed or
+// exchanged, and gets a higher one when it is rebuilt, so resilver tracks such a table by its tablespace.
+
+// tablespaceFlag marks the ids in a [model.TrackedTable] as tablespace ids.
+const tablespaceFlag = 1 << 52
+
+func trackedByTablespace(t model.TrackedTable) bool { return t.MaxTableID&tablespaceFlag != 0 }
+
+// trackByTablespace returns nil on MariaDB, and if any of the tables or partitions has no tablespace of its own.
+func (ss *session) trackByTablespace(ctx context.Context, tables []model.TableName) ([]model.TrackedTable, error) {
+	if ss.version.flavor != flavorMySQL {
+		return nil, nil
+	}
+	ids, err := ss.tablespaceIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	tracked := track(tables, ids)
+	for _, t := range tracked {
+		parts, err := ss.scalar(ctx, "count the partitions of a table", // a table without partitions has one row
+			"SELECT COUNT(*) AS answer FROM information_schema.PARTITIONS WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
+		if err != nil || len(t.IDs) == 0 || parts != strconv.Itoa(len(t.IDs)) || !trackedByTablespace(t) {
+			return nil, err
+		}
+	}
+	return tracked, nil
+}
+
+// tablespaceIDs lists the tables and partitions that have a tablespace of their own, the oldest first.
+func (ss *session) tablespaceIDs(ctx context.Context) ([]tableID, error) {
+	const query = `SELECT CAST(SPACE AS UNSIGNED) AS id, PATH AS path FROM information_schema.INNODB_TABLESPACES_BRIEF
+		WHERE SPACE_TYPE = 'Single' AND PATH LIKE '%.ibd' ORDER BY 1`
+	var out []tableID
+	err := ss.each(ctx, slowLimit, "read the ids of tablespaces", query, func(r *row) {
+		dir, file := path.Split(strings.TrimSuffix(r.text("path"), ".ibd"))
+		name := innodbName(path.Base(dir) + "/" + file)
+		if id := r.unsigned("id"); id < firstReservedTablespace {
+			out = append(out, tableID{id | tablespaceFlag, name, strings.HasSuffix(name, "/")})
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// firstReservedTablespace is below the ids of mysql.ibd, undo and temporary tablespaces, and above those of tables.
+const firstReservedTablespace = 0xF0000000
+
+// addSharedTables adds the InnoDB tables that have no tablespace of their own. Their age is unknown, so they count as
+// the newest: any of them may be a tracked table that was rebuilt.
+func (ss *session) addSharedTables(ctx context.Context, ids []tableID) ([]tableID, error) {
+	// Names are counted, because those that differ only in letters beyond ASCII are alike here.
+	unmatched := make(map[string]int, len(ids))
+	for _, t := range ids {
+		unmatched[t.name]++
+	}
+	err := ss.each(ctx, slowLimit, "list InnoDB tables", "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES WHERE ENGINE = 'InnoDB'", func(r *row) {
+		name := fileName(model.TableName{Schema: r.text("db"), Table: r.text("name")})
+		if unmatched[name]--; unmatched[name] < 0 {
+			ids = append(ids, tableID{id: math.MaxUint64, name: name})
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return ids, nil
+}
