@@ -139,6 +139,24 @@ func within(t *testing.T) context.Context {
 	return ctx
 }
 
+// Role changes do not use the handler that waits for a list of all tables.
+func TestReplicationState(t *testing.T) {
+	c := newCluster(t, "orders")
+	a, b := c.port("db1"), c.port("db2")
+	h := refuse()
+	h.ReplicationState = func(_ context.Context, caller string) (model.PeerState, error) {
+		return model.PeerState{Report: state.Report{Node: caller}}, nil
+	}
+	b.Handle(h)
+
+	if got, err := (ReplicationClient{a.Client()}).State(within(t), "db2"); err != nil || got.Report.Node != "db1" {
+		t.Errorf("got %+v, %v", got.Report, err)
+	}
+	if _, err := a.Client().State(within(t), "db2"); err == nil {
+		t.Error("the whole state came from ReplicationState")
+	}
+}
+
 func TestAPI(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.port("db1"), c.port("db2")

@@ -17,7 +17,12 @@ type rpcHandler func(ctx context.Context, h *Handlers, r *http.Request) (any, er
 
 // routes are the questions that a node answers; streams are in tunnel.go.
 var routes = map[string]rpcHandler{
-	"GET " + statePath:   func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.State(ctx, caller(r)) },
+	"GET " + statePath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
+		if r.URL.RawQuery == withoutContents {
+			return h.ReplicationState(ctx, caller(r))
+		}
+		return h.State(ctx, caller(r))
+	},
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
 	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
 	"GET /v1/config":     func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
@@ -127,6 +132,19 @@ func (q rpc[A]) ask(ctx context.Context, c *Client, node string, given any) (ans
 // State asks the named node to probe its mysqld now (model.Peers).
 func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
 	return rpc[model.PeerState]{path: statePath, what: "for its state"}.ask(ctx, c, node, nil)
+}
+
+// withoutContents is the query that selects [Handlers.ReplicationState]. Older releases ignore it and send the
+// whole state.
+const withoutContents = "contents=no"
+
+// ReplicationClient is a Client for role changes and repointing, which must not wait until a node has listed its
+// tables.
+type ReplicationClient struct{ *Client }
+
+// State is [Client.State], but the response may lack Contents.
+func (c ReplicationClient) State(ctx context.Context, node string) (model.PeerState, error) {
+	return rpc[model.PeerState]{path: statePath + "?" + withoutContents, what: "for its state"}.ask(ctx, c.Client, node, nil)
 }
 
 // Account asks the named node by which account its server replicates. Neither the answer nor

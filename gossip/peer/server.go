@@ -33,6 +33,8 @@ type Handlers struct {
 	Objects      func(ctx context.Context) ([]string, error)
 	Structure    func(ctx context.Context) (model.SchemaSnapshot, error)
 	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
+	// ReplicationState is State without Contents.
+	ReplicationState func(ctx context.Context, caller string) (model.PeerState, error)
 	// ErrantGTIDs is the errant rule, see model.Peers; of primary only the
 	// sets and the server_id are given.
 	ErrantGTIDs func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)

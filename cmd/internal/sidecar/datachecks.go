@@ -17,7 +17,7 @@ func (s *Sidecar) buildDataChecks() (err error) {
 	fresh := s.maxReportAge()
 	if s.historyLoss, err = historyloss.New(historyloss.Options{
 		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval, MaxReportAge: fresh, Policy: s.policy,
-		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.port.Client(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
+		LastSeen: s.recorder, Server: s.server, Cluster: s.gossip, Leases: s.leases, Peers: s.replicationPeers(), Origin: s.port.Client().Origin, Logger: s.o.Logger,
 	}); err != nil {
 		return err
 	}

@@ -47,7 +47,7 @@ func (s *Sidecar) buildHealer() error {
 	s.instance = facts.Instance
 	s.follower = facts.ReplicationLoginCheck
 	s.withCredentials, s.forgetErrant = facts.WithPassword, facts.ClearErrant
-	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: facts.Peers, WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
+	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},

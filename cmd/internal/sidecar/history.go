@@ -44,7 +44,7 @@ func (d *daemon) queryPeers(ctx context.Context) (all []model.Record) {
 			continue
 		}
 		asked.Go(func() {
-			if state, err := d.port.Client().State(ctx, name); err == nil {
+			if state, err := d.replicationPeers().State(ctx, name); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				all = append(all, state.Remedies...)

@@ -21,7 +21,7 @@ import (
 // request but names, numbers, GTID sets, and values of keys.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
-		State: s.peerState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, ErrantGTIDs: s.server.ErrantGTIDs,
+		State: s.peerState, ReplicationState: s.peerReplicationState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, ErrantGTIDs: s.server.ErrantGTIDs,
 		Lease: s.leases.Handle, Checksums: s.peerChecksums, PeerCheck: s.peerCheck, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
 		Secrets: s.secret.status, Peer: s.role, Renew: s.handleLeaseRenewal,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
@@ -53,8 +53,25 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState
 			contents.MissingForClone = append(contents.MissingForClone, s.missingDataReason(ctx)...)
 		}
 	}
-	state := model.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Remedies: s.loop.Remedies(), Dataless: s.dataless()}
-	return state, nil
+	return s.stateForMembers(obs, contents), nil
+}
+
+// peerReplicationState is peerState without the contents. It neither waits for them nor has them queried again.
+func (s *Sidecar) peerReplicationState(ctx context.Context, caller string) (model.PeerState, error) {
+	obs := s.server.Observe(ctx)
+	if !s.leases.IsMember(caller) {
+		return stateForNonMembers(obs), nil
+	}
+	return s.stateForMembers(obs, model.Contents{Err: "not requested"}), nil
+}
+
+func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents) model.PeerState {
+	return model.PeerState{Report: s.loop.Report(), Observation: obs, Diagnosis: s.loop.Diagnosis(), Contents: contents, Remedies: s.loop.Remedies(), Dataless: s.dataless()}
+}
+
+// replicationPeers is the client for callers that do not read a peer's contents.
+func (s *Sidecar) replicationPeers() peer.ReplicationClient {
+	return peer.ReplicationClient{Client: s.port.Client()}
 }
 
 // peerAccount is by which account this node's server replicates, or would.
@@ -141,10 +158,7 @@ func (c *contentsCache) latest() model.Contents {
 		rest = max(rest, contentsFresh)
 	}
 	if time.Since(c.at) > rest {
-		select {
-		case c.renew <- struct{}{}:
-		default:
-		}
+		c.requestRenewal()
 	}
 	return c.last
 }
@@ -159,11 +173,20 @@ func (c *contentsCache) wait(ctx context.Context) (last model.Contents) {
 	return last
 }
 
-// invalidate has the next answer be that of a new server.
+// invalidate discards the contents of a server that was replaced, and queries the new one at once. With many tables
+// that takes longer than a request waits.
 func (c *contentsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last, c.at = model.Contents{Err: "not queried yet"}, time.Time{}
+	c.requestRenewal()
+}
+
+func (c *contentsCache) requestRenewal() {
+	select {
+	case c.renew <- struct{}{}:
+	default:
+	}
 }
 
 // run asks again and again until ctx ends.
