@@ -88,6 +88,16 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 		}
 	}
 
+	// A row repair must not wait until every table has been listed for a clone.
+	mayRepairRows := !req.Manual && !req.Rejoin && l.State().MainCondition().Is(state.RowFault)
+	if mayRepairRows && req.Listings == policy.ListingsCurrent {
+		unlisted := req
+		unlisted.Listings = policy.ListingsRecorded
+		if decision, plan := l.Evaluate(ctx, unlisted); decision.RepairRows {
+			return decision, plan
+		}
+	}
+
 	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
 	input := l.policyInput()
 	if facts.Self.Reachable && needsFreshCause(input.State, req) {

@@ -2,6 +2,7 @@ package watchdog
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"resilver/watchdog/model"
@@ -79,6 +80,44 @@ func TestRebuildRightAfterRowRepair(t *testing.T) {
 			if plan.Cause.GTID != c.wantGTID {
 				t.Errorf("%s, manual %t: the recorded cause is %+v", name, manual, plan.Cause)
 			}
+		}
+	}
+}
+
+// listingsRecorder is a Gatherer that notes which listings it was asked for.
+type listingsRecorder struct {
+	facts policy.Facts
+	asked []policy.Listings
+}
+
+func (g *listingsRecorder) GatherFacts(_ context.Context, _ state.View, req policy.RebuildRequest) policy.Facts {
+	g.asked = append(g.asked, req.Listings)
+	return g.facts
+}
+
+// A row repair starts without listing all tables. A decision to clone needs the current lists.
+func TestRowRepairDoesNotWaitForListings(t *testing.T) {
+	for name, c := range map[string]struct {
+		repair policy.CheckResult
+		want   []policy.Listings
+	}{
+		"repairable": {NoProblem, []policy.Listings{policy.ListingsRecorded}},
+		"blocked":    {policy.CheckResultOf("no privileges", nil), []policy.Listings{policy.ListingsRecorded, policy.ListingsCurrent}},
+	} {
+		gatherer := &listingsRecorder{facts: *Broken().Facts}
+		gatherer.facts.Repair = c.repair
+		gatherer.facts.Self.Sources[0].AutoPosition = true
+		gatherer.facts.Self.Sources[0].Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: 1032}
+		f := &formerLoop{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+		l := f.loop(Broken().Policy)
+		l.opts.Node, l.opts.Gatherer, l.opts.Healer = "db2", gatherer, observedOnly{f}
+		f.obs = gatherer.facts.Self
+		l.assess(f.obs, nil, Now)
+
+		l.Evaluate(t.Context(), policy.RebuildRequest{})
+
+		if !slices.Equal(gatherer.asked, c.want) {
+			t.Errorf("%s: asked for listings %v, want %v", name, gatherer.asked, c.want)
 		}
 	}
 }

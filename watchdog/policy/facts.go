@@ -84,9 +84,10 @@ func (d *DownServer) describe() string {
 // LocalObjects lists the database objects that exist only on the local node. They were either created there, for
 // example with sql_log_bin=0, or dropped on the primary after replication broke. resilver cannot tell which.
 type LocalObjects struct {
-	Objects []string
-	Err     string // why they could not be listed
-	Checked bool   // false if they were never queried
+	Deferred bool // not listed yet; see [Listings]
+	Objects  []string
+	Err      string // why they could not be listed
+	Checked  bool   // false if they were never queried
 }
 
 // DonorFacts is the response of a donor candidate.

@@ -141,6 +141,8 @@ func (e *evaluator) listLocalObjects() {
 	switch {
 	case facts.Down != nil:
 		e.pass(id, "unknown because mysqld is down; any local objects stay in the old datadir")
+	case local.Deferred:
+		e.pass(id, "not listed yet; a full rebuild lists them before it clones")
 	case !local.Checked || local.Err != "":
 		e.unknown(id, textOrNone(local.Err))
 	default:

@@ -55,12 +55,27 @@ type RebuildRequest struct {
 	Archive bool
 	// RowsOnly rules out a clone, so facts that only a clone needs are not gathered.
 	RowsOnly bool
+	// Listings says how current the facts must be that take longer to gather with more tables.
+	Listings Listings
 
 	From     string   // the requested donor; empty for the best one
 	Method   string   // the requested clone method; empty for the first compatible one
 	Override []string // ids of overridable guards that are allowed to fail
 	BackupTo string   // the destination of a drill that is a backup
 }
+
+// Listings says how current the lists of external tablespaces and local objects must be. A rebuild always reads both
+// again under its lease, before it clones.
+type Listings int
+
+const (
+	// ListingsCurrent waits for the servers.
+	ListingsCurrent Listings = iota
+	// ListingsRecent accepts earlier results if the servers are slow. It is for a decision that is only displayed.
+	ListingsRecent
+	// ListingsRecorded uses only what the sidecar already knows. It is for deciding on a row repair.
+	ListingsRecorded
+)
 
 // Overrides returns the ids of the overridden guards. A wiped node also overrides the guards that protect the data
 // it no longer has. The circuit breaker still applies, because it opened for a failure after the wipe.

@@ -31,8 +31,12 @@ func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
 // Plan asks everything anew and says what would be done now, or whether an
 // operator's rollback, or rebuild that wipes first or provisions, could.
 func (d *daemon) Plan(ctx context.Context, w admin.PlanRequest) (admin.Plan, error) {
-	decision, _ := d.loop.Evaluate(ctx, policy.RebuildRequest{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
-		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin})
+	req := policy.RebuildRequest{Manual: w.Rollback || w.WipeFirst || w.Provision || w.Rejoin,
+		Rollback: w.Rollback, WipeFirst: w.WipeFirst, Provision: w.Provision, Rejoin: w.Rejoin, Archive: w.Rejoin}
+	if !w.Rollback && !w.WipeFirst { // local objects block these two, so their list must be current
+		req.Listings = policy.ListingsRecent
+	}
+	decision, _ := d.loop.Evaluate(ctx, req)
 	if w.Rejoin && d.alreadyRejoinedTo(decision) != "" {
 		return d.Plan(ctx, admin.PlanRequest{})
 	}

@@ -63,6 +63,8 @@ type Checker struct {
 	offers  sourceCache[bool]  // whether a source offers TLS
 	looked  cachedBlockers     // who would keep the server from being closed
 	taken   map[datadir.Ref]cachedDiskUsage
+
+	tablespaceListing, objectListing listing // for policy.ListingsRecent
 }
 
 // GatherFacts asks what the guards of a rebuild must know: this node's server, the
@@ -73,7 +75,7 @@ func (s *Checker) GatherFacts(ctx context.Context, v state.View, w policy.Rebuil
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
 	g := factCollector{s: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.RowsOnly, rejoin: w.Rejoin, archives: s.Policy().ArchivesErrant() || w.Archive}
-	g.sets = s.Server
+	g.sets, g.listings = s.Server, w.Listings
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		g.sets = gtids.ViaPeer(s.Peers, g.role.Primary)
 		g.down()
@@ -174,6 +176,7 @@ type factCollector struct {
 	rejoin    bool
 	archives  bool // what only this node has may be archived
 	manual    bool // an operator asks, who may have mended what was refused a while ago
+	listings  policy.Listings
 	f         policy.Facts
 }
 

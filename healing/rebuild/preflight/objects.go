@@ -1,6 +1,8 @@
 package preflight
 
 import (
+	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -37,6 +39,10 @@ func (g *factCollector) local() {
 		return
 	}
 	objects, err := g.localObjects()
+	if errors.Is(err, errStillListing) {
+		g.f.LocalObjects.Deferred = true
+		return
+	}
 	g.f.LocalObjects.Checked = true
 	if err != nil {
 		g.f.LocalObjects.Err = err.Error()
@@ -59,34 +65,51 @@ func (g *factCollector) localObjects() ([]string, error) {
 	if was.donors == donors && time.Since(was.at) < localFor && !g.anew && !g.wiping {
 		return was.objects, nil
 	}
-	left, err := g.s.Server.Objects(g.ctx)
+	list := func(ctx context.Context) ([]string, error) { return g.s.listLocalObjects(ctx, names) }
+	switch g.listings {
+	case policy.ListingsRecorded:
+		return nil, errStillListing
+	case policy.ListingsRecent: // kept apart from the cache, which a rebuild resets and then relies on
+		return g.s.objectListing.recent(g.ctx, donors, list)
+	case policy.ListingsCurrent:
+	}
+	objects, err := list(g.ctx)
 	if err != nil {
 		return nil, err
 	}
-	there, err := g.s.Peers.Objects(g.ctx, names[0])
+	g.s.mu.Lock()
+	g.s.local = cachedLocalObjects{donors: donors, at: time.Now(), objects: objects}
+	g.s.mu.Unlock()
+	return objects, nil
+}
+
+// listLocalObjects compares this node's objects with those of nodes, the first of which is the primary.
+func (s *Checker) listLocalObjects(ctx context.Context, nodes []string) ([]string, error) {
+	left, err := s.Server.Objects(ctx)
+	if err != nil {
+		return nil, err
+	}
+	there, err := s.Peers.Objects(ctx, nodes[0])
 	if err != nil {
 		return nil, err
 	}
 	left = without(left, there)
-	if len(left) > 0 && len(names) > 1 {
-		left = without(left, g.common(names[1:]))
+	if len(left) > 0 && len(nodes) > 1 {
+		left = without(left, s.common(ctx, nodes[1:]))
 	}
-	now := cachedLocalObjects{donors: donors, at: time.Now()}
+	var names []string
 	for _, o := range left {
-		now.objects = append(now.objects, o.String())
+		names = append(names, o.String())
 	}
-	g.s.mu.Lock()
-	g.s.local = now
-	g.s.mu.Unlock()
-	return now.objects, nil
+	return names, nil
 }
 
 // common are the objects that all of these nodes have; one that does not answer
 // has none.
-func (g *factCollector) common(nodes []string) []string {
+func (s *Checker) common(ctx context.Context, nodes []string) []string {
 	count := map[string]int{}
 	for _, node := range nodes {
-		keys, _ := g.s.Peers.Objects(g.ctx, node)
+		keys, _ := s.Peers.Objects(ctx, node)
 		for _, key := range keys {
 			count[key]++
 		}

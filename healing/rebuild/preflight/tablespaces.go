@@ -10,11 +10,23 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/node/swap"
 	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 )
 
 func (g *factCollector) ownScattered() ([]string, error) {
 	if g.last != nil {
 		return g.last.KnownExternalTablespaces()
+	}
+	if g.listings == policy.ListingsRecent {
+		paths, err := g.s.tablespaceListing.recent(g.ctx, g.f.Self.ServerUUID, g.s.Server.ExternalTablespaces)
+		if !errors.Is(err, errStillListing) {
+			return paths, err
+		}
+	}
+	if g.listings != policy.ListingsCurrent {
+		if last, err := g.s.LastSeen(); err == nil && !last.ExternalTablespacesAt.IsZero() {
+			return last.KnownExternalTablespaces()
+		}
 	}
 	return g.s.Server.ExternalTablespaces(g.ctx)
 }

@@ -1,0 +1,73 @@
+package preflight
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+const (
+	// listingWait is how long `resilver plan` waits for a query that reads every table's definition.
+	listingWait = time.Second
+	// listingTimeout bounds such a query when it continues in the background.
+	listingTimeout = 2 * time.Minute
+	// listingShare limits a slow query to one part in so many of the time.
+	listingShare = 20
+)
+
+// errStillListing means that a listing has no result yet.
+var errStillListing = errors.New("the tables are still being listed")
+
+// listing runs a query that takes longer with more tables, for callers that must not wait for it.
+type listing struct {
+	mu      sync.Mutex
+	running chan struct{} // closed when the current query ends; nil if none is running
+	began   time.Time     // of the current or last query
+	key     string        // what the result is valid for
+	names   []string
+	err     error
+	ended   time.Time
+	took    time.Duration
+}
+
+// recent returns a new result if the query is fast. Otherwise it returns the last result for key, or errStillListing,
+// and lets the query continue in the background.
+func (l *listing) recent(ctx context.Context, key string, query func(context.Context) ([]string, error)) ([]string, error) {
+	l.mu.Lock()
+	slow := l.key == key && l.err == nil && l.took > listingWait
+	if l.running == nil && (!slow || time.Since(l.ended) > listingShare*l.took) {
+		l.running, l.began = make(chan struct{}), time.Now()
+		go l.run(context.WithoutCancel(ctx), key, query)
+	}
+	running, wait := l.running, listingWait-time.Since(l.began)
+	l.mu.Unlock()
+
+	if !slow {
+		select {
+		case <-running:
+		case <-ctx.Done():
+		case <-time.After(wait):
+		}
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ended.IsZero() || l.key != key {
+		return nil, errStillListing
+	}
+	return l.names, l.err
+}
+
+func (l *listing) run(ctx context.Context, key string, query func(context.Context) ([]string, error)) {
+	ctx, cancel := context.WithTimeout(ctx, listingTimeout)
+	defer cancel()
+	names, err := query(ctx)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.key, l.names, l.err = key, names, err
+	l.ended, l.took = time.Now(), time.Since(l.began)
+	close(l.running)
+	l.running = nil
+}
