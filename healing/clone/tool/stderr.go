@@ -17,11 +17,16 @@ const (
 // stderrBuffer keep what matters of a program's standard error: its last lines,
 // and those that complain. The tools write a line for every file.
 type stderrBuffer struct {
-	mu       sync.Mutex
-	part     []byte   // of a line whose end has not come
-	tail     []string // the last lines
-	complain []string // the last ones that complain
+	mu           sync.Mutex
+	part         []byte   // of a line whose end has not come
+	tail         []string // the last lines
+	complain     []string // the last ones that complain
+	tooManyFiles bool     // a line said that the open file limit was reached
 }
+
+// tooManyFilesHint comes before the tool's own words, which end with what looks like a corrupt file.
+const tooManyFilesHint = "too many open files: the tool needs one for each InnoDB table and partition; " +
+	"raise the sidecar's hard limit on every node (LimitNOFILE under systemd)"
 
 // noise are lines about one file, whose name may say anything.
 var noise = regexp.MustCompile(`Streaming |Copying |Compressing |Decompressing |Moving |\.\.\.done|DONE:|>> log scanned|\[Note\]`)
@@ -64,6 +69,7 @@ func (l *stderrBuffer) line(text string) {
 	l.tail = keep(l.tail, text, maxTail)
 	if complaint.MatchString(text) && !noise.MatchString(text) {
 		l.complain = keep(l.complain, text, maxReasons)
+		l.tooManyFiles = l.tooManyFiles || strings.Contains(text, "Too many open files")
 	}
 }
 
@@ -91,6 +97,9 @@ func (l *stderrBuffer) last() string {
 func (l *stderrBuffer) reason() string {
 	l.mu.Lock()
 	complaints := strings.Join(l.complain, "; ")
+	if l.tooManyFiles {
+		complaints = tooManyFilesHint + ": " + complaints
+	}
 	l.mu.Unlock()
 	if complaints != "" {
 		return complaints

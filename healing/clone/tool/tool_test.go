@@ -114,3 +114,18 @@ func TestProcessSucceeds(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOpenFileLimitIsNamed(t *testing.T) {
+	var l stderrBuffer
+	for _, line := range []string{ // mariadb-backup 10.11
+		"2026-12-30  0:59:13 0 [ERROR] InnoDB: Error number 24 means 'Too many open files'",
+		"2026-12-30  0:59:13 0 [ERROR] InnoDB: File ./s00/t585.ibd: 'open' returned OS error 224.",
+		"2026-12-30  0:59:13 0 [Warning] InnoDB: Cannot open './s00/t585.ibd'.",
+		"[00] FATAL ERROR: 2026-12-30 00:59:13 Failed to validate first page of the file s00/t585, error 61",
+	} {
+		l.line(line)
+	}
+	if reason := l.reason(); !strings.HasPrefix(reason, tooManyFilesHint) {
+		t.Errorf("the reason is %q", reason)
+	}
+}
