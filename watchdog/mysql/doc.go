@@ -29,7 +29,7 @@
 //     it
 //   - contents.go, donor.go, clone.go: cloning
 //   - objects.go, userobjects.go, schema.go, extensions.go: objects created with SQL
-//   - checksum.go, checksum_table.go, snapshot.go: comparing tables
+//   - checksum*.go, snapshot.go: comparing tables
 //   - restorerows*.go: restoring the rows on which an applier has stopped
 //   - repair*.go, missingrows.go: repairing the rows that a comparison has found
 //   - undo.go: rolling back transactions (flashback)

@@ -1,6 +1,8 @@
-// Package compare compares a replica's tables with the primary's by checksums of key ranges. The replica advances
-// from position to position, so that both checksums of a range are taken at the same position. The caller decides
-// what to do about a difference. Start with compare.go.
+// Package compare compares a replica's tables with the primary's by checksums of key ranges. The replica reads each
+// range once it has applied the position of the primary's snapshot. The caller decides what to do about a difference.
+//
+// Start with compare.go. A live replica may be past that position, so window.go keeps the two reads close together,
+// and pinpoint.go and hot.go tell real differences from concurrent writes.
 //
 // It may import only healing/{rows,node}, watchdog and config packages.
 package compare

@@ -3,8 +3,8 @@
 // difference is left to an operator.
 //
 // Package healing/rows/compare finds the ranges that differ, and healing/rows/repair writes the rows under the
-// rebuild lease. Start with scan.go. state.go stores findings and progress in state_dir/scan.json, and copy.go runs
-// the same comparison on a copy during its test start.
+// rebuild lease. Start with scan.go. priority.go chooses the next tables, state.go stores findings and progress in
+// state_dir/scan.json, and copy.go runs the same comparison on a copy during its test start.
 //
 // It may import only healing/{rows,node}, watchdog and config packages.
 package scan
