@@ -80,7 +80,7 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			missing, err := r.opts.Server.GTIDSubtract(ctx, target, obs.Executed)
 			watchingRepair := repairing && time.Since(started) < repairWatchTime
 			advancing := progress.advances >= requiredAdvances && !watchingRepair
-			caughtUp := missing == "" && (time.Since(progress.runningSince) >= idleWatchTime || r.hasApplied(ctx, obs))
+			caughtUp := missing == "" && (time.Since(progress.runningSince) >= r.idleWatch() || r.hasApplied(ctx, obs))
 			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(ctx, obs)) {
 				return nil
 			}
@@ -107,6 +107,15 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// idleWatch is how long an idle replica is watched. One that was healthy has no fault that could return, and the
+// wait would double its downtime.
+func (r *Rebuild) idleWatch() time.Duration {
+	if r.journal.Record.Cause.Class == state.ClassHealthy {
+		return 0
+	}
+	return idleWatchTime
 }
 
 // hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back. After a

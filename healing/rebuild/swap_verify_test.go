@@ -193,12 +193,17 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 	for name, c := range map[string]struct {
 		target     int
 		failedGTID string
+		class      state.Class
 		at         func(time.Duration) (executed, errno int)
 		wantErr    string
 		within     time.Duration
 	}{
 		"idle": {
 			target: 10, within: idleWatchTime + tick,
+			at: func(time.Duration) (int, int) { return 10, 0 },
+		},
+		"idle, and healthy before": {
+			target: 10, class: state.ClassHealthy, within: tick,
 			at: func(time.Duration) (int, int) { return 10, 0 },
 		},
 		"idle, and the error returns": {
@@ -223,7 +228,7 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 				r := copied(t, &trio{})
 				server := &scripted{started: time.Now(), target: c.target, at: c.at}
 				r.opts.Server, r.opts.VerifyStall = server, 10*time.Second
-				r.journal.Executed, r.journal.Record.Cause.GTID = "10", c.failedGTID
+				r.journal.Executed, r.journal.Record.Cause = "10", state.Cause{Class: c.class, GTID: c.failedGTID}
 
 				err := r.awaitReplication(t.Context())
 
