@@ -82,3 +82,19 @@ func TestMariaDBFindsCascadingForeignKeys(t *testing.T) {
 		}
 	}
 }
+
+func TestProbeDoesNotWaitForBusySessions(t *testing.T) {
+	testtier.Integration(t)
+	s := open(t, lab.source.own.o)
+	for range maxSessions {
+		ss, err := s.session(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ss.release()
+	}
+
+	if obs := s.Observe(t.Context()); !obs.Reachable {
+		t.Errorf("the probe failed while background work held all sessions: %+v", obs)
+	}
+}

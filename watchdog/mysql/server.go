@@ -101,10 +101,10 @@ func newServer(o Options, proven *verifiedSource, origin *readOnlyOrigin) *Serve
 	return s
 }
 
-// urgent returns the Server for probing and fencing. On a hung disk, the statements of background checks never end,
-// and would soon occupy every session.
+// urgent returns the Server for probing and fencing, which must not wait for a session. Background work can occupy
+// them all: on a hung disk its statements never end, and with many tables they take seconds.
 func (s *Server) urgent() *Server {
-	if s.reserve != nil && s.hung.Load() >= maxSessions/2 {
+	if s.reserve != nil && (s.hung.Load() >= maxSessions/2 || s.db.Stats().InUse >= maxSessions-1) {
 		return s.reserve
 	}
 	return s
