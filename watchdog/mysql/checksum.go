@@ -20,42 +20,12 @@ const (
 	walkFor     = time.Second     // no chunk is begun later in a snapshot
 	chunkLimit  = 8 * time.Second // of one chunk at the primary
 	copyLimit   = 2 * time.Minute // of one chunk in a copy, whose server is small
+	tinyRows    = 200             // the most rows of a range that costs about as much as the statements that read it
 	packetLeast = 1 << 20         // of max_allowed_packet: a row's columns, the long ones hashed, are put together
 )
 
 // errNoTable is a table that is not there, or no base table.
 var errNoTable = errors.New("no such table")
-
-// ComparableTables lists the tables of user schemas that can be compared,
-// with about how many bytes each holds, and those that cannot. Needs SELECT and
-// REFERENCES on *.*.
-// Views, sequences and schema mysql, with its accounts, are in neither list: their rows are never compared.
-func (s *Server) ComparableTables(ctx context.Context) (tables []model.TableSize, out []model.SkippedTable, err error) {
-	rows, err := in(ctx, s, func(ss *session) (resultSet, error) {
-		if err := ss.mayCompare(ctx); err != nil {
-			return nil, err
-		}
-		return ss.queryWithin(ctx, slowLimit, "list tables to compare", `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, TABLE_TYPE AS type,
-			COALESCE(ENGINE, '') AS engine, COALESCE(DATA_LENGTH, 0) AS bytes FROM information_schema.TABLES
-			WHERE TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW', 'SEQUENCE', 'TEMPORARY')
-			AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2`)
-	})
-	if err != nil {
-		return nil, nil, err
-	}
-	for _, r := range rows {
-		t := model.TableSize{TableName: model.TableName{Schema: r.text("db"), Table: r.text("name")}, Bytes: int64(r.int("bytes"))}
-		switch kind, engine := r.text("type"), r.text("engine"); {
-		case kind != "BASE TABLE":
-			out = append(out, model.SkippedTable{Table: t.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
-		case engine != "InnoDB":
-			out = append(out, model.SkippedTable{Table: t.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
-		default:
-			tables = append(tables, t)
-		}
-	}
-	return tables, out, rows.err()
-}
 
 // mayCompare refuses a session that would not see everything, or not in full.
 func (ss *session) mayCompare(ctx context.Context) error {
@@ -119,7 +89,7 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 	if request.MaxSeconds > 0 {
 		span = min(span, time.Duration(request.MaxSeconds*float64(time.Second)))
 	}
-	deadline := time.Now().Add(span)
+	deadline, limit := time.Now().Add(span), time.Now().Add(walkFor)
 
 	hash := request.Hash
 	if hash != model.HashCRC && hash != model.HashLegacy { // a later release asks, and it also knows the first hash
@@ -132,7 +102,8 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 	layouts := ss.newLayoutReader(hash)
 
 	for i, r := range request.Ranges {
-		if i > 0 && time.Now().After(deadline) || request.WithRows && sizeOf(out.Chunks) > dataEnough {
+		started := time.Now()
+		if i > 0 && (started.After(deadline) || started.After(limit)) || request.WithRows && sizeOf(out.Chunks) > dataEnough {
 			return nil
 		}
 
@@ -141,11 +112,8 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 		if i == 0 {
 			upcoming = nil
 		}
-		readStart := time.Now()
 		l, err := layouts.read(ctx, r.TableName, upcoming)
-		deadline = deadline.Add(time.Since(readStart)) // or the layouts would be read again in the next snapshot
-
-		finished := false
+		finished, chunksBefore := false, len(out.Chunks)
 		if err == nil {
 			finished, err = ss.walk(ctx, l, r, request, deadline, out)
 		}
@@ -159,6 +127,12 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 			return err
 		}
 		out.RangesDone = i + 1
+
+		// A short snapshot keeps chunks from being read twice. For tiny tables that costs less than reading the
+		// remaining layouts again, so their time does not count.
+		if added := out.Chunks[chunksBefore:]; len(added) == 1 && added[0].Rows <= tinyRows {
+			deadline = deadline.Add(time.Since(started))
+		}
 	}
 	return nil
 }
@@ -167,7 +141,7 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 func missing(err error) bool { return errors.Is(err, errNoTable) || errno(err) == 1146 }
 
 // walk reads a range chunk by chunk until its end or the deadline, and reports whether it reached the end.
-func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, until time.Time, out *model.Checksums) (through bool, err error) {
+func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange, order model.ChecksumRequest, deadline time.Time, out *model.Checksums) (through bool, err error) {
 	if order.WithRows {
 		if err := l.writable(); err != nil {
 			return false, fmt.Errorf("%w: %w", model.ErrRowsNotRepairable, err)
@@ -180,7 +154,8 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 		if w.After != nil || w.Upto != nil {
 			return false, fmt.Errorf("%s has no primary key usable for chunking: %w", w.TableName, model.ErrPrimaryKeyChanged)
 		}
-		large, err := ss.largerThan(ctx, l, wholeBytes)
+		size, err := ss.dataLength(ctx, l.TableName)
+		large := size > wholeBytes
 		if err == nil && large {
 			out.Skipped = append(out.Skipped, model.SkippedTable{Table: w.String(), Reason: noKey})
 		}
@@ -217,20 +192,11 @@ func (ss *session) walk(ctx context.Context, l *tableLayout, w model.TableRange,
 		if last || w.Random {
 			return true, nil
 		}
-		if time.Now().After(until) {
+		if time.Now().After(deadline) {
 			return false, nil
 		}
 		after = upto
 	}
-}
-
-func (ss *session) largerThan(ctx context.Context, l *tableLayout, bytes int64) (bool, error) {
-	r, err := ss.one(ctx, "read the size of a table",
-		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", l.Schema, l.Table)
-	if err != nil {
-		return false, err
-	}
-	return int64(r.int("answer")) > bytes, r.err()
 }
 
 // nth is the key of the last row of the chunk after a key, nil where there are

@@ -3,6 +3,7 @@ package mysql
 import (
 	"fmt"
 	"reflect"
+	"slices"
 	"testing"
 
 	"resilver/watchdog/model"
@@ -16,13 +17,24 @@ func manyTables(t *testing.T, p *pair, source *Server) {
 	for _, r := range everywhere() {
 		tables = append(tables, r.TableName)
 	}
-	statements := []string{"CREATE TABLE cmp.INTS (other_case INT PRIMARY KEY)", "CREATE VIEW cmp.a_view AS SELECT 1 AS v"}
+	statements := []string{"CREATE TABLE cmp.INTS (other_case INT PRIMARY KEY)", "CREATE VIEW cmp.a_view AS SELECT 1 AS v",
+		"CREATE TABLE cmp.no_stats (k INT PRIMARY KEY) STATS_PERSISTENT = 0", "CREATE TABLE cmp.parts (k INT PRIMARY KEY) PARTITION BY HASH (k) PARTITIONS 2"}
 	for i := range 2 * minLayoutBatch {
 		tables = append(tables, table(fmt.Sprintf("small_%d", i)))
 		statements = append(statements, fmt.Sprintf("CREATE TABLE cmp.small_%d (c%d INT, k INT PRIMARY KEY)", i, i))
 	}
 	p.source.must(t, statements...)
 	tables = append(tables, table("INTS"))
+
+	listed, _, err := source.ComparableTables(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range append(tables, table("no_stats"), table("parts")) {
+		if i := slices.IndexFunc(listed, func(t model.TableSize) bool { return t.TableName == name }); i < 0 || listed[i].Bytes == 0 {
+			t.Errorf("%s is not listed with a size: %v", name, listed)
+		}
+	}
 
 	ss, err := source.session(t.Context())
 	if err != nil {

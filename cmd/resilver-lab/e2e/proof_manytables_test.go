@@ -14,8 +14,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestManyTables rebuilds a replica of a primary with 20,000 tables, or as many as TABLES says. The rebuild must
-// succeed within the default deadlines, and no sidecar may use 150 MB.
+// TestManyTables rebuilds a replica of a primary with 20,000 tables, or as many as TABLES says, and scans it.
+// Both must succeed within the default deadlines, and no sidecar may use 150 MB.
 func TestManyTables(t *testing.T) {
 	tables := 20_000
 	if n, err := strconv.Atoi(os.Getenv("TABLES")); err == nil {
@@ -33,6 +33,12 @@ func TestManyTables(t *testing.T) {
 		record := ended(t, replica, 1, 10*time.Minute)
 		if record.Outcome != model.Healed || record.SchemaCheck == nil || record.SchemaCheck.Objects < tables {
 			t.Fatalf("outcome %s, schema check %v: %s", record.Outcome, record.SchemaCheck, record.Error)
+		}
+
+		var scan model.ScanStatus
+		must(t, replica.Ask(t.Context(), &scan, "scan"))
+		if scan.Tables < tables || scan.VerifiedAt.IsZero() {
+			t.Errorf("the scan verified %d of %d tables; least recently: %s", scan.Tables, tables, scan.Oldest)
 		}
 
 		for _, n := range c.Nodes {

@@ -1,0 +1,89 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// ComparableTables lists the tables of user schemas that can be compared, with their approximate sizes, and those
+// that cannot. Views, sequences and the mysql schema are in neither list. It needs SELECT and REFERENCES on *.*.
+func (s *Server) ComparableTables(ctx context.Context) ([]model.TableSize, []model.SkippedTable, error) {
+	const query = `SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name, TABLE_TYPE AS type, COALESCE(ENGINE, '') AS engine
+		FROM information_schema.TABLES WHERE TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW', 'SEQUENCE', 'TEMPORARY')
+		AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1, 2`
+
+	var tables []model.TableSize
+	var skipped []model.SkippedTable
+	err := s.with(ctx, func(ss *session) error {
+		if err := ss.mayCompare(ctx); err != nil {
+			return err
+		}
+		err := ss.each(ctx, slowLimit, "list tables to compare", query, func(r *row) {
+			name := model.TableName{Schema: r.text("db"), Table: r.text("name")}
+			switch kind, engine := r.text("type"), r.text("engine"); {
+			case kind != "BASE TABLE":
+				skipped = append(skipped, model.SkippedTable{Table: name.String(), Reason: "it is a " + strings.ToLower(kind) + " table"})
+			case engine != "InnoDB":
+				skipped = append(skipped, model.SkippedTable{Table: name.String(), Reason: "engine " + engine + " does not support consistent snapshots"})
+			default:
+				tables = append(tables, model.TableSize{TableName: name})
+			}
+		})
+		if err != nil {
+			return err
+		}
+		return ss.estimateSizes(ctx, tables)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return tables, skipped, nil
+}
+
+// partitionSuffix follows the table's name in InnoDB's statistics of a partition.
+var partitionSuffix = regexp.MustCompile(`#[Pp]#.*`)
+
+// sizeLookupTime bounds the time spent on tables without persistent statistics. The others keep a size of zero.
+const sizeLookupTime = 2 * time.Second
+
+// estimateSizes fills in the sizes from InnoDB's persistent statistics. information_schema has the same figures, but
+// opens every table for them, which takes half a minute for 20,000 tables.
+func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) error {
+	const query = `SELECT database_name AS db, table_name AS name, clustered_index_size * @@innodb_page_size AS bytes
+		FROM mysql.innodb_table_stats`
+	sizes := map[model.TableName]int64{}
+	err := ss.each(ctx, slowLimit, "read table statistics", query, func(r *row) {
+		name := model.TableName{Schema: r.text("db"), Table: partitionSuffix.ReplaceAllString(r.text("name"), "")}
+		sizes[name] += int64(r.int("bytes"))
+	})
+	if err != nil && (errno(err) == 0 || errors.Is(err, ErrStatementTimeout)) { // InnoDB also runs without that table
+		return err
+	}
+
+	deadline := time.Now().Add(sizeLookupTime)
+	for i := range tables {
+		size, known := sizes[tables[i].TableName]
+		if !known && time.Now().Before(deadline) {
+			if size, err = ss.dataLength(ctx, tables[i].TableName); err != nil {
+				return err
+			}
+		}
+		tables[i].Bytes = size
+	}
+	return nil
+}
+
+// dataLength is the approximate size of a table's rows, or zero if there is no such table.
+func (ss *session) dataLength(ctx context.Context, t model.TableName) (int64, error) {
+	r, err := ss.one(ctx, "read the size of a table",
+		"SELECT COALESCE(MAX(DATA_LENGTH), 0) AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?", t.Schema, t.Table)
+	if err != nil {
+		return 0, err
+	}
+	return int64(r.int("answer")), r.err()
+}
