@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -143,7 +144,10 @@ func (c *Comparison) CompareRanges(ctx context.Context, ranges []model.TableRang
 			err = c.advance(ctx, &r)
 		}
 
-		if r.snapshots > 0 && ctx.Err() == nil { // also after an error, so that it is attributed to the right table
+		if ctx.Err() != nil { // the round's differences were not examined, so this is no success
+			return cmp.Or(err, context.Cause(ctx))
+		}
+		if r.snapshots > 0 { // also after an error, so that it is attributed to the right table
 			if err := c.report(ctx, &r); err != nil {
 				return err
 			}

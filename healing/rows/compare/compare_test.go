@@ -205,3 +205,22 @@ func TestExcludedTablesAreLeftOut(t *testing.T) {
 		t.Errorf("%+v", out)
 	}
 }
+
+func TestCancelledComparisonIsNoSuccess(t *testing.T) {
+	table := tableWalk("a").TableName
+	primary, replica := comparetest.Tables{table: {1: 1}}, comparetest.Tables{table: {1: 2}}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	c := asking(func(request model.ChecksumRequest) (model.Checksums, error) {
+		return primary.Answer(request, 20, func() bool { return false }), nil
+	})
+	c.o.SyncTo = func(context.Context, string) error { return nil }
+	c.o.Checksums = func(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
+		cancel()
+		return replica.Sums(chunks), nil
+	}
+
+	if found, _, err := c.CompareInChunks(ctx, []model.TableRange{tableWalk("a")}, 0); err == nil && len(found) == 0 {
+		t.Error("a table that differs was reported as equal")
+	}
+}

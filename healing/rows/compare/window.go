@@ -80,7 +80,7 @@ func (w *window) observe(step int, batch *model.Checksums, differ int) {
 	case w.differ >= 2 && 8*w.differ > w.chunks:
 		w.shrunk = min(w.shrunk+1, maxShrunk)
 		w.move(+1)
-	case w.chunks >= 40<<w.shrunk && 40*w.differ < w.chunks, w.chunks >= 8 && !w.sawWrites:
+	case w.chunks >= 40<<w.shrunk && 40*w.differ < w.chunks, w.chunks >= 24 && !w.sawWrites:
 		w.move(-1)
 	}
 }

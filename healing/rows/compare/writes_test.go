@@ -129,7 +129,7 @@ func (b *busyTable) scan(t *testing.T) (differ []Difference, busy []model.TableR
 }
 
 func TestTableUnderWritesIsReadAboutOnce(t *testing.T) {
-	const rows = 2_000_000
+	const rows = 6_000_000
 	scattered := func(write int) int { return 1 + int(uint64(write)*2654435761%rows) }
 	counter := func(int) int { return rows / 2 }
 
@@ -146,7 +146,7 @@ func TestTableUnderWritesIsReadAboutOnce(t *testing.T) {
 					differ, busy, took := table.scan(t)
 					t.Logf("%s, %.2f reads of each row", took, float64(table.primaryRead)/rows)
 
-					if float64(table.primaryRead) > 1.4*rows {
+					if float64(table.primaryRead) > 1.3*rows {
 						t.Errorf("the primary read %d of %d rows", table.primaryRead, rows)
 					}
 					if drifted == 0 {
