@@ -15,6 +15,9 @@ import (
 // otherLooks is how often another replica is asked: it may be behind, or ahead.
 const otherLooks = 8
 
+// rangesAtOnce is how many ranges are read on one node before the other node reads them.
+const rangesAtOnce = 200
+
 // others finds out which other replicas do not have the primary's rows either that are missing or
 // others here, and marks their parts; if that is not known of one, it says why.
 func (s *Scanner) others(ctx context.Context, primary string, parts []diffRange) (also []string, dark string, err error) {
@@ -59,8 +62,8 @@ func (s *Scanner) differAt(ctx context.Context, primary, node string, left []mod
 			return nil, err
 		}
 		var differ []model.TableRange
-		for ; len(left) > 0; left = left[min(maxTodo, len(left)):] {
-			some := left[:min(maxTodo, len(left))]
+		for ; len(left) > 0; left = left[min(rangesAtOnce, len(left)):] {
+			some := left[:min(rangesAtOnce, len(left))]
 			here, err := s.sums(ctx, node, model.ChecksumRequest{Hash: model.HashCRC}, some)
 			if err != nil {
 				return nil, err

@@ -11,6 +11,8 @@ import (
 	"resilver/watchdog/model"
 )
 
+const manyTables = 1500
+
 // duringLongScan runs f while a routine scan is under way that takes several more minutes. The table still is last.
 func duringLongScan(t *testing.T, f func(t *testing.T, m *fakeCluster, s *Scanner)) {
 	t.Helper()
@@ -18,7 +20,7 @@ func duringLongScan(t *testing.T, f func(t *testing.T, m *fakeCluster, s *Scanne
 		m.change(func(comparetest.Rows) {
 			m.set.Interval = 24 * time.Hour
 			for _, tables := range m.nodes {
-				for i := range 3 * maxTodo {
+				for i := range manyTables {
 					rows := comparetest.Rows{}
 					for key := 1; key <= 100; key++ {
 						rows[key] = key
@@ -87,7 +89,7 @@ func TestDifferenceIsRepairedBeforeScanContinues(t *testing.T) {
 	duringLongScan(t, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		drifted := manyTable(100)
 		m.change(func(comparetest.Rows) { delete(m.nodes["db2"][drifted], 7) })
-		for locked(m, &m.history) == nil && s.Status().Todo > 2*maxTodo+100 {
+		for locked(m, &m.history) == nil && s.Status().Todo > manyTables-400 {
 			pause(time.Second)
 		}
 

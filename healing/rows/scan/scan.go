@@ -92,7 +92,8 @@ type Scanner struct {
 	why     string    // it does not go on
 	saved   time.Time // by the comparison alone
 	saving  sync.Mutex
-	heard   time.Time // when the primary's tables were last listed
+	listMu  sync.Mutex // keeps Begin and Run from listing the tables twice for one request
+	heard   time.Time  // when the primary's tables were last listed
 	holds   atomic.Bool
 	wake    chan struct{} // an operator waits
 
@@ -131,7 +132,8 @@ const (
 	lookPace  = time.Second
 	againPace = 5 * time.Second // where it could not go on
 	saveEvery = 20 * time.Second
-	maxTodo   = 500 // tables in one comparison
+	// maxTodo is the most tables in one comparison. Requests are prefetched and shared only within a comparison.
+	maxTodo = 5000
 	// absentAgain is before the primary is asked again for a table that it did not have.
 	absentAgain = 10 * time.Second
 )
@@ -269,9 +271,12 @@ func (s *Scanner) exclude(set Settings) bool {
 
 // list asks the primary which tables there are, now and then, and for each request.
 func (s *Scanner) list(ctx context.Context, primary string) error {
+	s.listMu.Lock()
+	defer s.listMu.Unlock()
+
 	s.mu.Lock()
 	known := time.Since(s.heard) < listing(s.o.Settings().Interval)
-	if s.unproven != nil && s.listedAll(s.unproven.Tables) {
+	if _, waiting := s.unprovenTables(); len(waiting) > 0 && s.listedAll(s.unproven.Tables) {
 		known = true // listing many tables takes seconds, during which the node is no candidate
 	} else if s.unproven != nil {
 		known = known && s.heard.After(s.unproven.At.Time) && !(s.absent(s.unproven.Tables) && time.Since(s.heard) > absentAgain)

@@ -41,4 +41,9 @@ func TestPace(t *testing.T) {
 	if _, busy := p.after(model.Checksums{Seconds: 0.1, Bytes: mb}, 0, true); busy {
 		t.Error("a small table says that the primary is slow")
 	}
+	for range 10 {
+		if rest, busy := p.after(model.Checksums{Seconds: 0.5, Bytes: 500 * 16384, Chunks: make([]model.Chunk, 500)}, 0, true); busy || rest > 0 {
+			t.Fatalf("after many small tables it rests for %s, busy: %t", rest, busy)
+		}
+	}
 }
