@@ -125,12 +125,13 @@ promtool:
 demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 selects the server
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
-PARTS   ?= copy repair rejoin scan switch commit
+PARTS   ?= copy repair rejoin scan tables switch commit
 results  = cmd/resilver-lab/bench/results
 sizes_copy   = --data 2GiB
 sizes_repair = --small 100MB --data 3GB
 sizes_rejoin = --small 200MB --data 4GB
 sizes_scan   = --data 800MB
+sizes_tables = --tables 10000
 sizes_switch = --small 200MB --pool 256MB --soak 3s
 sizes_commit = --small 20MB --pool 256MB --soak 3s --rounds 9
 
@@ -144,9 +145,9 @@ haproxy:
 
 # The page has the last results of each part, of whatever day.
 .PHONY: bench
-bench: build $(if $(filter scan,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## benchmark both engines and write docs/performance.md, about an hour on an idle machine; PARTS=repair selects a part
+bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## benchmark both engines and write docs/performance.md, about 90 minutes on an idle machine; PARTS=repair selects a part
 	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(results)/$(part).json &&) true
-	bin/resilver-lab bench $(foreach part,copy repair rejoin scan switch commit,--from $(results)/$(part).json) --markdown docs/performance.md
+	bin/resilver-lab bench $(foreach part,copy repair rejoin scan tables switch commit,--from $(results)/$(part).json) --markdown docs/performance.md
 
 .PHONY: cc
 cc:

@@ -8,6 +8,7 @@
 //   - part_repair.go: repair of missing rows, compared with a restart and a clone
 //   - part_rejoin.go: rejoin of a former primary
 //   - part_scan.go: a scan of all rows, compared with pt-table-checksum
+//   - part_tables.go: scans and switchovers with many small tables
 //   - part_switch.go: switchover, compared with a restart of the primary
 //   - part_commit.go: commits with managed semi-sync, compared with hand-made semi-sync and with none
 //
@@ -37,6 +38,7 @@ type Options struct {
 	DataMB  int           // of rows on each node
 	SmallMB int           // of the lab that outages are compared with, and of the smaller one that loses rows
 	PoolMB  int           // buffer pool of each server
+	Tables  int           // in the part with many small tables
 	Rounds  int           // of everything that is measured more than once
 	Rate    int           // writes a second, where there is load
 	Soak    time.Duration // how long there is load before each measurement under load
@@ -74,6 +76,7 @@ const (
 	OfRepair = "repair"
 	OfRejoin = "rejoin"
 	OfScan   = "scan"
+	OfTables = "tables"
 	OfSwitch = "switch"
 	OfCommit = "commit"
 )
@@ -94,6 +97,7 @@ var parts = []part{
 	{OfRepair, nil, repairFigures, repairLines, repairGoals, (*bench).repairs},
 	{OfRejoin, rejoinSettings, rejoinFigures, rejoinLines, rejoinGoals, (*bench).rejoins},
 	{OfScan, nil, scanFigures, scanLines, scanGoals, (*bench).scans},
+	{OfTables, nil, tablesFigures, tablesLines, tablesGoals, (*bench).manyTables},
 	{OfSwitch, switchSettings, switchFigures, switchLines, switchGoals, (*bench).switches},
 	{OfCommit, commitSettings, commitFigures, commitLines, commitGoals, (*bench).commitCosts},
 }
@@ -139,7 +143,7 @@ func Run(ctx context.Context, name string, o Options) (*Result, error) {
 		return nil, err
 	}
 	b := &bench{Options: o, part: p, began: time.Now(), figures: p.figures(&o)}
-	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.began.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB,
+	b.result = &Result{Part: name, Engine: o.Engine, Command: o.Command, Time: b.began.UTC().Truncate(time.Second), DataMB: o.DataMB, SmallMB: o.SmallMB, Tables: o.Tables,
 		Rounds: o.Rounds, Rate: o.Rate, Soak: o.Soak.Seconds(), Idle: o.Idle.Seconds()}
 	if err := p.run(b, ctx); err != nil {
 		return nil, err

@@ -60,9 +60,12 @@ func (t topic) First() *Result { return t[0] }
 func (t topic) Part() string { return t[0].part() }
 
 // Table has the medians of the part's lines, a column for each run.
-func (t topic) Table() (string, error) {
-	return t.table(func(f *Figure) string { return quantity(f.Median, f.Unit) })
-}
+func (t topic) Table() (string, error) { return t.table(medianText) }
+
+// IdleTable has the figures of idle sidecars, which the runs of the copy part include.
+func (t topic) IdleTable() string { return t.tableOf(idleLines, medianText) }
+
+func medianText(f *Figure) string { return quantity(f.Median, f.Unit) }
 
 // TableWithSpread is Table with the lowest and the highest round after each median.
 func (t topic) TableWithSpread() (string, error) {
@@ -76,11 +79,15 @@ func (t topic) table(format func(*Figure) string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return t.tableOf(p.lines(t[0].options()), format), nil
+}
+
+func (t topic) tableOf(lines []line, format func(*Figure) string) string {
 	out := table.Table{{""}}
 	for _, r := range t {
 		out[0] = append(out[0], r.Server)
 	}
-	for _, l := range p.lines(t[0].options()) {
+	for _, l := range lines {
 		row := []string{l.text}
 		measured := false
 		for _, r := range t {
@@ -96,7 +103,7 @@ func (t topic) table(format func(*Figure) string) (string, error) {
 			out.Add(row...)
 		}
 	}
-	return out.Markdown(), nil
+	return out.Markdown()
 }
 
 // Origin states the date, rounds and hardware of the runs, once if they are the same.

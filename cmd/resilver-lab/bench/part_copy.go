@@ -100,8 +100,13 @@ func copyLines(o *Options) []line {
 		{"Replica downtime: manual rebuild, idle", outageOld},
 		{"Slowest commit on the primary while it is the donor", commitDuring},
 		{"Slowest commit on the primary with no clone running", commitAlone},
-		{"CPU use of an idle sidecar (share of one core)", idleCPU},
 	}
+}
+
+var idleLines = []line{
+	{"Resident memory", idleRSS},
+	{"Anonymous memory", idleAnon},
+	{"CPU use (share of one core)", idleCPU},
 }
 
 // copyGoals are the project's for copies and idle sidecars, for medians but where a

@@ -11,20 +11,24 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/model"
 )
 
 // wayFigures are those of one way to compare all rows.
-type wayFigures struct{ time, busy, read, sent, longest, commit Figure }
+type wayFigures struct{ time, busy, read, readBusy, sent, longest, commit Figure }
 
 func wayFiguresOf(name, text string) wayFigures {
 	return wayFigures{
-		time:    Figure{Name: name + ".time", Text: text, Unit: seconds},
-		busy:    Figure{Name: name + ".busy", Text: text + ", while a client writes", Unit: seconds},
-		read:    Figure{Name: name + ".read", Text: text + ": rows read on the primary", Unit: rows},
-		sent:    Figure{Name: name + ".sent", Text: text + ": data sent by the primary", Unit: kilobytes},
-		longest: Figure{Name: name + ".longest", Text: text + ": slowest statement on the primary", Unit: milliseconds},
-		commit:  Figure{Name: name + ".commit", Text: text, Unit: milliseconds},
+		time:     Figure{Name: name + ".time", Text: text, Unit: seconds},
+		busy:     Figure{Name: name + ".busy", Text: text + ", while a client writes", Unit: seconds},
+		read:     Figure{Name: name + ".read", Text: text + ": rows read on the primary", Unit: rows},
+		readBusy: Figure{Name: name + ".read.busy", Text: text + ": rows read on the primary while a client writes", Unit: rows},
+		sent:     Figure{Name: name + ".sent", Text: text + ": data sent by the primary", Unit: kilobytes},
+		longest:  Figure{Name: name + ".longest", Text: text + ": slowest statement on the primary", Unit: milliseconds},
+		commit:   Figure{Name: name + ".commit", Text: text, Unit: milliseconds},
 	}
 }
 
@@ -41,7 +45,7 @@ func scanFigures(o *Options) (fs figures) {
 		ways = ways[:1]
 	}
 	for _, w := range ways {
-		fs.declare("Full scan of both replicas", w.time, w.busy, w.read, w.sent, w.longest)
+		fs.declare("Full scan of both replicas", w.time, w.busy, w.read, w.readBusy, w.sent, w.longest)
 	}
 	for _, w := range append([]wayFigures{noScan}, ways...) {
 		fs.declare("Client commit latency, 99th percentile", w.commit)
@@ -68,6 +72,7 @@ func scanGoals(*Options) []goal {
 	return []goal{
 		{"full scan of both replicas, relative to " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.time, byTool.time), 1, false, times},
 		{"added commit latency, relative to " + checksumProgram, []string{lab.MariaDB}, longerCommits, 0.5, false, times},
+		{"full scan while a client writes, relative to " + checksumProgram, []string{lab.MariaDB}, ratio(byScan.busy, byTool.busy), 1, false, times},
 	}
 }
 
@@ -127,24 +132,25 @@ func (s *site) comparisons(ctx context.Context) error {
 	if err := s.rounds(ctx, "commit latency", clients...); err != nil {
 		return err
 	}
-	return s.once(ctx, busy...) // no goal goes by it
+	return s.rounds(ctx, "while a client writes", busy...)
 }
 
-// scan has both sidecars compare their servers' rows at the same time, as an operator would.
+// scan runs `resilver scan` on both replicas at the same time.
 func (s *site) scan(ctx context.Context) error {
+	_, err := s.scanReplicas(ctx)
+	return err
+}
+
+func (s *site) scanReplicas(ctx context.Context) ([]model.ScanStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, compareDeadline)
 	defer cancel()
-	done := make(chan error, 2)
-	for _, n := range []*lab.Node{s.replica, s.donor} {
-		go func() {
-			stdout, stderr, code, err := n.Resilver(ctx, "scan")
-			if err == nil && code != 0 {
-				err = fmt.Errorf("%s: resilver scan: exit %d: %s", n.Name, code, strings.TrimSpace(stdout+stderr))
-			}
-			done <- err
-		}()
+	replicas := []*lab.Node{s.replica, s.donor}
+	results := make([]model.ScanStatus, len(replicas))
+	var group errgroup.Group
+	for i, n := range replicas {
+		group.Go(func() error { return n.Ask(ctx, &results[i], "scan") })
 	}
-	return errors.Join(<-done, <-done)
+	return results, group.Wait()
 }
 
 // compares notes how long a comparison takes, and what the primary does for it.
@@ -291,11 +297,20 @@ func (s *site) commitsBeside(way comparison) measure {
 	}}
 }
 
-// comparesBusy notes how long a comparison takes beside the same client, whose changes lie all
-// over the table: many ranges change between two looks, and are read again.
+// comparesBusy measures a comparison while a client changes rows all over the table.
 func (s *site) comparesBusy(way comparison) measure {
 	return measure{s, way.name + ", while a client writes", func(ctx context.Context) error {
-		_, err := s.timeCommits(ctx, s.addOrChange, s.timing(way.busy, way.run))
+		before, err := s.workOfPrimary(ctx)
+		if err != nil {
+			return err
+		}
+		if _, err := s.timeCommits(ctx, s.addOrChange, s.timing(way.busy, way.run)); err != nil {
+			return err
+		}
+		after, err := s.workOfPrimary(ctx)
+		if err == nil {
+			s.note(way.readBusy, after.read-before.read)
+		}
 		return err
 	}}
 }

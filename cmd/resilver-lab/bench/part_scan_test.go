@@ -33,7 +33,7 @@ func TestScanGoals(t *testing.T) {
 	if r := scanned(lab.MariaDB, nil); !r.Met() || len(r.Verdicts) != len(scanGoals(nil)) {
 		t.Errorf("%+v", r.Verdicts)
 	}
-	for goal, name := range []string{byScan.time.Name, byScan.commit.Name} {
+	for goal, name := range []string{byScan.time.Name, byScan.commit.Name, byScan.busy.Name} {
 		for i, v := range scanned(lab.MariaDB, map[string]float64{name: 31}).Verdicts {
 			if v.Met == (i == goal) {
 				t.Errorf("with %s at 31, %q is %s", name, v.Goal, v.Word())

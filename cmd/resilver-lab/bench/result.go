@@ -23,6 +23,7 @@ type Result struct {
 	DataMB   int       `json:"data_mb"`
 	SmallMB  int       `json:"small_mb"`
 	PoolMB   int       `json:"pool_mb"`
+	Tables   int       `json:"tables,omitempty"`
 	Rounds   int       `json:"rounds"`
 	Rate     int       `json:"rate"`
 	Soak     float64   `json:"soak_seconds"`
@@ -38,7 +39,7 @@ func (r *Result) Met() bool {
 
 // options are those of the run that its figures and goals go by.
 func (r *Result) options() *Options {
-	return &Options{Engine: r.Engine, DataMB: r.DataMB, SmallMB: r.SmallMB}
+	return &Options{Engine: r.Engine, DataMB: r.DataMB, SmallMB: r.SmallMB, Tables: r.Tables}
 }
 
 // part is the name of the part that the run is of.

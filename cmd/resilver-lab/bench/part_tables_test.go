@@ -1,0 +1,35 @@
+package bench
+
+import (
+	"testing"
+
+	"resilver/cmd/resilver-lab/lab"
+)
+
+func TestTablesGoals(t *testing.T) {
+	o := &Options{Engine: lab.MariaDB, Tables: 10_000}
+	atLimit := map[string]float64{
+		tablesScan.of(1000).Name: 1, tablesScan.of(10_000).Name: 12,
+		tablesTool.of(1000).Name: 2, tablesTool.of(10_000).Name: 24,
+		tablesSwitch.of(1000).Name: 1, tablesSwitch.of(10_000).Name: 1.5,
+	}
+	for slower, wantMissed := range map[string]int{"": 0, tablesScan.of(10_000).Name: 2, tablesScan.of(1000).Name: 1, tablesSwitch.of(10_000).Name: 1} {
+		fs := tablesFigures(o)
+		for name, value := range atLimit {
+			if name == slower {
+				value *= 1.1
+			}
+			fs.add(name, value)
+		}
+
+		missed := 0
+		for _, v := range judge(tablesGoals(o), o.Engine, fs) {
+			if !v.Met {
+				missed++
+			}
+		}
+		if missed != wantMissed {
+			t.Errorf("with %q 10%% slower, %d goals are missed, want %d", slower, missed, wantMissed)
+		}
+	}
+}
