@@ -32,8 +32,8 @@ func TestDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| | mysql 1.2.3 | mariadb 1.2.3 |\n", "`mbstream` | – | ", "2147 MB of incompressible data", "500 transactions per second",
-		"Measured on 2026-01-02 in 3 rounds (EPYC, 2 cores, 25 GB RAM). To repeat, run `make bench PARTS=copy`.\n"} {
+	for _, want := range []string{"| | mysql 1.2.3 | mariadb 1.2.3 |\n|---|---|---|\n| Time from", "`mbstream` | – | ", "2147 MB of incompressible data", "500 transactions per second",
+		"| Resident memory | ", "Measured on 2026-01-02 in 3 rounds (EPYC, 2 cores, 25 GB RAM). To repeat, run `make bench PARTS=copy`.\n"} {
 		if strings.Count(string(page), want) != 1 {
 			t.Errorf("the page does not say once: %q", want)
 		}
@@ -80,13 +80,13 @@ func TestTextReportsMissedGoals(t *testing.T) {
 	}
 }
 
-// TestParts: results of several parts make one page, a table each, in whatever order they come.
+// TestParts: results of several parts make one page, a table each and one of idle sidecars, in whatever order they come.
 func TestParts(t *testing.T) {
 	page, err := Document([]*Result{repaired(lab.MySQL), resultOf(lab.MySQL), repaired(lab.MariaDB)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for want, n := range map[string]int{"\n| | ": 2, "| | mysql 1.2.3 |\n": 1, "| | mysql 1.2.3 | mariadb 1.2.3 |\n": 1, "row, 100 MB | 0.80 s | 0.80 s |\n": 1, "row, 3000 MB | 1.00 s | 1.00 s |\n": 1} {
+	for want, n := range map[string]int{"\n| | ": 3, "| | mysql 1.2.3 |\n": 2, "| | mysql 1.2.3 | mariadb 1.2.3 |\n": 1, "row, 100 MB | 0.80 s | 0.80 s |\n": 1, "row, 3000 MB | 1.00 s | 1.00 s |\n": 1} {
 		if strings.Count(string(page), want) != n {
 			t.Errorf("the page does not say %d times %q:\n%s", n, want, page)
 		}
