@@ -61,8 +61,11 @@ func (ss *session) estimateSizes(ctx context.Context, tables []model.TableSize) 
 		name := model.TableName{Schema: r.text("db"), Table: partitionSuffix.ReplaceAllString(r.text("name"), "")}
 		sizes[name] += int64(r.int("bytes"))
 	})
-	if err != nil && (errno(err) == 0 || errors.Is(err, ErrStatementTimeout)) { // InnoDB also runs without that table
+	if err != nil && (errno(err) == 0 || errors.Is(err, ErrStatementTimeout)) {
 		return err
+	}
+	if err != nil { // InnoDB also runs without that table, and sizes only affect progress and sampling
+		ss.s.o.Logger.Debug("cannot read table statistics; some table sizes will be missing", "error", err)
 	}
 
 	deadline := time.Now().Add(sizeLookupTime)
