@@ -42,7 +42,7 @@ type Handlers struct {
 	PeerCheck   func(ctx context.Context, caller string) (model.PeerCheck, error)
 	// Login tries the replication account at the caller's server; nil: there is no call for that.
 	Login func(ctx context.Context, caller string) (*model.LoginResult, error)
-	// Checksums reads this node's tables for the lease's holder.
+	// Checksums reads this node's tables for a peer's scan or row repair.
 	Checksums func(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error)
 	// Account is by which account this node's server replicates.
 	Account func(ctx context.Context) (model.ReplicationAccount, error)

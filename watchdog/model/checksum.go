@@ -96,7 +96,7 @@ func (r Row) String() string {
 	return b.String()
 }
 
-// ChecksumRequest asks a node, under the lease, for chunk checksums as of one GTID position.
+// ChecksumRequest asks a node for chunk checksums as of one GTID position. Only a lease holder sets Token.
 type ChecksumRequest struct {
 	ClusterID  string       `json:"cluster_id"`
 	Token      uint64       `json:"token"`

@@ -12,7 +12,7 @@ const (
 	listingWait = time.Second
 	// listingTimeout bounds such a query when it continues in the background.
 	listingTimeout = 2 * time.Minute
-	// listingShare limits a slow query to one part in so many of the time.
+	// listingShare is how many times its own duration a slow query waits before it runs again.
 	listingShare = 20
 )
 

@@ -24,9 +24,9 @@ const (
 // telling is for how many seconds it must have read for their number to say something.
 const telling = 0.2
 
-// tellingChunk is the least average chunk size, in bytes, at which the read rate reflects the primary's load. Small
+// minRateChunkBytes is the least average chunk size at which the read rate reflects the primary's load. Small
 // tables and small chunks are slow per byte on an idle server too.
-const tellingChunk = 256 << 10
+const minRateChunkBytes = 256 << 10
 
 // readRate is how fast the primary reads, in bytes a second.
 type readRate struct {
@@ -41,7 +41,7 @@ func (p *readRate) after(batch model.Checksums, maxRate int64, hurry bool) (rest
 		usual = 0.5
 	}
 	seconds := batch.Seconds * usual
-	if batch.Seconds >= telling && batch.Bytes >= max(1, int64(len(batch.Chunks))*tellingChunk) {
+	if batch.Seconds >= telling && batch.Bytes >= max(1, int64(len(batch.Chunks))*minRateChunkBytes) {
 		speed := float64(batch.Bytes) / batch.Seconds
 		if p.now == 0 {
 			p.now = speed
