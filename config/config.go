@@ -43,7 +43,8 @@ type Config struct {
 
 // Node is this machine's place in the cluster.
 type Node struct {
-	Name    string `yaml:"name"` // the host's name where the file has none
+	Name    string `yaml:"name"`    // the host's name where the file has none
+	Arbiter bool   `yaml:"arbiter"` // it has no mysqld, and only votes
 	Zone    string `yaml:"zone"`
 	Donor   bool   `yaml:"donor"`   // may be copied from
 	Rebuild bool   `yaml:"rebuild"` // may be rebuilt at all

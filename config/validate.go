@@ -52,6 +52,7 @@ func (c *Config) judge() Problems {
 	k := &checker{origin: c.origin}
 	c.checkCluster(k)
 	c.checkMySQL(k)
+	c.checkArbiter(k)
 	c.checkPolicy(k)
 	c.checkRebuild(k)
 	c.checkService(k)
@@ -128,6 +129,19 @@ func (c *Config) checkMySQL(k *checker) {
 	k.positive("probe.interval", c.Probe.Interval)
 	k.positive("probe.timeout", c.Probe.Timeout)
 	k.longer("probe.interval", c.Probe.Interval, "probe.timeout", c.Probe.Timeout)
+}
+
+// checkArbiter keeps database passwords off an arbiter, which often runs on a less protected host.
+func (c *Config) checkArbiter(k *checker) {
+	if !c.Node.Arbiter {
+		return
+	}
+	if c.MySQL.PasswordFile != "" {
+		k.bad("mysql.password_file", "an arbiter must not hold a database password", "remove this key and the file")
+	}
+	if c.MySQL.Replication.PasswordFile != "" {
+		k.bad("mysql.replication", "an arbiter must not hold a database password", "remove this section and its password file")
+	}
 }
 
 func (c *Config) checkRebuild(k *checker) {

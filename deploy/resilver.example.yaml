@@ -10,6 +10,7 @@
 
 node:
   name: ""                      # node name, which must match the certificate; empty: the hostname
+  arbiter: false                # true: this node has no mysqld and only votes; needs an arbiter's certificate; see docs/arbiter.md
   zone: ""                      # availability zone or rack; donors in the same zone are preferred
   donor: true                   # allow other nodes to clone this node
   rebuild: true                 # allow resilver to rebuild this node

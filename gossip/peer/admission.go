@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -30,12 +31,21 @@ const (
 	statePath = "/v1/state"
 )
 
+const configPath = "/v1/config"
+
+// arbiterPaths are all that an arbiter may request. None of them returns rows, schemas or passwords, and a new route
+// is closed to arbiters until it is listed here.
+var arbiterPaths = []string{"/", joinPath, secretsPath, checkupPath, configPath}
+
+var errArbiter = errors.New("is an arbiter, which gets no data and no passwords")
+
 // SetMembership lets others in, as far as s does; before it nobody is.
 func (p *Port) SetMembership(s Membership) { p.membership.Store(&s) }
 
 // certHolder is who has shown a certificate.
 type certHolder struct {
 	node      string
+	arbiter   bool
 	issued    time.Time
 	authority string // the fingerprint of the one that vouches for it
 }
@@ -64,6 +74,10 @@ func (p *Port) members(h http.Handler) http.Handler {
 			p.api.refuse(w, r, err)
 			return
 		}
+		if who.arbiter && !slices.Contains(arbiterPaths, r.URL.Path) {
+			p.api.refuse(w, r, fmt.Errorf("%s %w", who.node, errArbiter))
+			return
+		}
 		h.ServeHTTP(w, r)
 	})
 }
@@ -76,7 +90,7 @@ func (p *Port) met(conn *tls.Conn) (certHolder, error) {
 	_, roots := p.id.current()
 	authority, untrusted := verifyChain(chain, roots, x509.ExtKeyUsageAny)
 	_, node, err := names(cert)
-	who := certHolder{node, issued(cert), authority}
+	who := certHolder{node: node, arbiter: isArbiter(cert), issued: issued(cert), authority: authority}
 	wireOf(conn).other, wireOf(conn).own = who, p.id
 	if err := cmp.Or(untrusted, err); err != nil {
 		return who, err

@@ -19,6 +19,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
@@ -38,6 +39,10 @@ const (
 	issuedUnit  = "issued " + time.RFC3339
 	oldBackdate = 5 * time.Minute
 
+	// arbiterUnit is the unit in the subject of an arbiter's certificate. The CA signs it, so an arbiter cannot
+	// claim to be a data node.
+	arbiterUnit = "arbiter"
+
 	pemCert = "CERTIFICATE"
 	pemKey  = "PRIVATE KEY"
 )
@@ -50,6 +55,7 @@ type CertInfo struct {
 	Cluster     string
 	Node        string // empty: a CA
 	CA          bool
+	Arbiter     bool
 	Hosts       []string
 	Issued      time.Time // of a node's: when it was made, by the clock there
 	NotBefore   time.Time
@@ -67,6 +73,10 @@ func issued(cert *x509.Certificate) time.Time {
 		}
 	}
 	return cert.NotBefore.Add(oldBackdate)
+}
+
+func isArbiter(cert *x509.Certificate) bool {
+	return slices.Contains(cert.Subject.OrganizationalUnit, arbiterUnit)
 }
 
 // InitCA makes a new certificate authority for a cluster: ca.crt and ca.key
@@ -131,6 +141,15 @@ func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer)
 // addresses, for other tools; resilver itself goes by the node's
 // name. It refuses to replace a key or certificate.
 func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Duration) error {
+	return issue(dir, outDir, cluster, node, hosts, validity)
+}
+
+// IssueArbiter is [Issue] for an arbiter. Peers send the holder of that certificate no data and no passwords.
+func IssueArbiter(dir, outDir, cluster, node string, hosts []string, validity time.Duration) error {
+	return issue(dir, outDir, cluster, node, hosts, validity, arbiterUnit)
+}
+
+func issue(dir, outDir, cluster, node string, hosts []string, validity time.Duration, units ...string) error {
 	if err := errors.Join(CheckName("cluster", cluster), CheckName("node", node)); err != nil {
 		return err
 	}
@@ -148,7 +167,7 @@ func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 	if template.NotAfter.After(ca.Leaf.NotAfter) {
 		template.NotAfter = ca.Leaf.NotAfter
 	}
-	template.Subject.OrganizationalUnit = []string{template.NotBefore.Add(backdate).UTC().Format(issuedUnit)}
+	template.Subject.OrganizationalUnit = append([]string{template.NotBefore.Add(backdate).UTC().Format(issuedUnit)}, units...)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	template.URIs = append(template.URIs, nameURI(cluster, node))
@@ -183,7 +202,7 @@ func ReadCertInfo(file string) (CertInfo, error) {
 		return CertInfo{}, fmt.Errorf("read %s: %w", file, err)
 	}
 	sum := sha256.Sum256(cert.Raw)
-	info := CertInfo{Cluster: cluster, Node: node, CA: cert.IsCA, Hosts: append([]string{}, cert.DNSNames...),
+	info := CertInfo{Cluster: cluster, Node: node, CA: cert.IsCA, Arbiter: isArbiter(cert), Hosts: append([]string{}, cert.DNSNames...),
 		Issued: issued(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
 		Serial: cert.SerialNumber.Text(16), Fingerprint: hex.EncodeToString(sum[:])}
 	for _, ip := range cert.IPAddresses {

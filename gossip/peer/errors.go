@@ -32,6 +32,7 @@ var meanings = []struct {
 	{model.ErrPrimaryKeyChanged, "other-key", http.StatusConflict},
 	{model.ErrRowsNotRepairable, "no-rows", http.StatusConflict},
 	{model.ErrNotPrimary, "not-primary", http.StatusConflict},
+	{errArbiter, "arbiter", http.StatusForbidden},
 	{errNotReady, "not-ready", http.StatusServiceUnavailable},
 	{errBadRequest, "bad-request", http.StatusBadRequest},
 	{context.DeadlineExceeded, "deadline", http.StatusGatewayTimeout},

@@ -25,7 +25,7 @@ var routes = map[string]rpcHandler{
 	},
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
 	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
-	"GET /v1/config":     func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
+	"GET " + configPath:  func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
 	"GET " + secretsPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Secrets(), nil },
 	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.PeerCheck(ctx, caller(r))
@@ -155,7 +155,7 @@ func (c *Client) Account(ctx context.Context, node string) (model.ReplicationAcc
 
 // Config asks the named node for the keys that can be set for all nodes.
 func (c *Client) Config(ctx context.Context, node string) (model.Settings, error) {
-	return rpc[model.Settings]{path: "/v1/config", what: "for its configuration"}.ask(ctx, c, node, nil)
+	return rpc[model.Settings]{path: configPath, what: "for its configuration"}.ask(ctx, c, node, nil)
 }
 
 // PeerCheck asks the named node how it sees the way back, and what its server is set to.

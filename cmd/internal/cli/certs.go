@@ -58,6 +58,7 @@ func (a *app) certsIssueCommand() *cobra.Command {
 	var dir, out, cluster, node string
 	var hosts []string
 	var days int
+	var arbiter bool
 	c := &cobra.Command{
 		Use: "issue --cluster NAME --node NAME", Args: cobra.NoArgs,
 		Short: "Issue a certificate for one node",
@@ -68,7 +69,11 @@ func (a *app) certsIssueCommand() *cobra.Command {
 			if out == "" {
 				out = filepath.Join(dir, node)
 			}
-			if err := peer.Issue(dir, out, cluster, node, hosts, time.Duration(days)*day); err != nil {
+			issue := peer.Issue
+			if arbiter {
+				issue = peer.IssueArbiter
+			}
+			if err := issue(dir, out, cluster, node, hosts, time.Duration(days)*day); err != nil {
 				return absent(err, "create the CA with `resilver certs init`, or specify its directory with --dir")
 			}
 			files := map[string]string{"ca": filepath.Join(out, peer.CACertFile), "cert": filepath.Join(out, node+".crt"), "key": filepath.Join(out, node+".key")}
@@ -85,6 +90,7 @@ func (a *app) certsIssueCommand() *cobra.Command {
 	c.Flags().StringVar(&cluster, "cluster", "", "cluster name, as in cluster.name (required)")
 	c.Flags().StringVar(&node, "node", "", "node name, as in node.name (required)")
 	c.Flags().StringSliceVar(&hosts, "host", nil, "host name or address of the node (repeatable)")
+	c.Flags().BoolVar(&arbiter, "arbiter", false, "issue an arbiter's certificate, which gives no access to data")
 	c.Flags().IntVar(&days, "days", 365, "validity period in days")
 	_ = c.MarkFlagRequired("cluster")
 	_ = c.MarkFlagRequired("node")
@@ -97,6 +103,7 @@ type certificate struct {
 	Cluster     string      `json:"cluster"`
 	Node        *string     `json:"node"`
 	CA          bool        `json:"ca"`
+	Arbiter     bool        `json:"arbiter"`
 	Hosts       []string    `json:"hosts"`
 	NotBefore   state.Stamp `json:"not_before"`
 	NotAfter    state.Stamp `json:"not_after"`
@@ -116,7 +123,7 @@ func (a *app) certsShowCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				one := certificate{File: file, Cluster: i.Cluster, CA: i.CA, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
+				one := certificate{File: file, Cluster: i.Cluster, CA: i.CA, Arbiter: i.Arbiter, Hosts: append([]string{}, i.Hosts...), NotBefore: state.StampOf(i.NotBefore),
 					NotAfter: state.StampOf(i.NotAfter), Issuer: i.Issuer, Serial: i.Serial, Fingerprint: i.Fingerprint}
 				if i.Node != "" {
 					one.Node = &i.Node
@@ -131,6 +138,9 @@ func (a *app) certsShowCommand() *cobra.Command {
 				node := "(authority)"
 				if one.Node != nil {
 					node = *one.Node
+				}
+				if one.Arbiter {
+					node += " (arbiter)"
 				}
 				rows = append(rows, []string{one.File, one.Cluster, node, orDash(strings.Join(one.Hosts, " ")), one.NotAfter.String(),
 					holdsText(time.Until(one.NotAfter.Time)), one.Issuer})
