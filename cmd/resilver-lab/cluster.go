@@ -51,6 +51,7 @@ func upCmd(dir *string) *cobra.Command {
 		},
 	}
 	cmd.Flags().IntVar(&o.Nodes, "nodes", 3, "number of servers; the first is the primary")
+	cmd.Flags().BoolVar(&o.Arbiter, "arbiter", false, "add a node named arbiter, which has a sidecar but no server; use it with --nodes 2")
 	serverFlags(cmd, &o.Engine, &o.Server)
 	cmd.Flags().StringVar(&o.Layout, "layout", lab.LayoutFlat, "directory layout: "+lab.LayoutFlat+"; "+lab.LayoutSplit+" (logs, system tablespace, redo and undo outside the datadir); "+lab.LayoutMount+" (the datadir is a mount point, needs root); "+lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
 	cmd.Flags().BoolVar(&o.Hosts, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
@@ -106,10 +107,7 @@ func startCmd(dir *string) *cobra.Command {
 			if err != nil {
 				return usageError{err}
 			}
-			if err := n.StartServer(cmd.Context()); err != nil {
-				return err
-			}
-			return n.StartSidecar()
+			return n.Start(cmd.Context())
 		}),
 	}
 }

@@ -22,8 +22,9 @@ import (
 
 // Cluster is a lab: its nodes on this machine, db1 the primary at first.
 type Cluster struct {
-	Dir   string // absolute
-	Nodes []*Node
+	Dir     string  // absolute
+	Nodes   []*Node // the servers
+	Arbiter *Node   // nil if the lab has none
 
 	setup  setup
 	engine *engine
@@ -55,6 +56,8 @@ type setup struct {
 	Resilver string            `json:"resilver"` // empty: bare mysqlds
 	Subnet   int               `json:"subnet"`
 	Nodes    int               `json:"nodes"`
+	Arbiter  bool              `json:"arbiter"`
+	Defaults bool              `json:"defaults"`
 	Layout   string            `json:"layout"`
 	Hosts    bool              `json:"hosts"`
 	PoolMB   int               `json:"pool_mb"`
@@ -62,8 +65,16 @@ type setup struct {
 	Options  []string          `json:"options"` // of the servers
 }
 
-// opensPrimary says that all servers start closed, as `resilver setup` has it.
+// opensPrimary reports whether all servers start read-only, as they do after `resilver setup`.
 func (s *setup) opensPrimary() bool { return s.Set["policy.open_primary"] == "auto" }
+
+// addresses is how many addresses of its subnet the lab uses.
+func (s *setup) addresses() int {
+	if s.Arbiter {
+		return s.Nodes + 1
+	}
+	return s.Nodes
+}
 
 // description is lab.json.
 type description struct {
@@ -71,6 +82,7 @@ type description struct {
 	Version string        `json:"version"`
 	Client  []string      `json:"client"`
 	Nodes   []Description `json:"nodes"`
+	Arbiter *Description  `json:"arbiter,omitempty"`
 }
 
 // Open takes up the lab in dir, whatever of it runs. What it does later is
@@ -105,6 +117,9 @@ func (c *Cluster) addNodes() error {
 		}
 		c.Nodes = append(c.Nodes, n)
 	}
+	if c.setup.Arbiter {
+		c.Arbiter = c.newArbiter()
+	}
 	return nil
 }
 
@@ -121,10 +136,10 @@ func (c *Cluster) Close() error {
 // is none.
 func (c *Cluster) Node(i int) *Node { return c.Nodes[i-1] }
 
-// Named returns the node of that name.
+// Named returns the server or arbiter of that name.
 func (c *Cluster) Named(name string) (*Node, error) {
 	var names []string
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		if n.Name == name {
 			return n, nil
 		}
@@ -166,7 +181,7 @@ func (c *Cluster) password(name string) (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// others are all nodes but n.
+// others are all servers but n.
 func (c *Cluster) others(n *Node) []*Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(other *Node) bool { return other == n })
 }
@@ -178,6 +193,9 @@ func (c *Cluster) writeDescription() error {
 	d := description{Engine: c.setup.Engine, Version: c.setup.Version, Client: []string{c.setup.Client, "-u" + c.engine.user(c.id)}}
 	for _, n := range c.Nodes {
 		d.Nodes = append(d.Nodes, n.Description)
+	}
+	if c.Arbiter != nil {
+		d.Arbiter = &c.Arbiter.Description
 	}
 	return c.writeJSON(descriptionFile, d)
 }
@@ -203,28 +221,29 @@ const (
 	httpPort   = 7375
 )
 
-// Description is a node as lab.json names it.
+// Description is a node's entry in lab.json. That of an arbiter lacks the fields about mysqld.
 type Description struct {
 	Name           string `json:"name"`
 	Address        string `json:"address"`
-	Port           int    `json:"port"`
-	Socket         string `json:"mysql_socket"`
-	Datadir        string `json:"datadir"`
+	Port           int    `json:"port,omitempty"`
+	Socket         string `json:"mysql_socket,omitempty"`
+	Datadir        string `json:"datadir,omitempty"`
 	AdminSocket    string `json:"admin_socket"`
 	Config         string `json:"config"`
-	ErrorLog       string `json:"error_log"`
-	MysqldPIDFile  string `json:"mysqld_pid_file"`
+	ErrorLog       string `json:"error_log,omitempty"`
+	MysqldPIDFile  string `json:"mysqld_pid_file,omitempty"`
 	SidecarPIDFile string `json:"sidecar_pid_file"`
 	Namespace      string `json:"network_namespace,omitempty"` // in a lab with hosts
 }
 
-// Node is one mysqld of a lab and its sidecar.
+// Node is one mysqld of a lab and its sidecar, or the arbiter, which is only a sidecar.
 type Node struct {
 	Description
 	index   int // 1 for db1
+	arbiter bool
 	dir     string
 	cluster *Cluster
-	db      *sql.DB
+	db      *sql.DB // nil on the arbiter
 	// set are configuration keys of this node alone, over those of the lab.
 	set map[string]string
 	// env is added to the environment of the next sidecar that is started.
@@ -235,33 +254,39 @@ type Node struct {
 	frozen atomic.Bool
 }
 
-// newNode describes the lab's node number index.
-func (c *Cluster) newNode(index int) (*Node, error) {
-	name, subnet := fmt.Sprintf("db%d", index), c.setup.Subnet
+// newMember describes what servers and the arbiter have in common: an address and a sidecar.
+func (c *Cluster) newMember(name string, index int) *Node {
 	home := filepath.Join(c.Dir, name)
-	pidFile, errorLog, err := c.engine.pidAndLog(home)
-	if err != nil {
-		return nil, err
-	}
 	n := &Node{
 		Description: Description{
 			Name:           name,
-			Address:        fmt.Sprintf("127.0.%d.%d", subnet, index),
-			Port:           mysqlPort,
-			Socket:         filepath.Join(home, "run", "mysqld.sock"),
-			Datadir:        filepath.Join(home, "data"),
+			Address:        fmt.Sprintf("127.0.%d.%d", c.setup.Subnet, index),
 			AdminSocket:    filepath.Join(home, "sidecar", "resilver.sock"),
 			Config:         filepath.Join(home, "resilver.yaml"),
-			ErrorLog:       errorLog,
-			MysqldPIDFile:  pidFile,
 			SidecarPIDFile: filepath.Join(home, "sidecar", "sidecar.pid"),
 		},
 		index: index, dir: home, cluster: c, set: map[string]string{},
 	}
 	if c.setup.Hosts {
-		n.Address = fmt.Sprintf("10.77.%d.%d", subnet, index)
-		n.Namespace = namespaceOf(subnet, name)
+		n.Address = fmt.Sprintf("10.77.%d.%d", c.setup.Subnet, index)
+		n.Namespace = namespaceOf(c.setup.Subnet, name)
 	}
+	return n
+}
+
+// newNode describes the lab's server number index.
+func (c *Cluster) newNode(index int) (*Node, error) {
+	n := c.newMember(fmt.Sprintf("db%d", index), index)
+	pidFile, errorLog, err := c.engine.pidAndLog(n.dir)
+	if err != nil {
+		return nil, err
+	}
+
+	n.Port = mysqlPort
+	n.Socket = filepath.Join(n.dir, "run", "mysqld.sock")
+	n.Datadir = filepath.Join(n.dir, "data")
+	n.ErrorLog = errorLog
+	n.MysqldPIDFile = pidFile
 	n.db, err = OpenSocket(n.Socket, c.engine.user(c.id))
 	return n, err
 }
@@ -303,6 +328,10 @@ func (c *Cluster) Overview(ctx context.Context) string {
 	for _, n := range c.Nodes {
 		nodes.Add(append([]string{n.Name, fmt.Sprintf("%s:%d", n.Address, n.Port), running(n.PID(Mysqld)), running(n.PID(Sidecar))}, n.summary(ctx)...)...)
 	}
+	if a := c.Arbiter; a != nil {
+		nodes.Add(a.Name, a.Address, "-", running(a.PID(Sidecar)), "-", "-", a.arbiterSummary(ctx))
+	}
+
 	text := nodes.Text()
 	if cuts, err := c.cuts(ctx); err != nil {
 		text += fmt.Sprintln("cut: unknown:", err)

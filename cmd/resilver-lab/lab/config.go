@@ -77,42 +77,60 @@ func optionName(line string) string {
 // yamlMap is a YAML mapping by key.
 type yamlMap map[string]any
 
-// sidecarConfig is the configuration of a node's sidecar: quick, because a
-// lab's faults are meant and its data is small.
+// sidecarConfig is the configuration of a node's sidecar, before the keys that the lab's user has set.
 func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 	join := []string{}
-	for _, other := range c.Nodes {
-		join = append(join, other.gossip())
+	for _, member := range c.Members() {
+		join = append(join, member.gossip())
 	}
-	certs := c.certs()
-	mysql := yamlMap{"socket": n.Socket, "user": sidecarAccount, "service": yamlMap{"kind": "supervise"}}
-	maps.Copy(mysql, c.engine.login(c))
-	return yamlMap{
-		"node": yamlMap{"name": n.Name},
+	conf := yamlMap{
 		"cluster": yamlMap{
 			"name": "lab", "join": join, "bind": n.Address, "advertise": n.Address,
 			"gossip_port": gossipPort, "peer_port": peerPort,
-			"gossip_key_file": filepath.Join(certs, "gossip.key"),
-			"tls": yamlMap{
-				"ca":   filepath.Join(certs, "ca.crt"),
-				"cert": filepath.Join(certs, n.Name+".crt"),
-				"key":  filepath.Join(certs, n.Name+".key"),
-			},
+			"gossip_key_file": filepath.Join(c.certs(), "gossip.key"),
+			"tls":             yamlMap{"ca": filepath.Join(c.certs(), "ca.crt"), "cert": n.certFile(), "key": n.keyFile()},
 		},
-		"lease": yamlMap{"ttl": "20s"},
-		"mysql": mysql,
-		"policy": yamlMap{
-			"broken_for": "5s", "cooldown": "5s", "systemic_window": "1m", "errant_confirm": "2s", "former_primary": "close",
-			"budget": yamlMap{"node_per_day": 100, "cluster_per_hour": 100},
-		},
-		"scan":      yamlMap{"every": "0s"}, // which would mend what a test breaks
-		"donor":     yamlMap{"os_user": c.id.Donor},
 		"admin":     yamlMap{"socket": n.AdminSocket, "writers": []string{c.id.Self}},
 		"http":      yamlMap{"listen": n.HTTPAddress()},
 		"log":       yamlMap{"level": "debug"},
 		"state_dir": n.StateDir(),
 	}
+	if !c.setup.Defaults {
+		maps.Copy(conf, fastSettings())
+	}
+
+	mysql := yamlMap{"service": yamlMap{"kind": "supervise"}}
+	conf["mysql"] = mysql
+	if n.IsArbiter() {
+		conf["node"] = yamlMap{"name": n.Name, "arbiter": true}
+		// The default socket could be that of a server installed on this machine, which a lab must never reach.
+		mysql["socket"] = filepath.Join(n.dir, "no-mysqld.sock")
+		return conf
+	}
+
+	conf["node"] = yamlMap{"name": n.Name}
+	conf["donor"] = yamlMap{"os_user": c.id.Donor}
+	mysql["socket"] = n.Socket
+	mysql["user"] = sidecarAccount
+	maps.Copy(mysql, c.engine.login(c))
+	return conf
 }
+
+// fastSettings shorten the delays and raise the budgets, because a lab's faults are intended and its data is small.
+func fastSettings() yamlMap {
+	return yamlMap{
+		"lease": yamlMap{"ttl": "20s"},
+		"policy": yamlMap{
+			"broken_for": "5s", "cooldown": "5s", "systemic_window": "1m", "errant_confirm": "2s", "former_primary": "close",
+			"budget": yamlMap{"node_per_day": 100, "cluster_per_hour": 100},
+		},
+		"scan": yamlMap{"every": "0s"}, // a scan would repair what a test breaks
+	}
+}
+
+func (n *Node) certFile() string { return filepath.Join(n.cluster.certs(), n.Name+".crt") }
+
+func (n *Node) keyFile() string { return filepath.Join(n.cluster.certs(), n.Name+".key") }
 
 // certs is the folder of the lab's certificates and gossip key.
 func (c *Cluster) certs() string { return filepath.Join(c.Dir, "certs") }
@@ -160,6 +178,9 @@ func (n *Node) writeConfig() error {
 	conf := n.cluster.sidecarConfig(n)
 	for _, set := range []map[string]string{n.cluster.setup.Set, n.set} {
 		for _, key := range slices.Sorted(maps.Keys(set)) {
+			if n.IsArbiter() && strings.HasPrefix(key, "mysql.") { // an arbiter refuses to start with a password
+				continue
+			}
 			if err := conf.put(key, set[key]); err != nil {
 				return err
 			}

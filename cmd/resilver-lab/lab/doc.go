@@ -3,6 +3,7 @@
 //
 // The parts of a lab:
 //   - cluster.go: [Cluster] and [Node], and how lab.json and `status` describe them
+//   - arbiter.go: the optional node without a mysqld
 //   - server.go: finding or downloading the server binaries
 //   - engines.go: differences between MySQL and MariaDB
 //   - template.go: the initial datadir of every node

@@ -42,7 +42,7 @@ func (n *Node) ThawDisk() error {
 
 func (c *Cluster) thawDisks() error {
 	var errs []error
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		errs = append(errs, n.ThawDisk())
 	}
 	return errors.Join(errs...)

@@ -43,6 +43,9 @@ func (c *Cluster) injection(primary, n *Node) *injection {
 
 // Break injects a fault into a replica and returns when the node shows it.
 func (c *Cluster) Break(ctx context.Context, n *Node, fault string) error {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
 	f, err := FaultNamed(fault)
 	if err != nil {
 		return err

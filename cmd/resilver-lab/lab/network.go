@@ -161,7 +161,7 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 		{"-n", center, "address", "add", c.clients().Address + "/24", "dev", "br0"},
 		{"-n", center, "link", "set", "lo", "up"},
 	}
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		host := filepath.Base(n.Namespace)
 		commands = append(commands, [][]string{
 			{"netns", "add", host},
@@ -177,7 +177,7 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 			return fmt.Errorf("create the network namespaces: %w", err)
 		}
 	}
-	return c.makeCuts(ctx)
+	return errors.Join(c.makeCuts(ctx), c.firewallArbiter(ctx))
 }
 
 // clients is where these and their balancer are: at the switch, so that no cut keeps them from a node.
@@ -322,11 +322,13 @@ func (c *Cluster) CutOneWay(ctx context.Context, a, b *Node) error {
 	return c.filter(ctx, dropRule(a, b))
 }
 
-// CutOff cuts a node from all others.
+// CutOff isolates a node from all others, including the arbiter.
 func (c *Cluster) CutOff(ctx context.Context, a *Node) error {
 	var rules []string
-	for _, b := range c.others(a) {
-		rules = append(rules, dropRule(a, b), dropRule(b, a))
+	for _, b := range c.Members() {
+		if b != a {
+			rules = append(rules, dropRule(a, b), dropRule(b, a))
+		}
 	}
 	return c.filter(ctx, rules...)
 }
@@ -346,12 +348,18 @@ func (c *Cluster) BlockPeerPort(ctx context.Context, n *Node) error {
 // BlockSQLPort drops what the other nodes and the clients send to a node's SQL port, until Mend.
 // The Unix socket keeps working, and so do connections from the node itself.
 func (c *Cluster) BlockSQLPort(ctx context.Context, n *Node) error {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
 	c.hangInjected.Store(true)
 	return c.filter(ctx, dropSQLRule("forward", n), dropSQLRule("output", n))
 }
 
 // BlockSQLPortForNodes is like BlockSQLPort, but the clients still reach the node.
 func (c *Cluster) BlockSQLPortForNodes(ctx context.Context, n *Node) error {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
 	return c.filter(ctx, dropSQLRule("forward", n))
 }
 

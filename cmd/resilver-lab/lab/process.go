@@ -126,9 +126,16 @@ func launch(argv, env []string, logFile, pidFile string, ended func()) (err erro
 func (n *Node) Signal(p Program, sig syscall.Signal) error {
 	pid := n.PID(p)
 	if pid == 0 {
-		return fmt.Errorf("%s: %s is not running", n.Name, p)
+		return n.notRunning(p)
 	}
 	return signal(pid, sig)
+}
+
+func (n *Node) notRunning(p Program) error {
+	if n.IsArbiter() && p != Sidecar {
+		return fmt.Errorf("%s has no %s process: an arbiter runs only a %s", n.Name, p, Sidecar)
+	}
+	return fmt.Errorf("%s: %s is not running", n.Name, p)
 }
 
 // signal reaches a process that may have ended meanwhile.
@@ -142,7 +149,7 @@ func signal(pid int, sig syscall.Signal) error {
 // Kill ends a program with SIGKILL and waits until it is gone.
 func (n *Node) Kill(ctx context.Context, p Program) error {
 	if n.PID(p) == 0 {
-		return fmt.Errorf("%s: %s is not running", n.Name, p)
+		return n.notRunning(p)
 	}
 	return n.end(ctx, p, 0)
 }

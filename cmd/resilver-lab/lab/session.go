@@ -34,6 +34,9 @@ func OpenSocket(socket, user string) (*sql.DB, error) {
 
 // Session gives f one connection as root; session variables end with it.
 func (n *Node) Session(ctx context.Context, f func(context.Context, *sql.Conn) error) (err error) {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, statementDeadline)

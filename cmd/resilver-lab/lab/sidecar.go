@@ -127,7 +127,7 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 		if err != nil {
 			return false, err.Error()
 		}
-		for _, n := range c.Nodes {
+		for _, n := range c.Members() {
 			s, err := n.Status(ctx)
 			if err != nil {
 				return false, err.Error()
@@ -187,7 +187,7 @@ func (n *Node) Self(ctx context.Context) (*admin.NodeStatus, error) {
 // WaitRecorded waits until the sidecars' group holds a node for the primary.
 func (c *Cluster) WaitRecorded(ctx context.Context, n *Node, within time.Duration) error {
 	return WaitFor(ctx, within, n.Name+" to be recorded as the primary", func(ctx context.Context) (bool, string) {
-		for _, node := range c.Nodes {
+		for _, node := range c.Members() {
 			status, err := node.Status(ctx)
 			if err != nil || status.Leader != node.Name {
 				continue

@@ -26,6 +26,10 @@ const (
 // StartServer starts the node's mysqld where it does not run, under its
 // supervisor if the lab has resilver, and waits until it answers.
 func (n *Node) StartServer(ctx context.Context) error {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if err := n.launchServer(ctx, func() { cancel(errors.New("the process exited")) }); err != nil {
@@ -135,7 +139,17 @@ func (n *Node) StartSidecar() error {
 	return nil
 }
 
-// StopSidecar ends the node's sidecar in good order.
+// Start starts the node's mysqld, unless it is the arbiter, and then its sidecar.
+func (n *Node) Start(ctx context.Context) error {
+	if !n.IsArbiter() {
+		if err := n.StartServer(ctx); err != nil {
+			return err
+		}
+	}
+	return n.StartSidecar()
+}
+
+// StopSidecar shuts the node's sidecar down cleanly.
 func (n *Node) StopSidecar(ctx context.Context) error { return n.end(ctx, Sidecar, endGrace) }
 
 // Start starts again whatever of the lab does not run.
@@ -162,19 +176,19 @@ func (c *Cluster) startServers(ctx context.Context) error {
 
 // startSidecars starts all sidecars and waits until they agree.
 func (c *Cluster) startSidecars(ctx context.Context) error {
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		if err := n.StartSidecar(); err != nil {
 			return err
 		}
 	}
 	if err := c.WaitAgreed(ctx, time.Minute); err != nil {
 		logs := ""
-		for _, n := range c.Nodes {
+		for _, n := range c.Members() {
 			logs += fmt.Sprintf("\n%s: %s", n.Name, tail(n.SidecarLog(), 6))
 		}
 		return fmt.Errorf("%w; last lines of the sidecar logs:%s", err, logs)
 	}
-	c.say("%d sidecars elected a Raft leader and agree on the primary", len(c.Nodes))
+	c.say("%d sidecars elected a Raft leader and agree on the primary", len(c.Members()))
 	return nil
 }
 
@@ -182,14 +196,14 @@ func (c *Cluster) startSidecars(ctx context.Context) error {
 // Start.
 func (c *Cluster) Stop(ctx context.Context) error {
 	errs := []error{c.thawDisks()}
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		errs = append(errs, n.StopSidecar(ctx))
 	}
 	var group errgroup.Group
 	for _, n := range c.Nodes {
 		group.Go(func() error { return n.StopServer(ctx) })
 	}
-	return errors.Join(append(errs, group.Wait(), c.killStrays(ctx, c.Nodes...))...)
+	return errors.Join(append(errs, group.Wait(), c.killStrays(ctx, c.Members()...))...)
 }
 
 // Down ends every program of the lab, each by its pid, and removes its
@@ -197,12 +211,12 @@ func (c *Cluster) Stop(ctx context.Context) error {
 func (c *Cluster) Down(ctx context.Context) error {
 	errs := []error{c.thawDisks()}
 	for _, p := range []Program{Sidecar, Supervisor, Mysqld} {
-		for _, n := range c.Nodes {
+		for _, n := range c.Members() {
 			errs = append(errs, n.end(ctx, p, 0))
 		}
 	}
-	errs = append(errs, c.killStrays(ctx, c.Nodes...), c.Close())
-	for _, n := range c.Nodes {
+	errs = append(errs, c.killStrays(ctx, c.Members()...), c.Close())
+	for _, n := range c.Members() {
 		errs = append(errs, n.removeCgroups(ctx), n.unmount())
 	}
 	if err := errors.Join(append(errs, c.removeHosts(ctx))...); err != nil {

@@ -23,6 +23,10 @@ type Options struct {
 	Layout string // as LayoutSplit; empty: flat
 	Hosts  bool   // a network of its own for each node, that can be cut; as root
 	Dir    string // must not exist, or be empty
+	// Arbiter adds a sidecar without a mysqld, which does not count in Nodes.
+	Arbiter bool
+	// Defaults gives the sidecars resilver's default delays, budgets and scans instead of the lab's faster ones.
+	Defaults bool
 	// Set are keys of the sidecars' configuration by dotted path, such as
 	// "policy.broken_for": "10s", with values as YAML.
 	Set map[string]string
@@ -50,6 +54,9 @@ func (o *Options) check() error {
 	var errs []error
 	if o.Nodes < 1 || o.Nodes > maxNodes {
 		errs = append(errs, fmt.Errorf("cannot start %d nodes: use 1 to %d", o.Nodes, maxNodes))
+	}
+	if o.Arbiter && o.Binary == "" {
+		errs = append(errs, errors.New("an arbiter is a sidecar, so --arbiter cannot be combined with --bare"))
 	}
 	if _, err := engineOf(o.Engine); err != nil {
 		errs = append(errs, err)
@@ -107,6 +114,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	c := &Cluster{Dir: o.Dir, id: id, out: o.Out, engine: server.engine, setup: setup{
 		Engine: server.Engine, Version: server.Version, Mysqld: server.Mysqld, Client: server.Client, Root: server.Root,
 		Resilver: o.Binary, Nodes: o.Nodes, Layout: o.Layout, Hosts: o.Hosts, PoolMB: o.PoolMB, Set: o.Set, Options: o.Mysqld,
+		Arbiter: o.Arbiter, Defaults: o.Defaults,
 	}}
 	if err := c.makeDir(); err != nil {
 		return nil, err
@@ -152,7 +160,7 @@ func (c *Cluster) makeDir() error {
 
 // prepare lays out everything that the programs of the lab read.
 func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err error) {
-	if c.setup.Subnet, err = claim(ctx, c.Dir, c.setup.Nodes); err != nil {
+	if c.setup.Subnet, err = claim(ctx, c.Dir, c.setup.addresses()); err != nil {
 		return err
 	}
 	if err := errors.Join(c.addNodes(), c.writeJSON(setupFile, c.setup)); err != nil {
@@ -172,7 +180,7 @@ func (c *Cluster) prepare(ctx context.Context, server *Server, dataMB int) (err 
 	if err != nil {
 		return err
 	}
-	for _, n := range c.Nodes {
+	for _, n := range c.Members() {
 		if err := n.layOut(ctx, template); err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)
 		}
@@ -191,12 +199,21 @@ func (c *Cluster) makeCerts(ctx context.Context) error {
 	if _, err := output(ctx, c.setup.Resilver, "certs", "init", "--dir", c.certs(), "--cluster", "lab"); err != nil {
 		return fmt.Errorf("create the lab's CA: %w", err)
 	}
-	for _, n := range c.Nodes {
-		_, err := output(ctx, c.setup.Resilver, "certs", "issue", "--dir", c.certs(), "--out", c.certs(),
-			"--cluster", "lab", "--node", n.Name, "--host", n.Address)
-		if err != nil {
-			return fmt.Errorf("create the certificate for %s: %w", n.Name, err)
+	for _, n := range c.Members() {
+		if err := c.issueCert(ctx, n); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+func (c *Cluster) issueCert(ctx context.Context, n *Node) error {
+	args := []string{"certs", "issue", "--dir", c.certs(), "--out", c.certs(), "--cluster", "lab", "--node", n.Name, "--host", n.Address}
+	if n.IsArbiter() {
+		args = append(args, "--arbiter")
+	}
+	if _, err := output(ctx, c.setup.Resilver, args...); err != nil {
+		return fmt.Errorf("create the certificate for %s: %w", n.Name, err)
 	}
 	return nil
 }
@@ -216,6 +233,10 @@ func (n *Node) layOut(ctx context.Context, template string) error {
 	if err := os.MkdirAll(filepath.Join(n.dir, "sidecar"), 0o755); err != nil {
 		return err
 	}
+	if n.IsArbiter() {
+		return n.writeConfig()
+	}
+
 	for _, dir := range []string{filepath.Dir(n.Socket), n.LogDir()} {
 		if err := id.mkdirOwned(dir, 0o755); err != nil {
 			return err

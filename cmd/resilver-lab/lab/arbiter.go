@@ -1,0 +1,101 @@
+package lab
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"resilver/watchdog/admin"
+)
+
+// arbiterName is the node name of a lab's arbiter.
+const arbiterName = "arbiter"
+
+var errNoServer = errors.New("an arbiter has no mysqld; choose a database node")
+
+// newArbiter describes the arbiter, which has the address after that of the last server.
+func (c *Cluster) newArbiter() *Node {
+	n := c.newMember(arbiterName, c.setup.Nodes+1)
+	n.arbiter = true
+	return n
+}
+
+// IsArbiter reports whether the node runs only a sidecar.
+func (n *Node) IsArbiter() bool { return n.arbiter }
+
+// Members returns every node that can run a sidecar: the servers, and then the arbiter if there is one.
+func (c *Cluster) Members() []*Node {
+	members := slices.Clone(c.Nodes)
+	if c.Arbiter != nil {
+		members = append(members, c.Arbiter)
+	}
+	return members
+}
+
+// requireServer guards the operations that need a mysqld.
+func (n *Node) requireServer() error {
+	if n.IsArbiter() {
+		return fmt.Errorf("%s: %w", n.Name, errNoServer)
+	}
+	return nil
+}
+
+// firewallArbiter keeps the arbiter from every SQL port, so that each test also shows that it needs none.
+// The rule has its own table, because Mend flushes that of the partitions.
+func (c *Cluster) firewallArbiter(ctx context.Context) error {
+	if c.Arbiter == nil {
+		return nil
+	}
+	return c.filter(ctx, "add table bridge firewall",
+		"add chain bridge firewall forward { type filter hook forward priority 0; }",
+		fmt.Sprintf("add rule bridge firewall forward iifname %s tcp dport %d drop", c.Arbiter.Name, mysqlPort))
+}
+
+// ReinstallArbiter prepares the stopped arbiter to join as a new node after `resilver node remove`.
+// It deletes the arbiter's state, and gives it a new certificate and the current gossip key.
+func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
+	arbiter := c.Arbiter
+	for _, path := range []string{arbiter.StateDir(), arbiter.certFile(), arbiter.keyFile()} {
+		if err := os.RemoveAll(path); err != nil {
+			return err
+		}
+	}
+	if err := c.issueCert(ctx, arbiter); err != nil {
+		return err
+	}
+
+	// The removal has rotated the gossip key.
+	var current admin.KeyResponse
+	if err := c.Node(1).Ask(ctx, &current, "node", "key"); err != nil {
+		return err
+	}
+	key, err := os.ReadFile(current.File)
+	if err != nil {
+		return fmt.Errorf("read the current gossip key: %w", err)
+	}
+	keyFile := filepath.Join(arbiter.dir, "gossip.key")
+	if err := os.WriteFile(keyFile, key, 0o600); err != nil {
+		return err
+	}
+	return arbiter.Set(map[string]string{"cluster.gossip_key_file": keyFile})
+}
+
+// arbiterSummary is the arbiter's cell in the column SIDECAR STATUS.
+func (n *Node) arbiterSummary(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+
+	status, err := n.Status(ctx)
+	switch {
+	case err != nil:
+		return "-"
+	case !status.Quorum:
+		return "arbiter, no quorum"
+	default:
+		return "arbiter, healthy"
+	}
+}
