@@ -266,11 +266,11 @@ var blows = []injectedFault{
 	{"has a full disk", fills},
 }
 
-// restart starts what does not run, as managers would.
+// restart starts what is not running, as service managers would.
 func (f *failoverLab) restart() {
-	for _, n := range f.Nodes {
+	for _, n := range f.Members() {
 		must(f.t, n.StartSidecar())
-		if n.PID(lab.Supervisor) == 0 {
+		if !n.IsArbiter() && n.PID(lab.Supervisor) == 0 {
 			must(f.t, n.StartServer(f.t.Context()))
 		}
 	}

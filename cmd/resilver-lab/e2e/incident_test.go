@@ -33,6 +33,7 @@ type incident struct {
 	managed state.SemiSyncMode // policy.semi_sync; empty: manual
 	anyMode bool               // the case also holds for the other mode and for five nodes
 	nodes   int                // 0: three
+	arbiter bool               // two servers and an arbiter, with the settings of `resilver setup` instead of the lab's
 
 	semiSync bool              // hand-made, as in docs/semi-sync.md; otherwise the engine's own defaults
 	mysqld   []string          // further lines of every option file, which override those
@@ -76,7 +77,7 @@ func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
 		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
-		busyIncidents, partialIncidents)
+		busyIncidents, partialIncidents, arbiterIncidents())
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}
@@ -97,7 +98,7 @@ func TestIncidents(t *testing.T) {
 type incidentRun struct {
 	*failoverLab
 	ctx           context.Context //nolint:containedctx // the test's
-	db1, db2, db3 *lab.Node
+	db1, db2, db3 *lab.Node       // db3 is nil in a cluster with an arbiter
 	clients       *lab.Clients
 	began         time.Time // of the event
 }
@@ -132,6 +133,9 @@ func (c incident) run(t *testing.T, engine string) {
 	if c.managed != "" {
 		r.awaitProtected()
 	}
+	if c.arbiter {
+		r.awaitFullProtection()
+	}
 	r.clients.Stop()
 
 	missing := r.checkRows(primary, c.want)
@@ -142,22 +146,43 @@ func (c incident) run(t *testing.T, engine string) {
 	t.Logf("%s: %d rows acknowledged, %d missing, write downtime %.1f s", t.Name(), len(r.clients.Commits()), missing, downtime.Seconds())
 }
 
+// labOptions describe the incident's cluster.
+func (c incident) labOptions(engine string) lab.Options {
+	o := lab.Options{
+		Engine: engine, Server: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary),
+		Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Mysqld: c.serverOptions(engine),
+	}
+	if c.arbiter {
+		o.Nodes = 2
+		o.Arbiter = true
+		o.Defaults = true
+		o.Set = setupPolicy()
+	} else {
+		o.Set = unattendedPolicy()
+		o.Set["policy.failover"] = "auto"
+		o.Set["repair.max_rows"] = "1000"
+	}
+	maps.Copy(o.Set, c.policy)
+	return o
+}
+
 // start returns a healthy cluster whose clients are writing.
 func (c incident) start(t *testing.T, engine string) *incidentRun {
-	policy := unattendedPolicy()
-	policy["policy.failover"] = "auto"
-	policy["repair.max_rows"] = "1000"
-	maps.Copy(policy, c.policy)
+	options := c.labOptions(engine)
+	policy := options.Set
 
 	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
 	r.managed = c.managed
-	r.Cluster = upWith(t, lab.Options{Engine: engine, Server: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary), Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Set: policy, Mysqld: c.serverOptions(engine)})
-	r.db1, r.db2, r.db3 = r.Node(1), r.Node(2), r.Node(3)
+	r.Cluster = upWith(t, options)
+	r.db1, r.db2 = r.Node(1), r.Node(2)
+	if !c.arbiter {
+		r.db3 = r.Node(3)
+	}
 	must(t, r.WaitRecorded(r.ctx, r.db1, time.Minute))
 
 	if c.ownDisks {
 		must(t, r.Stop(r.ctx))
-		for _, n := range r.Nodes {
+		for _, n := range r.Members() {
 			must(t, n.OwnDisk(r.ctx, 4<<10))
 		}
 		must(t, r.Start(r.ctx))
@@ -170,7 +195,9 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 		r.awaitLease(r.db1)
 	}
 	if c.managed != "" {
-		r.command(r.db1, "config", "set", "policy.semi_sync="+string(c.managed))
+		if policy["policy.semi_sync"] != string(c.managed) {
+			r.command(r.db1, "config", "set", "policy.semi_sync="+string(c.managed))
+		}
 		r.awaitProtected()
 	}
 

@@ -313,7 +313,7 @@ func (r *incidentRun) requireNoFailover(reason string) {
 	}))
 
 	r.pause(6 * time.Second)
-	if isOpen(r.ctx, r.db2) || isOpen(r.ctx, r.db3) {
+	if slices.ContainsFunc(r.Nodes[1:], func(n *lab.Node) bool { return isOpen(r.ctx, n) }) {
 		r.t.Fatal("a replica was promoted")
 	}
 }

@@ -140,8 +140,11 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Most proofs are of copies, and break a replica by a row that it lacks.
-	set := map[string]string{"policy.broken_for": brokenFor.String(), "repair.max_rows": "0"}
+	set := map[string]string{}
+	if !o.Defaults { // most tests are about clones, and cause them with a missing row
+		set["policy.broken_for"] = brokenFor.String()
+		set["repair.max_rows"] = "0"
+	}
 	maps.Copy(set, o.Set)
 	o.Dir, o.Binary, o.Set, o.Out = dir, cmp.Or(o.Binary, binary), set, logWriter{t}
 	if o.DataMB == 0 {
@@ -164,10 +167,22 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 	return c
 }
 
-// noRaces: the race detector has found nothing in the sidecars and supervisors.
+// logsOf returns the paths of a node's logs.
+func logsOf(n *lab.Node) []string {
+	if n.IsArbiter() {
+		return []string{n.SidecarLog()}
+	}
+	return slices.Compact([]string{n.SidecarLog(), n.SuperviseLog(), n.ErrorLog})
+}
+
+// noRaces checks that the race detector has found nothing in the sidecars and supervisors.
 func noRaces(t *testing.T, c *lab.Cluster) {
-	for _, n := range c.Nodes {
-		for _, path := range []string{n.SidecarLog(), n.SuperviseLog()} {
+	for _, n := range c.Members() {
+		paths := []string{n.SidecarLog()}
+		if !n.IsArbiter() {
+			paths = append(paths, n.SuperviseLog())
+		}
+		for _, path := range paths {
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Error(err)
@@ -181,8 +196,8 @@ func noRaces(t *testing.T, c *lab.Cluster) {
 
 // showLogs copies what the sidecars wrote into the test's output.
 func showLogs(t *testing.T, c *lab.Cluster) {
-	for _, n := range c.Nodes {
-		for _, path := range slices.Compact([]string{n.SidecarLog(), n.SuperviseLog(), n.ErrorLog}) {
+	for _, n := range c.Members() {
+		for _, path := range logsOf(n) {
 			b, err := os.ReadFile(path)
 			if err != nil {
 				t.Log(err)
