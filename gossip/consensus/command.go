@@ -112,6 +112,8 @@ func randomHex(n int) string {
 // What one sidecar asks another, and the answers: JSON over the mutual TLS port.
 const (
 	askCommand = "command" // propose this command, if you lead
+	askRelay   = "relay"   // have this command of mine proposed, even if you do not lead
+	askRelayed = "relayed" // propose this command of another member, if you lead
 	askStatus  = "status"  // who are you, what do you hold?
 	askJoin    = "join"    // add me to the group, if you lead
 )

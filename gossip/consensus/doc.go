@@ -17,6 +17,7 @@
 //   - node.go, options.go, identity.go: startup and shutdown
 //   - leases.go, heldlease.go: the sidecar's API, and a lease that this node holds
 //   - command.go, submit.go, handler.go: commands, and how they reach the leader
+//   - relay.go: how the primary reaches a leader that it is partitioned from
 //   - document.go, fsm.go: the replicated document, and this node's copy
 //   - clusterstate.go: the document as this release interprets it
 //   - grant.go, operations.go: granting, renewing and releasing the lease; budgets and history

@@ -53,6 +53,14 @@ func (n *Node) reply(ctx context.Context, caller string, q rpcRequest) (rpcRespo
 		if !slices.Contains(fromMembers, q.Command.Op) || q.Command.Node != caller {
 			return rpcResponse{}, fmt.Errorf("lease request %q from %s not allowed", q.Command.Op, caller)
 		}
+	case q.Method == askRelay && q.Command != nil:
+		if !mayBeRelayed(*q.Command) || q.Command.Node != caller {
+			return rpcResponse{}, fmt.Errorf("lease request %q from %s cannot be relayed", q.Command.Op, caller)
+		}
+	case q.Method == askRelayed && q.Command != nil:
+		if !mayBeRelayed(*q.Command) {
+			return rpcResponse{}, fmt.Errorf("lease request %q from %s cannot be relayed", q.Command.Op, caller)
+		}
 	case q.Method == askJoin && q.Join != nil:
 		if nameOf(raft.ServerID(q.Join.RaftID)) != caller {
 			return rpcResponse{}, fmt.Errorf("%s asks to join as %q", caller, cut(q.Join.RaftID))
@@ -67,13 +75,18 @@ func (n *Node) reply(ctx context.Context, caller string, q rpcRequest) (rpcRespo
 		return rpcResponse{Status: n.status(inst)}, nil
 	}
 	if inst.raft.State() != raft.Leader {
+		if leader := inst.leaderPeer(); q.Method == askRelay && leader != "" {
+			return n.forward(ctx, leader, q.Command), nil
+		}
 		return rpcResponse{NotLeader: true, Leader: inst.leaderPeer()}, nil
-	}
-	if q.Method == askCommand && !inst.has(caller) {
-		return rpcResponse{Error: caller + " is not a cluster member"}, nil
 	}
 	if q.Method == askJoin {
 		return n.admit(ctx, inst, *q.Join), nil
+	}
+	for _, name := range []string{caller, q.Command.Node} {
+		if !inst.has(name) {
+			return rpcResponse{Error: cut(name) + " is not a cluster member"}, nil
+		}
 	}
 	var at attempt
 	a, err := n.applyHere(ctx, inst, *q.Command, &at)

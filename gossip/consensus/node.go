@@ -44,6 +44,7 @@ type Node struct {
 	life    context.Context // ends with Stop
 	cancel  context.CancelFunc
 
+	relay    atomic.Pointer[relayPeer]
 	restarts atomic.Uint64
 	wg       sync.WaitGroup
 	done     chan struct{} // closed when everything has ended

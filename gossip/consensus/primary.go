@@ -186,7 +186,7 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 		}
 		for _, m := range n.opts.Members() {
 			if m.Alive && m.Name != n.opts.Name {
-				n.statusOf(ctx, raft.ServerID(m.RaftID))
+				n.noteRelay(n.statusOf(ctx, raft.ServerID(m.RaftID)))
 			}
 		}
 	}

@@ -32,7 +32,9 @@ type attempt struct {
 	hint   string // peer address
 	turn   int
 	unsure bool
-	wedged time.Time // since when a transfer of leadership stands in the way
+	// relayRefused makes the remaining tries go to the leader directly. The relay may be down or an older release.
+	relayRefused bool
+	wedged       time.Time // since when a transfer of leadership stands in the way
 }
 
 // submit has a command committed, and returns the leader's answer. It tries
@@ -90,6 +92,10 @@ func (n *Node) try(ctx context.Context, c command, at *attempt) (commandResult, 
 		target = inst.leaderPeer()
 	}
 	done()
+	method := askCommand
+	if relay := n.relayFor(c); target == "" && relay != "" && !at.relayRefused {
+		target, method = relay, askRelay
+	}
 	if target == "" || target == n.opts.PeerAddress {
 		target = at.hint
 	}
@@ -99,7 +105,10 @@ func (n *Node) try(ctx context.Context, c command, at *attempt) (commandResult, 
 	if target == "" {
 		return commandResult{}, errors.New("no Raft leader known")
 	}
-	r, err := n.ask(ctx, target, rpcRequest{Method: askCommand, Command: &c})
+	r, err := n.ask(ctx, target, rpcRequest{Method: method, Command: &c})
+	if method == askRelay && (err != nil || r.Result == nil) {
+		at.relayRefused = true
+	}
 	switch {
 	case err != nil:
 		at.hint = ""

@@ -1,0 +1,49 @@
+package consensus
+
+import (
+	"context"
+	"time"
+)
+
+// If only the link between the primary and the Raft leader fails, the leader keeps its quorum and the primary keeps its
+// lease, both through the third node. The primary must still be able to update its record. With two data nodes its
+// commits would otherwise wait for the unreachable replica forever. So the third node relays for it.
+//
+// The leader trusts the relay to name the sender. That gives a member no new power, because it could become the leader.
+
+// relayLifetime is how long a member is used as the relay after it last reported a leader.
+const relayLifetime = 10 * time.Second
+
+// relayPeer is a reachable member that knows the leader, while this node does not.
+type relayPeer struct {
+	address string
+	seenAt  time.Time
+}
+
+// mayBeRelayed allows reading and updating the primary record. Other commands can wait until the network is restored.
+func mayBeRelayed(c command) bool { return c.Op == opSwitch || isReadBarrier(c) }
+
+// noteRelay remembers a member that has answered, if it knows a leader. status may be nil.
+func (n *Node) noteRelay(status *nodeStatus) {
+	if status != nil && status.Leader != "" && status.Leader != n.opts.PeerAddress {
+		n.relay.Store(&relayPeer{address: status.PeerAddress, seenAt: time.Now()})
+	}
+}
+
+// relayFor returns the peer address through which c can be sent, or "".
+func (n *Node) relayFor(c command) string {
+	relay := n.relay.Load()
+	if relay == nil || time.Since(relay.seenAt) > relayLifetime || !mayBeRelayed(c) {
+		return ""
+	}
+	return relay.address
+}
+
+// forward sends another member's command to the leader, and returns the leader's response.
+func (n *Node) forward(ctx context.Context, leader string, c *command) rpcResponse {
+	response, err := n.ask(ctx, leader, rpcRequest{Method: askRelayed, Command: c})
+	if err != nil {
+		return rpcResponse{Unknown: err.Error()}
+	}
+	return response
+}
