@@ -50,6 +50,7 @@ type Options struct {
 	PeerAddress string
 	RaftID      string
 	Version     string
+	Arbiter     bool
 
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
@@ -77,6 +78,7 @@ type Member struct {
 	PeerAddress   string // host:port of its TLS port
 	RaftID        string
 	Version       string
+	Arbiter       bool
 	Alive         bool
 	Since         time.Time // when it came to be alive, or ceased to be
 }
@@ -121,7 +123,7 @@ func New(o Options) (*Gossip, error) {
 	if o.Primary == nil {
 		o.Primary = func() *state.PrimaryRecord { return nil }
 	}
-	m, err := meta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version}.encode()
+	m, err := meta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version, Arbiter: o.Arbiter}.encode()
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
@@ -193,12 +195,12 @@ func (g *Gossip) View() state.View {
 	removed := func(node string) bool {
 		return node != g.opts.Name && slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == node })
 	}
-	v.Nodes[g.opts.Name] = state.NodeView{Report: state.Report{Node: g.opts.Name}, Alive: true}
+	v.Nodes[g.opts.Name] = state.NodeView{Report: state.Report{Node: g.opts.Name, Arbiter: g.opts.Arbiter}, Alive: true}
 	for _, m := range g.Members() {
 		if removed(m.Name) {
 			continue
 		}
-		n := state.NodeView{Report: state.Report{Node: m.Name}, Address: m.GossipAddress,
+		n := state.NodeView{Report: state.Report{Node: m.Name, Arbiter: m.Arbiter}, Address: m.GossipAddress,
 			Alive: m.Alive || m.Name == g.opts.Name}
 		if !n.Alive {
 			n.GoneSince = state.StampOf(m.Since)
@@ -213,7 +215,7 @@ func (g *Gossip) View() state.View {
 		n.Report, n.Age, n.HasReport = rep, age, true
 		v.Nodes[rep.Node] = n
 	})
-	return v.AfterRoleChange()
+	return v.SeparateArbiters().AfterRoleChange()
 }
 
 // Publish tells the others of this node (model.Cluster). Node and Seq are
@@ -265,7 +267,7 @@ func (g *Gossip) meetTwin(address string) {
 func (g *Gossip) setMember(n *memberlist.Node, alive bool) {
 	said := decodeMeta(n.Meta)
 	m := Member{Name: n.Name, GossipAddress: n.Address(), PeerAddress: said.PeerAddress,
-		RaftID: said.RaftID, Version: said.Version, Alive: alive, Since: time.Now()}
+		RaftID: said.RaftID, Version: said.Version, Arbiter: said.Arbiter, Alive: alive, Since: time.Now()}
 	g.mu.Lock()
 	former, ok := g.members[n.Name]
 	if ok && former.Alive == alive {

@@ -13,6 +13,7 @@ type meta struct {
 	PeerAddress string `json:"p,omitempty"`
 	RaftID      string `json:"r,omitempty"`
 	Version     string `json:"v,omitempty"`
+	Arbiter     bool   `json:"a,omitempty"`
 }
 
 // encode refuses what memberlist would panic over.

@@ -25,15 +25,22 @@ const (
 // to, so that a log and an identity of different lives are never put together.
 var incarnationKey = []byte("resilver-incarnation")
 
-var incarnationForm = regexp.MustCompile(`^[0-9a-f]{8}$`)
+// arbiterPrefix begins an arbiter's incarnation. It is thereby part of the Raft configuration, which tells every
+// member who the arbiters are, even while they are down or there is no leader.
+const arbiterPrefix = "arbiter-"
+
+var incarnationForm = regexp.MustCompile(`^(` + arbiterPrefix + `)?[0-9a-f]{8}$`)
 
 // incarnation is this node's, made anew where there is no log: a wiped node is
 // a new member, and never the old voter with an empty log.
-func incarnation(dir string) (string, error) {
+func incarnation(dir string, arbiter bool) (string, error) {
 	path := filepath.Join(dir, identityFile)
 	_, err := os.Stat(filepath.Join(dir, storeFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		inc := randomHex(4)
+		if arbiter {
+			inc = arbiterPrefix + inc
+		}
 		if err := statedir.Save(path, []byte(inc+"\n")); err != nil {
 			return "", fmt.Errorf("write node id: %w", err)
 		}
@@ -49,6 +56,9 @@ func incarnation(dir string) (string, error) {
 	inc := strings.TrimSpace(string(b))
 	if !incarnationForm.MatchString(inc) {
 		return "", damaged(dir, fmt.Errorf("%s contains no node id", path))
+	}
+	if strings.HasPrefix(inc, arbiterPrefix) != arbiter {
+		return "", fmt.Errorf("node.arbiter has changed since this node joined the cluster: change it back, or delete %s to join as a new member", dir)
 	}
 	return inc, nil
 }
@@ -66,6 +76,11 @@ func raftID(name, inc string) raft.ServerID { return raft.ServerID(name + "#" + 
 func nameOf(id raft.ServerID) string {
 	name, _, _ := strings.Cut(string(id), "#")
 	return name
+}
+
+func isArbiter(id raft.ServerID) bool {
+	_, inc, _ := strings.Cut(string(id), "#")
+	return strings.HasPrefix(inc, arbiterPrefix)
 }
 
 func addressOf(id raft.ServerID, hostPort string) raft.ServerAddress {

@@ -235,6 +235,7 @@ func (n *Node) State() model.ConsensusState {
 			v.Voters = append(v.Voters, nameOf(s.ID))
 		}
 	}
+	v.Arbiters = inst.arbiters()
 	slices.Sort(v.Voters)
 	slices.Sort(v.Members)
 	return v

@@ -61,7 +61,7 @@ func New(opts Options) (*Node, error) {
 	if err := os.MkdirAll(opts.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("create raft directory: %w", err)
 	}
-	inc, err := incarnation(opts.StateDir)
+	inc, err := incarnation(opts.StateDir, opts.Arbiter)
 	if err != nil {
 		return nil, err
 	}

@@ -23,12 +23,13 @@ type Member struct {
 	PeerAddress   string // host:port of its TLS port
 	RaftID        string // name#incarnation
 	Alive         bool
-	Healthy       bool // fit to lead: its mysqld is well
+	Healthy       bool // fit to lead: it is an arbiter, or its mysqld is healthy
 }
 
 // Options of a Node.
 type Options struct {
 	Name     string   // this node, as in its certificate
+	Arbiter  bool     // it has no mysqld
 	Cluster  string   // the cluster's name
 	StateDir string   // directory of its own, for raft alone; made where missing
 	Join     []string // gossip addresses of the cluster, as configured
@@ -51,7 +52,7 @@ type Options struct {
 	// mutual TLS, and returns its answer.
 	Call func(ctx context.Context, peerAddress string, body []byte) ([]byte, error)
 
-	// NextPrimary is asked by the leader, over and over, with the names of all members:
+	// NextPrimary is asked by the leader, over and over, with the names of all data nodes:
 	// the server that takes the recorded primary's place, nil for no change; may be nil.
 	NextPrimary func(members []string) *state.PrimaryRecord
 

@@ -207,7 +207,7 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 		return // the other members may have a record, and have not been asked in this term
 	}
 
-	next := n.opts.NextPrimary(inst.names())
+	next := n.opts.NextPrimary(inst.dataNodes())
 	if next == nil {
 		return
 	}

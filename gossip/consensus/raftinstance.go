@@ -257,14 +257,30 @@ func (i *raftInstance) lastTerm() uint64 {
 	return term
 }
 
-// names are those of the servers.
-func (i *raftInstance) names() []string {
-	var out []string
+// dataNodes returns the names of the members that have a mysqld, sorted.
+func (i *raftInstance) dataNodes() []string {
+	var names []string
 	for _, s := range i.servers() {
-		out = append(out, nameOf(s.ID))
+		if !isArbiter(s.ID) {
+			names = append(names, nameOf(s.ID))
+		}
 	}
-	slices.Sort(out)
-	return slices.Compact(out)
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// arbiters returns the names of the other members, sorted. A name with incarnations of both kinds counts as a data
+// node, because it may still have data.
+func (i *raftInstance) arbiters() []string {
+	dataNodes := i.dataNodes()
+	var names []string
+	for _, s := range i.servers() {
+		if name := nameOf(s.ID); isArbiter(s.ID) && !slices.Contains(dataNodes, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // empty says that this node has never been a member of a group.

@@ -37,7 +37,10 @@ const configPath = "/v1/config"
 // is closed to arbiters until it is listed here.
 var arbiterPaths = []string{"/", joinPath, secretsPath, checkupPath, configPath}
 
-var errArbiter = errors.New("is an arbiter, which gets no data and no passwords")
+// votingPaths are what an arbiter serves in addition to arbiterPaths. The other fields of its [Handlers] may be nil.
+var votingPaths = []string{renewPath, testifyPath, movePath}
+
+var errArbiter = errors.New("is an arbiter, which has no access to data or passwords")
 
 // SetMembership lets others in, as far as s does; before it nobody is.
 func (p *Port) SetMembership(s Membership) { p.membership.Store(&s) }
@@ -76,6 +79,10 @@ func (p *Port) members(h http.Handler) http.Handler {
 		}
 		if who.arbiter && !slices.Contains(arbiterPaths, r.URL.Path) {
 			p.api.refuse(w, r, fmt.Errorf("%s %w", who.node, errArbiter))
+			return
+		}
+		if p.opts.Arbiter && !slices.Contains(arbiterPaths, r.URL.Path) && !slices.Contains(votingPaths, r.URL.Path) {
+			p.api.refuse(w, r, fmt.Errorf("%s %w", p.opts.Node, errArbiter))
 			return
 		}
 		h.ServeHTTP(w, r)

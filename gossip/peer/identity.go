@@ -23,6 +23,7 @@ import (
 // certificate, leaves the former identity in force until it can.
 type identity struct {
 	cluster, node   string
+	arbiter         bool
 	ca, cert, key   string // files
 	log             *slog.Logger
 	mu              sync.Mutex
@@ -56,7 +57,7 @@ func stampFile(file string) (fileStamp, error) {
 }
 
 func loadIdentity(o Options) (*identity, error) {
-	id := &identity{cluster: o.Cluster, node: o.Node, ca: o.CAFile, cert: o.CertFile, key: o.KeyFile, log: o.Logger}
+	id := &identity{cluster: o.Cluster, node: o.Node, arbiter: o.Arbiter, ca: o.CAFile, cert: o.CertFile, key: o.KeyFile, log: o.Logger}
 	stamps, err := id.stampAll()
 	if err != nil {
 		return nil, err
@@ -109,6 +110,9 @@ func (id *identity) read() error {
 	if err := checkPeer(pair.Leaf, id.cluster, id.node); err != nil {
 		return fmt.Errorf("read %s: %w", id.cert, err)
 	}
+	if err := id.checkKind(pair.Leaf); err != nil {
+		return fmt.Errorf("read %s: %w", id.cert, err)
+	}
 	if _, err := verifyChain([]*x509.Certificate{pair.Leaf}, roots, x509.ExtKeyUsageServerAuth); err != nil {
 		var invalid x509.CertificateInvalidError
 		if !errors.As(err, &invalid) || invalid.Reason != x509.Expired {
@@ -119,6 +123,18 @@ func (id *identity) read() error {
 	}
 	id.pair, id.roots = &pair, roots
 	id.authorities.Store(&authorities)
+	return nil
+}
+
+// checkKind verifies that the certificate and the configuration agree on whether this node is an arbiter.
+func (id *identity) checkKind(cert *x509.Certificate) error {
+	switch {
+	case id.arbiter && !isArbiter(cert):
+		return errors.New("node.arbiter is true, but this is a data node's certificate, which gives access to all data: " +
+			"create one with `resilver certs issue --arbiter`")
+	case !id.arbiter && isArbiter(cert):
+		return errors.New("this is an arbiter's certificate: set node.arbiter to true, or create a data node's with `resilver certs issue`")
+	}
 	return nil
 }
 

@@ -45,6 +45,7 @@ type Options struct {
 	Advertise string // host:port under which the others find it; empty: the address listened on
 	Cluster   string // name of the cluster, as in the certificates
 	Node      string // name of this node, as in its certificate
+	Arbiter   bool   // whether this node is an arbiter, as in its certificate
 	CAFile    string
 	CertFile  string
 	KeyFile   string

@@ -68,9 +68,9 @@ var routes = map[string]rpcHandler{
 	"POST " + awaitPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
 		return true, h.Peer.WaitForPosition(ctx, q.Position, q.Within)
 	}),
-	"POST " + movePath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Peer.Reconcile(ctx) },
+	"POST " + movePath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) { return h.Voter.Reconcile(ctx) },
 	"GET " + testifyPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
-		return h.Peer.FailoverStatus(ctx)
+		return h.Voter.FailoverStatus(ctx)
 	},
 	"POST " + fetchPath: reading(func(ctx context.Context, h *Handlers, _ string, q roleChangeArgs) (any, error) {
 		return true, h.Peer.CatchUpFrom(ctx, q.Epoch, q.From)

@@ -52,8 +52,9 @@ type Handlers struct {
 	Secrets func() model.Secrets
 	// Origin finds a transaction in this node's binary logs.
 	Origin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
-	// Peer does this node's part in a switch.
-	Peer model.Peer
+	// Peer does a data node's part in a switchover or failover, and Voter the part that an arbiter has too.
+	Peer  model.Peer
+	Voter model.Voter
 	// Renew gives the primary more time, and this node's name.
 	Renew func(caller string, r model.LeaseRenewal) (node string, err error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"resilver/watchdog/model"
 )
 
 const (
@@ -175,6 +177,10 @@ func (c *Client) open(ctx context.Context, node string, u streamKind, headers ma
 	conn, err := c.port.dial(ctx, protoPeer, address, node)
 	if err != nil {
 		return nil, err
+	}
+	if wireOf(conn).other.arbiter {
+		_ = abort(conn)
+		return nil, fmt.Errorf("%s is an arbiter: %w", node, model.ErrNoDonor)
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout+5*time.Second)
 	defer cancel()

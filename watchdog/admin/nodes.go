@@ -18,9 +18,10 @@ type Member struct {
 	Name    string      `json:"name"`
 	Address string      `json:"address" tell:"always"` // host:port of its peer port
 	Alive   bool        `json:"alive"`
-	Since   state.Stamp `json:"since"`  // it is alive, or is not, as far as this node has seen it
-	Joined  bool        `json:"joined"` // it is one of the group that grants the lease
-	Voter   bool        `json:"votes"`  // and counts for its majority
+	Since   state.Stamp `json:"since"`   // it is alive, or is not, as far as this node has seen it
+	Joined  bool        `json:"joined"`  // it is one of the group that grants the lease
+	Voter   bool        `json:"votes"`   // and counts for its majority
+	Arbiter bool        `json:"arbiter"` // it has no mysqld
 	Release string      `json:"release" tell:"always"`
 	// CertificateExpiry is null for one that was not met since this node's sidecar started.
 	CertificateExpiry state.Stamp `json:"certificate_ends"`

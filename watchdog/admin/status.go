@@ -2,6 +2,7 @@ package admin
 
 import (
 	"slices"
+	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
@@ -14,12 +15,13 @@ import (
 
 // Status is the cluster as one sidecar sees it.
 type Status struct {
-	Cluster string           `json:"cluster" tell:"all"`
-	Node    string           `json:"node" tell:"all"` // the one that answers
-	Time    state.Stamp      `json:"time"`
-	Leader  string           `json:"leader" tell:"always,all"` // raft's
-	Nodes   []NodeStatus     `json:"nodes" tell:"always,all"`
-	Lease   *model.LeaseInfo `json:"lease" tell:"all"`
+	Cluster  string           `json:"cluster" tell:"all"`
+	Node     string           `json:"node" tell:"all"` // the one that answers
+	Time     state.Stamp      `json:"time"`
+	Leader   string           `json:"leader" tell:"always,all"` // raft's
+	Nodes    []NodeStatus     `json:"nodes" tell:"always,all"`  // the data nodes
+	Arbiters []ArbiterStatus  `json:"arbiters" tell:"always,all"`
+	Lease    *model.LeaseInfo `json:"lease" tell:"all"`
 	// Paused is the pause that matters most here: the cluster's, this node's,
 	// another's. Pauses are all of them.
 	Paused  *model.Pause  `json:"paused" tell:"all"`
@@ -87,6 +89,25 @@ type NodeStatus struct {
 	// tables that are left out; null: they are not.
 	RowsVerifiedAt state.Stamp `json:"rows_proven"`
 	Rows           *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
+}
+
+// ArbiterStatus is a node of a Status that has no mysqld.
+type ArbiterStatus struct {
+	Name    string       `json:"name" tell:"all"`
+	Address string       `json:"address" tell:"always,all"` // of its gossip port
+	Health  state.Health `json:"health" tell:"all"`
+	// Description says why it is not healthy.
+	state.Description
+}
+
+// ArbiterOf describes an arbiter, which is healthy if its report is no older than maxAge.
+func ArbiterOf(n state.NodeView, maxAge time.Duration) ArbiterStatus {
+	s := ArbiterStatus{Name: n.Node, Address: n.Address, Health: state.HealthHealthy}
+	if !n.Fresh(maxAge) {
+		unreachable := n.AsUnreachable()
+		s.Health, s.Description = unreachable.Health, unreachable.Describe()
+	}
+	return s
 }
 
 // DonorState says whether a node is being copied from.

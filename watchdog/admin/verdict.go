@@ -98,6 +98,9 @@ func (s *Status) problems() []string {
 		problem := n.problem()
 		add(problem != "", n.Name+" "+problem)
 	}
+	for _, a := range s.Arbiters {
+		add(a.Health != state.HealthHealthy, "the arbiter "+a.Name+" is unreachable")
+	}
 	add(len(s.NeverSeen) > 0, "no contact with "+strings.Join(s.NeverSeen, ", "))
 	add(s.Quorum && !s.IsolatedSince.IsZero(), s.Node+" is isolated")
 	add(len(s.Downgraded) > 0, "the sidecar on "+strings.Join(s.Downgraded, ", ")+" is too old")

@@ -39,7 +39,7 @@ func TestShapes(t *testing.T) {
 		want   string
 	}{
 		"empty status": {&daemon{status: StatusOf("orders", "db1", state.Stamp{}, model.ConsensusState{})}, "status",
-			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
+			`{"cluster":"orders","node":"db1","time":null,"leader":null,"nodes":[],"arbiters":[],"lease":null,"paused":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":false,"unheard":[],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":[],"kept_out":[],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
 		"status": {&daemon{status: full}, "status",
 			`{"cluster":"orders","node":"db2","time":"2026-01-02T02:04:09.005Z","leader":"db1","nodes":[` +
 				`{"name":"db2","address":"db2:3306","role":"replica","source":null,"health":"rebuilding","reason":"row-missing","detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":1.5,"gtid_executed":"u:1-5","version":"9.7.4","donor_state":"NONE",` +
@@ -47,7 +47,7 @@ func TestShapes(t *testing.T) {
 				`"drill":{"id":"d1","trigger":"backup","outcome":"failed","ended":"2026-01-02T02:04:02.005Z","error":"e","cure":"` + "run `resilver history d1`" + ` for details"},` +
 				`"rows_proven":"2026-01-02T02:04:03.005Z","rows":{"oldest":"shop.orders","overdue":false,"left_out":[{"table":"shop.log","reason":"r"}],"omitted":1}},` +
 				`{"name":"db3","address":null,"role":"unknown","source":null,"health":"unknown","reason":null,"detail":null,"cure":null,"conditions":[],"outlook":[],"lag_seconds":null,"gtid_executed":null,"version":null,"donor_state":"BACKUPING","rebuild":null,"drill":null,"rows_proven":null,"rows":null}],` +
-				`"lease":{"token":9,"holder":"db2","donor":"db3","id":"r1","trigger":"auto","phase":"copying","since":"2026-01-02T02:04:01.005Z"},` +
+				`"arbiters":[],"lease":{"token":9,"holder":"db2","donor":"db3","id":"r1","trigger":"auto","phase":"copying","since":"2026-01-02T02:04:01.005Z"},` +
 				`"paused":{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"},` +
 				`"pauses":[{"by":"ann","reason":"backup","until":null,"node":"db3","cure":"` + "run `resilver resume --node db3` on any node" + `"},{"by":"bob","reason":"upgrade","until":"2026-01-02T02:04:03.005Z","node":null,"cure":"` + "run `resilver resume`" + ` on any node, or wait: this clears automatically at 2026-01-02T02:04:03.005Z"}],` +
 				`"breaker":{"open":false,"reason":null,"since":null,"cure":null},"quorum":true,"unheard":["10.0.0.4:7373"],"cut_off_since":null,"reached":[],"unreached":[],"lease_unknown_since":null,"refused":null,"awaited":["db1"],"kept_out":["db3"],"writes":null,"failover_seconds":null,"failover":null,"semi_sync":null,"first_start":null,"secret":[],"recent_failovers":[],"verdict":{"state":"","summary":"","failover":""}}`},
@@ -76,8 +76,8 @@ func TestShapes(t *testing.T) {
 		"no nodes": {&daemon{}, "nodes", `{"nodes":[],"removed":[]}`},
 		"nodes": {&daemon{nodes: Nodes{Nodes: []Member{{Name: "db1", Address: "db1:7374", Alive: true, Since: stamp(1), Joined: true, Voter: true, Release: "v2", CertificateExpiry: stamp(2)}, {Name: "db2"}},
 			Removed: []model.Removal{{Node: "db4", By: "ann", At: stamp(3), Address: "db4:7373"}}}}, "nodes",
-			`{"nodes":[{"name":"db1","address":"db1:7374","alive":true,"since":"2026-01-02T02:04:01.005Z","joined":true,"votes":true,"release":"v2","certificate_ends":"2026-01-02T02:04:02.005Z"},` +
-				`{"name":"db2","address":null,"alive":false,"since":null,"joined":false,"votes":false,"release":null,"certificate_ends":null}],` +
+			`{"nodes":[{"name":"db1","address":"db1:7374","alive":true,"since":"2026-01-02T02:04:01.005Z","joined":true,"votes":true,"arbiter":false,"release":"v2","certificate_ends":"2026-01-02T02:04:02.005Z"},` +
+				`{"name":"db2","address":null,"alive":false,"since":null,"joined":false,"votes":false,"arbiter":false,"release":null,"certificate_ends":null}],` +
 				`"removed":[{"node":"db4","by":"ann","at":"2026-01-02T02:04:03.005Z","address":"db4:7373"}]}`},
 		"empty lease": {&daemon{}, "lease",
 			`{"cluster_id":null,"quorum":false,"leader":null,"lease":null,"pauses":[],"breaker":{"open":false,"reason":null,"since":null,"cure":null},"last_token":0,"voters":[],"applied":0,"lease_unknown_since":null}`},

@@ -18,6 +18,7 @@ type Facts struct {
 	Socket  string // of its mysqld
 	Observe bool   // policy.mode is observe
 	Quorum  bool
+	Members int // of the Raft cluster; 0 if unknown
 	Role    state.RoleVerdict
 	Server  state.Observation
 	State   state.State
@@ -73,10 +74,11 @@ func Evaluate(facts Facts) Findings {
 	}
 	for _, p := range facts.Peers {
 		f.peer(facts.Node, p, facts.Quorum)
-		if p.Response != nil && p.Response.Err == "" {
+		if p.HasSettings() {
 			settings[p.Node] = p.Response.Settings
 		}
 	}
+	f.voters(facts.Members)
 	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
 	f.privileged(facts)
 	f.logins(facts)

@@ -16,6 +16,7 @@ import (
 // Peer is what was learnt of another node by asking it.
 type Peer struct {
 	Node         string            // empty: an address of cluster.join that was never heard
+	Arbiter      bool              // it has no mysqld
 	Alive        bool              // by gossip
 	PortChecks   []model.PortCheck // to it
 	OlderRelease bool              // its sidecar does not know the question
@@ -26,6 +27,9 @@ type Peer struct {
 	// SentAt and ReceivedAt are by this node's clock.
 	SentAt, ReceivedAt time.Time
 }
+
+// HasSettings reports whether the peer has answered with the settings of its mysqld.
+func (p *Peer) HasSettings() bool { return p.Response != nil && p.Response.Err == "" && !p.Arbiter }
 
 // maxSkew is how far clocks may be apart.
 const maxSkew = 2 * time.Second

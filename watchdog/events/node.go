@@ -20,7 +20,7 @@ const (
 
 // node tells what has become of a node.
 func (t *Tracker) node(name string, s Snapshot, now time.Time) (e model.Event, tell bool) {
-	n := s.View.Nodes[name]
+	n := s.View.Member(name)
 	f, hold := observedState{is: silent}, holdsSilent
 	switch {
 	case n.Fresh(s.MaxReportAge):

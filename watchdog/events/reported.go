@@ -68,7 +68,7 @@ func (k *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	if k.Nodes == nil {
 		k.Nodes = map[string]*Tracker{}
 	}
-	for name := range s.View.Nodes {
+	for name := range s.View.Members() {
 		if k.Nodes[name] == nil {
 			k.Nodes[name] = &Tracker{}
 		}
@@ -91,7 +91,7 @@ func (k *ReportedState) Compare(s Snapshot, now time.Time) []model.Event {
 	return out
 }
 
-func (s *Snapshot) has(name string) bool { _, ok := s.View.Nodes[name]; return ok }
+func (s *Snapshot) has(name string) bool { return s.View.Member(name).Node != "" }
 
 // nobody stands for a primary that is not known.
 const nobody = "-"

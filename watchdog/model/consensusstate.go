@@ -44,7 +44,13 @@ type ConsensusState struct {
 	Clock           time.Time // the cluster's time as of its last command
 	Voters          []string  // in Raft
 	Members         []string  // includes the voters
+	Arbiters        []string  // the members that have no mysqld
 	Applied         uint64
+}
+
+// DataNodes returns the members that have a mysqld.
+func (s ConsensusState) DataNodes() []string {
+	return slices.DeleteFunc(slices.Clone(s.Members), func(name string) bool { return slices.Contains(s.Arbiters, name) })
 }
 
 // ActiveLease returns the rebuild lease, or nil if there is none or it must have expired.

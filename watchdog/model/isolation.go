@@ -33,10 +33,10 @@ type Isolation struct {
 func IsolationOf(view state.View, raft ConsensusState, now time.Time) *Isolation {
 	iso := &Isolation{LeaderKnown: raft.Quorum, Refused: cmp.Or(raft.Refused, raft.InvalidReason)}
 	var lastPeerLost state.Stamp
-	others := slices.Concat(slices.Collect(maps.Keys(view.Nodes)), raft.Voters)
+	others := slices.Concat(slices.Collect(maps.Keys(view.Members())), raft.Voters)
 	slices.Sort(others)
 	for _, name := range slices.Compact(others) {
-		node := view.Nodes[name]
+		node := view.Member(name)
 		switch {
 		case name == view.Self:
 		case node.Alive:

@@ -9,19 +9,25 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Peer is a node's sidecar as seen by the coordinator of a switchover or failover.
+// Voter is any member of the cluster as seen by the coordinator of a failover. It may be an arbiter.
+type Voter interface {
+	// Reconcile makes the node act on the current Raft record now. If that makes its mysqld writable, it returns
+	// how long after the request this happened.
+	Reconcile(ctx context.Context) (writableAfter time.Duration, err error)
+	// FailoverStatus returns the node's status and changes nothing.
+	FailoverStatus(ctx context.Context) (FailoverStatus, error)
+}
+
+// Peer is a data node's sidecar as seen by the coordinator of a switchover or failover.
 type Peer interface {
+	Voter
+
 	// Switchover is sent to the primary, unless it has a Proposal. Failing guards are part of the result, not an error.
 	Switchover(ctx context.Context, req SwitchoverRequest) (SwitchoverResult, error)
 	// SwitchoverStatus returns the node's status before next is promoted.
 	SwitchoverStatus(ctx context.Context, next string) (SwitchoverStatus, error)
 	// WaitForPosition returns once the node's mysqld has executed the position, or fails after the timeout.
 	WaitForPosition(ctx context.Context, position string, timeout time.Duration) error
-	// Reconcile makes the node act on the current Raft record now. If that makes its mysqld writable, it returns
-	// how long after the request this happened.
-	Reconcile(ctx context.Context) (writableAfter time.Duration, err error)
-	// FailoverStatus returns the node's status and changes nothing.
-	FailoverStatus(ctx context.Context) (FailoverStatus, error)
 	// CatchUpFrom makes the node replicate from another one, as long as the failover's record has the given epoch.
 	CatchUpFrom(ctx context.Context, epoch uint64, from string) error
 	// SemiSyncStatus reports the node's part in managed semi-sync, after the changes that the request asks for.

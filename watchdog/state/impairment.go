@@ -61,13 +61,19 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 }
 
 // SQLPortCondition returns [SQLPortUnreachable] if most other nodes report that they cannot connect to this node's
-// SQL port, and otherwise the zero Condition. Fewer reports may be the reporters' own fault.
+// SQL port, and otherwise the zero Condition. Fewer reports may be the reporters' own fault. So may the report of
+// the only replica, which the arbiters therefore have to confirm.
 func (v View) SQLPortCondition(maxAge time.Duration) Condition {
 	reporters := v.NamesWhere(func(name string, n NodeView) bool {
 		return name != v.Self && n.Fresh(maxAge) && n.CannotConnectTo == v.Self
 	})
 	if 2*len(reporters) <= len(v.Nodes)-1 {
 		return Condition{}
+	}
+	for _, arbiter := range v.Arbiters {
+		if len(reporters) == 1 && arbiter.Fresh(maxAge) && arbiter.CannotConnectTo != v.Self {
+			return Condition{}
+		}
 	}
 	return Condition{ID: SQLPortUnreachable, Object: v.Nodes[v.Self].SQLAddress}
 }

@@ -34,7 +34,7 @@ func (p *PrimaryRecord) Matches(n NodeView) bool {
 }
 
 // NextPrimary returns the record that should replace the current one, or nil to keep it. members lists all
-// nodes of the Raft cluster.
+// data nodes of the Raft cluster.
 //
 // The first primary is derived from the topology. After that, only a server that an operator or tool has
 // promoted can replace it. A returning former primary does not qualify, because it has been writable since it
@@ -189,7 +189,7 @@ const takeoverDelay = 20 * time.Second
 // the interval come from the same node.
 func (v View) downtime(n NodeView, maxAge time.Duration) time.Duration {
 	since := n.GoneSince
-	now := v.Nodes[v.Self].Time
+	now := v.Member(v.Self).Time
 	if n.Alive && n.Fresh(maxAge) && n.ReportedState().Is(Dead) {
 		since = n.Since
 		now = n.Time

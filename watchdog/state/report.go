@@ -71,6 +71,19 @@ type Report struct {
 	CannotConnectTo string `json:"cannot_connect,omitempty"`
 	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
+	// Arbiter is true if the node has no mysqld; see [ArbiterReport].
+	Arbiter bool `json:"arbiter,omitempty"`
+}
+
+// ArbiterReport builds the gossip report of an arbiter, which is healthy as long as it runs.
+func ArbiterReport(cannotConnectTo string, now time.Time) Report {
+	return Report{
+		Arbiter:         true,
+		Time:            StampOf(now),
+		Health:          HealthHealthy,
+		TableChecksum:   tableChecksum,
+		CannotConnectTo: cannotConnectTo,
+	}
 }
 
 // Report builds the gossip report for a state and its observation. An unreachable server keeps its last known

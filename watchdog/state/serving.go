@@ -68,6 +68,9 @@ func (v View) isLeaf(n NodeView) bool {
 
 // WhyNotPrimary returns why the node should not receive writes, or "" if it may.
 func (s *Serving) WhyNotPrimary() string {
+	if s.OwnRole.Role == RoleArbiter {
+		return s.OwnRole.Why
+	}
 	if reason := s.State.WhyNot(Write); reason != "" || s.State.Role == RolePrimary {
 		return reason
 	}
@@ -76,6 +79,9 @@ func (s *Serving) WhyNotPrimary() string {
 
 // WhyNotReplica returns why the node should not receive reads that tolerate lag up to limit, or "" if it may.
 func (s *Serving) WhyNotReplica(limit time.Duration) string {
+	if s.OwnRole.Role == RoleArbiter {
+		return s.OwnRole.Why
+	}
 	if reason := s.State.WhyNot(Read); reason != "" {
 		return reason
 	}

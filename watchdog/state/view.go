@@ -1,6 +1,7 @@
 package state
 
 import (
+	"maps"
 	"time"
 )
 
@@ -13,6 +14,8 @@ const (
 	RolePrimary Role = "primary"
 	RoleReplica Role = "replica"
 	RoleUnknown Role = "unknown"
+	// RoleArbiter is only displayed. [RoleOf] never returns it.
+	RoleArbiter Role = "arbiter"
 )
 
 // NodeView is a node as this sidecar sees it.
@@ -30,8 +33,49 @@ func (n *NodeView) Fresh(max time.Duration) bool { return n.Alive && n.HasReport
 
 // View is the cluster as this sidecar sees it, its own node included.
 type View struct {
-	Self  string
+	Self string
+	// Nodes are the data nodes. On an arbiter they do not include Self.
 	Nodes map[string]NodeView
+	// Arbiters are the nodes that only vote. They are listed apart, so that nothing can take one for a donor, a
+	// candidate or a failed replica.
+	Arbiters map[string]NodeView
 	// Primary is this sidecar's copy of the Raft record, or nil if no primary is recorded yet.
 	Primary *PrimaryRecord
+}
+
+// Member returns a node of either kind, or the zero NodeView if it is unknown.
+func (v View) Member(name string) NodeView {
+	if arbiter, ok := v.Arbiters[name]; ok {
+		return arbiter
+	}
+	return v.Nodes[name]
+}
+
+// Members returns the nodes of both kinds.
+func (v View) Members() map[string]NodeView {
+	members := make(map[string]NodeView, len(v.Nodes)+len(v.Arbiters))
+	maps.Copy(members, v.Nodes)
+	maps.Copy(members, v.Arbiters)
+	return members
+}
+
+// IsArbiter reports whether the node is known to be an arbiter.
+func (v View) IsArbiter(name string) bool {
+	_, ok := v.Arbiters[name]
+	return ok
+}
+
+// SeparateArbiters moves the arbiters from Nodes, which it modifies in place, to Arbiters.
+func (v View) SeparateArbiters() View {
+	for name, n := range v.Nodes {
+		if !n.Arbiter {
+			continue
+		}
+		if v.Arbiters == nil {
+			v.Arbiters = map[string]NodeView{}
+		}
+		v.Arbiters[name] = n
+		delete(v.Nodes, name)
+	}
+	return v
 }

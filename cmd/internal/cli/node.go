@@ -122,6 +122,9 @@ func nodesText(n admin.Nodes) string {
 		if m.Voter {
 			vote = "yes"
 		}
+		if m.Arbiter {
+			vote += " (arbiter)"
+		}
 		rows = append(rows, []string{m.Name, orDash(m.Address), is, vote, orDash(m.Release), stampText(m.CertificateExpiry)})
 	}
 	var b strings.Builder

@@ -33,6 +33,12 @@ func statusText(w io.Writer, s admin.Status) {
 		}
 		nodeProblems(&problems, n)
 	}
+	for _, a := range s.Arbiters {
+		if a.Detail != "" {
+			say(&problems, "%s: %s\n", a.Name, a.Detail)
+			fixLine(&problems, a.Hint)
+		}
+	}
 	clusterProblems(&problems, s)
 	if problems.Len() > 0 {
 		_, _ = io.WriteString(w, "\n"+problems.String())
@@ -113,6 +119,9 @@ func nodesTable(w io.Writer, s admin.Status) {
 		}
 		role, health := roleAndHealth(n)
 		rows = append(rows, []string{n.Name, role, health, lag, donor, orDash(n.Version), orDash(n.Address), nodeText(n)})
+	}
+	for _, a := range s.Arbiters {
+		rows = append(rows, []string{a.Name, string(state.RoleArbiter), string(a.Health), "-", "-", "-", orDash(a.Address), ""})
 	}
 	table(w, rows)
 }

@@ -11,22 +11,10 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 // daemon answers the admin socket.
 type daemon struct{ *Sidecar }
-
-// Primary asks the group: this node may have been away for long.
-func (d *daemon) Primary(ctx context.Context) (admin.Primary, error) {
-	if err := d.leases.ReadBarrier(ctx); err != nil {
-		return admin.Primary{}, err
-	}
-	if p := d.leases.Primary(); p != nil {
-		return admin.Primary{Node: p.Node}, nil
-	}
-	return admin.Primary{}, nil
-}
 
 // Plan asks everything anew and says what would be done now, or whether an
 // operator's rollback, or rebuild that wipes first or provisions, could.
@@ -80,9 +68,6 @@ func copySeconds(r model.Record, bytes int64) *float64 {
 	}
 	return nil
 }
-
-// Lease is this node's copy of the lease machine.
-func (d *daemon) Lease(context.Context) (model.ConsensusState, error) { return d.leases.State(), nil }
 
 // Rebuild is an operator's rebuild of this node, or a drill or backup: by the same
 // guards, which can be overridden one by one where that is allowed at all. A
@@ -180,90 +165,6 @@ func leaseRefusal(d model.Decision, no *model.Refusal, hint string) error {
 func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, error) {
 	id, err := d.healer.Cancel(by)
 	return admin.CancelResponse{InProgress: new(id != ""), ID: id}, err
-}
-
-// Pause stops new rebuilds.
-func (d *daemon) Pause(ctx context.Context, p model.Pause) error {
-	if err := d.checkNodeExists(p.Node); err != nil {
-		return err
-	}
-	return d.leases.Pause(ctx, p)
-}
-
-// checkNodeExists refuses the name of a node that there is not; empty names none.
-func (d *daemon) checkNodeExists(node string) error {
-	if _, known := d.gossip.View().Nodes[node]; node != "" && !known {
-		return admin.Usage("unknown node %q; `resilver status` lists the nodes", node)
-	}
-	return nil
-}
-
-// Resume ends a pause, also that of a node which is gone.
-func (d *daemon) Resume(ctx context.Context, node, by string) error {
-	if !slices.ContainsFunc(d.leases.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
-		if err := d.checkNodeExists(node); err != nil {
-			return err
-		}
-	}
-	d.o.Logger.Info("resumed", "by", by, "node", node)
-	return d.leases.Resume(ctx, node)
-}
-
-// Accept makes the node the primary on record where it is not, and lets the others be
-// rebuilt from it.
-func (d *daemon) Accept(ctx context.Context, r admin.AcceptRequest, by string) error {
-	if r.Node == "" {
-		return admin.Usage("name the node that is the source of truth")
-	}
-	if err := d.checkNodeExists(r.Node); err != nil {
-		return err
-	}
-	err := d.setPrimary(ctx, r, by)
-	if errors.Is(err, model.ErrStateChanged) { // as by the leader, which has seen the same promotion
-		err = d.setPrimary(ctx, r, by)
-	}
-	if err != nil || r.RoleOnly {
-		return err
-	}
-	return d.leases.Accept(ctx, r.Node, by)
-}
-
-func (d *daemon) setPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
-	var view state.View
-	is := false
-	// What was done there a moment ago may not be known here yet.
-	err := retry.Until(ctx, 3*d.cfg.Probe.Interval, d.cfg.Probe.Interval/4, func() (bool, error) {
-		view = d.gossip.View()
-		is = state.RoleOf(view, r.Node, d.maxReportAge()).Role == state.RolePrimary && (view.Primary.Matches(view.Nodes[r.Node]) || !r.RoleOnly) &&
-			len(view.OtherWriterUUIDs(r.Node, d.maxReportAge())) == 0 && !view.Primary.ChangeInProgress()
-		if is {
-			return true, nil
-		}
-		err := state.CheckAcceptable(view, r.Node, d.maxReportAge())
-		return err == nil, err
-	})
-	if is {
-		return nil
-	}
-	if err != nil {
-		return admin.Usage("%v", err)
-	}
-	n := view.Nodes[r.Node]
-	err = d.leases.SetPrimary(ctx, view.Primary, state.PrimaryRecord{Node: r.Node, ServerUUID: n.ServerUUID, By: by}, view.OtherWriterUUIDs(r.Node, d.maxReportAge()))
-	if err != nil && len(d.leases.State().AwaitingUpgrade) > 0 {
-		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
-	}
-	return err
-}
-
-// Ack closes the breaker, ends a lease that is critical for too long, and says
-// which of that there was.
-func (d *daemon) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
-	before := d.leases.State()
-	if err := d.leases.Ack(ctx, by); err != nil {
-		return admin.AckResponse{}, err
-	}
-	return admin.AckOf(before, d.leases.State()), nil
 }
 
 // Serving is what is known now of whether clients may be sent to this node.

@@ -30,7 +30,7 @@ var deployed = filepath.Join("..", "..", "..", "deploy")
 // of resilver's own as they are scraped.
 func exposed(t *testing.T) (map[string]map[string][]string, []byte) {
 	t.Helper()
-	s, err := New(alone(t), Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	s, err := newSidecar(alone(t), Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,25 +2,17 @@ package sidecar
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"os"
 	"path/filepath"
-	"strconv"
 	"time"
 
 	"resilver/config"
 	"resilver/config/secret"
-	"resilver/gossip"
-	"resilver/gossip/consensus"
-	"resilver/gossip/peer"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/retention"
-	"resilver/healing/topology/role"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -29,23 +21,13 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// buildState makes the state directory, for the sidecar alone, and locks it
-// for life: neither a second sidecar nor `resilver finish` may act by it.
 func (s *Sidecar) buildState() error {
-	if err := os.MkdirAll(s.cfg.StateDir, 0o700); err != nil {
-		return fmt.Errorf("create state_dir: %w", err)
-	}
-	unlock, err := statedir.Lock(s.cfg.StateDir, lockPatience)
-	if err != nil {
+	if err := s.lockStateDir(); err != nil {
 		return err
 	}
-	s.onStop("lock on state_dir", unlock)
 	s.onStop("writes to state_dir", func() error { s.disk.wait(); return nil })
 	return nil
 }
-
-// lockPatience is for an earlier process that is about to end.
-const lockPatience = 5 * time.Second
 
 func (s *Sidecar) buildServer() error {
 	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
@@ -112,139 +94,6 @@ const (
 // SuperviseSocket is where `resilver supervise` listens.
 func SuperviseSocket(stateDir string) string { return filepath.Join(stateDir, "supervise.sock") }
 
-func (s *Sidecar) buildPeer() error {
-	c := s.cfg.Cluster
-	if !c.TLS.Configured() {
-		return errors.New("cluster.tls specifies no certificates: create them with `resilver certs init` and `resilver certs issue`")
-	}
-	port, err := peer.Listen(peer.Options{
-		Address: net.JoinHostPort(c.Bind, strconv.Itoa(c.PeerPort)), Advertise: s.peerAddress(),
-		Cluster: c.Name, Node: s.cfg.Node.Name, CAFile: c.TLS.CA, CertFile: c.TLS.Cert, KeyFile: c.TLS.Key,
-		Nodes: s.peerAddresses, DownSince: s.downSince, Streaming: s.cores.boost, Logger: s.o.Logger,
-	})
-	if err != nil {
-		return err
-	}
-	s.port = port
-	s.onStop("peer port", port.Close)
-	return nil
-}
-
-// peerAddress is where the others find this node's peer port.
-func (s *Sidecar) peerAddress() string {
-	return net.JoinHostPort(s.advertise(), strconv.Itoa(s.cfg.Cluster.PeerPort))
-}
-
-// advertise is the host that the others dial: as configured, or the address
-// bound, or this node's name.
-func (s *Sidecar) advertise() string {
-	c := s.cfg.Cluster
-	if c.Advertise != "" {
-		return c.Advertise
-	}
-	if ip := net.ParseIP(c.Bind); ip == nil || !ip.IsUnspecified() {
-		return c.Bind
-	}
-	return s.cfg.Node.Name
-}
-
-func (s *Sidecar) peerAddresses() map[string]string {
-	out := map[string]string{}
-	if s.gossip == nil {
-		return out
-	}
-	for _, m := range s.gossip.Members() {
-		if m.Alive && m.PeerAddress != "" {
-			out[m.Name] = m.PeerAddress
-		}
-	}
-	return out
-}
-
-// downSince is since when a node is not alive by gossip; absent where it is, or was
-// never heard of.
-func (s *Sidecar) downSince(node string) state.Stamp {
-	if s.gossip == nil {
-		return state.Stamp{}
-	}
-	return s.gossip.View().Nodes[node].GoneSince
-}
-
-// isolation is what keeps this node from the others, nil while it is in touch.
-func (s *Sidecar) isolation() *model.Isolation {
-	return model.IsolationOf(s.gossip.View(), s.leases.State(), time.Now())
-}
-
-func (s *Sidecar) buildLease() error {
-	discovery := &role.Discovery{
-		View:         func() state.View { return s.gossip.View() }, // gossip is built later
-		MaxReportAge: s.maxReportAge(),
-	}
-
-	node, err := consensus.New(consensus.Options{
-		Name: s.cfg.Node.Name, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
-		Stream: s.port.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
-		Members: s.members, NextPrimary: discovery.NextPrimary, Call: s.port.Client().Call, Logger: s.o.Logger, Registerer: s.metrics.others,
-	})
-	if err != nil {
-		return fmt.Errorf("raft: %w", err)
-	}
-	s.leases = node
-	s.metrics.setExpectedNodes(len(s.cfg.Cluster.Join))
-	s.metrics.setLeaseHeld(func() bool {
-		l := node.State().ActiveLease()
-		return l != nil && l.Holder == s.cfg.Node.Name
-	})
-	return nil
-}
-
-// members is what gossip knows of everybody, in the lease's words.
-func (s *Sidecar) members() []consensus.Member {
-	if s.gossip == nil {
-		return nil
-	}
-	view := s.gossip.View()
-	var out []consensus.Member
-	for _, m := range s.gossip.Members() {
-		n := view.Nodes[m.Name]
-		out = append(out, consensus.Member{Name: m.Name, GossipAddress: m.GossipAddress, PeerAddress: m.PeerAddress, RaftID: m.RaftID,
-			Alive: m.Alive, Healthy: n.Reachable && n.Progress == nil})
-	}
-	return out
-}
-
-func (s *Sidecar) buildGossip() error {
-	c := s.cfg.Cluster
-	var keys [][]byte
-	if c.GossipKeyFile != "" {
-		text, err := secret.FromFile(c.GossipKeyFile)
-		if err != nil {
-			return err
-		}
-		if keys, err = gossip.ParseKeys([]byte(text.Reveal())); err != nil {
-			return err
-		}
-	}
-	changes := func() (out []gossip.KeyChange) {
-		for _, c := range s.leases.GossipKeys() {
-			parsed, err := gossip.ParseKeys([]byte(c.Key))
-			if err != nil {
-				s.o.Logger.Error("cannot read a gossip key from the cluster state", "error", err)
-				continue
-			}
-			out = append(out, gossip.KeyChange{Key: parsed[0], From: c.From})
-		}
-		return out
-	}
-	g, err := gossip.New(gossip.Options{
-		KeyChanges: changes, Removed: s.leases.RemovedNodes, Primary: s.leases.Primary,
-		Name: s.cfg.Node.Name, Cluster: c.Name, Bind: c.Bind, Advertise: s.advertise(), Port: c.GossipPort, Keys: keys, Join: c.Join,
-		PeerAddress: s.peerAddress(), RaftID: s.leases.RaftID(), Version: s.o.Version, Logger: s.o.Logger, Registerer: s.metrics.others,
-	})
-	s.gossip = g
-	return err
-}
-
 func (s *Sidecar) buildRecorder() (err error) {
 	s.recorder, err = mysqld.NewRecorder(mysqld.RecorderOptions{StateDir: s.cfg.StateDir, Server: mysqld.LiveServer{Server: s.server}, Machine: mysqld.Host{Listener: s.server.ListenerPID},
 		Socket: s.cfg.MySQL.Socket, MaxProbeGap: s.maxReportAge(), Logger: s.o.Logger})
@@ -306,8 +155,7 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	s.o.Heartbeat()
 	s.once.Do(func() { close(s.firstProbe) })
 	s.metrics.recordObservation(is, d)
-	s.metrics.setIsolation(s.isolation())
-	s.metrics.setExpectedNodes(s.expectedNodes())
+	s.exportClusterMetrics()
 	view, fresh := s.gossip.View(), s.maxReportAge()
 	s.metrics.setRole(state.RoleOf(view, s.cfg.Node.Name, fresh).Role)
 	serving := s.loop.Serving()
@@ -323,9 +171,7 @@ func (s *Sidecar) onObservation(obs state.Observation, is state.State, d model.D
 	s.datalessTracker.Notify(obs)
 	s.metrics.setPurgeTime(model.PurgedAt(view, s.cfg.Node.Name, fresh), time.Now())
 	s.metrics.scan.update(s.scanner.Status())
-	group := s.leases.State()
-	s.metrics.setLastDrill(model.LastDrill(group.History, s.cfg.Node.Name))
-	s.metrics.setLastFailover(group.Failovers)
+	s.metrics.setLastDrill(model.LastDrill(s.leases.State().History, s.cfg.Node.Name))
 }
 
 // readSecretFile reads a secret file; no path is no secret.

@@ -50,7 +50,7 @@ func CheckCertificates(cfg *config.Config) (problems, warnings config.Problems) 
 	if !t.Configured() || secret.CheckFile(t.Key) != nil {
 		return nil, nil
 	}
-	err := peer.CheckFiles(peer.Options{Cluster: cfg.Cluster.Name, Node: cfg.Node.Name, CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key})
+	err := peer.CheckFiles(peer.Options{Cluster: cfg.Cluster.Name, Node: cfg.Node.Name, Arbiter: cfg.Node.Arbiter, CAFile: t.CA, CertFile: t.Cert, KeyFile: t.Key})
 	switch {
 	case err == nil, errors.Is(err, fs.ErrNotExist):
 		return nil, nil

@@ -29,7 +29,7 @@ func TestCheckAgreesWithNew(t *testing.T) {
 		if problems := Check(cfg); (len(problems) == 0) != c.taken {
 			t.Errorf("%s: %v", name, problems)
 		}
-		s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+		s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 		if (err == nil) != c.taken {
 			t.Errorf("%s: New says %v", name, err)
 		}

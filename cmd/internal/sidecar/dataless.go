@@ -13,7 +13,7 @@ func (s *Sidecar) buildDataless() error {
 	s.datalessTracker = dataless.New(dataless.Options{
 		Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, MaxReportAge: s.maxReportAge(),
 		Server: s.server, Peers: s.port.Client(), LastSeen: s.recorder.LastSeen, View: s.gossip.View,
-		Members: func() []string { return s.leases.State().Members },
+		Members: func() []string { return s.leases.State().DataNodes() },
 		LastPrimaryGTIDs: func() string {
 			if signs, _ := s.leaseVoter.Liveness(); signs.Last != nil {
 				return signs.Last.Executed

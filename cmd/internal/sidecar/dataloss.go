@@ -101,17 +101,17 @@ func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation
 }
 
 // AckDataLoss acknowledges every failover that lost data, or may have.
-func (d *daemon) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
+func (s *member) AckDataLoss(ctx context.Context, by string) (admin.AckDataLossResponse, error) {
 	var answer admin.AckDataLossResponse
-	for _, s := range d.leases.State().Failovers {
-		if !s.Failover.NeedsAck() {
+	for _, change := range s.leases.State().Failovers {
+		if !change.Failover.NeedsAck() {
 			continue
 		}
-		if err := d.leases.AckDataLoss(ctx, s, by); err != nil {
+		if err := s.leases.AckDataLoss(ctx, change, by); err != nil {
 			return answer, err
 		}
 
-		record := model.FailoverRecord(s)
+		record := model.FailoverRecord(change)
 		record.Failover.AckedBy = by
 		answer.Failovers = append(answer.Failovers, record)
 	}

@@ -30,6 +30,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s.awaitRole(ctx)
 	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.currentConfig().Policy.Mode == config.ModeObserve,
 		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
+	facts.Members = len(s.leases.State().Members)
 	facts.State = s.loop.State()
 	facts.UnverifiedReason, facts.NeedsDrill = s.loop.UnverifiedReason()
 	facts.Server = s.server.Observe(ctx)
@@ -64,12 +65,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	if logins { // after the rest, which takes all sessions in the server
 		s.tryLogins(ctx, facts.Peers)
 	}
-	out := admin.Doctor{Node: facts.Node}
-	if file := s.cfg.File(); file != "" {
-		if path, err := filepath.Abs(file); err == nil {
-			out.Config = path
-		}
-	}
+	out := admin.Doctor{Node: facts.Node, Config: s.configPath()}
 	out.Report = s.report(facts)
 	found := doctor.Evaluate(facts)
 	early := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
@@ -82,6 +78,15 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	found = append(found, s.secret.findingsNow(ctx)...)
 	out.OK, out.Findings = found.OK() && !early, found
 	return out
+}
+
+// configPath returns the absolute path of the configuration file, or "" if there is none.
+func (s *member) configPath() string {
+	if s.cfg.File() == "" {
+		return ""
+	}
+	path, _ := filepath.Abs(s.cfg.File()) // on failure, doctor checks the default file
+	return path
 }
 
 func hostOf(address string) string {

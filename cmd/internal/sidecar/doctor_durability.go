@@ -32,7 +32,7 @@ func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map
 	defer cancel()
 	parties := map[string]model.Peer{s.cfg.Node.Name: s.role}
 	for _, p := range peers {
-		if p.Response != nil && p.Response.Err == "" {
+		if p.HasSettings() {
 			parties[p.Node] = s.port.Client().Peer(p.Node)
 		}
 	}

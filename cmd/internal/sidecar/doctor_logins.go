@@ -20,7 +20,7 @@ const (
 func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
-		if p.Response != nil || p.OlderRelease {
+		if !p.Arbiter && (p.Response != nil || p.OlderRelease) {
 			nodes = append(nodes, p.Node)
 		}
 	}
@@ -28,7 +28,7 @@ func (s *Sidecar) tryLogins(ctx context.Context, peers []doctor.Peer) {
 	ctx, cancel := context.WithTimeout(ctx, turnsLimit)
 	defer cancel()
 	for i, p := range peers {
-		if peers[i].Login = own[p.Node]; p.Response == nil {
+		if peers[i].Login = own[p.Node]; p.Response == nil || p.Arbiter {
 			continue
 		}
 		var err error

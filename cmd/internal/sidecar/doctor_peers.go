@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,12 +16,7 @@ import (
 // peerCheck tells another node how this one sees the way back to it, and what
 // its server is set to.
 func (s *Sidecar) peerCheck(ctx context.Context, caller string) (model.PeerCheck, error) {
-	out := model.PeerCheck{ReceivedAt: state.StampOf(time.Now()), Release: s.o.Version, PortChecks: []model.PortCheck{}}
-	for _, m := range s.gossip.Members() {
-		if m.Name == caller { // nothing is dialled but what gossip knows
-			out.PortChecks = s.checkPorts(ctx, m)
-		}
-	}
+	out := s.checkWayBack(ctx, caller)
 	settings, err := s.doctorSettings(ctx)
 	if err != nil {
 		out.Err = err.Error()
@@ -29,8 +25,20 @@ func (s *Sidecar) peerCheck(ctx context.Context, caller string) (model.PeerCheck
 	return out, nil
 }
 
+// checkWayBack is the part of peerCheck that needs no server.
+func (s *member) checkWayBack(ctx context.Context, caller string) model.PeerCheck {
+	out := model.PeerCheck{ReceivedAt: state.StampOf(time.Now()), Release: s.o.Version, PortChecks: []model.PortCheck{}}
+	for _, m := range s.gossip.Members() {
+		if m.Name == caller { // nothing is dialled but what gossip knows
+			out.PortChecks = s.checkPorts(ctx, m)
+		}
+	}
+	out.Time = state.StampOf(time.Now())
+	return out
+}
+
 // checkPorts tries every port of another sidecar.
-func (s *Sidecar) checkPorts(ctx context.Context, m gossip.Member) []model.PortCheck {
+func (s *member) checkPorts(ctx context.Context, m gossip.Member) []model.PortCheck {
 	var byGossip []model.PortCheck
 	var beside sync.WaitGroup
 	beside.Go(func() { byGossip = s.gossip.CheckPorts(ctx, m.Name, m.GossipAddress) })
@@ -41,10 +49,11 @@ func (s *Sidecar) checkPorts(ctx context.Context, m gossip.Member) []model.PortC
 
 // checkPeers asks all other nodes at once, and tries the addresses that were never
 // heard.
-func (s *Sidecar) checkPeers(ctx context.Context) []doctor.Peer {
+func (s *member) checkPeers(ctx context.Context) []doctor.Peer {
 	var others []gossip.Member
 	for _, m := range s.gossip.Members() {
-		if m.Name != s.cfg.Node.Name {
+		removed := slices.ContainsFunc(s.leases.RemovedNodes(), func(r model.Removal) bool { return r.Node == m.Name })
+		if m.Name != s.cfg.Node.Name && !removed {
 			others = append(others, m)
 		}
 	}
@@ -60,8 +69,8 @@ func (s *Sidecar) checkPeers(ctx context.Context) []doctor.Peer {
 	return out
 }
 
-func (s *Sidecar) checkPeer(ctx context.Context, m gossip.Member) doctor.Peer {
-	p := doctor.Peer{Node: m.Name, Alive: m.Alive}
+func (s *member) checkPeer(ctx context.Context, m gossip.Member) doctor.Peer {
+	p := doctor.Peer{Node: m.Name, Arbiter: m.Arbiter, Alive: m.Alive}
 	if m.Name == "" {
 		p.PortChecks = s.gossip.CheckPorts(ctx, "", m.GossipAddress)
 		return p

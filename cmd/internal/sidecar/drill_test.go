@@ -35,7 +35,7 @@ func TestBackupsOnlyWhereTheyMay(t *testing.T) {
 		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is outside the allowed directories"},
 		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
 	} {
-		d := &daemon{&Sidecar{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}
+		d := &daemon{&Sidecar{member: member{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}}
 		got, err := d.backupDir(admin.RebuildRequest{Trigger: c.trigger, To: c.to})
 		var no *admin.Error
 		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {

@@ -10,7 +10,7 @@ import (
 
 // buildEvents builds what notes the changes of the whole cluster. It looks twice as
 // often as servers are probed: the first report of a fault has the server's own words.
-func (s *Sidecar) buildEvents() (err error) {
+func (s *member) buildEvents() (err error) {
 	s.events, err = events.New(events.Options{
 		StateDir: s.cfg.StateDir, Node: s.cfg.Node.Name, Interval: s.cfg.Probe.Interval / 2, Logger: s.o.Logger,
 		Observe: func() events.Snapshot {

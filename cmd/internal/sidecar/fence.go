@@ -15,7 +15,6 @@ import (
 	"resilver/gossip/peer"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -77,11 +76,6 @@ func (s *Sidecar) buildFence() error {
 	})
 	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
-}
-
-// handleLeaseRenewal votes on a request to renew the primary lease, and returns this node's name as the voter.
-func (s *Sidecar) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string, error) {
-	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
 }
 
 // runLeaseVoter runs the voter until ctx ends, and gives it a way to probe the primary's SQL port.

@@ -161,15 +161,6 @@ func (s *Sidecar) methodNamed(name string) (method.Method, error) {
 // bootTimeout is what a scratch server gets until it answers.
 const bootTimeout = 5 * time.Minute
 
-// maxReportAge is how old a report may be: a few probes, and the time that gossip
-// takes to carry one.
-func (s *Sidecar) maxReportAge() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
-
-// roleOf is the part that a node has in the cluster, as this one sees it.
-func (s *Sidecar) roleOf(node string) state.RoleVerdict {
-	return state.RoleOf(s.gossip.View(), node, s.maxReportAge())
-}
-
 func deadlines(in map[string]time.Duration) map[state.Step]time.Duration {
 	out := map[state.Step]time.Duration{}
 	for name, d := range in {

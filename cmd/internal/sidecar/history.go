@@ -12,12 +12,17 @@ import (
 // rebuild under way raft knows only the grant: how far it is says its own node, here
 // or by gossip.
 func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
-	group := d.leases.State()
+	return newestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
+}
+
+// raftHistory returns the rebuilds and failovers. own is the rebuild that runs on this node, or nil.
+func (s *member) raftHistory(own *model.Record) []model.Record {
+	group := s.leases.State()
 	history := slices.Clone(group.History)
-	for _, s := range group.Failovers {
-		history = append(history, model.FailoverRecord(s))
+	for _, change := range group.Failovers {
+		history = append(history, model.FailoverRecord(change))
 	}
-	own, view := d.healer.Running(), d.gossip.View()
+	view := s.gossip.View()
 	for i, r := range history {
 		if r.Outcome != "" {
 			continue
@@ -28,7 +33,7 @@ func (d *daemon) History(ctx context.Context) ([]model.Record, error) {
 			history[i].Bytes = p.Bytes
 		}
 	}
-	return newestFirst(append(history, d.remedyHistory(ctx)...)), nil
+	return history
 }
 
 // remedyHistory are those of all nodes that answer.

@@ -1,11 +1,9 @@
 package sidecar
 
 import (
-	"runtime"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
@@ -16,10 +14,8 @@ import (
 // metrics of one sidecar. Labels are closed sets, created up front; what is
 // not known is absent, never zero.
 type metrics struct {
-	registry                         *prometheus.Registry
-	others                           prometheus.Registerer // for gossip and raft: it adds the cluster to what they tell
-	nodes                            *prometheus.GaugeVec
-	role                             *prometheus.GaugeVec
+	*memberMetrics
+
 	class                            *prometheus.GaugeVec
 	is                               *prometheus.GaugeVec
 	was                              []state.Condition // what that shows
@@ -29,14 +25,11 @@ type metrics struct {
 	drills                           *prometheus.CounterVec
 	failing                          *prometheus.GaugeVec
 	drillEnd                         *prometheus.GaugeVec
-	cutOff                           *prometheus.GaugeVec
 	purged                           *prometheus.GaugeVec
 	steps                            *prometheus.HistogramVec
 	copied                           prometheus.Counter
 	sent                             prometheus.Counter
-	writes                           *prometheus.GaugeVec
 	outage                           *prometheus.GaugeVec
-	failover, rested, lossless       *prometheus.GaugeVec
 	ready, readyLossless, candidates *prometheus.GaugeVec
 	semiSyncCopies, semiSyncReplicas *prometheus.GaugeVec
 	scan                             scanMetrics
@@ -44,22 +37,16 @@ type metrics struct {
 
 func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	labels := prometheus.Labels{"cluster": cluster}
-	gauge := func(name, help string, names ...string) *prometheus.GaugeVec {
-		v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help, ConstLabels: labels}, names)
-		r.MustRegister(v)
-		return v
-	}
+	common := newMemberMetrics(r, cluster, version)
+	gauge := common.newGauge
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels})
 		r.MustRegister(c)
 		return c
 	}
 	m := &metrics{
-		registry: r,
-		others:   prometheus.WrapRegistererWith(labels, r),
-		nodes:    gauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join."),
-		role:     gauge("resilver_role", "1 for the node's current role, 0 for the others.", "role"),
-		writes:   gauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing."),
+		memberMetrics: common,
+
 		class:    gauge("resilver_diagnosis", "1 for the replica's current fault class, 0 for the others.", "class"),
 		is:       gauge("resilver_condition", "1 for each condition that the node is in; absent for the others.", "condition"),
 		lag:      gauge("resilver_replica_lag_seconds", "Replication lag; absent if unknown."),
@@ -67,12 +54,8 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 		copied:   counter("resilver_copied_bytes_total", "Bytes copied from donors for rebuilds of this node."),
 		sent:     counter("resilver_donated_bytes_total", "Bytes sent to other nodes as their donor."),
 		outage:   gauge("resilver_last_outage_seconds", "Downtime of the replica in its last rebuild; absent before the first."),
-		failover: gauge("resilver_failover_timestamp_seconds", "When the last failover made the new primary writable; absent before the first."),
-		rested:   gauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first."),
-		lossless: gauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first."),
 		failing:  gauge("resilver_drill_failing", "1 if the node's last drill or backup failed, 0 if it passed; absent before the first."),
 		drillEnd: gauge("resilver_drill_ended_timestamp_seconds", "When the node's last drill or backup ended; absent before the first."),
-		cutOff:   gauge("resilver_cut_off_timestamp_seconds", "When this node lost contact with the cluster; absent while it has contact."),
 		purged:   gauge("resilver_logs_purged_seconds", "Time left until the primary purges binary logs that this replica needs; absent if there is no such risk."),
 		drills: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_drills_total", Help: "Drills and backups of this node, by trigger and outcome.",
 			ConstLabels: labels}, []string{"trigger", "outcome"}),
@@ -86,9 +69,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m.semiSyncCopies = gauge("resilver_semi_sync_guaranteed_copies", "Replicas that have each acknowledged commit; 0 if writes are unprotected or policy.semi_sync has not taken effect. Only on the primary, with auto or strict.", "mode")
 	m.semiSyncReplicas = gauge("resilver_semi_sync_replicas", "Replicas that are recorded as acknowledging commits; only on the primary, with auto or strict.")
 	m.scan = newScanMetrics(gauge)
-	build := gauge("resilver_build_info", "The running version.", "version", "goversion")
-	build.WithLabelValues(version, runtime.Version()).Set(1)
-	r.MustRegister(m.rebuilds, m.drills, m.steps, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	r.MustRegister(m.rebuilds, m.drills, m.steps)
 	m.setRole(state.RoleUnknown)
 	for _, c := range state.Classes() {
 		m.class.WithLabelValues(string(c)).Set(0)
@@ -109,26 +90,6 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	}
 	return m
 }
-
-// setLeaseHeld shows whether this node holds the lease.
-func (m *metrics) setLeaseHeld(held func() bool) {
-	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
-		Help: "1 while this node holds the rebuild lease."}, func() float64 { return boolToFloat(held()) }))
-}
-
-// setExpectedNodes shows how many nodes the cluster should have, so that one is missed of
-// which nothing is left to ask.
-func (m *metrics) setExpectedNodes(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
-
-// setRole shows the node's role.
-func (m *metrics) setRole(role state.Role) {
-	for _, r := range []state.Role{state.RolePrimary, state.RoleReplica, state.RoleUnknown} {
-		m.role.WithLabelValues(string(r)).Set(boolToFloat(r == role))
-	}
-}
-
-// setServesWrites shows whether writes are sent here.
-func (m *metrics) setServesWrites(writes bool) { m.writes.WithLabelValues().Set(boolToFloat(writes)) }
 
 // recordObservation is told of every pass of the loop.
 func (m *metrics) recordObservation(s state.State, d model.Decision) {
@@ -160,15 +121,6 @@ func (m *metrics) recordObservation(s state.State, d model.Decision) {
 	for _, id := range policy.GuardIDs() {
 		m.guards.WithLabelValues(id).Set(boolToFloat(failing[id]))
 	}
-}
-
-// setIsolation shows since when this node is cut off; nil is not at all.
-func (m *metrics) setIsolation(c *model.Isolation) {
-	if c == nil {
-		m.cutOff.DeleteLabelValues()
-		return
-	}
-	m.cutOff.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
 }
 
 // setPurgeTime shows how long the primary still has the logs that this node needs; no time
@@ -216,17 +168,6 @@ func boolToFloat(b bool) float64 {
 		return 1
 	}
 	return 0
-}
-
-// setLastFailover shows the group's last failover, of these that are newest first.
-func (m *metrics) setLastFailover(all []state.RoleChange) {
-	if len(all) == 0 {
-		return
-	}
-	last := all[0].Failover
-	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
-	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
-	m.lossless.WithLabelValues().Set(boolToFloat(last.Lossless))
 }
 
 // setSemiSync exports the status of managed semi-sync; nil removes it.

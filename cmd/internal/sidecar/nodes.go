@@ -22,12 +22,12 @@ import (
 )
 
 // Nodes are the sidecars of the cluster, and until when their certificates are good.
-func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
-	out := admin.Nodes{Nodes: d.nodes(), Removed: d.leases.Removals()}
+func (s *member) Nodes(ctx context.Context) (admin.Nodes, error) {
+	out := admin.Nodes{Nodes: s.nodes(), Removed: s.leases.Removals()}
 	var asked sync.WaitGroup
 	for i := range out.Nodes {
 		n := &out.Nodes[i]
-		asked.Go(func() { n.CertificateExpiry = state.StampOf(d.port.CertificateExpiry(ctx, n.Name)) })
+		asked.Go(func() { n.CertificateExpiry = state.StampOf(s.port.CertificateExpiry(ctx, n.Name)) })
 	}
 	asked.Wait()
 	return out, nil
@@ -35,17 +35,17 @@ func (d *daemon) Nodes(ctx context.Context) (admin.Nodes, error) {
 
 // nodes are the sidecars that gossip or raft know. It asks nobody: a machine that has
 // just died would hold it up.
-func (s *Sidecar) nodes() (out []admin.Member) {
+func (s *member) nodes() (out []admin.Member) {
 	group, gone := s.leases.State(), s.leases.RemovedNodes()
 	for _, m := range s.gossip.Members() {
 		if !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name }) {
 			out = append(out, admin.Member{Name: m.Name, Address: m.PeerAddress, Alive: m.Alive,
-				Since: state.StampOf(m.Since), Release: m.Version})
+				Since: state.StampOf(m.Since), Release: m.Version, Arbiter: m.Arbiter})
 		}
 	}
 	for _, name := range group.Members { // that were not heard since this sidecar started
 		if !slices.ContainsFunc(out, func(n admin.Member) bool { return n.Name == name }) {
-			out = append(out, admin.Member{Name: name, Address: s.leases.PeerAddress(name)})
+			out = append(out, admin.Member{Name: name, Address: s.leases.PeerAddress(name), Arbiter: slices.Contains(group.Arbiters, name)})
 		}
 	}
 	for i, n := range out {
@@ -56,7 +56,7 @@ func (s *Sidecar) nodes() (out []admin.Member) {
 
 // expectedNodes is how many nodes there should be: those of the group, and until there is one
 // those of the join list, which later only says where to look for others.
-func (s *Sidecar) expectedNodes() int {
+func (s *member) expectedNodes() int {
 	if members := s.leases.State().Members; len(members) > 0 {
 		return len(members)
 	}
@@ -64,7 +64,7 @@ func (s *Sidecar) expectedNodes() int {
 }
 
 // neverSeen are the gossip addresses of those that were not heard since this sidecar started.
-func (s *Sidecar) neverSeen() (out []string) {
+func (s *member) neverSeen() (out []string) {
 	if len(s.leases.State().Members) == 0 {
 		return s.gossip.NeverSeen()
 	}
@@ -79,37 +79,37 @@ func (s *Sidecar) neverSeen() (out []string) {
 // RemoveNode takes a node that is gone out of the cluster, and has the gossip key change,
 // which it knows.
 // Force is for a stolen key, whose thief looks alive. Passwords of MySQL that lay there are not changed.
-func (d *daemon) RemoveNode(ctx context.Context, r admin.RemoveRequest, by string) error {
+func (s *member) RemoveNode(ctx context.Context, r admin.RemoveRequest, by string) error {
 	if err := peer.CheckName("node", r.Node); err != nil {
 		return admin.Usage("%s", err)
 	}
 	if r.MajorityLost {
-		return d.forceNewCluster(ctx, append([]string{r.Node}, r.Others...), by)
+		return s.forceNewCluster(ctx, append([]string{r.Node}, r.Others...), by)
 	}
 	if len(r.Others) > 0 {
 		return admin.Usage("remove one node at a time, or use --majority-lost if quorum is permanently lost")
 	}
-	all := d.nodes()
+	all := s.nodes()
 	i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == r.Node })
 	switch {
-	case r.Node == d.cfg.Node.Name:
+	case r.Node == s.cfg.Node.Name:
 		return admin.Usage("%s cannot remove itself: run this on another node", r.Node)
 	case i < 0 && !r.Force:
 		return admin.Usage("unknown node %q; see `resilver node list`. Use --force to revoke certificates with that name anyway", r.Node)
 	case i >= 0 && all[i].Alive && !r.Force:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is alive: first run `systemctl disable --now resilver` on " + r.Node + ", or add --force (for example if its key was stolen)"}
-	case i >= 0 && all[i].Alive && d.roleOf(r.Node).Role == state.RolePrimary:
+	case i >= 0 && all[i].Alive && s.roleOf(r.Node).Role == state.RolePrimary:
 		return &admin.Error{Code: admin.CodeRefused, Message: r.Node + " is the primary, and load balancers would no longer find it: switch over to another node first. If its key was stolen, replace the CA, which needs no downtime (docs/install.md)"}
 	case i >= 0 && all[i].Alive && len(missingVoters(all, r.Node)) > 0:
 		return &admin.Error{Code: admin.CodeRefused, Message: "without " + r.Node + " the cluster would lose quorum, and no node could be rebuilt or removed: first start or remove " + strings.Join(missingVoters(all, r.Node), ", ")}
-	case !d.leases.State().Quorum && len(missingVoters(all, "")) > 0:
+	case !s.leases.State().Quorum && len(missingVoters(all, "")) > 0:
 		return &admin.Error{Code: admin.CodeRefused, Message: noQuorumHint(missingVoters(all, ""))}
 	}
 	removal := model.Removal{Node: r.Node, By: by}
 	if i >= 0 {
-		removal.Address = d.gossipAddress(all[i])
+		removal.Address = s.gossipAddress(all[i])
 	}
-	err := d.rotateGossipKey(ctx, removal)
+	err := s.rotateGossipKey(ctx, removal)
 	if busy, is := errors.AsType[*model.Refusal](err); is {
 		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node being rebuilt; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
@@ -123,17 +123,17 @@ func noQuorumHint(away []string) string {
 }
 
 // forceNewCluster has this node form a new group, which the other survivors join.
-func (d *daemon) forceNewCluster(ctx context.Context, lost []string, by string) error {
+func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) error {
 	var removals []model.Removal
-	all := d.nodes()
+	all := s.nodes()
 	for _, name := range lost {
 		i := slices.IndexFunc(all, func(n admin.Member) bool { return n.Name == name })
-		if i < 0 || name == d.cfg.Node.Name {
+		if i < 0 || name == s.cfg.Node.Name {
 			return admin.Usage("%q is not one of the other nodes; see `resilver node list`", name)
 		}
-		removals = append(removals, model.Removal{Node: name, By: by, Address: d.gossipAddress(all[i])})
+		removals = append(removals, model.Removal{Node: name, By: by, Address: s.gossipAddress(all[i])})
 	}
-	if err := d.leases.ForceNewCluster(ctx, removals, d.newGossipKey()); err != nil && ctx.Err() == nil {
+	if err := s.leases.ForceNewCluster(ctx, removals, s.newGossipKey()); err != nil && ctx.Err() == nil {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	} else if err != nil {
 		return err
@@ -161,7 +161,7 @@ func missingVoters(all []admin.Member, without string) (away []string) {
 }
 
 // gossipAddress is that of a node, by which the others have it in cluster.join.
-func (s *Sidecar) gossipAddress(n admin.Member) string {
+func (s *member) gossipAddress(n admin.Member) string {
 	for _, m := range s.gossip.Members() {
 		if m.Name == n.Name {
 			return s.gossip.Seed(m.GossipAddress)
@@ -176,17 +176,17 @@ func (s *Sidecar) gossipAddress(n admin.Member) string {
 
 // rotateGossipKey commits a removal with a new gossip key; one of no node changes the key
 // alone.
-func (s *Sidecar) rotateGossipKey(ctx context.Context, r model.Removal) error {
+func (s *member) rotateGossipKey(ctx context.Context, r model.Removal) error {
 	return s.leases.Remove(ctx, r, s.newGossipKey())
 }
 
 // newGossipKey is empty where gossip is in plain text, which stays so.
-func (s *Sidecar) newGossipKey() string {
+func (s *member) newGossipKey() string {
 	switch {
 	case s.cfg.Cluster.GossipKeyFile == "":
 		return ""
-	case s.secret != nil:
-		return s.secret.ring.Seal(gossip.NewKey())
+	case s.o.Secret != nil:
+		return s.o.Secret.Seal(gossip.NewKey())
 	}
 	return gossip.NewKey()
 }
@@ -196,33 +196,33 @@ const gossipKeyFile = "gossip.key"
 
 // GossipKey names the file with the key in force, or the one that is about to be: no
 // secret goes over the admin socket.
-func (d *daemon) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (admin.KeyResponse, error) {
-	if d.cfg.Cluster.GossipKeyFile == "" {
+func (s *member) GossipKey(ctx context.Context, r admin.KeyRequest, by string) (admin.KeyResponse, error) {
+	if s.cfg.Cluster.GossipKeyFile == "" {
 		return admin.KeyResponse{}, admin.Usage("gossip is not encrypted: set cluster.gossip_key_file on every node")
 	}
 	if r.New {
-		if err := d.newKey(ctx, by); err != nil {
+		if err := s.newKey(ctx, by); err != nil {
 			return admin.KeyResponse{}, err
 		}
 	}
-	key := d.lastKey()
+	key := s.lastKey()
 	if key == "" {
-		return admin.KeyResponse{File: d.cfg.Cluster.GossipKeyFile}, nil
+		return admin.KeyResponse{File: s.cfg.Cluster.GossipKeyFile}, nil
 	}
-	path := filepath.Join(d.cfg.StateDir, gossipKeyFile)
+	path := filepath.Join(s.cfg.StateDir, gossipKeyFile)
 	return admin.KeyResponse{File: path}, statedir.Save(path, []byte(key))
 }
 
 // keyPatience is for the leader, which first asks every member whether it knows of keys.
 const keyPatience = 12 * time.Second
 
-func (d *daemon) newKey(ctx context.Context, by string) error {
-	before := d.lastKey()
-	if err := d.rotateGossipKey(ctx, model.Removal{By: by}); err != nil {
+func (s *member) newKey(ctx context.Context, by string) error {
+	before := s.lastKey()
+	if err := s.rotateGossipKey(ctx, model.Removal{By: by}); err != nil {
 		return err
 	}
 	return retry.Until(ctx, keyPatience, keyPatience/60, func() (bool, error) {
-		if d.lastKey() == before {
+		if s.lastKey() == before {
 			return false, errKeyWaits
 		}
 		return true, nil
@@ -233,7 +233,7 @@ var errKeyWaits = errors.New("the key will be rotated once no sidecar runs an ol
 
 // lastKey is the newest that the cluster has agreed on; empty where that of the file is
 // in force.
-func (s *Sidecar) lastKey() string {
+func (s *member) lastKey() string {
 	changes := s.leases.GossipKeys()
 	if len(changes) == 0 {
 		return ""

@@ -35,7 +35,7 @@ func TestRemovalKeepsAMajority(t *testing.T) {
 // TestNobodyIsJudgedEarly: a sidecar that starts does not take members for strangers.
 func TestNobodyIsJudgedEarly(t *testing.T) {
 	cfg := alone(t)
-	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

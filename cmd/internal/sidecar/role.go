@@ -105,7 +105,7 @@ func (s *Sidecar) semiSyncPolicy() semisync.Policy {
 	return policy
 }
 
-func (s *Sidecar) semiSyncMode() state.SemiSyncMode {
+func (s *member) semiSyncMode() state.SemiSyncMode {
 	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
 }
 

@@ -63,7 +63,7 @@ func (c *contained) start(t *testing.T, file string) *admin.Client {
 	}
 	cert := ring.File(clustersecret.CertFile)
 	c.cfg.Cluster.TLS, c.cfg.Cluster.GossipKeyFile = config.TLS{CA: ring.File(peer.CACertFile), Cert: cert, Key: cert}, ring.File(bundle.GossipKeyFile)
-	s, err := New(c.cfg, Options{Logger: loggerOf(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
+	s, err := newSidecar(c.cfg, Options{Logger: loggerOf(t).With("at", c.cfg.Node.Name), Version: "test", Secret: ring})
 	if err != nil {
 		t.Fatal(err)
 	}

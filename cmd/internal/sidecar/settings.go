@@ -55,10 +55,16 @@ func (s *settings) reload(file *config.Config) {
 }
 
 func (s *Sidecar) buildSettings() error {
-	s.secrets = secretsOf(s.cfg)
 	s.donorRate = rate.NewLimiter(rate.Inf, 1<<20)
+	s.trackSettings(func(now *config.Config) { s.donorRate.SetLimit(rateOf(now.Donor.MaxRate)) })
+	return nil
+}
+
+// trackSettings follows the cluster-wide settings, and calls onChange with each new configuration.
+func (s *member) trackSettings(onChange func(*config.Config)) {
+	s.secrets = secretsOf(s.cfg)
 	s.settings = &settings{group: s.leases.Settings, file: s.cfg, changed: func(now *config.Config, set map[string]string, refused config.Problems) {
-		s.donorRate.SetLimit(rateOf(now.Donor.MaxRate))
+		onChange(now)
 		if len(set) > 0 {
 			s.o.Logger.Info("loaded cluster-wide settings", "set", set)
 		}
@@ -66,7 +72,6 @@ func (s *Sidecar) buildSettings() error {
 			s.o.Logger.Warn("cannot apply a cluster-wide setting on this node", "path", p.Path, "message", p.Message, "cure", p.Hint)
 		}
 	}}
-	return nil
 }
 
 // localConfig is the configuration without what was set for all nodes.
@@ -96,12 +101,6 @@ func rateOf(bytes config.Size) rate.Limit {
 	return rate.Limit(bytes)
 }
 
-// currentConfig is the configuration in force.
-func (s *Sidecar) currentConfig() *config.Config {
-	c, _ := s.settings.current()
-	return c
-}
-
 func (s *Sidecar) policy() policy.Policy {
 	now := s.currentConfig()
 	out := policy.Policy{Policy: now.Policy, Donor: now.Donor, Exclude: !s.cfg.Node.Rebuild, RepairRows: now.RepairEnabled(), MaxReportAge: s.maxReportAge()}
@@ -125,7 +124,7 @@ func (s *Sidecar) refresh(o *rebuild.Options) {
 }
 
 // Reload takes in another file. False: it changes more than what a running sidecar can.
-func (s *Sidecar) Reload(file *config.Config) bool {
+func (s *member) Reload(file *config.Config) bool {
 	s.settings.reload(file)
 	return !s.cfg.NeedsRestart(file) && secretsOf(file) == s.secrets
 }

@@ -70,11 +70,13 @@ func (d *daemon) ignoredSettings(ctx context.Context) (out []doctor.IgnoredSetti
 // configWithin is what another node gets for its answer.
 const configWithin = 3 * time.Second
 
-// Config asks every node what holds there.
-func (d *daemon) Config(ctx context.Context) (admin.Config, error) {
-	s := d.Sidecar
+// Config asks every data node for the settings in effect there. The policy has no effect on an arbiter.
+func (s *member) Config(ctx context.Context) (admin.Config, error) {
 	out := admin.Config{Node: s.cfg.Node.Name}
-	for _, m := range d.nodes() {
+	for _, m := range s.nodes() {
+		if m.Arbiter {
+			continue
+		}
 		out.Nodes = append(out.Nodes, admin.NodeConfig{Name: m.Name})
 		if !m.Alive {
 			out.Nodes[len(out.Nodes)-1].Unknown = "it is unreachable"
@@ -91,12 +93,17 @@ func (d *daemon) Config(ctx context.Context) (admin.Config, error) {
 		}
 	}
 	asked.Wait()
+
+	// The values of out.Node are shown as the basis, so an arbiter names a node that has some.
+	if i := slices.IndexFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" }); i >= 0 && s.cfg.Node.Arbiter {
+		out.Node = out.Nodes[i].Name
+	}
 	return out, nil
 }
 
-func (s *Sidecar) configOf(ctx context.Context, node string) (is model.Settings, unknown string) {
+func (s *member) configOf(ctx context.Context, node string) (is model.Settings, unknown string) {
 	if node == s.cfg.Node.Name {
-		is, _ = s.peerConfig(ctx)
+		is, _ = s.ownSettings(ctx)
 		return is, ""
 	}
 	is, err := s.port.Client().Config(ctx, node)
@@ -110,7 +117,7 @@ func (s *Sidecar) configOf(ctx context.Context, node string) (is model.Settings,
 }
 
 // Configure sets keys for all nodes, and says what holds once those that are there have it.
-func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string) (admin.Config, error) {
+func (s *member) Configure(ctx context.Context, r admin.ConfigRequest, by string) (admin.Config, error) {
 	if len(r.Set) == 0 {
 		return admin.Config{}, admin.Usage("specify a key")
 	}
@@ -118,21 +125,21 @@ func (d *daemon) Configure(ctx context.Context, r admin.ConfigRequest, by string
 	if err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := d.checkSettings(set); err != nil {
+	if err := s.checkSettings(set); err != nil {
 		return admin.Config{}, admin.Usage("%v", err)
 	}
-	if err := d.leases.Configure(ctx, set, by); err != nil {
-		if len(d.leases.State().AwaitingUpgrade) > 0 {
+	if err := s.leases.Configure(ctx, set, by); err != nil {
+		if len(s.leases.State().AwaitingUpgrade) > 0 {
 			err = &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 		} else if mode := r.Set["policy.mode"]; errors.Is(err, model.ErrNoQuorum) && mode != nil && *mode == config.ModeObserve {
 			err = fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
 		}
 		return admin.Config{}, err
 	}
-	_, version := d.leases.Settings()
+	_, version := s.leases.Settings()
 	var out admin.Config
 	err = retry.Until(ctx, configWithin, configWithin/30, func() (bool, error) {
-		out, _ = d.Config(ctx)
+		out, _ = s.Config(ctx)
 		return !slices.ContainsFunc(out.Nodes, func(n admin.NodeConfig) bool { return n.Unknown == "" && n.Version < version }), nil
 	})
 	if ctx.Err() != nil {
@@ -159,13 +166,13 @@ func normalizeSettings(set map[string]*string) (map[string]*string, error) {
 }
 
 // checkSettings refuses what no node could have, or this one, beside what was set before.
-func (d *daemon) checkSettings(set map[string]*string) error {
-	group, _ := d.leases.Settings()
+func (s *member) checkSettings(set map[string]*string) error {
+	group, _ := s.leases.Settings()
 	values := map[string]string{}
 	for path, k := range group {
 		values[path] = k.Value
 	}
-	_, before := d.settings.localConfig().WithShared(values)
+	_, before := s.settings.localConfig().WithShared(values)
 	for path, value := range set {
 		if _, is := group[path]; value == nil && !is {
 			return fmt.Errorf("%s is not set cluster-wide; run `resilver config` to list the settings", path)
@@ -181,7 +188,7 @@ func (d *daemon) checkSettings(set map[string]*string) error {
 	if err := config.CheckShared(values); err != nil {
 		return err
 	}
-	_, refused := d.settings.localConfig().WithShared(values)
+	_, refused := s.settings.localConfig().WithShared(values)
 	refused = slices.DeleteFunc(refused, func(p config.Problem) bool {
 		return slices.ContainsFunc(before, func(b config.Problem) bool { return b.Path == p.Path })
 	})

@@ -87,7 +87,7 @@ func pair(t *testing.T) (both []*Sidecar) {
 	join := slices.Concat(one.Cluster.Join, two.Cluster.Join)
 	for _, cfg := range []*config.Config{one, two} {
 		cfg.Cluster.Join = join
-		s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+		s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 		if err != nil {
 			t.Fatal(err)
 		}

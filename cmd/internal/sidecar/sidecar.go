@@ -3,6 +3,8 @@
 // any package except resilver-lab's.
 //
 // Start with sidecar.go and build.go, which list the components and their order. Then:
+//   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
+//   - arbiter.go, arbiter_admin.go: a node without mysqld
 //   - healer.go, scan.go, datachecks.go, role.go, fence.go, liveness.go, crash.go: wiring of the healing packages
 //   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
@@ -13,12 +15,9 @@ package sidecar
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,9 +29,6 @@ import (
 	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
 	"resilver/config/secret"
-	"resilver/gossip"
-	"resilver/gossip/consensus"
-	"resilver/gossip/peer"
 	"resilver/healing"
 	"resilver/healing/clone/donor"
 	"resilver/healing/node/mysqld"
@@ -47,12 +43,9 @@ import (
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
 	"resilver/watchdog"
-	"resilver/watchdog/admin"
-	"resilver/watchdog/events"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
-	"resilver/watchdog/web"
 )
 
 // Options are what does not come from the configuration file.
@@ -70,22 +63,26 @@ type Options struct {
 	Listen func(address string) (net.Listener, error)
 }
 
-// Sidecar is one running resilver.
+func (o Options) withDefaults() Options {
+	if o.Ready == nil {
+		o.Ready = func() {}
+	}
+	if o.Heartbeat == nil {
+		o.Heartbeat = func() {}
+	}
+	return o
+}
+
+// Sidecar is resilver on a data node.
 type Sidecar struct {
-	cfg *config.Config // as the file has it; what may change meanwhile is in now
-	o   Options
+	member
 
 	server             *mysql.Server
 	service            service.Service
-	settings           *settings
 	healGate           *healGate
-	secrets            [sha256.Size]byte
 	secret             *sharedSecret // nil outside containers
 	replication        secret.Secret // in mysql.replication.password_file at the start
 	donorRate          *rate.Limiter // what this node sends as a donor
-	port               *peer.Port
-	gossip             *gossip.Gossip
-	leases             *consensus.Node
 	recorder           *mysqld.Recorder
 	crashes            *mysqld.CrashDetector
 	healer             *healing.Healer
@@ -99,7 +96,6 @@ type Sidecar struct {
 	dispatcher         *role.Dispatcher
 	onRole             *role.Hook
 	leaseHolder        *fence.LeaseHolder
-	leaseVoter         *fence.LeaseVoter
 	commitMonitor      *liveness.CommitMonitor
 	primaryProbe       *liveness.PrimaryProbe
 	historyLoss        *historyloss.Detector
@@ -108,7 +104,6 @@ type Sidecar struct {
 	datalessTracker    *dataless.Tracker
 	scanner            *scan.Scanner
 	retention          *retention.Monitor
-	events             *events.Log
 	metrics            *metrics
 	contents           *contentsCache
 	donor              *donor.Donor
@@ -123,61 +118,61 @@ type Sidecar struct {
 	once               sync.Once             // closes it
 	checksumLanes      checksumLanes
 	answers            checksumCache
-	cores              procLimiter
-	startedAt          time.Time   // when it began to serve
 	resumed            atomic.Bool // what an earlier process left is taken up
 
 	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
 	primaryCrash primaryCrash
 	disk         boundedDisk
-
-	teardowns []teardown
 }
 
-// teardown is one thing to be stopped, by name.
-type teardown struct {
-	name string
-	stop func() error
+// Process is what `resilver run` runs: a [Sidecar] or an [Arbiter].
+type Process interface {
+	// Run works until ctx ends, or until a part cannot go on.
+	Run(ctx context.Context) error
+	// Reload applies another configuration file. It returns false if that needs a restart.
+	Reload(file *config.Config) bool
+	// Busy returns why the process should not be restarted now, or "".
+	Busy() string
+	// Retire is Busy for a caller that is about to restart it. After an empty answer no new work starts.
+	Retire() string
 }
 
-// New builds a sidecar. It opens the peer port, and nothing is watched yet.
-func New(cfg *config.Config, o Options) (*Sidecar, error) {
+// New builds the process that the configuration describes. It opens the peer port, and starts nothing.
+func New(cfg *config.Config, o Options) (Process, error) {
 	if cfg == nil || o.Logger == nil {
 		return nil, errors.New("sidecar: configuration and logger are needed")
 	}
-	if o.Ready == nil {
-		o.Ready = func() {}
+	if cfg.Node.Arbiter {
+		return newArbiter(cfg, o)
 	}
-	if o.Heartbeat == nil {
-		o.Heartbeat = func() {}
+	return newSidecar(cfg, o)
+}
+
+func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
+	s := &Sidecar{
+		member:        member{cfg: cfg, o: o.withDefaults()},
+		firstProbe:    make(chan struct{}),
+		checksumLanes: newChecksumLanes(),
+		contents:      newContentsCache(),
+		metrics:       newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version),
 	}
-	s := &Sidecar{cfg: cfg, o: o, firstProbe: make(chan struct{}), checksumLanes: newChecksumLanes(), contents: newContentsCache(), metrics: newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)}
-	for _, build := range []func() error{s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings, s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks, s.buildScan, s.buildRetention, s.buildFence, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents} {
-		if err := build(); err != nil {
-			return nil, errors.Join(err, s.stop())
-		}
-	}
-	return s, nil
+	s.nodeMetrics = s.metrics.memberMetrics
+	s.ownSettings = s.peerConfig
+
+	return s, s.build(
+		s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
+		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
+		s.buildScan, s.buildRetention, s.buildFence, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents,
+	)
 }
 
 // Run watches and heals until ctx ends, or until a part cannot go on.
 func (s *Sidecar) Run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, s.stop()) }()
-	s.port.Handle(s.handlers())
-	if err := s.gossip.Start(ctx); err != nil {
-		return fmt.Errorf("start gossip: %w", err)
+	if err := s.joinCluster(ctx, s.handlers()); err != nil {
+		return err
 	}
-	s.onStop("gossip", func() error { s.gossip.Stop(); return nil })
-	if err := s.leases.Start(ctx); err != nil {
-		return fmt.Errorf("start raft: %w", err)
-	}
-	s.onStop("raft", func() error {
-		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-		defer cancel()
-		return s.leases.Stop(ctx)
-	})
-	s.port.SetMembership(s.leases) // which knows no members before
 	s.onStop("healer", func() error { s.healer.Close(ctx.Err() != nil); return nil })
 	if err := s.healer.Resume(); err != nil {
 		// The start guard keeps refusing; nothing is healed until an operator has looked.
@@ -190,8 +185,7 @@ func (s *Sidecar) Run(ctx context.Context) (err error) {
 // serve runs the loops; the first that ends takes the others with it.
 func (s *Sidecar) serve(ctx context.Context) error {
 	s.startedAt = time.Now()
-	sock, err := admin.Listen(admin.Options{Socket: s.cfg.Admin.Socket, Readers: s.cfg.Admin.Readers, Writers: s.cfg.Admin.Writers,
-		Daemon: &daemon{s}, Logger: s.o.Logger})
+	sock, err := s.listenAdmin(&daemon{s})
 	if err != nil {
 		return err
 	}
@@ -201,21 +195,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	if s.cfg.HTTP.Listen != "" {
-		port, err := web.Listen(web.Options{Listen: s.cfg.HTTP.Listen, Open: s.o.Listen, Config: s.cfg.HTTP.WebConfig,
-			Gatherer: s.metrics.registry, Node: &daemon{s}, Logger: s.o.Logger})
-		if err != nil {
-			g.Go(func() error { return err })
-		} else {
-			g.Go(func() error {
-				select { // who asks meanwhile waits, and is not told that nothing is known yet
-				case <-s.firstProbe:
-				case <-ctx.Done():
-				}
-				return port.Serve(ctx)
-			})
-		}
-	}
+	s.serveHTTP(ctx, g, &daemon{s}, s.firstProbe)
 	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), By: "policy.drill", Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
@@ -234,22 +214,3 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	s.o.Logger.Info("watching", "node", s.cfg.Node.Name, "cluster", s.cfg.Cluster.Name, "mode", s.currentConfig().Policy.Mode, "version", s.o.Version)
 	return g.Wait()
 }
-
-func (s *Sidecar) onStop(name string, stop func() error) {
-	s.teardowns = append(s.teardowns, teardown{name, stop})
-}
-
-// stop ends everything in reverse order.
-func (s *Sidecar) stop() error {
-	var errs []error
-	for i := len(s.teardowns) - 1; i >= 0; i-- {
-		t := s.teardowns[i]
-		if err := t.stop(); err != nil {
-			errs = append(errs, fmt.Errorf("stop %s: %w", t.name, err))
-		}
-	}
-	s.teardowns = nil
-	return errors.Join(errs...)
-}
-
-func (s *Sidecar) raftDir() string { return filepath.Join(s.cfg.StateDir, "raft") }

@@ -71,7 +71,7 @@ func TestEveryServiceKindIsBuilt(t *testing.T) {
 	for _, kind := range []string{config.ServiceSupervise, config.ServiceCommand} {
 		cfg := alone(t)
 		cfg.MySQL.Service = config.Service{Kind: kind, Start: []string{"/bin/true"}, Stop: []string{"/bin/true"}, Status: []string{"/bin/true"}}
-		s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+		s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 		if err != nil {
 			t.Errorf("%s: %v", kind, err)
 			continue
@@ -88,7 +88,7 @@ func TestWithoutMysqld(t *testing.T) {
 	testtier.Integration(t)
 	t.Parallel()
 	cfg := alone(t)
-	s, err := New(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
+	s, err := newSidecar(cfg, Options{Logger: slog.New(slog.DiscardHandler), Version: "test"})
 	if err != nil {
 		t.Fatal(err)
 	}

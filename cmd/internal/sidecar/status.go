@@ -17,45 +17,66 @@ import (
 // Status is the cluster as this node sees it.
 func (d *daemon) Status(context.Context) (admin.Status, error) {
 	view, group := d.gossip.View(), d.leases.State()
-	now := time.Now()
-	out := admin.StatusOf(d.cfg.Cluster.Name, d.cfg.Node.Name, state.StampOf(now), group)
-	if c := model.IsolationOf(view, group, now); c != nil {
-		out.IsolatedSince, out.Reachable, out.Unreachable, out.Refused = c.Since, c.Reachable, c.Unreachable, c.Refused
-	}
-	if first := d.firstStart(view, group); first.Reason != "" {
-		out.FirstStart = &first
+	first := d.firstStart(view, group)
+	if first.Reason != "" {
 		n := view.Nodes[d.cfg.Node.Name] // whose server is down for no other cause
 		n.Conditions, n.Outlook = state.State{Conditions: n.Conditions}.With(state.Condition{ID: state.WaitsToStart, Object: first.Reason}).Conditions, nil
 		view.Nodes[d.cfg.Node.Name] = n
 	}
-	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
-		n := view.Nodes[name]
-		if !n.Fresh(d.maxReportAge()) {
-			n.Report = n.AsUnreachable()
-		}
-		role := state.RoleOf(view, name, d.maxReportAge()).Role
-		node := admin.NodeOf(n, role, group.ActiveLease())
-		node.Source, node.Drill = state.SourceName(view, name), admin.DrillOf(group.History, name)
-		if name == d.cfg.Node.Name {
-			node.Rows = admin.RowsOf(d.scanner.Status())
-		}
-		out.Nodes = append(out.Nodes, node)
-	}
+
 	w := state.WritesOf(view, group.ClusterRecord(view.Self), d.maxReportAge())
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && !w.Blocked && serving.WhyNotPrimary() != "" { // which knows more of its own server
 		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint}
 	}
-	if unheard := d.neverSeen(); w.Starting && len(unheard) > 0 { // it may be an old cluster, of which only emptied nodes are up
-		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(unheard, ", ") + " may have some", Hint: "start those nodes, or restore the network"}
+
+	out := d.clusterStatus(view, group, w)
+	if first.Reason != "" {
+		out.FirstStart = &first
 	}
+	for i, n := range out.Nodes {
+		if n.Name == d.cfg.Node.Name {
+			out.Nodes[i].Rows = admin.RowsOf(d.scanner.Status())
+		}
+	}
+	out.Secret = d.secret.findings()
+	out.Verdict = admin.VerdictOf(out)
+	return out, nil
+}
+
+// clusterStatus is the part of the status that gossip and Raft provide. It has no verdict yet.
+func (s *member) clusterStatus(view state.View, group model.ConsensusState, w state.Writes) admin.Status {
+	now := time.Now()
+	out := admin.StatusOf(s.cfg.Cluster.Name, s.cfg.Node.Name, state.StampOf(now), group)
+	if c := model.IsolationOf(view, group, now); c != nil {
+		out.IsolatedSince, out.Reachable, out.Unreachable, out.Refused = c.Since, c.Reachable, c.Unreachable, c.Refused
+	}
+
+	for _, name := range view.Names() {
+		n := view.Nodes[name]
+		if !n.Fresh(s.maxReportAge()) {
+			n.Report = n.AsUnreachable()
+		}
+		role := state.RoleOf(view, name, s.maxReportAge()).Role
+		node := admin.NodeOf(n, role, group.ActiveLease())
+		node.Source, node.Drill = state.SourceName(view, name), admin.DrillOf(group.History, name)
+		out.Nodes = append(out.Nodes, node)
+	}
+	for _, name := range slices.Sorted(maps.Keys(view.Arbiters)) {
+		out.Arbiters = append(out.Arbiters, admin.ArbiterOf(view.Arbiters[name], s.maxReportAge()))
+	}
+
+	out.NeverSeen = s.neverSeen()
+	if w.Starting && len(out.NeverSeen) > 0 { // it may be an old cluster, of which only emptied nodes are up
+		w = state.Writes{Reason: "no reachable node has data, but " + strings.Join(out.NeverSeen, ", ") + " may have some", Hint: "start those nodes, or restore the network"}
+	}
+	out.Writes = &w
+
 	if l := group.Primary.CurrentLease(); l != nil {
 		out.FailoverSeconds = new(l.FailoverAfter.Seconds())
 	}
-	out.Failover = view.Readiness(d.maxReportAge())
-	out.Writes, out.NeverSeen, out.Secret = &w, d.neverSeen(), d.secret.findings()
-	out.SemiSync = admin.SemiSyncOf(d.semiSyncMode(), group.Primary, w.Blocked && view.Nodes[w.Node].SemiSync.Blocked)
-	out.Verdict = admin.VerdictOf(out)
-	return out, nil
+	out.Failover = view.Readiness(s.maxReportAge())
+	out.SemiSync = admin.SemiSyncOf(s.semiSyncMode(), group.Primary, w.Blocked && view.Nodes[w.Node].SemiSync.Blocked)
+	return out
 }
 
 // firstStart is what becomes of a server that waits for its first start; nothing of any other.

@@ -22,6 +22,7 @@ type Member struct {
 	SidecarAddr string `json:"peer"`   // host:port of its sidecar
 	MySQLAddr   string `json:"sql"`    // host:port of its mysqld
 	ServerUUID  string `json:"server"` // its server_uuid
+	Arbiter     bool   `json:"arbiter,omitempty"`
 }
 
 // RenewInterval returns how often a lease with the given TTL is renewed.

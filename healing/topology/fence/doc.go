@@ -10,7 +10,7 @@
 //   - A holder ([LeaseHolder]) runs on the primary, renews the lease, and fences mysqld if it cannot. It is armed
 //     while it has a lease to enforce. There are two: the sidecar, and a standby process ("fence process" in messages)
 //     on the same host that runs the same code in case the sidecar is dead or frozen.
-//   - A voter ([LeaseVoter]) runs in every sidecar. By granting a renewal it promises not to agree to a new
+//   - A voter ([LeaseVoter]) runs in every sidecar and arbiter. By granting a renewal it promises not to agree to a new
 //     primary for one TTL (time to live). This is independent of voting in Raft.
 //   - A quorum is a majority of the lease's members, of which the primary is one.
 //   - The record is the entry in Raft that names the primary, and the epoch is its version number.

@@ -52,7 +52,8 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 // It also succeeds without a quorum if every sidecar that did not grant it is known not to be running. That is safe
 // because a stopped sidecar takes no part in a failover, and waits a whole TTL after it starts. A sidecar is known
 // not to be running if its host refuses the connection while its mysqld answers and replicates from this one. A
-// firewall that rejects the host's traffic would not allow the latter.
+// firewall that rejects the host's traffic would not allow the latter. Arbiters need not answer then, because only a
+// data node's sidecar runs a failover.
 func (h *LeaseHolder) renew(ctx context.Context, lease *LeaseConfig, extend bool) error {
 	sentAt := h.opts.Clock()
 	req, attached := h.renewalRequest(lease, extend)
@@ -97,6 +98,11 @@ type sidecarDownError struct{ Member }
 
 func (e sidecarDownError) Error() string { return "the sidecar on " + e.Name + " is not running" }
 
+// arbiterError means that an arbiter did not grant the renewal.
+type arbiterError struct{ error }
+
+func (e arbiterError) Unwrap() error { return e.error }
+
 // requestVote returns nil if the member grants the renewal. The primary always votes for itself.
 func (h *LeaseHolder) requestVote(
 	ctx context.Context, lease *LeaseConfig, m Member, req model.LeaseRenewal, attached bool,
@@ -105,19 +111,31 @@ func (h *LeaseHolder) requestVote(
 		return nil
 	}
 	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
-	if attached && errors.Is(err, syscall.ECONNREFUSED) {
+	switch {
+	case err == nil:
+		return nil
+	case m.Arbiter:
+		return arbiterError{fmt.Errorf("%s: %w", m.Name, err)}
+	case attached && errors.Is(err, syscall.ECONNREFUSED):
 		return sidecarDownError{m}
-	} else if err != nil {
-		return fmt.Errorf("%s: %w", m.Name, err)
 	}
-	return nil
+	return fmt.Errorf("%s: %w", m.Name, err)
 }
 
-// onlySidecarsDown reports whether every failure is a stopped sidecar whose mysqld still answers.
+// onlySidecarsDown reports whether every failure is a stopped sidecar whose mysqld still answers, or one of
+// too few arbiters to form a quorum.
 func (h *LeaseHolder) onlySidecarsDown(ctx context.Context, lease *LeaseConfig, failures []error) bool {
+	ofDataNodes := slices.DeleteFunc(slices.Clone(failures), func(err error) bool {
+		_, arbiter := errors.AsType[arbiterError](err)
+		return arbiter
+	})
+	if len(failures)-len(ofDataNodes) > len(lease.Members)/2 {
+		return false
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, lease.interval())
 	defer cancel()
-	return !slices.ContainsFunc(failures, func(err error) bool {
+	return !slices.ContainsFunc(ofDataNodes, func(err error) bool {
 		down, ok := errors.AsType[sidecarDownError](err)
 		return !ok || h.opts.Node.ProbeTCP(ctx, down.MySQLAddr) != nil
 	})

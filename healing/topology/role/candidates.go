@@ -106,7 +106,7 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 		cluster.Primary.RequiredAcks = record.Lease.RequiredAcks()
 	}
 
-	for _, name := range p.members {
+	for _, name := range p.dataNodes {
 		if name == record.Node {
 			continue
 		}

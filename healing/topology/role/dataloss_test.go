@@ -15,9 +15,9 @@ func TestUnseenPrimaryIsNotFailedOverAsLossless(t *testing.T) {
 		SemiSync: map[string]string{"wait_for_replica_count": "3", "timeout": "3600000"},
 	}
 	plan := &failoverPlan{
-		record:  &state.PrimaryRecord{Node: "db1", Lease: lease},
-		members: lease.Members,
-		ranking: promotion.Ranking{{Node: promotion.Node{Name: "db2"}}, {Node: promotion.Node{Name: "db3"}}},
+		record:    &state.PrimaryRecord{Node: "db1", Lease: lease},
+		dataNodes: lease.Members,
+		ranking:   promotion.Ranking{{Node: promotion.Node{Name: "db2"}}, {Node: promotion.Node{Name: "db3"}}},
 	}
 
 	if plan.semiSyncPreventsLoss() {

@@ -78,6 +78,8 @@
 // crashing. dataloss.go, stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
 // candidates.go builds the input of package promotion, and hook.go runs node.on_role.
 //
+// arbiter.go is the part of a node without mysqld, which counts towards the quorum and is never a candidate.
+//
 // dispatch.go routes an operator's `resilver switch`. readonly.go and readonly_replica.go set a server read-only
 // that is writable although it is not the primary. confirm.go checks the record with a quorum after mysqld starts,
 // and discovery.go finds a primary that resilver did not promote.

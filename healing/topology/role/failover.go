@@ -363,10 +363,12 @@ func (r *Reconciler) planFailover(
 		autoEnabled:        after > 0,
 		autoDisabledReason: disabledReason,
 		replicas:           map[string]*model.FailoverStatus{},
+		arbiters:           map[string]*model.FailoverStatus{},
 	}
-	plan.members = slices.Compact(slices.Sorted(slices.Values(slices.Concat(record.Lease.Members, plan.consensus.Members))))
+	members := slices.Compact(slices.Sorted(slices.Values(slices.Concat(record.Lease.Members, plan.consensus.Members))))
+	plan.dataNodes = r.withoutArbiters(members)
 
-	answers := askAll(plan.members, func(node string) (model.FailoverStatus, error) {
+	answers := askAll(members, func(node string) (model.FailoverStatus, error) {
 		timeout := failoverStatusTimeout
 		if node == record.Node {
 			timeout = deadPrimaryTimeout
@@ -376,13 +378,14 @@ func (r *Reconciler) planFailover(
 		return r.peer(node).FailoverStatus(ctx)
 	})
 	for node, answer := range answers {
-		if answer.err != nil {
-			continue
-		}
-		if node == record.Node {
+		switch {
+		case answer.err != nil:
+		case node == record.Node:
 			plan.oldPrimary = &answer.value
-		} else {
+		case slices.Contains(plan.dataNodes, node):
 			plan.replicas[node] = &answer.value
+		default:
+			plan.arbiters[node] = &answer.value
 		}
 	}
 	return plan, plan.chooseCandidate(ctx, r.opts.Server)

@@ -3,6 +3,7 @@ package role
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,8 +23,9 @@ type failoverPlan struct {
 	autoDisabledReason state.Condition
 	attempt            *failoverAttempt
 
-	members    []string                         // of the lease or of the Raft cluster, sorted
+	dataNodes  []string                         // of the lease or of the Raft cluster, sorted
 	replicas   map[string]*model.FailoverStatus // the answers of the replicas' sidecars that responded
+	arbiters   map[string]*model.FailoverStatus // the answers of the arbiters that responded
 	oldPrimary *model.FailoverStatus            // the answer of the primary's sidecar; nil if it did not respond
 
 	// chooseCandidate sets the remaining fields.
@@ -63,10 +65,18 @@ func (p *failoverPlan) result() model.SwitchoverResult {
 	return result
 }
 
-// minAge returns the smallest age that any replica reports, which is the most recent event. It ignores replicas that
+// witnesses returns the answers of all nodes that watch the primary: replicas and arbiters.
+func (p *failoverPlan) witnesses() map[string]*model.FailoverStatus {
+	all := make(map[string]*model.FailoverStatus, len(p.replicas)+len(p.arbiters))
+	maps.Copy(all, p.replicas)
+	maps.Copy(all, p.arbiters)
+	return all
+}
+
+// minAge returns the smallest age that any witness reports, which is the most recent event. It ignores witnesses that
 // know of no lease.
 func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least time.Duration, found bool) {
-	for _, status := range p.replicas {
+	for _, status := range p.witnesses() {
 		if d := age(status.Liveness); d != nil && status.Epoch != 0 && (!found || *d < least) {
 			least = *d
 			found = true
@@ -75,13 +85,13 @@ func (p *failoverPlan) minAge(age func(model.Liveness) *time.Duration) (least ti
 	return least, found
 }
 
-// unresponsiveFor returns the time since any replica last knew the primary to be alive.
+// unresponsiveFor returns the time since any witness last knew the primary to be alive.
 func (p *failoverPlan) unresponsiveFor() time.Duration {
 	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.UnresponsiveFor })
 	return d
 }
 
-// sinceRenewal returns the time since any replica received a renewal of the lease.
+// sinceRenewal returns the time since any witness received a renewal of the lease.
 func (p *failoverPlan) sinceRenewal() time.Duration {
 	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
 	return d
@@ -100,7 +110,7 @@ func (p *failoverPlan) steppedDownServer() *state.StepDownServer {
 	return nil
 }
 
-// lastSeen returns the primary's most recent state that any replica knows, or nil. A primary that was just promoted
+// lastSeen returns the primary's most recent state that any witness knows, or nil. A primary that was just promoted
 // and never renewed its lease has the position at which it was promoted.
 func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 	if server := p.steppedDownServer(); server != nil {
@@ -114,7 +124,7 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 		}
 	}
 
-	for _, status := range p.replicas {
+	for _, status := range p.witnesses() {
 		if seen := status.Liveness.Last; seen != nil && (last == nil || seen.Ago < last.Ago) {
 			last = seen
 		}
@@ -133,10 +143,11 @@ func (p *failoverPlan) voters() []string {
 	})
 }
 
-// countVoters returns how many voting replicas gave an answer that matches.
+// countVoters returns how many voters other than the primary gave an answer that matches.
 func (p *failoverPlan) countVoters(matches func(*model.FailoverStatus) bool) (n int) {
+	witnesses := p.witnesses()
 	for _, name := range p.voters() {
-		if status := p.replicas[name]; status != nil && matches(status) {
+		if status := witnesses[name]; status != nil && matches(status) {
 			n++
 		}
 	}
@@ -167,7 +178,7 @@ func (p *failoverPlan) nodesToPrompt() (names []string) {
 	if unfenced && p.record.StepDown() == nil {
 		names = append(names, p.record.Node)
 	}
-	for name, status := range p.replicas {
+	for name, status := range p.witnesses() {
 		replica := p.ranking.ByName(name)
 		if status.Epoch != p.record.Epoch || replica != nil && p.mustStopReceiver(replica) {
 			names = append(names, name)
@@ -294,7 +305,7 @@ func (p *failoverPlan) roleChange(stage state.Stage) state.RoleChange {
 	}
 
 	// A stopped receiver no longer shows semi-sync as active, so use the setting and the previous record.
-	for _, name := range p.members {
+	for _, name := range p.dataNodes {
 		status := p.replicas[name]
 		enabled := status != nil && status.PrimarySettings.SemiSyncReplicaEnabled
 		if enabled || name == record.Node || slices.Contains(before.SemiSyncReplicas, name) {

@@ -140,7 +140,7 @@ func (r *Reconciler) desiredLease(
 		// Raft is not running on this node, for example because the disk is full. Change nothing.
 		return record.Lease, state.Condition{}
 	case len(consensus.Members) < minLeaseMembers:
-		return nil, failoverInactive("a cluster of fewer than three nodes loses quorum with its primary", "add a node: docs/install.md")
+		return nil, failoverInactive(state.TooFewVoters, state.AddArbiterHint)
 	case record.Lease == nil && (!obs.Writable() || record.ServerUUID != obs.ServerUUID):
 		return nil, state.Condition{}
 	}
@@ -152,7 +152,7 @@ func (r *Reconciler) desiredLease(
 	lease.FailoverAfter = after
 	lease.Members = stepMembership(lease.Members, consensus.Members)
 	degraded := !lease.DegradedSince.IsZero()
-	if degraded && (time.Since(lease.DegradedSince.Time) > failoverCooldown || r.allReplicating(lease.Members)) {
+	if degraded && (time.Since(lease.DegradedSince.Time) > failoverCooldown || r.allReplicating(r.withoutArbiters(lease.Members))) {
 		lease.DegradedSince = state.Stamp{}
 	}
 
@@ -199,8 +199,12 @@ func (r *Reconciler) withCurrentSettings(
 // condition tables. An older Raft leader would drop a new field of the record, and the primary would propose it
 // endlessly.
 func (r *Reconciler) allOfThisRelease() bool {
-	view := r.opts.View()
-	return len(view.NamesWhere(func(_ string, n state.NodeView) bool { return n.Alive && !n.SameConditionTable() })) == 0
+	for _, n := range r.opts.View().Members() {
+		if n.Alive && !n.SameConditionTable() {
+			return false
+		}
+	}
+	return true
 }
 
 // stepMembership moves current towards target by one member, so that any old quorum overlaps any new one.
@@ -250,6 +254,7 @@ func (r *Reconciler) armLease(
 			SidecarAddr: cmp.Or(addresses[name], known.SidecarAddr),
 			MySQLAddr:   cmp.Or(node.SQLAddress, known.MySQLAddr),
 			ServerUUID:  cmp.Or(node.ServerUUID, known.ServerUUID),
+			Arbiter:     r.isArbiter(name),
 		})
 	}
 

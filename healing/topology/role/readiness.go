@@ -95,8 +95,9 @@ func (p *failoverPlan) forecastProtection() promotion.Finding {
 // forecastQuorum fails if the reachable sidecars would not be a quorum without the primary.
 func (p *failoverPlan) forecastQuorum() promotion.Finding {
 	voters := p.voters()
+	witnesses := p.witnesses()
 	unreachable := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
-		return name == p.record.Node || p.replicas[name] != nil
+		return name == p.record.Node || witnesses[name] != nil
 	})
 	if left := len(voters) - 1 - len(unreachable); left > len(voters)/2 {
 		return promotion.Finding{}

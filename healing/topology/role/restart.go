@@ -101,7 +101,7 @@ func (r *Reconciler) compareRestart(
 
 // findAhead finds the replicas that have received transactions which the primary no longer has.
 func (c *restartCheck) findAhead(gtids *gtidCalculator) {
-	for _, name := range c.members {
+	for _, name := range c.dataNodes {
 		status := c.replicas[name]
 		if name == c.record.Node {
 			continue
@@ -178,7 +178,7 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 		return false, c.behindCondition()
 	case c.intact():
 		return c.decideCrashLoop(waited)
-	case 2*len(c.unreachable) >= len(c.members) && (c.autoEnabled || c.record.Lease.SemiSync != nil):
+	case 2*len(c.unreachable) >= len(c.dataNodes) && (c.autoEnabled || c.record.Lease.SemiSync != nil):
 		blocker = waitFor("waiting for " + strings.Join(c.unreachable, ", ") + ", because it cannot be compared with a quorum")
 		blocker.CustomHint = "start mysqld on those nodes; or run `resilver open` on " + c.record.Node + " and lose what only they have"
 		return false, blocker

@@ -20,7 +20,7 @@ func (r *Reconciler) newSemiSyncController() *semisync.Controller {
 		Policy:  r.semiSyncPolicy,
 		View:    r.opts.View,
 		Peer:    r.peer,
-		Members: func() []string { return r.opts.Consensus.State().Members },
+		Members: func() []string { return r.opts.Consensus.State().DataNodes() },
 		Fenced:  r.opts.LeaseHolder.Fencing,
 		Fence:   r.opts.LeaseHolder.Fence,
 		Record:  r.record,
@@ -88,7 +88,7 @@ func (p *failoverPlan) semiSyncAfterFailover(candidate *promotion.Candidate) *st
 	return semisync.AfterPromotion(p.record.SemiSync, semisync.Promotion{
 		Candidate: candidate.Name,
 		Flavor:    candidate.Observation.Flavor,
-		Nodes:     len(p.members),
+		Nodes:     len(p.dataNodes),
 		Replicas:  candidate.SemiSyncReplicas,
 	})
 }

@@ -106,7 +106,8 @@ func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Cand
 		}
 		return
 	}
-	for _, status := range p.replicas {
+	// If the only replica was partitioned from the primary, an arbiter alone knows how far that had got.
+	for _, status := range p.witnesses() {
 		add(status.EarlierExecuted)
 	}
 }

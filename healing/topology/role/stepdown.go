@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -95,7 +96,7 @@ func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observati
 
 	members := s.opts.Consensus.State().Members
 	if len(members) == 0 { // Raft does not run on a failed disk
-		members = s.opts.View().Names()
+		members = slices.Collect(maps.Keys(s.opts.View().Members()))
 	}
 	s.lease = &state.PrimaryLease{
 		FailoverAfter: temporaryFailoverAfter,
@@ -222,7 +223,7 @@ func (s *stepDown) askReplica(ctx context.Context, dryRun bool) (result model.Sw
 func (s *stepDown) proposal() *state.PrimaryRecord {
 	next := *s.from
 	next.Lease = s.lease
-	plan := failoverPlan{record: &next, request: s.request, members: s.lease.Members}
+	plan := failoverPlan{record: &next, request: s.request, dataNodes: s.withoutArbiters(s.lease.Members)}
 
 	change := plan.roleChange(state.StageLeaseExpiring)
 	change.To = s.request.To

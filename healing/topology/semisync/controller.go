@@ -66,7 +66,7 @@ type Options struct {
 	Policy func() Policy
 	View   func() state.View
 	Peer   func(node string) model.Peer
-	// Members returns the nodes of the Raft cluster, or nothing if they are unknown.
+	// Members returns the data nodes of the Raft cluster, or nothing if they are unknown.
 	Members func() []string
 	// Fenced reports whether the server is fenced or being fenced.
 	Fenced func() bool

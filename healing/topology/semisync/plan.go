@@ -18,7 +18,7 @@ type situation struct {
 	// waitCount is how many replicas the server really waits for.
 	waitCount int
 
-	members  []string // of the cluster, including the primary
+	members  []string // the data nodes, including the primary
 	view     state.View
 	statuses map[string]model.SemiSyncStatus // of the replicas whose sidecars answered
 	// disconnectedAt is when a replica last confirmed that its dump thread on the primary is a leftover.

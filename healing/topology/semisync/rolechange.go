@@ -10,7 +10,7 @@ import (
 type Promotion struct {
 	Candidate string
 	Flavor    string
-	Nodes     int // the size of the cluster
+	Nodes     int // the number of data nodes
 	// Replicas are the nodes that are expected to connect to the candidate at once.
 	Replicas []string
 	// Demoted is the old primary in a switchover, which joins the acknowledgers.

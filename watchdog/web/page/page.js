@@ -70,7 +70,7 @@ function verdict(level, text) {
 function level(s) {
   if (s.verdict.state === "healthy") return "good";
   if (s.writes?.starting) return "busy";
-  const broken = s.nodes.some(n => !["healthy", "rebuilding", "catching-up"].includes(n.health));
+  const broken = [...s.nodes, ...s.arbiters].some(n => !["healthy", "rebuilding", "catching-up"].includes(n.health));
   const lostData = s.recent_failovers.some(f => f.needs_ack);
   const urgent = s.verdict.state === "no-writes" || s.writes?.reason || s.breaker.open || !s.quorum || s.unheard.length;
   return broken || lostData || urgent ? "bad" : "busy";
@@ -97,6 +97,9 @@ function notices(s) {
   for (const n of s.nodes) {
     if (n.detail) out.push([n.name, n.detail, n.cure]);
     if (n.drill?.outcome === "failed") out.push([n.name, `the last ${n.drill.trigger} failed: ${n.drill.error ?? ""}`, n.drill.cure]);
+  }
+  for (const a of s.arbiters) {
+    if (a.detail) out.push([a.name, a.detail, a.cure]);
   }
   for (const address of s.unheard) {
     out.push([address, "no sidecar has responded at this address", "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node"]);

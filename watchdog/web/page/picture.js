@@ -36,12 +36,19 @@ function card(n) {
     el("p", { class: "fine" }, [n.version, n.address].filter(Boolean).join(" at ")));
 }
 
+function arbiterCard(a) {
+  return el("article", { class: "node " + a.health, "data-node": a.name },
+    el("h3", {}, a.name, " ", el("small", {}, "arbiter")),
+    el("p", { class: "health" }, a.health),
+    el("p", { class: "fine" }, "votes only, at " + a.address));
+}
+
 // picture shows the nodes, and lines from each source to its replicas and from the
 // donor to the node that is being rebuilt.
 export function picture(status) {
-  const rows = levels(status.nodes);
+  const cards = () => [...levels(status.nodes).map(row => row.map(card)), status.arbiters.map(arbiterCard)].filter(row => row.length);
   const visible = status.nodes.map(n => [n.name, n.role, n.source, n.health, n.reason, n.version, n.address, n.donor_state, n.lag_seconds?.toFixed(1), n.rows_proven, n.rows?.omitted]);
-  show(document.getElementById("nodes"), visible, () => rows.map(row => el("div", { class: "row" }, ...row.map(card))));
+  show(document.getElementById("nodes"), [visible, status.arbiters], () => cards().map(row => el("div", { class: "row" }, ...row)));
   lines(status);
 }
 

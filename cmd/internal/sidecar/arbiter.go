@@ -1,0 +1,109 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"resilver/config"
+	"resilver/gossip/peer"
+	"resilver/healing/topology/fence"
+	"resilver/healing/topology/liveness"
+	"resilver/healing/topology/role"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Arbiter is resilver on a node without mysqld. It votes in Raft, grants renewals of the primary lease, and tells a
+// failover what it knows about the primary.
+type Arbiter struct {
+	member
+
+	voter   *role.Arbiter
+	witness *liveness.PortWitness
+}
+
+func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
+	a := &Arbiter{
+		member: member{cfg: cfg, o: o.withDefaults(), nodeMetrics: newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, o.Version)},
+	}
+	a.nodeMetrics.setRole(state.RoleArbiter)
+	a.nodeMetrics.setServesWrites(false) // ResilverNoPrimary ignores a cluster in which a node lacks this metric
+
+	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildEvents)
+}
+
+func (a *Arbiter) buildVoter() error {
+	a.trackSettings(func(*config.Config) {})
+	a.leaseVoter = fence.NewLeaseVoter(a.leases.Primary)
+	a.voter = &role.Arbiter{Consensus: a.leases, LeaseVoter: a.leaseVoter}
+	a.witness = &liveness.PortWitness{View: a.gossip.View, Connect: mysql.ProbeTCP}
+	return nil
+}
+
+// handlers answer the requests that package peer lets through to an arbiter.
+func (a *Arbiter) handlers() peer.Handlers {
+	return peer.Handlers{
+		Lease:   a.leases.Handle,
+		Renew:   a.handleLeaseRenewal,
+		Voter:   a.voter,
+		Secrets: func() model.Secrets { return model.Secrets{} },
+		Config:  func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
+		PeerCheck: func(ctx context.Context, caller string) (model.PeerCheck, error) {
+			return a.checkWayBack(ctx, caller), nil
+		},
+	}
+}
+
+// Run implements [Process].
+func (a *Arbiter) Run(ctx context.Context) (err error) {
+	defer func() { err = errors.Join(err, a.stop()) }()
+	if err := a.joinCluster(ctx, a.handlers()); err != nil {
+		return err
+	}
+
+	a.startedAt = time.Now()
+	sock, err := a.listenAdmin(arbiterAPI{a})
+	if err != nil {
+		return err
+	}
+	a.report()
+	ready := make(chan struct{})
+	close(ready)
+
+	g, ctx := errgroup.WithContext(ctx)
+	a.serveHTTP(ctx, g, arbiterAPI{a}, ready)
+	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.keepReporting, a.witness.Run} {
+		g.Go(func() error { return run(ctx) })
+	}
+
+	a.cores.idle()
+	a.o.Ready()
+	a.o.Logger.Info("running as an arbiter", "node", a.cfg.Node.Name, "cluster", a.cfg.Cluster.Name, "version", a.o.Version)
+	return g.Wait()
+}
+
+// keepReporting tells the other nodes, the metrics and the service manager that this node is alive, until ctx ends.
+func (a *Arbiter) keepReporting(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(a.cfg.Probe.Interval)) == nil {
+		a.report()
+	}
+	return nil
+}
+
+func (a *Arbiter) report() {
+	a.gossip.Publish(state.ArbiterReport(a.witness.Unreachable(), time.Now()))
+	a.exportClusterMetrics()
+	a.o.Heartbeat()
+}
+
+// Busy implements [Process]. An arbiter can be restarted at any time, except that a rebuild may need its vote.
+func (a *Arbiter) Busy() string { return operationInProgress(a.leases.State()) }
+
+// Retire implements [Process].
+func (a *Arbiter) Retire() string { return a.Busy() }

@@ -1,0 +1,83 @@
+package sidecar
+
+import (
+	"runtime"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// memberMetrics are the metrics that an arbiter exports too. It has no diagnosis, so alerts on servers ignore it.
+type memberMetrics struct {
+	registry *prometheus.Registry
+	others   prometheus.Registerer // adds the cluster label
+
+	nodes, role, writes, cutOff *prometheus.GaugeVec
+	failover, rested, lossless  *prometheus.GaugeVec
+}
+
+func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMetrics {
+	m := &memberMetrics{registry: r, others: prometheus.WrapRegistererWith(prometheus.Labels{"cluster": cluster}, r)}
+	m.nodes = m.newGauge("resilver_configured_nodes", "Number of nodes in the cluster; before it has formed, the number in cluster.join.")
+	m.role = m.newGauge("resilver_role", "1 for the node's current role, 0 for the others.", "role")
+	m.writes = m.newGauge("resilver_takes_writes", "1 if the node is the writable primary, and nothing is known to keep clients from committing.")
+	m.cutOff = m.newGauge("resilver_cut_off_timestamp_seconds", "When this node lost contact with the cluster; absent while it has contact.")
+	m.failover = m.newGauge("resilver_failover_timestamp_seconds", "When the last failover made the new primary writable; absent before the first.")
+	m.rested = m.newGauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first.")
+	m.lossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
+
+	m.newGauge("resilver_build_info", "The running version.", "version", "goversion").WithLabelValues(version, runtime.Version()).Set(1)
+	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return m
+}
+
+func (m *memberMetrics) newGauge(name, help string, labels ...string) *prometheus.GaugeVec {
+	gauge := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
+	m.others.MustRegister(gauge)
+	return gauge
+}
+
+// setLeaseHeld shows whether this node holds the lease.
+func (m *memberMetrics) setLeaseHeld(held func() bool) {
+	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
+		Help: "1 while this node holds the rebuild lease."}, func() float64 { return boolToFloat(held()) }))
+}
+
+// setExpectedNodes shows how many nodes the cluster should have, so that one is missed of
+// which nothing is left to ask.
+func (m *memberMetrics) setExpectedNodes(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
+
+// setRole shows the node's role.
+func (m *memberMetrics) setRole(role state.Role) {
+	for _, r := range []state.Role{state.RolePrimary, state.RoleReplica, state.RoleArbiter, state.RoleUnknown} {
+		m.role.WithLabelValues(string(r)).Set(boolToFloat(r == role))
+	}
+}
+
+// setServesWrites shows whether writes are sent here.
+func (m *memberMetrics) setServesWrites(writes bool) {
+	m.writes.WithLabelValues().Set(boolToFloat(writes))
+}
+
+// setIsolation shows since when this node is cut off; nil is not at all.
+func (m *memberMetrics) setIsolation(c *model.Isolation) {
+	if c == nil {
+		m.cutOff.DeleteLabelValues()
+		return
+	}
+	m.cutOff.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
+}
+
+// setLastFailover shows the group's last failover, of these that are newest first.
+func (m *memberMetrics) setLastFailover(all []state.RoleChange) {
+	if len(all) == 0 {
+		return
+	}
+	last := all[0].Failover
+	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
+	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
+	m.lossless.WithLabelValues().Set(boolToFloat(last.Lossless))
+}

@@ -1,0 +1,61 @@
+package liveness
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// PortWitness is an arbiter's second opinion on the primary's SQL port. With a single replica, the primary could not
+// otherwise tell its own blocked port from a fault of that replica. All exported fields are required.
+//
+// An arbiter has no account, so each test adds a line to the primary's error log. It therefore tests only while a
+// replica cannot connect.
+type PortWitness struct {
+	View func() state.View
+	// Connect is [mysql.ProbeTCP].
+	Connect func(ctx context.Context, address string) error
+
+	testedAt    time.Time // belongs to Run
+	unreachable atomic.Pointer[string]
+}
+
+// Unreachable returns the name of the primary if neither a replica nor this node can connect to it, or else "".
+func (w *PortWitness) Unreachable() string {
+	if name := w.unreachable.Load(); name != nil {
+		return *name
+	}
+	return ""
+}
+
+// Run tests the port whenever that is needed, until ctx is cancelled.
+func (w *PortWitness) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		w.test(ctx)
+	}
+	return nil
+}
+
+func (w *PortWitness) test(ctx context.Context) {
+	view := w.View()
+	reporters := view.NamesWhere(func(_ string, n state.NodeView) bool {
+		return n.Alive && view.Primary != nil && n.CannotConnectTo == view.Primary.Node
+	})
+	if len(reporters) == 0 {
+		w.unreachable.Store(nil)
+		return
+	}
+	if time.Since(w.testedAt) < quietInterval {
+		return
+	}
+
+	w.testedAt = time.Now()
+	if primary := view.Nodes[view.Primary.Node]; connectFailed(w.Connect(ctx, primary.SQLAddress)) {
+		w.unreachable.Store(&primary.Node)
+	} else {
+		w.unreachable.Store(nil)
+	}
+}

@@ -1,0 +1,63 @@
+package role
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/healing/topology/fence"
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+// Arbiter is the part in a failover of a node without mysqld. It implements [model.Voter]. It starts no failover, and
+// only tells the coordinator what the primary's lease renewals have said. The exported fields are required.
+//
+// Unlike a replica, it does not probe a primary that has stopped renewing. Without an account it could not tell a
+// fenced server from a writable one.
+type Arbiter struct {
+	Consensus  Consensus
+	LeaseVoter *fence.LeaseVoter
+
+	history primaryHistory
+}
+
+// Run tracks the primary's recent GTIDs until ctx is cancelled.
+func (a *Arbiter) Run(ctx context.Context) error {
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		liveness, _ := a.LeaseVoter.Liveness()
+		if record := a.Consensus.Primary(); record != nil {
+			a.history.add(record.ServerUUID, liveness.Last, time.Now())
+		}
+	}
+	return nil
+}
+
+// FailoverStatus implements [model.Voter].
+func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, err error) {
+	status.Liveness, status.Epoch = a.LeaseVoter.Liveness()
+	if record := a.Consensus.Primary(); record != nil {
+		status.EarlierExecuted = a.history.earlier(record.ServerUUID)
+	}
+	return status, nil
+}
+
+// Reconcile implements [model.Voter]. An arbiter only has to learn the current record.
+func (a *Arbiter) Reconcile(ctx context.Context) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
+	defer cancel()
+	return 0, a.Consensus.ReadBarrier(ctx)
+}
+
+// isArbiter reports whether a member has no mysqld. Raft decides, and gossip only while Raft is not running here. A node
+// that neither knows counts as a data node, because it may have transactions that no other has.
+func (r *Reconciler) isArbiter(name string) bool {
+	if cluster := r.opts.Consensus.State(); len(cluster.Members) > 0 {
+		return slices.Contains(cluster.Arbiters, name)
+	}
+	return r.opts.View().IsArbiter(name)
+}
+
+func (r *Reconciler) withoutArbiters(members []string) []string {
+	return slices.DeleteFunc(slices.Clone(members), r.isArbiter)
+}

@@ -1,0 +1,24 @@
+package doctor
+
+import "resilver/watchdog/state"
+
+// EvaluateArbiter is [Evaluate] for a node without mysqld. It uses only Node, Quorum, Members and Peers.
+func EvaluateArbiter(facts Facts) Findings {
+	var f Findings
+	f.Pass("role", "%s is an arbiter: it votes, and has no mysqld", facts.Node)
+	if !facts.Quorum {
+		f.Fail("lease", "no quorum: "+facts.Node+" cannot reach a Raft leader", noQuorum)
+	}
+	for _, p := range facts.Peers {
+		f.peer(facts.Node, p, facts.Quorum)
+	}
+	f.voters(facts.Members)
+	return f
+}
+
+// voters warns about a cluster of two, which tolerates no failure although it has a replica.
+func (f *Findings) voters(members int) {
+	if members == 2 {
+		f.Warn("voters", state.TooFewVoters+"; the other node then gets no failover and no healing", state.AddArbiterHint)
+	}
+}
