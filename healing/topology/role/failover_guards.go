@@ -106,7 +106,7 @@ func (p *failoverPlan) checkDead() (value, reason, hint string) {
 // checkQuorum fails unless a majority of the voters have answered, counting the old primary's sidecar.
 func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 	answered := p.countVoters(func(*model.FailoverStatus) bool { return true })
-	if p.oldPrimary != nil {
+	if p.oldPrimary != nil && slices.Contains(p.voters(), p.record.Node) {
 		answered++
 	}
 

@@ -270,7 +270,8 @@ func (r *Reconciler) armLease(
 
 	// Saving has failed. The lease that is already armed suffices if nothing essential has changed.
 	if active != nil && r.opts.ServiceManager.ReadOnlyStartEnabled() {
-		if active.Process == config.Process && active.TTL == config.TTL && len(active.Members) == len(config.Members) {
+		sameMembers := slices.EqualFunc(active.Members, config.Members, func(a, b fence.Member) bool { return a.Name == b.Name })
+		if active.Process == config.Process && active.TTL == config.TTL && sameMembers {
 			return state.Condition{}, nil
 		}
 	}
