@@ -468,3 +468,34 @@ tests:
       - {series: 'resilver_takes_writes{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x60'}
     alert_rule_test:
       - {alertname: ResilverNoPrimary, eval_time: 30m}
+
+  - name: two healthy servers and an arbiter, which exports no diagnosis
+    interval: 1m
+    input_series:
+      - {series: 'up{job="resilver",instance="db1:7375"}', values: '1x420'}
+      - {series: 'resilver_build_info{job="resilver",instance="db1:7375",cluster="orders"}', values: '1x420'}
+      - {series: 'resilver_configured_nodes{job="resilver",instance="db1:7375",cluster="orders"}', values: '3x420'}
+      - {series: 'resilver_takes_writes{job="resilver",instance="db1:7375",cluster="orders"}', values: '1x399 0x20'}
+      - {series: 'resilver_diagnosis{job="resilver",instance="db1:7375",cluster="orders",class="healthy"}', values: '1x420'}
+      - {series: 'up{job="resilver",instance="db2:7375"}', values: '1x420'}
+      - {series: 'resilver_build_info{job="resilver",instance="db2:7375",cluster="orders"}', values: '1x420'}
+      - {series: 'resilver_configured_nodes{job="resilver",instance="db2:7375",cluster="orders"}', values: '3x420'}
+      - {series: 'resilver_takes_writes{job="resilver",instance="db2:7375",cluster="orders"}', values: '0x420'}
+      - {series: 'resilver_diagnosis{job="resilver",instance="db2:7375",cluster="orders",class="healthy"}', values: '1x420'}
+      - {series: 'up{job="resilver",instance="arb:7375"}', values: '1x420'}
+      - {series: 'resilver_build_info{job="resilver",instance="arb:7375",cluster="orders"}', values: '1x420'}
+      - {series: 'resilver_configured_nodes{job="resilver",instance="arb:7375",cluster="orders"}', values: '3x420'}
+      - {series: 'resilver_takes_writes{job="resilver",instance="arb:7375",cluster="orders"}', values: '0x420'}
+    alert_rule_test:
+      - {alertname: ResilverLastHealthyNode, eval_time: 390m}
+      - {alertname: ResilverNoPrimary, eval_time: 390m}
+      - {alertname: ResilverReplicaNotHealed, eval_time: 390m}
+      - {alertname: ResilverNeedsOperator, eval_time: 390m}
+      - {alertname: ResilverSidecarMissing, eval_time: 390m}
+      - alertname: ResilverNoPrimary
+        eval_time: 405m
+        exp_alerts:
+          - exp_labels: {severity: page, job: resilver, cluster: orders}
+            exp_annotations:
+              summary: "orders: no primary accepts writes"
+              description: "Cluster orders cannot accept writes. For the cause and the fix, run on any node: resilver status"

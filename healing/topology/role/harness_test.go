@@ -27,7 +27,9 @@ type world struct {
 	mu                     sync.Mutex
 	running                sync.WaitGroup
 	life                   context.Context
-	nodes                  []*node
+	nodes                  []*node // the data nodes
+	arbiter                *node   // nil if there is none
+	cutLinks               map[[2]*node]until
 	record                 *state.PrimaryRecord
 	lease                  *model.LeaseInfo
 	semiSync               bool
@@ -89,7 +91,8 @@ type node struct {
 // sidecar is one process. One that was killed may run on here, and has no effect.
 type sidecar struct {
 	*node
-	keeper  *Reconciler
+	keeper  *Reconciler // nil on an arbiter
+	voter   model.Voter
 	end     context.CancelFunc
 	witness *fence.LeaseVoter
 }
@@ -112,6 +115,7 @@ type setting struct {
 	nodes, wants    int // 0: three, and one
 	failsOver       time.Duration
 	mode            state.SemiSyncMode // set for managed semi-sync
+	arbiter         bool               // one of the nodes is an arbiter
 	mariadb         bool
 	seed            uint64
 }
@@ -124,6 +128,12 @@ func newWorld(t *testing.T, is setting) *world {
 	for i := range max(3, is.nodes) {
 		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
 	}
+	if is.arbiter {
+		last := len(w.nodes) - 1
+		w.nodes, w.arbiter = w.nodes[:last], w.nodes[last]
+		w.arbiter.name = "arbiter"
+	}
+	w.cutLinks = map[[2]*node]until{}
 	w.mode = is.mode
 	w.network = rand.New(rand.NewPCG(is.seed, 5))
 	for _, n := range w.nodes {
@@ -140,6 +150,9 @@ func newWorld(t *testing.T, is setting) *world {
 		for _, n := range w.nodes {
 			n.startSidecar()
 			n.startStandby()
+		}
+		if w.arbiter != nil {
+			w.arbiter.startSidecar()
 		}
 	})
 	time.Sleep(2 * time.Second)
@@ -177,7 +190,8 @@ func (w *world) fail(format string, args ...any) {
 }
 
 func (w *world) named(name string) *node {
-	return w.nodes[slices.IndexFunc(w.nodes, func(n *node) bool { return n.name == name })]
+	all := w.all()
+	return all[slices.IndexFunc(all, func(n *node) bool { return n.name == name })]
 }
 
 func (w *world) which(is func(*node) bool) (names []string) {
@@ -252,7 +266,7 @@ func (n *node) applies() bool {
 }
 
 func (n *node) receives() bool {
-	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts() && !n.source.portBlocked.lasts()
+	return n.runs() && n.source != nil && !n.halted && !n.deaf && n.source.runs() && time.Now().After(n.stalled) && !n.severed.lasts() && !n.source.severed.lasts() && !n.source.portBlocked.lasts() && n.linkedTo(n.source)
 }
 
 func (n *node) killServer(back time.Duration) {
@@ -281,6 +295,11 @@ func (n *node) killSidecar(back time.Duration) {
 func (n *node) startSidecar() {
 	ctx, end := context.WithCancel(n.w.life)
 	s := &sidecar{node: n, end: end}
+	if n == n.w.arbiter {
+		s.runArbiter(ctx)
+		return
+	}
+
 	holder := n.newHolder(ctx, false)
 	s.witness = fence.NewLeaseVoter(group{s}.Primary)
 	s.keeper = New(Options{
@@ -305,7 +324,7 @@ func (n *node) startSidecar() {
 			})
 		},
 	})
-	n.sidecar = s
+	n.sidecar, s.voter = s, s.keeper
 	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
 	n.w.running.Go(func() { _ = holder.Run(ctx) })
 	n.w.running.Go(func() { _ = s.witness.Run(ctx, n.name, s.probeSQLPort) })
@@ -328,10 +347,18 @@ func (n *node) reaches() bool {
 	return n.sidecar != nil && time.Now().After(n.cut) && !n.severed.lasts() && !n.stands(false)
 }
 
-func (w *world) members() []string { return w.which(func(n *node) bool { return !n.removed }) }
+func (w *world) members() (names []string) {
+	for _, n := range w.all() {
+		if !n.removed {
+			names = append(names, n.name)
+		}
+	}
+	return names
+}
 
 func (n *node) inTouch() bool {
-	return n.reaches() && len(n.w.which((*node).reaches)) > len(n.w.members())/2 && !n.w.nodes[0].election.lasts()
+	reachable := slices.DeleteFunc(n.w.all(), func(other *node) bool { return !other.reaches() || !n.linkedTo(other) })
+	return n.reaches() && len(reachable) > len(n.w.members())/2 && !n.w.nodes[0].election.lasts()
 }
 
 // edition is that of this release's reports.
@@ -664,6 +691,9 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 func (g group) State() (s model.ConsensusState) {
 	g.w.with(func() {
 		s = model.ConsensusState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members(), Failovers: g.w.history}
+		if g.w.arbiter != nil {
+			s.Arbiters = []string{g.w.arbiter.name}
+		}
 	})
 	return s
 }
@@ -724,9 +754,18 @@ func (p peers) State(ctx context.Context, node string) (model.PeerState, error) 
 
 // call is a message there, and one back.
 func call[A any](p party, what string, ask func(*Reconciler) (A, error)) (answer A, err error) {
+	if p.to == p.to.w.arbiter {
+		p.to.w.with(func() { p.to.w.fail("%s asks the arbiter for %s", p.from.name, what) })
+		return answer, errLost
+	}
+	return callAny(p, what, func(to *sidecar) (A, error) { return ask(to.keeper) })
+}
+
+// callAny is call for requests that an arbiter answers too.
+func callAny[A any](p party, what string, ask func(*sidecar) (A, error)) (answer A, err error) {
 	var to *sidecar
 	passes := func() error {
-		if !p.from.reaches() || !p.to.reaches() || to != nil && to != p.to.sidecar {
+		if !p.from.reaches() || !p.to.reaches() || !p.from.linkedTo(p.to) || to != nil && to != p.to.sidecar {
 			return errLost
 		}
 		to = p.to.sidecar
@@ -735,7 +774,7 @@ func call[A any](p party, what string, ask func(*Reconciler) (A, error)) (answer
 	if err := p.from.step("asks "+p.to.name+" for "+what, passes); err != nil {
 		return answer, err
 	}
-	got, failed := ask(to.keeper)
+	got, failed := ask(to)
 	if err := p.from.step("hears "+p.to.name, passes); err != nil {
 		return answer, err
 	}
@@ -756,11 +795,11 @@ func (p party) WaitForPosition(ctx context.Context, position string, within time
 }
 
 func (p party) Reconcile(ctx context.Context) (time.Duration, error) {
-	return call(p, "its part", func(k *Reconciler) (time.Duration, error) { return k.Reconcile(ctx) })
+	return callAny(p, "its part", func(to *sidecar) (time.Duration, error) { return to.voter.Reconcile(ctx) })
 }
 
 func (p party) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
-	return call(p, "its testimony", func(k *Reconciler) (model.FailoverStatus, error) { return k.FailoverStatus(ctx) })
+	return callAny(p, "its testimony", func(to *sidecar) (model.FailoverStatus, error) { return to.voter.FailoverStatus(ctx) })
 }
 
 func (p party) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {

@@ -258,7 +258,7 @@ func (p process) Renew(_ context.Context, name, _ string, r model.LeaseRenewal) 
 	err := p.does(func() error {
 		n := p.w.named(name)
 		switch to = n.sidecar; {
-		case p.severed.lasts() || n.severed.lasts() || n.stands(false) || time.Now().Before(p.cut) || time.Now().Before(n.cut):
+		case p.severed.lasts() || n.severed.lasts() || n.stands(false) || time.Now().Before(p.cut) || time.Now().Before(n.cut) || !p.linkedTo(n):
 			return errLost
 		case to == nil:
 			return fmt.Errorf("dial: %w", syscall.ECONNREFUSED)
@@ -279,7 +279,7 @@ func (p process) Renew(_ context.Context, name, _ string, r model.LeaseRenewal) 
 func (p process) ProbeTCP(_ context.Context, name string) error {
 	return p.does(func() error {
 		switch n := p.w.named(name); {
-		case n != p.node && (p.severed.lasts() || n.severed.lasts()), !n.down && !n.runs():
+		case n != p.node && (p.severed.lasts() || n.severed.lasts() || !p.linkedTo(n)), !n.down && !n.runs():
 			return errLost
 		case n.down:
 			return syscall.ECONNREFUSED

@@ -195,7 +195,7 @@ func (w *world) noteRecord(next *state.PrimaryRecord) {
 // managedAmiss says why a cluster is not fully protected; empty if it is.
 func (w *world) managedAmiss() string {
 	record := w.record.SemiSync
-	want := (len(w.nodes) - 1) / 2
+	want := max(1, (len(w.nodes)-1)/2)
 	if w.nodes[0].mariadb {
 		want = 1
 	}

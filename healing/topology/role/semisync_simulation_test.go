@@ -13,13 +13,14 @@ import (
 	"resilver/watchdog/state"
 )
 
-// managedSettings are both modes on three and five nodes of both engines.
+// managedSettings are both modes on three and five nodes of both engines, and auto with one of the nodes an arbiter.
 func managedSettings() (all []setting) {
 	for _, mariadb := range []bool{false, true} {
 		for _, nodes := range []int{3, 5} {
 			for _, mode := range []state.SemiSyncMode{state.SemiSyncAuto, state.SemiSyncStrict} {
 				all = append(all, setting{mode: mode, nodes: nodes, mariadb: mariadb})
 			}
+			all = append(all, setting{mode: state.SemiSyncAuto, nodes: nodes, mariadb: mariadb, arbiter: true})
 		}
 	}
 	return all
@@ -31,7 +32,7 @@ func simulateManaged(w *world, seed uint64) {
 	// random is used under the world's lock, and pace by this goroutine.
 	random := rand.New(rand.NewPCG(seed, 3))
 	pace := rand.New(rand.NewPCG(seed, 4))
-	anyNode := func() *node { return w.nodes[random.IntN(len(w.nodes))] }
+	anyNode := func() *node { return w.all()[random.IntN(len(w.all()))] }
 	anyDuration := func() time.Duration { return time.Duration(1+random.IntN(30)) * time.Second }
 	strike := func(fault injectedFault) {
 		w.story = append(w.story, strings.ToUpper(fault.name))
@@ -64,6 +65,9 @@ func simulateManaged(w *world, seed uint64) {
 		case dice < 7:
 			all := blows(w, anyNode(), anyDuration())
 			return all[random.IntN(len(all))]
+		case dice == 7 && w.arbiter != nil:
+			a, b, duration := anyNode(), anyNode(), anyDuration()
+			return injectedFault{name: "link " + a.name + "-" + b.name + " is cut", to: func(*world, *node) { w.cutLink(a, b, duration) }}
 		}
 		return injectedFault{}
 	}

@@ -1,0 +1,89 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+func asArbiter(o *Options) { o.Arbiter = true }
+
+// A node that restarts alone must not take an arbiter that is down for a replica with unknown data.
+func TestArbitersAreKnownWithoutALeader(t *testing.T) {
+	bare(t, three(), func(t *testing.T, g *group) {
+		g.seats["db3"].tune = asArbiter
+		g.startAll()
+		g.leader()
+		g.stopAll()
+
+		s := g.start("db1").State()
+		if s.Quorum || !slices.Equal(s.Arbiters, []string{"db3"}) || !slices.Equal(s.DataNodes(), []string{"db1", "db2"}) || len(s.Voters) != 3 {
+			t.Errorf("arbiters %v, data nodes %v, voters %v", s.Arbiters, s.DataNodes(), s.Voters)
+		}
+	})
+}
+
+// A data node that came back as an arbiter would hide that it may have acknowledged commits.
+func TestMemberCannotChangeItsKind(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		g.stop("db3")
+		g.seats["db3"].tune = asArbiter
+		if _, err := New(g.options("db3")); err == nil || !strings.Contains(err.Error(), "node.arbiter has changed") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestPrimaryReachesTheLeaderThroughAThirdNode(t *testing.T) {
+	underDB1(t, func(t *testing.T, g *group, _ *promoting) {
+		if g.leader() == "db1" {
+			g.handOver("db1", "db2")
+		}
+		leader := g.leader()
+		g.net.cut("db1", leader)
+		g.until("db1 has no leader", func() bool { return !g.node("db1").State().Quorum })
+		time.Sleep(2 * leaderlessPollInterval)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		next := *g.node("db1").Primary()
+		next.SemiSync = &state.ManagedSemiSync{Mode: state.SemiSyncAuto}
+		if err := g.node("db1").UpdatePrimary(ctx, next.Epoch, next); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.node("db1").ReadBarrier(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if g.leader() != leader || g.node(leader).Primary().SemiSync == nil || g.node("db1").Primary().SemiSync == nil {
+			t.Errorf("the leader is %s, with the record %+v", g.leader(), g.node(leader).Primary())
+		}
+	})
+}
+
+func TestOnlyThePrimaryRecordIsRelayed(t *testing.T) {
+	inGroup(t, three(), func(t *testing.T, g *group) {
+		leader := g.leader()
+		caller := g.other(leader)
+		third := g.other(leader, caller)
+
+		for name, request := range map[string]rpcRequest{
+			"another operation":            {Method: askRelay, Command: &command{Op: opAck, Node: caller}},
+			"another operation, forwarded": {Method: askRelayed, Command: &command{Op: opAcquire, Node: third}},
+			"in another node's name":       {Method: askRelay, Command: &command{Op: opSwitch, Node: third}},
+		} {
+			request.Cluster, request.ProtocolVersion = "orders", g.node(caller).opts.edition
+			body, err := json.Marshal(request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if _, err := g.node(leader).Handle(t.Context(), caller, body); err == nil || !strings.Contains(err.Error(), "cannot be relayed") {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
+}

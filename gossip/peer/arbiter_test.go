@@ -1,0 +1,94 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+func (c *cluster) arbiterPort(node string) *Port {
+	c.t.Helper()
+	if err := IssueArbiter(c.ca, c.dir, c.name, node, nil, time.Hour); err != nil {
+		c.t.Fatal(err)
+	}
+	options := c.options(node)
+	options.Arbiter = true
+	p, err := Listen(options)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { _ = p.Close() })
+	p.SetMembership(c)
+	c.call(node, p.Address())
+	return p
+}
+
+// refusedRoutes sends an empty request to each route except the open ones, and expects it to be refused before it reaches
+// a handler. The handlers are nil, so one that is reached fails the request in another way.
+func refusedRoutes(t *testing.T, from *Port, to string, open []string) {
+	t.Helper()
+	for route := range routes {
+		method, path, _ := strings.Cut(route, " ")
+		if slices.Contains(open, path) {
+			continue
+		}
+		var body []byte
+		if method == http.MethodPost {
+			body = []byte("{}")
+		}
+		if _, err := from.client.do(within(t), from.client.byNode, method, to, path, body); !errors.Is(err, errArbiter) {
+			t.Errorf("%s: %v", route, err)
+		}
+	}
+}
+
+func TestArbiterGetsNoData(t *testing.T) {
+	c := newCluster(t, "orders")
+	db1, arbiter := c.port("db1"), c.arbiterPort("arb")
+	db1.Handle(Handlers{Lease: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
+
+	refusedRoutes(t, arbiter, "db1", []string{joinPath, secretsPath, checkupPath, configPath})
+	if _, err := arbiter.Client().Tunnel(within(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
+		t.Errorf("a clone: %v", err)
+	}
+	if _, err := arbiter.Client().Backup(within(t), "db1", "id", 1, "mariabackup", 1); !errors.Is(err, errArbiter) {
+		t.Errorf("a backup: %v", err)
+	}
+	if answer, err := arbiter.Client().Call(within(t), db1.Address(), []byte("{}")); err != nil || string(answer) != "voted" {
+		t.Errorf("Raft: %q, %v", answer, err)
+	}
+}
+
+func TestArbiterOnlyVotes(t *testing.T) {
+	c := newCluster(t, "orders")
+	db1, arbiter := c.port("db1"), c.arbiterPort("arb")
+	arbiter.Handle(Handlers{Renew: func(string, model.LeaseRenewal) (string, error) { return "arb", nil }})
+
+	refusedRoutes(t, db1, "arb", slices.Concat(arbiterPaths, votingPaths))
+	if _, err := db1.Client().Tunnel(within(t), "arb", "id", 1); !errors.Is(err, model.ErrNoDonor) {
+		t.Errorf("a clone from it: %v", err)
+	}
+	if err := db1.Client().Renew(within(t), "arb", arbiter.Address(), model.LeaseRenewal{}); err != nil {
+		t.Errorf("a renewal: %v", err)
+	}
+}
+
+func TestCertificateAndConfigurationAgreeOnTheKind(t *testing.T) {
+	c := newCluster(t, "orders")
+	c.issue("db1")
+	c.arbiterPort("arb")
+
+	dataNodeAsArbiter := c.options("db1")
+	dataNodeAsArbiter.Arbiter = true
+	for _, options := range []Options{dataNodeAsArbiter, c.options("arb")} {
+		if err := CheckFiles(options); err == nil || !strings.Contains(err.Error(), "node.arbiter") {
+			t.Errorf("%s: %v", options.Node, err)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package liveness
+
+import (
+	"context"
+	"net"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+func TestPortWitnessConnectsOnlyWhileAReplicaCannot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var replicaSays string
+		var connectErr error
+		connects := 0
+		witness := PortWitness{
+			View: func() state.View {
+				return state.View{Primary: &state.PrimaryRecord{Node: "db1"}, Nodes: map[string]state.NodeView{
+					"db1": {Alive: true, Report: state.Report{Node: "db1", SQLAddress: "db1:3306"}},
+					"db2": {Alive: true, Report: state.Report{Node: "db2", CannotConnectTo: replicaSays}},
+				}}
+			},
+			Connect: func(context.Context, string) error { connects++; return connectErr },
+		}
+		expect := func(when, unreachable string, wantConnects int) {
+			t.Helper()
+			time.Sleep(quietInterval)
+			witness.test(t.Context())
+			if witness.Unreachable() != unreachable || connects != wantConnects {
+				t.Errorf("%s: reports %q after %d connections", when, witness.Unreachable(), connects)
+			}
+		}
+
+		expect("all is well", "", 0)
+		replicaSays = "db1"
+		expect("only the replica cannot connect", "", 1)
+		connectErr = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		expect("neither can connect", "db1", 2)
+		replicaSays = ""
+		expect("the replica connects again", "", 2)
+	})
+}
