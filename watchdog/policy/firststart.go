@@ -120,9 +120,10 @@ const reasonRaftForming = "the sidecars are forming the Raft cluster, which take
 	"stop those nodes, list them all in `resilver node remove NODE... --majority-lost` on a node that still has its state_dir, then start the remaining nodes"
 
 // unreachableNodes returns the nodes without a recent report, including Raft members that gossip has never seen.
+// It leaves out arbiters, which cannot have data.
 func unreachableNodes(view state.View, raft model.ConsensusState, maxAge time.Duration) []string {
 	unreachable := view.NamesWhere(func(_ string, n state.NodeView) bool { return !n.Fresh(maxAge) })
-	for _, member := range raft.Members {
+	for _, member := range raft.DataNodes() {
 		if _, known := view.Nodes[member]; !known {
 			unreachable = append(unreachable, member)
 		}

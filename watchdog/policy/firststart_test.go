@@ -29,6 +29,10 @@ func TestFirstDataAreMadeOnce(t *testing.T) {
 		why  string
 	}{
 		{"all are there and empty", func(*state.View, *model.ConsensusState, *[]string) {}, state.RolePrimary, "first in name order"},
+		{"the third member is an arbiter", func(v *state.View, l *model.ConsensusState, _ *[]string) {
+			delete(v.Nodes, "db3")
+			l.Arbiters = []string{"db3"}
+		}, state.RolePrimary, "first in name order"},
 		{"another is the first", func(v *state.View, _ *model.ConsensusState, _ *[]string) { v.Self = "db2" }, state.RoleUnknown, "db1 initializes"},
 		{"one was never heard", func(_ *state.View, _ *model.ConsensusState, u *[]string) { *u = []string{"db4:7373"} }, state.RoleUnknown, "db4:7373 not up yet; if a node is permanently lost, remove it from RESILVER_CLUSTER_JOIN"},
 		{"one is silent", func(v *state.View, _ *model.ConsensusState, _ *[]string) {
