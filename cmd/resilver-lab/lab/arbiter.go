@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 )
 
 // arbiterName is the node name of a lab's arbiter.
@@ -82,6 +83,13 @@ func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
 		return err
 	}
 	return arbiter.Set(map[string]string{"cluster.gossip_key_file": keyFile})
+}
+
+// healthyIn reports whether a status lists the node as a healthy arbiter.
+func (n *Node) healthyIn(s *admin.Status) bool {
+	return slices.ContainsFunc(s.Arbiters, func(a admin.ArbiterStatus) bool {
+		return a.Name == n.Name && a.Health == state.HealthHealthy
+	})
 }
 
 // arbiterSummary is the arbiter's cell in the column SIDECAR STATUS.

@@ -140,7 +140,7 @@ func (c *Cluster) WaitAgreed(ctx context.Context, within time.Duration) error {
 	})
 }
 
-// disagreement is what of a status is not as it should be; empty: nothing.
+// disagreement describes the first way in which a status differs from a healthy cluster. It is empty if there is none.
 func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 	if s.Leader == "" {
 		return "no Raft leader"
@@ -158,6 +158,9 @@ func (c *Cluster) disagreement(s *admin.Status, primary *Node) string {
 		case seen.Health != state.HealthHealthy:
 			return fmt.Sprintf("%s is %s: %s", n.Name, seen.Health, seen.Reason)
 		}
+	}
+	if c.Arbiter != nil && !c.Arbiter.healthyIn(s) {
+		return fmt.Sprintf("%s is not healthy: %+v", c.Arbiter.Name, s.Arbiters)
 	}
 	return ""
 }
