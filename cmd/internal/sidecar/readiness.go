@@ -3,6 +3,8 @@ package sidecar
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,8 +66,9 @@ func (s *Sidecar) rankingKey() string {
 	if view.Primary != nil {
 		fmt.Fprint(&b, view.Primary.Epoch, " ", len(s.leases.State().Pauses), s.role.SemiSyncObstacle())
 	}
-	for _, name := range view.Names() {
-		n := view.Nodes[name]
+	fmt.Fprint(&b, s.leases.State().Voters)
+	for _, name := range slices.Sorted(maps.Keys(view.Members())) {
+		n := view.Member(name)
 		fmt.Fprint(&b, ";", name, n.Fresh(s.maxReportAge()), n.Writable)
 		for _, c := range n.ReportedState().Conditions {
 			fmt.Fprint(&b, ",", c.ID)

@@ -176,3 +176,14 @@ func TestSwitchoverBetweenTwoServers(t *testing.T) {
 		}
 	})
 }
+
+func TestFailoverIsNotReadyUntilTheArbiterVotes(t *testing.T) {
+	twoServers(t, func(w *world, _, _ *node) {
+		for _, votes := range []bool{false, true} {
+			w.with(func() { w.arbiter.nonVoter = !votes })
+			if readiness, err := w.keeperOf("db1").Readiness(w.life); err != nil || readiness.Ready != votes {
+				w.t.Errorf("the arbiter votes: %t; %+v, %v", votes, readiness, err)
+			}
+		}
+	})
+}

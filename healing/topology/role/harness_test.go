@@ -77,11 +77,12 @@ type node struct {
 	stays                      error
 	filters                    string
 
-	removed bool      // from the group, by an operator
-	sidecar *sidecar  // nil: it does not run
-	cut     time.Time // until when it reaches nobody
-	known   *state.PrimaryRecord
-	note    PersistentState
+	nonVoter bool      // it has joined Raft, but has no vote yet
+	removed  bool      // from the group, by an operator
+	sidecar  *sidecar  // nil: it does not run
+	cut      time.Time // until when it reaches nobody
+	known    *state.PrimaryRecord
+	note     PersistentState
 
 	machine
 	impairable
@@ -691,6 +692,7 @@ func (g group) Primary() (r *state.PrimaryRecord) {
 func (g group) State() (s model.ConsensusState) {
 	g.w.with(func() {
 		s = model.ConsensusState{Primary: g.known, Lease: g.w.lease, Pauses: g.w.pauses, Members: g.w.members(), Failovers: g.w.history}
+		s.Voters = slices.DeleteFunc(g.w.members(), func(name string) bool { return g.w.named(name).nonVoter })
 		if g.w.arbiter != nil {
 			s.Arbiters = []string{g.w.arbiter.name}
 		}

@@ -92,15 +92,33 @@ func (p *failoverPlan) forecastProtection() promotion.Finding {
 	return promotion.Finding{Reason: "automatic failover is suspended, because " + reason, Fix: fix}
 }
 
-// forecastQuorum fails if the reachable sidecars would not be a quorum without the primary.
+// forecastQuorum fails if the reachable sidecars would not be a quorum without the primary, either for the lease or in
+// Raft. The two differ because a new node gets its Raft vote late, and some nodes never do.
 func (p *failoverPlan) forecastQuorum() promotion.Finding {
-	voters := p.voters()
+	if found := p.quorumWithoutPrimary(p.voters()); found.Reason != "" || len(p.consensus.Voters) == 0 {
+		return found
+	}
+	return p.quorumWithoutPrimary(p.consensus.Voters)
+}
+
+func (p *failoverPlan) quorumWithoutPrimary(voters []string) promotion.Finding {
 	witnesses := p.witnesses()
 	unreachable := slices.DeleteFunc(slices.Clone(voters), func(name string) bool {
 		return name == p.record.Node || witnesses[name] != nil
 	})
-	if left := len(voters) - 1 - len(unreachable); left > len(voters)/2 {
+	left := len(voters) - len(unreachable)
+	if slices.Contains(voters, p.record.Node) {
+		left--
+	}
+	if left > len(voters)/2 {
 		return promotion.Finding{}
+	}
+
+	if len(unreachable) == 0 {
+		return promotion.Finding{
+			Reason: "no quorum would be left without " + p.record.Node + ", because only " + strings.Join(voters, " and ") + " can vote so far",
+			Fix:    "wait: a new node gets its vote about 10 s after it has joined; see `resilver node list`",
+		}
 	}
 	names := strings.Join(unreachable, ", ")
 	return promotion.Finding{
