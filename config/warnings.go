@@ -34,7 +34,7 @@ func (c *Config) Warnings() Problems {
 	if d, limit := c.Rebuild.Deadlines["stop"], c.Lease.CriticalMax; d > limit {
 		k.bad("rebuild.deadlines.stop", fmt.Sprintf("%s exceeds lease.critical_max (%s), so a hung shutdown opens the circuit breaker before this deadline expires", d, limit), "lower it, or raise lease.critical_max")
 	}
-	if _, err := user.Lookup(c.Donor.OSUser); err != nil && os.Geteuid() == 0 {
+	if _, err := user.Lookup(c.Donor.OSUser); err != nil && os.Geteuid() == 0 && !c.Node.Arbiter {
 		k.bad("donor.os_user", fmt.Sprintf("system user %s does not exist, so %s cannot be a donor", c.Donor.OSUser, c.Node.Name),
 			"create the user without a login shell or home directory, or set another user")
 	}

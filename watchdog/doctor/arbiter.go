@@ -19,6 +19,6 @@ func EvaluateArbiter(facts Facts) Findings {
 // voters warns about a cluster of two, which tolerates no failure although it has a replica.
 func (f *Findings) voters(members int) {
 	if members == 2 {
-		f.Warn("voters", state.TooFewVoters+"; the other node then gets no failover and no healing", state.AddArbiterHint)
+		f.Warn("voters", state.TooFewVoters+"; there is then no failover or healing, and commits that wait for semi-sync stay blocked", state.AddArbiterHint)
 	}
 }

@@ -90,6 +90,8 @@ func InvalidDonorReason(view state.View, from string) string {
 		return ""
 	case from == view.Self:
 		return from + ": a node cannot be its own donor"
+	case view.IsArbiter(from):
+		return from + ": an arbiter has no data"
 	case !known:
 		return from + ": no such node in the cluster; `resilver status` lists the nodes"
 	}

@@ -20,7 +20,7 @@ func (a *app) report(ctx context.Context, file string) error {
 	r := answer.Report
 	switch {
 	case r == nil:
-		return errors.New("mysqld does not respond, or the sidecar is an older release: run `resilver doctor` for details")
+		return errors.New("mysqld does not respond, this is an arbiter, or the sidecar is an older release: run `resilver doctor` for details")
 	case a.json():
 		return a.printJSON(r)
 	}

@@ -123,7 +123,7 @@ func nodesText(n admin.Nodes) string {
 			vote = "yes"
 		}
 		if m.Arbiter {
-			vote += " (arbiter)"
+			is += ", arbiter"
 		}
 		rows = append(rows, []string{m.Name, orDash(m.Address), is, vote, orDash(m.Release), stampText(m.CertificateExpiry)})
 	}
