@@ -28,6 +28,9 @@ const ReasonDataAppeared = "files appeared in its datadir while it was waiting; 
 // trigger and guards of a manual one.
 const ByFirstStart = "its container's first start"
 
+// ByInstallation is the same for an empty server that `resilver install` has added to a cluster.
+const ByInstallation = "its installation"
+
 // FirstStartOf decides the role of a local node that has no data. notJoined lists the entries of the join list that
 // have not responded.
 //

@@ -1170,7 +1170,7 @@ var (
 		forbids: allUses,
 		traits:  replacesReason,
 		message: "it is starting for the first time[: {object}]",
-		hint:    "wait; if this takes minutes, check the container log of {self}",
+		hint:    "wait; if this takes minutes, check the resilver log of {self}, or its container log",
 	})
 	WipedFirst = register(conditionSpec{
 		id:      "wiped",

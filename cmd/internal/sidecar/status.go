@@ -102,7 +102,7 @@ func (s *Sidecar) firstStartCondition() state.Condition {
 	case phase == boot.PhaseJoining:
 		return state.Condition{ID: state.Starting, Object: "it is being cloned as a replica"}
 	}
-	return state.Condition{}
+	return s.installationCondition(s.firstStartPhase())
 }
 
 // requester is who wants a rebuild. A container asks for its first copy as root, and with no wishes.

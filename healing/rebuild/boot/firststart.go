@@ -21,7 +21,13 @@ const (
 	PhaseJoining       Phase = "joins"   // an empty server that will be provisioned from a clone
 )
 
-// IsFirstPrimary reports whether a server in this phase is to become the cluster's first primary.
+// The phases that `resilver install` saves on a host. The sidecar acts on them, and clears them.
+const (
+	PhaseFirstPrimary Phase = "first-primary" // the server provides the cluster's initial data, and has no replica yet
+	PhaseProvisioning Phase = "provisioning"  // the server was empty, and is to be provisioned if it still is
+)
+
+// IsFirstPrimary reports whether a container's server in this phase is to become the cluster's first primary.
 func (p Phase) IsFirstPrimary() bool { return p == PhaseBootstrapped || p == PhaseAdopting }
 
 // Undecided reports whether mysqld has not run since the phase was saved. Such a phase says nothing

@@ -1,0 +1,123 @@
+package sidecar
+
+import (
+	"context"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/rebuild/boot"
+	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file completes the installation of a node in a cluster that `resilver setup --primary` created. In containers,
+// package container does the same from outside the sidecar, with other phases.
+
+const (
+	installPollInterval = time.Second
+	// provisionRetryInterval follows a refusal by a safety check, which is normal while the cluster forms.
+	provisionRetryInterval = 3 * time.Second
+	// The pause after a clone that failed doubles up to a limit, because every attempt loads the donor.
+	firstCloneBackoff = time.Minute
+	maxCloneBackoff   = time.Hour
+)
+
+// completeInstallation acts on the phase that `resilver install` saved, and clears it once the node has its role. It
+// keeps running, because an installation can be repeated without a restart of the sidecar.
+func (s *Sidecar) completeInstallation(ctx context.Context) error {
+	p := &provisioner{s: s, backoff: firstCloneBackoff}
+	for retry.Wait(ctx, installPollInterval) == nil {
+		switch phase := s.firstStartPhase(); {
+		case phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning:
+		case s.installationComplete(phase):
+			if err := boot.SaveFirstStart(s.cfg.StateDir, boot.PhaseNone); err != nil {
+				s.o.Logger.Warn("cannot record that the installation is complete", "error", err)
+			}
+		case phase == boot.PhaseProvisioning:
+			p.attempt(ctx)
+		}
+	}
+	return nil
+}
+
+// installationComplete reports whether the node has its role, through resilver or through an operator.
+func (s *Sidecar) installationComplete(phase boot.Phase) bool {
+	obs, record := s.lastObservation(), s.leases.Primary()
+	recordedHere := record != nil && record.Node == s.cfg.Node.Name && record.ServerUUID == obs.ServerUUID
+
+	switch {
+	case !obs.Reachable, s.rebuilding():
+		return false
+	case len(obs.Sources) > 0:
+		return true
+	case phase == boot.PhaseProvisioning:
+		return recordedHere && obs.Writable()
+	}
+
+	// The first primary keeps its phase until it has a replica, because it may still need a restart for that.
+	return len(obs.Attached) > 0 || record != nil && record.Node != s.cfg.Node.Name
+}
+
+// rebuilding reports whether this node has an unfinished rebuild, or may have one.
+func (s *Sidecar) rebuilding() bool {
+	j, err := journal.Load(s.cfg.StateDir)
+	return j != nil || err != nil
+}
+
+// provisioner requests the clone that turns the empty server into a replica. The request is that of
+// `resilver rebuild --provision`, whose safety checks refuse a server that is not empty: once before the clone, and
+// again after writes are blocked.
+type provisioner struct {
+	s *Sidecar
+
+	notBefore   time.Time
+	backoff     time.Duration
+	cloning     bool // the last request was granted
+	lastRefusal string
+}
+
+func (p *provisioner) attempt(ctx context.Context) {
+	s := p.s
+	if s.rebuilding() {
+		return
+	}
+	if p.cloning { // that clone has ended, and the server is still no replica
+		p.cloning = false
+		p.notBefore = time.Now().Add(p.backoff)
+		p.backoff = min(2*p.backoff, maxCloneBackoff)
+	}
+
+	cluster := s.leases.State()
+	clusterReady := cluster.Quorum && cluster.Primary != nil && cluster.ActiveLease() == nil
+	if !clusterReady || !s.lastObservation().Reachable || time.Now().Before(p.notBefore) {
+		return
+	}
+
+	request := admin.RebuildRequest{Provision: true, Trigger: state.TriggerManual, By: policy.ByInstallation}
+	_, err := (&daemon{s}).Rebuild(ctx, request)
+	if err == nil {
+		p.cloning = true
+		return
+	}
+
+	p.notBefore = time.Now().Add(provisionRetryInterval)
+	if ctx.Err() == nil && quote.Changed(&p.lastRefusal, err.Error()) {
+		s.o.Logger.Info("cannot provision the empty server as a replica yet; retrying", "error", err,
+			"cure", "run `resilver plan --provision` on "+s.cfg.Node.Name+" to see how to fix it")
+	}
+}
+
+// installationCondition describes a node whose installation is not complete. It is zero for any other node.
+func (s *Sidecar) installationCondition(phase boot.Phase) state.Condition {
+	switch {
+	case !s.lastObservation().Reachable: // a mysqld that is down is a fault here, unlike in a new container
+	case phase == boot.PhaseFirstPrimary && s.leases.Primary() == nil:
+		return state.Condition{ID: state.Starting, Object: "it becomes the primary once the sidecars have a quorum"}
+	case phase == boot.PhaseProvisioning:
+		return state.Condition{ID: state.Starting, Object: "it is waiting to be cloned as a replica (see `resilver plan --provision` on " + s.cfg.Node.Name + ")"}
+	}
+	return state.Condition{}
+}
