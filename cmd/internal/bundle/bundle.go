@@ -18,9 +18,14 @@ import (
 	"go.yaml.in/yaml/v4"
 )
 
-// Format is the newest format of the file that is known here. Every later release
-// reads it.
-const Format = 1
+// Format is the newest bundle format that this release reads. Every later release reads it too.
+const Format = formatRoles
+
+// A bundle has the oldest format that can express it, so that older binaries refuse only what they would misread.
+const (
+	formatPlain = 1
+	formatRoles = 2 // adds arbiters and [Bootstrap]
+)
 
 // ConfigDir is where a node's configuration, keys and passwords lie.
 const ConfigDir = "/etc/resilver/"
@@ -40,6 +45,8 @@ type Bundle struct {
 	Cluster string `yaml:"cluster"`
 	Node    string `yaml:"node"`
 	Nodes   []Node `yaml:"nodes"` // all of the cluster, as far as they were known then
+	// Bootstrap is nil if the operator sets up replication, and in an arbiter's bundle.
+	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
 	// Files are the contents of /etc/resilver by their names, keys and passwords
 	// among them.
 	Files map[string]string `yaml:"files"`
@@ -51,19 +58,39 @@ type Bundle struct {
 type Node struct {
 	Name    string `yaml:"name"`
 	Address string `yaml:"address"` // host name or address
+	// Arbiter is set for a node that votes, but has no mysqld.
+	Arbiter bool `yaml:"arbiter,omitempty"`
+}
+
+// DataNodes returns the nodes that are not arbiters.
+func DataNodes(nodes []Node) []Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.Arbiter })
+}
+
+// IsArbiter reports whether the bundle is for an arbiter.
+func (b Bundle) IsArbiter() bool {
+	return slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.Name == b.Node && n.Arbiter })
 }
 
 const head = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
 
-// Write writes it to a file that only its owner can read, in the place of an
-// earlier one.
-func (b Bundle) Write(path string) error {
+// Encode returns the contents of the bundle's file.
+func (b Bundle) Encode() ([]byte, error) {
 	b.Complete = true
 	text, err := yaml.Marshal(b)
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return nil, fmt.Errorf("encode the bundle of %s: %w", b.Node, err)
 	}
-	return renameio.WriteFile(path, append(fmt.Appendf(nil, head, b.Node, b.Cluster), text...), 0o600, renameio.WithStaticPermissions(0o600))
+	return append(fmt.Appendf(nil, head, b.Node, b.Cluster), text...), nil
+}
+
+// Write writes the bundle to a file that only its owner can read, replacing any earlier one.
+func (b Bundle) Write(path string) error {
+	text, err := b.Encode()
+	if err != nil {
+		return err
+	}
+	return renameio.WriteFile(path, text, 0o600, renameio.WithStaticPermissions(0o600))
 }
 
 // Read reads a bundle, and refuses one that a newer release has made, or that was
@@ -94,9 +121,13 @@ func Read(path string) (Bundle, error) {
 	return b, b.check(path)
 }
 
-// check wants every part, and names that lead nowhere else.
+// check refuses a bundle that lacks a file, or has one whose name would lead out of [ConfigDir].
 func (b Bundle) check(path string) error {
-	for _, name := range []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", "gossip.key"} {
+	required := []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", GossipKeyFile}
+	if b.Bootstrap != nil {
+		required = append(required, ReplicationFile)
+	}
+	for _, name := range required {
 		if b.Files[name] == "" {
 			return fmt.Errorf("%s has no %s: recreate it with `resilver setup --cluster %s --renew %s`", path, name, b.Cluster, b.Node)
 		}

@@ -10,7 +10,7 @@ import (
 	"resilver/gossip/peer"
 )
 
-var three = []Node{{"db1", "10.0.0.11"}, {"db2", "10.0.0.12"}, {"db3", "10.0.0.13"}}
+var three = []Node{{Name: "db1", Address: "10.0.0.11"}, {Name: "db2", Address: "10.0.0.12"}, {Name: "db3", Address: "10.0.0.13"}}
 
 func cluster(t *testing.T) *Cluster {
 	t.Helper()
@@ -113,12 +113,12 @@ func TestClusterGrows(t *testing.T) {
 	if err != nil || len(again.Nodes) != 3 {
 		t.Fatalf("%+v, %v", again, err)
 	}
-	for _, taken := range []Node{{"db3", "10.0.0.14"}, {"db4", "10.0.0.13"}} {
+	for _, taken := range []Node{{Name: "db3", Address: "10.0.0.14"}, {Name: "db4", Address: "10.0.0.13"}} {
 		if err := again.Add(t.Context(), taken); err == nil {
 			t.Errorf("%v was added", taken)
 		}
 	}
-	if err := again.Add(t.Context(), Node{"db4", "fd00::4"}); err != nil {
+	if err := again.Add(t.Context(), Node{Name: "db4", Address: "fd00::4"}); err != nil {
 		t.Fatal(err)
 	}
 	b, err := again.Bundle(t.Context(), "db4")
@@ -147,10 +147,10 @@ func TestMove(t *testing.T) {
 		fails bool
 	}{
 		{nil, false, false},
-		{[]Node{{"db1", ""}, {"db2", "10.0.0.12"}}, false, false},
-		{[]Node{{"db4", ""}}, false, true},
-		{[]Node{{"db2", "10.0.0.13"}}, false, true},
-		{[]Node{{"db2", "10.0.0.22"}}, true, false},
+		{[]Node{{Name: "db1"}, {Name: "db2", Address: "10.0.0.12"}}, false, false},
+		{[]Node{{Name: "db4"}}, false, true},
+		{[]Node{{Name: "db2", Address: "10.0.0.13"}}, false, true},
+		{[]Node{{Name: "db2", Address: "10.0.0.22"}}, true, false},
 	} {
 		moved, err := c.UpdateAddresses(t.Context(), c2.nodes)
 		if moved != c2.moved || (err != nil) != c2.fails {

@@ -43,29 +43,77 @@ type Cluster struct {
 	Failover string `yaml:"failover,omitempty"`
 	// SemiSync is policy.semi_sync in its bundles; empty unless the cluster was created with automatic failover.
 	SemiSync string `yaml:"semi_sync,omitempty"`
+	// Mode is policy.mode in its bundles; empty means observe.
+	Mode string `yaml:"mode,omitempty"`
+	// Bootstrap is nil if the operator sets up replication.
+	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
+	// Draft is set while `resilver setup --ssh` has installed nothing. Until then the cluster may be defined again.
+	Draft bool `yaml:"draft,omitempty"`
 }
 
 // ErrNoCluster means that the directory holds no cluster yet.
 var ErrNoCluster = errors.New("the directory contains no cluster")
 
-// Create makes a cluster of these nodes in dir: authority, gossip key, password. Keys
-// that `resilver certs init` has made there are taken as they are.
+// Create creates a cluster of these nodes in dir, with default settings. See [Cluster.Create].
 func Create(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, error) {
-	c := &Cluster{Dir: dir, Name: name}
-	if _, err := c.with(ctx, nodes); err != nil {
+	c := &Cluster{Dir: dir, Name: name, Nodes: nodes}
+	if err := c.Create(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := os.Lstat(filepath.Join(dir, peer.CAKeyFile)); errors.Is(err, fs.ErrNotExist) {
-		if err := peer.InitCA(dir, name); err != nil {
-			return nil, err
+	return c, nil
+}
+
+// Validate checks the nodes and roles of a cluster that is about to be created.
+func (c *Cluster) Validate(ctx context.Context) error {
+	empty := Cluster{Name: c.Name}
+	if _, err := empty.with(ctx, c.Nodes); err != nil {
+		return err
+	}
+	return c.checkRoles()
+}
+
+// Create generates the CA, gossip key and passwords in c.Dir, and keeps those that already exist, such as the keys of
+// `resilver certs init`. It saves the definition last, so an interrupted call can be repeated.
+func (c *Cluster) Create(ctx context.Context) error {
+	if err := c.Validate(ctx); err != nil {
+		return err
+	}
+	if _, err := os.Lstat(filepath.Join(c.Dir, peer.CAKeyFile)); errors.Is(err, fs.ErrNotExist) {
+		if err := peer.InitCA(c.Dir, c.Name); err != nil {
+			return err
 		}
 	}
-	for name, secret := range map[string]string{GossipKeyFile: gossip.NewKey(), PasswordFile: rand.Text() + "\n"} {
-		if err := peer.WriteNew(filepath.Join(dir, name), []byte(secret), 0o600); err != nil && !errors.Is(err, fs.ErrExist) {
-			return nil, err
+
+	secrets := map[string]string{GossipKeyFile: gossip.NewKey(), PasswordFile: rand.Text() + "\n"}
+	if c.Bootstrap != nil {
+		// MySQL limits a replication password to 32 characters. The suffix satisfies password validation plugins.
+		secrets[ReplicationFile] = rand.Text() + "-aZ9\n"
+	}
+	for name, secret := range secrets {
+		err := peer.WriteNew(filepath.Join(c.Dir, name), []byte(secret), 0o600)
+		if err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
 		}
 	}
-	return c, c.Add(ctx, nodes...)
+	return c.write(c.Nodes)
+}
+
+// Node returns the node with this name.
+func (c *Cluster) Node(name string) (Node, bool) {
+	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Name == name })
+	if i < 0 {
+		return Node{}, false
+	}
+	return c.Nodes[i], true
+}
+
+// Commit ends the draft state. It must precede the first installation.
+func (c *Cluster) Commit() error {
+	if !c.Draft {
+		return nil
+	}
+	c.Draft = false
+	return c.write(c.Nodes)
 }
 
 // Open reads a cluster that was made.
@@ -108,8 +156,11 @@ func (c *Cluster) SetFailover(failover string) error {
 	return c.write(c.Nodes)
 }
 
-// Remove takes a node off the list: later bundles do not name it.
+// Remove omits a node from later bundles.
 func (c *Cluster) Remove(name string) error {
+	if c.Bootstrap != nil && c.Bootstrap.Primary == name {
+		c.Bootstrap.Primary = "" // a later node of this name is an ordinary replica
+	}
 	all := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Name == name })
 	return c.write(all)
 }
@@ -123,6 +174,9 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 		if i < 0 {
 			return false, fmt.Errorf("cluster %s has no node %q: use --add to add it", c.Name, n.Name)
 		}
+		if n.Arbiter && !all[i].Arbiter {
+			return false, fmt.Errorf("%s is a data node, not an arbiter: to change that, remove the node and add it again", n.Name)
+		}
 		if n.Address != "" && n.Address != all[i].Address {
 			all[i].Address, moved = n.Address, true
 		}
@@ -130,12 +184,11 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 	if !moved {
 		return false, nil
 	}
-	again := Cluster{Dir: c.Dir, Name: c.Name}
-	if err := again.Add(ctx, all...); err != nil {
+	empty := Cluster{Name: c.Name}
+	if _, err := empty.with(ctx, all); err != nil {
 		return false, err
 	}
-	c.Nodes = again.Nodes
-	return true, nil
+	return true, c.write(all)
 }
 
 // with are the cluster's nodes and some more.
@@ -162,30 +215,52 @@ func (c *Cluster) with(ctx context.Context, nodes []Node) ([]Node, error) {
 	return all, nil
 }
 
-// Bundle makes one for a node of the cluster, with a new certificate.
+// Bundle creates a node's bundle, with a new certificate.
 func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
-	b := Bundle{Format: Format, Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
-	i := slices.IndexFunc(c.Nodes, func(n Node) bool { return n.Name == name })
-	if i < 0 {
+	b := Bundle{Format: c.format(), Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
+	node, found := c.Node(name)
+	if !found {
 		return b, fmt.Errorf("cluster %s has no node %q", c.Name, name)
 	}
+
 	dir, err := os.MkdirTemp(c.Dir, ".issue-")
 	if err != nil {
 		return b, err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	if err := peer.Issue(c.Dir, dir, c.Name, name, []string{c.Nodes[i].Address}, validity); err != nil {
+
+	issue := peer.IssueArbiter
+	sources := map[string]string{peer.CACertFile: dir, name + ".crt": dir, name + ".key": dir, GossipKeyFile: c.Dir}
+	if !node.Arbiter { // only data nodes get database passwords
+		issue = peer.Issue
+		b.Bootstrap = c.Bootstrap
+		sources[PasswordFile] = c.Dir
+		if c.Bootstrap != nil {
+			sources[ReplicationFile] = c.Dir
+		}
+	}
+	if err := issue(c.Dir, dir, c.Name, name, []string{node.Address}, validity); err != nil {
 		return b, err
 	}
-	for name, from := range map[string]string{peer.CACertFile: dir, name + ".crt": dir, name + ".key": dir, GossipKeyFile: c.Dir, PasswordFile: c.Dir} {
-		text, err := os.ReadFile(filepath.Join(from, name))
+
+	for file, from := range sources {
+		text, err := os.ReadFile(filepath.Join(from, file))
 		if err != nil {
 			return b, fmt.Errorf("create the bundle: %w", err)
 		}
-		b.Files[name] = string(text)
+		b.Files[file] = string(text)
 	}
-	b.Files[ConfigFile], err = c.config(ctx, c.Nodes[i])
+	b.Files[ConfigFile], err = c.config(ctx, node)
 	return b, err
+}
+
+// format returns the format of the cluster's bundles. With an arbiter, the data nodes also need a binary that knows
+// arbiters.
+func (c *Cluster) format() int {
+	if c.Bootstrap != nil || len(DataNodes(c.Nodes)) < len(c.Nodes) {
+		return formatRoles
+	}
+	return formatPlain
 }
 
 // policyComment goes above the section, because the comments at the ends of its lines
@@ -197,7 +272,7 @@ const policyComment = `# The generated policy lines are initial values, NOT nece
 # any generated comment. Other keys that you add always override cluster-wide values.
 `
 
-// config is the configuration of a node but for what its server decides.
+// config returns a node's configuration without the mysql section, which depends on its server.
 func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
 	address, err := advertised(ctx, n.Address)
 	if err != nil {
@@ -207,6 +282,16 @@ func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
 	for _, other := range c.Nodes {
 		join = append(join, quote.YAML(net.JoinHostPort(other.Address, strconv.Itoa(config.Default().Cluster.GossipPort))))
 	}
+
+	role := ""
+	if n.Arbiter {
+		role = "\n  arbiter: true"
+	}
+	policy := config.SetupPolicy
+	if c.Mode != "" {
+		policy = strings.Replace(policy, "mode: "+config.ModeObserve, "mode: "+c.Mode, 1)
+	}
+
 	text := fmt.Sprintf(`# resilver configuration for %[1]s. See docs/configuration.md for all keys.
 # Validate changes with "resilver check-config FILE".
 node:
@@ -220,7 +305,8 @@ cluster:
     ca: %[6]s
     cert: %[8]s%[1]s.crt
     key: %[8]s%[1]s.key
-`+policyComment+config.SetupPolicy, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name), ConfigDir)
+`+policyComment, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name)+role, ConfigDir)
+	text += policy
 	if c.Failover != "" {
 		text += "  failover: " + c.Failover + "\n"
 	}

@@ -1,0 +1,70 @@
+package bundle
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	"resilver/config/quote"
+)
+
+// The replication account of a cluster that `resilver setup --primary` created.
+const (
+	ReplicationUser = "resilver_replica"
+	ReplicationFile = "replication.password"
+)
+
+// Bootstrap marks a cluster whose replication resilver sets up: `resilver install` configures each server, and empty
+// servers are provisioned automatically.
+type Bootstrap struct {
+	// Primary is the node whose server provides the cluster's initial data. It says nothing about the current primary,
+	// and is empty once that node has been removed.
+	Primary string `yaml:"primary,omitempty"`
+}
+
+// ReplicationHosts returns the host parts of the replication account that admit all data nodes among nodes.
+func ReplicationHosts(ctx context.Context, nodes []Node) ([]string, error) {
+	var hosts []string
+	for _, n := range DataNodes(nodes) {
+		address, err := advertised(ctx, n.Address)
+		if err != nil {
+			return nil, err
+		}
+		hosts = append(hosts, replicationHost(address))
+	}
+
+	slices.Sort(hosts)
+	return slices.Compact(hosts), nil
+}
+
+// replicationHost admits the /16 network around a private IPv4 address, which is the usual size of a site or VPC, so
+// that most nodes added later need no new account. The neighbours of any other address may belong to strangers.
+func replicationHost(address string) string {
+	ip, err := netip.ParseAddr(address)
+	if err != nil || !ip.Is4() || !ip.IsPrivate() {
+		return address
+	}
+
+	network := netip.PrefixFrom(ip, 16).Masked().Addr()
+	return network.String() + "/255.255.0.0"
+}
+
+// checkRoles refuses a new cluster that could never have a primary.
+func (c *Cluster) checkRoles() error {
+	if len(c.Nodes) > 0 && len(DataNodes(c.Nodes)) == 0 {
+		return fmt.Errorf("cluster %s would have only arbiters, which hold no data: also list the database servers as NODE=ADDRESS", c.Name)
+	}
+	if c.Bootstrap == nil {
+		return nil
+	}
+
+	primary, found := c.Node(c.Bootstrap.Primary)
+	switch {
+	case !found:
+		return fmt.Errorf("--primary %s: there is no such node; name one of the nodes that are listed as NODE=ADDRESS", quote.Shell(c.Bootstrap.Primary))
+	case primary.Arbiter:
+		return fmt.Errorf("--primary %s: an arbiter has no mysqld, so it cannot be the primary; name a data node", primary.Name)
+	}
+	return nil
+}
