@@ -16,11 +16,9 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
 	"resilver/config/quote"
+	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/sys/proc"
 )
-
-// replicationFile has the password of the account that an empty server is to replicate with.
-const replicationFile = "replication.password"
 
 // configure makes the text of the configuration: the one that is there, with what
 // was asked to be changed, or the bundle's with what this server decides.
@@ -34,6 +32,7 @@ func (p *planner) configure(ctx context.Context) error {
 		return fmt.Errorf("read the configuration: %w", err)
 	}
 	p.text = string(existing)
+	p.installed = len(existing) > 0
 	if p.Bundle != nil {
 		if err := p.unpack(ctx); err != nil {
 			return err
@@ -48,11 +47,19 @@ func (p *planner) configure(ctx context.Context) error {
 		return err
 	}
 	if p.ReplicateAs.User != "" {
+		if p.bootstraps() {
+			return errors.New("--replication-user cannot be used with this bundle: resilver creates the cluster's replication account itself")
+		}
 		if err := p.replicateAs(p.ReplicateAs); err != nil {
 			return err
 		}
 	}
-	return p.load()
+	if err := p.load(); err != nil {
+		return err
+	}
+
+	p.phase, err = boot.FirstStart(p.Root + p.Config.StateDir)
+	return err
 }
 
 // unpack takes what the bundle brings.
@@ -71,14 +78,18 @@ func (p *planner) unpack(ctx context.Context) error {
 			p.files[name] = text
 		}
 	}
-	if p.text == "" && p.Server == nil {
+
+	switch {
+	case p.installed:
+		return p.adopt(b.Files[bundle.ConfigFile])
+	case b.IsArbiter():
+		p.text = b.Files[bundle.ConfigFile]
+	case p.Server == nil:
 		return errNoServer
-	}
-	if p.text == "" {
+	default:
 		p.text = b.Files[bundle.ConfigFile] + p.mysqlSection()
-		return nil
 	}
-	return p.adopt(b.Files[bundle.ConfigFile])
+	return nil
 }
 
 // adopt takes into a configuration that is there what may change in a cluster: where
@@ -125,7 +136,9 @@ func (p *planner) chooseFailover(first bool) (err error) {
 	var named any
 	_ = getKey(p.text, "policy.failover", &named) // load says what is wrong
 	// An empty server joins nodes for which that has been chosen.
-	if first && p.Failover == "" && named == nil && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && (p.Server.ReplicaCount() > 0 || len(p.Server.Observation.Sources) > 0) {
+	replicating := p.Server != nil && (p.Server.ReplicaCount() > 0 || p.Server.IsReplica())
+	undecided := first && p.Failover == "" && named == nil
+	if undecided && replicating && p.AskFailover != nil && len(p.Bundle.Nodes) >= 3 && !p.bootstraps() {
 		p.Failover, err = p.AskFailover()
 	}
 	if err != nil || p.Failover == "" {
@@ -160,6 +173,9 @@ func (p *planner) mysqlSection() string {
 	if p.Server.mariadb() {
 		text += "  password_file: " + bundle.ConfigDir + bundle.PasswordFile + "\n"
 	}
+	if p.bootstraps() {
+		text += "  replication: " + replicationValue(bundle.ReplicationUser) + "\n"
+	}
 	if p.NoSystemd {
 		return text + "  service:\n    kind: supervise\n"
 	}
@@ -187,6 +203,9 @@ func (p *planner) load() error {
 	p.Node = p.Config.Node.Name
 	if b := p.Bundle; b != nil && (b.Node != p.Node || b.Cluster != p.Config.Cluster.Name) {
 		return fmt.Errorf("this node is already %s of cluster %s, but the bundle is for %s of cluster %s: to replace the installation, run `resilver uninstall --purge` first", p.Node, p.Config.Cluster.Name, b.Node, b.Cluster)
+	}
+	if b := p.Bundle; b != nil && b.IsArbiter() != cfg.Node.Arbiter {
+		return fmt.Errorf("%s is installed as %s, but the bundle is for %s: to replace the installation, run `resilver uninstall --purge` first", p.Node, nodeKind(cfg.Node.Arbiter), nodeKind(b.IsArbiter()))
 	}
 	return nil
 }

@@ -6,6 +6,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
+	"resilver/healing/rebuild/boot"
 )
 
 // Options are what an operator asks for.
@@ -56,6 +58,13 @@ type Plan struct {
 	// none was asked for.
 	PendingRestart []string
 	Notes          []string // what was left as it is, and why
+	// Restarts are the options for which the plan restarts mysqld.
+	Restarts []string
+	Role     Role
+	// Empty is set if the server is as its package created it. It is determined only if resilver sets up replication.
+	Empty bool
+	// Remaining says, in sentences, what happens after the installation.
+	Remaining []string
 }
 
 // planner is a Plan that is being made.
@@ -70,31 +79,64 @@ type planner struct {
 	staged   []*os.File        // all of them in memory, while planning
 	lacking  MissingOptions
 	others   PeerInfo
-	renew    bool // a sidecar that runs must be restarted
+	renew    bool // a running sidecar must be restarted
+
+	installed bool       // the node had a configuration before this installation
+	phase     boot.Phase // saved by an earlier installation
 }
 
-// Prepare looks at everything and changes nothing. An error is why nothing can be
-// installed, with what ends that.
+// step inspects one aspect of the host, and adds its changes to the plan.
+type step func(context.Context) error
+
+// Prepare inspects the host and changes nothing. An error joins all reasons why resilver cannot be installed, each
+// with its fix. The plan is then incomplete and must not be applied, but it still lists the restarts.
 func Prepare(ctx context.Context, o Options) (*Plan, error) {
-	p := &planner{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}}}
+	p := &planner{Options: o, Plan: Plan{Changes: []Change{}, Notes: []string{}, Role: RoleUnchanged}}
 	defer func() {
 		for _, f := range p.staged {
 			_ = f.Close()
 		}
 	}()
-	steps := []func(context.Context) error{
-		p.refuseMachine, p.findProgram, p.configure, p.ask, p.refuseClock, p.refuseNamesake, p.refuseServer, p.packages,
-		p.planProgram, p.planUser, p.planFiles, p.planOptions, p.planAccounts, p.planUnits, p.planRestart, p.planSidecar, p.planJoin,
-	}
-	if o.Server == nil { // configuration and certificates of a sidecar do not need it
-		steps = []func(context.Context) error{p.findProgram, p.configure, p.ask, p.refuseClock, p.refuseNamesake, p.planProgram, p.planFiles, p.planSidecar}
-	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return nil, err
+
+	for _, prepare := range []step{p.findProgram, p.configure, p.ask} {
+		if err := prepare(ctx); err != nil {
+			return &p.Plan, err
 		}
 	}
-	return &p.Plan, nil
+
+	checks, changes := p.steps()
+	var problems []error
+	for _, check := range checks {
+		problems = append(problems, check(ctx))
+	}
+	for _, plan := range changes {
+		if err := plan(ctx); err != nil {
+			// After a failed check, this error may be only a consequence.
+			return &p.Plan, cmp.Or(errors.Join(problems...), err)
+		}
+	}
+	return &p.Plan, errors.Join(problems...)
+}
+
+// steps returns the independent checks of preconditions, and the steps that plan the changes, in their order.
+func (p *planner) steps() (checks, changes []step) {
+	switch {
+	case p.Config.Node.Arbiter:
+		p.Role = RoleArbiter
+		checks = []step{p.refuseMachine, p.refuseClock, p.refuseNamesake}
+		changes = []step{p.planProgram, p.planFiles, p.planArbiterUnit, p.planSidecar}
+	case p.Server == nil: // the configuration and certificates can be updated without mysqld
+		checks = []step{p.refuseClock, p.refuseNamesake}
+		changes = []step{p.planProgram, p.planFiles, p.planSidecar}
+	default:
+		checks = []step{p.refuseMachine, p.refuseClock, p.refuseNamesake, p.refuseServer, p.refuseOptions, p.packages}
+		changes = []step{
+			p.planFirstPrimary, p.planProgram, p.planUser, p.planFiles,
+			p.planOptions, p.planListenAddress, p.planReadOnlyStart, p.planAccounts, p.planUnits, p.planRestart,
+			p.planReplicationAccount, p.explainFirstPrimary, p.planProvisioning, p.planSidecar, p.planJoin,
+		}
+	}
+	return checks, changes
 }
 
 // Apply makes the changes in their order and says each before; run again after an
@@ -148,12 +190,12 @@ func (p *planner) put(f file, what string) (changed bool, err error) {
 // leastRoom is what must be free where files are written, in bytes.
 const leastRoom = 64 << 20
 
-// refuseMachine: what is wrong before anything is looked at.
+// refuseMachine checks the service manager and the free disk space.
 func (p *planner) refuseMachine(ctx context.Context) error {
 	if !p.NoSystemd && !p.exists("/run/systemd/system") {
 		return errors.New("this host does not run systemd: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld and the sidecar")
 	}
-	if !p.NoSystemd && p.Server.Unit == "" {
+	if !p.NoSystemd && p.Server != nil && p.Server.Unit == "" {
 		return fmt.Errorf("the mysqld on %s is not managed by systemd, so resilver cannot stop and start it: run `resilver install --no-systemd`, which skips the units and shows how to start mysqld", p.Server.Socket)
 	}
 	if !p.NoSystemd {

@@ -14,6 +14,7 @@ import (
 type optionFileLocation struct {
 	main    string // a file that the server reads; empty: none is there
 	own     string // our own file
+	last    string // our file for options that must override those of the server's package
 	include bool   // main must be told to include it
 	section string // of this server, where several have sections of their own
 }
@@ -35,10 +36,14 @@ func placeOf(args []string) optionFileLocation {
 		dirs = append(dirs, included(file, 0)...)
 	}
 	name := "resilver" + strings.ReplaceAll(suffix, "/", "_") + ".cnf"
+	lastName := "zz-" + name // the files of a directory are read in alphabetical order
 	if len(dirs) == 0 {
 		at.own, at.include = filepath.Join(filepath.Dir(at.main), name), true
+		at.last = filepath.Join(filepath.Dir(at.main), lastName)
 		return at
 	}
+
+	at.last = filepath.Join(dirs[len(dirs)-1], lastName)
 	dir := dirs[0]
 	if i := slices.IndexFunc(dirs, func(dir string) bool { return filepath.Base(dir) == "conf.d" }); i >= 0 {
 		dir = dirs[i]

@@ -38,8 +38,11 @@ func (s *Server) wanted(opens bool) []option {
 	if _, has := s.Paths["ignore_db_dirs"]; has && s.mounted && !strings.Contains(s.Paths["ignore_db_dirs"], datadir.NameExternalArea) {
 		out = append(out, option{"ignore_db_dirs", datadir.NameExternalArea, "", false, "the datadir is a mount point, so clones are stored inside it"})
 	}
-	if s.bare {
+	if s.bare || s.joinsCluster() {
 		out = append(out, s.joining()...)
+	}
+	if s.joinsCluster() {
+		out = append(out, s.reportHost()...)
 	}
 	closing := option{"super_read_only", "ON", on(s.Observation.SuperReadOnly), true, "every server must start read-only"}
 	if s.mariadb() {
@@ -65,10 +68,11 @@ func asParsed(value string) string {
 	return sandbox.ParseOptions([]string{"--option=" + value})["option"]
 }
 
-// joining are options that a server has to replicate with, and that its package leaves as
-// they are for one that is alone.
+// joining returns the options that replication needs, and that the packages of a standalone server do not set.
 func (s *Server) joining() (out []option) {
-	if sandbox.ParseOptions(s.StartupOptions)["server_id"] == "" {
+	// A first primary that has logged transactions keeps the id under which it logged them.
+	keepsID := !s.bare && s.Observation.Executed != ""
+	if sandbox.ParseOptions(s.StartupOptions)["server_id"] == "" && !keepsID {
 		out = append(out, option{"server_id", strconv.FormatUint(uint64(s.id), 10), s.Variables["server_id"], true, "must be unique in the cluster"})
 	}
 	if s.mariadb() {

@@ -113,11 +113,11 @@ func TestPlaceOf(t *testing.T) {
 	}
 	inner := write("inner.cnf", "!includedir "+dir+"/gone\n  !includedir mariadb.conf.d\n!includedir "+dir+"/conf.d/\n")
 	outer := write("outer.cnf", "[mysqld]\n!include "+inner+"\n!include "+dir+"/outer.cnf\n")
-	if got, want := placeOf([]string{"--defaults-file=" + outer}), (optionFileLocation{outer, dir + "/conf.d/resilver.cnf", false, "[mysqld]"}); got != want {
+	if got, want := placeOf([]string{"--defaults-file=" + outer}), (optionFileLocation{outer, dir + "/conf.d/resilver.cnf", dir + "/conf.d/zz-resilver.cnf", false, "[mysqld]"}); got != want {
 		t.Errorf("%+v", got)
 	}
 	flat := write("my.cnf", "[mysqld]\n") // as Oracle's and Percona's packages for Red Hat have it
-	if got, want := placeOf([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionFileLocation{flat, dir + "/resilver@b.cnf", true, "[mysqld@b]"}); got != want {
+	if got, want := placeOf([]string{"--defaults-file=" + flat, "--defaults-group-suffix=@b"}), (optionFileLocation{flat, dir + "/resilver@b.cnf", dir + "/zz-resilver@b.cnf", true, "[mysqld@b]"}); got != want {
 		t.Errorf("%+v", got)
 	}
 	if got := placeOf([]string{"--defaults-file=" + dir + "/none"}); got.main != "" {

@@ -10,8 +10,7 @@ import (
 // sidecarPath is where a sidecar that systemd has started looks for programs.
 var sidecarPath = []string{"/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"}
 
-// packages: stock machines with MariaDB lack the tool that copies its data, to this node
-// and from it.
+// packages checks for mariadb-backup, which MariaDB's server package does not include.
 func (p *planner) packages(context.Context) error {
 	if !p.Server.mariadb() {
 		return nil
@@ -31,7 +30,8 @@ func (p *planner) packages(context.Context) error {
 	case p.exists("/usr/bin/dnf"):
 		cure = "run `sudo dnf install " + name + "`"
 	}
-	if p.Provision && p.Server.bare {
+	newNode := p.bootstraps() && (!p.installed || p.Role != RoleUnchanged)
+	if newNode || p.Provision && p.Server.bare {
 		return fmt.Errorf("%s is missing, and provisioning requires it: %s, then retry", name, cure)
 	}
 	p.Notes = append(p.Notes, fmt.Sprintf("%s is missing, so this node cannot be rebuilt or act as a donor: %s", name, cure))

@@ -26,6 +26,8 @@ const (
 // PeerInfo is what the sidecars of a cluster say that answer.
 type PeerInfo struct {
 	Primary string // the node whose server is the primary; empty: none says so
+	// HadPrimary is set if a node knows of a recorded primary, whether or not that is available now.
+	HadPrimary bool
 	// NameConflicts are where a sidecar with the name of this node answers now, as host:port.
 	NameConflicts []string
 	// ClockOffsets is how far the clock of each is ahead of this machine's, to about a second.
@@ -85,8 +87,11 @@ func (o *PeerInfo) ask(ctx context.Context, client *peer.Client, name string) {
 		return
 	}
 	o.ClockOffsets = map[string]time.Duration{name: ahead}
-	if state, err := client.State(ctx, name); err == nil && state.Observation.Writable() && len(state.Observation.Sources) == 0 {
-		o.Primary = name
+	if state, err := client.State(ctx, name); err == nil {
+		o.HadPrimary = state.Report.Epoch > 0
+		if state.Observation.Writable() && len(state.Observation.Sources) == 0 {
+			o.Primary = name
+		}
 	}
 	said, err := client.PeerCheck(ctx, name) // nothing of a node that is no member
 	if err != nil {
@@ -103,6 +108,7 @@ func (o *PeerInfo) add(said PeerInfo) {
 	if said.Primary != "" {
 		o.Primary = said.Primary
 	}
+	o.HadPrimary = o.HadPrimary || said.HadPrimary
 	o.NameConflicts = append(o.NameConflicts, said.NameConflicts...)
 	for name, ahead := range said.ClockOffsets {
 		o.ClockOffsets[name] = ahead

@@ -44,8 +44,7 @@ func (p *planner) refuseSystemd(ctx context.Context) error {
 	return fmt.Errorf("systemd %d cannot keep mysqld stopped during a datadir swap (ExecCondition= requires %d): run `resilver install --no-systemd`, and start mysqld with `resilver supervise`", version, leastSystemd)
 }
 
-// refuseServer: a server for which no sidecar can do anything, or one that is in the
-// way of the whole cluster.
+// refuseServer refuses a server that resilver does not support, or that would be a second primary.
 func (p *planner) refuseServer(ctx context.Context) error {
 	s := p.Server
 	if s.Observation.GroupMember {
@@ -59,16 +58,19 @@ func (p *planner) refuseServer(ctx context.Context) error {
 			return cmp.Or(s.refuseWithoutGTIDs(), fmt.Errorf("this replica does not use GTIDs to replicate from %s: first run on this replica: %s", source.Host, s.byGTID(source.Channel)))
 		}
 	}
-	if !s.IsReplica() {
-		if err := p.refuseAlone(ctx, p.others.Primary); err != nil {
-			return err
-		}
+
+	var err error
+	switch {
+	case p.bootstraps():
+		err = p.assignRole(ctx)
+	case !s.IsReplica():
+		err = p.refuseAlone(ctx, p.others.Primary)
 	}
-	return s.refuseWithoutGTIDs()
+	return cmp.Or(err, s.refuseWithoutGTIDs())
 }
 
 func (s *Server) refuseWithoutGTIDs() error {
-	if mode := s.Variables["gtid_mode"]; !s.mariadb() && !s.bare && mode != "ON" {
+	if mode := s.Variables["gtid_mode"]; !s.mariadb() && !s.bare && !s.joinsCluster() && mode != "ON" {
 		return fmt.Errorf("gtid_mode is %s, but resilver requires GTIDs: first enable them on every node, which needs no downtime: https://dev.mysql.com/doc/refman/8.4/en/replication-mode-change-online-enable-gtids.html", mode)
 	}
 	return nil
@@ -97,8 +99,13 @@ func (p *planner) refuseAlone(ctx context.Context, primary string) error {
 
 // replicateAs names the account for replicating.
 func (p *planner) replicateAs(login Login) error {
-	p.files[replicationFile] = login.Password.Reveal() + "\n"
-	return p.set("mysql.replication", fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(login.User), bundle.ConfigDir+replicationFile))
+	p.files[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
+	return p.set("mysql.replication", replicationValue(login.User))
+}
+
+// replicationValue returns the value of the key mysql.replication.
+func replicationValue(user string) string {
+	return fmt.Sprintf("{user: %s, password_file: %s}", quote.YAML(user), bundle.ConfigDir+bundle.ReplicationFile)
 }
 
 // byGTID is the statement by which a replica's channel goes over to GTIDs.

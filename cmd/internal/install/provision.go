@@ -26,9 +26,9 @@ func (p *planner) provide(primary string) (err error) {
 	return nil
 }
 
-// planJoin comes last: the sidecar does it.
+// planJoin comes last, because it needs the sidecar. If resilver sets up replication, the sidecar needs no request.
 func (p *planner) planJoin(context.Context) error {
-	if !p.Provision || !p.Server.bare {
+	if !p.Provision || !p.Server.bare || p.bootstraps() {
 		return nil
 	}
 	what := "make this server a replica"

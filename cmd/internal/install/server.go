@@ -35,6 +35,7 @@ type Server struct {
 	mounted         bool     // its datadir is a mount point
 	bare            bool     // it is empty, and to become a replica
 	id              uint32   // the server_id that it gets then, where it has that of its package
+	advertise       string   // the node's address if the installation sets up replication on it, else empty
 	sql             *mysql.Server
 	logger          *slog.Logger
 	uid, gid        uint32
@@ -99,7 +100,7 @@ func find(ctx context.Context, socket string) (Process, error) {
 	return p, err
 }
 
-var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb)")
+var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb). If none is installed, run `sudo apt-get install mariadb-server mariadb-backup`, or install MySQL")
 
 // one is the only server found, or what to do.
 func one(found []Process, socket string) (Process, error) {
@@ -196,7 +197,8 @@ func (s *Server) read(ctx context.Context) (err error) {
 	if dir, err := datadir.Inspect(s.Observation.Datadir); err == nil {
 		s.mounted = dir.MountPoint
 	}
-	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "sync_binlog", "master_info_repository"); err != nil {
+	if s.Variables, err = s.sql.Variables(ctx, "gtid_mode", "enforce_gtid_consistency", "server_id", "binlog_format", "sync_binlog", "master_info_repository",
+		"bind_address", "report_host", "skip_networking"); err != nil {
 		return err
 	}
 	if s.InactivePlugins, err = s.sql.InactivePlugins(ctx); err != nil {

@@ -28,14 +28,30 @@ func (p *planner) planUnits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// systemd finds units of packages below these alone.
-	if prefix := strings.TrimSuffix(p.program, "/bin/resilver"); !p.packaged || !slices.Contains([]string{"/usr", "/usr/local"}, prefix) {
+	if !p.packageHasUnits() {
 		own, err := unitFiles(p.program)
 		if err != nil {
 			return err
 		}
 		files = append(own, files...)
 	}
+	if err := p.putUnits(ctx, files, p.Server.Unit, SidecarUnit, service.FinishUnit); err != nil {
+		return err
+	}
+	if state, _ := p.Run(ctx, "systemctl", "is-enabled", service.FinishUnit); strings.TrimSpace(state) != "enabled" {
+		p.command("systemctl", "enable", service.FinishUnit)
+	}
+	return nil
+}
+
+// packageHasUnits reports whether a package has installed the units under a prefix that systemd searches.
+func (p *planner) packageHasUnits() bool {
+	prefix := strings.TrimSuffix(p.program, "/bin/resilver")
+	return p.packaged && slices.Contains([]string{"/usr", "/usr/local"}, prefix)
+}
+
+// putUnits writes units and drop-ins. It reloads systemd if one has changed, now or in an interrupted installation.
+func (p *planner) putUnits(ctx context.Context, files []file, affectedUnits ...string) error {
 	reload := false
 	for _, f := range files {
 		changed, err := p.put(f, "")
@@ -45,31 +61,33 @@ func (p *planner) planUnits(ctx context.Context) error {
 		reload = reload || changed
 		p.renew = p.renew || changed && strings.Contains(f.path, SidecarUnit)
 	}
-	stale, _ := p.Run(ctx, "systemctl", "show", "--property=NeedDaemonReload", "--value", p.Server.Unit, SidecarUnit, service.FinishUnit)
+
+	stale, _ := p.Run(ctx, append([]string{"systemctl", "show", "--property=NeedDaemonReload", "--value"}, affectedUnits...)...)
 	if reload || strings.Contains(stale, "yes") {
 		p.command("systemctl", "daemon-reload")
-	}
-	if state, _ := p.Run(ctx, "systemctl", "is-enabled", service.FinishUnit); strings.TrimSpace(state) != "enabled" {
-		p.command("systemctl", "enable", service.FinishUnit)
 	}
 	return nil
 }
 
-// planRestart: of mysqld, where options wait for it.
+// planRestart restarts mysqld if options require it and a restart is allowed.
 func (p *planner) planRestart(context.Context) error {
+	// A first primary without replicas cannot be failed over.
+	mayFailOver := p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)) && !p.Server.joinsCluster()
+
 	switch {
 	case len(p.lacking.Restart) == 0:
-	case p.Restart && !p.NoSystemd && p.exists(filepath.Join(p.Config.StateDir, fence.LeaseConfigFile)):
+	case !p.Restart || p.NoSystemd:
+		p.PendingRestart = p.lacking.Restart
+	case mayFailOver:
 		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry")
-	case p.Restart && !p.NoSystemd:
+	default:
+		p.Restarts = p.lacking.Restart
 		p.change("systemctl restart "+p.Server.Unit, func(ctx context.Context) error {
 			if _, err := p.Run(ctx, "systemctl", "restart", p.Server.Unit); err != nil {
 				return err
 			}
 			return p.Server.answers(ctx)
 		})
-	default:
-		p.PendingRestart = p.lacking.Restart
 	}
 	return nil
 }

@@ -74,10 +74,10 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 	}
 	r := &Removal{Plan: &p.Plan, Primary: last.Role == state.RolePrimary}
 	r.Node, r.Peers = p.heard(ctx)
-	if own := placeOf(last.CommandLine.Args).own; filepath.IsAbs(own) && p.exists(own) {
+	if own := placeOf(last.CommandLine.Args).own; !p.isArbiter(nil) && filepath.IsAbs(own) && p.exists(own) {
 		r.Options = own
 	}
-	if flavor := last.Observation.Flavor; flavor != "" || p.exists(file) {
+	if flavor := last.Observation.Flavor; !p.isArbiter(nil) && (flavor != "" || p.exists(file)) {
 		r.DropAccounts = dropAccounts(cfg, flavor)
 		if name := cfg.MySQL.User; name != config.Default().MySQL.User {
 			p.Notes = append(p.Notes, "the account "+name+"@localhost (configuration key mysql.user), which other clients may also use")

@@ -1,0 +1,280 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/config/quote"
+	"resilver/config/secret"
+	"resilver/healing/rebuild/boot"
+	"resilver/watchdog/model"
+)
+
+// This file installs a node of a cluster that `resilver setup --primary` created. Installation never makes a server
+// writable and never replaces its data. It prepares the server and saves a phase. The sidecar does the rest once it has
+// a quorum, under the same safety checks as at any other time.
+
+// Role is what a node becomes through its installation.
+type Role string
+
+// The roles.
+const (
+	RoleUnchanged    Role = "unchanged"     // the server keeps its place in replication
+	RoleFirstPrimary Role = "first-primary" // the server provides the cluster's initial data
+	RoleNewReplica   Role = "new-replica"   // the server is empty, and its sidecar will provision it
+	RoleArbiter      Role = "arbiter"
+)
+
+// roleFacts are the inputs of chooseRole.
+type roleFacts struct {
+	node         string
+	firstPrimary string     // as the bundle names it
+	installed    bool       // the node already has a configuration
+	phase        boot.Phase // saved by an earlier installation
+
+	contents    string // what the server holds; empty if it is as its package created it
+	hasSource   bool
+	hasReplicas bool
+	writable    bool
+
+	peers PeerInfo
+}
+
+// chooseRole decides what the server becomes, or why it cannot join the cluster.
+//
+// A bundle names the first primary for ever, but the cluster may have moved on. So the named node takes that role only
+// at its first installation, and only if no peer knows of a primary. If the peers are merely unreachable, the server
+// restarts read-only, and its sidecar learns the truth from the quorum.
+func chooseRole(f roleFacts) (Role, error) {
+	named := f.node == f.firstPrimary
+	clusterIsNew := !f.peers.HadPrimary && f.peers.Primary == ""
+	starts := named && !f.installed && clusterIsNew
+	resumes := f.phase == boot.PhaseFirstPrimary && f.peers.Primary == "" && !f.hasSource
+
+	switch {
+	case resumes:
+		return RoleFirstPrimary, nil
+	case starts && f.hasSource:
+		return "", fmt.Errorf("%s is to be the first primary, but it replicates from another server: run `resilver setup` with that server as --primary, or run `STOP REPLICA; RESET REPLICA ALL` on %[1]s", f.node)
+	case starts && !f.writable:
+		return "", fmt.Errorf("%s is to be the first primary, but it is read-only: if it is the right server, run `SET GLOBAL read_only=OFF` on it", f.node)
+	case starts:
+		return RoleFirstPrimary, nil
+	case f.hasSource:
+		return RoleUnchanged, nil
+	case f.contents == "" && !f.hasReplicas:
+		return RoleNewReplica, nil
+	}
+
+	// The server holds data and has no source. That is right only for the current primary or a former one.
+	member := f.installed && f.phase != boot.PhaseProvisioning
+	reinstalledPrimary := f.peers.HadPrimary && f.hasReplicas
+	switch {
+	case !member && !reinstalledPrimary:
+		return "", f.notEmptyError(clusterIsNew)
+	case f.writable && f.peers.Primary != "":
+		return "", fmt.Errorf("%s is the primary, but %s is also writable and has no replication source: run `resilver status` to see how to fix that, then retry", f.peers.Primary, f.node)
+	}
+	return RoleUnchanged, nil
+}
+
+func (f roleFacts) notEmptyError(clusterIsNew bool) error {
+	contents := f.contents
+	if contents == "" {
+		contents = "other servers replicate from it"
+	}
+
+	fix := "Fix: if you do not need that data, drop it on " + f.node +
+		"; if the binary log is on, also run `RESET MASTER` (MySQL 8.4 and later: `RESET BINARY LOGS AND GTIDS`)"
+	if clusterIsNew {
+		fix += ". To start the cluster from that data instead, run `resilver setup` with `--primary " + quote.Shell(f.node) + "`"
+	}
+	return fmt.Errorf("%s is not empty (%s), and resilver never overwrites data to create a replica. %s", f.node, contents, fix)
+}
+
+// bootstraps reports whether resilver sets up replication on this node. Without a bundle, that is the case only while
+// an earlier installation is incomplete.
+func (p *planner) bootstraps() bool {
+	if p.Bundle != nil {
+		return p.Bundle.Bootstrap != nil
+	}
+	return p.phase == boot.PhaseFirstPrimary || p.phase == boot.PhaseProvisioning
+}
+
+// assignRole sets the plan's role, and marks the server so that it gets the options for that role.
+func (p *planner) assignRole(ctx context.Context) error {
+	s := p.Server
+	contents, err := p.serverContents(ctx)
+	if err != nil {
+		return err
+	}
+	p.Empty = contents == ""
+
+	facts := roleFacts{
+		node:        p.Node,
+		installed:   p.installed,
+		phase:       p.phase,
+		contents:    contents,
+		hasSource:   s.IsReplica(),
+		hasReplicas: len(s.Observation.Attached) > 0,
+		writable:    s.Observation.Writable(),
+		peers:       p.others,
+	}
+	if p.Bundle != nil {
+		facts.firstPrimary = p.Bundle.Bootstrap.Primary
+	}
+
+	role, err := chooseRole(facts)
+	if err != nil {
+		return err
+	}
+	p.Role = role
+
+	// A server that already has replicas is reachable, and they know it by its server_id.
+	if role == RoleUnchanged || facts.hasReplicas {
+		return nil
+	}
+	s.bare = role == RoleNewReplica
+	s.advertise = p.Config.Cluster.Advertise
+	s.id = newServerID()
+	p.Restart = p.Restart || p.Empty // no application uses an empty server
+	return nil
+}
+
+// newServerID returns a random server_id. MariaDB has no server_uuid, so an id derived from the address would let the
+// cluster mistake a reinstalled, empty server for the primary that used to run there.
+func newServerID() uint32 {
+	const reserved = 1 << 16                               // for ids that operators choose
+	return reserved + rand.Uint32N(math.MaxInt32-reserved) //nolint:gosec // not a secret
+}
+
+// serverContents describes what the server holds beyond a fresh installation, by the same measure as the sidecar's
+// provision safety check.
+func (p *planner) serverContents(ctx context.Context) (string, error) {
+	s := p.Server
+	accounts := Accounts{Flavor: s.Observation.Flavor, Mysqld: s.User}
+	objects, err := s.sql.UserObjects(ctx, []string{p.Config.MySQL.User, accounts.DonorGrants(p.Config).Name})
+	if err != nil {
+		return "", err
+	}
+
+	var names []string
+	for _, o := range objects {
+		names = append(names, o.Key())
+	}
+	if len(names) == 0 && s.Observation.Executed != "" {
+		return "it has executed the transactions " + s.Observation.Executed, nil
+	}
+	return model.AbbreviateList(names), nil
+}
+
+// planFirstPrimary saves the phase before any other change, so that an interrupted installation resumes in this role.
+func (p *planner) planFirstPrimary(context.Context) error {
+	if p.Role != RoleFirstPrimary {
+		return nil
+	}
+
+	p.savePhase(boot.PhaseFirstPrimary, "record that "+p.Node+" is the first primary")
+	return nil
+}
+
+// planProvisioning saves the phase after mysqld's restart, because a running sidecar acts on it at once.
+func (p *planner) planProvisioning(context.Context) error {
+	if p.Role != RoleNewReplica {
+		return nil
+	}
+
+	p.savePhase(boot.PhaseProvisioning, "record that the sidecar is to provision this empty server as a replica")
+	p.Remaining = append(p.Remaining, fmt.Sprintf(
+		"The sidecar clones the primary onto %s once the primary is writable and the sidecars have a quorum, provided that %[1]s is still empty.", p.Node))
+	return nil
+}
+
+func (p *planner) savePhase(phase boot.Phase, description string) {
+	if p.phase == phase {
+		return
+	}
+
+	dir := p.Root + p.Config.StateDir
+	p.change(description, func(context.Context) error {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return err
+		}
+		return boot.SaveFirstStart(dir, phase)
+	})
+}
+
+// planReplicationAccount creates the replication account on the primary, for the networks that lack one. It follows
+// mysqld's restart, so that the statements get GTIDs: a server that has executed no transaction cannot be a donor.
+func (p *planner) planReplicationAccount(ctx context.Context) error {
+	s := p.Server
+	currentPrimary := p.Role == RoleUnchanged && !s.IsReplica() && s.Observation.Writable() && p.others.Primary == ""
+	account := p.Config.MySQL.Replication
+	if !p.bootstraps() || account.User != bundle.ReplicationUser || (p.Role != RoleFirstPrimary && !currentPrimary) {
+		return nil
+	}
+
+	hosts, err := p.missingReplicationHosts(ctx)
+	if err != nil || len(hosts) == 0 {
+		return err
+	}
+	password, err := secret.FromFile(account.PasswordFile)
+	if err != nil {
+		return err
+	}
+
+	description := "in mysqld: create the replication account " + account.User + " for " + strings.Join(hosts, ", ")
+	p.change(description, func(ctx context.Context) error {
+		return s.sql.CreateReplicationAccounts(ctx, account.User, password, hosts)
+	})
+	return nil
+}
+
+// missingReplicationHosts returns the hosts for which the account must be written.
+func (p *planner) missingReplicationHosts(ctx context.Context) ([]string, error) {
+	existing, err := p.Server.sql.ReplicationHosts(ctx, bundle.ReplicationUser)
+	if err != nil {
+		return nil, err
+	}
+
+	wanted := existing
+	if p.Bundle != nil {
+		if wanted, err = bundle.ReplicationHosts(ctx, p.Bundle.Nodes); err != nil {
+			return nil, err
+		}
+	}
+	if len(wanted) == 0 {
+		return nil, errors.New("the installation of the first primary was interrupted: run `resilver install` with its bundle again")
+	}
+
+	// An existing account may have another cluster's password, or may date from before the binary log was enabled.
+	needsFirstTransaction := p.Server.Observation.Executed == "" && len(p.PendingRestart) == 0
+	if p.Role == RoleFirstPrimary && (!p.installed || needsFirstTransaction) {
+		return wanted, nil
+	}
+	return slices.DeleteFunc(slices.Clone(wanted), func(host string) bool { return slices.Contains(existing, host) }), nil
+}
+
+// explainFirstPrimary says what happens to the first primary after its installation.
+func (p *planner) explainFirstPrimary(context.Context) error {
+	if p.Role != RoleFirstPrimary {
+		return nil
+	}
+
+	if len(p.PendingRestart) > 0 {
+		p.Remaining = append(p.Remaining, fmt.Sprintf(
+			"No replica can be provisioned until mysqld on %s is restarted. Install the other nodes first, then run `sudo resilver install --restart` on %[1]s.", p.Node))
+	}
+	if len(p.lacking.Restart) > 0 || !p.Server.Observation.Writable() {
+		p.Remaining = append(p.Remaining, fmt.Sprintf(
+			"After its restart, %s is read-only until resilver runs on all nodes and the sidecars have a quorum. Its sidecar then makes it writable automatically.", p.Node))
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/healing/node/sandbox"
+)
+
+// This file has the options that turn a standalone server into a cluster node, in addition to those of options.go.
+
+// replicationOptions are the options without which a node cannot replicate, or cannot be cloned.
+var replicationOptions = []string{"log_bin", "log_slave_updates", "gtid_mode", "enforce_gtid_consistency"}
+
+// joinsCluster reports whether the installation sets up replication on a server that was standalone so far.
+func (s *Server) joinsCluster() bool { return s.advertise != "" }
+
+// reportHost returns the option that tells the other nodes the server's address. Without it they would use its host
+// name, which they may be unable to resolve.
+func (s *Server) reportHost() []option {
+	given := sandbox.ParseOptions(s.StartupOptions)
+	chosenByOperator := given["report_host"] != "" && given["report_host"] != s.advertise
+	if chosenByOperator || bindsOneAddress(given["bind_address"]) {
+		return nil
+	}
+	return []option{{name: "report_host", value: s.advertise, now: s.Variables["report_host"], why: "the address that replicas connect to"}}
+}
+
+// bindsOneAddress reports whether bind_address is a single external address, which the server then reports as its own.
+func bindsOneAddress(bindAddress string) bool {
+	ip := net.ParseIP(bindAddress)
+	return ip != nil && !ip.IsUnspecified() && !ip.IsLoopback()
+}
+
+// bindsLoopbackOnly reports whether no other host can reach a server with this bind_address.
+func bindsLoopbackOnly(bindAddress string) bool {
+	external := func(address string) bool { return address != "localhost" && !net.ParseIP(address).IsLoopback() }
+	return !slices.ContainsFunc(strings.Split(bindAddress, ","), external)
+}
+
+// refuseOptions reports the operator's options that rule out replication. They are never overridden.
+func (p *planner) refuseOptions(context.Context) error {
+	s := p.Server
+	if !s.joinsCluster() {
+		return nil
+	}
+
+	var problems []error
+	refuse := func(name, value, effect string) {
+		pattern := strings.ReplaceAll(name, "_", "[-_]")
+		problems = append(problems, fmt.Errorf("mysqld's options set %s=%s, %s. Fix: remove that option on %s; `sudo grep -rsiE %s /etc/mysql /etc/my.cnf*` finds it",
+			name, value, effect, p.Node, quote.Shell(pattern)))
+	}
+
+	given := sandbox.ParseOptions(s.StartupOptions)
+	// ParseOptions reads both skip_networking and skip_networking=OFF as networking=OFF, so the server decides.
+	if given["networking"] == "OFF" && s.Variables["skip_networking"] == "ON" {
+		refuse("skip_networking", "ON", "so no other node can connect")
+	}
+	for _, name := range replicationOptions {
+		value, set := given[name]
+		usable := value == "ON" || name == "log_bin" && value != "OFF"
+		if set && !usable {
+			refuse(name, value, "but replication needs it enabled")
+		}
+	}
+	return errors.Join(problems...)
+}
+
+// planListenAddress makes a server that listens only on the loopback interface, as Debian's packages do, reachable for
+// the other nodes. The package's own file sets that address, so the option goes into a file that is read after it.
+func (p *planner) planListenAddress(context.Context) error {
+	s := p.Server
+	if !s.joinsCluster() {
+		return nil
+	}
+
+	line := "bind_address=0.0.0.0"
+	if strings.Contains(s.advertise, ":") {
+		line = "bind_address=::"
+	}
+	if bindsLoopbackOnly(s.Variables["bind_address"]) {
+		p.lacking.Restart = append(p.lacking.Restart, line+": the other nodes must be able to connect")
+	}
+
+	configured := sandbox.ParseOptions(s.StartupOptions)["bind_address"]
+	if !bindsLoopbackOnly(configured) {
+		return nil
+	}
+
+	at := placeOf(s.Program.Args)
+	text := "# Written by `resilver install`. The other nodes cannot reach bind_address=" + configured + ".\n" + at.section + "\n" + line + "\n"
+	if _, err := p.put(file{at.last, 0o644, text}, "write "+at.last+": "+line+", in place of "+configured); err != nil {
+		return err
+	}
+	if at.include {
+		include := "!include " + at.last
+		p.change("add to "+at.main+": "+include, func(context.Context) error { return p.appendLine(at.main, include) })
+	}
+	p.change("verify that mysqld reads this option", func(ctx context.Context) error { return s.reads(ctx, at.last, []string{line}) })
+	return nil
+}
+
+// planReadOnlyStart restarts an empty first primary even if its options are complete. It may be the reinstalled
+// primary of a cluster whose other nodes are unreachable now, and must not be writable before a quorum has agreed.
+func (p *planner) planReadOnlyStart(context.Context) error {
+	unconfirmed := p.Role == RoleFirstPrimary && p.Empty && p.Server.Observation.Writable()
+	if unconfirmed && len(p.lacking.Restart) == 0 {
+		p.lacking.Restart = []string{"read_only=ON: an empty server becomes the primary only with a quorum"}
+	}
+	return nil
+}
