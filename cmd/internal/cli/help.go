@@ -59,8 +59,19 @@ installation to this binary. Run it as root.
 The command inspects the running server and prints each change that it makes. It
 is safe to run again, and never overrides a server option that you have set.
 
-A new cluster starts in observe mode and only reports what it would do. Run
-"resilver mode heal" on any node to turn on healing for all nodes.`
+A bundle from "resilver setup --primary" also sets up replication. Install such
+bundles in any order: the command never waits for another node. It restarts an
+empty server, and the sidecar provisions it once the primary is writable. An
+arbiter's bundle needs no mysqld.
+
+Any other new cluster starts in observe mode and only reports what it would do.
+Run "resilver mode heal" on any node to turn on healing for all nodes.`
+
+const waitHelp = `Wait until the sidecars have a quorum, the primary is writable, and this node is
+the primary, a healthy replica or an arbiter. The command prints what it is
+waiting for to stderr, and changes nothing.
+
+Use it after "resilver install" has run on all nodes of a new cluster.`
 
 const nodeRemoveHelp = `Remove a node from Raft, gossip and the status output. Run this on any other
 node. resilver revokes the node's certificates and rotates the gossip key. The
@@ -175,6 +186,14 @@ after about a minute. A node that is down needs the new secret to join again.`
 const setupHelp = `Generate the certificates, keys, passwords and configuration for a cluster. Each
 node gets one file, NODE.bundle (mode 0600), to pass to "resilver install" on
 that node. Run this once, on any host.
+
+With --primary, resilver also sets up replication on freshly installed servers.
+The first primary may hold data. All other servers must be empty: their data is
+never overwritten. With --ssh, the command then inspects all nodes, lists every
+problem and planned restart before it changes anything, and returns when the
+cluster replicates. After an interruption, run the same command again.
+
+A cluster needs three votes. With two database servers, add an --arbiter.
 
 The CA key is stored in the directory CLUSTER.ca. Keep it: you need it to add
 nodes and to renew certificates.`

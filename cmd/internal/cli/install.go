@@ -20,7 +20,7 @@ import (
 // installFlags are the flags of install, some of which `setup --ssh` hands on.
 type installFlags struct {
 	dryRun, restart, bare, noDoctor  bool
-	provision                        bool
+	provision, inspect               bool
 	bundle                           string // its file
 	mode, socket, passwordFile       string
 	failover                         string
@@ -45,6 +45,9 @@ func (a *app) installCommand() *cobra.Command {
 				}
 				from, f.bundle = &b, args[0]
 			}
+			if f.inspect {
+				return a.inspect(c.Context(), from, f)
+			}
 			return a.install(c.Context(), from, f)
 		},
 	}
@@ -59,6 +62,8 @@ func (a *app) installCommand() *cobra.Command {
 	c.Flags().StringVar(&f.replicationUser, "replication-user", "", "replication account for this server, if it cannot use that of another replica")
 	c.Flags().StringVar(&f.replicationFile, "replication-password-file", "", "file with the password of the replication account")
 	c.Flags().BoolVar(&f.noDoctor, "no-doctor", false, "skip the doctor checks after the installation")
+	c.Flags().BoolVar(&f.inspect, "inspect", false, "for setup --ssh: print the plan and all problems as JSON, and change nothing")
+	c.Flags().Lookup("inspect").Hidden = true
 	return c
 }
 
@@ -80,32 +85,58 @@ type installOutput struct {
 	PendingRestart []string         `json:"restart_for"` // options that wait for a restart of mysqld
 	Notes          []string         `json:"notes"`
 	ReplicaCount   int              `json:"primary_of"` // so many replicas; 0: it is not the primary
+	// Remaining says what happens after the installation.
+	Remaining []string `json:"remaining,omitempty"`
 }
 
-func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) error {
+// planFunc receives a plan with its server, which may be nil. The plan may be applied only if problems is nil.
+type planFunc func(plan *install.Plan, server *install.Server, problems error) error
+
+// withPlan inspects this host, and calls use while no other installation can run.
+func (a *app) withPlan(ctx context.Context, from *bundle.Bundle, f installFlags, use planFunc) error {
 	if os.Geteuid() != 0 {
 		return errOnlyRoot
 	}
-	process, err := install.Find(ctx, f.socket)
+	o, err := a.installOptions(from, f)
 	if err != nil {
 		return err
 	}
-	var server *install.Server
-	if process != nil {
-		if server, err = connect(ctx, *process, f.passwordFile); err != nil {
+
+	unlock, err := o.Lock(ctx, func() { say(a.Stderr, "waiting for another `resilver install` on this host\n") })
+	if err != nil {
+		return err
+	}
+	defer unlock()
+
+	var process *install.Process
+	if o.NeedsServer(from) {
+		if process, err = install.Find(ctx, f.socket); err != nil {
 			return err
 		}
-		defer func() { _ = server.Close() }()
 	}
-	program, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("locate the resilver binary: %w", err)
+	if process != nil {
+		if o.Server, err = connect(ctx, *process, f.passwordFile); err != nil {
+			return err
+		}
+		defer func() { _ = o.Server.Close() }()
 	}
-	o := install.Options{Machine: install.Machine{Run: install.Run}, Bundle: from, Binary: program, Mode: f.mode, Failover: f.failover, Restart: f.restart, NoSystemd: f.bare, Server: server, Provision: f.provision, Join: a.join}
-	if o.ReplicateAs, err = replicateAs(f); err != nil {
-		return err
+
+	plan, problems := install.Prepare(ctx, o)
+	return use(plan, o.Server, problems)
+}
+
+func (a *app) installOptions(from *bundle.Bundle, f installFlags) (install.Options, error) {
+	o := install.Options{
+		Machine:   install.Machine{Run: install.Run},
+		Bundle:    from,
+		Mode:      f.mode,
+		Failover:  f.failover,
+		Restart:   f.restart,
+		NoSystemd: f.bare,
+		Provision: f.provision,
+		Join:      a.join,
 	}
-	if !f.dryRun && !a.json() {
+	if !f.dryRun && !f.inspect && !a.json() {
 		o.ConfirmProvision, o.AskFailover = agree(), askFailover()
 	}
 	if from != nil {
@@ -113,28 +144,71 @@ func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) 
 			return install.QueryPeers(ctx, cfg, from.Nodes)
 		}
 	}
-	plan, err := install.Prepare(ctx, o)
-	if err != nil {
-		return err
+
+	var err error
+	if o.Binary, err = os.Executable(); err != nil {
+		return o, fmt.Errorf("locate the resilver binary: %w", err)
 	}
-	is, leads := "mysqld is not running: its options, accounts and units are left unchanged", 0
+	o.ReplicateAs, err = replicateAs(f)
+	return o, err
+}
+
+func (a *app) install(ctx context.Context, from *bundle.Bundle, f installFlags) error {
+	return a.withPlan(ctx, from, f, func(plan *install.Plan, server *install.Server, problems error) error {
+		if problems != nil {
+			return problems
+		}
+		return a.applyInstall(ctx, plan, server, f)
+	})
+}
+
+// describeServer says in one line what the installation has found.
+func describeServer(plan *install.Plan, server *install.Server) string {
+	switch {
+	case plan.Role == install.RoleArbiter:
+		return "arbiter, needs no mysqld"
+	case server == nil:
+		return "mysqld is not running, or is being rebuilt: its options, accounts and units are left unchanged"
+	}
+	return server.String()
+}
+
+func (a *app) applyInstall(ctx context.Context, plan *install.Plan, server *install.Server, f installFlags) error {
+	out := installOutput{
+		Node:           plan.Node,
+		Server:         describeServer(plan, server),
+		DryRun:         f.dryRun,
+		Changes:        plan.Changes,
+		PendingRestart: append([]string{}, plan.PendingRestart...),
+		Notes:          plan.Notes,
+		Remaining:      plan.Remaining,
+	}
 	if server != nil {
-		is, leads = server.String(), server.ReplicaCount()
+		out.ReplicaCount = server.ReplicaCount()
 	}
 	if !a.json() {
-		a.printf("%s: %s\n\n", plan.Node, is)
+		a.printf("%s: %s\n\n", plan.Node, out.Server)
 		for _, note := range plan.Notes {
 			a.printf("note: %s\n\n", note)
 		}
 	}
+
 	if err := a.carryOut(ctx, plan, f.dryRun); err != nil {
 		return err
 	}
+	sidecarRuns := !f.dryRun && !f.bare
+	if sidecarRuns && f.provision && plan.Role == install.RoleNewReplica { // --provision returns only once it replicates
+		if _, err := a.waitForRole(ctx, plan.Config.Admin.Socket, defaultWaitTimeout); err != nil {
+			return err
+		}
+		out.Remaining, plan.Remaining = nil, nil
+	}
+
 	if a.json() {
-		return a.printJSON(installOutput{plan.Node, is, f.dryRun, plan.Changes, append([]string{}, plan.PendingRestart...), plan.Notes, leads})
+		return a.printJSON(out)
 	}
 	a.afterInstall(plan, f)
-	if f.dryRun || f.noDoctor || f.bare {
+	if !sidecarRuns || f.noDoctor || len(plan.Remaining) > 0 { // doctor would only report what remains
 		return nil
 	}
 	return a.afterAll(ctx, plan.Config.Admin.Socket)
@@ -197,10 +271,18 @@ func (a *app) afterInstall(plan *install.Plan, f installFlags) {
 		}
 		a.printf("run `resilver install --restart` to restart it\n")
 	}
+	if len(plan.Remaining) > 0 && !f.dryRun {
+		a.printf("\n")
+		sayLines(a.Stdout, "", plan.Remaining)
+		a.printf("Run `sudo resilver wait` on %s to wait for that.\n", plan.Node)
+	}
 	if f.bundle != "" && !f.dryRun {
 		a.printf("\nthe bundle contains this node's keys and is no longer needed; delete it: rm %s\n", quote.Shell(f.bundle))
 	}
-	if f.bare {
+	switch {
+	case f.bare && plan.Role == install.RoleArbiter:
+		a.printf("\nstart the sidecar with `resilver run`\n")
+	case f.bare:
 		a.printf("\nstart mysqld with `resilver supervise -- mysqld …` and the sidecar with `resilver run`: see docs/service.md\n")
 	}
 }

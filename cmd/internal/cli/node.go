@@ -143,7 +143,7 @@ func nodesText(n admin.Nodes) string {
 
 // setupWithout is setup --remove.
 func (a *app) setupWithout(f setupFlags, args []string) error {
-	if f.add || f.renew || f.ssh || len(args) > 0 {
+	if f.add || f.renew || f.ssh || f.primary != "" || len(args)+len(f.arbiters) > 0 {
 		return &usageError{errors.New("--remove takes one node and cannot be combined with --add, --renew, --ssh or other nodes")}
 	}
 	said, err := bundlesWithout(f.dir, f.cluster, f.remove)

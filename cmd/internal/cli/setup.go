@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
-	"resilver/config"
 	"resilver/config/quote"
 )
 
@@ -25,6 +23,8 @@ type setupFlags struct {
 	add, renew   bool
 	remove       string
 	failover     string
+	primary      string
+	arbiters     []string // NODE=ADDRESS
 	ssh          bool
 	remote       installFlags // what install gets over ssh
 }
@@ -36,6 +36,7 @@ func (a *app) setupCommand() *cobra.Command {
 		Short: "Create a cluster's CA and one installation bundle per node",
 		Long:  setupHelp,
 		Example: "  resilver setup --cluster orders db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13\n" +
+			"  resilver setup --cluster orders --ssh --primary db1 --failover auto db1=10.0.0.11 db2=10.0.0.12 --arbiter arb=10.0.0.13\n" +
 			"  resilver setup --cluster orders --add db4=10.0.0.14\n" +
 			"  resilver setup --cluster orders --renew",
 		RunE: func(c *cobra.Command, args []string) error {
@@ -47,13 +48,15 @@ func (a *app) setupCommand() *cobra.Command {
 	}
 	c.Flags().StringVar(&f.cluster, "cluster", "", "name of the cluster (required)")
 	c.Flags().StringVar(&f.dir, "dir", "", "CA directory (default: ./CLUSTER.ca)")
+	c.Flags().StringVar(&f.primary, "primary", "", "also set up replication, with `NODE` as the first primary; the other servers must be empty")
+	c.Flags().StringArrayVar(&f.arbiters, "arbiter", nil, "an arbiter, as `NODE=ADDRESS`: a node that votes but has no mysqld; can be repeated")
 	c.Flags().BoolVar(&f.add, "add", false, "add nodes to the cluster")
 	c.Flags().BoolVar(&f.renew, "renew", false, "create bundles with new certificates for the named nodes, or for all")
 	c.Flags().StringVar(&f.remove, "remove", "", "omit `NODE` from future bundles; use resilver node remove to remove it from the running cluster")
 	c.Flags().BoolVar(&f.ssh, "ssh", false, "also install on each node, using ssh and scp; a node may be given as NODE=USER@ADDRESS")
-	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart mysqld if a changed option requires it")
+	c.Flags().BoolVar(&f.remote.restart, "restart", false, "with --ssh: restart a mysqld that holds data if a changed option requires it")
 	c.Flags().BoolVar(&f.remote.provision, "provision", false, "with --ssh: turn empty servers into replicas")
-	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh: heal | observe")
+	c.Flags().StringVar(&f.remote.mode, "mode", "", "with --ssh or --primary: heal | observe (default: heal with --primary, otherwise observe)")
 	c.Flags().StringVar(&f.failover, "failover", "", "auto | never: automatic failover, in a new cluster with managed semi-sync (default: prompt)")
 	_ = c.MarkFlagRequired("cluster")
 	return c
@@ -70,140 +73,96 @@ type bundleOutput struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
 	File    string `json:"file"`
-	login   string // whom ssh asks for, user@address
+	login   string // for ssh: [USER@]ADDRESS
+}
+
+// check refuses flags that contradict each other.
+func (f setupFlags) check() error {
+	var problem string
+	switch {
+	case f.add && f.renew:
+		problem = "--add and --renew cannot be combined: run them separately"
+	case f.primary != "" && (f.add || f.renew):
+		problem = "--primary applies only to a new cluster: omit it with --add and --renew, and use `resilver switch` to change the primary"
+	case !f.ssh && (f.remote.restart || f.remote.provision || f.remote.mode != "" && f.primary == ""):
+		problem = "--restart, --provision and --mode require --ssh; without it, pass them to `resilver install`"
+	default:
+		return cmp.Or(checkMode(f.remote.mode), checkFailover(f.failover))
+	}
+	return &usageError{errors.New(problem)}
 }
 
 func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
-	if f.dir == "" {
-		f.dir = f.cluster + authoritySuffix
-	}
-	if f.add && f.renew {
-		return &usageError{errors.New("--add and --renew cannot be combined: run them separately")}
-	}
-	if !f.ssh && (f.remote.restart || f.remote.provision || f.remote.mode != "") {
-		return &usageError{errors.New("--restart, --provision and --mode require --ssh; without it, pass them to `resilver install`")}
-	}
-	if err := cmp.Or(checkMode(f.remote.mode), checkFailover(f.failover)); err != nil {
+	f.dir = cmp.Or(f.dir, f.cluster+authoritySuffix)
+	if err := f.check(); err != nil {
 		return err
 	}
-	nodes, logins, err := nodesOf(args, f.renew)
+	given, err := parseNodes(f, args)
 	if err != nil {
 		return &usageError{err}
 	}
-	cluster, err := openOrMake(ctx, f, nodes)
+
+	cluster, selected, err := a.defineCluster(ctx, f, given.nodes)
 	if err != nil {
 		return err
 	}
-	if err := a.chooseFailover(cluster, f); err != nil {
-		return err
+	if warning := topologyWarning(cluster, f); warning != nil {
+		a.complain(warning)
 	}
-	if f.renew {
-		moved, err := cluster.UpdateAddresses(ctx, nodes)
-		if err != nil {
-			return &usageError{err}
-		}
-		if moved { // every node has to know
-			nodes = nil
-		}
-	}
+
 	out := setupOutput{Cluster: cluster.Name, Dir: f.dir, Bundles: []bundleOutput{}}
 	for _, n := range cluster.Nodes {
-		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(m bundle.Node) bool { return m.Name == n.Name }) {
-			continue
+		if slices.ContainsFunc(selected, func(m bundle.Node) bool { return m.Name == n.Name }) {
+			login := cmp.Or(given.logins[n.Name], n.Address)
+			out.Bundles = append(out.Bundles, bundleOutput{n.Name, n.Address, n.Name + bundle.Suffix, login})
 		}
-		b, err := cluster.Bundle(ctx, n.Name)
-		if err != nil {
-			return err
-		}
-		file := n.Name + bundle.Suffix
-		if err := b.Write(file); err != nil {
-			return err
-		}
-		login := n.Address
-		if l := logins[n.Name]; l != "" {
-			login = l
-		}
-		out.Bundles = append(out.Bundles, bundleOutput{n.Name, n.Address, file, login})
 	}
-	if n := len(cluster.Nodes); n < 3 {
-		a.complain(fmt.Errorf("the cluster has only %d of the three nodes needed to keep quorum when a node is down, and nothing is healed without quorum; "+
-			"run `resilver setup --cluster %s --add NODE=ADDRESS` to add a node", n, quote.Shell(cluster.Name)))
+	if f.ssh && cluster.Bootstrap != nil {
+		return a.bootstrapOver(ctx, cluster, f, out.Bundles)
 	}
-	if f.ssh {
+
+	if err := writeBundles(ctx, cluster, out.Bundles); err != nil {
+		return err
+	}
+	switch {
+	case f.ssh:
 		return a.installOver(ctx, out, f)
-	}
-	if a.json() {
+	case a.json():
 		return a.printJSON(out)
 	}
-	a.saySetup(f, out)
+	a.saySetup(f, out, given.nodes)
 	return nil
 }
 
-// chooseFailover asks once, when a cluster is made that is large enough.
-func (a *app) chooseFailover(cluster *bundle.Cluster, f setupFlags) (err error) {
-	if ask := askFailover(); f.failover == "" && ask != nil && !f.add && !f.renew && !a.json() && len(cluster.Nodes) >= 3 {
-		f.failover, err = ask()
-	}
-	if err != nil || f.failover == "" {
+func writeBundles(ctx context.Context, cluster *bundle.Cluster, bundles []bundleOutput) error {
+	if err := cluster.Commit(); err != nil {
 		return err
 	}
 
-	// An existing cluster changes its mode only with `config set`, for all nodes at once.
-	if f.failover == config.FailoverAuto && !f.add && !f.renew {
-		cluster.SemiSync = config.SemiSyncAuto
-	}
-	return cluster.SetFailover(f.failover)
-}
-
-// nodesOf reads NODE=ADDRESS, or NODE alone where the cluster knows it, and as whom
-// ssh logs in there.
-func nodesOf(args []string, known bool) (nodes []bundle.Node, logins map[string]string, err error) {
-	logins = map[string]string{}
-	for _, arg := range args {
-		name, login, given := strings.Cut(arg, "=")
-		if name == "" || login == "" && !known || given && login == "" {
-			return nil, nil, fmt.Errorf("%q: write each node as NODE=ADDRESS, such as db1=10.0.0.11", arg)
+	for _, wanted := range bundles {
+		b, err := cluster.Bundle(ctx, wanted.Node)
+		if err != nil {
+			return err
 		}
-		if user, _, named := strings.Cut(login, "@"); strings.HasPrefix(login, "-") || named && strings.ContainsAny(user, ":/") {
-			return nil, nil, fmt.Errorf("%q: ssh and scp do not accept %q as a user name: use another, or set User in ~/.ssh/config", arg, user)
+		if err := b.Write(wanted.File); err != nil {
+			return err
 		}
-		logins[name] = login
-		nodes = append(nodes, bundle.Node{Name: name, Address: login[strings.LastIndex(login, "@")+1:]})
 	}
-	return nodes, logins, nil
+	return nil
 }
 
-// openOrMake finds the cluster that is meant, and adds the nodes that are new.
-func openOrMake(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle.Cluster, error) {
-	cluster, err := bundle.Open(f.dir)
-	missing := errors.Is(err, bundle.ErrNoCluster)
-	switch {
-	case err != nil && !missing:
-		return nil, err
-	case missing && (f.add || f.renew):
-		return nil, &usageError{fmt.Errorf("there is no cluster in %s: specify its CA directory with --dir, or omit --add and --renew to create it", f.dir)}
-	case !missing && cluster.Name != f.cluster:
-		return nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
-	case !missing && !f.add && !f.renew:
-		return nil, &usageError{fmt.Errorf("cluster %s already exists in %s: use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles", f.cluster, f.dir)}
-	case !f.renew && len(nodes) == 0:
-		return nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
-	case f.renew:
-		return cluster, nil
-	case missing:
-		return bundle.Create(ctx, f.dir, f.cluster, nodes...)
-	}
-	return cluster, cluster.Add(ctx, nodes...)
-}
-
-func (a *app) saySetup(f setupFlags, out setupOutput) {
+// saySetup prints the commands that install the bundles.
+func (a *app) saySetup(f setupFlags, out setupOutput, given []bundle.Node) {
 	dir, err := filepath.Abs(out.Dir)
 	if err != nil {
 		dir = out.Dir
 	}
 	var names, again []string
 	for _, b := range out.Bundles {
-		names = append(names, b.Node)
+		added := slices.ContainsFunc(given, func(n bundle.Node) bool { return n.Name == b.Node })
+		if added || !f.add {
+			names = append(names, b.Node)
+		}
 		if b.login == b.Address {
 			again = append(again, b.Node)
 		} else {
@@ -223,10 +182,23 @@ func (a *app) saySetup(f setupFlags, out setupOutput) {
 	for _, b := range out.Bundles {
 		a.printf("  scp %s %s %s && ssh -t %s sudo %s install %s\n", quote.Shell(program), b.File, quote.Shell(scpHost(b.login)+":"), quote.Shell(b.login), there, b.File)
 	}
+	if f.primary != "" {
+		a.printf("\nEmpty servers are restarted and become replicas of %s once all nodes are installed; `sudo resilver wait` on a node waits for that.\n"+
+			"If %[1]s holds data, install it last and add --restart.\n", f.primary)
+	}
 	a.printf("\nOr run `%s` to install over SSH. Each bundle contains its node's keys: delete it afterwards.\n", f.again(again))
 }
 
-// again is the command that makes bundles of these nodes anew, and installs them.
+// command returns the first words of another setup command for this cluster.
+func (f setupFlags) command() []string {
+	words := []string{"resilver", "setup", "--cluster", f.cluster}
+	if f.dir != f.cluster+authoritySuffix {
+		words = append(words, "--dir", f.dir)
+	}
+	return words
+}
+
+// again returns the command that recreates the bundles of these nodes and installs them.
 func (f setupFlags) again(nodes []string) string {
 	words := []string{"resilver", "setup", "--cluster", f.cluster, "--renew", "--ssh"}
 	if f.dir != f.cluster+authoritySuffix {
@@ -238,7 +210,7 @@ func (f setupFlags) again(nodes []string) string {
 	if f.remote.provision {
 		words = append(words, "--provision")
 	}
-	if f.remote.mode != "" {
+	if f.remote.mode != "" && f.primary == "" {
 		words = append(words, "--mode", f.remote.mode)
 	}
 	return quote.Shell(append(words, nodes...)...)

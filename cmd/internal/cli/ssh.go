@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -108,12 +109,12 @@ func (a *app) installAt(ctx context.Context, b bundleOutput, f installFlags) (re
 	if f.mode != "" {
 		command += " --mode " + f.mode
 	}
-	limit, show := remoteLimit, io.Discard
+	call := remoteCall{limit: remoteLimit, stdin: os.Stdin}
 	if f.provision {
 		command += " --provision"
-		limit, show = copyLimit, a.Stderr
+		call.limit, call.progress = copyLimit, a.Stderr
 	}
-	said, err := showAt(ctx, limit, show, "ssh", b.login, asRoot(command, "rm -f "+quote.Shell("./"+filepath.Base(program))+" "+b.File))
+	said, err := call.run(ctx, "ssh", b.login, asRoot(command, "rm -f "+quote.Shell("./"+filepath.Base(program))+" "+b.File))
 	if err != nil {
 		return remoteResult{}, err
 	}
@@ -147,31 +148,40 @@ func asRoot(command string, after ...string) string {
 }
 
 func runAt(ctx context.Context, argv ...string) (string, error) {
-	return showAt(ctx, remoteLimit, io.Discard, argv...)
+	return remoteCall{limit: remoteLimit, stdin: os.Stdin}.run(ctx, argv...)
 }
 
-// showAt runs a command and returns what it printed; show gets what it complains of, as
-// it comes.
-func showAt(ctx context.Context, limit time.Duration, show io.Writer, argv ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+var errSudoPassword = errors.New("sudo on the remote host requires a password: log in and run the command manually, or allow passwordless sudo")
+
+// remoteCall is one run of ssh or scp.
+type remoteCall struct {
+	limit    time.Duration
+	stdin    io.Reader
+	progress io.Writer // receives stderr as it arrives; may be nil
+}
+
+// run returns the command's output. Its error is the command's stderr.
+func (c remoteCall) run(ctx context.Context, argv ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.limit)
 	defer cancel()
+
+	var stdout, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...) //nolint:gosec // the operator's own ssh, at the address that the operator gave
-	cmd.Stdin = os.Stdin
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, io.MultiWriter(&complaint, show)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.stdin, &stdout, &stderr
+	if c.progress != nil {
+		cmd.Stderr = io.MultiWriter(&stderr, c.progress)
+	}
 	err := cmd.Run()
 	if err == nil {
-		return out.String(), nil
+		return stdout.String(), nil
 	}
-	text := strings.TrimSpace(complaint.String())
-	if show != io.Discard { // the rest was seen
+
+	text := strings.TrimSpace(stderr.String())
+	if c.progress != nil { // the operator has seen the earlier lines
 		text = text[strings.LastIndex(text, "\n")+1:]
 	}
 	if strings.Contains(text, "a password is required") {
-		return out.String(), errors.New("sudo on the remote host requires a password: log in and run the command manually, or allow passwordless sudo")
+		return stdout.String(), errSudoPassword
 	}
-	if text == "" {
-		text = err.Error()
-	}
-	return out.String(), errors.New(text)
+	return stdout.String(), errors.New(cmp.Or(text, err.Error()))
 }

@@ -1,0 +1,195 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/config"
+	"resilver/config/quote"
+)
+
+// This file turns the arguments of setup into a cluster definition in the CA directory.
+
+// nodeArguments are the nodes on the command line.
+type nodeArguments struct {
+	nodes  []bundle.Node
+	logins map[string]string // [USER@]ADDRESS for ssh, by node name
+}
+
+// parseNodes parses the data nodes and the values of --arbiter. With --renew, a name alone is enough.
+func parseNodes(f setupFlags, args []string) (nodeArguments, error) {
+	parsed := nodeArguments{logins: map[string]string{}}
+	for i, arg := range slices.Concat(args, f.arbiters) {
+		name, login, hasAddress := strings.Cut(arg, "=")
+		if name == "" || login == "" && (hasAddress || !f.renew) {
+			return parsed, fmt.Errorf("%q: write each node as NODE=ADDRESS, such as db1=10.0.0.11", arg)
+		}
+
+		user, _, hasUser := strings.Cut(login, "@")
+		if strings.HasPrefix(login, "-") || hasUser && strings.ContainsAny(user, ":/") {
+			return parsed, fmt.Errorf("%q: ssh and scp do not accept %q as a user name: use another, or set User in ~/.ssh/config", arg, user)
+		}
+
+		address := login[strings.LastIndex(login, "@")+1:]
+		parsed.logins[name] = login
+		parsed.nodes = append(parsed.nodes, bundle.Node{Name: name, Address: address, Arbiter: i >= len(args)})
+	}
+	return parsed, nil
+}
+
+// defineCluster creates or updates the cluster. It returns the nodes that need a new bundle.
+func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
+	cluster, err := bundle.Open(f.dir)
+	missing := errors.Is(err, bundle.ErrNoCluster)
+	changing := f.add || f.renew
+
+	switch {
+	case err != nil && !missing:
+		return nil, nil, err
+	case missing && changing:
+		return nil, nil, &usageError{fmt.Errorf("there is no cluster in %s: specify its CA directory with --dir, or omit --add and --renew to create it", f.dir)}
+	case !missing && cluster.Name != f.cluster:
+		return nil, nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
+	case !missing && !changing && !cluster.Draft:
+		return cluster, nodes, checkRepeated(cluster, f, nodes)
+	case !f.renew && len(nodes) == 0:
+		return nil, nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
+	case !changing:
+		cluster, err = a.createCluster(ctx, f, nodes, cluster)
+		return cluster, nodes, err
+	}
+
+	change := renewNodes
+	if f.add {
+		change = a.addNodes
+	}
+	if nodes, err = change(ctx, cluster, f, nodes); err != nil {
+		return nil, nil, err
+	}
+
+	// This leaves policy.semi_sync alone: an existing cluster changes it with `config set`, for all nodes at once.
+	if f.failover != "" {
+		err = cluster.SetFailover(f.failover)
+	}
+	return cluster, nodes, err
+}
+
+// createCluster creates a cluster. draft is an earlier definition of which nothing was installed, or nil.
+func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
+	cluster := &bundle.Cluster{Dir: f.dir, Name: f.cluster, Nodes: nodes, Failover: f.failover}
+	if f.primary != "" {
+		cluster.Bootstrap = &bundle.Bootstrap{Primary: f.primary}
+		cluster.Mode = cmp.Or(f.remote.mode, config.ModeHeal)
+		cluster.Draft = f.ssh
+	}
+	if err := cluster.Validate(ctx); err != nil {
+		return nil, &usageError{err}
+	}
+
+	if draft != nil {
+		cluster.Failover = cmp.Or(cluster.Failover, draft.Failover)
+	}
+	ask := askFailover()
+	if cluster.Failover == "" && ask != nil && !a.json() && len(nodes) >= 3 {
+		var err error
+		if cluster.Failover, err = ask(); err != nil {
+			return nil, err
+		}
+	}
+	if cluster.Failover == config.FailoverAuto {
+		cluster.SemiSync = config.SemiSyncAuto
+	}
+	return cluster, cluster.Create(ctx)
+}
+
+// checkRepeated accepts the command that created the cluster once more, so that an interrupted setup can be resumed.
+func checkRepeated(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) error {
+	exists := fmt.Sprintf("cluster %s already exists in %s", f.cluster, f.dir)
+	unknown := func(n bundle.Node) bool { return !slices.Contains(cluster.Nodes, n) }
+	resumable := (f.ssh || f.primary != "") && len(nodes) > 0 && !slices.ContainsFunc(nodes, unknown)
+	firstPrimary := ""
+	if cluster.Bootstrap != nil {
+		firstPrimary = cluster.Bootstrap.Primary
+	}
+
+	var problem string
+	switch {
+	case !resumable:
+		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
+	case f.primary != firstPrimary:
+		created := "without --primary"
+		if firstPrimary != "" {
+			created = "with --primary " + firstPrimary
+		}
+		problem = ", and was created " + created + ". Use `resilver switch` to change the primary of a running cluster. " +
+			"To start again, run `resilver uninstall --purge` on every node that is installed, and delete " + f.dir
+	case f.failover != "" && f.failover != cluster.Failover:
+		problem = ", with another --failover: run `resilver config set policy.failover=" + quote.Shell(f.failover) + "` on any node to change it"
+	case f.primary != "" && f.remote.mode != "" && f.remote.mode != cluster.Mode:
+		problem = ", with another --mode: run `resilver mode " + quote.Shell(f.remote.mode) + "` on any node to change it"
+	default:
+		return nil
+	}
+	return &usageError{errors.New(exists + problem)}
+}
+
+// renewNodes saves changed addresses, and returns the nodes that need a new bundle.
+func renewNodes(ctx context.Context, cluster *bundle.Cluster, _ setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
+	moved, err := cluster.UpdateAddresses(ctx, nodes)
+	if err != nil {
+		return nil, &usageError{err}
+	}
+	if moved || len(nodes) == 0 {
+		return cluster.Nodes, nil
+	}
+	return nodes, nil
+}
+
+// addNodes adds nodes to the cluster, and returns those that need a new bundle.
+func (a *app) addNodes(ctx context.Context, cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) ([]bundle.Node, error) {
+	// With --ssh, a node may be left from an interrupted run of the same command.
+	alreadyAdded := func(n bundle.Node) bool { return f.ssh && slices.Contains(cluster.Nodes, n) }
+	if err := cluster.Add(ctx, slices.DeleteFunc(slices.Clone(nodes), alreadyAdded)...); err != nil {
+		return nil, err
+	}
+	if cluster.Bootstrap == nil {
+		return nodes, nil
+	}
+
+	others := slices.DeleteFunc(slices.Clone(cluster.Nodes), func(n bundle.Node) bool { return slices.Contains(nodes, n) })
+	before, errBefore := bundle.ReplicationHosts(ctx, others)
+	after, errAfter := bundle.ReplicationHosts(ctx, cluster.Nodes)
+	if err := cmp.Or(errBefore, errAfter); err != nil || slices.Equal(before, after) {
+		return nodes, err
+	}
+
+	// Any data node may be the primary by now, and only the primary can extend the account.
+	say(a.Stderr, "note: the replication account does not admit the new address yet, so all data nodes get a new bundle. "+
+		"Installing it on the primary extends the account.\n")
+	return slices.Concat(bundle.DataNodes(others), nodes), nil
+}
+
+// topologyWarning explains why a cluster of this shape cannot survive the loss of a node. It is nil if it can.
+func topologyWarning(cluster *bundle.Cluster, f setupFlags) error {
+	add := append(f.command(), "--add")
+	dataNodes := len(bundle.DataNodes(cluster.Nodes))
+
+	switch {
+	case dataNodes == 2 && len(cluster.Nodes) == 2:
+		return fmt.Errorf("the cluster has only two of the three nodes needed to keep quorum when a node is down. "+
+			"A quorum of two is both nodes, because a node cannot tell a dead peer from a network partition. "+
+			"So while either node is down, nothing is healed or failed over, and with automatic failover the primary is read-only. "+
+			"Fix: add an arbiter, a small host without mysqld that casts the third vote: `%s --arbiter NAME=ADDRESS`", quote.Shell(add...))
+	case len(cluster.Nodes) < 3:
+		return fmt.Errorf("the cluster has only %d of the three nodes needed to keep quorum when a node is down, and nothing is healed without quorum; "+
+			"run `%s NODE=ADDRESS` to add a node", len(cluster.Nodes), quote.Shell(add...))
+	case dataNodes < 2:
+		return fmt.Errorf("the cluster has only one data node, so there is no replica to fail over to; run `%s NODE=ADDRESS` to add one", quote.Shell(add...))
+	}
+	return nil
+}
