@@ -355,7 +355,7 @@ func (f *failoverLab) awaitAcknowledgers(count int) {
 	f.t.Helper()
 	copies := 1
 	if f.Engine() == lab.MySQL {
-		copies = min(count, (len(f.Nodes)-1)/2)
+		copies = min(count, (len(f.Members())-1)/2)
 	}
 
 	must(f.t, lab.WaitFor(f.t.Context(), time.Minute, fmt.Sprint(count, " semi-sync replicas"), func(ctx context.Context) (bool, string) {
