@@ -45,7 +45,7 @@ func (n *Node) requireServer() error {
 	return nil
 }
 
-// firewallArbiter keeps the arbiter from every SQL port, so that each test also shows that it needs none.
+// firewallArbiter keeps the arbiter from every SQL port, so that each test also shows that this access is optional.
 // The rule has its own table, because Mend flushes that of the partitions.
 func (c *Cluster) firewallArbiter(ctx context.Context) error {
 	if c.Arbiter == nil {
