@@ -25,6 +25,7 @@ func (s *Sidecar) buildLiveness() error {
 	s.primaryProbe = &liveness.PrimaryProbe{
 		View:            s.gossip.View,
 		LastObservation: s.lastObservation,
+		LeaseOverdue:    func() bool { return s.role.LeaseOverdue() }, // the reconciler is built later
 		ReadOnly:        mysql.SourceIsReadOnly,
 		Connect:         mysql.ProbeTCP,
 		Source: func(ctx context.Context) (mysql.SourceConfig, error) {

@@ -138,7 +138,8 @@ func (f *fakePrimary) probe() *PrimaryProbe {
 			f.logins++
 			return f.readOnly, f.err
 		},
-		Connect: func(context.Context, string) error { return nil },
+		Connect:      func(context.Context, string) error { return nil },
+		LeaseOverdue: func() bool { return false },
 	}
 }
 
@@ -176,6 +177,22 @@ func TestSQLPort(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A replica that reported this would keep the primary from continuing without semi-sync.
+func TestPartitionIsNoBlockedPort(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := &fakePrimary{err: errDial, receiver: state.ThreadConnecting}
+		probe := primary.probe()
+		for _, overdue := range []bool{true, false, true} {
+			probe.LeaseOverdue = func() bool { return overdue }
+			time.Sleep(quietInterval)
+			probe.test(t.Context())
+			if reported := probe.Unreachable() != ""; reported == overdue {
+				t.Errorf("lease overdue: %t; port reported: %t", overdue, reported)
+			}
+		}
+	})
 }
 
 func TestRejectedLoginIsNotRepeated(t *testing.T) {

@@ -28,6 +28,8 @@ const (
 type PrimaryProbe struct {
 	View            func() state.View
 	LastObservation func() state.Observation
+	// LeaseOverdue reports whether the primary's lease renewals have stopped arriving at this node.
+	LeaseOverdue func() bool
 	// Source returns this replica's connection settings, with the password.
 	Source func(context.Context) (mysql.SourceConfig, error)
 	// ReadOnly is [mysql.SourceIsReadOnly], and Connect is [mysql.ProbeTCP].
@@ -76,8 +78,11 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	}
 	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
 
+	// If nothing arrives from the primary either, the link has failed rather than its port. Gossip still shows it as
+	// alive through a third node. This node could not replace it, and a report would keep its commits waiting for that.
 	primary := view.Nodes[view.Primary.Node]
-	if !primary.Alive || !primary.Reachable || p.Unreachable() != primary.Node {
+	testable := primary.Alive && primary.Reachable && !p.LeaseOverdue()
+	if !testable || p.Unreachable() != primary.Node {
 		p.setUnreachable("")
 	}
 
@@ -86,7 +91,7 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 		interval = busyInterval
 	}
 	p.received = src.Retrieved
-	if !primary.Alive || !primary.Reachable || time.Since(p.testedAt) < interval {
+	if !testable || time.Since(p.testedAt) < interval {
 		return
 	}
 	p.testedAt = time.Now()
@@ -103,6 +108,7 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	case !connectFailed(err):
 		p.reachedAt = primary.SQLAddress
 		p.setUnreachable("")
+	case p.LeaseOverdue(): // the link failed during the test
 	case p.reachedAt == primary.SQLAddress || disconnected:
 		p.setUnreachable(primary.Node)
 	}

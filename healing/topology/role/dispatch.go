@@ -136,7 +136,7 @@ func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRe
 	if d.Local.PrimaryUnresponsive() {
 		return true
 	}
-	if slices.Contains(req.Override, guardFenced) && d.Local.leaseOverdue() {
+	if slices.Contains(req.Override, guardFenced) && d.Local.LeaseOverdue() {
 		return true
 	}
 

@@ -106,8 +106,8 @@ func (r *Reconciler) PrimaryUnresponsive() bool {
 	return overdue || record.Stage() == state.StageLeaseExpiring
 }
 
-// leaseOverdue reports whether the primary has not renewed its lease with this node for half the TTL.
-func (r *Reconciler) leaseOverdue() bool {
+// LeaseOverdue reports whether the primary has not renewed its lease with this node for half the TTL.
+func (r *Reconciler) LeaseOverdue() bool {
 	lease := r.record().CurrentLease()
 	liveness, _ := r.opts.LeaseVoter.Liveness()
 	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
