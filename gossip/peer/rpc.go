@@ -26,7 +26,7 @@ var routes = map[string]rpcHandler{
 	"GET /v1/account":    func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Account(ctx) },
 	"GET /v1/login":      func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Login(ctx, caller(r)) },
 	"GET " + configPath:  func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Config(ctx) },
-	"GET " + secretsPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return h.Secrets(), nil },
+	"GET " + secretsPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) { return secretsFor(h, r), nil },
 	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.PeerCheck(ctx, caller(r))
 	},

@@ -13,10 +13,22 @@ import (
 
 const secretsPath = "/v1/secrets"
 
+// secretsFor answers a query for this node's secrets. An arbiter does not get the fingerprint of a custom replication
+// password, from which it could guess a weak one.
+func secretsFor(h *Handlers, r *http.Request) model.Secrets {
+	secrets := h.Secrets()
+	if who, _ := r.Context().Value(callerKey{}).(certHolder); who.arbiter {
+		secrets.Password = ""
+	}
+	return secrets
+}
+
 // SecretsResult is what the sidecar at an address has shown of its secrets.
 type SecretsResult struct {
 	// Node is whom its certificate names; empty where none of this cluster's name was shown.
 	Node string
+	// Arbiter is true if that certificate is an arbiter's.
+	Arbiter bool
 	// CAFingerprint is the fingerprint of the one that vouches for it. Empty: none that is trusted
 	// here does, and the name is a mere claim.
 	CAFingerprint string
@@ -30,7 +42,7 @@ func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
 		if cluster, node, _ := names(unknown.Cert); cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
-			return SecretsResult{Node: node}
+			return SecretsResult{Node: node, Arbiter: isArbiter(unknown.Cert)}
 		}
 	}
 	if err != nil {
@@ -38,7 +50,7 @@ func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	}
 	defer func() { _ = conn.Close() }()
 	other := wireOf(conn).other
-	shown := SecretsResult{Node: other.node, CAFingerprint: other.authority}
+	shown := SecretsResult{Node: other.node, Arbiter: other.arbiter, CAFingerprint: other.authority}
 	resp, err := askOnce(ctx, conn, http.MethodGet, other.node+secretsPath)
 	if err != nil {
 		return shown
