@@ -11,6 +11,7 @@ type Secrets struct {
 // NodeSecrets are those of one node.
 type NodeSecrets struct {
 	Name      string `json:"name"`
+	Arbiter   bool   `json:"arbiter,omitempty"`
 	Reachable bool   `json:"there"`              // its sidecar has shown a certificate just now
 	Active    string `json:"uses" tell:"always"` // null: it is away, or uses one that is not valid here
 	// Valid are those that it is known to accept, the oldest first.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/container"
 	"resilver/config"
 )
@@ -16,8 +17,8 @@ import (
 // containerFlag has supervise be that of a container.
 const containerFlag = "container"
 
-// container is the first process of a container that has a mysqld and its sidecar. Any other
-// program that the container is asked to run takes this one's place.
+// container is the init process of a data node's or an arbiter's container. If the container is asked to run another
+// program, that program replaces this process.
 func (a *app) container(ctx context.Context, command []string, stop time.Duration) error {
 	if argv, other := container.Passthrough(command); other {
 		path, err := exec.LookPath(argv[0])
@@ -26,6 +27,13 @@ func (a *app) container(ctx context.Context, command []string, stop time.Duratio
 		}
 		return fmt.Errorf("run %s: %w", path, syscall.Exec(path, argv, a.Environ))
 	}
+	if container.IsArbiter(a.Environ) {
+		return container.RunArbiter(ctx, a.Environ, func(ring *clustersecret.Keyring, configFile string) error {
+			a.secret = ring
+			return a.run(ctx, configFile)
+		})
+	}
+
 	program, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("locate the resilver binary: %w", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/clustersecret"
+	"resilver/cmd/internal/container"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/sys/retry"
 )
@@ -27,8 +28,36 @@ func (a *app) secretCommand() *cobra.Command {
 			return told(a, c, (*admin.Client).Secrets, secretsText)
 		},
 	}
-	c.AddCommand(a.secretEndCommand())
+	c.AddCommand(a.secretArbiterCommand(), a.secretEndCommand())
 	return c
+}
+
+const secretArbiterHelp = `Print a credential for the arbiter whose host name is NAME. Run this in a data
+node's container; the cluster does not have to be running. Write the output to
+the arbiter's RESILVER_SECRET_FILE.
+
+The credential contains a certificate, its key and the gossip key. It gives no
+access to data or database passwords. Issue a new one after you add a new cluster
+secret, and before you add a removed arbiter again.`
+
+func (a *app) secretArbiterCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "arbiter NAME", Args: cobra.ExactArgs(1),
+		Short: "Print the credential that an arbiter's container gets instead of the cluster secret",
+		Long:  secretArbiterHelp,
+		RunE: func(_ *cobra.Command, args []string) error {
+			credential, err := container.ArbiterCredential(a.Environ, args[0])
+			if err != nil {
+				return &usageError{err}
+			}
+			if a.json() {
+				return a.printJSON(map[string]string{"credential": credential})
+			}
+
+			a.printf("%s\n", credential)
+			return nil
+		},
+	}
 }
 
 func (a *app) secretEndCommand() *cobra.Command {
@@ -41,7 +70,7 @@ func (a *app) secretEndCommand() *cobra.Command {
 			return a.ask(c, secretEnds+quickAnswer, func(daemon *admin.Client, ctx context.Context) error { return a.endSecret(ctx, daemon, req) })
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "proceed even if a running node lacks the new secret, the primary is unreachable, there is no quorum, or a rebuild is in progress")
+	c.Flags().BoolVar(&req.Force, "force", false, "proceed even if a running node lacks the new secret, the primary or an arbiter is unreachable, there is no quorum, or a rebuild is in progress")
 	return c
 }
 
@@ -68,7 +97,12 @@ func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.Rev
 	}
 	a.printf("done: keep only the new secret; you can remove its `new:` prefix\n")
 	for _, n := range now.Nodes {
-		if n.Active == "" {
+		switch {
+		case n.Active != "":
+		case n.Arbiter:
+			a.printf("the arbiter %s missed the rotation and cannot vote without a credential for the new secret\n", n.Name)
+			printFix(a.Stdout, clustersecret.CredentialHint(n.Name))
+		default:
 			a.printf("%s missed the rotation and needs the new secret to join again\n", n.Name)
 		}
 	}

@@ -13,64 +13,126 @@ import (
 // not the group's.
 const FindingID = "secret"
 
-// RotationHint says how a cluster gets another secret.
-const RotationHint = "generate a new secret with `" + GenerateCommand + "`, add it as a line `" + newMark + " SECRET` to every node's secret, then run `resilver secret end`"
+// RotationHint says how to replace a cluster's secret.
+const RotationHint = "generate a new secret with `" + GenerateCommand + "`, add it as a line `" + newMark + " SECRET` to every data node's secret, then run `resilver secret end`"
 
-// Findings are what an operator should know of this node's secrets and of those of the others.
-func (r *Keyring) Findings(others Peers) (out []admin.Finding) {
+// findings collects problems with secrets.
+type findings []admin.Finding
+
+func (f *findings) add(v model.Verdict, node, hint, format string, args ...any) {
+	*f = append(*f, admin.Finding{ID: FindingID, Verdict: v, Node: node, Text: fmt.Sprintf(format, args...), Hint: hint})
+}
+
+// Findings returns what an operator should know about the secrets of this node and of the others.
+func (r *Keyring) Findings(others Peers) []admin.Finding {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	say := func(v model.Verdict, node, cure, format string, args ...any) {
-		out = append(out, admin.Finding{ID: FindingID, Verdict: v, Node: node, Text: fmt.Sprintf(format, args...), Hint: cure})
+
+	if excluded := r.exclusionFindings(others); len(excluded) > 0 {
+		return excluded
 	}
-	oldest, newest, source := r.valid[0], r.valid[len(r.valid)-1], r.o.Source
-	apart := others.NamesWhere(func(p Peer) bool { // one that has yet to hear of an end is not
-		return p.Reachable && (p.ValidSecrets() == nil || p.ValidSecrets()[0] != oldest.id && !slices.Contains(r.ended, p.ValidSecrets()[0]))
-	})
-	switch cure := "put the cluster's secret into " + source + ", and restart the container of " + r.o.Node + " if it does not pick up the change"; {
-	case oldest.id == r.outcast:
-		say(model.Fail, "", cure, "the secret of %s, in %s, was revoked: the node is excluded from the cluster and changes no accounts", r.o.Node, source)
-		return out
-	case others.most(false, func(p Peer) bool { return slices.Contains(apart, p.Node) }):
-		say(model.Fail, "", cure, "the secret of %s, in %s, differs from that of %s: the node is excluded from the cluster and changes no accounts", r.o.Node, source, strings.Join(apart, ", "))
-		return out
-	case len(apart) > 0 && !others.most(true, func(p Peer) bool { return p.Reachable && !slices.Contains(apart, p.Node) }):
-		say(model.Fail, "", "compare the secrets and restore the one that was changed", "the secret of %s, in %s, differs from that of %s, and neither has a majority: no accounts are changed",
-			r.o.Node, source, strings.Join(apart, ", "))
-		return out
+	return slices.Concat(r.peerFindings(others), r.fileFindings(), r.rotationFindings(others))
+}
+
+// hasOtherSecret reports whether p runs with a different secret. A peer that has yet to learn of a revocation does not.
+func (r *Keyring) hasOtherSecret(p Peer) bool {
+	valid := p.ValidSecrets()
+	return p.Reachable && (valid == nil || valid[0] != r.valid[0].id && !slices.Contains(r.ended, valid[0]))
+}
+
+// exclusionFindings says why this node is excluded from the cluster, if it is.
+func (r *Keyring) exclusionFindings(others Peers) (out findings) {
+	node, source := r.o.Node, r.o.Source
+	apart := strings.Join(others.NamesWhere(r.hasOtherSecret), ", ")
+	hasSameSecret := func(p Peer) bool { return p.Reachable && !r.hasOtherSecret(p) }
+
+	isRevoked := r.valid[0].id == r.outcast
+	isOutvoted := others.most(false, r.hasOtherSecret)
+	isTied := apart != "" && !others.most(true, hasSameSecret)
+
+	hint := "put the cluster's secret into " + source + ", and restart the container of " + node + " if it does not pick up the change"
+	switch {
+	case r.o.Arbiter && (isRevoked || isOutvoted || isTied):
+		out.add(model.Fail, "", CredentialHint(node), "the credential of %s, in %s, was not issued from the data nodes' secret: the arbiter is excluded from the cluster", node, source)
+	case isRevoked:
+		out.add(model.Fail, "", hint, "the secret of %s, in %s, was revoked: the node is excluded from the cluster and changes no accounts", node, source)
+	case isOutvoted:
+		out.add(model.Fail, "", hint, "the secret of %s, in %s, differs from that of %s: the node is excluded from the cluster and changes no accounts", node, source, apart)
+	case isTied:
+		out.add(model.Fail, "", "compare the secrets and restore the one that was changed", "the secret of %s, in %s, differs from that of %s, and neither has a majority: no accounts are changed",
+			node, source, apart)
 	}
+	return out
+}
+
+// peerFindings names the nodes that have a different secret or replication password.
+func (r *Keyring) peerFindings(others Peers) (out findings) {
 	if differ := others.NamesWhere(r.otherPassword); len(differ) > 0 {
-		say(admin.Warn, "", "give all nodes the same RESILVER_MYSQL_REPLICATION_PASSWORD_FILE, or none",
+		out.add(admin.Warn, "", "give all data nodes the same RESILVER_MYSQL_REPLICATION_PASSWORD_FILE, or none",
 			"%s has a different replication password than %s: the account gets the password shared by a majority that includes the primary", r.o.Node, strings.Join(differ, ", "))
 	}
-	for _, node := range apart {
-		say(admin.Warn, node, "give "+node+" the cluster's secret; if it has only the new secret, run `resilver secret end`", "%s has a different secret and is excluded from the cluster", node)
+
+	for _, p := range others {
+		switch {
+		case !r.hasOtherSecret(p):
+		case p.Arbiter:
+			out.add(admin.Warn, p.Node, CredentialHint(p.Node), "the arbiter %s has a credential for a different secret and is excluded from the cluster", p.Node)
+		default:
+			out.add(admin.Warn, p.Node, "give "+p.Node+" the cluster's secret; if it has only the new secret, run `resilver secret end`", "%s has a different secret and is excluded from the cluster", p.Node)
+		}
 	}
-	if why := oldest.text.Simple(); why != "" {
-		say(admin.Warn, "", RotationHint, "the cluster's secret %s: anyone who can connect to a node could guess it", why)
+	return out
+}
+
+// fileFindings reports problems with this node's secret file and with the files of its keys.
+func (r *Keyring) fileFindings() (out findings) {
+	oldest, source := r.valid[0], r.o.Source
+	replaceHint := "replace it with the output of `" + GenerateCommand + "`"
+	restoreHint := "restore it above the line `" + newMark + " SECRET`, or run `resilver secret end`"
+	if r.o.Arbiter {
+		replaceHint, restoreHint = CredentialHint(r.o.Node), CredentialHint(r.o.Node)
+	}
+
+	if why := oldest.weakness(); why != "" {
+		out.add(admin.Warn, "", RotationHint, "the cluster's secret %s: anyone who can connect to a node could guess it", why)
 	}
 	for _, m := range r.after(oldest) {
-		if why := m.text.Simple(); why != "" {
-			say(admin.Warn, "", "replace it with the output of `"+GenerateCommand+"`", "the new secret in %s is rejected: it %s", source, why)
+		if why := m.weakness(); why != "" {
+			out.add(admin.Warn, "", replaceHint, "the new secret in %s is rejected: it %s", source, why)
 		}
 	}
 	if last := len(r.file) - 1; last >= 0 && slices.Contains(r.ended, r.file[last].id) {
-		say(admin.Warn, "", "replace it with the output of `"+GenerateCommand+"`", "the last secret in %s is rejected: it was revoked", source)
+		out.add(admin.Warn, "", replaceHint, "the last secret in %s is rejected: it was revoked", source)
 	}
+
 	switch {
 	case r.unread != nil:
-		say(admin.Warn, "", "correct "+source+"; the previous secrets stay in use until a restart", "%v", r.unread)
+		out.add(admin.Warn, "", "correct "+source+"; the previous secrets stay in use until a restart", "%v", r.unread)
 	case index(r.file, oldest.id) < 0:
-		say(admin.Warn, "", "restore it above the line `"+newMark+" SECRET`, or run `resilver secret end`", "%s lacks the cluster's secret: a restart would exclude %s from the cluster", source, r.o.Node)
+		out.add(admin.Warn, "", restoreHint, "%s lacks the cluster's secret: a restart would exclude %s from the cluster", source, r.o.Node)
 	}
 	if r.unsaved != nil {
-		say(admin.Warn, "", "free disk space on "+r.o.Node+"; resilver retries automatically", "%v", r.unsaved)
+		out.add(admin.Warn, "", "free disk space on "+r.o.Node+"; resilver retries automatically", "%v", r.unsaved)
 	}
-	switch lack := others.NamesWhere(func(p Peer) bool { return p.Lacks(newest.id) && !slices.Contains(apart, p.Node) }); {
-	case len(r.valid) > 1 && len(lack) > 0:
-		say(admin.Warn, "", "add the new secret on those nodes too, then run `resilver secret end`", "a new secret is valid on %s, but not yet on %s", r.o.Node, strings.Join(lack, ", "))
-	case len(r.valid) > 1:
-		say(admin.Warn, "", "run `resilver secret end`", "a new secret is valid, and the old one is not revoked yet")
+	return out
+}
+
+// rotationFindings names the next step of a rotation that has begun.
+func (r *Keyring) rotationFindings(others Peers) (out findings) {
+	if len(r.valid) == 1 {
+		return nil
+	}
+	newest := r.valid[len(r.valid)-1]
+	lacksNewest := func(p Peer) bool { return p.Lacks(newest.id) && !r.hasOtherSecret(p) }
+
+	if lack := others.NamesWhere(func(p Peer) bool { return lacksNewest(p) && !p.Arbiter }); len(lack) > 0 {
+		out.add(admin.Warn, "", "add the new secret on those nodes too, then run `resilver secret end`", "a new secret is valid on %s, but not yet on %s", r.o.Node, strings.Join(lack, ", "))
+	}
+	for _, arbiter := range others.NamesWhere(func(p Peer) bool { return lacksNewest(p) && p.Arbiter }) {
+		out.add(admin.Warn, arbiter, CredentialHint(arbiter)+", then run `resilver secret end`", "the arbiter %s has no credential for the new secret yet", arbiter)
+	}
+	if len(out) == 0 {
+		out.add(admin.Warn, "", "run `resilver secret end`", "a new secret is valid, and the old one is not revoked yet")
 	}
 	return out
 }

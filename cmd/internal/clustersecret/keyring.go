@@ -20,9 +20,10 @@ import (
 // have them still.
 const endedFile = "ended-secrets.json"
 
-// Options of a Ring.
+// Options configure a Keyring.
 type Options struct {
 	Cluster, Node string
+	Arbiter       bool                   // Read returns a credential instead of secrets
 	Read          func() (string, error) // the text that has the secrets
 	Source        string                 // where that is, for messages: a file or a variable
 	Dir           string                 // for the keys
@@ -50,39 +51,82 @@ type Keyring struct {
 
 // Open reads the secrets, and writes the keys.
 func Open(o Options) (*Keyring, error) {
-	r := &Keyring{o: o}
-	if r.read(); r.unread != nil {
-		return nil, r.unread
-	} else if len(r.file) == 0 {
-		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, GenerateCommand)
-	}
-	if _, err := statedir.Load(filepath.Join(o.StateDir, endedFile), &r.ended); err != nil {
-		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s", err, o.Source)
-	}
-	r.stored = len(r.ended)
-	oldest := materialOf(rand.Text() + rand.Text()) // with an ended one it would be at one with the nodes that were removed
-	if i := slices.IndexFunc(r.file, func(m material) bool { return !slices.Contains(r.ended, m.id) }); i >= 0 {
-		oldest = r.file[i]
-	} else {
-		r.outcast = oldest.id
-	}
-	if n := len(oldest.text.Reveal()); n < least {
-		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, GenerateCommand)
+	r, err := load(o)
+	if err != nil {
+		return nil, err
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	if r.set(oldest, oldest.id); r.unsaved != nil {
+
+	r.set(r.valid[0], r.valid[0].id)
+	if r.unsaved != nil {
 		return nil, r.unsaved
 	}
 	return r, nil
 }
 
+// load determines the valid secrets without writing anything.
+func load(o Options) (*Keyring, error) {
+	r := &Keyring{o: o}
+	r.read()
+	if r.unread != nil {
+		return nil, r.unread
+	}
+	if len(r.file) == 0 {
+		return nil, fmt.Errorf("%s contains no secret: generate one with `%s` and give it to all nodes", o.Source, GenerateCommand)
+	}
+
+	if _, err := statedir.Load(filepath.Join(o.StateDir, endedFile), &r.ended); err != nil {
+		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s", err, o.Source)
+	}
+	r.stored = len(r.ended)
+
+	// If all secrets are revoked, a random one isolates the node. A revoked one would connect it to removed nodes.
+	oldest := materialOf(rand.Text() + rand.Text())
+	if i := slices.IndexFunc(r.file, func(m material) bool { return !slices.Contains(r.ended, m.id) }); i >= 0 {
+		oldest = r.file[i]
+	} else {
+		r.outcast = oldest.id
+	}
+	if n := len(oldest.text.Reveal()); n < least && !oldest.isIssued() {
+		return nil, fmt.Errorf("the cluster's secret has only %d characters: generate one with `%s`", n, GenerateCommand)
+	}
+
+	r.valid = r.validFrom(oldest)
+	return r, nil
+}
+
+// read updates r.file. It keeps the previous contents if the file is unusable, as a credential is while it is rewritten.
 func (r *Keyring) read() {
 	text, err := r.o.Read()
-	if r.unread = err; err == nil && text != r.text {
-		r.text, r.file = text, parse(text)
+	if err != nil {
+		r.unread = err
+		return
 	}
+	if text == r.text && len(r.file) > 0 {
+		r.unread = nil
+		return
+	}
+
+	file, err := r.o.materials(text)
+	r.unread = err
+	if err != nil {
+		return
+	}
+	r.text, r.file = text, file
+	if r.o.Arbiter {
+		r.written = "" // a renewed credential has new certificates for the same secrets
+	}
+}
+
+// validFrom returns oldest and the acceptable secrets that follow it in the file.
+func (r *Keyring) validFrom(oldest material) []material {
+	if i := index(r.file, oldest.id); i >= 0 {
+		oldest = r.file[i] // a renewed credential has a newer certificate
+	}
+	newer := slices.DeleteFunc(r.after(oldest), func(m material) bool { return m.weakness() != "" })
+	return slices.Insert(newer, 0, oldest)
 }
 
 // after are the secrets of the file that may follow the oldest valid one. That one stays valid
@@ -103,7 +147,7 @@ func index(in []material, id string) int {
 
 // set has these be the oldest and the one in use, and brings the disk in step.
 func (r *Keyring) set(oldest material, uses string) {
-	r.valid = slices.Insert(slices.DeleteFunc(r.after(oldest), func(m material) bool { return m.text.Simple() != "" }), 0, oldest)
+	r.valid = r.validFrom(oldest)
 	if r.uses = uses; index(r.valid, uses) < 0 {
 		r.uses = oldest.id
 	}
@@ -190,24 +234,35 @@ func (r *Keyring) RevokeBefore(id string) error {
 	return r.unsaved
 }
 
-// Passwords are those of the sidecar's own account and of the replication account.
+// Passwords returns those of the sidecar's own account and of the replication account. It is for data nodes only.
 func (r *Keyring) Passwords() (own, replication secret.Secret) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.valid[0].ownPassword(), r.valid[0].replicationPassword()
 }
 
-// QuorumAgrees says that most voters have this node's oldest secret for theirs, and no other password of
-// an operator's own for the replication account.
+// QuorumAgrees reports whether a quorum has the same oldest secret and the same custom replication password as this node.
+//
+// An arbiter has no password. It completes the quorum while a data node is down, but not while data nodes disagree
+// about the password: it would side with both.
 func (r *Keyring) QuorumAgrees(others Peers) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	id := r.valid[0].id
-	return id != r.outcast && others.most(true, func(p Peer) bool { return p.ValidSecrets() != nil && p.ValidSecrets()[0] == id && !r.otherPassword(p) })
+	disputed := slices.ContainsFunc(others, r.otherPassword)
+	agrees := func(p Peer) bool {
+		if p.Arbiter && disputed {
+			return false
+		}
+		return p.ValidSecrets() != nil && p.ValidSecrets()[0] == id && !r.otherPassword(p)
+	}
+	return id != r.outcast && others.most(true, agrees)
 }
 
+// otherPassword reports whether this node and p are data nodes with different custom replication passwords.
 func (r *Keyring) otherPassword(p Peer) bool {
-	return p.Reported != nil && p.Reported.Password != r.password
+	return !r.o.Arbiter && !p.Arbiter && p.Reported != nil && p.Reported.Password != r.password
 }
 
 // SetCustomPassword tells of a password for the replication account that is not made of the secret.
@@ -221,7 +276,7 @@ func (r *Keyring) SetCustomPassword(password secret.Secret) {
 func (r *Keyring) WeakReason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.valid[0].text.Simple()
+	return r.valid[0].weakness()
 }
 
 // Source is where the secrets are read.
@@ -234,8 +289,13 @@ func (r *Keyring) File(name string) string { return filepath.Join(r.o.Dir, name)
 // is known to all who had that secret then. So it bears a seal, as a comment in its key file.
 const sealMark = "# "
 
-// Seal marks the text of a key file as made while no older secret than this node's was valid.
+// Seal marks the text of a key file as created while no older secret than this node's was valid. An arbiter cannot
+// seal, so the data nodes soon replace a key that it has created.
 func (r *Keyring) Seal(key string) string {
+	if r.o.Arbiter {
+		return key
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return key + r.valid[0].seal(key)

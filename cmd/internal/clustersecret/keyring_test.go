@@ -56,7 +56,7 @@ func three(t *testing.T, file string) cluster {
 func (c cluster) seenBy(n *node) (out Peers) {
 	own := n.Reload()
 	for _, m := range c {
-		p := Peer{Node: m.o.Node, Voter: true, Reachable: m.Keyring != nil}
+		p := Peer{Node: m.o.Node, Voter: true, Arbiter: m.o.Arbiter, Reachable: m.Keyring != nil}
 		if p.Reachable {
 			if says := m.Reload(); slices.Contains(own.Valid, says.Active) {
 				if p.Active = says.Active; slices.Contains(says.Valid, own.Active) {

@@ -6,6 +6,9 @@
 // secret from its own file. Passwords derive from the oldest valid secret, so they change only when that secret can
 // no longer be used to fetch them.
 //
+// An arbiter never gets the secret. It gets a credential with the keys that were derived for it, and follows the same
+// rotation protocol with those.
+//
 // The package changes no server and opens no connection. It may import any package except resilver-lab's.
 package clustersecret
 
@@ -16,7 +19,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -43,14 +45,28 @@ const (
 	// newMark begins the line of a further secret: a secret itself may have several lines.
 	newMark = "new:"
 	least   = 16 // characters, as all releases had it
-	// validity is that of a node's certificate, which is made anew at every start.
+	// validity is the lifetime of a data node's certificate, which is issued again at every start.
 	validity = 10 * 365 * 24 * time.Hour
+	// arbiterValidity makes an arbiter's certificate last as long as the CA, because an arbiter cannot renew it.
+	// `node remove` and a rotation of the secret revoke it.
+	arbiterValidity = 100 * 365 * 24 * time.Hour
 )
 
-// material is one secret.
+// material is one secret or, on an arbiter, the keys that were issued from it.
 type material struct {
-	id   string // the fingerprint of its authority
-	text secret.Secret
+	id     string // the fingerprint of its CA
+	text   secret.Secret
+	issued nodeKeys
+}
+
+func (m material) isIssued() bool { return m.issued != nodeKeys{} }
+
+// weakness says why the secret could be guessed, or returns "". Only data nodes can tell.
+func (m material) weakness() string {
+	if m.isIssued() {
+		return ""
+	}
+	return m.text.Simple()
 }
 
 func materialOf(text string) material {
@@ -98,41 +114,67 @@ func (m material) ownPassword() secret.Secret { return m.word("account", 32) }
 // replicationPassword has the 32 characters that MySQL takes at most for a source.
 func (m material) replicationPassword() secret.Secret { return m.word("replication", 24) }
 
-// certificates are that of the secret's authority, and one of it for the node, with its key.
-func (m material) certificates(o Options) (authority, node []byte, err error) {
-	dir, err := os.MkdirTemp(o.Dir, "authority")
-	if err != nil {
-		return nil, nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	out := filepath.Join(dir, "issued")
-	if err := peer.InitCAFromSeed(dir, o.Cluster, m.derive("authority")); err != nil {
-		return nil, nil, err
-	}
-	if err := peer.Issue(dir, out, o.Cluster, o.Node, []string{o.Node}, validity); err != nil {
-		return nil, nil, err
-	}
-	authority, noAuthority := os.ReadFile(filepath.Join(dir, peer.CACertFile))
-	cert, noCert := os.ReadFile(filepath.Join(out, o.Node+".crt"))
-	key, noKey := os.ReadFile(filepath.Join(out, o.Node+".key"))
-	return authority, slices.Concat(cert, key), errors.Join(noAuthority, noCert, noKey)
+// nodeKeys are what one node needs from one secret to take part in the cluster.
+type nodeKeys struct {
+	Secret     string `json:"secret"` //nolint:gosec // only the secret's fingerprint
+	CA         string `json:"ca"`     // the CA certificate, in PEM
+	CertAndKey string `json:"cert_and_key"`
+	GossipKey  string `json:"gossip_key"`
 }
 
-// write makes in o.Dir what a bundle of `resilver setup` has for a node. The certificate comes
-// before the authorities: one that is ended must outlast it, and one that is added is not used yet.
+// keysFor returns the keys for o.Node. If m is a secret, it issues a new certificate, using o.Dir for temporary files.
+func (m material) keysFor(o Options) (keys nodeKeys, err error) {
+	if m.isIssued() {
+		return m.issued, nil
+	}
+
+	dir, err := os.MkdirTemp(o.Dir, "authority")
+	if err != nil {
+		return keys, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
+	if err := peer.InitCAFromSeed(dir, o.Cluster, m.derive("authority")); err != nil {
+		return keys, err
+	}
+	issue, lifetime := peer.Issue, validity
+	if o.Arbiter {
+		issue, lifetime = peer.IssueArbiter, arbiterValidity
+	}
+	out := filepath.Join(dir, "issued")
+	if err := issue(dir, out, o.Cluster, o.Node, []string{o.Node}, lifetime); err != nil {
+		return keys, err
+	}
+
+	ca, caErr := os.ReadFile(filepath.Join(dir, peer.CACertFile))
+	cert, certErr := os.ReadFile(filepath.Join(out, o.Node+".crt"))
+	key, keyErr := os.ReadFile(filepath.Join(out, o.Node+".key"))
+	keys = nodeKeys{Secret: m.id, CA: string(ca), CertAndKey: string(cert) + string(key), GossipKey: m.word("gossip", 32).Reveal()}
+	return keys, errors.Join(caErr, certErr, keyErr)
+}
+
+// write creates the files in o.Dir that a bundle of `resilver setup` would provide. It writes the certificate before
+// the CAs: a revoked CA must outlast the certificate that it signed, and a new CA is not in use yet.
 func write(o Options, valid []material, uses string) error {
-	var authorities, own []byte
+	var all []nodeKeys
+	var authorities string
 	for _, m := range valid {
-		authority, node, err := m.certificates(o)
+		keys, err := m.keysFor(o)
 		if err != nil {
 			return err
 		}
-		if authorities = append(authorities, authority...); m.id == uses {
-			own = node
-		}
+		all = append(all, keys)
+		authorities += keys.CA
 	}
-	line := func(s secret.Secret) []byte { return []byte(s.Reveal() + "\n") }
-	save := func(name string, text []byte) error { return statedir.Save(filepath.Join(o.Dir, name), text) }
-	return errors.Join(save(CertFile, own), save(peer.CACertFile, authorities), save(bundle.GossipKeyFile, line(valid[0].word("gossip", 32))),
-		save(ReplicationFile, line(valid[0].replicationPassword())))
+
+	save := func(name, text string) error { return statedir.Save(filepath.Join(o.Dir, name), []byte(text)) }
+	err := errors.Join(
+		save(CertFile, all[index(valid, uses)].CertAndKey),
+		save(peer.CACertFile, authorities),
+		save(bundle.GossipKeyFile, all[0].GossipKey+"\n"),
+	)
+	if o.Arbiter {
+		return err
+	}
+	return errors.Join(err, save(ReplicationFile, valid[0].replicationPassword().Reveal()+"\n"))
 }

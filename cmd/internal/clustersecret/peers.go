@@ -10,6 +10,7 @@ import (
 type Peer struct {
 	Node      string // empty: an address of the join list where nobody answers
 	Voter     bool
+	Arbiter   bool
 	Reachable bool           // it has shown a certificate
 	Active    string         // the secret that has made it; empty: one that is not valid here
 	Reported  *model.Secrets // nil: it refuses this node, or is of an earlier release

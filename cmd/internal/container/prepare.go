@@ -5,8 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"resilver/cmd/internal/bundle"
@@ -40,14 +40,8 @@ func stateDirOf(environ lookup) string {
 // prepare finds the server, and writes the configuration of the sidecar with its keys.
 func prepare(ctx context.Context, o Options) (*node, error) {
 	n := &node{o: o, environ: lookupIn(o.Environ)}
-	name, cluster := nodeName(n.environ), n.environ("RESILVER_CLUSTER_NAME")
-	if err := errors.Join(peer.CheckName("node", name), peer.CheckName("cluster", cluster)); err != nil {
-		return nil, fmt.Errorf("check RESILVER_CLUSTER_NAME (the cluster name) and the host name (the node name): %w", err)
-	}
-	if err := errors.Join(os.MkdirAll(runDir, 0o755), os.RemoveAll(keysDir)); err != nil {
-		return nil, err
-	}
-	ring, err := secretIn(n.environ, keysDir)
+	name := nodeName(n.environ)
+	ring, err := prepareKeys(n.environ)
 	if err != nil {
 		return nil, err
 	}
@@ -65,17 +59,49 @@ func prepare(ctx context.Context, o Options) (*node, error) {
 	return n, err
 }
 
-// configure writes the sidecar's configuration: what variables say, and what follows from
-// there being a container.
-func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Config, error) {
-	key := ring.File
-	otherwise := map[string]string{
-		"node.name": name, "mysql.socket": n.server.socket, "mysql.service.kind": config.ServiceSupervise,
-		"cluster.gossip_key_file": key(bundle.GossipKeyFile), "cluster.tls.ca": key(peer.CACertFile), "cluster.tls.cert": key(clustersecret.CertFile), "cluster.tls.key": key(clustersecret.CertFile),
-		"mysql.replication.user": clustersecret.ReplicationUser, "mysql.replication.password_file": key(clustersecret.ReplicationFile),
-		"policy.former_primary": config.FormerPrimaryReadOnly, "policy.open_primary": config.OpenPrimaryAuto, "donor.os_user": "nobody",
-		"http.listen": "0.0.0.0:" + httpPort, // of a network that is the container's own
+func checkNames(environ lookup) error {
+	err := errors.Join(peer.CheckName("node", nodeName(environ)), peer.CheckName("cluster", environ("RESILVER_CLUSTER_NAME")))
+	if err != nil {
+		return fmt.Errorf("check RESILVER_CLUSTER_NAME (the cluster name) and the host name (the node name): %w", err)
 	}
+	return nil
+}
+
+// prepareKeys replaces the keys of the container's previous start.
+func prepareKeys(environ lookup) (*clustersecret.Keyring, error) {
+	if err := checkNames(environ); err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.MkdirAll(runDir, 0o755), os.RemoveAll(keysDir)); err != nil {
+		return nil, err
+	}
+	return secretIn(environ, keysDir)
+}
+
+// memberDefaults returns the default settings that data nodes and arbiters share, by configuration key.
+func memberDefaults(name string, ring *clustersecret.Keyring) map[string]string {
+	return map[string]string{
+		"node.name":               name,
+		"cluster.gossip_key_file": ring.File(bundle.GossipKeyFile),
+		"cluster.tls.ca":          ring.File(peer.CACertFile),
+		"cluster.tls.cert":        ring.File(clustersecret.CertFile),
+		"cluster.tls.key":         ring.File(clustersecret.CertFile),
+		"http.listen":             "0.0.0.0:" + httpPort, // the container has its own network
+	}
+}
+
+// configure writes and loads a data node's configuration.
+func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Config, error) {
+	otherwise := memberDefaults(name, ring)
+	maps.Copy(otherwise, map[string]string{
+		"mysql.socket":                    n.server.socket,
+		"mysql.service.kind":              config.ServiceSupervise,
+		"mysql.replication.user":          clustersecret.ReplicationUser,
+		"mysql.replication.password_file": ring.File(clustersecret.ReplicationFile),
+		"policy.former_primary":           config.FormerPrimaryReadOnly,
+		"policy.open_primary":             config.OpenPrimaryAuto,
+		"donor.os_user":                   "nobody",
+	})
 	if n.server.flavor == flavorMariaDB {
 		var err error
 		if otherwise["mysql.password_file"], err = ownPasswordFile(ring, stateDirOf(n.environ)); err != nil {
@@ -85,19 +111,26 @@ func (n *node) configure(name string, ring *clustersecret.Keyring) (*config.Conf
 	if _, limit, err := sandbox.MemoryAvailable(); err == nil && limit > 0 {
 		otherwise["rebuild.mariabackup.use_memory"] = config.Size(min(max(limit/8, leastPrepares), mostPrepares)).String()
 	}
-	environ, err := ownSecrets(n.o.Environ, keysDir)
+
+	if err := writeConfig(n.o.Environ, otherwise); err != nil {
+		return nil, err
+	}
+	return config.LoadFile(configPath)
+}
+
+const configPath = runDir + "/" + bundle.ConfigFile
+
+// writeConfig writes the configuration file from the environment. Keys without a variable get their defaults.
+func writeConfig(environ []string, defaults map[string]string) error {
+	environ, err := ownSecrets(environ, keysDir)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	text, err := config.FromEnvironment(environ, otherwise)
+	text, err := config.FromEnvironment(environ, defaults)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	path := filepath.Join(runDir, bundle.ConfigFile)
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil { //nolint:gosec // no secret is in it
-		return nil, err
-	}
-	return config.LoadFile(path)
+	return os.WriteFile(configPath, []byte(text), 0o644) //nolint:gosec // it contains no secret
 }
 
 const httpPort = "7375"

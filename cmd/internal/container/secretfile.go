@@ -39,13 +39,28 @@ func Secret(environ []string) (*clustersecret.Keyring, error) {
 }
 
 func secretIn(environ lookup, dir string) (*clustersecret.Keyring, error) {
-	if environ(secretVariable)+environ(secretVariable+"_FILE") == "" {
-		return nil, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: generate a secret with `%s` and give it to all nodes", secretVariable, clustersecret.GenerateCommand)
+	o, err := secretOptions(environ, dir)
+	if err != nil {
+		return nil, err
 	}
-	return clustersecret.Open(clustersecret.Options{
-		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Dir: dir, StateDir: stateDirOf(environ),
+	return clustersecret.Open(o)
+}
+
+// secretOptions says where the cluster secret is read from or, on an arbiter, the credential.
+func secretOptions(environ lookup, dir string) (clustersecret.Options, error) {
+	o := clustersecret.Options{
+		Cluster: environ("RESILVER_CLUSTER_NAME"), Node: nodeName(environ), Arbiter: isArbiter(environ), Dir: dir, StateDir: stateDirOf(environ),
 		Source: cmp.Or(environ(secretVariable+"_FILE"), secretVariable), Read: func() (string, error) { return orFile(environ, secretVariable) },
-	})
+	}
+	if environ(secretVariable)+environ(secretVariable+"_FILE") != "" {
+		return o, nil
+	}
+
+	hint := "generate a secret with `" + clustersecret.GenerateCommand + "` and give it to all data nodes"
+	if o.Arbiter {
+		hint = clustersecret.CredentialHint(o.Node)
+	}
+	return o, fmt.Errorf("neither %[1]s_FILE nor %[1]s is set: %s", secretVariable, hint)
 }
 
 // ownPasswordFile has the password of the sidecar's account, as the server has it. That outlasts

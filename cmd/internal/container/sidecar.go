@@ -5,13 +5,11 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
 
-	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/sidecar"
 	"resilver/healing/node/service"
 	"resilver/watchdog/sys/retry"
@@ -27,7 +25,7 @@ const (
 // nothing that happens to it happens to the server.
 func (n *node) runSidecar(ctx context.Context) {
 	for ctx.Err() == nil {
-		cmd := exec.CommandContext(ctx, n.o.Binary, "run", "--container", "--config", filepath.Join(runDir, bundle.ConfigFile))
+		cmd := exec.CommandContext(ctx, n.o.Binary, "run", "--container", "--config", configPath)
 		cmd.Env, cmd.Stdout, cmd.Stderr = n.o.Environ, n.o.Stdout, n.o.Stderr
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

@@ -26,6 +26,7 @@ type Arbiter struct {
 
 	voter   *role.Arbiter
 	witness *liveness.PortWitness
+	secret  *secretSync // nil outside containers
 }
 
 func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
@@ -35,7 +36,7 @@ func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
 	a.nodeMetrics.setRole(state.RoleArbiter)
 	a.nodeMetrics.setServesWrites(false) // ResilverNoPrimary ignores a cluster in which a node lacks this metric
 
-	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildEvents)
+	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents)
 }
 
 func (a *Arbiter) buildVoter() error {
@@ -52,7 +53,7 @@ func (a *Arbiter) handlers() peer.Handlers {
 		Lease:   a.leases.Handle,
 		Renew:   a.handleLeaseRenewal,
 		Voter:   a.voter,
-		Secrets: func() model.Secrets { return model.Secrets{} },
+		Secrets: a.secretStatus,
 		Config:  func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
 		PeerCheck: func(ctx context.Context, caller string) (model.PeerCheck, error) {
 			return a.checkWayBack(ctx, caller), nil
@@ -78,7 +79,7 @@ func (a *Arbiter) Run(ctx context.Context) (err error) {
 
 	g, ctx := errgroup.WithContext(ctx)
 	a.serveHTTP(ctx, g, arbiterAPI{a}, ready)
-	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.keepReporting, a.witness.Run} {
+	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.keepReporting, a.witness.Run, a.followSecret} {
 		g.Go(func() error { return run(ctx) })
 	}
 

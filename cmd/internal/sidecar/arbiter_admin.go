@@ -22,6 +22,7 @@ type arbiterAPI struct{ *Arbiter }
 func (a arbiterAPI) Status(context.Context) (admin.Status, error) {
 	view, group := a.gossip.View(), a.leases.State()
 	out := a.clusterStatus(view, group, state.WritesOf(view, group.ClusterRecord(view.Self), a.maxReportAge()))
+	out.Secret = a.secretFindings()
 	out.Verdict = admin.VerdictOf(out)
 	return out, nil
 }
@@ -47,6 +48,7 @@ func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 	found := doctor.EvaluateArbiter(doctor.Facts{Node: a.cfg.Node.Name, Quorum: group.Quorum, Members: len(group.Members), Peers: a.checkPeers(ctx)})
 	disk := statedir.ProbeWrite(a.cfg.StateDir)
 	found.StateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
+	found = append(found, a.secretFindings()...)
 	return admin.Doctor{Node: a.cfg.Node.Name, Config: a.configPath(), OK: found.OK(), Findings: found}, nil
 }
 
@@ -85,10 +87,6 @@ func (a arbiterAPI) Switchover(context.Context, model.SwitchoverRequest, string)
 
 func (a arbiterAPI) SetWritable(context.Context, admin.SetWritableRequest, string) error {
 	return a.needsDataNode()
-}
-
-func (a arbiterAPI) Secrets(context.Context) (admin.Secrets, error) {
-	return admin.Secrets{}, a.needsDataNode()
 }
 
 func (a arbiterAPI) RevokeOldSecrets(context.Context, admin.RevokeSecretsRequest, string) (admin.Secrets, error) {

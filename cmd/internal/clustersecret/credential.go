@@ -1,0 +1,108 @@
+package clustersecret
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"resilver/config/quote"
+	"resilver/gossip/peer"
+)
+
+// credentialMark begins an arbiter's credential, and distinguishes it from a cluster secret.
+const credentialMark = "resilver-arbiter-credential:" //nolint:gosec // only a prefix
+
+// credential is what an arbiter gets instead of the cluster secret. Neither a database password nor the CA key can be
+// computed from it. It has keys for each valid secret, so that the arbiter can take part in a rotation.
+type credential struct {
+	Cluster string     `json:"cluster"`
+	Node    string     `json:"node"`
+	Keys    []nodeKeys `json:"keys"` // those of the oldest secret first
+}
+
+// CredentialHint says how to create or renew the credential of an arbiter.
+func CredentialHint(arbiter string) string {
+	return "run `resilver secret arbiter " + quote.Shell(arbiter) + "` on a data node, and write its output to the secret file of " + arbiter
+}
+
+// IssueCredential returns a new credential for an arbiter, as one line of text. The options are a data node's. It
+// changes none of that node's files, so it can run next to the sidecar or before the first start.
+func IssueCredential(o Options, arbiter string) (text string, err error) {
+	if err := peer.CheckName("node", arbiter); err != nil {
+		return "", err
+	}
+	if arbiter == o.Node {
+		return "", fmt.Errorf("%s is this data node: specify the host name of the arbiter", arbiter)
+	}
+
+	r, err := load(o)
+	if err != nil {
+		return "", err
+	}
+	if r.outcast != "" {
+		return "", fmt.Errorf("the secret in %s was revoked: run this on a data node that has the current secret", o.Source)
+	}
+
+	issued := credential{Cluster: o.Cluster, Node: arbiter}
+	for _, m := range r.valid {
+		keys, err := m.keysFor(Options{Cluster: o.Cluster, Node: arbiter, Arbiter: true, Dir: os.TempDir()})
+		if err != nil {
+			return "", err
+		}
+		issued.Keys = append(issued.Keys, keys)
+	}
+
+	encoded, err := json.Marshal(issued)
+	return credentialMark + base64.StdEncoding.EncodeToString(encoded), err
+}
+
+// materials interprets the text of a node's secret file. It refuses a file that is meant for the other kind of node.
+func (o Options) materials(text string) ([]material, error) {
+	hasCredential := strings.Contains(text, credentialMark)
+	switch {
+	case !o.Arbiter && hasCredential:
+		return nil, fmt.Errorf("%s contains an arbiter's credential, but %s is a data node: give it the cluster secret, or set RESILVER_NODE_ARBITER=true", o.Source, o.Node)
+	case !o.Arbiter:
+		return parse(text), nil
+	case text == "":
+		return nil, fmt.Errorf("%s is empty: %s", o.Source, CredentialHint(o.Node))
+	case !hasCredential:
+		return nil, fmt.Errorf("%s is not an arbiter's credential, and an arbiter must not have the cluster secret, which gives access to all data: %s", o.Source, CredentialHint(o.Node))
+	}
+
+	c, err := parseCredential(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s must contain one complete credential and nothing else: %s", o.Source, CredentialHint(o.Node))
+	}
+	if c.Cluster != o.Cluster || c.Node != o.Node {
+		return nil, fmt.Errorf("the credential in %s is for node %s of cluster %s, but this is node %s of cluster %s: %s",
+			o.Source, c.Node, c.Cluster, o.Node, o.Cluster, CredentialHint(o.Node))
+	}
+
+	var out []material
+	for _, keys := range c.Keys {
+		out = append(out, material{id: keys.Secret, issued: keys})
+	}
+	return out, nil
+}
+
+func parseCredential(text string) (credential, error) {
+	var c credential
+	encoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(text, credentialMark))
+	if err != nil {
+		return c, err
+	}
+	if err := json.Unmarshal(encoded, &c); err != nil {
+		return c, err
+	}
+
+	isIncomplete := func(k nodeKeys) bool { return slices.Contains([]string{k.Secret, k.CA, k.CertAndKey, k.GossipKey}, "") }
+	if len(c.Keys) == 0 || slices.ContainsFunc(c.Keys, isIncomplete) {
+		return c, errors.New("keys are missing")
+	}
+	return c, nil
+}

@@ -1,0 +1,79 @@
+package container
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/clustersecret"
+)
+
+// arbiterVariable sets node.arbiter. The image's health check reads it too.
+const arbiterVariable = "RESILVER_NODE_ARBITER"
+
+// IsArbiter reports whether the environment is that of an arbiter's container.
+func IsArbiter(environ []string) bool { return isArbiter(lookupIn(environ)) }
+
+func isArbiter(environ lookup) bool { return strings.EqualFold(environ(arbiterVariable), "true") }
+
+// RunArbiter is the init process of an arbiter's container. It writes the keys and the configuration, and calls run
+// with them. There is no mysqld that should survive a crash, so the arbiter needs no process of its own.
+func RunArbiter(ctx context.Context, environ []string, run func(ring *clustersecret.Keyring, configFile string) error) error {
+	variables := lookupIn(environ)
+	if err := refusePasswords(environ); err != nil {
+		return err
+	}
+	ring, err := prepareKeys(variables)
+	if err != nil {
+		return err
+	}
+	if err := writeConfig(environ, memberDefaults(nodeName(variables), ring)); err != nil {
+		return err
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var reaper sync.WaitGroup
+	defer reaper.Wait()
+	defer cancel()
+	reaper.Go(func() { reapOrphans(ctx) })
+
+	return run(ring, configPath)
+}
+
+// refusePasswords catches an arbiter that was defined by copying a data node's service, or that got its state volume.
+func refusePasswords(environ []string) error {
+	for _, variable := range environ {
+		name, value, _ := strings.Cut(variable, "=")
+		if isPassword(name) && value != "" {
+			return fmt.Errorf("an arbiter must not hold a database password: remove %s from its container", name)
+		}
+	}
+
+	stateDir := stateDirOf(lookupIn(environ))
+	if _, err := os.Stat(filepath.Join(stateDir, bundle.PasswordFile)); err == nil {
+		return fmt.Errorf("an arbiter must not hold a database password, but %s is a data node's state volume: mount an empty volume there", stateDir)
+	}
+	return nil
+}
+
+// ArbiterCredential issues the credential for an arbiter from the cluster secret of this container.
+func ArbiterCredential(environ []string, arbiter string) (string, error) {
+	variables := lookupIn(environ)
+	if isArbiter(variables) {
+		return "", errors.New("an arbiter does not have the cluster secret: run this command in a data node's container")
+	}
+	if err := checkNames(variables); err != nil {
+		return "", err
+	}
+
+	o, err := secretOptions(variables, "")
+	if err != nil {
+		return "", err
+	}
+	return clustersecret.IssueCredential(o, arbiter)
+}

@@ -1,0 +1,53 @@
+package sidecar
+
+import (
+	"context"
+
+	"resilver/cmd/internal/clustersecret"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+)
+
+func (a *Arbiter) buildSecret() error {
+	if a.o.Secret != nil {
+		a.secret = newSecretSync(&a.member)
+	}
+	return nil
+}
+
+// followSecret takes part in rotations of the cluster secret until ctx ends. It leaves the gossip key to the data
+// nodes, because only they can check its seal.
+func (a *Arbiter) followSecret(ctx context.Context) error {
+	if a.secret == nil {
+		return nil
+	}
+	return a.secret.follow(ctx, func() bool { return false }, func(context.Context, clustersecret.Peers) {})
+}
+
+// secretStatus reports the secrets for which the arbiter has keys.
+func (a *Arbiter) secretStatus() model.Secrets {
+	if a.secret == nil {
+		return model.Secrets{}
+	}
+
+	own := a.secret.ring.Reload()
+	if a.secret.gossipKeyRotating() {
+		own.Pending = append(own.Pending, pendingGossipKey)
+	}
+	return own
+}
+
+func (a *Arbiter) secretFindings() []admin.Finding {
+	if a.secret == nil {
+		return nil
+	}
+	return a.secret.lastFindings()
+}
+
+// Secrets asks all nodes which secrets they have.
+func (a arbiterAPI) Secrets(ctx context.Context) (admin.Secrets, error) {
+	if a.secret == nil {
+		return admin.Secrets{}, errNoSecret
+	}
+	return a.secret.survey(ctx, a.secretStatus), nil
+}
