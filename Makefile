@@ -290,7 +290,7 @@ images: docker debootstrap ## prebuild the container images for make systemd
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql or hand, or a Docker Compose suite: containers, secret or secret-mysql
+systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql or hand, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
 	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint

@@ -12,8 +12,8 @@ RUN mkdir -p /etc/resilver /var/lib/resilver && ln -s /run/resilver/resilver.yam
 # The datadir and the sidecar's persistent state.
 VOLUME /var/lib/mysql /var/lib/resilver
 EXPOSE 3306 7373/tcp 7373/udp 7374 7375
-# Healthy means ready for reads or writes. Uses bash because database images have no HTTP
-# client.
-HEALTHCHECK --interval=5s --timeout=3s --start-period=5m CMD ["bash", "-c", "exec 3<>/dev/tcp/127.0.0.1/7375 && printf 'GET /ready HTTP/1.0\\r\\n\\r\\n' >&3 && answer=$(cat <&3) && echo \"${answer##*$'\\n'}\" && [[ $answer == *' 200 '* ]]"]
+# A data node is healthy if it is ready for reads or writes, and an arbiter if it is part of a
+# quorum. Uses bash because database images have no HTTP client.
+HEALTHCHECK --interval=5s --timeout=3s --start-period=5m CMD ["bash", "-c", "if [[ ${RESILVER_NODE_ARBITER,,} == true ]]; then [[ $(resilver status -o json) == *'\"quorum\": true'* ]]; exit; fi; exec 3<>/dev/tcp/127.0.0.1/7375 && printf 'GET /ready HTTP/1.0\\r\\n\\r\\n' >&3 && answer=$(cat <&3) && echo \"${answer##*$'\\n'}\" && [[ $answer == *' 200 '* ]]"]
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/resilver", "supervise", "--container", "--"]

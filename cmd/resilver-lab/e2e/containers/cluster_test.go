@@ -42,7 +42,8 @@ type cluster struct {
 	t        *testing.T
 	dir      string
 	image    string
-	project  string // the name that compose gives to what belongs to the cluster
+	project  string   // the name that compose gives to what belongs to the cluster
+	nodes    []string // the data nodes
 	engine   engine
 	password string // of the servers' root
 	environ  []string
@@ -67,17 +68,25 @@ var engines = map[string]engine{
 		promote: []string{"STOP REPLICA", "RESET REPLICA ALL", "SET GLOBAL super_read_only=OFF", "SET GLOBAL read_only=OFF"}},
 }
 
-// up builds the image and starts a cluster of it with two commands, as the manual says.
+// up builds the image and starts three data nodes, as the manual says.
 func up(t *testing.T, name, secret string) *cluster {
+	t.Helper()
+	c := newCluster(t, name, secret, "compose.yaml", "db1", "db2", "db3")
+	c.write("compose.override.yaml", quicker)
+	c.compose("up", "--detach")
+	return c
+}
+
+// newCluster builds the image and prepares a project from a Compose file in deploy, as `make image` does.
+func newCluster(t *testing.T, name, secret, composeFile string, dataNodes ...string) *cluster {
 	t.Helper()
 	e := engines[name]
 	system, err := testmachine.Image(t.Context(), e.system, t.Logf)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{t: t, dir: t.TempDir(), image: tag(name), engine: e, password: "it's \"secret\""}
+	c := &cluster{t: t, dir: t.TempDir(), image: tag(name), nodes: dataNodes, engine: e, password: "it's \"secret\""}
 	c.build(name, system)
-	c.write("compose.override.yaml", quicker)
 	c.write("secrets/cluster", secret+"\n")
 	c.write("secrets/root", c.password+"\n")
 	for _, name := range []string{"cluster", "root"} { // as `make image` has them
@@ -85,7 +94,7 @@ func up(t *testing.T, name, secret string) *cluster {
 			t.Fatal(err)
 		}
 	}
-	text, err := os.ReadFile(filepath.Join(deploy, "compose.yaml"))
+	text, err := os.ReadFile(filepath.Join(deploy, composeFile))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +110,6 @@ func up(t *testing.T, name, secret string) *cluster {
 			t.Errorf("the cluster is left behind: %v\n%s", err, out)
 		}
 	})
-	c.compose("up", "--detach")
 	return c
 }
 
@@ -139,8 +147,8 @@ func (c *cluster) write(name, text string) {
 	}
 }
 
-// composeIn runs compose, the one that is there: a plugin of docker, or a program of its own.
-func (c *cluster) composeIn(ctx context.Context, args ...string) (string, error) {
+// composeCommand uses docker-compose if it is installed, and otherwise the Docker plugin.
+func (c *cluster) composeCommand(ctx context.Context, args ...string) *exec.Cmd {
 	argv := []string{"docker", "compose"}
 	if path, err := exec.LookPath("docker-compose"); err == nil {
 		argv = []string{path}
@@ -148,7 +156,11 @@ func (c *cluster) composeIn(ctx context.Context, args ...string) (string, error)
 	argv = slices.Concat(argv, args)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Dir, cmd.Env = c.dir, c.environ
-	out, err := cmd.CombinedOutput()
+	return cmd
+}
+
+func (c *cluster) composeIn(ctx context.Context, args ...string) (string, error) {
+	out, err := c.composeCommand(ctx, args...).CombinedOutput()
 	return string(out), err
 }
 
@@ -162,7 +174,8 @@ func (c *cluster) compose(args ...string) string {
 }
 
 func (c *cluster) logs() {
-	for _, name := range []string{"db1", "db2", "db3"} {
+	services, _ := c.composeIn(context.Background(), "config", "--services")
+	for name := range strings.FieldsSeq(services) {
 		out, _ := c.composeIn(context.Background(), "logs", "--no-color", "--tail", "60", name)
 		c.t.Logf("=== the end of %s\n%s", name, out)
 	}
@@ -172,6 +185,12 @@ func (c *cluster) logs() {
 func (c *cluster) container(node string) string {
 	c.t.Helper()
 	return c.docker("ps", "--all", "--quiet", "--filter", "label=com.docker.compose.project="+c.project, "--filter", "label=com.docker.compose.service="+node)
+}
+
+// health is the result of the container's health check.
+func (c *cluster) health(node string) string {
+	c.t.Helper()
+	return c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(node))
 }
 
 // docker runs a command of docker, and returns what it printed.

@@ -127,8 +127,8 @@ func live(t *testing.T, engine string) {
 func (c *cluster) healthy(primary string) {
 	c.t.Helper()
 	c.eventually("all are healthy", func() error {
-		for _, node := range []string{"db1", "db2", "db3"} {
-			if is := c.docker("inspect", "--format", "{{.State.Health.Status}}", c.container(node)); is != "healthy" {
+		for _, node := range c.nodes {
+			if is := c.health(node); is != "healthy" {
 				return fmt.Errorf("%s is %s", node, is)
 			}
 			closed, err := c.ask(node, "SELECT @@GLOBAL.read_only")
@@ -148,7 +148,7 @@ func (c *cluster) equal(primary string) {
 		if err != nil {
 			return err
 		}
-		for _, node := range []string{"db1", "db2", "db3"} {
+		for _, node := range c.nodes {
 			if got, err := c.ask(node, "SELECT * FROM "+table+" ORDER BY id"); err != nil || got != want {
 				return errors.Join(fmt.Errorf("%s has\n%s\nand the primary\n%s", node, got, want), err)
 			}
