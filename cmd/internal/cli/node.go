@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/bundle"
-	"resilver/cmd/internal/clustersecret"
 	"resilver/watchdog/admin"
 )
 
@@ -52,7 +51,7 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 				if err == nil {
 					done = removedText(dir, status.Cluster, args)
 					if _, no := daemon.Secrets(ctx); no == nil || failureOf(no).Code != admin.CodeUsage { // in containers
-						done = "removed: " + strings.Join(args, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
+						done = removedContainersText(status, args)
 					}
 				}
 				return err

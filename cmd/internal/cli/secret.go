@@ -109,6 +109,15 @@ func (a *app) endSecret(ctx context.Context, daemon *admin.Client, req admin.Rev
 	return nil
 }
 
+// removedContainersText says whether removed nodes can still join. Data nodes can, because they have the cluster secret.
+func removedContainersText(before admin.Status, nodes []string) string {
+	isRemovedArbiter := func(a admin.ArbiterStatus) bool { return a.Name == nodes[0] }
+	if len(nodes) == 1 && slices.ContainsFunc(before.Arbiters, isRemovedArbiter) {
+		return "the arbiter " + nodes[0] + " is removed, and its credential is revoked. To add it again, " + clustersecret.CredentialHint(nodes[0])
+	}
+	return "removed: " + strings.Join(nodes, ", ") + ". Access is NOT revoked yet: anyone who has the cluster secret can issue new certificates and join again. To prevent that, " + clustersecret.RotationHint
+}
+
 // leftOfSecret is the first thing that is still made of an older secret than this one.
 func leftOfSecret(now admin.Secrets, valid string) error {
 	for _, n := range now.Nodes {

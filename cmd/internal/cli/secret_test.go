@@ -17,10 +17,11 @@ func TestSecretCommands(t *testing.T) {
 	behind, busy, done := with(admin.NodeSecrets{Valid: []string{"old", "new"}}), with(admin.NodeSecrets{Valid: []string{"new"}, Pending: []string{"the gossip key changes"}}), with(admin.NodeSecrets{Valid: []string{"new"}})
 	for args, want := range map[string]string{
 		"node remove db4": "NOT revoked yet: anyone who has the cluster secret can issue new certificates",
+		"node remove arb": "its credential is revoked. To add it again, run `resilver secret arbiter arb`",
 		"secret":          "db2   new   old new\ndb3   -     -        away",
 		"secret end":      "done: keep only the new secret; you can remove its `new:` prefix\ndb3 missed the rotation",
 	} {
-		d := &daemon{statuses: []admin.Status{{}}, secrets: []admin.Secrets{behind, busy, done}}
+		d := &daemon{statuses: []admin.Status{{Arbiters: []admin.ArbiterStatus{{Name: "arb"}}}}, secrets: []admin.Secrets{behind, busy, done}}
 		out, errs, code := run(t.Context(), append(strings.Fields(args), "--socket", serve(t, d))...)
 		if code != 0 || !strings.Contains(out, want) || args == "secret end" && len(d.secrets) > 1 {
 			t.Errorf("%s: exit code %d\n%s%s", args, code, out, errs)
