@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"resilver/cmd/internal/bundle"
 	"resilver/cmd/internal/install"
@@ -32,6 +33,8 @@ func (a *app) inspect(ctx context.Context, from *bundle.Bundle, f installFlags) 
 		}
 		if server != nil {
 			found.Identity = server.Identity()
+		} else if (install.Machine{}).NeedsServer(from) { // install would succeed, but setup would wait in vain
+			return errors.Join(problems, errors.New("mysqld is not running. Fix: run `sudo systemctl start mysql` (or mariadb) on that node"))
 		}
 		return problems
 	})

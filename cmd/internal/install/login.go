@@ -37,7 +37,7 @@ func Connect(ctx context.Context, p Process, given secret.Secret, ask func() (se
 		last = err
 	}
 	if ask == nil {
-		return nil, errors.Join(last, errors.New("put the MySQL root password in a file with mode 0600 and pass --root-password-file FILE"))
+		return nil, errors.Join(last, errors.New("put the MySQL root password in a file with mode 0600 and pass --root-password-file FILE to `resilver install`, or put it in the [client] section of /root/.my.cnf"))
 	}
 	password, err := ask()
 	if err != nil {
