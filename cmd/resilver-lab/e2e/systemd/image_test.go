@@ -19,4 +19,12 @@ func TestImages(t *testing.T) {
 			}
 		})
 	}
+	for _, suite := range []string{"bookworm", "mysql"} {
+		t.Run(suite+"-ssh", func(t *testing.T) {
+			t.Parallel()
+			if _, err := testmachine.SSHImage(t.Context(), suite, t.Logf); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
 }

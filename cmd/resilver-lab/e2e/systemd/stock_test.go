@@ -1,0 +1,213 @@
+//go:build proof
+
+package systemd
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/admin"
+)
+
+var overSSH = []string{"--ssh"}
+
+// TestStockMariaDB: the arbiter's host has no database server.
+func TestStockMariaDB(t *testing.T) {
+	s := newSite(t, "bookworm", mariadb)
+	s.arb.sh("systemctl stop mariadb.socket mariadb.service; dpkg --remove mariadb-server 2>&1")
+	for _, m := range []*machine{s.db1, s.db2} { // only the image enables the socket, which would bypass bind-address
+		m.sh("systemctl disable --now mariadb.socket 2>&1; systemctl restart mariadb.service")
+	}
+
+	s.refusesWithAllProblems()
+	s.interruptSetup("installing on db2", 3*time.Second)
+	s.interruptSetup("installing on db1", 3*time.Second)
+	s.formsAndSurvives()
+}
+
+// TestStockMySQL: the arbiter's host runs an unrelated mysqld, which resilver must leave alone.
+func TestStockMySQL(t *testing.T) {
+	s := newSite(t, "mysql", mysql)
+	const fingerprint = "ls -lR /etc/mysql | md5sum; mysql -Ne 'SELECT COUNT(*), @@read_only FROM mysql.user'"
+	before := s.arb.sh(fingerprint)
+
+	s.formsAndSurvives()
+	if after := s.arb.sh(fingerprint); after != before {
+		t.Errorf("the arbiter's mysqld was changed: %s, before %s", after, before)
+	}
+}
+
+// refusesWithAllProblems: one run lists the problems of all nodes, and changes none of them.
+func (s *site) refusesWithAllProblems() {
+	s.t.Helper()
+	s.db1.sql("CREATE DATABASE old")
+	s.db2.sql("CREATE DATABASE precious; CREATE TABLE precious.t (id INT PRIMARY KEY); INSERT INTO precious.t VALUES (7)")
+	s.db2.sh("mv /usr/bin/mariadb-backup /root/")
+	s.arb.sh("mv " + sudoers + " /root/sudoers")
+
+	const fingerprint = "find /etc/mysql /etc/systemd/system -type f -exec md5sum {} +; ls -d /home/admin/.resilver* /usr/bin/resilver /etc/resilver /var/lib/resilver 2>/dev/null || true"
+	before := map[*machine]string{}
+	for _, m := range s.machines() {
+		before[m] = m.sh(fingerprint)
+	}
+
+	s.setup(1, overSSH, "mysqld on db1 will be restarted", "add --restart", "db2 is not empty", "precious",
+		"apt-get install mariadb-backup", "arb: sudo", "no node was changed")
+	for _, m := range s.machines() {
+		if after := m.sh(fingerprint); after != before[m] {
+			s.t.Errorf("%s was changed:\n%s\nbefore:\n%s", m.name, after, before[m])
+		}
+	}
+	if got := s.db2.sql("SELECT id FROM precious.t; SELECT @@read_only"); got != "7\n0" {
+		s.t.Errorf("db2 has %q", got)
+	}
+
+	s.db1.sql("DROP DATABASE old")
+	s.db2.sql("DROP DATABASE precious")
+	s.db2.sh("mv /root/mariadb-backup /usr/bin/")
+	s.arb.sh("mv /root/sudoers " + sudoers)
+}
+
+// formsAndSurvives: one command gives a cluster that heals its replica, and survives the loss of each machine.
+func (s *site) formsAndSurvives() {
+	s.t.Helper()
+	s.setup(0, overSSH, "db1 is the primary", "db2 replicates", "cluster orders is ready")
+	s.checkArbiterHost()
+
+	primary, replica := s.awaitProtection()
+	w := s.startWriter(primary)
+	s.healsReplica(primary, replica)
+
+	for _, m := range []*machine{s.arb, replica, primary, replica} {
+		s.t.Logf("cutting the power of %s", m.name)
+		m.must(m.Cut(s.t.Context()))
+		s.awaitWrites(w)
+		m.must(m.Boot(s.t.Context()))
+		s.awaitProtection()
+
+		if m == primary { // the command still names db1, but db2 is the primary now
+			s.setup(0, overSSH, "db2 is the primary", "db1 replicates")
+		}
+	}
+	s.checkNoLoss(w)
+	s.uninstallsArbiter()
+}
+
+// checkArbiterHost: the arbiter has no database password, runs one unit, and can be installed again without a bundle.
+func (s *site) checkArbiterHost() {
+	s.t.Helper()
+	if got := strings.Fields(s.arb.sh("ls /etc/resilver")); strings.Join(got, " ") != "arb.crt arb.key ca.crt gossip.key resilver.yaml" {
+		s.t.Errorf("/etc/resilver contains %v", got)
+	}
+	if got := s.arb.sh("cd /etc/systemd/system; ls -d resilver* */resilver*"); got != "multi-user.target.wants/resilver.service\nresilver.service" {
+		s.t.Errorf("the units are %q", got)
+	}
+	if out := s.arb.sh("resilver install --no-doctor"); !strings.Contains(out, "nothing to change") {
+		s.t.Errorf("install without a bundle:\n%s", out)
+	}
+}
+
+func (s *site) uninstallsArbiter() {
+	s.t.Helper()
+	out := s.arb.sh("resilver uninstall --purge")
+	left := s.arb.sh("ls -d /etc/resilver /var/lib/resilver /usr/bin/resilver /etc/systemd/system/resilver* 2>/dev/null || true")
+	if left != "" || strings.Contains(out, "DROP USER") {
+		s.t.Errorf("uninstall left %q:\n%s", left, out)
+	}
+}
+
+// healsReplica: a row that is missing on the replica stops replication, and resilver restores it.
+func (s *site) healsReplica(primary, replica *machine) {
+	s.t.Helper()
+	primary.sh("resilver config set policy.broken_for=3s")
+	note := func() string {
+		out, _ := replica.try(s.engine.client + " -Ne 'SELECT note FROM app.faults'")
+		return out
+	}
+
+	primary.sql("INSERT INTO app.faults VALUES (1, 'new')")
+	replica.wait("the row arrives", func() bool { return note() == "new" })
+	remove := "SET sql_log_bin=0; DELETE FROM app.faults"
+	if len(s.engine.open) > 0 {
+		remove = "SET GLOBAL super_read_only=OFF; " + remove + "; SET GLOBAL super_read_only=ON"
+	}
+	replica.sql(remove)
+	primary.sql("UPDATE app.faults SET note='updated'")
+
+	s.await(replica, "the replica is healed", func(admin.Status) bool { return note() == "updated" })
+	s.awaitProtection()
+}
+
+func TestStockBundlesMariaDB(t *testing.T) { bundlesInAnyOrder(newSite(t, "bookworm", mariadb)) }
+
+func TestStockBundlesMySQL(t *testing.T) { bundlesInAnyOrder(newSite(t, "mysql", mysql)) }
+
+// bundlesInAnyOrder: the first primary holds data from before it had GTIDs. No installation waits for another, and no
+// bundle overwrites data or creates a second primary.
+func bundlesInAnyOrder(s *site) {
+	s.db1.sql("CREATE DATABASE shop; CREATE TABLE shop.t (id INT PRIMARY KEY); INSERT INTO shop.t VALUES (1)")
+	s.setup(0, nil, "in any order")
+
+	s.installs(s.db2, "", "provided that db2 is still empty")
+	s.writeOnReplica(s.db2, "CREATE DATABASE precious; CREATE TABLE precious.t (id INT PRIMARY KEY); INSERT INTO precious.t VALUES (7)")
+
+	s.installs(s.db1, "", "install --restart")
+	if got := s.db1.sql("SELECT @@read_only"); got != "0" {
+		s.t.Fatal("db1 holds data, and was set read-only without --restart")
+	}
+	s.db1.sh("resilver install --restart --no-doctor")
+	s.installs(s.arb, "--no-doctor", "arbiter")
+	s.db1.sh("resilver wait")
+
+	s.keepsLateData()
+	s.db2.sh("resilver wait")
+	if got := s.db2.sql("SELECT id FROM shop.t"); got != "1" {
+		s.t.Fatalf("db2 has %q of db1's data", got)
+	}
+
+	s.awaitProtection()
+	s.db1.sh("resilver switch db2")
+	s.db2.sql("INSERT INTO shop.t VALUES (2)")
+	s.reinstallsWipedFirstPrimary()
+}
+
+// writeOnReplica changes a read-only server as root, without a trace in its binary log.
+func (s *site) writeOnReplica(m *machine, statements string) {
+	s.t.Helper()
+	if len(s.engine.open) > 0 {
+		statements = "SET GLOBAL super_read_only=OFF; " + statements + "; SET GLOBAL super_read_only=ON"
+	}
+	m.sql("SET sql_log_bin=0; " + statements)
+}
+
+// keepsLateData: db2 got data after its installation. It is provisioned only once that has been dropped.
+func (s *site) keepsLateData() {
+	s.t.Helper()
+	if out, code := s.db2.try("resilver wait --timeout 15s"); code == 0 || !strings.Contains(out, "not empty") {
+		s.t.Errorf("wait: exit code %d\n%s", code, out)
+	}
+	if out, code := s.install(s.db2, ""); code == 0 || !strings.Contains(out, "db2 is not empty") {
+		s.t.Errorf("a second installation: exit code %d", code)
+	}
+	if got := s.db2.sql("SELECT id FROM precious.t"); got != "7" {
+		s.t.Fatalf("db2 has %q", got)
+	}
+	s.writeOnReplica(s.db2, "DROP DATABASE precious")
+}
+
+// reinstallsWipedFirstPrimary: db1 is replaced by a stock machine while db2 is the primary. Its old bundle still names
+// it the first primary, but makes it a replica.
+func (s *site) reinstallsWipedFirstPrimary() {
+	s.t.Helper()
+	s.must(s.db1.Cut(s.t.Context())) // a stopped container releases its address
+	s.db1 = s.start("db1")
+
+	s.installs(s.db1, "", "provided that db1 is still empty")
+	s.db1.sh("resilver wait")
+
+	// MariaDB 10.11 returns 0 for @@read_only if the same statement has an aggregate.
+	if got := s.db1.sql("SELECT COUNT(*) FROM shop.t; SELECT @@read_only"); got != "2\n1" {
+		s.t.Errorf("db1 has rows and read_only %q", got)
+	}
+}
