@@ -62,7 +62,8 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 
 // SQLPortCondition returns [SQLPortUnreachable] if most other nodes report that they cannot connect to this node's
 // SQL port, and otherwise the zero Condition. Fewer reports may be the reporters' own fault. So may the report of
-// the only replica, which the arbiters therefore have to confirm.
+// the only replica, which an arbiter can therefore refute. Waiting for a confirmation instead would take so long that
+// commits would continue without semi-sync first, and so rule out the failover.
 func (v View) SQLPortCondition(maxAge time.Duration) Condition {
 	reporters := v.NamesWhere(func(name string, n NodeView) bool {
 		return name != v.Self && n.Fresh(maxAge) && n.CannotConnectTo == v.Self
@@ -71,7 +72,7 @@ func (v View) SQLPortCondition(maxAge time.Duration) Condition {
 		return Condition{}
 	}
 	for _, arbiter := range v.Arbiters {
-		if len(reporters) == 1 && arbiter.Fresh(maxAge) && arbiter.CannotConnectTo != v.Self {
+		if len(reporters) == 1 && arbiter.Fresh(maxAge) && arbiter.ConnectsTo == v.Self {
 			return Condition{}
 		}
 	}

@@ -73,16 +73,18 @@ type Report struct {
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
 	// Arbiter is true if the node has no mysqld; see [ArbiterReport].
 	Arbiter bool `json:"arbiter,omitempty"`
+	// ConnectsTo names the primary if this arbiter can connect to its SQL port although a replica cannot.
+	ConnectsTo string `json:"connects_to,omitempty"`
 }
 
 // ArbiterReport builds the gossip report of an arbiter, which is healthy as long as it runs.
-func ArbiterReport(cannotConnectTo string, now time.Time) Report {
+func ArbiterReport(connectsTo string, now time.Time) Report {
 	return Report{
-		Arbiter:         true,
-		Time:            StampOf(now),
-		Health:          HealthHealthy,
-		TableChecksum:   tableChecksum,
-		CannotConnectTo: cannotConnectTo,
+		Arbiter:       true,
+		Time:          StampOf(now),
+		Health:        HealthHealthy,
+		TableChecksum: tableChecksum,
+		ConnectsTo:    connectsTo,
 	}
 }
 

@@ -98,7 +98,7 @@ func (a *Arbiter) keepReporting(ctx context.Context) error {
 }
 
 func (a *Arbiter) report() {
-	a.gossip.Publish(state.ArbiterReport(a.witness.Unreachable(), time.Now()))
+	a.gossip.Publish(state.ArbiterReport(a.witness.Reached(), time.Now()))
 	a.exportClusterMetrics()
 	a.o.Heartbeat()
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
 )
 
 // arbiterPartitionIncidents are all partitions of three machines. The clients reach both servers throughout.
@@ -30,6 +31,23 @@ var arbiterPartitionIncidents = []incident{
 		event:  func(r *incidentRun) { must(r.t, r.CutOff(r.ctx, r.Arbiter)) },
 		want:   outcome{downtime: noStall},
 		after:  continuesProtected,
+	},
+
+	// Only the primary's SQL port is affected.
+	{
+		name:   "arbiter-sql-port-blocked",
+		policy: shortStall,
+		event:  sqlPortIsBlocked,
+		want:   outcome{newPrimary: true, downtime: stallDowntime},
+		after:  func(r *incidentRun) { r.wantCause(state.SQLPortUnreachable); r.wantLossless(true) },
+	},
+	{
+		name:   "arbiter-sql-port-blocked-for-the-replica",
+		policy: shortStall,
+		before: func(r *incidentRun) { must(r.t, r.AllowArbiterSQL(r.ctx)) },
+		event:  func(r *incidentRun) { must(r.t, r.BlockSQLPortFor(r.ctx, r.db1, r.db2)) },
+		want:   outcome{downtime: degradeDowntime},
+		after:  continuesUnprotected,
 	},
 
 	// If one link is cut, the third machine still reaches both ends. The outcome must not depend on the Raft

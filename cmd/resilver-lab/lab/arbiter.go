@@ -56,6 +56,11 @@ func (c *Cluster) firewallArbiter(ctx context.Context) error {
 		fmt.Sprintf("add rule bridge firewall forward iifname %s tcp dport %d drop", c.Arbiter.Name, mysqlPort))
 }
 
+// AllowArbiterSQL lets the arbiter reach the SQL ports, until the lab's network is created again.
+func (c *Cluster) AllowArbiterSQL(ctx context.Context) error {
+	return c.filter(ctx, "flush table bridge firewall")
+}
+
 // ReinstallArbiter prepares the stopped arbiter to join as a new node after `resilver node remove`.
 // It deletes the arbiter's state, and gives it a new certificate and the current gossip key.
 func (c *Cluster) ReinstallArbiter(ctx context.Context) error {

@@ -363,6 +363,14 @@ func (c *Cluster) BlockSQLPortForNodes(ctx context.Context, n *Node) error {
 	return c.filter(ctx, dropSQLRule("forward", n))
 }
 
+// BlockSQLPortFor drops only what one node sends to another's SQL port.
+func (c *Cluster) BlockSQLPortFor(ctx context.Context, n, from *Node) error {
+	if err := n.requireServer(); err != nil {
+		return err
+	}
+	return c.filter(ctx, fmt.Sprintf("add rule bridge cuts forward iifname %s oifname %s tcp dport %d drop", from.Name, n.Name, n.Port))
+}
+
 func dropSQLRule(chain string, n *Node) string {
 	return fmt.Sprintf("add rule bridge cuts %s oifname %s tcp dport %d drop", chain, n.Name, n.Port)
 }

@@ -19,13 +19,13 @@ type PortWitness struct {
 	// Connect is [mysql.ProbeTCP].
 	Connect func(ctx context.Context, address string) error
 
-	testedAt    time.Time // belongs to Run
-	unreachable atomic.Pointer[string]
+	testedAt time.Time // belongs to Run
+	reached  atomic.Pointer[string]
 }
 
-// Unreachable returns the name of the primary if neither a replica nor this node can connect to it, or else "".
-func (w *PortWitness) Unreachable() string {
-	if name := w.unreachable.Load(); name != nil {
+// Reached returns the name of the primary if this node can connect to it although a replica cannot, or else "".
+func (w *PortWitness) Reached() string {
+	if name := w.reached.Load(); name != nil {
 		return *name
 	}
 	return ""
@@ -45,7 +45,7 @@ func (w *PortWitness) test(ctx context.Context) {
 		return n.Alive && view.Primary != nil && n.CannotConnectTo == view.Primary.Node
 	})
 	if len(reporters) == 0 {
-		w.unreachable.Store(nil)
+		w.reached.Store(nil)
 		return
 	}
 	if time.Since(w.testedAt) < quietInterval {
@@ -53,9 +53,9 @@ func (w *PortWitness) test(ctx context.Context) {
 	}
 
 	w.testedAt = time.Now()
-	if primary := view.Nodes[view.Primary.Node]; connectFailed(w.Connect(ctx, primary.SQLAddress)) {
-		w.unreachable.Store(&primary.Node)
+	if primary := view.Nodes[view.Primary.Node]; w.Connect(ctx, primary.SQLAddress) == nil {
+		w.reached.Store(&primary.Node)
 	} else {
-		w.unreachable.Store(nil)
+		w.reached.Store(nil)
 	}
 }

@@ -25,20 +25,20 @@ func TestPortWitnessConnectsOnlyWhileAReplicaCannot(t *testing.T) {
 			},
 			Connect: func(context.Context, string) error { connects++; return connectErr },
 		}
-		expect := func(when, unreachable string, wantConnects int) {
+		expect := func(when, reached string, wantConnects int) {
 			t.Helper()
 			time.Sleep(quietInterval)
 			witness.test(t.Context())
-			if witness.Unreachable() != unreachable || connects != wantConnects {
-				t.Errorf("%s: reports %q after %d connections", when, witness.Unreachable(), connects)
+			if witness.Reached() != reached || connects != wantConnects {
+				t.Errorf("%s: reports %q after %d connections", when, witness.Reached(), connects)
 			}
 		}
 
 		expect("all is well", "", 0)
 		replicaSays = "db1"
-		expect("only the replica cannot connect", "", 1)
+		expect("only the replica cannot connect", "db1", 1)
 		connectErr = &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
-		expect("neither can connect", "db1", 2)
+		expect("neither can connect", "", 2)
 		replicaSays = ""
 		expect("the replica connects again", "", 2)
 	})
