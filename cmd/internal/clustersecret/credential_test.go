@@ -166,6 +166,18 @@ func TestRenewedCredentialIsUsedWithoutRestart(t *testing.T) {
 	}
 }
 
+func TestRemovedArbiterIsToldWhy(t *testing.T) {
+	c, _, _, arb := twoAndArbiter(t, old)
+	refusing := c.seenBy(arb)
+	for i := range refusing {
+		refusing[i].Reported = nil
+	}
+
+	if found := arb.Findings(refusing); len(found) != 1 || !strings.Contains(found[0].Text, "the credential of arb is refused by db1, db2") {
+		t.Errorf("the arbiter reports %+v", found)
+	}
+}
+
 func TestArbiterDoesNotDecideBetweenPasswords(t *testing.T) {
 	c, db1, db2, arb := twoAndArbiter(t, old)
 	db1.SetCustomPassword(secret.New("of an operator"))

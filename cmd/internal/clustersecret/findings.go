@@ -50,8 +50,14 @@ func (r *Keyring) exclusionFindings(others Peers) (out findings) {
 	isOutvoted := others.most(false, r.hasOtherSecret)
 	isTied := apart != "" && !others.most(true, hasSameSecret)
 
+	// A removed arbiter still trusts the data nodes' certificates, but gets no answer from them.
+	refuses := func(p Peer) bool { return p.Active != "" && p.Reported == nil }
+
 	hint := "put the cluster's secret into " + source + ", and restart the container of " + node + " if it does not pick up the change"
 	switch {
+	case r.o.Arbiter && others.most(false, refuses):
+		out.add(model.Fail, "", CredentialHint(node), "the credential of %s is refused by %s: unless they are just starting, `resilver node remove` has revoked it",
+			node, strings.Join(others.NamesWhere(refuses), ", "))
 	case r.o.Arbiter && (isRevoked || isOutvoted || isTied):
 		out.add(model.Fail, "", CredentialHint(node), "the credential of %s, in %s, was not issued from the data nodes' secret: the arbiter is excluded from the cluster", node, source)
 	case isRevoked:

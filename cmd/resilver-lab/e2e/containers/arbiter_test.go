@@ -76,7 +76,12 @@ func primaryIsKilled(c *cluster) {
 	}
 	c.t.Logf("db2 has all %d acknowledged rows", len(acknowledged))
 
+	// Rolling back an unacknowledged commit waits for policy.broken_for, so crash recovery gets its own deadline.
 	c.compose("start", "db1")
+	c.eventually("db1 has recovered from the crash", func() error {
+		_, err := c.ask("db1", "SELECT 1")
+		return err
+	})
 	c.protected("db2")
 	c.writes("db2")
 }
@@ -128,7 +133,7 @@ func arbiterIsRemovedAndAdded(c *cluster) {
 	c.docker("volume", "rm", c.project+"_arbiter-state")
 
 	c.compose("up", "--detach", arbiter)
-	c.logged(c.container(arbiter), "its certificate was issued before that")
+	c.logged(c.container(arbiter), "the credential of arbiter is refused by")
 	if health := c.health(arbiter); health == "healthy" {
 		c.t.Error("the removed arbiter is healthy")
 	}
