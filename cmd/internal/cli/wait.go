@@ -118,7 +118,26 @@ func findPending(ctx context.Context, socket string) (admin.Status, pending) {
 	if blocked.unplaced {
 		blocked.what += whyNotProvisioned(ctx, daemon, status.Node)
 	}
+	if blocked.what == "" && localNode(status).Role == state.RoleArbiter {
+		blocked = pendingVote(ctx, daemon, status.Node)
+	}
 	return status, blocked
+}
+
+// pendingVote waits for a new arbiter's vote while the cluster has too few without it. In a larger cluster it may
+// never get one.
+func pendingVote(ctx context.Context, daemon *admin.Client, arbiter string) pending {
+	list, err := daemon.Nodes(ctx)
+	if err != nil {
+		return pending{what: "the sidecar: " + err.Error()}
+	}
+
+	const enough = 3
+	voters := slices.DeleteFunc(list.Nodes, func(n admin.Member) bool { return !n.Voter })
+	if len(voters) >= enough || slices.ContainsFunc(voters, func(n admin.Member) bool { return n.Name == arbiter }) {
+		return pending{}
+	}
+	return pending{what: arbiter + " to get its vote"}
 }
 
 // pendingOf returns the first thing that is missing, in the order in which a cluster forms.
