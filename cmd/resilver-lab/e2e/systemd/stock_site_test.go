@@ -99,7 +99,12 @@ func (s *site) start(name string) *machine {
 func (s *site) setupCommand(ctx context.Context, flags ...string) *exec.Cmd {
 	args := []string{"setup", "--cluster", "orders", "--primary", "db1", "--failover", "auto",
 		"db1=" + s.net.Address("db1"), "db2=" + s.net.Address("db2"), "--arbiter", "arb=" + s.net.Address("arb")}
-	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "resilver"), append(args, flags...)...) //nolint:gosec // built here
+	return s.command(ctx, append(args, flags...)...)
+}
+
+// command returns a resilver command as the operator runs it.
+func (s *site) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "resilver"), args...) //nolint:gosec // built here
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), "PATH="+s.bin+":"+os.Getenv("PATH"))
 	return cmd

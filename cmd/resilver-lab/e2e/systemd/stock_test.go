@@ -90,8 +90,28 @@ func (s *site) formsAndSurvives() {
 			s.setup(0, overSSH, "db2 is the primary", "db1 replicates")
 		}
 	}
-	s.checkNoLoss(w)
 	s.uninstallsArbiter()
+	s.addsArbiter()
+	s.checkNoLoss(w)
+}
+
+// addsArbiter: the uninstalled arbiter is removed from the running cluster, and a new one is added.
+func (s *site) addsArbiter() {
+	s.t.Helper()
+	s.db1.wait("the arbiter is removed", func() bool {
+		_, code := s.db1.try("resilver node remove arb") // refused while it appears to be alive
+		return code == 0
+	})
+	s.await(s.db1, "two nodes are told to add an arbiter", func(status admin.Status) bool {
+		return status.Failover != nil && strings.Contains(status.Failover.Fix, "--add --arbiter")
+	})
+
+	for _, flags := range [][]string{{"--remove", "arb"}, {"--add", "--arbiter", "arb=" + s.net.Address("arb"), "--ssh"}} {
+		out, err := s.command(s.t.Context(), append([]string{"setup", "--cluster", "orders"}, flags...)...).CombinedOutput()
+		s.t.Logf("setup %s:\n%s", flags, out)
+		s.must(err)
+	}
+	s.awaitProtection()
 }
 
 // checkArbiterHost: the arbiter has no database password, runs one unit, and can be installed again without a bundle.
