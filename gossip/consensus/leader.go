@@ -166,10 +166,10 @@ func (n *Node) firstTransfer(term uint64) bool {
 	return true
 }
 
-// nextLeader is a healthy voter that has caught up by its own word.
+// nextLeader is a healthy voter that has caught up by its own word. An arbiter yields only to a data node.
 func (n *Node) nextLeader(ctx context.Context, inst *raftInstance) (raft.Server, bool) {
 	for _, s := range successors(inst.servers(), n.State()) {
-		if s.Suffrage != raft.Voter || s.ID == n.id {
+		if s.Suffrage != raft.Voter || s.ID == n.id || n.opts.Arbiter && isArbiter(s.ID) {
 			continue
 		}
 		for _, m := range n.opts.Members() {

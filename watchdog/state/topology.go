@@ -222,7 +222,7 @@ func (v View) replacesPrimary(n NodeView, maxAge time.Duration) bool {
 
 		// Replicas may have reconnected to the restarted primary before the sidecars learned of n's promotion. A
 		// record newer than the restart means that an operator has confirmed the primary since.
-		restartedAt := v.Nodes[v.Self].Time.Add(-primary.ago(primary.UptimeSeconds))
+		restartedAt := v.Member(v.Self).Time.Add(-primary.ago(primary.UptimeSeconds))
 		return n.Channels == 0 && n.promotedDuringDowntimeOf(primary) && !v.Primary.Since.After(restartedAt)
 	}
 

@@ -205,6 +205,10 @@ func (s *member) buildLease() error {
 		MaxReportAge: s.maxReportAge(),
 	}
 
+	if s.cfg.Node.Arbiter {
+		discovery.HandOver = s.yieldLeadership
+	}
+
 	node, err := consensus.New(consensus.Options{
 		Name: s.cfg.Node.Name, Arbiter: s.cfg.Node.Arbiter, Cluster: s.cfg.Cluster.Name, StateDir: s.raftDir(), Join: s.cfg.Cluster.Join,
 		Stream: s.port.Raft(), PeerAddress: s.peerAddress(), TTL: s.cfg.Lease.TTL, CriticalMax: s.cfg.Lease.CriticalMax,
@@ -220,6 +224,15 @@ func (s *member) buildLease() error {
 		return l != nil && l.Holder == s.cfg.Node.Name
 	})
 	return nil
+}
+
+// yieldLeadership starts a transfer of the Raft leadership. The caller repeats it while it is still the leader.
+func (s *member) yieldLeadership() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	if err := s.leases.YieldLeadership(ctx); err != nil {
+		s.o.Logger.Debug("the Raft leadership is not transferred yet", "error", err)
+	}
 }
 
 // members is what gossip knows of everybody, in the lease's words.

@@ -18,6 +18,9 @@ const primaryProbeTTL = 5 * time.Second
 type Discovery struct {
 	View         func() state.View
 	MaxReportAge time.Duration
+	// HandOver is set on an arbiter, and passes the Raft leadership to a data node. An arbiter need not have access to
+	// the SQL ports, so a failed probe proves nothing there.
+	HandOver func()
 
 	mu        sync.Mutex
 	address   string // of the last probe
@@ -38,6 +41,10 @@ func (d *Discovery) NextPrimary(members []string) *state.PrimaryRecord {
 		return next
 	}
 	if d.responds(address) {
+		return nil
+	}
+	if d.HandOver != nil {
+		d.HandOver()
 		return nil
 	}
 

@@ -3,6 +3,9 @@ package role
 import (
 	"net"
 	"testing"
+	"time"
+
+	"resilver/watchdog/state"
 )
 
 // TestASilentPrimaryIsAsked: a server that refuses whoever asks lives, also one that is full; one
@@ -34,5 +37,34 @@ func TestASilentPrimaryIsAsked(t *testing.T) {
 		if p = (Discovery{}); p.responds(l.Addr().String()) {
 			t.Error("it is dead, and is taken for alive")
 		}
+	}
+}
+
+// db1's sidecar is down, and someone has made db2 writable. Only a node that can reach db1 may conclude that it is dead.
+func TestArbiterLeavesAnExternalPromotionToADataNode(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	closedPort := l.Addr().String()
+	_ = l.Close()
+
+	view := func() state.View {
+		return state.View{Primary: &state.PrimaryRecord{Node: "db1", ServerUUID: "db1"}, Nodes: map[string]state.NodeView{
+			"db1": {HasReport: true, Report: state.Report{Node: "db1", ServerUUID: "db1", SQLAddress: closedPort}},
+			"db2": {HasReport: true, Alive: true, Report: state.Report{Node: "db2", ServerUUID: "db2", Reachable: true, Writable: true, Promoted: true}},
+		}}
+	}
+	members := []string{"db1", "db2"}
+
+	onDataNode := Discovery{View: view, MaxReportAge: time.Minute}
+	if next := onDataNode.NextPrimary(members); next == nil || next.Node != "db2" {
+		t.Errorf("a data node records %+v", next)
+	}
+
+	handedOver := false
+	onArbiter := Discovery{View: view, MaxReportAge: time.Minute, HandOver: func() { handedOver = true }}
+	if next := onArbiter.NextPrimary(members); next != nil || !handedOver {
+		t.Errorf("an arbiter records %+v; handed over: %t", next, handedOver)
 	}
 }
