@@ -47,7 +47,8 @@
 //     reconnect and write. `resilver doctor` lists such accounts.
 //   - A sidecar whose port refuses connections, while its mysqld replicates from the primary, is stopped and need not
 //     vote (renew.go). A firewall that rejects only that port looks the same. The voters then still reach the
-//     primary's SQL port, and do not start a failover unless they find it read-only.
+//     primary's SQL port, and do not start a failover unless they find it read-only. If that is true of every
+//     replica, an unreachable arbiter need not vote either.
 //   - An operator who bypasses the quorum (`open --no-majority`, `switch --override fenced`, removing nodes) has made
 //     sure that no other server is writable.
 //

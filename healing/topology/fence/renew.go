@@ -98,7 +98,13 @@ type sidecarDownError struct{ Member }
 
 func (e sidecarDownError) Error() string { return "the sidecar on " + e.Name + " is not running" }
 
-// arbiterError means that an arbiter did not grant the renewal.
+// answerError is an error that a voter has sent, as opposed to a failure to reach it.
+type answerError interface {
+	error
+	Answer() string
+}
+
+// arbiterError means that an arbiter is unreachable. A refusal is different: there may be a new primary.
 type arbiterError struct{ error }
 
 func (e arbiterError) Unwrap() error { return e.error }
@@ -111,10 +117,11 @@ func (h *LeaseHolder) requestVote(
 		return nil
 	}
 	err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
+	_, refused := errors.AsType[answerError](err)
 	switch {
 	case err == nil:
 		return nil
-	case m.Arbiter:
+	case m.Arbiter && !refused:
 		return arbiterError{fmt.Errorf("%s: %w", m.Name, err)}
 	case attached && errors.Is(err, syscall.ECONNREFUSED):
 		return sidecarDownError{m}

@@ -187,3 +187,25 @@ func TestFailoverIsNotReadyUntilTheArbiterVotes(t *testing.T) {
 		}
 	})
 }
+
+// refusal is a voter's answer, as package peer returns it.
+type refusal struct{ error }
+
+func (r refusal) Answer() string { return r.Error() }
+
+// A stopped sidecar on the replica does not outweigh an arbiter that knows of another primary.
+func TestArbitersRefusalFencesThePrimary(t *testing.T) {
+	twoServers(t, func(w *world, db1, db2 *node) {
+		w.with(func() {
+			db1.killSidecar(time.Hour) // only the fence process renews, and it does not read the record
+			db2.killSidecar(time.Hour)
+			w.arbiter.known = &state.PrimaryRecord{Node: "db2", Epoch: w.record.Epoch + 1}
+		})
+		time.Sleep(after)
+		w.with(func() {
+			if db1.open {
+				w.fail("db1 is still writable")
+			}
+		})
+	})
+}

@@ -268,7 +268,10 @@ func (p process) Renew(_ context.Context, name, _ string, r model.LeaseRenewal) 
 	if err != nil {
 		return err
 	}
-	return errors.Join(to.witness.Renew(p.name, r), p.does(func() error {
+	if err = to.witness.Renew(p.name, r); err != nil {
+		err = refusal{err}
+	}
+	return errors.Join(err, p.does(func() error {
 		if p.mute.lasts() {
 			return errLost
 		}
