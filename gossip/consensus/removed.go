@@ -137,7 +137,7 @@ func (r *removals) save() error {
 func (n *Node) CheckRevoked(node string, issued time.Time) error {
 	for _, r := range latest(n.removed.all(), 0) {
 		if r.Node == node && issued.Before(r.At.Truncate(time.Second)) {
-			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one",
+			return fmt.Errorf("%s %w at %s by %s, and its certificate was issued before that (%s by the issuer's clock): run `resilver setup --cluster %s --add %s=ADDRESS` to issue a new one (for an arbiter, --add --arbiter)",
 				node, model.ErrRemoved, r.At, r.By, state.StampOf(issued), n.opts.Cluster, node)
 		}
 	}

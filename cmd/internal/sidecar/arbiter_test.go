@@ -70,6 +70,13 @@ func TestArbiter(t *testing.T) {
 		}
 	})
 
+	t.Run("the last data node is not removed", func(t *testing.T) {
+		err := client.RemoveNode(t.Context(), admin.RemoveRequest{Node: "db1", MajorityLost: true})
+		if err == nil || !strings.Contains(err.Error(), "only arbiters would be left") {
+			t.Errorf("got %v", err)
+		}
+	})
+
 	t.Run("settings are those of the data nodes", func(t *testing.T) {
 		settings, err := client.Config(t.Context())
 		if err != nil || settings.Node != "db1" || len(settings.Nodes) != 1 || len(settings.Nodes[0].Keys) == 0 {

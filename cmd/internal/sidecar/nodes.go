@@ -133,6 +133,12 @@ func (s *member) forceNewCluster(ctx context.Context, lost []string, by string) 
 		}
 		removals = append(removals, model.Removal{Node: name, By: by, Address: s.gossipAddress(all[i])})
 	}
+	survives := func(n admin.Member) bool { return !n.Arbiter && !slices.Contains(lost, n.Name) }
+	if !slices.ContainsFunc(all, survives) {
+		return &admin.Error{Code: admin.CodeRefused, Message: "only arbiters would be left, and they have no data: " +
+			"start a server or restore the network; if all servers are lost, restore a backup and run `resilver setup` for a new cluster"}
+	}
+
 	if err := s.leases.ForceNewCluster(ctx, removals, s.newGossipKey()); err != nil && ctx.Err() == nil {
 		return &admin.Error{Code: admin.CodeRefused, Message: err.Error()}
 	} else if err != nil {
