@@ -38,7 +38,7 @@ const configPath = "/v1/config"
 var arbiterPaths = []string{"/", joinPath, secretsPath, checkupPath, configPath}
 
 // votingPaths are what an arbiter serves in addition to arbiterPaths. The other fields of its [Handlers] may be nil.
-var votingPaths = []string{renewPath, testifyPath, movePath}
+var votingPaths = []string{statePath, renewPath, testifyPath, movePath}
 
 var errArbiter = errors.New("is an arbiter, which has no access to data or passwords")
 

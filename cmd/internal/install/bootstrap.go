@@ -50,8 +50,8 @@ type roleFacts struct {
 // chooseRole decides what the server becomes, or why it cannot join the cluster.
 //
 // A bundle names the first primary for ever, but the cluster may have moved on. So the named node takes that role only
-// at its first installation, and only if no peer knows of a primary. If the peers are merely unreachable, the server
-// restarts read-only, and its sidecar learns the truth from the quorum.
+// at its first installation, and only if no peer knows of a primary. If the peers are merely unreachable, an empty
+// server restarts read-only, and its sidecar learns the truth from the quorum.
 func chooseRole(f roleFacts) (Role, error) {
 	named := f.node == f.firstPrimary
 	clusterIsNew := !f.peers.HadPrimary && f.peers.Primary == ""
@@ -59,6 +59,8 @@ func chooseRole(f roleFacts) (Role, error) {
 	resumes := f.phase == boot.PhaseFirstPrimary && f.peers.Primary == "" && !f.hasSource
 
 	switch {
+	case resumes && !named && f.firstPrimary != "":
+		return "", fmt.Errorf("an earlier installation made %s the first primary, but this bundle names %s: run `resilver setup` with `--primary %[1]s`, or run `sudo resilver uninstall --purge` on %[1]s first", f.node, f.firstPrimary)
 	case resumes:
 		return RoleFirstPrimary, nil
 	case starts && f.hasSource:
@@ -67,6 +69,12 @@ func chooseRole(f roleFacts) (Role, error) {
 		return "", fmt.Errorf("%s is to be the first primary, but it is read-only: if it is the right server, run `SET GLOBAL read_only=OFF` on it", f.node)
 	case starts:
 		return RoleFirstPrimary, nil
+	case named && !f.installed && !f.peers.HadPrimary:
+		return "", fmt.Errorf("%s is to be the first primary, but %s is writable: run `SET GLOBAL read_only=ON` on %[2]s, and remove any option that turns it off", f.node, f.peers.Primary)
+	case f.hasSource && !f.installed && !f.peers.HadPrimary:
+		// A new cluster heals from the start, and would take this server for one of its replicas.
+		return "", fmt.Errorf("%s already replicates from another server, and resilver never overwrites data to create a replica. "+
+			"Fix: if the nodes already form a cluster, run `resilver setup` without --primary; otherwise give %[1]s an empty server", f.node)
 	case f.hasSource:
 		return RoleUnchanged, nil
 	case f.contents == "" && !f.hasReplicas:

@@ -69,6 +69,11 @@ func (p *planner) refuseOptions(context.Context) error {
 			refuse(name, value, "but replication needs it enabled")
 		}
 	}
+	for _, name := range []string{"read_only", "super_read_only"} {
+		if p.Empty && given[name] == "OFF" {
+			refuse(name, "OFF", "so this empty server would be taken for the primary")
+		}
+	}
 	return errors.Join(problems...)
 }
 

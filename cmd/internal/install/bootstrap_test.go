@@ -27,10 +27,20 @@ func TestChooseRole(t *testing.T) {
 		"first primary is a replica": {facts: roleFacts{node: "db1", hasSource: true}, refusal: "replicates from another server"},
 		"first primary is read-only": {facts: roleFacts{node: "db1", contents: table}, refusal: "is read-only"},
 
-		"stock replica":       {facts: roleFacts{node: "db3", writable: true}, want: RoleNewReplica},
-		"interrupted replica": {facts: roleFacts{node: "db3", installed: true}, want: RoleNewReplica},
-		"existing replica":    {facts: roleFacts{node: "db3", hasSource: true, contents: table}, want: RoleUnchanged},
-		"replica with data":   {facts: roleFacts{node: "db3", writable: true, contents: table}, refusal: "--primary db3"},
+		"stock replica":               {facts: roleFacts{node: "db3", writable: true}, want: RoleNewReplica},
+		"interrupted replica":         {facts: roleFacts{node: "db3", installed: true}, want: RoleNewReplica},
+		"added replica":               {facts: roleFacts{node: "db3", hasSource: true, contents: table, peers: running}, want: RoleUnchanged},
+		"replica of a foreign server": {facts: roleFacts{node: "db3", hasSource: true, contents: table}, refusal: "already replicates"},
+		"replica installed again":     {facts: roleFacts{node: "db3", installed: true, hasSource: true, contents: table}, want: RoleUnchanged},
+		"first primary of an earlier attempt": {
+			facts:   roleFacts{node: "db3", installed: true, phase: boot.PhaseFirstPrimary},
+			refusal: "this bundle names db1",
+		},
+		"first primary beside a writable new replica": {
+			facts:   roleFacts{node: "db1", writable: true, contents: table, peers: PeerInfo{Primary: "db2"}},
+			refusal: "db2 is writable",
+		},
+		"replica with data": {facts: roleFacts{node: "db3", writable: true, contents: table}, refusal: "--primary db3"},
 		"data after the installation": {
 			facts:   roleFacts{node: "db3", installed: true, phase: boot.PhaseProvisioning, contents: table, peers: running},
 			refusal: "db3 is not empty (table shop.orders)",
@@ -81,9 +91,10 @@ func TestOperatorsOptionsStay(t *testing.T) {
 	s := &Server{advertise: "10.0.0.11", Variables: map[string]string{"skip_networking": "ON"}}
 	p := &planner{Options: Options{Server: s}}
 
-	s.StartupOptions = []string{"--skip-log-bin", "--gtid-mode=OFF", "--skip-networking"}
+	s.StartupOptions = []string{"--skip-log-bin", "--gtid-mode=OFF", "--skip-networking", "--read-only=0"}
+	p.Empty = true
 	err := p.refuseOptions(t.Context())
-	for _, want := range []string{"log_bin=OFF", "gtid_mode=OFF", "skip_networking=ON"} {
+	for _, want := range []string{"log_bin=OFF", "gtid_mode=OFF", "skip_networking=ON", "read_only=OFF"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("no %s in %v", want, err)
 		}

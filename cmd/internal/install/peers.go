@@ -40,7 +40,7 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 	for _, n := range nodes {
 		addresses[n.Name] = net.JoinHostPort(n.Address, strconv.Itoa(cfg.Cluster.PeerPort))
 	}
-	port, err := peer.Listen(peer.Options{Address: "127.0.0.1:0", Cluster: cfg.Cluster.Name, Node: cfg.Node.Name,
+	port, err := peer.Listen(peer.Options{Address: "127.0.0.1:0", Cluster: cfg.Cluster.Name, Node: cfg.Node.Name, Arbiter: cfg.Node.Arbiter,
 		CAFile: cfg.Cluster.TLS.CA, CertFile: cfg.Cluster.TLS.Cert, KeyFile: cfg.Cluster.TLS.Key,
 		Nodes: func() map[string]string { return addresses }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -49,7 +49,13 @@ func (a *Arbiter) buildVoter() error {
 
 // handlers answer the requests that package peer lets through to an arbiter.
 func (a *Arbiter) handlers() peer.Handlers {
+	withoutServer := func(context.Context, string) (model.PeerState, error) {
+		return stateForNonMembers(state.Observation{}, a.leases.Primary()), nil
+	}
 	return peer.Handlers{
+		State:            withoutServer,
+		ReplicationState: withoutServer,
+
 		Lease:   a.leases.Handle,
 		Renew:   a.handleLeaseRenewal,
 		Voter:   a.voter,

@@ -38,7 +38,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
 	if !s.leases.IsMember(caller) {
-		return stateForNonMembers(obs), nil
+		return stateForNonMembers(obs, s.leases.Primary()), nil
 	}
 	contents := s.contents.latest()
 	if obs.Reachable {
@@ -60,7 +60,7 @@ func (s *Sidecar) peerState(ctx context.Context, caller string) (model.PeerState
 func (s *Sidecar) peerReplicationState(ctx context.Context, caller string) (model.PeerState, error) {
 	obs := s.server.Observe(ctx)
 	if !s.leases.IsMember(caller) {
-		return stateForNonMembers(obs), nil
+		return stateForNonMembers(obs, s.leases.Primary()), nil
 	}
 	return s.stateForMembers(obs, model.Contents{Err: "not requested"}), nil
 }
@@ -110,9 +110,19 @@ func (s *Sidecar) peerOrigin(ctx context.Context, gtid string) (model.Transactio
 	return out, err
 }
 
-func stateForNonMembers(obs state.Observation) model.PeerState {
-	return model.PeerState{Observation: state.Observation{Reachable: obs.Reachable, ReadOnly: obs.ReadOnly, SuperReadOnly: obs.SuperReadOnly,
-		Sources: make([]state.SourceStatus, len(obs.Sources))}}
+// stateForNonMembers tells a node that is being installed whether this server is the primary, and whether the cluster
+// has ever had one. record may be nil.
+func stateForNonMembers(obs state.Observation, record *state.PrimaryRecord) model.PeerState {
+	answer := model.PeerState{Observation: state.Observation{
+		Reachable:     obs.Reachable,
+		ReadOnly:      obs.ReadOnly,
+		SuperReadOnly: obs.SuperReadOnly,
+		Sources:       make([]state.SourceStatus, len(obs.Sources)),
+	}}
+	if record != nil {
+		answer.Report.Epoch = record.Epoch
+	}
+	return answer
 }
 
 func (s *Sidecar) peerObjects(ctx context.Context) ([]string, error) {

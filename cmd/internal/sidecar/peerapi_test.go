@@ -15,9 +15,9 @@ func TestGuestsLearnThePrimary(t *testing.T) {
 	obs := state.Observation{Reachable: true, Executed: "said", Err: "said", Sources: []state.SourceStatus{{Host: "said", Applier: state.ThreadStatus{Message: "said"}}}}
 	for _, sources := range []int{0, 1} {
 		obs.Sources = obs.Sources[:sources:1]
-		got := stateForNonMembers(obs)
+		got := stateForNonMembers(obs, &state.PrimaryRecord{Node: "said", Epoch: 7})
 		text, err := json.Marshal(got)
-		if err != nil || strings.Contains(string(text), "said") || !got.Observation.Writable() || len(got.Observation.Sources) != sources {
+		if err != nil || strings.Contains(string(text), "said") || !got.Observation.Writable() || len(got.Observation.Sources) != sources || got.Report.Epoch != 7 {
 			t.Errorf("%s, %v", text, err)
 		}
 	}
