@@ -12,6 +12,7 @@ import (
 	"resilver/config"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
+	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/role"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/admin"
@@ -44,6 +45,7 @@ func (s *Sidecar) buildRole() error {
 		Self:               s.selfAsPeer,
 		CrashUnverified:    s.crashUnverified,
 		AutoSetWritable:    func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
+		FirstPrimary:       func() bool { return s.firstStartPhase() == boot.PhaseFirstPrimary },
 		MaxLag:             func() time.Duration { return s.currentConfig().Verify.MaxLag },
 		LeaseHolder:        s.leaseHolder,
 		LeaseVoter:         s.leaseVoter,

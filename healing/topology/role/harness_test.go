@@ -315,6 +315,7 @@ func (n *node) startSidecar() {
 		SemiSyncPolicy: s.semiSyncPolicy, SemiSyncObstacles: s.semiSyncObstacles,
 		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,
 		Self:            func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
+		FirstPrimary:    func() bool { return false },
 		AutoSetWritable: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		TriggerProbe: func() {}, OnConfirmed: func(time.Time) {}, InitialState: n.note, Logger: slog.New(slog.DiscardHandler),
 		SaveState: func(note PersistentState) {

@@ -94,6 +94,8 @@ type Options struct {
 	Self func(ctx context.Context) model.PeerState
 	// AutoSetWritable returns policy.open_primary.
 	AutoSetWritable func() bool
+	// FirstPrimary reports whether this node was installed as the first primary of a cluster that is still forming.
+	FirstPrimary func() bool
 	// MaxLag returns how far a candidate may be behind.
 	MaxLag func() time.Duration
 

@@ -1,13 +1,16 @@
 package role
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // crashAndForget restarts a server without its last transactions, which the replicas have.
@@ -202,3 +205,26 @@ func TestStaleReplicasNeedAnOperator(t *testing.T) {
 		})
 	}
 }
+
+// The installation leaves MySQL read-only by a statement, which otherwise means that an operator wants it so.
+func TestFirstPrimaryBecomesWritableAfterItsInstallation(t *testing.T) {
+	for _, firstPrimary := range []bool{true, false} {
+		installed := &Reconciler{
+			saved: PersistentState{WasWritable: true},
+			opts: Options{
+				Consensus:    noRecord{},
+				LeaseHolder:  fence.NewLeaseHolder(fence.Options{Store: fence.FileStore{Dir: t.TempDir()}, Clock: retry.SinceBoot, Logger: slog.New(slog.DiscardHandler)}),
+				FirstPrimary: func() bool { return firstPrimary }, AutoSetWritable: func() bool { return true }, OutOfService: func() bool { return false },
+			},
+		}
+		next := installed.nextTask(nil, &state.Observation{Reachable: true, ReadOnly: true, MadeReadOnly: true})
+		if (next == taskRestoreWritable) != firstPrimary {
+			t.Errorf("first primary: %t; the task is %d", firstPrimary, next)
+		}
+	}
+}
+
+// noRecord is a cluster without a recorded primary.
+type noRecord struct{ Consensus }
+
+func (noRecord) Primary() *state.PrimaryRecord { return nil }

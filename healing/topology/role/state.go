@@ -115,6 +115,10 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 
 // manuallyReadOnly reports whether the server was set read-only at runtime, other than by fencing.
 func (r *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
+	if obs.MadeReadOnly && r.record() == nil && r.opts.FirstPrimary() {
+		return false // `resilver install` turns super_read_only off and on again to create accounts
+	}
+
 	leased := r.opts.LeaseHolder.ActiveLease() != nil || r.saved.ReleasedLease != nil
 	return obs.MadeReadOnly && !(leased && r.opts.LeaseHolder.Fenced())
 }
