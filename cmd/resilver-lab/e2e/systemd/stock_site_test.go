@@ -36,7 +36,7 @@ type site struct {
 	image         string
 	net           *testmachine.Network
 	db1, db2, arb *machine
-	bin           string // contains resilver, and an ssh that uses the test's own key and known hosts
+	bin           string // contains resilver, and an ssh and scp that use the test's own key and known hosts
 	dir           string // where the operator runs setup
 }
 
@@ -75,6 +75,11 @@ func (s *site) createSSHClient() {
 		"-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=accept-new", "-o", "LogLevel=ERROR",
 		"-o", "UserKnownHostsFile="+filepath.Join(s.bin, "known_hosts")) + ` "$@"` + "\n"
 	s.must(os.WriteFile(filepath.Join(s.bin, "ssh"), []byte(wrapper), 0o700)) //nolint:gosec // a program
+
+	scp, err := exec.LookPath("scp")
+	s.must(err)
+	wrapper = "#!/bin/sh\nexec " + quote.Shell(scp, "-S", filepath.Join(s.bin, "ssh")) + ` "$@"` + "\n"
+	s.must(os.WriteFile(filepath.Join(s.bin, "scp"), []byte(wrapper), 0o700)) //nolint:gosec // a program
 }
 
 const sudoers = "/etc/sudoers.d/admin"

@@ -3,6 +3,7 @@
 package systemd
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -157,6 +158,34 @@ func (s *site) healsReplica(primary, replica *machine) {
 
 	s.await(replica, "the replica is healed", func(admin.Status) bool { return note() == "updated" })
 	s.awaitProtection()
+}
+
+// TestExistingPairMariaDB: a primary and a replica that an operator has set up get an arbiter and automatic failover.
+func TestExistingPairMariaDB(t *testing.T) {
+	s := newSite(t, "bookworm", mariadb)
+	for i, m := range []*machine{s.db1, s.db2} {
+		options := fmt.Sprintf("[mariadbd]\nbind_address=%s\nserver_id=%d\nlog_bin=binlog\n", s.net.Address(m.name), i+1)
+		m.must(m.Write(t.Context(), "/etc/mysql/mariadb.conf.d/90-replication.cnf", "644", options))
+		m.sh("systemctl disable --now mariadb.socket 2>&1; systemctl restart mariadb.service")
+	}
+	s.db1.sql("CREATE USER repl@'%' IDENTIFIED BY 'secret'; GRANT REPLICATION SLAVE ON *.* TO repl@'%'")
+	s.db2.sql("CHANGE MASTER TO MASTER_HOST='" + s.net.Address("db1") + "', MASTER_USER='repl', MASTER_PASSWORD='secret', " +
+		"MASTER_USE_GTID=slave_pos; START SLAVE")
+
+	out, err := s.command(t.Context(), "setup", "--cluster", "orders", "--ssh", "--restart", "--failover", "auto",
+		"db1="+s.net.Address("db1"), "db2="+s.net.Address("db2"), "--arbiter", "arb="+s.net.Address("arb")).CombinedOutput()
+	t.Logf("setup:\n%s", out)
+	s.must(err)
+	s.db1.sh("resilver wait && resilver mode heal")
+
+	primary, _ := s.awaitProtection()
+	w := s.startWriter(primary)
+	s.awaitWrites(w)
+	primary.must(primary.Cut(t.Context()))
+	s.awaitWrites(w)
+	primary.must(primary.Boot(t.Context()))
+	s.awaitProtection()
+	s.checkNoLoss(w)
 }
 
 func TestStockBundlesMariaDB(t *testing.T) { bundlesInAnyOrder(newSite(t, "bookworm", mariadb)) }
