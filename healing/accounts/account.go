@@ -85,7 +85,11 @@ func (k *Reconciler) mend(ctx context.Context) (right bool, err error) {
 		return false, err
 	}
 	fault := a.fault()
-	if err = k.write(ctx); err == nil {
+	if err = k.write(ctx); errors.Is(err, errNoAcknowledger) {
+		// The replicas may be locked out by this very account. mendOthers logs it once they are connected.
+		err = k.o.Server.WriteReplicationAccountLocally(ctx, k.o.User, k.work.want.Replication)
+	}
+	if err == nil {
 		right, err = k.look(ctx)
 	}
 	switch {
@@ -136,7 +140,20 @@ func (k *Reconciler) mayWrite(ctx context.Context) error {
 	return err
 }
 
+// errNoAcknowledger prevents a deadlock. While a statement on accounts waits for semi-sync, MariaDB lets nobody log
+// in: neither the replica that would acknowledge it, nor the sidecar that would turn semi-sync off.
+const errNoAcknowledger = pendingError("waiting for a semi-sync replica to connect")
+
+// write writes the account through the binary log.
 func (k *Reconciler) write(ctx context.Context) error {
+	obs := k.o.Server.Observe(ctx)
+	if !obs.Reachable {
+		return pendingError("mysqld is unreachable: " + obs.Err)
+	}
+	if semiSync := obs.SemiSync; semiSync.On && !semiSync.FellBackToAsync && semiSync.Clients < max(1, semiSync.RequiredAcks) {
+		return errNoAcknowledger
+	}
+
 	k.work.account.asked = time.Now() // the others need a moment for it
 	return k.o.Server.WriteReplicationAccount(ctx, k.o.User, k.work.want.Replication)
 }

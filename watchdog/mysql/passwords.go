@@ -138,6 +138,18 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 	return nil
 }
 
+// WriteReplicationAccountLocally is WriteReplicationAccount without the binary log, so it waits for no replica.
+func (s *Server) WriteReplicationAccountLocally(ctx context.Context, user string, password secret.Secret) error {
+	return s.with(ctx, func(ss *session) error {
+		for _, text := range CreateReplicationAccountSQL(ss.version.flavor, user, password) {
+			if err := ss.identifies(ctx, "write the account "+user, text); err != nil {
+				return scrub(err, password)
+			}
+		}
+		return nil
+	})
+}
+
 // SetOwnPassword changes that of the Server's own account, in this server alone.
 func (s *Server) SetOwnPassword(ctx context.Context, password secret.Secret) error {
 	return s.with(ctx, func(ss *session) error {

@@ -238,7 +238,7 @@ func TestAccountsAreKept(t *testing.T) {
 		t.Run(engine, func(t *testing.T) {
 			t.Parallel()
 			c := newKept(t, engine)
-			for _, step := range []func(){c.changedOnReplicas, c.changedOnPrimary, c.newSecret, c.stoppedThreads, c.relayLogsStay, c.nothingLeaks} {
+			for _, step := range []func(){c.changedOnReplicas, c.changedOnPrimary, c.newSecret, c.stoppedThreads, c.relayLogsStay, c.lockedOutUnderSemiSync, c.nothingLeaks} {
 				step()
 			}
 		})
@@ -399,6 +399,39 @@ func (c *kept) relayLogsStay() {
 	c.sql(behind, "START REPLICA SQL_THREAD")
 	must(c.t, broken.Alone(ctx, "DELETE FROM purged.t"))
 	c.sql(broken, "START REPLICA SQL_THREAD")
+	c.right()
+}
+
+// lockedOutUnderSemiSync: a logged change would wait for replicas that cannot log in until it is complete, and MariaDB
+// would refuse all logins meanwhile.
+func (c *kept) lockedOutUnderSemiSync() {
+	if !c.maria() {
+		return
+	}
+	primary, replicas := c.nodes[0], c.nodes[1:]
+
+	c.agreed.Store(false)
+	c.sql(primary, "ALTER USER "+clustersecret.ReplicationUser+" IDENTIFIED BY 'An0ther-one'")
+	c.level()
+	for _, n := range replicas {
+		c.sql(n, "STOP REPLICA", "SET GLOBAL rpl_semi_sync_slave_enabled=ON")
+	}
+	c.sql(primary, "SET GLOBAL rpl_semi_sync_master_timeout=3600000", "SET GLOBAL rpl_semi_sync_master_enabled=ON")
+
+	c.agreed.Store(true)
+	c.until("the primary to admit replicas", func() (bool, string) {
+		err := c.login(primary, c.wanted().Replication)
+		return err == nil, fmt.Sprint(err)
+	})
+	for _, n := range replicas {
+		c.sql(n, "START REPLICA")
+	}
+
+	// The primary rewrites the account for others at long intervals.
+	must(c.t, lab.Poll(c.t.Context(), 2*time.Minute, time.Second, "the change to be logged", func(context.Context) (bool, string) {
+		err := c.login(replicas[0], c.wanted().Replication)
+		return err == nil, fmt.Sprint(err)
+	}))
 	c.right()
 }
 
