@@ -154,13 +154,12 @@ func (s *member) buildPeer() error {
 	return nil
 }
 
-// peerAddress is where the others find this node's peer port.
+// peerAddress returns the address of this node's peer port, as other nodes connect to it.
 func (s *member) peerAddress() string {
 	return net.JoinHostPort(s.advertise(), strconv.Itoa(s.cfg.Cluster.PeerPort))
 }
 
-// advertise is the host that the others dial: as configured, or the address
-// bound, or this node's name.
+// advertise returns the host that other nodes connect to: cluster.advertise, else cluster.bind, else the node's name.
 func (s *member) advertise() string {
 	c := s.cfg.Cluster
 	if c.Advertise != "" {
@@ -185,8 +184,7 @@ func (s *member) peerAddresses() map[string]string {
 	return out
 }
 
-// downSince is since when a node is not alive by gossip; absent where it is, or was
-// never heard of.
+// downSince returns when gossip lost contact with a node. It is zero if the node is alive or was never seen.
 func (s *member) downSince(node string) state.Stamp {
 	if s.gossip == nil {
 		return state.Stamp{}
@@ -194,7 +192,7 @@ func (s *member) downSince(node string) state.Stamp {
 	return s.gossip.View().Member(node).GoneSince
 }
 
-// isolation is what keeps this node from the others, nil while it is in touch.
+// isolation describes how this node is partitioned from the cluster, or returns nil if it is not.
 func (s *member) isolation() *model.Isolation {
 	return model.IsolationOf(s.gossip.View(), s.leases.State(), time.Now())
 }
@@ -235,7 +233,7 @@ func (s *member) yieldLeadership() {
 	}
 }
 
-// members is what gossip knows of everybody, in the lease's words.
+// members converts gossip's member list for package consensus.
 func (s *member) members() []consensus.Member {
 	if s.gossip == nil {
 		return nil
@@ -283,16 +281,15 @@ func (s *member) buildGossip() error {
 	return err
 }
 
-// maxReportAge is how old a report may be: a few probes, and the time that gossip
-// takes to carry one.
+// maxReportAge is the age at which a node's report is outdated: a few probe intervals plus gossip's delay.
 func (s *member) maxReportAge() time.Duration { return 3*s.cfg.Probe.Interval + 5*time.Second }
 
-// roleOf is the part that a node has in the cluster, as this one sees it.
+// roleOf returns a data node's replication role, according to this node's view.
 func (s *member) roleOf(node string) state.RoleVerdict {
 	return state.RoleOf(s.gossip.View(), node, s.maxReportAge())
 }
 
-// currentConfig is the configuration in force.
+// currentConfig returns the configuration file merged with the cluster-wide settings.
 func (s *member) currentConfig() *config.Config {
 	c, _ := s.settings.current()
 	return c
@@ -307,7 +304,7 @@ func (s *member) onStop(name string, stop func() error) {
 	s.teardowns = append(s.teardowns, teardown{name, stop})
 }
 
-// stop ends everything in reverse order.
+// stop stops all components in reverse order.
 func (s *member) stop() error {
 	var errs []error
 	for i := len(s.teardowns) - 1; i >= 0; i-- {

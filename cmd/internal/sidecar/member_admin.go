@@ -14,7 +14,7 @@ import (
 
 // This file has the admin commands that only read or change the Raft document.
 
-// Primary asks the group: this node may have been away for long.
+// Primary confirms the recorded primary with a quorum, because the local copy may be outdated.
 func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
 	if err := s.leases.ReadBarrier(ctx); err != nil {
 		return admin.Primary{}, err
@@ -25,7 +25,7 @@ func (s *member) Primary(ctx context.Context) (admin.Primary, error) {
 	return admin.Primary{}, nil
 }
 
-// Lease is this node's copy of the lease machine.
+// Lease returns the local copy of the Raft document.
 func (s *member) Lease(context.Context) (model.ConsensusState, error) { return s.leases.State(), nil }
 
 // Pause stops new rebuilds.
@@ -48,7 +48,7 @@ func (s *member) checkNodeExists(node string) error {
 	return nil
 }
 
-// Resume ends a pause, also that of a node which is gone.
+// Resume ends a pause, even that of a node that has been removed.
 func (s *member) Resume(ctx context.Context, node, by string) error {
 	if !slices.ContainsFunc(s.leases.State().Pauses, func(p model.Pause) bool { return p.Node == node }) {
 		if err := s.checkNodeExists(node); err != nil {
@@ -59,8 +59,7 @@ func (s *member) Resume(ctx context.Context, node, by string) error {
 	return s.leases.Resume(ctx, node)
 }
 
-// Accept makes the node the primary on record where it is not, and lets the others be
-// rebuilt from it.
+// Accept records the node as the primary. Unless RoleOnly is set, it also allows rebuilding the others from it.
 func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) error {
 	if r.Node == "" {
 		return admin.Usage("name the node that is the source of truth")
@@ -69,7 +68,7 @@ func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 		return err
 	}
 	err := s.setPrimary(ctx, r, by)
-	if errors.Is(err, model.ErrStateChanged) { // as by the leader, which has seen the same promotion
+	if errors.Is(err, model.ErrStateChanged) { // the Raft leader may have just recorded the same promotion
 		err = s.setPrimary(ctx, r, by)
 	}
 	if err != nil || r.RoleOnly {
@@ -81,7 +80,7 @@ func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) e
 func (s *member) setPrimary(ctx context.Context, r admin.AcceptRequest, by string) error {
 	var view state.View
 	is := false
-	// What was done there a moment ago may not be known here yet.
+	// Gossip may not show a promotion yet that the operator has just made.
 	err := retry.Until(ctx, 3*s.cfg.Probe.Interval, s.cfg.Probe.Interval/4, func() (bool, error) {
 		view = s.gossip.View()
 		is = state.RoleOf(view, r.Node, s.maxReportAge()).Role == state.RolePrimary && (view.Primary.Matches(view.Nodes[r.Node]) || !r.RoleOnly) &&
@@ -106,8 +105,7 @@ func (s *member) setPrimary(ctx context.Context, r admin.AcceptRequest, by strin
 	return err
 }
 
-// Ack closes the breaker, ends a lease that is critical for too long, and says
-// which of that there was.
+// Ack closes the circuit breaker and releases an overdue rebuild lease. It reports which of the two it did.
 func (s *member) Ack(ctx context.Context, by string) (admin.AckResponse, error) {
 	before := s.leases.State()
 	if err := s.leases.Ack(ctx, by); err != nil {

@@ -40,29 +40,28 @@ func (m *memberMetrics) newGauge(name, help string, labels ...string) *prometheu
 	return gauge
 }
 
-// setLeaseHeld shows whether this node holds the lease.
+// setLeaseHeld exports whether this node holds the rebuild lease.
 func (m *memberMetrics) setLeaseHeld(held func() bool) {
 	m.others.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_lease_held",
 		Help: "1 while this node holds the rebuild lease."}, func() float64 { return boolToFloat(held()) }))
 }
 
-// setExpectedNodes shows how many nodes the cluster should have, so that one is missed of
-// which nothing is left to ask.
+// setExpectedNodes exports the cluster's size, so that an alert can detect a node that is not scraped at all.
 func (m *memberMetrics) setExpectedNodes(nodes int) { m.nodes.WithLabelValues().Set(float64(nodes)) }
 
-// setRole shows the node's role.
+// setRole exports the node's role.
 func (m *memberMetrics) setRole(role state.Role) {
 	for _, r := range []state.Role{state.RolePrimary, state.RoleReplica, state.RoleArbiter, state.RoleUnknown} {
 		m.role.WithLabelValues(string(r)).Set(boolToFloat(r == role))
 	}
 }
 
-// setServesWrites shows whether writes are sent here.
+// setServesWrites exports whether clients can commit on this node.
 func (m *memberMetrics) setServesWrites(writes bool) {
 	m.writes.WithLabelValues().Set(boolToFloat(writes))
 }
 
-// setIsolation shows since when this node is cut off; nil is not at all.
+// setIsolation exports since when this node is partitioned; nil removes the metric.
 func (m *memberMetrics) setIsolation(c *model.Isolation) {
 	if c == nil {
 		m.cutOff.DeleteLabelValues()
@@ -71,7 +70,7 @@ func (m *memberMetrics) setIsolation(c *model.Isolation) {
 	m.cutOff.WithLabelValues().Set(float64(c.Since.UnixMilli()) / 1000)
 }
 
-// setLastFailover shows the group's last failover, of these that are newest first.
+// setLastFailover exports the latest failover. The list is ordered newest first.
 func (m *memberMetrics) setLastFailover(all []state.RoleChange) {
 	if len(all) == 0 {
 		return
