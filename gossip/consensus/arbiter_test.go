@@ -47,7 +47,7 @@ func TestPrimaryReachesTheLeaderThroughAThirdNode(t *testing.T) {
 		leader := g.leader()
 		g.net.cut("db1", leader)
 		g.until("db1 has no leader", func() bool { return !g.node("db1").State().Quorum })
-		time.Sleep(2 * leaderlessPollInterval)
+		g.until("db1 has found a relay", func() bool { return g.node("db1").relayFor(command{Op: opSwitch}) != "" })
 
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
