@@ -132,6 +132,6 @@ func mendCmd(dir *string) *cobra.Command {
 		Use:   "mend",
 		Short: "Remove all network partitions",
 		Args:  cobra.NoArgs,
-		RunE:  onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.Mend(cmd.Context()) }),
+		RunE:  onLab(dir, func(cmd *cobra.Command, c *lab.Cluster, _ []string) error { return c.RestoreNetwork(cmd.Context()) }),
 	}
 }

@@ -64,7 +64,7 @@ func (a *account) fault() string {
 func (k *Reconciler) keepAccount(ctx context.Context, right bool) (bool, error) {
 	var err error = pendingError("waiting for the primary to update it")
 	if !right && k.o.Primary() {
-		right, err = k.mend(ctx)
+		right, err = k.restoreOnPrimary(ctx)
 	}
 	if !right {
 		return false, fmt.Errorf("the account %s %s: %w", k.o.User, k.work.account.fault(), err)
@@ -73,10 +73,10 @@ func (k *Reconciler) keepAccount(ctx context.Context, right bool) (bool, error) 
 	if !k.o.Primary() {
 		return true, nil
 	}
-	return true, k.mendOthers(ctx)
+	return true, k.restoreOnReplicas(ctx)
 }
 
-func (k *Reconciler) mend(ctx context.Context) (right bool, err error) {
+func (k *Reconciler) restoreOnPrimary(ctx context.Context) (right bool, err error) {
 	a := &k.work.account
 	if !a.own.over() {
 		return false, a.own.why
@@ -86,7 +86,7 @@ func (k *Reconciler) mend(ctx context.Context) (right bool, err error) {
 	}
 	fault := a.fault()
 	if err = k.write(ctx); errors.Is(err, errNoAcknowledger) {
-		// The replicas may be locked out by this very account. mendOthers logs it once they are connected.
+		// The replicas may be locked out by this very account. restoreOnReplicas logs it once they are connected.
 		err = k.o.Server.WriteReplicationAccountLocally(ctx, k.o.User, k.work.want.Replication)
 	}
 	if err == nil {
@@ -106,7 +106,7 @@ func (k *Reconciler) mend(ctx context.Context) (right bool, err error) {
 	return right, err
 }
 
-func (k *Reconciler) mendOthers(ctx context.Context) error {
+func (k *Reconciler) restoreOnReplicas(ctx context.Context) error {
 	a := &k.work.account
 	if time.Since(a.asked) < askPace {
 		return a.others.why

@@ -231,7 +231,7 @@ func cuts(cut func(f *failoverLab, n, other *lab.Node) error, all bool) func(*fa
 		for _, other := range others[:map[bool]int{true: len(others), false: 1}[all]] {
 			must(f.t, cut(f, n, other))
 		}
-		return func() { must(f.t, f.Mend(f.t.Context())) }
+		return func() { must(f.t, f.RestoreNetwork(f.t.Context())) }
 	}
 }
 

@@ -71,7 +71,7 @@ func shortenOutages(faults []transientFault) {
 }
 
 func isCutOff(ctx context.Context, h *transientFaultLab, n *lab.Node, lasts time.Duration) error {
-	return errors.Join(h.CutOff(ctx, n), lab.Pause(ctx, lasts), h.Mend(ctx))
+	return errors.Join(h.CutOff(ctx, n), lab.Pause(ctx, lasts), h.RestoreNetwork(ctx))
 }
 
 func isKilled(ctx context.Context, _ *transientFaultLab, n *lab.Node, _ time.Duration) error {

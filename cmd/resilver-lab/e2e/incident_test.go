@@ -126,7 +126,7 @@ func (c incident) run(t *testing.T, engine string) {
 		c.after(r)
 	}
 
-	must(t, r.Mend(r.ctx))
+	must(t, r.RestoreNetwork(r.ctx))
 	r.restart()
 	r.awaitVerified()
 	primary := r.wholeWithin(recoveryLimit)

@@ -168,7 +168,7 @@ func oldPrimaryReturnsAlone(r *incidentRun, tail ...string) {
 		other = r.db3
 	}
 	must(r.t, other.WaitReplicating(r.ctx, time.Minute))
-	must(r.t, r.Mend(r.ctx)) // not earlier: db1's kernel would still deliver the tail
+	must(r.t, r.RestoreNetwork(r.ctx)) // not earlier: db1's kernel would still deliver the tail
 	if count, err := other.Value(r.ctx, "SELECT COUNT(*) FROM tail.t"); err != nil || count != "0" {
 		r.t.Fatalf("the tail has reached %s: %s rows, %v", other.Name, count, err)
 	}

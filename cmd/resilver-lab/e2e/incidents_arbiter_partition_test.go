@@ -112,7 +112,7 @@ func allMachinesAreSeparatedAndRejoined(r *incidentRun) {
 		r.t.Error("a server is writable without quorum")
 	}
 
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 	r.restart() // fencing kills MariaDB
 }
 

@@ -161,7 +161,7 @@ func awaitCovered(r *incidentRun) {
 
 // rejoinAndCheckDebianPasswords brings db1 back, and checks that no node has another node's password.
 func rejoinAndCheckDebianPasswords(r *incidentRun) {
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 	r.restart()
 	r.awaitVerified()
 	primary := r.wholeWithin(recoveryLimit)

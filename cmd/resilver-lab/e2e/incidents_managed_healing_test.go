@@ -143,7 +143,7 @@ func primaryDiesWithWaitingDDL(r *incidentRun) {
 
 // requireUnattendedRejoin brings db1 back, and checks that its waiting commits are reported and kept.
 func (r *incidentRun) requireUnattendedRejoin(byFlashback bool) {
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 	r.restart()
 	r.wholeWithin(recoveryLimit)
 
@@ -181,7 +181,7 @@ func writeBetweenTwoFencings(r *incidentRun) {
 	r.sql(r.db1, "SET GLOBAL read_only=OFF", laterInsert)
 	r.awaitVariable(r.db1, "super_read_only", "1")
 
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 	r.requireRejoinByAnOperator()
 }
 

@@ -226,7 +226,7 @@ func peerPortIsBlockedWithoutHolders(r *incidentRun) {
 	}
 	r.requireNoRoleChange()
 
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 	must(r.t, r.db1.Signal(lab.Supervisor, syscall.SIGCONT))
 	must(r.t, r.db1.StartSidecar())
 	r.awaitLease(r.db1)
@@ -248,7 +248,7 @@ func allSQLPortsAreBlocked(r *incidentRun) {
 		must(r.t, r.BlockSQLPort(r.ctx, n))
 	}
 	r.requireNoFailover("no other node can connect to the SQL port")
-	must(r.t, r.Mend(r.ctx))
+	must(r.t, r.RestoreNetwork(r.ctx))
 }
 
 // primaryKeepsCrashing kills mysqld whenever it has become writable again. The third crash moves the role.

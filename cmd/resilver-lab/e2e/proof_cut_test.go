@@ -59,7 +59,7 @@ var cutCases = map[string][]partitionCase{
 			if len(all) != 2 || first.DonorFault == "" || last.Donor != "db1" || last.Started.Sub(first.Started.Time) > 30*time.Second {
 				t.Errorf("the dead donor was given up after %s, for %q; then the copy came from %s", last.Started.Sub(first.Started.Time), first.DonorFault, last.Donor)
 			}
-			must(t, c.Mend(t.Context()))
+			must(t, c.RestoreNetwork(t.Context()))
 		}},
 	},
 }
@@ -102,7 +102,7 @@ func networkCut(t *testing.T, engine string) {
 			must(t, os.WriteFile(gate, nil, 0o644))
 			if cut.lasts > 0 {
 				time.Sleep(cut.lasts)
-				must(t, c.Mend(t.Context()))
+				must(t, c.RestoreNetwork(t.Context()))
 			}
 			all := healedAlone(t, n, before)
 			if cut.ends != nil {

@@ -44,7 +44,7 @@ func TestHostsAreCut(t *testing.T) {
 	lost(t, c, "db1-db2")
 	must(t, c.Cut(ctx, db2, db3))
 	lost(t, c, "db1-db2", "db2-db3", "db3-db2")
-	must(t, c.Mend(ctx))
+	must(t, c.RestoreNetwork(ctx))
 	lost(t, c)
 
 	again, err := lab.Open(c.Dir, logWriter{t})
@@ -62,7 +62,7 @@ func TestHostsAreCut(t *testing.T) {
 	if err := db3.WaitExecuted(ctx, done, time.Second); err == nil {
 		t.Error("db3 replicates although it is cut off")
 	}
-	must(t, c.Mend(ctx))
+	must(t, c.RestoreNetwork(ctx))
 	must(t, db3.WaitExecuted(ctx, done, time.Minute))
 	must(t, c.WaitAgreed(ctx, time.Minute))
 	if _, err := scrape(ctx, db3); err != nil {

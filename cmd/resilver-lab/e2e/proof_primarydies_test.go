@@ -97,7 +97,7 @@ func failoverNight(t *testing.T, engine string) {
 	}
 	says(db3, 0, "failover", "history")
 	statusSays(t, db2, "no quorum of sidecars has renewed its lease")
-	must(t, f.Mend(ctx))
+	must(t, f.RestoreNetwork(ctx))
 
 	// A switch hands the lease on.
 	f.leased()

@@ -46,7 +46,7 @@ func (n *Node) requireServer() error {
 }
 
 // firewallArbiter keeps the arbiter from every SQL port, so that each test also shows that this access is optional.
-// The rule has its own table, because Mend flushes that of the partitions.
+// The rule has its own table, because RestoreNetwork flushes that of the partitions.
 func (c *Cluster) firewallArbiter(ctx context.Context) error {
 	if c.Arbiter == nil {
 		return nil

@@ -311,7 +311,7 @@ func (c *Cluster) cuts(ctx context.Context) ([]string, error) {
 	return slices.Compact(ways), err
 }
 
-// Cut cuts the network between two nodes of a lab with hosts, until Mend; cuts
+// Cut cuts the network between two nodes of a lab with hosts, until RestoreNetwork; cuts
 // add up.
 func (c *Cluster) Cut(ctx context.Context, a, b *Node) error {
 	return c.filter(ctx, dropRule(a, b), dropRule(b, a))
@@ -333,7 +333,7 @@ func (c *Cluster) CutOff(ctx context.Context, a *Node) error {
 	return c.filter(ctx, rules...)
 }
 
-// BlockPeerPort drops the sidecars' peer connections to and from a node, until Mend.
+// BlockPeerPort drops the sidecars' peer connections to and from a node, until RestoreNetwork.
 // Gossip and SQL are unaffected.
 func (c *Cluster) BlockPeerPort(ctx context.Context, n *Node) error {
 	var rules []string
@@ -345,7 +345,7 @@ func (c *Cluster) BlockPeerPort(ctx context.Context, n *Node) error {
 	return c.filter(ctx, rules...)
 }
 
-// BlockSQLPort drops what the other nodes and the clients send to a node's SQL port, until Mend.
+// BlockSQLPort drops what the other nodes and the clients send to a node's SQL port, until RestoreNetwork.
 // The Unix socket keeps working, and so do connections from the node itself.
 func (c *Cluster) BlockSQLPort(ctx context.Context, n *Node) error {
 	if err := n.requireServer(); err != nil {
@@ -375,7 +375,7 @@ func dropSQLRule(chain string, n *Node) string {
 	return fmt.Sprintf("add rule bridge cuts %s oifname %s tcp dport %d drop", chain, n.Name, n.Port)
 }
 
-// Mend ends all cuts and unblocks all ports.
-func (c *Cluster) Mend(ctx context.Context) error {
+// RestoreNetwork ends all cuts and unblocks all ports.
+func (c *Cluster) RestoreNetwork(ctx context.Context) error {
 	return c.filter(ctx, "flush table bridge cuts")
 }
