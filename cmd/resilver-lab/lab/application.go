@@ -1,0 +1,225 @@
+package lab
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+)
+
+const (
+	// applicationConnections is the size of the application's connection pool.
+	applicationConnections = 8
+	// applicationPause separates a connection's transactions.
+	applicationPause = 20 * time.Millisecond
+	// applicationRetryPause follows an error.
+	applicationRetryPause = 50 * time.Millisecond
+	// applicationTimeout is the socket timeout, which is what frees a connection to a host that has vanished.
+	applicationTimeout = 5 * time.Second
+)
+
+// Application writes short transactions through one address, such as a proxy or a virtual IP. It repeats nothing,
+// and records every error. All ways to connect are measured with it, so that their figures are comparable.
+type Application struct {
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+	rows    atomic.Uint64
+
+	mu       sync.Mutex
+	commits  Commits // Session is the index of the connection, and Node is unknown
+	failures []Failure
+}
+
+// Failure is an error that an [Application] has received.
+type Failure struct {
+	At         time.Time
+	Connection int
+	Connecting bool // a login failed, and not a transaction
+	Err        error
+}
+
+// applicationFirstRow keeps the application's rows apart from those of [Clients].
+const applicationFirstRow = 1 << 40
+
+// ClientAccount creates the account of the lab's clients if necessary, for a proxy that must know it.
+func (c *Cluster) ClientAccount(ctx context.Context) (user, password string, err error) {
+	password, err = c.createClientAccount(ctx)
+	return clientAccount, password, err
+}
+
+// StartApplication starts an application that inserts into lab.writes through address.
+func (c *Cluster) StartApplication(ctx context.Context, address string) (*Application, error) {
+	password, err := c.createClientAccount(ctx)
+	if err != nil {
+		return nil, err
+	}
+	next, err := c.nextWrite(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	conf := c.clientConfig(password)
+	conf.Addr = address
+	conf.Timeout = applicationTimeout
+	conf.ReadTimeout = applicationTimeout
+	connector, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, fmt.Errorf("prepare the application: %w", err)
+	}
+	db := sql.OpenDB(connector)
+	db.SetMaxIdleConns(0)
+
+	ctx, cancel := context.WithCancel(ctx)
+	app := &Application{cancel: cancel}
+	app.rows.Store(next + applicationFirstRow)
+	for index := range applicationConnections {
+		app.running.Go(func() {
+			for Pause(ctx, applicationRetryPause) == nil {
+				app.session(ctx, db, index)
+			}
+		})
+	}
+	context.AfterFunc(ctx, func() { _ = db.Close() }) // its connections may be broken already
+	return app, nil
+}
+
+// session writes over one connection until the first error.
+func (a *Application) session(ctx context.Context, db *sql.DB, index int) {
+	fail := func(connecting bool, err error) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if ctx.Err() == nil {
+			a.failures = append(a.failures, Failure{At: time.Now(), Connection: index, Connecting: connecting, Err: err})
+		}
+	}
+
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		fail(true, err)
+		return
+	}
+	defer func() { _ = conn.Close() }() // it may be broken already
+
+	for Pause(ctx, applicationPause) == nil {
+		commit := Commit{ID: a.rows.Add(1), Session: uint64(index), Sent: time.Now()} //nolint:gosec // a small index
+		err := runAll(ctx, conn,
+			"BEGIN",
+			fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'new')", commit.ID),
+			fmt.Sprintf("UPDATE lab.writes SET body = 'row %d of the application' WHERE id = %[1]d", commit.ID),
+			"COMMIT")
+		if err != nil {
+			fail(false, err)
+			return
+		}
+
+		a.mu.Lock()
+		commit.Acknowledged = time.Now()
+		a.commits = append(a.commits, commit)
+		a.mu.Unlock()
+	}
+}
+
+// Stop ends the application and waits for it. It may be called twice.
+func (a *Application) Stop() {
+	a.cancel()
+	a.running.Wait()
+}
+
+// Commits returns what has been acknowledged so far.
+func (a *Application) Commits() Commits {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.Clone(a.commits)
+}
+
+// Impact is what an event has cost an [Application].
+type Impact struct {
+	Failures []Failure
+	// Pause is the longest time that any one connection went without a commit.
+	Pause time.Duration
+}
+
+// Errors counts the failed transactions and the failed logins.
+func (i Impact) Errors() (transactions, logins int) {
+	for _, failure := range i.Failures {
+		if failure.Connecting {
+			logins++
+		} else {
+			transactions++
+		}
+	}
+	return transactions, logins
+}
+
+// AwaitRecovery waits until every connection has committed again and a second has passed without an error. It returns
+// the impact of what has happened since the given time.
+func (a *Application) AwaitRecovery(ctx context.Context, since time.Time, within time.Duration) (Impact, error) {
+	called := time.Now()
+	var impact Impact
+	err := WaitFor(ctx, within, "the application to commit on all connections", func(context.Context) (bool, string) {
+		impact = a.impactSince(since)
+		quietSince := called
+		var last Failure
+		if n := len(impact.Failures); n > 0 {
+			last = impact.Failures[n-1]
+			if last.At.After(called) {
+				quietSince = last.At
+			}
+		}
+
+		recovered := map[uint64]bool{}
+		for _, commit := range a.Commits() {
+			if commit.Sent.Sub(quietSince) > time.Second {
+				recovered[commit.Session] = true
+			}
+		}
+		return len(recovered) == applicationConnections, fmt.Sprintf("%d connections commit; the last error is: %v", len(recovered), last.Err)
+	})
+	return a.impactSince(since), err
+}
+
+func (a *Application) impactSince(since time.Time) (impact Impact) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	for _, failure := range a.failures {
+		if failure.At.After(since) {
+			impact.Failures = append(impact.Failures, failure)
+		}
+	}
+	previous := map[uint64]time.Time{}
+	for _, commit := range a.commits {
+		if before, found := previous[commit.Session]; found && commit.Acknowledged.After(since) {
+			impact.Pause = max(impact.Pause, commit.Acknowledged.Sub(before))
+		}
+		previous[commit.Session] = commit.Acknowledged
+	}
+	return impact
+}
+
+// Impacts are those of several events of one kind.
+type Impacts []Impact
+
+// String gives the range of the errors, and the median and maximum of the pauses.
+func (all Impacts) String() string {
+	if len(all) == 0 {
+		return "no events"
+	}
+	var transactions, logins []int
+	var pauses []time.Duration
+	for _, impact := range all {
+		failed, refused := impact.Errors()
+		transactions = append(transactions, failed)
+		logins = append(logins, refused)
+		pauses = append(pauses, impact.Pause)
+	}
+	slices.Sort(pauses)
+	return fmt.Sprintf("%d times: %d to %d failed transactions, %d to %d failed logins, pause %.2f s (median), %.2f s (longest)",
+		len(all), slices.Min(transactions), slices.Max(transactions), slices.Min(logins), slices.Max(logins),
+		pauses[len(pauses)/2].Seconds(), slices.Max(pauses).Seconds())
+}
