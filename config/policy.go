@@ -71,6 +71,7 @@ type Policy struct {
 	Failover           string        `yaml:"failover" shared:"yes"`
 	FailoverAfter      time.Duration `yaml:"failover_after" shared:"yes"`
 	FailoverAfterStall time.Duration `yaml:"failover_after_stall" shared:"yes"`
+	DrainTimeout       time.Duration `yaml:"drain_timeout" shared:"yes"`
 	SemiSync           string        `yaml:"semi_sync" shared:"yes"`
 	Drill              string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
@@ -102,6 +103,7 @@ func defaultPolicy() Policy {
 		Failover:           FailoverNever,
 		FailoverAfter:      10 * time.Second,
 		FailoverAfterStall: time.Minute,
+		DrainTimeout:       2 * time.Second,
 		SemiSync:           SemiSyncManual,
 		Errors:             map[string]string{},
 	}
@@ -110,6 +112,9 @@ func defaultPolicy() Policy {
 // maxErrantConfirm keeps the check for errant transactions within the timeouts of a rebuild's
 // preflight and of `resilver plan`.
 const maxErrantConfirm = time.Minute
+
+// maxDrainTimeout keeps a drain well within the timeout of a switchover.
+const maxDrainTimeout = 30 * time.Second
 
 func (c *Config) checkPolicy(k *checker) {
 	p := c.Policy
@@ -136,6 +141,8 @@ func (c *Config) checkPolicy(k *checker) {
 	if p.FailoverAfterStall < leastFailoverAfter {
 		k.bad("policy.failover_after_stall", p.FailoverAfterStall.String()+" is too short", "use "+leastFailoverAfter.String()+" or more")
 	}
+	k.notNegative("policy.drain_timeout", p.DrainTimeout)
+	k.atMost("policy.drain_timeout", p.DrainTimeout, maxDrainTimeout)
 	for errno, cure := range p.Errors {
 		path := "policy.errors." + errno
 		if n, err := strconv.Atoi(errno); err != nil || n < 1 {

@@ -129,6 +129,8 @@ type RepointOptions struct {
 type DemotedPrimary interface {
 	// Position returns all of the server's transactions, or an error if writes are no longer blocked.
 	Position(ctx context.Context) (string, error)
-	// Release leaves the server read-only and lifts the other restrictions.
+	// DisconnectClients ends all client sessions.
+	DisconnectClients(ctx context.Context) error
+	// Release leaves the server read-only and lifts the other restrictions. It ends the sessions that these block.
 	Release(ctx context.Context)
 }

@@ -27,6 +27,10 @@ func (ss *session) disconnectClients(ctx context.Context) error {
 
 // killClients implements disconnectClients and returns the ids of the killed sessions.
 func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
+	return ss.killClientsWhere(ctx, func(processInfo) bool { return true })
+}
+
+func (ss *session) killClientsWhere(ctx context.Context, matches func(processInfo) bool) (ids []uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	list, err := ss.processList(ctx)
@@ -35,7 +39,7 @@ func (ss *session) killClients(ctx context.Context) (ids []uint64, err error) {
 	}
 
 	for _, p := range list {
-		if !ss.isClient(p) {
+		if !ss.isClient(p) || !matches(p) {
 			continue
 		}
 		err := ss.exec(ctx, changeTimeout, "kill a client session", "KILL CONNECTION ?", p.id)

@@ -48,8 +48,11 @@ func (ss *session) isClient(p processInfo) bool {
 
 // waitsForLock reports whether the session's statement waits for a lock.
 func (p processInfo) waitsForLock() bool {
-	return p.command == "Query" && strings.HasPrefix(p.state, "Waiting for ")
+	return p.command == "Query" && p.isBlocked()
 }
+
+// isBlocked is waitsForLock for clients, which also run prepared statements and events.
+func (p processInfo) isBlocked() bool { return strings.HasPrefix(p.state, "Waiting for ") }
 
 // disconnected reports whether the session was killed and has lost its connection.
 func (p processInfo) disconnected() bool { return p.command == "Killed" }

@@ -18,7 +18,7 @@ import (
 //   - It keeps no lock. After an error the server may still be writable.
 //
 // Demote is for a planned change such as a switchover, and for undoing an unfinished promotion.
-//   - It kills no client before the server is read-only. It fails if it is blocked for clientGracePeriod.
+//   - It leaves it to the caller when to disconnect the clients. It fails if it is blocked for clientGracePeriod.
 //   - On MariaDB it keeps the global read lock until Release, which also stops accounts that bypass read_only.
 //   - After an error the server may or may not be read-only.
 //
@@ -113,8 +113,8 @@ func (ss *session) checkNotMadeWritable(ctx context.Context) error {
 // demotedPrimary is a primary that [Server.Demote] has set read-only. On MariaDB, ss holds the global read lock.
 type demotedPrimary struct{ ss *session }
 
-// Demote sets the primary read-only and then disconnects its clients, so that they reconnect to the new primary.
-// It fails rather than kill a statement that blocks it. After an error the server may or may not be read-only.
+// Demote sets the primary read-only. It fails rather than kill a statement that blocks it. After an error the server
+// may or may not be read-only.
 func (s *Server) Demote(ctx context.Context) (model.DemotedPrimary, error) {
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -147,10 +147,7 @@ func (ss *session) demote(ctx context.Context) error {
 	}
 
 	name := syntax.readOnlyVariable
-	if err := ss.exec(ctx, clientGracePeriod, "set "+name, "SET GLOBAL "+name+" = ON"); err != nil {
-		return err
-	}
-	return ss.disconnectClients(ctx)
+	return ss.exec(ctx, clientGracePeriod, "set "+name, "SET GLOBAL "+name+" = ON")
 }
 
 // describeOldestStatement returns a suffix for a timeout error that names the longest-running client statement.
@@ -178,11 +175,18 @@ func (p demotedPrimary) Position(ctx context.Context) (string, error) {
 	return p.ss.position(ctx)
 }
 
-// Release closes the session and so releases its lock. It first disconnects the clients that have connected since
-// the demotion, because the lock may be all that blocks their writes.
+// DisconnectClients ends the client sessions, so that they reconnect to the new primary.
+func (p demotedPrimary) DisconnectClients(ctx context.Context) error {
+	return p.ss.disconnectClients(ctx)
+}
+
+// Release closes the session and so releases its lock. It first disconnects the clients that wait for a lock, because
+// this one may be all that blocks their writes.
 func (p demotedPrimary) Release(ctx context.Context) {
-	if err := p.ss.disconnectClients(ctx); err != nil {
-		p.ss.s.o.Logger.Debug("could not disconnect the clients of the former primary", "error", err)
+	if p.ss.version.syntax().lockFirst != "" {
+		if _, err := p.ss.killClientsWhere(ctx, processInfo.isBlocked); err != nil {
+			p.ss.s.o.Logger.Debug("could not disconnect the blocked clients of the former primary", "error", err)
+		}
 	}
 	p.ss.disconnect()
 }

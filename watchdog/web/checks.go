@@ -20,6 +20,9 @@ type check struct {
 	LagSeconds *float64   `json:"lag_seconds"`          // null: unknown, or not a replica
 	Reason     string     `json:"reason" tell:"always"` // why not
 	Flaw       string     `json:"flaw,omitempty"`       // of a candidate: what its data lack, though no other replica is better
+	// Draining means that a switchover is about to set this primary read-only. The check still passes until then,
+	// because most load balancers would otherwise cut off the running transactions.
+	Draining bool `json:"draining,omitempty"`
 }
 
 // checks are the routes that load balancers ask: 200 where the node may be used as
@@ -43,8 +46,14 @@ func (o Options) checks(mux *http.ServeMux) {
 		},
 	} {
 		answer := func(w http.ResponseWriter, r *http.Request) {
+			if balancer, done, takesPart := balancerOf(r); takesPart && path == "/primary" {
+				o.Drain.Report(balancer, done)
+			}
+			// Read this first. The announcement is withdrawn after the role has moved, so the other order could
+			// combine the state of a primary with the end of its drain.
+			draining := o.Drain.Announced()
 			s := o.Node.Serving()
-			a := check{Node: s.Node, Role: s.OwnRole.Role}
+			a := check{Node: s.Node, Role: s.OwnRole.Role, Draining: draining}
 			if a.Role != state.RolePrimary {
 				a.LagSeconds = s.Lag().Seconds()
 			}

@@ -18,19 +18,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"resilver/watchdog/admin"
+	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/connlimit"
 	"resilver/watchdog/sys/unixhttp"
 )
 
-// Options of a Web. All but Open and Config are required.
+// Options of a Web. All but Open, Config and Drain are required.
 type Options struct {
 	Listen   string                                     // host:port
 	Open     func(address string) (net.Listener, error) // nil: as usual
 	Config   string                                     // file of the exporter toolkit: TLS and passwords; empty: neither
 	Gatherer prometheus.Gatherer
 	Node     Node
+	Drain    *drain.Coordinator
 	Logger   *slog.Logger
 }
 
@@ -109,6 +111,9 @@ func Listen(o Options) (*Web, error) {
 // passwords: collectors and load balancers ask for them.
 func (o Options) handler(l net.Listener) (http.Handler, *tls.Config, error) {
 	o.Logger = connlimit.Logger(o.Logger)
+	if o.Drain == nil {
+		o.Drain = new(drain.Coordinator)
+	}
 	page, secure, err := o.protect(l, o.page(admin.PublicJSON), o.page(admin.OperatorJSON))
 	if err != nil {
 		return nil, nil, err

@@ -24,6 +24,7 @@ import (
 
 	"resilver/config/quote/quotetest"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -33,6 +34,7 @@ type node struct {
 	lag          time.Duration
 	notCandidate string
 	is           []state.Condition
+	drain        drain.Coordinator
 	said         string // by the server, wherever that is told
 }
 
@@ -62,7 +64,7 @@ func start(t *testing.T, n *node, config string) *Web {
 	gauge := prometheus.NewGauge(prometheus.GaugeOpts{Name: "resilver_lag_seconds", Help: "Lag."})
 	registry.MustRegister(gauge)
 	gauge.Set(3)
-	w, err := Listen(Options{Listen: "127.0.0.1:0", Config: config, Gatherer: registry, Node: n, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
+	w, err := Listen(Options{Listen: "127.0.0.1:0", Config: config, Gatherer: registry, Node: n, Drain: &n.drain, Logger: slog.New(slog.NewTextHandler(t.Output(), nil))})
 	if err != nil {
 		t.Fatal(err)
 	}

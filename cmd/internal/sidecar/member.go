@@ -21,6 +21,7 @@ import (
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/role"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/drain"
 	"resilver/watchdog/events"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -41,6 +42,7 @@ type member struct {
 	leaseVoter  *fence.LeaseVoter
 	events      *events.Log
 	nodeMetrics *memberMetrics
+	drain       drain.Coordinator // an arbiter never announces one
 	cores       procLimiter
 	startedAt   time.Time // when it began to serve
 
@@ -115,7 +117,7 @@ func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node
 		return
 	}
 	port, err := web.Listen(web.Options{Listen: s.cfg.HTTP.Listen, Open: s.o.Listen, Config: s.cfg.HTTP.WebConfig,
-		Gatherer: s.nodeMetrics.registry, Node: node, Logger: s.o.Logger})
+		Gatherer: s.nodeMetrics.registry, Node: node, Drain: &s.drain, Logger: s.o.Logger})
 
 	g.Go(func() error {
 		if err != nil {

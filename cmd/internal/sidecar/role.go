@@ -47,6 +47,8 @@ func (s *Sidecar) buildRole() error {
 		AutoSetWritable:    func() bool { return s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto },
 		FirstPrimary:       func() bool { return s.firstStartPhase() == boot.PhaseFirstPrimary },
 		MaxLag:             func() time.Duration { return s.currentConfig().Verify.MaxLag },
+		Drain:              &s.drain,
+		DrainTimeout:       func() time.Duration { return s.currentConfig().Policy.DrainTimeout },
 		LeaseHolder:        s.leaseHolder,
 		LeaseVoter:         s.leaseVoter,
 		FailoverAfter:      s.autoFailover,

@@ -30,8 +30,9 @@
 // The old primary's sidecar coordinates (switchover_plan.go, switchover.go).
 //
 //  1. It ranks the replicas, checks the guards, and lets the candidate catch up while writes continue.
-//  2. It records [state.StageDemoting], configures mysqld to start read-only, disables its scheduled events, sets it
-//     read-only, and waits until the candidate has applied everything. Any failure makes it writable again.
+//  2. It records [state.StageDemoting], configures mysqld to start read-only, disables its scheduled events, and
+//     drains the clients (drain.go). It then sets mysqld read-only, and waits until the candidate has applied
+//     everything. Any failure makes it writable again.
 //  3. It records the candidate as the primary, at [state.StagePromoting]. From here on there is no rollback.
 //  4. The other nodes repoint themselves (repoint.go). The candidate makes its server writable, and records
 //     [state.StageDone] (writable.go).

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/fence"
+	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -76,6 +77,8 @@ type node struct {
 	duties                     func(*model.PrimarySettings)
 	stays                      error
 	filters                    string
+	transactions               func() []model.Transaction // nil: none are open
+	disconnects                int                        // how often its clients were disconnected
 
 	nonVoter bool      // it has joined Raft, but has no vote yet
 	removed  bool      // from the group, by an operator
@@ -96,6 +99,7 @@ type sidecar struct {
 	voter   model.Voter
 	end     context.CancelFunc
 	witness *fence.LeaseVoter
+	drain   drain.Coordinator
 }
 
 // injectedFault is what goes wrong at a step.
@@ -314,7 +318,8 @@ func (n *node) startSidecar() {
 		ProbeSQLPort:   func(ctx context.Context, node string) bool { return s.probeSQLPort(ctx, node) != model.NoReply },
 		SemiSyncPolicy: s.semiSyncPolicy, SemiSyncObstacles: s.semiSyncObstacles,
 		Node: n.name, Priority: n.priority, Server: s, ServiceManager: s, Repointer: s, Consensus: group{s}, Peers: peers{s}, View: n.view,
-		Self:            func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
+		Self:  func(ctx context.Context) model.PeerState { return s.peerState(s.Observe(ctx)) },
+		Drain: &s.drain, DrainTimeout: func() time.Duration { return drainTimeout },
 		FirstPrimary:    func() bool { return false },
 		AutoSetWritable: func() bool { return n.w.opens }, MaxLag: func() time.Duration { return 10 * time.Second },
 		TriggerProbe: func() {}, OnConfirmed: func(time.Time) {}, InitialState: n.note, Logger: slog.New(slog.DiscardHandler),
@@ -555,6 +560,13 @@ func (c closed) Position(context.Context) (position string, err error) {
 		return nil
 	})
 	return position, err
+}
+
+func (c closed) DisconnectClients(context.Context) error {
+	return c.sql("disconnects its clients", func() error {
+		c.disconnects++
+		return nil
+	})
 }
 
 func (c closed) Release(context.Context) { c.w.with(func() { c.locked = false }) }

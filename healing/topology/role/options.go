@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/semisync"
+	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -18,6 +19,7 @@ type Server interface {
 
 	PrimarySettings(ctx context.Context) (model.PrimarySettings, error)
 	InheritedSettings(ctx context.Context) (model.PrimarySettings, error)
+	ClientTransactions(ctx context.Context) ([]model.Transaction, error)
 	WaitingCommits(ctx context.Context) (int, error)
 	CommittedPosition(ctx context.Context) (string, error)
 	FinalPosition(ctx context.Context) (string, error)
@@ -98,6 +100,11 @@ type Options struct {
 	FirstPrimary func() bool
 	// MaxLag returns how far a candidate may be behind.
 	MaxLag func() time.Duration
+
+	// Drain announces a switchover to the load balancers.
+	Drain *drain.Coordinator
+	// DrainTimeout returns policy.drain_timeout.
+	DrainTimeout func() time.Duration
 
 	// LeaseHolder enforces the lease while this node is the primary.
 	LeaseHolder *fence.LeaseHolder

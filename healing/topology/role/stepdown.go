@@ -347,7 +347,11 @@ func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 
 	// A hung disk can prevent the lock. It then prevents commits too.
 	if demoted, err := s.opts.Server.Demote(ctx); err == nil {
-		release = func() { demoted.Release(ctx) }
+		s.disconnectClients(ctx, demoted)
+		release = func() {
+			s.disconnectClients(ctx, demoted)
+			demoted.Release(ctx)
+		}
 	}
 	server.Final = s.finalPosition(ctx)
 	return release

@@ -17,7 +17,7 @@ import (
 // done so, it can make its server writable again without consulting Raft.
 
 const (
-	// roleChangeTimeout bounds a switchover after planning and catch-up, or one call of FailOver.
+	// roleChangeTimeout bounds a switchover after planning and the first catch-up, or one call of FailOver.
 	roleChangeTimeout = 100 * time.Second
 	// catchUpTarget is the candidate's lag at which writes are stopped.
 	catchUpTarget = 200 * time.Millisecond
@@ -150,8 +150,16 @@ func (r *Reconciler) runSwitchover(
 		return r.rollBackSwitchover(ctx, record, err)
 	}
 
-	clearBusy := r.markBusy()
+	r.opts.Drain.Announce()
+	defer r.opts.Drain.Withdraw()
+	drainTimeout := r.opts.DrainTimeout()
+	if err := r.drainBeforeSwitchover(ctx, change.To, drainTimeout); err != nil {
+		return r.rollBackSwitchover(ctx, record, err)
+	}
+
+	clearBusy := r.markBusy() // from here on the health check fails
 	defer clearBusy()
+	r.awaitMarkedDown(ctx, drainTimeout)
 	downtimeStart := time.Now()
 	demoted, err := r.demote(ctx, forced)
 	if errors.Is(err, errKilled) {
@@ -170,6 +178,12 @@ func (r *Reconciler) runSwitchover(
 		return r.rollBackSwitchover(ctx, record, err)
 	}
 
+	// Clients keep their sessions if the switchover is aborted before this point.
+	if err := demoted.DisconnectClients(ctx); err != nil {
+		release()
+		return r.rollBackSwitchover(ctx, record, fmt.Errorf("disconnect the clients of %s: %w", record.Node, err))
+	}
+
 	r.opts.Failpoint("switch-caught-up")
 	change.Stage = state.StagePromoting
 	server := facts.statuses[change.To].value.Observation.ServerUUID
@@ -184,7 +198,22 @@ func (r *Reconciler) runSwitchover(
 	}
 
 	r.opts.Failpoint("switch-recorded")
-	return r.finishSwitchover(ctx, facts, downtimeStart, release, result)
+	unlock := release
+	if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
+		unlock = func() {
+			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
+			r.disconnectClients(ctx, demoted) // those that have reconnected could write from now on
+			release()
+		}
+	}
+	return r.finishSwitchover(ctx, facts, downtimeStart, unlock, result)
+}
+
+// disconnectClients is for callers that continue even if clients stay connected.
+func (r *Reconciler) disconnectClients(ctx context.Context, demoted model.DemotedPrimary) {
+	if err := demoted.DisconnectClients(ctx); err != nil {
+		r.opts.Logger.Warn("could not disconnect the clients of the former primary", "error", err)
+	}
 }
 
 // disableEvents disables the old primary's scheduled events, and verifies that they stay disabled. A scheduler that
@@ -251,6 +280,7 @@ func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.Prima
 	}
 
 	r.busy.Store(false)
+	r.opts.Drain.Withdraw()
 	r.opts.TriggerProbe()
 	r.opts.Failpoint("switch-reopened")
 	if err := r.abortRoleChange(ctx, record, cause.Error()); err == nil {
@@ -269,9 +299,6 @@ func (r *Reconciler) finishSwitchover(
 	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
 		if node != r.opts.Node {
 			return r.opts.Peers.Peer(node).Reconcile(ctx)
-		}
-		if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
-			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
 		}
 		release()
 		record := r.record()

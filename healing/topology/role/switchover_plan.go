@@ -84,7 +84,7 @@ func (r *Reconciler) planSwitchover(
 		result.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
 	if chosen.Eligible() {
-		result.Steps = facts.steps(req.Force)
+		result.Steps = facts.steps(req.Force, r.opts.DrainTimeout())
 		result.Warnings = facts.warnings()
 	}
 	return facts, result, nil
@@ -210,7 +210,7 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) sta
 }
 
 // steps describes the switchover for the operator.
-func (f *switchoverFacts) steps(force bool) []string {
+func (f *switchoverFacts) steps(force bool, drainTimeout time.Duration) []string {
 	settings := f.primaryStatus().PrimarySettings
 	steps := []string{"wait until " + f.candidate + " has caught up, then block new rebuilds"}
 	addIf := func(applies bool, format string, args ...any) {
@@ -220,6 +220,7 @@ func (f *switchoverFacts) steps(force bool) []string {
 	}
 
 	addIf(len(settings.Events) > 0, "disable the events on %s (%d)", f.self, len(settings.Events))
+	addIf(drainTimeout > 0, "tell load balancers to drain %s, and give running transactions up to %s to finish", f.self, drainTimeout)
 	addIf(!force, "set %s read-only and disconnect its clients", f.self)
 	addIf(force, "%s", fenceStep(f.self))
 	addIf(len(settings.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, readLockHold)

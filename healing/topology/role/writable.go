@@ -130,6 +130,7 @@ func (r *Reconciler) undoPromotion(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("set mysqld read-only, because an operator chose another primary: %w", err)
 	}
+	r.disconnectClients(ctx, demoted)
 	demoted.Release(ctx)
 	r.save(PersistentState{})
 	r.opts.TriggerProbe()

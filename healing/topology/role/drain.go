@@ -1,0 +1,96 @@
+package role
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"resilver/watchdog/drain"
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file spares clients errors in a switchover. Nothing in it is needed for safety, so a switchover continues if
+// clients or load balancers are too slow.
+
+const (
+	// transactionPollInterval is just above the 100 ms for which the server caches its list of transactions.
+	transactionPollInterval = 110 * time.Millisecond
+	// markDownTimeout is how long load balancers get to notice that the health check fails.
+	markDownTimeout = 500 * time.Millisecond
+	// recheckLagAfter is the length of a drain after which the candidate may have fallen behind again.
+	recheckLagAfter = time.Second
+)
+
+// drainBeforeSwitchover gives running transactions time to finish. It fails only if the candidate can then no longer
+// catch up, for example because one of them was large.
+func (r *Reconciler) drainBeforeSwitchover(ctx context.Context, candidate string, timeout time.Duration) error {
+	if timeout == 0 {
+		return nil
+	}
+
+	began := time.Now()
+	r.drainTransactions(ctx, timeout)
+	r.opts.Failpoint("switch-drained")
+	if time.Since(began) < recheckLagAfter {
+		return nil
+	}
+	return r.catchUp(ctx, candidate)
+}
+
+// drainTransactions waits, while the server is still writable, until the load balancers that can do so hold back new
+// transactions, and the running ones have finished.
+func (r *Reconciler) drainTransactions(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	if late := r.opts.Drain.Await(ctx, drain.TransactionAware); len(late) > 0 {
+		r.opts.Logger.Warn("load balancers were not drained within policy.drain_timeout; their clients may get errors",
+			"balancers", late[:min(len(late), maxLoggedNames)])
+		return
+	}
+
+	unfinished, err := r.awaitRunningTransactions(ctx, timeout)
+	if err != nil {
+		r.opts.Logger.Warn("cannot wait for running transactions", "error", err)
+	} else if unfinished > 0 {
+		r.opts.Logger.Warn("transactions did not finish within policy.drain_timeout, and will be rolled back", "count", unfinished)
+	}
+}
+
+const maxLoggedNames = 10
+
+// awaitRunningTransactions waits for the transactions that are open now, and returns how many still are when ctx
+// ends. It ignores later ones, because a busy server always has some.
+func (r *Reconciler) awaitRunningTransactions(ctx context.Context, timeout time.Duration) (unfinished int, err error) {
+	awaited, err := r.opts.Server.ClientTransactions(ctx)
+	if err != nil {
+		return 0, err
+	}
+	// A backup, a report or a forgotten session would delay every switchover, and would not finish in time anyway.
+	awaited = slices.DeleteFunc(awaited, func(t model.Transaction) bool {
+		return !t.HasWritten && t.Age > timeout+time.Second
+	})
+
+	for len(awaited) > 0 && retry.Wait(ctx, transactionPollInterval) == nil {
+		open, err := r.opts.Server.ClientTransactions(ctx)
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			return 0, err
+		}
+		awaited = slices.DeleteFunc(awaited, func(t model.Transaction) bool {
+			return !slices.ContainsFunc(open, t.ContinuesAs)
+		})
+	}
+	return len(awaited), nil
+}
+
+// awaitMarkedDown waits until the load balancers that close their connections have done so. The health check must
+// already fail. Their clients would otherwise reconnect to this server, and be disconnected a second time.
+func (r *Reconciler) awaitMarkedDown(ctx context.Context, drainTimeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, min(drainTimeout, markDownTimeout))
+	defer cancel()
+	r.opts.Drain.Await(ctx, drain.ConnectionBased)
+}

@@ -1,0 +1,114 @@
+// Package drain lets a primary tell load balancers that a switchover is coming, and wait until they have reacted.
+//
+// Load balancers take part through the /primary health check (package web), and the switchover waits for them
+// (package role). Health checks are unauthenticated, so a caller can only make a switchover wait until its timeout.
+// Nothing is stored: a sidecar that restarts has withdrawn its announcement.
+package drain
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Kind says how a load balancer takes a server out of service.
+type Kind int
+
+const (
+	// TransactionAware balancers, such as ProxySQL, hold back new transactions as soon as the drain is announced. They
+	// are done when their running transactions have finished.
+	TransactionAware Kind = iota
+	// ConnectionBased balancers, such as HAProxy, can only close their connections, and do so when the health check
+	// fails. They are done when they have marked the server as down.
+	ConnectionBased
+)
+
+// Balancer identifies a load balancer that takes part in drains.
+type Balancer struct {
+	Kind Kind
+	Name string
+}
+
+const (
+	// forgetAfter is how long after its last health check a balancer is still waited for.
+	forgetAfter = 2 * time.Second
+	// maxBalancers bounds the memory that callers can use. Further ones are told of a drain, but not waited for.
+	maxBalancers = 4096
+)
+
+type report struct {
+	at   time.Time
+	done bool
+}
+
+// Coordinator tracks the load balancers of one node. The zero value is ready for use.
+type Coordinator struct {
+	announced atomic.Bool
+
+	mu       sync.Mutex
+	reports  map[Balancer]report
+	prunedAt time.Time
+}
+
+// Announce tells load balancers that this node is about to give up the primary role.
+func (c *Coordinator) Announce() { c.announced.Store(true) }
+
+// Withdraw ends the announcement, whether or not the role has moved.
+func (c *Coordinator) Withdraw() { c.announced.Store(false) }
+
+// Announced reports whether a drain is announced.
+func (c *Coordinator) Announced() bool { return c.announced.Load() }
+
+// Report records a health check. done means that the balancer sends nothing to this server any more.
+func (c *Coordinator) Report(balancer Balancer, done bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	now := time.Now()
+	if now.Sub(c.prunedAt) > forgetAfter {
+		maps.DeleteFunc(c.reports, func(_ Balancer, r report) bool { return now.Sub(r.at) > forgetAfter })
+		c.prunedAt = now
+	}
+	if c.reports == nil {
+		c.reports = map[Balancer]report{}
+	}
+	if _, known := c.reports[balancer]; known || len(c.reports) < maxBalancers {
+		c.reports[balancer] = report{at: now, done: done}
+	}
+}
+
+// pollInterval is short, because the clients of the balancers that are done are already waiting.
+const pollInterval = 2 * time.Millisecond
+
+// Await waits until every balancer of this kind has reported, after the call, that it is done. If ctx ends first, it
+// returns the names of those that have not.
+func (c *Coordinator) Await(ctx context.Context, kind Kind) (late []string) {
+	since := time.Now()
+	for {
+		if late = c.pending(kind, since); len(late) == 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return late
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+func (c *Coordinator) pending(kind Kind, since time.Time) (names []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	for balancer, r := range c.reports {
+		done := r.done && !r.at.Before(since)
+		if balancer.Kind == kind && !done && time.Since(r.at) <= forgetAfter {
+			names = append(names, balancer.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
