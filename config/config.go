@@ -52,6 +52,8 @@ type Node struct {
 	Candidate string `yaml:"candidate"`
 	// Priority decides among equally safe candidates: the highest is promoted.
 	Priority int `yaml:"priority"`
+	// VirtualIP is held by the writable primary; see [ParseVirtualIP].
+	VirtualIP string `yaml:"virtual_ip"`
 	// OnRole is run when the node becomes the primary or ceases to be: a list, never shell text.
 	OnRole        []string      `yaml:"on_role"`
 	OnRoleTimeout time.Duration `yaml:"on_role_timeout"`

@@ -53,6 +53,7 @@ func (c *Config) judge() Problems {
 	c.checkCluster(k)
 	c.checkMySQL(k)
 	c.checkArbiter(k)
+	c.checkVirtualIP(k)
 	c.checkPolicy(k)
 	c.checkRebuild(k)
 	c.checkService(k)

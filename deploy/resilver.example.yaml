@@ -16,7 +16,8 @@ node:
   rebuild: true                 # allow resilver to rebuild this node
   candidate: auto               # auto: a switchover or failover may promote this node | never: do not promote it
   priority: 0                   # among equally safe replicas, the one with the highest priority is promoted
-  on_role: []                   # hook (executable and arguments) to run when this node becomes or stops being the primary; resilver appends `primary` or `replica`; see docs/failover.md
+  virtual_ip: ""                # an unused address that this node holds while it is the writable primary, such as 10.0.0.100 or `10.0.0.100 dev eth1`; the same on every data node; see docs/virtual-ip.md
+  on_role: []                   # hook (executable and arguments) to run when this node becomes the primary, stops being it, or is fenced; resilver appends `primary` or `replica`; see docs/connect.md
   on_role_timeout: 30s          # a hook that runs longer is killed and retried later
 
 cluster:

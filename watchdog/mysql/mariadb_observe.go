@@ -65,6 +65,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	id := r.int("server_id")
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(id), identity(id), r.text("datadir")
 	obs.Address, obs.GroupMember, obs.Domain = address(r), r.yes("galera"), r.text("own_domain")
+	obs.BindAddress = r.text("bind_address")
 	obs.Connections, obs.MaxConnections = int(r.int("connected")), int(r.int("most"))
 	obs.LogBin, obs.LogUpdates, obs.LogFormat = r.yes("log_bin"), r.yes("log_updates"), r.text("log_format")
 	obs.ReadOnly, obs.SuperReadOnly = r.readOnly("read_only"), r.readOnly("read_only")

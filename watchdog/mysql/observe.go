@@ -59,6 +59,7 @@ func (mySQL) observeVariables(ctx context.Context, ss *session, obs *state.Obser
 	}
 	obs.ServerID, obs.ServerUUID, obs.Datadir = uint32(r.int("server_id")), r.text("server_uuid"), r.text("datadir")
 	obs.Address = address(r)
+	obs.BindAddress = r.text("bind_address")
 	obs.ReadOnly = r.yes("read_only")
 	// MySQL shows super_read_only=ON, but not read_only=ON, while the statement that sets it still waits for its
 	// locks. Commits in progress can then complete, and the server is writable again if the statement is killed.

@@ -120,6 +120,13 @@ var (
 		message: "the node.on_role hook failed for role {object}",
 		hint:    "fix the hook on {self}; resilver retries it automatically",
 	})
+	VirtualIPFailed = register(conditionSpec{
+		id:      "virtual-ip-failed",
+		reason:  sameAsID,
+		traits:  noExtraData,
+		message: "it cannot serve clients at the virtual IP {object}",
+		hint:    "{way}",
+	})
 	ChangingReadOnly = register(conditionSpec{
 		id:      "in-hand",
 		forbids: Write,

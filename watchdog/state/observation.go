@@ -94,6 +94,7 @@ type Observation struct {
 	ServerID      uint32
 	ServerUUID    string // on MariaDB, which has no UUID: server-id:<server_id>
 	Address       string // host:port at which the server expects replicas to reach it
+	BindAddress   string // its bind_address
 	Datadir       string
 	StartedAt     time.Time
 

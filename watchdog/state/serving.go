@@ -77,6 +77,23 @@ func (s *Serving) WhyNotPrimary() string {
 	return "not the primary: " + s.OwnRole.Why
 }
 
+// IsWritablePrimary is [Serving.WhyNotPrimary] for a caller that cuts off all clients when the answer is No. It returns
+// NotKnown if the health check fails although the server may still be the writable primary, as when it is overloaded.
+func (s *Serving) IsWritablePrimary() Eligibility {
+	record := s.View.Primary
+	switch {
+	case record != nil && record.Node != s.Node:
+		return No
+	case s.WhyNotPrimary() == "":
+		return Yes
+	case s.Observation.Reachable && !s.Observation.Writable(), s.State.Is(Dead), s.State.Has(Removed):
+		return No
+	case record == nil && s.OwnRole.Role == RoleReplica:
+		return No
+	}
+	return NotKnown
+}
+
 // WhyNotReplica returns why the node should not receive reads that tolerate lag up to limit, or "" if it may.
 func (s *Serving) WhyNotReplica(limit time.Duration) string {
 	if s.OwnRole.Role == RoleArbiter {

@@ -22,7 +22,7 @@ var exampleObjects = map[state.ID]string{
 	"left-closed": "20261220-020322-ZF7I6R", "rebuilding": "auto", "leaving": "auto",
 	"not-cured": "`paused`", "not-following": "`errant`", "copy-waits": "`paused`", "not-rebuilt": "`disk-space`",
 	"not-proven": "MySQL 8.0", "by-word-only": "MySQL 8.0",
-	"unleased": "…", "not-failed-over": "…", "other-flavor": "…",
+	"unleased": "…", "not-failed-over": "…", "other-flavor": "…", "virtual-ip-failed": "…",
 }
 
 // examplePaths has no default, because a fix may tell the reader to delete the path.

@@ -59,11 +59,16 @@ func (s *Sidecar) buildFence() error {
 		Socket:       s.cfg.MySQL.Socket,
 		User:         s.cfg.MySQL.User,
 		PasswordFile: s.cfg.MySQL.PasswordFile,
+		VirtualIP:    s.cfg.Node.VirtualIP,
 	}
 	if s.cfg.MySQL.Service.Kind == config.ServiceSystemd {
 		standby.Unit = s.cfg.MySQL.Service.Unit
 	}
-	store := fence.NewBoundedStore(fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby})
+	files := fence.FileStore{Dir: s.cfg.StateDir, StandbyConfig: standby}
+	if err := files.UpdateStandbyConfig(); err != nil {
+		s.o.Logger.Warn("the fence process keeps its previous settings", "error", err)
+	}
+	store := fence.NewBoundedStore(files)
 	s.onStop("writes of the primary lease", func() error { store.Wait(); return nil })
 
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
@@ -209,6 +214,12 @@ func runStandby(
 	})
 	done := make(chan error, 1)
 	go func() { done <- holder.Run(ctx) }()
+
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	if cfg.VirtualIP != "" {
+		tasks.Go(func() { runStandbyVirtualIP(ctx, cfg.VirtualIP, holder, log) })
+	}
 
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		latest, found := store.LoadStandbyConfig()

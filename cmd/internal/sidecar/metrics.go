@@ -32,6 +32,7 @@ type metrics struct {
 	outage                           *prometheus.GaugeVec
 	ready, readyLossless, candidates *prometheus.GaugeVec
 	semiSyncCopies, semiSyncReplicas *prometheus.GaugeVec
+	virtualIP                        *prometheus.GaugeVec
 	scan                             scanMetrics
 }
 
@@ -68,6 +69,7 @@ func newMetrics(r *prometheus.Registry, cluster, version string) *metrics {
 	m.candidates = gauge("resilver_failover_candidate", "1 for each replica that a failover might promote now; only on the primary.", "node")
 	m.semiSyncCopies = gauge("resilver_semi_sync_guaranteed_copies", "Replicas that have each acknowledged commit; 0 if writes are unprotected or policy.semi_sync has not taken effect. Only on the primary, with auto or strict.", "mode")
 	m.semiSyncReplicas = gauge("resilver_semi_sync_replicas", "Replicas that are recorded as acknowledging commits; only on the primary, with auto or strict.")
+	m.virtualIP = gauge("resilver_virtual_ip_held", "1 if the node has the virtual IP, 0 if not; absent without node.virtual_ip.")
 	m.scan = newScanMetrics(gauge)
 	r.MustRegister(m.rebuilds, m.drills, m.steps)
 	m.setRole(state.RoleUnknown)

@@ -33,7 +33,13 @@ func (s *Sidecar) buildRole() error {
 		Logger:    s.o.Logger,
 	})
 
+	var virtualIP role.VirtualIP
+	if s.virtualIP != nil {
+		virtualIP = s.virtualIP
+	}
+
 	s.role = role.New(role.Options{
+		VirtualIP:          virtualIP,
 		Node:               s.cfg.Node.Name,
 		Priority:           s.cfg.Node.Priority,
 		Server:             s.server,
@@ -165,7 +171,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.crashConditions(), s.livenessConditions())
+	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions())
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
 	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
@@ -177,18 +183,34 @@ func (s *Sidecar) roleConditions() []state.Condition {
 }
 
 func (s *Sidecar) runOnRole(ctx context.Context, t role.HookState) error {
-	env := []string{"RESILVER_ROLE=" + string(t.Role), "RESILVER_NODE=" + s.cfg.Node.Name, "RESILVER_PRIMARY=" + t.Primary, "RESILVER_CLUSTER=" + s.cfg.Cluster.Name}
+	env := []string{
+		"RESILVER_ROLE=" + string(t.Role),
+		"RESILVER_REASON=" + string(t.Reason),
+		"RESILVER_NODE=" + s.cfg.Node.Name,
+		"RESILVER_PRIMARY=" + t.Primary,
+		"RESILVER_CLUSTER=" + s.cfg.Cluster.Name,
+	}
 	return service.Run(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(t.Role)), env, s.cfg.Node.OnRoleTimeout)
 }
 
-// notifyRole passes the result of a probe to the reconciler and the node.on_role hook.
+// notifyRole passes the result of a probe to the reconciler, the virtual IP and the node.on_role hook.
 func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	if p := s.healer.Progress(); p == nil || p.IsDrill() {
 		s.noteDemoted(obs)
 		s.role.Notify(obs)
 	}
+	if s.virtualIP != nil {
+		s.virtualIP.Wake()
+		s.metrics.virtualIP.WithLabelValues().Set(boolToFloat(s.virtualIP.Held()))
+	}
 	if started := serving.Observation.StartedAt; len(s.cfg.Node.OnRole) > 0 {
-		s.onRole.Notify(s.cfg.Node.Name, serving.View.Primary, serving.WhyNotPrimary() == "" && !started.IsZero(), started)
+		s.onRole.Notify(role.HookInput{
+			Node:            s.cfg.Node.Name,
+			Record:          serving.View.Primary,
+			WritablePrimary: serving.WhyNotPrimary() == "" && !started.IsZero(),
+			Fenced:          s.leaseHolder.Fenced() && !obs.Writable(),
+			Started:         started,
+		})
 	}
 }
 

@@ -5,7 +5,8 @@
 // Start with sidecar.go and build.go, which list the components and their order. Then:
 //   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, liveness.go, crash.go: wiring of the healing packages
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go: wiring of the
+//     healing packages
 //   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - admin.go: the admin socket; status.go, history.go, nodes.go and doctor.go serve the commands of those names
@@ -42,6 +43,7 @@ import (
 	"resilver/healing/topology/replication"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
+	"resilver/healing/topology/vip"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -95,6 +97,7 @@ type Sidecar struct {
 	confirmer          *role.Confirmer
 	dispatcher         *role.Dispatcher
 	onRole             *role.Hook
+	virtualIP          *vip.Manager // nil without node.virtual_ip
 	leaseHolder        *fence.LeaseHolder
 	commitMonitor      *liveness.CommitMonitor
 	primaryProbe       *liveness.PrimaryProbe
@@ -163,7 +166,7 @@ func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 	return s, s.build(
 		s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
 		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
-		s.buildScan, s.buildRetention, s.buildFence, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents,
+		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents,
 	)
 }
 
@@ -200,7 +203,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run,
+		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

@@ -18,6 +18,8 @@ var (
 	confirmedFile = stateFile{"confirmed.json", "cannot access a state file; after a restart the sidecar needs quorum to identify the primary"}
 	roleFile      = stateFile{role.StateFile, "cannot access a state file; a primary that was set read-only manually may become writable after its next restart"}
 	hookFile      = stateFile{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
+	// virtualIPFile holds node.virtual_ip, so that a changed or removed key leaves no address behind.
+	virtualIPFile = stateFile{"virtual-ip.json", "cannot access a state file; if node.virtual_ip changes, the former address may stay on this host"}
 	// healGateFile says by which setting of the mode this node began to heal.
 	healGateFile = stateFile{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
 )

@@ -30,7 +30,7 @@ var notCuredInTheLab = map[string][]state.ID{
 	"the command is a guard's, and TestPrimaryDies runs one":                        {state.FailoverInactive, state.FailoverBlocked},
 	"TestFinishedCopyGoesOn runs a guard's, and TestProvision the other one":        {state.SwapBlocked},
 	"TestIncidents runs it, or the command is a plain rebuild":                      {state.WritableReplica, state.PrimaryBehind, state.CrashPossibleLoss, state.CrashDispute, state.CrashDamaged},
-	"the command needs a value":                                                     {state.ServerFull},
+	"the command needs a value":                                                     {state.ServerFull, state.VirtualIPFailed},
 }
 
 // commands are what can be run of a cure; settings stand between backquotes, too.

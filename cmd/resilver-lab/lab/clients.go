@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"sync"
@@ -87,6 +88,21 @@ func (c *Cluster) StartClients(ctx context.Context, count int) (*Clients, error)
 		}
 	})
 	return clients, nil
+}
+
+// OpenAsClient returns a pool of connections to one node, with the clients' account and from their network.
+func (c *Cluster) OpenAsClient(ctx context.Context, n *Node) (*sql.DB, error) {
+	password, err := c.createClientAccount(ctx)
+	if err != nil {
+		return nil, err
+	}
+	conf := c.clientConfig(password)
+	conf.Addr = net.JoinHostPort(n.Address, strconv.Itoa(n.Port))
+	connector, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, fmt.Errorf("prepare a client: %w", err)
+	}
+	return sql.OpenDB(connector), nil
 }
 
 type clientServer struct {

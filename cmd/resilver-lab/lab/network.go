@@ -161,7 +161,8 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 		{"-n", center, "address", "add", c.clients().Address + "/24", "dev", "br0"},
 		{"-n", center, "link", "set", "lo", "up"},
 	}
-	for _, n := range c.Members() {
+	commands = append(commands, joinVirtualSubnets(center, "br0", clientsHostNumber)...)
+	for i, n := range c.Members() {
 		host := filepath.Base(n.Namespace)
 		commands = append(commands, [][]string{
 			{"netns", "add", host},
@@ -171,6 +172,7 @@ func (c *Cluster) makeHosts(ctx context.Context) error {
 			{"-n", host, "link", "set", "eth0", "up"},
 			{"-n", host, "link", "set", "lo", "up"},
 		}...)
+		commands = append(commands, joinVirtualSubnets(host, "eth0", i+1)...)
 	}
 	for _, args := range commands {
 		if _, err := output(ctx, "ip", args...); err != nil {

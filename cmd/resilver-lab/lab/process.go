@@ -25,6 +25,19 @@ const (
 	Supervisor Program = "supervise"
 )
 
+// FreezeProcesses stops all of the node's programs with SIGSTOP. Its kernel keeps accepting connections.
+func (n *Node) FreezeProcesses() error {
+	n.cluster.hangInjected.Store(true)
+	return n.signalAll(syscall.SIGSTOP)
+}
+
+// ThawProcesses undoes FreezeProcesses.
+func (n *Node) ThawProcesses() error { return n.signalAll(syscall.SIGCONT) }
+
+func (n *Node) signalAll(sig syscall.Signal) error {
+	return errors.Join(n.Signal(Sidecar, sig), n.Signal(Supervisor, sig), n.Signal(Mysqld, sig))
+}
+
 func (n *Node) pidFile(p Program) string {
 	switch p {
 	case Mysqld:

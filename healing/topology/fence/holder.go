@@ -241,6 +241,18 @@ func (h *LeaseHolder) drained(lease *LeaseConfig) bool {
 // remaining returns the time until the lease expires.
 func (h *LeaseHolder) remaining() time.Duration { return h.combinedState().ExpiresAt - h.opts.Clock() }
 
+// WritableFor returns how long the lease still rules out another primary, or 0 if the server no longer takes writes.
+// armed is false if there is no lease.
+func (h *LeaseHolder) WritableFor() (remaining time.Duration, armed bool) {
+	if h.ActiveLease() == nil {
+		return 0, false
+	}
+	if h.Fenced() || !h.MayBeWritable() {
+		return 0, true
+	}
+	return max(h.remaining(), 0), true
+}
+
 // SetWritable calls setWritable to make the server writable. An armed holder renews the lease first.
 //
 // setWritable must call checkLease immediately before it changes the server. WritablePending is published by then, so
@@ -340,6 +352,12 @@ func (h *LeaseHolder) repeatWhileArmed(
 		case <-next:
 		}
 	}
+}
+
+// StandsIn reports whether this is the standby process, and it enforces a lease in place of the sidecar.
+func (h *LeaseHolder) StandsIn() bool {
+	lease := h.ActiveLease()
+	return h.opts.Standby && lease != nil && !h.standbyIdle(lease)
 }
 
 // standbyIdle reports whether this is the standby process and the sidecar has recently tried to renew the lease.

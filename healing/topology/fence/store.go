@@ -53,6 +53,7 @@ type StandbyConfig struct {
 	User         string
 	PasswordFile string
 	Unit         string // the systemd unit that listens on behalf of mysqld, if any
+	VirtualIP    string `json:",omitempty"` // node.virtual_ip
 }
 
 // FileStore implements [Store] with files in state_dir.
@@ -93,6 +94,16 @@ func (f FileStore) LoadLeaseConfig() (*LeaseConfig, error) {
 func (f FileStore) LoadStandbyConfig() (StandbyConfig, bool) {
 	s, found, _ := f.load() // the sidecar reports the error
 	return s.StandbyConfig, found
+}
+
+// UpdateStandbyConfig saves the settings with the current lease if they have changed, as after an edit of the
+// sidecar's configuration. They are otherwise saved only when the lease changes.
+func (f FileStore) UpdateStandbyConfig() error {
+	saved, found, _ := f.load() // the holder reports the error
+	if !found || saved.StandbyConfig == f.StandbyConfig {
+		return nil
+	}
+	return f.SaveLeaseConfig(&saved.LeaseConfig)
 }
 
 // SaveLeaseConfig implements [Store].

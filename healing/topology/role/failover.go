@@ -297,6 +297,9 @@ func (r *Reconciler) proposeCandidate(ctx context.Context, plan *failoverPlan) e
 func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverStatus, err error) {
 	status.Liveness, status.Epoch = r.opts.LeaseVoter.Liveness()
 	status.Fenced = r.opts.LeaseHolder.ActiveLease() != nil && !r.opts.LeaseHolder.MayBeWritable()
+	if status.Fenced {
+		r.opts.VirtualIP.Release() // this answer lets the failover proceed before the address has expired
+	}
 	status.ChecksCrashes = true
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {

@@ -12,21 +12,71 @@ import (
 // HookState is the role that is passed to the node.on_role hook.
 type HookState struct {
 	Role    state.Role `json:"role"`
-	Primary string     `json:"primary"`
-	// Started is the start time of the primary's mysqld. The hook runs again after a restart, because a virtual IP
-	// does not survive a reboot.
+	Primary string     `json:"primary"` // empty on a fenced node, which does not know the primary
+	Reason  HookReason `json:"reason,omitempty"`
+	// Started is the start time of the primary's mysqld. The hook runs again after a restart, because its effect
+	// may not survive a reboot.
 	Started state.Stamp `json:"started,omitzero"`
 	// Done is set once the hook has succeeded.
 	Done bool `json:"done"`
 }
 
 func (s HookState) same(other HookState) bool {
-	return s.Role == other.Role && state.SameStart(s.Started.Time, other.Started.Time)
+	sameFencing := (s.Reason == HookFenced) == (other.Reason == HookFenced)
+	return s.Role == other.Role && sameFencing && state.SameStart(s.Started.Time, other.Started.Time)
 }
 
-// Hook runs node.on_role when the local server becomes the writable primary, and when another node is later recorded
-// as the primary. It runs asynchronously, and in no order across nodes: the new primary's hook may run before the old
-// primary's.
+// HookReason is the value of RESILVER_REASON.
+type HookReason string
+
+// The reasons for running the hook.
+const (
+	HookSwitchover HookReason = "switchover"
+	HookFailover   HookReason = "failover"
+	HookManual     HookReason = "manual"   // the primary was changed outside resilver
+	HookFenced     HookReason = "fenced"   // the primary was fenced, and has no known successor
+	HookUnfenced   HookReason = "unfenced" // the fenced primary is writable again
+	HookStart      HookReason = "start"    // the primary's mysqld was restarted, or the hook is new
+)
+
+// reasonOfRecord says how the recorded primary got its role.
+func reasonOfRecord(record *state.PrimaryRecord) HookReason {
+	switch {
+	case record == nil || record.RoleChange == nil || record.RoleChange.AbortReason != "":
+		return HookManual
+	case record.RoleChange.Failover != nil:
+		return HookFailover
+	}
+	return HookSwitchover
+}
+
+// reasonAfter returns the reason for s, given the hook's previous run.
+func (s HookState) reasonAfter(last HookState) HookReason {
+	switch {
+	case last.same(s) && last.Reason != "": // a retry
+		return last.Reason
+	case s.Role != state.RolePrimary:
+		return s.Reason
+	case last.Reason == HookFenced:
+		return HookUnfenced
+	case last.Role == state.RolePrimary, last.Role == "" && s.Reason == HookManual:
+		return HookStart
+	}
+	return s.Reason
+}
+
+// HookInput is what the watchdog loop has observed.
+type HookInput struct {
+	Node            string
+	Record          *state.PrimaryRecord
+	WritablePrimary bool
+	Fenced          bool
+	Started         time.Time // of mysqld
+}
+
+// Hook runs node.on_role when the local server becomes the writable primary, when it is fenced, and when another
+// node is later recorded as the primary. It runs asynchronously, and in no order across nodes: the new primary's hook
+// may run before the old primary's.
 type Hook struct {
 	// Exec runs the hook script once, with its timeout.
 	Exec func(ctx context.Context, role HookState) error
@@ -57,13 +107,15 @@ func (h *Hook) changes() chan struct{} {
 }
 
 // Notify passes on the role that the watchdog loop has observed. It does not block.
-func (h *Hook) Notify(node string, record *state.PrimaryRecord, isWritablePrimary bool, started time.Time) {
+func (h *Hook) Notify(in HookInput) {
 	var want HookState
 	switch {
-	case isWritablePrimary:
-		want = HookState{Role: state.RolePrimary, Primary: node, Started: state.StampOf(started)}
-	case record != nil && record.Node != node:
-		want = HookState{Role: state.RoleReplica, Primary: record.Node}
+	case in.WritablePrimary:
+		want = HookState{Role: state.RolePrimary, Primary: in.Node, Reason: reasonOfRecord(in.Record), Started: state.StampOf(in.Started)}
+	case in.Record != nil && in.Record.Node != in.Node:
+		want = HookState{Role: state.RoleReplica, Primary: in.Record.Node, Reason: reasonOfRecord(in.Record)}
+	case in.Fenced:
+		want = HookState{Role: state.RoleReplica, Reason: HookFenced}
 	default: // not writable, but possibly still the primary
 		return
 	}
@@ -123,6 +175,8 @@ func (h *Hook) runIfChanged(ctx context.Context) bool {
 		return true
 	}
 
+	want.Reason = want.reasonAfter(h.Last)
+
 	// Save first: a hook that is interrupted may still have taken effect.
 	h.SaveState(want)
 	err := h.Exec(ctx, want)
@@ -139,9 +193,9 @@ func (h *Hook) runIfChanged(ctx context.Context) bool {
 	if err != nil {
 		result.ID = state.OnRoleFailed
 		result.Quoted = state.OneLine(err.Error())
-		h.Logger.Warn("node.on_role hook failed", "role", want.Role, "error", err)
+		h.Logger.Warn("node.on_role hook failed", "role", want.Role, "reason", want.Reason, "error", err)
 	} else {
-		h.Logger.Info("node.on_role hook ran", "role", want.Role)
+		h.Logger.Info("node.on_role hook ran", "role", want.Role, "reason", want.Reason)
 	}
 
 	h.mu.Lock()

@@ -3,8 +3,10 @@ package role
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -53,12 +55,52 @@ func TestProgramIsToldEachChange(t *testing.T) {
 				started = time.Now()
 			}
 			for range 10 {
-				p.Notify("db1", &state.PrimaryRecord{Node: c.primary}, c.leads, started)
+				p.Notify(HookInput{Node: "db1", Record: &state.PrimaryRecord{Node: c.primary}, WritablePrimary: c.leads, Started: started})
 				time.Sleep(time.Second)
 			}
 			synctest.Wait()
 			if says := (state.State{Conditions: p.Conditions()}); !slices.Equal(told, c.told) || says.Has(c.says) != (c.says != "") {
 				t.Errorf("%d: told %v, says %+v", i, told, says.Conditions)
+			}
+		}
+	})
+}
+
+func TestHookReasons(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var calls []string
+		hook := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler)}
+		hook.Exec = func(_ context.Context, s HookState) error {
+			calls = append(calls, strings.TrimSpace(fmt.Sprintf("%s %s %s", s.Role, s.Reason, s.Primary)))
+			return nil
+		}
+		go func() { _ = hook.Run(t.Context()) }()
+
+		started, restarted := time.Now(), time.Now().Add(time.Hour)
+		db1 := &state.PrimaryRecord{Node: "db1"}
+		failedOver := &state.PrimaryRecord{Node: "db2", RoleChange: &state.RoleChange{Failover: &state.Failover{}}}
+		switchedBack := &state.PrimaryRecord{Node: "db1", RoleChange: &state.RoleChange{}}
+		for i, step := range []struct {
+			in   HookInput
+			want string
+		}{
+			{HookInput{Record: db1, WritablePrimary: true, Started: started}, "primary start db1"},
+			{HookInput{Record: db1}, ""}, // read-only, but not fenced
+			{HookInput{Record: db1, Fenced: true}, "replica fenced"},
+			{HookInput{Record: db1, Fenced: true}, ""},
+			{HookInput{Record: db1, WritablePrimary: true, Started: started}, "primary unfenced db1"},
+			{HookInput{Record: db1, Fenced: true}, "replica fenced"},
+			{HookInput{Record: failedOver, Fenced: true}, "replica failover db2"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Started: started}, "primary switchover db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Started: restarted}, "primary start db1"},
+			{HookInput{Record: &state.PrimaryRecord{Node: "db3"}}, "replica manual db3"},
+		} {
+			calls = nil
+			step.in.Node = "db1"
+			hook.Notify(step.in)
+			synctest.Wait()
+			if got := strings.Join(calls, ", "); got != step.want {
+				t.Errorf("step %d: the hook was called with %q, want %q", i, got, step.want)
 			}
 		}
 	})

@@ -101,6 +101,7 @@ func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecor
 		saved.ReleasedLease = cmp.Or(record.Lease, lease, saved.ReleasedLease)
 		r.save(saved)
 	}
+	r.opts.VirtualIP.Sync() // the address must have a limited lifetime before a failover becomes possible
 	if err := r.propose(ctx, record, next); err != nil {
 		return fmt.Errorf("record the primary's lease: %w", err)
 	}

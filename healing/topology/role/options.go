@@ -81,7 +81,18 @@ type Peers interface {
 	Peer(node string) model.Peer
 }
 
-// Options configures a [Reconciler]. All fields except Failpoint are required.
+// VirtualIP is the address that follows the primary; see vip.Manager.
+type VirtualIP interface {
+	Sync()
+	Release()
+}
+
+type noVirtualIP struct{}
+
+func (noVirtualIP) Sync()    {}
+func (noVirtualIP) Release() {}
+
+// Options configures a [Reconciler]. All fields except VirtualIP and Failpoint are required.
 type Options struct {
 	Node           string
 	Priority       int // node.priority
@@ -90,6 +101,7 @@ type Options struct {
 	Repointer      Repointer
 	Consensus      Consensus
 	Peers          Peers
+	VirtualIP      VirtualIP
 	View           func() state.View
 
 	// Self returns this node's answer to Peers.State.

@@ -50,6 +50,9 @@ func New(opts Options) *Reconciler {
 	if opts.Failpoint == nil {
 		opts.Failpoint = func(string) {}
 	}
+	if opts.VirtualIP == nil {
+		opts.VirtualIP = noVirtualIP{}
+	}
 	r := &Reconciler{
 		opts:         opts,
 		saved:        opts.InitialState,

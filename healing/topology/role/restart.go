@@ -320,6 +320,8 @@ func (r *Reconciler) handOverRestarted(
 		}
 	}
 
+	r.opts.VirtualIP.Release()
+
 	next := check.successor
 	change := check.roleChange(state.StageLeaseExpiring)
 	change.Stage = state.StagePromoting

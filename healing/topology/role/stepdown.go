@@ -267,8 +267,12 @@ func (s *stepDown) fence(ctx context.Context) error {
 		final = s.finalPosition(ctx)
 		return nil
 	})
-	if err != nil || server == nil {
+	if err != nil {
 		return err
+	}
+	s.opts.VirtualIP.Release()
+	if server == nil {
+		return nil
 	}
 
 	// A server that cannot be asked any more has completed no commit since it was read, if its disk has refused or

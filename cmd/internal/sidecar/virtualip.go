@@ -1,0 +1,102 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"resilver/config"
+	"resilver/healing/topology/fence"
+	"resilver/healing/topology/vip"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// buildVirtualIP builds the manager of node.virtual_ip, if that is set. It first removes an address that an earlier
+// configuration has left on this host, because nothing else would when the role moves.
+func (s *Sidecar) buildVirtualIP() error {
+	configured, isSet := s.cfg.VirtualIP()
+	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
+		if old, err := config.ParseVirtualIP(saved); err == nil && old.Addr != configured.Addr {
+			if err := (vip.Host{VirtualIP: old}).Remove(); err != nil && !errors.Is(err, vip.ErrNotOurs) && !errors.Is(err, vip.ErrNoInterface) {
+				s.o.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", old.Addr, "error", err)
+			}
+		}
+		s.saveState(virtualIPFile, configured.String())
+	}
+	if !isSet {
+		return nil
+	}
+
+	s.virtualIP = vip.NewManager(vip.Options{
+		Address: vip.Host{VirtualIP: configured},
+		Role: func() vip.Role {
+			serving := s.loop.Serving()
+			return vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
+		},
+		Lease:  s.leaseHolder.WritableFor,
+		Logger: s.o.Logger.With("address", configured.Addr),
+	})
+	return nil
+}
+
+func (s *Sidecar) runVirtualIP(ctx context.Context) error {
+	if s.virtualIP == nil {
+		return nil
+	}
+	return s.virtualIP.Run(ctx)
+}
+
+// virtualIPConditions says why this node does not, or could not, serve clients at the virtual IP. A replica reports
+// that too, so that an operator learns of it before a failover.
+func (s *Sidecar) virtualIPConditions() []state.Condition {
+	if s.virtualIP == nil {
+		return nil
+	}
+	configured, _ := s.cfg.VirtualIP()
+	address, node := configured.Addr.String(), s.cfg.Node.Name
+	failed := func(cause, hint string) []state.Condition {
+		return []state.Condition{{ID: state.VirtualIPFailed, Object: address + ": " + cause, CustomHint: hint}}
+	}
+
+	switch err := errors.Join(vip.CheckCapabilities(), s.virtualIP.Failure()); {
+	case errors.Is(err, vip.ErrNotAllowed):
+		return failed(vip.ErrNotAllowed.Error(),
+			"run `resilver setup` again with `--virtual-ip "+address+"`, or grant them on "+node+" as docs/virtual-ip.md describes")
+	case errors.Is(err, vip.ErrNotOurs):
+		return failed(vip.ErrNotOurs.Error(),
+			"check node.virtual_ip on "+node+"; if it is right, remove the address from the network configuration and from other failover tools")
+	case errors.Is(err, vip.ErrNoInterface):
+		return failed(vip.ErrNoInterface.Error(),
+			"check node.virtual_ip on "+node+"; for an address outside the subnet, name the interface, as in `"+address+" dev eth0`")
+	case err != nil:
+		return failed(state.OneLine(err.Error()), "check the network interface on "+node+"; resilver keeps retrying")
+	}
+
+	if obs := s.lastObservation(); obs.Reachable && !configured.IsCoveredBy(obs.BindAddress) {
+		return failed("mysqld does not listen on it", "set `bind_address=*` in the option file on "+node+", and restart mysqld")
+	}
+	return nil
+}
+
+// runStandbyVirtualIP renews or removes the virtual IP whenever the standby fence process stands in for the sidecar.
+// It never adds the address, because only the sidecar knows the role.
+func runStandbyVirtualIP(ctx context.Context, setting string, holder *fence.LeaseHolder, log *slog.Logger) {
+	configured, err := config.ParseVirtualIP(setting)
+	if err != nil {
+		log.Error("the fence process cannot renew the virtual IP", "error", err)
+		return
+	}
+
+	manager := vip.NewManager(vip.Options{
+		Address: vip.Host{VirtualIP: configured},
+		Role:    func() vip.Role { return vip.Role{WritablePrimary: state.NotKnown} },
+		Lease:   holder.WritableFor,
+		Logger:  log.With("address", configured.Addr),
+	})
+	for retry.Wait(ctx, retry.UntilNextTick(vip.SyncInterval)) == nil {
+		if holder.StandsIn() {
+			manager.Sync()
+		}
+	}
+}

@@ -1,0 +1,185 @@
+package vip
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"resilver/config"
+)
+
+// Forever is the lifetime of an address that does not expire.
+const Forever = math.MaxUint32 * time.Second
+
+// The errors of a host that is not set up for the virtual IP.
+var (
+	ErrNoInterface = errors.New("no network interface is in its subnet")
+	ErrNotOurs     = errors.New("it is configured on this host by other means")
+	ErrNotAllowed  = errors.New("the process lacks the capabilities CAP_NET_ADMIN and CAP_NET_RAW")
+)
+
+// Host is the virtual IP in this host's network stack.
+//
+// The address is added without a subnet (/32 or /128), and an IPv6 address as deprecated, so that the host does not
+// use it for outgoing connections such as replication.
+type Host struct {
+	config.VirtualIP
+}
+
+// placement is where the address is, or belongs.
+type placement struct {
+	linkIndex int
+	present   bool
+}
+
+func (h Host) hostRoute() *net.IPNet {
+	return &net.IPNet{IP: h.Addr.AsSlice(), Mask: net.CIDRMask(h.Addr.BitLen(), h.Addr.BitLen())}
+}
+
+// locate finds the address, or else the interface for it.
+func (h Host) locate() (placement, error) {
+	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	if errors.Is(err, netlink.ErrDumpInterrupted) { // an address changed meanwhile
+		addresses, err = netlink.AddrList(nil, netlink.FAMILY_ALL)
+	}
+	if err != nil {
+		return placement{}, fmt.Errorf("list the host's addresses: %w", err)
+	}
+
+	var found, inSubnet placement
+	narrowest := -1
+	others := map[int]bool{} // interfaces with another global address
+	for _, a := range addresses {
+		addr, _ := netip.AddrFromSlice(a.IP)
+		bits, _ := a.Mask.Size()
+		switch addr = addr.Unmap(); {
+		case addr == h.Addr && bits != addr.BitLen():
+			return placement{}, ErrNotOurs
+		case addr == h.Addr:
+			found = placement{linkIndex: a.LinkIndex, present: true}
+		case addr.IsGlobalUnicast():
+			others[a.LinkIndex] = true
+			if bits > narrowest && netip.PrefixFrom(addr, bits).Contains(h.Addr) {
+				inSubnet, narrowest = placement{linkIndex: a.LinkIndex}, bits
+			}
+		}
+	}
+
+	switch {
+	case found.present && !others[found.linkIndex]:
+		// Some providers give a host its own address without a subnet.
+		return placement{}, ErrNotOurs
+	case found.present:
+		return found, nil
+	case h.Device != "":
+		link, err := netlink.LinkByName(h.Device)
+		if err != nil {
+			return placement{}, fmt.Errorf("find the interface %s: %w", h.Device, err)
+		}
+		if !others[link.Attrs().Index] {
+			return placement{}, fmt.Errorf("the interface %s has no address of its own", h.Device)
+		}
+		return placement{linkIndex: link.Attrs().Index}, nil
+	case narrowest < 0:
+		return placement{}, ErrNoInterface
+	}
+	return inSubnet, nil
+}
+
+// Present reports whether the host has the address. It fails if the host could not take it.
+func (h Host) Present() (bool, error) {
+	at, err := h.locate()
+	return at.present, err
+}
+
+// Hold adds the address, or resets its lifetime, which counts in whole seconds.
+func (h Host) Hold(lifetime time.Duration) error {
+	at, err := h.locate()
+	if err != nil {
+		return err
+	}
+
+	address := &netlink.Addr{IPNet: h.hostRoute(), LinkIndex: at.linkIndex, ValidLft: int(lifetime / time.Second)}
+	if h.Addr.Is4() {
+		address.PreferedLft = address.ValidLft
+	} else {
+		// Duplicate address detection would delay clients by a second.
+		address.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+	}
+	if err := netlink.AddrReplace(nil, address); err != nil {
+		return explain("add the address", err)
+	}
+
+	if at.present && h.Addr.Is4() {
+		// A process may have died in Remove, after it had deleted this route.
+		if err := netlink.RouteAdd(h.localRoute(at)); err != nil && !errors.Is(err, unix.EEXIST) {
+			return explain("restore the local route", err)
+		}
+	}
+	return nil
+}
+
+// localRoute is the route by which the kernel accepts IPv4 packets for the address.
+func (h Host) localRoute(at placement) *netlink.Route {
+	return &netlink.Route{
+		Dst:       h.hostRoute(),
+		Src:       h.Addr.AsSlice(),
+		LinkIndex: at.linkIndex,
+		Table:     unix.RT_TABLE_LOCAL,
+		Type:      unix.RTN_LOCAL,
+		Scope:     netlink.SCOPE_HOST,
+		Protocol:  unix.RTPROT_KERNEL,
+	}
+}
+
+// Remove takes the address off the host, and resets the connections to it. A client that waits for a reply would
+// otherwise hang, because nothing could tell it that the address has moved.
+//
+// New connections must be refused first, or a client would reconnect and then hang. Deleting the address does that for
+// IPv6. An IPv4 host cannot send from a deleted address, so there only its route is deleted until the resets are sent.
+func (h Host) Remove() error {
+	at, err := h.locate()
+	if err != nil || !at.present {
+		return err
+	}
+
+	if h.Addr.Is4() {
+		_ = netlink.RouteDel(h.localRoute(at)) // this only narrows a race
+		resetConnections(h.Addr)
+	}
+	err = netlink.AddrDel(nil, &netlink.Addr{IPNet: h.hostRoute(), LinkIndex: at.linkIndex})
+	if err != nil && !errors.Is(err, unix.EADDRNOTAVAIL) { // it may have just expired
+		return explain("remove the address", err)
+	}
+	if h.Addr.Is6() {
+		resetConnections(h.Addr)
+	}
+	return nil
+}
+
+// CheckCapabilities returns [ErrNotAllowed] unless this process may add and announce an address.
+func CheckCapabilities() error {
+	var sets [2]unix.CapUserData
+	if err := unix.Capget(&unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, &sets[0]); err != nil {
+		return fmt.Errorf("read the capabilities of this process: %w", err)
+	}
+	const needed = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
+	if sets[0].Effective&needed != needed {
+		return ErrNotAllowed
+	}
+	return nil
+}
+
+// explain turns the errors of a systemd sandbox into [ErrNotAllowed].
+func explain(action string, err error) error {
+	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.EAFNOSUPPORT) {
+		return fmt.Errorf("%s: %w (%w)", action, ErrNotAllowed, err)
+	}
+	return fmt.Errorf("%s: %w", action, err)
+}

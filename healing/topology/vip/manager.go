@@ -1,0 +1,195 @@
+package vip
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// Address is the virtual IP on the local host; see [Host].
+type Address interface {
+	Present() (bool, error)
+	Hold(lifetime time.Duration) error
+	Announce() error
+	Remove() error
+}
+
+// Role says whether the local server is the writable primary, as of the probe that began at ObservedAt. While that is
+// not known, the address is kept if the host has it, and not added otherwise.
+type Role struct {
+	WritablePrimary state.Eligibility
+	ObservedAt      time.Time
+}
+
+// Options configures a [Manager]. All fields are required.
+type Options struct {
+	Address Address
+	Role    func() Role
+	// Lease is fence.LeaseHolder.WritableFor.
+	Lease  func() (remaining time.Duration, armed bool)
+	Logger *slog.Logger
+}
+
+const (
+	// SyncInterval is well below the shortest lifetime, which is a second.
+	SyncInterval = 500 * time.Millisecond
+	// expiryDelay is how late the kernel may remove an expired address.
+	expiryDelay = time.Second
+	// An announcement can be lost, so it is repeated at every sync for announceBurst, and then every announceInterval.
+	announceBurst    = 2 * time.Second
+	announceInterval = 10 * time.Second
+)
+
+// Manager adds, renews and removes the virtual IP.
+type Manager struct {
+	opts    Options
+	wake    chan struct{} // capacity 1
+	held    atomic.Bool
+	failure atomic.Pointer[error]
+
+	mu          sync.Mutex
+	releasedAt  time.Time // probes from before then are out of date
+	heldSince   time.Time // zero unless this process has found the address rightly on this host
+	announcedAt time.Time
+}
+
+// NewManager returns a Manager. Call [Manager.Run] to start it.
+func NewManager(opts Options) *Manager {
+	return &Manager{opts: opts, wake: make(chan struct{}, 1)}
+}
+
+// Run keeps the address in step with the role until ctx ends. It then leaves the address in place, so that clients do
+// not notice a restart of the process.
+func (m *Manager) Run(ctx context.Context) error {
+	for {
+		m.Sync()
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-m.wake:
+		case <-time.After(retry.UntilNextTick(SyncInterval)):
+		}
+	}
+}
+
+// Wake makes Run act on a changed role now. It does not block.
+func (m *Manager) Wake() {
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Held reports whether the host had the address at the last sync.
+func (m *Manager) Held() bool { return m.held.Load() }
+
+// Failure returns the error of the last sync, or nil.
+func (m *Manager) Failure() error {
+	if err := m.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Release removes the address from a server that has just stopped taking writes. Only a later probe that finds it
+// writable brings the address back.
+func (m *Manager) Release() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.releasedAt = time.Now()
+	m.report(m.remove())
+}
+
+// Sync brings the address in step with the role and the lease.
+func (m *Manager) Sync() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.report(m.sync())
+}
+
+func (m *Manager) sync() error {
+	present, err := m.opts.Address.Present()
+	if err != nil {
+		return err
+	}
+	m.held.Store(present)
+
+	wanted, lifetime := m.decide()
+	switch {
+	case wanted == state.No && present:
+		return m.remove()
+	case wanted != state.Yes && !present, lifetime < time.Second:
+		return nil
+	}
+
+	if err := m.opts.Address.Hold(lifetime); err != nil {
+		return err
+	}
+	// If this process was frozen just before Hold, the lease may have ended and another node may have the address.
+	if wanted, _ = m.decide(); wanted == state.No {
+		return m.remove()
+	}
+	m.held.Store(true)
+
+	if !present {
+		m.opts.Logger.Info("added the virtual IP")
+	}
+	if !present || m.heldSince.IsZero() {
+		m.heldSince = time.Now()
+	}
+	announceDue := time.Since(m.heldSince) < announceBurst || time.Since(m.announcedAt) >= announceInterval
+	if wanted != state.Yes || !announceDue {
+		return nil
+	}
+	if err := m.opts.Address.Announce(); err != nil {
+		return err
+	}
+	m.announcedAt = time.Now()
+	return nil
+}
+
+// decide returns whether the host should have the address, and for how long from now it may.
+func (m *Manager) decide() (wanted state.Eligibility, lifetime time.Duration) {
+	role := m.opts.Role()
+	wanted = role.WritablePrimary
+	if wanted == state.Yes && !role.ObservedAt.After(m.releasedAt) {
+		wanted = state.No
+	}
+
+	switch remaining, armed := m.opts.Lease(); {
+	case !armed:
+		return wanted, Forever
+	case remaining <= 0:
+		return state.No, 0
+	default:
+		return wanted, (remaining - expiryDelay).Truncate(time.Second)
+	}
+}
+
+func (m *Manager) remove() error {
+	present, err := m.opts.Address.Present()
+	if err != nil || !present {
+		return err
+	}
+	if err := m.opts.Address.Remove(); err != nil {
+		return err
+	}
+
+	m.held.Store(false)
+	m.heldSince = time.Time{}
+	m.opts.Logger.Info("removed the virtual IP")
+	return nil
+}
+
+// report records the result of an attempt, and logs an error unless it is the same as the last one.
+func (m *Manager) report(err error) {
+	if last := m.Failure(); err != nil && (last == nil || last.Error() != err.Error()) {
+		m.opts.Logger.Error("cannot manage the virtual IP", "error", err)
+	}
+	m.failure.Store(&err)
+}
