@@ -40,12 +40,9 @@ func LoadFile(path string, also ...Check) (*Config, error) {
 // of type Problems, and holds all of them, where the text could be read; name
 // stands for the file in there. Warnings are no errors: see Config.Warnings.
 func Load(r io.Reader, name string, also ...Check) (*Config, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxFile+1))
+	data, err := readText(r, name)
 	if err != nil {
-		return nil, fmt.Errorf("read configuration %s: %w", name, err)
-	}
-	if len(data) > maxFile {
-		return nil, fmt.Errorf("read configuration %s: more than %d bytes; is it the right file?", name, maxFile)
+		return nil, err
 	}
 	cfg := Default()
 	cfg.origin = origin{file: name, text: data, at: map[string]position{}}
@@ -69,9 +66,26 @@ func Load(r io.Reader, name string, also ...Check) (*Config, error) {
 	return cfg, nil
 }
 
+// readText reads a configuration file of limited size.
+func readText(r io.Reader, name string) ([]byte, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxFile+1))
+	if err != nil {
+		return nil, fmt.Errorf("read configuration %s: %w", name, err)
+	}
+	if len(data) > maxFile {
+		return nil, fmt.Errorf("read configuration %s: more than %d bytes; is it the right file?", name, maxFile)
+	}
+	return data, nil
+}
+
 // parse reads the YAML into c; readable says that it is YAML at all.
 func (c *Config) parse(data []byte) (problems Problems, readable bool) {
-	d := newDecoder(&c.origin)
+	return c.origin.decode(data, c)
+}
+
+// decode reads the YAML into the struct that target points to, and records the position of each value.
+func (o *origin) decode(data []byte, target any) (problems Problems, readable bool) {
+	d := newDecoder(o)
 	documents := yaml.NewDecoder(bytes.NewReader(data))
 	for i := 0; ; i++ {
 		var doc yaml.Node
@@ -79,21 +93,21 @@ func (c *Config) parse(data []byte) (problems Problems, readable bool) {
 		case errors.Is(err, io.EOF):
 			return d.problems, true
 		case err != nil:
-			return append(d.problems, c.syntaxProblem(err)), false
+			return append(d.problems, o.syntaxProblem(err)), false
 		case i == 0 && doc.Content[0].Kind != yaml.MappingNode && doc.Content[0].Tag != "!!null":
 			d.wrong(doc.Content[0], "", "a file of sections and keys")
 			return d.problems, false
 		case i == 0:
-			c.origin.invisible = c.origin.invisibleInTree(doc.Content[0], "", c.origin.lines())
-			d.value(doc.Content[0], "", reflect.ValueOf(c).Elem())
+			o.invisible = o.invisibleInTree(doc.Content[0], "", o.lines())
+			d.value(doc.Content[0], "", reflect.ValueOf(target).Elem())
 		case i == 1:
 			d.bad(&doc, "", "a second YAML document starts on this line", "keep one document")
 		}
 	}
 }
 
-func (c *Config) syntaxProblem(err error) Problem {
-	p := Problem{File: c.origin.file, Line: 1, Column: 1, Message: "invalid YAML: " + err.Error(),
+func (o *origin) syntaxProblem(err error) Problem {
+	p := Problem{File: o.file, Line: 1, Column: 1, Message: "invalid YAML: " + err.Error(),
 		Hint: "check indentation, quotes and brackets on this line and above"}
 	if e, is := errors.AsType[*yaml.LoadError](err); is {
 		p.Message = "invalid YAML: " + e.Message
@@ -103,7 +117,7 @@ func (c *Config) syntaxProblem(err error) Problem {
 		p.Line, p.Column = max(1, e.Mark.Line), max(1, e.Mark.Column)
 	}
 
-	lines := c.origin.lines()
+	lines := o.lines()
 	if p.Line <= len(lines) && strings.HasPrefix(strings.TrimLeft(lines[p.Line-1], " "), "\t") {
 		p.Hint = "indent with spaces instead of tabs (U+0009)"
 	}
