@@ -4,7 +4,7 @@ package deploy
 
 import "embed"
 
-// Files are systemd's units and drop-ins, what AppArmor needs, and HAProxy's file.
+// Files are systemd's units and drop-ins, what AppArmor needs, and the examples for HAProxy and ProxySQL.
 //
-//go:embed systemd apparmor haproxy
+//go:embed systemd apparmor haproxy proxysql
 var Files embed.FS

@@ -205,6 +205,17 @@ process is idle until the sidecar has acquired the primary lease.
 Automatic failover (policy.failover: auto) requires this process on the primary.
 resilver-fence.service runs it, and "resilver supervise" has it built in.`
 
+const proxysqlHelp = `Keep one ProxySQL's hostgroups in line with the cluster. Run one process for
+each ProxySQL and cluster, as resilver-proxysql.service does.
+
+The command polls the sidecars' health checks and sets the status of this
+cluster's servers through ProxySQL's admin interface. It keeps the primary in
+the writer hostgroup and healthy replicas in the reader hostgroup. Before a
+switchover it drains the primary, so that clients wait instead of failing.
+
+It keeps no state, and changes nothing while it cannot reach any sidecar. See
+docs/proxysql.md for the configuration and the ProxySQL settings.`
+
 const switchHelp = `Perform a switchover: set the primary read-only, wait for NODE to catch up, make
 NODE writable, and repoint the other nodes to it. Without NODE, resilver chooses
 the best replica. Semi-sync settings and scheduled events move to the new

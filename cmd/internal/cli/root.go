@@ -114,7 +114,7 @@ func (a *app) root() *cobra.Command {
 	root.SetHelpCommandGroupID("setup")
 	root.SetCompletionCommandGroupID("setup")
 	root.AddCommand(
-		a.runCommand(), a.superviseCommand(), a.fenceCommand(), a.startGuardCommand(), a.finishCommand(),
+		a.runCommand(), a.superviseCommand(), a.fenceCommand(), a.startGuardCommand(), a.finishCommand(), a.proxysqlCommand(),
 		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
 		a.switchCommand(), a.openCommand(), a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(), a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(),
 		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(), a.acceptCommand(),

@@ -1,0 +1,59 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/cmd/internal/proxysql"
+	"resilver/config"
+)
+
+const defaultProxySQLConfig = bundle.ConfigDir + "proxysql.yaml"
+
+func (a *app) proxysqlCommand() *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "proxysql", GroupID: "daemon", Args: cobra.NoArgs,
+		Short: "Keep ProxySQL's hostgroups up to date, and drain the primary in a switchover",
+		Long:  proxysqlHelp,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return a.runProxySQL(c.Context(), file)
+		},
+	}
+	c.Flags().StringVar(&file, "config", defaultProxySQLConfig, "configuration file")
+	return c
+}
+
+func (a *app) runProxySQL(ctx context.Context, file string) error {
+	cfg, err := readProxySQLConfig(file)
+	if err != nil {
+		return &usageError{err}
+	}
+
+	logger := a.logger(cfg.Log)
+	notifier := &sdNotifier{logger: logger}
+	controller, err := proxysql.New(proxysql.Options{Config: cfg, Logger: logger, Heartbeat: notifier.beat})
+	if err != nil {
+		return &usageError{err}
+	}
+
+	// Readiness does not wait for ProxySQL, which may start later.
+	logger.Info("started", "version", a.Version, "config", file)
+	notifier.ready(time.Second)
+	defer notifier.stopping()
+	return controller.Run(ctx)
+}
+
+func readProxySQLConfig(file string) (*config.ProxySQL, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, absent(fmt.Errorf("read configuration: %w", err), "create it as described in docs/proxysql.md, or specify another with --config FILE")
+	}
+	defer f.Close()
+	return config.LoadProxySQL(f, file)
+}

@@ -1,0 +1,224 @@
+package proxysql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+
+	"resilver/config"
+	"resilver/config/secret"
+)
+
+// errAccessDenied is the error number of a failed login.
+const errAccessDenied = 1045
+
+// refusalError is a problem that retrying does not fix. It ends the process, so that the operator notices it and
+// switchovers do not wait for a drain that cannot happen.
+type refusalError struct{ error }
+
+// admin is ProxySQL's admin interface.
+type admin interface {
+	// read returns the rows of the cluster's hostgroups.
+	read(ctx context.Context) (table, error)
+	// apply activates all changes at once.
+	apply(ctx context.Context, changes []assignment) error
+	// save stores the statuses for ProxySQL's next start.
+	save(ctx context.Context, rows []assignment) error
+	// variable returns the runtime value of a global variable.
+	variable(ctx context.Context, name string) (string, error)
+	close() error
+}
+
+// sqlAdmin implements admin. The interface speaks SQLite's dialect and has no prepared statements.
+type sqlAdmin struct {
+	db         *sql.DB
+	hostgroups config.ProxySQLHostgroups
+}
+
+// openAdmin reads the password. It connects on first use, and again after an error.
+func openAdmin(cfg *config.ProxySQL) (*sqlAdmin, error) {
+	password, err := secret.FromFile(cfg.Admin.PasswordFile)
+	if err != nil {
+		return nil, fmt.Errorf("proxysql.password_file: %w", err)
+	}
+
+	conf := mysql.NewConfig()
+	conf.Net = "tcp"
+	if cfg.Admin.IsSocket() {
+		conf.Net = "unix"
+	}
+	conf.Addr = cfg.Admin.Address
+	conf.User = cfg.Admin.User
+	conf.Passwd = password.Reveal()
+	conf.Logger = &mysql.NopLogger{}
+	connector, err := mysql.NewConnector(conf)
+	if err != nil {
+		return nil, fmt.Errorf("prepare the connection to ProxySQL: %w", err)
+	}
+
+	db := sql.OpenDB(connector)
+	db.SetMaxOpenConns(1)
+	return &sqlAdmin{db: db, hostgroups: cfg.Hostgroups}, nil
+}
+
+func (a *sqlAdmin) close() error { return a.db.Close() }
+
+// hostgroupList is the cluster's hostgroups for an IN clause.
+func (a *sqlAdmin) hostgroupList() string {
+	if a.hostgroups.Reader == config.NoHostgroup {
+		return fmt.Sprintf("(%d)", a.hostgroups.Writer)
+	}
+	return fmt.Sprintf("(%d, %d)", a.hostgroups.Writer, a.hostgroups.Reader)
+}
+
+func (a *sqlAdmin) read(ctx context.Context) (table, error) {
+	if err := a.checkNotMonitored(ctx); err != nil {
+		return nil, err
+	}
+
+	current := table{}
+	if err := a.readConfigured(ctx, current); err != nil {
+		return nil, fmt.Errorf("read mysql_servers: %w", err)
+	}
+	if err := a.readRuntime(ctx, current); err != nil {
+		return nil, fmt.Errorf("read stats_mysql_connection_pool: %w", err)
+	}
+	return current, nil
+}
+
+// checkNotMonitored refuses hostgroups between which ProxySQL's monitor moves servers. It would undo the changes.
+func (a *sqlAdmin) checkNotMonitored(ctx context.Context) error {
+	from := fmt.Sprintf("FROM mysql_replication_hostgroups WHERE writer_hostgroup IN %s OR reader_hostgroup IN %[1]s", a.hostgroupList())
+
+	var count int
+	err := a.db.QueryRowContext(ctx, "SELECT COUNT(*) "+from).Scan(&count)
+	if serverErr, ok := errors.AsType[*mysql.MySQLError](err); ok && serverErr.Number == errAccessDenied {
+		return refusalError{fmt.Errorf("log in to ProxySQL: %w. Fix: set proxysql.user and proxysql.password_file to match admin-admin_credentials", err)}
+	}
+	if err != nil {
+		return fmt.Errorf("query ProxySQL's admin interface: %w", err)
+	}
+
+	if count > 0 {
+		return refusalError{fmt.Errorf("mysql_replication_hostgroups lists one of the hostgroups %s, so ProxySQL's monitor would undo resilver's changes. "+
+			"Fix: in ProxySQL's admin interface, run `DELETE %s; LOAD MYSQL SERVERS TO RUNTIME; SAVE MYSQL SERVERS TO DISK;`", a.hostgroupList(), from)}
+	}
+	return nil
+}
+
+func (a *sqlAdmin) readConfigured(ctx context.Context, into table) error {
+	rows, err := a.db.QueryContext(ctx,
+		"SELECT hostgroup_id, hostname, port, UPPER(status), weight FROM mysql_servers WHERE hostgroup_id IN "+a.hostgroupList())
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		var key rowKey
+		var configured status
+		var weight int
+		if err := rows.Scan(&key.hostgroup, &key.host, &key.port, &configured, &weight); err != nil {
+			return err
+		}
+		into[key] = row{configured: configured, zeroWeight: weight == 0}
+	}
+	return rows.Err()
+}
+
+// readRuntime uses the pool's statistics instead of runtime_mysql_servers, so that the status and the connection
+// count are from the same moment. The query also makes ProxySQL close its idle connections to offline servers.
+func (a *sqlAdmin) readRuntime(ctx context.Context, into table) error {
+	rows, err := a.db.QueryContext(ctx,
+		"SELECT hostgroup, srv_host, srv_port, status, ConnUsed FROM stats_mysql_connection_pool WHERE hostgroup IN "+a.hostgroupList())
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+
+	for rows.Next() {
+		var key rowKey
+		var runtime status
+		var inUse int
+		if err := rows.Scan(&key.hostgroup, &key.host, &key.port, &runtime, &inUse); err != nil {
+			return err
+		}
+
+		// Shunning is ProxySQL's own temporary reaction to errors or lag, which a LOAD would cancel.
+		if strings.HasPrefix(string(runtime), "SHUNNED") {
+			runtime = online
+		}
+		r := into[key]
+		r.runtime = runtime
+		r.inUse = inUse
+		into[key] = r
+	}
+	return rows.Err()
+}
+
+// apply sets all statuses in one statement. Another process may run LOAD at any time, and must never find two writers.
+func (a *sqlAdmin) apply(ctx context.Context, changes []assignment) error {
+	var statements []string
+	for _, change := range changes {
+		if change.status != offlineHard {
+			statements = append(statements, a.insertIfMissing(change.rowKey)...)
+		}
+	}
+	statements = append(statements, updateStatuses("mysql_servers", changes), "LOAD MYSQL SERVERS TO RUNTIME")
+
+	for _, statement := range statements {
+		if _, err := a.db.ExecContext(ctx, statement); err != nil {
+			return fmt.Errorf("update mysql_servers: %w", err)
+		}
+	}
+	return nil
+}
+
+// insertIfMissing returns the statements that create an offline row. They copy the server's row in the other
+// hostgroup if there is one, except for a weight of 0, which would leave a new primary without traffic.
+func (a *sqlAdmin) insertIfMissing(key rowKey) []string {
+	const copied = "hostname, port, gtid_port, compression, max_connections, max_replication_lag, use_ssl, max_latency_ms, comment"
+	return []string{
+		fmt.Sprintf("INSERT OR IGNORE INTO mysql_servers (hostgroup_id, status, weight, %s) SELECT %d, 'OFFLINE_HARD', MAX(weight, 1), %[1]s "+
+			"FROM mysql_servers WHERE hostgroup_id IN %[3]s AND hostname = %s AND port = %d",
+			copied, key.hostgroup, a.hostgroupList(), literal(key.host), key.port),
+		fmt.Sprintf("INSERT OR IGNORE INTO mysql_servers (hostgroup_id, status, hostname, port) VALUES (%d, 'OFFLINE_HARD', %s, %d)",
+			key.hostgroup, literal(key.host), key.port),
+	}
+}
+
+// save avoids SAVE MYSQL SERVERS TO DISK, which would also make the operator's unrelated changes permanent.
+func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
+	if _, err := a.db.ExecContext(ctx, updateStatuses("disk.mysql_servers", rows)); err != nil {
+		return fmt.Errorf("update disk.mysql_servers: %w", err)
+	}
+	return nil
+}
+
+func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
+	var value string
+	err := a.db.QueryRowContext(ctx, "SELECT variable_value FROM runtime_global_variables WHERE variable_name = "+literal(name)).Scan(&value)
+	if err != nil {
+		return "", fmt.Errorf("read %s: %w", name, err)
+	}
+	return value, nil
+}
+
+func updateStatuses(tableName string, rows []assignment) string {
+	var cases, conditions []string
+	for _, r := range rows {
+		condition := fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", r.hostgroup, literal(r.host), r.port)
+		cases = append(cases, fmt.Sprintf("WHEN %s THEN '%s'", condition, r.status))
+		conditions = append(conditions, condition)
+	}
+	return fmt.Sprintf("UPDATE %s SET status = CASE %s END WHERE %s", tableName, strings.Join(cases, " "), strings.Join(conditions, " OR "))
+}
+
+// literal quotes a string for SQLite, in which a backslash is an ordinary character.
+func literal(text string) string {
+	return "'" + strings.ReplaceAll(text, "'", "''") + "'"
+}

@@ -1,0 +1,284 @@
+package proxysql
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/config"
+)
+
+const (
+	// idleInterval separates passes while no answer changes. Such a pass notices changes within ProxySQL.
+	idleInterval = time.Second
+	// drainInterval separates passes while transactions finish on a draining primary.
+	drainInterval = 10 * time.Millisecond
+	// retryInterval follows a pass that failed.
+	retryInterval = 100 * time.Millisecond
+	// passTimeout limits the admin statements of one pass.
+	passTimeout = 5 * time.Second
+	// fastPeriod limits fast polling, which would be wasted on a long outage.
+	fastPeriod = 15 * time.Second
+)
+
+// Options are the dependencies of a [Controller].
+type Options struct {
+	Config *config.ProxySQL
+	Logger *slog.Logger
+	// Heartbeat is called after every pass, whether or not it succeeded. It may be nil.
+	Heartbeat func()
+}
+
+// Controller keeps the rows of one cluster in one ProxySQL up to date.
+type Controller struct {
+	Options
+	admin    admin
+	client   *http.Client
+	sidecars []*sidecar
+	changed  signal
+	fast     atomic.Bool // the sidecars are polled at fastInterval
+
+	// Only the goroutine of Run uses the remaining fields.
+	lastWriterAt time.Time
+	saved        []assignment // on ProxySQL's disk
+	connected    bool
+	lastError    string
+	conflict     conflict
+}
+
+// New reads the password and certificates that the configuration names. It opens no connection.
+func New(o Options) (*Controller, error) {
+	admin, err := openAdmin(o.Config)
+	if err != nil {
+		return nil, err
+	}
+	c, err := newController(o, admin)
+	if err != nil {
+		return nil, errors.Join(err, admin.close())
+	}
+	return c, nil
+}
+
+func newController(o Options, admin admin) (*Controller, error) {
+	client, err := newHTTPClient(o.Config.Sidecars)
+	if err != nil {
+		return nil, err
+	}
+	scheme := "http://"
+	if o.Config.Sidecars.TLS {
+		scheme = "https://"
+	}
+
+	c := &Controller{Options: o, admin: admin, client: client, changed: newSignal()}
+	balancerID := newBalancerID()
+	for _, node := range slices.Sorted(maps.Keys(o.Config.Servers)) {
+		s, err := parseServer(node, o.Config.Servers[node])
+		if err != nil {
+			return nil, fmt.Errorf("servers.%s: %w", node, err)
+		}
+		c.sidecars = append(c.sidecars, &sidecar{
+			server:     s,
+			baseURL:    scheme + o.Config.SidecarAddress(node),
+			client:     client,
+			balancerID: balancerID,
+			logger:     o.Logger,
+			changed:    c.changed,
+			pollNow:    newSignal(),
+		})
+	}
+	return c, nil
+}
+
+func parseServer(node, address string) (server, error) {
+	host, portText, err := net.SplitHostPort(address)
+	if err != nil {
+		return server{}, err
+	}
+	port, err := strconv.Atoi(portText)
+	return server{node, host, port}, err
+}
+
+// newBalancerID returns a name for this process that fits the sidecars' limit of 64 characters.
+func newBalancerID() string {
+	host, _ := os.Hostname() // only helps an operator to recognize the process
+	return fmt.Sprintf("%.50s-%.8s", host, rand.Text())
+}
+
+// Run works until ctx ends, and leaves ProxySQL as it is. It waits for a ProxySQL that is down. It returns an error
+// if ProxySQL rejects the login or manages the hostgroups itself. Call it once.
+func (c *Controller) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var polls sync.WaitGroup
+	defer func() {
+		cancel()
+		polls.Wait()
+		c.client.CloseIdleConnections()
+		_ = c.admin.close() // the connection may be broken already
+	}()
+
+	for _, s := range c.sidecars {
+		polls.Go(func() { s.watchPrimary(ctx, c.pollInterval) })
+		if c.hasReaders() {
+			polls.Go(func() { s.watchReplica(ctx, c.Config.MaxLag) })
+		}
+	}
+
+	for {
+		next, err := c.pass(ctx)
+		if ctx.Err() != nil {
+			return nil
+		}
+		if _, refused := errors.AsType[refusalError](err); refused {
+			return err
+		}
+		if err != nil {
+			c.handleFailure(err)
+			next = retryInterval
+		} else {
+			c.lastError = ""
+		}
+
+		if c.Heartbeat != nil {
+			c.Heartbeat()
+		}
+		c.changed.wait(ctx, next)
+	}
+}
+
+func (c *Controller) hasReaders() bool { return c.Config.Hostgroups.Reader != config.NoHostgroup }
+
+func (c *Controller) pollInterval() time.Duration {
+	if c.fast.Load() {
+		return min(fastInterval, c.Config.Sidecars.Interval)
+	}
+	return c.Config.Sidecars.Interval
+}
+
+// pass brings ProxySQL in line with the latest answers, and returns when the next pass is due.
+func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	defer cancel()
+
+	current, err := c.admin.read(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if !c.connected {
+		c.connected = true
+		c.Logger.Info("connected to ProxySQL", "address", c.Config.Admin.Address)
+		c.warnAboutSetup(ctx, current)
+	}
+
+	// Answers are taken after the read, which may have been slow.
+	nodes, complete := c.observe()
+	if !complete {
+		return idleInterval, nil
+	}
+	desired := makePlan(c.Config.Hostgroups, nodes, current)
+	c.setPace(desired)
+	c.warnAboutConflict(desired)
+	drainPending := c.reportDrains(nodes, current)
+
+	changes := desired.changes(current)
+	if len(changes) > 0 {
+		if err := c.admin.apply(ctx, changes); err != nil {
+			return 0, err
+		}
+		for _, change := range changes {
+			c.Logger.Info("server status set", "node", change.node, "hostgroup", change.hostgroup, "status", change.status, "reason", change.reason)
+		}
+	}
+	c.save(ctx, desired)
+
+	if drainPending {
+		return drainInterval, nil
+	}
+	return idleInterval, nil
+}
+
+// observe returns the latest answers. They are not complete until every sidecar has answered or failed once, because
+// a sidecar that has not been asked must not be taken for unreachable.
+func (c *Controller) observe() (nodes []observation, complete bool) {
+	for _, s := range c.sidecars {
+		node, polled := s.observe(c.hasReaders())
+		if !polled {
+			return nil, false
+		}
+		nodes = append(nodes, node)
+	}
+	return nodes, true
+}
+
+// setPace polls faster for a while after the writer is lost or contested, because clients wait for the result.
+func (c *Controller) setPace(desired plan) {
+	settled := len(desired.claimants) == 1
+	if settled || c.lastWriterAt.IsZero() {
+		c.lastWriterAt = time.Now()
+	}
+
+	fast := !settled && time.Since(c.lastWriterAt) < fastPeriod
+	wasFast := c.fast.Swap(fast)
+	if fast && !wasFast {
+		for _, s := range c.sidecars {
+			s.pollNow.send()
+		}
+	}
+}
+
+// reportDrains tells each draining node whether ProxySQL has finished with it, and returns whether one still has to
+// wait. nodes is in the order of c.sidecars.
+func (c *Controller) reportDrains(nodes []observation, current table) (pending bool) {
+	for i, node := range nodes {
+		var finished uint64
+		if current.drained(node.server, c.Config.Hostgroups) {
+			finished = node.drain
+		} else if node.draining() {
+			pending = true
+		}
+		if c.sidecars[i].setFinishedDrain(finished) {
+			c.Logger.Info("server drained", "node", node.node)
+		}
+	}
+	return pending
+}
+
+// save keeps a restarted ProxySQL from sending writes to a former primary. It waits until there is a writer, so that
+// a disk write never lengthens a switchover. A failure is not retried, because the next pass after a restart
+// corrects the statuses anyway.
+func (c *Controller) save(ctx context.Context, desired plan) {
+	sameStatus := func(a, b assignment) bool { return a.status == b.status }
+	if desired.writer == "" || slices.EqualFunc(desired.rows, c.saved, sameStatus) {
+		return
+	}
+
+	c.saved = desired.rows
+	if err := c.admin.save(ctx, desired.rows); err != nil {
+		c.Logger.Warn("cannot save the server statuses for ProxySQL's next start", "error", err)
+	}
+}
+
+// handleFailure forgets what is known about ProxySQL, which may be restarting with other statuses.
+func (c *Controller) handleFailure(err error) {
+	c.connected = false
+	c.saved = nil
+	c.fast.Store(false)
+	for _, s := range c.sidecars {
+		s.setFinishedDrain(0)
+	}
+
+	if err.Error() != c.lastError {
+		c.lastError = err.Error()
+		c.Logger.Error("cannot update ProxySQL; retrying", "address", c.Config.Admin.Address, "error", err)
+	}
+}

@@ -1,0 +1,197 @@
+package proxysql
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// fastInterval replaces the configured interval while clients wait for a writer.
+	fastInterval = 20 * time.Millisecond
+	// replicaInterval separates the polls of /replica.
+	replicaInterval = 500 * time.Millisecond
+	// staleLag is the lag that reads tolerate as a last resort, as in the HAProxy example.
+	staleLag = time.Hour
+	// maxAnswerBytes limits what is read from a port that may not be a sidecar's.
+	maxAnswerBytes = 64 << 10
+)
+
+// answer is the part of a health check's JSON that matters here.
+type answer struct {
+	OK       bool   `json:"ok"`
+	Node     string `json:"node"`
+	Draining bool   `json:"draining"`
+}
+
+// sidecar polls the health checks of one node. Each check has its own goroutine, so a slow one delays no other.
+type sidecar struct {
+	server
+	baseURL    string
+	client     *http.Client
+	balancerID string
+	logger     *slog.Logger
+	changed    signal // to the controller
+	pollNow    signal
+
+	mu            sync.Mutex
+	health        health
+	polledPrimary bool
+	polledReplica bool
+	drains        uint64 // how many have begun
+	finishedDrain uint64 // the drain that ProxySQL has completed, or 0
+}
+
+// observe returns the latest answers, and whether each check has been tried.
+func (s *sidecar) observe(withReplica bool) (observation, bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return observation{s.server, s.health}, s.polledPrimary && (s.polledReplica || !withReplica)
+}
+
+// setFinishedDrain has the polls report that this drain is complete; 0 withdraws the report. The number keeps the
+// report from applying to a later drain. It returns whether the report is new.
+func (s *sidecar) setFinishedDrain(drain uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	isNew := drain != 0 && drain != s.finishedDrain
+	s.finishedDrain = drain
+	if isNew {
+		s.pollNow.send()
+	}
+	return isNew
+}
+
+// watchPrimary polls /primary until ctx ends.
+func (s *sidecar) watchPrimary(ctx context.Context, interval func() time.Duration) {
+	for {
+		got, err := s.get(ctx, "/primary", s.primaryQuery())
+		if ctx.Err() != nil {
+			return
+		}
+		s.recordPrimary(got, err)
+		s.pollNow.wait(ctx, interval())
+	}
+}
+
+func (s *sidecar) primaryQuery() url.Values {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	query := url.Values{"balancer": {s.balancerID}}
+	if s.health.draining() && s.health.drain == s.finishedDrain {
+		query.Set("drained", "true")
+	}
+	return query
+}
+
+func (s *sidecar) recordPrimary(got answer, err error) {
+	s.mu.Lock()
+	before, first := s.health, !s.polledPrimary
+	s.polledPrimary = true
+	s.health.primary = verdictOf(got, err)
+	if !got.Draining {
+		s.health.drain = 0
+	} else if !before.draining() {
+		s.drains++
+		s.health.drain = s.drains
+	}
+	after := s.health
+	s.mu.Unlock()
+
+	if first || after != before {
+		s.changed.send()
+	}
+	switch {
+	case err != nil && (first || before.primary != unknown):
+		s.logger.Warn("sidecar unreachable", "node", s.node, "error", err)
+	case err == nil && !first && before.primary == unknown:
+		s.logger.Info("sidecar reachable again", "node", s.node)
+	}
+}
+
+// watchReplica polls /replica until ctx ends.
+func (s *sidecar) watchReplica(ctx context.Context, maxLag time.Duration) {
+	for {
+		s.recordReplica(s.checkReplica(ctx, maxLag))
+		if retry.Wait(ctx, replicaInterval) != nil {
+			return
+		}
+	}
+}
+
+func (s *sidecar) checkReplica(ctx context.Context, maxLag time.Duration) verdict {
+	check := func(lag time.Duration) verdict {
+		return verdictOf(s.get(ctx, "/replica", url.Values{"lag": {lag.String()}}))
+	}
+
+	result := check(maxLag)
+	if result == fail && maxLag < staleLag && check(staleLag) == pass {
+		return lagging
+	}
+	return result
+}
+
+func (s *sidecar) recordReplica(result verdict) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !s.polledReplica || result != s.health.replica {
+		s.changed.send()
+	}
+	s.polledReplica = true
+	s.health.replica = result
+}
+
+func verdictOf(got answer, err error) verdict {
+	switch {
+	case err != nil:
+		return unknown
+	case got.OK:
+		return pass
+	default:
+		return fail
+	}
+}
+
+// get runs one health check. Anything but an answer from this node's sidecar is an error, so that a 503 from an
+// HTTP proxy or a wrong address takes no server out.
+func (s *sidecar) get(ctx context.Context, path string, query url.Values) (answer, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, s.baseURL+path+"?"+query.Encode(), nil)
+	if err != nil {
+		return answer{}, err
+	}
+	response, err := s.client.Do(request)
+	if err != nil {
+		return answer{}, err
+	}
+	defer response.Body.Close()
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes))
+	if err != nil {
+		return answer{}, fmt.Errorf("read the answer of %s: %w", s.baseURL, err)
+	}
+
+	var got answer
+	err = json.Unmarshal(body, &got)
+	wantStatus := http.StatusServiceUnavailable
+	if got.OK {
+		wantStatus = http.StatusOK
+	}
+	switch {
+	case err != nil || got.Node == "" || response.StatusCode != wantStatus:
+		return answer{}, fmt.Errorf("%s answered with status %d and no health check; check sidecars.port and sidecars.tls", s.baseURL, response.StatusCode)
+	case got.Node != s.node:
+		return answer{}, fmt.Errorf("%s is the sidecar of %q, not of %s; correct the name or the address in servers", s.baseURL, got.Node, s.node)
+	}
+	return got, nil
+}

@@ -1,0 +1,55 @@
+package proxysql
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+// zeroVariables should be 0, as in deploy/proxysql/setup.sql. They are global and may serve other clusters, so they
+// are only reported.
+var zeroVariables = []struct{ name, effect string }{
+	{"mysql-auto_increment_delay_multiplex", "clients that insert into AUTO_INCREMENT tables cannot be drained, and get errors in a switchover"},
+	{"mysql-connection_delay_multiplex_ms", "busy clients cannot be drained, and get errors in a switchover"},
+	{"mysql-query_retries_on_failure", "an autocommit write may run twice in a failover"},
+}
+
+// warnAboutSetup logs what in ProxySQL's configuration defeats the drain or misroutes writes.
+func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
+	for _, variable := range zeroVariables {
+		value, err := c.admin.variable(ctx, variable.name)
+		if err != nil {
+			c.Logger.Warn("cannot check a ProxySQL variable", "error", err)
+		} else if value != "0" {
+			c.Logger.Warn("ProxySQL variable should be 0; see docs/proxysql.md", "variable", variable.name, "value", value, "effect", variable.effect)
+		}
+	}
+
+	for key := range current {
+		managed := slices.ContainsFunc(c.sidecars, func(s *sidecar) bool { return s.in(key.hostgroup) == key })
+		if !managed && key.hostgroup == c.Config.Hostgroups.Writer && current.status(key) == online {
+			c.Logger.Warn("the writer hostgroup has an ONLINE server that is not configured; delete its row, or use the same spelling in servers",
+				"hostgroup", key.hostgroup, "host", key.host, "port", key.port)
+		}
+	}
+}
+
+// conflict is a period in which several nodes claim to be the primary.
+type conflict struct {
+	since  time.Time // zero if there is none
+	logged bool
+}
+
+// warnAboutConflict logs a conflict once it has lasted too long to be explained by an outdated answer.
+func (c *Controller) warnAboutConflict(desired plan) {
+	outdatedFor := c.Config.Sidecars.Interval + c.Config.Sidecars.Timeout
+	switch {
+	case len(desired.claimants) < 2:
+		c.conflict = conflict{}
+	case c.conflict.since.IsZero():
+		c.conflict.since = time.Now()
+	case !c.conflict.logged && time.Since(c.conflict.since) > outdatedFor:
+		c.conflict.logged = true
+		c.Logger.Error("several nodes claim to be the primary; run `resilver status` on each", "nodes", desired.claimants, "writer", desired.writer)
+	}
+}

@@ -1,0 +1,182 @@
+package config
+
+import (
+	"fmt"
+	"io"
+	"maps"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// NoHostgroup marks a hostgroup that is not configured. Zero is a valid hostgroup.
+const NoHostgroup = -1
+
+// ProxySQL is the configuration of `resilver proxysql`. deploy/proxysql/proxysql.yaml describes the keys.
+type ProxySQL struct {
+	Admin      ProxySQLAdmin      `yaml:"proxysql"`
+	Hostgroups ProxySQLHostgroups `yaml:"hostgroups"`
+	// Servers maps each node's name to the host:port of its mysqld, as spelled in mysql_servers.
+	Servers  map[string]string `yaml:"servers"`
+	MaxLag   time.Duration     `yaml:"max_lag"`
+	Sidecars ProxySQLSidecars  `yaml:"sidecars"`
+	Log      Log               `yaml:"log"`
+}
+
+// ProxySQLAdmin is the login to ProxySQL's admin interface.
+type ProxySQLAdmin struct {
+	Address      string `yaml:"address"` // host:port, or the absolute path of a socket
+	User         string `yaml:"user"`
+	PasswordFile string `yaml:"password_file"`
+}
+
+// IsSocket reports whether Address is a Unix socket.
+func (a ProxySQLAdmin) IsSocket() bool { return strings.HasPrefix(a.Address, "/") }
+
+// ProxySQLHostgroups are the hostgroups of one cluster.
+type ProxySQLHostgroups struct {
+	Writer int `yaml:"writer"`
+	Reader int `yaml:"reader"` // may be NoHostgroup
+}
+
+// ProxySQLSidecars says how to reach the sidecars' health checks.
+type ProxySQLSidecars struct {
+	Port      int               `yaml:"port"`
+	Addresses map[string]string `yaml:"addresses"` // by node, if not the server's host and Port
+	Interval  time.Duration     `yaml:"interval"`
+	Timeout   time.Duration     `yaml:"timeout"`
+	TLS       bool              `yaml:"tls"`
+	CAFile    string            `yaml:"ca_file"`
+	CertFile  string            `yaml:"cert_file"`
+	KeyFile   string            `yaml:"key_file"`
+}
+
+// DefaultProxySQL returns the defaults. The writer hostgroup and the servers have none.
+func DefaultProxySQL() *ProxySQL {
+	return &ProxySQL{
+		Admin:      ProxySQLAdmin{Address: "127.0.0.1:6032", User: "admin", PasswordFile: "/etc/resilver/proxysql.password"},
+		Hostgroups: ProxySQLHostgroups{Writer: NoHostgroup, Reader: NoHostgroup},
+		MaxLag:     10 * time.Second,
+		Sidecars:   ProxySQLSidecars{Port: 7375, Interval: 100 * time.Millisecond, Timeout: time.Second},
+		Log:        Default().Log,
+	}
+}
+
+// LoadProxySQL is like [Load] for the configuration of `resilver proxysql`. It opens none of the files that it names.
+func LoadProxySQL(r io.Reader, name string) (*ProxySQL, error) {
+	data, err := readText(r, name)
+	if err != nil {
+		return nil, err
+	}
+
+	cfg := DefaultProxySQL()
+	source := origin{file: name, text: data, at: map[string]position{}}
+	problems, readable := source.decode(data, cfg)
+	if readable {
+		k := &checker{origin: source}
+		cfg.check(k)
+		problems = source.blameInvisible(append(problems, without(k.found, problems)...))
+	} else {
+		problems = append(source.invisibleInText(), problems...)
+	}
+
+	problems.sort()
+	if err := problems.err(); err != nil {
+		return nil, err
+	}
+	return cfg, nil
+}
+
+// SidecarAddress returns the host:port of a node's health checks.
+func (c *ProxySQL) SidecarAddress(node string) string {
+	if address, found := c.Sidecars.Addresses[node]; found {
+		return address
+	}
+	host, _, _ := net.SplitHostPort(c.Servers[node]) // validated when loaded
+	return net.JoinHostPort(host, strconv.Itoa(c.Sidecars.Port))
+}
+
+func (c *ProxySQL) check(k *checker) {
+	if c.Admin.IsSocket() {
+		k.path("proxysql.address", c.Admin.Address, true)
+	} else {
+		k.address("proxysql.address", c.Admin.Address, false)
+	}
+	if c.Admin.User == "" {
+		k.bad("proxysql.user", "a user is required", "use one from ProxySQL's admin-admin_credentials")
+	}
+	k.path("proxysql.password_file", c.Admin.PasswordFile, true)
+
+	c.Hostgroups.check(k)
+	c.checkServers(k)
+	c.checkSidecars(k)
+	k.positive("max_lag", c.MaxLag)
+	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
+	k.oneOf("log.format", c.Log.Format, FormatText, FormatJSON)
+}
+
+func (h ProxySQLHostgroups) check(k *checker) {
+	if h.Writer < 0 {
+		k.bad("hostgroups.writer", "a hostgroup is required", "use the hostgroup_id that receives writes, such as 10")
+	}
+	if h.Reader < NoHostgroup {
+		k.bad("hostgroups.reader", fmt.Sprintf("%d is not a valid hostgroup", h.Reader), "use 0 or more, or remove the key")
+	}
+	if h.Reader >= 0 && h.Reader == h.Writer {
+		k.bad("hostgroups.reader", "it is the same as hostgroups.writer", "use another hostgroup, or remove the key")
+	}
+}
+
+// plainAddress keeps quotes out of the admin statements, and gives each port one spelling.
+var plainAddress = regexp.MustCompile(`^[\w.:\[\]-]+:[1-9][0-9]*$`)
+
+func (c *ProxySQL) checkServers(k *checker) {
+	if len(c.Servers) == 0 {
+		k.bad("servers", "no servers are listed", "add a line such as `db1: 10.0.0.11:3306` for each database node")
+	}
+
+	nodeAt := map[string]string{}
+	for _, node := range slices.Sorted(maps.Keys(c.Servers)) {
+		path, address := "servers."+node, c.Servers[node]
+		switch {
+		case !plainAddress.MatchString(address):
+			k.bad(path, fmt.Sprintf("%q is not a valid address", address), "use host:port")
+		case nodeAt[address] != "":
+			k.bad(path, "it has the same address as "+nodeAt[address], "list each server once")
+		default:
+			k.address(path, address, false)
+			nodeAt[address] = node
+		}
+	}
+}
+
+func (c *ProxySQL) checkSidecars(k *checker) {
+	s := c.Sidecars
+	k.port("sidecars.port", s.Port)
+	for node, address := range s.Addresses {
+		path := "sidecars.addresses." + node
+		k.address(path, address, false)
+		if _, found := c.Servers[node]; !found {
+			k.bad(path, "this node is not listed in servers", "add it there, or remove this line")
+		}
+	}
+
+	// A primary waits only for balancers that have polled in the last two seconds.
+	k.atLeast("sidecars.interval", s.Interval, 10*time.Millisecond)
+	k.atMost("sidecars.interval", s.Interval, time.Second)
+	k.atLeast("sidecars.timeout", s.Timeout, 100*time.Millisecond)
+	k.atMost("sidecars.timeout", s.Timeout, 10*time.Second)
+
+	for path, file := range map[string]string{"sidecars.ca_file": s.CAFile, "sidecars.cert_file": s.CertFile, "sidecars.key_file": s.KeyFile} {
+		k.path(path, file, false)
+		if file != "" && !s.TLS {
+			k.bad(path, "it has no effect without TLS", "set sidecars.tls: true, or remove this line")
+		}
+	}
+	if (s.CertFile == "") != (s.KeyFile == "") {
+		k.bad("sidecars.cert_file", "a client certificate needs both cert_file and key_file", "set both or neither")
+	}
+}
