@@ -47,7 +47,7 @@ build: ## build resilver, resilver-lab, man pages and shell completions into bin
 bindir  = $(DESTDIR)$(PREFIX)/bin
 unitdir = $(DESTDIR)$(PREFIX)/lib/systemd/system
 share   = $(DESTDIR)$(PREFIX)/share
-units   = resilver.service resilver-finish.service resilver-fence.service
+units   = resilver.service resilver-finish.service resilver-fence.service resilver-proxysql.service
 here    = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
 
 .PHONY: install

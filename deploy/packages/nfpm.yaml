@@ -20,6 +20,7 @@ contents:
   - {src: deploy/systemd/resilver.service, dst: /usr/lib/systemd/system/resilver.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/resilver-finish.service, dst: /usr/lib/systemd/system/resilver-finish.service, file_info: {mode: 0644}}
   - {src: deploy/systemd/resilver-fence.service, dst: /usr/lib/systemd/system/resilver-fence.service, file_info: {mode: 0644}}
+  - {src: deploy/systemd/resilver-proxysql.service, dst: /usr/lib/systemd/system/resilver-proxysql.service, file_info: {mode: 0644}}
   # share.sh stages the following files.
   - {src: "${BUILD}/share/doc/resilver", dst: /usr/share/doc/resilver, type: tree, expand: true}
   - {src: "${BUILD}/NOTICES", dst: /usr/share/doc/resilver/NOTICES, expand: true, file_info: {mode: 0644}}

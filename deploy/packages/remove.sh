@@ -8,5 +8,10 @@ remove | 0)
 	# mysqld must be able to start without resilver afterwards. During a rebuild this command
 	# fails, and the package stays installed.
 	resilver uninstall --package
+
+	# The operator enables this unit, so `resilver uninstall` does not know it.
+	if [ -z "$DPKG_ROOT" ] && [ -d /run/systemd/system ]; then
+		systemctl --quiet disable --now resilver-proxysql.service || true
+	fi
 	;;
 esac

@@ -24,6 +24,7 @@ generated=$3
 for file in README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs/*.md docs/*.png watchdog/series/words.txt \
 	deploy/resilver.example.yaml deploy/compose.yaml deploy/container/haproxy.cfg deploy/kubernetes/databases.yaml \
 	deploy/prometheus/resilver.rules.yml deploy/prometheus/scrape.example.yml deploy/grafana/resilver.json \
+	deploy/proxysql/proxysql.yaml deploy/proxysql/setup.sql \
 	deploy/haproxy/haproxy.cfg deploy/apparmor/resilver deploy/systemd/*.service deploy/systemd/*.d/*.conf; do
 	install -Dm644 "$file" "$doc/$file"
 done

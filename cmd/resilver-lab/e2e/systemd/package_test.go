@@ -31,7 +31,7 @@ func pack(t *testing.T, version string) (deb, rpm string) {
 }
 
 // packaged are the files that a package brings for the machine to run.
-var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service"}
+var packaged = []string{"/usr/bin/resilver", "/usr/lib/systemd/system/resilver.service", "/usr/lib/systemd/system/resilver-finish.service", "/usr/lib/systemd/system/resilver-fence.service", "/usr/lib/systemd/system/resilver-proxysql.service"}
 
 // documentation samples the manual, man pages and completions of both package formats.
 var documentation = []string{
