@@ -244,6 +244,12 @@ incidents: disks networks lab ## inject failures under 16 clients, and check the
 		.ci/gotest incidents -tags proof -timeout 0 -parallel $(or $(PARALLEL),2) -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e) \
 		-incidents.semi_sync='$(SEMI_SYNC)' -incidents.nodes=$(or $(NODES),3)
 
+# Debian has no ProxySQL package, so this test has its own build tag and is not part of make proof.
+.PHONY: proxysql
+proxysql: networks lab ## test resilver proxysql with switchovers and failures, as root; needs proxysql on the PATH; ENGINES=mariadb selects an engine
+	@SHOW='through ProxySQL' \
+		.ci/gotest proxysql -tags proxysql -timeout 30m -run '^TestProxySQL$$/$(ENGINES)' $(e2e)
+
 .PHONY: model
 model: ## simulate managed semi-sync with faults between any two steps, for SEEDS=4000, about 6 minutes; accepts SEED=7
 	@SHOW=' seeds: ' RESILVER_SEED=$(SEED) \
@@ -299,7 +305,7 @@ lint: ## check format, go vet and the linters of .golangci.yml
 		if [ -n "$$files" ]; then echo "gofmt would change:"; echo "$$files"; exit 1; fi
 	go vet ./...
 	go vet -tags proof ./...
-	$(LINT) run --allow-parallel-runners --build-tags proof,record,mysql80 ./...
+	$(LINT) run --allow-parallel-runners --build-tags proof,record,mysql80,proxysql ./...
 
 .PHONY: screenshots
 screenshots: clients cc lab ## retake the manual's screenshots of the status page
