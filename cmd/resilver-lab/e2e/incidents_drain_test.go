@@ -7,7 +7,6 @@ import (
 	"database/sql"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
@@ -160,7 +159,7 @@ func switchOverAmidStuckClients(r *incidentRun) {
 	}
 
 	// An idle transaction delays the switchover by policy.drain_timeout, and is then rolled back.
-	idle := r.connect("BEGIN", fmt.Sprintf("UPDATE lab.writes SET body = 'never committed' WHERE id = %s", drainedRow))
+	idle := r.connect("BEGIN", "INSERT INTO lab.writes VALUES ("+drainedRow+" + 1, 0, 'never committed')")
 	wait := r.startSwitchover()
 	announced := time.Now()
 	if code, out := wait(); code != 0 || time.Since(announced) > 6*time.Second {

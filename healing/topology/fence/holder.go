@@ -196,6 +196,19 @@ func (h *LeaseHolder) MayBeWritable() bool {
 	return s.WritablePending || !s.NotWritable || s.ObservedAt <= s.SetWritableAt
 }
 
+// NoteReadOnly records that the caller has just set the server read-only, as the next probe would. The server is then
+// not fenced again, which would disconnect its clients a second time.
+func (h *LeaseHolder) NoteReadOnly() {
+	if h.ActiveLease() == nil {
+		return
+	}
+	// If this write fails, the other holder just assumes a writable server for longer.
+	_ = h.publish(func(s *HolderState) {
+		s.ObservedAt = h.opts.Clock()
+		s.NotWritable = true
+	})
+}
+
 // Fenced reports whether a holder has fenced the server since it was last made writable. This tells fencing apart
 // from an operator's read_only=ON.
 func (h *LeaseHolder) Fenced() bool {

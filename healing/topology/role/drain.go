@@ -54,7 +54,7 @@ func (r *Reconciler) drainTransactions(ctx context.Context, timeout time.Duratio
 	if err != nil {
 		r.opts.Logger.Warn("cannot wait for running transactions", "error", err)
 	} else if unfinished > 0 {
-		r.opts.Logger.Warn("transactions did not finish within policy.drain_timeout, and will be rolled back", "count", unfinished)
+		r.opts.Logger.Warn("transactions did not finish within policy.drain_timeout; the switchover continues", "count", unfinished)
 	}
 }
 

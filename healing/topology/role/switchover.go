@@ -171,6 +171,7 @@ func (r *Reconciler) runSwitchover(
 
 	release := sync.OnceFunc(func() { demoted.Release(ctx) })
 	defer release()
+	r.opts.LeaseHolder.NoteReadOnly()
 	r.opts.VirtualIP.Release()
 	r.opts.Failpoint("switch-closed")
 
