@@ -49,3 +49,23 @@ func TestOneStandsBy(t *testing.T) {
 		t.Error("it still stands by")
 	}
 }
+
+func TestStandbyConfigFollowsARestartOfTheSidecar(t *testing.T) {
+	before := FileStore{Dir: t.TempDir()}
+	after := FileStore{Dir: before.Dir, StandbyConfig: StandbyConfig{VirtualIP: "10.0.0.100"}}
+	if err := after.UpdateStandbyConfig(); err != nil {
+		t.Fatal(err)
+	}
+	if _, found := after.LoadStandbyConfig(); found {
+		t.Error("a node without a lease has saved one")
+	}
+
+	lease := &LeaseConfig{Node: "db1", TTL: time.Second}
+	if err := errors.Join(before.SaveLeaseConfig(lease), after.UpdateStandbyConfig()); err != nil {
+		t.Fatal(err)
+	}
+	saved, _ := before.LoadStandbyConfig()
+	if kept, err := before.LoadLeaseConfig(); saved != after.StandbyConfig || !reflect.DeepEqual(kept, lease) {
+		t.Errorf("the standby process finds %+v and %+v, %v", saved, kept, err)
+	}
+}

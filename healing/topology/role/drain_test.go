@@ -3,6 +3,7 @@ package role
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"resilver/watchdog/drain"
@@ -94,6 +95,28 @@ func TestDrainDelaysTheDemotion(t *testing.T) {
 						t.Errorf("clients were disconnected %d times; still announced: %v", db1.disconnects, db1.sidecar.drain.Announced())
 					}
 				})
+			})
+		})
+	}
+}
+
+func TestSwitchoverWithALeaseDisconnectsOnce(t *testing.T) {
+	// The lease holder probes once a second, so try each phase of that.
+	for delay := time.Duration(0); delay < time.Second; delay += 100 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(t, setting{semiSync: true, failsOver: 10 * time.Second})
+			time.Sleep(delay)
+			if _, err := w.switches(model.SwitchoverRequest{To: "db2"}); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := w.keeperOf("db1").Reconcile(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.settles()
+			w.with(func() {
+				if disconnects := w.nodes[0].disconnects; disconnects != 1 || !w.nodes[1].hasVirtualIP() {
+					t.Errorf("db1 disconnected its clients %d times; db2 has the virtual IP: %v", disconnects, w.nodes[1].hasVirtualIP())
+				}
 			})
 		})
 	}

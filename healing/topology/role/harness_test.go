@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -77,6 +78,7 @@ type node struct {
 	duties                     func(*model.PrimarySettings)
 	stays                      error
 	filters                    string
+	virtualIPExpires           time.Time
 	transactions               func() []model.Transaction // nil: none are open
 	disconnects                int                        // how often its clients were disconnected
 
@@ -219,6 +221,9 @@ func (w *world) check() {
 	if run := w.which(func(n *node) bool { return n.runsEvent && (w.failsOver == 0 && w.failovers == 0 || n.serves()) }); len(run) > 1 {
 		w.fail("%v run the event", run)
 	}
+	if holders := w.which((*node).hasVirtualIP); len(holders) > 1 {
+		w.fail("%v have the virtual IP", holders)
+	}
 	w.checkManaged()
 	lossless := w.semiSync || w.protected || w.failsOver == 0
 	if lack := w.which(func(n *node) bool { return n.serves() && lossless && !n.rows.hold(w.acknowledged) }); len(lack) > 0 {
@@ -307,7 +312,9 @@ func (n *node) startSidecar() {
 
 	holder := n.newHolder(ctx, false)
 	s.witness = fence.NewLeaseVoter(group{s}.Primary)
+	var lastProbe atomic.Pointer[state.Observation]
 	s.keeper = New(Options{
+		VirtualIP:   n.startVirtualIP(ctx, holder, &lastProbe),
 		LeaseHolder: holder, LeaseVoter: s.witness, FailoverAfter: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
 		CrashUnverified: func(context.Context, state.Observation) (c state.Condition, err error) {
 			n.w.with(func() { c = state.State{Conditions: n.conditions}.Get(state.CrashUnverified) })
@@ -345,6 +352,7 @@ func (n *node) startSidecar() {
 				}
 				obs = n.look()
 			})
+			lastProbe.Store(&obs)
 			s.keeper.Notify(obs)
 		}
 	})

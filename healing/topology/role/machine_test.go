@@ -157,6 +157,7 @@ func (n *node) startStandby() {
 	n.standby = end
 	n.disk.Unlock()
 	n.w.running.Go(func() { _ = holder.Run(ctx) })
+	n.startVirtualIP(ctx, holder, nil)
 }
 
 func (n *node) killStandby(back time.Duration) {
@@ -230,6 +231,7 @@ func (p process) Fence(ctx context.Context) error {
 		}
 		p.w.story = append(p.w.story, p.name+" is fenced")
 		p.open, p.shut, p.awaits = false, true, false
+		p.disconnects++
 		return nil
 	})
 	if err != nil {
