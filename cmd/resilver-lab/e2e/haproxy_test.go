@@ -16,8 +16,8 @@ const (
 	primaryLease = 7 * time.Second
 	// shortestLease is the least that is left of it when a node freezes, because it is renewed every second.
 	shortestLease = primaryLease - time.Second
-	// balancerDrainLimit is how long a switchover waits for HAProxy to report the primary as down.
-	balancerDrainLimit = 500 * time.Millisecond
+	// balancerDrainLimit is half of the time that a switchover waits for HAProxy to report the primary as down.
+	balancerDrainLimit = time.Second
 )
 
 func requireNoErrors(t *testing.T, errs []error) {

@@ -16,8 +16,9 @@ import (
 const (
 	// transactionPollInterval is just above the 100 ms for which the server caches its list of transactions.
 	transactionPollInterval = 110 * time.Millisecond
-	// markDownTimeout is how long load balancers get to notice that the health check fails.
-	markDownTimeout = 500 * time.Millisecond
+	// markDownTimeout is how long load balancers get to notice that the health check fails. HAProxy needs about 300 ms,
+	// and several times that on an overloaded host.
+	markDownTimeout = 2 * time.Second
 	// recheckLagAfter is the length of a drain after which the candidate may have fallen behind again.
 	recheckLagAfter = time.Second
 )
@@ -90,7 +91,14 @@ func (r *Reconciler) awaitRunningTransactions(ctx context.Context, timeout time.
 // awaitMarkedDown waits until the load balancers that close their connections have done so. The health check must
 // already fail. Their clients would otherwise reconnect to this server, and be disconnected a second time.
 func (r *Reconciler) awaitMarkedDown(ctx context.Context, drainTimeout time.Duration) {
+	if drainTimeout == 0 {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, min(drainTimeout, markDownTimeout))
 	defer cancel()
-	r.opts.Drain.Await(ctx, drain.ConnectionBased)
+
+	if late := r.opts.Drain.Await(ctx, drain.ConnectionBased); len(late) > 0 {
+		r.opts.Logger.Warn("load balancers still send clients to this node; they may get error 1290",
+			"balancers", late[:min(len(late), maxLoggedNames)])
+	}
 }
