@@ -245,6 +245,11 @@ incidents: disks networks lab ## inject failures under 16 clients, and check the
 		-incidents.semi_sync='$(SEMI_SYNC)' -incidents.nodes=$(or $(NODES),3)
 
 # Debian has no ProxySQL package, so this test has its own build tag and is not part of make proof.
+.PHONY: haproxy-impact
+haproxy-impact: disks networks haproxy lab ## measure errors and pauses through HAProxy in switchovers and a failover, as root; ENGINES=mariadb selects an engine
+	@SHOW='switchover, |killed primary, ' \
+		.ci/gotest haproxy-impact -tags proof -timeout 30m -parallel 1 -run '^TestHAProxyImpact$$/$(ENGINES)' $(e2e)
+
 .PHONY: proxysql
 proxysql: networks lab ## test resilver proxysql with switchovers and failures, as root; needs proxysql on the PATH; ENGINES=mariadb selects an engine
 	@SHOW='through ProxySQL' \
