@@ -2,10 +2,11 @@
 -- ProxySQL's admin interface. See docs/proxysql.md.
 
 -- By default a client keeps its server connection for five statements after each INSERT that
--- uses AUTO_INCREMENT, so a busy client is never drained. With 0, a statement that uses
--- LAST_INSERT_ID() must be in the same transaction as the INSERT. Otherwise it may get another
--- client's ID. The ID that drivers return is not affected. Read docs/proxysql.md first.
-SET mysql-auto_increment_delay_multiplex = 0;
+-- uses AUTO_INCREMENT, so a busy client is never drained and gets an error in a switchover.
+-- Enable the next line to avoid that, but ONLY if every statement that uses LAST_INSERT_ID()
+-- is in the same transaction as its INSERT. Otherwise it may get another client's ID. The ID
+-- that drivers return is not affected.
+-- SET mysql-auto_increment_delay_multiplex = 0;
 
 -- By default ProxySQL repeats an autocommit statement after a lost connection, even a write
 -- that has already committed. To retry reads, set `retries` in their query rules.

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// zeroVariables should be 0, as in deploy/proxysql/setup.sql. They are global and may serve other clusters, so they
+// zeroVariables have an unwanted effect unless they are 0. They are global and may serve other clusters, so they
 // are only reported.
 var zeroVariables = []struct{ name, effect string }{
 	{"mysql-auto_increment_delay_multiplex", "clients that insert into AUTO_INCREMENT tables cannot be drained, and get errors in a switchover"},
@@ -21,7 +21,7 @@ func (c *Controller) warnAboutSetup(ctx context.Context, current table) {
 		if err != nil {
 			c.Logger.Warn("cannot check a ProxySQL variable", "error", err)
 		} else if value != "0" {
-			c.Logger.Warn("ProxySQL variable should be 0; see docs/proxysql.md", "variable", variable.name, "value", value, "effect", variable.effect)
+			c.Logger.Warn("a ProxySQL variable is not 0; read docs/proxysql.md before you change it", "variable", variable.name, "value", value, "effect", variable.effect)
 		}
 	}
 

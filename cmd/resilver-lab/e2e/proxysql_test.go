@@ -114,13 +114,15 @@ func (l *proxyLab) switchovers(t *testing.T) {
 	l.switchWithoutErrors(t, "switchover", 20)
 }
 
-// autoIncrement shows both that the recommended setting works and that it is needed. A server reports an insert ID
+// autoIncrement shows both that the optional setting works and that it is needed. A server reports an insert ID
 // for an explicit value too, so the application needs no change.
 func (l *proxyLab) autoIncrement(t *testing.T) {
 	setDelay := func(statements int) {
 		must(t, l.proxy.SQL(t.Context(), fmt.Sprint("SET mysql-auto_increment_delay_multiplex = ", statements), "LOAD MYSQL VARIABLES TO RUNTIME"))
 	}
 	must(t, l.primary(t).SQL(t.Context(), "ALTER TABLE lab.writes MODIFY id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT"))
+	setDelay(0)
+	l.impactSince(t, time.Now())
 	l.switchWithoutErrors(t, "switchover with AUTO_INCREMENT", 3)
 
 	setDelay(5)
