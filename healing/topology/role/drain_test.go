@@ -128,7 +128,7 @@ func TestAbortedSwitchoverWithdrawsTheDrainAndKeepsSessions(t *testing.T) {
 		announced := false
 		w.with(func() {
 			w.trouble = func(n *node) injectedFault {
-				if n == db1 && w.currentStep == "reads its last position" {
+				if n == db1 && w.currentStep == "closes" {
 					announced = db1.sidecar.drain.Announced()
 					return injectedFault{name: "is lost", lost: true}
 				}

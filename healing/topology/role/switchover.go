@@ -169,21 +169,27 @@ func (r *Reconciler) runSwitchover(
 		return r.rollBackSwitchover(ctx, record, fmt.Errorf("set %s read-only: %w", record.Node, err))
 	}
 
-	release := sync.OnceFunc(func() { demoted.Release(ctx) })
+	// Clients that reconnect are disconnected again only if they might be able to write once the lock is released.
+	privileged := len(facts.primaryStatus().PrimarySettings.Privileged) > 0
+	release := sync.OnceFunc(func() {
+		if privileged {
+			r.disconnectClients(ctx, demoted)
+		}
+		demoted.Release(ctx)
+	})
 	defer release()
 	r.opts.LeaseHolder.NoteReadOnly()
 	r.opts.VirtualIP.Release()
+	// Do not put this off: the server will not be fenced now, even if the switchover ends in a failover.
+	if err := demoted.DisconnectClients(ctx); err != nil {
+		release()
+		return r.rollBackSwitchover(ctx, record, fmt.Errorf("disconnect the clients of %s: %w", record.Node, err))
+	}
 	r.opts.Failpoint("switch-closed")
 
 	if change.Position, err = r.awaitFinalPosition(ctx, demoted, change.To); err != nil {
 		release()
 		return r.rollBackSwitchover(ctx, record, err)
-	}
-
-	// Clients keep their sessions if the switchover is aborted before this point.
-	if err := demoted.DisconnectClients(ctx); err != nil {
-		release()
-		return r.rollBackSwitchover(ctx, record, fmt.Errorf("disconnect the clients of %s: %w", record.Node, err))
 	}
 
 	r.opts.Failpoint("switch-caught-up")
@@ -200,15 +206,7 @@ func (r *Reconciler) runSwitchover(
 	}
 
 	r.opts.Failpoint("switch-recorded")
-	unlock := release
-	if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
-		unlock = func() {
-			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
-			r.disconnectClients(ctx, demoted) // those that have reconnected could write from now on
-			release()
-		}
-	}
-	return r.finishSwitchover(ctx, facts, downtimeStart, unlock, result)
+	return r.finishSwitchover(ctx, facts, downtimeStart, release, result)
 }
 
 // disconnectClients is for callers that continue even if clients stay connected.
@@ -301,6 +299,9 @@ func (r *Reconciler) finishSwitchover(
 	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
 		if node != r.opts.Node {
 			return r.opts.Peers.Peer(node).Reconcile(ctx)
+		}
+		if len(facts.primaryStatus().PrimarySettings.Privileged) > 0 {
+			_ = retry.Wait(ctx, readLockHold-time.Since(downtimeStart))
 		}
 		release()
 		record := r.record()
