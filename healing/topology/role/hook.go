@@ -59,7 +59,7 @@ func (s HookState) reasonAfter(last HookState) HookReason {
 		return s.Reason
 	case last.Reason == HookFenced:
 		return HookUnfenced
-	case last.Role == state.RolePrimary, last.Role == "" && s.Reason == HookManual:
+	case last.Role != state.RoleReplica:
 		return HookStart
 	}
 	return s.Reason
@@ -171,6 +171,10 @@ func (h *Hook) runIfChanged(ctx context.Context) bool {
 
 	alreadyDone := h.Last.Done && h.Last.same(want)
 	neverPrimary := h.Last.Role == "" && want.Role == state.RoleReplica
+	if neverPrimary {
+		h.Last = want // so that a promotion is told apart from a hook that is new on the primary
+		h.Last.Done = true
+	}
 	if alreadyDone || neverPrimary {
 		return true
 	}

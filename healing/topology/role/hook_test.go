@@ -69,12 +69,17 @@ func TestProgramIsToldEachChange(t *testing.T) {
 func TestHookReasons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var calls []string
-		hook := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler)}
-		hook.Exec = func(_ context.Context, s HookState) error {
-			calls = append(calls, strings.TrimSpace(fmt.Sprintf("%s %s %s", s.Role, s.Reason, s.Primary)))
-			return nil
+		startHook := func() *Hook {
+			hook := &Hook{SaveState: func(HookState) {}, TriggerProbe: func() {}, Logger: slog.New(slog.DiscardHandler)}
+			hook.Exec = func(_ context.Context, s HookState) error {
+				calls = append(calls, strings.TrimSpace(fmt.Sprintf("%s %s %s", s.Role, s.Reason, s.Primary)))
+				return nil
+			}
+			go func() { _ = hook.Run(t.Context()) }()
+			return hook
 		}
-		go func() { _ = hook.Run(t.Context()) }()
+		hook := startHook()
+		const newHook = "continue with a hook that has never run"
 
 		started, restarted := time.Now(), time.Now().Add(time.Hour)
 		db1 := &state.PrimaryRecord{Node: "db1"}
@@ -84,7 +89,7 @@ func TestHookReasons(t *testing.T) {
 			in   HookInput
 			want string
 		}{
-			{HookInput{Record: db1, WritablePrimary: true, Started: started}, "primary start db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Started: started}, "primary start db1"},
 			{HookInput{Record: db1}, ""}, // read-only, but not fenced
 			{HookInput{Record: db1, Fenced: true}, "replica fenced"},
 			{HookInput{Record: db1, Fenced: true}, ""},
@@ -94,7 +99,15 @@ func TestHookReasons(t *testing.T) {
 			{HookInput{Record: switchedBack, WritablePrimary: true, Started: started}, "primary switchover db1"},
 			{HookInput{Record: switchedBack, WritablePrimary: true, Started: restarted}, "primary start db1"},
 			{HookInput{Record: &state.PrimaryRecord{Node: "db3"}}, "replica manual db3"},
+
+			{HookInput{}, newHook},
+			{HookInput{Record: failedOver}, ""},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Started: restarted}, "primary switchover db1"},
 		} {
+			if step.want == newHook {
+				hook = startHook()
+				continue
+			}
 			calls = nil
 			step.in.Node = "db1"
 			hook.Notify(step.in)
