@@ -193,8 +193,20 @@ func (a *sqlAdmin) insertIfMissing(key rowKey) []string {
 
 // save avoids SAVE MYSQL SERVERS TO DISK, which would also make the operator's unrelated changes permanent.
 func (a *sqlAdmin) save(ctx context.Context, rows []assignment) error {
-	if _, err := a.db.ExecContext(ctx, updateStatuses("disk.mysql_servers", rows)); err != nil {
-		return fmt.Errorf("update disk.mysql_servers: %w", err)
+	var conditions []string
+	for _, r := range rows {
+		conditions = append(conditions, r.condition())
+	}
+	statements := []string{
+		// This saves the rows that apply has created.
+		"INSERT OR IGNORE INTO disk.mysql_servers SELECT * FROM main.mysql_servers WHERE " + strings.Join(conditions, " OR "),
+		updateStatuses("disk.mysql_servers", rows),
+	}
+
+	for _, statement := range statements {
+		if _, err := a.db.ExecContext(ctx, statement); err != nil {
+			return fmt.Errorf("update disk.mysql_servers: %w", err)
+		}
 	}
 	return nil
 }
@@ -208,10 +220,15 @@ func (a *sqlAdmin) variable(ctx context.Context, name string) (string, error) {
 	return value, nil
 }
 
+// condition selects the row in a WHERE clause.
+func (k rowKey) condition() string {
+	return fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", k.hostgroup, literal(k.host), k.port)
+}
+
 func updateStatuses(tableName string, rows []assignment) string {
 	var cases, conditions []string
 	for _, r := range rows {
-		condition := fmt.Sprintf("(hostgroup_id = %d AND hostname = %s AND port = %d)", r.hostgroup, literal(r.host), r.port)
+		condition := r.condition()
 		cases = append(cases, fmt.Sprintf("WHEN %s THEN '%s'", condition, r.status))
 		conditions = append(conditions, condition)
 	}

@@ -47,12 +47,12 @@ type Controller struct {
 	client   *http.Client
 	sidecars []*sidecar
 	changed  signal
+	canDrain atomic.Bool // ProxySQL answered the last pass
 	fast     atomic.Bool // the sidecars are polled at fastInterval
 
 	// Only the goroutine of Run uses the remaining fields.
 	lastWriterAt time.Time
 	saved        []assignment // on ProxySQL's disk
-	connected    bool
 	lastError    string
 	conflict     conflict
 }
@@ -92,6 +92,7 @@ func newController(o Options, admin admin) (*Controller, error) {
 			baseURL:    scheme + o.Config.SidecarAddress(node),
 			client:     client,
 			balancerID: balancerID,
+			canDrain:   &c.canDrain,
 			logger:     o.Logger,
 			changed:    c.changed,
 			pollNow:    newSignal(),
@@ -174,8 +175,7 @@ func (c *Controller) pass(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	if !c.connected {
-		c.connected = true
+	if !c.canDrain.Swap(true) {
 		c.Logger.Info("connected to ProxySQL", "address", c.Config.Admin.Address)
 		c.warnAboutSetup(ctx, current)
 	}
@@ -270,7 +270,7 @@ func (c *Controller) save(ctx context.Context, desired plan) {
 
 // handleFailure forgets what is known about ProxySQL, which may be restarting with other statuses.
 func (c *Controller) handleFailure(err error) {
-	c.connected = false
+	c.canDrain.Store(false)
 	c.saved = nil
 	c.fast.Store(false)
 	for _, s := range c.sidecars {

@@ -72,8 +72,9 @@ func newFixture(t *testing.T, withTLS bool) *fixture {
 
 func (f *fixture) serve(i int, w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	if r.URL.Path == "/primary" && r.URL.Query().Get("balancer") != "" {
+	if r.URL.Path == "/primary" {
 		f.nodes[i].polls++
+		f.nodes[i].awaited = r.URL.Query().Get("balancer") != ""
 		f.nodes[i].drained = r.URL.Query().Get("drained") == "true"
 	}
 	node := f.nodes[i]

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/sys/retry"
@@ -38,6 +39,7 @@ type sidecar struct {
 	baseURL    string
 	client     *http.Client
 	balancerID string
+	canDrain   *atomic.Bool // the controller's
 	logger     *slog.Logger
 	changed    signal // to the controller
 	pollNow    signal
@@ -87,6 +89,9 @@ func (s *sidecar) primaryQuery() url.Values {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	if !s.canDrain.Load() {
+		return nil // a switchover must not wait for a drain that cannot happen
+	}
 	query := url.Values{"balancer": {s.balancerID}}
 	if s.health.draining() && s.health.drain == s.finishedDrain {
 		query.Set("drained", "true")

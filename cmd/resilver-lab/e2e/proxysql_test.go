@@ -281,9 +281,20 @@ func (l *proxyLab) replicationHostgroups(t *testing.T) {
 
 // missingRow relies on the final comparison, which shows that the new row has the columns of the server's other row.
 func (l *proxyLab) missingRow(t *testing.T) {
+	replica := l.replicas(t)[0]
 	must(t, l.proxy.SQL(t.Context(),
-		fmt.Sprintf("DELETE FROM mysql_servers WHERE hostgroup_id = %d AND hostname = '%s'", lab.ReaderHostgroup, l.replicas(t)[0].Address),
-		"LOAD MYSQL SERVERS TO RUNTIME"))
+		fmt.Sprintf("DELETE FROM mysql_servers WHERE hostgroup_id = %d AND hostname = '%s'", lab.ReaderHostgroup, replica.Address),
+		"LOAD MYSQL SERVERS TO RUNTIME",
+		"SAVE MYSQL SERVERS TO DISK"))
+	l.awaitHealthy(t)
+
+	l.switchWithoutErrors(t, "switchover with a recreated row", 1)
+	var saved int
+	must(t, l.proxy.Admin.QueryRow(fmt.Sprintf(
+		"SELECT COUNT(*) FROM disk.mysql_servers WHERE hostgroup_id = %d AND hostname = '%s'", lab.ReaderHostgroup, replica.Address)).Scan(&saved))
+	if saved != 1 {
+		t.Error("the recreated row would be lost in a restart of ProxySQL")
+	}
 }
 
 func (l *proxyLab) killedPrimary(t *testing.T) {
