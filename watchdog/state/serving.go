@@ -78,7 +78,8 @@ func (s *Serving) WhyNotPrimary() string {
 }
 
 // IsWritablePrimary is [Serving.WhyNotPrimary] for a caller that cuts off all clients when the answer is No. It returns
-// NotKnown if the health check fails although the server may still be the writable primary, as when it is overloaded.
+// NotKnown if the health check fails although the server may still be the writable primary. That includes a server
+// that appears dead, because it may only have lost its Unix socket.
 func (s *Serving) IsWritablePrimary() Eligibility {
 	record := s.View.Primary
 	switch {
@@ -86,7 +87,7 @@ func (s *Serving) IsWritablePrimary() Eligibility {
 		return No
 	case s.WhyNotPrimary() == "":
 		return Yes
-	case s.Observation.Reachable && !s.Observation.Writable(), s.State.Is(Dead), s.State.Has(Removed):
+	case s.Observation.Reachable && !s.Observation.Writable(), s.State.Has(Removed):
 		return No
 	case record == nil && s.OwnRole.Role == RoleReplica:
 		return No

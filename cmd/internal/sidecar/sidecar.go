@@ -48,6 +48,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Options are what does not come from the configuration file.
@@ -111,6 +112,7 @@ type Sidecar struct {
 	contents           *contentsCache
 	donor              *donor.Donor
 	instance           mysqld.Instance
+	serverExited       statedir.Reader[bool]           // see virtualIPRole
 	mysqld             *donor.Mysqld                   // what a donor knows of the server
 	peerRemedies       ttlCache[[]model.Record]        // cures of the other nodes
 	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/topology/vip"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // buildVirtualIP builds the manager of node.virtual_ip, if that is set. It first removes an address that an earlier
@@ -17,12 +18,11 @@ import (
 func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
 	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
-		if old, err := config.ParseVirtualIP(saved); err == nil && old.Addr != configured.Addr {
-			if err := (vip.Host{VirtualIP: old}).Remove(); err != nil && !errors.Is(err, vip.ErrNotOurs) && !errors.Is(err, vip.ErrNoInterface) {
-				s.o.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", old.Addr, "error", err)
-			}
+		if err := removeFormerVirtualIP(saved, configured); err != nil {
+			s.o.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", saved, "error", err)
+		} else {
+			s.saveState(virtualIPFile, configured.String())
 		}
-		s.saveState(virtualIPFile, configured.String())
 	}
 	if !isSet {
 		return nil
@@ -30,14 +30,33 @@ func (s *Sidecar) buildVirtualIP() error {
 
 	s.virtualIP = vip.NewManager(vip.Options{
 		Address: vip.Host{VirtualIP: configured},
-		Role: func() vip.Role {
-			serving := s.loop.Serving()
-			return vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
-		},
-		Lease:  s.leaseHolder.WritableFor,
-		Logger: s.o.Logger.With("address", configured.Addr),
+		Role:    s.virtualIPRole,
+		Lease:   s.leaseHolder.WritableFor,
+		Logger:  s.o.Logger.With("address", configured.Addr),
 	})
 	return nil
+}
+
+func removeFormerVirtualIP(saved string, configured config.VirtualIP) error {
+	former, err := config.ParseVirtualIP(saved)
+	if err != nil || former == configured {
+		return nil //nolint:nilerr // none was saved
+	}
+	return vip.Host{VirtualIP: former}.Remove()
+}
+
+func (s *Sidecar) virtualIPRole() vip.Role {
+	serving := s.loop.Serving()
+	role := vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
+
+	if role.WritablePrimary == state.NotKnown && serving.State.Is(state.Dead) && s.virtualIP.Held() {
+		// The check reads the datadir, whose disk may hang.
+		exited, err := s.serverExited.Read(statedir.ShortTimeout, func() bool { return s.instance.Exited(context.Background()) })
+		if exited && err == nil {
+			role.WritablePrimary = state.No
+		}
+	}
+	return role
 }
 
 func (s *Sidecar) runVirtualIP(ctx context.Context) error {

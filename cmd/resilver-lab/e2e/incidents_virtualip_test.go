@@ -39,6 +39,10 @@ func virtualIPIncidents() []incident {
 		}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partitionWithoutSidecar, incident{name: "R1-partition-without-sidecar", engines: mariadb, want: failover}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "R1-sidecar-restart", engines: mysql, want: undisturbed}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutFailover, incident{
+			name: "R1-without-failover", engines: mariadb, want: outcome{downtime: time.Minute},
+			policy: map[string]string{"policy.failover": "never"},
+		}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutQuorum, incident{name: "R1-no-majority", engines: mariadb, want: outcome{downtime: time.Minute}}),
 	}
 }
@@ -52,7 +56,9 @@ type virtualIPRun struct {
 
 // withVirtualIP completes an incident.
 func withVirtualIP(address string, event func(*virtualIPRun), c incident) incident {
-	c.managed = state.SemiSyncAuto
+	if c.policy["policy.failover"] != "never" {
+		c.managed = state.SemiSyncAuto
+	}
 	c.clients = 4
 	c.mysqld = []string{"bind_address=*"}
 	if c.policy == nil {
@@ -253,6 +259,33 @@ func (r *virtualIPRun) ip(n *lab.Node, args ...string) {
 	if out, err := exec.CommandContext(r.ctx, "ip", args...).CombinedOutput(); err != nil {
 		r.t.Fatalf("ip %v: %v: %s", args, err, out)
 	}
+}
+
+// withoutFailover has no lease to go by. A server that only lost its Unix socket keeps the address, and a stopped one
+// does not.
+func (r *virtualIPRun) withoutFailover() {
+	began := time.Now()
+	must(r.t, r.db1.Kill(r.ctx, lab.Sidecar))
+	must(r.t, os.Rename(r.db1.Socket, r.db1.Socket+".moved"))
+	must(r.t, r.db1.StartSidecar())
+	r.requireHeldFor(r.db1, longerThanLifetime)
+	r.requireNoErrors(began, "while the Unix socket was missing")
+	must(r.t, os.Rename(r.db1.Socket+".moved", r.db1.Socket))
+
+	must(r.t, r.db1.StopServer(r.ctx))
+	r.awaitHolders()
+	must(r.t, r.db1.StartServer(r.ctx))
+	r.awaitHolders(r.db1)
+	r.recovery(time.Now())
+
+	// Nothing else would remove an address that has no time limit.
+	must(r.t, r.db1.StopSidecar(r.ctx))
+	must(r.t, r.db1.Set(map[string]string{"node.virtual_ip": `""`}))
+	must(r.t, r.db1.StartSidecar())
+	r.awaitHolders()
+	must(r.t, r.db1.StopSidecar(r.ctx))
+	must(r.t, r.db1.Set(map[string]string{"node.virtual_ip": r.address}))
+	must(r.t, r.db1.StartSidecar())
 }
 
 // withoutQuorum has the primary fenced twice. Quorum returns the first time, and an operator steps in the second time.

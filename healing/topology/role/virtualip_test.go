@@ -55,7 +55,7 @@ func (n *node) startVirtualIP(ctx context.Context, holder *fence.LeaseHolder, la
 			role.ObservedAt = obs.At
 			n.w.with(func() {
 				switch {
-				case n.known != nil && n.known.Node != n.name, obs.Failure == state.FailureDown, obs.Reachable && !obs.Writable():
+				case n.known != nil && n.known.Node != n.name, obs.Failure == state.FailureDown && n.down, obs.Reachable && !obs.Writable():
 					role.WritablePrimary = state.No
 				case obs.Writable():
 					role.WritablePrimary = state.Yes

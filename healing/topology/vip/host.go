@@ -6,6 +6,7 @@ import (
 	"math"
 	"net"
 	"net/netip"
+	"strings"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -19,7 +20,7 @@ const Forever = math.MaxUint32 * time.Second
 
 // The errors of a host that is not set up for the virtual IP.
 var (
-	ErrNoInterface = errors.New("no network interface is in its subnet")
+	ErrNoInterface = errors.New("the host has no network interface for it")
 	ErrNotOurs     = errors.New("it is configured on this host by other means")
 	ErrNotAllowed  = errors.New("the process lacks the capabilities CAP_NET_ADMIN and CAP_NET_RAW")
 )
@@ -42,6 +43,22 @@ func (h Host) hostRoute() *net.IPNet {
 	return &net.IPNet{IP: h.Addr.AsSlice(), Mask: net.CIDRMask(h.Addr.BitLen(), h.Addr.BitLen())}
 }
 
+// labelSuffix marks an IPv4 address as resilver's. By convention a label begins with the name of the interface.
+const labelSuffix = ":rv"
+
+// isOurs tells an address that Hold has added from one that the host has by other means. That may be the host's own,
+// if node.virtual_ip has a typo. IPv6 has no labels, but nobody configures a host's own address as deprecated.
+func isOurs(a netlink.Addr) bool {
+	if a.IP.To4() != nil {
+		return strings.HasSuffix(a.Label, labelSuffix)
+	}
+	bits, size := a.Mask.Size()
+	return bits == size && a.Flags&ipv6Flags == ipv6Flags && a.PreferedLft == 0
+}
+
+// ipv6Flags turn off duplicate address detection, which would delay clients by a second, and the subnet route.
+const ipv6Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+
 // locate finds the address, or else the interface for it.
 func (h Host) locate() (placement, error) {
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
@@ -52,38 +69,29 @@ func (h Host) locate() (placement, error) {
 		return placement{}, fmt.Errorf("list the host's addresses: %w", err)
 	}
 
-	var found, inSubnet placement
+	var inSubnet placement
 	narrowest := -1
-	others := map[int]bool{} // interfaces with another global address
+	foreign := false
 	for _, a := range addresses {
 		addr, _ := netip.AddrFromSlice(a.IP)
 		bits, _ := a.Mask.Size()
 		switch addr = addr.Unmap(); {
-		case addr == h.Addr && bits != addr.BitLen():
-			return placement{}, ErrNotOurs
+		case addr == h.Addr && isOurs(a):
+			return placement{linkIndex: a.LinkIndex, present: true}, nil
 		case addr == h.Addr:
-			found = placement{linkIndex: a.LinkIndex, present: true}
-		case addr.IsGlobalUnicast():
-			others[a.LinkIndex] = true
-			if bits > narrowest && netip.PrefixFrom(addr, bits).Contains(h.Addr) {
-				inSubnet, narrowest = placement{linkIndex: a.LinkIndex}, bits
-			}
+			foreign = true
+		case bits > narrowest && netip.PrefixFrom(addr, bits).Contains(h.Addr):
+			inSubnet, narrowest = placement{linkIndex: a.LinkIndex}, bits
 		}
 	}
 
 	switch {
-	case found.present && !others[found.linkIndex]:
-		// Some providers give a host its own address without a subnet.
+	case foreign:
 		return placement{}, ErrNotOurs
-	case found.present:
-		return found, nil
 	case h.Device != "":
 		link, err := netlink.LinkByName(h.Device)
 		if err != nil {
-			return placement{}, fmt.Errorf("find the interface %s: %w", h.Device, err)
-		}
-		if !others[link.Attrs().Index] {
-			return placement{}, fmt.Errorf("the interface %s has no address of its own", h.Device)
+			return placement{}, fmt.Errorf("%w: find %s: %w", ErrNoInterface, h.Device, err)
 		}
 		return placement{linkIndex: link.Attrs().Index}, nil
 	case narrowest < 0:
@@ -107,10 +115,15 @@ func (h Host) Hold(lifetime time.Duration) error {
 
 	address := &netlink.Addr{IPNet: h.hostRoute(), LinkIndex: at.linkIndex, ValidLft: int(lifetime / time.Second)}
 	if h.Addr.Is4() {
+		link, err := netlink.LinkByIndex(at.linkIndex)
+		if err != nil {
+			return fmt.Errorf("read the interface: %w", err)
+		}
+		name := link.Attrs().Name
+		address.Label = name[:min(len(name), unix.IFNAMSIZ-1-len(labelSuffix))] + labelSuffix
 		address.PreferedLft = address.ValidLft
 	} else {
-		// Duplicate address detection would delay clients by a second.
-		address.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE
+		address.Flags = ipv6Flags
 	}
 	if err := netlink.AddrReplace(nil, address); err != nil {
 		return explain("add the address", err)
@@ -138,13 +151,16 @@ func (h Host) localRoute(at placement) *netlink.Route {
 	}
 }
 
-// Remove takes the address off the host, and resets the connections to it. A client that waits for a reply would
-// otherwise hang, because nothing could tell it that the address has moved.
+// Remove takes the address off the host if resilver has added it, and resets the connections to it. A client that waits
+// for a reply would otherwise hang, because nothing could tell it that the address has moved.
 //
 // New connections must be refused first, or a client would reconnect and then hang. Deleting the address does that for
 // IPv6. An IPv4 host cannot send from a deleted address, so there only its route is deleted until the resets are sent.
 func (h Host) Remove() error {
 	at, err := h.locate()
+	if errors.Is(err, ErrNotOurs) || errors.Is(err, ErrNoInterface) {
+		return nil
+	}
 	if err != nil || !at.present {
 		return err
 	}

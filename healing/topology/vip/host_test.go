@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -199,21 +200,45 @@ func TestHoldRepairsAnInterruptedRemove(t *testing.T) {
 }
 
 func TestHostsOwnAddressIsNeverRemoved(t *testing.T) {
-	for name, own := range map[string][]string{
-		"in a subnet":           {"10.0.0.1/24"},
-		"without a subnet":      {"10.0.0.1/32"},
-		"a secondary of others": {"10.0.0.9/24", "10.0.0.1/24"},
+	for _, own := range [][]string{
+		{"10.0.0.1/24"},
+		{"10.0.0.1/32", "fd00::1/64"},
+		{"10.0.0.1/32", "10.0.0.9/24"},
+		{"fd00::1/64"},
+		{"fd00::1/128", "10.0.0.1/24"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(strings.Join(own, " "), func(t *testing.T) {
 			twoHosts(t, own...)
-			for _, setting := range []string{"10.0.0.1", "10.0.0.1 dev eth0"} {
+			for _, setting := range []string{own[0], own[0] + " dev eth0"} {
 				host := hostFor(t, setting)
-				if removeErr, holdErr := host.Remove(), host.Hold(time.Second); !errors.Is(removeErr, ErrNotOurs) || !errors.Is(holdErr, ErrNotOurs) {
-					t.Errorf("%s: Remove: %v; Hold: %v", setting, removeErr, holdErr)
+				must(t, host.Remove())
+				if err := host.Hold(time.Second); !errors.Is(err, ErrNotOurs) {
+					t.Errorf("%s: Hold after Remove: %v", setting, err)
 				}
 			}
 		})
 	}
+}
+
+func TestAddressIsRemovedAfterTheHostHasLostItsOwn(t *testing.T) {
+	forBothFamilies(t, func(t *testing.T, host Host, _ func(func())) {
+		must(t, host.Hold(Forever))
+		link, err := netlink.LinkByName("eth0")
+		must(t, err)
+		for _, text := range []string{"10.0.0.1/24", "fd00::1/64"} {
+			own, err := netlink.ParseAddr(text)
+			must(t, err)
+			must(t, netlink.AddrDel(link, own))
+		}
+
+		if present, err := host.Present(); !present {
+			t.Fatalf("the address is not recognized: %v", err)
+		}
+		must(t, host.Remove())
+		if present, _ := host.Present(); present {
+			t.Error("the address has stayed")
+		}
+	})
 }
 
 func TestAddressOutsideTheSubnetNeedsAnInterface(t *testing.T) {
