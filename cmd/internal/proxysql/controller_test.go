@@ -40,6 +40,7 @@ type fakeNode struct {
 	handler http.HandlerFunc // replaces the sidecar
 	polls   int
 	drained bool // in the last poll
+	awaited bool // the last poll named a balancer
 }
 
 func newFixture(t *testing.T, withTLS bool) *fixture {
@@ -75,7 +76,7 @@ func (f *fixture) serve(i int, w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/primary" {
 		f.nodes[i].polls++
 		f.nodes[i].awaited = r.URL.Query().Get("balancer") != ""
-		f.nodes[i].drained = r.URL.Query().Get("drained") == "true"
+		f.nodes[i].drained = f.nodes[i].awaited && r.URL.Query().Get("drained") == "true"
 	}
 	node := f.nodes[i]
 	f.mu.Unlock()
@@ -258,7 +259,7 @@ func TestRestartsDuringDrain(t *testing.T) {
 	f.await("the report of the new process", f.isDrained)
 
 	f.change(func() { f.adminErr = errors.New("connection refused") })
-	f.await("the end of the report", f.notDrained)
+	f.await("polls that no switchover waits for", func() bool { return !f.nodes[0].awaited })
 	f.change(func() { f.adminErr, f.table = nil, tableOf("OHH HOO") })
 	f.awaitRows("SHH HOO")
 	f.await("the report after ProxySQL's restart", f.isDrained)
