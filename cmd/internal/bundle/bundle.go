@@ -19,12 +19,13 @@ import (
 )
 
 // Format is the newest bundle format that this release reads. Every later release reads it too.
-const Format = formatRoles
+const Format = formatVirtualIP
 
 // A bundle has the oldest format that can express it, so that older binaries refuse only what they would misread.
 const (
-	formatPlain = 1
-	formatRoles = 2 // adds arbiters and [Bootstrap]
+	formatPlain     = 1
+	formatRoles     = 2 // adds arbiters and [Bootstrap]
+	formatVirtualIP = 3 // adds an address in [Bundle.VirtualIP]
 )
 
 // ConfigDir is where a node's configuration, keys and passwords lie.
@@ -47,6 +48,9 @@ type Bundle struct {
 	Nodes   []Node `yaml:"nodes"` // all of the cluster, as far as they were known then
 	// Bootstrap is nil if the operator sets up replication, and in an arbiter's bundle.
 	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
+	// VirtualIP is the node.virtual_ip that an installed node must adopt, or [NoVirtualIP]. It is empty if setup was
+	// never given one, and in an arbiter's bundle.
+	VirtualIP string `yaml:"virtual_ip,omitempty"`
 	// Files are the contents of /etc/resilver by their names, keys and passwords
 	// among them.
 	Files map[string]string `yaml:"files"`

@@ -45,10 +45,14 @@ type Cluster struct {
 	SemiSync string `yaml:"semi_sync,omitempty"`
 	// Mode is policy.mode in its bundles; empty means observe.
 	Mode string `yaml:"mode,omitempty"`
+	// VirtualIP is node.virtual_ip of the data nodes, or [NoVirtualIP]; empty if setup was never given one.
+	VirtualIP string `yaml:"virtual_ip,omitempty"`
 	// Bootstrap is nil if the operator sets up replication.
 	Bootstrap *Bootstrap `yaml:"bootstrap,omitempty"`
 	// Draft is set while `resilver setup --ssh` has installed nothing. Until then the cluster may be defined again.
 	Draft bool `yaml:"draft,omitempty"`
+
+	unsaved bool // VirtualIP differs from the saved definition
 }
 
 // ErrNoCluster means that the directory holds no cluster yet.
@@ -65,7 +69,7 @@ func Create(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, err
 
 // Validate checks the nodes and roles of a cluster that is about to be created.
 func (c *Cluster) Validate(ctx context.Context) error {
-	empty := Cluster{Name: c.Name}
+	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
 	if _, err := empty.with(ctx, c.Nodes); err != nil {
 		return err
 	}
@@ -107,12 +111,12 @@ func (c *Cluster) Node(name string) (Node, bool) {
 	return c.Nodes[i], true
 }
 
-// Commit ends the draft state. It must precede the first installation.
+// Commit ends the draft state, and saves a changed virtual IP. It must precede the first installation.
 func (c *Cluster) Commit() error {
-	if !c.Draft {
+	if !c.Draft && !c.unsaved {
 		return nil
 	}
-	c.Draft = false
+	c.Draft, c.unsaved = false, false
 	return c.write(c.Nodes)
 }
 
@@ -184,7 +188,7 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 	if !moved {
 		return false, nil
 	}
-	empty := Cluster{Name: c.Name}
+	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
 	if _, err := empty.with(ctx, all); err != nil {
 		return false, err
 	}
@@ -212,7 +216,7 @@ func (c *Cluster) with(ctx context.Context, nodes []Node) ([]Node, error) {
 		}
 		all = append(all, n)
 	}
-	return all, nil
+	return all, c.CheckVirtualIP(ctx, all)
 }
 
 // Bundle creates a node's bundle, with a new certificate.
@@ -234,6 +238,7 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	if !node.Arbiter { // only data nodes get database passwords
 		issue = peer.Issue
 		b.Bootstrap = c.Bootstrap
+		b.VirtualIP = c.VirtualIP
 		sources[PasswordFile] = c.Dir
 		if c.Bootstrap != nil {
 			sources[ReplicationFile] = c.Dir
@@ -257,6 +262,9 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 // format returns the format of the cluster's bundles. With an arbiter, the data nodes also need a binary that knows
 // arbiters.
 func (c *Cluster) format() int {
+	if c.hasVirtualIP() {
+		return formatVirtualIP
+	}
 	if c.Bootstrap != nil || len(DataNodes(c.Nodes)) < len(c.Nodes) {
 		return formatRoles
 	}
@@ -283,9 +291,12 @@ func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
 		join = append(join, quote.YAML(net.JoinHostPort(other.Address, strconv.Itoa(config.Default().Cluster.GossipPort))))
 	}
 
-	role := ""
-	if n.Arbiter {
-		role = "\n  arbiter: true"
+	nodeKeys := ""
+	switch {
+	case n.Arbiter:
+		nodeKeys = "\n  arbiter: true"
+	case c.hasVirtualIP():
+		nodeKeys = "\n  virtual_ip: " + quote.YAML(c.VirtualIP)
 	}
 	policy := config.SetupPolicy
 	if c.Mode != "" {
@@ -305,7 +316,7 @@ cluster:
     ca: %[6]s
     cert: %[8]s%[1]s.crt
     key: %[8]s%[1]s.key
-`+policyComment, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name)+role, ConfigDir)
+`+policyComment, n.Name, quote.YAML(c.Name), strings.Join(join, ", "), quote.YAML(address), ConfigDir+GossipKeyFile, ConfigDir+peer.CACertFile, quote.YAML(n.Name)+nodeKeys, ConfigDir)
 	text += policy
 	if c.Failover != "" {
 		text += "  failover: " + c.Failover + "\n"

@@ -195,6 +195,9 @@ cluster replicates. After an interruption, run the same command again.
 
 A cluster needs three votes. With two database servers, add an --arbiter.
 
+With --virtual-ip, the writable primary holds an extra address for applications.
+To add, change or remove it later, use the flag together with --renew.
+
 The CA key is stored in the directory CLUSTER.ca. Keep it: you need it to add
 nodes and to renew certificates.`
 
@@ -243,6 +246,8 @@ other node was promoted, or both will accept writes (split brain).`
 const uninstallHelp = `Remove the sidecar from this node. mysqld keeps running, and can be restarted at
 any point. The command refuses to run during an unfinished rebuild, or on a
 primary whose semi-sync is managed (policy.semi_sync).
+
+If this node holds the virtual IP, the command warns you and removes the address.
 
 Old datadirs, configuration and state are kept and listed, unless you use
 --purge.`

@@ -75,6 +75,20 @@ func askFailover() func() (string, error) {
 	}
 }
 
+// confirm asks a question whose default answer is no. It returns true if there is no terminal to ask at.
+func confirm(question string) (bool, error) {
+	if !term.IsTerminal(int(os.Stdin.Fd())) {
+		return true, nil
+	}
+
+	say(onTerminal(os.Stderr), "%s [y/N] ", question)
+	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	if err != nil {
+		return false, fmt.Errorf("read the answer: %w", err)
+	}
+	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))), nil
+}
+
 func checkFailover(given string) error {
 	if given == "" || given == config.FailoverAuto || given == config.FailoverNever {
 		return nil

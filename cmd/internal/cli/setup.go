@@ -24,6 +24,7 @@ type setupFlags struct {
 	remove       string
 	failover     string
 	primary      string
+	virtualIP    string
 	arbiters     []string // NODE=ADDRESS
 	ssh          bool
 	remote       installFlags // what install gets over ssh
@@ -38,8 +39,12 @@ func (a *app) setupCommand() *cobra.Command {
 		Example: "  resilver setup --cluster orders db1=10.0.0.11 db2=10.0.0.12 db3=10.0.0.13\n" +
 			"  resilver setup --cluster orders --ssh --primary db1 --failover auto db1=10.0.0.11 db2=10.0.0.12 --arbiter arb=10.0.0.13\n" +
 			"  resilver setup --cluster orders --add db4=10.0.0.14\n" +
-			"  resilver setup --cluster orders --renew",
+			"  resilver setup --cluster orders --renew\n" +
+			"  resilver setup --cluster orders --renew --ssh --virtual-ip 10.0.0.100",
 		RunE: func(c *cobra.Command, args []string) error {
+			if f.remove != "" && f.virtualIP != "" {
+				return &usageError{errors.New("--remove and --virtual-ip cannot be combined: run them separately")}
+			}
 			if f.remove != "" {
 				return a.setupWithout(f, args)
 			}
@@ -50,6 +55,7 @@ func (a *app) setupCommand() *cobra.Command {
 	c.Flags().StringVar(&f.dir, "dir", "", "CA directory (default: ./CLUSTER.ca)")
 	c.Flags().StringVar(&f.primary, "primary", "", "also set up replication, with `NODE` as the first primary; the other servers must be empty")
 	c.Flags().StringArrayVar(&f.arbiters, "arbiter", nil, "an arbiter, as `NODE=ADDRESS`: a node that votes but has no mysqld; can be repeated")
+	c.Flags().StringVar(&f.virtualIP, "virtual-ip", "", "an unused `ADDRESS` for the writable primary to hold, or \"ADDRESS dev INTERFACE\"; none removes it (default: unchanged)")
 	c.Flags().BoolVar(&f.add, "add", false, "add nodes to the cluster")
 	c.Flags().BoolVar(&f.renew, "renew", false, "create bundles with new certificates for the named nodes, or for all")
 	c.Flags().StringVar(&f.remove, "remove", "", "omit `NODE` from future bundles; use resilver node remove to remove it from the running cluster")
@@ -82,6 +88,8 @@ func (f setupFlags) check() error {
 	switch {
 	case f.add && f.renew:
 		problem = "--add and --renew cannot be combined: run them separately"
+	case f.add && f.virtualIP != "":
+		problem = "--add and --virtual-ip cannot be combined: a new node gets the cluster's virtual IP automatically, and --renew --virtual-ip changes it"
 	case f.primary != "" && (f.add || f.renew):
 		problem = "--primary applies only to a new cluster: omit it with --add and --renew, and use `resilver switch` to change the primary"
 	case !f.ssh && (f.remote.restart || f.remote.provision || f.remote.mode != "" && f.primary == ""):
@@ -102,9 +110,16 @@ func (a *app) setup(ctx context.Context, f setupFlags, args []string) error {
 		return &usageError{err}
 	}
 
+	if f.virtualIP, err = parseVirtualIPFlag(f.virtualIP); err != nil {
+		return &usageError{err}
+	}
+
 	cluster, selected, err := a.defineCluster(ctx, f, given.nodes)
 	if err != nil {
 		return err
+	}
+	if f.virtualIP != "" { // all data nodes must agree on it, whichever were named
+		selected = slices.Concat(selected, bundle.DataNodes(cluster.Nodes))
 	}
 	if warning := topologyWarning(cluster, f); warning != nil {
 		a.complain(warning)

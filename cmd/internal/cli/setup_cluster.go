@@ -42,11 +42,27 @@ func parseNodes(f setupFlags, args []string) (nodeArguments, error) {
 	return parsed, nil
 }
 
+// parseVirtualIPFlag returns the value of --virtual-ip in its canonical form.
+func parseVirtualIPFlag(value string) (string, error) {
+	if value == "" || value == bundle.NoVirtualIP {
+		return value, nil
+	}
+
+	vip, err := config.ParseVirtualIP(value)
+	if err != nil {
+		return "", fmt.Errorf("--virtual-ip: %w; use an unused address of the nodes' subnet, such as 10.0.0.100 or '10.0.0.100 dev eth1', or %s", err, bundle.NoVirtualIP)
+	}
+	return vip.String(), nil
+}
+
 // defineCluster creates or updates the cluster. It returns the nodes that need a new bundle.
 func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.Node) (*bundle.Cluster, []bundle.Node, error) {
 	cluster, err := bundle.Open(f.dir)
 	missing := errors.Is(err, bundle.ErrNoCluster)
 	changing := f.add || f.renew
+	if err == nil && f.virtualIP != "" { // first, so that changed addresses of nodes are checked against it
+		cluster.SetVirtualIP(f.virtualIP)
+	}
 
 	switch {
 	case err != nil && !missing:
@@ -56,7 +72,7 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	case !missing && cluster.Name != f.cluster:
 		return nil, nil, &usageError{fmt.Errorf("%s belongs to cluster %s", f.dir, cluster.Name)}
 	case !missing && !changing && !cluster.Draft:
-		return cluster, nodes, checkRepeated(cluster, f, nodes)
+		return cluster, nodes, cmp.Or(checkRepeated(cluster, f, nodes), checkVirtualIP(ctx, cluster))
 	case !f.renew && len(nodes) == 0:
 		return nil, nil, &usageError{errors.New("list all nodes, including the primary, as NODE=ADDRESS")}
 	case !changing:
@@ -71,6 +87,9 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	if nodes, err = change(ctx, cluster, f, nodes); err != nil {
 		return nil, nil, err
 	}
+	if err := checkVirtualIP(ctx, cluster); err != nil {
+		return nil, nil, err
+	}
 
 	// This leaves policy.semi_sync alone: an existing cluster changes it with `config set`, for all nodes at once.
 	if f.failover != "" {
@@ -79,9 +98,16 @@ func (a *app) defineCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	return cluster, nodes, err
 }
 
+func checkVirtualIP(ctx context.Context, cluster *bundle.Cluster) error {
+	if err := cluster.CheckVirtualIP(ctx, cluster.Nodes); err != nil {
+		return &usageError{err}
+	}
+	return nil
+}
+
 // createCluster creates a cluster. draft is an earlier definition of which nothing was installed, or nil.
 func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.Node, draft *bundle.Cluster) (*bundle.Cluster, error) {
-	cluster := &bundle.Cluster{Dir: f.dir, Name: f.cluster, Nodes: nodes, Failover: f.failover}
+	cluster := &bundle.Cluster{Dir: f.dir, Name: f.cluster, Nodes: nodes, Failover: f.failover, VirtualIP: f.virtualIP}
 	if f.primary != "" {
 		cluster.Bootstrap = &bundle.Bootstrap{Primary: f.primary}
 		cluster.Mode = cmp.Or(f.remote.mode, config.ModeHeal)
@@ -119,6 +145,8 @@ func checkRepeated(cluster *bundle.Cluster, f setupFlags, nodes []bundle.Node) e
 
 	var problem string
 	switch {
+	case !resumable && f.virtualIP != "":
+		problem = ": run `" + quote.Shell(append(f.command(), "--renew", "--virtual-ip", f.virtualIP)...) + "` to change its virtual IP, with --ssh to also install it"
 	case !resumable:
 		problem = ": use --add NODE=ADDRESS to add a node, or --renew to recreate all bundles"
 	case f.primary != firstPrimary:

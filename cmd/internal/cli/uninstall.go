@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"strings"
 
@@ -44,6 +45,10 @@ func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun boo
 	if err != nil {
 		return err
 	}
+	mayAsk := !dryRun && !o.Package && !a.json()
+	if err := a.warnBeforeUninstall(r.Warning, mayAsk); err != nil {
+		return err
+	}
 	if err := a.carryOut(ctx, r.Plan, dryRun); err != nil {
 		return err
 	}
@@ -55,6 +60,23 @@ func (a *app) uninstall(ctx context.Context, o install.RemoveOptions, dryRun boo
 		a.printf("\nnothing was removed\n")
 	}
 	return nil
+}
+
+// warnBeforeUninstall prints the warning, if any, and lets an operator at a terminal back out.
+func (a *app) warnBeforeUninstall(warning string, mayAsk bool) error {
+	if warning == "" {
+		return nil
+	}
+	say(a.Stderr, "warning: %s\n\n", warning)
+	if !mayAsk {
+		return nil
+	}
+
+	confirmed, err := confirm("Uninstall now?")
+	if err == nil && !confirmed {
+		return errors.New("cancelled; nothing was removed")
+	}
+	return err
 }
 
 // afterUninstall says what stays, and what is left to do.

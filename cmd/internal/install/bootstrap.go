@@ -141,6 +141,7 @@ func (p *planner) assignRole(ctx context.Context) error {
 
 	role, err := chooseRole(facts)
 	if err != nil {
+		p.roleRefused = true
 		return err
 	}
 	p.Role = role

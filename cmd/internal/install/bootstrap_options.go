@@ -77,40 +77,6 @@ func (p *planner) refuseOptions(context.Context) error {
 	return errors.Join(problems...)
 }
 
-// planListenAddress makes a server that listens only on the loopback interface, as Debian's packages do, reachable for
-// the other nodes. The package's own file sets that address, so the option goes into a file that is read after it.
-func (p *planner) planListenAddress(context.Context) error {
-	s := p.Server
-	if !s.joinsCluster() {
-		return nil
-	}
-
-	line := "bind_address=0.0.0.0"
-	if strings.Contains(s.advertise, ":") {
-		line = "bind_address=::"
-	}
-	if bindsLoopbackOnly(s.Variables["bind_address"]) {
-		p.lacking.Restart = append(p.lacking.Restart, line+": the other nodes must be able to connect")
-	}
-
-	configured := sandbox.ParseOptions(s.StartupOptions)["bind_address"]
-	if !bindsLoopbackOnly(configured) {
-		return nil
-	}
-
-	at := placeOf(s.Program.Args)
-	text := "# Written by `resilver install`. The other nodes cannot reach bind_address=" + configured + ".\n" + at.section + "\n" + line + "\n"
-	if _, err := p.put(file{at.last, 0o644, text}, "write "+at.last+": "+line+", in place of "+configured); err != nil {
-		return err
-	}
-	if at.include {
-		include := "!include " + at.last
-		p.change("add to "+at.main+": "+include, func(context.Context) error { return p.appendLine(at.main, include) })
-	}
-	p.change("verify that mysqld reads this option", func(ctx context.Context) error { return s.reads(ctx, at.last, []string{line}) })
-	return nil
-}
-
 // planReadOnlyStart restarts an empty first primary even if its options are complete. It may be the reinstalled
 // primary of a cluster whose other nodes are unreachable now, and must not be writable before a quorum has agreed.
 func (p *planner) planReadOnlyStart(context.Context) error {

@@ -93,8 +93,12 @@ func (p *planner) unpack(ctx context.Context) error {
 }
 
 // adopt takes into a configuration that is there what may change in a cluster: where
-// its nodes are.
+// its nodes are, and its virtual IP.
 func (p *planner) adopt(text string) error {
+	if err := p.adoptVirtualIP(); err != nil {
+		return err
+	}
+
 	now, err := wherein(text)
 	if err != nil {
 		return err

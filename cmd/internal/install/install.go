@@ -81,6 +81,9 @@ type planner struct {
 	others   PeerInfo
 	renew    bool // a running sidecar must be restarted
 
+	restartFence bool // the running fence process has the wrong capabilities
+	roleRefused  bool // the server cannot join the cluster as it is
+
 	installed bool       // the node had a configuration before this installation
 	phase     boot.Phase // saved by an earlier installation
 }
@@ -124,16 +127,20 @@ func (p *planner) steps() (checks, changes []step) {
 	case p.Config.Node.Arbiter:
 		p.Role = RoleArbiter
 		checks = []step{p.refuseMachine, p.refuseClock, p.refuseNamesake}
-		changes = []step{p.planProgram, p.planFiles, p.planArbiterUnit, p.planSidecar}
+		changes = []step{p.planProgram, p.planFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
 	case p.Server == nil: // the configuration and certificates can be updated without mysqld
-		checks = []step{p.refuseClock, p.refuseNamesake}
-		changes = []step{p.planProgram, p.planFiles, p.planSidecar}
+		checks = []step{p.refuseClock, p.refuseNamesake, p.refuseVirtualIP}
+		changes = []step{p.planProgram, p.planFiles, p.planFormerAddress, p.planVirtualIPUnits, p.planSidecar, p.planFenceRestart}
 	default:
-		checks = []step{p.refuseMachine, p.refuseClock, p.refuseNamesake, p.refuseServer, p.refuseOptions, p.packages}
+		checks = []step{
+			p.refuseMachine, p.refuseClock, p.refuseNamesake, p.refuseServer, p.refuseOptions, p.packages,
+			p.refuseVirtualIP, p.refuseListenAddress,
+		}
 		changes = []step{
 			p.planFirstPrimary, p.planProgram, p.planUser, p.planFiles,
 			p.planOptions, p.planListenAddress, p.planReadOnlyStart, p.planAccounts, p.planUnits, p.planRestart,
-			p.planReplicationAccount, p.explainFirstPrimary, p.planProvisioning, p.planSidecar, p.planJoin,
+			p.planReplicationAccount, p.explainFirstPrimary, p.planProvisioning,
+			p.planFormerAddress, p.planVirtualIPUnits, p.planSidecar, p.planFenceRestart, p.planJoin,
 		}
 	}
 	return checks, changes

@@ -12,7 +12,9 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"resilver/config"
 	"resilver/healing/clone/tool"
+	"resilver/healing/topology/vip"
 )
 
 // Machine is the machine that is installed on.
@@ -21,6 +23,8 @@ type Machine struct {
 	Root string
 	// Run runs a program and returns what it printed.
 	Run func(ctx context.Context, argv ...string) (string, error)
+	// Address replaces the host's network stack in tests.
+	Address func(config.VirtualIP) vip.Address
 }
 
 // runLimit bounds a program that install runs; a restart of mysqld takes longest.

@@ -113,10 +113,12 @@ func (p *planner) planSidecar(ctx context.Context) error {
 	}
 	state, _ := p.Run(ctx, "systemctl", "is-active", SidecarUnit)
 	enabled, _ := p.Run(ctx, "systemctl", "is-enabled", SidecarUnit)
-	switch {
-	case strings.TrimSpace(state) != "active" || strings.TrimSpace(enabled) != "enabled":
+	active := strings.TrimSpace(state) == "active"
+
+	if !active || strings.TrimSpace(enabled) != "enabled" {
 		p.command("systemctl", "enable", "--now", SidecarUnit)
-	case p.renew:
+	}
+	if active && p.renew {
 		if err := p.idle(ctx); err != nil {
 			return err
 		}

@@ -43,6 +43,8 @@ type Removal struct {
 	// Peers are the nodes whose sidecars this one hears; none where it does not run.
 	Peers   []string
 	Primary bool
+	// Warning must be shown before the plan is applied. It is empty unless this node holds the virtual IP.
+	Warning string
 }
 
 // Remove plans the way back, in the order in which the server can always start: a
@@ -84,6 +86,7 @@ func Remove(ctx context.Context, o RemoveOptions) (*Removal, error) {
 		}
 	}
 	p.removeUnits(ctx)
+	r.Warning = p.uninstallVirtualIP()
 	if orders := filepath.Join(cfg.StateDir, fence.LeaseConfigFile); p.exists(orders) { // by which a supervisor would go on closing it
 		p.remove(orders)
 		if last.Observation.Writable() || last.Role == state.RolePrimary {
@@ -185,7 +188,7 @@ func (p *planner) removeUnits(ctx context.Context) {
 	found, _ := filepath.Glob(p.Root + units + "*.d/*.conf")
 	for _, path := range found {
 		text, err := os.ReadFile(path)
-		if err == nil && (filepath.Base(path) == "resilver.conf" || strings.Contains(string(text), "`resilver install`")) {
+		if err == nil && (filepath.Base(path) == "resilver.conf" || strings.Contains(string(text), ownDropInMark)) {
 			p.remove(strings.TrimPrefix(path, p.Root))
 		}
 	}

@@ -25,6 +25,9 @@ const (
 	socketDropIn = "mariadb.socket.d/resilver.conf"
 )
 
+// ownDropInMark is in a comment of the drop-ins that an installation may remove.
+const ownDropInMark = "`resilver install`"
+
 // SidecarUnit is the sidecar under systemd, which starts fenceUnit.
 const (
 	SidecarUnit = "resilver.service"

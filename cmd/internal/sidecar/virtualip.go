@@ -81,7 +81,7 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 	switch err := errors.Join(vip.CheckCapabilities(), s.virtualIP.Failure()); {
 	case errors.Is(err, vip.ErrNotAllowed):
 		return failed(vip.ErrNotAllowed.Error(),
-			"run `resilver setup` again with `--virtual-ip "+address+"`, or grant them on "+node+" as docs/virtual-ip.md describes")
+			"run `sudo resilver install` on "+node+"; without systemd, grant them as docs/virtual-ip.md describes")
 	case errors.Is(err, vip.ErrNotOurs):
 		return failed(vip.ErrNotOurs.Error(),
 			"check node.virtual_ip on "+node+"; if it is right, remove the address from the network configuration and from other failover tools")

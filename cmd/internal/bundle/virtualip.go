@@ -1,0 +1,46 @@
+package bundle
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+
+	"resilver/config"
+)
+
+// NoVirtualIP, in place of an address, removes node.virtual_ip from the nodes. The empty string differs from it: that
+// leaves alone a key that an operator has added.
+const NoVirtualIP = "none"
+
+// SetVirtualIP gives later bundles an address or [NoVirtualIP]. [Cluster.Commit] saves the choice, so that an address
+// which the inspection of the nodes rejects is not remembered.
+func (c *Cluster) SetVirtualIP(value string) {
+	c.unsaved = c.unsaved || value != c.VirtualIP
+	c.VirtualIP = value
+}
+
+// hasVirtualIP reports whether the data nodes get node.virtual_ip.
+func (c *Cluster) hasVirtualIP() bool {
+	return c.VirtualIP != "" && c.VirtualIP != NoVirtualIP
+}
+
+// CheckVirtualIP refuses a virtual IP that is the address of one of these nodes. resilver removes the virtual IP from
+// every replica, which would take that node off the network.
+func (c *Cluster) CheckVirtualIP(ctx context.Context, nodes []Node) error {
+	if !c.hasVirtualIP() {
+		return nil
+	}
+	vip, err := config.ParseVirtualIP(c.VirtualIP)
+	if err != nil {
+		return fmt.Errorf("the cluster's virtual IP is invalid: %w", err)
+	}
+
+	address := net.IP(vip.Addr.AsSlice())
+	for _, n := range nodes {
+		if slices.ContainsFunc(Resolve(ctx, n.Address), address.Equal) {
+			return fmt.Errorf("%s cannot be both the virtual IP and the address of %s: the virtual IP must be an address that no host has", vip.Addr, n.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,117 @@
+package install
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"resilver/healing/node/sandbox"
+)
+
+// This file makes sure that mysqld's bind_address admits the other nodes and the clients of the virtual IP.
+
+const listenFileHeader = "# Written by `resilver install`."
+
+// listenAddress returns the bind_address of mysqld's options, and the one that it will have after the installation.
+// They differ in two cases: a server that joins a cluster listens only on the loopback interface, as Debian's packages
+// do, or the value that an earlier installation chose does not cover the virtual IP.
+func (p *planner) listenAddress() (configured, planned string) {
+	s := p.Server
+	configured = sandbox.ParseOptions(s.StartupOptions)["bind_address"]
+
+	switch {
+	case s.joinsCluster() && bindsLoopbackOnly(configured):
+		return configured, p.wildcardAddress()
+	case !p.coversVirtualIP(configured) && p.choseListenAddress(configured):
+		return configured, "*"
+	}
+	return configured, configured
+}
+
+// wildcardAddress returns the narrowest wildcard for the node's own address and the virtual IP.
+func (p *planner) wildcardAddress() string {
+	nodeIsIPv6 := strings.Contains(p.Server.advertise, ":")
+	virtualIP, isSet := p.Config.VirtualIP()
+
+	switch {
+	case isSet && virtualIP.Addr.Is6() != nodeIsIPv6:
+		return "*" // on MariaDB, :: does not include IPv4
+	case nodeIsIPv6:
+		return "::"
+	}
+	return "0.0.0.0"
+}
+
+// coversVirtualIP is also true if there is no virtual IP.
+func (p *planner) coversVirtualIP(bindAddress string) bool {
+	virtualIP, isSet := p.Config.VirtualIP()
+	if !isSet {
+		return true
+	}
+	if bindAddress == "::" && p.Server.mariadb() {
+		return virtualIP.Addr.Is6()
+	}
+	return virtualIP.IsCoveredBy(bindAddress)
+}
+
+// choseListenAddress reports whether this bind_address is from an earlier installation, in a file that nobody has
+// added to.
+func (p *planner) choseListenAddress(bindAddress string) bool {
+	at := placeOf(p.Server.Program.Args)
+	text, _ := readOptions(p.Root + at.last) // most nodes have no such file
+	comment, options, _ := strings.Cut(string(text), "\n")
+
+	isWildcard := bindAddress == "0.0.0.0" || bindAddress == "::"
+	return isWildcard && strings.HasPrefix(comment, listenFileHeader) && options == at.section+"\nbind_address="+bindAddress+"\n"
+}
+
+// refuseListenAddress reports an operator's bind_address that excludes the virtual IP. It is never overridden.
+func (p *planner) refuseListenAddress(context.Context) error {
+	_, planned := p.listenAddress()
+	if p.coversVirtualIP(planned) {
+		return nil
+	}
+	if p.roleRefused && bindsLoopbackOnly(planned) { // the installation will replace it once the server may join
+		return nil
+	}
+
+	options := "`bind_address=*`"
+	if bindsOneAddress(planned) && sandbox.ParseOptions(p.Server.StartupOptions)["report_host"] == "" {
+		// The other nodes would otherwise fall back to the server's host name, which they may be unable to resolve.
+		options += " and `report_host=" + planned + "`"
+	}
+	virtualIP, _ := p.Config.VirtualIP()
+	return fmt.Errorf("mysqld's options set bind_address=%s, so it does not listen on the virtual IP %s. Fix: replace that option with %s on %s; "+
+		"`sudo grep -rsiE 'bind[-_]address' /etc/mysql /etc/my.cnf*` finds it. mysqld then needs a restart, which --restart performs",
+		planned, virtualIP.Addr, options, p.Node)
+}
+
+// planListenAddress sets bind_address, and asks for a restart if the running server listens on too few addresses. The
+// server's package sets the option in its own file, so it goes into a file that is read after that.
+func (p *planner) planListenAddress(context.Context) error {
+	s := p.Server
+	configured, planned := p.listenAddress()
+	line := "bind_address=" + planned
+
+	switch running := s.Variables["bind_address"]; {
+	case s.joinsCluster() && bindsLoopbackOnly(running):
+		p.lacking.Restart = append(p.lacking.Restart, line+": the other nodes must be able to connect")
+	case !p.coversVirtualIP(running) && p.coversVirtualIP(planned):
+		p.lacking.Restart = append(p.lacking.Restart, line+": clients must be able to connect to the virtual IP")
+	}
+	if planned == configured {
+		return nil
+	}
+
+	at := placeOf(s.Program.Args)
+	text := listenFileHeader + " Other hosts need more than bind_address=" + configured + ".\n" + at.section + "\n" + line + "\n"
+	if _, err := p.put(file{at.last, 0o644, text}, "write "+at.last+": "+line+", in place of "+configured); err != nil {
+		return err
+	}
+	if at.include {
+		include := "!include " + at.last
+		p.change("add to "+at.main+": "+include, func(context.Context) error { return p.appendLine(at.main, include) })
+	}
+	p.change("verify that mysqld reads this option", func(ctx context.Context) error { return s.reads(ctx, at.last, []string{line}) })
+	return nil
+}

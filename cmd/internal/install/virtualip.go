@@ -1,0 +1,172 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"resilver/cmd/internal/bundle"
+	"resilver/config"
+	"resilver/config/quote"
+	"resilver/healing/topology/vip"
+	"resilver/watchdog/sys/statedir"
+)
+
+// This file handles the key node.virtual_ip and the address itself. virtualip_units.go grants the capabilities for it,
+// and listenaddress.go makes sure that mysqld listens on it.
+
+const (
+	virtualIPKey = "node.virtual_ip"
+	// virtualIPStateFile is where the sidecar records the value of the key that it last started with.
+	virtualIPStateFile = "virtual-ip.json"
+)
+
+// address returns the virtual IP in this host's network stack.
+func (m Machine) address(virtualIP config.VirtualIP) vip.Address {
+	if m.Address != nil {
+		return m.Address(virtualIP)
+	}
+	return vip.Host{VirtualIP: virtualIP}
+}
+
+// sidecarVirtualIP returns the virtual IP that the sidecar last started with, or the zero value.
+func (p *planner) sidecarVirtualIP() config.VirtualIP {
+	var saved string
+	// The sidecar reports an unreadable file, and also takes it to mean that there was no address.
+	_, _ = statedir.Load(filepath.Join(p.Root+p.Config.StateDir, virtualIPStateFile), &saved)
+	virtualIP, _ := config.ParseVirtualIP(saved)
+	return virtualIP
+}
+
+// adoptVirtualIP applies the bundle's choice to an existing configuration.
+func (p *planner) adoptVirtualIP() error {
+	var current string
+	if err := getKey(p.text, virtualIPKey, &current); err != nil {
+		return err
+	}
+
+	wanted := p.Bundle.VirtualIP
+	switch {
+	case wanted == "", wanted == bundle.NoVirtualIP && current == "", satisfies(current, wanted):
+		return nil
+	case wanted == bundle.NoVirtualIP:
+		p.Notes = append(p.Notes, "the bundle removes the virtual IP "+current+": applications can no longer connect to it")
+		return p.set(virtualIPKey, `""`)
+	case current != "":
+		p.Notes = append(p.Notes, "the bundle changes the virtual IP from "+current+" to "+wanted)
+	}
+	return p.set(virtualIPKey, quote.YAML(wanted))
+}
+
+// satisfies reports whether a node's value of the key already does what the bundle asks for. Interface names may
+// differ between hosts, so a node keeps its own unless the bundle names one.
+func satisfies(current, wanted string) bool {
+	have, haveErr := config.ParseVirtualIP(current)
+	want, wantErr := config.ParseVirtualIP(wanted)
+	if haveErr != nil || wantErr != nil {
+		return false
+	}
+	return have.Addr == want.Addr && (want.Device == "" || want.Device == have.Device)
+}
+
+// refuseVirtualIP reports why this host could not hold the virtual IP.
+func (p *planner) refuseVirtualIP(ctx context.Context) error {
+	virtualIP, isSet := p.Config.VirtualIP()
+	if !isSet {
+		return nil
+	}
+	return errors.Join(p.refuseInterface(virtualIP), p.refuseOlderPackage(ctx))
+}
+
+func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
+	_, err := p.address(virtualIP).Present()
+	if err == nil {
+		return nil
+	}
+
+	withInterface := virtualIP.Addr.String() + " dev INTERFACE"
+	change := "set `" + virtualIPKey + ": " + withInterface + "` in " + bundle.ConfigDir + bundle.ConfigFile
+	if p.Bundle != nil && p.Bundle.VirtualIP != "" {
+		change = "run `resilver setup` with `--virtual-ip " + quote.Shell(withInterface) + "`"
+		if p.installed {
+			change += " and `--renew`"
+		}
+	}
+
+	fix := fmt.Sprintf("choose an unused address of the nodes' subnet, or name an interface that `ip address` shows with an address on %s: %s", p.Node, change)
+	if errors.Is(err, vip.ErrNotOurs) {
+		fix = fmt.Sprintf("choose an unused address, or remove this one from the network configuration of %s and from other failover tools, such as keepalived", p.Node)
+	}
+	return fmt.Errorf("this host cannot hold the virtual IP %s: %w. Fix: %s", virtualIP.Addr, err, fix)
+}
+
+// refuseOlderPackage refuses to give the key to a packaged binary that does not know it, because the sidecar would not
+// start again.
+func (p *planner) refuseOlderPackage(ctx context.Context) error {
+	if !p.packaged || p.program == p.Binary {
+		return nil
+	}
+
+	help, err := p.Run(ctx, p.program, "setup", "--help")
+	if err != nil {
+		return fmt.Errorf("check whether %s supports a virtual IP: %w", p.program, err)
+	}
+	if !strings.Contains(help, "--virtual-ip") {
+		return fmt.Errorf("%s is an older release that does not support a virtual IP. Fix: upgrade the resilver package on %s first", p.program, p.Node)
+	}
+	return nil
+}
+
+// planFormerAddress takes the address off a host that no longer has the key. It must precede the removal of the
+// drop-ins: a sidecar that runs with the key would put the address back, and one without the capabilities could not
+// remove it.
+func (p *planner) planFormerAddress(context.Context) error {
+	former := p.sidecarVirtualIP()
+	if _, isSet := p.Config.VirtualIP(); isSet || p.NoSystemd || !former.Addr.IsValid() {
+		return nil
+	}
+
+	p.command("systemctl", "try-restart", SidecarUnit)
+	p.removeAddress(former) // in case the sidecar is stopped
+	return nil
+}
+
+// removeAddress plans the removal even if the host lacks the address now, because it may become the primary first.
+func (p *planner) removeAddress(virtualIP config.VirtualIP) {
+	p.change("remove the virtual IP "+virtualIP.Addr.String()+" if this host has it", func(context.Context) error {
+		address := p.address(virtualIP)
+		if held, _ := address.Present(); !held { // an error means that resilver cannot have added it
+			return nil
+		}
+		return address.Remove()
+	})
+}
+
+// uninstallVirtualIP plans the removal of the address, and returns a warning if this host holds it. The units must be
+// stopped first. Without a lease the address has no time limit, and would stay on this host when the role moves.
+func (p *planner) uninstallVirtualIP() (warning string) {
+	// The sidecar's record comes first: the configuration may be broken, or edited since the sidecar started.
+	virtualIP := p.sidecarVirtualIP()
+	if !virtualIP.Addr.IsValid() {
+		virtualIP, _ = p.Config.VirtualIP()
+	}
+	if !virtualIP.Addr.IsValid() {
+		return ""
+	}
+
+	p.removeAddress(virtualIP)
+	if held, _ := p.address(virtualIP).Present(); !held {
+		return ""
+	}
+
+	prefix := fmt.Sprintf("%s/%d", virtualIP.Addr, virtualIP.Addr.BitLen())
+	if p.Config.MySQL.Service.Kind != config.ServiceSystemd {
+		p.Notes = append(p.Notes, "the virtual IP, if you started the sidecar yourself and it still runs: stop it, then run `ip address delete "+prefix+" dev INTERFACE`")
+	}
+	return fmt.Sprintf("this node holds the virtual IP %s. Uninstalling removes the address and disconnects its clients. "+
+		"They cannot reconnect unless another node becomes the primary. "+
+		"To avoid that, first run `resilver switch`, or point the applications at this node's own address. "+
+		"To put the address back afterwards, until the next reboot, run `ip address add %s dev INTERFACE`", virtualIP.Addr, prefix)
+}

@@ -1,0 +1,123 @@
+package install
+
+import (
+	"context"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/proc"
+)
+
+// This file gives the units the capabilities for the virtual IP, only on nodes that have one.
+
+// The capabilities that the drop-ins add, as bit masks.
+const (
+	fenceCapabilities   = 1 << unix.CAP_NET_ADMIN
+	sidecarCapabilities = 1<<unix.CAP_NET_ADMIN | 1<<unix.CAP_NET_RAW
+)
+
+// planVirtualIPUnits writes or removes the drop-ins, and notes which units must be restarted. It also looks at the
+// running processes, because an installation may have been interrupted, and a reload grants no capabilities.
+func (p *planner) planVirtualIPUnits(ctx context.Context) error {
+	if p.NoSystemd {
+		return nil
+	}
+	configured, isSet := p.Config.VirtualIP()
+
+	sidecarChanged, err := p.syncVirtualIPDropIn(SidecarUnit, isSet)
+	if err != nil {
+		return err
+	}
+	fenceChanged, err := p.syncVirtualIPDropIn(fenceUnit, isSet)
+	if err != nil {
+		return err
+	}
+
+	sidecarLacks := isSet && p.runsWithout(ctx, SidecarUnit, sidecarCapabilities)
+	fenceLacks := isSet && p.runsWithout(ctx, fenceUnit, fenceCapabilities)
+	if sidecarChanged || fenceChanged || sidecarLacks || fenceLacks {
+		p.command("systemctl", "daemon-reload")
+	}
+
+	p.renew = p.renew || sidecarChanged || sidecarLacks || p.sidecarVirtualIP() != configured
+	p.restartFence = fenceChanged || fenceLacks
+	return nil
+}
+
+// syncVirtualIPDropIn plans to write or remove the drop-in of one unit.
+func (p *planner) syncVirtualIPDropIn(unit string, wanted bool) (changed bool, err error) {
+	name := unit + ".d/virtual-ip.conf"
+	if wanted {
+		text, err := shipped(name, p.program)
+		if err != nil {
+			return false, err
+		}
+		return p.put(file{units + name, 0o644, text}, "")
+	}
+
+	// An operator may have a drop-in of the same name for a role change hook.
+	text, _ := os.ReadFile(p.Root + units + name)
+	if !strings.Contains(string(text), ownDropInMark) {
+		return false, nil
+	}
+	p.remove(units + name)
+	return true, nil
+}
+
+// planFenceRestart must follow planSidecar. The primary is fenced unless one of the two processes renews its lease, so
+// they restart one after the other, and the fence process, which is slower to take over, restarts last.
+func (p *planner) planFenceRestart(context.Context) error {
+	if p.restartFence {
+		p.command("systemctl", "try-restart", fenceUnit)
+	}
+	return nil
+}
+
+// FenceCannotRenewVirtualIP reports whether the running fence unit lacks what its drop-in grants, or will lack it after
+// its next restart. It is false if that cannot be determined, as on a host without systemd.
+func (m Machine) FenceCannotRenewVirtualIP(ctx context.Context) bool {
+	if m.mainPID(ctx, fenceUnit) == 0 {
+		return false
+	}
+
+	capabilities := m.unitProperty(ctx, fenceUnit, "CapabilityBoundingSet")
+	families := m.unitProperty(ctx, fenceUnit, "RestrictAddressFamilies")
+	unitLacksCapability := strings.HasPrefix(capabilities, "cap_") && !strings.Contains(capabilities, "cap_net_admin")
+	unitLacksNetlink := strings.HasPrefix(families, "AF_") && !strings.Contains(families, "AF_NETLINK")
+	return unitLacksCapability || unitLacksNetlink || m.runsWithout(ctx, fenceUnit, fenceCapabilities)
+}
+
+// runsWithout reports whether the unit's main process is running, and lacks one of these capabilities.
+func (m Machine) runsWithout(ctx context.Context, unit string, capabilities uint64) bool {
+	pid := m.mainPID(ctx, unit)
+	if pid == 0 {
+		return false
+	}
+
+	status, _ := os.ReadFile(m.Root + proc.Path(pid, "status")) // the process may have exited
+	for line := range strings.Lines(string(status)) {
+		if mask, found := strings.CutPrefix(line, "CapEff:"); found {
+			effective, err := strconv.ParseUint(strings.TrimSpace(mask), 16, 64)
+			return err == nil && effective&capabilities != capabilities
+		}
+	}
+	return false
+}
+
+// mainPID returns 0 unless the unit is running.
+func (m Machine) mainPID(ctx context.Context, unit string) int {
+	pid, _ := strconv.Atoi(m.unitProperty(ctx, unit, "MainPID"))
+	return pid
+}
+
+// unitProperty returns "" if systemd cannot be asked.
+func (m Machine) unitProperty(ctx context.Context, unit, property string) string {
+	value, err := m.Run(ctx, "systemctl", "show", "--property="+property, "--value", unit)
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(value)
+}
