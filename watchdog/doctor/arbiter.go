@@ -13,6 +13,7 @@ func EvaluateArbiter(facts Facts) Findings {
 		f.peer(facts.Node, p, facts.Quorum)
 	}
 	f.voters(facts.Members)
+	f.virtualIP(nil, facts.Peers)
 	return f
 }
 

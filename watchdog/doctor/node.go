@@ -46,6 +46,7 @@ type Facts struct {
 	Ignored          []IgnoredSetting
 	Files            []admin.NodeConfig // of all nodes, where something is ignored
 	Settings         map[string]string  // of this node's server; nil: not known
+	VirtualIP        string             // the address in node.virtual_ip, or ""
 }
 
 // Problem is what is amiss, and what ends that where it is known.
@@ -80,6 +81,7 @@ func Evaluate(facts Facts) Findings {
 	}
 	f.voters(facts.Members)
 	f.failover(facts.Node, facts.Failover, f.durability(facts, settings))
+	f.virtualIP(map[string]string{facts.Node: facts.VirtualIP}, facts.Peers)
 	f.privileged(facts)
 	f.logins(facts)
 	f.settings(settings)

@@ -11,6 +11,8 @@ type PeerCheck struct {
 	// Settings holds global variables of the responder's mysqld by name. Err is why they are unknown.
 	Settings map[string]string `json:"settings"`
 	Err      string            `json:"err"`
+	// VirtualIP is the address in the responder's node.virtual_ip, or "". It is nil from an arbiter or an older release.
+	VirtualIP *string `json:"virtual_ip,omitempty"`
 }
 
 // LoginResult is the result of a test login to another node's mysqld with the replication account.

@@ -54,6 +54,7 @@ func (a *app) doctor(ctx context.Context, file string, all bool) error {
 		found = append(found, checkStateDir(file)...)
 	}
 	found = append(found, checkDaemon(ctx, silence)...)
+	found = append(found, checkFenceUnit(ctx, file)...)
 	found = append(found, answer.Findings...).Sorted()
 	out := doctorOutput{Node: cmp.Or(answer.Node, node), OK: found.OK(), Findings: found}
 	if a.json() {

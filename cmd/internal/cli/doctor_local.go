@@ -99,6 +99,22 @@ func checkDaemon(ctx context.Context, silence error) (f doctor.Findings) {
 	return f
 }
 
+// checkFenceUnit warns if the fence process could not keep the virtual IP while the sidecar is down. Nothing else
+// shows that before it happens.
+func checkFenceUnit(ctx context.Context, file string) (f doctor.Findings) {
+	cfg, err := config.LoadFile(file)
+	if err != nil { // checkFile reports it
+		return nil
+	}
+
+	machine := install.Machine{Run: install.Run}
+	if _, isSet := cfg.VirtualIP(); isSet && machine.FenceCannotRenewVirtualIP(ctx) {
+		f.Warn("virtual-ip", "resilver-fence.service lacks CAP_NET_ADMIN or its drop-in virtual-ip.conf: with automatic failover, the virtual IP expires while the sidecar is down",
+			"run `sudo resilver install` on "+cfg.Node.Name)
+	}
+	return f
+}
+
 // silent says why there is no answer, and what ends that.
 func silent(err error, unit service.UnitState) (text, cure string) {
 	var no *admin.Error

@@ -31,6 +31,7 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	facts := doctor.Facts{Node: s.cfg.Node.Name, Socket: s.cfg.MySQL.Socket, Observe: s.currentConfig().Policy.Mode == config.ModeObserve,
 		Quorum: s.leases.State().Quorum, Role: s.roleOf(s.cfg.Node.Name), MaxBytes: int64(s.currentConfig().Policy.MaxBytes)}
 	facts.Members = len(s.leases.State().Members)
+	facts.VirtualIP = s.virtualIPAddress()
 	facts.State = s.loop.State()
 	facts.UnverifiedReason, facts.NeedsDrill = s.loop.UnverifiedReason()
 	facts.Server = s.server.Observe(ctx)
@@ -87,6 +88,16 @@ func (s *member) configPath() string {
 	}
 	path, _ := filepath.Abs(s.cfg.File()) // on failure, doctor checks the default file
 	return path
+}
+
+// virtualIPAddress returns node.virtual_ip without the interface, which may differ between nodes. It is "" if the key
+// is not set.
+func (s *Sidecar) virtualIPAddress() string {
+	configured, isSet := s.cfg.VirtualIP()
+	if !isSet {
+		return ""
+	}
+	return configured.Addr.String()
 }
 
 func hostOf(address string) string {

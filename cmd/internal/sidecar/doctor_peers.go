@@ -17,6 +17,7 @@ import (
 // its server is set to.
 func (s *Sidecar) peerCheck(ctx context.Context, caller string) (model.PeerCheck, error) {
 	out := s.checkWayBack(ctx, caller)
+	out.VirtualIP = new(s.virtualIPAddress())
 	settings, err := s.doctorSettings(ctx)
 	if err != nil {
 		out.Err = err.Error()

@@ -1,0 +1,48 @@
+package doctor
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// virtualIP warns if the data nodes disagree on node.virtual_ip. Clients would then lose the address when the primary
+// changes. own has this node's address by its name, and is empty on an arbiter.
+func (f *Findings) virtualIP(own map[string]string, peers []Peer) {
+	const id = "virtual-ip"
+	addresses := map[string]string{}
+	maps.Copy(addresses, own)
+
+	var older []string
+	for _, p := range peers {
+		switch {
+		case p.Arbiter:
+		case p.Response != nil && p.Response.VirtualIP != nil:
+			addresses[p.Node] = *p.Response.VirtualIP
+		case p.Response != nil || p.OlderRelease:
+			addresses[p.Node] = ""
+			older = append(older, p.Node)
+		}
+	}
+
+	nodes := slices.Sorted(maps.Keys(addresses))
+	distinct := slices.Compact(slices.Sorted(maps.Values(addresses)))
+	if len(distinct) == 1 && distinct[0] != "" {
+		f.Pass(id, "node.virtual_ip is %s on %s", distinct[0], list(nodes))
+	}
+	if len(distinct) <= 1 {
+		return
+	}
+
+	var values []string
+	for _, node := range nodes {
+		values = append(values, node+" has "+cmp.Or(addresses[node], "none"))
+	}
+	fix := "run `resilver setup --cluster NAME --renew --ssh --virtual-ip ADDRESS` on the host that has the CA directory, " +
+		"or set the same node.virtual_ip on every data node and run `sudo resilver install` on each"
+	if len(older) > 0 {
+		slices.Sort(older)
+		fix = "upgrade resilver on " + list(older) + ", because older releases have no virtual IP; then " + fix
+	}
+	f.Warn(id, "the data nodes disagree on node.virtual_ip, so its clients lose the primary after a switchover or failover: "+list(values), fix)
+}
