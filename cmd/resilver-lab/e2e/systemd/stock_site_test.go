@@ -38,6 +38,7 @@ type site struct {
 	db1, db2, arb *machine
 	bin           string // contains resilver, and an ssh and scp that use the test's own key and known hosts
 	dir           string // where the operator runs setup
+	virtualIP     string // empty if the cluster has none
 }
 
 func newSite(t *testing.T, suite string, e engine) *site {
@@ -46,7 +47,7 @@ func newSite(t *testing.T, suite string, e engine) *site {
 	var err error
 	s.image, err = testmachine.SSHImage(t.Context(), suite, t.Logf)
 	s.must(err)
-	s.net, err = testmachine.NewNetwork(t.Context(), "db1", "db2", "arb")
+	s.net, err = testmachine.NewNetwork(t.Context(), "db1", "db2", "arb", "vip") // no machine has the last address
 	s.must(err)
 	t.Cleanup(func() { s.must(s.net.Remove()) })
 
@@ -104,6 +105,9 @@ func (s *site) start(name string) *machine {
 func (s *site) setupCommand(ctx context.Context, flags ...string) *exec.Cmd {
 	args := []string{"setup", "--cluster", "orders", "--primary", "db1", "--failover", "auto",
 		"db1=" + s.net.Address("db1"), "db2=" + s.net.Address("db2"), "--arbiter", "arb=" + s.net.Address("arb")}
+	if s.virtualIP != "" {
+		args = append(args, "--virtual-ip", s.virtualIP)
+	}
 	return s.command(ctx, append(args, flags...)...)
 }
 
@@ -211,8 +215,37 @@ func (s *site) awaitProtection() (primary, replica *machine) {
 // writer inserts rows on whichever server accepts them, and remembers those that were acknowledged.
 type writer struct {
 	load
-	servers map[string]*sql.DB
-	stop    func()
+	servers  map[string]*sql.DB
+	stop     func()
+	password string
+	lastID   atomic.Int64
+}
+
+// executor is a connection or a pool.
+type executor interface {
+	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
+}
+
+// insert writes a new row, and remembers it if it is acknowledged.
+func (w *writer) insert(ctx context.Context, db executor) error {
+	id := w.lastID.Add(1)
+	if _, err := db.ExecContext(ctx, "INSERT INTO app.writes VALUES (?)", id); err != nil {
+		return err
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.acked = append(w.acked, id)
+	return nil
+}
+
+// open returns a connection pool of the application.
+func (s *site) open(password, address string) *sql.DB {
+	s.t.Helper()
+	db, err := sql.Open("mysql", fmt.Sprintf("app:%s@tcp(%s:3306)/?timeout=1s&readTimeout=3s", password, address))
+	s.must(err)
+	s.t.Cleanup(func() { _ = db.Close() })
+	return db
 }
 
 // startWriter creates the application on the primary. Its account cannot bypass read_only.
@@ -222,26 +255,17 @@ func (s *site) startWriter(primary *machine) *writer {
 	primary.sql("CREATE DATABASE app; CREATE TABLE app.writes (id BIGINT PRIMARY KEY); CREATE TABLE app.faults (id INT PRIMARY KEY, note TEXT);" +
 		"CREATE USER app@'%' IDENTIFIED BY '" + password + "'; GRANT SELECT, INSERT ON app.* TO app@'%'")
 
-	w := &writer{servers: map[string]*sql.DB{}}
+	w := &writer{servers: map[string]*sql.DB{}, password: password}
 	for _, name := range []string{"db1", "db2"} {
-		db, err := sql.Open("mysql", fmt.Sprintf("app:%s@tcp(%s:3306)/?timeout=1s&readTimeout=3s", password, s.net.Address(name)))
-		s.must(err)
-		s.t.Cleanup(func() { _ = db.Close() })
-		w.servers[name] = db
+		w.servers[name] = s.open(password, s.net.Address(name))
 	}
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(s.t.Context()))
 	var all errgroup.Group
-	var lastID atomic.Int64
 	for _, db := range w.servers {
 		all.Go(func() error {
 			for retry.Wait(ctx, 50*time.Millisecond) == nil {
-				id := lastID.Add(1)
-				if _, err := db.ExecContext(ctx, "INSERT INTO app.writes VALUES (?)", id); err == nil {
-					w.mu.Lock()
-					w.acked = append(w.acked, id)
-					w.mu.Unlock()
-				}
+				_ = w.insert(ctx, db) // only the primary accepts it
 			}
 			return nil
 		})

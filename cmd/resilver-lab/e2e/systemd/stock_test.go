@@ -13,9 +13,10 @@ import (
 
 var overSSH = []string{"--ssh"}
 
-// TestStockMariaDB: the arbiter's host has no database server.
+// TestStockMariaDB: the arbiter's host has no database server, and the cluster has a virtual IP.
 func TestStockMariaDB(t *testing.T) {
 	s := newSite(t, "bookworm", mariadb)
+	s.virtualIP = s.net.Address("vip")
 	s.arb.sh("systemctl stop mariadb.socket mariadb.service; dpkg --remove mariadb-server 2>&1")
 	for _, m := range []*machine{s.db1, s.db2} { // only the image enables the socket, which would bypass bind-address
 		m.sh("systemctl disable --now mariadb.socket 2>&1; systemctl restart mariadb.service")
@@ -90,6 +91,9 @@ func (s *site) formsAndSurvives() {
 		if m == primary { // the command still names db1, but db2 is the primary now
 			s.setup(0, overSSH, "db2 is the primary", "db1 replicates")
 		}
+	}
+	if s.virtualIP != "" {
+		s.servesVirtualIP(w)
 	}
 	s.uninstallsArbiter()
 	s.addsArbiter()
