@@ -59,11 +59,12 @@ func (v VirtualIP) String() string {
 	return v.Addr.String() + " dev " + v.Device
 }
 
-// IsCoveredBy reports whether a mysqld with this bind_address accepts connections to the address.
-func (v VirtualIP) IsCoveredBy(bindAddress string) bool {
+// IsCoveredBy reports whether a mysqld with this bind_address accepts connections to the address. On MySQL "::"
+// includes IPv4, and on MariaDB it does not.
+func (v VirtualIP) IsCoveredBy(bindAddress string, mariadb bool) bool {
 	for entry := range strings.SplitSeq(bindAddress, ",") {
 		entry = strings.TrimSpace(entry)
-		if entry == "" || entry == "*" || entry == "::" {
+		if entry == "" || entry == "*" || entry == "::" && !mariadb {
 			return true
 		}
 		if addr, err := netip.ParseAddr(entry); err == nil && (addr == v.Addr || addr.IsUnspecified() && addr.Is4() == v.Addr.Is4()) {

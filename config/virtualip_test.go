@@ -39,9 +39,12 @@ func TestVirtualIPIsCoveredBy(t *testing.T) {
 		"db1":                  {false, false},
 		"10.0.0.11,10.0.0.100": {true, false},
 	} {
-		if got := [2]bool{v4.IsCoveredBy(bindAddress), v6.IsCoveredBy(bindAddress)}; got != want {
+		if got := [2]bool{v4.IsCoveredBy(bindAddress, false), v6.IsCoveredBy(bindAddress, false)}; got != want {
 			t.Errorf("bind_address=%s covers IPv4 and IPv6: %v, want %v", bindAddress, got, want)
 		}
+	}
+	if v4.IsCoveredBy("::", true) || !v6.IsCoveredBy("::", true) {
+		t.Error("on MariaDB, bind_address=:: covers only IPv6")
 	}
 }
 

@@ -48,10 +48,7 @@ func (p *planner) coversVirtualIP(bindAddress string) bool {
 	if !isSet {
 		return true
 	}
-	if bindAddress == "::" && p.Server.mariadb() {
-		return virtualIP.Addr.Is6()
-	}
-	return virtualIP.IsCoveredBy(bindAddress)
+	return virtualIP.IsCoveredBy(bindAddress, p.Server.mariadb())
 }
 
 // choseListenAddress reports whether this bind_address is from an earlier installation, in a file that nobody has

@@ -92,7 +92,7 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 		return failed(state.OneLine(err.Error()), "check the network interface on "+node+"; resilver keeps retrying")
 	}
 
-	if obs := s.lastObservation(); obs.Reachable && !configured.IsCoveredBy(obs.BindAddress) {
+	if obs := s.lastObservation(); obs.Reachable && !configured.IsCoveredBy(obs.BindAddress, obs.Flavor == "mariadb") {
 		return failed("mysqld does not listen on it", "set `bind_address=*` in the option file on "+node+", and restart mysqld")
 	}
 	return nil
