@@ -118,7 +118,8 @@ func (l *proxyLab) switchovers(t *testing.T) {
 // for an explicit value too, so the application needs no change.
 func (l *proxyLab) autoIncrement(t *testing.T) {
 	setDelay := func(statements int) {
-		must(t, l.proxy.SQL(t.Context(), fmt.Sprint("SET mysql-auto_increment_delay_multiplex = ", statements), "LOAD MYSQL VARIABLES TO RUNTIME"))
+		must(t, l.proxy.SQL(t.Context(), fmt.Sprint("SET mysql-auto_increment_delay_multiplex = ", statements),
+			"LOAD MYSQL VARIABLES TO RUNTIME", "SAVE MYSQL VARIABLES TO DISK"))
 	}
 	must(t, l.primary(t).SQL(t.Context(), "ALTER TABLE lab.writes MODIFY id BIGINT UNSIGNED NOT NULL AUTO_INCREMENT"))
 	setDelay(0)
