@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"resilver/config/quote"
 	"resilver/healing/node/sandbox"
 )
 
@@ -75,7 +76,7 @@ func (p *planner) refuseListenAddress(context.Context) error {
 	options := "`bind_address=*`"
 	if bindsOneAddress(planned) && sandbox.ParseOptions(p.Server.StartupOptions)["report_host"] == "" {
 		// The other nodes would otherwise fall back to the server's host name, which they may be unable to resolve.
-		options += " and `report_host=" + planned + "`"
+		options += " and `report_host=" + quote.Line(planned) + "`"
 	}
 	virtualIP, _ := p.Config.VirtualIP()
 	return fmt.Errorf("mysqld's options set bind_address=%s, so it does not listen on the virtual IP %s. Fix: replace that option with %s on %s; "+

@@ -87,7 +87,7 @@ func (p *planner) refuseInterface(virtualIP config.VirtualIP) error {
 	}
 
 	withInterface := virtualIP.Addr.String() + " dev INTERFACE"
-	change := "set `" + virtualIPKey + ": " + withInterface + "` in " + bundle.ConfigDir + bundle.ConfigFile
+	change := "set `" + virtualIPKey + ": " + quote.YAML(withInterface) + "` in " + bundle.ConfigDir + bundle.ConfigFile
 	if p.Bundle != nil && p.Bundle.VirtualIP != "" {
 		change = "run `resilver setup` with `--virtual-ip " + quote.Shell(withInterface) + "`"
 		if p.installed {
@@ -163,10 +163,10 @@ func (p *planner) uninstallVirtualIP() (warning string) {
 
 	prefix := fmt.Sprintf("%s/%d", virtualIP.Addr, virtualIP.Addr.BitLen())
 	if p.Config.MySQL.Service.Kind != config.ServiceSystemd {
-		p.Notes = append(p.Notes, "the virtual IP, if you started the sidecar yourself and it still runs: stop it, then run `ip address delete "+prefix+" dev INTERFACE`")
+		p.Notes = append(p.Notes, "the virtual IP, if you started the sidecar yourself and it still runs: stop it, then run `ip address delete "+quote.Shell(prefix)+" dev INTERFACE`")
 	}
 	return fmt.Sprintf("this node holds the virtual IP %s. Uninstalling removes the address and disconnects its clients. "+
 		"They cannot reconnect unless another node becomes the primary. "+
 		"To avoid that, first run `resilver switch`, or point the applications at this node's own address. "+
-		"To put the address back afterwards, until the next reboot, run `ip address add %s dev INTERFACE`", virtualIP.Addr, prefix)
+		"To put the address back afterwards, until the next reboot, run `ip address add %s dev INTERFACE`", virtualIP.Addr, quote.Shell(prefix))
 }

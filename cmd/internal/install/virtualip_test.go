@@ -153,7 +153,7 @@ func TestAdoptVirtualIP(t *testing.T) {
 
 func TestRefuseVirtualIP(t *testing.T) {
 	h := newFakeHost(t)
-	for cause, fix := range map[error]string{vip.ErrNoInterface: "node.virtual_ip: 192.0.2.100 dev INTERFACE", vip.ErrNotOurs: "keepalived"} {
+	for cause, fix := range map[error]string{vip.ErrNoInterface: `node.virtual_ip: "192.0.2.100 dev INTERFACE"`, vip.ErrNotOurs: "keepalived"} {
 		h.err = cause
 		if err := h.planner(testVirtualIP).refuseVirtualIP(t.Context()); err == nil || !strings.Contains(err.Error(), fix) {
 			t.Errorf("%v: got %v", cause, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/config/secret"
 )
 
@@ -105,7 +106,7 @@ func (a *sqlAdmin) checkNotMonitored(ctx context.Context) error {
 
 	if count > 0 {
 		return refusalError{fmt.Errorf("mysql_replication_hostgroups lists one of the hostgroups %s, so ProxySQL's monitor would undo resilver's changes. "+
-			"Fix: in ProxySQL's admin interface, run `DELETE %s; LOAD MYSQL SERVERS TO RUNTIME; SAVE MYSQL SERVERS TO DISK;`", a.hostgroupList(), from)}
+			"Fix: in ProxySQL's admin interface, run `DELETE %s; LOAD MYSQL SERVERS TO RUNTIME; SAVE MYSQL SERVERS TO DISK;`", a.hostgroupList(), quote.Line(from))}
 	}
 	return nil
 }

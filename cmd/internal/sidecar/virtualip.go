@@ -6,6 +6,7 @@ import (
 	"log/slog"
 
 	"resilver/config"
+	"resilver/config/quote"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/vip"
 	"resilver/watchdog/state"
@@ -87,7 +88,7 @@ func (s *Sidecar) virtualIPConditions() []state.Condition {
 			"check node.virtual_ip on "+node+"; if it is right, remove the address from the network configuration and from other failover tools")
 	case errors.Is(err, vip.ErrNoInterface):
 		return failed(vip.ErrNoInterface.Error(),
-			"check node.virtual_ip on "+node+"; for an address outside the subnet, name the interface, as in `"+address+" dev eth0`")
+			"check node.virtual_ip on "+node+"; for an address outside the subnet, name the interface, as in `"+quote.YAML(address+" dev eth0")+"`")
 	case err != nil:
 		return failed(state.OneLine(err.Error()), "check the network interface on "+node+"; resilver keeps retrying")
 	}
