@@ -24,6 +24,9 @@ import (
 // virtualIPIncidents follow an application that knows only the virtual IP. Throughout each, no two nodes may have it.
 func virtualIPIncidents() []incident {
 	failover := outcome{newPrimary: true, downtime: failoverDowntime}
+	// A commit that a replica had acknowledged before the freeze gets its OK after the thaw, which looks like a second
+	// writer. The event checks for a real one instead.
+	frozen := outcome{newPrimary: true, downtime: failoverDowntime, twoWriters: true}
 	undisturbed := outcome{downtime: noStall}
 	mariadb, mysql := []string{lab.MariaDB}, []string{lab.MySQL}
 
@@ -31,11 +34,11 @@ func virtualIPIncidents() []incident {
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).switchovers, incident{name: "R1-switchover", want: outcome{newPrimary: true, downtime: noStall}}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).primaryDies, incident{name: "R1-death", want: failover}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partition, incident{name: "R1-partition", want: failover}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{name: "R1-frozen", want: failover}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{name: "R1-frozen", want: frozen}),
 		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).switchovers, incident{name: "R1-ipv6-switchover", engines: mariadb, want: outcome{newPrimary: true, downtime: noStall}}),
-		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).freeze, incident{name: "R1-ipv6-frozen", engines: mysql, want: failover}),
+		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).freeze, incident{name: "R1-ipv6-frozen", engines: mysql, want: frozen}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{
-			name: "R1-frozen-shortest-lease", engines: mariadb, want: failover, policy: map[string]string{"policy.failover_after": "5s"},
+			name: "R1-frozen-shortest-lease", engines: mariadb, want: frozen, policy: map[string]string{"policy.failover_after": "5s"},
 		}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partitionWithoutSidecar, incident{name: "R1-partition-without-sidecar", engines: mariadb, want: failover}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "R1-sidecar-restart", engines: mysql, want: undisturbed}),
@@ -206,13 +209,22 @@ func (r *virtualIPRun) partitionWithoutSidecar() {
 }
 
 func (r *virtualIPRun) freeze() {
-	r.failsOver(func() { must(r.t, r.db1.FreezeProcesses()) })
+	var frozenAt time.Time
+	r.failsOver(func() {
+		must(r.t, r.db1.FreezeProcesses())
+		frozenAt = time.Now()
+	})
 
 	// The processes wake up believing that they are the primary.
 	thawed := time.Now()
 	must(r.t, r.db1.ThawProcesses())
 	r.pause(3 * time.Second)
 	r.requireNoErrors(thawed, "after the former primary woke up")
+	for _, commit := range r.clients.Commits() {
+		if commit.Node == r.db1.Name && commit.Sent.After(frozenAt.Add(100*time.Millisecond)) { // a signal takes a moment
+			r.t.Errorf("db1 acknowledged a write that was sent after it froze: %+v", commit)
+		}
+	}
 }
 
 func (r *virtualIPRun) requireNoErrors(since time.Time, when string) {
