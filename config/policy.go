@@ -56,24 +56,25 @@ const leastFailoverAfter = 5 * time.Second
 // what it may be in checkPolicy, and its line for the manual in deploy/resilver.example.yaml.
 // The tag shared is explained at Shared.
 type Policy struct {
-	Mode               string        `yaml:"mode" shared:"yes"`
-	BrokenFor          time.Duration `yaml:"broken_for" shared:"yes"`
-	Cooldown           time.Duration `yaml:"cooldown" shared:"yes"`
-	Budget             Budget        `yaml:"budget"`
-	KeepServing        int           `yaml:"keep_serving" shared:"yes"` // healthy nodes, the primary included
-	MaxBytes           Size          `yaml:"max_bytes" shared:"yes"`    // 0: no limit
-	SystemicWindow     time.Duration `yaml:"systemic_window" shared:"yes"`
-	Errant             string        `yaml:"errant" shared:"yes"`
-	ErrantConfirm      time.Duration `yaml:"errant_confirm" shared:"yes"`
-	FormerPrimary      string        `yaml:"former_primary" shared:"yes"`
-	Follow             string        `yaml:"follow" shared:"yes"`
-	OpenPrimary        string        `yaml:"open_primary" shared:"yes"`
-	Failover           string        `yaml:"failover" shared:"yes"`
-	FailoverAfter      time.Duration `yaml:"failover_after" shared:"yes"`
-	FailoverAfterStall time.Duration `yaml:"failover_after_stall" shared:"yes"`
-	DrainTimeout       time.Duration `yaml:"drain_timeout" shared:"yes"`
-	SemiSync           string        `yaml:"semi_sync" shared:"yes"`
-	Drill              string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
+	Mode                 string        `yaml:"mode" shared:"yes"`
+	BrokenFor            time.Duration `yaml:"broken_for" shared:"yes"`
+	Cooldown             time.Duration `yaml:"cooldown" shared:"yes"`
+	Budget               Budget        `yaml:"budget"`
+	KeepServing          int           `yaml:"keep_serving" shared:"yes"` // healthy nodes, the primary included
+	MaxBytes             Size          `yaml:"max_bytes" shared:"yes"`    // 0: no limit
+	SystemicWindow       time.Duration `yaml:"systemic_window" shared:"yes"`
+	Errant               string        `yaml:"errant" shared:"yes"`
+	ErrantConfirm        time.Duration `yaml:"errant_confirm" shared:"yes"`
+	FormerPrimary        string        `yaml:"former_primary" shared:"yes"`
+	Follow               string        `yaml:"follow" shared:"yes"`
+	OpenPrimary          string        `yaml:"open_primary" shared:"yes"`
+	Failover             string        `yaml:"failover" shared:"yes"`
+	FailoverAfter        time.Duration `yaml:"failover_after" shared:"yes"`
+	FailoverAfterStall   time.Duration `yaml:"failover_after_stall" shared:"yes"`
+	DrainTimeout         time.Duration `yaml:"drain_timeout" shared:"yes"`
+	SwitchoverOnShutdown bool          `yaml:"switchover_on_shutdown" shared:"yes"`
+	SemiSync             string        `yaml:"semi_sync" shared:"yes"`
+	Drill                string        `yaml:"drill" shared:"yes"` // see DrillSchedule; empty: never
 	// Errors are cures by the number of a replication error.
 	Errors map[string]string `yaml:"errors" shared:"yes"`
 }

@@ -39,7 +39,7 @@ func bySetup(path string, value *yaml.Node) bool {
 		return uncommented && value.Value == FormerPrimaryReadOnly
 	case "policy.open_primary":
 		return uncommented && value.Value == OpenPrimaryAuto
-	case "policy.failover":
+	case "policy.failover", "policy.switchover_on_shutdown":
 		return uncommented
 	case "policy.semi_sync":
 		// A node cannot pin this key, because `config set` is the way to unblock commits under strict.

@@ -35,6 +35,17 @@ func LoadStateDir(path string) (string, Log, error) {
 	return cfg.StateDir, cfg.Log, problems.err()
 }
 
+// AdminSocketIn returns admin.socket of a file that may have errors in other keys. It returns the default if the file
+// cannot be read.
+func AdminSocketIn(path string) string {
+	cfg := Default()
+	if data, err := os.ReadFile(path); err == nil {
+		cfg.origin = origin{file: path, at: map[string]position{}}
+		_, _ = cfg.parse(data) // keys that cannot be parsed keep their defaults
+	}
+	return cfg.Admin.Socket
+}
+
 // StateDirsIn returns all that the state directory may be by a file that
 // LoadStateDir refuses: every absolute path that a line of it gives to
 // state_dir, and the default where the word is not in the file at all. Nothing

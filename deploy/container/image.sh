@@ -21,6 +21,8 @@ if [ ! -e deploy/secrets ] && [ ! -e deploy/.env ]; then
 			RESILVER_POLICY_FAILOVER=auto
 			# Managed semi-sync, so that a failover loses no acknowledged write.
 			RESILVER_POLICY_SEMI_SYNC=auto
+			# Stopping the primary's container first hands its role to a replica.
+			RESILVER_POLICY_SWITCHOVER_ON_SHUTDOWN=true
 		END
 		echo "the Compose project is named $name (set in deploy/.env)"
 		if docker volume inspect deploy_db1 >/dev/null 2>&1; then

@@ -157,6 +157,12 @@ func (c *Client) Switchover(ctx context.Context, o model.SwitchoverRequest) (out
 	return out, err
 }
 
+// PrepareShutdown announces that mysqld is about to be stopped, and returns when it may be.
+func (c *Client) PrepareShutdown(ctx context.Context) (out model.ShutdownResult, err error) {
+	err = c.post(ctx, "before-stop", struct{}{}, &out)
+	return out, err
+}
+
 // SetWritable opens the node's server as the primary.
 func (c *Client) SetWritable(ctx context.Context, r SetWritableRequest) error {
 	return c.post(ctx, "open", r, nil)

@@ -45,6 +45,8 @@ type Daemon interface {
 	// Switchover makes another node the primary, or says whether it would; SetWritable opens this one as that.
 	Switchover(ctx context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error)
 	SetWritable(ctx context.Context, r SetWritableRequest, by string) error
+	// PrepareShutdown returns when mysqld may be stopped; see policy.switchover_on_shutdown.
+	PrepareShutdown(ctx context.Context) (model.ShutdownResult, error)
 	// Nodes are the sidecars, and until when their certificates are good.
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error

@@ -148,6 +148,7 @@ func (s *Server) routes() http.Handler {
 		}, by)
 	})
 	act("/v1/switch", weighRoute, answering(d.Switchover))
+	act("/v1/before-stop", weighRoute, func(r *http.Request, _ string) (any, error) { return d.PrepareShutdown(r.Context()) })
 	act("/v1/open", memberRoute, change(d.SetWritable))
 	look("/v1/nodes", func(r *http.Request, _ string) (any, error) { return d.Nodes(r.Context()) })
 	act("/v1/node/remove", memberRoute, change(d.RemoveNode))

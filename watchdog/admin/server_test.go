@@ -137,6 +137,10 @@ func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, by str
 	return model.SwitchoverResult{}, d.note("switch to %s plan %v override %v by %s", o.To, o.DryRun, o.Override, by)
 }
 
+func (d *daemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
+	return model.ShutdownResult{}, d.note("prepare the shutdown")
+}
+
 func (d *daemon) SetWritable(_ context.Context, r SetWritableRequest, by string) error {
 	return d.note("open without a majority %v by %s", r.NoMajority, by)
 }

@@ -12,6 +12,8 @@ type Candidacy struct {
 	Diverged bool `json:"diverged,omitempty"`
 	// Skipped is only checked on a replica that the primary has refused and that is not Diverged.
 	Skipped SkippedPosition `json:"skipped,omitzero"`
+	// Stopping means that the service manager is about to stop this node's mysqld.
+	Stopping bool `json:"stopping,omitempty"`
 }
 
 // SkippedPosition describes a MariaDB replica whose gtid_slave_pos claims transactions that it never applied. The

@@ -49,6 +49,16 @@ type SwitchoverRequest struct {
 	// Proposal is set only by a primary that steps down, in its request to the replica that coordinates the failover.
 	// It is the record that starts the failover.
 	Proposal *state.PrimaryRecord `json:"proposal,omitempty" tell:"-"`
+	// ForShutdown is set by the primary's own sidecar if its mysqld is about to be stopped. It shortens the waits.
+	ForShutdown bool `json:"-"`
+}
+
+// ShutdownResult is what a sidecar has done before a planned stop of its mysqld. It is empty on a replica, and
+// without policy.switchover_on_shutdown.
+type ShutdownResult struct {
+	Switchover *SwitchoverResult `json:"switchover,omitempty"`
+	// Reason is why this node is still the primary.
+	Reason string `json:"reason,omitempty"`
 }
 
 // SwitchoverResult is the outcome of a switchover, or the plan of a dry run.

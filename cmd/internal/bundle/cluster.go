@@ -43,6 +43,8 @@ type Cluster struct {
 	Failover string `yaml:"failover,omitempty"`
 	// SemiSync is policy.semi_sync in its bundles; empty unless the cluster was created with automatic failover.
 	SemiSync string `yaml:"semi_sync,omitempty"`
+	// SwitchoverOnShutdown is policy.switchover_on_shutdown in its bundles; it is set together with SemiSync.
+	SwitchoverOnShutdown bool `yaml:"switchover_on_shutdown,omitempty"`
 	// Mode is policy.mode in its bundles; empty means observe.
 	Mode string `yaml:"mode,omitempty"`
 	// VirtualIP is node.virtual_ip of the data nodes, or [NoVirtualIP]; empty if setup was never given one.
@@ -323,6 +325,9 @@ cluster:
 	}
 	if c.SemiSync != "" {
 		text += "  semi_sync: " + c.SemiSync + "\n"
+	}
+	if c.SwitchoverOnShutdown {
+		text += "  switchover_on_shutdown: true\n"
 	}
 	return text, nil
 }

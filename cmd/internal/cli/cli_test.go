@@ -166,6 +166,10 @@ func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ stri
 	return s, d.note("switch to %q, plan %v, override %v", o.To, o.DryRun, o.Override)
 }
 
+func (d *daemon) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
+	return model.ShutdownResult{}, d.note("prepare the shutdown")
+}
+
 func (d *daemon) SetWritable(_ context.Context, r admin.SetWritableRequest, _ string) error {
 	return d.note("open, no majority %v", r.NoMajority)
 }

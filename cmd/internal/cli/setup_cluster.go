@@ -129,6 +129,7 @@ func (a *app) createCluster(ctx context.Context, f setupFlags, nodes []bundle.No
 	}
 	if cluster.Failover == config.FailoverAuto {
 		cluster.SemiSync = config.SemiSyncAuto
+		cluster.SwitchoverOnShutdown = true
 	}
 	return cluster, cluster.Create(ctx)
 }

@@ -104,6 +104,11 @@ func (a *app) supervise(ctx context.Context, file string, command []string, user
 		return err
 	}
 	defer sidecar.StartStandby(ctx, stateDir, a.logger(log))()
+
+	ctx, release := sidecar.DelayCancel(ctx, func(ctx context.Context) {
+		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(file), a.logger(log))
+	})
+	defer release()
 	if err := s.Run(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		return err
 	}
@@ -123,6 +128,7 @@ func (a *app) fenceCommand() *cobra.Command {
 				return err
 			}
 			if beforeStop {
+				sidecar.RequestShutdownSwitchover(c.Context(), config.AdminSocketIn(file), a.logger(log))
 				sidecar.BeforeStop(stateDir, a.logger(log))
 				return nil
 			}
@@ -132,7 +138,7 @@ func (a *app) fenceCommand() *cobra.Command {
 		},
 	}
 	configFlag(c, &file)
-	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare a semi-sync primary for its shutdown and exit; run it only right before mysqld is stopped")
+	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare mysqld for its shutdown, with a switchover if the policy asks for one, and exit; run it only right before mysqld is stopped")
 	return c
 }
 

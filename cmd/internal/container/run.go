@@ -61,7 +61,10 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	// The switchover needs the sidecar, the supervisor and mysqld, so none of them is told to stop before it.
+	ctx, cancel := sidecar.DelayCancel(ctx, func(ctx context.Context) {
+		sidecar.RequestShutdownSwitchover(ctx, n.cfg.Admin.Socket, o.Logger)
+	})
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	defer cancel()

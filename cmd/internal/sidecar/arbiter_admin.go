@@ -100,3 +100,7 @@ func (a arbiterAPI) Scan(context.Context) (model.ScanStatus, error) {
 func (a arbiterAPI) BeginScan(context.Context, admin.ScanRequest, string) (model.ScanStatus, error) {
 	return model.ScanStatus{}, a.needsDataNode()
 }
+
+func (a arbiterAPI) PrepareShutdown(context.Context) (model.ShutdownResult, error) {
+	return model.ShutdownResult{}, a.needsDataNode()
+}

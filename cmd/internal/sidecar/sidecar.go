@@ -10,6 +10,7 @@
 //   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - admin.go: the admin socket; status.go, history.go, nodes.go and doctor.go serve the commands of those names
+//   - shutdown.go: the switchover before a planned stop of mysqld
 //   - peerapi.go: requests from other sidecars
 //   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
 package sidecar
@@ -25,6 +26,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
 	"resilver/cmd/internal/clustersecret"
@@ -127,6 +129,7 @@ type Sidecar struct {
 
 	follower func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
+	shutdowns    singleflight.Group // see prepareShutdown
 	primaryCrash primaryCrash
 	disk         boundedDisk
 }
@@ -174,6 +177,8 @@ func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 
 // Run watches and heals until ctx ends, or until a part cannot go on.
 func (s *Sidecar) Run(ctx context.Context) (err error) {
+	ctx, release := DelayCancel(ctx, s.prepareHostShutdown)
+	defer release()
 	defer func() { err = errors.Join(err, s.stop()) }()
 	if err := s.joinCluster(ctx, s.handlers()); err != nil {
 		return err

@@ -2,11 +2,13 @@ package mysqld
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
+	"resilver/healing/node/service"
 	"resilver/watchdog/state"
 )
 
@@ -20,7 +22,8 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 // either its service manager or its own options.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var added []string
-	if status, err := m.Service.Status(ctx); err == nil && status.SupportsReadOnlyStart {
+	status, err := m.Service.Status(ctx)
+	if (err == nil || errors.Is(err, service.ErrHostShuttingDown)) && status.SupportsReadOnlyStart {
 		added = []string{"--read_only=ON"}
 	}
 	by, err := m.startOptionOrigins(ctx, obs, sandbox.ReadOnly, added...)

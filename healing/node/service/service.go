@@ -70,7 +70,7 @@ type Status struct {
 
 // Service is the manager of this node's mysqld.
 type Service interface {
-	// Status fails with ErrHostShuttingDown where the manager says so.
+	// Status fails with ErrHostShuttingDown where the manager says so. SupportsReadOnlyStart is then still valid.
 	Status(ctx context.Context) (Status, error)
 	// InhibitStart makes sure that mysqld, once it has ended, is not started again
 	// before Start. It does not end a running one.

@@ -34,8 +34,9 @@ type SystemdOptions struct {
 // that would start the unit again on the first connection, which are stopped
 // with it.
 type Systemd struct {
-	o    SystemdOptions
-	last atomic.Pointer[unit] // as mayConnect read it last
+	o          SystemdOptions
+	last       atomic.Pointer[unit] // as mayConnect read it last
+	stopDelays atomic.Int32         // callers of AllowConnectionsDuringStop that are not done
 }
 
 const (
@@ -86,10 +87,11 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 		if err != nil {
 			return err
 		}
+		u, err := unitOf(ctx, c, s.o.Unit)
+		st.SupportsReadOnlyStart = u.closesBy(ReadOnlyEnvPath(filepath.Dir(s.o.HoldFile)))
 		if state.Value.Value() == "stopping" {
 			return ErrHostShuttingDown
 		}
-		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
 		}

@@ -37,7 +37,7 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 			return err
 		}
 		s.last.Store(&u)
-		if !u.ends() {
+		if !u.ends() || s.stopIsDelayed(&u) {
 			return nil
 		}
 		sockets, err := activeOf(ctx, c, u.triggers)
@@ -45,13 +45,27 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 		return err
 	})
 	if err != nil {
-		asleep = s.last.Load().asleep()
+		last := s.last.Load()
+		asleep = last.asleep() && !s.stopIsDelayed(last)
 		s.o.Logger.Debug("cannot determine whether a connection would start mysqld", "believed", asleep, "error", err)
 	}
 	if asleep {
 		return ErrWouldSocketActivate
 	}
 	return nil
+}
+
+// AllowConnectionsDuringStop is for a caller that the unit's ExecStop command waits for. Until done is called,
+// mysqld will not be signalled, so connecting to it is safe although the unit is stopping.
+func (s *Systemd) AllowConnectionsDuringStop() (done func()) {
+	s.stopDelays.Add(1)
+	return func() { s.stopDelays.Add(-1) }
+}
+
+// stopIsDelayed reports whether mysqld still runs because ExecStop waits for this process. systemd also runs ExecStop
+// after mysqld has exited.
+func (s *Systemd) stopIsDelayed(u *unit) bool {
+	return s.stopDelays.Load() > 0 && u.sub == subStop && u.pid != 0
 }
 
 // ends says that no server accepts a connection, or soon none will.

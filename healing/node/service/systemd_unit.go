@@ -30,6 +30,7 @@ const (
 
 	subAutoRestart = "auto-restart"
 	subStart       = "start"
+	subStop        = "stop" // the ExecStop commands run, and the main process has not been signalled
 
 	resultSuccess       = "success"
 	resultExecCondition = "exec-condition"

@@ -154,6 +154,13 @@ func lockHeld(c *Candidate) Finding {
 	return finding
 }
 
+func (*planner) checkStopping(c *Candidate) Finding {
+	if !c.Stopping {
+		return Finding{}
+	}
+	return Finding{Value: "stopping", Reason: "mysqld on " + c.Name + " is being stopped", Fix: "wait until it has restarted"}
+}
+
 // checkPause fails if resilver is paused on the replica, unless the operator has named it.
 func (p *planner) checkPause(c *Candidate) Finding {
 	if c.PausedBy == "" || p.Request.To == c.Name {

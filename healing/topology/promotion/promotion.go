@@ -65,7 +65,7 @@ type Node struct {
 	WillRepoint bool
 	// RepointErrors holds, by candidate, why it could not replicate from that one, if that was tried.
 	RepointErrors map[string]string
-	// PausedBy names who has paused resilver on this node alone.
+	// PausedBy names who has paused resilver on this node alone. It is empty in an operator's switchover.
 	PausedBy string
 	// PromotionFailure is why an attempt to promote it has just failed.
 	PromotionFailure string

@@ -111,8 +111,9 @@ var defects = map[string]struct {
 	"a drill": {func(db2, _ *Node) {
 		db2.Report.Progress = &state.Progress{Trigger: state.TriggerDrill, Step: state.StepStage}
 	}, [3]string{refused, first, first}},
-	"a pause":     {func(db2, _ *Node) { db2.PausedBy = "ann" }, [3]string{first, refused, first}},
-	"errant data": {func(db2, _ *Node) { db2.Observation.Executed += ",0-2-101" }, [3]string{refused, refused, first}},
+	"a pause":        {func(db2, _ *Node) { db2.PausedBy = "ann" }, [3]string{refused, refused, first}},
+	"a planned stop": {func(db2, _ *Node) { db2.Stopping = true }, [3]string{refused, second, refused}},
+	"errant data":    {func(db2, _ *Node) { db2.Observation.Executed += ",0-2-101" }, [3]string{refused, refused, first}},
 	"GTIDs with the primary's id that it never had": {func(db2, _ *Node) { db2.Observation.Executed, db2.Diverged = "0-1-999999", true }, [3]string{refused, refused, first}},
 	"errant GTIDs without data": {func(db2, _ *Node) {
 		db2.Observation.Executed, db2.Dataless.GTIDs = primaryGTIDs+",0-2-101", "0-2-101"

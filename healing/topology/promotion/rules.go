@@ -65,7 +65,7 @@ var rules = []rule{
 	{
 		guard:    GuardCandidate,
 		check:    (*planner).checkPause,
-		severity: severities{Switchover: ignored, Failover: refuses, Advice: ignored},
+		severity: severities{Switchover: refuses, Failover: refuses, Advice: ignored},
 	},
 	{
 		guard:    GuardCandidate,
@@ -91,6 +91,11 @@ var rules = []rule{
 		guard:    "semi-sync",
 		check:    (*planner).checkSemiSyncReplicas,
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    GuardCandidate,
+		check:    (*planner).checkStopping,
+		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: refuses},
 	},
 	{
 		guard:    GuardCandidate,

@@ -19,7 +19,12 @@ func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	if err != nil {
 		r.opts.Logger.Debug("cannot look for locks that block a promotion", "error", err)
 	}
-	return model.Candidacy{Priority: r.opts.Priority, Lock: lock, Diverged: r.savedSnapshot.Load().Diverged}
+	return model.Candidacy{
+		Priority: r.opts.Priority,
+		Lock:     lock,
+		Diverged: r.savedSnapshot.Load().Diverged,
+		Stopping: r.plannedStop.pending(),
+	}
 }
 
 // cluster builds the ranking input for a switchover. repointErrors accumulates, across calls, why a node could not
@@ -64,6 +69,9 @@ func (f *switchoverFacts) cluster(
 			PrimarySettings: status.PrimarySettings,
 			WillRepoint:     status.WillRepoint,
 			RepointErrors:   repointErrors[name],
+		}
+		if pause, paused := pauseOf(f.consensus.Pauses, name); paused && req.ForShutdown { // no operator chooses here
+			node.PausedBy = cmp.Or(pause.By, "an operator")
 		}
 		switch {
 		case name != f.self && err != nil:

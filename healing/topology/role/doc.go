@@ -81,6 +81,8 @@
 //
 // arbiter.go is the part of a node without mysqld, which counts towards the quorum and is never a candidate.
 //
+// shutdown.go hands the role over before a planned stop of mysqld.
+//
 // dispatch.go routes an operator's `resilver switch`. readonly.go and readonly_replica.go set a server read-only
 // that is writable although it is not the primary. confirm.go checks the record with a quorum after mysqld starts,
 // and discovery.go finds a primary that resilver did not promote.

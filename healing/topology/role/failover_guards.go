@@ -140,13 +140,16 @@ func (p *failoverPlan) checkAutomaticAllowed() (value, reason, hint string) {
 
 // pauseFor returns a pause that applies to the node, whether its own or cluster-wide.
 func (p *failoverPlan) pauseFor(node string) (model.Pause, bool) {
-	i := slices.IndexFunc(p.consensus.Pauses, func(pause model.Pause) bool {
-		return pause.Node == "" || pause.Node == node
-	})
+	return pauseOf(p.consensus.Pauses, node)
+}
+
+// pauseOf returns a pause of the node or of the whole cluster.
+func pauseOf(pauses []model.Pause, node string) (model.Pause, bool) {
+	i := slices.IndexFunc(pauses, func(pause model.Pause) bool { return pause.Node == "" || pause.Node == node })
 	if i < 0 {
 		return model.Pause{}, false
 	}
-	return p.consensus.Pauses[i], true
+	return pauses[i], true
 }
 
 // checkFenceable fails if the expiry of the lease might not fence the old primary, because no lease holder may be

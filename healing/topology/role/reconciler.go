@@ -36,6 +36,7 @@ type Reconciler struct {
 	busy          atomic.Bool
 	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
 	history       primaryHistory
+	plannedStop   plannedStop
 
 	// Conditions reports those of the following that are not nil.
 	waitingFor        atomic.Pointer[state.Condition] // why the current task is not done
@@ -73,6 +74,7 @@ func (r *Reconciler) WritableRestoredFor() time.Time {
 // rebuild.
 func (r *Reconciler) Notify(obs state.Observation) {
 	r.semiSync.Notify(obs)
+	r.plannedStop.observe(&obs)
 	if record := r.record(); record != nil && record.Node == r.opts.Node && obs.Reachable {
 		r.history.add(record.ServerUUID, &model.LastSeen{Executed: obs.Executed}, obs.At)
 	}

@@ -152,14 +152,13 @@ func (r *Reconciler) runSwitchover(
 
 	r.opts.Drain.Announce()
 	defer r.opts.Drain.Withdraw()
-	drainTimeout := r.opts.DrainTimeout()
-	if err := r.drainBeforeSwitchover(ctx, change.To, drainTimeout); err != nil {
+	if err := r.drainBeforeSwitchover(ctx, change.To, facts.drainTimeout); err != nil {
 		return r.rollBackSwitchover(ctx, record, err)
 	}
 
 	clearBusy := r.markBusy() // from here on the health check fails
 	defer clearBusy()
-	r.awaitMarkedDown(ctx, drainTimeout)
+	r.awaitMarkedDown(ctx, facts.drainTimeout)
 	downtimeStart := time.Now()
 	demoted, err := r.demote(ctx, forced)
 	if errors.Is(err, errKilled) {
@@ -355,11 +354,15 @@ func (r *Reconciler) SwitchoverStatus(ctx context.Context, candidate string) (st
 }
 
 // WaitForPosition implements [model.Peer]. It is the last request to the candidate before it is recorded as the
-// primary, so it also fails if a client has taken a blocking lock since the switchover was planned.
+// primary, so it also fails if a client has taken a blocking lock since the switchover was planned, or if the server
+// is about to be stopped.
 func (r *Reconciler) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
 	err := r.opts.Server.WaitForPosition(ctx, position, min(within, catchUpTimeout))
-	if lock := r.candidacy(ctx).Lock; lock.Kind != "" {
-		return errors.New(lock.Describe(r.opts.Node))
+	switch candidacy := r.candidacy(ctx); {
+	case candidacy.Lock.Kind != "":
+		return errors.New(candidacy.Lock.Describe(r.opts.Node))
+	case candidacy.Stopping:
+		return errors.New("mysqld on " + r.opts.Node + " is being stopped")
 	}
 	return err
 }

@@ -26,6 +26,7 @@ type switchoverFacts struct {
 	primaryNow     state.Observation    // observed after the replicas, so it includes all that they have received
 	consensus      model.ConsensusState // the Raft document
 	startsReadOnly peerResult[bool]     // whether the old primary would restart read-only
+	drainTimeout   time.Duration
 }
 
 // switchoverStatusTimeout bounds a node's answer, which includes a test login at the candidate.
@@ -54,7 +55,7 @@ func (r *Reconciler) planSwitchover(
 	repointErrors := map[string]map[string]string{} // by replica, then by candidate
 	tried := map[string]bool{}
 	for next := cmp.Or(req.To, replicas[0]); ; {
-		facts = r.gatherFacts(ctx, view, next)
+		facts = r.gatherFacts(ctx, view, next, req.ForShutdown)
 		gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
 		ranking = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, repointErrors), gtids)
 		if gtids.err != nil {
@@ -84,17 +85,28 @@ func (r *Reconciler) planSwitchover(
 		result.Ineligible = ranking.Filter(func(c *promotion.Candidate) bool { return c != chosen }).Refused()
 	}
 	if chosen.Eligible() {
-		result.Steps = facts.steps(req.Force, r.opts.DrainTimeout())
+		result.Steps = facts.steps(req.Force)
 		result.Warnings = facts.warnings()
 	}
 	return facts, result, nil
 }
 
 // gatherFacts asks all nodes for their state, and has them test their login at the candidate.
-func (r *Reconciler) gatherFacts(ctx context.Context, view state.View, candidate string) *switchoverFacts {
+func (r *Reconciler) gatherFacts(ctx context.Context, view state.View, candidate string, forShutdown bool) *switchoverFacts {
 	f := &switchoverFacts{self: r.opts.Node, candidate: candidate, nodes: view.Names(), consensus: r.opts.Consensus.State()}
+	f.drainTimeout = r.opts.DrainTimeout()
+	if forShutdown {
+		f.drainTimeout = min(f.drainTimeout, shutdownDrainTimeout)
+	}
+
 	f.statuses = askAll(f.nodes, func(node string) (model.SwitchoverStatus, error) {
-		ctx, cancel := context.WithTimeout(ctx, switchoverStatusTimeout)
+		timeout := switchoverStatusTimeout
+		if forShutdown && view.Nodes[node].Alive {
+			timeout = shutdownStatusTimeout
+		} else if forShutdown {
+			timeout = shutdownDeadNodeTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return r.peer(node).SwitchoverStatus(ctx, candidate)
 	})
@@ -210,7 +222,7 @@ func (f *switchoverFacts) roleChange(record *state.PrimaryRecord, by string) sta
 }
 
 // steps describes the switchover for the operator.
-func (f *switchoverFacts) steps(force bool, drainTimeout time.Duration) []string {
+func (f *switchoverFacts) steps(force bool) []string {
 	settings := f.primaryStatus().PrimarySettings
 	steps := []string{"wait until " + f.candidate + " has caught up, then block new rebuilds"}
 	addIf := func(applies bool, format string, args ...any) {
@@ -220,7 +232,7 @@ func (f *switchoverFacts) steps(force bool, drainTimeout time.Duration) []string
 	}
 
 	addIf(len(settings.Events) > 0, "disable the events on %s (%d)", f.self, len(settings.Events))
-	addIf(drainTimeout > 0, "tell load balancers to drain %s, and give running transactions up to %s to finish", f.self, drainTimeout)
+	addIf(f.drainTimeout > 0, "tell load balancers to drain %s, and give running transactions up to %s to finish", f.self, f.drainTimeout)
 	addIf(!force, "set %s read-only and disconnect its clients", f.self)
 	addIf(force, "%s", fenceStep(f.self))
 	addIf(len(settings.Privileged) > 0, "block all writes on %s for %s, because some connected accounts bypass read_only", f.self, readLockHold)

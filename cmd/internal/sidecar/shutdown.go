@@ -1,0 +1,127 @@
+package sidecar
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"resilver/config"
+	"resilver/healing/node/service"
+	"resilver/healing/topology/role"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+)
+
+// This file implements policy.switchover_on_shutdown: the sidecar's side first, then that of whoever stops mysqld.
+
+// PrepareShutdown serves `resilver fence --before-stop` and the supervisors.
+func (d *daemon) PrepareShutdown(ctx context.Context) (model.ShutdownResult, error) {
+	return d.prepareShutdown(ctx), nil
+}
+
+// prepareShutdown returns when mysqld may be stopped. When the host shuts down, it is called both for mysqld's unit
+// and for the sidecar's; the two share one run.
+func (s *Sidecar) prepareShutdown(ctx context.Context) model.ShutdownResult {
+	ctx, cancel := context.WithTimeout(ctx, role.ShutdownTimeout)
+	defer cancel()
+
+	done := s.shutdowns.DoChan("", func() (any, error) {
+		if unit, ok := s.service.(*service.Systemd); ok {
+			defer unit.AllowConnectionsDuringStop()()
+		}
+		result := s.role.PrepareShutdown(ctx, s.switchesOverOnShutdown())
+		logShutdownResult(s.o.Logger, result)
+		return result, nil
+	})
+
+	select {
+	case finished := <-done:
+		result, _ := finished.Val.(model.ShutdownResult)
+		return result
+	case <-ctx.Done():
+		return model.ShutdownResult{Reason: "the switchover did not finish within " + role.ShutdownTimeout.String()}
+	}
+}
+
+func (s *Sidecar) switchesOverOnShutdown() bool {
+	policy := s.currentConfig().Policy
+	return policy.SwitchoverOnShutdown && policy.Mode != config.ModeObserve
+}
+
+// hostStateTimeout bounds asking systemd whether the host is shutting down.
+const hostStateTimeout = 2 * time.Second
+
+// prepareHostShutdown runs before the sidecar ends. At a reboot, systemd stops the sidecar and mysqld in no particular
+// order. Ordering the units would also make mysqld's start wait for the sidecar, so the sidecar delays its own stop.
+func (s *Sidecar) prepareHostShutdown(ctx context.Context) {
+	if _, systemd := s.service.(*service.Systemd); !systemd || !s.switchesOverOnShutdown() {
+		return
+	}
+	select {
+	case <-s.firstProbe:
+	default:
+		return // the sidecar is still starting
+	}
+
+	stateCtx, cancel := context.WithTimeout(ctx, hostStateTimeout)
+	defer cancel()
+	if _, err := s.service.Status(stateCtx); errors.Is(err, service.ErrHostShuttingDown) {
+		s.prepareShutdown(ctx)
+	}
+}
+
+// sidecarPingTimeout is how long a stop waits for a sidecar that may be frozen.
+const sidecarPingTimeout = 2 * time.Second
+
+// RequestShutdownSwitchover tells the sidecar at adminSocket that mysqld is about to be stopped, and waits until it
+// has handed over the primary role, if it does so. It only logs failures: the stop goes on regardless.
+func RequestShutdownSwitchover(ctx context.Context, adminSocket string, log *slog.Logger) {
+	result, err := requestShutdownSwitchover(ctx, adminSocket)
+	if err != nil {
+		log.Info("stopping mysqld without the help of its sidecar", "error", err)
+		return
+	}
+	logShutdownResult(log, result)
+}
+
+func requestShutdownSwitchover(ctx context.Context, adminSocket string) (model.ShutdownResult, error) {
+	client, err := admin.Dial(adminSocket)
+	if err != nil {
+		return model.ShutdownResult{}, err
+	}
+
+	pingCtx, cancel := context.WithTimeout(ctx, sidecarPingTimeout)
+	defer cancel()
+	if _, err := client.Get(pingCtx, "lease"); err != nil {
+		return model.ShutdownResult{}, err
+	}
+
+	ctx, cancel = context.WithTimeout(ctx, role.ShutdownTimeout+time.Second)
+	defer cancel()
+	return client.PrepareShutdown(ctx)
+}
+
+func logShutdownResult(log *slog.Logger, result model.ShutdownResult) {
+	switch {
+	case result.Switchover != nil:
+		log.Info("switched over before stopping mysqld", "to", result.Switchover.To)
+	case result.Reason != "":
+		log.Warn("stopping the primary without a switchover", "reason", result.Reason)
+	}
+}
+
+// DelayCancel returns a context that is cancelled after parent is, once before has returned. before gets a context
+// that is not cancelled, and must bound its own time. release cancels the context at once; before then no longer
+// starts.
+func DelayCancel(parent context.Context, before func(context.Context)) (ctx context.Context, release func()) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() {
+		before(ctx)
+		cancel(context.Cause(parent))
+	})
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}

@@ -1,0 +1,203 @@
+package role
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file prepares a planned stop of the local mysqld, so that clients do not have to wait for a failover. Nothing
+// in it is needed for safety: if the stop interrupts a switchover, that ends as if mysqld had died.
+
+const (
+	// ShutdownTimeout is the longest that a stop should wait for [Reconciler.PrepareShutdown].
+	ShutdownTimeout = 30 * time.Second
+
+	// shutdownStartTimeout bounds everything before a switchover begins, including the first catch-up.
+	shutdownStartTimeout = 15 * time.Second
+	// shutdownQuorumTimeout is how long a stop waits for a quorum.
+	shutdownQuorumTimeout = 3 * time.Second
+	// shutdownStatusTimeout replaces switchoverStatusTimeout, so that a frozen replica does not use up all the time.
+	shutdownStatusTimeout = 4 * time.Second
+	// shutdownDeadNodeTimeout does so for a node that gossip reports as dead.
+	shutdownDeadNodeTimeout = time.Second
+	// shutdownDrainTimeout caps policy.drain_timeout.
+	shutdownDrainTimeout = 10 * time.Second
+	// shutdownLeaveTimeout bounds leaving managed semi-sync.
+	shutdownLeaveTimeout = 5 * time.Second
+	// shutdownAttempts is how often a switchover is tried. A candidate may itself be stopped during an attempt.
+	shutdownAttempts = 3
+	// settleTime is how long after a role change the nodes' reports may still be outdated.
+	settleTime = 5 * time.Second
+
+	// shutdownBy is recorded as the initiator of the switchover.
+	shutdownBy = "policy.switchover_on_shutdown"
+)
+
+// plannedStop remembers that a mysqld is about to be stopped. It ends when that process does, or after a timeout in
+// case the stop never comes.
+type plannedStop struct {
+	mu          sync.Mutex
+	serverStart time.Time // identifies the mysqld; zero if no stop is planned
+	until       time.Time
+	rejoin      func() // lets the node acknowledge commits again; may be nil
+}
+
+func (p *plannedStop) begin(serverStart time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.serverStart = serverStart
+	p.until = time.Now().Add(2 * ShutdownTimeout)
+}
+
+func (p *plannedStop) pending() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.serverStart.IsZero()
+}
+
+// onEnd arranges for rejoin to be called when the planned stop has ended.
+func (p *plannedStop) onEnd(rejoin func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.serverStart.IsZero() || p.rejoin != nil {
+		rejoin()
+		return
+	}
+	p.rejoin = rejoin
+}
+
+// observe ends the planned stop if mysqld has been restarted, or the timeout has passed.
+func (p *plannedStop) observe(obs *state.Observation) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	restarted := obs.Reachable && obs.StartedAt.After(p.serverStart) && !state.SameStart(obs.StartedAt, p.serverStart)
+	if p.serverStart.IsZero() || !restarted && time.Now().Before(p.until) {
+		return
+	}
+
+	p.serverStart = time.Time{}
+	if p.rejoin != nil {
+		p.rejoin()
+		p.rejoin = nil
+	}
+}
+
+// PrepareShutdown must be called right before mysqld is stopped. From then on this node is not chosen in a
+// switchover. If handOver is set, a primary hands its role to a replica, and the node leaves managed semi-sync so
+// that no commit waits for it. The caller stops mysqld whatever the result, and after [ShutdownTimeout] at the latest.
+func (r *Reconciler) PrepareShutdown(ctx context.Context, handOver bool) model.ShutdownResult {
+	obs := r.opts.Server.Observe(ctx)
+	if !obs.Reachable || r.opts.OutOfService() {
+		return model.ShutdownResult{}
+	}
+	r.plannedStop.begin(obs.StartedAt)
+	if !handOver {
+		return model.ShutdownResult{}
+	}
+
+	switchover, err := r.handOverForShutdown(ctx)
+	if err == nil {
+		r.leaveForShutdown(ctx)
+	} else if record := r.record(); record != nil && record.Node == r.opts.Node {
+		return model.ShutdownResult{Reason: err.Error()}
+	}
+	return model.ShutdownResult{Switchover: switchover}
+}
+
+// handOverForShutdown succeeds if a quorum has confirmed that this node is a replica, and no pause is in effect. It
+// returns the switchover if one was needed for that.
+func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model.SwitchoverResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, shutdownStartTimeout)
+	defer cancel()
+
+	for range shutdownAttempts {
+		record, recordErr := r.awaitSettledRecord(ctx)
+		if recordErr != nil {
+			return nil, recordErr
+		}
+		if pause, paused := pauseOf(r.opts.Consensus.State().Pauses, r.opts.Node); paused {
+			return nil, errors.New("resilver is paused by " + pause.By)
+		}
+		if record == nil || record.Node != r.opts.Node {
+			return nil, nil
+		}
+
+		var result model.SwitchoverResult
+		result, err = r.Switchover(ctx, model.SwitchoverRequest{By: shutdownBy, Epoch: record.Epoch, ForShutdown: true})
+		switch {
+		case err == nil && result.WriteDowntimeSeconds != nil:
+			return &result, nil
+		case err == nil:
+			err = errors.New(refusalReason(&result))
+			if time.Since(record.Since.Time).Abs() > settleTime || retry.Wait(ctx, time.Second) != nil {
+				return nil, err
+			}
+		case r.record().Node != r.opts.Node:
+			r.opts.Logger.Warn("the switchover before the shutdown is not complete yet", "error", err)
+			return nil, nil
+		case errors.Is(err, mysql.ErrStatementTimeout), ctx.Err() != nil:
+			return nil, err // another attempt would block writes again, and fail in the same way
+		}
+	}
+	return nil, err
+}
+
+// awaitSettledRecord returns the record once no role change to or from this node is in progress.
+//
+// The stop is already marked as planned. So a switchover to this node either shows in the confirmed record, or will
+// fail at its last WaitForPosition.
+func (r *Reconciler) awaitSettledRecord(ctx context.Context) (*state.PrimaryRecord, error) {
+	quorumCtx, cancel := context.WithTimeout(ctx, shutdownQuorumTimeout)
+	defer cancel()
+	if err := r.confirmRecord(quorumCtx); err != nil {
+		return nil, fmt.Errorf("confirm the primary with a quorum: %w", err)
+	}
+
+	var record *state.PrimaryRecord
+	err := retry.Until(ctx, shutdownStartTimeout, serverPollInterval, func() (bool, error) {
+		record = r.record()
+		if record.ChangeInProgress() && (record.Node == r.opts.Node || record.RoleChange.To == r.opts.Node) {
+			return false, errors.New(record.RoleChange.Condition().Message())
+		}
+		return true, nil
+	})
+	return record, err
+}
+
+// refusalReason lists why a switchover was refused.
+func refusalReason(result *model.SwitchoverResult) string {
+	var reasons []string
+	for _, guard := range model.Failing(result.Guards) {
+		reasons = append(reasons, guard.Reason)
+	}
+	for _, candidate := range result.Ineligible {
+		reasons = append(reasons, candidate.Reasons...)
+	}
+	return strings.Join(reasons, "; ")
+}
+
+// leaveForShutdown takes this replica out of managed semi-sync. Otherwise commits would wait for
+// policy.failover_after if it is the only one, and a failover would wait for it while its host is down.
+func (r *Reconciler) leaveForShutdown(ctx context.Context) {
+	if r.ownEntry() == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, shutdownLeaveTimeout)
+	defer cancel()
+	rejoin, err := r.LeaveSemiSync(ctx)
+	if err != nil {
+		r.opts.Logger.Warn("this replica stops without leaving semi-sync; commits may wait for it", "error", err)
+		return
+	}
+	r.plannedStop.onEnd(rejoin)
+}

@@ -1,0 +1,138 @@
+package role
+
+import (
+	"context"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// prepareShutdown does what the service manager does before it stops a server.
+func (w *world) prepareShutdown(n *node) (result model.ShutdownResult, took time.Duration) {
+	ctx, cancel := context.WithTimeout(w.life, ShutdownTimeout)
+	defer cancel()
+
+	began := time.Now()
+	if keeper := w.keeperOf(n.name); keeper != nil {
+		result = keeper.PrepareShutdown(ctx, true)
+	}
+	return result, time.Since(began)
+}
+
+// shutDown stops a host in order, and boots it after a while.
+func (w *world) shutDown(n *node, back time.Duration) model.ShutdownResult {
+	result, _ := w.prepareShutdown(n)
+	w.with(func() { n.dies(back) })
+	return result
+}
+
+func TestShutdownKeepsWritesRunning(t *testing.T) {
+	for _, is := range managedSettings() {
+		for index := range 2 { // the primary, then a replica
+			inLeased(t, is, func(w *world) {
+				var result model.ShutdownResult
+				var stop sync.WaitGroup
+				stop.Go(func() { result = w.shutDown(w.nodes[index], time.Minute) })
+				downtime := w.longestWriteDowntime(2 * time.Minute)
+				stop.Wait()
+				w.settles()
+
+				switchedOver := result.Switchover != nil
+				w.with(func() {
+					if downtime > 2*time.Second || w.failovers > 0 || switchedOver != (index == 0) {
+						w.fail("%+v, db%d: %+v, with a downtime of %s and %d failovers", is, index+1, result, downtime, w.failovers)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestShutdownChoosesAFitReplica(t *testing.T) {
+	for name, unfit := range map[string]func(*world, *node){
+		"paused":   func(w *world, n *node) { w.with(func() { w.pauses = []model.Pause{{Node: n.name, By: "ann"}} }) },
+		"stopping": func(w *world, n *node) { w.prepareShutdown(n) },
+		"dead":     func(w *world, n *node) { w.with(func() { n.dies(time.Hour) }) },
+		"frozen":   func(w *world, n *node) { w.with(func() { n.hung = lasting(time.Hour) }) },
+	} {
+		inLeased(t, autoMode, func(w *world) {
+			unfit(w, w.nodes[1])
+			if result, _ := w.prepareShutdown(w.nodes[0]); result.Switchover == nil || result.Switchover.To != "db3" {
+				t.Errorf("db2 is %s: %+v", name, result)
+			}
+		})
+	}
+}
+
+func TestShutdownWithoutSwitchover(t *testing.T) {
+	replicas := func(do func(*node)) func(*world) {
+		return func(w *world) {
+			for _, n := range w.nodes[1:] {
+				do(n)
+			}
+		}
+	}
+
+	for reason, prevent := range map[string]func(*world){
+		"paused by ann": func(w *world) { w.pauses = []model.Pause{{By: "ann"}} },
+		"quorum":        replicas(func(n *node) { n.killSidecar(time.Minute) }),
+		"db3":           replicas(func(n *node) { n.killServer(time.Minute) }),
+		"rebuild lease": func(w *world) { w.lease = &model.LeaseInfo{Holder: "db3"} },
+	} {
+		inLeased(t, autoMode, func(w *world) {
+			w.with(func() { prevent(w) })
+			result, took := w.prepareShutdown(w.nodes[0])
+			w.with(func() {
+				if !strings.Contains(result.Reason, reason) || took > shutdownStatusTimeout || w.record.Node != "db1" {
+					w.fail("%+v after %s, want the reason %q", result, took, reason)
+				}
+			})
+		})
+	}
+}
+
+func TestCancelledStopLeavesNoTrace(t *testing.T) {
+	inLeased(t, autoMode, func(w *world) {
+		w.prepareShutdown(w.nodes[1])
+		w.expectRecord(time.Second, "db3", 1, 1)
+		w.expectRecord(3*ShutdownTimeout, "db2 db3", 2, 1)
+		if result, err := w.switches(model.SwitchoverRequest{To: "db2"}); result.WriteDowntimeSeconds == nil {
+			t.Errorf("%+v, %v", result, err)
+		}
+	})
+}
+
+// TestShutdownOfAllNodes: in whatever order the stops and starts overlap, one server ends up writable with every
+// acknowledged row.
+func TestShutdownOfAllNodes(t *testing.T) {
+	all := managedSettings()
+	for seed := range uint64(2 * *seeds) { //nolint:gosec // a small count
+		is := all[seed%uint64(len(all))]
+		is.seed, is.opens = seed, true
+		random := rand.New(rand.NewPCG(seed, 1))
+		spread := []time.Duration{time.Millisecond, 200 * time.Millisecond, 2 * time.Second, 20 * time.Second}[random.IntN(4)]
+		within := func(limit time.Duration) time.Duration { return time.Duration(random.Int64N(int64(limit))) }
+
+		inLeased(t, is, func(w *world) {
+			var stops sync.WaitGroup
+			for _, n := range w.all() {
+				delay, back := within(spread), time.Minute+within(spread)
+				stops.Go(func() {
+					time.Sleep(delay)
+					w.shutDown(n, back)
+				})
+			}
+			stops.Wait()
+			time.Sleep(time.Minute)
+			w.settles()
+			w.expectCommits(true)
+		})
+		if t.Failed() {
+			t.Fatalf("seed %d, %+v", seed, is)
+		}
+	}
+}
