@@ -33,7 +33,9 @@ func (s *clusterState) acquire(serial uint64, c command) commandResult {
 		Token: token, Holder: c.Node, Donor: req.Donor, ID: req.ID,
 		Trigger: req.Trigger, Phase: model.PhaseCopying, Renewed: serial, TTL: c.TTL, Since: s.stamp(),
 	}}
-	s.begin(c.Node, req)
+	if req.Trigger != state.TriggerRestart { // which is neither charged nor recorded
+		s.begin(c.Node, req)
+	}
 	return s.granted()
 }
 
@@ -48,6 +50,8 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 		return no("lease", "the cluster has no id yet")
 	case s.RecoverySerial != 0:
 		return no("lease", "the cluster was re-formed, and an earlier rebuild lease may still be valid: it expires within lease.ttl")
+	case s.Lease != nil && s.Lease.Trigger == state.TriggerRestart:
+		return no("lease", "held by %s for a restart of its mysqld", s.Lease.Holder)
 	case s.Lease != nil:
 		return no("lease", "held by %s for rebuild %s from %s, %s",
 			s.Lease.Holder, s.Lease.ID, s.Lease.Donor, s.Lease.Phase)
@@ -55,6 +59,8 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 		return no("lease", "%s", s.Primary.RoleChange.Condition().Message())
 	case slices.ContainsFunc(s.History, func(r model.Record) bool { return r.ID == req.ID && !again(r, node) }):
 		return no("lease", "rebuild %s has already ended", req.ID)
+	case req.Trigger == state.TriggerRestart:
+		return nil // only an operator asks for it, also during a pause
 	case (req.Donor == "" || req.Donor == node) && req.Trigger != state.TriggerRollback:
 		return no("donor", "the donor must be another node")
 	}
@@ -91,6 +97,12 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 		}
 	}
 	return nil
+}
+
+// replacesData reports whether the holder's data may change under this lease. Only then can the lease become critical,
+// open the circuit breaker, or keep a failover from promoting its holder.
+func (g *grant) replacesData() bool {
+	return !state.IsDrill(g.Trigger) && g.Trigger != state.TriggerRestart
 }
 
 // again says that a rebuild of this id may begin once more: its grant was given
@@ -166,6 +178,9 @@ func (s *clusterState) forget() {
 func (s *clusterState) end(rec model.Record) {
 	g := s.Lease
 	s.Lease = nil
+	if g.Trigger == state.TriggerRestart {
+		return
+	}
 	rec = s.amend(g.Token, rec)
 	rec.Token = g.Token
 	s.Refund(rec)

@@ -31,7 +31,8 @@ func (n *Node) Acquire(ctx context.Context, req model.LeaseRequest) (model.Lease
 	if req.ID == "" {
 		return nil, errors.New("acquire lease: no rebuild id")
 	}
-	if (req.Donor == "" || req.Donor == n.opts.Name) && req.Trigger != state.TriggerRollback {
+	needsDonor := req.Trigger != state.TriggerRollback && req.Trigger != state.TriggerRestart
+	if needsDonor && (req.Donor == "" || req.Donor == n.opts.Name) {
 		return nil, &model.Refusal{Guard: "donor", Reason: "the donor must be another node"}
 	}
 	if h := n.holding(req.ID); h != nil && h.usable() {

@@ -162,7 +162,7 @@ func (m *stateMachine) byFirstRules(index uint64, c command) commandResult {
 	switch {
 	case c.Op == opRelease && !held: // a late one gave nothing back
 		s.Charges = charges
-	case c.Op == opAcquire && a.Code == codeOK: // a rebuild began with its last lease
+	case c.Op == opAcquire && a.Code == codeOK && len(s.History) > 0: // a rebuild began with its last lease
 		s.History[0].Started = s.Lease.Since
 	}
 	return a

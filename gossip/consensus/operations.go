@@ -28,7 +28,7 @@ func (s *clusterState) renew(serial uint64, c command) commandResult {
 }
 
 func (s *clusterState) enter(serial uint64, c command) commandResult {
-	if !s.holds(c) || state.IsDrill(s.Lease.Trigger) { // a drill never gets that far
+	if !s.holds(c) || !s.Lease.replacesData() {
 		return commandResult{Code: codeStale}
 	}
 	if s.Lease.Phase != model.PhaseCritical {
@@ -49,13 +49,14 @@ func (s *clusterState) release(_ uint64, c command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == model.PhaseCritical, s.Lease.Trigger
+	replacesData := s.Lease.replacesData()
 	well := c.Record.Outcome == model.Healed || c.Record.NotAttempted // the old server is open again
 	if s.Lease.Overdue && well && s.BreakerOpenedFor == s.Lease.work() {
 		s.Breaker, s.BreakerOpenedFor = model.Breaker{}, rebuildRef{}
 	}
 	s.end(*c.Record)
 	rec := c.Record
-	if state.IsDrill(trigger) {
+	if !replacesData {
 		return commandResult{Code: codeOK}
 	}
 	switch {
@@ -126,7 +127,7 @@ func (s *clusterState) lapse(c command, rec model.Record) commandResult {
 		return commandResult{Code: codeStale}
 	}
 	s.end(rec)
-	if !state.IsDrill(g.Trigger) {
+	if g.replacesData() {
 		s.openAfterFailures(g.Holder)
 	}
 	return commandResult{Code: codeOK}

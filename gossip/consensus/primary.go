@@ -107,7 +107,7 @@ func (s *clusterState) updatePrimary(serial uint64, c command) commandResult {
 		return refused("lease", "a rebuild may be in progress")
 	}
 	promotesLeaseHolder := next.Node != current.Node && rebuildLease != nil && rebuildLease.Holder == next.Node
-	if promotesLeaseHolder && !state.IsDrill(rebuildLease.Trigger) {
+	if promotesLeaseHolder && rebuildLease.replacesData() {
 		return refused("lease", next.Node+" is being rebuilt")
 	}
 

@@ -106,6 +106,8 @@ func busyReason(leases model.ConsensusState, node string) string {
 		return ""
 	case leases.Lease.Donor == node:
 		return fmt.Sprintf("is BACKUPING for %s", leases.Lease.Holder)
+	case leases.Lease.Holder == node && leases.Lease.Trigger == state.TriggerRestart:
+		return "is being restarted"
 	case leases.Lease.Holder == node:
 		return "is being rebuilt"
 	}

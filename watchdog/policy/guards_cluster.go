@@ -83,7 +83,7 @@ func (e *evaluator) checkLease() {
 	free := raft.Lease == nil || raft.Lease.ID == e.in.OwnRebuildID
 	if !free {
 		status = fmt.Sprintf("rebuild lease held by %s since %s", raft.Lease.Holder, raft.Lease.Since)
-		if state.IsDrill(raft.Lease.Trigger) {
+		if state.IsDrill(raft.Lease.Trigger) || raft.Lease.Trigger == state.TriggerRestart {
 			status += ", for a " + raft.Lease.Trigger
 		}
 	}

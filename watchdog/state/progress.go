@@ -90,6 +90,10 @@ func (p *Progress) IsDrill() bool { return p != nil && IsDrill(p.Trigger) }
 // TriggerRollback restores the datadir that the last rebuild quarantined. Only an operator requests it.
 const TriggerRollback = "rollback"
 
+// TriggerRestart holds the rebuild lease while `resilver restart` restarts a replica. It has no donor, no budget charge
+// and no history record.
+const TriggerRestart = "restart"
+
 // TriggerScan repairs rows that a scan found to differ from the primary's. Nothing is cloned, and the server
 // keeps serving. So that all releases agree, the lease state machine has no special rules for it. It counts
 // as a rebuild that was not needed: the budget is refunded and the outcome is Passed.
