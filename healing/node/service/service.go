@@ -61,6 +61,8 @@ type Status struct {
 	SupportsReadOnlyStart bool `json:"closes,omitempty"`
 	// SupportsRenamePlan says that a supervisor's start guard reads journals that have a list of renames.
 	SupportsRenamePlan bool `json:"renames,omitempty"`
+	// SupportsRestart says that a supervisor takes a restart request.
+	SupportsRestart bool `json:"restarts,omitempty"`
 	// Outdated says that it does not: once this sidecar has ended mysqld, it would start none.
 	Outdated bool `json:"-"`
 	// GaveUp says that mysqld died and its manager will not start it again by

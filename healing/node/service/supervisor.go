@@ -50,14 +50,15 @@ type Supervisor struct {
 	quick, backoffMin, backoffMax, refusedPause time.Duration
 
 	// Owned by the loop.
-	child    *child
-	want     desiredState
-	deaths   int
-	lastExit string
-	refused  string
-	stopping bool         // asked to end the child
-	ended    []chan reply // answered when the child is reaped
-	again    *time.Timer  // the next attempt to start
+	child      *child
+	want       desiredState
+	deaths     int
+	lastExit   string
+	refused    string
+	stopping   bool         // asked to end the child
+	restarting bool         // asked to restart the child
+	ended      []chan reply // answered when the child is reaped
+	again      *time.Timer  // the next attempt to start
 }
 
 // desiredState is what the loop is to do about a child that does not run.
@@ -71,7 +72,7 @@ const (
 
 // request is one call of the API, reply its answer.
 type request struct {
-	op    string // status | hold | stop | start | wake
+	op    string // status | hold | stop | start | restart | wake
 	stop  stopRequest
 	reply chan reply
 }
@@ -153,7 +154,7 @@ func (s *Supervisor) loop(ctx context.Context) error {
 		case r := <-s.requests:
 			s.handle(ctx, r)
 		case d := <-done:
-			s.died(d)
+			s.reap(ctx, d)
 		case <-s.again.C:
 			if s.want == wantRun && s.child == nil {
 				_ = s.start(ctx) // logged, counted, and tried again

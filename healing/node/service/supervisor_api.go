@@ -16,7 +16,7 @@ import (
 )
 
 // api is the supervisor's HTTP server on its unix socket: GET /v1/status,
-// POST /v1/hold, /v1/stop, /v1/start and /v1/wake. Only root and the supervisor's own
+// POST /v1/hold, /v1/stop, /v1/start, /v1/restart and /v1/wake. Only root and the supervisor's own
 // user may talk to it.
 type api struct {
 	path   string
@@ -71,6 +71,7 @@ func (s *Supervisor) handler() http.Handler {
 	mux.HandleFunc("POST /v1/start", s.route("start"))
 	mux.HandleFunc("POST /v1/wake", s.route("wake"))
 	mux.HandleFunc("POST /v1/stop", s.route("stop"))
+	mux.HandleFunc("POST /v1/restart", s.route("restart"))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		caller, known := unixhttp.PeerOf(r.Context())
 		if !known || caller.Uid != 0 && caller.Uid != uint32(os.Geteuid()) {
@@ -88,7 +89,7 @@ func (s *Supervisor) handler() http.Handler {
 func (s *Supervisor) route(op string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		req := request{op: op, reply: make(chan reply, 1)}
-		if op == "stop" {
+		if op == "stop" || op == "restart" {
 			in := json.NewDecoder(http.MaxBytesReader(w, r.Body, 4<<10))
 			in.DisallowUnknownFields()
 			if err := in.Decode(&req.stop); err != nil || req.stop.Mode != Kill && req.stop.Mode != Shutdown {

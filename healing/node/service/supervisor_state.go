@@ -72,7 +72,7 @@ func (s *Supervisor) countDeath(lived time.Duration) time.Duration {
 
 func (s *Supervisor) status() Status {
 	left := s.want == wantDown
-	st := Status{Managed: "supervise", SupportsRenamePlan: true, StartInhibited: s.want == wantHeld, StoppedByOperator: &left, SupportsReadOnlyStart: s.o.ReadOnlyEnvFile != "" && takesOptions(s.o.Command), StartRefusal: s.refused, Crashes: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
+	st := Status{Managed: "supervise", SupportsRenamePlan: true, SupportsRestart: true, StartInhibited: s.want == wantHeld, StoppedByOperator: &left, SupportsReadOnlyStart: s.o.ReadOnlyEnvFile != "" && takesOptions(s.o.Command), StartRefusal: s.refused, Crashes: s.deaths, LastExit: s.lastExit, Log: fileBehind(s.o.Stderr)}
 	if s.child != nil {
 		st.Running, st.PID = true, s.child.pid
 		if time.Since(s.child.started) >= s.quick {
@@ -90,6 +90,11 @@ func (s *Supervisor) handle(ctx context.Context, r request) {
 		s.hold()
 	case "stop":
 		if err = s.stop(r.stop); err == nil && s.child != nil {
+			s.ended = append(s.ended, r.reply)
+			return
+		}
+	case "restart":
+		if err = s.restart(r.stop); err == nil {
 			s.ended = append(s.ended, r.reply)
 			return
 		}

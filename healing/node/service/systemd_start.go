@@ -79,6 +79,13 @@ func startUnit(ctx context.Context, c *dbus.Conn, before unit) error {
 	if _, err := c.StartUnitContext(ctx, before.id, "replace", ended); err != nil {
 		return err
 	}
+	return awaitStart(ctx, c, before, ended, func(u unit) bool {
+		return u.running() && u.active != stateDeactivating || u.lastPID != 0 && u.begun > before.begun
+	})
+}
+
+// awaitStart waits until the unit has started. It fails if the job, whose result arrives on ended, finishes first.
+func awaitStart(ctx context.Context, c *dbus.Conn, before unit, ended <-chan string, started func(unit) bool) error {
 	tick := time.NewTicker(jobPause)
 	defer tick.Stop()
 	result := ""
@@ -88,7 +95,7 @@ func startUnit(ctx context.Context, c *dbus.Conn, before unit) error {
 			return err
 		}
 		switch {
-		case u.running() && u.active != stateDeactivating, u.lastPID != 0 && u.begun > before.begun:
+		case started(u):
 			return nil
 		case result != "":
 			return u.notStarted(result)

@@ -1,0 +1,93 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/coreos/go-systemd/v22/dbus"
+)
+
+// Restarter is a [Service] that takes a restart as one request, and completes it even if the caller dies.
+type Restarter interface {
+	// Restart shuts process p down cleanly, and returns when the next process exists, which is long before it answers.
+	// After [ErrNoRestart] nothing has changed.
+	Restart(ctx context.Context, p *Process) error
+}
+
+// ErrNoRestart means that the service manager can only stop and start mysqld in separate requests.
+var ErrNoRestart = errors.New("the service manager has no restart request")
+
+// Restart implements [Restarter]. A supervisor of an older release gives [ErrNoRestart].
+func (s Supervised) Restart(ctx context.Context, p *Process) error {
+	status, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if !status.SupportsRestart {
+		return ErrNoRestart
+	}
+
+	req := stopRequest{PID: p.PID, StartTicks: p.StartTicks, Mode: Shutdown}
+	_, err = s.call(ctx, endTimeout, "restart mysqld", http.MethodPost, "restart", req)
+	return err
+}
+
+// restart shuts the child down if it is the process that the caller identified. [Supervisor.reap] starts the next one.
+func (s *Supervisor) restart(r stopRequest) error {
+	switch {
+	case s.child == nil || r.PID != s.child.pid || r.StartTicks != s.child.ticks:
+		return fmt.Errorf("%w: asked to restart process %d, which the supervisor is not running", ErrOtherProcess, r.PID)
+	case s.want == wantHeld:
+		return fmt.Errorf("%w: the sidecar is keeping mysqld stopped; see `resilver status`", ErrRefused)
+	}
+
+	s.o.Logger.Info("restarting mysqld", "pid", s.child.pid)
+	if err := s.child.end(Shutdown); err != nil {
+		return err
+	}
+	s.restarting = true
+	return nil
+}
+
+// reap handles the child's exit. It completes a restart, unless a later request keeps mysqld stopped.
+func (s *Supervisor) reap(ctx context.Context, exit childExit) {
+	restarting := s.restarting && s.want == wantRun
+	s.restarting = false
+	if !restarting {
+		s.died(exit)
+		return
+	}
+
+	s.o.Logger.Info("mysqld exited for a restart", "pid", s.child.pid, "exit", exit.text)
+	s.child, s.lastExit, s.deaths = nil, exit.text, 0
+	err := s.start(ctx)
+	for _, caller := range s.ended {
+		caller <- reply{status: s.status(), err: err}
+	}
+	s.ended = nil
+}
+
+// Restart implements [Restarter] with one restart job, as `systemctl restart` does.
+func (s *Systemd) Restart(ctx context.Context, p *Process) error {
+	return s.with(ctx, endTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
+		if err := s.owns(ctx, c, p); err != nil {
+			return err
+		}
+		before, err := unitOf(ctx, c, s.o.Unit)
+		if err != nil {
+			return err
+		}
+		// A unit that has reached its start limit would stop and not start.
+		if err := resetFailed(ctx, c, before.id); err != nil {
+			return err
+		}
+
+		ended := make(chan string, 1)
+		if _, err := c.RestartUnitContext(ctx, before.id, "replace", ended); err != nil {
+			return err
+		}
+		return awaitStart(ctx, c, before, ended, func(u unit) bool { return u.lastPID != 0 && u.begun > before.begun })
+	})
+}
