@@ -1,0 +1,111 @@
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/sys/proc"
+)
+
+const validateTimeout = 45 * time.Second
+
+// noDatadir replaces the live datadir, whose tables and Aria control file MariaDB would open even for --help.
+const noDatadir = "/nonexistent/resilver-validate"
+
+// OptionError is an option that mysqld rejects. It never contains the option's value, which may be a password.
+type OptionError struct {
+	Name    string // with underscores
+	Unknown bool   // false: the value is invalid
+}
+
+func (e *OptionError) Error() string {
+	if e.Unknown {
+		return "mysqld does not know the option " + e.Name
+	}
+	return "mysqld rejects the value of the option " + e.Name
+}
+
+// Neither engine reports the offending option other than in its log.
+var (
+	invalidValue  = regexp.MustCompile(`(?m)Error while setting value .* to '([\w.-]+)'\.?$`)
+	unknownOption = regexp.MustCompile(`unknown (?:variable|option) '-*([\w.-]+)`)
+	fileError     = regexp.MustCompile(`(?im)(?:\[ERROR\]|^error:) (?:\[MY-\d+\] \[\w+\] )?(.*)`)
+)
+
+// ValidateOptions has the mysqld binary parse its option files and command line, without starting a server. plugins
+// are the options that load what mysql.plugin lists, because their variables are unknown otherwise.
+//
+// This finds syntax errors, unknown options and malformed values. It does not find what fails only in a real start,
+// such as a missing directory, a port that is in use or a lack of memory.
+func ValidateOptions(ctx context.Context, p CommandLine, flavor string, plugins []string) error {
+	if err := p.check(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
+	defer cancel()
+
+	mode := []string{"--validate-config"}
+	if flavor == "mariadb" {
+		mode = []string{"--help", "--verbose"}
+	}
+	cmd := p.command(ctx, sealable(p.Args), plugins, mode, []string{"--skip-log-error", "--datadir=" + noDatadir})
+	log := &tailBuffer{}
+	cmd.Stderr = log
+
+	var exitErr error
+	child, err := proc.Start(cmd, proc.ChildOptions{
+		Credential:    p.credential(),
+		PrepareThread: forbidWrites,
+		OnExit:        func(err error) { exitErr = err },
+	})
+	if err != nil {
+		return fmt.Errorf("run mysqld to validate its options: %w", err)
+	}
+	<-child.Done
+
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("run mysqld to validate its options: %w", err)
+	}
+	return validationError(log.String(), exitErr)
+}
+
+// forbidWrites keeps the calling thread and its children from changing any file, if the kernel can.
+func forbidWrites() error {
+	if CheckConfined() != nil {
+		return nil //nolint:nilerr // the options alone keep mysqld away from the live files
+	}
+	return confine(nil)
+}
+
+func validationError(log string, exitErr error) error {
+	name := func(match []string) string { return strings.ReplaceAll(match[1], "-", "_") }
+
+	// MariaDB exits with status 0 after an invalid value for a plugin, even if that is InnoDB.
+	if match := invalidValue.FindStringSubmatch(log); match != nil {
+		return &OptionError{Name: name(match)}
+	}
+	if _, exited := errors.AsType[*exec.ExitError](exitErr); !exited {
+		return exitErr
+	}
+	if match := unknownOption.FindStringSubmatch(log); match != nil {
+		return &OptionError{Name: name(match), Unknown: true}
+	}
+
+	// A plugin that both an option file and mysql.plugin load is reported, but does no harm.
+	for _, match := range fileError.FindAllStringSubmatch(log, -1) {
+		line := match[1]
+		if strings.Contains(line, "' already ") || strings.Contains(line, "Couldn't load plugin") {
+			continue
+		}
+		return fmt.Errorf("mysqld rejects its options: %s", quotedText.ReplaceAllString(line, " '...'"))
+	}
+	return fmt.Errorf("mysqld rejects its options: %w", exitErr)
+}
+
+// quotedText reaches from the first opening quote of a line to its end, and so covers any value.
+var quotedText = regexp.MustCompile(`[ =:(]['"].*`)
