@@ -78,6 +78,18 @@ var routes = map[string]rpcHandler{
 	"POST " + semiSyncPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.SemiSyncRequest) (any, error) {
 		return h.Peer.SemiSyncStatus(ctx, q)
 	}),
+	"POST " + restartCheckPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.RestartRequest) (any, error) {
+		return h.Restarter.CheckRestart(ctx, q)
+	}),
+	"POST " + restartPath: reading(func(ctx context.Context, h *Handlers, _ string, q model.RestartRequest) (any, error) {
+		return h.Restarter.BeginRestart(ctx, q)
+	}),
+	"GET " + restartPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.Restarter.RestartStatus(ctx)
+	},
+	"GET " + positionPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.Restarter.Position(ctx)
+	},
 	"POST " + renewPath: reading(func(_ context.Context, h *Handlers, caller string, q model.LeaseRenewal) (any, error) {
 		node, err := h.Renew(caller, q)
 		return []byte(node), err

@@ -15,7 +15,7 @@ func allowed(path string) (time.Duration, int64) {
 	switch path {
 	case structurePath:
 		return 2 * time.Minute, 256 << 20
-	case switchPath:
+	case switchPath, restartPath, restartCheckPath:
 		return 2 * time.Minute, maxAnswer
 	}
 	return answerTimeout, maxAnswer

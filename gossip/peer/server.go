@@ -55,6 +55,8 @@ type Handlers struct {
 	// Peer does a data node's part in a switchover or failover, and Voter the part that an arbiter has too.
 	Peer  model.Peer
 	Voter model.Voter
+	// Restarter restarts this node's mysqld.
+	Restarter model.Restarter
 	// Renew gives the primary more time, and this node's name.
 	Renew func(caller string, r model.LeaseRenewal) (node string, err error)
 	// Tunnel admits a tunnel or refuses it with an error. The function it

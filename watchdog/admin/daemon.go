@@ -47,6 +47,7 @@ type Daemon interface {
 	SetWritable(ctx context.Context, r SetWritableRequest, by string) error
 	// PrepareShutdown returns when mysqld may be stopped; see policy.switchover_on_shutdown.
 	PrepareShutdown(ctx context.Context) (model.ShutdownResult, error)
+	Restarts
 	// Nodes are the sidecars, and until when their certificates are good.
 	Nodes(ctx context.Context) (Nodes, error)
 	RemoveNode(ctx context.Context, r RemoveRequest, by string) error

@@ -22,6 +22,8 @@ import (
 // daemon is a test double: it answers what it was told to, and remembers
 // what it was asked.
 type daemon struct {
+	Restarts // tested on real clusters
+
 	status  Status
 	nodes   Nodes
 	plan    Plan

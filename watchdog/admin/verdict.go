@@ -131,6 +131,8 @@ func (n *NodeStatus) problem() string {
 	switch {
 	case n.Health == state.HealthRebuilding:
 		return "is being rebuilt"
+	case is.Has(state.Restarting):
+		return "is restarting"
 	case n.Health == state.HealthCatchingUp:
 		return "is catching up"
 	case is.Has(state.SidecarUnreachable):

@@ -1221,6 +1221,23 @@ var (
 		traits:  Temporary,
 		message: "it is catching up after a rebuild",
 	})
+	RestartFailed = register(conditionSpec{
+		id:      "restart-failed",
+		reason:  sameAsID,
+		traits:  blocksRemedies,
+		message: "mysqld did not start again after `resilver restart`",
+		hint:    "find the cause in mysqld's error log on {self}, correct its option files, and start mysqld",
+	})
+	// A restarting replica may still be promoted: it can be the only candidate of a failover.
+	Restarting = register(conditionSpec{
+		id:      "restarting",
+		reason:  sameAsID,
+		health:  HealthCatchingUp,
+		forbids: Read | CountAsServing | Donate | HoldOnlyCopy,
+		traits:  blocksRemedies | noExtraData | Temporary,
+		message: "`resilver restart` is restarting its mysqld",
+		hint:    hintNoAction,
+	})
 	Rebuilding = register(conditionSpec{
 		id:      "rebuilding",
 		health:  HealthRebuilding,

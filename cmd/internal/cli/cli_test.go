@@ -27,6 +27,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // daemon is a test double behind a real admin socket.
 type daemon struct {
+	admin.Restarts // tested on real clusters
+
 	mu       sync.Mutex
 	err      error // of every change
 	asked    []string

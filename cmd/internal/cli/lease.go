@@ -64,10 +64,12 @@ func leaseLine(s admin.Status) string {
 		what = "runs a " + l.Trigger
 	case state.TriggerRollback:
 		what = "restores its old datadir"
+	case state.TriggerRestart:
+		what = "restarts its mysqld"
 	case state.TriggerScan:
 		what = "repairs rows from " + l.Donor
 	}
-	if l.Trigger != state.TriggerScan { // which copies nothing
+	if l.Trigger != state.TriggerScan && l.Trigger != state.TriggerRestart { // which copy nothing
 		if l.Donor != "" {
 			what += " from " + l.Donor
 		}

@@ -85,6 +85,18 @@ func (a arbiterAPI) Switchover(context.Context, model.SwitchoverRequest, string)
 	return model.SwitchoverResult{}, a.needsDataNode()
 }
 
+func (a arbiterAPI) PlanRestart(context.Context, admin.RestartPlanRequest) (admin.RestartPlan, error) {
+	return admin.RestartPlan{}, a.needsDataNode()
+}
+
+func (a arbiterAPI) BeginRestart(context.Context, model.RestartRequest, string) (model.RestartStatus, error) {
+	return model.RestartStatus{}, a.needsDataNode()
+}
+
+func (a arbiterAPI) RestartStatus(context.Context, string) (model.RestartStatus, error) {
+	return model.RestartStatus{}, a.needsDataNode()
+}
+
 func (a arbiterAPI) SetWritable(context.Context, admin.SetWritableRequest, string) error {
 	return a.needsDataNode()
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // Busy says for what this sidecar should not be restarted now; empty: nothing.
@@ -24,6 +25,9 @@ func operationInProgress(s model.ConsensusState) string {
 	l := s.ActiveLease()
 	if l == nil || l.Phase == model.PhaseCritical && s.Breaker.Open {
 		return ""
+	}
+	if l.Trigger == state.TriggerRestart {
+		return "a restart of mysqld on " + l.Holder + " is in progress"
 	}
 	return fmt.Sprintf("rebuild %s of %s from %s is in progress", l.ID, l.Holder, l.Donor)
 }

@@ -171,7 +171,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions())
+	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions())
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
 	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})

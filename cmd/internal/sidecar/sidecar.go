@@ -43,6 +43,7 @@ import (
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
 	"resilver/healing/topology/replication"
+	"resilver/healing/topology/restart"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
 	"resilver/healing/topology/vip"
@@ -97,6 +98,7 @@ type Sidecar struct {
 	servesWrites       bool                                        // it took writes as the primary at the last look
 	loop               *watchdog.Loop
 	role               *role.Reconciler
+	restarts           *restart.Manager
 	confirmer          *role.Confirmer
 	dispatcher         *role.Dispatcher
 	onRole             *role.Hook
@@ -171,7 +173,7 @@ func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 	return s, s.build(
 		s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
 		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
-		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildLoop, s.buildEvents,
+		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildRestart, s.buildLoop, s.buildEvents,
 	)
 }
 
@@ -210,7 +212,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run,
+		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

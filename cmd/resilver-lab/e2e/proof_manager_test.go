@@ -23,36 +23,7 @@ func TestForeignManager(t *testing.T) {
 	t.Parallel()
 	c := up(t, nil)
 	n := c.Node(2)
-	daemon, err := exec.LookPath("start-stop-daemon")
-	must(t, err)
-	argv, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.PID(lab.Mysqld)))
-	must(t, err)
-	var words []string
-	for _, w := range bytes.Split(bytes.TrimRight(argv, "\x00"), []byte{0}) {
-		words = append(words, string(w))
-	}
-	pidFile := filepath.Join(filepath.Dir(n.Socket), "manager.pid")
-	start := append([]string{daemon, "--start", "--background", "--make-pidfile", "--pidfile", pidFile, "--startas", words[0], "--"}, words[1:]...)
-	stop := []string{daemon, "--stop", "--oknodo", "--remove-pidfile", "--retry", "TERM/60/KILL/10", "--pidfile", pidFile}
-	status := []string{daemon, "--status", "--pidfile", pidFile}
-
-	must(t, n.StopSidecar(t.Context()))
-	must(t, n.StopServer(t.Context()))
-	command(t, start)
-	t.Cleanup(func() { command(t, stop) })
-	set := map[string]string{"mysql.service.kind": "command"}
-	for name, words := range map[string][]string{"start": start, "stop": stop, "status": status} {
-		text, err := json.Marshal(words)
-		must(t, err)
-		set["mysql.service."+name] = string(text)
-	}
-	must(t, n.Set(set))
-	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to answer", func(ctx context.Context) (bool, string) {
-		_, err := n.Value(ctx, "SELECT 1")
-		return err == nil, fmt.Sprint(err)
-	}))
-	must(t, n.StartSidecar())
-	together(t, c)
+	start, stop, status := useForeignManager(t, c, n)
 
 	// Who stops mysqld, such a manager does not tell: it stays down.
 	before := identityOf(t, n)
@@ -78,6 +49,42 @@ func TestForeignManager(t *testing.T) {
 	taken := toBePromoted(t, n)
 	promotedClosed(t, c, n)
 	taken.leftAlone(t, 2)
+}
+
+// useForeignManager restarts a node under start-stop-daemon, and returns the commands of that manager.
+func useForeignManager(t *testing.T, c *lab.Cluster, n *lab.Node) (start, stop, status []string) {
+	t.Helper()
+	daemon, err := exec.LookPath("start-stop-daemon")
+	must(t, err)
+	argv, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.PID(lab.Mysqld)))
+	must(t, err)
+	var words []string
+	for _, w := range bytes.Split(bytes.TrimRight(argv, "\x00"), []byte{0}) {
+		words = append(words, string(w))
+	}
+	pidFile := filepath.Join(filepath.Dir(n.Socket), "manager.pid")
+	start = append([]string{daemon, "--start", "--background", "--make-pidfile", "--pidfile", pidFile, "--startas", words[0], "--"}, words[1:]...)
+	stop = []string{daemon, "--stop", "--oknodo", "--remove-pidfile", "--retry", "TERM/60/KILL/10", "--pidfile", pidFile}
+	status = []string{daemon, "--status", "--pidfile", pidFile}
+
+	must(t, n.StopSidecar(t.Context()))
+	must(t, n.StopServer(t.Context()))
+	command(t, start)
+	t.Cleanup(func() { command(t, stop) })
+	set := map[string]string{"mysql.service.kind": "command"}
+	for name, words := range map[string][]string{"start": start, "stop": stop, "status": status} {
+		text, err := json.Marshal(words)
+		must(t, err)
+		set["mysql.service."+name] = string(text)
+	}
+	must(t, n.Set(set))
+	must(t, lab.WaitFor(t.Context(), time.Minute, "mysqld to answer", func(ctx context.Context) (bool, string) {
+		_, err := n.Value(ctx, "SELECT 1")
+		return err == nil, fmt.Sprint(err)
+	}))
+	must(t, n.StartSidecar())
+	together(t, c)
+	return start, stop, status
 }
 
 // command runs a command of the manager to its end.

@@ -1,0 +1,259 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"resilver/config/quote"
+	"resilver/healing/topology/restart"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+const restartHelp = `Restart mysqld on NODE, on this node, or with --all on every node in turn. Use it
+to apply a change to the option files. Run it on any data node.
+
+resilver first validates the option files of all these nodes. Each replica then
+leaves the load balancers, shuts down cleanly, starts and catches up. The primary
+comes last, after a switchover, which is the only write downtime.
+
+The command halts at the first node that does not come back. If you interrupt
+it, the node that is restarting finishes on its own, and no other is stopped.`
+
+const (
+	restartPollInterval = 250 * time.Millisecond
+	// settleTimeout is how long a refused step is retried after another step. Gossip lags behind a node that is back.
+	settleTimeout = 20 * time.Second
+	// sidecarAbsence is how long a sidecar may be unreachable during a restart, which it resumes when it returns.
+	sidecarAbsence = time.Minute
+)
+
+func (a *app) restartCommand() *cobra.Command {
+	var req admin.RestartPlanRequest
+	var planOnly bool
+	c := &cobra.Command{
+		Use: "restart [NODE | --all]", GroupID: "act", Args: cobra.MaximumNArgs(1),
+		Short:   "Restart mysqld on one node, or on all in turn (rolling restart)",
+		Long:    restartHelp,
+		Example: "  resilver restart --all --plan\n  resilver restart --all\n  resilver restart db2",
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				req.Node = args[0]
+			}
+			switch {
+			case len(args) > 0 && req.All:
+				return &usageError{errors.New("name a node or use --all, not both")}
+			case len(args) > 0 && req.Node == "":
+				return &usageError{errors.New("the node name is empty; `resilver status` lists the nodes")}
+			}
+			return a.restart(c.Context(), req, planOnly)
+		},
+	}
+	c.Flags().BoolVar(&req.All, "all", false, "restart every replica, switch over, and restart the former primary")
+	c.Flags().BoolVar(&planOnly, "plan", false, "show the steps and safety checks without changing anything")
+	c.Flags().StringSliceVar(&req.Override, "override", nil, "safety checks to ignore if they fail: "+strings.Join(restart.OverridableGuards(), ", "))
+	return c
+}
+
+func (a *app) restart(ctx context.Context, req admin.RestartPlanRequest, planOnly bool) error {
+	daemon, err := admin.Dial(a.socket)
+	if err != nil {
+		return err
+	}
+	plan, err := daemon.PlanRestart(ctx, req)
+	if err != nil {
+		return err
+	}
+
+	switch failing := plan.Failing(); {
+	case planOnly && a.json():
+		return a.printJSON(plan)
+	case planOnly:
+		a.restartPlanText(plan)
+		return nil
+	case len(failing) > 0:
+		err = fmt.Errorf("no server was stopped: %w", admin.Refuse(failing))
+	default:
+		err = (&rollingRestart{app: a, daemon: daemon, req: req, steps: plan.Steps}).run(ctx)
+	}
+
+	if refusal, ok := errors.AsType[*admin.Error](err); ok && !a.json() {
+		refusalsText(a.Stdout, refusal.Guards)
+	}
+	if err == nil && a.json() {
+		return a.printJSON(plan)
+	}
+	return err
+}
+
+func stepText(step admin.RestartStep) string {
+	switch {
+	case step.Action == admin.ActionRestart:
+		return "restart " + step.Node
+	case step.To == "":
+		return "switch over from " + step.Node
+	}
+	return "switch over from " + step.Node + " to " + step.To
+}
+
+func (a *app) restartPlanText(plan admin.RestartPlan) {
+	if failing := plan.Failing(); len(failing) > 0 {
+		a.printf("the restart would be refused: %s\n", refusing(failing))
+	}
+	for i, step := range plan.Steps {
+		a.printf("%d. %s\n", i+1, stepText(step))
+	}
+
+	for _, step := range plan.Steps {
+		a.printf("\n%s:\n", stepText(step))
+		for _, warning := range step.Warnings {
+			a.printf("WARNING: %s\n", warning)
+		}
+		guardsText(a.Stdout, step.Guards)
+	}
+}
+
+// rollingRestart carries out a plan one step at a time, and records the results in its steps.
+type rollingRestart struct {
+	app    *app
+	daemon *admin.Client
+	req    admin.RestartPlanRequest
+	steps  []admin.RestartStep
+}
+
+func (r *rollingRestart) progress(format string, args ...any) {
+	if !r.app.json() {
+		r.app.printf(format, args...)
+	}
+}
+
+func (r *rollingRestart) run(ctx context.Context) error {
+	for i := range r.steps {
+		step := &r.steps[i]
+		for _, warning := range step.Warnings {
+			r.progress("WARNING: %s\n", warning)
+		}
+
+		began := time.Now()
+		if err := r.runStep(ctx, step, i > 0); err != nil {
+			return r.halted(ctx, i, err)
+		}
+		step.Done = true
+		step.Seconds = new(time.Since(began).Seconds())
+	}
+	return nil
+}
+
+func (r *rollingRestart) runStep(ctx context.Context, step *admin.RestartStep, followsAnother bool) error {
+	do := r.restartReplica
+	if step.Action == admin.ActionSwitchover {
+		do = r.switchOver
+	}
+	if !followsAnother {
+		return do(ctx, step)
+	}
+
+	return retry.Until(ctx, settleTimeout, 2*restartPollInterval, func() (bool, error) {
+		err := do(ctx, step)
+		return err == nil || failureOf(err).Code != admin.CodeRefused, err
+	})
+}
+
+func (r *rollingRestart) switchOver(ctx context.Context, step *admin.RestartStep) error {
+	// Another role change may have come first. A second one could promote the node that is still to be restarted.
+	primary, err := r.daemon.Primary(ctx)
+	if err != nil {
+		return err
+	}
+	if primary.Node != step.Node {
+		step.To = primary.Node
+		r.progress("%s is already the primary\n", primary.Node)
+		return nil
+	}
+
+	result, err := r.daemon.Switchover(ctx, model.SwitchoverRequest{})
+	if err != nil {
+		return err
+	}
+	step.To, step.WriteDowntimeSeconds = result.To, result.WriteDowntimeSeconds
+	if !r.app.json() {
+		result.Warnings = nil // shown with the step
+		r.app.switchText(result, false)
+	}
+	return nil
+}
+
+var restartPhaseTexts = map[model.RestartPhase]string{
+	model.RestartDraining:   "leaving the load balancers",
+	model.RestartRestarting: "restarting mysqld",
+	model.RestartCatchingUp: "catching up",
+}
+
+// restartReplica starts a restart and follows it. The sidecar bounds each of its phases.
+func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.RestartStep) error {
+	began := time.Now()
+	status, err := r.daemon.BeginRestart(ctx, model.RestartRequest{Node: step.Node, Override: r.req.Override, Rolling: r.req.All})
+	if err != nil {
+		return err
+	}
+
+	for shown := model.RestartPhase(""); status.Running(); {
+		if status.Phase != shown {
+			shown = status.Phase
+			r.progress("%s: %s\n", step.Node, restartPhaseTexts[shown])
+		}
+		if status, err = r.nextStatus(ctx, status); err != nil {
+			return err
+		}
+	}
+
+	if status.Phase == model.RestartFailed {
+		return errors.New(withCure(status.Error, status.Hint))
+	}
+	r.progress("%s: restarted in %.1f s\n", step.Node, time.Since(began).Seconds())
+	return nil
+}
+
+func (r *rollingRestart) nextStatus(ctx context.Context, last model.RestartStatus) (status model.RestartStatus, err error) {
+	if err := retry.Wait(ctx, restartPollInterval); err != nil {
+		return status, err
+	}
+
+	err = retry.Until(ctx, sidecarAbsence, restartPollInterval, func() (bool, error) {
+		status, err = r.daemon.RestartStatus(ctx, last.Node)
+		return err == nil, err
+	})
+	switch {
+	case err != nil:
+		return status, fmt.Errorf("its outcome is unknown; the sidecar of %s completes it once it runs: %w", last.Node, err)
+	case status.ID != last.ID:
+		return status, fmt.Errorf("its outcome is unknown, because %s no longer has a record of it; see `resilver status`", last.Node)
+	}
+	return status, nil
+}
+
+// halted says at which step the command has stopped, and how to continue.
+func (r *rollingRestart) halted(ctx context.Context, at int, cause error) error {
+	step := r.steps[at]
+	if ctx.Err() != nil {
+		cause = errors.New("interrupted; if this step has begun, the sidecars complete it. Follow it with `resilver status`")
+	}
+
+	var remaining []string
+	for _, later := range r.steps[at+1:] {
+		if later.Action == admin.ActionRestart {
+			remaining = append(remaining, "`resilver restart "+quote.Shell(later.Node)+"`")
+		}
+	}
+	if len(remaining) == 0 {
+		return fmt.Errorf("%s: %w", stepText(step), cause)
+	}
+	return fmt.Errorf("%s: %w. The remaining nodes were not restarted; to continue afterwards, run %s",
+		stepText(step), cause, strings.Join(remaining, ", then "))
+}

@@ -1,0 +1,139 @@
+package sidecar
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"resilver/healing/topology/restart"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+)
+
+func (s *Sidecar) buildRestart() error {
+	s.restarts = restart.New(restart.Options{
+		Node:         s.cfg.Node.Name,
+		Server:       s.server,
+		Instance:     &s.instance,
+		Leases:       s.leases,
+		Role:         s.role,
+		Config:       s.currentConfig,
+		View:         s.gossip.View,
+		MaxReportAge: s.maxReportAge(),
+		PeerState:    s.replicationPeers().State,
+		PeerPosition: func(ctx context.Context, node string) (string, error) { return s.restarter(node).Position(ctx) },
+		TriggerProbe: func() { s.loop.TriggerProbe() }, // built later
+		Failpoint:    s.o.Failpoint,
+		Logger:       s.o.Logger,
+	})
+	return nil
+}
+
+// restarter returns the sidecar that restarts a node's mysqld. An empty name means this node.
+func (s *Sidecar) restarter(node string) model.Restarter {
+	if node == "" || node == s.cfg.Node.Name {
+		return s.restarts
+	}
+	return s.port.Client().Restarter(node)
+}
+
+func (d *daemon) validateRestart(node string, override []string) error {
+	for _, id := range override {
+		if !slices.Contains(restart.OverridableGuards(), id) {
+			return admin.Usage("%q is not a safety check that a restart can override; use one of: %s", id, strings.Join(restart.OverridableGuards(), ", "))
+		}
+	}
+	return d.checkNodeExists(node)
+}
+
+// PlanRestart orders the steps, with the primary last, and has each node evaluate its own safety checks.
+func (d *daemon) PlanRestart(ctx context.Context, r admin.RestartPlanRequest) (admin.RestartPlan, error) {
+	if err := d.validateRestart(r.Node, r.Override); err != nil {
+		return admin.RestartPlan{}, err
+	}
+
+	cluster := d.leases.State()
+	nodes := []string{cmp.Or(r.Node, d.cfg.Node.Name)}
+	if r.All {
+		nodes = slices.Compact(slices.Sorted(slices.Values(append(cluster.DataNodes(), nodes...))))
+	}
+	primary := ""
+	if cluster.Primary != nil {
+		primary = cluster.Primary.Node
+	}
+
+	var steps []admin.RestartStep
+	for _, node := range nodes {
+		if node != primary {
+			steps = append(steps, admin.RestartStep{Action: admin.ActionRestart, Node: node})
+		}
+	}
+	if slices.Contains(nodes, primary) {
+		steps = append(steps, admin.RestartStep{Action: admin.ActionSwitchover, Node: primary}, admin.RestartStep{Action: admin.ActionRestart, Node: primary})
+	}
+
+	var checks sync.WaitGroup
+	for i := range steps {
+		req := model.RestartRequest{Override: r.Override, Rolling: r.All, AfterSwitchover: steps[i].Node == primary}
+		checks.Go(func() { d.checkRestartStep(ctx, &steps[i], req) })
+	}
+	checks.Wait()
+	return admin.RestartPlan{Steps: steps}, nil
+}
+
+// checkRestartStep fills in a step's safety checks. A sidecar that cannot be asked counts as a failed one.
+func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, req model.RestartRequest) {
+	var err error
+	if step.Action == admin.ActionSwitchover {
+		var plan model.SwitchoverResult
+		plan, err = d.dispatcher.Switchover(ctx, model.SwitchoverRequest{DryRun: true})
+		step.To, step.Guards, step.Warnings = plan.To, plan.Guards, plan.Warnings
+	} else {
+		var check model.RestartCheck
+		check, err = d.restarter(step.Node).CheckRestart(ctx, req)
+		step.Guards, step.Warnings = check.Guards, check.Warnings
+	}
+
+	if err != nil {
+		step.Guards = []model.Guard{sidecarGuard(step.Node, err)}
+	}
+}
+
+func sidecarGuard(node string, err error) model.Guard {
+	guard := model.Guard{ID: "sidecar", Verdict: model.Fail, Want: "responds", Reason: err.Error()}
+	guard.Hint = "check the sidecar of " + node + " with `resilver status`"
+	if errors.Is(err, model.ErrOlderRelease) {
+		guard.Hint = "upgrade resilver on " + node
+	}
+	return guard
+}
+
+// BeginRestart starts the restart in the replica's own sidecar.
+func (d *daemon) BeginRestart(ctx context.Context, r model.RestartRequest, by string) (model.RestartStatus, error) {
+	if err := d.validateRestart(r.Node, r.Override); err != nil {
+		return model.RestartStatus{}, err
+	}
+
+	r.By = by
+	check, err := d.restarter(r.Node).BeginRestart(ctx, r)
+	switch {
+	case errors.Is(err, model.ErrOlderRelease):
+		return model.RestartStatus{}, admin.Refuse([]model.Guard{sidecarGuard(r.Node, err)})
+	case err != nil:
+		return model.RestartStatus{}, err
+	case check.Started == nil:
+		return model.RestartStatus{}, admin.Refuse(check.Guards)
+	}
+	return *check.Started, nil
+}
+
+// RestartStatus asks a node for its running or last restart.
+func (d *daemon) RestartStatus(ctx context.Context, node string) (model.RestartStatus, error) {
+	if err := d.checkNodeExists(node); err != nil {
+		return model.RestartStatus{}, err
+	}
+	return d.restarter(node).RestartStatus(ctx)
+}

@@ -1,0 +1,325 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// The safety checks that an operator may override.
+const (
+	guardNodesUp     = "nodes-up"
+	guardKeepServing = "keep-serving"
+	guardSemiSync    = "semi-sync"
+	guardOptionFiles = "option-files"
+)
+
+// OverridableGuards returns the ids that --override accepts.
+func OverridableGuards() []string {
+	return []string{guardNodesUp, guardKeepServing, guardSemiSync, guardOptionFiles}
+}
+
+// facts is what the safety checks go by.
+type facts struct {
+	node         string
+	self         state.Observation
+	cluster      model.ConsensusState
+	view         state.View
+	maxReportAge time.Duration
+	keepServing  int
+	restarting   bool // a restart of this node is running
+
+	primary    state.Observation
+	primaryErr error
+
+	validatedUpTo     string // the option after which the others could not be validated, if any
+	optionsErr        error
+	startsReadOnly    bool
+	startsReadOnlyErr error
+}
+
+// gatherCluster collects the facts that can change from one moment to the next.
+func (m *Manager) gatherCluster(ctx context.Context) *facts {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	confirmed := m.opts.Leases.ReadBarrier(ctx) == nil
+	f := &facts{
+		node:         m.opts.Node,
+		cluster:      m.opts.Leases.State(),
+		view:         m.opts.View(),
+		maxReportAge: m.opts.MaxReportAge,
+		keepServing:  m.opts.Config().Policy.KeepServing,
+		restarting:   m.current().Running(),
+	}
+	f.cluster.Quorum = f.cluster.Quorum && confirmed
+
+	if record := f.cluster.Primary; record != nil && record.Node != f.node {
+		var peer model.PeerState
+		peer, f.primaryErr = m.opts.PeerState(ctx, record.Node)
+		f.primary = peer.Observation
+	}
+	f.self = m.opts.Server.Observe(context.WithoutCancel(ctx))
+	if f.isPrimary() {
+		f.primary = f.self
+	}
+	return f
+}
+
+func (m *Manager) gather(ctx context.Context) *facts {
+	f := m.gatherCluster(ctx)
+	if f.self.Reachable {
+		f.validatedUpTo, f.optionsErr = m.opts.Instance.ValidateOptions(ctx, f.self)
+		f.startsReadOnly, f.startsReadOnlyErr = m.opts.Instance.CanStartReadOnly(ctx, f.self)
+	}
+	return f
+}
+
+func (f *facts) isPrimary() bool { return f.cluster.Primary != nil && f.cluster.Primary.Node == f.node }
+
+// finding is the result of one safety check, which has failed if there is a reason.
+type finding struct {
+	value, reason, hint string
+	// final means that --override does not apply to this failure.
+	final bool
+}
+
+// evaluate runs the safety checks. It omits those that an earlier failure leaves without facts.
+func (f *facts) evaluate(req model.RestartRequest) model.RestartCheck {
+	var check model.RestartCheck
+	passes := func(id, want string, found finding) bool {
+		guard := model.Guard{ID: id, Verdict: model.Pass, Value: found.value, Want: want, Reason: found.reason}
+		guard.Overridable = slices.Contains(OverridableGuards(), id) && !found.final
+		switch {
+		case found.reason == "":
+		case guard.Overridable && slices.Contains(req.Override, id):
+			guard.Reason = "overridden: " + found.reason
+		default:
+			guard.Verdict, guard.Hint = model.Fail, found.hint
+		}
+		check.Guards = append(check.Guards, guard)
+		return guard.Verdict == model.Pass
+	}
+
+	passes("lease", "free", f.checkLease())
+	hasPrimary := passes("primary", "writable", f.checkPrimary())
+	passes(guardNodesUp, "all other data nodes", f.checkNodesUp())
+	if !passes("replica", "a read-only replica", f.checkReplica(req)) || !hasPrimary {
+		return check
+	}
+
+	passes(guardKeepServing, fmt.Sprintf("at least %d other nodes", f.keepServing), f.checkKeepServing())
+	passes(guardSemiSync, "commits do not wait", f.checkSemiSync())
+	if passes(guardOptionFiles, "valid", f.checkOptionFiles()) {
+		passes("starts-closed", "read-only after its next start", f.checkStartsReadOnly())
+	}
+	check.Warnings = f.warnings()
+	return check
+}
+
+const (
+	hintWait    = "wait for it to finish; `resilver status` shows its progress"
+	hintUpgrade = "upgrade resilver on all nodes"
+)
+
+func (f *facts) checkQuorum() finding {
+	switch cluster := f.cluster; {
+	case !cluster.Quorum:
+		return finding{value: "no quorum", reason: model.ErrNoQuorum.Error(), hint: "start the unreachable sidecars; `resilver status` lists them"}
+	case cluster.Primary.ChangeInProgress():
+		return finding{value: "a role change", reason: cluster.Primary.RoleChange.Condition().Message(), hint: hintWait}
+	}
+	return finding{value: "free"}
+}
+
+func (f *facts) checkLease() finding {
+	quorum := f.checkQuorum()
+	switch cluster := f.cluster; {
+	case quorum.reason != "":
+	case len(cluster.AwaitingUpgrade) > 0:
+		return finding{value: "mixed releases", reason: state.UpgradePendingMessage(cluster.AwaitingUpgrade), hint: hintUpgrade}
+	case len(cluster.Downgraded) > 0:
+		return finding{value: "mixed releases", reason: state.OutdatedSidecarMessage(cluster.Downgraded[0]), hint: hintUpgrade}
+	case cluster.Lease != nil:
+		reason := fmt.Sprintf("%s holds the rebuild lease (%s, %s)", cluster.Lease.Holder, cluster.Lease.Trigger, cluster.Lease.ID)
+		return finding{value: "held", reason: reason, hint: hintWait}
+	case f.restarting:
+		return finding{value: "held", reason: f.node + " is already being restarted", hint: hintWait}
+	}
+	return quorum
+}
+
+// leaseRefused describes the Raft leader's refusal.
+func leaseRefused(refusal *model.Refusal) model.Guard {
+	guard := model.Guard{ID: "lease", Verdict: model.Fail, Want: "free", Reason: refusal.Reason, Hint: hintWait}
+	if refusal.Guard == "donor" { // only a leader that does not know restarts asks for one
+		guard.Reason, guard.Hint = "the Raft leader runs an older release of resilver", hintUpgrade
+	}
+	return guard
+}
+
+// checkPrimary protects the relay log, which a restart may discard. Without the primary, it may be the only copy of
+// acknowledged commits.
+func (f *facts) checkPrimary() finding {
+	const hint = "restore the primary first; see `resilver status`"
+	switch record := f.cluster.Primary; {
+	case record == nil:
+		return finding{value: "none", reason: "the cluster has no recorded primary", hint: hint}
+	case f.primaryErr != nil:
+		return finding{value: "unknown", reason: f.primaryErr.Error(), hint: hint}
+	case !f.primary.Writable() || f.primary.ServerUUID != record.ServerUUID:
+		return finding{value: "not writable", reason: "the primary " + record.Node + " is down or read-only", hint: hint}
+	}
+	return finding{value: f.cluster.Primary.Node}
+}
+
+func (f *facts) checkReplica(req model.RestartRequest) finding {
+	switch {
+	case !f.self.Reachable:
+		return finding{value: "unreachable", reason: "mysqld on " + f.node + " is down or not responding", hint: "start or restart it with its service manager on " + f.node}
+	case f.isPrimary() && req.AfterSwitchover:
+		return finding{value: "after the switchover"}
+	case f.isPrimary():
+		return finding{value: "primary", reason: f.node + " is the primary", hint: "run the command again; it performs a switchover first"}
+	case f.self.Writable():
+		return finding{value: "writable", reason: f.node + " is writable, so it may have been promoted", hint: "follow the advice of `resilver status` for " + f.node}
+	case f.self.Source() == nil:
+		return finding{value: "no replica", reason: f.node + " does not replicate from exactly one source", hint: "follow the advice of `resilver status` for " + f.node}
+	case f.self.BothThreadsRunning():
+		return finding{value: "replicating"}
+	case req.Rolling:
+		return finding{value: "not replicating", reason: f.node + " is not replicating", hint: "follow the advice of `resilver status`, or restart the nodes one at a time by name"}
+	}
+	return finding{value: "not replicating"}
+}
+
+// otherNodes splits the other data nodes by a test.
+func (f *facts) otherNodes(test func(name string) bool) (passing, failing []string) {
+	for _, name := range slices.Sorted(slices.Values(f.cluster.DataNodes())) {
+		switch {
+		case name == f.node:
+		case test(name):
+			passing = append(passing, name)
+		default:
+			failing = append(failing, name)
+		}
+	}
+	return passing, failing
+}
+
+func listOrNone(names []string) string {
+	if len(names) == 0 {
+		return "none"
+	}
+	return strings.Join(names, ", ")
+}
+
+func (f *facts) checkNodesUp() finding {
+	up, down := f.otherNodes(func(name string) bool {
+		node := f.view.Nodes[name]
+		return node.Fresh(f.maxReportAge) && node.Reachable && !node.ReportedState().Has(state.Restarting)
+	})
+
+	found := finding{value: listOrNone(up)}
+	if len(down) > 0 {
+		found.reason = "mysqld or the sidecar is down or restarting on " + listOrNone(down)
+		found.hint = "bring that back first (see `resilver status`), or use `--override nodes-up`"
+	}
+	return found
+}
+
+func (f *facts) checkKeepServing() finding {
+	serving, _ := f.otherNodes(func(name string) bool {
+		return f.view.StateOf(name, f.cluster.Primary.Node, f.maxReportAge).May(state.CountAsServing) == state.Yes
+	})
+
+	found := finding{value: listOrNone(serving)}
+	if len(serving) < f.keepServing {
+		found.reason = fmt.Sprintf("policy.keep_serving is %d, but the healthy nodes besides %s are: %s", f.keepServing, f.node, found.value)
+		found.hint = "heal the other nodes, lower policy.keep_serving, or use `--override keep-serving`"
+	}
+	return found
+}
+
+// acknowledges reports whether this node acknowledges the primary's commits. The primary will after a switchover.
+func (f *facts) acknowledges() bool {
+	if managed := f.cluster.Primary.ManagedSemiSync(); managed != nil {
+		return managed.InUse() && (f.isPrimary() || managed.IsActive(f.node))
+	}
+	if f.isPrimary() {
+		return f.primary.SemiSync.On
+	}
+	source := f.self.Source()
+	return f.primary.SemiSync.On && f.self.SemiSync.Replica && source != nil && source.Receiver.Running == state.ThreadRunning
+}
+
+// tooFewAcknowledgers reports whether the other replicas cannot acknowledge commits without this node. A switchover
+// does not change their number.
+func (f *facts) tooFewAcknowledgers() bool {
+	if !f.acknowledges() {
+		return false
+	}
+	if managed := f.cluster.Primary.ManagedSemiSync(); managed != nil {
+		return len(managed.Active()) <= 1
+	}
+	return f.primary.SemiSync.Clients-1 < max(1, f.primary.SemiSync.RequiredAcks)
+}
+
+func (f *facts) checkSemiSync() finding {
+	managed := f.cluster.Primary.ManagedSemiSync()
+	reason := "commits would wait for " + f.node + ", because too few other replicas acknowledge them"
+	switch {
+	case !f.acknowledges():
+		return finding{value: "does not acknowledge"}
+	case !f.tooFewAcknowledgers():
+		return finding{value: "other replicas acknowledge"}
+	case managed != nil && managed.Mode == state.SemiSyncStrict:
+		hint := "bring another replica back, or run `resilver config set policy.semi_sync=auto` for the restart"
+		return finding{value: "commits would wait", reason: reason, hint: hint, final: true}
+	case managed != nil, f.primary.SemiSync.SkipsWait, f.primary.SemiSync.FellBackToAsync:
+		return finding{value: "asynchronous meanwhile"}
+	}
+	hint := "bring another semi-sync replica back, let resilver manage semi-sync (docs/semi-sync.md), or accept the write downtime with `--override semi-sync`"
+	return finding{value: "commits would wait", reason: reason, hint: hint}
+}
+
+func (f *facts) checkOptionFiles() finding {
+	if f.optionsErr == nil {
+		return finding{value: "valid"}
+	}
+	return finding{
+		value:  "invalid",
+		reason: f.node + ": " + state.OneLine(f.optionsErr.Error()),
+		hint:   "correct the option files on " + f.node + "; if you are sure that mysqld starts with them, use `--override option-files`",
+	}
+}
+
+func (f *facts) checkStartsReadOnly() finding {
+	switch {
+	case f.startsReadOnlyErr != nil:
+		reason := "cannot determine whether " + f.node + " starts read-only: " + state.OneLine(f.startsReadOnlyErr.Error())
+		return finding{value: "unknown", reason: reason, hint: "run `resilver doctor` on " + f.node}
+	case !f.startsReadOnly:
+		hint := "add `read_only=ON` (MySQL: `super_read_only=ON`) to the option file on " + f.node + ", and remove any `read_only` set with `SET PERSIST`"
+		return finding{value: "writable", reason: f.node + " would be writable after the restart, which risks split brain", hint: hint}
+	}
+	return finding{value: "read-only"}
+}
+
+func (f *facts) warnings() (warnings []string) {
+	if f.tooFewAcknowledgers() && f.checkSemiSync().reason == "" {
+		warnings = append(warnings, "while "+f.node+" restarts, no replica acknowledges commits: if the primary fails then, acknowledged writes may be lost")
+	}
+	if !f.isPrimary() && !f.self.BothThreadsRunning() {
+		warnings = append(warnings, f.node+" is not replicating: mysqld may start replication and discard its relay log, and resilver does not wait for it to catch up")
+	}
+	if f.validatedUpTo != "" {
+		warnings = append(warnings, "the options after "+f.validatedUpTo+" on "+f.node+" were not checked for unknown names; prefix it with `loose_` to have them checked")
+	}
+	return warnings
+}

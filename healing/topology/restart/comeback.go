@@ -1,0 +1,270 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// processTimeout bounds a shutdown, and a start, of a large server.
+	processTimeout = 30 * time.Minute
+	// stopRequestDelay is how long a server may keep answering after its service manager was asked to stop it.
+	stopRequestDelay = 10 * time.Second
+	// exitedGrace is how long a server that was started may be without a process. resumeGrace replaces it if the
+	// service manager may still be preparing the start.
+	exitedGrace = 10 * time.Second
+	resumeGrace = 2 * time.Minute
+	// maxCrashes is how often the service manager may see the new server die.
+	maxCrashes = 2
+	// threadsTimeout bounds the wait for both threads. It includes one reconnect at the default interval of 60 s.
+	threadsTimeout = 90 * time.Second
+	// semiSyncTimeout bounds the wait until a replica that has caught up acknowledges commits.
+	semiSyncTimeout = time.Minute
+)
+
+// awaitServer waits until the new mysqld answers. It gives up early if the service manager reports that it has failed.
+func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
+	lastRunning := time.Now()
+	err := retry.Until(ctx, processTimeout, pollInterval, func() (bool, error) {
+		obs := m.opts.Server.Observe(ctx)
+		if obs.Reachable {
+			return true, nil
+		}
+
+		status, err := m.opts.Instance.Service.Status(ctx)
+		if err != nil {
+			return time.Since(lastRunning) > resumeGrace, err
+		}
+		if status.Running {
+			lastRunning = time.Now()
+		}
+		if status.GaveUp || status.Crashes >= maxCrashes || time.Since(lastRunning) > grace {
+			return true, errors.New("it is not running")
+		}
+		return false, errors.New("it does not respond: " + obs.Err)
+	})
+	if err != nil {
+		return m.notStarted(ctx, err)
+	}
+
+	m.note(func(j *job) { j.Phase = model.RestartCatchingUp })
+	return nil
+}
+
+// notStarted describes a server that has not come back. It does not quote the error log, which may contain the values
+// of options.
+func (m *Manager) notStarted(ctx context.Context, cause error) error {
+	j := m.current()
+	status, _ := m.opts.Instance.Service.Status(ctx) // it only adds details
+	if status.StartRefusal != "" {
+		cause = errors.New(status.StartRefusal)
+	} else if status.LastExit != "" && !status.Running {
+		cause = fmt.Errorf("%w (%s)", cause, status.LastExit)
+	}
+
+	log := "the log of its service or container"
+	switch {
+	case filepath.IsAbs(j.ErrorLog) && j.ErrorLog != "/dev/stderr":
+		log = j.ErrorLog
+	case j.ErrorLog != "" && j.ErrorLog != "stderr" && j.ErrorLog != "/dev/stderr":
+		log = filepath.Join(j.Datadir, j.ErrorLog)
+	case status.Log != "":
+		log = status.Log
+	}
+	hint := fmt.Sprintf("on %s, find mysqld's error in %s, correct the option files, and start mysqld", m.opts.Node, log)
+	return hintedError{fmt.Errorf("mysqld did not start again: %w", cause), hint}
+}
+
+// awaitReplica waits until the restarted server is no worse than before: read-only and, if it was, replicating,
+// caught up and acknowledging commits.
+func (m *Manager) awaitReplica(ctx context.Context) error {
+	if err := m.startReplication(ctx); err != nil {
+		return fmt.Errorf("mysqld has restarted, but replication was not started: %w", err)
+	}
+
+	j := m.current()
+	if !j.Replicating {
+		return nil
+	}
+	if err := m.awaitCaughtUp(ctx); err != nil {
+		return fmt.Errorf("mysqld has restarted, but has not caught up: %w", err)
+	}
+
+	if !j.Acknowledges {
+		return nil
+	}
+	if err := m.awaitAcknowledging(ctx); err != nil {
+		return fmt.Errorf("mysqld has restarted, but does not acknowledge commits: %w", err)
+	}
+	return nil
+}
+
+// startReplication starts the threads that ran before, as skip_replica_start requires. It also restores semi-sync
+// that the operator had enabled at runtime, because the next node's restart relies on it.
+func (m *Manager) startReplication(ctx context.Context) error {
+	j := m.current()
+	server := m.opts.Server
+
+	return m.opts.Role.Exclusively(ctx, func(ctx context.Context) error {
+		if err := m.checkRoleUnchanged(); err != nil {
+			return err
+		}
+		obs := server.Observe(ctx)
+		source := obs.Source()
+		switch {
+		case !obs.Reachable:
+			return errors.New("it does not respond: " + obs.Err)
+		case obs.Writable():
+			return errors.New("it is writable")
+		case source == nil:
+			return errors.New("it has no source")
+		}
+
+		reconnect := j.Receiving && source.Receiver.Running == state.ThreadStopped
+		if j.Acknowledges && m.opts.Leases.State().Primary.ManagedSemiSync() == nil {
+			wasOff, err := server.EnableSemiSyncReplica(ctx)
+			if err != nil {
+				return err
+			}
+			reconnect = reconnect || wasOff
+		}
+
+		if j.Receiving && j.Applying && source.Applier.Running == state.ThreadStopped {
+			if err := server.StartReplica(ctx); err != nil {
+				return err
+			}
+			reconnect = reconnect && source.Receiver.Running != state.ThreadStopped
+		}
+		if reconnect {
+			return m.opts.Role.Reconnect(ctx)
+		}
+		return nil
+	})
+}
+
+// awaitThreads waits until both threads run.
+func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err error) {
+	err = retry.Until(ctx, threadsTimeout, pollInterval, func() (bool, error) {
+		if err := m.checkRoleUnchanged(); err != nil {
+			return true, err
+		}
+
+		obs = m.opts.Server.Observe(ctx)
+		source := obs.Source()
+		switch {
+		case obs.BothThreadsRunning():
+			return true, nil
+		case source == nil:
+			return false, errors.New("its replication status cannot be read")
+		case source.Applier.Running == state.ThreadStopped && source.Applier.Errno != 0:
+			return true, fmt.Errorf("the SQL thread has stopped with error %d", source.Applier.Errno)
+		case source.Receiver.Errno != 0:
+			return source.Receiver.Running == state.ThreadStopped, fmt.Errorf("the I/O thread has error %d", source.Receiver.Errno)
+		}
+		return false, errors.New("replication is not running")
+	})
+	return obs, err
+}
+
+// awaitCaughtUp waits until the replica reaches a position of the primary within verify.max_lag of reading it. The
+// server's own lag is no use here, because it is 0 until the I/O thread has fetched the backlog. Each round must be
+// shorter than the last, or the replica is not gaining on the primary.
+func (m *Manager) awaitCaughtUp(ctx context.Context) error {
+	obs, err := m.awaitThreads(ctx)
+	if err != nil {
+		return err
+	}
+	if source := obs.Source(); source.Delay > 0 || source.Filters != "" {
+		return nil // it may never reach the primary's position
+	}
+
+	maxLag := max(time.Second, m.opts.Config().Verify.MaxLag)
+	shortest, gainedAt := time.Duration(0), time.Now()
+	for {
+		began := time.Now()
+		if err := m.reachPrimary(ctx); err != nil {
+			return err
+		}
+
+		lag := time.Since(began).Truncate(time.Second)
+		switch {
+		case lag <= maxLag:
+			return nil
+		case shortest == 0 || lag < shortest:
+			shortest, gainedAt = lag, time.Now()
+		case time.Since(gainedAt) > m.opts.Config().Rebuild.StallTimeout:
+			return fmt.Errorf("it stays %s behind the primary", lag)
+		}
+	}
+}
+
+// reachPrimary waits until the replica has applied what the primary has committed now, for as long as it advances.
+func (m *Manager) reachPrimary(ctx context.Context) error {
+	var position string
+	err := retry.Until(ctx, threadsTimeout, pollInterval, func() (last bool, err error) {
+		if err := m.checkRoleUnchanged(); err != nil {
+			return true, err
+		}
+		record := m.opts.Leases.State().Primary
+		if record == nil {
+			return false, model.ErrNoQuorum
+		}
+
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		position, err = m.opts.PeerPosition(ctx, record.Node)
+		return err == nil, err
+	})
+	if err != nil {
+		return err
+	}
+
+	stallTimeout := m.opts.Config().Rebuild.StallTimeout
+	executed, advancedAt := "", time.Now()
+	for m.opts.Server.WaitForPosition(ctx, position, 0) != nil {
+		obs, err := m.awaitThreads(ctx)
+		if err != nil {
+			return err
+		}
+		if obs.Executed != executed {
+			executed, advancedAt = obs.Executed, time.Now()
+		}
+		if time.Since(advancedAt) > stallTimeout {
+			return fmt.Errorf("it has applied nothing for %s", stallTimeout)
+		}
+		if err := retry.Wait(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// awaitAcknowledging waits until commits are protected as they were before the restart.
+func (m *Manager) awaitAcknowledging(ctx context.Context) error {
+	return retry.Until(ctx, semiSyncTimeout, pollInterval, func() (bool, error) {
+		if err := m.checkRoleUnchanged(); err != nil {
+			return true, err
+		}
+
+		f := m.gatherCluster(ctx)
+		managed := f.cluster.Primary.ManagedSemiSync()
+		switch {
+		case f.primaryErr != nil:
+			return false, f.primaryErr
+		case !managed.InUse() && !f.primary.SemiSync.On:
+			return true, nil // it was turned off meanwhile
+		case !f.self.SemiSync.Replica || !f.acknowledges():
+			return false, errors.New("its I/O thread does not use semi-sync")
+		case managed != nil && !managed.Protected() && !managed.ForeignClient:
+			return false, errors.New(managed.UnprotectedReason())
+		}
+		return true, nil
+	})
+}

@@ -1,0 +1,297 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"resilver/config"
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/statedir"
+)
+
+// StateFile is the file in state_dir that describes the running or last restart.
+const StateFile = "restart.json"
+
+const (
+	pollInterval = 200 * time.Millisecond
+	// requestTimeout bounds a request to the Raft leader or another sidecar.
+	requestTimeout = 10 * time.Second
+)
+
+// Role is what a restart needs from the reconciler of package role.
+type Role interface {
+	LeaveSemiSync(ctx context.Context) (rejoin func(), err error)
+	Exclusively(ctx context.Context, do func(context.Context) error) error
+	Reconnect(ctx context.Context) error
+}
+
+// Options of a [Manager]. Only Failpoint may be nil.
+type Options struct {
+	Node         string
+	Server       *mysql.Server
+	Instance     *mysqld.Instance
+	Leases       model.Leases
+	Role         Role
+	Config       func() *config.Config
+	View         func() state.View
+	MaxReportAge time.Duration
+	// PeerState and PeerPosition query another node's server.
+	PeerState    func(ctx context.Context, node string) (model.PeerState, error)
+	PeerPosition func(ctx context.Context, node string) (string, error)
+	// TriggerProbe makes the node's health checks and gossip report show a change of [Manager.Conditions].
+	TriggerProbe func()
+	Failpoint    func(point string)
+	Logger       *slog.Logger
+}
+
+// job is a restart as it is saved in [StateFile].
+type job struct {
+	model.RestartStatus
+	Token uint64 `json:"token"` // of the rebuild lease
+
+	// The server before the restart.
+	Process      proc.Identity `json:"process"`
+	Datadir      string        `json:"datadir"`
+	ErrorLog     string        `json:"error_log"`    // the value of log_error
+	Replicating  bool          `json:"replicating"`  // both threads ran
+	Receiving    bool          `json:"receiving"`    // the I/O thread ran, or had stopped with an error
+	Applying     bool          `json:"applying"`     // the same for the SQL thread
+	Acknowledges bool          `json:"acknowledges"` // it acknowledged the primary's commits
+
+	// NeedsStart means that the service manager gets a stop request, after which only the sidecar starts mysqld.
+	NeedsStart bool `json:"needs_start"`
+	// LeftDown means that the restart failed, and mysqld has not answered since.
+	LeftDown bool `json:"left_down"`
+}
+
+// Manager restarts this node's mysqld. It implements [model.Restarter].
+type Manager struct {
+	opts     Options
+	accepted chan model.Lease // hands a restart that has begun to Run
+	checking chan struct{}    // held during the safety checks, which run the mysqld binary
+
+	mu  sync.Mutex
+	job job
+}
+
+// New returns a Manager that knows the last restart. [Manager.Run] completes it if it was interrupted.
+func New(opts Options) *Manager {
+	if opts.Failpoint == nil {
+		opts.Failpoint = func(string) {}
+	}
+
+	m := &Manager{opts: opts, accepted: make(chan model.Lease, 1), checking: make(chan struct{}, 1)}
+	if _, err := statedir.Load(m.path(), &m.job); err != nil {
+		opts.Logger.Warn("cannot read the state of the last restart; if it left mysqld stopped, start mysqld manually", "error", err)
+		m.job = job{}
+	}
+	if m.job.Running() {
+		m.accepted <- nil
+	}
+	return m
+}
+
+func (m *Manager) path() string { return filepath.Join(m.opts.Instance.StateDir, StateFile) }
+
+func (m *Manager) current() job {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.job
+}
+
+// update changes the job, and saves it. The change holds for this process even if it cannot be saved.
+func (m *Manager) update(change func(*job)) error {
+	m.mu.Lock()
+	change(&m.job)
+	saved := m.job
+	m.mu.Unlock()
+
+	m.opts.TriggerProbe()
+	if err := statedir.Store(m.path(), saved); err != nil {
+		return fmt.Errorf("save the state of the restart: %w", err)
+	}
+	return nil
+}
+
+// note is update for a change that a later process can do without.
+func (m *Manager) note(change func(*job)) {
+	if err := m.update(change); err != nil {
+		m.opts.Logger.Warn("cannot save the state of the restart", "error", err)
+	}
+}
+
+// Conditions keep load balancers and automatic healing away from the node during a restart. A server that did not
+// start again is not rebuilt automatically either, because a clone does not fix its options.
+func (m *Manager) Conditions() []state.Condition {
+	switch j := m.current(); {
+	case j.Running():
+		return []state.Condition{{ID: state.Restarting}}
+	case j.LeftDown:
+		return []state.Condition{{ID: state.RestartFailed}}
+	}
+	return nil
+}
+
+// RestartStatus implements [model.Restarter].
+func (m *Manager) RestartStatus(context.Context) (model.RestartStatus, error) {
+	return m.current().RestartStatus, nil
+}
+
+// Position implements [model.Restarter].
+func (m *Manager) Position(ctx context.Context) (string, error) { return m.opts.Server.Position(ctx) }
+
+// CheckRestart implements [model.Restarter].
+func (m *Manager) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
+	unlock, err := m.lockChecks(ctx)
+	if err != nil {
+		return model.RestartCheck{}, err
+	}
+	defer unlock()
+
+	return m.gather(ctx).evaluate(req), nil
+}
+
+func (m *Manager) lockChecks(ctx context.Context) (unlock func(), err error) {
+	select {
+	case m.checking <- struct{}{}:
+		return func() { <-m.checking }, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for another restart's safety checks: %w", ctx.Err())
+	}
+}
+
+// BeginRestart implements [model.Restarter].
+func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
+	unlock, err := m.lockChecks(ctx)
+	if err != nil {
+		return model.RestartCheck{}, err
+	}
+	defer unlock()
+
+	req.AfterSwitchover = false
+	facts := m.gather(ctx)
+	check := facts.evaluate(req)
+	if len(model.Failing(check.Guards)) > 0 {
+		return check, nil
+	}
+
+	now := time.Now()
+	status := model.RestartStatus{ID: model.NewID(now), Node: m.opts.Node, By: req.By, Phase: model.RestartDraining, Started: state.StampOf(now)}
+	lease, err := m.opts.Leases.Acquire(ctx, model.LeaseRequest{ID: status.ID, Trigger: state.TriggerRestart, By: req.By})
+	if refusal, refused := errors.AsType[*model.Refusal](err); refused {
+		check.Guards = []model.Guard{leaseRefused(refusal)}
+		return check, nil
+	}
+	if err != nil {
+		return check, err
+	}
+
+	m.note(func(j *job) {
+		*j = job{RestartStatus: status, Token: lease.Token(), Datadir: facts.self.Datadir}
+		j.rememberReplication(facts)
+	})
+	m.opts.Logger.Info("restart started", "restart", status.ID, "by", req.By)
+	m.accepted <- lease
+	check.Started = &status
+	return check, nil
+}
+
+func (j *job) rememberReplication(f *facts) {
+	wanted := func(thread state.ThreadStatus) bool {
+		return thread.Running != state.ThreadStopped || thread.Errno != 0
+	}
+	if source := f.self.Source(); source != nil {
+		j.Receiving = wanted(source.Receiver)
+		j.Applying = wanted(source.Applier)
+	}
+	j.Replicating = f.self.BothThreadsRunning()
+	j.Acknowledges = f.acknowledges()
+}
+
+// Run carries out restarts until ctx ends.
+func (m *Manager) Run(ctx context.Context) error {
+	for {
+		var probeAgain <-chan time.Time
+		if m.current().LeftDown {
+			probeAgain = time.After(time.Second)
+		}
+
+		select {
+		case <-ctx.Done():
+			return nil
+		case lease := <-m.accepted:
+			m.carryOut(ctx, lease)
+		case <-probeAgain:
+			if m.opts.Server.Observe(ctx).Reachable {
+				m.note(func(j *job) { j.LeftDown = false })
+			}
+		}
+	}
+}
+
+// carryOut runs the current job to its end. lease is nil if an earlier process began it.
+func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
+	var err error
+	if lease != nil {
+		err = m.restart(ctx, lease)
+	} else {
+		err = m.resume(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		return // the next process resumes the job
+	}
+
+	leftDown := err != nil && m.current().Phase == model.RestartRestarting && !m.opts.Server.Observe(ctx).Reachable
+	m.release(ctx, lease)
+	m.note(func(j *job) {
+		j.Phase, j.Ended, j.LeftDown = model.RestartDone, state.StampOf(time.Now()), leftDown
+		if err != nil {
+			j.Phase, j.Error, j.Hint = model.RestartFailed, state.OneLine(err.Error()), m.hintFor(err)
+		}
+	})
+
+	if err != nil {
+		m.opts.Logger.Error("restart failed", "restart", m.current().ID, "error", err)
+		return
+	}
+	m.opts.Logger.Info("restart finished", "restart", m.current().ID)
+}
+
+func (m *Manager) release(ctx context.Context, lease model.Lease) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	// A Raft leader of an older release takes the lease for a rebuild's. This outcome does not count there either.
+	record := model.Record{Trigger: state.TriggerRestart, Outcome: model.Cancelled, NotAttempted: true}
+	var err error
+	if lease != nil {
+		err = lease.Release(ctx, record)
+	} else {
+		err = m.opts.Leases.ReleaseByToken(ctx, m.current().Token, record)
+	}
+	if err != nil {
+		m.opts.Logger.Warn("cannot release the rebuild lease; it will expire", "error", err)
+	}
+}
+
+// hintedError is a failure with advice for the operator.
+type hintedError struct {
+	error
+	hint string
+}
+
+func (m *Manager) hintFor(err error) string {
+	if hinted, ok := errors.AsType[hintedError](err); ok {
+		return hinted.hint
+	}
+	return "run `resilver status` to see the state of " + m.opts.Node
+}

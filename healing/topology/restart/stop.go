@@ -1,0 +1,240 @@
+package restart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/healing/node/service"
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// markDownDelay is how long load balancers get to notice that the health check fails. The shipped HAProxy
+	// configuration needs two checks, a second apart.
+	markDownDelay = 3 * time.Second
+	// applyTimeout is how long the SQL thread may take to apply the relay log before the shutdown.
+	applyTimeout = time.Minute
+)
+
+// restart takes the replica out of service, restarts mysqld, and waits until the replica is back.
+func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
+	if err := m.drain(ctx); err != nil {
+		return err
+	}
+	m.opts.Failpoint("restart.drained")
+
+	// Once mysqld has been replaced, the primary may add the replica again as soon as it has caught up.
+	rejoinSemiSync, err := m.opts.Role.LeaveSemiSync(ctx)
+	if err != nil {
+		return notStopped(err)
+	}
+	defer rejoinSemiSync()
+
+	process, err := m.prepare(ctx, lease)
+	if err != nil {
+		return notStopped(errors.Join(err, m.undoPrepare(ctx)))
+	}
+	defer process.Close()
+
+	if err := m.replaceProcess(ctx, process); err != nil {
+		if !process.Identity().Exited() && m.opts.Server.Observe(ctx).Reachable {
+			return notStopped(errors.Join(err, m.undoPrepare(ctx)))
+		}
+		return m.notStarted(ctx, err)
+	}
+	m.opts.Failpoint("restart.started")
+
+	if err := m.awaitServer(ctx, exitedGrace); err != nil {
+		return err
+	}
+	rejoinSemiSync()
+	return m.awaitReplica(ctx)
+}
+
+func notStopped(err error) error { return fmt.Errorf("mysqld was not stopped: %w", err) }
+
+// drain waits for load balancers, whose health checks fail since the restart began, and for running transactions.
+func (m *Manager) drain(ctx context.Context) error {
+	timeout := m.opts.Config().Policy.DrainTimeout
+	if timeout == 0 {
+		return nil
+	}
+	if err := retry.Wait(ctx, markDownDelay); err != nil {
+		return err
+	}
+
+	_ = retry.Until(ctx, timeout, pollInterval, func() (bool, error) {
+		open, err := m.opts.Server.ClientTransactions(ctx)
+		return err != nil || len(open) == 0, nil
+	})
+	return ctx.Err()
+}
+
+// prepare does everything that precedes the stop, and returns the process that may then be stopped.
+func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Process, error) {
+	obs := m.opts.Server.Observe(ctx)
+	if !obs.Reachable {
+		return nil, errors.New("it does not respond: " + obs.Err)
+	}
+	variables, err := m.opts.Server.Variables(ctx, "log_error")
+	if err != nil {
+		return nil, err
+	}
+	process, err := m.opts.Instance.Find(ctx, obs)
+	if err != nil {
+		return nil, err
+	}
+
+	err = m.update(func(j *job) {
+		j.Phase, j.Process, j.ErrorLog = model.RestartRestarting, process.Identity(), variables["log_error"]
+	})
+	if err == nil {
+		err = m.applyRelayLog(ctx)
+	}
+	if err == nil {
+		m.opts.Failpoint("restart.prepared")
+		err = m.recheck(ctx, lease)
+	}
+	if err != nil {
+		return nil, errors.Join(err, process.Close())
+	}
+	return process, nil
+}
+
+// applyRelayLog applies all commits that the replica has acknowledged, because a restart may discard the relay log.
+// Managed semi-sync has already made sure that another replica has them.
+func (m *Manager) applyRelayLog(ctx context.Context) error {
+	j := m.current()
+	if !j.Acknowledges || !j.Replicating || m.opts.Leases.State().Primary.ManagedSemiSync() != nil {
+		return nil
+	}
+
+	if err := m.opts.Server.StopReceiver(ctx); err != nil {
+		return err
+	}
+	obs := m.opts.Server.Observe(ctx)
+	if obs.Source() == nil {
+		return errors.New("its replication status cannot be read")
+	}
+
+	err := retry.Until(ctx, applyTimeout, pollInterval, func() (bool, error) {
+		err := m.opts.Server.WaitForPosition(ctx, obs.Source().Retrieved, 0)
+		return err == nil || m.checkRoleUnchanged() != nil, err
+	})
+	if err != nil {
+		return fmt.Errorf("the SQL thread has not applied the relay log: %w", err)
+	}
+	return nil
+}
+
+// undoPrepare starts the I/O thread if applyRelayLog has stopped it. During a failover that is up to package role.
+func (m *Manager) undoPrepare(ctx context.Context) error {
+	if m.checkRoleUnchanged() != nil {
+		return nil //nolint:nilerr // the caller has a failure of its own to report
+	}
+	return m.startReplication(ctx)
+}
+
+// recheck is the last step before the stop. A promotion must be recorded in Raft first, so none can have begun.
+func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
+	f := m.gatherCluster(ctx)
+	for _, found := range []finding{f.checkQuorum(), f.checkPrimary(), f.checkReplica(model.RestartRequest{})} {
+		if found.reason != "" {
+			return hintedError{errors.New(found.reason), found.hint}
+		}
+	}
+	if err := context.Cause(lease.Context()); err != nil {
+		return err
+	}
+	return m.opts.Instance.EnableReadOnlyStart()
+}
+
+// replaceProcess has the service manager shut process down and start the next one.
+func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) error {
+	manager := m.opts.Instance.Service
+	if restarter, ok := manager.(service.Restarter); ok {
+		if err := restarter.Restart(ctx, process); !errors.Is(err, service.ErrNoRestart) {
+			return err
+		}
+	}
+
+	if err := m.update(func(j *job) { j.NeedsStart = true }); err != nil {
+		return err
+	}
+
+	// A sidecar that is told to exit starts mysqld first. Both requests have their own timeouts.
+	ctx = context.WithoutCancel(ctx)
+	stopErr := manager.Stop(ctx, process, service.Shutdown)
+	m.opts.Failpoint("restart.stopped")
+	if stopErr != nil && m.survives(ctx) {
+		return errors.Join(stopErr, m.start(ctx))
+	}
+	return m.start(ctx)
+}
+
+// start follows a stop request. It also lifts an older supervisor's hold if mysqld still runs.
+func (m *Manager) start(ctx context.Context) error {
+	if err := m.opts.Instance.Service.Start(ctx); err != nil {
+		return err
+	}
+	m.note(func(j *job) { j.NeedsStart = false })
+	return nil
+}
+
+// survives finds out whether a stop request has reached the old process. It returns false once the process has
+// exited, and true if it keeps answering, or has not exited within processTimeout.
+func (m *Manager) survives(ctx context.Context) bool {
+	process := m.current().Process
+	lastSilent := time.Now()
+
+	_ = retry.Until(ctx, processTimeout, pollInterval, func() (bool, error) {
+		if !m.opts.Server.Observe(ctx).Reachable {
+			lastSilent = time.Now()
+		}
+		return process.Exited() || time.Since(lastSilent) > stopRequestDelay, nil
+	})
+	return !process.Exited()
+}
+
+// resume completes a restart that an earlier sidecar process began. It never stops mysqld.
+func (m *Manager) resume(ctx context.Context) error {
+	j := m.current()
+	m.opts.Logger.Info("resuming an interrupted restart", "restart", j.ID, "phase", j.Phase)
+	interrupted := hintedError{notStopped(errors.New("the sidecar was restarted")), "run the command again"}
+	if j.Phase == model.RestartDraining {
+		return interrupted
+	}
+
+	survived := m.survives(ctx)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if j.NeedsStart {
+		if err := m.start(ctx); err != nil {
+			return m.notStarted(ctx, err)
+		}
+	}
+	if survived {
+		return errors.Join(interrupted, m.undoPrepare(ctx))
+	}
+
+	if err := m.awaitServer(ctx, resumeGrace); err != nil {
+		return err
+	}
+	return m.awaitReplica(ctx)
+}
+
+// checkRoleUnchanged fails if a failover has begun, or has promoted this node. The restart then gives way to it.
+func (m *Manager) checkRoleUnchanged() error {
+	record := m.opts.Leases.State().Primary
+	switch {
+	case record.ChangeInProgress():
+		return errors.New(record.RoleChange.Condition().Message())
+	case record != nil && record.Node == m.opts.Node:
+		return errors.New("it has become the primary")
+	}
+	return nil
+}
