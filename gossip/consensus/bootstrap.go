@@ -32,7 +32,7 @@ func (n *Node) join(ctx context.Context, inst *raftInstance) {
 	said := ""
 	var nextAll time.Time // gossip in plain text may show a member that has removed this node as alive
 	for pause := formTick; sleep(ctx, pause); {
-		if err := relayBallast(n.opts.StateDir); err != nil {
+		if err := inst.store.restoreBallast(); err != nil {
 			n.log.Debug("cannot reserve disk space for the Raft log", "err", err)
 		}
 		if err := n.removed.save(); err != nil {

@@ -91,6 +91,9 @@ type guardedStore struct {
 	mu     sync.Mutex
 	broken bool
 	ops    sync.WaitGroup // writes under way, also the late ones
+
+	// ballast is held from the removal of the ballast until the write that needs its space is done.
+	ballast sync.Mutex
 }
 
 func (s *guardedStore) StoreLog(l *raft.Log) error {
@@ -123,8 +126,8 @@ func (s *guardedStore) write(do func() error) error {
 	result := make(chan error, 1)
 	s.ops.Go(func() {
 		err := do()
-		if statedir.IsDiskFull(err) && os.Remove(filepath.Join(s.dir, ballastFile)) == nil {
-			err = do() // in the space that the ballast had kept
+		if statedir.IsDiskFull(err) {
+			err = s.retryWithoutBallast(do)
 		}
 		result <- err
 	})
@@ -144,6 +147,27 @@ func (s *guardedStore) write(do func() error) error {
 	s.fence(fmt.Errorf("write raft store: %w", err))
 	runtime.Goexit()
 	return nil
+}
+
+// retryWithoutBallast repeats a write in the space that the ballast has kept. It does so even if the ballast is gone
+// already: a concurrent write, or a failed attempt to restore the ballast, may have just freed that space.
+func (s *guardedStore) retryWithoutBallast(do func() error) error {
+	s.ballast.Lock()
+	defer s.ballast.Unlock()
+
+	_ = os.Remove(filepath.Join(s.dir, ballastFile))
+	return do()
+}
+
+// restoreBallast calls relayBallast, unless a write is about to use the ballast's space. The check for free space
+// cannot tell that, because statfs does not show a user's quota.
+func (s *guardedStore) restoreBallast() error {
+	if !s.ballast.TryLock() {
+		return nil // the caller tries again at its next tick
+	}
+	defer s.ballast.Unlock()
+
+	return relayBallast(s.dir)
 }
 
 // Close waits for late writes, then closes the store. What of raft still

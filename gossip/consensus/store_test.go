@@ -194,6 +194,49 @@ func ballastHelps(t *testing.T, full error) {
 	})
 }
 
+// TestBallastSpaceGoesToTheWrite runs the periodic restore between the removal of the ballast and the write.
+func TestBallastSpaceGoesToTheWrite(t *testing.T) {
+	dir := t.TempDir()
+	if err := layBallast(dir); err != nil {
+		t.Fatal(err)
+	}
+	store := &guardedStore{dir: dir, fence: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
+
+	err := store.write(func() error {
+		if err := store.restoreBallast(); err != nil {
+			return err
+		}
+		if !DiskReserveUsed(dir) {
+			return syscall.EDQUOT
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := store.restoreBallast(); err != nil || DiskReserveUsed(dir) {
+		t.Errorf("the ballast was not restored after the write: %v", err)
+	}
+}
+
+// TestWriteIsRetriedIfBallastIsGone covers a write that fails just before another one removes the ballast.
+func TestWriteIsRetriedIfBallastIsGone(t *testing.T) {
+	store := &guardedStore{dir: t.TempDir(), fence: func(err error) { t.Fatalf("raft was suspended: %v", err) }}
+
+	attempts := 0
+	err := store.write(func() error {
+		attempts++
+		if attempts == 1 {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+	if err != nil || attempts != 2 {
+		t.Errorf("%d attempts, error %v", attempts, err)
+	}
+}
+
 func TestStopWithStuckDisk(t *testing.T) {
 	onDisks(t, func(t *testing.T, g *group, disks map[string]*disk) {
 		lead := g.leader()
