@@ -78,20 +78,22 @@ func TestAcquireRenewRelease(t *testing.T) {
 func TestCheck(t *testing.T) {
 	inGroup(t, three(), func(t *testing.T, g *group) {
 		l := g.mustAcquire("db2", "a", "db1")
-		g.until("applied", func() bool { return g.node("db1").Check(l.ClusterID(), l.Token(), "db2") == nil })
+		for _, at := range three() { // Acquire waits only for the leader, not even for the holder's own copy
+			g.until("applied on "+at, func() bool { return g.node(at).State().LastToken == l.Token() })
+		}
 		for name, c := range map[string]struct {
 			at, cluster string
 			token       uint64
 			holder      string
 			want        error
 		}{
+			"current":       {"db1", l.ClusterID(), l.Token(), "db2", nil},
 			"ahead":         {"db1", l.ClusterID(), l.Token() + 1, "db2", model.ErrTokenAhead},
 			"lower":         {"db1", l.ClusterID(), l.Token() - 1, "db2", model.ErrTokenStale},
 			"other holder":  {"db1", l.ClusterID(), l.Token(), "db3", model.ErrTokenStale},
 			"other donor":   {"db3", l.ClusterID(), l.Token(), "db2", model.ErrTokenStale},
 			"other cluster": {"db1", "elsewhere", l.Token(), "db2", model.ErrTokenStale},
 		} {
-			g.until("copy of "+c.at, func() bool { return g.node(c.at).State().LastToken == l.Token() })
 			if err := g.node(c.at).Check(c.cluster, c.token, c.holder); !errors.Is(err, c.want) {
 				t.Errorf("%s: %v, want %v", name, err, c.want)
 			}
