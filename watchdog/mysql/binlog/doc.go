@@ -3,7 +3,8 @@
 // rest, and mysqlbinlog treats a corrupt length as the end of the file. Package rowlog reads the row changes.
 //
 // An encrypted, corrupt or missing file is an error, never an empty set. The only damage tolerated is what a crash
-// leaves: a partial event at the very end of the last file.
+// leaves: a partial event at the very end of the last file, or of an older MariaDB binary log if the next log shows
+// that crash recovery rolled that transaction back.
 //
 // The package modifies no log and compares no GTID sets. It may import only watchdog and config packages.
 package binlog

@@ -25,8 +25,9 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 		return nil, false, fmt.Errorf("list logs: %w", err)
 	}
 	var scans []fileSummary
+	var next *fileSummary
 	for i := len(files) - 1; i >= 0 && !settled; i-- {
-		s, err := look(files[i], l.Relay, i == len(files)-1, q.Match)
+		s, err := look(files[i], l.Relay, next, q.Match)
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -37,6 +38,7 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 			return nil, false, err
 		}
 		scans = append(scans, s)
+		next = &s
 	}
 	slices.Reverse(scans)
 	found, err = group(scans, l.Relay)
@@ -58,7 +60,7 @@ func group(scans []fileSummary, relay bool) ([]Transaction, error) {
 // Check reads a file that Extract wrote, and returns the set of its transactions, each of
 // which is whole, and their number.
 func Check(flavor, path string) (set string, n int, err error) {
-	s, err := look(path, true, false, func(string) bool { return true })
+	s, err := look(path, true, nil, func(string) bool { return true })
 	if err != nil {
 		return "", 0, err
 	}

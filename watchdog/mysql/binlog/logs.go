@@ -43,9 +43,10 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 		return "", fmt.Errorf("list logs: %w", err)
 	}
 	s := &gtidSetBuilder{mariadb: flavor == "mariadb"}
+	var next *fileSummary
 	for i := len(files) - 1; i >= 0; i-- {
 		var wrong error
-		one, err := look(files[i], l.Relay, i == len(files)-1, func(gtid string) bool {
+		one, err := look(files[i], l.Relay, next, func(gtid string) bool {
 			wrong = cmp.Or(wrong, s.add(gtid))
 			return false // a log may have millions, which are not to be kept one by one
 		})
@@ -56,6 +57,7 @@ func (l Logs) GTIDs(ctx context.Context, flavor string) (string, error) {
 			s.addList(*one.head)
 			return s.String(), nil
 		}
+		next = &one
 	}
 	if !s.mariadb || !l.Relay {
 		return "", fmt.Errorf("read the logs in %s: none begins with the GTID set of the previous logs", l.Index)

@@ -2,7 +2,6 @@ package binlog
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -16,10 +15,13 @@ type fileSummary struct {
 	ext   extent
 	names map[int64]string // the wanted transactions, by where they begin
 	head  *string          // the set of all before it, nil where it has none
+
+	gtidList bool // head comes from the GTID list of a MariaDB binary log
 }
 
-// look reads the names of a log's transactions. Only the last file of a log may be cut off.
-func look(path string, relay, last bool, want func(gtid string) bool) (fileSummary, error) {
+// look reads the names of a log's transactions. next is the file that follows it, or nil for the newest one, which
+// a crash may have cut off anywhere.
+func look(path string, relay bool, next *fileSummary, want func(gtid string) bool) (fileSummary, error) {
 	s, sums := fileSummary{file: path, names: map[int64]string{}}, false
 	var err error
 	s.ext, err = walk(path, relay, math.MaxInt64, func(e event) error {
@@ -41,6 +43,7 @@ func look(path string, relay, last bool, want func(gtid string) bool) (fileSumma
 			if e.kind == rowlog.GTIDListEvent && relay { // it is the source's
 				return nil
 			}
+			s.gtidList = e.kind == rowlog.GTIDListEvent
 			text, known := headOf(e)
 			if s.head = &text; !known {
 				return fmt.Errorf("the GTID set at position %d is truncated", e.at)
@@ -48,8 +51,8 @@ func look(path string, relay, last bool, want func(gtid string) bool) (fileSumma
 		}
 		return nil
 	})
-	if err == nil && s.ext.torn && !last {
-		err = errors.New(path + " is truncated but is not the newest log")
+	if err == nil && s.ext.torn && next != nil {
+		err = checkTornEnd(s, *next)
 	}
 	if err != nil {
 		return s, fmt.Errorf("read a log: %w", err)

@@ -1,0 +1,65 @@
+package binlog
+
+import (
+	"fmt"
+	"maps"
+
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/mysql/rowlog"
+)
+
+// checkTornEnd returns an error unless the partial event at the end of an older binary log hides no logged commit.
+// next is the log that follows it.
+//
+// MariaDB leaves such an end when it is killed during a write, as on a full disk. Its crash recovery rolls the
+// incomplete transaction back and keeps the file as it is. The next log then begins with the last GTIDs that recovery
+// found complete. If those are the last complete ones that the file has now, nothing was cut off afterwards.
+//
+// MySQL removes the partial event during recovery, so there it is always damage.
+func checkTornEnd(torn, next fileSummary) error {
+	if !torn.gtidList || !next.gtidList {
+		return fmt.Errorf("%s is truncated but is not the newest log", torn.file)
+	}
+
+	recovered, err := lastOf(*next.head)
+	if err != nil {
+		return err
+	}
+	complete, err := lastComplete(torn)
+	if err != nil {
+		return err
+	}
+
+	if !maps.Equal(complete, recovered) {
+		return fmt.Errorf("%s is truncated and may lack committed transactions: its complete transactions do not end at %q, where %s begins",
+			torn.file, *next.head, next.file)
+	}
+	return nil
+}
+
+// lastComplete returns each writer's last sequence number in a MariaDB binary log or before it. Incomplete
+// transactions do not count.
+func lastComplete(log fileSummary) (map[gtidset.Source]uint64, error) {
+	last, err := lastOf(*log.head)
+	if err != nil {
+		return nil, err
+	}
+
+	// The assembler holds one transaction at a time, because a log may have millions.
+	assembler := transactionAssembler{file: log.file, names: map[int64]string{}}
+	_, err = walk(log.file, false, log.ext.end, func(e event) error {
+		if e.kind == rowlog.MariaDBGTIDEvent {
+			clear(assembler.names)
+			assembler.names[e.at] = rowlog.ParseGTID(e.kind, e.server, e.body)
+		}
+		if err := assembler.event(e); err != nil || len(assembler.found) == 0 {
+			return err
+		}
+
+		writer, number, err := gtidset.Cut(assembler.found[0].GTID)
+		last[writer] = number
+		assembler.found = nil
+		return err
+	})
+	return last, err
+}
