@@ -48,23 +48,40 @@ func (e *evaluator) checkErrant() {
 
 	const want = "no errant transactions, or all can be archived"
 	if why := facts.Archive.UnknownReason(); why != "" {
-		e.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", errant, why)).Want = want
+		guard := e.unknown(id, fmt.Sprintf("cannot tell whether %s can be archived: %s", errant, why))
+		guard.Want = want
+		guard.Hint = retryHint(e.node()) + "; if the logs are damaged, " + replaceDatadirHint(e.node())
 		return
 	}
 
 	guard := e.require(id, facts.Archive.Problem == "", errant+", to be archived",
 		fmt.Sprintf("%s cannot be archived: %s", errant, facts.Archive.Problem))
 	guard.Want = want
-	if guard.Verdict != model.Pass && facts.ErrantTransactions.Hint != "" {
-		guard.Hint = facts.ErrantTransactions.Hint
+	if guard.Verdict != model.Pass {
+		guard.Hint = cmp.Or(facts.ErrantTransactions.Hint, replaceDatadirHint(e.node()))
 	}
+}
+
+// retryHint is the hint if the errant transactions could not be examined. No value of policy.errant helps then.
+func retryHint(node string) string {
+	return "fix that error, then check again with `resilver plan` on " + node
+}
+
+// replaceDatadirHint is the hint for errant transactions that cannot be archived. The operator keeps the only copy.
+func replaceDatadirHint(node string) string {
+	return "stop mysqld on " + node + ", move its datadir and binary logs aside and keep them, initialise an empty server " +
+		"and run `resilver rebuild --provision`; see docs/errant.md"
 }
 
 // checkNoErrantData evaluates the errant guard when nothing is archived. Transactions that change no data pass.
 func (e *evaluator) checkNoErrantData() {
 	facts := e.in.Facts
 	guard := e.fromResult("errant", facts.Errant)
-	if guard.Verdict == model.Unknown || facts.ErrantTransactions.GTIDs == "" {
+	if guard.Verdict == model.Unknown {
+		guard.Hint = retryHint(e.node())
+		return
+	}
+	if facts.ErrantTransactions.GTIDs == "" {
 		return
 	}
 

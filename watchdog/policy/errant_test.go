@@ -33,7 +33,9 @@ func TestStrays(t *testing.T) {
 		"without data, by policy":        {"", idle, policy.CheckResultOf("", nil), model.Pass, "no data changes", ""},
 		"with data":                      {set, data, policy.CheckResult{}, model.Fail, "db2 has errant transactions: " + set + ": CREATE TABLE lab.u, rows of lab.t", "policy.errant=archive"},
 		"with data, archived":            {set, data, policy.CheckResultOf("", nil), model.Pass, "rows of lab.t, to be archived", ""},
-		"with data, not to be archived":  {set, data, policy.CheckResultOf("purged", nil), model.Fail, "rows of lab.t cannot be archived: purged", "policy.errant=archive"},
+		"with data, not to be archived":  {set, data, policy.CheckResultOf("purged", nil), model.Fail, "rows of lab.t cannot be archived: purged", "`resilver rebuild --provision`"},
+		"with data, logs unreadable":     {set, unread, policy.CheckResult{Checked: true, Err: "truncated"}, model.Unknown, "can be archived: truncated", "`resilver plan` on db2"},
+		"unknown, by policy":             {"?", idle, policy.CheckResultOf("", nil), model.Unknown, "no answer", "`resilver plan` on db2"},
 		"not read":                       {set, unread, policy.CheckResult{}, model.Fail, "assumes that they change data: no mysqlbinlog", "policy.errant=archive"},
 		"more than was looked into":      {set + ":7", idle, policy.CheckResult{}, model.Fail, set + ":7", "policy.errant=archive"},
 		"its numbers would be reused":    {set, waits, policy.CheckResult{}, model.Fail, "numbers twice", "number further"},
@@ -51,6 +53,9 @@ func TestStrays(t *testing.T) {
 		g := guards[slices.IndexFunc(guards, func(g model.Guard) bool { return g.ID == "errant" })]
 		if g.Verdict != c.verdict || !strings.Contains(g.Value+g.Reason, c.says) || !strings.Contains(g.Hint, c.endsWith) {
 			t.Errorf("%s: %+v", name, g)
+		}
+		if in.Policy.ArchivesErrant() && strings.Contains(g.Hint, "policy.errant") {
+			t.Errorf("%s: the hint advises a setting that is already in effect: %s", name, g.Hint)
 		}
 	}
 }

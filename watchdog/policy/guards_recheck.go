@@ -93,6 +93,9 @@ func (e *evaluator) recheck() {
 	if lost := e.fromResult("nothing-lost", latest.LostTransactions); lost.Verdict == model.Fail {
 		lost.Reason = e.node() + " has transactions that neither the clone nor the primary has: " + lost.Reason
 		lost.Hint = GuardHintForNode("errant", e.node())
+		if e.in.Policy.ArchivesErrant() {
+			lost.Hint = "stop whatever writes to " + e.node() + ", then run `resilver rebuild` on " + e.node() + " to archive these transactions too"
+		}
 	}
 }
 

@@ -92,7 +92,8 @@ func (e *evaluator) checkRepoint() {
 			switch result {
 			case facts.Rejoin.Purged:
 				guard.Hint = "run `resilver rebuild` on " + e.node() + " for a full rebuild"
-			case facts.Errant: // the guard's default hint applies
+			case facts.Errant:
+				guard.Hint = retryHint(e.node())
 			default:
 				guard.Hint = "run `resilver rebuild` on " + e.node() + " for a full rebuild; " + withNode(manualRejoinHint, e.node())
 			}
