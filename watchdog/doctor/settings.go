@@ -79,7 +79,10 @@ func SettingNames() []string {
 	for _, r := range requirements {
 		out = append(out, r.names...)
 	}
-	return out
+	out = append(out, oldPluginVariables...)
+
+	slices.Sort(out)
+	return slices.Compact(out)
 }
 
 // settings compares the variables of the nodes, by name.
