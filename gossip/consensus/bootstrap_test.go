@@ -159,7 +159,7 @@ func TestOldNodeAmongFresh(t *testing.T) {
 		g.startAll()
 		g.leader()
 		token := g.mustAcquire("db2", "a", "db1").Token()
-		id := g.node("db1").State().ClusterID
+		id := g.node(g.leader()).State().ClusterID
 		g.until("all know it", func() bool {
 			return g.node("db3").State().LastToken == token && g.node("db1").State().LastToken == token
 		})

@@ -199,7 +199,7 @@ func TestOneCommandAtATime(t *testing.T) {
 			})
 		}
 		asking.Wait()
-		if pauses, entries := len(g.node("db1").State().Pauses), inst.raft.LastIndex()-before; pauses != many || entries > 2*many { // each with its nudge
+		if pauses, entries := len(g.node(g.leader()).State().Pauses), inst.raft.LastIndex()-before; pauses != many || entries > 2*many { // each with its nudge
 			t.Errorf("%d pauses by %d entries", pauses, entries)
 		}
 	})
