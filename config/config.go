@@ -35,6 +35,7 @@ type Config struct {
 	Backup     Backup     `yaml:"backup"`
 	Admin      Admin      `yaml:"admin"`
 	HTTP       HTTP       `yaml:"http"`
+	Notify     Notify     `yaml:"notify"`
 	Log        Log        `yaml:"log"`
 	StateDir   string     `yaml:"state_dir"` // raft, journal, last known role
 

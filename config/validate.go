@@ -247,6 +247,7 @@ func (c *Config) checkService(k *checker) {
 		k.address("http.listen", c.HTTP.Listen, true)
 	}
 	k.path("http.web_config", c.HTTP.WebConfig, false)
+	c.checkNotify(k)
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, FormatText, FormatJSON)
 	k.path("state_dir", c.StateDir, true)

@@ -46,6 +46,7 @@ func (c *Config) Warnings() Problems {
 		}
 	}
 
+	c.warnOfNotify(k)
 	k.executable("node.on_role", c.Node.OnRole)
 	k.executable("mysql.service.start", c.MySQL.Service.Start)
 	k.executable("mysql.service.stop", c.MySQL.Service.Stop)

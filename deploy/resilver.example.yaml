@@ -136,6 +136,9 @@ http:
   listen: 127.0.0.1:7375        # host:port for metrics, health checks and the status page; empty: disabled
   web_config: ""                # Prometheus exporter toolkit file that configures TLS and passwords; the status page needs it on a non-loopback address
 
+notify:
+  webhook_file: ""              # file that contains the URL to which this node posts notifications, read before each request; empty: this node sends none
+
 log:
   level: info                   # debug | info | warn | error
   format: text                  # text | json; logs go to stderr

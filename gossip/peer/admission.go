@@ -35,7 +35,7 @@ const configPath = "/v1/config"
 
 // arbiterPaths are all that an arbiter may request. None of them returns rows, schemas or passwords, and a new route
 // is closed to arbiters until it is listed here.
-var arbiterPaths = []string{"/", joinPath, secretsPath, checkupPath, configPath}
+var arbiterPaths = []string{"/", joinPath, secretsPath, checkupPath, configPath, notificationsPath}
 
 // votingPaths are what an arbiter serves in addition to arbiterPaths. The other fields of its [Handlers] may be nil.
 var votingPaths = []string{statePath, renewPath, testifyPath, movePath}

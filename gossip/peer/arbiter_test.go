@@ -53,7 +53,7 @@ func TestArbiterGetsNoData(t *testing.T) {
 	db1, arbiter := c.port("db1"), c.arbiterPort("arb")
 	db1.Handle(Handlers{Lease: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
 
-	refusedRoutes(t, arbiter, "db1", []string{joinPath, secretsPath, checkupPath, configPath})
+	refusedRoutes(t, arbiter, "db1", []string{joinPath, secretsPath, checkupPath, configPath, notificationsPath})
 	if _, err := arbiter.Client().Tunnel(within(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
 		t.Errorf("a clone: %v", err)
 	}

@@ -30,6 +30,9 @@ var routes = map[string]rpcHandler{
 	"GET " + checkupPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.PeerCheck(ctx, caller(r))
 	},
+	"GET " + notificationsPath: func(_ context.Context, h *Handlers, _ *http.Request) (any, error) {
+		return h.Notifications(), nil
+	},
 	"GET " + structurePath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		is, err := h.Structure(ctx)
 		return structureOf(is), err

@@ -50,6 +50,8 @@ type Handlers struct {
 	Config func(ctx context.Context) (model.Settings, error)
 	// Secrets are those that this node's keys are made of; none outside containers.
 	Secrets func() model.Secrets
+	// Notifications says which webhook messages this node has delivered or is sending.
+	Notifications func() model.NotificationLedger
 	// Origin finds a transaction in this node's binary logs.
 	Origin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
 	// Peer does a data node's part in a switchover or failover, and Voter the part that an arbiter has too.

@@ -60,6 +60,8 @@ type Daemon interface {
 	// sets some.
 	Config(ctx context.Context) (Config, error)
 	Configure(ctx context.Context, r ConfigRequest, by string) (Config, error)
+	// TestWebhook sends a test message to this node's webhook, and returns once the receiver has accepted it.
+	TestWebhook(ctx context.Context, by string) (WebhookTest, error)
 	// Scan is how far this node's rows were compared with the primary's, and BeginScan has
 	// tables compared now.
 	Scan(ctx context.Context) (model.ScanStatus, error)

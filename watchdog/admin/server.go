@@ -160,6 +160,7 @@ func (s *Server) routes() http.Handler {
 	act("/v1/secret/end", memberRoute, answering(d.RevokeOldSecrets))
 	look("/v1/config", func(r *http.Request, _ string) (any, error) { return d.Config(r.Context()) })
 	act("/v1/config", memberRoute, answering(d.Configure))
+	act("/v1/webhook/test", memberRoute, func(r *http.Request, by string) (any, error) { return d.TestWebhook(r.Context(), by) })
 	look("/v1/scan", func(r *http.Request, _ string) (any, error) { return d.Scan(r.Context()) })
 	act("/v1/scan", weighRoute, answering(d.BeginScan))
 	mux.Handle("/", s.wrap("", quickRoute, false, func(r *http.Request, _ string) (any, error) {

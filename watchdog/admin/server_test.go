@@ -127,6 +127,10 @@ func (d *daemon) BeginScan(_ context.Context, r ScanRequest, by string) (model.S
 	return model.ScanStatus{}, d.note("scan %v %t by %s", r.Tables, r.RemoveExtra, by)
 }
 
+func (d *daemon) TestWebhook(_ context.Context, by string) (WebhookTest, error) {
+	return WebhookTest{}, d.note("webhook test by %s", by)
+}
+
 func (d *daemon) Configure(_ context.Context, r ConfigRequest, by string) (Config, error) {
 	return Config{}, d.note("configure %d by %s", len(r.Set), by)
 }

@@ -145,6 +145,10 @@ func (d *daemon) BeginScan(_ context.Context, r admin.ScanRequest, _ string) (mo
 	return model.ScanStatus{Requested: 1}, d.note("scan %v %t", r.Tables, r.RemoveExtra)
 }
 
+func (d *daemon) TestWebhook(context.Context, string) (admin.WebhookTest, error) {
+	return admin.WebhookTest{ID: "orders:test:1", Node: "db1"}, d.note("webhook test")
+}
+
 func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (admin.Config, error) {
 	var set []string
 	for _, key := range slices.Sorted(maps.Keys(r.Set)) {

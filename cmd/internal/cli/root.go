@@ -118,7 +118,7 @@ func (a *app) root() *cobra.Command {
 		a.statusCommand(), a.planCommand(), a.historyCommand(), a.eventsCommand(), a.leaseCommand(), a.doctorCommand(),
 		a.switchCommand(), a.restartCommand(), a.openCommand(), a.rebuildCommand(), a.rejoinCommand(), a.scanCommand(), a.cancelCommand(), a.rollbackCommand(), a.drillCommand(), a.backupCommand(),
 		a.modeCommand(), a.pauseCommand(), a.resumeCommand(), a.ackCommand(), a.acceptCommand(),
-		a.setupCommand(), a.installCommand(), a.waitCommand(), a.uninstallCommand(), a.configCommand(), a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.secretCommand(), a.versionCommand(),
+		a.setupCommand(), a.installCommand(), a.waitCommand(), a.uninstallCommand(), a.configCommand(), a.checkConfigCommand(), a.grantsCommand(), a.certsCommand(), a.nodeCommand(), a.secretCommand(), a.webhookCommand(), a.versionCommand(),
 	)
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)

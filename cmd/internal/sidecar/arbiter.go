@@ -36,7 +36,7 @@ func newArbiter(cfg *config.Config, o Options) (*Arbiter, error) {
 	a.nodeMetrics.setRole(state.RoleArbiter)
 	a.nodeMetrics.setServesWrites(false) // ResilverNoPrimary ignores a cluster in which a node lacks this metric
 
-	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents)
+	return a, a.build(a.lockStateDir, a.buildPeer, a.buildLease, a.buildGossip, a.buildVoter, a.buildSecret, a.buildEvents, a.buildNotifier)
 }
 
 func (a *Arbiter) buildVoter() error {
@@ -55,6 +55,7 @@ func (a *Arbiter) handlers() peer.Handlers {
 	return peer.Handlers{
 		State:            withoutServer,
 		ReplicationState: withoutServer,
+		Notifications:    a.notificationLedger,
 
 		Lease:   a.leases.Handle,
 		Renew:   a.handleLeaseRenewal,
@@ -85,7 +86,7 @@ func (a *Arbiter) Run(ctx context.Context) (err error) {
 
 	g, ctx := errgroup.WithContext(ctx)
 	a.serveHTTP(ctx, g, arbiterAPI{a}, ready)
-	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.keepReporting, a.witness.Run, a.followSecret} {
+	for _, run := range []func(context.Context) error{sock.Serve, a.voter.Run, a.events.Run, a.runNotifier, a.keepReporting, a.witness.Run, a.followSecret} {
 		g.Go(func() error { return run(ctx) })
 	}
 

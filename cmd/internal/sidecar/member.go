@@ -24,6 +24,7 @@ import (
 	"resilver/watchdog/drain"
 	"resilver/watchdog/events"
 	"resilver/watchdog/model"
+	"resilver/watchdog/notify"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 	"resilver/watchdog/web"
@@ -41,6 +42,8 @@ type member struct {
 	leases      *consensus.Node
 	leaseVoter  *fence.LeaseVoter
 	events      *events.Log
+	webhook     *notify.Webhook  // nil without notify.webhook_file
+	notifier    *notify.Notifier // likewise
 	nodeMetrics *memberMetrics
 	drain       drain.Coordinator // an arbiter never announces one
 	cores       procLimiter

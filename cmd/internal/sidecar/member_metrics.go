@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/notify"
 	"resilver/watchdog/state"
 )
 
@@ -17,6 +18,8 @@ type memberMetrics struct {
 
 	nodes, role, writes, cutOff *prometheus.GaugeVec
 	failover, rested, lossless  *prometheus.GaugeVec
+
+	webhook *prometheus.CounterVec
 }
 
 func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMetrics {
@@ -29,6 +32,13 @@ func newMemberMetrics(r *prometheus.Registry, cluster, version string) *memberMe
 	m.rested = m.newGauge("resilver_failover_rested_seconds", "Write downtime of the last failover; absent before the first.")
 	m.lossless = m.newGauge("resilver_failover_lossless", "1 if the last failover was guaranteed to keep every acknowledged write, 0 if not; absent before the first.")
 
+	m.webhook = prometheus.NewCounterVec(prometheus.CounterOpts{Name: "resilver_webhook_total",
+		Help: "Webhook requests of this node that were delivered or failed, and messages that it dropped."}, []string{"result"})
+	m.others.MustRegister(m.webhook)
+	for _, result := range []notify.Result{notify.Delivered, notify.Failed, notify.Dropped} {
+		m.webhook.WithLabelValues(string(result))
+	}
+
 	m.newGauge("resilver_build_info", "The running version.", "version", "goversion").WithLabelValues(version, runtime.Version()).Set(1)
 	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
@@ -38,6 +48,11 @@ func (m *memberMetrics) newGauge(name, help string, labels ...string) *prometheu
 	gauge := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
 	m.others.MustRegister(gauge)
 	return gauge
+}
+
+// countWebhook counts a webhook request, or a dropped message.
+func (m *memberMetrics) countWebhook(result notify.Result) {
+	m.webhook.WithLabelValues(string(result)).Inc()
 }
 
 // setLeaseHeld exports whether this node holds the rebuild lease.

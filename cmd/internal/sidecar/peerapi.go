@@ -23,7 +23,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
 		State: s.peerState, ReplicationState: s.peerReplicationState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, ErrantGTIDs: s.server.ErrantGTIDs,
 		Lease: s.leases.Handle, Checksums: s.peerChecksums, PeerCheck: s.peerCheck, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
-		Secrets: s.secret.status, Peer: s.role, Voter: s.role, Restarter: s.restarts, Renew: s.handleLeaseRenewal,
+		Secrets: s.secret.status, Peer: s.role, Voter: s.role, Restarter: s.restarts, Renew: s.handleLeaseRenewal, Notifications: s.notificationLedger,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {
 			return s.donor.Tunnel(ctx, donor.Lease(r))
 		},

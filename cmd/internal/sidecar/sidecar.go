@@ -173,7 +173,7 @@ func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 	return s, s.build(
 		s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
 		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
-		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildRestart, s.buildLoop, s.buildEvents,
+		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildRestart, s.buildLoop, s.buildEvents, s.buildNotifier,
 	)
 }
 
@@ -213,7 +213,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
 		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
-		s.scanner.Run, s.retention.Run, s.events.Run, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
+		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })
 	}

@@ -1,0 +1,123 @@
+package sidecar
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"sync"
+
+	"resilver/config/quote"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
+	"resilver/watchdog/notify"
+	"resilver/watchdog/state"
+)
+
+// buildNotifier builds the webhook, if the node has one.
+func (s *member) buildNotifier() (err error) {
+	if s.cfg.Notify.WebhookFile == "" {
+		return nil
+	}
+
+	s.webhook = notify.NewWebhook(s.cfg.Notify.WebhookFile, http.ProxyFromEnvironment)
+	s.notifier, err = notify.New(notify.Options{
+		Cluster: s.cfg.Cluster.Name, Node: s.cfg.Node.Name, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
+		Observe: s.notifierSnapshot, Peers: s.peerLedgers, Send: s.webhook.Send, Count: s.nodeMetrics.countWebhook,
+	})
+	return err
+}
+
+func (s *member) runNotifier(ctx context.Context) error {
+	if s.notifier == nil {
+		return nil
+	}
+	if err := s.webhook.CheckFile(); err != nil {
+		s.o.Logger.Warn("the webhook cannot be used until notify.webhook_file is fixed", "error", err)
+	}
+	return s.notifier.Run(ctx)
+}
+
+// notifierSnapshot uses only gossip and Raft, so that all nodes come to the same conclusions.
+func (s *member) notifierSnapshot() notify.Snapshot {
+	view, raft := s.gossip.View(), s.leases.State()
+	writes := state.WritesOf(view, raft.ClusterRecord(view.Self), s.maxReportAge())
+	return notify.Snapshot{Status: s.clusterStatus(view, raft, writes), Raft: raft}
+}
+
+// notificationLedger answers a peer.
+func (s *member) notificationLedger() model.NotificationLedger {
+	if s.notifier == nil {
+		return model.NotificationLedger{}
+	}
+	return s.notifier.Ledger()
+}
+
+// peerLedgers leaves out the nodes that are unreachable or run an older release.
+func (s *member) peerLedgers(ctx context.Context) (all []model.NotificationLedger) {
+	var mu sync.Mutex
+	var requests sync.WaitGroup
+	for name := range s.peerAddresses() {
+		if name == s.cfg.Node.Name {
+			continue
+		}
+		requests.Go(func() {
+			ledger, err := s.port.Client().Notifications(ctx, name)
+			if err != nil {
+				s.o.Logger.Debug("cannot read which webhook messages a peer has sent", "error", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, ledger)
+		})
+	}
+	requests.Wait()
+	return all
+}
+
+// TestWebhook sends a test message from this node.
+func (s *member) TestWebhook(ctx context.Context, by string) (admin.WebhookTest, error) {
+	node := s.cfg.Node.Name
+	if s.notifier == nil {
+		return admin.WebhookTest{}, admin.Usage("%s has no webhook: store the URL in a file, set notify.webhook_file to its path, and reload the sidecar (docs/notifications.md)", node)
+	}
+
+	id, err := s.notifier.SendTest(ctx, by)
+	if err != nil {
+		return admin.WebhookTest{}, fmt.Errorf("%s could not deliver the test message: %w; %s", node, err, s.webhookFix())
+	}
+	return admin.WebhookTest{ID: id, Node: node}, nil
+}
+
+func (s *member) webhookFix() string {
+	return "check the URL in " + s.cfg.Notify.WebhookFile + " and the receiver, then run `resilver webhook test` on " + s.cfg.Node.Name
+}
+
+// webhookFindings sends nothing. It only warns, because a failed check would keep the node from healing.
+func (s *member) webhookFindings() (found doctor.Findings) {
+	if s.notifier == nil {
+		return nil
+	}
+
+	const id = "webhook"
+	file := s.cfg.Notify.WebhookFile
+	if err := s.webhook.CheckFile(); err != nil {
+		found.Warn(id, "the webhook cannot be used: "+err.Error(),
+			"store the URL in "+file+"; under systemd, the sidecar cannot read files in /home, /root or /tmp")
+		return found
+	}
+
+	inContainer := s.o.Secret != nil // where secrets are mounted world-readable
+	if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o077 != 0 && !inContainer {
+		found.Warn(id, "other users can access the webhook URL in "+file, "run `chmod 600 "+quote.Shell(file)+"` on "+s.cfg.Node.Name)
+	}
+	if last := s.notifier.LastFailure(); last.Err != nil {
+		found.Warn(id, fmt.Sprintf("the last webhook request failed at %s: %v", state.StampOf(last.At), last.Err), s.webhookFix())
+	}
+	if len(found) == 0 {
+		found.Pass(id, "%s contains a webhook URL", file)
+	}
+	return found
+}

@@ -1,0 +1,28 @@
+package config
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Notify is where this node sends notifications.
+type Notify struct {
+	WebhookFile string `yaml:"webhook_file"` // holds the URL, which is a secret; empty: no webhook
+}
+
+func (c *Config) checkNotify(k *checker) {
+	// The message omits the value, which may be the URL itself.
+	if file := c.Notify.WebhookFile; file != "" && !filepath.IsAbs(file) {
+		k.bad("notify.webhook_file", "the value is not an absolute path", "store the URL in a file such as /etc/resilver/webhook.url, and set this key to that path")
+	}
+}
+
+// warnOfNotify reports a missing file. This is only a warning, because a broken webhook must not keep the sidecar down.
+func (c *Config) warnOfNotify(k *checker) {
+	file := c.Notify.WebhookFile
+	if _, err := os.Stat(file); file != "" && errors.Is(err, fs.ErrNotExist) {
+		k.bad("notify.webhook_file", file+" does not exist", "create it with mode 0600, and store the webhook URL in it")
+	}
+}

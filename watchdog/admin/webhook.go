@@ -1,0 +1,15 @@
+package admin
+
+import "context"
+
+// WebhookTest describes a test message that the receiver has accepted.
+type WebhookTest struct {
+	ID   string `json:"id"`
+	Node string `json:"node"` // the sender
+}
+
+// TestWebhook has the node send a test message to its webhook.
+func (c *Client) TestWebhook(ctx context.Context) (out WebhookTest, err error) {
+	err = c.post(ctx, "webhook/test", struct{}{}, &out)
+	return out, err
+}

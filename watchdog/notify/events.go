@@ -1,0 +1,123 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// event is something that has happened once. Its key comes from the Raft document, so all nodes agree on it.
+//
+// Its text must not use Record.Error or the texts of package events, which can quote rows.
+type event struct {
+	key      string
+	kind     Kind
+	severity Severity
+	node     string
+	at       time.Time
+	text     string
+}
+
+// eventsOf lists the events that the Raft document still holds, oldest first.
+func eventsOf(raft model.ConsensusState) []event {
+	var all []event
+	for _, change := range raft.Failovers {
+		all = append(all, failoverEvent(change))
+	}
+	if e, ok := switchoverEvent(raft); ok {
+		all = append(all, e)
+	}
+	for _, record := range raft.History {
+		if e, ok := historyEvent(record); ok {
+			all = append(all, e)
+		}
+	}
+
+	slices.SortStableFunc(all, func(a, b event) int { return a.at.Compare(b.at) })
+	return all
+}
+
+func failoverEvent(change state.RoleChange) event {
+	f := change.Failover
+	e := event{
+		key: string(KindFailover) + ":" + model.FailoverRecord(change).ID, kind: KindFailover, severity: Warning,
+		node: change.To, at: cmp.Or(f.WritableAt, f.LastAliveAt).Time,
+		text: fmt.Sprintf("Failover from %s to %s: %s. Write downtime %s; %s.", change.From, change.To,
+			f.CauseMessage(change.From), state.FormatDuration(f.WriteDowntime()), f.DataLossMessage(change.From)),
+	}
+	if f.DataLoss() != state.LossNone {
+		e.severity = Critical
+		e.text += seeStatus
+	}
+	return e
+}
+
+func switchoverEvent(raft model.ConsensusState) (event, bool) {
+	record := raft.Primary
+	if record.Stage() != state.StageDone {
+		return event{}, false
+	}
+	change := record.RoleChange
+	if change.Failover != nil || change.AbortReason != "" || change.To != record.Node {
+		return event{}, false
+	}
+
+	return event{
+		// Epochs start again in a new Raft cluster.
+		key: fmt.Sprintf("%s:%.8s-%d", KindSwitchover, raft.ClusterID, change.StartEpoch), kind: KindSwitchover, severity: Info,
+		node: change.To, at: record.Since.Time,
+		text: fmt.Sprintf("Switchover from %s to %s, requested by %s.", change.From, change.To, cmp.Or(change.By, "resilver")),
+	}, true
+}
+
+func historyEvent(r model.Record) (event, bool) {
+	e := event{node: r.Node, at: r.Ended.Time, severity: Warning}
+	seeHistory := fmt.Sprintf(` Run "resilver history %s" for details.`, r.ID)
+	failed := r.Outcome == model.Failed || r.Outcome == model.RolledBack && !r.IsRollback()
+
+	switch {
+	case r.Result() == model.Healed:
+		e.kind, e.severity = KindHealed, Info
+		e.text = fmt.Sprintf("The %s of %s succeeded in %s%s.", operation(r), r.Node, state.FormatDuration(r.Ended.Sub(r.Started.Time)), cause(r))
+		if r.Archive != nil && !r.Archive.Unacknowledged || r.ExtraRows != nil {
+			e.severity = Warning
+			e.text += " Data that existed only on " + r.Node + " was set aside for you to review." + seeHistory
+		}
+	case failed:
+		e.kind = KindHealFailed
+		if r.IsDrill() {
+			e.kind = KindDrillFailed
+		}
+		e.text = fmt.Sprintf("The %s of %s failed%s.%s", operation(r), r.Node, cause(r), seeHistory)
+	default:
+		return event{}, false
+	}
+
+	e.key = string(e.kind) + ":" + r.ID
+	return e, true
+}
+
+func operation(r model.Record) string {
+	switch {
+	case r.IsDrill(), r.IsRollback():
+		return r.Trigger
+	case r.Provisioning:
+		return "provisioning"
+	case r.Trigger == state.TriggerScan, r.Method == model.MethodRepair:
+		return "row repair"
+	case r.Method == model.MethodFlashback:
+		return "flashback"
+	}
+	return "rebuild"
+}
+
+func cause(r model.Record) string {
+	if r.Cause.Reason == "" || r.IsDrill() || r.Provisioning {
+		return ""
+	}
+	return " (fault: " + string(r.Cause.Reason) + ")"
+}

@@ -1,0 +1,103 @@
+package notify
+
+import (
+	"regexp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Message is the body of a request. docs/notifications.md documents it; fields may be added, but not changed.
+type Message struct {
+	Text     string      `json:"text"`
+	ID       string      `json:"id"`
+	Cluster  string      `json:"cluster"`
+	Kind     Kind        `json:"kind"`
+	Status   Status      `json:"status"`
+	Severity Severity    `json:"severity"`
+	Node     string      `json:"node"` // the subject; empty for the whole cluster
+	Time     state.Stamp `json:"time"`
+	Sender   string      `json:"sender"`
+	Resolves string      `json:"resolves"` // the id of the message that reported the problem
+}
+
+// Kind says what a message is about.
+type Kind string
+
+// The kinds of events.
+const (
+	KindFailover    Kind = "failover"
+	KindSwitchover  Kind = "switchover"
+	KindHealed      Kind = "healed"
+	KindHealFailed  Kind = "heal-failed"
+	KindDrillFailed Kind = "drill-failed"
+	KindTest        Kind = "test"
+)
+
+// The kinds of problems.
+const (
+	KindNoQuorum         Kind = "no-quorum"
+	KindNoWrites         Kind = "no-writes"
+	KindSplitBrain       Kind = "split-brain"
+	KindDataLoss         Kind = "data-loss"
+	KindUnprotected      Kind = "writes-unprotected"
+	KindNoHealthyReplica Kind = "no-healthy-replica"
+	KindFailoverNotReady Kind = "failover-not-ready"
+	KindBreakerOpen      Kind = "breaker-open"
+	KindPaused           Kind = "paused"
+	KindNodeProblem      Kind = "node-problem"
+)
+
+// Status tells an event from the start and the end of a problem.
+type Status string
+
+// The values of Status.
+const (
+	StatusEvent    Status = "event"
+	StatusFiring   Status = "firing"
+	StatusResolved Status = "resolved"
+)
+
+// Severity says how urgent a message is.
+type Severity string
+
+// The values of Severity.
+const (
+	Info     Severity = "info"
+	Warning  Severity = "warning"
+	Critical Severity = "critical"
+)
+
+// maxText keeps a text within the limits of chat services, in bytes.
+const maxText = 1000
+
+// complete adds what all messages of a node have in common, and makes the text safe to display.
+func (m Message) complete(cluster, sender string, at time.Time) Message {
+	label := strings.ToUpper(string(m.Severity))
+	if m.Status == StatusResolved {
+		label = "RESOLVED"
+	}
+
+	m.Text = plainText(state.Abbreviate(label+" (resilver, cluster "+cluster+"): "+m.Text, maxText))
+	m.ID = cluster + ":" + m.ID
+	if m.Resolves != "" {
+		m.Resolves = cluster + ":" + m.Resolves
+	}
+	m.Cluster, m.Sender, m.Time = cluster, sender, state.StampOf(at)
+	return m
+}
+
+var (
+	// markup matches all but letters, digits and harmless punctuation. Chat services treat an underscore as markup
+	// only at the edge of a word.
+	markup = regexp.MustCompile(`[^\pL\pN .,:;()/'"=%+_…-]|\b_+|_+\b`)
+	spaces = regexp.MustCompile(` {2,}`)
+)
+
+// plainText removes what chat services would turn into a mention, a link or formatting. Escaping is no option, because
+// each service has its own.
+func plainText(text string) string {
+	text = strings.NewReplacer("@", "(at)", "://", ": //").Replace(text)
+	return strings.TrimSpace(spaces.ReplaceAllString(markup.ReplaceAllString(text, " "), " "))
+}

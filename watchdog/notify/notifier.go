@@ -1,0 +1,308 @@
+package notify
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
+)
+
+// stateFile holds the outbox. It never contains the URL.
+const stateFile = "notify.json"
+
+const (
+	observeEvery = time.Second
+	// startDelay lets gossip find the nodes that have delivered messages while this one was down.
+	startDelay = 10 * time.Second
+	// The other nodes' ledgers are read before each request, and at these intervals. syncBusy is well below resolveAfter.
+	syncBusy    = 5 * time.Second
+	syncIdle    = time.Minute
+	syncTimeout = 3 * time.Second
+
+	maxAttempts  = 10 // per message and node
+	firstBackoff = 2 * time.Second
+	maxBackoff   = 5 * time.Minute // also bounds Retry-After
+)
+
+// Result is what became of a request or a message.
+type Result string
+
+// The values of Result.
+const (
+	Delivered Result = "delivered" // the receiver accepted a request
+	Failed    Result = "failed"    // a request failed
+	Dropped   Result = "dropped"   // this node gave up on a message
+)
+
+// Options of a Notifier. All are required.
+type Options struct {
+	Cluster, Node string
+	StateDir      string
+	Observe       func() Snapshot
+	// Peers returns the ledgers of the other nodes that respond before ctx ends.
+	Peers func(ctx context.Context) []model.NotificationLedger
+	// Send makes one request; see [Webhook.Send]. Its errors are logged.
+	Send   func(ctx context.Context, m Message) error
+	Count  func(Result)
+	Logger *slog.Logger
+}
+
+// Notifier watches the cluster and sends its messages.
+type Notifier struct {
+	o      Options
+	writes statedir.Queue
+
+	mu             sync.Mutex // never held during I/O
+	outbox         outbox
+	claim          string    // the id of the message that this node is about to send, or is sending
+	retryAt        time.Time // the end of this node's backoff
+	throttledUntil time.Time // the end of a Retry-After that this node has received
+	failure        Failure
+}
+
+// Failure is the last request of a node, if that failed.
+type Failure struct {
+	At  time.Time
+	Err error // nil if the last request succeeded, or none was made
+}
+
+// New loads the messages that an earlier process has left. It sends nothing until it runs.
+func New(o Options) (*Notifier, error) {
+	if o.Cluster == "" || o.Node == "" || o.StateDir == "" || o.Observe == nil || o.Peers == nil || o.Send == nil || o.Count == nil || o.Logger == nil {
+		return nil, errors.New("notify: an option is missing")
+	}
+
+	n := &Notifier{o: o}
+	if _, err := statedir.Load(n.path(), &n.outbox); err != nil {
+		o.Logger.Warn("cannot read the webhook's saved state; current problems may be reported again", "error", err)
+		n.outbox = outbox{}
+	}
+	n.outbox.start(o.Cluster, o.Node, time.Now())
+	return n, nil
+}
+
+func (n *Notifier) path() string { return filepath.Join(n.o.StateDir, stateFile) }
+
+// Run works until ctx ends, which also cancels a request. Failed requests and writes are no error.
+func (n *Notifier) Run(ctx context.Context) error {
+	var sender sync.WaitGroup
+	sender.Go(func() { n.keepSending(ctx) })
+
+	var synced time.Time
+	for retry.Wait(ctx, retry.UntilNextTick(observeEvery)) == nil {
+		idle := n.observe()
+		if since := time.Since(synced); since >= syncIdle || !idle && since >= syncBusy {
+			n.readLedgers(ctx)
+			synced = time.Now()
+		}
+		n.save()
+	}
+
+	sender.Wait()
+	n.save()
+	n.writes.Wait()
+	return nil
+}
+
+func (n *Notifier) observe() (idle bool) {
+	snapshot := n.o.Observe()
+
+	n.mu.Lock()
+	dropped := n.outbox.observe(snapshot, time.Now())
+	idle = n.outbox.idle()
+	n.mu.Unlock()
+
+	for _, q := range dropped {
+		n.reportDropped(q, errors.New("the queue is full"))
+	}
+	return idle
+}
+
+// save writes the outbox in the background, if it has changed.
+func (n *Notifier) save() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.outbox.changed {
+		return
+	}
+	n.outbox.changed = false
+
+	encoded, err := json.Marshal(&n.outbox) // now, because the write may run much later
+	n.writes.Submit(func() error {
+		if err == nil {
+			err = statedir.Store(n.path(), json.RawMessage(encoded))
+		}
+		if err != nil {
+			n.o.Logger.Warn("cannot save the webhook's state; a restart may repeat or lose messages", "error", err)
+		}
+		return nil
+	})
+}
+
+// Ledger is what the other nodes need to know to avoid duplicates.
+func (n *Notifier) Ledger() model.NotificationLedger {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return model.NotificationLedger{
+		Delivered:    maps.Clone(n.outbox.Delivered),
+		Problems:     slices.Sorted(maps.Keys(n.outbox.present)),
+		Claim:        n.claim,
+		ThrottledFor: max(0, time.Until(n.throttledUntil)),
+	}
+}
+
+// readLedgers merges the other nodes' ledgers into the outbox, and returns them.
+func (n *Notifier) readLedgers(ctx context.Context) []model.NotificationLedger {
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	ledgers := n.o.Peers(ctx)
+
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, ledger := range ledgers {
+		n.outbox.merge(ledger, time.Now())
+	}
+	return ledgers
+}
+
+func (n *Notifier) keepSending(ctx context.Context) {
+	for wait := startDelay; retry.Wait(ctx, wait) == nil; {
+		n.sendNext(ctx)
+		// The jitter separates nodes that have claimed a message at the same time. Chat services accept about one
+		// message a second.
+		wait = observeEvery/2 + rand.N(observeEvery) //nolint:gosec // no secret
+	}
+}
+
+// sendNext makes one attempt to deliver the oldest message, unless another node does or has.
+func (n *Notifier) sendNext(ctx context.Context) {
+	next, ok := n.claimNext()
+	if !ok {
+		return
+	}
+	defer n.releaseClaim()
+
+	// One node's Retry-After applies to all, since they normally share the receiver. If they do not, one
+	// overloaded receiver must not hold back a message for long.
+	mustWait := slices.ContainsFunc(n.readLedgers(ctx), func(other model.NotificationLedger) bool {
+		return other.Claim == next.Message.ID || other.ThrottledFor > 0 && time.Since(next.Mark.At.Time) < maxBackoff
+	})
+	if mustWait || !n.isQueued(next) || ctx.Err() != nil {
+		return
+	}
+
+	err := n.request(ctx, next.Message)
+	switch {
+	case err == nil:
+		n.mu.Lock()
+		n.outbox.markDelivered(next.Topic, next.Mark)
+		n.mu.Unlock()
+	case ctx.Err() == nil && !n.scheduleRetry(next, err):
+		n.reportDropped(next, err)
+	}
+	n.save()
+}
+
+func (n *Notifier) claimNext() (queued, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.outbox.Queue) == 0 || time.Now().Before(n.retryAt) {
+		return queued{}, false
+	}
+	next := n.outbox.Queue[0]
+	n.claim = next.Message.ID
+	return next, true
+}
+
+func (n *Notifier) releaseClaim() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.claim = ""
+}
+
+func (n *Notifier) isQueued(q queued) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.outbox.index(q.Message.ID) >= 0
+}
+
+// scheduleRetry counts a failed attempt. If it was the last, it removes the message and returns false.
+func (n *Notifier) scheduleRetry(q queued, err error) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	refusal, refused := errors.AsType[*StatusError](err)
+	if refused && refusal.RetryAfter > 0 {
+		n.throttledUntil = time.Now().Add(min(refusal.RetryAfter, maxBackoff))
+		n.retryAt = n.throttledUntil
+	}
+
+	i := n.outbox.index(q.Message.ID)
+	if i < 0 {
+		return true
+	}
+	n.outbox.changed = true
+	n.outbox.Queue[i].Attempts++
+	if refused && !refusal.Temporary() || n.outbox.Queue[i].Attempts >= maxAttempts {
+		n.outbox.Queue = slices.Delete(n.outbox.Queue, i, i+1)
+		return false
+	}
+
+	if backoff := min(firstBackoff<<max(q.Attempts, 0), maxBackoff); time.Until(n.retryAt) < backoff {
+		n.retryAt = time.Now().Add(backoff)
+	}
+	return true
+}
+
+// request sends a message once, and records the result.
+func (n *Notifier) request(ctx context.Context, m Message) error {
+	err := n.o.Send(ctx, m)
+	if err != nil && ctx.Err() != nil {
+		return err
+	}
+
+	n.mu.Lock()
+	n.failure = Failure{At: time.Now(), Err: err}
+	n.mu.Unlock()
+
+	if err != nil {
+		n.o.Count(Failed)
+		n.o.Logger.Warn("webhook request failed", "id", m.ID, "error", err)
+		return err
+	}
+	n.o.Count(Delivered)
+	n.o.Logger.Info("webhook message delivered", "id", m.ID)
+	return nil
+}
+
+func (n *Notifier) reportDropped(q queued, cause error) {
+	n.o.Count(Dropped)
+	n.o.Logger.Error("webhook message dropped", "id", q.Message.ID, "text", q.Message.Text, "error", cause)
+}
+
+// LastFailure returns the result of this node's last request.
+func (n *Notifier) LastFailure() Failure {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.failure
+}
+
+// SendTest sends a test message from this node, once and ahead of the queue. It returns the message's id.
+func (n *Notifier) SendTest(ctx context.Context, by string) (string, error) {
+	now := time.Now()
+	m := Message{
+		ID: string(KindTest) + ":" + model.NewID(now), Kind: KindTest, Status: StatusEvent, Severity: Info, Node: n.o.Node,
+		Text: "Test message from " + n.o.Node + ", requested by " + by + ".",
+	}.complete(n.o.Cluster, n.o.Node, now)
+	return m.ID, n.request(ctx, m)
+}

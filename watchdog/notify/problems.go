@@ -1,0 +1,204 @@
+package notify
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// Snapshot is the cluster as this node sees it now.
+type Snapshot struct {
+	Status admin.Status
+	Raft   model.ConsensusState
+}
+
+// Problem is a state of the cluster that needs an operator if it lasts.
+//
+// Its text may use [state.Condition.Message], but no detail, hint or reason, because those can quote rows.
+type Problem struct {
+	Kind Kind
+	Node string // empty for the whole cluster
+	Text string
+	// After is how long it must last before it is reported.
+	After time.Duration
+	// Undecided means that this node cannot tell now, so it neither reports nor resolves the problem.
+	Undecided bool
+}
+
+// topic identifies a problem across nodes and across its occurrences.
+func (p Problem) topic() string {
+	if p.Node == "" {
+		return string(p.Kind)
+	}
+	return string(p.Kind) + ":" + p.Node
+}
+
+// How long problems must last. These are close to the times of deploy/prometheus/resilver.rules.yml.
+const (
+	afterBreaker = 10 * time.Second
+	afterOutage  = time.Minute      // longer than an election and a failover
+	afterRestart = 5 * time.Minute  // longer than a planned restart, or policy.broken_for and a row repair
+	afterPassing = 30 * time.Minute // for what normally clears without an operator, such as lag
+	afterPause   = time.Hour
+)
+
+const seeStatus = ` Run "resilver status" for the next step.`
+
+// problemKinds has the severity of each kind of problem, and the text that resolves it.
+var problemKinds = map[Kind]struct {
+	severity Severity
+	resolved string
+}{
+	KindNoQuorum:         {Critical, "Quorum is restored."},
+	KindNoWrites:         {Critical, "The primary accepts writes again."},
+	KindSplitBrain:       {Critical, "The risk of split brain has ended."},
+	KindDataLoss:         {Critical, "The data loss was acknowledged or ruled out."},
+	KindUnprotected:      {Critical, "Semi-sync protects writes again, or an operator has turned it off."},
+	KindNoHealthyReplica: {Critical, "At least two servers are healthy again."},
+	KindFailoverNotReady: {Warning, "Automatic failover is ready again, or an operator has turned it off."},
+	KindBreakerOpen:      {Warning, "The circuit breaker is closed."},
+	KindPaused:           {Warning, "Automatic recovery is no longer paused."},
+	KindNodeProblem:      {Warning, "no longer needs attention."}, // follows the node's name
+}
+
+// Problems lists what is wrong now. Without quorum it lists only that, because this node's view may be outdated.
+func Problems(s Snapshot) []Problem {
+	if !s.Status.Quorum {
+		return []Problem{{Kind: KindNoQuorum, After: afterOutage, Text: noQuorumText(s.Status)}}
+	}
+
+	all := slices.Concat(writeProblems(s.Status), protectionProblems(s))
+	for _, name := range s.Raft.Members {
+		if p, ok := nodeProblem(s, name); ok {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+func noQuorumText(s admin.Status) string {
+	text := s.Node + " cannot reach a quorum of sidecars"
+	if len(s.Unreachable) > 0 {
+		text += " (unreachable: " + strings.Join(s.Unreachable, ", ") + ")"
+	}
+	text += ". Unless the other sidecars have quorum, there is no failover and no healing"
+	if s.FailoverSeconds != nil {
+		text += ", and the primary is fenced (read-only)"
+	}
+	return text + ". Start the sidecars or restore the network."
+}
+
+func writeProblems(s admin.Status) []Problem {
+	var all []Problem
+	report := func(kind Kind, after time.Duration, text string) {
+		all = append(all, Problem{Kind: kind, After: after, Text: text + seeStatus})
+	}
+
+	writes := cmp.Or(s.Writes, &state.Writes{})
+	switch {
+	case writes.Starting:
+	case writes.Node == "":
+		report(KindNoWrites, afterOutage, "No reachable primary accepts writes.")
+	case writes.Blocked:
+		report(KindNoWrites, afterOutage, "Clients cannot commit on the primary "+writes.Node+".")
+	}
+
+	secondWriter := slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool {
+		is := state.State{Conditions: n.Conditions}
+		return !is.Has(state.SidecarUnreachable) && (is.Is(state.NeedsReadOnly) || is.Has(state.SecondWriter))
+	})
+	if secondWriter || writes.Node != "" && writes.Reason != "" && !writes.Blocked {
+		report(KindSplitBrain, afterOutage, "Risk of split brain: a server other than the primary is writable.")
+	}
+
+	if i := slices.IndexFunc(s.RecentFailovers, func(f admin.RecentFailover) bool { return f.NeedsAck }); i >= 0 {
+		f := s.RecentFailovers[i]
+		report(KindDataLoss, afterRestart, "The failover to "+f.To+" needs your review. "+f.DataLossMessage+".")
+	}
+	return all
+}
+
+func protectionProblems(snapshot Snapshot) []Problem {
+	s := snapshot.Status
+	var all []Problem
+	report := func(kind Kind, after time.Duration, text string) {
+		all = append(all, Problem{Kind: kind, After: after, Text: text + seeStatus})
+	}
+
+	if managed := snapshot.Raft.Primary.ManagedSemiSync(); managed.InUse() && !managed.Protected() {
+		report(KindUnprotected, afterRestart, "Writes are not protected by semi-sync, and automatic failover is suspended, because "+managed.UnprotectedReason()+".")
+	}
+
+	switch {
+	case s.Failover == nil && s.FailoverSeconds != nil: // only a writable primary forecasts a failover
+		all = append(all, Problem{Kind: KindFailoverNotReady, Undecided: true})
+	case s.Failover != nil && !s.Failover.Ready && len(s.Pauses) > 0:
+		all = append(all, Problem{Kind: KindFailoverNotReady, Undecided: true})
+	case s.Failover != nil && !s.Failover.Ready:
+		report(KindFailoverNotReady, 3*afterRestart, "Automatic failover is not ready: no replica could take over if the primary failed now.")
+	}
+
+	healthy := 0
+	for _, n := range s.Nodes {
+		if n.Health == state.HealthHealthy || n.Health == state.HealthLagging {
+			healthy++
+		}
+	}
+	switch {
+	case healthy >= 2, len(snapshot.Raft.DataNodes()) < 2:
+	case s.Lease != nil, s.Writes != nil && s.Writes.Starting:
+		all = append(all, Problem{Kind: KindNoHealthyReplica, Undecided: true})
+	default:
+		report(KindNoHealthyReplica, afterRestart, "Fewer than two servers are healthy, so the cluster has no redundancy.")
+	}
+
+	if s.Breaker.Open {
+		report(KindBreakerOpen, afterBreaker, "The circuit breaker is open, so rebuilds are suspended.")
+	}
+	if slices.ContainsFunc(s.Pauses, func(p model.Pause) bool { return p.Until.IsZero() }) {
+		report(KindPaused, afterPause, "Automatic recovery has been paused for an hour, and the pause has no end time.")
+	}
+	return all
+}
+
+// nodeProblem returns the problem of a data node or an arbiter, if it has one.
+func nodeProblem(s Snapshot, name string) (Problem, bool) {
+	p := Problem{Kind: KindNodeProblem, Node: name, After: afterRestart}
+	n := memberStatus(s.Status, name)
+	if n.Health == state.HealthHealthy && n.Reason == "" {
+		return p, false
+	}
+
+	// A pause announces maintenance, and a rebuild reports its own outcome.
+	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || n.Health == state.HealthCatchingUp {
+		p.Undecided = true
+		return p, true
+	}
+
+	is := state.State{Conditions: n.Conditions}
+	main, description := state.Condition{ID: n.Reason}, "state "+string(cmp.Or(n.Reason, "unknown"))
+	if displayed := is.Displayed(); len(displayed) > 0 {
+		main, description = displayed[0], is.MessageFor(displayed[0])
+	}
+	if main.Is(state.Temporary) || n.Health == state.HealthLagging || is.Has(state.Starting) || is.Has(state.NoData) {
+		p.After = afterPassing
+	}
+	p.Text = name + " needs attention: " + description + "." + seeStatus
+	return p, true
+}
+
+// memberStatus describes any member like a data node. One that gossip has never seen is unreachable.
+func memberStatus(s admin.Status, name string) admin.NodeStatus {
+	if i := slices.IndexFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Name == name }); i >= 0 {
+		return s.Nodes[i]
+	}
+	if slices.ContainsFunc(s.Arbiters, func(a admin.ArbiterStatus) bool { return a.Name == name && a.Health == state.HealthHealthy }) {
+		return admin.NodeStatus{Health: state.HealthHealthy}
+	}
+	return admin.NodeStatus{Health: state.HealthUnknown, Conditions: []state.Condition{{ID: state.SidecarUnreachable}}}
+}

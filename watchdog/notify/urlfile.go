@@ -1,0 +1,90 @@
+package notify
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+	"unicode"
+	"unicode/utf16"
+
+	"resilver/config/secret"
+)
+
+// maxFile bounds the URL's file, in bytes.
+const maxFile = 16 << 10
+
+// readURL reads the URL from a file. Unlike [secret.FromFile] it accepts any file mode, because containers mount
+// secrets world-readable, and a private copy would not follow a rotation.
+func readURL(path string) (secret.Secret, error) {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a FIFO must not block
+	if err != nil {
+		return secret.Secret{}, fmt.Errorf("read the webhook URL: %w", err)
+	}
+	defer func() { _ = f.Close() }()
+
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() || info.Size() > maxFile {
+		return secret.Secret{}, fmt.Errorf("%s is not a regular file of at most %d bytes", path, maxFile)
+	}
+	content, err := io.ReadAll(io.LimitReader(f, maxFile))
+	if err != nil {
+		return secret.Secret{}, fmt.Errorf("read the webhook URL: %w", err)
+	}
+
+	lines := significantLines(decodeText(content))
+	switch {
+	case len(lines) == 0:
+		return secret.Secret{}, fmt.Errorf("%s contains no URL", path)
+	case len(lines) > 1:
+		return secret.Secret{}, fmt.Errorf("%s has %d lines, but must contain one URL on one line", path, len(lines))
+	case !isWebURL(lines[0]):
+		return secret.Secret{}, fmt.Errorf("%s does not contain a valid URL: it must begin with https:// or http:// and have no spaces or invisible characters", path)
+	}
+	return secret.New(lines[0]), nil
+}
+
+// decodeText also reads UTF-16 with a byte order mark, which Windows PowerShell writes.
+func decodeText(content []byte) string {
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(content, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(content, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return string(content)
+	}
+
+	units := make([]uint16, len(content)/2)
+	for i := range units {
+		units[i] = order.Uint16(content[2*i:])
+	}
+	return string(utf16.Decode(units))
+}
+
+// significantLines omits blank lines and comments, and removes spaces and quotes around the others.
+func significantLines(text string) []string {
+	var lines []string
+	for line := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == '\n' || r == '\r' }) {
+		line = strings.TrimFunc(line, isBlank)
+		if len(line) > 1 && (line[0] == '"' || line[0] == '\'') && line[len(line)-1] == line[0] {
+			line = line[1 : len(line)-1]
+		}
+		if line != "" && line[0] != '#' {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// isBlank includes the byte order mark and zero-width spaces.
+func isBlank(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
+
+func isWebURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != "" && !strings.ContainsFunc(text, isBlank)
+}

@@ -1,0 +1,153 @@
+package notify
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strconv"
+	"syscall"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/watchdog/sys/statedir"
+)
+
+// requestTimeout bounds a request, from the name lookup to the response's header.
+const requestTimeout = 10 * time.Second
+
+// Webhook posts messages to the URL in a file. The URL is a secret, so no error contains any part of it, or of the
+// response, which may repeat it.
+type Webhook struct {
+	file   string
+	client *http.Client
+	reads  statedir.Reader[urlResult]
+}
+
+type urlResult struct {
+	url secret.Secret
+	err error
+}
+
+// NewWebhook returns a Webhook that reads the file before each request. proxy is as in [http.Transport].
+func NewWebhook(file string, proxy func(*http.Request) (*url.URL, error)) *Webhook {
+	return &Webhook{file: file, client: &http.Client{
+		Transport:     &http.Transport{Proxy: proxy, DisableKeepAlives: true, MaxResponseHeaderBytes: 64 << 10},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		Timeout:       requestTimeout,
+	}}
+}
+
+// CheckFile returns why the file yields no URL, or nil.
+func (w *Webhook) CheckFile() error {
+	_, err := w.url()
+	return err
+}
+
+func (w *Webhook) url() (secret.Secret, error) {
+	result, err := w.reads.Read(statedir.SyncTimeout, func() urlResult {
+		address, err := readURL(w.file)
+		return urlResult{address, err}
+	})
+	if err != nil {
+		return secret.Secret{}, fmt.Errorf("read %s: %w", w.file, err)
+	}
+	return result.url, result.err
+}
+
+// Send makes one request. The error is a [*StatusError] if the receiver responded with a status other than 2xx.
+func (w *Webhook) Send(ctx context.Context, m Message) error {
+	address, err := w.url()
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(m)
+	if err != nil {
+		return fmt.Errorf("encode the message: %w", err)
+	}
+
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address.Reveal(), bytes.NewReader(body))
+	if err != nil {
+		return withoutURL(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header.Set("User-Agent", "resilver")
+
+	response, err := w.client.Do(request)
+	if err != nil {
+		return withoutURL(err)
+	}
+	_ = response.Body.Close()
+	if response.StatusCode/100 == 2 {
+		return nil
+	}
+
+	refusal := &StatusError{Code: response.StatusCode}
+	if refusal.Temporary() {
+		refusal.RetryAfter = retryAfter(response.Header.Get("Retry-After"), time.Now())
+	}
+	return refusal
+}
+
+// StatusError is a response with a status other than 2xx.
+type StatusError struct {
+	Code       int
+	RetryAfter time.Duration // 0 if the receiver named none
+}
+
+func (e *StatusError) Error() string {
+	text := fmt.Sprintf("the receiver responded with HTTP %d %s", e.Code, http.StatusText(e.Code))
+	if e.Code/100 == 3 {
+		text += " (resilver follows no redirects, so use the final URL)"
+	}
+	return text
+}
+
+// Temporary reports whether the same request may succeed later.
+func (e *StatusError) Temporary() bool { return e.Code == http.StatusTooManyRequests || e.Code >= 500 }
+
+// retryAfter reads a number of seconds or a date (RFC 9110, section 10.2.3). It returns 0 for anything else.
+func retryAfter(header string, now time.Time) time.Duration {
+	if seconds, err := strconv.ParseUint(header, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
+	}
+	if at, err := http.ParseTime(header); err == nil {
+		return max(0, at.Sub(now))
+	}
+	return 0
+}
+
+// withoutURL replaces an error of net/http by a fixed description. Unwrapping the url.Error is not enough: the errors
+// inside name the host, which is the secret with some services, or quote the response.
+func withoutURL(err error) error {
+	_, isDNS := errors.AsType[*net.DNSError](err)
+	_, isCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	errno, isErrno := errors.AsType[syscall.Errno](err)
+	netErr, isNet := errors.AsType[net.Error](err)
+
+	peer := "the receiver"
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "proxyconnect" {
+		peer = "the proxy"
+	}
+
+	switch {
+	case errors.Is(err, context.Canceled):
+		return context.Canceled
+	case isDNS:
+		return fmt.Errorf("cannot resolve the host name of %s", peer)
+	case isCertificate:
+		return fmt.Errorf("the TLS certificate of %s is expired, is for another name, or is from a CA that this host does not trust", peer)
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return errors.New("the URL begins with https, but the receiver does not use TLS")
+	case isErrno:
+		return fmt.Errorf("the connection to %s failed: %w", peer, errno)
+	case isNet && netErr.Timeout():
+		return fmt.Errorf("%s did not respond within %s", peer, requestTimeout)
+	}
+	return errors.New("the receiver or the proxy closed the connection, refused it, or sent an invalid response")
+}
