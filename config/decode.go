@@ -225,6 +225,8 @@ func kindOf(n *yaml.Node) string {
 		return "nothing"
 	case n.Tag == "!!int" || n.Tag == "!!float":
 		return "the number " + n.Value
+	case strings.Contains(n.Value, "://"):
+		return "a URL" // a webhook's is a secret
 	case n.Tag == "!!str":
 		return fmt.Sprintf("the string %q", n.Value)
 	default:

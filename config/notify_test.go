@@ -22,6 +22,10 @@ func TestWebhookFile(t *testing.T) {
 		t.Errorf("the URL in place of a path: %v", err)
 	}
 
+	if _, err := Load(strings.NewReader("notify: https://127.0.0.1/s3cret\n"), "resilver.yaml"); err == nil || strings.Contains(err.Error(), "s3cret") {
+		t.Errorf("the URL in place of the section: %v", err)
+	}
+
 	absent := t.TempDir() + "/webhook.url"
 	c, err := load(absent)
 	if err != nil || !strings.Contains(c.Warnings().Error(), absent+" does not exist") {
