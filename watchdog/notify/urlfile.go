@@ -42,7 +42,7 @@ func readURL(path string) (secret.Secret, error) {
 	case len(lines) > 1:
 		return secret.Secret{}, fmt.Errorf("%s has %d lines, but must contain one URL on one line", path, len(lines))
 	case !isWebURL(lines[0]):
-		return secret.Secret{}, fmt.Errorf("%s does not contain a valid URL: it must begin with https:// or http:// and have no spaces or invisible characters", path)
+		return secret.Secret{}, fmt.Errorf("%s does not contain a valid URL: it must begin with https:// or http://, name a host, and have no empty port, spaces or invisible characters", path)
 	}
 	return secret.New(lines[0]), nil
 }
@@ -86,5 +86,11 @@ func isBlank(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
 
 func isWebURL(text string) bool {
 	u, err := url.Parse(text)
-	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != "" && !strings.ContainsFunc(text, isBlank)
+	if err != nil || strings.ContainsFunc(text, isBlank) {
+		return false
+	}
+
+	// An empty port comes from an unset variable in a template. net/http would use the default port instead.
+	hasHost := u.Hostname() != "" && !strings.HasSuffix(u.Host, ":")
+	return hasHost && (u.Scheme == "https" || u.Scheme == "http")
 }

@@ -51,7 +51,7 @@ func TestReadURL(t *testing.T) {
 		t.Fatal(err)
 	}
 	bad := []string{fifo, t.TempDir(), fifo + ".absent"}
-	for _, content := range []string{"", "\n", want + "\n" + want, "URL=" + want, want + " # chat", "127.0.0.1" + token, want + "%zz", "ftp://127.0.0.1" + token, want + strings.Repeat("x", maxFile)} {
+	for _, content := range []string{"", "\n", want + "\n" + want, "URL=" + want, want + " # chat", "127.0.0.1" + token, want + "%zz", "http://127.0.0.1:" + token, "ftp://127.0.0.1" + token, want + strings.Repeat("x", maxFile)} {
 		bad = append(bad, writeURL(t, content))
 	}
 	for _, file := range bad {
