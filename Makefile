@@ -291,6 +291,8 @@ divergence: cc lab ## change rows directly on replicas for MINUTES=10, and check
 # A suite is a part of make proof. These are the systems that its machines run.
 system_hand       = bookworm
 system_containers = (trixie|mysql)
+system_maintenance = (bookworm-ssh|trixie)
+system_maintenance-mysql = (mysql-ssh|mysql)
 system_secret     = trixie
 system_secret-mysql = mysql
 system         = $(or $(system_$(SUITE)),$(SUITE))
@@ -301,7 +303,7 @@ images: docker debootstrap ## prebuild the container images for make systemd
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql or hand, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
+systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance or maintenance-mysql, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
 	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint

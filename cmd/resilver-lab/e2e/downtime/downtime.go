@@ -1,0 +1,203 @@
+// Package downtime measures write downtime as clients see it, on servers that the lab has not started itself: those
+// under systemd and in containers.
+package downtime
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	// clientsPerServer clients try to write to each server. Only those of the primary succeed.
+	clientsPerServer = 4
+	pace             = 20 * time.Millisecond
+	patience         = 3 * time.Minute
+
+	// noise is added to the limit. The servers of a test share a few cores, and one that starts or stops delays the
+	// commits of the others.
+	noise = 750 * time.Millisecond
+)
+
+// Clients write to whichever server accepts it, and remember what was acknowledged and when.
+type Clients struct {
+	t       *testing.T
+	servers map[string]*sql.DB
+	stop    func()
+	lastID  atomic.Int64
+
+	mu           sync.Mutex
+	acknowledged []int64
+	times        []time.Time
+
+	switchover time.Duration // see Calibrate
+}
+
+// Start creates a table and an account that cannot bypass read_only, and starts the clients. administer runs
+// statements on the primary. address returns a node's current IP address.
+func Start(t *testing.T, nodes []string, address func(node string) string, administer func(statements string)) *Clients {
+	t.Helper()
+	password := rand.Text()
+	administer("CREATE DATABASE downtime; CREATE TABLE downtime.writes (id BIGINT PRIMARY KEY); " +
+		"CREATE USER downtime@'%' IDENTIFIED BY '" + password + "'; GRANT SELECT, INSERT ON downtime.* TO downtime@'%'")
+
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
+	var running sync.WaitGroup
+	c := &Clients{t: t, servers: map[string]*sql.DB{}, stop: func() { cancel(); running.Wait() }}
+	for _, node := range nodes {
+		db := open(t, password, func() string { return address(node) })
+		c.servers[node] = db
+		for range clientsPerServer {
+			running.Go(func() { c.write(ctx, db) })
+		}
+	}
+	t.Cleanup(c.stop)
+	return c
+}
+
+func open(t *testing.T, password string, address func() string) *sql.DB {
+	t.Helper()
+	cfg := mysql.NewConfig()
+	cfg.User, cfg.Passwd = "downtime", password
+	cfg.Timeout, cfg.ReadTimeout = time.Second, 30*time.Second
+	cfg.InterpolateParams = true
+	cfg.Logger = &mysql.NopLogger{}
+	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address(), "3306"))
+	}
+	connector, err := mysql.NewConnector(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	db := sql.OpenDB(connector)
+	db.SetMaxIdleConns(clientsPerServer)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func (c *Clients) write(ctx context.Context, db *sql.DB) {
+	for retry.Wait(ctx, pace) == nil {
+		id := c.lastID.Add(1)
+		if _, err := db.ExecContext(ctx, "INSERT INTO downtime.writes VALUES (?)", id); err != nil {
+			continue
+		}
+		c.mu.Lock()
+		c.acknowledged = append(c.acknowledged, id)
+		c.times = append(c.times, time.Now())
+		c.mu.Unlock()
+	}
+}
+
+func (c *Clients) count() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.acknowledged)
+}
+
+// AwaitWrites waits until further rows are acknowledged.
+func (c *Clients) AwaitWrites() {
+	c.t.Helper()
+	want := c.count() + 100
+	err := retry.Until(c.t.Context(), patience, pace, func() (bool, error) {
+		if c.count() < want {
+			return false, fmt.Errorf("no writes are acknowledged within %s", patience)
+		}
+		return true, nil
+	})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// Measure returns the longest time without an acknowledged write, from before the action until writes run again.
+func (c *Clients) Measure(action func()) (longest time.Duration) {
+	c.t.Helper()
+	c.AwaitWrites()
+	first := c.count()
+	action()
+	c.AwaitWrites()
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := first; i < len(c.times); i++ {
+		longest = max(longest, c.times[i].Sub(c.times[i-1]))
+	}
+	return longest
+}
+
+// Calibrate measures three switchovers. Their median is the basis of [Clients.Expect].
+func (c *Clients) Calibrate(switchover, settle func()) {
+	c.t.Helper()
+	var all []time.Duration
+	for range 3 {
+		all = append(all, c.Measure(switchover).Round(time.Millisecond))
+		settle()
+	}
+	slices.Sort(all)
+	c.switchover = all[1]
+	c.t.Logf("write downtime of resilver switch: %v", all)
+}
+
+// Expect requires that an action stops writes for no longer than two switchovers, plus noise.
+func (c *Clients) Expect(name string, action func()) {
+	c.t.Helper()
+	got := c.Measure(action).Round(time.Millisecond)
+	c.t.Logf("write downtime of %s: %s, %.1f times a switchover", name, got, got.Seconds()/c.switchover.Seconds())
+	if limit := 2*c.switchover + noise; got > limit {
+		c.t.Errorf("%s stopped writes for %s, want at most %s", name, got, limit)
+	}
+}
+
+// CheckNoLoss stops the clients, and requires every acknowledged row on every server.
+func (c *Clients) CheckNoLoss() {
+	c.t.Helper()
+	c.stop()
+	for node, db := range c.servers {
+		err := retry.Until(c.t.Context(), time.Minute, time.Second, func() (bool, error) {
+			err := c.checkRows(db)
+			return err == nil, err
+		})
+		if err != nil {
+			c.t.Errorf("%s: %v", node, err)
+		}
+	}
+	c.t.Logf("checked %d acknowledged rows on %d servers", len(c.acknowledged), len(c.servers))
+}
+
+func (c *Clients) checkRows(db *sql.DB) error {
+	rows, err := db.QueryContext(c.t.Context(), "SELECT id FROM downtime.writes")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = rows.Close() }()
+
+	present := map[int64]bool{}
+	for rows.Next() {
+		var id int64
+		if err := rows.Scan(&id); err != nil {
+			return err
+		}
+		present[id] = true
+	}
+	if err := rows.Err(); err != nil {
+		return err
+	}
+
+	missing := slices.DeleteFunc(slices.Clone(c.acknowledged), func(id int64) bool { return present[id] })
+	if len(missing) > 0 {
+		return fmt.Errorf("%d acknowledged rows are missing, such as %d", len(missing), missing[0])
+	}
+	return nil
+}
