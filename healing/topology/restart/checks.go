@@ -1,7 +1,9 @@
 package restart
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,6 +35,8 @@ type facts struct {
 	maxReportAge time.Duration
 	keepServing  int
 	restarting   bool // a restart of this node is running
+
+	outdated string // a node that a restart needs, and whose release does not support one
 
 	primary    state.Observation
 	primaryErr error
@@ -73,11 +77,29 @@ func (m *Manager) gatherCluster(ctx context.Context) *facts {
 
 func (m *Manager) gather(ctx context.Context) *facts {
 	f := m.gatherCluster(ctx)
+	f.outdated = m.findOutdated(ctx, f.cluster)
 	if f.self.Reachable {
 		f.validatedUpTo, f.optionsErr = m.opts.Instance.ValidateOptions(ctx, f.self)
 		f.startsReadOnly, f.startsReadOnlyErr = m.opts.Instance.CanStartReadOnly(ctx, f.self)
 	}
 	return f
+}
+
+// findOutdated asks the primary and the Raft leader for something that older releases do not know. An arbiter cannot be
+// asked. If it leads and is too old, it refuses the lease.
+func (m *Manager) findOutdated(ctx context.Context, cluster model.ConsensusState) string {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	for _, node := range cluster.DataNodes() {
+		if node != cluster.Leader && (cluster.Primary == nil || node != cluster.Primary.Node) {
+			continue
+		}
+		if _, err := m.opts.PeerPosition(ctx, node); errors.Is(err, model.ErrOlderRelease) {
+			return node
+		}
+	}
+	return ""
 }
 
 func (f *facts) isPrimary() bool { return f.cluster.Primary != nil && f.cluster.Primary.Node == f.node }
@@ -87,6 +109,18 @@ type finding struct {
 	value, reason, hint string
 	// final means that --override does not apply to this failure.
 	final bool
+}
+
+func (f finding) err() error {
+	if f.reason == "" {
+		return nil
+	}
+	return hintedError{errors.New(f.reason), f.hint}
+}
+
+// requireReplica repeats the checks that keep the primary from being stopped.
+func (f *facts) requireReplica() error {
+	return cmp.Or(f.checkQuorum().err(), f.checkPrimary().err(), f.checkReplica(model.RestartRequest{}).err())
 }
 
 // evaluate runs the safety checks. It omits those that an earlier failure leaves without facts.
@@ -145,6 +179,8 @@ func (f *facts) checkLease() finding {
 		return finding{value: "mixed releases", reason: state.UpgradePendingMessage(cluster.AwaitingUpgrade), hint: hintUpgrade}
 	case len(cluster.Downgraded) > 0:
 		return finding{value: "mixed releases", reason: state.OutdatedSidecarMessage(cluster.Downgraded[0]), hint: hintUpgrade}
+	case f.outdated != "":
+		return finding{value: "mixed releases", reason: f.outdated + ": " + model.ErrOlderRelease.Error(), hint: hintUpgrade}
 	case cluster.Lease != nil:
 		reason := fmt.Sprintf("%s holds the rebuild lease (%s, %s)", cluster.Lease.Holder, cluster.Lease.Trigger, cluster.Lease.ID)
 		return finding{value: "held", reason: reason, hint: hintWait}

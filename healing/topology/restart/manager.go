@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -57,6 +58,8 @@ type Options struct {
 type job struct {
 	model.RestartStatus
 	Token uint64 `json:"token"` // of the rebuild lease
+	// MayBlockCommits means that the operator has overridden the semi-sync check.
+	MayBlockCommits bool `json:"may_block_commits"`
 
 	// The server before the restart.
 	Process      proc.Identity `json:"process"`
@@ -197,6 +200,7 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 
 	m.note(func(j *job) {
 		*j = job{RestartStatus: status, Token: lease.Token(), Datadir: facts.self.Datadir}
+		j.MayBlockCommits = slices.Contains(req.Override, guardSemiSync)
 		j.rememberReplication(facts)
 	})
 	m.opts.Logger.Info("restart started", "restart", status.ID, "by", req.By)

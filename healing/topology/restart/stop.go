@@ -26,6 +26,15 @@ func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
 	}
 	m.opts.Failpoint("restart.drained")
 
+	// A failover may have begun meanwhile, or the other semi-sync replica may have failed.
+	f := m.gatherCluster(ctx)
+	if err := f.requireReplica(); err != nil {
+		return notStopped(err)
+	}
+	if err := f.checkSemiSync().err(); err != nil && !m.current().MayBlockCommits {
+		return notStopped(err)
+	}
+
 	// Once mysqld has been replaced, the primary may add the replica again as soon as it has caught up.
 	rejoinSemiSync, err := m.opts.Role.LeaveSemiSync(ctx)
 	if err != nil {
@@ -140,11 +149,8 @@ func (m *Manager) undoPrepare(ctx context.Context) error {
 
 // recheck is the last step before the stop. A promotion must be recorded in Raft first, so none can have begun.
 func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
-	f := m.gatherCluster(ctx)
-	for _, found := range []finding{f.checkQuorum(), f.checkPrimary(), f.checkReplica(model.RestartRequest{})} {
-		if found.reason != "" {
-			return hintedError{errors.New(found.reason), found.hint}
-		}
+	if err := m.gatherCluster(ctx).requireReplica(); err != nil {
+		return err
 	}
 	if err := context.Cause(lease.Context()); err != nil {
 		return err
