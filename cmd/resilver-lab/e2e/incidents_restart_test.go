@@ -62,7 +62,6 @@ var restartIncidents = []incident{
 	{
 		name:     "restart-interrupted-command",
 		semiSync: true,
-		loopback: true, // the test starts mysqld itself
 		event:    interruptCommandRestarts,
 		want:     outcome{downtime: noStall},
 	},

@@ -69,7 +69,7 @@ func useForeignManager(t *testing.T, c *lab.Cluster, n *lab.Node) (start, stop, 
 
 	must(t, n.StopSidecar(t.Context()))
 	must(t, n.StopServer(t.Context()))
-	command(t, start)
+	must(t, n.OnHost(exec.CommandContext(t.Context(), start[0], start[1:]...).Run))
 	t.Cleanup(func() { command(t, stop) })
 	set := map[string]string{"mysql.service.kind": "command"}
 	for name, words := range map[string][]string{"start": start, "stop": stop, "status": status} {
