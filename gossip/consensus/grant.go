@@ -99,12 +99,6 @@ func (s *clusterState) refusal(node string, req *model.LeaseRequest) *model.Refu
 	return nil
 }
 
-// replacesData reports whether the holder's data may change under this lease. Only then can the lease become critical,
-// open the circuit breaker, or keep a failover from promoting its holder.
-func (g *grant) replacesData() bool {
-	return !state.IsDrill(g.Trigger) && g.Trigger != state.TriggerRestart
-}
-
 // again says that a rebuild of this id may begin once more: its grant was given
 // back before anything was done under it, or with a copy that waits.
 func again(r model.Record, node string) bool {

@@ -28,7 +28,7 @@ func (s *clusterState) renew(serial uint64, c command) commandResult {
 }
 
 func (s *clusterState) enter(serial uint64, c command) commandResult {
-	if !s.holds(c) || !s.Lease.replacesData() {
+	if !s.holds(c) || !s.Lease.ReplacesData() {
 		return commandResult{Code: codeStale}
 	}
 	if s.Lease.Phase != model.PhaseCritical {
@@ -49,7 +49,7 @@ func (s *clusterState) release(_ uint64, c command) commandResult {
 		return commandResult{Code: codeStale}
 	}
 	node, critical, trigger := s.Lease.Holder, s.Lease.Phase == model.PhaseCritical, s.Lease.Trigger
-	replacesData := s.Lease.replacesData()
+	replacesData := s.Lease.ReplacesData()
 	well := c.Record.Outcome == model.Healed || c.Record.NotAttempted // the old server is open again
 	if s.Lease.Overdue && well && s.BreakerOpenedFor == s.Lease.work() {
 		s.Breaker, s.BreakerOpenedFor = model.Breaker{}, rebuildRef{}
@@ -127,7 +127,7 @@ func (s *clusterState) lapse(c command, rec model.Record) commandResult {
 		return commandResult{Code: codeStale}
 	}
 	s.end(rec)
-	if g.replacesData() {
+	if g.ReplacesData() {
 		s.openAfterFailures(g.Holder)
 	}
 	return commandResult{Code: codeOK}

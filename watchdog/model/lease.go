@@ -117,3 +117,9 @@ type LeaseInfo struct {
 	TTL     time.Duration `json:"ttl" tell:"-"`
 	Since   state.Stamp   `json:"since"`
 }
+
+// ReplacesData reports whether the holder's data may change under this lease. Only then can the lease become critical,
+// open the circuit breaker, or keep a failover from promoting its holder.
+func (l *LeaseInfo) ReplacesData() bool {
+	return !state.IsDrill(l.Trigger) && l.Trigger != state.TriggerRestart
+}

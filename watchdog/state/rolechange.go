@@ -51,6 +51,9 @@ type RoleChange struct {
 	StepDown *StepDown `json:"step_down,omitempty"`
 }
 
+// ByShutdown is [RoleChange.By] of a switchover before a planned stop of the primary.
+const ByShutdown = "policy.switchover_on_shutdown"
+
 // Event identifies a scheduled event.
 type Event struct {
 	Schema string `json:"schema"`

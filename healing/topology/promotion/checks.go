@@ -103,6 +103,9 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	case Switchover:
 		// Ignore Recovering: the replica is about to catch up with the primary, which is a stronger test.
 		required := state.Read | state.Donate | state.HoldOnlyCopy | state.Promote | state.PromoteFirst
+		if p.Request.ForShutdown { // the failover that would follow does not wait for a drill or a backup either
+			required &^= state.Donate
+		}
 		blockers = slices.DeleteFunc(s.Blockers(required), func(found state.Condition) bool {
 			return found.ID == state.Recovering
 		})

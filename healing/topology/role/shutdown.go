@@ -37,9 +37,6 @@ const (
 	shutdownAttempts = 3
 	// settleTime is how long after a role change the nodes' reports may still be outdated.
 	settleTime = 5 * time.Second
-
-	// shutdownBy is recorded as the initiator of the switchover.
-	shutdownBy = "policy.switchover_on_shutdown"
 )
 
 // plannedStop remembers that a mysqld is about to be stopped. It ends when that process does, or after a timeout in
@@ -132,7 +129,7 @@ func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model
 		}
 
 		var result model.SwitchoverResult
-		result, err = r.Switchover(ctx, model.SwitchoverRequest{By: shutdownBy, Epoch: record.Epoch, ForShutdown: true})
+		result, err = r.Switchover(ctx, model.SwitchoverRequest{By: state.ByShutdown, Epoch: record.Epoch, ForShutdown: true})
 		switch {
 		case err == nil && result.WriteDowntimeSeconds != nil:
 			return &result, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // prepareShutdown does what the service manager does before it stops a server.
@@ -93,6 +94,21 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestShutdownDuringABackup(t *testing.T) {
+	inLeased(t, setting{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
+		w.with(func() {
+			w.lease = &model.LeaseInfo{Holder: "db2", Trigger: state.TriggerBackup}
+			w.nodes[1].conditions = []state.Condition{{ID: state.Drilling}}
+		})
+		if result, _ := w.switches(model.SwitchoverRequest{}); len(model.Failing(result.Guards)) == 0 {
+			t.Errorf("an operator's switchover does not wait for the backup: %+v", result)
+		}
+		if result, _ := w.prepareShutdown(w.nodes[0]); result.Switchover == nil {
+			t.Errorf("%+v", result)
+		}
+	})
 }
 
 func TestCancelledStopLeavesNoTrace(t *testing.T) {

@@ -27,6 +27,7 @@ type switchoverFacts struct {
 	consensus      model.ConsensusState // the Raft document
 	startsReadOnly peerResult[bool]     // whether the old primary would restart read-only
 	drainTimeout   time.Duration
+	forShutdown    bool
 }
 
 // switchoverStatusTimeout bounds a node's answer, which includes a test login at the candidate.
@@ -94,6 +95,7 @@ func (r *Reconciler) planSwitchover(
 // gatherFacts asks all nodes for their state, and has them test their login at the candidate.
 func (r *Reconciler) gatherFacts(ctx context.Context, view state.View, candidate string, forShutdown bool) *switchoverFacts {
 	f := &switchoverFacts{self: r.opts.Node, candidate: candidate, nodes: view.Names(), consensus: r.opts.Consensus.State()}
+	f.forShutdown = forShutdown
 	f.drainTimeout = r.opts.DrainTimeout()
 	if forShutdown {
 		f.drainTimeout = min(f.drainTimeout, shutdownDrainTimeout)
@@ -152,7 +154,7 @@ func (f *switchoverFacts) checkClusterIdle() (value, reason, hint string) {
 		return "mixed releases", state.OutdatedSidecarMessage(cluster.Downgraded[0]), "upgrade the sidecars"
 	case cluster.Primary.ChangeInProgress():
 		return "a switchover", cluster.Primary.RoleChange.Condition().Message(), "wait for it to finish; `resilver status` shows its progress"
-	case cluster.Lease != nil:
+	case cluster.Lease != nil && (cluster.Lease.ReplacesData() || !f.forShutdown):
 		return "held", fmt.Sprintf("%s holds the rebuild lease (%s, %s)", cluster.Lease.Holder, cluster.Lease.Trigger, cluster.Lease.ID), "wait for it to finish, or run `resilver cancel` on " + cluster.Lease.Holder
 	}
 	return "free", "", ""

@@ -1,0 +1,49 @@
+//go:build proof
+
+package e2e
+
+import (
+	"os"
+
+	"resilver/watchdog/state"
+)
+
+var switchesOnShutdown = map[string]string{"policy.switchover_on_shutdown": "true"}
+
+// shutdownIncidents stop the primary's supervisor. The maintenance suites do the same under systemd and Docker.
+var shutdownIncidents = []incident{
+	{
+		name:     "shutdown-own-semi-sync",
+		semiSync: true,
+		policy:   switchesOnShutdown,
+		event:    stopPrimary,
+		want:     outcome{newPrimary: true, downtime: noStall},
+	},
+	{
+		name:    "shutdown-with-a-dead-replica",
+		managed: state.SemiSyncAuto,
+		policy:  switchesOnShutdown,
+		event: func(r *incidentRun) {
+			must(r.t, r.db2.StopServer(r.ctx))
+			stopPrimary(r)
+		},
+		want: outcome{newPrimary: true, downtime: noStall},
+	},
+	{
+		name:    "shutdown-during-a-drill",
+		managed: state.SemiSyncAuto,
+		arbiter: true,
+		event: func(r *incidentRun) {
+			gate := r.gateAt(r.db2, state.StepTestStart+".begin")
+			r.awaitProtected()
+			r.command(r.db2, "drill")
+			reached(r.t, gate)
+			stopPrimary(r)
+			must(r.t, os.WriteFile(gate, nil, 0o644))
+		},
+		policy: switchesOnShutdown,
+		want:   outcome{newPrimary: true, downtime: noStall},
+	},
+}
+
+func stopPrimary(r *incidentRun) { must(r.t, r.db1.StopServer(r.ctx)) }
