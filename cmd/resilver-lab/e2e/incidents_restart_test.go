@@ -72,6 +72,12 @@ var restartIncidents = []incident{
 		event:   failOverAmidRestart,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 	},
+	{
+		name:     "restart-stopped-receiver-in-failover",
+		semiSync: true,
+		event:    failOverWithStoppedReceiver,
+		want:     outcome{newPrimary: true, downtime: failoverDowntime},
+	},
 }
 
 // addOptions appends lines to a node's option file, and returns a function that removes them.
@@ -346,4 +352,22 @@ func failOverAmidRestart(r *incidentRun) {
 		status, err := client.RestartStatus(ctx, "")
 		return status.Phase == model.RestartFailed && strings.Contains(status.Error, "not stopped"), fmt.Sprintf("%+v, %v", status, err)
 	}))
+}
+
+// failOverWithStoppedReceiver: the restart has stopped db2's I/O thread, and the next primary needs db2 to acknowledge.
+func failOverWithStoppedReceiver(r *incidentRun) {
+	defer r.watchServers(r.db2)()
+	r.command(r.db1, "pause", "--node", "db2", "--reason", "so that db3 is promoted")
+	gate := r.gateAt(r.db2, "restart.prepared")
+	cli, _ := r.startRestart("db2")
+	reached(r.t, gate)
+
+	primaryDies(r)
+	r.pause(7 * time.Second) // the failover begins after one lease TTL
+	must(r.t, os.WriteFile(gate, nil, 0o644))
+	r.awaitCommits(true)
+	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
+	r.command(r.db2, "resume", "--node", "db2")
+	_ = cli.Process.Kill() // it has lost its sidecar
+	_ = cli.Wait()
 }

@@ -33,6 +33,7 @@ type Role interface {
 	LeaveSemiSync(ctx context.Context) (rejoin func(), err error)
 	Exclusively(ctx context.Context, do func(context.Context) error) error
 	Reconnect(ctx context.Context) error
+	AdoptStoppedReceiver(ctx context.Context) error
 }
 
 // Options of a [Manager]. Only Failpoint may be nil.

@@ -116,8 +116,7 @@ func (m *Manager) prepare(ctx context.Context, lease model.Lease) (*service.Proc
 // applyRelayLog applies all commits that the replica has acknowledged, because a restart may discard the relay log.
 // Managed semi-sync has already made sure that another replica has them.
 func (m *Manager) applyRelayLog(ctx context.Context) error {
-	j := m.current()
-	if !j.Acknowledges || !j.Replicating || m.opts.Leases.State().Primary.ManagedSemiSync() != nil {
+	if !m.stopsReceiver() {
 		return nil
 	}
 
@@ -139,12 +138,22 @@ func (m *Manager) applyRelayLog(ctx context.Context) error {
 	return nil
 }
 
-// undoPrepare starts the I/O thread if applyRelayLog has stopped it. During a failover that is up to package role.
+// stopsReceiver reports whether applyRelayLog stops the I/O thread.
+func (m *Manager) stopsReceiver() bool {
+	j := m.current()
+	return j.Acknowledges && j.Replicating && m.opts.Leases.State().Primary.ManagedSemiSync() == nil
+}
+
+// undoPrepare starts the I/O thread if applyRelayLog has stopped it. During a role change it leaves that to package
+// role.
 func (m *Manager) undoPrepare(ctx context.Context) error {
-	if m.checkRoleUnchanged() != nil {
-		return nil //nolint:nilerr // the caller has a failure of its own to report
+	switch {
+	case m.checkRoleUnchanged() == nil:
+		return m.startReplication(ctx)
+	case m.stopsReceiver():
+		return m.opts.Role.AdoptStoppedReceiver(ctx)
 	}
-	return m.startReplication(ctx)
+	return nil
 }
 
 // recheck is the last step before the stop. A promotion must be recorded in Raft first, so none can have begun.
