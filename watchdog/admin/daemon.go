@@ -105,6 +105,8 @@ type RebuildResponse struct {
 type CancelResponse struct {
 	InProgress *bool  `json:"under_way"`        // false: there was nothing to cancel; nil: an older daemon does not say
 	ID         string `json:"id" tell:"always"` // of the rebuild
+	// Restart means that it was a `resilver restart`.
+	Restart bool `json:"restart,omitempty"`
 }
 
 // AckResponse says what an ack ended.

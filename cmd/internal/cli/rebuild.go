@@ -173,7 +173,7 @@ func nameOf(trigger string) string {
 func (a *app) cancelCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel", GroupID: "act", Args: cobra.NoArgs,
-		Short: "Cancel this node's rebuild before the swap, or discard a waiting clone",
+		Short: "Cancel this node's restart, or its rebuild before the swap, or discard a waiting clone",
 		RunE: func(c *cobra.Command, _ []string) error {
 			return told(a, c, (*admin.Client).Cancel, cancelText)
 		},
@@ -184,6 +184,9 @@ func (a *app) cancelCommand() *cobra.Command {
 func cancelText(ended admin.CancelResponse) string {
 	if ended.InProgress != nil && !*ended.InProgress {
 		return "nothing to cancel: no rebuild of this node is in progress"
+	}
+	if ended.Restart {
+		return "the restart of this node is cancelled; if mysqld is already being stopped, it is still started again"
 	}
 	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+ended.ID)...) + "` for details"
 }

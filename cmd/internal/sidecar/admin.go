@@ -161,8 +161,11 @@ func leaseRefusal(d model.Decision, no *model.Refusal, hint string) error {
 	return admin.Refuse([]model.Guard{g})
 }
 
-// Cancel ends this node's rebuild, before its stop, and says which.
+// Cancel ends this node's restart, or its rebuild before the stop, and says which.
 func (d *daemon) Cancel(_ context.Context, by string) (admin.CancelResponse, error) {
+	if id := d.restarts.Cancel(by); id != "" {
+		return admin.CancelResponse{InProgress: new(true), ID: id, Restart: true}, nil
+	}
 	id, err := d.healer.Cancel(by)
 	return admin.CancelResponse{InProgress: new(id != ""), ID: id}, err
 }

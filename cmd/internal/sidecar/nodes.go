@@ -111,7 +111,7 @@ func (s *member) RemoveNode(ctx context.Context, r admin.RemoveRequest, by strin
 	}
 	err := s.rotateGossipKey(ctx, removal)
 	if busy, is := errors.AsType[*model.Refusal](err); is {
-		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node being rebuilt; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
+		return &admin.Error{Code: admin.CodeRefused, Message: busy.Reason + ": wait for it to finish, or run `resilver cancel` on the node that holds the lease; if that host is permanently lost, run `resilver ack` once the circuit breaker has opened"}
 	}
 	return err
 }

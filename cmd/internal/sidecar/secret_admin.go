@@ -88,7 +88,7 @@ func (d *daemon) revocationBlockers(others clustersecret.Peers, id string) strin
 	case primary != nil && slices.Contains(down, primary.Node):
 		return primary.Node + " is the primary and does not respond: start it, or promote another node"
 	case lease != nil:
-		return "rebuild " + lease.ID + " of " + lease.Holder + " is in progress: wait for it to finish, or run `resilver cancel` on " + lease.Holder
+		return lease.Holder + " holds the rebuild lease (" + lease.Trigger + ", " + lease.ID + "): wait for it to finish, or run `resilver cancel` on " + lease.Holder
 	}
 	return ""
 }

@@ -265,8 +265,27 @@ func (r *incidentRun) gateAt(n *lab.Node, point string) (gate string) {
 	return gate
 }
 
+// cancelRestart cancels before the stop. The advice must still name that node.
+func cancelRestart(r *incidentRun) {
+	defer r.watchServers(r.db2)()
+	gate := r.gateAt(r.db2, "restart.drained")
+	cli, out := r.startRestart("--all")
+	reached(r.t, gate)
+	r.command(r.db2, "cancel")
+	must(r.t, os.WriteFile(gate, nil, 0o644))
+
+	err := cli.Wait()
+	for _, want := range []string{"cancelled by", "`resilver restart db2`, then `resilver restart db3`"} {
+		if err == nil || !strings.Contains(out.String(), want) {
+			r.t.Errorf("a cancelled restart: %v, want %q in: %s", err, want, out)
+		}
+	}
+}
+
 func interruptRestarts(r *incidentRun) {
 	defer r.watchServers(r.db1, r.db3)()
+
+	cancelRestart(r)
 
 	// The node that has begun finishes without the CLI.
 	gate := r.gateAt(r.db2, "restart.drained")

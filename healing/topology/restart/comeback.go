@@ -37,6 +37,9 @@ func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
 		if obs.Reachable {
 			return true, nil
 		}
+		if err := m.checkNotCancelled(); err != nil {
+			return true, err
+		}
 
 		status, err := m.opts.Instance.Service.Status(ctx)
 		if err != nil {
@@ -152,7 +155,7 @@ func (m *Manager) startReplication(ctx context.Context) error {
 // awaitThreads waits until both threads run.
 func (m *Manager) awaitThreads(ctx context.Context) (obs state.Observation, err error) {
 	err = retry.Until(ctx, threadsTimeout, pollInterval, func() (bool, error) {
-		if err := m.checkRoleUnchanged(); err != nil {
+		if err := m.checkMayWait(); err != nil {
 			return true, err
 		}
 
@@ -209,7 +212,7 @@ func (m *Manager) awaitCaughtUp(ctx context.Context) error {
 func (m *Manager) reachPrimary(ctx context.Context) error {
 	var position string
 	err := retry.Until(ctx, threadsTimeout, pollInterval, func() (last bool, err error) {
-		if err := m.checkRoleUnchanged(); err != nil {
+		if err := m.checkMayWait(); err != nil {
 			return true, err
 		}
 		record := m.opts.Leases.State().Primary
@@ -249,7 +252,7 @@ func (m *Manager) reachPrimary(ctx context.Context) error {
 // awaitAcknowledging waits until commits are protected as they were before the restart.
 func (m *Manager) awaitAcknowledging(ctx context.Context) error {
 	return retry.Until(ctx, semiSyncTimeout, pollInterval, func() (bool, error) {
-		if err := m.checkRoleUnchanged(); err != nil {
+		if err := m.checkMayWait(); err != nil {
 			return true, err
 		}
 

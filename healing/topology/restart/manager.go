@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,8 +84,9 @@ type Manager struct {
 	accepted chan model.Lease // hands a restart that has begun to Run
 	checking chan struct{}    // held during the safety checks, which run the mysqld binary
 
-	mu  sync.Mutex
-	job job
+	mu          sync.Mutex
+	job         job
+	cancelledBy string // who has cancelled the current job
 }
 
 // New returns a Manager that knows the last restart. [Manager.Run] completes it if it was interrupted.
@@ -150,6 +152,30 @@ func (m *Manager) RestartStatus(context.Context) (model.RestartStatus, error) {
 	return m.current().RestartStatus, nil
 }
 
+// Cancel ends the running restart at its next wait, and returns its id; "" if none is running. A request that the
+// service manager has already received is completed.
+func (m *Manager) Cancel(by string) (id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.job.Running() {
+		return ""
+	}
+	m.cancelledBy = by
+	return m.job.ID
+}
+
+func (m *Manager) checkNotCancelled() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.cancelledBy != "" {
+		return errors.New("the restart was cancelled by " + m.cancelledBy)
+	}
+	return nil
+}
+
+// checkMayWait ends a wait if the restart was cancelled, or must give way to a role change.
+func (m *Manager) checkMayWait() error { return cmp.Or(m.checkNotCancelled(), m.checkRoleUnchanged()) }
+
 // Position implements [model.Restarter].
 func (m *Manager) Position(ctx context.Context) (string, error) { return m.opts.Server.Position(ctx) }
 
@@ -200,6 +226,7 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 	}
 
 	m.note(func(j *job) {
+		m.cancelledBy = ""
 		*j = job{RestartStatus: status, Token: lease.Token(), Datadir: facts.self.Datadir}
 		j.MayBlockCommits = slices.Contains(req.Override, guardSemiSync)
 		j.rememberReplication(facts)

@@ -1,6 +1,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,7 @@ func (m *Manager) applyRelayLog(ctx context.Context) error {
 
 	err := retry.Until(ctx, applyTimeout, pollInterval, func() (bool, error) {
 		err := m.opts.Server.WaitForPosition(ctx, obs.Source().Retrieved, 0)
-		return err == nil || m.checkRoleUnchanged() != nil, err
+		return err == nil || m.checkMayWait() != nil, err
 	})
 	if err != nil {
 		return fmt.Errorf("the SQL thread has not applied the relay log: %w", err)
@@ -161,7 +162,7 @@ func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	if err := m.gatherCluster(ctx).requireReplica(); err != nil {
 		return err
 	}
-	if err := context.Cause(lease.Context()); err != nil {
+	if err := cmp.Or(context.Cause(lease.Context()), m.checkNotCancelled()); err != nil {
 		return err
 	}
 	return m.opts.Instance.EnableReadOnlyStart()
