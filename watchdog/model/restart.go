@@ -60,6 +60,8 @@ type RestartStatus struct {
 	// Error says why the restart failed, and Hint how to fix that.
 	Error string `json:"error,omitempty"`
 	Hint  string `json:"cure,omitempty"`
+	// NotStopped means that the restart has failed before mysqld was stopped.
+	NotStopped bool `json:"not_stopped,omitempty"`
 }
 
 // Running reports whether the restart has begun and not ended.

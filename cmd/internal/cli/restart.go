@@ -125,6 +125,8 @@ type rollingRestart struct {
 	daemon *admin.Client
 	req    admin.RestartPlanRequest
 	steps  []admin.RestartStep
+	// mayHaveStopped means that the current step has, or may have, stopped its server.
+	mayHaveStopped bool
 }
 
 func (r *rollingRestart) progress(format string, args ...any) {
@@ -141,6 +143,7 @@ func (r *rollingRestart) run(ctx context.Context) error {
 		}
 
 		began := time.Now()
+		r.mayHaveStopped = false
 		if err := r.runStep(ctx, step, i > 0); err != nil {
 			return r.halted(ctx, i, err)
 		}
@@ -203,6 +206,7 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 		return err
 	}
 
+	r.mayHaveStopped = true
 	for shown := model.RestartPhase(""); status.Running(); {
 		if status.Phase != shown {
 			shown = status.Phase
@@ -214,6 +218,7 @@ func (r *rollingRestart) restartReplica(ctx context.Context, step *admin.Restart
 	}
 
 	if status.Phase == model.RestartFailed {
+		r.mayHaveStopped = !status.NotStopped
 		return errors.New(withCure(status.Error, status.Hint))
 	}
 	r.progress("%s: restarted in %.1f s\n", step.Node, time.Since(began).Seconds())
@@ -245,13 +250,21 @@ func (r *rollingRestart) halted(ctx context.Context, at int, cause error) error 
 		cause = errors.New("interrupted; if this step has begun, the sidecars complete it. Follow it with `resilver status`")
 	}
 
-	var remaining []string
-	for _, later := range r.steps[at+1:] {
-		if later.Action == admin.ActionRestart {
-			remaining = append(remaining, "`resilver restart "+quote.Shell(later.Node)+"`")
-		}
+	if r.mayHaveStopped {
+		at++
 	}
-	if len(remaining) == 0 {
+	var remaining []string
+	for _, later := range r.steps[at:] {
+		if later.Action != admin.ActionRestart {
+			continue
+		}
+		args := []string{"resilver", "restart", later.Node}
+		if len(r.req.Override) > 0 {
+			args = append(args, "--override", strings.Join(r.req.Override, ","))
+		}
+		remaining = append(remaining, "`"+quote.Shell(args...)+"`")
+	}
+	if len(remaining) == 0 || len(r.steps) == 1 {
 		return fmt.Errorf("%s: %w", stepText(step), cause)
 	}
 	return fmt.Errorf("%s: %w. The remaining nodes were not restarted; to continue afterwards, run %s",

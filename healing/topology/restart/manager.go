@@ -288,6 +288,7 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 		j.Phase, j.Ended, j.LeftDown = model.RestartDone, state.StampOf(time.Now()), leftDown
 		if err != nil {
 			j.Phase, j.Error, j.Hint = model.RestartFailed, state.OneLine(err.Error()), m.hintFor(err)
+			j.NotStopped = errors.Is(err, errNotStopped)
 		}
 	})
 
@@ -320,6 +321,8 @@ type hintedError struct {
 	error
 	hint string
 }
+
+func (e hintedError) Unwrap() error { return e.error }
 
 func (m *Manager) hintFor(err error) string {
 	if hinted, ok := errors.AsType[hintedError](err); ok {

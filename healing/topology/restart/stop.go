@@ -64,7 +64,9 @@ func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
 	return m.awaitReplica(ctx)
 }
 
-func notStopped(err error) error { return fmt.Errorf("mysqld was not stopped: %w", err) }
+var errNotStopped = errors.New("mysqld was not stopped")
+
+func notStopped(err error) error { return fmt.Errorf("%w: %w", errNotStopped, err) }
 
 // drain waits for load balancers, whose health checks fail since the restart began, and for running transactions.
 func (m *Manager) drain(ctx context.Context) error {
