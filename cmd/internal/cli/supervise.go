@@ -14,10 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"resilver/cmd/internal/install"
 	"resilver/cmd/internal/sidecar"
 	"resilver/config"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/sys/retry"
 )
 
 func (a *app) superviseCommand() *cobra.Command {
@@ -128,7 +131,9 @@ func (a *app) fenceCommand() *cobra.Command {
 				return err
 			}
 			if beforeStop {
-				sidecar.RequestShutdownSwitchover(c.Context(), config.AdminSocketIn(file), a.logger(log))
+				socket := config.AdminSocketIn(file)
+				awaitRestartingSidecar(c.Context(), socket)
+				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(log))
 				sidecar.BeforeStop(stateDir, a.logger(log))
 				return nil
 			}
@@ -140,6 +145,21 @@ func (a *app) fenceCommand() *cobra.Command {
 	configFlag(c, &file)
 	c.Flags().BoolVar(&beforeStop, "before-stop", false, "prepare mysqld for its shutdown, with a switchover if the policy asks for one, and exit; run it only right before mysqld is stopped")
 	return c
+}
+
+// sidecarRestartTime covers the RestartSec of resilver.service, and the sidecar's start.
+const sidecarRestartTime = 5 * time.Second
+
+// awaitRestartingSidecar waits briefly if systemd is starting the sidecar. That happens when one run of the package
+// manager upgrades both resilver and the server.
+func awaitRestartingSidecar(ctx context.Context, socket string) {
+	_ = retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
+		if _, err := admin.Dial(socket); err == nil {
+			return true, nil
+		}
+		unit, err := service.StateOf(ctx, install.SidecarUnit)
+		return err != nil || !unit.Active && !unit.Failed, nil
+	})
 }
 
 // neverBusy may end for a new program at any time: the sidecar holds the lease meanwhile.

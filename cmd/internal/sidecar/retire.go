@@ -15,6 +15,12 @@ func (s *Sidecar) Busy() string {
 	if r := s.healer.Running(); r != nil {
 		return fmt.Sprintf("rebuild %s of this node is in progress", r.ID)
 	}
+	if s.role.StopPlanned() {
+		return "mysqld is being stopped"
+	}
+	if record := s.leases.Primary(); record.Stage() == state.StageDemoting {
+		return record.RoleChange.Condition().Message()
+	}
 	return operationInProgress(s.leases.State())
 }
 

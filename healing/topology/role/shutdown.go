@@ -88,6 +88,9 @@ func (p *plannedStop) observe(obs *state.Observation) {
 	}
 }
 
+// StopPlanned reports whether mysqld is being stopped after [Reconciler.PrepareShutdown].
+func (r *Reconciler) StopPlanned() bool { return r.plannedStop.pending() }
+
 // PrepareShutdown must be called right before mysqld is stopped. From then on this node is not chosen in a
 // switchover. If handOver is set, a primary hands its role to a replica, and the node leaves managed semi-sync so
 // that no commit waits for it. The caller stops mysqld whatever the result, and after [ShutdownTimeout] at the latest.

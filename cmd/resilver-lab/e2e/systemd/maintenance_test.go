@@ -83,6 +83,9 @@ func (m *maintenance) plannedStops(serverPackage string) {
 	m.handsOver("systemctl stop", m.systemctl("stop"), m.systemctl("start"))
 	m.handsOver("systemctl restart", m.systemctl("restart"), nothing)
 	m.handsOver("a package upgrade", func(host *machine) { host.reinstall(serverPackage) }, nothing)
+	m.handsOver("systemctl restart while the sidecar restarts", func(host *machine) {
+		host.sh("systemctl kill --kill-who=main resilver; sleep 0.5; systemctl restart " + m.engine.unit)
+	}, nothing)
 	m.handsOver("a reboot", m.powerOff, m.boot)
 
 	m.clients.Expect("a reboot of the replica", func() { m.powerOff(m.replica) })
