@@ -88,7 +88,7 @@ func (f *Failover) WriteDowntime() time.Duration { return max(0, f.WritableAt.Su
 func (f *Failover) CauseMessage(node string) string {
 	switch f.Cause {
 	case ShutDown:
-		return node + " was shut down (run `resilver switch` first to avoid the downtime)"
+		return node + " was shut down without a switchover"
 	case SidecarUnreachable:
 		return node + " became unreachable (host down or network partition)"
 	case PrimaryBehind:

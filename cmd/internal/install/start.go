@@ -13,6 +13,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -79,7 +80,7 @@ func (p *planner) planRestart(context.Context) error {
 	case !p.Restart || p.NoSystemd:
 		p.PendingRestart = p.lacking.Restart
 	case mayFailOver:
-		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry")
+		return errors.New("this node is the primary, and a slow restart would trigger a failover: run `resilver switch` first, then retry; or install without --restart, and run `resilver restart`")
 	default:
 		p.Restarts = p.lacking.Restart
 		p.change("systemctl restart "+p.Server.Unit, func(ctx context.Context) error {
@@ -141,6 +142,9 @@ func (p *planner) idle(ctx context.Context) error {
 		return fmt.Errorf("ask the sidecar whether it may be restarted: %w", err)
 	}
 	for _, n := range status.Nodes {
+		if n.Name == status.Node && (state.State{Conditions: n.Conditions}).Has(state.Restarting) {
+			return errors.New("`resilver restart` is restarting mysqld on this node: retry when `resilver status` shows that it has finished")
+		}
 		if n.Name == status.Node && (n.Rebuild != nil || n.DonorState == admin.DonorBackuping) {
 			return errors.New("a clone to or from this node is in progress, and restarting the sidecar would discard it: retry when `resilver status` shows that it has finished")
 		}
