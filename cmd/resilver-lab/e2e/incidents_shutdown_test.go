@@ -34,7 +34,7 @@ var shutdownIncidents = []incident{
 		managed: state.SemiSyncAuto,
 		arbiter: true,
 		event: func(r *incidentRun) {
-			gate := r.gateAt(r.db2, state.StepTestStart+".begin")
+			gate := r.gateAt(r.db2, string(state.StepTestStart)+".begin")
 			r.awaitProtected()
 			r.command(r.db2, "drill")
 			reached(r.t, gate)
