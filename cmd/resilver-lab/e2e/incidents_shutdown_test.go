@@ -13,14 +13,14 @@ var switchesOnShutdown = map[string]string{"policy.switchover_on_shutdown": "tru
 // shutdownIncidents stop the primary's supervisor. The maintenance suites do the same under systemd and Docker.
 var shutdownIncidents = []incident{
 	{
-		name:     "shutdown-own-semi-sync",
+		name:     "O4-shutdown-own-semi-sync",
 		semiSync: true,
 		policy:   switchesOnShutdown,
 		event:    stopPrimary,
 		want:     outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "shutdown-with-a-dead-replica",
+		name:    "O4-shutdown-with-a-dead-replica",
 		managed: state.SemiSyncAuto,
 		policy:  switchesOnShutdown,
 		event: func(r *incidentRun) {
@@ -30,7 +30,7 @@ var shutdownIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "shutdown-during-a-drill",
+		name:    "O4-shutdown-during-a-drill",
 		managed: state.SemiSyncAuto,
 		arbiter: true,
 		event: func(r *incidentRun) {
