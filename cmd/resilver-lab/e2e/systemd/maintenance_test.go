@@ -163,7 +163,7 @@ func (m *maintenance) stopsWithoutSwitchover() {
 		m.t.Errorf("the role has moved to %s during a pause", m.primary.name)
 	}
 
-	// With the second delay, the replica stops while it takes over the role.
+	// The second delay aims at stopping the replica while it takes over the role.
 	for _, replicaDelay := range []time.Duration{0, 300 * time.Millisecond} {
 		began := time.Now()
 		m.onAll(func(host *machine) error {
