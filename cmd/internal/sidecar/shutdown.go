@@ -107,7 +107,8 @@ func logShutdownResult(log *slog.Logger, result model.ShutdownResult) {
 	case result.Switchover != nil:
 		log.Info("switched over before stopping mysqld", "to", result.Switchover.To)
 	case result.Reason != "":
-		log.Warn("stopping the primary without a switchover", "reason", result.Reason)
+		log.Warn("stopping the primary without a switchover; writes are down until it is back or a failover completes",
+			"reason", result.Reason, "cure", "start mysqld again, or follow the failover with `resilver status` on a replica")
 	}
 }
 
