@@ -10,8 +10,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 )
 
-// What is measured is the longest time in which one client, who writes all the time, gets no row
-// acknowledged.
+// These figures are write downtimes: the longest gap between the acknowledgements of one client that writes continuously.
 var (
 	switchIdle    = Figure{Name: "switch.idle", Text: "switchover, idle", Unit: seconds}
 	switchLoaded  = Figure{Name: "switch.loaded", Text: "switchover under load", Unit: seconds}
@@ -20,7 +19,7 @@ var (
 	deathLoaded   = Figure{Name: "death.loaded", Text: "failover under load (policy.failover_after: 10s)", Unit: seconds}
 )
 
-// balanced is the figure of a client of HAProxy.
+// balanced returns the same figure for a client that connects through HAProxy.
 func (f Figure) balanced() Figure {
 	f.Name += ".haproxy"
 	return f
@@ -54,14 +53,13 @@ func switchGoals(*Options) []goal {
 	}
 }
 
-// switchSettings have every server start closed, as `resilver setup` does.
+// switchSettings make every server start read-only, as `resilver setup` does.
 var switchSettings = map[string]string{"policy.open_primary": "auto", "policy.errant": "archive", "policy.errant_confirm": "2s", "policy.budget.node_per_day": "100", "policy.budget.cluster_per_hour": "100"}
 
-// clientRate is how often the client tries to write, a second; its figures are no finer than that.
+// clientRate is the client's write attempts per second. It limits the resolution of the figures.
 const clientRate = 100
 
-// switches measures for how long writes rest where the primary has to be restarted, and where another
-// takes its place.
+// switches measures the write downtime of a switchover, a restart of the primary and a failover.
 func (b *bench) switches(ctx context.Context) error {
 	b.result.DataMB = b.SmallMB // more would change nothing
 	return b.withLab(ctx, b.SmallMB, func(s *site, ctx context.Context) error {
@@ -79,23 +77,26 @@ func (b *bench) switches(ctx context.Context) error {
 			loaded bool
 			act    action
 		}{{switchIdle, false, s.switchOver}, {switchLoaded, true, s.switchOver}, {restartIdle, false, s.restartPrimary}, {restartLoaded, true, s.restartPrimary}} {
-			list = append(list, s.rests(m.figure, m.loaded, m.act, s.c.Addresses()...), s.rests(m.figure.balanced(), m.loaded, m.act, balancer))
+			list = append(list, s.writeDowntime(m.figure, m.loaded, m.act, s.c.Addresses()...), s.writeDowntime(m.figure.balanced(), m.loaded, m.act, balancer))
 		}
 		if err := s.rounds(ctx, "write downtime", list...); err != nil {
 			return err
 		}
-		return s.deaths(ctx, balancer)
+		return s.failovers(ctx, balancer)
 	})
 }
 
-// deaths are SIGKILL to mysqld and sidecar. They come last: a restart that takes long would be failed over, too.
-func (s *site) deaths(ctx context.Context, balancer string) error {
+// failovers kills the primary's mysqld and sidecar with SIGKILL. It runs last because it enables automatic failover,
+// which a slow restart would also trigger.
+func (s *site) failovers(ctx context.Context, balancer string) error {
 	if err := s.donor.Ask(ctx, new(struct{}), "config", "set", "policy.failover=auto"); err != nil {
 		return err
 	}
 	dies := func(f Figure, addresses ...string) measure {
-		m := s.rests(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
-		return measure{s, m.name, func(ctx context.Context) error { return inTurn(ctx, s.leased, m.run, s.comesBack) }}
+		m := s.writeDowntime(f, true, func(context.Context) error { return s.primary.Die() }, addresses...)
+		return measure{s, m.name, func(ctx context.Context) error {
+			return inTurn(ctx, s.waitForFailoverReady, m.run, s.rejoinFormerPrimary)
+		}}
 	}
 	if err := s.rounds(ctx, "failover", dies(deathLoaded, s.c.Addresses()...), dies(deathLoaded.balanced(), balancer)); err != nil {
 		return err
@@ -107,21 +108,21 @@ func (s *site) deaths(ctx context.Context, balancer string) error {
 			archives = append(archives, r.Archive.Path)
 		}
 	}
-	_, forgets := s.c.ForgetArchived(ctx, archives) // replication is asynchronous
-	return errors.Join(err, forgets)
+	_, forgetErr := s.c.ForgetArchived(ctx, archives) // replication is asynchronous
+	return errors.Join(err, forgetErr)
 }
 
-// leased waits until the primary would be failed over.
-func (s *site) leased(ctx context.Context) error {
+// waitForFailoverReady waits until a failure of the primary would cause a failover.
+func (s *site) waitForFailoverReady(ctx context.Context) error {
 	err := lab.WaitFor(ctx, bootDeadline, "the primary lease", func(ctx context.Context) (bool, string) {
 		status, err := s.primary.Status(ctx)
 		return err == nil && status.FailoverSeconds != nil, fmt.Sprint(err)
 	})
-	return errors.Join(err, lab.Pause(ctx, 3*time.Second)) // for it to note that the last failover has ended whole
+	return errors.Join(err, lab.Pause(ctx, 3*time.Second)) // lets the primary record that the last failover is complete
 }
 
-// comesBack starts the node that has died, and waits until it follows the new primary.
-func (s *site) comesBack(ctx context.Context) error {
+// rejoinFormerPrimary starts the killed node, and waits until it replicates from the new primary.
+func (s *site) rejoinFormerPrimary(ctx context.Context) error {
 	next, err := s.c.Primary(ctx)
 	if err != nil {
 		return err
@@ -136,8 +137,8 @@ func (s *site) comesBack(ctx context.Context) error {
 	return s.replica.WaitReplicating(ctx, bootDeadline)
 }
 
-// rests notes for how long they do for a client of these addresses.
-func (s *site) rests(f Figure, loaded bool, act action, addresses ...string) measure {
+// writeDowntime measures how long act keeps a client of these addresses from committing.
+func (s *site) writeDowntime(f Figure, loaded bool, act action, addresses ...string) measure {
 	return measure{s, f.Name, func(ctx context.Context) (err error) {
 		client, err := s.c.StartClient(ctx, clientRate, addresses...)
 		if err != nil {
@@ -152,15 +153,15 @@ func (s *site) rests(f Figure, loaded bool, act action, addresses ...string) mea
 		if err := lab.Pause(ctx, soak); err != nil {
 			return err
 		}
-		if _, err := client.Rested(ctx, bootDeadline); err != nil {
+		if _, err := client.LongestGap(ctx, bootDeadline); err != nil {
 			return err
 		}
 		if err := act(ctx); err != nil {
 			return err
 		}
-		rested, err := client.Rested(ctx, bootDeadline)
+		downtime, err := client.LongestGap(ctx, bootDeadline)
 		if err == nil {
-			s.noteTime(f, rested)
+			s.noteTime(f, downtime)
 		}
 		return err
 	}}
@@ -169,7 +170,7 @@ func (s *site) rests(f Figure, loaded bool, act action, addresses ...string) mea
 // busyClients share the load.
 const busyClients = 4
 
-// busy has others write, each a row at a time, until its result is called.
+// busy starts additional clients that insert single rows until stop is called.
 func (s *site) busy(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
@@ -189,7 +190,7 @@ func (s *site) switchOver(ctx context.Context) error {
 }
 
 func (s *site) restartPrimary(ctx context.Context) error {
-	its := *s
-	its.replica = s.primary // which is the one that these act on
-	return inTurn(ctx, its.shutDown, its.boot)
+	target := *s
+	target.replica = s.primary // shutDown and boot act on this field
+	return inTurn(ctx, target.shutDown, target.boot)
 }

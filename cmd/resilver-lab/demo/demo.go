@@ -174,7 +174,7 @@ func (d *demo) act(ctx context.Context, n *lab.Node, fault string) error {
 
 // switchTo runs `resilver switch`, and shows that the client's rows go to the new primary.
 func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) error {
-	if _, err := client.Rested(ctx, time.Minute); err != nil { // from here on
+	if _, err := client.LongestGap(ctx, time.Minute); err != nil { // starts a new measurement
 		return err
 	}
 	begin, before := time.Now(), client.Progress()
@@ -184,7 +184,7 @@ func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) erro
 		return err
 	}
 	d.tell(begin, "promoted", s.To+" replaced "+s.From+" as the primary")
-	rested, err := client.Rested(ctx, time.Minute)
+	downtime, err := client.LongestGap(ctx, time.Minute)
 	if err != nil {
 		return err
 	}
@@ -192,7 +192,7 @@ func (d *demo) switchTo(ctx context.Context, n *lab.Node, client *lab.Load) erro
 		return errors.Join(errors.New(n.Name+" should be the only writable node, but is not"), err)
 	}
 	d.tell(begin, "writing", fmt.Sprintf("the client now writes to %s; write downtime %.2f s, failed attempts: %d",
-		n.Name, rested.Seconds(), client.Progress().Refused-before.Refused))
+		n.Name, downtime.Seconds(), client.Progress().Refused-before.Refused))
 	if err := d.cluster.WaitAgreed(ctx, time.Minute); err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@ func (d *demo) failOver(ctx context.Context, primary *lab.Node, client *lab.Load
 	if err := primary.WaitLossless(ctx, time.Minute); err != nil {
 		return err
 	}
-	if _, err := client.Rested(ctx, time.Minute); err != nil { // starts a new measurement
+	if _, err := client.LongestGap(ctx, time.Minute); err != nil { // starts a new measurement
 		return err
 	}
 
@@ -35,7 +35,7 @@ func (d *demo) failOver(ctx context.Context, primary *lab.Node, client *lab.Load
 	}
 	d.tell(begin, "promoted", failover.To+" replaced "+primary.Name+"; semi-sync shows that it has every acknowledged write")
 
-	downtime, err := client.Rested(ctx, time.Minute)
+	downtime, err := client.LongestGap(ctx, time.Minute)
 	if err != nil {
 		return err
 	}

@@ -181,7 +181,7 @@ func (f *failoverLab) leased() *lab.Node {
 	if f.managed != "" {
 		f.awaitProtected()
 	}
-	_, err := f.client.Rested(f.t.Context(), time.Minute)
+	_, err := f.client.LongestGap(f.t.Context(), time.Minute)
 	must(f.t, err)
 	must(f.t, lab.Pause(f.t.Context(), 2*time.Second)) // for it to note that the last failover has ended whole
 	return primary
@@ -311,11 +311,11 @@ func (f *failoverLab) lostNothing() {
 		must(f.t, err)
 	}
 	equal(f.t, f.Cluster)
-	var rests []string
+	var downtimes []string
 	for _, id := range slices.Sorted(maps.Keys(f.told)) {
-		rests = append(rests, strconv.FormatFloat(*f.told[id].OutageSeconds, 'f', 1, 64))
+		downtimes = append(downtimes, strconv.FormatFloat(*f.told[id].OutageSeconds, 'f', 1, 64))
 	}
-	f.t.Logf("%s: %d failovers, write downtime %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(rests), strings.Join(rests, " "), result.Acknowledged, archived)
+	f.t.Logf("%s: %d failovers, write downtime %s s; %d rows acknowledged, %d of them only in archives", f.t.Name(), len(downtimes), strings.Join(downtimes, " "), result.Acknowledged, archived)
 }
 
 func seedOfRun() uint64 {

@@ -80,7 +80,7 @@ func switchDay(t *testing.T, engine string) {
 		t.Fatal("db2 is open without a majority")
 	}
 	says(db2, 0, "is the primary and is writable", "open", "--no-majority")
-	_, err := s.client.Rested(ctx, time.Minute)
+	_, err := s.client.LongestGap(ctx, time.Minute)
 	must(t, err)
 	takesWrites(t, db2)
 	must(t, db1.StartSidecar())

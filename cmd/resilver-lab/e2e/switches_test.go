@@ -124,7 +124,7 @@ func (s *switchoverLab) after(n *lab.Node) *lab.Node {
 func (s *switchoverLab) lostNothing() {
 	s.t.Helper()
 	primary, ctx := s.whole(), s.t.Context()
-	_, err := s.client.Rested(ctx, time.Minute)
+	_, err := s.client.LongestGap(ctx, time.Minute)
 	must(s.t, err)
 	_, err = s.client.Stop()
 	must(s.t, err)
@@ -158,7 +158,7 @@ func TestSwitches(t *testing.T) {
 
 // hundred are switches in a row, each ordered when the one before has ended, on any node.
 func (s *switchoverLab) hundred() {
-	var rests []float64
+	var downtimes []float64
 	for i, primary := 0, s.whole(); i < 100; i++ {
 		next := s.after(primary)
 		if i%3 == 0 {
@@ -169,10 +169,10 @@ func (s *switchoverLab) hundred() {
 		if out.WriteDowntimeSeconds == nil || len(out.Pending) > 0 || !isOpen(s.t.Context(), next) {
 			s.t.Fatalf("switch %d: %+v", i, out)
 		}
-		primary, rests = next, append(rests, *out.WriteDowntimeSeconds)
+		primary, downtimes = next, append(downtimes, *out.WriteDowntimeSeconds)
 	}
-	slices.Sort(rests)
-	s.t.Logf("%s: write downtime %.2f s median, %.2f s maximum", s.t.Name(), rests[50], rests[99])
+	slices.Sort(downtimes)
+	s.t.Logf("%s: write downtime %.2f s median, %.2f s maximum", s.t.Name(), downtimes[50], downtimes[99])
 }
 
 // kills has a switch stand at each of its steps, while one of the programs that it waits for is killed.
@@ -208,7 +208,7 @@ func (s *switchoverLab) kills() {
 				nodes := []*lab.Node{primary, s.after(primary), s.after(s.after(primary))}
 				said := s.killAt(gate(nodes[step.at], step.point), nodes[old], nodes[next], nodes[victim], program)
 				s.t.Logf("%s, %s of node %d killed: %s is the primary after %s; %s", step.point, program, victim, s.whole().Name, primary.Name, said)
-				_, err := s.client.Rested(s.t.Context(), time.Minute)
+				_, err := s.client.LongestGap(s.t.Context(), time.Minute)
 				must(s.t, err)
 			}
 		}

@@ -191,9 +191,9 @@ func (l *Load) Progress() LoadResult {
 	return l.result
 }
 
-// Rested waits for the next rows, and returns the longest time without an acknowledged one since it
-// was last asked.
-func (l *Load) Rested(ctx context.Context, within time.Duration) (time.Duration, error) {
+// LongestGap waits until new rows are acknowledged. It returns the longest time between two acknowledgements since the
+// previous call, which is the write downtime that this client saw.
+func (l *Load) LongestGap(ctx context.Context, within time.Duration) (time.Duration, error) {
 	before := l.Progress().Acknowledged
 	err := Poll(ctx, within, 5*time.Millisecond, "a row to be acknowledged", func(context.Context) (bool, string) {
 		now := l.Progress()
