@@ -38,7 +38,7 @@ func (s *Server) Contents(ctx context.Context) (Contents, error) {
 				" AND TABLE_SCHEMA NOT IN ('mysql', 'sys', 'performance_schema', 'information_schema') ORDER BY 1 LIMIT 10"); err != nil {
 			return c, err
 		}
-		c.ExternalTablespaces, err = ss.scattered(ctx)
+		c.ExternalTablespaces, err = ss.externalTablespaces(ctx)
 		return c, err
 	})
 }
@@ -82,14 +82,24 @@ func (ss *session) names(ctx context.Context, what, text string) ([]string, erro
 // kind, as undo and the system tablespace may have one. A copy would put them,
 // or look for them, at the very same paths. Needs PROCESS.
 func (s *Server) ExternalTablespaces(ctx context.Context) ([]string, error) {
-	return in(ctx, s, func(ss *session) ([]string, error) { return ss.scattered(ctx) })
+	return in(ctx, s, func(ss *session) ([]string, error) { return ss.externalTablespaces(ctx) })
 }
 
-func (ss *session) scattered(ctx context.Context) ([]string, error) {
+func (ss *session) externalTablespaces(ctx context.Context) ([]string, error) {
+	unopened, err := ss.unopenedTablespaceFiles(ctx)
+	if err != nil {
+		return nil, err
+	}
 	out, err := ss.beyondHomes(ctx, ss.version.syntax().elsewhere)
 	if err != nil {
 		return nil, err
 	}
+	for _, file := range unopened {
+		if file.external && !slices.Contains(out, file.path) {
+			out = append(out, file.path)
+		}
+	}
+
 	others, err := ss.otherEngineTables(ctx)
 	for _, t := range others {
 		if t.hasDirectory {
@@ -170,7 +180,12 @@ func (ss *session) beyondHomes(ctx context.Context, text string) ([]string, erro
 // engines. It takes longer with more tables, so ask rarely. Needs PROCESS.
 func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 	const what = "read the size of the data"
+	const definitionBytes = 4096 // a table's .frm file, as in the dialect's query
 	return in(ctx, s, func(ss *session) (int64, error) {
+		unopened, err := ss.unopenedTablespaceFiles(ctx)
+		if err != nil {
+			return 0, err
+		}
 		rows, err := ss.queryWithin(ctx, slowLimit, what, ss.version.syntax().dataBytes)
 		if err != nil {
 			return 0, err
@@ -179,6 +194,9 @@ func (s *Server) DataBytes(ctx context.Context) (int64, error) {
 			return 0, fmt.Errorf("%s: the server returned no result", what)
 		}
 		size := int64(rows[0].int("size"))
+		for _, file := range unopened {
+			size += file.bytes + definitionBytes
+		}
 		others, err := ss.otherEngineTables(ctx)
 		for _, t := range others {
 			size += t.bytes

@@ -47,9 +47,8 @@ var mariadbSyntax = sqlSyntax{
 	// CONNECT or RocksDB, is passed over or not tried.
 	notCopied: `TABLE_TYPE NOT IN ('VIEW', 'SYSTEM VIEW') AND ENGINE NOT IN (` +
 		`'InnoDB', 'Aria', 'MyISAM', 'MRG_MyISAM', 'CSV', 'ARCHIVE', 'BLACKHOLE', 'FEDERATED', 'SEQUENCE')`,
-	// InnoDB's table lists also what was never opened since the start; tables of
-	// other engines are known by their options alone. (Tried on 10.11.18.)
 	tableIDs: "information_schema.INNODB_SYS_TABLES",
+	// This query and dataBytes miss unopened tablespaces; see mariadb_tablespaces.go.
 	elsewhere: `SELECT FILENAME AS name, NAME LIKE 'innodb\_undo%' AS of_undo,
 			NAME IN ('innodb_system', 'innodb_temporary') AS of_system FROM information_schema.INNODB_SYS_TABLESPACES
 		WHERE FILENAME LIKE '/%' OR FILENAME LIKE '../%'`,
