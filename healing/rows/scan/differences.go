@@ -62,6 +62,17 @@ func (d *difference) traced() []model.TrackedTable {
 // stays says that rows are not the primary's now, as far as is known.
 func (d *difference) stays() bool { return d.Any() || d.Reason != "" || d.CheckedAt.IsZero() }
 
+// postpone schedules another examination after one that showed nothing. A difference whose rows were never counted
+// needs a reason, or it would look resolved.
+func (d *difference) postpone(reason string) {
+	if d.stays() && d.Reason == "" {
+		d.Reason, d.Hint = reason, hintCheckAgain
+	}
+	d.Transient = true
+}
+
+const hintCheckAgain = "wait for resilver to check again"
+
 // conditions are what a node is in for rows that differ, the gravest last.
 var conditions = []state.ID{state.RowsExtra, state.RowsDifferOnSeveral, state.RowsDiffer}
 
@@ -188,12 +199,13 @@ func (s *Scanner) judge(ctx context.Context, primary string) error {
 	var failed error
 	for _, d := range s.pending() {
 		now, err := s.examine(ctx, primary, *d)
-		if err != nil && (failed != nil || ctx.Err() != nil || errors.Is(err, model.ErrNotPrimary)) {
-			return err // it is not this table's alone
+		affectsAllTables := failed != nil || ctx.Err() != nil || errors.Is(err, model.ErrNotPrimary) || errors.Is(err, compare.ErrRebuilt)
+		if err != nil && affectsAllTables {
+			return err
 		}
 		if failed = err; err != nil {
 			s.o.Logger.Warn("cannot examine the differing rows", "table", d.String(), "error", err)
-			now.Transient = true
+			now.postpone("cannot examine the rows: " + state.OneLine(err.Error()))
 		}
 		s.mu.Lock()
 		if now == nil {

@@ -59,8 +59,12 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 	if errors.Is(err, model.ErrPrimaryKeyChanged) { // altered since: they are looked for anew
 		return s.moved(ctx, &d, true)
 	}
-	if err != nil || len(found) == 0 && len(busy) > 0 {
+	if err != nil {
 		return &d, err
+	}
+	if len(found) == 0 && len(busy) > 0 {
+		d.postpone(writtenTo)
+		return &d, nil
 	}
 	if len(found) == 0 {
 		s.o.Logger.Info("rows match the primary", "table", d.String(), "again", !d.RepairedAt.IsZero())
@@ -73,7 +77,7 @@ func (s *Scanner) examine(ctx context.Context, primary string, d difference) (*d
 			now, d.Ranges = &d, nil
 		}
 		if now.Ranges, now.Transient = append(now.Ranges, busy...), true; now.Reason == "" {
-			now.Reason, now.Hint = writtenTo, "wait for resilver to check again"
+			now.Reason, now.Hint = writtenTo, hintCheckAgain
 		}
 	}
 	return now, err

@@ -51,6 +51,9 @@ type fakeCluster struct {
 	ids      comparetest.IDs // of db2's tables
 	crash    AfterCrash
 
+	// beforeChecksum runs, with the lock, before each checksum query on db2. Its error fails the query.
+	beforeChecksum func() error
+
 	lists, urgentRequests int // received by any node
 }
 
@@ -170,6 +173,11 @@ func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, erro
 func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.beforeChecksum != nil {
+		if err := m.beforeChecksum(); err != nil {
+			return nil, err
+		}
+	}
 	if m.r.IntN(3) > 0 {
 		m.write()
 	}
