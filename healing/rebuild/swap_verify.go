@@ -148,6 +148,29 @@ func threadStatus(obs state.Observation) (bool, string) {
 	return src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning, threads
 }
 
+// restartMayHelp reports whether a replication thread has stopped on an error for which a restart is the first recovery
+// step, such as a disk that was full for a moment. A thread that was stopped without an error must stay stopped.
+func restartMayHelp(obs state.Observation) bool {
+	src := obs.Source()
+	if src == nil {
+		return false
+	}
+
+	failed := false
+	for _, thread := range []state.ThreadStatus{src.Receiver, src.Applier} {
+		if thread.Running != state.ThreadStopped {
+			continue
+		}
+		if thread.Errno == 0 {
+			return false
+		}
+		failed = true
+	}
+
+	remedies := state.FromObservation(obs).Fault().ID.Remedies()
+	return failed && len(remedies) > 0 && remedies[0] == state.RemedyRestart
+}
+
 // verifyIdentity checks that the new server has the expected server_uuid and file ownership, is read-only, and has
 // no errant transactions.
 func (r *Rebuild) verifyIdentity(ctx context.Context) error {
@@ -257,28 +280,34 @@ func (p *catchUpProgress) stalled(now time.Time) bool {
 type sourceConnection struct {
 	lastPoll           time.Time
 	primaryUnavailable bool
-	lastReconnect      time.Time     // when the I/O thread was last started
-	reconnectInterval  time.Duration // minimum time until the next restart
+	lastRestart        time.Time     // when a replication thread was last started
+	restartInterval    time.Duration // minimum time until the next restart
 }
 
 // An I/O thread that cannot connect is restarted, because its own retries are a minute apart and eventually stop.
 // The interval doubles each time, because a login may be slow, for example if the primary's DNS lookups time out.
 const (
-	minReconnectInterval = 10 * time.Second
-	maxReconnectInterval = 80 * time.Second
+	minRestartInterval = 10 * time.Second
+	maxRestartInterval = 80 * time.Second
 )
 
 func newSourceConnection(partitioned bool) *sourceConnection {
 	return &sourceConnection{
 		lastPoll:           time.Now(),
 		primaryUnavailable: partitioned,
-		lastReconnect:      time.Now(),
-		reconnectInterval:  minReconnectInterval,
+		lastRestart:        time.Now(),
+		restartInterval:    minRestartInterval,
 	}
 }
 
+func (c *sourceConnection) recordRestart() {
+	c.lastRestart = time.Now()
+	c.restartInterval = min(2*c.restartInterval, maxRestartInterval)
+}
+
 // pollSourceConnection reports whether the primary is unreachable. When the primary returns, it restarts the I/O
-// thread, which may have given up or be stuck on a dead connection.
+// thread, which may have given up or be stuck on a dead connection. It also starts a thread that has stopped on an
+// error that may be temporary, because nothing else does so during a rebuild.
 func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnection, obs state.Observation) bool {
 	if time.Since(conn.lastPoll) < clusterPollInterval {
 		return conn.primaryUnavailable
@@ -292,15 +321,20 @@ func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnecti
 		return true
 	}
 
-	reconnectDue := func() bool {
-		return state.Disconnected(obs) && time.Since(conn.lastReconnect) >= conn.reconnectInterval
-	}
-	if conn.primaryUnavailable || reconnectDue() {
-		conn.lastReconnect = time.Now()
-		conn.reconnectInterval = min(2*conn.reconnectInterval, maxReconnectInterval)
+	restartDue := time.Since(conn.lastRestart) >= conn.restartInterval
+	switch {
+	case conn.primaryUnavailable || restartDue && state.Disconnected(obs):
+		conn.recordRestart()
 		r.log.Info("restarting the I/O thread")
 		if err := r.opts.Server.Reconnect(ctx); err != nil {
 			r.log.Warn("cannot restart the I/O thread", "error", err)
+		}
+	case restartDue && restartMayHelp(obs):
+		conn.recordRestart()
+		_, threads := threadStatus(obs)
+		r.log.Info("starting the stopped replication threads", "threads", threads)
+		if err := r.opts.Server.StartApplier(ctx); err != nil {
+			r.log.Warn("cannot start the replication threads", "error", err)
 		}
 	}
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -240,6 +241,43 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 					t.Errorf("returned %v, want %q", err, c.wantErr)
 				}
 			})
+		})
+	}
+}
+
+// failingApplier is a new server whose SQL thread has stopped on an error, and runs once it is started again.
+type failingApplier struct {
+	scripted
+	starts int
+}
+
+func (s *failingApplier) Observe(ctx context.Context) state.Observation {
+	obs := s.scripted.Observe(ctx)
+	healthy := modeltest.Server("db2", "db1", obs.Executed).Observation
+	if s.starts == 0 {
+		healthy.Sources[0].Applier = obs.Sources[0].Applier
+	}
+	return healthy
+}
+
+func (s *failingApplier) StartApplier(context.Context) error {
+	s.starts++
+	return nil
+}
+
+// A good clone must not be rolled back because the disk was full for a moment. Errors in the data are not retried.
+func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
+	for errno, wantStarts := range map[int]int{13121: 1, 1205: 1, 1032: 0, 1062: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			r := copied(t, &trio{})
+			server := &failingApplier{scripted: scripted{target: 10, at: func(time.Duration) (int, int) { return 10, errno }}}
+			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "10"
+
+			err := r.awaitReplication(t.Context())
+
+			if server.starts != wantStarts || (err == nil) != (wantStarts > 0) {
+				t.Errorf("error %d: %d starts, want %d; returned %v", errno, server.starts, wantStarts, err)
+			}
 		})
 	}
 }
