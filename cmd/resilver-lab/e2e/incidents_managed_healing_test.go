@@ -177,9 +177,13 @@ func writeAfterTheRestart(r *incidentRun) {
 
 // writeBetweenTwoFencings makes db1 writable during the partition. The first fencing has turned its semi-sync off.
 func writeBetweenTwoFencings(r *incidentRun) {
-	r.pause(2 * time.Second) // all clients have moved to the new primary
-	r.sql(r.db1, "SET GLOBAL read_only=OFF", laterInsert)
-	r.awaitVariable(r.db1, "super_read_only", "1")
+	r.pause(2 * time.Second) // db1's sidecar completes the first fencing
+
+	// The clients keep trying every server, and db1 would acknowledge their writes too.
+	r.clients.Suspend(func() {
+		r.sql(r.db1, "SET GLOBAL read_only=OFF", laterInsert)
+		r.awaitVariable(r.db1, "super_read_only", "1")
+	})
 
 	must(r.t, r.RestoreNetwork(r.ctx))
 	r.requireRejoinByAnOperator()

@@ -44,6 +44,7 @@ type Clients struct {
 	rows     atomic.Uint64
 	sessions atomic.Uint64
 	hurried  atomic.Bool
+	writing  sync.RWMutex // shared by the running inserts; see Suspend
 
 	mu      sync.Mutex
 	commits Commits
@@ -140,8 +141,11 @@ func (c *Clients) session(ctx context.Context, server clientServer, roams bool) 
 
 	session := c.sessions.Add(1)
 	for n := 0; !roams || n < roamingCommits; n++ {
+		c.writing.RLock()
 		commit := Commit{ID: c.rows.Add(1), Node: server.node, Session: session, Sent: time.Now()}
-		if insertRow(ctx, conn, commit.ID) != nil {
+		err := insertRow(ctx, conn, commit.ID)
+		c.writing.RUnlock()
+		if err != nil {
 			return
 		}
 		c.mu.Lock()
@@ -163,6 +167,13 @@ func insertRow(ctx context.Context, conn *sql.Conn, id uint64) error {
 
 // Hurry has the clients write without a pause, so that their commits form groups; false ends that.
 func (c *Clients) Hurry(on bool) { c.hurried.Store(on) }
+
+// Suspend waits for the running inserts, and lets no other begin while do runs.
+func (c *Clients) Suspend(do func()) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	do()
+}
 
 // Stop ends all clients and waits for them. It may be called twice.
 func (c *Clients) Stop() {
