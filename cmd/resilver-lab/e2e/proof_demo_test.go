@@ -85,7 +85,9 @@ func oneRowChanged(t *testing.T, engine string) {
 	if code := d.end(t); code != 1 {
 		t.Errorf("with a row that differs: exit code %d, want 1", code)
 	}
-	if text := d.text(); !strings.Contains(text, "db1 differs from db2 in table `lab`.`bulk`") || !strings.Contains(text, "data differs between the nodes") {
+	// The failover promotes db1 or db3, and the others are compared with that node.
+	namesTable := regexp.MustCompile("(db1 differs from db3|db3 differs from db1) in table `lab`.`bulk`")
+	if text := d.text(); !namesTable.MatchString(text) || !strings.Contains(text, "data differs between the nodes") {
 		t.Error("it does not say which table differs")
 	}
 	d.leftNothing(t)
