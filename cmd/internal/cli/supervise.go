@@ -151,14 +151,26 @@ func (a *app) fenceCommand() *cobra.Command {
 const sidecarRestartTime = 5 * time.Second
 
 // awaitRestartingSidecar waits briefly if systemd is starting the sidecar. That happens when one run of the package
-// manager upgrades both resilver and the server.
+// manager upgrades both resilver and the server, or when one command restarts both units.
+//
+// During a restart of mysqld, systemd would start the sidecar only after this process has exited: the sidecar is
+// ordered after resilver-finish.service, whose start job waits for mysqld's stop. That order only matters at boot.
 func awaitRestartingSidecar(ctx context.Context, socket string) {
+	ctx, cancel := context.WithTimeout(ctx, sidecarRestartTime)
+	defer cancel()
+
 	_ = retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
-		if _, err := admin.Dial(socket); err == nil {
+		// Read the state before the jobs: a unit that becomes inactive in between then shows its start job.
+		unit, stateErr := service.StateOf(ctx, install.SidecarUnit)
+		starting, jobErr := service.ExpediteStart(ctx, install.SidecarUnit)
+		switch {
+		case stateErr != nil, jobErr != nil:
 			return true, nil
+		case starting:
+			return false, nil // the socket may still belong to the process that is exiting
 		}
-		unit, err := service.StateOf(ctx, install.SidecarUnit)
-		return err != nil || !unit.Active && !unit.Failed, nil
+		_, err := admin.Dial(socket)
+		return err == nil || unit.Stopped, nil
 	})
 }
 

@@ -12,6 +12,7 @@ type UnitState struct {
 	Known   bool   // systemd has such a unit
 	Active  bool   // it runs, or is about to
 	Failed  bool   // it ended by itself, and may be started again in a moment
+	Stopped bool   // it does not run, and no automatic restart is scheduled
 	Enabled bool   // it starts with the machine
 	Text    string // such as failed/failed (exit-code)
 }
@@ -30,7 +31,7 @@ func StateOf(ctx context.Context, name string) (UnitState, error) {
 		return UnitState{}, err
 	}
 	failed := u.active == stateFailed || u.sub == subAutoRestart
-	return UnitState{Known: u.load == loadLoaded, Active: u.goes() && !failed, Failed: failed, Enabled: u.file == "enabled", Text: u.String()}, nil
+	return UnitState{Known: u.load == loadLoaded, Active: u.goes() && !failed, Failed: failed, Stopped: u.down(), Enabled: u.file == "enabled", Text: u.String()}, nil
 }
 
 // RestartLoopSockets are the active sockets that would start a server that cannot boot for

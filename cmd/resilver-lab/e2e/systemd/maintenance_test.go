@@ -86,6 +86,7 @@ func (m *maintenance) plannedStops(serverPackage string) {
 	m.handsOver("systemctl restart while the sidecar restarts", func(host *machine) {
 		host.sh("systemctl kill --kill-who=main resilver; sleep 0.5; systemctl restart " + m.engine.unit)
 	}, nothing)
+	m.handsOver("systemctl restart of both units", m.systemctl("restart resilver.service"), nothing)
 	m.handsOver("a reboot", m.powerOff, m.boot)
 
 	m.clients.Expect("a reboot of the replica", func() { m.powerOff(m.replica) })
@@ -162,6 +163,14 @@ func (m *maintenance) stopsWithoutSwitchover() {
 	if m.settle(); m.primary != paused {
 		m.t.Errorf("the role has moved to %s during a pause", m.primary.name)
 	}
+
+	// Stopping mysqld must not start a sidecar that the operator has stopped.
+	m.replica.sh("systemctl stop resilver.service; systemctl restart " + m.engine.unit)
+	if got := m.replica.show("resilver.service", "ActiveState"); got != "inactive" {
+		m.t.Errorf("the stopped sidecar is %s after a restart of mysqld", got)
+	}
+	m.replica.sh("systemctl start resilver.service")
+	m.settle()
 
 	// The second delay aims at stopping the replica while it takes over the role.
 	for _, replicaDelay := range []time.Duration{0, 300 * time.Millisecond} {
