@@ -35,7 +35,7 @@ func (ss *session) stopReplica(ctx context.Context) error {
 			return err != nil || len(rows) == 0, err
 		})
 	}
-	return ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
+	return ss.execStop(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (mySQL) resetSource(ctx context.Context, ss *session) error {

@@ -50,7 +50,7 @@ func mariadbConnection(r *row) (SourceConfig, error) {
 const endless = math.MaxInt32
 
 func (d mariaDB) resetSource(ctx context.Context, ss *session) error {
-	if err := ss.exec(ctx, stopLimit, "stop replica", d.syntax().stopReplica); err != nil {
+	if err := ss.execStop(ctx, stopLimit, "stop replica", d.syntax().stopReplica); err != nil {
 		return err
 	}
 	rows, err := ss.status(ctx)

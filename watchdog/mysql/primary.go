@@ -85,7 +85,7 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 // StopReceiver stops the I/O thread. The appliers keep running, which preserves the relay logs.
 func (s *Server) StopReceiver(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.syntax().stopReplica+" IO_THREAD")
+		return ss.stopReceiver(ctx, slowLimit)
 	})
 }
 

@@ -321,9 +321,10 @@ func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineL
 // acquire stops the I/O thread, sets the server offline and takes the global read lock, in that order.
 func (l *OfflineLock) acquire(ctx context.Context) error {
 	d := l.session.version
-	if err := l.session.run(ctx, changeTimeout,
-		statement{what: "set timeouts for the locking session", text: "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"},
-		statement{what: "stop the I/O thread", text: d.syntax().stopReceiver}); err != nil {
+	if err := l.session.exec(ctx, changeTimeout, "set timeouts for the locking session", "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"); err != nil {
+		return err
+	}
+	if err := l.session.stopReceiver(ctx, changeTimeout); err != nil {
 		return err
 	}
 	if err := d.setOffline(ctx, l.session, l.before); err != nil {

@@ -2,10 +2,6 @@ package mysql
 
 import (
 	"context"
-	"sync"
-	"time"
-
-	"resilver/watchdog/sys/retry"
 )
 
 // RepointOptions say how a replica goes on at its new source.
@@ -53,7 +49,7 @@ func (ss *session) repointMySQL(ctx context.Context, c SourceConfig) error {
 		return ss.configure(ctx, c)
 	}
 
-	if err := ss.exec(ctx, slowLimit, "stop the I/O thread", ss.version.syntax().stopReceiver); err != nil {
+	if err := ss.stopReceiver(ctx, slowLimit); err != nil {
 		return err
 	}
 	err = ss.exec(ctx, slowLimit, "change replication source",
@@ -86,25 +82,12 @@ func (ss *session) repointMariaDB(ctx context.Context, c SourceConfig, o Repoint
 const blockedAppliers = `SELECT ID AS id FROM information_schema.PROCESSLIST WHERE COMMAND IN ('Slave_SQL', 'Slave_worker')
 	AND (STATE LIKE 'Waiting for % lock' OR ID IN (SELECT trx_mysql_thread_id FROM information_schema.INNODB_TRX WHERE trx_state = 'LOCK WAIT'))`
 
-// blockedPoll is how long STOP SLAVE runs before each look for a blocked applier.
-const blockedPoll = 200 * time.Millisecond
-
 // stopDespiteLocks stops replication on MariaDB, where STOP SLAVE waits for as long as the applier
 // waits for a lock. A blocked applier thread is killed, and rolls its transaction back. The lock's
 // holder is never touched.
 func (ss *session) stopDespiteLocks(ctx context.Context) error {
-	watching, stopped := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for retry.Wait(watching, blockedPoll) == nil {
-			if err := ss.s.killBlockedAppliers(ctx); err != nil {
-				ss.s.o.Logger.Debug("cannot kill a blocked SQL thread", "error", err)
-			}
-		}
-	})
-	defer watcher.Wait()
-	defer stopped()
-	return ss.exec(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
+	defer ss.s.keepUnblocking(ctx, ss.s.killBlockedAppliers)()
+	return ss.execStop(ctx, stopLimit, "stop replica", ss.version.syntax().stopReplica)
 }
 
 func (s *Server) killBlockedAppliers(ctx context.Context) error {

@@ -95,7 +95,7 @@ func stoppedByHand(t state.ThreadStatus) bool {
 func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies bool) error {
 	const what = "change the replication password"
 	words := ss.version.syntax()
-	if err := ss.exec(ctx, stopLimit, "stop the I/O thread", words.stopReceiver); err != nil {
+	if err := ss.stopReceiver(ctx, stopLimit); err != nil {
 		return err
 	}
 	if ss.version.flavor != flavorMariaDB {
@@ -112,7 +112,7 @@ func (ss *session) changePassword(ctx context.Context, c SourceConfig, applies b
 		if err := ss.mayDropRelayLogs(ctx, c, drainLimit); err != nil {
 			return err
 		}
-		if err := ss.exec(ctx, stopLimit, "stop replica", words.stopReplica); err != nil {
+		if err := ss.execStop(ctx, stopLimit, "stop replica", words.stopReplica); err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,7 @@ func (s *Server) StartApplier(ctx context.Context) error {
 func (s *Server) Reconnect(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
 		words := ss.version.syntax()
-		if err := ss.exec(ctx, slowLimit, "stop the I/O thread", words.stopReplica+" IO_THREAD"); err != nil {
+		if err := ss.stopReceiver(ctx, slowLimit); err != nil {
 			return err
 		}
 		return ss.exec(ctx, slowLimit, "start the I/O thread", words.startReplica+" IO_THREAD")
@@ -99,7 +99,7 @@ func (s *Server) again(ctx context.Context, threads string, between func(context
 		}
 		// A STOP that stops nothing would count as an operator's; see Observation.StartsReplica.
 		if slices.ContainsFunc(rows, func(r *row) bool { src := sourceStatus(r); return !src.BothStopped() }) {
-			if err := ss.exec(ctx, stopLimit, "stop replica", words.stopReplica+threads); err != nil {
+			if err := ss.execStop(ctx, stopLimit, "stop replica", words.stopReplica+threads); err != nil {
 				return err
 			}
 		}

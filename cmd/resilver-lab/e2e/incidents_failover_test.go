@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
 )
 
 // failoverIncidents are the failures of a primary whose replicas are healthy, or stale.
@@ -25,6 +26,28 @@ var failoverIncidents = []incident{
 		name:  "primary-isolated-defaults",
 		event: primaryIsIsolated,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
+	},
+	{
+		name:    "primary-dies-then-host",
+		managed: state.SemiSyncAuto,
+		event:   primaryDiesThenItsHost,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+	{
+		name:    "primary-dies-then-host-11.8", // its STOP SLAVE does not interrupt a connection attempt
+		engines: []string{lab.MariaDB},
+		series:  "11.8",
+		managed: state.SemiSyncAuto,
+		event:   primaryDiesThenItsHost,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+	{
+		name:    "primary-isolated-11.8",
+		engines: []string{lab.MariaDB},
+		series:  "11.8",
+		managed: state.SemiSyncAuto,
+		event:   primaryIsIsolated,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
 		name: "L6-stale-replicas",
@@ -61,3 +84,10 @@ func startStoppedReceivers(r *incidentRun) {
 func primaryDies(r *incidentRun) { must(r.t, r.db1.Die()) }
 
 func primaryIsIsolated(r *incidentRun) { must(r.t, r.CutOff(r.ctx, r.db1)) }
+
+// primaryDiesThenItsHost leaves the replicas' I/O threads in a connection attempt that gets no answer.
+func primaryDiesThenItsHost(r *incidentRun) {
+	primaryDies(r)
+	r.pause(2 * time.Second)
+	primaryIsIsolated(r)
+}

@@ -1,0 +1,65 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file keeps STOP REPLICA from waiting for a source that does not answer.
+//
+// MariaDB 10.11 and MySQL interrupt the I/O thread's connection attempt with a signal. MariaDB 11.8 no longer does
+// (MDEV-32567), and KILL has no effect on it either. STOP SLAVE, and with it a failover, would wait for
+// slave_net_timeout, which is 60 s by default. So the sidecar sends a signal in the server's place.
+
+// blockedPoll is how long STOP SLAVE runs before each look for a thread that blocks it.
+const blockedPoll = 200 * time.Millisecond
+
+// connectingReceivers are the kernel's ids of MariaDB's I/O threads that are connecting to their source.
+const connectingReceivers = `SELECT TID AS id FROM information_schema.PROCESSLIST
+	WHERE USER = 'system user' AND (STATE = 'Connecting to master' OR STATE LIKE 'Reconnecting after %')`
+
+// stopReceiver stops the I/O threads of all channels.
+func (ss *session) stopReceiver(ctx context.Context, limit time.Duration) error {
+	return ss.execStop(ctx, limit, "stop the I/O thread", ss.version.syntax().stopReceiver)
+}
+
+// execStop is exec for a statement that stops the I/O threads of all channels.
+func (ss *session) execStop(ctx context.Context, limit time.Duration, what, text string) error {
+	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
+		defer ss.s.keepUnblocking(ctx, ss.s.interruptConnectingReceivers)()
+	}
+	return ss.exec(ctx, limit, what, text)
+}
+
+// keepUnblocking calls unblock at intervals until done is called. If it fails, the stop only takes longer.
+func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Context) error) (done func()) {
+	watching, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for retry.Wait(watching, blockedPoll) == nil {
+			if err := unblock(ctx); err != nil {
+				s.o.Logger.Debug("cannot unblock a replication thread that is being stopped", "error", err)
+			}
+		}
+	})
+
+	return func() {
+		cancel()
+		watcher.Wait()
+	}
+}
+
+func (s *Server) interruptConnectingReceivers(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		rows, err := ss.query(ctx, "look for a connecting I/O thread", connectingReceivers)
+		for _, r := range rows {
+			err = errors.Join(err, proc.InterruptThread(ss.line.listener, r.int("id")))
+		}
+		return errors.Join(err, rows.err())
+	})
+}
