@@ -15,7 +15,7 @@ x-cluster: &cluster
 
 x-node: &node
   <<: *member
-  stop_grace_period: 1m          # flushing dirty pages can take longer than the default 10 s
+  stop_grace_period: 3m          # a switchover and a clean shutdown can take much longer than the default 10 s
   tmpfs: [/run]
   secrets: [cluster, root]
   environment:

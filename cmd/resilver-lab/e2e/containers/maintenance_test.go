@@ -59,7 +59,7 @@ func maintain(t *testing.T, engine string) {
 		m.compose("stop")
 		for _, node := range m.nodes {
 			if code := m.docker("inspect", "--format", "{{.State.ExitCode}}", m.container(node)); code != "0" {
-				t.Errorf("%s has stopped with exit code %s", node, code)
+				t.Fatalf("%s has stopped with exit code %s", node, code) // another start would bury the cause in the log
 			}
 		}
 		m.compose("start", "db1", "db2", "db3")
