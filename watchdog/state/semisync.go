@@ -144,6 +144,9 @@ func lastResort(managed *ManagedSemiSync, primary NodeView) string {
 	return "Otherwise resilver lets writes continue unprotected after policy.failover_after" + noQuorum
 }
 
+// unlessCloneNeeded follows the advice to rejoin: waiting commits block a clone of the primary.
+const unlessCloneNeeded = " (if that needs a clone of the primary, it is refused until another fix has released the commits)"
+
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
 // text continues a sentence that begins with the node's name. It is empty if nothing is known.
 func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
@@ -170,11 +173,11 @@ func (v View) whyNoAck(n, primary NodeView, maxAge time.Duration) string {
 	case n.Channels == 0 && gtidsAhead(n, primary) > 0:
 		return fmt.Sprintf("has errant transactions, and cannot rejoin until %s has committed %d more, because GTIDs must not be reused", primary.Node, gtidsAhead(n, primary))
 	case n.Channels == 0 && s.Has(ErrantTransactions), s.Has(AheadOfPrimary):
-		return "has errant transactions: " + run("resilver rejoin") + " to archive them and replicate from " + primary.Node
+		return "has errant transactions: " + run("resilver rejoin") + " to archive them and replicate from " + primary.Node + unlessCloneNeeded
 	case !pointsTo(n, primary) && sourceIsMember && pointsTo(source, primary) && s.Replicates():
 		return "replicates from " + source.Node + ", and only direct replicas acknowledge"
 	case !pointsTo(n, primary):
-		return "does not replicate from " + primary.Node + ": " + run("resilver rejoin")
+		return "does not replicate from " + primary.Node + ": " + run("resilver rejoin") + unlessCloneNeeded
 	case n.SemiSync.NoPlugin && !managed:
 		return "lacks the semi-sync replica plugin: load and enable it in the option file, and restart its mysqld"
 	case receiverFault.ID == ReceiverStopped || receiverFault.ID == ThreadsStopped:

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -74,10 +75,37 @@ func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string
 		if fix == nil || len(fixes) == maxFixes {
 			r.t.Fatalf("commits do not resume after %q: %s", fixes, statusText(r.ctx, r.Cluster))
 		}
-		if fixes = append(fixes, fix[0]); fix[1] != "" {
+
+		fixes = append(fixes, fix[0])
+		switch {
+		case fix[1] != "":
 			r.restart()
-		} else {
+		case fix[2] == "resilver rejoin" && strings.Contains(said.fix, fix[0]+" on db2"):
+			fixes = append(fixes, r.rejoinOrReleaseCommits(said.fix)...)
+		default:
 			r.runAdvice(said.fix, fix[2])
 		}
 	}
+}
+
+// rejoinOrReleaseCommits rejoins db2. If the waiting commits block the clone that this needs, it follows the advice
+// for that case: it runs the last resort, which it returns, and the rejoin must then be accepted.
+func (r *incidentRun) rejoinOrReleaseCommits(advice string) (furtherFixes []string) {
+	r.t.Helper()
+	code, out := resilver(r.t, r.db2, "rejoin")
+	if code == 0 {
+		return nil
+	}
+	if !strings.Contains(out, "would block a clone") || !strings.Contains(advice, "if that needs a clone") {
+		r.t.Fatalf("resilver rejoin on db2: exit code %d: %s", code, out)
+	}
+
+	offered := firstFix.FindAllStringSubmatch(advice, -1)
+	lastResort := offered[len(offered)-1]
+	r.runAdvice(advice, lastResort[2])
+	must(r.t, lab.Poll(r.ctx, fixPatience, time.Second, "the rejoin to be accepted", func(context.Context) (bool, string) {
+		code, out := resilver(r.t, r.db2, "rejoin")
+		return code == 0, out
+	}))
+	return []string{lastResort[0]}
 }
