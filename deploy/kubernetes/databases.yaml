@@ -47,7 +47,7 @@ spec:
     metadata:
       labels: {app: db}
     spec:
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 180
       enableServiceLinks: false
       automountServiceAccountToken: false
       dnsConfig:
