@@ -139,7 +139,8 @@ func (f *catchUp) halt(ctx context.Context) error {
 	if err := f.ss.mustBeReplica(ctx); err != nil {
 		return err
 	}
-	return f.ss.run(ctx, stopLimit, f.ss.version.halt(f.channel))
+	stop := f.ss.version.halt(f.channel)
+	return f.ss.execStop(ctx, stopLimit, stop.what, stop.text, stop.args...)
 }
 
 // mustBeReplica refuses a server that was promoted.

@@ -16,7 +16,7 @@ import (
 // (MDEV-32567), and KILL has no effect on it either. STOP SLAVE, and with it a failover, would wait for
 // slave_net_timeout, which is 60 s by default. So the sidecar sends a signal in the server's place.
 
-// blockedPoll is how long STOP SLAVE runs before each look for a thread that blocks it.
+// blockedPoll is how long STOP SLAVE runs before each check for a thread that blocks it.
 const blockedPoll = 200 * time.Millisecond
 
 // connectingReceivers are the kernel's ids of MariaDB's I/O threads that are connecting to their source.
@@ -28,12 +28,12 @@ func (ss *session) stopReceiver(ctx context.Context, limit time.Duration) error 
 	return ss.execStop(ctx, limit, "stop the I/O thread", ss.version.syntax().stopReceiver)
 }
 
-// execStop is exec for a statement that stops the I/O threads of all channels.
-func (ss *session) execStop(ctx context.Context, limit time.Duration, what, text string) error {
+// execStop is exec for a statement that stops I/O threads. A connecting thread that it does not stop just tries again.
+func (ss *session) execStop(ctx context.Context, limit time.Duration, what, text string, args ...any) error {
 	if ss.version.flavor == flavorMariaDB && ss.version.number >= 110000 {
 		defer ss.s.keepUnblocking(ctx, ss.s.interruptConnectingReceivers)()
 	}
-	return ss.exec(ctx, limit, what, text)
+	return ss.exec(ctx, limit, what, text, args...)
 }
 
 // keepUnblocking calls unblock at intervals until done is called. If it fails, the stop only takes longer.
@@ -41,9 +41,11 @@ func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Contex
 	watching, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
+		warned := false
 		for retry.Wait(watching, blockedPoll) == nil {
-			if err := unblock(ctx); err != nil {
-				s.o.Logger.Debug("cannot unblock a replication thread that is being stopped", "error", err)
+			if err := unblock(ctx); err != nil && !warned && watching.Err() == nil {
+				s.o.Logger.Warn("cannot interrupt a waiting replication thread; stopping replication may take longer", "error", err)
+				warned = true
 			}
 		}
 	})
@@ -55,7 +57,7 @@ func (s *Server) keepUnblocking(ctx context.Context, unblock func(context.Contex
 }
 
 func (s *Server) interruptConnectingReceivers(ctx context.Context) error {
-	return s.with(ctx, func(ss *session) error {
+	return s.urgent().with(ctx, func(ss *session) error {
 		rows, err := ss.query(ctx, "look for a connecting I/O thread", connectingReceivers)
 		for _, r := range rows {
 			err = errors.Join(err, proc.InterruptThread(ss.line.listener, r.int("id")))
