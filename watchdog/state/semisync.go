@@ -145,7 +145,7 @@ func lastResort(managed *ManagedSemiSync, primary NodeView) string {
 }
 
 // unlessCloneNeeded follows the advice to rejoin: waiting commits block a clone of the primary.
-const unlessCloneNeeded = " (if that needs a clone of the primary, it is refused until another fix has released the commits)"
+const unlessCloneNeeded = " (if the rejoin needs a clone of the primary, first release the commits with another fix)"
 
 // whyNoAck says why a node does not acknowledge the primary's commits, and how to fix that. The
 // text continues a sentence that begins with the node's name. It is empty if nothing is known.

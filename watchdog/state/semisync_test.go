@@ -84,7 +84,7 @@ func TestBlockedCommitsNameAFixForEachReplica(t *testing.T) {
 		{mysql, func(o *Observation) { stopped(o); off(o) }, "`SET GLOBAL rpl_semi_sync_replica_enabled=ON; START REPLICA` on db2"},
 		{mysql, func(o *Observation) { o.SemiSync = SemiSync{} }, "db2 lacks the semi-sync replica plugin"},
 		{mysql, func(o *Observation) { *o = Observation{Failure: FailureDown} }, "db2 is down: start"},
-		{mysql, func(o *Observation) { o.Sources = nil }, "`resilver rejoin` on db2 (if that needs a clone"},
+		{mysql, func(o *Observation) { o.Sources = nil }, "`resilver rejoin` on db2 (if the rejoin needs a clone"},
 		{mariadb, func(o *Observation) { o.Sources, o.Executed = nil, "0-2-10" }, "`resilver rejoin` on db2"},
 		{mariadb, func(o *Observation) { o.Sources, o.Executed = nil, "0-2-14" }, "cannot rejoin until db1 has committed 4 more"},
 		{mysql, func(*Observation) {}, "`SET GLOBAL rpl_semi_sync_source_enabled=OFF` on db1; a failover can then lose writes"},

@@ -96,7 +96,7 @@ func (r *incidentRun) rejoinOrReleaseCommits(advice string) (furtherFixes []stri
 	if code == 0 {
 		return nil
 	}
-	if !strings.Contains(out, "would block a clone") || !strings.Contains(advice, "if that needs a clone") {
+	if !strings.Contains(out, "would block a clone") || !strings.Contains(advice, "if the rejoin needs a clone") {
 		r.t.Fatalf("resilver rejoin on db2: exit code %d: %s", code, out)
 	}
 
