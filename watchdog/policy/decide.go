@@ -48,6 +48,7 @@ func Decide(in Input, now time.Time) model.Decision {
 		e.checkRebuild(d.Donors)
 		d.Guards = applyOverrides(e.results, in.Overrides())
 		relaxIfNoCopy(&d, in, localRole.Primary)
+		in.explainRejoinByClone(d.Guards)
 		d.WouldAct = d.Remedy == state.RemedyRebuild && len(model.Failing(d.Guards)) == 0 && in.Facts != nil
 	}
 	return d

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"fmt"
+	"slices"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -61,6 +62,16 @@ func (in Input) canFlashback() (ok bool, whyNot string) {
 	}
 
 	return true, ""
+}
+
+// explainRejoinByClone tells in the first guard that refuses a clone why the rejoin needs one. A refusal shows only
+// the guards, and that cause may be temporary or easier to fix.
+func (in Input) explainRejoinByClone(guards []model.Guard) {
+	_, whyNot := in.canFlashback()
+	i := slices.IndexFunc(guards, func(g model.Guard) bool { return g.Verdict != model.Pass && SpecOf(g.ID).OnlyForCopy })
+	if whyNot != "" && i >= 0 {
+		guards[i].Reason += " (the rejoin needs a clone: " + whyNot + ")"
+	}
 }
 
 // previousRebuild returns the local node's latest rebuild or rollback other than the one being evaluated.

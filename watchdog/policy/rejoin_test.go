@@ -184,3 +184,20 @@ func TestRateLimitsOfRejoin(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedRejoinSaysWhyItNeedsAClone(t *testing.T) {
+	in := Broken()
+	in.View, in.Lease, in.Facts.Self = homecoming()
+	in.Facts.Errant, in.Facts.Archive = policy.CheckResultOf("uuid-db1:101", nil), NoProblem
+	in.Facts.Rejoin = policy.RejoinFacts{Purged: NoProblem, Crash: NoProblem, Undo: policy.CheckResult{Err: "a query timed out"}}
+	in.Facts.FreeBytes = 0
+	in.Policy.Errant = config.ErrantArchive
+	in.State = leftFor(2*time.Minute, in.View, in.Lease, in.Facts.Self, true)
+	in.RebuildRequest = policy.RebuildRequest{Rejoin: true, Manual: true, Archive: true}
+
+	failing := model.Failing(policy.Decide(in, Now).Guards)
+
+	if !slices.ContainsFunc(failing, func(g model.Guard) bool { return strings.Contains(g.Reason, "a query timed out") }) {
+		t.Errorf("no guard says why a flashback is not possible: %+v", failing)
+	}
+}
