@@ -96,7 +96,10 @@ func (r *incidentRun) rejoinOrReleaseCommits(advice string) (furtherFixes []stri
 	if code == 0 {
 		return nil
 	}
-	if !strings.Contains(out, "would block a clone") || !strings.Contains(advice, "if the rejoin needs a clone") {
+
+	// If db2 was lagging at the fault, it applied its relay log after the errant transaction, which rules out a flashback.
+	needsClone := strings.Contains(out, "may depend on it")
+	if !needsClone || !strings.Contains(out, "would block a clone") || !strings.Contains(advice, "if the rejoin needs a clone") {
 		r.t.Fatalf("resilver rejoin on db2: exit code %d: %s", code, out)
 	}
 
