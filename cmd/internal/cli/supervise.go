@@ -132,7 +132,9 @@ func (a *app) fenceCommand() *cobra.Command {
 			}
 			if beforeStop {
 				socket := config.AdminSocketIn(file)
-				awaitRestartingSidecar(c.Context(), socket)
+				if err := awaitRestartingSidecar(c.Context(), socket); err != nil {
+					a.logger(log).Info("not waiting for systemd to start the sidecar", "error", err)
+				}
 				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(log))
 				sidecar.BeforeStop(stateDir, a.logger(log))
 				return nil
@@ -155,17 +157,17 @@ const sidecarRestartTime = 5 * time.Second
 //
 // During a restart of mysqld, systemd would start the sidecar only after this process has exited: the sidecar is
 // ordered after resilver-finish.service, whose start job waits for mysqld's stop. That order only matters at boot.
-func awaitRestartingSidecar(ctx context.Context, socket string) {
+func awaitRestartingSidecar(ctx context.Context, socket string) error {
 	ctx, cancel := context.WithTimeout(ctx, sidecarRestartTime)
 	defer cancel()
 
-	_ = retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
+	return retry.Until(ctx, sidecarRestartTime, 100*time.Millisecond, func() (bool, error) {
 		// Read the state before the jobs: a unit that becomes inactive in between then shows its start job.
 		unit, stateErr := service.StateOf(ctx, install.SidecarUnit)
 		starting, jobErr := service.ExpediteStart(ctx, install.SidecarUnit)
 		switch {
 		case stateErr != nil, jobErr != nil:
-			return true, nil
+			return true, errors.Join(stateErr, jobErr)
 		case starting:
 			return false, nil // the socket may still belong to the process that is exiting
 		}
