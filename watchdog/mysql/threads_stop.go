@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -62,6 +63,9 @@ func (s *Server) interruptConnectingReceivers(ctx context.Context) error {
 		for _, r := range rows {
 			err = errors.Join(err, proc.InterruptThread(ss.line.listener, r.int("id")))
 		}
-		return errors.Join(err, rows.err())
+		if err != nil {
+			return fmt.Errorf("%w; a connecting I/O thread stops within slave_net_timeout; docs/limits.md says how to avoid that wait", err)
+		}
+		return rows.err()
 	})
 }
