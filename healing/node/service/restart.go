@@ -71,7 +71,7 @@ func (s *Supervisor) reap(ctx context.Context, exit childExit) {
 
 // Restart implements [Restarter] with one restart job, as `systemctl restart` does.
 func (s *Systemd) Restart(ctx context.Context, p *Process) error {
-	return s.with(ctx, endTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, endTimeout, "restart mysqld", func(ctx context.Context, c *dbus.Conn) error {
 		if err := s.owns(ctx, c, p); err != nil {
 			return err
 		}

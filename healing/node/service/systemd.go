@@ -64,9 +64,9 @@ func NewSystemd(o SystemdOptions) (*Systemd, error) {
 	return &Systemd{o: o}, nil
 }
 
-// with runs do on a connection to systemd that lives for this call only. An
+// withSystemd runs do on a connection to systemd that lives for this call only. An
 // error says what was to be done.
-func (s *Systemd) with(ctx context.Context, timeout time.Duration, what string, do func(context.Context, *dbus.Conn) error) error {
+func withSystemd(ctx context.Context, timeout time.Duration, what string, do func(context.Context, *dbus.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := dbus.NewWithContext(ctx)
@@ -82,7 +82,7 @@ func (s *Systemd) with(ctx context.Context, timeout time.Duration, what string, 
 
 // Status asks systemd.
 func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
-	err = s.with(ctx, askTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
+	err = withSystemd(ctx, askTimeout, "query systemd", func(ctx context.Context, c *dbus.Conn) error {
 		state, err := c.SystemStateContext(ctx)
 		if err != nil {
 			return err
@@ -113,7 +113,7 @@ func (s *Systemd) Status(ctx context.Context) (st Status, err error) {
 // InhibitStart writes the hold file, stops the sockets that would start the server,
 // and ends a restart that is pending. A running server is left to End.
 func (s *Systemd) InhibitStart(ctx context.Context) error {
-	return s.with(ctx, askTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, askTimeout, "block mysqld restarts", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := s.hold(ctx, c)
 		if err != nil || u.pid != 0 || u.down() {
 			return err
@@ -162,7 +162,7 @@ func (s *Systemd) hold(ctx context.Context, c *dbus.Conn) (unit, error) {
 // does not wait for it: while that job is pending no restart follows, whatever
 // Restart= says; the kill then makes it short.
 func (s *Systemd) Stop(ctx context.Context, p *Process, how StopMode) error {
-	return s.with(ctx, endTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, endTimeout, "stop mysqld", func(ctx context.Context, c *dbus.Conn) error {
 		if err := s.owns(ctx, c, p); err != nil {
 			return err
 		}

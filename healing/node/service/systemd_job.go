@@ -57,29 +57,20 @@ func resetFailed(ctx context.Context, c *dbus.Conn, name string) error {
 // ExpediteStart lets a queued start of the unit run without waiting for the units that it is ordered after. It does
 // not start a unit that has no start job. It reports whether a start or restart of the unit is in progress.
 func ExpediteStart(ctx context.Context, name string) (starting bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	c, err := dbus.NewWithContext(ctx)
-	if err != nil {
-		return false, fmt.Errorf("connect to systemd: %w", err)
-	}
-	defer c.Close()
-
-	jobs, err := c.ListJobsContext(ctx)
-	if err != nil {
-		return false, fmt.Errorf("list the jobs of systemd: %w", err)
-	}
-	i := slices.IndexFunc(jobs, func(job dbus.JobStatus) bool { return job.Unit == name })
-	if i < 0 {
-		return false, nil
-	}
-
-	// A restart job becomes a start job once the unit has stopped.
-	job := jobs[i]
-	if job.JobType == "start" && job.Status == "waiting" {
-		if _, err := c.StartUnitContext(ctx, name, "ignore-dependencies", nil); err != nil {
-			return false, fmt.Errorf("start %s: %w", name, err)
+	err = withSystemd(ctx, askTimeout, "expedite the start of "+name, func(ctx context.Context, c *dbus.Conn) error {
+		jobs, err := c.ListJobsContext(ctx)
+		i := slices.IndexFunc(jobs, func(job dbus.JobStatus) bool { return job.Unit == name })
+		if err != nil || i < 0 {
+			return err
 		}
-	}
-	return job.JobType == "start" || job.JobType == "restart", nil
+
+		// A restart job becomes a start job once the unit has stopped.
+		job := jobs[i]
+		starting = job.JobType == "start" || job.JobType == "restart"
+		if job.JobType == "start" && job.Status == "waiting" {
+			_, err = c.StartUnitContext(ctx, name, "ignore-dependencies", nil)
+		}
+		return err
+	})
+	return starting, err
 }

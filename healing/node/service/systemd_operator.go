@@ -16,7 +16,7 @@ var packageLocks = []string{"/var/lib/dpkg/lock", "/var/lib/dpkg/lock-frontend",
 // and what shows it: then resilver leaves it alone. What resilver holds itself
 // does not count.
 func (s *Systemd) OperatorActive(ctx context.Context) (at bool, reason string, err error) {
-	err = s.with(ctx, askTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
+	err = withSystemd(ctx, askTimeout, "check for operator activity", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err

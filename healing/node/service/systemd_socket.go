@@ -31,7 +31,7 @@ const mayConnectTimeout = 300 * time.Millisecond
 // answer, as while it reads its units anew, what it said last must do.
 func (s *Systemd) mayConnect(ctx context.Context) error {
 	asleep := false
-	err := s.with(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
+	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err

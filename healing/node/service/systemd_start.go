@@ -14,7 +14,7 @@ import (
 // read from the unit, because the job of a start that the guard (ExecCondition)
 // refused succeeds; that is ErrRefused.
 func (s *Systemd) Start(ctx context.Context) error {
-	return s.with(ctx, startTimeout, "start mysqld", func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, startTimeout, "start mysqld", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err

@@ -19,14 +19,11 @@ type UnitState struct {
 
 // StateOf asks systemd for a unit; an error is a machine without systemd, mostly.
 func StateOf(ctx context.Context, name string) (UnitState, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	c, err := dbus.NewWithContext(ctx)
-	if err != nil {
-		return UnitState{}, fmt.Errorf("inspect %s: connect to systemd: %w", name, err)
-	}
-	defer c.Close()
-	u, err := unitOf(ctx, c, name)
+	var u unit
+	err := withSystemd(ctx, askTimeout, "inspect "+name, func(ctx context.Context, c *dbus.Conn) (err error) {
+		u, err = unitOf(ctx, c, name)
+		return err
+	})
 	if err != nil {
 		return UnitState{}, err
 	}
@@ -37,7 +34,7 @@ func StateOf(ctx context.Context, name string) (UnitState, error) {
 // RestartLoopSockets are the active sockets that would start a server that cannot boot for
 // ever: for a connection that waited when it died, and that systemd keeps.
 func (s *Systemd) RestartLoopSockets(ctx context.Context) (out []string, err error) {
-	err = s.with(ctx, askTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
+	err = withSystemd(ctx, askTimeout, "list socket units", func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err

@@ -235,7 +235,7 @@ func monotonic() (time.Duration, error) {
 
 // Check says what the unit lacks to be driven safely: nil where nothing.
 func (s *Systemd) Check(ctx context.Context) error {
-	return s.with(ctx, askTimeout, "inspect "+s.o.Unit, func(ctx context.Context, c *dbus.Conn) error {
+	return withSystemd(ctx, askTimeout, "inspect "+s.o.Unit, func(ctx context.Context, c *dbus.Conn) error {
 		u, err := unitOf(ctx, c, s.o.Unit)
 		if err != nil {
 			return err
