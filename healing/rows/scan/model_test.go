@@ -39,6 +39,7 @@ type fakeCluster struct {
 	nodes    map[string]comparetest.Tables
 	position int
 	stopped  bool
+	broken   bool   // the SQL thread is observed as stopped
 	dark     string // a node that does not answer
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
@@ -150,7 +151,11 @@ func (m *fakeCluster) Publish(state.Report) {}
 func (m *fakeCluster) Observe(context.Context) state.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
+	obs := modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
+	if m.broken {
+		obs.Sources[0].Applier.Running = state.ThreadStopped
+	}
+	return obs
 }
 
 func (m *fakeCluster) Executed(context.Context) (string, error) {

@@ -66,6 +66,13 @@ func (s *Scanner) urgent() bool {
 	return s.unproven != nil || slices.ContainsFunc(s.asked, func(r *request) bool { return r.afterCrash })
 }
 
+// urgentWorkBlocked reports whether urgent work waits for a precondition, such as running replication.
+// It queries no server.
+func (s *Scanner) urgentWorkBlocked() bool {
+	_, err := s.primary()
+	return err != nil && s.urgent()
+}
+
 // urgentWorkArrived reports whether a crash or a finished row repair has happened that look has not seen yet.
 func (s *Scanner) urgentWorkArrived() bool {
 	dir := s.o.Datadir()

@@ -71,6 +71,27 @@ func TestRepairedTableOvertakesScan(t *testing.T) {
 	})
 }
 
+// A repair can finish between two probes, so the scanner first sees a replica that is still broken.
+func TestRepairedTableIsScannedOnceReplicationRuns(t *testing.T) {
+	scanned(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		datadir := filepath.Join(m.dir, "data")
+		m.change(func(comparetest.Rows) {
+			m.broken = true
+			m.noteRepair()
+		})
+		pause(1500 * time.Millisecond)
+		if s.UnverifiedRepairs(datadir) == nil {
+			t.Fatal("the table was verified while replication was stopped")
+		}
+
+		m.change(func(comparetest.Rows) { m.broken = false })
+		pause(2 * time.Second)
+		if d := s.UnverifiedRepairs(datadir); d != nil {
+			t.Errorf("the repaired table was not verified: %+v", d)
+		}
+	})
+}
+
 func TestScanAfterCrashOvertakesScan(t *testing.T) {
 	duringLongScan(t, func(t *testing.T, m *fakeCluster, s *Scanner) {
 		crashed := time.Now()

@@ -174,6 +174,7 @@ func (s *Scanner) place() (datadir.StagingArea, error) {
 
 // wait pauses until the next look, or until an operator or urgent work needs one. It returns false if ctx has ended.
 func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
+	wasBlocked := pause > lookPace && s.urgentWorkBlocked()
 	for left := pause; left > 0; left -= lookPace {
 		select {
 		case <-ctx.Done():
@@ -182,7 +183,7 @@ func (s *Scanner) wait(ctx context.Context, pause time.Duration) bool {
 			return true
 		case <-time.After(retry.UntilNextTick(lookPace)):
 		}
-		if left > lookPace && s.urgentWorkArrived() {
+		if left > lookPace && (s.urgentWorkArrived() || wasBlocked && !s.urgentWorkBlocked()) {
 			break
 		}
 	}
