@@ -72,10 +72,21 @@ func (b *bench) withLab(ctx context.Context, dataMB int, f func(*site, context.C
 	if err != nil {
 		return err
 	}
-	if err := f(s, ctx); err != nil {
-		return err
+	err = f(s, ctx)
+	if err == nil {
+		err = s.equal(ctx)
 	}
-	return s.equal(ctx)
+	if err != nil && ctx.Err() == nil {
+		s.printLogs()
+	}
+	return err
+}
+
+// printLogs prints the last log lines of every node, because the lab is removed after a failure too.
+func (s *site) printLogs() {
+	for _, n := range []*lab.Node{s.primary, s.replica, s.donor} {
+		s.say("last log lines of %s (%d MB):\n%s", n.Name, s.mb, n.RecentLogs())
+	}
 }
 
 // settings are what a bench's sidecars have otherwise than a lab's.

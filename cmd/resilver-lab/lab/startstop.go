@@ -54,6 +54,11 @@ func waitAnswer(ctx context.Context, db *sql.DB, within time.Duration) error {
 	})
 }
 
+// RecentLogs returns the last log lines of the node's sidecar and server.
+func (n *Node) RecentLogs() string {
+	return tail(n.SidecarLog(), 30) + "\n" + n.logTails()
+}
+
 // logTails are what the server and whoever started it logged last.
 func (n *Node) logTails() string {
 	said := tail(n.SuperviseLog(), 8)
