@@ -88,14 +88,7 @@ func (b *bench) repairs(ctx context.Context) error {
 func (s *site) repairOf(rows int, f Figure) measure {
 	return measure{s, fmt.Sprintf("%s, %d MB", f.Text, s.mb), func(ctx context.Context) error {
 		begin := time.Now()
-		var lost, changed []string
-		for _, where := range s.spread(rows, 100) {
-			lost, changed = append(lost, "DELETE FROM lab.bulk"+where), append(changed, touch+where)
-		}
-		if err := s.replica.Alone(ctx, lost...); err != nil {
-			return err
-		}
-		if err := s.primary.SQL(ctx, changed...); err != nil {
+		if err := s.breakOnMissingRows(ctx, rows); err != nil {
 			return err
 		}
 		r, err := s.healed(ctx, begin)
@@ -115,6 +108,27 @@ func (s *site) repairOf(rows int, f Figure) measure {
 		}
 		return err
 	}}
+}
+
+// breakOnMissingRows deletes rows on the replica and updates them on the primary. Healing is paused meanwhile:
+// if the primary stalls, a repair could otherwise finish before the last update, and cover only some of the rows.
+func (s *site) breakOnMissingRows(ctx context.Context, rows int) error {
+	var deletes, updates []string
+	for _, where := range s.spread(rows, 100) {
+		deletes = append(deletes, "DELETE FROM lab.bulk"+where)
+		updates = append(updates, touch+where)
+	}
+
+	if err := s.replica.Run(ctx, "pause", "--reason", "benchmark setup"); err != nil {
+		return err
+	}
+	if err := s.replica.Alone(ctx, deletes...); err != nil {
+		return err
+	}
+	if err := s.primary.SQL(ctx, updates...); err != nil {
+		return err
+	}
+	return s.replica.Run(ctx, "resume")
 }
 
 // copiesAll rebuilds the same replica by a copy, as an operator's word always does.

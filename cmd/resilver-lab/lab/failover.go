@@ -165,12 +165,12 @@ var (
 		return h.cluster.WaitRecorded(ctx, n, showDeadline)
 	}}
 	named = action{"accepted", func(ctx context.Context, _ *failoverRoles, n *Node) error {
-		return n.succeeds(ctx, "accept", "--role-only", n.Name)
+		return n.Run(ctx, "accept", "--role-only", n.Name)
 	}}
 	rejoined = action{"archived errant transactions and rejoined", func(ctx context.Context, h *failoverRoles, n *Node) error {
 		// Its sidecar has to have seen first that it is to follow the other.
 		err := Poll(ctx, showDeadline, time.Second, n.Name+" to rejoin", func(ctx context.Context) (bool, string) {
-			err := n.succeeds(ctx, "rejoin", "--follow")
+			err := n.Run(ctx, "rejoin", "--follow")
 			return err == nil, fmt.Sprint(err)
 		})
 		if err != nil {

@@ -40,8 +40,8 @@ func (n *Node) Resilver(ctx context.Context, args ...string) (stdout, stderr str
 	return out.String(), errs.String(), cmd.ProcessState.ExitCode(), nil
 }
 
-// succeeds runs a command of resilver on the node's machine.
-func (n *Node) succeeds(ctx context.Context, args ...string) error {
+// Run runs a resilver command on the node's machine, and returns an error unless it exits with 0.
+func (n *Node) Run(ctx context.Context, args ...string) error {
 	_, said, code, err := n.Resilver(ctx, args...)
 	if err == nil && code != 0 {
 		err = fmt.Errorf("resilver %s: exit %d: %s", strings.Join(args, " "), code, strings.TrimSpace(said))
