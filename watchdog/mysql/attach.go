@@ -76,6 +76,9 @@ func (s *Server) ReplicateFrom(ctx context.Context, c SourceConfig) error {
 	})
 }
 
+// errnoMasterInfo is ER_MASTER_INFO: the server cannot load a connection's metadata.
+const errnoMasterInfo = 1201
+
 // configure does all of Attach but to start anything.
 func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 	if c.Host == "" || c.Port <= 0 || c.User == "" {
@@ -89,7 +92,15 @@ func (ss *session) configure(ctx context.Context, c SourceConfig) error {
 	if err := d.resetSource(ctx, ss); err != nil {
 		return err
 	}
-	if err := ss.exec(ctx, slowLimit, "change replication source", text, args...); err != nil {
+
+	change := statement{what: "change replication source", text: text, args: args}
+	err = ss.run(ctx, slowLimit, change)
+	if d.flavor == flavorMariaDB && errno(err) == errnoMasterInfo && c.Channel == "" {
+		// A crash during RESET SLAVE ALL can leave a relay-log.info that names a deleted relay log. The server
+		// then lists no connection, so resetSource found nothing to reset.
+		err = ss.run(ctx, slowLimit, statement{what: "reset replica", text: "RESET SLAVE '' ALL"}, change)
+	}
+	if err != nil {
 		if errno(err) == 1064 { // its text quotes a part of the statement, perhaps half a password
 			return errors.New("change replication source: syntax error (error 1064)")
 		}
