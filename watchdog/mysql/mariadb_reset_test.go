@@ -49,7 +49,7 @@ func TestMariaDBReplicatesAfterInterruptedReset(t *testing.T) {
 	}{
 		{"relay logs deleted", "", []string{"master.info", "relay-log.info"}},
 		{"master.info deleted", "", []string{"relay-log.info"}},
-		// MariaDB does not start with the stale files of a named connection. docs/limits.md says to delete them.
+		// MariaDB does not start with the stale files of a named connection. docs/limits.md says to remove them.
 		{"named connection, both files deleted", "c", []string{"multi-master.info"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
