@@ -72,6 +72,12 @@ func TestProblems(t *testing.T) {
 		"unprotected": {func(s *Snapshot) {
 			s.Raft.Primary = &state.PrimaryRecord{SemiSync: &state.ManagedSemiSync{Mode: state.SemiSyncStrict}}
 		}, []string{"writes-unprotected"}},
+		"semi-sync timed out": {func(s *Snapshot) { s.PrimarySemiSync.FellBackToAsync = true }, []string{"writes-unprotected"}},
+		"semi-sync not in effect": {func(s *Snapshot) {
+			s.Status.SemiSync, s.Status.FailoverSeconds = &admin.SemiSync{State: admin.SemiSyncInactive}, new(10.0)
+		}, []string{"writes-unprotected"}},
+		"no automatic failover": {func(s *Snapshot) { s.Status.SemiSync = &admin.SemiSync{State: admin.SemiSyncInactive} }, nil},
+		"restarting":            {fault(1, state.Restarting), nil},
 		"arbiters": {func(s *Snapshot) {
 			s.Raft.Members = append([]string{"up", "down"}, nodeNames...)
 			s.Status.Arbiters = []admin.ArbiterStatus{{Name: "up", Health: state.HealthHealthy}, {Name: "down"}}
@@ -91,6 +97,16 @@ func TestProblems(t *testing.T) {
 	}
 }
 
+func TestRebuiltReplicaThatDoesNotCatchUp(t *testing.T) {
+	s := healthySnapshot()
+	is := state.State{}.With(state.Condition{ID: state.Lagging}, state.Condition{ID: state.CatchingUp})
+	s.Status.Nodes[1] = admin.NodeStatus{Name: "db2", Health: state.HealthCatchingUp, Reason: state.Lagging, Conditions: is.Conditions}
+	got := Problems(s)
+	if len(got) != 1 || got[0].Undecided || got[0].After != afterPassing || !strings.Contains(got[0].Text, "behind") {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestInvariant13TextsQuoteNoServer(t *testing.T) {
 	const quoted = "Duplicate entry 'hunter2'"
 	s := healthySnapshot()
@@ -107,7 +123,9 @@ func TestInvariant13TextsQuoteNoServer(t *testing.T) {
 
 	var texts []string
 	for _, p := range Problems(s) {
-		texts = append(texts, p.Text)
+		if !p.Undecided {
+			texts = append(texts, p.Text)
+		}
 	}
 	for _, e := range eventsOf(s.Raft) {
 		texts = append(texts, e.text)

@@ -15,6 +15,8 @@ import (
 type Snapshot struct {
 	Status admin.Status
 	Raft   model.ConsensusState
+	// PrimarySemiSync is what the writable primary reports, if there is one.
+	PrimarySemiSync state.SemiSyncReport
 }
 
 // Problem is a state of the cluster that needs an operator if it lasts.
@@ -47,7 +49,10 @@ const (
 	afterPause   = time.Hour
 )
 
-const seeStatus = ` Run "resilver status" for the next step.`
+const (
+	seeStatus = ` Run "resilver status" for the next step.`
+	seeDoctor = ` Run "resilver doctor" for the next step.`
+)
 
 // problemKinds has the severity of each kind of problem, and the text that resolves it.
 var problemKinds = map[Kind]struct {
@@ -72,7 +77,7 @@ func Problems(s Snapshot) []Problem {
 		return []Problem{{Kind: KindNoQuorum, After: afterOutage, Text: noQuorumText(s.Status)}}
 	}
 
-	all := slices.Concat(writeProblems(s.Status), protectionProblems(s))
+	all := slices.Concat(writeProblems(s.Status), semiSyncProblems(s), protectionProblems(s))
 	for _, name := range s.Raft.Members {
 		if p, ok := nodeProblem(s, name); ok {
 			all = append(all, p)
@@ -123,15 +128,29 @@ func writeProblems(s admin.Status) []Problem {
 	return all
 }
 
+// semiSyncProblems reports semi-sync that the operator has asked for, but that does not protect commits.
+func semiSyncProblems(s Snapshot) []Problem {
+	var text string
+	switch managed := s.Raft.Primary.ManagedSemiSync(); {
+	case managed.InUse() && !managed.Protected():
+		text = "Writes are not protected by semi-sync, and automatic failover is suspended, because " + managed.UnprotectedReason() + "." + seeStatus
+	case s.PrimarySemiSync.FellBackToAsync:
+		text = "Semi-sync on the primary has fallen back to asynchronous replication, so a failover can lose writes." + seeDoctor
+	case s.Status.SemiSync.Is(admin.SemiSyncInactive) && s.Status.FailoverSeconds != nil:
+		text = "policy.semi_sync is not in effect, so resilver does not protect writes with semi-sync." + seeDoctor
+	case s.Status.Writes == nil || s.Status.Writes.Node == "": // losing the primary does not restore protection
+		return []Problem{{Kind: KindUnprotected, Undecided: true}}
+	default:
+		return nil
+	}
+	return []Problem{{Kind: KindUnprotected, After: afterRestart, Text: text}}
+}
+
 func protectionProblems(snapshot Snapshot) []Problem {
 	s := snapshot.Status
 	var all []Problem
 	report := func(kind Kind, after time.Duration, text string) {
 		all = append(all, Problem{Kind: kind, After: after, Text: text + seeStatus})
-	}
-
-	if managed := snapshot.Raft.Primary.ManagedSemiSync(); managed.InUse() && !managed.Protected() {
-		report(KindUnprotected, afterRestart, "Writes are not protected by semi-sync, and automatic failover is suspended, because "+managed.UnprotectedReason()+".")
 	}
 
 	switch {
@@ -174,18 +193,19 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 		return p, false
 	}
 
-	// A pause announces maintenance, and a rebuild reports its own outcome.
-	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || n.Health == state.HealthCatchingUp {
+	// A pause announces maintenance. A rebuild or restart reports its own outcome.
+	is := state.State{Conditions: n.Conditions}
+	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || is.Has(state.Restarting) {
 		p.Undecided = true
 		return p, true
 	}
 
-	is := state.State{Conditions: n.Conditions}
 	main, description := state.Condition{ID: n.Reason}, "state "+string(cmp.Or(n.Reason, "unknown"))
 	if displayed := is.Displayed(); len(displayed) > 0 {
 		main, description = displayed[0], is.MessageFor(displayed[0])
 	}
-	if main.Is(state.Temporary) || n.Health == state.HealthLagging || is.Has(state.Starting) || is.Has(state.NoData) {
+	lags := n.Health == state.HealthLagging || n.Health == state.HealthCatchingUp
+	if main.Is(state.Temporary) || lags || is.Has(state.Starting) || is.Has(state.NoData) {
 		p.After = afterPassing
 	}
 	p.Text = name + " needs attention: " + description + "." + seeStatus

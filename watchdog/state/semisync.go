@@ -49,11 +49,13 @@ func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condit
 	return []Condition{{ID: SemiSyncWait, Since: StampOf(w.since), Object: connected}}
 }
 
-// SemiSyncReport is what other nodes need to explain blocked commits. It is separate from the
-// conditions, because those lose SemiSyncWait while an older release is in the cluster.
+// SemiSyncReport is what other nodes need to explain blocked or unprotected commits. It is separate
+// from the conditions, because those lose SemiSyncWait while an older release is in the cluster.
 type SemiSyncReport struct {
 	Blocked bool `json:"blocked,omitempty"` // this primary has SemiSyncWait
 	TooFew  bool `json:"too_few,omitempty"` // and fewer semi-sync replicas than it waits for
+	// FellBackToAsync is true if semi-sync is enabled on this primary, but commits no longer wait for a replica.
+	FellBackToAsync bool `json:"async,omitempty"`
 	// Off is true if this replica will not acknowledge until the replica side is enabled and its
 	// receiver reconnects. NoPlugin says that it lacks the plugin for that.
 	Off      bool `json:"off,omitempty"`
@@ -73,6 +75,8 @@ func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 			TooFew:   sync.TooFewReplicas(),
 			OldNames: strings.Contains(sync.SourceVariable, "master"),
 		}
+	case s.Role == RolePrimary && sync.FellBackToAsync:
+		return SemiSyncReport{FellBackToAsync: true}
 	case src == nil || sync.Replica:
 		return SemiSyncReport{}
 	case sync.ReplicaVariable == "":

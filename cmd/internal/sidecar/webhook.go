@@ -43,7 +43,7 @@ func (s *member) runNotifier(ctx context.Context) error {
 func (s *member) notifierSnapshot() notify.Snapshot {
 	view, raft := s.gossip.View(), s.leases.State()
 	writes := state.WritesOf(view, raft.ClusterRecord(view.Self), s.maxReportAge())
-	return notify.Snapshot{Status: s.clusterStatus(view, raft, writes), Raft: raft}
+	return notify.Snapshot{Status: s.clusterStatus(view, raft, writes), Raft: raft, PrimarySemiSync: view.Nodes[writes.Node].SemiSync}
 }
 
 // notificationLedger answers a peer.

@@ -100,6 +100,33 @@ func TestWebhook(t *testing.T) {
 	r.checkURLIsHidden()
 }
 
+// TestWebhookReportsSemiSyncTimeout uses the operator's own semi-sync settings. The replicas keep replicating, so no
+// node has a fault. Only a replica has a webhook, and must learn of the timeout by gossip.
+func TestWebhookReportsSemiSyncTimeout(t *testing.T) {
+	t.Parallel()
+	r := incident{clients: 1, loopback: true, semiSync: true}.start(t, lab.MySQL)
+	hook := startWebhookReceiver(r, r.db2)
+	r.clients.Stop()
+
+	setReplicaSide := func(value string) {
+		for _, n := range []*lab.Node{r.db2, r.db3} {
+			r.sql(n, "SET GLOBAL rpl_semi_sync_replica_enabled="+value)
+			r.sql(n, "STOP REPLICA IO_THREAD")
+			r.sql(n, "START REPLICA IO_THREAD")
+		}
+	}
+	r.sql(r.db1, "SET GLOBAL rpl_semi_sync_source_timeout=1000")
+	setReplicaSide("OFF")
+	r.sql(r.db1, "CREATE TABLE lab.unprotected (id INT PRIMARY KEY)")
+	r.pause(4 * time.Minute) // the problem is reported after five
+	hook.await(notify.KindUnprotected, 1)
+
+	setReplicaSide("ON")
+	r.sql(r.db1, "DROP TABLE lab.unprotected")
+	hook.await(notify.KindUnprotected, 2)
+	hook.checkMessages(map[notify.Kind]int{notify.KindUnprotected: 2})
+}
+
 // breakWithPrivateValue stops a replica at a duplicate key, and checks the text that a lasting fault would be sent with.
 func (r *incidentRun) breakWithPrivateValue(replica *lab.Node) {
 	r.sql(r.db1, "CREATE TABLE lab.users (name VARCHAR(40) PRIMARY KEY, n INT)")
