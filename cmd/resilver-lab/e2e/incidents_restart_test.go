@@ -282,10 +282,28 @@ func cancelRestart(r *incidentRun) {
 	}
 }
 
+// cancelDuringStart requires that a server that is still starting is not reported as misconfigured.
+func cancelDuringStart(r *incidentRun) {
+	gate := r.gateAt(r.db2, "restart.started")
+	cli, out := r.startRestart("db2")
+	reached(r.t, gate)
+	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute)) // so that the new process id is known
+	must(r.t, r.db2.Signal(lab.Mysqld, syscall.SIGSTOP))
+	r.command(r.db2, "cancel")
+	must(r.t, os.WriteFile(gate, nil, 0o644))
+
+	err := cli.Wait()
+	must(r.t, r.db2.Signal(lab.Mysqld, syscall.SIGCONT))
+	if err == nil || !strings.Contains(out.String(), "while mysqld was starting") {
+		r.t.Errorf("a restart that was cancelled during the start: %v: %s", err, out)
+	}
+}
+
 func interruptRestarts(r *incidentRun) {
 	defer r.watchServers(r.db1, r.db3)()
 
 	cancelRestart(r)
+	cancelDuringStart(r)
 
 	// The node that has begun finishes without the CLI.
 	gate := r.gateAt(r.db2, "restart.drained")
@@ -328,7 +346,7 @@ func interruptRestarts(r *incidentRun) {
 
 func interruptCommandRestarts(r *incidentRun) {
 	defer r.watchServers(r.db1, r.db3)()
-	useForeignManager(r.t, r.Cluster, r.db2)
+	_, stop, _ := useForeignManager(r.t, r.Cluster, r.db2)
 	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
 
 	for _, c := range []struct {
@@ -351,6 +369,33 @@ func interruptCommandRestarts(r *incidentRun) {
 
 	r.awaitRestartable(r.db2)
 	r.command(r.db1, "restart", "db2")
+
+	interruptSlowStop(r, stop)
+}
+
+// interruptSlowStop kills the sidecar after the service manager has accepted a stop, which takes effect 20 s later.
+func interruptSlowStop(r *incidentRun, stop []string) {
+	accepted := filepath.Join(filepath.Dir(r.db2.Socket), "stop-accepted")
+	acceptOnly, err := json.Marshal([]string{"/usr/bin/touch", accepted})
+	must(r.t, err)
+	must(r.t, r.db2.Set(map[string]string{"mysql.service.stop": string(acceptOnly)}))
+	must(r.t, r.db2.StopSidecar(r.ctx))
+	must(r.t, r.db2.StartSidecar())
+	r.awaitRestartable(r.db2)
+
+	cli, out := r.startRestart("db2")
+	must(r.t, lab.WaitFor(r.ctx, time.Minute, "the stop request", func(context.Context) (bool, string) {
+		_, err := os.Stat(accepted)
+		return err == nil, fmt.Sprint(err)
+	}))
+	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
+	must(r.t, r.db2.StartSidecar())
+	r.pause(20 * time.Second)
+	command(r.t, stop)
+
+	if err := cli.Wait(); err != nil {
+		r.t.Fatalf("the restart was not completed: %v: %s", err, out)
+	}
 }
 
 // failOverAmidRestart has the only replica promoted while it holds the lease for its restart.

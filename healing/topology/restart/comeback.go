@@ -17,6 +17,9 @@ const (
 	processTimeout = 30 * time.Minute
 	// stopRequestDelay is how long a server may keep answering after its service manager was asked to stop it.
 	stopRequestDelay = 10 * time.Second
+	// slowStopDelay replaces it if the outcome of the request is unknown, and only the sidecar would start mysqld
+	// again. The service manager may be running a pre-stop hook.
+	slowStopDelay = 2 * time.Minute
 	// exitedGrace is how long a server that was started may be without a process. resumeGrace replaces it if the
 	// service manager may still be preparing the start.
 	exitedGrace = 10 * time.Second
@@ -53,6 +56,10 @@ func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
 		}
 		return false, errors.New("it does not respond: " + obs.Err)
 	})
+	if errors.Is(err, errCancelled) {
+		hint := "wait until mysqld on " + m.opts.Node + " has started, and run `resilver doctor`: replication and semi-sync start only as its option files say"
+		return hintedError{fmt.Errorf("%w while mysqld was starting", err), hint}
+	}
 	if err != nil {
 		return m.notStarted(ctx, err)
 	}

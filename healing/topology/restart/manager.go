@@ -164,11 +164,13 @@ func (m *Manager) Cancel(by string) (id string) {
 	return m.job.ID
 }
 
+var errCancelled = errors.New("the restart was cancelled")
+
 func (m *Manager) checkNotCancelled() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.cancelledBy != "" {
-		return errors.New("the restart was cancelled by " + m.cancelledBy)
+		return fmt.Errorf("%w by %s", errCancelled, m.cancelledBy)
 	}
 	return nil
 }

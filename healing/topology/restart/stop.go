@@ -187,7 +187,7 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 	ctx = context.WithoutCancel(ctx)
 	stopErr := manager.Stop(ctx, process, service.Shutdown)
 	m.opts.Failpoint("restart.stopped")
-	if stopErr != nil && m.survives(ctx) {
+	if stopErr != nil && m.survives(ctx, stopRequestDelay) {
 		return errors.Join(stopErr, m.start(ctx))
 	}
 	return m.start(ctx)
@@ -203,8 +203,8 @@ func (m *Manager) start(ctx context.Context) error {
 }
 
 // survives finds out whether a stop request has reached the old process. It returns false once the process has
-// exited, and true if it keeps answering, or has not exited within processTimeout.
-func (m *Manager) survives(ctx context.Context) bool {
+// exited, and true if it keeps answering for grace, or has not exited within processTimeout.
+func (m *Manager) survives(ctx context.Context, grace time.Duration) bool {
 	process := m.current().Process
 	lastSilent := time.Now()
 
@@ -212,7 +212,10 @@ func (m *Manager) survives(ctx context.Context) bool {
 		if !m.opts.Server.Observe(ctx).Reachable {
 			lastSilent = time.Now()
 		}
-		return process.Exited() || time.Since(lastSilent) > stopRequestDelay, nil
+		if m.checkMayWait() != nil {
+			grace = stopRequestDelay // a failover may need this replica's I/O thread
+		}
+		return process.Exited() || time.Since(lastSilent) > grace, nil
 	})
 	return !process.Exited()
 }
@@ -226,7 +229,11 @@ func (m *Manager) resume(ctx context.Context) error {
 		return interrupted
 	}
 
-	survived := m.survives(ctx)
+	grace := stopRequestDelay
+	if j.NeedsStart {
+		grace = slowStopDelay
+	}
+	survived := m.survives(ctx, grace)
 	if err := ctx.Err(); err != nil {
 		return err
 	}
