@@ -113,8 +113,8 @@ func (r *Reconciler) PrepareShutdown(ctx context.Context, handOver bool) model.S
 	return model.ShutdownResult{Switchover: switchover}
 }
 
-// handOverForShutdown succeeds if a quorum has confirmed that this node is a replica, and no pause is in effect. It
-// returns the switchover if one was needed for that.
+// handOverForShutdown succeeds if a quorum has confirmed that this node is a replica, and the cluster is not paused.
+// It returns the switchover if one was needed for that.
 func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model.SwitchoverResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, shutdownStartTimeout)
 	defer cancel()
@@ -124,10 +124,14 @@ func (r *Reconciler) handOverForShutdown(ctx context.Context) (switchover *model
 		if recordErr != nil {
 			return nil, recordErr
 		}
-		if pause, paused := pauseOf(r.opts.Consensus.State().Pauses, r.opts.Node); paused {
-			return nil, errors.New("resilver is paused by " + pause.By)
+		isPrimary := record != nil && record.Node == r.opts.Node
+		for _, pause := range r.opts.Consensus.State().Pauses {
+			// A replica is often paused for the maintenance that stops it, and commits must not wait for it then.
+			if pause.Node == "" || isPrimary && pause.Node == r.opts.Node {
+				return nil, errors.New("resilver is paused by " + pause.By)
+			}
 		}
-		if record == nil || record.Node != r.opts.Node {
+		if !isPrimary {
 			return nil, nil
 		}
 

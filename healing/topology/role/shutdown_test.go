@@ -53,6 +53,20 @@ func TestShutdownKeepsWritesRunning(t *testing.T) {
 	}
 }
 
+func TestShutdownOfAPausedReplicaKeepsWritesRunning(t *testing.T) {
+	inLeased(t, setting{mode: state.SemiSyncAuto, arbiter: true}, func(w *world) {
+		w.with(func() { w.pauses = []model.Pause{{Node: "db2", By: "ann"}} })
+
+		var stop sync.WaitGroup
+		stop.Go(func() { w.shutDown(w.nodes[1], time.Minute) })
+		downtime := w.longestWriteDowntime(2 * time.Minute)
+		stop.Wait()
+		if downtime > 2*time.Second {
+			t.Errorf("the write downtime was %s", downtime)
+		}
+	})
+}
+
 func TestShutdownChoosesAFitReplica(t *testing.T) {
 	for name, unfit := range map[string]func(*world, *node){
 		"paused":   func(w *world, n *node) { w.with(func() { w.pauses = []model.Pause{{Node: n.name, By: "ann"}} }) },
@@ -80,6 +94,7 @@ func TestShutdownWithoutSwitchover(t *testing.T) {
 
 	for reason, prevent := range map[string]func(*world){
 		"paused by ann": func(w *world) { w.pauses = []model.Pause{{By: "ann"}} },
+		"paused by bob": func(w *world) { w.pauses = []model.Pause{{Node: "db1", By: "bob"}} },
 		"quorum":        replicas(func(n *node) { n.killSidecar(time.Minute) }),
 		"db3":           replicas(func(n *node) { n.killServer(time.Minute) }),
 		"rebuild lease": func(w *world) { w.lease = &model.LeaseInfo{Holder: "db3"} },
