@@ -40,6 +40,7 @@ type fakeCluster struct {
 	position int
 	stopped  bool
 	broken   bool   // the SQL thread is observed as stopped
+	noSource bool   // replication is observed as not configured
 	dark     string // a node that does not answer
 	silent   bool   // the primary says nothing of a table
 	unread   bool   // it cannot be read there
@@ -154,6 +155,9 @@ func (m *fakeCluster) Observe(context.Context) state.Observation {
 	obs := modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
 	if m.broken {
 		obs.Sources[0].Applier.Running = state.ThreadStopped
+	}
+	if m.noSource {
+		obs.Sources = nil
 	}
 	return obs
 }

@@ -1,13 +1,32 @@
 package scan
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
+
+const (
+	probeWait         = 5 * time.Second
+	probePollInterval = 100 * time.Millisecond
+)
+
+// awaitProbe waits briefly until the node's role, source and datadir are known. Right after a rebuild or a switchover,
+// the last probe may be from before replication was configured, which is no reason to refuse an operator's scan.
+func (s *Scanner) awaitProbe(ctx context.Context) {
+	_ = retry.Until(ctx, probeWait, probePollInterval, func() (bool, error) {
+		role := state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge)
+		obs := s.o.LastObservation()
+		knownReplica := role.Primary != "" && obs.Source() != nil && s.o.DataID() != ""
+		return knownReplica || role.Role == state.RolePrimary, nil
+	})
+}
 
 // off says why this node's rows are not compared, for as long as it is as it is; empty: they
 // are, if anything asks for it.
@@ -16,6 +35,8 @@ func (s *Scanner) off() string {
 	switch is := state.FromObservation(obs); {
 	case state.RoleOf(s.o.Cluster.View(), s.o.Node, s.o.MaxReportAge).Role == state.RolePrimary:
 		return s.o.Node + " is the primary; only replicas are scanned"
+	case !obs.Reachable:
+		return "mysqld on " + s.o.Node + " does not respond"
 	case obs.Source() == nil:
 		return s.o.Node + " is not a replica with exactly one source"
 	case is.Has(state.Filtered):

@@ -50,6 +50,7 @@ func (r *request) names(t model.TableName) bool {
 // Begin has tables compared at once, all where none is named, and rows removed that only this
 // replica has where that is wanted. Who asks for a table has ended what wrote to it here.
 func (s *Scanner) Begin(ctx context.Context, tables []model.TableName, removes bool, by string) error {
+	s.awaitProbe(ctx)
 	if off := s.off(); off != "" {
 		return &Refusal{off, "run `resilver status` to list the replicas, then run the scan on one of them"}
 	}
