@@ -346,7 +346,7 @@ func interruptRestarts(r *incidentRun) {
 
 func interruptCommandRestarts(r *incidentRun) {
 	defer r.watchServers(r.db1, r.db3)()
-	_, stop, _ := useForeignManager(r.t, r.Cluster, r.db2)
+	useForeignManager(r.t, r.Cluster, r.db2)
 	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
 
 	for _, c := range []struct {
@@ -370,11 +370,11 @@ func interruptCommandRestarts(r *incidentRun) {
 	r.awaitRestartable(r.db2)
 	r.command(r.db1, "restart", "db2")
 
-	interruptSlowStop(r, stop)
+	interruptSlowStop(r)
 }
 
 // interruptSlowStop kills the sidecar after the service manager has accepted a stop, which takes effect 20 s later.
-func interruptSlowStop(r *incidentRun, stop []string) {
+func interruptSlowStop(r *incidentRun) {
 	accepted := filepath.Join(filepath.Dir(r.db2.Socket), "stop-accepted")
 	acceptOnly, err := json.Marshal([]string{"/usr/bin/touch", accepted})
 	must(r.t, err)
@@ -391,7 +391,7 @@ func interruptSlowStop(r *incidentRun, stop []string) {
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
 	must(r.t, r.db2.StartSidecar())
 	r.pause(20 * time.Second)
-	command(r.t, stop)
+	must(r.t, r.db2.Signal(lab.Mysqld, syscall.SIGTERM))
 
 	if err := cli.Wait(); err != nil {
 		r.t.Fatalf("the restart was not completed: %v: %s", err, out)

@@ -195,11 +195,23 @@ func (m *Manager) replaceProcess(ctx context.Context, process *service.Process) 
 
 // start follows a stop request. It also lifts an older supervisor's hold if mysqld still runs.
 func (m *Manager) start(ctx context.Context) error {
+	if m.current().Process.Exited() {
+		m.awaitStopNoticed(ctx)
+	}
 	if err := m.opts.Instance.Service.Start(ctx); err != nil {
 		return err
 	}
 	m.note(func(j *job) { j.NeedsStart = false })
 	return nil
+}
+
+// awaitStopNoticed waits until the service manager no longer reports the old process as running, because a start does
+// nothing until then. It also returns if another mysqld already answers.
+func (m *Manager) awaitStopNoticed(ctx context.Context) {
+	_ = retry.Until(ctx, slowStopDelay, pollInterval, func() (bool, error) {
+		status, err := m.opts.Instance.Service.Status(ctx)
+		return err != nil || !status.Running || m.opts.Server.Observe(ctx).Reachable, nil
+	})
 }
 
 // survives finds out whether a stop request has reached the old process. It returns false once the process has
