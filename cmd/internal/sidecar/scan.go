@@ -3,11 +3,13 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"time"
 
 	"resilver/config"
 	"resilver/healing/rows/scan"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/sys/retry"
 )
 
 // buildScan builds what compares this node's rows with the primary's.
@@ -36,6 +38,7 @@ func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) 
 		d.scanner.Stop()
 		return d.scanner.Status(), nil
 	}
+	d.awaitCurrentDataID(ctx)
 	err := d.scanner.Begin(ctx, r.Tables, r.RemoveExtra, by)
 	if no, refused := errors.AsType[*scan.Refusal](err); refused {
 		return model.ScanStatus{}, admin.Refuse([]model.Guard{{ID: "scan", Verdict: model.Fail, Reason: no.Reason, Hint: no.Hint}})
@@ -45,4 +48,14 @@ func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) 
 	}
 	d.o.Logger.Info("manual scan requested", "by", by, "tables", len(r.Tables), "remove_surplus", r.RemoveExtra)
 	return d.scanner.Status(), nil
+}
+
+// awaitCurrentDataID waits briefly until the data of a rebuild that has just finished is identified. The results of an
+// earlier scan would be attributed to the old data, and discarded.
+func (s *Sidecar) awaitCurrentDataID(ctx context.Context) {
+	const timeout, pollInterval = 3 * time.Second, 100 * time.Millisecond
+	_ = retry.Until(ctx, timeout, pollInterval, func() (bool, error) {
+		last, err := s.recorder.LastSeen()
+		return err != nil || last.DataID() == s.historyLoss.DataID(), err
+	})
 }
