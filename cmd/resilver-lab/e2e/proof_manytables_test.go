@@ -22,7 +22,10 @@ func TestManyTables(t *testing.T) {
 		tables = n
 	}
 	onEngines(t, func(t *testing.T, engine string) {
-		c := upOn(t, engine, map[string]string{"policy.broken_for": "1h", "policy.systemic_window": "2h"}) // no automatic rebuild
+		c := upOn(t, engine, map[string]string{
+			"policy.broken_for": "1h", "policy.systemic_window": "2h", // no automatic rebuild
+			"repair.max_rows": "1000", // so that resilver's account may read the tables
+		})
 		primary, replica := c.Node(1), c.Node(2)
 		createUnlogged(t, primary, engine, tables)
 
