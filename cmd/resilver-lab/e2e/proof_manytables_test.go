@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strconv"
@@ -38,8 +39,13 @@ func TestManyTables(t *testing.T) {
 			t.Fatalf("outcome %s, schema check %v: %s", record.Outcome, record.SchemaCheck, record.Error)
 		}
 
+		// An idle machine needs about 2 ms for a table, which exceeds the lab's default deadline for a command.
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second+time.Duration(tables)*10*time.Millisecond)
+		defer cancel()
+		began := time.Now()
 		var scan model.ScanStatus
-		must(t, replica.Ask(t.Context(), &scan, "scan"))
+		must(t, replica.Ask(ctx, &scan, "scan"))
+		t.Logf("the scan took %s", time.Since(began).Round(time.Second))
 		if scan.Tables < tables || scan.VerifiedAt.IsZero() {
 			t.Errorf("the scan verified %d of %d tables; least recently: %s", scan.Tables, tables, scan.Oldest)
 		}
