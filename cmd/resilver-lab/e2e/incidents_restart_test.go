@@ -249,9 +249,19 @@ func (r *incidentRun) awaitRestartPhase(n *lab.Node, want model.RestartPhase) {
 // awaitRestartable waits until all safety checks for a restart of the node pass.
 func (r *incidentRun) awaitRestartable(n *lab.Node) {
 	r.t.Helper()
+	r.awaitRestartChecks(n.Name)
+}
+
+// awaitRestartChecks does so for an argument of `resilver restart`: a node's name, or --all.
+func (r *incidentRun) awaitRestartChecks(target string) {
+	r.t.Helper()
 	must(r.t, lab.Poll(r.ctx, time.Minute, time.Second, "the safety checks to pass", func(context.Context) (bool, string) {
-		out := r.command(r.db1, "restart", n.Name, "--plan")
-		return !strings.Contains(out, "FAIL"), out
+		out := r.command(r.db1, "restart", target, "--plan")
+		refused := strings.Contains(out, "FAIL")
+		if refused {
+			r.t.Logf("restart %s is not possible yet: %s", target, out)
+		}
+		return !refused, out
 	}))
 }
 
@@ -269,6 +279,7 @@ func (r *incidentRun) gateAt(n *lab.Node, point string) (gate string) {
 func cancelRestart(r *incidentRun) {
 	defer r.watchServers(r.db2)()
 	gate := r.gateAt(r.db2, "restart.drained")
+	r.awaitRestartChecks("--all")
 	cli, out := r.startRestart("--all")
 	reached(r.t, gate)
 	r.command(r.db2, "cancel")
@@ -308,6 +319,7 @@ func interruptRestarts(r *incidentRun) {
 	// The node that has begun finishes without the CLI.
 	gate := r.gateAt(r.db2, "restart.drained")
 	before := r.db2.PID(lab.Mysqld)
+	r.awaitRestartChecks("--all")
 	cli, out := r.startRestart("--all")
 	reached(r.t, gate)
 	response, err := httpGet(r.ctx, r.db2, "/replica")
