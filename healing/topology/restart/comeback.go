@@ -57,7 +57,7 @@ func (m *Manager) awaitServer(ctx context.Context, grace time.Duration) error {
 		return false, errors.New("it does not respond: " + obs.Err)
 	})
 	if errors.Is(err, errCancelled) {
-		hint := "wait until mysqld on " + m.opts.Node + " has started, and run `resilver doctor`: replication and semi-sync start only as its option files say"
+		hint := "wait until mysqld on " + m.opts.Node + " has started, run `START REPLICA` there if replication is stopped, and check semi-sync with `resilver doctor`"
 		return hintedError{fmt.Errorf("%w while mysqld was starting", err), hint}
 	}
 	if err != nil {
