@@ -1,8 +1,9 @@
 package gossip
 
 import (
-	"net"
 	"testing"
+
+	"resilver/watchdog/sys/testport"
 )
 
 // TestReach: both ways to a sidecar that answers, and none to where nobody does
@@ -16,12 +17,7 @@ func TestReach(t *testing.T) {
 			}
 		}
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = l.Close()
-	for _, way := range a.CheckPorts(t.Context(), "db3", l.Addr().String()) {
+	for _, way := range a.CheckPorts(t.Context(), "db3", testport.Address(t)) {
 		if way.Err == "" || way.Connected {
 			t.Errorf("to nobody: %+v", way)
 		}

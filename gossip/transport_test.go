@@ -16,6 +16,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 )
 
 // label is what all begins with that is sent to the tests' cluster.
@@ -87,7 +88,7 @@ func TestOwnWordsSentBack(t *testing.T) {
 	_, _ = conn.Write(slices.Concat(label, answer))
 	_, _ = io.ReadAll(conn)
 
-	impostor, err := net.Listen("tcp", "127.0.0.1:0")
+	impostor, err := net.Listen("tcp", testport.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

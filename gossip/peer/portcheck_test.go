@@ -3,13 +3,13 @@ package peer
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"testing"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 )
 
 // TestCheckup: a node answers another that checks the way to it, and one of an
@@ -49,12 +49,7 @@ func TestReach(t *testing.T) {
 	if way := a.Client().CheckPort(ctx, "db3", b.Address()); way.Err == "" || !way.Connected {
 		t.Errorf("another node answers: %+v", way)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = l.Close()
-	if way := a.Client().CheckPort(ctx, "db2", l.Addr().String()); way.Err == "" || way.Connected {
+	if way := a.Client().CheckPort(ctx, "db2", testport.Address(t)); way.Err == "" || way.Connected {
 		t.Errorf("nobody listens: %+v", way)
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"resilver/config/quote"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -210,12 +211,12 @@ func (n *node) place() error {
 			return err
 		}
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := testport.Reserve()
 	if err != nil {
 		return err
 	}
-	n.port = l.Addr().(*net.TCPAddr).Port
-	return l.Close()
+	n.port = port
+	return nil
 }
 
 // open prepares sessions as root, and as the sidecar's account.

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/sys/testport"
 )
 
 // login tries an account; says is what a refusal must say, "" for a success,
@@ -173,7 +174,7 @@ func (p *pair) inTurn(t *testing.T, good SourceConfig) {
 
 // unreachable: what does not answer says nothing, and costs seconds at most.
 func (p *pair) unreachable(t *testing.T, c SourceConfig) {
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
+	closed, err := net.Listen("tcp", testport.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/sys/testport"
 )
 
 // readingSidecar takes a file in while it runs where that is all that changed.
@@ -63,7 +64,8 @@ func TestReload(t *testing.T) {
 func TestPortOfTheNextSidecar(t *testing.T) {
 	m := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
 	defer m.close()
-	first, err := m.listen("127.0.0.1:0")
+	address := testport.Address(t)
+	first, err := m.listen(address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,8 +75,8 @@ func TestPortOfTheNextSidecar(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = asks.Close() }()
-	m.keep("127.0.0.1:0")
-	second, err := m.listen("127.0.0.1:0")
+	m.keep(address)
+	second, err := m.listen(address)
 	if err != nil {
 		t.Fatal(err)
 	}

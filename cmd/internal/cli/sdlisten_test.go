@@ -5,12 +5,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"resilver/watchdog/sys/testport"
 )
 
 // TestPortIsKept: the service manager is given the port, under a name by which the next
@@ -24,7 +25,7 @@ func TestPortIsKept(t *testing.T) {
 	defer systemd.Close() //nolint:errcheck // of the test
 	t.Setenv("NOTIFY_SOCKET", path)
 	m := sdNotifier{logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug}))}
-	address := "127.0.0.1:" + strconv.Itoa(freePort(t))
+	address := testport.Address(t)
 	first, err := m.listen(address)
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +72,7 @@ func TestPortIsKept(t *testing.T) {
 func TestPortOfAnotherConfigurationIsLeft(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	before := &sdNotifier{logger: slog.New(slog.DiscardHandler)}
-	old, err := before.listen("127.0.0.1:" + strconv.Itoa(freePort(t)))
+	old, err := before.listen(testport.Address(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,14 +114,4 @@ func received(t *testing.T, from *net.UnixConn) (text string, fd int) {
 		t.Fatalf("%d descriptors: %v", len(fds), err)
 	}
 	return string(buf[:n]), fds[0]
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close() //nolint:errcheck // it was only asked for its port
-	return l.Addr().(*net.TCPAddr).Port
 }

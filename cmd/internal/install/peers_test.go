@@ -17,6 +17,7 @@ import (
 	"resilver/gossip/peer/peertest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 )
 
 // guests is a cluster in which nobody is a member yet.
@@ -33,7 +34,7 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 		t.Fatal(err)
 	}
 	nodes := []bundle.Node{{Name: "db1", Address: "127.0.0.1"}, {Name: "db2", Address: "127.0.0.2"}}
-	number := "0"
+	number := testport.Port(t)
 	files := func(node string) peer.Options {
 		return peer.Options{Cluster: "orders", Node: node, Logger: slog.New(slog.DiscardHandler), Nodes: func() map[string]string { return nil },
 			CAFile: filepath.Join(dir, peer.CACertFile), CertFile: filepath.Join(dir, node+".crt"), KeyFile: filepath.Join(dir, node+".key")}
@@ -43,7 +44,7 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 			t.Fatal(err)
 		}
 		o := files(n.Name)
-		o.Address = net.JoinHostPort(n.Address, number)
+		o.Address = net.JoinHostPort(n.Address, strconv.Itoa(number))
 		port, err := peer.Listen(o)
 		if err != nil {
 			t.Fatal(err)
@@ -51,13 +52,12 @@ func sidecars(t *testing.T, membership peer.Membership, h peer.Handlers) (*confi
 		t.Cleanup(func() { _ = port.Close() })
 		port.SetMembership(membership)
 		port.Handle(h)
-		_, number, _ = net.SplitHostPort(port.Address())
 	}
 	cfg := &config.Config{}
 	cfg.Node.Name, cfg.Cluster.Name, cfg.Cluster.Advertise = "db1", "orders", "127.0.0.1"
 	o := files("db1")
 	cfg.Cluster.TLS.CA, cfg.Cluster.TLS.Cert, cfg.Cluster.TLS.Key = o.CAFile, o.CertFile, o.KeyFile
-	cfg.Cluster.PeerPort, _ = strconv.Atoi(number)
+	cfg.Cluster.PeerPort = number
 	return cfg, nodes
 }
 

@@ -23,6 +23,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -45,24 +46,14 @@ func alone(t *testing.T) *config.Config {
 	cfg := config.Default()
 	cfg.Node.Name = "db1"
 	cfg.Cluster.Name, cfg.Cluster.Bind = "test", "127.0.0.1"
-	cfg.Cluster.GossipPort, cfg.Cluster.PeerPort = freePort(t), freePort(t)
+	cfg.Cluster.GossipPort, cfg.Cluster.PeerPort = testport.Port(t), testport.Port(t)
 	cfg.Cluster.Join = []string{net.JoinHostPort("127.0.0.1", strconv.Itoa(cfg.Cluster.GossipPort))}
 	cfg.Cluster.TLS = config.TLS{CA: filepath.Join(dir, "ca.crt"), Cert: filepath.Join(dir, "db1.crt"), Key: filepath.Join(dir, "db1.key")}
 	cfg.MySQL.Socket = filepath.Join(dir, "no-mysqld.sock")
-	cfg.HTTP.Listen = net.JoinHostPort("127.0.0.1", strconv.Itoa(freePort(t)))
+	cfg.HTTP.Listen = testport.Address(t)
 	cfg.Admin.Socket = filepath.Join(dir, "admin", "resilver.sock")
 	cfg.StateDir = filepath.Join(dir, "state")
 	return cfg
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 // TestEveryServiceKindIsBuilt: a kind that the configuration takes is one that

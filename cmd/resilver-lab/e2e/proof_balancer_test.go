@@ -17,6 +17,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/sys/testport"
 )
 
 // TestReadsGoOnThroughABalancer: HAProxy, with the file that we offer, takes a replica
@@ -106,22 +107,13 @@ func checked(t *testing.T, n *lab.Node, path string, code int, words string) {
 // and serves reads.
 func balancer(t *testing.T, c *lab.Cluster) (writes, reads string) {
 	t.Helper()
-	writes, reads = free(t), free(t)
+	writes, reads = testport.Address(t), testport.Address(t)
 	places := []string{"127.0.0.1:3306", writes, "127.0.0.1:3307", reads}
 	for i, n := range c.Nodes {
 		places = append(places, fmt.Sprintf("10.0.0.%d:3306", 11+i), fmt.Sprintf("%s:%d", n.Address, n.Port))
 	}
 	runBalancer(t, places, nil)
 	return writes, reads
-}
-
-// free is an address that nobody listens on.
-func free(t *testing.T) string {
-	t.Helper()
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	must(t, err)
-	defer l.Close() //nolint:errcheck // it was only asked for its port
-	return l.Addr().String()
 }
 
 // reader is a client that reads all the time, each time by a connection of its own.

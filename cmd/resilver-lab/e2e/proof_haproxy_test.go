@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/sys/testport"
 )
 
 // TestBalancerFile: with the file that we offer, HAProxy sends writes to the one node
@@ -27,7 +28,7 @@ func TestBalancerFile(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var primary atomic.Int32
 			primary.Store(2)
-			places := []string{"127.0.0.1:3306", free(t), "127.0.0.1:3307", free(t)}
+			places := []string{"127.0.0.1:3306", testport.Address(t), "127.0.0.1:3307", testport.Address(t)}
 			writes := places[1]
 			for i := range 3 {
 				places = append(places, fmt.Sprintf("10.0.0.%d:3306", 11+i), fakeNode(t, i+1, &primary, settings != nil))

@@ -24,6 +24,7 @@ import (
 
 	"resilver/healing/clone/donor"
 	"resilver/healing/node/sandbox"
+	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -180,7 +181,7 @@ func asOwner(t *testing.T, cmd *exec.Cmd) {
 func newLive(t *testing.T, options ...string) *live {
 	t.Helper()
 	bin, libs := mysqld(t)
-	s := &live{t: t, dir: place(t), port: freePort(t), prefix: []string{bin}, root: "root"}
+	s := &live{t: t, dir: place(t), port: testport.Port(t), prefix: []string{bin}, root: "root"}
 	s.data, s.socket, s.optFile = s.dir+"/data", s.dir+"/mysqld.sock", s.dir+"/my.cnf"
 	cp := exec.Command("cp", "-a", template(t), s.data)
 	if out, err := cp.CombinedOutput(); err != nil {
@@ -198,16 +199,6 @@ func newLive(t *testing.T, options ...string) *live {
 	}
 	s.args = []string{"--defaults-file=" + s.optFile}
 	return s
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = l.Close() }()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 // start boots the server and waits until it answers.

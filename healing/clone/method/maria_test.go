@@ -25,6 +25,7 @@ import (
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/sandbox"
 	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -101,7 +102,7 @@ func newMaria(t *testing.T, options ...string) *live {
 func mariaOn(t *testing.T, data string, options ...string) *live {
 	t.Helper()
 	bin, base := mariaBin(t)
-	s := &live{t: t, dir: place(t), port: freePort(t), prefix: []string{filepath.Join(bin, "mariadbd")}, root: me(t)}
+	s := &live{t: t, dir: place(t), port: testport.Port(t), prefix: []string{filepath.Join(bin, "mariadbd")}, root: me(t)}
 	s.data, s.socket, s.optFile = data, s.dir+"/mysqld.sock", s.dir+"/my.cnf"
 	if data == "" {
 		s.data = s.dir + "/data"

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/testport"
 )
 
 // TestASilentPrimaryIsAsked: a server that refuses whoever asks lives, also one that is full; one
 // that does not listen is dead.
 func TestASilentPrimaryIsAsked(t *testing.T) {
 	for _, refusal := range []string{"\xff\x6a\x04Host is not allowed to connect", "\xff\x10\x04Too many connections"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", testport.Address(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -42,12 +43,7 @@ func TestASilentPrimaryIsAsked(t *testing.T) {
 
 // db1's sidecar is down, and someone has made db2 writable. Only a node that can reach db1 may conclude that it is dead.
 func TestArbiterLeavesAnExternalPromotionToADataNode(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closedPort := l.Addr().String()
-	_ = l.Close()
+	closedPort := testport.Address(t)
 
 	view := func() state.View {
 		return state.View{Primary: &state.PrimaryRecord{Node: "db1", ServerUUID: "db1"}, Nodes: map[string]state.NodeView{
