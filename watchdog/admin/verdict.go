@@ -131,12 +131,12 @@ func (n *NodeStatus) problem() string {
 	switch {
 	case n.Health == state.HealthRebuilding:
 		return "is being rebuilt"
+	case is.Has(state.SidecarUnreachable): // the other conditions are those of its last report
+		return "is unreachable"
 	case is.Has(state.Restarting):
 		return "is restarting"
 	case n.Health == state.HealthCatchingUp:
 		return "is catching up"
-	case is.Has(state.SidecarUnreachable):
-		return "is unreachable"
 	case is.Has(state.Starting), is.Has(state.NoData):
 		return "is starting"
 	case is.Is(state.Dead):

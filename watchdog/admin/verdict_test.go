@@ -27,6 +27,10 @@ func TestVerdict(t *testing.T) {
 		"circuit breaker":          {func(s *Status) { s.Breaker.Open = true }, ClusterDegraded},
 		"paused":                   {func(s *Status) { s.Pauses = []model.Pause{{}} }, ClusterDegraded},
 		"may have lost data":       {func(s *Status) { s.RecentFailovers = []RecentFailover{{NeedsAck: true}} }, ClusterDegraded},
+		"db2 is unreachable": {func(s *Status) {
+			last := state.Report{Conditions: []state.Condition{{ID: state.Restarting}}}.AsUnreachable()
+			s.Nodes[1].Health, s.Nodes[1].Conditions = last.Health, last.Conditions
+		}, ClusterDegraded},
 	} {
 		s := Status{Node: "db1", Quorum: true, Writes: &state.Writes{Node: "db1"}, Nodes: []NodeStatus{
 			{Name: "db1", Role: state.RolePrimary, Health: state.HealthHealthy},

@@ -78,6 +78,10 @@ func TestProblems(t *testing.T) {
 		}, []string{"writes-unprotected"}},
 		"no automatic failover": {func(s *Snapshot) { s.Status.SemiSync = &admin.SemiSync{State: admin.SemiSyncInactive} }, nil},
 		"restarting":            {fault(1, state.Restarting), nil},
+		"host dies during a restart": {func(s *Snapshot) {
+			fault(1, state.SidecarUnreachable)(s)
+			s.Status.Nodes[1].Conditions = append(s.Status.Nodes[1].Conditions, state.Condition{ID: state.Restarting})
+		}, []string{"node-problem:db2"}},
 		"arbiters": {func(s *Snapshot) {
 			s.Raft.Members = append([]string{"up", "down"}, nodeNames...)
 			s.Status.Arbiters = []admin.ArbiterStatus{{Name: "up", Health: state.HealthHealthy}, {Name: "down"}}

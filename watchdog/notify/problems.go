@@ -193,9 +193,10 @@ func nodeProblem(s Snapshot, name string) (Problem, bool) {
 		return p, false
 	}
 
-	// A pause announces maintenance. A rebuild or restart reports its own outcome.
+	// A pause announces maintenance. A rebuild or restart reports its own outcome, unless its sidecar has died.
 	is := state.State{Conditions: n.Conditions}
-	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || is.Has(state.Restarting) {
+	restarting := is.Has(state.Restarting) && !is.Has(state.SidecarUnreachable)
+	if s.Raft.PausedOn(name) || n.Health == state.HealthRebuilding || restarting {
 		p.Undecided = true
 		return p, true
 	}
