@@ -126,6 +126,9 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 	if obs.Reachable {
 		m.uptime.addTo(&r, r.Time.Time)
 		r.SemiSync = semiSyncReport(s, &obs)
+	} else {
+		// A failed probe is no evidence that semi-sync has recovered.
+		r.SemiSync.FellBackToAsync = last.Writable() && last.SemiSync.FellBackToAsync
 	}
 	if src := lastKnown.Source(); src != nil {
 		r.SourceAddress = src.Address()

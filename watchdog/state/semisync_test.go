@@ -45,6 +45,16 @@ func TestSemiSyncWaitIsRaisedAfterThreeSeconds(t *testing.T) {
 	}
 }
 
+func TestFailedProbeKeepsTheFallbackToAsync(t *testing.T) {
+	for _, fellBack := range []bool{true, false} {
+		last := Observation{Reachable: true, SemiSync: SemiSync{On: true, FellBackToAsync: fellBack}}
+		report := new(Memory).Report(State{Role: RolePrimary}, nil, Observation{Failure: FailureHung}, last, time.Now())
+		if report.SemiSync.FellBackToAsync != fellBack {
+			t.Errorf("the last successful probe saw FellBackToAsync=%t, but the report has %+v", fellBack, report.SemiSync)
+		}
+	}
+}
+
 // blockedCluster is a primary db1 whose commits wait, and db2 as it reports an observation.
 func blockedCluster(flavor string, change func(db2 *Observation)) View {
 	running := ThreadStatus{Running: ThreadRunning}
