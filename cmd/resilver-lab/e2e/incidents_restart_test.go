@@ -382,12 +382,15 @@ func interruptCommandRestarts(r *incidentRun) {
 	r.awaitRestartable(r.db2)
 	r.command(r.db1, "restart", "db2")
 
-	interruptSlowStop(r)
+	interruptSlowStop(r, false)
+	interruptSlowStop(r, true)
 }
 
 // interruptSlowStop kills the sidecar after the service manager has accepted a stop, which takes effect 20 s later.
-func interruptSlowStop(r *incidentRun) {
+// mysqld must be started again, even if the operator cancels the restart meanwhile.
+func interruptSlowStop(r *incidentRun, cancel bool) {
 	accepted := filepath.Join(filepath.Dir(r.db2.Socket), "stop-accepted")
+	must(r.t, os.RemoveAll(accepted))
 	acceptOnly, err := json.Marshal([]string{"/usr/bin/touch", accepted})
 	must(r.t, err)
 	must(r.t, r.db2.Set(map[string]string{"mysql.service.stop": string(acceptOnly)}))
@@ -402,12 +405,17 @@ func interruptSlowStop(r *incidentRun) {
 	}))
 	must(r.t, r.db2.Kill(r.ctx, lab.Sidecar))
 	must(r.t, r.db2.StartSidecar())
-	r.pause(20 * time.Second)
+	r.pause(10 * time.Second)
+	if cancel {
+		r.command(r.db2, "cancel")
+	}
+	r.pause(10 * time.Second)
 	must(r.t, r.db2.Signal(lab.Mysqld, syscall.SIGTERM))
 
-	if err := cli.Wait(); err != nil {
+	if err := cli.Wait(); err != nil && !cancel {
 		r.t.Fatalf("the restart was not completed: %v: %s", err, out)
 	}
+	must(r.t, r.db2.WaitReplicating(r.ctx, time.Minute))
 }
 
 // failOverAmidRestart has the only replica promoted while it holds the lease for its restart.

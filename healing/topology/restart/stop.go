@@ -215,7 +215,8 @@ func (m *Manager) awaitStopNoticed(ctx context.Context) {
 }
 
 // survives finds out whether a stop request has reached the old process. It returns false once the process has
-// exited, and true if it keeps answering for grace, or has not exited within processTimeout.
+// exited, and true if it keeps answering for grace, or has not exited within processTimeout. Cancelling the restart
+// does not shorten the wait, because it does not withdraw the stop request.
 func (m *Manager) survives(ctx context.Context, grace time.Duration) bool {
 	process := m.current().Process
 	lastSilent := time.Now()
@@ -224,7 +225,7 @@ func (m *Manager) survives(ctx context.Context, grace time.Duration) bool {
 		if !m.opts.Server.Observe(ctx).Reachable {
 			lastSilent = time.Now()
 		}
-		if m.checkMayWait() != nil {
+		if m.checkRoleUnchanged() != nil {
 			grace = stopRequestDelay // a failover may need this replica's I/O thread
 		}
 		return process.Exited() || time.Since(lastSilent) > grace, nil
