@@ -1225,8 +1225,8 @@ var (
 		id:      "restart-failed",
 		reason:  sameAsID,
 		traits:  blocksRemedies,
-		message: "mysqld did not start again after `resilver restart`",
-		hint:    "find the cause in mysqld's error log on {self}, correct its option files, and start mysqld",
+		message: "mysqld has not responded since `resilver restart`",
+		hint:    "read mysqld's error log on {self}; unless it is still starting, correct its option files and start it",
 	})
 	// A restarting replica may still be promoted: it can be the only candidate of a failover.
 	Restarting = register(conditionSpec{
