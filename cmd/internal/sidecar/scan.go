@@ -53,7 +53,8 @@ func (d *daemon) BeginScan(ctx context.Context, r admin.ScanRequest, by string) 
 // awaitCurrentDataID waits briefly until the data of a rebuild that has just finished is identified. The results of an
 // earlier scan would be attributed to the old data, and discarded.
 func (s *Sidecar) awaitCurrentDataID(ctx context.Context) {
-	const timeout, pollInterval = 3 * time.Second, 100 * time.Millisecond
+	const pollInterval = 100 * time.Millisecond
+	timeout := s.cfg.Probe.Interval + 2*time.Second // the data is identified once per probe interval
 	_ = retry.Until(ctx, timeout, pollInterval, func() (bool, error) {
 		last, err := s.recorder.LastSeen()
 		return err != nil || last.DataID() == s.historyLoss.DataID(), err
