@@ -77,7 +77,8 @@ func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
 		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
-		busyIncidents, partialIncidents, drainIncidents, restartIncidents, shutdownIncidents, virtualIPIncidents(), arbiterIncidents())
+		busyIncidents, partialIncidents, drainIncidents, restartIncidents, shutdownIncidents, virtualIPIncidents(), arbiterIncidents(),
+		restoreIncidents, guaranteeIncidents, readinessIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}

@@ -1,0 +1,5 @@
+//go:build proof
+
+package e2e
+
+var guaranteeIncidents []incident
