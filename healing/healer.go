@@ -17,6 +17,7 @@ import (
 
 // Healer runs the rebuilds of this node, one at a time.
 type Healer struct {
+	logins  preflight.LoginLimiter
 	opts    rebuild.Options
 	checker *preflight.Checker
 
@@ -310,3 +311,9 @@ func (h *Healer) Close(requested bool) {
 	h.stop(cause)
 	h.jobs.Wait()
 }
+
+// RepeatedLoginCheck returns the test of replication logins for a loop.
+func (h *Healer) RepeatedLoginCheck() preflight.LoginCheck { return h.logins.Check(&h.opts.Options) }
+
+// ManualLoginCheck returns the test of replication logins for an operator.
+func (h *Healer) ManualLoginCheck() preflight.LoginCheck { return h.logins.CheckNow(&h.opts.Options) }

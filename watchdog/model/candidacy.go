@@ -14,6 +14,8 @@ type Candidacy struct {
 	Skipped SkippedPosition `json:"skipped,omitzero"`
 	// Stopping means that the service manager is about to stop this node's mysqld.
 	Stopping bool `json:"stopping,omitempty"`
+	// Logins holds, by replica, the outcome of this node's last test login to it. Only a [FailoverStatus] has it.
+	Logins map[string]LoginOutcome `json:"logins,omitempty"`
 }
 
 // SkippedPosition describes a MariaDB replica whose gtid_slave_pos claims transactions that it never applied. The
@@ -61,3 +63,6 @@ func (l Lock) Describe(node string) string {
 
 	return fmt.Sprintf("%s on %s holds a lock (%s)", holder, node, statement)
 }
+
+// Failed reports whether the login is known not to work.
+func (o LoginOutcome) Failed() bool { return o == LoginRefused || o == LoginUnreachable }

@@ -45,7 +45,9 @@ func (s *Sidecar) buildHealer() error {
 		Dataless: s.dataless, NeverAcknowledged: s.neverAcknowledged,
 	}
 	s.instance = facts.Instance
-	s.follower = facts.ReplicationLoginCheck
+	s.follower = func(ctx context.Context, self state.Observation, v state.View) func(*model.PeerState) model.LoginResult {
+		return s.healer.ManualLoginCheck()(ctx, self, v)
+	}
 	s.withCredentials, s.forgetErrant = facts.WithPassword, facts.ClearErrant
 	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"resilver/watchdog/admin"
@@ -19,18 +20,26 @@ const readinessInterval = 10 * time.Second
 
 // forecastFailover keeps s.readiness up to date until ctx ends.
 func (s *Sidecar) forecastFailover(ctx context.Context) error {
-	var madeAt time.Time
+	var logins sync.WaitGroup
+	defer logins.Wait()
+	logins.Go(func() { s.testCandidateLogins(ctx) })
+
+	var madeAt, changedAt time.Time
 	var madeFor string
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		s.metrics.setSemiSync(s.ownSemiSync())
 
-		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner.
+		// The witnesses learn of a change a moment after gossip does, so a refusal is checked sooner. So is a
+		// caution after a change, when the test logins may still be running.
 		interval := readinessInterval
-		if last := s.readiness.Load(); last != nil && !last.Ready {
+		settling := time.Since(changedAt) < readinessInterval
+		if last := s.readiness.Load(); last != nil && (!last.Ready || settling && last.Reason != "") {
 			interval /= 3
 		}
 		situation := s.rankingKey()
-		if situation == madeFor && time.Since(madeAt) < interval {
+		if situation != madeFor {
+			changedAt = time.Now()
+		} else if time.Since(madeAt) < interval {
 			continue
 		}
 

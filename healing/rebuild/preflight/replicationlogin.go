@@ -13,10 +13,19 @@ import (
 	"resilver/watchdog/state"
 )
 
+// LoginCheck is the type of [Options.ReplicationLoginCheck].
+type LoginCheck func(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.LoginResult
+
 // ReplicationLoginCheck returns what logs in at another node's server as this one's would if that became the
 // primary, by the choice of NextSource. It may be called side by side until ctx ends. No login is
 // spared: it is for an operator's question, not for a loop.
 func (o *Options) ReplicationLoginCheck(ctx context.Context, self state.Observation, v state.View) func(next *model.PeerState) model.LoginResult {
+	return o.loginCheck(ctx, self, v, func(*model.PeerState) loginTester { return o.Server })
+}
+
+func (o *Options) loginCheck(
+	ctx context.Context, self state.Observation, v state.View, testerFor func(*model.PeerState) loginTester,
+) func(next *model.PeerState) model.LoginResult {
 	if o.OtherNetwork(ctx, self, false) {
 		return func(*model.PeerState) model.LoginResult {
 			return model.LoginResult{Outcome: model.LoginUntested, Reason: "mysqld may be in a different network namespace from the sidecar"}
@@ -30,7 +39,9 @@ func (o *Options) ReplicationLoginCheck(ctx context.Context, self state.Observat
 		ask, _ := accounts.LoadOrStore(node, sync.OnceValues(func() (model.ReplicationAccount, error) { return o.Account(ctx, node) }))
 		return ask.(func() (model.ReplicationAccount, error))()
 	}
-	return func(next *model.PeerState) model.LoginResult { return once.tryToFollow(ctx, self, next, v) }
+	return func(next *model.PeerState) model.LoginResult {
+		return once.tryToFollow(ctx, self, next, v, testerFor(next))
+	}
 }
 
 // cachedSourceServer is a server whose source configuration stands.
@@ -43,8 +54,8 @@ func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, e
 	return s.source()
 }
 
-func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View) model.LoginResult {
-	by := &recordingLoginTester{by: o.Server}
+func (o *Options) tryToFollow(ctx context.Context, self state.Observation, next *model.PeerState, v state.View, tester loginTester) model.LoginResult {
+	by := &recordingLoginTester{by: tester}
 	_, err := o.nextSource(ctx, self, next, v, by)
 	// One account that is let in will do, and one that may be is no cause for alarm.
 	for _, outcome := range []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused} {

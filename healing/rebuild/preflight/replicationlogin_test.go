@@ -34,7 +34,7 @@ func TestTryToFollow(t *testing.T) {
 		o := &Options{Instance: mysqld.Instance{Server: server}, Account: func(context.Context, string) (model.ReplicationAccount, error) {
 			return model.ReplicationAccount{User: "peer", Password: c.stored}, nil
 		}}
-		got := o.tryToFollow(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view)
+		got := o.tryToFollow(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, next, view, o.Server)
 		if got.Outcome != c.want || got.User != c.user || (got.Reason == "") != (c.want == model.LoginOK) {
 			t.Errorf("%s: %+v", name, got)
 		}

@@ -97,6 +97,9 @@ type Candidate struct {
 	Complete bool
 	// SemiSyncReplicas are the nodes that would acknowledge its commits.
 	SemiSyncReplicas []string
+	// LoginFailed and LoginUntested name a node that cannot, or may not be able to, log in to it after a failover.
+	LoginFailed   Finding
+	LoginUntested Finding
 
 	// BetterLag is set if Advice refuses this replica only because another ranks higher. It is the lag
 	// of that other replica. A caller with a lower lag limit cannot use that one, and may use this one.

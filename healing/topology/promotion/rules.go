@@ -103,6 +103,11 @@ var rules = []rule{
 		severity: severities{Switchover: ignored, Failover: ranksLower, Advice: ignored},
 	},
 	{
+		guard:    "followers",
+		check:    (*planner).checkLogins,
+		severity: severities{Switchover: ignored, Failover: ranksLower, Advice: ignored},
+	},
+	{
 		guard:    "series",
 		check:    (*planner).checkSeries,
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},

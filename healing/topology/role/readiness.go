@@ -33,10 +33,19 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 		return nil, err
 	}
 
+	if len(plan.ranking) == 1 { // only this node would replicate from it, after rejoining
+		only := plan.ranking[0]
+		logins := *r.logins.Load()
+		only.NoteLogin(r.opts.Node, logins[only.Name])
+	}
+
 	readiness := plan.readiness()
 	if obstacle := r.SemiSyncObstacle(); obstacle != nil && readiness.Reason == "" {
 		readiness.Reason = state.OneLine("policy.semi_sync is not in effect, because " + obstacle.Reason)
 		readiness.Fix = "run `resilver doctor`"
+	}
+	for _, candidate := range plan.ranking.Best() {
+		readiness.Reason = cmp.Or(readiness.Reason, candidate.LoginUntested.Reason)
 	}
 	return readiness, nil
 }
@@ -51,6 +60,7 @@ func (p *failoverPlan) readiness() *state.Readiness {
 		p.forecastCandidate,
 		p.forecastNeedsOperator,
 		p.forecastCommits,
+		p.forecastLogins,
 	}
 	for _, check := range checks {
 		if found := check(); found.Reason != "" {
@@ -69,8 +79,15 @@ func (p *failoverPlan) readiness() *state.Readiness {
 	} else if len(candidate.Drawbacks) > 0 {
 		ready.Reason = candidate.Drawbacks[0].Reason
 		ready.Fix = candidate.Drawbacks[0].Fix
+	} else if other := p.ranking.First(eligibleWithoutLogin); other != nil {
+		ready.Reason = other.Name + " would be promoted if only it had the last commits, but " + other.LoginFailed.Reason
+		ready.Fix = other.LoginFailed.Fix
 	}
 	return ready
+}
+
+func eligibleWithoutLogin(replica *promotion.Candidate) bool {
+	return replica.Eligible() && replica.LoginFailed.Reason != ""
 }
 
 // acknowledgesOnly reports whether a replica acknowledges commits that no other replica could fetch from it.
@@ -220,4 +237,13 @@ func (p *failoverPlan) forecastCommits() promotion.Finding {
 		Reason: p.candidate + " would be promoted, but too few replicas would acknowledge its commits",
 		Fix:    "get another replica replicating and acknowledging; `resilver status` lists each replica's problem",
 	}
+}
+
+// forecastLogins fails if another node could not connect to the candidate, or log in to it.
+func (p *failoverPlan) forecastLogins() promotion.Finding {
+	found := p.ranking.ByName(p.candidate).LoginFailed
+	if found.Reason != "" {
+		found.Reason = p.candidate + " would be promoted, but " + found.Reason
+	}
+	return found
 }

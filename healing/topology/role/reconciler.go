@@ -37,6 +37,7 @@ type Reconciler struct {
 	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
 	history       primaryHistory
 	plannedStop   plannedStop
+	logins        atomic.Pointer[map[string]model.LoginOutcome] // from SetLogins; never nil
 
 	// Conditions reports those of the following that are not nil.
 	waitingFor        atomic.Pointer[state.Condition] // why the current task is not done
@@ -62,8 +63,12 @@ func New(opts Options) *Reconciler {
 	}
 	r.semiSync = r.newSemiSyncController()
 	r.savedSnapshot.Store(&opts.InitialState)
+	r.SetLogins(nil)
 	return r
 }
+
+// SetLogins sets [model.Candidacy.Logins]. The caller must not change the map afterwards.
+func (r *Reconciler) SetLogins(logins map[string]model.LoginOutcome) { r.logins.Store(&logins) }
 
 // WritableRestoredFor returns [PersistentState.WritableRestoredFor].
 func (r *Reconciler) WritableRestoredFor() time.Time {

@@ -1,0 +1,70 @@
+package preflight
+
+import (
+	"context"
+	"net"
+	"syscall"
+	"testing"
+	"time"
+
+	"resilver/config/secret"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+)
+
+type countingTester struct {
+	loginTester
+	err    error
+	logins int
+}
+
+func (c *countingTester) TryLogin(context.Context, mysql.SourceConfig) error {
+	c.logins++
+	return c.err
+}
+
+func TestOnlyHarmlessLoginsAreRepeated(t *testing.T) {
+	for err, want := range map[error]int{
+		nil: 100,
+		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}: 100,
+		mysql.ErrLoginRefused:                               1,
+		mysql.ErrLoginUntested:                              maxAbortedLogins,
+		context.DeadlineExceeded:                            maxAbortedLogins,
+	} {
+		var limiter LoginLimiter
+		server := &countingTester{err: err}
+		next := &model.PeerState{Observation: state.Observation{StartedAt: time.Now()}}
+		for range 100 {
+			_ = limiter.testerFor(next, server).TryLogin(t.Context(), mysql.SourceConfig{Password: secret.New("a")})
+		}
+		if server.logins != want {
+			t.Errorf("%v: %d logins, want %d", err, server.logins, want)
+		}
+	}
+}
+
+func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
+	var limiter LoginLimiter
+	var source mysql.SourceConfig
+	server := &countingTester{err: mysql.ErrLoginRefused}
+	next := &model.PeerState{Observation: state.Observation{StartedAt: time.Now(), Sources: []state.SourceStatus{{}}}}
+
+	for i, change := range []func(){
+		func() {},
+		func() { next.Observation.Sources[0].Lag.Known = true },
+		func() { source.Password = secret.New("new") },
+		func() { next.Observation.StartedAt = time.Now().Add(time.Hour) },
+		func() { limiter.forget(next.Report.Node) },
+	} {
+		change()
+		for range 5 {
+			if limiter.testerFor(next, server).TryLogin(t.Context(), source) == nil {
+				t.Fatal("the refusal is not reported")
+			}
+		}
+		if server.logins != i+1 {
+			t.Fatalf("%d logins after change %d", server.logins, i)
+		}
+	}
+}

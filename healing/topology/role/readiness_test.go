@@ -1,0 +1,56 @@
+package role
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// The modelled servers accept every login, so these results are out of date when the primary dies.
+func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
+	for name, c := range map[string]struct {
+		toDB2, toDB3 model.LoginOutcome
+		candidates   []string
+		says         string
+	}{
+		"one is unreachable": {model.LoginUnreachable, model.LoginOK, []string{"db3"}, "db3 cannot connect to db2"},
+		"both refuse":        {model.LoginRefused, model.LoginRefused, nil, "refused the replication login"},
+		"untested":           {model.LoginOK, model.LoginUntested, []string{"db2", "db3"}, "db2 to db3 is untested"},
+	} {
+		inLeased(t, setting{semiSync: true}, func(w *world) {
+			w.keeperOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": c.toDB2})
+			w.keeperOf("db2").SetLogins(map[string]model.LoginOutcome{"db3": c.toDB3})
+			r, err := w.keeperOf("db1").Readiness(w.life)
+			if err != nil || r.Ready != (c.candidates != nil) || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.says) {
+				t.Fatalf("%s: %+v, %v", name, r, err)
+			}
+
+			w.with(func() { w.nodes[0].dies(time.Hour) })
+			if primary := w.commitsResume(2 * after); primary == "" || r.Ready && !slices.Contains(r.Candidates, primary) {
+				t.Errorf("%s: %q commits after %+v", name, primary, r)
+			}
+		})
+	}
+}
+
+func TestUnreachableReplicaWithTheLastCommitsIsPromoted(t *testing.T) {
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db3 := w.named("db3")
+		w.keeperOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": model.LoginUnreachable})
+		w.with(func() {
+			db3.stalled = time.Now().Add(5 * time.Second)
+			w.trouble = func(n *node) injectedFault {
+				return injectedFault{lost: n == db3 && w.currentStep == "follows db2"}
+			}
+		})
+		time.Sleep(2 * time.Second)
+
+		w.with(func() { w.nodes[0].dies(time.Hour) })
+		if next, _ := w.opened(nil, 2*after); next != "db2" {
+			t.Errorf("%q is promoted", next)
+		}
+	})
+}
