@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -25,7 +26,7 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	logins.Go(func() { s.testCandidateLogins(ctx) })
 
 	var madeAt, changedAt time.Time
-	var madeFor string
+	var madeFor, lastLogged string
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
 		s.metrics.setSemiSync(s.ownSemiSync())
 
@@ -44,8 +45,10 @@ func (s *Sidecar) forecastFailover(ctx context.Context) error {
 		}
 
 		readiness, err := s.role.Readiness(ctx)
-		if err != nil {
-			s.o.Logger.Debug("cannot forecast a failover", "error", err)
+		if err == nil {
+			lastLogged = ""
+		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+			s.o.Logger.Warn("cannot forecast a failover", "error", err)
 		}
 		madeAt, madeFor = time.Now(), situation
 		s.readiness.Store(readiness)

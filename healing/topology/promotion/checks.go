@@ -382,6 +382,13 @@ func (p *planner) checkSemiSyncPlugin(c *Candidate) Finding {
 	if p.Primary.RequiredAcks == 0 || c.PrimarySettings.HasSemiSyncSource {
 		return Finding{}
 	}
+	if c.SettingsUnknown {
+		return Finding{
+			Value:  "unknown",
+			Reason: "resilver cannot read the semi-sync settings of " + c.Name,
+			Fix:    "run `resilver doctor` on " + c.Name,
+		}
+	}
 	return Finding{
 		Value:  "no plugin",
 		Reason: c.Name + " does not have the semi-sync source plugin loaded",

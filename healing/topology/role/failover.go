@@ -28,6 +28,9 @@ const (
 	stepDownHeadStart = 15 * time.Second
 )
 
+// errCatchingUp means that FailOver has stopped waiting for a failover that is still in progress.
+var errCatchingUp = errors.New("will be promoted once it has applied what the replicas received")
+
 // monitorPrimary starts or joins a failover whenever the primary is unresponsive, until ctx is cancelled.
 func (r *Reconciler) monitorPrimary(ctx context.Context) {
 	lastLogged := ""
@@ -52,7 +55,7 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 		result, err := r.FailOver(ctx, model.SwitchoverRequest{})
 		blocked := blockedCondition(result, err)
 		if blocked.ID == "" {
-			r.failoverCondition.Store(nil)
+			r.reportFailoverError(ctx, record, err, &lastLogged)
 			interval = suspectInterval
 			continue
 		}
@@ -64,6 +67,32 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 				"primary", record.Node, "reason", blocked.Object, "way_out", blocked.CustomHint, "error", err)
 			r.opts.TriggerProbe()
 		}
+	}
+}
+
+// reportFailoverError logs and shows the error, if any, of an automatic failover that was not refused.
+func (r *Reconciler) reportFailoverError(ctx context.Context, failed *state.PrimaryRecord, err error, lastLogged *string) {
+	switch {
+	case errors.Is(err, errCatchingUp):
+		return // the condition of the last round still applies
+	case err == nil, errors.Is(err, model.ErrStateChanged), ctx.Err() != nil:
+		r.failoverCondition.Store(nil)
+		return
+	}
+
+	// Once a new primary is recorded, its own sidecar shows what it waits for.
+	if !failoverDecided(failed, r.record()) {
+		r.failoverCondition.Store(&state.Condition{
+			ID:         state.FailoverBlocked,
+			Source:     failed.Node,
+			Object:     "the last attempt on " + r.opts.Node + " ended with an error",
+			Quoted:     state.OneLine(err.Error()),
+			CustomHint: "resilver keeps retrying; fix the error in the resilver log on " + r.opts.Node + ", or promote a replica manually (docs/failover.md)",
+		})
+	}
+	if quote.Changed(lastLogged, err.Error()) {
+		r.opts.Logger.Error("automatic failover did not complete", "primary", failed.Node, "error", err)
+		r.opts.TriggerProbe()
 	}
 }
 
@@ -167,7 +196,7 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 			pause = time.Second // a replica has a long backlog to apply
 		}
 		if err := retry.Wait(ctx, pause); err != nil {
-			return result, fmt.Errorf("%s will be promoted once it has applied what the replicas received, see `resilver status`: %w", plan.candidate, err)
+			return result, fmt.Errorf("%s %w, see `resilver status`: %w", plan.candidate, errCatchingUp, err)
 		}
 	}
 }
@@ -322,6 +351,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 		}
 		status.PrimarySettings.Events = nil
 		status.Candidacy = r.candidacy(ctx)
+		status.Candidacy.SettingsUnknown = err != nil
 		status.Candidacy.Logins = *r.logins.Load()
 		status.WillRepoint = r.wouldRepoint(&status.Observation)
 		status.Candidacy.Skipped = r.skippedPosition(ctx, &status.Observation)
@@ -383,7 +413,8 @@ func (r *Reconciler) planFailover(
 	})
 	for node, answer := range answers {
 		switch {
-		case answer.err != nil:
+		case answer.err != nil: // the guards report it as unreachable
+			r.opts.Logger.Debug("a sidecar did not report its failover status", "peer", node, "error", answer.err)
 		case node == record.Node:
 			plan.oldPrimary = &answer.value
 		case slices.Contains(plan.dataNodes, node):

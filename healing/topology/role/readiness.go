@@ -13,7 +13,8 @@ import (
 )
 
 // Readiness predicts what would happen if the primary failed now. It asks the other nodes and ranks them as a
-// failover does. The result is nil unless this node is the primary under policy.failover: auto.
+// failover does. The result is nil unless this node is the primary under policy.failover: auto. With an error, the
+// result is "not ready", because a missing forecast would silence the alert.
 func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	record := r.record()
 	if record == nil || record.Node != r.opts.Node || record.ChangeInProgress() {
@@ -30,7 +31,10 @@ func (r *Reconciler) Readiness(ctx context.Context) (*state.Readiness, error) {
 	forecast.forecast = true
 	plan, err := r.planFailover(ctx, record, model.SwitchoverRequest{}, forecast)
 	if err != nil {
-		return nil, err
+		return &state.Readiness{
+			Reason: "it is unknown whether a failover would work, because " + r.opts.Node + " cannot compare the replicas",
+			Fix:    "fix the error in the resilver log on " + r.opts.Node,
+		}, err
 	}
 
 	if len(plan.ranking) == 1 { // only this node would replicate from it, after rejoining
@@ -178,6 +182,9 @@ func (p *failoverPlan) forecastAppliers() promotion.Finding {
 
 // forecastCandidate fails if no replica is eligible and up to date, or if one is already writable.
 func (p *failoverPlan) forecastCandidate() promotion.Finding {
+	if len(p.ranking) == 0 {
+		return promotion.Finding{Reason: "the cluster has no replica", Fix: "add a replica: docs/install.md"}
+	}
 	if _, reason, _ := p.checkCandidate(); reason != "" {
 		return promotion.Finding{
 			Reason: reason,

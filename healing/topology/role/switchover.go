@@ -282,8 +282,10 @@ func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.Prima
 	r.opts.Drain.Withdraw()
 	r.opts.TriggerProbe()
 	r.opts.Failpoint("switch-reopened")
-	if err := r.abortRoleChange(ctx, record, cause.Error()); err == nil {
-		_, _ = r.reconcile(ctx, true) // retried after the next probe
+	if err := r.abortRoleChange(ctx, record, cause.Error()); err != nil {
+		outcome += fmt.Sprintf(" (the abort is not recorded yet: %v)", err)
+	} else if _, err := r.reconcile(ctx, true); err != nil { // retried after the next probe
+		r.opts.Logger.Warn("the aborted switchover is not rolled back completely yet", "error", err)
 	}
 	return fmt.Errorf("the switchover was aborted, and %s %s: %w", record.Node, outcome, cause)
 }
