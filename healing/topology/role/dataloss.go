@@ -98,7 +98,9 @@ func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
 	value = fmt.Sprintf("%d of %d replicas compared", total-len(missing), total)
 	switch {
 	case len(missing) >= p.guaranteedCopies():
-		return value, "acknowledged writes may exist only on the primary and on " + strings.Join(missing, ", ") + " (down or recently restarted)", p.restoreHint() + " or start " + strings.Join(missing, ", ") + "; or " + lose
+		replicas, fixes := p.explainUnknownAcks(missing)
+		fixes = slices.Concat([]string{p.restoreHint()}, fixes, []string{lose})
+		return value, "acknowledged writes may exist only on the primary and on " + replicas, strings.Join(fixes, "; or ")
 	case p.missingGTIDs != "":
 		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, p.restoreHint(), lose}, func(fix string) bool {
 			return fix == ""
@@ -116,6 +118,36 @@ func (p *failoverPlan) missingText(gtids string) string {
 // replicasWithUnknownAcks returns the replicas that cannot show what they have acknowledged.
 func (p *failoverPlan) replicasWithUnknownAcks() []string {
 	return slices.DeleteFunc(p.acknowledgers(), p.acksAreKnown)
+}
+
+// explainUnknownAcks lists those replicas, each with its cause, and returns the fixes that exist.
+func (p *failoverPlan) explainUnknownAcks(names []string) (replicas string, fixes []string) {
+	var described []string
+	for _, name := range names {
+		cause, fix := whyAcksAreUnknown(name, p.replicas[name])
+		described = append(described, name+" ("+cause+")")
+		if fix != "" {
+			fixes = append(fixes, fix)
+		}
+	}
+	return strings.Join(described, ", "), fixes
+}
+
+// whyAcksAreUnknown takes the answer of the replica's sidecar, which is nil if it did not respond.
+func whyAcksAreUnknown(name string, status *model.FailoverStatus) (cause, fix string) {
+	switch {
+	case status == nil:
+		return "its sidecar is unreachable", "start " + name + " or its sidecar, or restore the network"
+	case status.Report.Progress != nil && status.Report.Progress.OutOfService():
+		return "a rebuild is replacing its data", ""
+	case status.Observation.Reachable:
+		return "it may have lost its relay log when it was restarted", ""
+	case status.Observation.Failure != state.FailureDown:
+		return "its health check fails", "fix " + name + " as `resilver status` says"
+	case status.Report.ReportedState().Has(state.NotListening):
+		return "its mysqld may be still starting", "wait until mysqld on " + name + " accepts connections"
+	}
+	return "its mysqld is down", "start mysqld on " + name
 }
 
 // acksAreKnown reports whether a replica is reachable, and has kept its relay log for long enough.

@@ -1,9 +1,11 @@
 package role
 
 import (
+	"strings"
 	"testing"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -22,5 +24,36 @@ func TestUnseenPrimaryIsNotFailedOverAsLossless(t *testing.T) {
 
 	if plan.semiSyncPreventsLoss() {
 		t.Error("the failover counts as lossless without evidence")
+	}
+}
+
+func TestBlockedFailoverSaysToStartOnlyWhatIsDown(t *testing.T) {
+	answer := func(obs state.Observation, reported state.ID) *model.FailoverStatus {
+		report := state.Report{Conditions: []state.Condition{{ID: reported}}}
+		return &model.FailoverStatus{PeerState: model.PeerState{Observation: obs, Report: report}}
+	}
+	for says, c := range map[string]struct {
+		db2 *model.FailoverStatus
+		fix string
+	}{
+		"sidecar is unreachable": {nil, "start db2 or its sidecar, or restore the network; or "},
+		"mysqld is down":         {answer(state.Observation{Failure: state.FailureDown}, state.ServerDown), "start mysqld on db2; or "},
+		"still starting":         {answer(state.Observation{Failure: state.FailureDown}, state.NotListening), "wait until mysqld on db2 accepts connections; or "},
+		"health check":           {answer(state.Observation{Failure: state.FailureOther}, state.ProbeFailed), "fix db2 as `resilver status` says; or "},
+		"restarted":              {answer(state.Observation{Reachable: true}, state.Lagging), ""},
+	} {
+		plan := &failoverPlan{
+			record:   &state.PrimaryRecord{Node: "db1", Lease: &state.PrimaryLease{SemiSync: map[string]string{}}},
+			ranking:  promotion.Ranking{{Node: nodeOf("db2", c.db2)}},
+			replicas: map[string]*model.FailoverStatus{},
+		}
+		if c.db2 != nil {
+			plan.replicas["db2"] = c.db2
+		}
+
+		_, reason, hint := plan.checkAcknowledged()
+		if !strings.Contains(reason, says) || hint != "start db1; or "+c.fix+plan.loseHint() {
+			t.Errorf("%s: %s -> %s", says, reason, hint)
+		}
 	}
 }

@@ -207,10 +207,10 @@ func (p *failoverPlan) forecastCandidate() promotion.Finding {
 func (p *failoverPlan) forecastNeedsOperator() promotion.Finding {
 	missing := p.replicasWithUnknownAcks()
 	if p.semiSyncWasActive() && len(missing) >= p.guaranteedCopies() {
-		names := strings.Join(missing, ", ")
+		replicas, fixes := p.explainUnknownAcks(missing)
 		return promotion.Finding{
-			Reason: "it would need --lose: " + names + " is down or was just restarted, and may have acknowledged commits that no other replica has",
-			Fix:    "start " + names + " if it is down",
+			Reason: "it would need --lose: " + replicas + " may have acknowledged commits that no other replica has",
+			Fix:    cmp.Or(strings.Join(fixes, "; or "), "wait until every replica is replicating again"),
 		}
 	}
 	if at := p.record.Lease.DegradedSince; !at.IsZero() && time.Since(at.Time) < failoverCooldown {
