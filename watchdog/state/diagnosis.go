@@ -78,6 +78,11 @@ func (s State) Health() Health {
 			continue
 		}
 
+		// A failover stops the I/O thread while the replica applies its relay log.
+		if c.ID == ReceiverStopped && s.Has(FailingOver) {
+			return HealthCatchingUp
+		}
+
 		spec := c.ID.spec()
 		if spec.health != healthFromClass {
 			return spec.health

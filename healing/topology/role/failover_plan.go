@@ -259,7 +259,7 @@ func (p *failoverPlan) planCatchUp(gtids *gtidCalculator, candidate *promotion.C
 func (p *failoverPlan) condition() state.Condition {
 	progressing := func(replica *promotion.Candidate) bool { return !replica.Stalled }
 	if len(p.awaitedAppliers) == 0 || p.awaitedAppliers.First(progressing) != nil {
-		return state.Condition{ID: state.FailingOver, Source: p.record.Node, Node: p.candidate}
+		return state.Condition{ID: state.FailingOver, Source: p.record.Node, Node: p.candidate, N: p.backlog()}
 	}
 	name := p.awaitedAppliers[0].Name
 	c := state.Condition{
@@ -272,6 +272,17 @@ func (p *failoverPlan) condition() state.Condition {
 		c.CustomHint += "; or " + p.loseHint()
 	}
 	return c
+}
+
+// backlog returns how many transactions the candidate has yet to apply.
+func (p *failoverPlan) backlog() int {
+	candidate := p.ranking.ByName(p.candidate)
+	if candidate == nil || p.caughtUp {
+		return 0
+	}
+
+	complete := p.ranking.First(func(replica *promotion.Candidate) bool { return replica.Complete })
+	return int(state.CountBeyond(cmp.Or(complete, candidate).Expected, candidate.Executed))
 }
 
 // roleChange builds the record's description of this failover at the given stage.
