@@ -65,6 +65,9 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 	case current.MainCondition().ID == "" && current.CaughtUp():
 		return l.unverifiedConditionLocked(state.DrillRequired, &l.obs)
 
+	case current.Has(state.NotListening):
+		return state.Condition{} // it may be in crash recovery, and its own hint says to wait
+
 	case current.MainCondition().Is(state.Dead) && !current.HasHostFault() && hadNoSource:
 		return state.Condition{ID: state.DownWithoutSource}
 	}

@@ -68,6 +68,12 @@ func TestOutlook(t *testing.T) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
 		}, "…-> start mysqld on db2; if it does not start, initialise an empty datadir…"},
+		{"a former primary in crash recovery", func(in *policy.Input) {
+			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
+			starting := HealthyObservation(Down)
+			starting.Host = &state.HostStatus{Service: &state.ServiceStatus{PID: 7}}
+			in.State, last = AssessOnce(starting).State, state.Observation{Reachable: true}
+		}, "…-> wait if it is still starting…"},
 		{"a dead replica", func(in *policy.Input) { dies(in, ReplicaObservation()) }, "…refused -> start mysqld on db2; if it does not start, run `resilver rebuild`…"},
 		{"no room", func(in *policy.Input) {
 			in.State = InState(state.Resource)
