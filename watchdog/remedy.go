@@ -106,13 +106,13 @@ func (l *Loop) confirmRepoint(ctx context.Context, primary string) error {
 		cancel()
 
 		src := obs.Source()
-		stopped := src != nil && (src.Receiver.Running == state.ThreadStopped || src.Applier.Running == state.ThreadStopped)
+		failed := src != nil && (stoppedWithError(src.Receiver) || stoppedWithError(src.Applier))
 		switch {
 		case obs.BothThreadsRunning():
 			if time.Since(lastNotRunning) >= repointWatchTime {
 				return nil
 			}
-		case stopped || time.Since(started) >= repointTimeout:
+		case failed || time.Since(started) >= repointTimeout:
 			return fmt.Errorf("%[1]s was repointed to %[2]s but does not replicate: %[3]s; run `resilver plan` on %[1]s",
 				l.opts.Node, primary, state.FromObservation(obs).Describe().Detail)
 		default:
@@ -123,6 +123,11 @@ func (l *Loop) confirmRepoint(ctx context.Context, primary string) error {
 			return err
 		}
 	}
+}
+
+// stoppedWithError is false for a thread that resilver is restarting, as it does to negotiate semi-sync.
+func stoppedWithError(thread state.ThreadStatus) bool {
+	return thread.Running == state.ThreadStopped && thread.Errno != 0
 }
 
 // recordRemedyOutcomeLocked completes the record of the last remedy once the state shows its outcome.

@@ -17,6 +17,7 @@ type repointed struct {
 	model.Remediator
 	at                time.Time
 	receiver, applier state.ThreadStatus
+	recovers          bool // both run again a second after the repoint
 }
 
 func (s *repointed) ReplicateFrom(context.Context, string) error {
@@ -26,7 +27,7 @@ func (s *repointed) ReplicateFrom(context.Context, string) error {
 
 func (s *repointed) Observe(context.Context) state.Observation {
 	src := state.SourceStatus{UUID: "uuid-db2", Receiver: s.receiver, Applier: s.applier}
-	if time.Since(s.at) < 200*time.Millisecond {
+	if time.Since(s.at) < 200*time.Millisecond || s.recovers && time.Since(s.at) > time.Second {
 		src.Receiver = state.ThreadStatus{Running: state.ThreadRunning}
 		src.Applier = src.Receiver
 	}
@@ -43,6 +44,13 @@ func TestRepointSucceedsOnlyIfReplicationRuns(t *testing.T) {
 		"the SQL thread fails": {
 			server:  repointed{receiver: running, applier: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1590, Message: "LOST_EVENTS"}},
 			wantErr: "1590",
+		},
+		"the I/O thread is restarted": {
+			server: repointed{receiver: state.ThreadStatus{Running: state.ThreadStopped}, applier: running, recovers: true},
+		},
+		"the I/O thread stays stopped": {
+			server:  repointed{receiver: state.ThreadStatus{Running: state.ThreadStopped}, applier: running},
+			wantErr: "does not replicate",
 		},
 		"cannot connect": {
 			server:  repointed{receiver: state.ThreadStatus{Running: state.ThreadConnecting}, applier: running},
