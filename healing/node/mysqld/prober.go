@@ -85,7 +85,9 @@ func (p *Prober) managed(ctx context.Context, last *LastSeen) *state.ServiceStat
 			m.ShutdownReason = why
 		}
 	}
-	if m.ShutdownReason == "" && !m.Held && last.Datadir != "" {
+
+	// A killed server logs nothing, so any error in its log is about something else.
+	if m.ShutdownReason == "" && !m.Held && !st.Killed() && last.Datadir != "" {
 		log := p.of.logged(ctx, last.Datadir, last.Paths["log_error"], last.Observation.At)
 		if m.LoggedErrors = sandbox.Errors(log); m.Crashes <= 1 { // it may have run for months, with errors of their own
 			m.LoggedErrors = sandbox.LastError(log)
