@@ -49,6 +49,7 @@ type Rebuild struct {
 	waitingFor  string // what blocks the rebuild; empty while it progresses
 	waitHint    string // how to unblock it; empty if no action is needed
 	committed   bool   // the rebuild can no longer be cancelled
+	wipeBegun   bool   // a cancellation no longer saves the data from --wipe-first
 	journal     journal.Journal
 	bytesCopied int64
 	bytesTotal  int64
@@ -204,6 +205,7 @@ func (r *Rebuild) updateJournal(change func(*journal.Journal)) error {
 }
 
 // Cancel cancels the rebuild for the named operator. It returns a [model.Refusal] if that is not possible now.
+// After a wipe it still stops the clone, but returns an error.
 func (r *Rebuild) Cancel(operator string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,10 +223,13 @@ func (r *Rebuild) Cancel(operator string) error {
 	r.cancel(fmt.Errorf("%w by %s", errCancelled, operator))
 	r.journal.CancelledBy = operator
 	if !r.journal.Finished() || r.journal.Record.Outcome != "" {
-		return nil
+		return r.lateCancelError()
 	}
 	// Persist the cancellation, or the next process would swap the finished clone in after a crash.
-	return r.journal.Save(r.opts.StateDir, time.Now())
+	if err := r.journal.Save(r.opts.StateDir, time.Now()); err != nil {
+		return err
+	}
+	return r.lateCancelError()
 }
 
 // commit makes the rebuild uncancellable. It fails if [Rebuild.Cancel] got the mutex first, so a cancellation

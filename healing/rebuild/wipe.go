@@ -3,6 +3,7 @@ package rebuild
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -38,8 +39,7 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 		return err
 	}
 
-	// This is the last point at which a lost lease or an operator's cancellation saves the data.
-	if err := context.Cause(ctx); err != nil {
+	if err := r.commitWipe(ctx); err != nil {
 		return err
 	}
 	if err := r.journaledSwap().Apply(); err != nil {
@@ -48,6 +48,26 @@ func (r *Rebuild) wipe(ctx context.Context) error {
 
 	r.opts.Failpoint("wipe.exchanged")
 	return r.removeData()
+}
+
+// commitWipe is the last point at which a lost lease or an operator's cancellation saves the data. It holds the mutex,
+// so that [Rebuild.Cancel] knows whether it came in time.
+func (r *Rebuild) commitWipe(ctx context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	err := context.Cause(ctx)
+	r.wipeBegun = err == nil
+	return err
+}
+
+// lateCancelError returns an error if a cancellation leaves the node without data. The caller must hold r.mu.
+func (r *Rebuild) lateCancelError() error {
+	if !r.wipeBegun && !r.journal.Wiped && r.recovery != journal.AwaitCopy {
+		return nil
+	}
+	return fmt.Errorf("the clone is cancelled, but it is too late to keep the data: --wipe-first has deleted it, "+
+		"and %[1]s stays down until it is rebuilt; run `resilver rebuild` on %[1]s", r.journal.Record.Node)
 }
 
 // prepareWipe runs every check that can refuse the wipe. It leaves the server offline and the placeholder ready.
