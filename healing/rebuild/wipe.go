@@ -100,6 +100,9 @@ func (r *Rebuild) prepareWipe(ctx context.Context) error {
 	if err := r.leaveSemiSync(ctx); err != nil {
 		return err
 	}
+	if err := r.saveRuntimeSettings(ctx); err != nil {
+		return err
+	}
 	if err := r.takeOfflineAndRecheck(ctx); err != nil {
 		return err
 	}
@@ -243,6 +246,11 @@ func (r *Rebuild) removeData() error {
 		j.Staged = datadir.Ref{}
 		j.Renames = swap.RenamePlan{}
 		j.OfflineCount = 0
+
+		// They count as lost until this rebuild restores them, because a later one does not know them.
+		for _, setting := range j.RuntimeSettings {
+			j.Record.LostSettings = append(j.Record.LostSettings, setting.Name)
+		}
 	})
 }
 

@@ -59,8 +59,12 @@ func (s server) RestoreAccess(_ context.Context, before mysql.AccessState) error
 func (s server) BringOnline(_ context.Context, before mysql.Persisted, offline bool) error {
 	return does(s.rpcClient, "OpenForClients", before, offline)
 }
-func (s server) RuntimeSettings(context.Context) ([]mysql.Setting, error)           { return nil, nil }
-func (s server) RestoreSettings(context.Context, []mysql.Setting) ([]string, error) { return nil, nil }
+func (s server) RuntimeSettings(context.Context) ([]mysql.Setting, error) {
+	return []mysql.Setting{{Name: "max_connections", Value: "300"}, {Name: "slave_net_timeout", Value: "5"}}, nil
+}
+func (s server) RestoreSettings(context.Context, []mysql.Setting) ([]string, error) {
+	return []string{"max_connections"}, nil
+}
 func (s server) SourceConfig(context.Context) (mysql.SourceConfig, error) {
 	return ask[mysql.SourceConfig](s.rpcClient, "SourceConfig")
 }
