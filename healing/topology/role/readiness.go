@@ -84,7 +84,7 @@ func (p *failoverPlan) readiness() *state.Readiness {
 		ready.Reason = candidate.Drawbacks[0].Reason
 		ready.Fix = candidate.Drawbacks[0].Fix
 	} else if other := p.ranking.First(eligibleWithoutLogin); other != nil {
-		ready.Reason = other.Name + " would be promoted if only it had the last commits, but " + other.LoginFailed.Reason
+		ready.Reason = other.Name + " would be promoted if no other replica had the last commits, but " + other.LoginFailed.Reason
 		ready.Fix = other.LoginFailed.Fix
 	}
 	return ready
