@@ -38,16 +38,17 @@ func mariadbServerQuery(byStatement string) string {
 		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,
 		` + byStatement + ` AS by_statement,
-		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, acknowledges, uptime, connected
+		@@GLOBAL.max_connections AS most, clients, waits, waiting, through, unacknowledged, acknowledges, uptime, connected
 		FROM (SELECT MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_CLIENTS', LEFT(VARIABLE_VALUE, 32), NULL)) AS clients,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_STATUS', LEFT(VARIABLE_VALUE, 32), NULL)) AS waits,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', LEFT(VARIABLE_VALUE, 32), NULL)) AS waiting,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_YES_TX', LEFT(VARIABLE_VALUE, 32), NULL)) AS through,
+			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_MASTER_NO_TX', LEFT(VARIABLE_VALUE, 32), NULL)) AS unacknowledged,
 			MAX(IF(VARIABLE_NAME = 'RPL_SEMI_SYNC_SLAVE_STATUS', LEFT(VARIABLE_VALUE, 32), NULL)) AS acknowledges,
 			MAX(IF(VARIABLE_NAME = 'UPTIME', LEFT(VARIABLE_VALUE, 32), NULL)) AS uptime,
 			MAX(IF(VARIABLE_NAME = 'THREADS_CONNECTED', LEFT(VARIABLE_VALUE, 32), NULL)) AS connected FROM information_schema.GLOBAL_STATUS
 			WHERE VARIABLE_NAME IN ('RPL_SEMI_SYNC_MASTER_CLIENTS', 'RPL_SEMI_SYNC_MASTER_STATUS', 'RPL_SEMI_SYNC_MASTER_WAIT_SESSIONS', 'RPL_SEMI_SYNC_MASTER_YES_TX',
-				'RPL_SEMI_SYNC_SLAVE_STATUS', 'UPTIME', 'THREADS_CONNECTED')) AS status`
+				'RPL_SEMI_SYNC_MASTER_NO_TX', 'RPL_SEMI_SYNC_SLAVE_STATUS', 'UPTIME', 'THREADS_CONNECTED')) AS status`
 }
 
 func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Observation) error {
@@ -74,6 +75,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.SemiSync = state.SemiSync{On: on, FellBackToAsync: on && !r.yes("waits"), Clients: r.int("clients"), RequiredAcks: 1, Waiting: r.int("waiting"), Acknowledged: r.int("through"),
 		Replica: r.yes("acknowledges"), SkipsWait: !r.yes("waits_alone"), ReplicaEnabled: r.yes("replica_side"),
 		SourceVariable: "rpl_semi_sync_master_enabled", ReplicaVariable: "rpl_semi_sync_slave_enabled"}
+	obs.SemiSync.Unacknowledged = r.int("unacknowledged")
 	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
 	logged, replicated := r.set("state"), r.set("pos")
 	if r.null("uptime") {

@@ -40,9 +40,10 @@ var ErrCommitsWait = errors.New("commits are waiting for a semi-sync acknowledge
 
 // ackState is the live state of semi-sync on a source.
 type ackState struct {
-	active       bool // commits wait for a replica: semi-sync is enabled and has not timed out
-	waiting      int  // sessions that wait now
-	acknowledged int  // commits so far
+	active         bool // commits wait for a replica: semi-sync is enabled and has not timed out
+	waiting        int  // sessions that wait now
+	acknowledged   int  // commits so far
+	unacknowledged int  // commits that were completed without an acknowledgement
 }
 
 func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
@@ -53,11 +54,26 @@ func (ss *session) ackState(ctx context.Context) (a ackState, err error) {
 			a.active = isYes(r.text("Value"))
 		case sourceSide + "wait_sessions":
 			a.waiting = r.int("Value")
+		case sourceSide + "no_tx":
+			a.unacknowledged = r.int("Value")
 		case sourceSide + "yes_tx":
 			a.acknowledged = r.int("Value")
 		}
 	}
 	return a, errors.Join(err, rows.err())
+}
+
+// CommitCounters reads only [state.SemiSync.Acknowledged] and [state.SemiSync.Unacknowledged], which is quicker than a
+// probe. Both are zero on MySQL, where KILL does not end the wait for an acknowledgement.
+func (s *Server) CommitCounters(ctx context.Context) (state.SemiSync, error) {
+	return in(ctx, s.urgent(), func(ss *session) (state.SemiSync, error) {
+		if ss.version.flavor != flavorMariaDB {
+			return state.SemiSync{}, nil
+		}
+
+		acks, err := ss.ackState(ctx)
+		return state.SemiSync{Acknowledged: acks.acknowledged, Unacknowledged: acks.unacknowledged}, err
+	})
 }
 
 // stallLimit is how long commits may wait without any acknowledgement before they count as stalled.

@@ -19,12 +19,18 @@ type Missing struct {
 	Compared bool `json:"compared"`
 	// Exact is true if the former primary lost nothing in its crash. Otherwise Transactions is a lower bound.
 	Exact bool `json:"exact"`
+	// SemiSyncSkipped is true if the failover seemed lossless, but the former primary has reported since that commits
+	// could succeed without a replica's acknowledgement.
+	SemiSyncSkipped bool `json:"semi_sync_skipped,omitempty" tell:"-"`
 }
+
+// KeptAcknowledged is [Failover.Lossless], corrected by what the former primary reported when it returned.
+func (f *Failover) KeptAcknowledged() bool { return f.Lossless && !f.Missing.SemiSyncSkipped }
 
 // DataLoss is the verdict on the evidence so far.
 func (f *Failover) DataLoss() DataLoss {
 	switch {
-	case f.Lossless:
+	case f.KeptAcknowledged():
 		return LossNone
 	case f.Missing.Transactions > 0, f.MissingGTIDs != "":
 		return LossConfirmed
@@ -59,10 +65,17 @@ func (s *RoleChange) CountMissing(former Observation, durable bool) (missing Mis
 
 // DataLossMessage describes whether the former primary's last transactions survived the failover.
 func (f *Failover) DataLossMessage(former string) string {
-	if f.Lossless {
+	switch {
+	case f.KeptAcknowledged():
 		return f.losslessText(former)
+	case f.Missing.SemiSyncSkipped:
+		return f.missingText(former) + ". Clients may have seen them succeed, because " + former +
+			" did not always wait for semi-sync (as after KILL QUERY on MariaDB, or SHUTDOWN)"
 	}
+	return f.missingText(former)
+}
 
+func (f *Failover) missingText(former string) string {
 	unknown := "the exact number is unknown"
 	if f.Missing.Compared {
 		unknown += ", because " + former + " may have lost some in its crash"
@@ -91,7 +104,7 @@ func (f *Failover) losslessText(former string) string {
 	// The other nodes cannot know what was done on an unreachable host.
 	nothingMissing := f.Missing.Exact && f.Missing.Transactions == 0
 	if f.Cause == SidecarUnreachable && !nothingMissing {
-		text += ". This assumes that nobody ran SHUTDOWN or KILL on " + former + " while it was partitioned"
+		text += ". This assumes that nobody ran SHUTDOWN or KILL on " + former + " while it was partitioned (on MariaDB, a driver's query timeout counts)"
 	}
 	return text
 }

@@ -3,6 +3,7 @@ package state
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestCountBeyond(t *testing.T) {
@@ -65,6 +66,30 @@ func TestNoCountWithoutEvidence(t *testing.T) {
 	} {
 		if missing, ok := s.CountMissing(Observation{ServerUUID: "a", Executed: "a:1-5"}, true); ok {
 			t.Errorf("%s: counted %+v", name, missing)
+		}
+	}
+}
+
+func TestFormerPrimaryCorrectsALosslessVerdict(t *testing.T) {
+	failed := time.Now()
+	tail := Missing{Transactions: 3, Exact: true}
+	for name, c := range map[string]struct {
+		evidence TailEvidence
+		missing  Missing
+		want     DataLoss
+	}{
+		"commits only waited":        {TailEvidence{}, tail, LossNone},
+		"killed":                     {TailEvidence{SkippedAcks: true}, tail, LossConfirmed},
+		"killed, but replicated":     {TailEvidence{SkippedAcks: true}, Missing{Exact: true}, LossNone},
+		"killed, and log truncated":  {TailEvidence{SkippedAcks: true}, Missing{}, LossPossible},
+		"shut down in the partition": {TailEvidence{UnprotectedAt: failed.Add(time.Second)}, tail, LossConfirmed},
+		"unprotected long before":    {TailEvidence{UnprotectedAt: failed.Add(-time.Hour)}, tail, LossNone},
+	} {
+		f := &Failover{Lossless: true, ManagedSemiSync: true, LastAliveAt: StampOf(failed), Missing: c.missing}
+		f.Missing.SemiSyncSkipped = c.evidence.Refutes(f, c.missing)
+
+		if f.DataLoss() != c.want || f.LeftOnlyUnacknowledged() != (c.want == LossNone) {
+			t.Errorf("%s: data loss is %q, want %q: %s", name, f.DataLoss(), c.want, f.DataLossMessage("db1"))
 		}
 	}
 }

@@ -15,7 +15,9 @@ type WriteSpan struct {
 
 // LeftOnlyUnacknowledged reports whether managed semi-sync shows that no client received an OK for a commit that the
 // failover left behind. f may be nil.
-func (f *Failover) LeftOnlyUnacknowledged() bool { return f != nil && f.ManagedSemiSync && f.Lossless }
+func (f *Failover) LeftOnlyUnacknowledged() bool {
+	return f != nil && f.ManagedSemiSync && f.KeptAcknowledged()
+}
 
 // TailEvidence is what a node knows about the commits that failed primaries left waiting.
 type TailEvidence struct {
@@ -26,6 +28,25 @@ type TailEvidence struct {
 	FencedAt time.Time
 	// UnprotectedAt is when that server was last found able to complete commits without semi-sync; zero if unknown.
 	UnprotectedAt time.Time
+	// SkippedAcks is true if that server has completed commits without an acknowledgement, and got none afterwards.
+	SkippedAcks bool
+}
+
+// Refutes reports whether the former primary's evidence overturns the verdict that a failover was lossless.
+func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
+	switch {
+	case !f.Lossless:
+		return false
+	case missing.Transactions == 0: // crash recovery may have dropped them
+		return e.SkippedAcks && !missing.Exact
+	}
+	return e.skippedSemiSync(f)
+}
+
+// skippedSemiSync reports whether, unseen by the other nodes, someone has killed a waiting commit, shut the server down,
+// turned semi-sync off, or made the server writable after the fencing.
+func (e TailEvidence) skippedSemiSync(f *Failover) bool {
+	return e.SkippedAcks || e.UnprotectedAt.After(f.LastAliveAt.Time)
 }
 
 // NeverAcknowledged reports whether errant transactions are commits that were still waiting when their primary failed.
@@ -52,8 +73,7 @@ func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, end
 		return false
 	}
 
-	// Behind a partition, someone has shut it down, turned semi-sync off, or made it writable after the fencing.
-	if e.UnprotectedAt.After(change.Failover.LastAliveAt.Time) {
+	if e.skippedSemiSync(change.Failover) {
 		return true
 	}
 

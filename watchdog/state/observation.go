@@ -139,6 +139,8 @@ type SemiSync struct {
 	Replica         bool // this server's I/O thread sends acknowledgements
 	Waiting         int  `json:",omitempty"`        // commits now waiting for an acknowledgement
 	Acknowledged    int  `json:"Through,omitempty"` // commits acknowledged since mysqld started
+	// Unacknowledged counts the commits that MariaDB has completed without an acknowledgement while semi-sync was on.
+	Unacknowledged int `json:",omitempty"`
 	// SkipsWait is true if commits do not wait while too few replicas are connected (wait_no_replica=OFF).
 	SkipsWait bool `json:",omitempty"`
 	// SourceVariable names the variable that enables the source side. It is empty if the plugin is not loaded.

@@ -61,6 +61,12 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 		return err
 	}
 	missing.Exact = missing.Exact && role != "SLAVE"
+
+	evidence, err := s.tailEvidence(demoted.Observation)
+	if err != nil {
+		return err
+	}
+	missing.SemiSyncSkipped = evidence.Refutes(failover.Failover, missing)
 	return s.leases.RecordDataLoss(ctx, failover, missing)
 }
 
@@ -84,6 +90,20 @@ func uncountedFailover(group model.ConsensusState, node string, observed time.Ti
 
 // neverAcknowledged reports whether errant transactions are commits that a failed primary left waiting.
 func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation) bool {
+	evidence, err := s.tailEvidence(self)
+	if err != nil {
+		s.o.Logger.Warn("cannot tell whether clients saw the errant transactions succeed", "error", err)
+		return false
+	}
+	return evidence.NeverAcknowledged(span)
+}
+
+func (s *Sidecar) tailEvidence(self state.Observation) (state.TailEvidence, error) {
+	skippedAcks, err := s.skippedAcks.Outstanding()
+	if err != nil {
+		return state.TailEvidence{}, err
+	}
+
 	cluster := s.leases.State()
 	evidence := state.TailEvidence{
 		Failovers:     cluster.Failovers,
@@ -91,13 +111,14 @@ func (s *Sidecar) neverAcknowledged(span state.WriteSpan, self state.Observation
 		Self:          self,
 		FencedAt:      s.leaseHolder.FencedAt(),
 		UnprotectedAt: s.leaseHolder.UnprotectedAt(),
+		SkippedAcks:   skippedAcks,
 	}
 
 	// A node that was down receives the primary record some seconds before the history.
 	if record := cluster.Primary; record.LastFailover() != nil && record.RoleChange.From != record.Node {
 		evidence.Failovers = slices.Concat([]state.RoleChange{*record.RoleChange}, cluster.Failovers)
 	}
-	return evidence.NeverAcknowledged(span)
+	return evidence, nil
 }
 
 // AckDataLoss acknowledges every failover that lost data, or may have.

@@ -71,13 +71,15 @@ func (s *Sidecar) buildFence() error {
 	store := fence.NewBoundedStore(files)
 	s.onStop("writes of the primary lease", func() error { store.Wait(); return nil })
 
+	s.skippedAcks = &fence.SkippedAcks{Store: files, ReadCounters: s.server.CommitCounters}
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
-		Node:      fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
-		Store:     store,
-		DrainMark: store,
-		Clock:     retry.SinceBoot,
-		OnFenced:  func() { s.loop.TriggerProbe() },
-		Logger:    s.o.Logger,
+		Node:        fenceTarget{Server: s.server, Client: s.port.Client(), lastObservation: s.lastObservation},
+		Store:       store,
+		DrainMark:   store,
+		SkippedAcks: s.skippedAcks,
+		Clock:       retry.SinceBoot,
+		OnFenced:    func() { s.loop.TriggerProbe() },
+		Logger:      s.o.Logger,
 	})
 	s.leaseVoter = fence.NewLeaseVoter(s.leases.Primary)
 	return nil
@@ -204,13 +206,14 @@ func runStandby(
 	}
 
 	holder := fence.NewLeaseHolder(fence.Options{
-		Standby:   true,
-		Node:      fenceTarget{Server: server, Client: peers},
-		Store:     bounded,
-		DrainMark: bounded,
-		Clock:     retry.SinceBoot,
-		OnFenced:  func() {},
-		Logger:    log,
+		Standby:     true,
+		Node:        fenceTarget{Server: server, Client: peers},
+		Store:       bounded,
+		DrainMark:   bounded,
+		SkippedAcks: &fence.SkippedAcks{Store: store, ReadCounters: server.CommitCounters},
+		Clock:       retry.SinceBoot,
+		OnFenced:    func() {},
+		Logger:      log,
 	})
 	done := make(chan error, 1)
 	go func() { done <- holder.Run(ctx) }()

@@ -93,5 +93,5 @@ func (m *memberMetrics) setLastFailover(all []state.RoleChange) {
 	last := all[0].Failover
 	m.failover.WithLabelValues().Set(float64(last.WritableAt.Unix()))
 	m.rested.WithLabelValues().Set(last.WriteDowntime().Seconds())
-	m.lossless.WithLabelValues().Set(boolToFloat(last.Lossless))
+	m.lossless.WithLabelValues().Set(boolToFloat(last.KeptAcknowledged()))
 }

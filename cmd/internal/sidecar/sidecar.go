@@ -121,6 +121,7 @@ type Sidecar struct {
 	peerRemedies       ttlCache[[]model.Record]        // cures of the other nodes
 	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted            atomic.Pointer[demotedServer]
+	skippedAcks        *fence.SkippedAcks
 	candidate          ttlCache[role.Advice] // why this node is none
 	expiringCertsCache ttlCache[string]      // see expiringCertificates
 	firstProbe         chan struct{}         // closed after the first look at the server

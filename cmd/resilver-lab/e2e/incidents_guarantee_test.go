@@ -2,4 +2,99 @@
 
 package e2e
 
-var guaranteeIncidents []incident
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/state"
+)
+
+// guaranteeIncidents lose writes that semi-sync cannot protect. resilver must say so.
+var guaranteeIncidents = []incident{
+	{
+		name:    "query-timeout-in-a-partition",
+		engines: []string{lab.MariaDB},
+		managed: state.SemiSyncAuto,
+		policy:  refusesErrant,
+		event:   timeOutInAPartition,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+		after:   requireCorrectedReport,
+	},
+}
+
+// timeOutInAPartition has MariaDB answer OK to commits that no replica has.
+func timeOutInAPartition(r *incidentRun) {
+	r.sql(r.db1, "CREATE TABLE lab.impatient (id INT PRIMARY KEY)")
+	pool, err := r.OpenAsClient(r.ctx, r.db1)
+	must(r.t, err)
+	defer pool.Close()
+
+	// Only the first commit of a group waits for the replica, so it must be one that times out.
+	var succeeded atomic.Int64
+	r.clients.Suspend(func() {
+		must(r.t, r.CutOff(r.ctx, r.db1))
+
+		var clients sync.WaitGroup
+		for id := range 8 {
+			clients.Go(func() {
+				if execWithQueryTimeout(r.ctx, pool, fmt.Sprintf("INSERT INTO lab.impatient VALUES (%d)", id)) == nil {
+					succeeded.Add(1)
+				}
+			})
+		}
+		clients.Wait()
+	})
+
+	if succeeded.Load() == 0 {
+		r.t.Fatal("no killed commit succeeded")
+	}
+}
+
+// execWithQueryTimeout cancels a statement from a second connection after 2 s, as drivers do.
+func execWithQueryTimeout(ctx context.Context, pool *sql.DB, statement string) error {
+	conn, err := pool.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	var session int
+	if err := conn.QueryRowContext(ctx, "SELECT CONNECTION_ID()").Scan(&session); err != nil {
+		return err
+	}
+
+	timeout := time.AfterFunc(2*time.Second, func() { _, _ = pool.ExecContext(ctx, fmt.Sprint("KILL QUERY ", session)) })
+	defer timeout.Stop()
+	_, err = conn.ExecContext(ctx, statement)
+	return err
+}
+
+func requireCorrectedReport(r *incidentRun) {
+	must(r.t, r.RestoreNetwork(r.ctx))
+	r.restart()
+	r.statusSays(r.db2, "DATA LOSS: ", "KILL QUERY", "`resilver rejoin` on db1")
+	r.wantLossless(false)
+
+	r.pause(10 * time.Second)
+	if rows, err := r.db1.Value(r.ctx, "SELECT COUNT(*) FROM lab.impatient"); rows == "0" || err != nil {
+		r.t.Fatalf("the rows were rolled back despite policy.errant: %s are left, %v", rows, err)
+	}
+
+	r.requireTexts(r.command(r.db1, "rejoin", "--follow"), "review it, and replay it")
+	r.command(r.db2, "ack", "--data-loss")
+}
+
+func (r *incidentRun) requireTexts(output string, texts ...string) {
+	r.t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(output, text) {
+			r.t.Errorf("%q is missing from:\n%s", text, output)
+		}
+	}
+}

@@ -55,6 +55,8 @@ func (h *LeaseHolder) Fence(ctx context.Context, reason string) {
 		err = context.Cause(ctx)
 	}
 
+	h.noteFinalCounters(ctx, lease)
+
 	h.readOther()
 	fenceFailed := err != nil && h.MayBeWritable()
 	if fenceFailed || h.mayBecomeWritableTooLate(lease) {

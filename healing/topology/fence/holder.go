@@ -29,7 +29,7 @@ type Node interface {
 	ProbeTCP(ctx context.Context, address string) error
 }
 
-// Options configures a [LeaseHolder]. All fields except DrainMark are required.
+// Options configures a [LeaseHolder]. All fields except DrainMark and SkippedAcks are required.
 type Options struct {
 	Standby   bool // this is the standby process, not the sidecar
 	Node      Node
@@ -38,6 +38,8 @@ type Options struct {
 	OnFenced  func()               // called after each attempt to fence the server
 	Logger    *slog.Logger
 	DrainMark DrainMark
+
+	SkippedAcks *SkippedAcks
 }
 
 // DrainMark names the mysqld whose clients were disconnected for a shutdown; see [FileStore.MarkDrained].

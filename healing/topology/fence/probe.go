@@ -118,6 +118,7 @@ func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	}
 	if result.Reachable && !result.drained { // a drained server completes its waiting commits, but answers no client
 		h.history.add(result.observation)
+		h.noteCounters(result.SemiSync)
 	}
 	if (result.notWritable || result.Reachable) && result.at > h.own.ObservedAt {
 		h.own.ObservedAt = result.at
