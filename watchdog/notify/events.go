@@ -27,6 +27,9 @@ func eventsOf(raft model.ConsensusState) []event {
 	var all []event
 	for _, change := range raft.Failovers {
 		all = append(all, failoverEvent(change))
+		if !change.Failover.Missing.RevisedAt.IsZero() {
+			all = append(all, failoverUpdateEvent(change))
+		}
 	}
 	if e, ok := switchoverEvent(raft); ok {
 		all = append(all, e)
@@ -49,6 +52,24 @@ func failoverEvent(change state.RoleChange) event {
 		text: fmt.Sprintf("Failover from %s to %s: %s. Write downtime %s; %s.", change.From, change.To,
 			f.CauseMessage(change.From), state.FormatDuration(f.WriteDowntime()), f.DataLossMessage(change.From)),
 	}
+	return e.escalatedIfLost(f)
+}
+
+// failoverUpdateEvent corrects what the failover's message said about data loss.
+func failoverUpdateEvent(change state.RoleChange) event {
+	f := change.Failover
+	e := event{
+		key:      string(KindFailoverUpdate) + ":" + model.FailoverRecord(change).ID,
+		kind:     KindFailoverUpdate,
+		severity: Info,
+		node:     change.To,
+		at:       f.Missing.RevisedAt.Time,
+		text:     fmt.Sprintf("Update on the failover from %s to %s: %s.", change.From, change.To, f.DataLossMessage(change.From)),
+	}
+	return e.escalatedIfLost(f)
+}
+
+func (e event) escalatedIfLost(f *state.Failover) event {
 	if f.DataLoss() != state.LossNone {
 		e.severity = Critical
 		e.text += seeStatus

@@ -27,12 +27,13 @@ type Kind string
 
 // The kinds of events.
 const (
-	KindFailover    Kind = "failover"
-	KindSwitchover  Kind = "switchover"
-	KindHealed      Kind = "healed"
-	KindHealFailed  Kind = "heal-failed"
-	KindDrillFailed Kind = "drill-failed"
-	KindTest        Kind = "test"
+	KindFailover       Kind = "failover"
+	KindFailoverUpdate Kind = "failover-update"
+	KindSwitchover     Kind = "switchover"
+	KindHealed         Kind = "healed"
+	KindHealFailed     Kind = "heal-failed"
+	KindDrillFailed    Kind = "drill-failed"
+	KindTest           Kind = "test"
 )
 
 // The kinds of problems.

@@ -22,6 +22,15 @@ type Missing struct {
 	// SemiSyncSkipped is true if the failover seemed lossless, but the former primary has reported since that commits
 	// could succeed without a replica's acknowledgement.
 	SemiSyncSkipped bool `json:"semi_sync_skipped,omitempty" tell:"-"`
+	// RevisedAt is when this count changed the failover's [DataLoss]; zero if it did not.
+	RevisedAt Stamp `json:"revised,omitzero" tell:"-"`
+}
+
+// RevisedBy reports whether the former primary's count changes the verdict.
+func (f *Failover) RevisedBy(missing Missing) bool {
+	revised := *f
+	revised.Missing = missing
+	return revised.DataLoss() != f.DataLoss()
 }
 
 // KeptAcknowledged is [Failover.Lossless], corrected by what the former primary reported when it returned.

@@ -67,6 +67,10 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 		return err
 	}
 	missing.SemiSyncSkipped = evidence.Refutes(failover.Failover, missing)
+
+	if failover.Failover.RevisedBy(missing) {
+		missing.RevisedAt = state.StampOf(time.Now())
+	}
 	return s.leases.RecordDataLoss(ctx, failover, missing)
 }
 
