@@ -6,6 +6,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
 )
 
 // decided are guards by which an operator keeps a node from being healed.
@@ -16,6 +17,23 @@ var causes = []string{"role-known", "server", "primary-alive"}
 
 // measured are guards whose reason does not say what was seen.
 var measured = []string{"keep-serving", "single-source", "not-delayed", "same-filters", "primary-alive", "semi-sync", "versions", "disk-space"}
+
+// PlanRebuild evaluates the rebuild that an operator would request for a server. A drill would leave out the guards
+// that protect the node's clients.
+func PlanRebuild(server state.Observation, wasPrimary bool, evaluate func(policy.RebuildRequest) model.Decision) model.Decision {
+	noSource := server.Reachable && len(server.Sources) == 0
+	decision := evaluate(policy.RebuildRequest{Manual: true, Provision: noSource})
+
+	// A former primary may hold the only copy of its last writes, so nothing may suggest that it should be empty.
+	if noSource && wasPrimary && !canProvision(decision.Guards) {
+		return evaluate(policy.RebuildRequest{Manual: true, Rejoin: true})
+	}
+	return decision
+}
+
+func canProvision(guards []model.Guard) bool {
+	return slices.ContainsFunc(guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass })
+}
 
 // guards judges what a rebuild's guards say of a node that is asked for one now.
 // Where one cause leaves much unknown, that is reported once.

@@ -220,7 +220,7 @@ func (f *Findings) unit(facts Facts) {
 
 // replica is whether the guards would let this node be healed if it broke now.
 func (f *Findings) replica(facts Facts) {
-	if len(facts.Server.Sources) == 0 && slices.ContainsFunc(facts.Guards, func(g model.Guard) bool { return g.ID == "provision" && g.Verdict == model.Pass }) {
+	if len(facts.Server.Sources) == 0 && canProvision(facts.Guards) {
 		f.Warn("replication", facts.Node+" is empty and has no replication source", "run `resilver rebuild --provision` on "+facts.Node+" to make it a replica")
 	} else if way := facts.State.HostFaultHint(facts.Node); facts.Server.Reachable && way != "" {
 		f.Warn("replication", facts.Node+" is not replicating: "+facts.State.Describe().Detail, way)

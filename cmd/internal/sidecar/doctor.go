@@ -13,6 +13,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
+	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -42,10 +43,12 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	all.Go(func() { facts.Peers = s.checkPeers(ctx) })
 	all.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
 	if facts.Role.Role != state.RolePrimary {
-		// As an operator's rebuild: a drill leaves out the guards that stand for
-		// those who lose this node meanwhile.
+		wasPrimary := slices.Contains(s.leases.State().FormerPrimaries, facts.Server.ServerUUID)
 		all.Go(func() {
-			decision, _ := s.loop.Evaluate(ctx, policy.RebuildRequest{Manual: true, Provision: facts.Server.Reachable && len(facts.Server.Sources) == 0})
+			decision := doctor.PlanRebuild(facts.Server, wasPrimary, func(req policy.RebuildRequest) model.Decision {
+				decision, _ := s.loop.Evaluate(ctx, req)
+				return decision
+			})
 			facts.Guards, facts.Bytes = decision.Guards, decision.Bytes
 		})
 	}

@@ -86,6 +86,12 @@ func requireCorrectedReport(r *incidentRun) {
 		r.t.Fatalf("the rows were rolled back despite policy.errant: %s are left, %v", rows, err)
 	}
 
+	_, advice := resilver(r.t, r.db1, "doctor")
+	r.t.Log(advice)
+	if strings.Contains(advice, "not empty") {
+		r.t.Error("doctor wants the former primary to be empty")
+	}
+
 	r.requireTexts(r.command(r.db1, "rejoin", "--follow"), "review it, and replay it")
 	r.command(r.db2, "ack", "--data-loss")
 }
