@@ -61,9 +61,9 @@ func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked 
 	case !managed.Protected():
 		s.describe(SemiSyncUnprotected, "UNPROTECTED since "+s.Since.UTC().Format(time.RFC3339)+", because "+managed.UnprotectedReason())
 	case len(s.Replicas) == 0:
-		s.describe(SemiSyncProtected, "protected, but no replica is left to acknowledge new commits")
+		s.describe(SemiSyncProtected, "protected"+record.Exceptions().Caveat()+", but no replica is left to acknowledge new commits")
 	default:
-		s.describe(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", ")))
+		s.describe(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", "))+record.Exceptions().Caveat())
 	}
 	return s
 }

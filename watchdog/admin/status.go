@@ -54,6 +54,8 @@ type Status struct {
 	Failover *state.Readiness `json:"failover" tell:"all"`
 	// SemiSync is null with policy.semi_sync: manual.
 	SemiSync *SemiSync `json:"semi_sync" tell:"all"`
+	// Exceptions qualify what Failover and SemiSync promise; absent if there are none.
+	Exceptions state.Exceptions `json:"exceptions,omitzero"`
 	// FirstStart is what becomes of this node's server, which has no data yet, or data that are
 	// not known to be the cluster's; null for all others.
 	FirstStart *policy.FirstStart `json:"first_start"`
@@ -143,6 +145,7 @@ func StatusOf(cluster, node string, now state.Stamp, l model.ConsensusState) Sta
 		Cluster: cluster, Node: node, Time: now, Leader: l.Leader, Quorum: l.Quorum, Lease: l.ActiveLease(),
 		Paused: pausedOf(l.Pauses, node), Pauses: l.Pauses, Breaker: l.Breaker, LeaseUnknownSince: l.ExpiredAt,
 		AwaitingUpgrade: l.AwaitingUpgrade, Downgraded: l.Downgraded, RecentFailovers: recentFailovers(l, now.Time),
+		Exceptions: l.Primary.Exceptions(),
 	}
 }
 

@@ -133,7 +133,7 @@ func (f *Findings) durability(facts Facts, settings map[string]map[string]string
 	if len(*f) > before {
 		return false
 	}
-	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover", primary, list(slices.Sorted(maps.Keys(settings))))
+	f.Pass("durability", "semi-sync is active on %s, and %s have the settings for a lossless failover%s", primary, list(slices.Sorted(maps.Keys(settings))), facts.Failover.Exceptions.Caveat())
 	return true
 }
 

@@ -13,6 +13,7 @@ type Failover struct {
 	Primary          string              // the recorded primary; empty: there is no record
 	Lease            *state.PrimaryLease // of the primary, on record
 	NoLeaseCondition state.Condition     // what that says where it has none
+	Exceptions       state.Exceptions    // of the primary
 	Suspended        bool                // managed semi-sync does not protect writes
 	StandbyRunning   bool                // a process does for this node's sidecar
 	OtherTools       []string            // of another tool that promotes
@@ -43,12 +44,24 @@ func (f *Findings) failover(node string, is Failover, durable bool) {
 	case !durable:
 		f.Pass(id, "resilver fails over %s after the primary fails; acknowledged writes may be lost, see the semi-sync and durability warnings", state.FormatDuration(l.FailoverAfter))
 	default:
-		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost", state.FormatDuration(l.FailoverAfter))
+		f.Pass(id, "resilver fails over %s after the primary fails, and no acknowledged write is lost%s", state.FormatDuration(l.FailoverAfter), is.Exceptions.Caveat())
 	}
 	if is.Auto && !is.StandbyRunning {
 		f.Warn("fence", "no fence process is running on "+node+", so there is no automatic failover while it is the primary", state.StartFenceHint(node))
 	}
 	if is.Auto && is.Lease != nil && len(is.Lease.Events) > 0 && is.MissingGrant != "" {
 		f.Warn("failover-events", "the primary's scheduled events would not run on "+node+" after a failover", "run as root on the primary: "+is.MissingGrant)
+	}
+}
+
+// exceptions warns about the writes that no role change keeps. The primary's come first. This node's matter once it is
+// promoted, and are usually the same.
+func (f *Findings) exceptions(facts Facts) {
+	said := map[string]bool{}
+	for _, w := range append(facts.Failover.Exceptions.Warnings(facts.primary()), facts.Exceptions.Warnings(facts.Node)...) {
+		if !said[w.ID] {
+			f.Warn(w.ID, w.Text, w.Fix)
+		}
+		said[w.ID] = true
 	}
 }

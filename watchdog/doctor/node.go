@@ -28,17 +28,18 @@ type Facts struct {
 	ChecksumGrants   []string // those without which rows are not compared with the primary's
 	LocalOnly        bool     // mysqld listens where no other machine reaches it
 	GrantsErr        string
-	MissingForDonor  []string      // what keeps others from copying this server
-	UnitProblems     []Problem     // what mysqld's unit lacks
-	Sockets          []string      // units that start a dead server for ever
-	ReadOnlySources  []string      // what has the server come up read-only the next time
-	StartsWritable   bool          // nothing does
-	AutoSetWritable  bool          // its sidecar opens it then, while it is the primary
-	Guards           []model.Guard // of a rebuild; none of the primary
-	UnverifiedReason string        // that no copy was rehearsed here on this series of servers
-	NeedsDrill       bool          // for that, before a copy heals this node by itself
-	Bytes            int64         // of the copy
-	MaxBytes         int64         // policy.max_bytes; 0: no limit
+	MissingForDonor  []string         // what keeps others from copying this server
+	UnitProblems     []Problem        // what mysqld's unit lacks
+	Sockets          []string         // units that start a dead server for ever
+	ReadOnlySources  []string         // what has the server come up read-only the next time
+	StartsWritable   bool             // nothing does
+	AutoSetWritable  bool             // its sidecar opens it then, while it is the primary
+	Guards           []model.Guard    // of a rebuild; none of the primary
+	UnverifiedReason string           // that no copy was rehearsed here on this series of servers
+	NeedsDrill       bool             // for that, before a copy heals this node by itself
+	Bytes            int64            // of the copy
+	MaxBytes         int64            // policy.max_bytes; 0: no limit
+	Exceptions       state.Exceptions // of this node's server
 	Failover         Failover
 	SemiSync         SemiSync
 	Live             map[string]LiveState // by node, of those that answered
@@ -84,6 +85,7 @@ func Evaluate(facts Facts) Findings {
 	f.oldSemiSyncPlugins(facts, settings)
 	f.virtualIP(map[string]string{facts.Node: facts.VirtualIP}, facts.Peers)
 	f.privileged(facts)
+	f.exceptions(facts)
 	f.logins(facts)
 	f.settings(settings)
 	for _, setting := range facts.Ignored {

@@ -56,7 +56,7 @@ func (f *Findings) managedSemiSync(facts Facts) bool {
 		f.Pass(id, "nothing is in the way of policy.semi_sync; it takes effect when the primary has this setting and automatic failover is active")
 	case record == nil:
 	case record.Protected():
-		f.Pass(id, "resilver manages semi-sync (%s): every acknowledged commit is on at least %d replica(s)", record.Mode, record.Guaranteed)
+		f.Pass(id, "resilver manages semi-sync (%s): every acknowledged commit is on at least %d replica(s)%s", record.Mode, record.Guaranteed, facts.Failover.Exceptions.Caveat())
 	default:
 		f.Warn(id, "writes are unprotected and automatic failover is suspended, because "+record.UnprotectedReason(), "`resilver status` names the fix")
 	}

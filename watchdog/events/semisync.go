@@ -26,7 +26,7 @@ func (k *ReportedState) semiSync(record *state.PrimaryRecord, now time.Time) []m
 	switch {
 	case managed.Protected():
 		current = protected
-		text = "writes are protected by semi-sync"
+		text = "writes are protected by semi-sync" + record.Exceptions().Caveat()
 	case managed.InUse():
 		current = unprotected
 		text = "writes are UNPROTECTED and automatic failover is suspended, because " + managed.UnprotectedReason()

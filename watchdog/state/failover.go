@@ -18,6 +18,8 @@ type PrimaryLease struct {
 	SemiSync map[string]string `json:"semi_sync,omitempty"`
 	// Scheduler is true if the next primary must start its event scheduler.
 	Scheduler bool `json:"scheduler,omitempty"`
+	// Exceptions are the writes on this primary that semi-sync does not protect.
+	Exceptions Exceptions `json:"exceptions,omitzero" tell:"-"`
 	// DegradedSince is the time of the last failover, until all nodes replicate from the new primary or the
 	// cooldown has passed. Then it is zero.
 	DegradedSince Stamp `json:"unwhole,omitzero"`
@@ -60,6 +62,8 @@ type Failover struct {
 	// GTIDs known to be missing. Any others are found when the old primary returns.
 	Lossless     bool   `json:"lossless"`
 	MissingGTIDs string `json:"lacks" tell:"always,all"`
+	// Exceptions are those of the old primary. Lossless and Missing do not cover them.
+	Exceptions Exceptions `json:"exceptions,omitzero" tell:"-"`
 	// ManagedSemiSync is true if resilver managed semi-sync on the old primary.
 	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" tell:"-"`
 	// WritableAt is when the new primary became writable, and zero until then.

@@ -93,7 +93,7 @@ func (f *Failover) missingText(former string) string {
 	count := TransactionCount(f.Missing.Transactions)
 	switch {
 	case f.DataLoss() == LossNone:
-		return "no data was lost: " + former + " returned, and all its transactions had been replicated"
+		return "no data was lost" + f.Exceptions.Caveat() + ": " + former + " returned, and all its transactions had been replicated"
 	case f.DataLoss() == LossPossible:
 		return fmt.Sprintf("POSSIBLE DATA LOSS: the last transactions on %s may not have reached the new primary; %s", former, unknown)
 	case f.Missing.Transactions == 0: // recorded by an older release
@@ -105,7 +105,7 @@ func (f *Failover) missingText(former string) string {
 }
 
 func (f *Failover) losslessText(former string) string {
-	text := "no acknowledged write was lost"
+	text := "no acknowledged write was lost" + f.Exceptions.Caveat()
 	if f.Missing.Transactions > 0 {
 		text += fmt.Sprintf(" (%s had %s still waiting for semi-sync)", former, TransactionCount(f.Missing.Transactions))
 	}

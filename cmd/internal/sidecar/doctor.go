@@ -55,6 +55,8 @@ func (d *daemon) doctor(ctx context.Context, logins bool) admin.Doctor {
 	s.gatherServerFacts(ctx, &facts)
 	s.gatherUnitFacts(ctx, &facts)
 	if facts.Server.Reachable {
+		facts.Exceptions = s.exceptions.Read(ctx)
+
 		var err error
 		if facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server); err != nil {
 			s.o.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
@@ -171,6 +173,10 @@ func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
 	if r != nil {
 		primary := s.gossip.View().Nodes[r.Node]
 		is.Primary = r.Node
+		is.Exceptions = r.Exceptions()
+		if r.Node == s.cfg.Node.Name {
+			is.Exceptions = s.exceptions.Last() // newer than the record
+		}
 		is.Suspended = r.SemiSync != nil && !r.SemiSync.Protected()
 		is.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
 	}

@@ -38,7 +38,9 @@ func (s *Sidecar) buildRole() error {
 		virtualIP = s.virtualIP
 	}
 
+	s.exceptions = &exceptionWatcher{s: s}
 	s.role = role.New(role.Options{
+		Exceptions:         s.exceptions,
 		VirtualIP:          virtualIP,
 		Node:               s.cfg.Node.Name,
 		Priority:           s.cfg.Node.Priority,

@@ -121,6 +121,7 @@ type Sidecar struct {
 	peerRemedies       ttlCache[[]model.Record]        // cures of the other nodes
 	readiness          atomic.Pointer[state.Readiness] // nil unless this node is the primary
 	demoted            atomic.Pointer[demotedServer]
+	exceptions         *exceptionWatcher
 	skippedAcks        *fence.SkippedAcks
 	candidate          ttlCache[role.Advice] // why this node is none
 	expiringCertsCache ttlCache[string]      // see expiringCertificates
@@ -213,7 +214,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
+		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {
 		g.Go(func() error { return run(ctx) })

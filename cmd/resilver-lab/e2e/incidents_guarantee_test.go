@@ -26,6 +26,72 @@ var guaranteeIncidents = []incident{
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   requireCorrectedReport,
 	},
+	{
+		name:    "unlogged-schema",
+		managed: state.SemiSyncAuto,
+		before:  createUnloggedSchema,
+		event:   primaryDies,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+		after:   requireUnloggedSchemaReported,
+	},
+	{
+		name:    "routine-bypasses-read-only",
+		engines: []string{lab.MariaDB},
+		managed: state.SemiSyncAuto,
+		event:   switchWithDefinerRoutines,
+		want:    outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+}
+
+const unloggedSchemas = "unlogged schemas (all but lab, mysql; currently crm)"
+
+func createUnloggedSchema(r *incidentRun) {
+	// The filter is added late, so that all of the lab's setup has reached the replicas.
+	r.addOptions(r.db1, "binlog_do_db=lab", "binlog_do_db=mysql")
+	must(r.t, r.db1.StopServer(r.ctx))
+	must(r.t, r.db1.StartServer(r.ctx))
+	r.whole()
+	r.command(r.db2, "switch", "db1")
+	r.whole()
+	r.awaitLease(r.db1)
+	r.awaitProtected()
+
+	r.sql(r.db1, "CREATE DATABASE crm", "USE crm", "CREATE TABLE t (id INT PRIMARY KEY)", "INSERT INTO t VALUES (1)", "USE lab")
+
+	r.requireTexts(r.command(r.db1, "switch", "db2", "--plan"), "WARNING: db1 has "+unloggedSchemas)
+	r.statusSays(r.db3, "db3, except for writes to "+unloggedSchemas)
+	r.doctorSays("db1 has "+unloggedSchemas, "is lost, except for writes to "+unloggedSchemas)
+}
+
+func requireUnloggedSchemaReported(r *incidentRun) {
+	// The nodes must end with equal data.
+	must(r.t, r.db1.StartServer(r.ctx))
+	must(r.t, r.db1.Alone(r.ctx, "DROP DATABASE crm"))
+}
+
+func switchWithDefinerRoutines(r *incidentRun) {
+	if out := r.doctorSays(); strings.Contains(out, "routines") {
+		r.t.Errorf("doctor warns about a stock server: %s", out)
+	}
+
+	const body = " INSERT INTO lab.calls VALUES (1)"
+	r.sql(r.db1,
+		"CREATE TABLE lab.calls (id INT PRIMARY KEY)",
+		"CREATE ROLE privileged, nested",
+		"GRANT READ_ONLY ADMIN ON *.* TO privileged",
+		"GRANT privileged TO nested",
+		"CREATE PROCEDURE lab.by_root()"+body,
+		"CREATE DEFINER=nested PROCEDURE lab.by_role()"+body,
+		"CREATE DEFINER=lab_client PROCEDURE lab.by_client()"+body,
+		"CREATE PROCEDURE lab.as_invoker() SQL SECURITY INVOKER"+body)
+
+	const routines = "lab.by_role, lab.by_root"
+	r.requireTexts(r.command(r.db1, "switch", "db2"), "WARNING: read_only does not stop these routines", ": "+routines+".")
+	r.doctorSays(": " + routines + ".")
+	r.statusSays(r.db3, "routines that bypass read_only ("+routines+")")
+
+	r.sql(r.db2, "ALTER PROCEDURE lab.by_root SQL SECURITY INVOKER")
+	r.statusSays(r.db3, "routines that bypass read_only (lab.by_role)")
 }
 
 // timeOutInAPartition has MariaDB answer OK to commits that no replica has.

@@ -160,6 +160,8 @@ func (r *Reconciler) desiredLease(
 	if !obs.Writable() {
 		return &lease, state.Condition{}
 	}
+
+	lease.Exceptions = r.exceptionsToRecord(lease.Exceptions)
 	readRecently := record.Lease != nil && time.Since(r.precheck.settingsReadAt) < settingsInterval
 	if readRecently && obs.SemiSync.On == (lease.SemiSync != nil) {
 		return &lease, state.Condition{}

@@ -113,6 +113,9 @@ type Options struct {
 	// MaxLag returns how far a candidate may be behind.
 	MaxLag func() time.Duration
 
+	// Exceptions may be nil.
+	Exceptions ExceptionSource
+
 	// Drain announces a switchover to the load balancers.
 	Drain *drain.Coordinator
 	// DrainTimeout returns policy.drain_timeout.

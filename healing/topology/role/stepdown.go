@@ -100,6 +100,7 @@ func (s *stepDown) prepareWithoutLease(ctx context.Context, obs *state.Observati
 	}
 	s.lease = &state.PrimaryLease{
 		FailoverAfter: temporaryFailoverAfter,
+		Exceptions:    s.lastExceptions(),
 		Members:       slices.Sorted(slices.Values(members)),
 		Events:        settings.Events,
 		SemiSync:      settings.SemiSync,

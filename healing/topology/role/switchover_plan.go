@@ -87,7 +87,7 @@ func (r *Reconciler) planSwitchover(
 	}
 	if chosen.Eligible() {
 		result.Steps = facts.steps(req.Force)
-		result.Warnings = facts.warnings()
+		result.Warnings = append(facts.warnings(), r.exceptionWarnings(ctx, req)...)
 	}
 	return facts, result, nil
 }

@@ -1,0 +1,80 @@
+package sidecar
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	exceptionsInterval = 15 * time.Second
+	exceptionsTimeout  = 2 * time.Second
+)
+
+// exceptionWatcher tracks the local server's [state.Exceptions]. It reads them in the background, because the queries
+// need the disk, and the primary lease must not wait for that. Replicas do so too, to be ready for a promotion.
+type exceptionWatcher struct {
+	s    *Sidecar
+	last atomic.Pointer[exceptionReading]
+}
+
+type exceptionReading struct {
+	state.Exceptions
+	filters     mysql.BinlogFilters
+	serverStart time.Time // of the mysqld that has these filters
+}
+
+func (w *exceptionWatcher) run(ctx context.Context) error {
+	var readAt time.Time
+	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		if time.Since(readAt) >= exceptionsInterval && w.s.lastObservation().Reachable {
+			w.Read(ctx)
+			readAt = time.Now()
+		}
+	}
+	return nil
+}
+
+// Last implements [role.ExceptionSource].
+func (w *exceptionWatcher) Last() state.Exceptions {
+	if last := w.last.Load(); last != nil {
+		return last.Exceptions
+	}
+	return state.Exceptions{Unknown: true}
+}
+
+// Read implements [role.ExceptionSource].
+func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
+	// On a failed disk the queries could hang, and use up the sidecar's sessions.
+	obs := w.s.lastObservation()
+	if !obs.Reachable || w.s.loop.State().Is(state.HostFault) {
+		return w.Last()
+	}
+
+	if err := w.refresh(ctx, obs.StartedAt); err != nil && ctx.Err() == nil {
+		w.s.o.Logger.Warn("cannot check for unlogged schemas and for routines that bypass read_only", "error", err)
+	}
+	return w.Last()
+}
+
+func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, exceptionsTimeout)
+	defer cancel()
+
+	next := exceptionReading{serverStart: serverStart}
+	if last := w.last.Load(); last != nil && state.SameStart(last.serverStart, serverStart) {
+		next.filters = last.filters
+	} else if next.filters, err = w.s.server.BinlogFilters(ctx); err != nil {
+		return err
+	}
+
+	if next.Exceptions, err = w.s.server.Exceptions(ctx, next.filters); err != nil {
+		return err
+	}
+	w.last.Store(&next)
+	return nil
+}

@@ -1,0 +1,84 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// BinlogFilters are binlog_do_db and binlog_ignore_db. They change only when mysqld restarts.
+type BinlogFilters struct{ Do, Ignore []string }
+
+// BinlogFilters reads the filters. That takes the binary log's mutex, so callers should keep the result.
+func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
+	return in(ctx, s, func(ss *session) (BinlogFilters, error) {
+		var filters BinlogFilters
+		rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.logStatus())
+		for _, r := range rows { // none without a binary log
+			filters.Do = schemasOf(r.text("Binlog_Do_DB"))
+			filters.Ignore = schemasOf(r.text("Binlog_Ignore_DB"))
+		}
+		return filters, errors.Join(err, rows.err())
+	})
+}
+
+// datalessSchemas hold nothing that an application could lose. The mysql schema does: its accounts.
+var datalessSchemas = []string{"information_schema", "performance_schema", "sys"}
+
+// describeUnlogged states the rule and not only the existing schemas, so that it also covers one that is created later.
+func (f BinlogFilters) describeUnlogged(existing []string) string {
+	candidates := f.Ignore
+	if len(f.Do) > 0 { // the server then disregards binlog_ignore_db
+		candidates = existing
+	}
+	unlogged := model.AbbreviateList(slices.DeleteFunc(slices.Clone(candidates), func(schema string) bool {
+		return slices.Contains(datalessSchemas, schema) || slices.Contains(f.Do, schema)
+	}))
+	if len(f.Do) == 0 {
+		return unlogged
+	}
+
+	rule := "all but " + model.AbbreviateList(f.Do)
+	if unlogged == "" {
+		return rule
+	}
+	return rule + "; currently " + unlogged
+}
+
+// bypassingRoutines lists MariaDB's routines that can write despite read_only. A routine has the privileges of its
+// definer and of PUBLIC, and those of granted roles only if the definer is a role itself. READS SQL DATA is not
+// enforced, so it excuses none. MySQL's super_read_only stops every routine.
+const bypassingRoutines = `WITH RECURSIVE definers AS (
+		SELECT User, Host FROM mysql.global_priv p WHERE ` + bypassesReadOnly + `
+		UNION SELECT m.User, m.Host FROM definers d JOIN mysql.roles_mapping m ON d.Host = '' AND m.Role = d.User AND m.Host = '')
+	SELECT CONCAT(r.db, '.', r.name) AS name FROM mysql.proc r
+	JOIN definers d ON BINARY CONCAT(d.User, '@', d.Host) IN (BINARY r.definer, BINARY CONCAT(r.definer, '@'), 'PUBLIC@')
+	WHERE r.security_type = 'DEFINER' AND r.db NOT IN ('mysql', 'sys')`
+
+// Exceptions finds the writes on this server that semi-sync and read_only do not protect.
+func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.Exceptions, error) {
+	return in(ctx, s, func(ss *session) (state.Exceptions, error) {
+		var schemas, routines []string
+		var err error
+		if len(filters.Do) > 0 {
+			schemas, err = ss.listNames(ctx, "list schemas", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
+		}
+		if err == nil && ss.version.flavor == flavorMariaDB {
+			routines, err = ss.listNames(ctx, "list routines that bypass read_only", bypassingRoutines)
+		}
+
+		return state.Exceptions{Unlogged: filters.describeUnlogged(schemas), Routines: model.AbbreviateList(routines)}, err
+	})
+}
+
+func (ss *session) listNames(ctx context.Context, what, query string) ([]string, error) {
+	var names []string
+	rows, err := ss.query(ctx, what, query)
+	for _, r := range rows {
+		names = append(names, state.OneLine(r.text("name")))
+	}
+	return names, errors.Join(err, rows.err())
+}
