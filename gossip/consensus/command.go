@@ -65,6 +65,8 @@ type command struct {
 	Config *clusterSettings   `json:"config,omitempty"`
 	// Missing is about the failover whose Switch.StartEpoch is Was.
 	Missing *state.Missing `json:"missing,omitempty"`
+	// Accepted has the details of opAccept. Older releases neither send nor read it.
+	Accepted *model.Acceptance `json:"accepted,omitempty"`
 
 	// What the leader adds, and no other node can say.
 	step  int64 // of its clock since the last command, in milliseconds

@@ -266,8 +266,8 @@ func (n *Node) Ack(ctx context.Context, by string) error {
 }
 
 // Accept implements model.Leases.
-func (n *Node) Accept(ctx context.Context, node, by string) error {
-	return n.operate(ctx, "accept", command{Op: opAccept, ID: node, Reason: by})
+func (n *Node) Accept(ctx context.Context, decision model.Acceptance) error {
+	return n.operate(ctx, "accept", command{Op: opAccept, ID: decision.Node, Reason: decision.By, Accepted: &decision})
 }
 
 // operate commits an operator's command.

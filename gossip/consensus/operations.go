@@ -209,6 +209,14 @@ func (s *clusterState) accept(_ uint64, c command) commandResult {
 	if c.ID == "" {
 		return invalid("accept without a node")
 	}
+	if c.Accepted != nil && s.Primary != nil && s.Primary.Node != c.ID {
+		return refused("primary", s.Primary.Node+" has just become the primary: see `resilver status`")
+	}
+
 	s.Accepted = &model.Acceptance{Node: cut(c.ID), By: cut(c.Reason), At: s.stamp()}
+	if c.Accepted != nil {
+		s.Accepted.Position = c.Accepted.Position
+		s.Accepted.Divergences = c.Accepted.Divergences
+	}
 	return commandResult{Code: codeOK}
 }

@@ -52,6 +52,7 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 		samePrimary := current.Node == next.Node && current.ServerUUID == next.ServerUUID
 		if samePrimary {
 			next.Since = current.Since
+			next.PromotedGTIDs = current.PromotedGTIDs
 			if next.RoleChange == nil && !current.ChangeInProgress() {
 				next.RoleChange = current.RoleChange
 			}
@@ -61,6 +62,8 @@ func (s *clusterState) setPrimary(serial uint64, c command) commandResult {
 			}
 		} else if c.Op == opPrimary {
 			next.SemiSync = current.SemiSync.AfterExternalPromotion(s.stamp())
+		} else if next.RoleChange != nil {
+			next.PromotedGTIDs = next.RoleChange.Position
 		}
 		former = append(slices.Clone(current.Former), current.ServerUUID)
 		s.keepUnfinishedLoss(&current.PrimaryRecord, &next)

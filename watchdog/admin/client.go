@@ -137,8 +137,9 @@ func (c *Client) Ack(ctx context.Context) (out AckResponse, err error) {
 }
 
 // Accept says that a node is the primary, and that its data count, after some were lost.
-func (c *Client) Accept(ctx context.Context, r AcceptRequest) error {
-	return c.post(ctx, "accept", r, nil)
+func (c *Client) Accept(ctx context.Context, r AcceptRequest) (out AcceptResponse, err error) {
+	err = c.post(ctx, "accept", r, &out)
+	return out, err
 }
 
 // Switchover makes another node the primary; its plan is open to those who may only look.

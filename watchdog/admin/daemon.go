@@ -41,7 +41,7 @@ type Daemon interface {
 	AckDataLoss(ctx context.Context, by string) (AckDataLossResponse, error)
 	// Accept says that the node is the primary, and its data count where it lacks what
 	// the primary once had: the others are rebuilt.
-	Accept(ctx context.Context, r AcceptRequest, by string) error
+	Accept(ctx context.Context, r AcceptRequest, by string) (AcceptResponse, error)
 	// Switchover makes another node the primary, or says whether it would; SetWritable opens this one as that.
 	Switchover(ctx context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error)
 	SetWritable(ctx context.Context, r SetWritableRequest, by string) error
@@ -121,6 +121,15 @@ type PauseRequest struct {
 	// ForSeconds is for how long, at most a year; 0 or less is until `resume`.
 	ForSeconds float64 `json:"for_seconds"`
 	Node       string  `json:"node"` // empty: the whole cluster
+}
+
+// AcceptResponse lists what `resilver accept` has discarded.
+type AcceptResponse struct {
+	// Compared means that Discarded is complete and recorded. It is false with RoleOnly, and from older releases.
+	Compared  bool               `json:"compared,omitempty"`
+	Discarded []model.Divergence `json:"discarded,omitempty"`
+	// OlderLeader names a Raft leader that has recorded the decision without that list.
+	OlderLeader string `json:"older_leader,omitempty"`
 }
 
 // AcceptRequest says who is the primary, and that its data count.

@@ -136,7 +136,7 @@ func (s *Server) routes() http.Handler {
 	act("/v1/resume", quickRoute, change(func(ctx context.Context, req ResumeRequest, by string) error { return d.Resume(ctx, req.Node, by) }))
 	act("/v1/ack", quickRoute, func(r *http.Request, by string) (any, error) { return d.Ack(r.Context(), by) })
 	act("/v1/ack/data-loss", memberRoute, func(r *http.Request, by string) (any, error) { return d.AckDataLoss(r.Context(), by) })
-	act("/v1/accept", memberRoute, change(d.Accept))
+	act("/v1/accept", memberRoute, answering(d.Accept))
 	weigh("/v1/switch", func(r *http.Request, by string) (any, error) {
 		q := r.URL.Query()
 		return d.Switchover(r.Context(), model.SwitchoverRequest{

@@ -135,8 +135,8 @@ func (d *daemon) Configure(_ context.Context, r ConfigRequest, by string) (Confi
 	return Config{}, d.note("configure %d by %s", len(r.Set), by)
 }
 
-func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) error {
-	return d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
+func (d *daemon) Accept(_ context.Context, r AcceptRequest, by string) (AcceptResponse, error) {
+	return AcceptResponse{}, d.note("accept %s role only %v by %s", r.Node, r.RoleOnly, by)
 }
 
 func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, by string) (model.SwitchoverResult, error) {
@@ -253,8 +253,8 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 			_, err := c.RevokeOldSecrets(ctx, RevokeSecretsRequest{Force: true})
 			return err
 		},
-		"accept db1 role only false by " + me: func() error { return c.Accept(ctx, AcceptRequest{Node: "db1"}) },
-		"accept db1 role only true by " + me:  func() error { return c.Accept(ctx, AcceptRequest{Node: "db1", RoleOnly: true}) },
+		"accept db1 role only false by " + me: func() error { _, err := c.Accept(ctx, AcceptRequest{Node: "db1"}); return err },
+		"accept db1 role only true by " + me:  func() error { _, err := c.Accept(ctx, AcceptRequest{Node: "db1", RoleOnly: true}); return err },
 		"pause " + me + ` "why" "db3" until true`: func() error {
 			return c.Pause(ctx, PauseRequest{Reason: "why", Node: "db3", ForSeconds: 60})
 		},

@@ -2,7 +2,6 @@ package model
 
 import (
 	"cmp"
-	"fmt"
 
 	"resilver/watchdog/state"
 )
@@ -17,6 +16,8 @@ type HistoryLoss struct {
 	// Resolution describes the operator's decision that another node is the source of truth. It is empty until
 	// then.
 	Resolution string `json:"settled"`
+	// OwnGTIDs is what had been written on the node itself at that decision; nil if unknown.
+	OwnGTIDs *string `json:"own,omitempty"`
 }
 
 // DataCondition returns the node's condition after the loss. Nothing is rebuilt until an operator decides, because
@@ -30,17 +31,6 @@ func (l *HistoryLoss) DataCondition(currentPrimary string) *state.Condition {
 		return &state.Condition{ID: state.DiscardedHistory, Since: l.Since, Quoted: detail + "; " + l.Resolution}
 	}
 	return &state.Condition{ID: state.HistoryLost, Since: l.Since, Node: cmp.Or(currentPrimary, l.Primary), Quoted: detail}
-}
-
-// Acceptance is an operator's decision, after a [HistoryLoss], that a node is the source of truth.
-type Acceptance struct {
-	Node string      `json:"node"`
-	By   string      `json:"by"`
-	At   state.Stamp `json:"at"`
-}
-
-func (a *Acceptance) String() string {
-	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }
 
 // TransactionOrigin is a GTID with its original commit time. Two transactions with the same GTID and different

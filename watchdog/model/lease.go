@@ -29,8 +29,8 @@ type Leases interface {
 	Resume(ctx context.Context, node string) error
 	// Ack closes the circuit breaker and ends a critical lease whose holder will not finish.
 	Ack(ctx context.Context, by string) error
-	// Accept declares node the source of truth after a [HistoryLoss].
-	Accept(ctx context.Context, node, by string) error
+	// Accept declares the recorded primary the source of truth.
+	Accept(ctx context.Context, decision Acceptance) error
 	// SetPrimary records next as the primary, in preference to the servers whose ids are in otherWritable. It
 	// returns [ErrStateChanged] if the current record is not the expected one.
 	SetPrimary(ctx context.Context, expected *state.PrimaryRecord, next state.PrimaryRecord, otherWritable []string) error

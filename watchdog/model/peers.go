@@ -40,6 +40,8 @@ type PeerState struct {
 	Contents    Contents          `json:"contents"`
 	Remedies    RemedyHistory     `json:"cures,omitempty"`
 	Dataless    DatalessGTIDs     `json:"dataless,omitzero"`
+	// History is set only in the answers for a role change, and never by older releases.
+	History *HistoryStatus `json:"history,omitempty"`
 }
 
 // State returns the state of the responding node, given its name and the node that the caller regards as the

@@ -36,3 +36,22 @@ func TestLostHistoryWaitsForAnOperator(t *testing.T) {
 		t.Errorf("accepted: would act %t from %q; failing %+v", d.WouldAct, d.Donor, model.Failing(d.Guards))
 	}
 }
+
+func TestDiscardedHistoryKeepsOtherGuards(t *testing.T) {
+	loss := model.HistoryLoss{Primary: "db1", Resolution: "ann decided", Since: state.StampOf(Now.Add(-time.Hour))}
+	for _, guard := range []string{"paused", "not-delayed"} {
+		in, obs := Broken(), ReplicaObservation()
+		if guard == "paused" {
+			in.Lease.Pauses = []model.Pause{{Node: "db2", By: "ann"}}
+		} else {
+			obs.Sources[0].Delay = time.Hour
+			in.Facts.Self.Sources[0].Delay = time.Hour
+		}
+		in.State = AssessOnce(obs, *loss.DataCondition("db1")).State
+
+		d := policy.Decide(in, Now)
+		if failing := model.Failing(d.Guards); d.WouldAct || len(failing) == 0 || failing[0].ID != guard {
+			t.Errorf("%s: would act %t; failing %+v", guard, d.WouldAct, failing)
+		}
+	}
+}

@@ -18,6 +18,8 @@ type PrimaryRecord struct {
 	By         string `json:"by,omitempty"` // the operator who chose it; empty if detected automatically
 	// Epoch identifies the record, and increases with every new one.
 	Epoch uint64 `json:"index"`
+	// PromotedGTIDs is what the server had when it became the primary; empty from older releases.
+	PromotedGTIDs string `json:"promoted_at,omitempty" tell:"-"`
 	// RoleChange is the role change that is in progress or that made this server the primary, if any.
 	RoleChange *RoleChange `json:"switch,omitempty"`
 	// Lease is nil unless automatic failover is active. With a lease, external promotions do not change the
@@ -110,7 +112,7 @@ func firstPrimary(v View, members []string, maxAge time.Duration) *PrimaryRecord
 }
 
 func recordOf(n NodeView) *PrimaryRecord {
-	return &PrimaryRecord{Node: n.Node, ServerUUID: n.ServerUUID}
+	return &PrimaryRecord{Node: n.Node, ServerUUID: n.ServerUUID, PromotedGTIDs: n.Executed}
 }
 
 // promoted reports whether a statement has made n writable and n does not replicate. A stopped channel may
@@ -212,12 +214,17 @@ func (v View) isOnlyReachable(n NodeView, maxAge time.Duration) bool {
 // all writes. The error says what to do first.
 func CheckAcceptable(v View, node string, maxAge time.Duration) error {
 	n := v.Nodes[node]
+	writers := v.otherWriters(node, maxAge)
+	replicates := n.Channels > 0 && !n.BothStopped
 	switch {
 	case !n.Fresh(maxAge):
 		return fmt.Errorf("the sidecar of %s is unreachable: run `systemctl start resilver` on %[1]s first", node)
 	case !n.Reachable || n.ServerUUID == "":
 		return fmt.Errorf("mysqld on %s is not responding: start it first", node)
-	case n.Channels > 0 && !n.BothStopped:
+	case len(writers) > 0 && (replicates || !n.Writable):
+		return fmt.Errorf("%s takes the writes, not %s; to move the role, run `resilver switch %s`; "+
+			"to discard the data of %[1]s instead, stop mysqld on %[1]s first, then repeat this command", strings.Join(writers, ", "), node, quote.Shell(node))
+	case replicates:
 		return fmt.Errorf("%s replicates from %s; to make it the primary, first run on %[1]s: %[3]s; SET GLOBAL read_only=OFF", node, SourceName(v, node), detachSQL(n))
 	case !n.Writable:
 		return fmt.Errorf("%s is read-only; to make it the primary, first run on %[1]s: SET GLOBAL read_only=OFF", node)

@@ -26,3 +26,16 @@ func TestAppointable(t *testing.T) {
 		t.Errorf("with a source left over: %v", err)
 	}
 }
+
+func TestAcceptNeverAdvisesASecondWriter(t *testing.T) {
+	for _, channels := range []int{0, 1} {
+		view := View{Nodes: map[string]NodeView{
+			"db1": {Alive: true, HasReport: true, Report: Report{Node: "db1", ServerUUID: "u1", Reachable: true, Writable: true}},
+			"db2": {Alive: true, HasReport: true, Report: Report{Node: "db2", ServerUUID: "u2", Reachable: true, Channels: channels}},
+		}}
+		err := CheckAcceptable(view, "db2", time.Second)
+		if err == nil || strings.Contains(err.Error(), "read_only=OFF") || !strings.Contains(err.Error(), "`resilver switch db2`") {
+			t.Errorf("with %d sources: %v", channels, err)
+		}
+	}
+}

@@ -160,8 +160,8 @@ func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (
 	return d.config, d.note("config %s", strings.Join(set, " "))
 }
 
-func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) error {
-	return d.note("accept %s, role only %v", r.Node, r.RoleOnly)
+func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) (admin.AcceptResponse, error) {
+	return admin.AcceptResponse{}, d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
 func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ string) (model.SwitchoverResult, error) {

@@ -154,8 +154,10 @@ A primary can lose transactions: its binary logs are reset, it is restored from
 a backup, or a lagging replica is promoted. resilver then stops automatic
 rebuilds, because the other nodes may have the only copy of those transactions.
 
-After "resilver accept NODE", every node whose data differs is rebuilt, one at a
-time. Old datadirs are kept as after any rebuild. To keep another node's data
+"resilver accept NODE" lists and discards the transactions that other nodes have
+at that moment and NODE lacks, including errant ones. Those nodes cannot be
+promoted, and are rebuilt one at a time unless they are paused or delayed.
+Old datadirs are kept as after any rebuild. To keep another node's data
 instead, make that node the primary first and accept it. The command also marks
 a primary as trusted if it was promoted in the middle of a row repair.
 

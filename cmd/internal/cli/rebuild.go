@@ -190,22 +190,3 @@ func cancelText(ended admin.CancelResponse) string {
 	}
 	return "the rebuild of this node is cancelled; run `" + quote.Shell(strings.Fields("resilver history "+ended.ID)...) + "` for details"
 }
-
-func (a *app) acceptCommand() *cobra.Command {
-	var req admin.AcceptRequest
-	c := &cobra.Command{
-		Use: "accept NODE", GroupID: "act", Args: cobra.ExactArgs(1),
-		Short: "Declare NODE the primary and the source of truth, even if other nodes have transactions it lacks",
-		Long:  acceptHelp,
-		RunE: func(c *cobra.Command, args []string) error {
-			req.Node = args[0]
-			done := "the data of " + req.Node + " is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal"
-			if req.RoleOnly {
-				done = req.Node + " is now recorded as the primary for the sidecars and load balancers"
-			}
-			return a.change(c, &done, func(daemon *admin.Client, ctx context.Context) error { return daemon.Accept(ctx, req) })
-		},
-	}
-	c.Flags().BoolVar(&req.RoleOnly, "role-only", false, "only record NODE as the primary, without declaring its data authoritative")
-	return c
-}

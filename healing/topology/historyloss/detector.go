@@ -62,11 +62,14 @@ type GTIDArithmetic interface {
 // lost before the next check.
 type Detector struct {
 	opts Options
+	// committedAt is loggedCommitTime, except in tests.
+	committedAt func(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error)
 
 	// Only Run's goroutine writes these fields, so it reads them without the lock.
-	mu      sync.Mutex
-	state   persistentState
-	primary string // name of the current primary
+	mu           sync.Mutex
+	state        persistentState
+	primary      string // name of the current primary
+	lastWritable model.LastWritable
 
 	comparedAt     time.Time // last comparison of GTID sets
 	noHoldersSince time.Time // since when no other node has had what this primary lost
@@ -95,7 +98,12 @@ func New(opts Options) (*Detector, error) {
 		// Continue with an empty state, so that future losses are still detected.
 		opts.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
-	return &Detector{opts: opts, state: saved}, nil
+
+	d := &Detector{opts: opts, state: saved, lastWritable: saved.LastWritable, committedAt: loggedCommitTime}
+	if last, err := opts.LastSeen.LastSeen(); err == nil && last.Observation.Writable() && last.Observation.At.After(saved.LastWritable.At.Time) {
+		d.lastWritable = lastWritableOf(last.Observation)
+	}
+	return d, nil
 }
 
 // Run checks the primary periodically until ctx ends.
@@ -104,6 +112,10 @@ func (d *Detector) Run(ctx context.Context) error {
 		if err := d.check(ctx); err != nil && ctx.Err() == nil {
 			d.opts.Logger.Debug("cannot check the primary's GTID history", "error", err)
 		}
+	}
+
+	if err := d.saveLastWritable(); err != nil {
+		d.opts.Logger.Warn("cannot save the primary's last GTIDs", "error", err)
 	}
 	return nil
 }
@@ -126,8 +138,7 @@ func (d *Detector) DataID() string {
 	return d.state.DataID
 }
 
-// check checks the primary once. It applies `resilver accept` last, because the operator may have
-// accepted a loss that this node detects only now.
+// check runs one round. Only checkPrimary needs this node to replicate from a writable primary.
 func (d *Detector) check(ctx context.Context) error {
 	local, err := d.opts.LastSeen.LastSeen()
 	if err != nil || local.Datadir == "" {
@@ -138,6 +149,18 @@ func (d *Detector) check(ctx context.Context) error {
 	}
 
 	view := d.opts.Cluster.View()
+	return errors.Join(
+		d.trackLastWritable(view, local.Observation),
+		d.applyDiscards(ctx, local, view.Nodes[d.opts.Node].Log),
+		d.withdrawDiscardIfWritten(local.Observation),
+		d.trackContested(ctx, view, local),
+		d.checkPrimary(ctx, view, local),
+	)
+}
+
+// checkPrimary checks the primary once. It applies `resilver accept` last, because the operator may have
+// accepted a loss that this node detects only now.
+func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysqld.LastSeen) (err error) {
 	primaryName := state.RoleOf(view, d.opts.Node, d.opts.MaxReportAge).Primary
 	primary, known := view.Nodes[primaryName]
 	if !known || !primary.Fresh(d.opts.MaxReportAge) || !primary.Reachable {
@@ -159,7 +182,7 @@ func (d *Detector) check(ctx context.Context) error {
 		if err := d.clearLossIfReset(ctx, recorded, localBinlog); err != nil {
 			return err
 		}
-		return d.applyAcceptance()
+		return d.applyAcceptance(ctx)
 	}
 
 	loss := d.detectReusedGTIDs(ctx, primary, local)
@@ -178,7 +201,7 @@ func (d *Detector) check(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.applyAcceptance()
+	return d.applyAcceptance(ctx)
 }
 
 // recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
@@ -279,6 +302,7 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 
 	err := d.update(func(s *persistentState) {
 		s.DataID = id
+		s.Contested = ""
 		s.LocalExecuted = ""
 		s.LocalBinlog = ""
 	})
@@ -287,24 +311,31 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 
 // applyAcceptance applies a new `resilver accept`. It clears the loss on the accepted node. Every other
 // node keeps its loss and adds the operator's decision to it.
-func (d *Detector) applyAcceptance() error {
+func (d *Detector) applyAcceptance(ctx context.Context) (err error) {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At == d.state.Accepted {
 		return nil
+	}
+
+	covered := false
+	if loss := d.state.loss(); loss != nil {
+		if covered, err = d.predates(ctx, loss, accepted); err != nil {
+			return err
+		}
 	}
 
 	return d.update(func(s *persistentState) {
 		s.Accepted = accepted.At
 		s.Primary = primaryObservation{}
 
-		loss, found := s.Losses[s.DataID]
-		if !found {
+		if !covered {
 			return
 		}
 		if accepted.Node == d.opts.Node {
 			delete(s.Losses, s.DataID)
 			return
 		}
+		loss := s.Losses[s.DataID]
 		loss.Resolution = accepted.String()
 		s.Losses[s.DataID] = loss
 	})

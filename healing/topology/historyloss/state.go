@@ -33,6 +33,12 @@ type persistentState struct {
 	Primary       primaryObservation `json:"primary"`
 	// Accepted is the time of the last `resilver accept` that was applied.
 	Accepted state.Stamp `json:"accepted"`
+	// DiscardsApplied is the time of the last one whose list of discarded transactions was applied.
+	DiscardsApplied state.Stamp `json:"discards_applied,omitzero"`
+	// Contested is the first GTID of this node that a read-only primary has lost; see trackContested.
+	Contested string `json:"contested,omitempty"`
+	// LastWritable is from the last time that writes stopped; see trackLastWritable.
+	LastWritable model.LastWritable `json:"last_writable,omitzero"`
 	// Losses is keyed by data ID, because a rollback restores an old datadir and with it its loss.
 	Losses map[string]model.HistoryLoss `json:"losses"`
 }

@@ -123,6 +123,8 @@ func (p *planner) cannotServeReason(c *Candidate) string {
 	obs := &c.Observation
 	accepted := p.Request.To == c.Name && slices.Contains(p.Request.Override, GuardErrant)
 	switch {
+	case c.state.Has(state.DiscardedHistory), c.state.Has(state.HistoryLost):
+		return "its GTID history has diverged from the primary's"
 	case p.hasErrantData(c) && !accepted:
 		return "it also has errant transactions"
 	case c.Skipped.Applied != "":

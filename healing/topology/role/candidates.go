@@ -77,7 +77,7 @@ func (f *switchoverFacts) cluster(
 		case name != f.self && err != nil:
 			cluster.Replicas = append(cluster.Replicas, promotion.Node{Name: name, UnreachableReason: err.Error()})
 		case name != f.self:
-			cluster.Replicas = append(cluster.Replicas, node)
+			cluster.Replicas = append(cluster.Replicas, withAcceptance(node, f.consensus.Accepted))
 		case err == nil:
 			cluster.Primary.Node = &node
 		}
@@ -103,7 +103,7 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 	}
 	if last := p.lastSeen(); last != nil {
 		cluster.Primary.LastSeen = &state.Observation{
-			Executed:   last.Executed,
+			Executed:   joinGTIDs(last.Executed, p.primaryHad()), // it may have restarted with less
 			Replicated: last.Replicated,
 			ServerID:   last.ServerID,
 		}
@@ -125,7 +125,7 @@ func (p *failoverPlan) cluster() promotion.Cluster {
 		if pause, paused := p.pauseFor(name); paused && pause.Node != "" {
 			node.PausedBy = cmp.Or(pause.By, "an operator")
 		}
-		cluster.Replicas = append(cluster.Replicas, node)
+		cluster.Replicas = append(cluster.Replicas, withAcceptance(node, p.consensus.Accepted))
 	}
 	return cluster
 }
@@ -195,7 +195,7 @@ func (r *Reconciler) Advise(ctx context.Context) Advice {
 	})
 	for name, answer := range answers {
 		if answer.err == nil {
-			cluster.Replicas = append(cluster.Replicas, nodeOf(name, &answer.value))
+			cluster.Replicas = append(cluster.Replicas, withAcceptance(nodeOf(name, &answer.value), r.opts.Consensus.State().Accepted))
 		}
 	}
 

@@ -37,14 +37,16 @@ type restartCheck struct {
 	*failoverPlan
 	primary   *state.Observation
 	crashed   bool // the primary may lack rows of transactions in its GTID set
+	coldStart bool // its sidecar was restarted too, and may not know its last transactions
 	crashLoop bool // it has crashed repeatedly
 
 	hadLosslessSemiSync bool          // semi-sync protected every commit when the primary was last seen writable
 	downFor             time.Duration // the time since then
 
+	forgotten   string   // transactions that the primary had and now lacks, whether or not a replica has them
 	unreachable []string // nodes whose server could not be compared
 	ahead       []string // nodes that have received transactions which the primary has lost
-	lostGTIDs   string   // the last GTIDs of those transactions
+	lostGTIDs   string   // those transactions
 
 	successor         *promotion.Candidate // the best replica whose promotion loses nothing; nil if there is none
 	successorCaughtUp bool                 // it has applied all that it needs
@@ -87,6 +89,7 @@ func (r *Reconciler) compareRestart(
 	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
 	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
 	check.crashLoop = r.opts.CrashLoop().ID != "" && !obs.MadeReadOnly
+	check.coldStart = !r.lastWritableObs.Reachable && !obs.MadeReadOnly
 	if seen := r.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
 		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync && !plan.failoverSuspended()
 		lease := leased.Lease
@@ -101,6 +104,9 @@ func (r *Reconciler) compareRestart(
 
 // findAhead finds the replicas that have received transactions which the primary no longer has.
 func (c *restartCheck) findAhead(gtids *gtidCalculator) {
+	accepted := c.consensus.Accepted
+	c.forgotten = gtids.Missing(c.withoutDataless(gtids, c.primaryHad()), 0, *c.primary)
+
 	for _, name := range c.dataNodes {
 		status := c.replicas[name]
 		if name == c.record.Node {
@@ -114,6 +120,10 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 		if reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory) || status.Candidacy.Diverged {
 			continue // the primary was serving without these transactions before its restart
 		}
+		condition := accepted.ConditionOf(name, status.History, status.Observation.StartedAt)
+		if condition == state.DiscardedHistory || accepted.StillRuns(c.primary) {
+			continue // an operator has discarded them
+		}
 
 		received := status.Observation.Executed
 		for _, src := range status.Observation.Sources {
@@ -121,18 +131,28 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 		}
 		received = cmp.Or(status.Candidacy.Skipped.Applied, received)
 
-		// Count only what the primary wrote. A replica's errant transactions are not a loss.
+		// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
 		extra := gtids.Missing(received, 0, *c.primary)
-		if newest := state.LastGTIDsOf(extra, c.record.ServerUUID); newest != "" {
+		written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
+		if lost := gtids.Union(written, state.CommonGTIDs(extra, c.forgotten)); lost != "" {
 			c.ahead = append(c.ahead, name)
-			c.lostGTIDs = gtids.Union(c.lostGTIDs, newest)
+			c.lostGTIDs = gtids.Union(c.lostGTIDs, lost)
 		}
 	}
 }
 
+// withoutDataless is withoutEmptyTransactions, but keeps what a MariaDB replica wrote as an earlier primary.
+func (c *restartCheck) withoutDataless(gtids *gtidCalculator, set string) string {
+	rest := c.withoutEmptyTransactions(gtids, set)
+	for _, status := range c.replicas {
+		rest = gtids.Union(rest, state.CommonGTIDs(set, status.Dataless.Shared))
+	}
+	return rest
+}
+
 // findSuccessor chooses the best replica that has, or can still get, every transaction.
 func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
-	needed := c.withoutEmptyTransactions(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
+	needed := c.withoutDataless(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
 	hasAll := func(replica *promotion.Candidate) bool { return replica.Missing(gtids, needed, replica.Expected) == "" }
 	eligible := c.ranking.Filter(func(replica *promotion.Candidate) bool {
 		switch {
@@ -158,8 +178,15 @@ func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
 	c.successorCaughtUp = next.Missing(gtids, gtids.Union(needed, next.Expected), next.Executed) == ""
 }
 
-// intact reports whether nothing suggests that the primary has lost data.
-func (c *restartCheck) intact() bool { return c.lostGTIDs == "" && !c.crashed }
+// intact reports whether nothing suggests that the primary has lost data that a replica may have.
+func (c *restartCheck) intact() bool {
+	return c.lostGTIDs == "" && !c.crashed && (c.forgotten == "" || len(c.unreachable) == 0)
+}
+
+// replicasAreStarting reports whether no replica could be compared, although the sidecar of one runs.
+func (c *restartCheck) replicasAreStarting() bool {
+	return len(c.replicas) > 0 && len(c.unreachable) == len(c.dataNodes)-1
+}
 
 // automatic reports whether resilver may promote a replica without an operator.
 func (c *restartCheck) automatic() bool {
@@ -174,11 +201,15 @@ func (c *restartCheck) decide(waited time.Duration) (handOver bool, blocker stat
 	waitFor := func(what string) state.Condition { return state.Condition{ID: state.CrashCheck, Object: what} }
 
 	switch {
+	case c.consensus.Accepted.StillRuns(c.primary):
+		return false, state.Condition{}
 	case c.lostGTIDs != "" && (c.successor == nil || !c.automatic()):
 		return false, c.behindCondition()
+	case c.intact() && c.coldStart && c.replicasAreStarting() && mayWait:
+		return false, waitFor("waiting up to " + state.FormatDuration(restartWait) + " for a replica to compare it with")
 	case c.intact():
 		return c.decideCrashLoop(waited)
-	case 2*len(c.unreachable) >= len(c.dataNodes) && (c.autoEnabled || c.record.Lease.SemiSync != nil):
+	case 2*len(c.unreachable) >= len(c.dataNodes) && (c.autoEnabled || c.record.Lease.SemiSync != nil || c.forgotten != ""):
 		blocker = waitFor("waiting for " + strings.Join(c.unreachable, ", ") + ", because it cannot be compared with a quorum")
 		blocker.CustomHint = "start mysqld on those nodes; or run `resilver open` on " + c.record.Node + " and lose what only they have"
 		return false, blocker
@@ -209,11 +240,11 @@ func (c *restartCheck) decideCrashLoop(waited time.Duration) (handOver bool, blo
 // behindCondition describes a primary that has lost transactions, and the operator's options.
 func (c *restartCheck) behindCondition() state.Condition {
 	name := c.record.Node
-	discard := fmt.Sprintf("to discard them instead, run `%s` on %s, then `resilver accept %s`", c.setWritableSQL(), name, quote.Shell(name))
+	discard := "to discard them instead, run `resilver accept " + quote.Shell(name) + "`"
 	condition := state.Condition{
 		ID:     state.PrimaryBehind,
 		Object: strings.Join(c.ahead, ", "),
-		Quoted: "up to " + state.OneLine(c.lostGTIDs),
+		Quoted: "up to " + state.LastGTIDs(c.lostGTIDs),
 	}
 	if c.successor != nil {
 		condition.CustomHint = "run `resilver switch " + quote.Shell(c.successor.Name) + "` to keep them; " + discard
@@ -237,26 +268,6 @@ func (c *restartCheck) behindCondition() state.Condition {
 		}
 	}
 	return condition
-}
-
-// setWritableSQL returns the statements with which an operator makes the primary writable. They also enable semi-sync
-// if the restart has turned it off.
-func (c *restartCheck) setWritableSQL() string {
-	const writable = "SET GLOBAL read_only=OFF"
-	settings := c.record.Lease.SemiSync
-	if settings == nil || c.primary.SemiSync.On {
-		return writable
-	}
-
-	set := "SET GLOBAL rpl_semi_sync_source_"
-	if c.primary.Flavor == "mariadb" || c.primary.SemiSync.OldNames() {
-		set = "SET GLOBAL rpl_semi_sync_master_"
-	}
-	statements := set + "enabled=ON; " + writable
-	if c.record.SemiSync != nil { // no option file has the managed settings
-		statements = set + "timeout=" + settings["timeout"] + "; " + set + "wait_point=" + settings["wait_point"] + "; " + statements
-	}
-	return statements
 }
 
 // checkRestart returns nil if the recorded primary may be made writable, and a keepReadOnlyError if not. If a replica
@@ -329,7 +340,7 @@ func (r *Reconciler) handOverRestarted(
 	change.Position = next.Observation.Executed
 	change.Failover = &state.Failover{
 		Cause:       state.PrimaryBehind,
-		LastAliveAt: r.downtimeStart(check.primary),
+		LastAliveAt: r.downtimeStart(check),
 		Lossless:    check.successorHasAll(),
 	}
 	if check.intact() && check.crashLoop {
@@ -363,16 +374,11 @@ func (r *Reconciler) handOverRestarted(
 	return change.Failover, nil
 }
 
-// downtimeStart returns when this sidecar last saw the server writable, or else when mysqld started.
-func (r *Reconciler) downtimeStart(obs *state.Observation) state.Stamp {
-	return state.StampOf(cmp.Or(r.lastWritableObs.At, obs.StartedAt))
-}
-
 // successorHasAll reports whether the successor has every acknowledged write. Either the crash has cost the primary
 // nothing. Or semi-sync was in force when the primary was last writable, and no replica has been restarted since,
 // which may cost its relay log.
 func (c *restartCheck) successorHasAll() bool {
-	if c.intact() {
+	if c.intact() && c.forgotten == "" {
 		return true
 	}
 	if len(c.unreachable) > 0 || c.successor.Unverified() || !c.hadLosslessSemiSync {

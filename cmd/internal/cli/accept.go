@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"resilver/config/quote"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+func (a *app) acceptCommand() *cobra.Command {
+	var req admin.AcceptRequest
+	c := &cobra.Command{
+		Use: "accept NODE", GroupID: "act", Args: cobra.ExactArgs(1),
+		Short: "Declare NODE the primary and the source of truth, even if other nodes have transactions it lacks",
+		Long:  acceptHelp,
+		RunE: func(c *cobra.Command, args []string) error {
+			req.Node = args[0]
+			accept := func(daemon *admin.Client, ctx context.Context) (admin.AcceptResponse, error) {
+				return daemon.Accept(ctx, req)
+			}
+			return told(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
+		},
+	}
+	c.Flags().BoolVar(&req.RoleOnly, "role-only", false, "only record NODE as the primary, without declaring its data authoritative")
+	return c
+}
+
+func acceptText(req admin.AcceptRequest, answer admin.AcceptResponse) string {
+	if req.RoleOnly {
+		return quote.Line(req.Node + " is now recorded as the primary for the sidecars and load balancers")
+	}
+
+	lines := []string{quote.Line("the data of " + req.Node + " is now authoritative: nodes whose data differs are rebuilt one at a time, if policy.mode is heal")}
+	for _, d := range answer.Discarded {
+		lines = append(lines, quote.Line(divergenceText(d, req.Node)))
+	}
+
+	switch {
+	case answer.OlderLeader != "":
+		lines = append(lines, quote.Line("warning: only nodes that report history-lost are rebuilt, because "+answer.OlderLeader+" runs an older release: upgrade it, and repeat this command"))
+	case len(answer.Discarded) > 0:
+		lines = append(lines, "a node with discarded transactions cannot be promoted; after its rebuild they remain in its old datadir")
+	case answer.Compared:
+		lines = append(lines, "the GTIDs of the other nodes show no transaction to discard")
+	}
+	return strings.Join(lines, "\n")
+}
+
+func divergenceText(d model.Divergence, primary string) string {
+	switch {
+	case d.UnknownReason != "":
+		return fmt.Sprintf("%s could not be compared (%s); its sidecar will discard what it has replicated so far and %s lacks", d.Node, d.UnknownReason, primary)
+	case d.GTIDs == "":
+		return fmt.Sprintf("discarded on %s: its GTID history, which has diverged from that of %s; the transactions cannot be counted", d.Node, primary)
+	}
+	return fmt.Sprintf("discarded on %s: %s (GTID %s)", d.Node, state.TransactionCount(d.Transactions), d.GTIDs)
+}

@@ -1,0 +1,117 @@
+package historyloss
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// restoredScene is db2, which has u1:2 and never saw that on the primary. It was committed at the given time.
+func restoredScene(t *testing.T, committed time.Time) *scene {
+	s := newScene(t)
+	s.own.executed = "u1:1 u1:2"
+	s.primary("db1", "u1", "u1:1", "", "binlog.000007@aa")
+	s.Detector.state.Primary = primaryObservation{}
+	s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "u1"}
+	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return committed.UnixMicro(), nil }
+	s.made = func(gtid string) (model.TransactionOrigin, error) {
+		return model.TransactionOrigin{GTID: gtid, At: time.Now().UnixMicro()}, nil
+	}
+	return s
+}
+
+func (s *scene) accept(entries ...model.Divergence) {
+	at := state.StampOf(time.Now().Add(-time.Minute))
+	position := model.AcceptedPosition{At: at, ServerUUID: "u1", StartedAt: at, Executed: "u1:1"}
+	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
+}
+
+func TestWhatAnAcceptanceDiscards(t *testing.T) {
+	before, after := time.Now().Add(-time.Hour), time.Now()
+	down := model.Divergence{Node: "db2", UnknownReason: "down"}
+	reuse := func(s *scene) { s.primary("db1", "u1", "u1:1 u1:2", "", "binlog.000007@aa") }
+
+	for name, c := range map[string]struct {
+		committed time.Time
+		change    func(*scene)
+		want      state.ID
+	}{
+		"listed, without a recorded loss": {before, func(s *scene) { s.accept(model.Divergence{Node: "db2", DataID: s.DataID()}) }, state.DiscardedHistory},
+		"listed, but rebuilt since":       {before, func(s *scene) { s.accept(model.Divergence{Node: "db2", DataID: "old"}) }, ""},
+		"listed, and written to since": {before, func(s *scene) {
+			s.accept(model.Divergence{Node: "db2", DataID: s.DataID()})
+			s.own.executed += " ,u2:1"
+		}, state.HistoryLost},
+		"only the role was accepted":    {before, func(s *scene) { s.leases.Primary.By = "ann" }, ""},
+		"diverged afterwards":           {after, func(s *scene) { s.accept() }, ""},
+		"down":                          {before, func(s *scene) { s.accept(down) }, state.DiscardedHistory},
+		"down, and the GTID is reused":  {before, func(s *scene) { s.accept(down); reuse(s) }, state.DiscardedHistory},
+		"down, and diverged afterwards": {after, func(s *scene) { s.accept(down) }, ""},
+		"down, with an errant write":    {before, func(s *scene) { s.accept(down); s.own.executed = "u1:1 u2:1" }, ""},
+		"a loss in a later restart": {after, func(s *scene) {
+			reuse(s)
+			s.looks(t)
+			s.accept()
+			s.primary("db1", "u1", "u1:1", "", "binlog.000008@ab")
+		}, state.HistoryLost},
+		"reused before any decision": {before, func(s *scene) {
+			db1 := s.view.Nodes["db1"]
+			db1.Writable, db1.Conditions = false, []state.Condition{{ID: state.PrimaryBehind}}
+			s.view.Nodes["db1"] = db1
+			s.looks(t)
+			reuse(s)
+		}, state.HistoryLost},
+	} {
+		s := restoredScene(t, c.committed)
+		c.change(s)
+		s.looks(t)
+
+		var got state.ID
+		if condition := s.looks(t); condition != nil {
+			got = condition.ID
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestSurvey(t *testing.T) {
+	nodes := map[string]model.PeerState{
+		"equal":    {Observation: state.Observation{Reachable: true, Executed: "a1"}},
+		"dataless": {Observation: state.Observation{Reachable: true, Executed: "a1 b1"}, Dataless: model.DatalessGTIDs{GTIDs: "b1"}},
+		"delayed":  {Observation: state.Observation{Reachable: true, Executed: "a1", Sources: []state.SourceStatus{{Retrieved: "a2"}}}},
+	}
+	survey := Survey{
+		Sets:    words{},
+		Observe: func(context.Context) (model.PeerState, error) { return nodes["equal"], nil },
+		Ask: func(_ context.Context, name string) (model.FailoverStatus, error) {
+			if name == "down" {
+				return model.FailoverStatus{}, errors.New("no answer")
+			}
+			return model.FailoverStatus{PeerState: nodes[name]}, nil
+		},
+	}
+
+	accepted, err := survey.Run(t.Context(), "db1", []string{"equal", "dataless", "delayed", "down"})
+	if got := accepted.Divergences; err != nil || len(got) != 2 || got[0].GTIDs != "a2" || got[1].UnknownReason == "" {
+		t.Errorf("%+v, %v", got, err)
+	}
+}
+
+func TestLastWritableSurvivesARestart(t *testing.T) {
+	s := restoredScene(t, time.Now())
+	s.looks(t)
+	s.view.Nodes["db1"] = state.NodeView{}
+	s.looks(t)
+
+	again, err := New(s.opts)
+	if err != nil || again.Status().LastWritable.Executed != "u1:1" {
+		t.Errorf("%+v, %v", again.Status(), err)
+	}
+}

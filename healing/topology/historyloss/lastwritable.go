@@ -1,0 +1,44 @@
+package historyloss
+
+import (
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// trackLastWritable remembers what the primary had, and when, the last time that it took writes. Every data node does
+// so, because the primary's own sidecar may die with it, or be restored with it. The value is saved only once the
+// writes or this sidecar stop.
+func (d *Detector) trackLastWritable(view state.View, local state.Observation) error {
+	record := d.opts.Leases.State().Primary
+	if record == nil {
+		return nil
+	}
+
+	primary := view.Nodes[record.Node]
+	writable := primary.Reachable && primary.Writable
+
+	d.mu.Lock()
+	switch {
+	case record.Node == d.opts.Node && local.Writable():
+		d.lastWritable = lastWritableOf(local)
+	case record.Node != d.opts.Node && writable:
+		d.lastWritable = model.LastWritable{ServerUUID: primary.ServerUUID, At: primary.Time, Executed: primary.Executed}
+	}
+	d.mu.Unlock()
+
+	if writable && primary.Fresh(d.opts.MaxReportAge) {
+		return nil
+	}
+	return d.saveLastWritable()
+}
+
+func (d *Detector) saveLastWritable() error {
+	if d.lastWritable == d.state.LastWritable {
+		return nil
+	}
+	return d.update(func(s *persistentState) { s.LastWritable = d.lastWritable })
+}
+
+func lastWritableOf(obs state.Observation) model.LastWritable {
+	return model.LastWritable{ServerUUID: obs.ServerUUID, At: state.StampOf(obs.At), Executed: obs.Executed}
+}

@@ -1,0 +1,105 @@
+package historyloss
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/state"
+)
+
+// surveyTimeout bounds the wait for a node that may be down.
+const surveyTimeout = 3 * time.Second
+
+// Survey determines what `resilver accept` discards.
+type Survey struct {
+	Ask  func(ctx context.Context, node string) (model.FailoverStatus, error)
+	Sets gtids.Arithmetic
+	// Observe probes the node that is accepted.
+	Observe func(ctx context.Context) (model.PeerState, error)
+}
+
+// Run compares the others with node.
+func (s Survey) Run(ctx context.Context, node string, others []string) (model.Acceptance, error) {
+	answers, errs := s.askAll(ctx, others)
+
+	// The primary is observed last, so it has everything that it has sent to the others.
+	peer, err := s.Observe(ctx)
+	if err != nil {
+		return model.Acceptance{}, fmt.Errorf("read the GTIDs of %s: %w", node, err)
+	}
+	primary := peer.Observation
+	if !primary.Reachable {
+		return model.Acceptance{}, fmt.Errorf("mysqld on %s is not responding: start it first", node)
+	}
+
+	accepted := model.Acceptance{Node: node, Position: model.AcceptedPosition{
+		At:         state.StampOf(primary.At),
+		ServerUUID: primary.ServerUUID,
+		StartedAt:  state.StampOf(primary.StartedAt),
+		Executed:   primary.Executed,
+	}}
+	for i, name := range others {
+		found := model.Divergence{UnknownReason: "mysqld is not responding"}
+		if errs[i] != nil {
+			found.UnknownReason = state.OneLine(errs[i].Error())
+		} else if answers[i].Observation.Reachable {
+			if found, err = s.compare(ctx, &answers[i], primary); err != nil {
+				return model.Acceptance{}, fmt.Errorf("compare %s with %s: %w", name, node, err)
+			}
+		}
+
+		reported := answers[i].Report.ReportedState()
+		if found.UnknownReason != "" || found.GTIDs != "" || reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory) {
+			found.Node = name
+			accepted.Divergences = append(accepted.Divergences, found)
+		}
+	}
+	return accepted, nil
+}
+
+func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverStatus, []error) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+
+	answers := make([]model.FailoverStatus, len(nodes))
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, name := range nodes {
+		all.Go(func() { answers[i], errs[i] = s.Ask(ctx, name) })
+	}
+	all.Wait()
+	return answers, errs
+}
+
+// compare finds the transactions with data that a node has, counting its relay log, and that the primary lacks.
+func (s Survey) compare(ctx context.Context, node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
+	obs := node.Observation
+	found := model.Divergence{OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}
+	if history := node.History; history != nil {
+		found.DataID = history.DataID
+	}
+
+	received, err := gtids.ExecutedAndReceived(ctx, s.Sets, obs)
+	if err != nil {
+		return found, err
+	}
+	received, err = s.Sets.GTIDSubtract(ctx, received, node.Dataless.GTIDs)
+	if err != nil {
+		return found, err
+	}
+	received, err = s.Sets.GTIDUnion(ctx, received, node.Dataless.Shared)
+	if err != nil {
+		return found, err
+	}
+
+	extra, err := s.Sets.ErrantGTIDs(ctx, received, obs.ServerID, primary)
+	if extra != "" {
+		found.GTIDs = gtids.Abbreviate(extra)
+		found.Transactions = state.CountBeyond(received, primary.Logged())
+	}
+	return found, err
+}

@@ -1,0 +1,69 @@
+package role
+
+import (
+	"cmp"
+	"strings"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// This file determines what the primary had before it failed or restarted.
+
+// lastWritable returns the newest that any node knows since the primary's promotion, or the zero value.
+func (p *failoverPlan) lastWritable() (last model.LastWritable) {
+	answers := p.witnesses()
+	if p.oldPrimary != nil {
+		answers[p.record.Node] = p.oldPrimary
+	}
+
+	var executedAt time.Time
+	for _, status := range answers {
+		if status.History == nil {
+			continue
+		}
+		seen := status.History.LastWritable
+		if seen.ServerUUID != p.record.ServerUUID || seen.At.Before(p.record.Since.Time) {
+			continue
+		}
+		if seen.At.After(last.At.Time) {
+			last.ServerUUID = seen.ServerUUID
+			last.At = seen.At
+		}
+		if seen.Executed != "" && seen.At.After(executedAt) { // gossip omits a long set
+			last.Executed = seen.Executed
+			executedAt = seen.At.Time
+		}
+	}
+	return last
+}
+
+// startPosition returns the primary's GTIDs when it was promoted or, if that is later, accepted; empty if unknown.
+func (p *failoverPlan) startPosition() string {
+	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) {
+		return accepted.Position.Executed
+	}
+	if failover := p.record.LastFailover(); p.record.PromotedGTIDs == "" && failover != nil { // from an older release
+		return failover.PromotedGTIDs
+	}
+	return p.record.PromotedGTIDs
+}
+
+// primaryHad returns transactions that the primary is known to have had, wherever they were written. None of them is
+// errant on a replica, or was discarded.
+func (p *failoverPlan) primaryHad() string {
+	last := p.lastWritable()
+	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) && last.At.Before(accepted.Position.At.Time) {
+		return p.startPosition()
+	}
+	return joinGTIDs(p.startPosition(), last.Executed)
+}
+
+// joinGTIDs returns the union of two sets, without merging their intervals.
+func joinGTIDs(a, b string) string { return strings.Trim(a+","+b, ",") }
+
+// downtimeStart returns when any sidecar last saw the server writable, or else when mysqld started.
+func (r *Reconciler) downtimeStart(check *restartCheck) state.Stamp {
+	return state.StampOf(cmp.Or(r.lastWritableObs.At, check.lastWritable().At.Time, check.primary.StartedAt))
+}

@@ -1,0 +1,151 @@
+package role
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"resilver/healing/topology/promotion"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// restoredCheck is db1, promoted with db2:11-20 and restarted without them. db2 has them.
+func restoredCheck() (*restartCheck, *model.FailoverStatus) {
+	replica := &model.FailoverStatus{}
+	replica.Observation = state.Observation{Reachable: true, Flavor: "mysql", VersionNumber: 90704, ServerUUID: "db2", Executed: "db1:1-10,db2:11-20"}
+	replica.History = &model.HistoryStatus{}
+
+	return &restartCheck{
+		primary: &state.Observation{ServerUUID: "db1", Executed: "db1:1-10", StartedAt: time.Now()},
+		failoverPlan: &failoverPlan{
+			record: &state.PrimaryRecord{
+				Node: "db1", ServerUUID: "db1", PromotedGTIDs: "db1:1-10,db2:11-20",
+				Since: state.StampOf(time.Now().Add(-time.Hour)), Lease: &state.PrimaryLease{},
+			},
+			dataNodes: []string{"db1", "db2"},
+			replicas:  map[string]*model.FailoverStatus{"db2": replica},
+		},
+	}, replica
+}
+
+func modelGTIDs(ctx context.Context) *gtidCalculator {
+	return &gtidCalculator{gtidArithmetic: &sidecar{}, ctx: ctx}
+}
+
+func seenWritable(ago time.Duration, executed string) model.LastWritable {
+	return model.LastWritable{ServerUUID: "db1", At: state.StampOf(time.Now().Add(-ago)), Executed: executed}
+}
+
+func TestWhatARestartedPrimaryHasLost(t *testing.T) {
+	type status = model.FailoverStatus
+	for name, tc := range map[string]struct {
+		change func(*restartCheck, *status)
+		lost   string
+	}{
+		"what it had when promoted": {func(*restartCheck, *status) {}, "db2:11-20"},
+		"what it wrote since":       {func(_ *restartCheck, s *status) { s.Observation.Executed += ",db1:21-22" }, "db2:11-20,db1:21-22"},
+		"only what a replica has":   {func(_ *restartCheck, s *status) { s.Observation.Executed = "db1:1-10,db2:11-12" }, "db2:11-12"},
+		"what it applied from outside": {func(_ *restartCheck, s *status) {
+			s.Observation.Executed = "db1:1-10,feed:21-30"
+			s.History.LastWritable = seenWritable(time.Minute, s.Observation.Executed)
+		}, "feed:21-30"},
+		"a record of the previous release": {func(c *restartCheck, s *status) {
+			c.record.PromotedGTIDs = ""
+			s.History.LastWritable = seenWritable(time.Minute, s.Observation.Executed)
+		}, "db2:11-20"},
+		"a failover by the previous release": {func(c *restartCheck, s *status) {
+			c.record.RoleChange = &state.RoleChange{Stage: state.StageDone, Failover: &state.Failover{PromotedGTIDs: c.record.PromotedGTIDs}}
+			c.record.PromotedGTIDs = ""
+			s.History = nil
+		}, "db2:11-20"},
+		"not errant ones": {func(c *restartCheck, s *status) {
+			c.primary.Executed = c.record.PromotedGTIDs
+			s.Observation.Executed = "db1:1-10,db2:11-21"
+		}, ""},
+		"not dataless ones": {func(_ *restartCheck, s *status) { s.Dataless.GTIDs = "db2:11-20" }, ""},
+		"not those that a failover discarded": {func(c *restartCheck, s *status) {
+			c.record.PromotedGTIDs = "db1:1-10"
+			s.Observation.Executed = "db1:1-10,db3:11-20"
+			s.History.LastWritable = seenWritable(2*time.Hour, s.Observation.Executed)
+		}, ""},
+		"not those that an operator discarded": {func(c *restartCheck, _ *status) {
+			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2"}}}
+		}, ""},
+		"what it wrote after it was accepted": {func(c *restartCheck, s *status) {
+			at := state.StampOf(time.Now().Add(-time.Minute))
+			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Position: model.AcceptedPosition{At: at, ServerUUID: "db1", Executed: "db1:1-10"}}
+			s.Observation.Executed += ",db1:21-22"
+		}, "db1:21-22"},
+	} {
+		check, replica := restoredCheck()
+		tc.change(check, replica)
+		check.findAhead(modelGTIDs(t.Context()))
+		if check.lostGTIDs != tc.lost {
+			t.Errorf("%s: lost %q, want %q", name, check.lostGTIDs, tc.lost)
+		}
+	}
+}
+
+func TestRestoredPrimaryWaitsForReplicasThatAreDown(t *testing.T) {
+	check, replica := restoredCheck()
+	replica.Observation = state.Observation{}
+	check.findAhead(modelGTIDs(t.Context()))
+	if _, blocker := check.decide(time.Hour); blocker.ID == "" {
+		t.Error("it is made writable")
+	}
+}
+
+func TestPrimaryWaitsBrieflyForTheFirstReplica(t *testing.T) {
+	check, replica := restoredCheck()
+	check.coldStart = true
+	check.record.PromotedGTIDs = ""
+	replica.Observation = state.Observation{}
+	check.findAhead(modelGTIDs(t.Context()))
+
+	for waited, want := range map[time.Duration]state.ID{0: state.CrashCheck, restartWait: ""} {
+		if _, blocker := check.decide(waited); blocker.ID != want {
+			t.Errorf("after %s: %q", waited, blocker.ID)
+		}
+	}
+}
+
+func TestDowntimeStartsBeforeTheHostDied(t *testing.T) {
+	check, replica := restoredCheck()
+	replica.History.LastWritable = seenWritable(43*time.Second, "")
+	if got := new(Reconciler).downtimeStart(check); !got.Equal(replica.History.LastWritable.At.Time) {
+		t.Errorf("the downtime is %s", time.Since(got.Time))
+	}
+}
+
+func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
+	at := state.StampOf(time.Now())
+	listed := model.Divergence{Node: "db2", DataID: "old"}
+	unknown := model.Divergence{Node: "db2", UnknownReason: "down"}
+	for name, tc := range map[string]struct {
+		entry    model.Divergence
+		history  *model.HistoryStatus
+		eligible bool
+	}{
+		"before it knows":      {listed, &model.HistoryStatus{DataID: "old"}, false},
+		"before it reports":    {listed, &model.HistoryStatus{DataID: "old", Applied: at, Discarded: true}, false},
+		"the previous release": {listed, nil, false},
+		"rebuilt":              {listed, &model.HistoryStatus{DataID: "new"}, true},
+		"not compared yet":     {unknown, &model.HistoryStatus{}, false},
+		"compared later":       {unknown, &model.HistoryStatus{Applied: at}, true},
+	} {
+		check, replica := restoredCheck()
+		running := state.ThreadStatus{Running: state.ThreadRunning}
+		replica.Observation.Sources = []state.SourceStatus{{UUID: "db1", Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}}
+		replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
+		replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
+		replica.History = tc.history
+		check.attempt = newAttempt()
+		check.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Divergences: []model.Divergence{tc.entry}}
+
+		db2 := promotion.Rank(check.cluster(), modelGTIDs(t.Context()))[0]
+		if db2.Eligible() != tc.eligible || db2.Complete != tc.eligible {
+			t.Errorf("%s: refused for %q, cannot serve for %q", name, db2.FirstRefusal().Reason, db2.CannotServeReason)
+		}
+	}
+}

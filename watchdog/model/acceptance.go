@@ -1,0 +1,110 @@
+package model
+
+import (
+	"fmt"
+	"time"
+
+	"resilver/watchdog/state"
+)
+
+// Acceptance is an operator's decision that a node is the source of truth.
+type Acceptance struct {
+	Node string      `json:"node"`
+	By   string      `json:"by"`
+	At   state.Stamp `json:"at"`
+	// Position is zero, and Divergences is empty, if an older release has recorded the decision.
+	Position    AcceptedPosition `json:"position,omitzero"`
+	Divergences []Divergence     `json:"divergences,omitempty"`
+}
+
+// AcceptedPosition is the state of the accepted server at the decision. Its times are by that node's clock.
+type AcceptedPosition struct {
+	At         state.Stamp `json:"at"`
+	ServerUUID string      `json:"server"`
+	StartedAt  state.Stamp `json:"started"`
+	Executed   string      `json:"executed"`
+}
+
+// Divergence is what an [Acceptance] discards on one node.
+type Divergence struct {
+	Node string `json:"node"`
+	// GTIDs may be abbreviated. It is empty if the accepted node has reused them.
+	GTIDs        string `json:"gtids,omitempty"`
+	Transactions int64  `json:"transactions,omitempty"`
+	// UnknownReason is why the node could not be compared. Its own sidecar then does that.
+	UnknownReason string `json:"unknown,omitempty"`
+	// DataID identifies the data that was compared; empty from an older release.
+	DataID string `json:"data,omitempty" tell:"-"`
+	// OwnGTIDs is all that had been written on the node itself.
+	OwnGTIDs string `json:"own,omitempty" tell:"-"`
+}
+
+// HistoryStatus is what a node knows about its own GTID history and the primary's.
+type HistoryStatus struct {
+	DataID string `json:"data"`
+	// Applied is the time of the last [Acceptance] that Discarded reflects.
+	Applied      state.Stamp  `json:"applied"`
+	Discarded    bool         `json:"discarded,omitempty"`
+	LastWritable LastWritable `json:"last_writable,omitzero"`
+}
+
+// LastWritable is the state of the primary when a node last knew it to be writable.
+type LastWritable struct {
+	ServerUUID string      `json:"server"`
+	At         state.Stamp `json:"at"` // by the primary's clock
+	Executed   string      `json:"executed,omitempty"`
+}
+
+func (a *Acceptance) String() string {
+	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
+}
+
+// AppliesTo reports whether Position describes the recorded primary after its promotion. a may be nil.
+func (a *Acceptance) AppliesTo(record *state.PrimaryRecord) bool {
+	return a != nil && a.Node == record.Node && a.Position.ServerUUID == record.ServerUUID && !a.At.Before(record.Since.Time)
+}
+
+// StillRuns reports whether server is the accepted mysqld process, which cannot have lost anything since. a may be nil.
+func (a *Acceptance) StillRuns(server *state.Observation) bool {
+	return a != nil && a.Position.ServerUUID == server.ServerUUID && state.SameStart(a.Position.StartedAt.Time, server.StartedAt)
+}
+
+// DivergenceOf returns the entry of a node, or nil if nothing is discarded there.
+func (a *Acceptance) DivergenceOf(node string) *Divergence {
+	for i := range a.Divergences {
+		if a.Divergences[i].Node == node {
+			return &a.Divergences[i]
+		}
+	}
+	return nil
+}
+
+// Covers reports whether the entry describes this data, and not what a rebuild has replaced since.
+func (d *Divergence) Covers(dataID string) bool {
+	return d.DataID == "" || dataID == "" || d.DataID == dataID
+}
+
+// ConditionOf returns [state.DiscardedHistory] for a node with discarded transactions, [state.HistoryLost] for one
+// that may have some, and otherwise "". status is nil if the node runs an older release. a may be nil.
+func (a *Acceptance) ConditionOf(node string, status *HistoryStatus, serverStart time.Time) state.ID {
+	if a == nil {
+		return ""
+	}
+
+	listed := a.DivergenceOf(node)
+	switch {
+	case status != nil && status.Discarded:
+		return state.DiscardedHistory
+	case listed == nil:
+		return ""
+	case status == nil && serverStart.After(a.At.Time): // it may have been rebuilt
+		return ""
+	case status != nil && (status.Applied.Equal(a.At.Time) || !listed.Covers(status.DataID)):
+		return ""
+	case listed.UnknownReason == "":
+		return state.DiscardedHistory
+	case status != nil:
+		return state.HistoryLost
+	}
+	return ""
+}
