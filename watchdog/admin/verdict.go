@@ -179,7 +179,7 @@ func (s *Status) failoverOutlook() string {
 
 	switch {
 	case s.Failover != nil:
-		return text + "; " + s.Failover.Summary()
+		return text + "; " + s.Failover.Summary(s.Exceptions)
 	case s.writes().Isolated:
 		return text + "; " + s.Node + " cannot tell whether one has happened"
 	case s.writes().Node == "":

@@ -19,14 +19,14 @@ type Readiness struct {
 }
 
 // Summary is the verdict without the fix.
-func (r *Readiness) Summary() string {
+func (r *Readiness) Summary(exceptions Exceptions) string {
 	if !r.Ready {
 		return "NOT READY: " + r.Reason
 	}
 
 	text := "ready, " + strings.Join(r.Candidates, " or ") + " would be promoted"
 	if r.Lossless {
-		text += " without data loss"
+		text += " without data loss" + exceptions.Caveat()
 	} else {
 		text += ", but the last writes could be lost"
 	}

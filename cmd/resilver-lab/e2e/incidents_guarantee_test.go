@@ -60,10 +60,13 @@ func createUnloggedSchema(r *incidentRun) {
 
 	r.requireTexts(r.command(r.db1, "switch", "db2", "--plan"), "WARNING: db1 has "+unloggedSchemas)
 	r.statusSays(r.db3, "db3, except for writes to "+unloggedSchemas)
+	r.statusSays(r.db3, "without data loss, except for writes to "+unloggedSchemas)
 	r.doctorSays("db1 has "+unloggedSchemas, "is lost, except for writes to "+unloggedSchemas)
 }
 
 func requireUnloggedSchemaReported(r *incidentRun) {
+	r.statusSays(r.db2, "no acknowledged write was lost, except for writes to "+unloggedSchemas)
+
 	// The nodes must end with equal data.
 	must(r.t, r.db1.StartServer(r.ctx))
 	must(r.t, r.db1.Alone(r.ctx, "DROP DATABASE crm"))

@@ -384,7 +384,7 @@ func (r *incidentRun) awaitReadiness(is func(*state.Readiness) bool) {
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the forecast of a failover", func(ctx context.Context) (bool, string) {
 		status, err := r.db2.Status(ctx)
 		if err == nil && status.Failover != nil && is(status.Failover) {
-			r.t.Logf("failover: %s -> %s", status.Failover.Summary(), status.Failover.Fix)
+			r.t.Logf("failover: %s -> %s", status.Failover.Summary(status.Exceptions), status.Failover.Fix)
 			return true, ""
 		}
 		return false, fmt.Sprintf("%+v, %v", status.Failover, err)

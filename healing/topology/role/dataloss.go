@@ -180,6 +180,7 @@ func (p *failoverPlan) summary() *state.Failover {
 		LastAliveAt:  state.StampOf(time.Now().Add(-p.unresponsiveFor())),
 		MissingGTIDs: state.OneLine(p.missingGTIDs),
 	}
+	failover.Exceptions = p.record.Exceptions()
 	failover.ManagedSemiSync = p.record.SemiSync != nil
 	failover.Missing.Transactions = p.missingCount
 

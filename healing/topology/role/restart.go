@@ -342,6 +342,7 @@ func (r *Reconciler) handOverRestarted(
 		Cause:       state.PrimaryBehind,
 		LastAliveAt: r.downtimeStart(check),
 		Lossless:    check.successorHasAll(),
+		Exceptions:  r.exceptionsToRecord(record.Exceptions()),
 	}
 	if check.intact() && check.crashLoop {
 		change.Failover.Cause = state.CrashLoop
