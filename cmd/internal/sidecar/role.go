@@ -161,6 +161,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 		Diagnosis:   s.loop.Diagnosis(),
 		Observation: s.server.Observe(ctx),
 		Dataless:    s.dataless(),
+		History:     s.historyLoss.Status(),
 	}
 
 	// The report may be from before a restart that this observation shows.
