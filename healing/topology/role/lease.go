@@ -182,8 +182,10 @@ func (r *Reconciler) withCurrentSettings(
 		return nil, failoverInactive(fmt.Sprintf("resilver moves at most %d scheduled events", promotion.MaxEvents),
 			"set `policy.failover: never` and use another failover tool")
 	case err != nil && record.Lease == nil:
-		return nil, failoverInactive("its scheduled events and semi-sync settings cannot be read",
+		blocker := failoverInactive("its scheduled events and semi-sync settings cannot be read",
 			"run `resilver doctor` on "+r.opts.Node+" to list the missing privileges")
+		blocker.Quoted = state.OneLine(err.Error())
+		return nil, blocker
 	case err == nil && !r.opts.LeaseHolder.Fenced() && !r.opts.LeaseHolder.Drained():
 		// Both turn semi-sync off, which must not be recorded.
 		lease.Events = settings.Events

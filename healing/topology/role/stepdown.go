@@ -143,7 +143,11 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
 	committed, err := s.opts.Server.CommittedPosition(ctx)
 	obs := s.opts.Server.Observe(ctx)
-	if err != nil || !obs.Writable() {
+	if err != nil {
+		s.opts.Logger.Warn("cannot read the committed position of this primary", "error", err)
+		return nil
+	}
+	if !obs.Writable() {
 		return nil
 	}
 
@@ -351,7 +355,9 @@ func (s *stepDown) blockPrivilegedWrites(ctx context.Context) (release func()) {
 	}
 
 	// A hung disk can prevent the lock. It then prevents commits too.
-	if demoted, err := s.opts.Server.Demote(ctx); err == nil {
+	if demoted, err := s.opts.Server.Demote(ctx); err != nil {
+		s.opts.Logger.Warn("cannot lock the fenced primary", "error", err)
+	} else {
 		s.disconnectClients(ctx, demoted)
 		release = func() {
 			s.disconnectClients(ctx, demoted)
