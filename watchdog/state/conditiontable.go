@@ -182,7 +182,7 @@ var (
 	FailingOver = register(conditionSpec{
 		id:      "failing-over",
 		traits:  replacesReason | Temporary,
-		message: "the primary[ {source}] has failed, and a failover[ to {node}] is in progress",
+		message: "the primary[ {source}] has failed, and a failover[ to {node}] is in progress[ (transactions left to apply: {n})]",
 		hint:    "[resilver keeps retrying; if that fails, finish the promotion manually and run `resilver accept --role-only {object}` on any node]",
 	})
 	FailoverBlocked = register(conditionSpec{
