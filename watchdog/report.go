@@ -71,8 +71,11 @@ func (l *Loop) Serving() state.Serving {
 	}
 
 	// A probe that timed out under load, or whose login was refused, says nothing about what clients
-	// experience. Unless the server is down, go by the last successful one.
-	if l.state.Is(state.Unresponsive) && !l.state.Is(state.Dead) {
+	// experience. Unless the server is down, go by the last successful one, as long as that still applies.
+	inconclusive := l.state.Is(state.Unresponsive) && !l.state.Is(state.Dead)
+	if inconclusive && l.memory.LastProbeOutdated() {
+		serving.State = serving.State.With(state.Condition{ID: state.ChangedUnobserved})
+	} else if inconclusive {
 		serving.Observation = l.lastReachable
 		serving.State = l.lastReachableState
 	}

@@ -17,6 +17,7 @@ const (
 	SemiSyncUnprotected SemiSyncState = "unprotected" // automatic failover is suspended
 	SemiSyncBlocked     SemiSyncState = "blocked"     // commits are waiting for a replica
 	SemiSyncInactive    SemiSyncState = "inactive"    // resilver does not manage semi-sync yet
+	SemiSyncUnknown     SemiSyncState = "unknown"     // no primary is observed to take writes
 )
 
 // SemiSync is the status of managed semi-sync; see [state.ManagedSemiSync].
@@ -66,6 +67,20 @@ func SemiSyncOf(policy state.SemiSyncMode, record *state.PrimaryRecord, blocked 
 		s.describe(SemiSyncProtected, fmt.Sprintf("protected, each commit waits for %d of %s", s.WaitFor, strings.Join(s.Replicas, ", "))+record.Exceptions().Caveat())
 	}
 	return s
+}
+
+// CheckAgainst withdraws the recorded protection unless the server that takes the writes confirms it. s may be nil.
+func (s *SemiSync) CheckAgainst(view state.View, maxAge time.Duration) {
+	if !s.Is(SemiSyncProtected) {
+		return
+	}
+
+	if reason := view.WhyUnprotected(maxAge); reason != "" {
+		s.Guaranteed = 0
+		s.describe(SemiSyncUnprotected, "UNPROTECTED, because "+reason)
+	} else if len(view.WritablePrimaries(maxAge)) == 0 {
+		s.describe(SemiSyncUnknown, "unknown, because no primary is observed to take writes; it was in effect until then")
+	}
 }
 
 func inactiveSemiSync(policy state.SemiSyncMode, record *state.PrimaryRecord) *SemiSync {

@@ -18,6 +18,7 @@ const (
 	ClusterHealthy  ClusterState = "healthy"
 	ClusterDegraded ClusterState = "degraded"
 	ClusterNoWrites ClusterState = "no-writes"
+	ClusterUnknown  ClusterState = "unknown" // clients may be committing, but no primary is confirmed
 )
 
 // Verdict is what `resilver status` and the status page begin with. It quotes no server.
@@ -38,6 +39,8 @@ func VerdictOf(s Status) Verdict {
 		v.Summary, problems = "NO WRITES: the cluster is starting", nil
 	case writes.Isolated:
 		v.Summary, problems = "NO WRITES on "+s.Node+": it is isolated, and cannot see the rest of the cluster", nil
+	case writes.Unknown:
+		v.State, v.Summary = ClusterUnknown, "UNKNOWN: "+s.Node+" cannot confirm that clients reach a writable primary"
 	case writes.Node == "" && !s.Quorum:
 		v.Summary = "NO WRITES: " + s.Node + " sees no writable primary"
 	case writes.Node == "":
@@ -182,8 +185,8 @@ func (s *Status) failoverOutlook() string {
 		return text + "; " + s.Failover.Summary(s.Exceptions)
 	case s.writes().Isolated:
 		return text + "; " + s.Node + " cannot tell whether one has happened"
-	case s.writes().Node == "":
-		return text + "; no replica has taken over yet"
+	case s.writes().Node == "" && !s.writes().Unknown:
+		return text + "; no replica has taken over"
 	}
 	return text + "; readiness unknown, because the primary's sidecar has not reported it"
 }

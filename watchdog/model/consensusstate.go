@@ -69,7 +69,9 @@ func (s ConsensusState) PausedOn(node string) bool {
 // ClusterRecord returns the part of the Raft state that is needed to assess the given node.
 func (s ConsensusState) ClusterRecord(node string) state.ClusterRecord {
 	replacesNodeData := func(r Record) bool { return r.Node == node && r.ReplacesData() }
-	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries}
+	record := state.ClusterRecord{Quorum: s.Quorum, Primary: s.Primary, FormerPrimaries: s.FormerPrimaries, Members: s.Members}
+	record.Removed = s.Refused != ""
+	record.Paused = s.Primary != nil && s.PausedOn(s.Primary.Node)
 	record.Rejoined = slices.ContainsFunc(s.History, func(r Record) bool {
 		return replacesNodeData(r) && r.Outcome == Healed && r.Cause.State().WasPrimary()
 	})

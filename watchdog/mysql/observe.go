@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -19,10 +20,29 @@ func (s *Server) Observe(ctx context.Context) state.Observation {
 	obs := state.Observation{At: time.Now()}
 	err := s.observe(ctx, &obs)
 	if err != nil {
-		return state.Observation{At: obs.At, Err: strings.Join(strings.Fields(err.Error()), " "), Failure: troubleOf(err)}
+		return state.Observation{
+			At:      obs.At,
+			Err:     strings.Join(strings.Fields(err.Error()), " "),
+			Failure: troubleOf(err),
+			Partial: state.PartialObservation{ReadOnly: obs.ReadOnly, SocketCreatedAt: s.socketCreatedAt()},
+		}
 	}
+
 	obs.Reachable = true
+	if src := obs.Source(); src != nil && s.o.IsExternal != nil && s.o.IsExternal(src) {
+		obs.External = src
+		obs.Sources = nil
+	}
 	return obs
+}
+
+// socketCreatedAt returns the zero time if there is no socket file.
+func (s *Server) socketCreatedAt() time.Time {
+	info, err := os.Stat(s.o.Socket)
+	if err != nil {
+		return time.Time{}
+	}
+	return info.ModTime()
 }
 
 func (s *Server) observe(ctx context.Context, obs *state.Observation) error {

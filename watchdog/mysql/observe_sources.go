@@ -29,7 +29,8 @@ func (ss *session) status(ctx context.Context) (resultSet, error) {
 func sourceStatus(r *row) state.SourceStatus {
 	return state.SourceStatus{
 		Channel: r.text("Channel_Name"), Host: r.text("Source_Host"), Port: r.int("Source_Port"), User: r.text("Source_User"), Log: r.text("Relay_Source_Log_File"),
-		Read: r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
+		LogPosition: r.text("Exec_Source_Log_Pos"),
+		Read:        r.text("Source_Log_File") + ":" + r.text("Read_Source_Log_Pos"),
 		Receiver: state.ThreadStatus{Running: thread(r.text("Replica_IO_Running")),
 			State: r.text("Replica_IO_State"), Errno: r.int("Last_IO_Errno"), Message: r.text("Last_IO_Error")},
 		Applier: state.ThreadStatus{Running: thread(r.text("Replica_SQL_Running")),

@@ -13,6 +13,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/config/secret"
+	"resilver/watchdog/state"
 )
 
 // maxSessions bounds the sessions in the server: one observes, one acts, one
@@ -42,7 +43,9 @@ type Options struct {
 	// VerifyPID is told which process listens, 0 where it cannot be seen from here, before
 	// anything is sent to it; an error keeps the login to us. It may be nil.
 	VerifyPID func(pid int) error
-	Logger    *slog.Logger
+	// IsExternal reports whether a channel belongs in [state.Observation.External]. It may be nil.
+	IsExternal func(*state.SourceStatus) bool
+	Logger     *slog.Logger
 }
 
 // Server is one mysqld. It may be used by several goroutines at once.

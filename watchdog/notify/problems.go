@@ -107,6 +107,8 @@ func writeProblems(s admin.Status) []Problem {
 	writes := cmp.Or(s.Writes, &state.Writes{})
 	switch {
 	case writes.Starting:
+	case writes.Unknown:
+		report(KindNoWrites, afterOutage, "resilver cannot confirm that clients reach a writable primary.")
 	case writes.Node == "":
 		report(KindNoWrites, afterOutage, "No reachable primary accepts writes.")
 	case writes.Blocked:

@@ -50,6 +50,9 @@ type ClusterRecord struct {
 	Quorum          bool
 	Primary         *PrimaryRecord
 	FormerPrimaries []string // server UUIDs of all former primaries
+	Members         []string
+	Removed         bool // the other nodes no longer admit this one
+	Paused          bool // the whole cluster or the primary is paused
 	// Rejoined marks this node as a former primary whose server UUID changed when it was rebuilt as a replica.
 	Rejoined bool
 	// RewindUnfinished means that the last rebuild rolled back errant transactions but did not finish. The server has
@@ -65,6 +68,7 @@ type Memory struct {
 	promotion   promotion
 	stranded    stranded
 	ackWait     ackWait
+	evidence    evidence
 	catchingUp  bool // true from a successful rebuild until the replica has caught up
 }
 
@@ -96,6 +100,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	m := before
 	m.uptime = m.uptime.next(&in.LastReachable, &in.Current, in.BootedAt)
 	m.promotion.update(in.View, in.Cluster.FormerPrimaries, &in.Current, in.MaxReportAge)
+	m.evidence = m.evidence.next(&in.LastReachable, &in.Current)
 	m.stranded = m.stranded.next(&in)
 
 	s := m.assessReplication(&in, now)
@@ -135,7 +140,7 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 		m.replication.faultSince = Stamp{}
 	}
 
-	s := m.replication.assess(&obs, primaryFacts(in.View, verdict), in.Limits, now)
+	s := m.replication.assess(&obs, primaryFacts(in.View, verdict, in.MaxReportAge), in.Limits, now)
 	s.Role = verdict.Role
 	s.hasSource = len(obs.Sources) > 0
 	if leftover != nil {

@@ -75,7 +75,7 @@ var (
 		forbids: forbiddenOutsideTopology,
 		traits:  betweenRoles | Temporary,
 		message: "it was promoted outside resilver and is not yet recorded as the primary",
-		hint:    hintNoAction,
+		hint:    "with automatic failover, declare it the primary as the top of `resilver status` says; otherwise resilver records it automatically",
 	})
 	SecondWriter = register(conditionSpec{
 		id:      "rival",
@@ -106,6 +106,29 @@ var (
 		id:      "removed",
 		forbids: Write,
 		message: "it was removed from the cluster",
+	})
+
+	// A source outside the cluster. See healing/topology/external.
+	ExternalSource = register(conditionSpec{
+		id:      "external-source",
+		reason:  sameAsID,
+		traits:  noExtraData,
+		message: "the primary replicates from {source}, outside the cluster; that channel will not move to a new primary",
+		hint:    "after a failover, set it up again on the new primary (docs/external-source.md)",
+	})
+	ExternalSourceStopped = register(conditionSpec{
+		id:      "external-source-stopped",
+		reason:  "external-source",
+		traits:  noExtraData,
+		message: "the primary's replication from {source}, outside the cluster, is not running",
+		hint:    "fix any error and " + hintStartReplica + ", or remove the channel if you no longer need it (docs/external-source.md)",
+	})
+	ExternalSourceRemoved = register(conditionSpec{
+		id:      "external-source-removed",
+		reason:  "external-source",
+		traits:  noExtraData,
+		message: "as the primary it replicated from {source}, outside the cluster[, up to {object}]; no node does that now",
+		hint:    "set that channel up on the primary (docs/external-source.md); if you no longer need it, run `rm {path}` on {self}",
 	})
 
 	// Pending work for the node's role.
@@ -268,6 +291,7 @@ var (
 	OtherSource = register(conditionSpec{
 		id:      "other-source",
 		reason:  sameAsID,
+		health:  HealthBroken,
 		forbids: HoldOnlyCopy | Promote,
 		traits:  betweenRoles,
 		message: "it replicates from {source}, but the primary is {node}",
@@ -288,6 +312,15 @@ var (
 		forbids: CountAsServing,
 		traits:  lagOnly | Temporary | noExtraData,
 		message: "replication is {lag} behind[ (limit {limit})]; its source {source} is unreachable or not replicating",
+	})
+	NotReceiving = register(conditionSpec{
+		id:      "not-receiving",
+		reason:  "lag",
+		class:   ClassLagging,
+		forbids: CountAsServing,
+		traits:  lagOnly,
+		message: "it is {lag} behind the primary {node}, whose transactions do not arrive through its source {source}",
+		hint:    "fix replication on that source, or " + hintRejoin,
 	})
 	NoProgress = register(conditionSpec{
 		id:      "no-progress",
@@ -394,7 +427,7 @@ var (
 		id:      "crash-possible-loss",
 		reason:  sameAsID,
 		message: "POSSIBLE DATA LOSS: mysqld crashed[ with {object}] and may have lost writes that it acknowledged shortly before",
-		hint:    "check the application's last writes, then run `resilver accept {node}` on any node to clear this warning",
+		hint:    "check the application's last writes, then run `resilver accept {node}` on any node to clear this warning; that discards any transactions that only other nodes have",
 	})
 
 	// A replication thread has stopped. Conditions that rule out a rebuild rank above those that need one.
@@ -925,6 +958,15 @@ var (
 	})
 
 	// The node was left behind when the primary changed.
+	ExternalSourceLeft = register(conditionSpec{
+		id:      "external-source-left",
+		reason:  "former-primary",
+		health:  HealthBroken,
+		forbids: Read | forbiddenOutsideTopology,
+		traits:  blocksRemedies,
+		message: "former primary (replaced by {node}) that still has the source {source}, outside the cluster",
+		hint:    "resilver saves its position and removes that channel, except during a pause or in observe mode; docs/external-source.md has the manual steps",
+	})
 	FormerPrimary = register(conditionSpec{
 		id:       "former-primary",
 		reason:   sameAsID,
@@ -964,6 +1006,7 @@ var (
 	SourceDemoted = register(conditionSpec{
 		id:       "below-closed",
 		reason:   "other-source",
+		health:   HealthBroken,
 		forbids:  HoldOnlyCopy | Promote,
 		remedies: repointThenRebuild,
 		traits:   betweenRoles,
@@ -1264,6 +1307,12 @@ var (
 		traits:  uncertain,
 		message: "mysqld has not responded[ for {span}]",
 	})
+	ChangedUnobserved = register(conditionSpec{
+		id:      "changed-unobserved",
+		forbids: allUses,
+		traits:  uncertain,
+		message: "no health check has succeeded since mysqld was restarted or set read-only",
+	})
 	NotProbedYet = register(conditionSpec{
 		id:      "not-looked-at",
 		health:  HealthUnknown,
@@ -1389,7 +1438,7 @@ var (
 	DownWithoutSource = register(conditionSpec{
 		id:      "down-alone",
 		message: "it had no source",
-		hint:    "start mysqld on {self}; if it does not start, initialise an empty datadir and run `resilver rebuild --provision` on {self}",
+		hint:    "start mysqld on {self}; if it cannot be started, move its datadir aside, because it may have the only copy of some writes, initialise an empty datadir and run `resilver rebuild --provision` on {self}",
 	})
 	MaybeAlive = register(conditionSpec{
 		id:      "maybe-alive",

@@ -59,6 +59,7 @@ func (m *faultMemory) assess(obs *Observation, primary PrimaryFacts, limits Limi
 		m.classSince = StampOf(now)
 	}
 	s.Lag = m.lag(obs, primary, now)
+	s.behindPrimary = m.backlog.lag(now)
 	return m.withStartTimes(s, now)
 }
 

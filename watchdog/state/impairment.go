@@ -48,6 +48,11 @@ func (v View) impairedWrites(maxAge time.Duration) Writes {
 		w.Hint = disk.HintOn(n.Node)
 	}
 
+	if impairment.ID == SQLPortUnreachable && n.Committing {
+		w.Unknown = true
+		w.Reason = n.Node + ": the replicas cannot connect to its SQL port, but some clients still commit"
+	}
+
 	switch blocked := reported.Get(FailoverBlocked); {
 	case blocked.ID != "":
 		w.Reason += "; automatic failover is blocked: " + blocked.Object

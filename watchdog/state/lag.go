@@ -16,11 +16,19 @@ type PrimaryFacts struct {
 	Intermediate string
 	// SourceLag is the lag of that intermediate source.
 	SourceLag Lag
+	// OutsideChain is true if this server's replication chain is not known to lead to the primary.
+	OutsideChain bool
 }
 
-// primaryFacts extracts the primary's position and any intermediate source from the reports.
-func primaryFacts(v View, verdict RoleVerdict) PrimaryFacts {
-	primary, ok := v.Nodes[verdict.Primary]
+// primaryFacts extracts the primary's position and any intermediate source from the reports. While the recorded
+// primary takes writes, every server is measured against it, whatever that server replicates from.
+func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFacts {
+	name := verdict.Primary
+	if name == "" && v.PrimaryAvailable(maxAge) {
+		name = v.Primary.Node
+	}
+
+	primary, ok := v.Nodes[name]
 	if !ok || !primary.Reachable || primary.Node == v.Self {
 		return PrimaryFacts{}
 	}
@@ -29,6 +37,8 @@ func primaryFacts(v View, verdict RoleVerdict) PrimaryFacts {
 		Node:      primary.Node,
 		Server:    primary.ServerUUID,
 		LastGTIDs: cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID)),
+
+		OutsideChain: verdict.Role != RoleReplica,
 	}
 	if source := SourceName(v, v.Self); source != primary.Node {
 		facts.Intermediate = source
@@ -37,6 +47,16 @@ func primaryFacts(v View, verdict RoleVerdict) PrimaryFacts {
 		}
 	}
 	return facts
+}
+
+// reachedBy reports whether a server has applied a position of the primary. On MariaDB a higher sequence number
+// usually shows that, but not if it may have come from an unrelated source.
+func (p PrimaryFacts) reachedBy(obs *Observation, position string) bool {
+	logsEverything := obs.LogBin && obs.LogUpdates && obs.Source().Filters == ""
+	if p.OutsideChain && logsEverything {
+		return len(missingFrom(obs.Executed, position)) == 0
+	}
+	return obs.hasAll(position)
 }
 
 // backlog measures lag from samples of the primary's position that this server has not reached yet. The
@@ -69,7 +89,7 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 	if primary.LastGTIDs != "" {
 		b = b.withSample(primary, src.AutoPosition, now)
 	}
-	for len(b.samples) > 0 && obs.hasAll(b.samples[0].newest) {
+	for len(b.samples) > 0 && primary.reachedBy(obs, b.samples[0].newest) {
 		b.samples = b.samples[1:]
 	}
 
@@ -159,7 +179,7 @@ func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now ti
 	}
 
 	sourceStopped := primary.Intermediate != "" && !primary.SourceLag.Known
-	if lag <= 0 || sourceStopped || obs.hasUnapplied() {
+	if lag <= 0 || sourceStopped || primary.OutsideChain || obs.hasUnapplied() {
 		m.stalled = false
 		return false
 	}
@@ -198,6 +218,10 @@ func (m *faultMemory) lagConditions(obs *Observation, primary PrimaryFacts, now 
 	sinceApplied := min(now.Sub(m.activity.applied), lag)
 	c := Condition{ID: Lagging, Lag: SecondsOf(lag), Limit: SecondsOf(limit)}
 	switch {
+	case primary.OutsideChain && primary.Intermediate != "" && !obs.hasUnapplied():
+		c.ID = NotReceiving
+		c.Node = primary.Node
+		c.Source = primary.Intermediate
 	case primary.Intermediate != "" && !primary.SourceLag.Known:
 		c.ID = SourceNotReplicating
 		c.Source = primary.Intermediate

@@ -66,3 +66,9 @@ func (o Observation) withoutLeftoverSource(role Role) (_ Observation, leftover *
 	o.Sources = nil
 	return o, src
 }
+
+// IsClusterNode reports whether a channel's source is a node of this cluster, as far as gossip knows them.
+func (v View) IsClusterNode(src *SourceStatus) bool {
+	_, found := sourceOf(v, NodeView{Report: Report{Channels: 1, SourceUUID: src.UUID, SourceAddress: src.Address()}})
+	return found
+}

@@ -164,7 +164,7 @@ func (s State) Displayed() []Condition {
 
 	displayed := []Condition{main}
 	for _, c := range s.Conditions {
-		alwaysShown := c.Is(DataFault) || c.ID == WritableReplica || c.ID == SemiSyncWait
+		alwaysShown := c.Is(DataFault) || c.ID == WritableReplica || c.ID == SemiSyncWait || c.ID.reason() == ExternalSource
 		partOfHostFault := main.Is(HostFault) && (c.Is(HostFault) || c == s.Find(ThreadFault))
 		if c != main && (alwaysShown || partOfHostFault) {
 			displayed = append(displayed, c)

@@ -41,6 +41,7 @@ type SourceStatus struct {
 	Retrieved    string        // GTIDs received by this channel
 	Read         string        // how far the receiver has read in the source's log
 	Log          string        // the source's binary log that the SQL thread is applying
+	LogPosition  string        `json:"-"` // how far it has applied that log
 	Lag          Lag           // the server's estimate; the watchdog loop raises it if gossip shows more lag
 	Delay        time.Duration // configured SOURCE_DELAY
 	AutoPosition bool
@@ -85,6 +86,8 @@ type Observation struct {
 	Reachable bool
 	Err       string       // why it is not reachable, in one line
 	Failure   ProbeFailure `json:"Trouble"`
+	// Partial is what a failed probe has found nevertheless.
+	Partial PartialObservation `json:"-"`
 	// Host is the host's status, or nil if it was not queried. See [Observation.NeedsHostStatus].
 	Host *HostStatus `json:"-"`
 
@@ -124,10 +127,20 @@ type Observation struct {
 	// Domain is MariaDB's gtid_domain_id for local writes. It is empty on MySQL and from older sidecars.
 	Domain string
 
+	// External is the primary's channel from a server outside the cluster, or nil. It is not among Sources, because
+	// it does not make the server a replica. See healing/topology/external.
+	External *SourceStatus `json:"-"`
+
 	Sources  []SourceStatus // configured channels, empty: no source configuration
 	Attached []string       // server_uuids of the replicas whose dump threads are connected now
 	SemiSync SemiSync
 	Bytes    int64 // size of data and indexes, a slow-moving estimate; 0: unknown
+}
+
+// PartialObservation can only refute the last successful probe. A zero field is unknown.
+type PartialObservation struct {
+	ReadOnly        bool
+	SocketCreatedAt time.Time // mysqld creates its socket file at each start
 }
 
 // SemiSync is a server's semi-synchronous replication status.

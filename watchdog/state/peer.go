@@ -61,6 +61,7 @@ func (r Report) withoutWarnings() Report {
 	warnings := []ID{
 		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
 		CrashLoop, CommitsStalled, SQLPortUnreachable,
+		ExternalSource, ExternalSourceStopped, ExternalSourceRemoved,
 	}
 	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
 		return slices.Contains(warnings, c.ID)
@@ -238,6 +239,7 @@ func (r Report) AsUnreachable() Report {
 	r.Conditions = s.Conditions
 	r.TableChecksum = tableChecksum
 	r.Progress = nil
+	r.LagSeconds = nil
 	r.Outlook = nil
 	r.Description = Description{}
 	return r

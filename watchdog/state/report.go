@@ -40,6 +40,10 @@ type Report struct {
 	BothStopped   bool   `json:"halted,omitempty"`  // both threads of that channel are stopped
 	Writable      bool   `json:"writable,omitempty"`
 	Promoted      bool   `json:"opened,omitempty"` // a statement made it writable in order to promote it
+	// NotSeenWritable is true while probes fail, unless the last successful one found this mysqld process writable.
+	NotSeenWritable bool `json:"unseen,omitempty"`
+	// Committing is true if the GTID set has grown in the last seconds.
+	Committing bool `json:"commits,omitempty"`
 	// Epoch is the [PrimaryRecord.Epoch] read before the probe.
 	Epoch uint64 `json:"epoch,omitempty"`
 	// UptimeSeconds is mysqld's uptime, [Report.DowntimeSeconds] the preceding downtime, and [Report.WritableSeconds] the time since a statement
@@ -123,6 +127,7 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 		Executed:  obs.Executed,
 	}
 
+	m.evidence.addTo(&r, &last, &obs)
 	if obs.Reachable {
 		m.uptime.addTo(&r, r.Time.Time)
 		r.SemiSync = semiSyncReport(s, &obs)

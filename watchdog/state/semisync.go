@@ -56,6 +56,8 @@ type SemiSyncReport struct {
 	TooFew  bool `json:"too_few,omitempty"` // and fewer semi-sync replicas than it waits for
 	// FellBackToAsync is true if semi-sync is enabled on this primary, but commits no longer wait for a replica.
 	FellBackToAsync bool `json:"async,omitempty"`
+	// SourceOff is true if this server is writable, and has the semi-sync source side loaded but disabled.
+	SourceOff bool `json:"source_off,omitempty"`
 	// Off is true if this replica will not acknowledge until the replica side is enabled and its
 	// receiver reconnects. NoPlugin says that it lacks the plugin for that.
 	Off      bool `json:"off,omitempty"`
@@ -77,6 +79,8 @@ func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 		}
 	case s.Role == RolePrimary && sync.FellBackToAsync:
 		return SemiSyncReport{FellBackToAsync: true}
+	case src == nil && obs.Writable() && sync.SourceVariable != "" && !sync.On:
+		return SemiSyncReport{SourceOff: true}
 	case src == nil || sync.Replica:
 		return SemiSyncReport{}
 	case sync.ReplicaVariable == "":
@@ -85,6 +89,22 @@ func semiSyncReport(s State, obs *Observation) SemiSyncReport {
 		return SemiSyncReport{Off: true, OldNames: strings.Contains(sync.ReplicaVariable, "slave")}
 	}
 	return SemiSyncReport{}
+}
+
+// WhyUnprotected says why a server that takes writes lacks the protection that is recorded for the primary, or
+// returns "". The record follows the servers with a delay, and not at all without quorum.
+func (v View) WhyUnprotected(maxAge time.Duration) string {
+	for _, name := range v.otherWriters("", maxAge) {
+		n := v.Nodes[name]
+		switch {
+		case v.Primary != nil && v.Primary.RoleChange != nil && n.Epoch < v.Primary.Epoch: // the report may predate a role change
+		case !v.Primary.Matches(n):
+			return name + " is writable, but is not the recorded primary"
+		case n.SemiSync.SourceOff, n.SemiSync.FellBackToAsync:
+			return "semi-sync is off on " + name
+		}
+	}
+	return ""
 }
 
 func (r SemiSyncReport) setSourceSide(value string) string {

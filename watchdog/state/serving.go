@@ -150,7 +150,7 @@ func (s *Serving) Lag() Lag {
 		if !lag.Known {
 			return lag
 		}
-		worst = Lag{Behind: max(worst.Behind, lag.Behind), Known: true}
+		worst = Lag{Behind: max(worst.Behind, lag.Behind, s.State.behindPrimary), Known: true}
 	}
 	return worst
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"time"
 )
 
 // State is a node's role and conditions. [Assess] computes it for this node on each pass, and [View.StateOf]
@@ -21,7 +22,9 @@ type State struct {
 	// data.
 	Direct bool
 
-	hasSource bool // set only for the local node
+	// These are set only for the local node.
+	hasSource     bool
+	behindPrimary time.Duration // unlike Lag, it is also known while replication is stopped
 }
 
 // Condition is one fact about a node, with the arguments for its message and hint. An empty ID means no

@@ -87,7 +87,7 @@ func TestNoConditionHidesAnother(t *testing.T) {
 		"left behind, on a full disk":       {below(world(seen(onApplier(13121, ""), full))), "broken: resource (disk-full), wait", "write"},
 		"stands on a full disk":             {world(seen(onApplier(13121, ""), full)), "broken: resource (disk-full), wait", "write"},
 		"elsewhere, and behind":             {elsewhere(world(seen(late))), "lagging: lagging (lag), wait", "read write give prefer"},
-		"elsewhere, and rows beyond":        {elsewhere(world(seen(), RowsExtra)), "healthy: healthy (rows-surplus), ", "read write count prefer"},
+		"elsewhere, and rows beyond":        {elsewhere(world(seen(), RowsExtra)), "broken: healthy (rows-surplus), ", "read write count prefer"},
 		"hangs, and is to be rebuilt":       {world(Observation{Failure: FailureHung}, DiscardedHistory), "unknown: unknown (no-answer), wait", "read write"},
 		"a member of a group":               {world(seen(func(o *Observation) { o.GroupMember = true })), "unknown: unknown (group-member), wait", "read write lead"},
 		"open beside the primary":           {opened(world(seen())), "healthy: healthy, ", "read write prefer"},

@@ -21,14 +21,24 @@ type Writes struct {
 	Isolated bool `json:"isolated,omitempty"`
 	// Blocked is true if Node accepts writes, but clients cannot commit there.
 	Blocked bool `json:"blocked,omitempty"`
+	// Unknown is true if clients may be committing, although Node is empty or Blocked is set.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // WritesOf finds the node that load balancers send writes to.
 func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
+	if cluster.Removed {
+		return Writes{
+			Unknown: true,
+			Reason:  v.Self + " is no longer a member of the cluster, so it cannot tell which node is the primary",
+			Hint:    "run `resilver status` on another node",
+		}
+	}
+
 	impaired := v.impairedWrites(maxAge)
 	writers := v.NamesWhere(func(name string, n NodeView) bool {
 		writable := n.Fresh(maxAge) && n.Writable
-		presumedWritable := v.Primary.Matches(n) && n.ProbeInconclusive(maxAge)
+		presumedWritable := v.Primary.Matches(n) && n.ProbeInconclusive(maxAge) && !n.NotSeenWritable
 		return (writable || presumedWritable) && RoleOf(v, name, maxAge).Role == RolePrimary
 	})
 	self := v.Nodes[v.Self]
@@ -46,7 +56,9 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 		}
 	}
 	if len(writers) == 0 {
-		return v.noWrites(cluster.FormerPrimaries, maxAge)
+		w := v.noWrites(cluster, maxAge)
+		w.Unknown = v.mayTakeWrites(cluster, maxAge)
+		return w
 	}
 
 	w := Writes{Node: writers[0]}
@@ -104,7 +116,7 @@ func acceptHint(node string) string {
 }
 
 // noWrites explains why no node receives writes, and how to get a primary.
-func (v View) noWrites(former []string, maxAge time.Duration) Writes {
+func (v View) noWrites(cluster ClusterRecord, maxAge time.Duration) Writes {
 	writable := v.NamesWhere(func(_ string, n NodeView) bool { return v.isWritableRoot(n, maxAge) })
 	readOnlySources := v.NamesWhere(func(_ string, n NodeView) bool {
 		return !v.Primary.Matches(n) && n.readOnlyWithoutSource(maxAge) && len(v.liveReplicas(n, maxAge)) > 0
@@ -119,7 +131,7 @@ func (v View) noWrites(former []string, maxAge time.Duration) Writes {
 	if w := v.pendingWritable(maxAge); w.Reason != "" {
 		return w
 	}
-	return v.explainFailedPrimary(writable, readOnlySources, former, maxAge)
+	return v.explainFailedPrimary(writable, readOnlySources, cluster, maxAge)
 }
 
 // explainUnknownPrimary is the part of noWrites for a cluster without a recorded primary.
@@ -142,13 +154,13 @@ func (v View) explainUnknownPrimary(writable, readOnlySources []string, maxAge t
 }
 
 // explainFailedPrimary is the part of noWrites for a recorded primary that must be restored or replaced.
-func (v View) explainFailedPrimary(writable, readOnlySources, former []string, maxAge time.Duration) Writes {
-	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.primaryProblem(maxAge))}
+func (v View) explainFailedPrimary(writable, readOnlySources []string, cluster ClusterRecord, maxAge time.Duration) Writes {
+	w := Writes{Reason: fmt.Sprintf("the primary %s %s", v.Primary.Node, v.primaryProblem(cluster, maxAge))}
 
 	// A former primary lacks the current one's writes, so do not suggest it while the current one may return.
-	restoreHint := v.restorePrimaryHint(maxAge)
+	restoreHint := v.restorePrimaryHint(cluster, maxAge)
 	readOnlySources = slices.DeleteFunc(readOnlySources, func(name string) bool {
-		return restoreHint != "" && slices.Contains(former, v.Nodes[name].ServerUUID)
+		return restoreHint != "" && slices.Contains(cluster.FormerPrimaries, v.Nodes[name].ServerUUID)
 	})
 
 	switch {
@@ -163,10 +175,8 @@ func (v View) explainFailedPrimary(writable, readOnlySources, former []string, m
 		w.Reason += "; " + strings.Join(writable, " and ") + " are writable"
 		w.Hint = acceptHint(writable[0]) + " on any node, or name whichever of them has the right data"
 		return w
-	case v.Primary.Lease != nil:
-		w.Hint = fmt.Sprintf("wait for the automatic failover, which starts after %s without a response and needs a quorum of sidecars", FormatDuration(v.Primary.Lease.FailoverAfter))
 	default:
-		w.Hint = "promote a replica manually or with your failover tool; automatic failover is not active (docs/failover.md)"
+		w.Hint = v.replacePrimaryHint(cluster, maxAge)
 	}
 
 	if restoreHint != "" {
@@ -203,45 +213,16 @@ func (v View) pendingWritable(maxAge time.Duration) Writes {
 
 	w := Writes{Reason: v.Primary.RoleChange.Condition().Message()}
 	if v.Primary.Stage() == StageLeaseExpiring {
+		self := v.Nodes[v.Self]
+		if progress := self.ReportedState().Get(FailingOver); progress.ID != "" {
+			w.Reason = progress.Message()
+		}
 		w.Hint = "wait: the failover completes once the new primary has applied everything that the replicas received, provided that quorum holds"
 	} else {
 		w.Hint = fmt.Sprintf("wait: it completes as long as the sidecar and mysqld of %s are running and quorum holds; "+
 			"if that node is lost, promote another manually and run `resilver accept --role-only NODE` on any node", v.Primary.Node)
 	}
 	return w
-}
-
-// restorePrimaryHint says how to make the recorded primary accept writes again, or returns "" if it is gone
-// for good.
-func (v View) restorePrimaryHint(maxAge time.Duration) string {
-	n, member := v.Nodes[v.Primary.Node]
-	switch {
-	case !member, !v.Primary.Matches(n):
-		return ""
-	case !n.Fresh(maxAge), !n.Reachable:
-		return "start " + n.Node
-	case n.Channels == 0:
-		return "run `resilver open` on " + n.Node // unlike SQL, it checks that no other node was promoted
-	}
-	return ""
-}
-
-// primaryProblem says why the recorded primary accepts no writes. The text follows its name.
-func (v View) primaryProblem(maxAge time.Duration) string {
-	n, member := v.Nodes[v.Primary.Node]
-	switch {
-	case !member:
-		return "was removed"
-	case !n.Fresh(maxAge):
-		return "is unreachable"
-	case !n.Reachable:
-		return "is not responding"
-	case !v.Primary.Matches(n):
-		return "was replaced by a different server"
-	case n.Channels > 0 && !n.BothStopped:
-		return "was made a replica of " + SourceName(v, n.Node)
-	}
-	return "is read-only"
 }
 
 // whyNotAccepted says why the writable node n is not recognised as the new primary.

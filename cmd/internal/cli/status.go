@@ -24,10 +24,10 @@ func (a *app) statusCommand() *cobra.Command {
 		Short: "Show the cluster's health, recent failovers, and how to fix each problem",
 		Long: `Show the cluster as this node's sidecar sees it.
 
-The first line is the verdict: HEALTHY, DEGRADED or NO WRITES. The next lines say
-whether an automatic failover is possible and would be lossless. The last failover
-is shown for 24 hours. One that lost data, or may have, is shown until you run
-"resilver ack --data-loss".
+The first line is the verdict: HEALTHY, DEGRADED, NO WRITES or UNKNOWN. The next
+lines say whether an automatic failover is possible and would be lossless. The last
+failover is shown for 24 hours. One that lost data, or may have, is shown until you
+run "resilver ack --data-loss".
 
 The exit code does not depend on the verdict. Scripts can read verdict.state from
 "resilver status -o json".`,

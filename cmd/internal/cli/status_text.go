@@ -83,6 +83,8 @@ func clusterVerdictText(w io.Writer, s admin.Status) {
 // writesLabel is a line prefix that the manual tells people to look for.
 func writesLabel(writes state.Writes) string {
 	switch {
+	case writes.Unknown:
+		return "WRITES ARE UNCONFIRMED"
 	case writes.Blocked:
 		return "WRITES ARE BLOCKED"
 	case writes.Node != "":

@@ -68,7 +68,10 @@ func (s *Sidecar) ownSemiSync() *admin.SemiSync {
 	if record.SemiSync == nil && (record.Lease == nil || record.Lease.SemiSync != nil) {
 		return nil
 	}
-	return admin.SemiSyncOf(s.semiSyncMode(), record, false)
+
+	status := admin.SemiSyncOf(s.semiSyncMode(), record, false)
+	status.CheckAgainst(s.gossip.View(), s.maxReportAge())
+	return status
 }
 
 // rankingKey changes whenever gossip or Raft shows something that may change the ranking of the replicas.

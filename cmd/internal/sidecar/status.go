@@ -26,7 +26,7 @@ func (d *daemon) Status(context.Context) (admin.Status, error) {
 
 	w := state.WritesOf(view, group.ClusterRecord(view.Self), d.maxReportAge())
 	if serving := d.Serving(); w.Node == d.cfg.Node.Name && !w.Blocked && serving.WhyNotPrimary() != "" { // which knows more of its own server
-		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint}
+		w = state.Writes{Reason: serving.WhyNotPrimary(), Hint: w.Hint, Unknown: serving.Observation.Writable() && !serving.Observation.OfflineMode}
 	}
 
 	out := d.clusterStatus(view, group, w)
@@ -76,6 +76,7 @@ func (s *member) clusterStatus(view state.View, group model.ConsensusState, w st
 	}
 	out.Failover = view.Readiness(s.maxReportAge())
 	out.SemiSync = admin.SemiSyncOf(s.semiSyncMode(), group.Primary, w.Blocked && view.Nodes[w.Node].SemiSync.Blocked)
+	out.SemiSync.CheckAgainst(view, s.maxReportAge())
 	return out
 }
 

@@ -1,0 +1,46 @@
+package state
+
+import "time"
+
+// committingWindow is how recently the GTID set must have grown for a server to count as committing.
+const committingWindow = 3 * time.Second
+
+// evidence is what consecutive probes show about writes, beyond the latest observation.
+type evidence struct {
+	// lastProbeOutdated is true while probes fail, if mysqld is known to have changed since the last successful one.
+	lastProbeOutdated bool
+	committedAt       time.Time // when the GTID set was last seen to have grown
+}
+
+// next processes an observation. last is the previous one in which mysqld answered.
+func (e evidence) next(last, obs *Observation) evidence {
+	if obs.Reachable {
+		e.lastProbeOutdated = false
+		if SameStart(last.StartedAt, obs.StartedAt) && last.Executed != obs.Executed {
+			e.committedAt = obs.At
+		}
+		return e
+	}
+
+	// With socket activation the socket file outlives mysqld, so only the service manager shows a restart.
+	exited := obs.Host != nil && obs.Host.Service != nil && obs.Host.Service.PID == 0
+	restarted := obs.Partial.SocketCreatedAt.After(last.At)
+	setReadOnly := obs.Partial.ReadOnly && last.Writable()
+	if exited || restarted || setReadOnly {
+		e.lastProbeOutdated = true
+	}
+	return e
+}
+
+// addTo writes the evidence into the report of obs.
+func (e evidence) addTo(report *Report, last, obs *Observation) {
+	if obs.Reachable {
+		report.Committing = !e.committedAt.IsZero() && obs.At.Sub(e.committedAt) < committingWindow
+	} else {
+		report.NotSeenWritable = e.lastProbeOutdated || !last.Writable()
+	}
+}
+
+// LastProbeOutdated reports whether mysqld was restarted or set read-only since the last successful probe, whose
+// result must then not stand in for the failing ones.
+func (m *Memory) LastProbeOutdated() bool { return m.evidence.lastProbeOutdated }
