@@ -31,12 +31,13 @@ var errMixedReleases = errors.New("not all sidecars run the same release: upgrad
 // stepDown is one attempt of this primary to give up its role. Its methods need actionLock.
 type stepDown struct {
 	*Reconciler
-	from    *state.PrimaryRecord // the current record
-	request model.SwitchoverRequest
-	lease   *state.PrimaryLease // the settings that the successor inherits
-	process proc.Identity
-	failure state.Failover // its cause, and when writes stopped
-	facts   state.StepDown
+	from       *state.PrimaryRecord // the current record
+	request    model.SwitchoverRequest
+	lease      *state.PrimaryLease // the settings that the successor inherits
+	process    proc.Identity
+	failure    state.Failover // its cause, and when writes stopped
+	impairedAt time.Time      // when the cause was first seen, or the last commit if that is later
+	facts      state.StepDown
 
 	fenced bool // an attempt to fence the server was made
 	killed bool
@@ -52,11 +53,7 @@ func (r *Reconciler) prepareStepDown(
 
 	s := &stepDown{Reconciler: r, from: record, request: req, lease: record.Lease}
 	s.facts = state.StepDown{At: state.StampOf(time.Now()), Forced: req.Force}
-	stoppedAt := cmp.Or(cause.Since.Time, time.Now())
-	if lastCommit := r.history.changedAt(record.ServerUUID); lastCommit.After(stoppedAt) {
-		stoppedAt = lastCommit
-	}
-	s.failure = state.Failover{Cause: cause.ID, LastAliveAt: state.StampOf(stoppedAt)}
+	s.dateFailure(cause, r.history.changedAt(record.ServerUUID))
 
 	obs := r.opts.Server.Observe(ctx)
 	if obs.Reachable && obs.ServerUUID != record.ServerUUID {
@@ -138,6 +135,24 @@ func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string 
 	return excluded
 }
 
+// detectionDelay is the longest that package liveness takes to see the first sign of an impairment.
+const detectionDelay = 15 * time.Second
+
+// dateFailure determines when writes stopped. The write downtime starts at the last commit, unless that is so old
+// that the server must have been idle.
+func (s *stepDown) dateFailure(cause state.Condition, lastCommit time.Time) {
+	s.impairedAt = cmp.Or(cause.Since.Time, time.Now())
+	if lastCommit.After(s.impairedAt) {
+		s.impairedAt = lastCommit
+	}
+
+	stoppedAt := s.impairedAt
+	if stoppedAt.Sub(lastCommit) < detectionDelay {
+		stoppedAt = lastCommit
+	}
+	s.failure = state.Failover{Cause: cause.ID, LastAliveAt: state.StampOf(stoppedAt)}
+}
+
 // readServer returns the server's state, or nil if it does not answer. Until the server is fenced, Final is a forecast.
 func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
@@ -153,14 +168,14 @@ func (s *stepDown) readServer(ctx context.Context) *state.StepDownServer {
 
 	// What the server had when this sidecar started may be of any age.
 	uuid := s.from.ServerUUID
-	earlier := cmp.Or(s.history.before(uuid, s.failure.LastAliveAt.Time), s.history.oldest(uuid), committed)
+	earlier := cmp.Or(s.history.before(uuid, s.impairedAt), s.history.oldest(uuid), committed)
 
 	server := &state.StepDownServer{
 		ServerID:       obs.ServerID,
 		Executed:       obs.Executed,
 		Replicated:     obs.Replicated,
 		SemiSyncActive: obs.SemiSync.On && !obs.SemiSync.FellBackToAsync,
-		AckWait:        time.Since(s.failure.LastAliveAt.Time),
+		AckWait:        time.Since(s.impairedAt),
 		Earlier:        earlier,
 		Committed:      committed,
 		Final:          &committed,
