@@ -16,8 +16,8 @@ import (
 // none, because that alone must not prevent a failover.
 func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	lock, err := r.opts.Server.PromotionLock(ctx)
-	if err != nil {
-		r.opts.Logger.Debug("cannot look for locks that block a promotion", "error", err)
+	if err != nil && ctx.Err() == nil {
+		r.opts.Logger.Warn("cannot look for locks that block a promotion", "error", err)
 	}
 	return model.Candidacy{
 		Priority: r.opts.Priority,
