@@ -10,6 +10,7 @@
 //	replication  restarts, reconnects and repoints replication
 //	recovery     decides whether a server that crashed can be trusted
 //	historyloss  detects a primary that has lost transactions
+//	external     tracks a primary's source outside the cluster
 //	retention    warns before the primary purges binary logs that a replica needs
 //
 // They may import each other, healing/node, watchdog and config.

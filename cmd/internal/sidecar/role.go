@@ -13,6 +13,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
+	"resilver/healing/topology/external"
 	"resilver/healing/topology/role"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/admin"
@@ -97,6 +98,18 @@ func (s *Sidecar) buildRole() error {
 		MaxReportAge:    s.maxReportAge(),
 	}
 
+	s.externalSource.Init(external.Options{
+		Node:         s.cfg.Node.Name,
+		StateDir:     s.cfg.StateDir,
+		Server:       s.server,
+		Consensus:    s.leases,
+		View:         s.gossip.View,
+		ObserveOnly:  func() bool { return s.policy().ObserveOnly() },
+		Exclusively:  s.role.Exclusively,
+		TriggerProbe: triggerProbe,
+		Logger:       s.o.Logger,
+	})
+
 	s.onRole = &role.Hook{
 		Exec:         s.runOnRole,
 		Last:         loadState[role.HookState](s, hookFile),
@@ -174,7 +187,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 
 // roleConditions are the conditions of this node's role.
 func (s *Sidecar) roleConditions() []state.Condition {
-	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions())
+	out := slices.Concat(s.role.Conditions(), s.onRole.Conditions(), s.virtualIPConditions(), s.crashConditions(), s.livenessConditions(), s.restarts.Conditions(), s.externalSource.Conditions())
 	// The reconciler reports fencing only in its next pass, which may first wait for the quorum.
 	if r := s.leases.Primary(); r.CurrentLease() != nil && r.Node == s.cfg.Node.Name && !r.ChangeInProgress() && s.leaseHolder.Fenced() && !(state.State{Conditions: out}).Explained() {
 		out = append(out, state.Condition{ID: state.Fenced})
@@ -201,6 +214,7 @@ func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	if p := s.healer.Progress(); p == nil || p.IsDrill() {
 		s.noteDemoted(obs)
 		s.role.Notify(obs)
+		s.externalSource.Notify(obs)
 	}
 	if s.virtualIP != nil {
 		s.virtualIP.Wake()

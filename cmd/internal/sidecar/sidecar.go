@@ -39,6 +39,7 @@ import (
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
+	"resilver/healing/topology/external"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
@@ -101,6 +102,7 @@ type Sidecar struct {
 	restarts           *restart.Manager
 	confirmer          *role.Confirmer
 	dispatcher         *role.Dispatcher
+	externalSource     external.Tracker
 	onRole             *role.Hook
 	virtualIP          *vip.Manager // nil without node.virtual_ip
 	leaseHolder        *fence.LeaseHolder
@@ -213,7 +215,7 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	drills := watchdog.DrillScheduler{Schedule: drillSchedule(s.currentConfig), By: "policy.drill", Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
-		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
+		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.externalSource.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
 		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
 		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
 	} {

@@ -107,7 +107,11 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	saved.Reconnecting = saved.Reconnecting && src != nil && src.Receiver.Running == state.ThreadStopped
 	sourceKnown := src != nil && src.UUID != ""
 	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
-		saved.RepointedEpoch = record.RoleChange.StartEpoch
+		// The old primary is still to be repointed once package external has removed such a source.
+		hasExternalSource := obs.ServerUUID == record.RoleChange.FromServer && !r.opts.View().IsClusterNode(src)
+		if !hasExternalSource {
+			saved.RepointedEpoch = record.RoleChange.StartEpoch
+		}
 	}
 
 	r.save(saved)

@@ -171,6 +171,9 @@ func (f *switchoverFacts) checkPrimary() (value, reason, hint string) {
 		return "another server", f.self + " is not the server that was recorded as the primary", "run `resilver accept --role-only " + quote.Shell(f.self) + "`"
 	case !obs.Writable():
 		return "read-only", f.self + " is read-only", "run `resilver open` on " + f.self
+	case obs.External != nil:
+		reason = f.self + " replicates from " + obs.External.Address() + ", outside the cluster, and that channel would not move"
+		return "has a source", reason, "stop that channel, note its position and remove it (docs/external-source.md)"
 	case len(obs.Sources) > 0:
 		return "has a source", f.self + " has a source itself", "run `STOP REPLICA; RESET REPLICA ALL` on " + f.self
 	case obs.GroupMember:

@@ -1,0 +1,321 @@
+package external
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// passTimeout bounds the handling of one observation.
+const passTimeout = time.Minute
+
+// Server is the local mysqld; see mysql.Server.
+type Server interface {
+	Observe(ctx context.Context) state.Observation
+	StartExternal(ctx context.Context) error
+	StopReplica(ctx context.Context) error
+	ResetSource(ctx context.Context) error
+}
+
+// Consensus reads the Raft state; see consensus.Node.
+type Consensus interface {
+	Primary() *state.PrimaryRecord
+	State() model.ConsensusState
+	ReadBarrier(ctx context.Context) error
+}
+
+// Options configures a [Tracker]. All fields are required.
+type Options struct {
+	Node      string
+	StateDir  string
+	Server    Server
+	Consensus Consensus
+	View      func() state.View
+	// ObserveOnly reports whether policy.mode is observe.
+	ObserveOnly func() bool
+	// Exclusively runs a function while no role change is changing the server.
+	Exclusively  func(ctx context.Context, do func(context.Context) error) error
+	TriggerProbe func()
+	Logger       *slog.Logger
+}
+
+// Tracker follows this node's external source. The zero value knows of none, so that the server's client can refer
+// to it before [Tracker.Init].
+type Tracker struct {
+	opts         Options
+	observations chan state.Observation // capacity 1
+	unsaved      bool                   // the file is out of date; belongs to Run
+
+	mu        sync.Mutex
+	channel   Channel
+	condition state.Condition
+}
+
+// Init loads what an earlier sidecar process has saved.
+func (t *Tracker) Init(opts Options) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.opts = opts
+	t.observations = make(chan state.Observation, 1)
+	if _, err := statedir.Load(t.path(), &t.channel); err != nil {
+		opts.Logger.Warn("cannot read the saved external source; if mysqld has one, check that it runs only on the primary", "error", err)
+		t.channel = Channel{}
+	}
+}
+
+func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, FileName) }
+
+func (t *Tracker) current() Channel {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.channel
+}
+
+// FeedsPrimary reports whether src is the external source, and this node has not been replaced as the primary.
+func (t *Tracker) FeedsPrimary(src *state.SourceStatus) bool {
+	return t.current().matches(src) && !t.replacedIn(t.opts.Consensus.Primary())
+}
+
+func (t *Tracker) replacedIn(record *state.PrimaryRecord) bool {
+	return record != nil && record.Node != t.opts.Node
+}
+
+// Conditions returns what the node's status says about an external source.
+func (t *Tracker) Conditions() []state.Condition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.condition.ID == "" {
+		return nil
+	}
+	return []state.Condition{t.condition}
+}
+
+// Notify queues an observation without blocking, and drops it if one is already queued.
+func (t *Tracker) Notify(obs state.Observation) {
+	select {
+	case t.observations <- obs:
+	default:
+	}
+}
+
+// Run handles observations until ctx is cancelled.
+func (t *Tracker) Run(ctx context.Context) error {
+	lastLogged := ""
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case obs := <-t.observations:
+			err := t.handle(ctx, &obs)
+			if err == nil {
+				lastLogged = ""
+			} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+				t.opts.Logger.Error("cannot manage the external source", "error", err)
+			}
+		}
+	}
+}
+
+func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
+	record := t.opts.Consensus.Primary()
+	if record == nil || !obs.Reachable {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, passTimeout)
+	defer cancel()
+
+	channel := t.current()
+	src := cmp.Or(obs.External, obs.Source())
+	replaced := t.replacedIn(record)
+	serving := !replaced && obs.Writable() && !record.ChangeInProgress()
+
+	var err error
+	switch {
+	case replaced && channel.matches(src):
+		t.report(record, obs, nil) // stopping can take long, and the node must not serve reads meanwhile
+		err = t.detach(ctx)
+	case serving && t.isExternal(src):
+		err = t.follow(ctx, obs, src)
+	case !channel.exists():
+	case serving && !channel.finished(): // an operator has removed the channel
+		err = t.save(Channel{})
+	case (replaced || channel.finished()) && t.noticeObsolete(record):
+		err = t.save(Channel{})
+	}
+
+	t.report(record, obs, err)
+	return err
+}
+
+// isExternal judges the channel of a writable primary. A channel that was never seen connected is taken for a
+// leftover from the server's time as a replica.
+func (t *Tracker) isExternal(src *state.SourceStatus) bool {
+	if src == nil || t.opts.View().IsClusterNode(src) {
+		return false
+	}
+	if t.current().matches(src) {
+		return true
+	}
+	return src.Receiver.Running == state.ThreadRunning && !slices.Contains(t.opts.Consensus.State().FormerPrimaries, src.UUID)
+}
+
+// follow saves the state of the primary's channel. After a restart it first restores the previous state,
+// whatever skip_replica_start says.
+func (t *Tracker) follow(ctx context.Context, obs *state.Observation, src *state.SourceStatus) error {
+	before := t.current()
+	now := Channel{
+		Name:        src.Channel,
+		Host:        src.Host,
+		Port:        src.Port,
+		User:        src.User,
+		Started:     !src.BothStopped(),
+		ServerStart: before.ServerStart,
+	}
+	if state.SameStart(before.ServerStart.Time, obs.StartedAt) {
+		return t.save(now)
+	}
+
+	now.ServerStart = state.StampOf(obs.StartedAt)
+	if !before.matches(src) || before.finished() || before.Started == now.Started || t.opts.ObserveOnly() {
+		return t.save(now)
+	}
+
+	restore := t.opts.Server.StopReplica
+	if before.Started {
+		restore = t.opts.Server.StartExternal
+	}
+	if err := t.opts.Exclusively(ctx, restore); err != nil {
+		return fmt.Errorf("restore the state of the channel from %s: %w", now.address(), err)
+	}
+
+	now.Started = before.Started
+	t.opts.Logger.Info("restored the state of the external source after a restart", "source", now.address(), "running", now.Started)
+	return t.save(now)
+}
+
+// detach stops a former primary's channel, and removes it once its position is on disk.
+func (t *Tracker) detach(ctx context.Context) error {
+	if err := t.opts.Consensus.ReadBarrier(ctx); err != nil {
+		return fmt.Errorf("confirm the primary: %w", err)
+	}
+
+	return t.opts.Exclusively(ctx, func(ctx context.Context) error {
+		channel := t.current()
+		obs := t.opts.Server.Observe(ctx)
+		if !t.mayDetach() || !channel.matches(obs.Source()) {
+			return nil
+		}
+		if err := t.opts.Server.StopReplica(ctx); err != nil {
+			return err
+		}
+
+		obs = t.opts.Server.Observe(ctx)
+		src := obs.Source()
+		if !channel.matches(src) || !src.BothStopped() {
+			return fmt.Errorf("read the final position: %s", cmp.Or(obs.Err, "the channel has changed"))
+		}
+		channel.Final = Position{
+			At:           state.StampOf(obs.At),
+			Log:          src.Log,
+			LogPosition:  src.LogPosition,
+			GTIDs:        obs.Executed,
+			AutoPosition: src.AutoPosition,
+			Filters:      src.Filters,
+		}
+		if err := t.save(channel); err != nil {
+			return err
+		}
+
+		t.opts.Logger.Warn("removing the external source of this former primary; set it up again on the new primary",
+			"source", channel.address(), "channel", channel.Name, "position", channel.Final.coordinates(), "gtids", obs.Executed)
+		defer t.opts.TriggerProbe()
+		return t.opts.Server.ResetSource(ctx)
+	})
+}
+
+// mayDetach reports whether the node was replaced, and resilver is in charge of it. resilver completes its own role
+// changes in any mode.
+func (t *Tracker) mayDetach() bool {
+	consensus := t.opts.Consensus.State()
+	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.opts.Node)
+	return t.replacedIn(consensus.Primary) && (consensus.Primary.PromotedByResilver() || !handsOff)
+}
+
+// noticeObsolete reports whether the operator has dealt with a removed channel, by setting it up on the primary or
+// by deleting the file.
+func (t *Tracker) noticeObsolete(record *state.PrimaryRecord) bool {
+	primary := t.opts.View().Nodes[record.Node]
+	if t.replacedIn(record) && primary.ReportedState().Has(state.ExternalSource) {
+		return true
+	}
+	_, err := os.Stat(t.path())
+	return errors.Is(err, fs.ErrNotExist) && !t.unsaved
+}
+
+// save takes effect in memory even if the file cannot be written. The next call then tries again.
+func (t *Tracker) save(channel Channel) error {
+	if channel == t.current() && !t.unsaved {
+		return nil
+	}
+
+	t.mu.Lock()
+	t.channel = channel
+	t.mu.Unlock()
+
+	var err error
+	if channel.exists() {
+		err = statedir.Store(t.path(), channel)
+	} else {
+		err = statedir.Remove(t.path())
+	}
+	t.unsaved = err != nil
+	return err
+}
+
+// report sets the node's condition. err is that of the last action.
+func (t *Tracker) report(record *state.PrimaryRecord, obs *state.Observation, err error) {
+	channel := t.current()
+	src := cmp.Or(obs.External, obs.Source())
+	c := state.Condition{Source: channel.address()}
+
+	switch {
+	case !channel.exists():
+	case !channel.matches(src):
+		c.ID = state.ExternalSourceRemoved
+		c.Object = channel.Final.coordinates()
+		c.Path = t.path()
+	case t.replacedIn(record):
+		c.ID = state.ExternalSourceLeft
+		c.Node = record.Node
+	case src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning:
+		c.ID = state.ExternalSource
+	default:
+		c.ID = state.ExternalSourceStopped
+		c.Quoted = state.OneLine(cmp.Or(src.Applier.Message, src.Receiver.Message))
+		if obs.Flavor == "mariadb" {
+			c.Channel = src.Channel
+		}
+	}
+	if err != nil {
+		c.Quoted = state.OneLine(err.Error())
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.condition = c
+}

@@ -1,0 +1,157 @@
+package external
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// node is db1, which starts as a primary with a running external source.
+type node struct {
+	*Tracker
+	obs         state.Observation
+	consensus   model.ConsensusState
+	view        state.View
+	quorumErr   error
+	observeOnly bool
+}
+
+func newNode(t *testing.T) *node {
+	n := &node{Tracker: &Tracker{}, view: state.View{Nodes: map[string]state.NodeView{}}}
+	n.consensus.Primary = &state.PrimaryRecord{Node: "db1"}
+	n.obs = state.Observation{
+		Reachable: true,
+		StartedAt: time.Now(),
+		Sources:   []state.SourceStatus{{Host: "old", Port: 3306, UUID: "old", Log: "binlog.000007", LogPosition: "42"}},
+	}
+	n.setThreads(state.ThreadRunning)
+
+	n.Init(Options{
+		Node:         "db1",
+		StateDir:     t.TempDir(),
+		Server:       n,
+		Consensus:    n,
+		View:         func() state.View { return n.view },
+		ObserveOnly:  func() bool { return n.observeOnly },
+		Exclusively:  func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
+		TriggerProbe: func() {},
+		Logger:       slog.New(slog.DiscardHandler),
+	})
+	return n
+}
+
+func (n *node) Primary() *state.PrimaryRecord       { return n.consensus.Primary }
+func (n *node) State() model.ConsensusState         { return n.consensus }
+func (n *node) ReadBarrier(context.Context) error   { return n.quorumErr }
+func (n *node) StartExternal(context.Context) error { n.setThreads(state.ThreadRunning); return nil }
+func (n *node) StopReplica(context.Context) error   { n.setThreads(state.ThreadStopped); return nil }
+func (n *node) ResetSource(context.Context) error   { n.obs.Sources = nil; return nil }
+
+func (n *node) Observe(context.Context) state.Observation {
+	obs := n.obs
+	obs.At = time.Now()
+	obs.Sources = slices.Clone(obs.Sources)
+	return obs
+}
+
+func (n *node) setThreads(running state.Thread) {
+	n.obs.Sources[0].Receiver.Running = running
+	n.obs.Sources[0].Applier.Running = running
+}
+
+func (n *node) restartSidecar() {
+	opts := n.opts
+	n.Tracker = &Tracker{}
+	n.Init(opts)
+}
+
+// settlesOn runs two passes, and requires this condition. Errors show in the condition.
+func (n *node) settlesOn(t *testing.T, want state.ID) state.Condition {
+	t.Helper()
+	for range 2 {
+		_ = n.handle(t.Context(), new(n.Observe(t.Context())))
+	}
+	if n.condition.ID != want {
+		t.Fatalf("the condition is %+v, want %q", n.condition, want)
+	}
+	return n.condition
+}
+
+func TestLeftoverChannelIsNotExternal(t *testing.T) {
+	for name, change := range map[string]func(*node){
+		"never seen running": func(n *node) { n.setThreads(state.ThreadStopped) },
+		"a former primary":   func(n *node) { n.consensus.FormerPrimaries = []string{"old"} },
+		"on a replica":       func(n *node) { n.consensus.Primary.Node = "db2" },
+		"a cluster node": func(n *node) {
+			n.view.Nodes["db2"] = state.NodeView{HasReport: true, Report: state.Report{Node: "db2", ServerUUID: "old"}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			change(n)
+			n.settlesOn(t, "")
+		})
+	}
+}
+
+func TestRestartKeepsTheChannelAsItWas(t *testing.T) {
+	n := newNode(t)
+	reboot := func(threads state.Thread) {
+		n.obs.StartedAt = n.obs.StartedAt.Add(time.Minute)
+		n.setThreads(threads)
+		n.restartSidecar()
+	}
+	n.settlesOn(t, state.ExternalSource)
+	reboot(state.ThreadStopped)
+	n.settlesOn(t, state.ExternalSource)
+
+	n.setThreads(state.ThreadStopped) // by an operator
+	n.settlesOn(t, state.ExternalSourceStopped)
+	reboot(state.ThreadRunning)
+	n.settlesOn(t, state.ExternalSourceStopped)
+}
+
+func TestChannelStaysUnlessItsRemovalIsSafe(t *testing.T) {
+	for name, change := range map[string]func(*node){
+		"the position cannot be saved": func(n *node) { n.opts.StateDir = n.path() },
+		"the record may be outdated":   func(n *node) { n.quorumErr = model.ErrNoQuorum },
+		"observe mode":                 func(n *node) { n.observeOnly = true },
+		"a pause":                      func(n *node) { n.consensus.Pauses = []model.Pause{{}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.settlesOn(t, state.ExternalSource)
+			n.consensus.Primary.Node = "db2"
+			change(n)
+
+			n.settlesOn(t, state.ExternalSourceLeft)
+			if src := n.obs.Source(); src == nil || n.FeedsPrimary(src) {
+				t.Error("the channel was removed, or is hidden from the probe")
+			}
+		})
+	}
+}
+
+func TestPositionIsShownUntilTheFileIsDeleted(t *testing.T) {
+	n := newNode(t)
+	n.settlesOn(t, state.ExternalSource)
+	n.consensus.Primary.Node = "db2"
+	n.settlesOn(t, state.ExternalSourceRemoved)
+
+	n.restartSidecar()
+	shown := n.settlesOn(t, state.ExternalSourceRemoved)
+	if shown.Source != "old:3306" || shown.Object != "binlog.000007:42" {
+		t.Errorf("status says: %s", shown.Message())
+	}
+
+	if err := os.Remove(shown.Path); err != nil {
+		t.Fatal(err)
+	}
+	n.settlesOn(t, "")
+}
