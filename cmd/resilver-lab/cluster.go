@@ -55,6 +55,7 @@ func upCmd(dir *string) *cobra.Command {
 	serverFlags(cmd, &o.Engine, &o.Server)
 	cmd.Flags().StringVar(&o.Layout, "layout", lab.LayoutFlat, "directory layout: "+lab.LayoutFlat+"; "+lab.LayoutSplit+" (logs, system tablespace, redo and undo outside the datadir); "+lab.LayoutMount+" (the datadir is a mount point, needs root); "+lab.LayoutScattered+" (tables can use a DATA DIRECTORY in DIR/ext, needs root)")
 	cmd.Flags().BoolVar(&o.Hosts, "hosts", false, "give each node its own network namespace, for the cut and mend commands (needs root)")
+	cmd.Flags().BoolVar(&o.LikeSetup, "like-setup", false, "use the settings of \"resilver setup --failover auto\" instead of the lab's shorter delays and higher limits")
 	cmd.Flags().StringArrayVar(&set, "set", nil, "set KEY=VALUE in every sidecar's configuration, such as policy.broken_for=10s")
 	cmd.Flags().StringArrayVar(&o.Mysqld, "mysqld", nil, "add KEY=VALUE to every server's option file, such as sync_binlog=0")
 	cmd.Flags().IntVar(&o.DataMB, "data", 0, "initial data size in MB")

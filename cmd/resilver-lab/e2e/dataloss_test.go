@@ -22,7 +22,7 @@ func TestDataLossStaysInView(t *testing.T) {
 	for _, engine := range lab.Engines() {
 		t.Run(engine, func(t *testing.T) {
 			policy := map[string]string{"policy.errant": "refuse", "policy.broken_for": "10m", "policy.systemic_window": "20m"}
-			r := incident{clients: 1, policy: policy, loopback: true}.start(t, engine)
+			r := incident{fastLab: true, async: true, clients: 1, policy: policy, loopback: true}.start(t, engine)
 			r.failOverLosing(250)
 			r.statusSays(r.db3, "DEGRADED", "LOST DATA", "Failover db1 -> db", "write downtime", "DATA LOSS: at least")
 
@@ -59,7 +59,7 @@ func TestDataLossIsCountedUnattended(t *testing.T) {
 			7: {"DEGRADED", "DATA LOSS: 7 transactions", "archived transactions in /"},
 		} {
 			t.Run(fmt.Sprint(engine, "-", lost), func(t *testing.T) {
-				r := incident{clients: 1}.start(t, engine)
+				r := incident{fastLab: true, async: true, clients: 1}.start(t, engine)
 				r.failOverLosing(lost)
 				r.statusSays(r.db3, "DEGRADED", "DATA LOSS")
 
@@ -82,7 +82,7 @@ func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
 		"crash-record-lost":   {forgetsRuns: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := incident{clients: 1, mysqld: c.options}.start(t, lab.MariaDB)
+			r := incident{fastLab: true, async: true, clients: 1, mysqld: c.options}.start(t, lab.MariaDB)
 			r.failOverLosing(0)
 			if c.forgetsRuns {
 				must(t, os.Remove(filepath.Join(r.db1.StateDir(), mysqld.CrashFile)))

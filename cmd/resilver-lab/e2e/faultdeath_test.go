@@ -25,7 +25,7 @@ func TestFaultAndDeath(t *testing.T) {
 		t.Run(fault.Name+"/"+engine, func(t *testing.T) {
 			t.Parallel()
 			// No rebuild begins before the failover.
-			r := incident{semiSync: true, policy: map[string]string{"policy.broken_for": "45s"}}.start(t, engine)
+			r := incident{fastLab: true, semiSync: true, policy: map[string]string{"policy.broken_for": "45s"}}.start(t, engine)
 			must(t, r.Break(r.ctx, r.db2, fault.Name))
 			r.pause(3 * time.Second) // the sidecars see the fault
 

@@ -10,10 +10,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
 
@@ -23,23 +25,25 @@ var (
 	incidentBinary = flag.String("incidents.binary", "", "run the incidents against this resilver, such as an earlier release")
 )
 
-// incident is one row of `make incidents`: a cluster with policy.failover: auto, db1 as
-// its primary and clients that write throughout.
+// incident is one row of `make incidents`: a cluster with the settings of `resilver setup --failover auto`, db1 as
+// its primary and clients that write throughout. A case names each setting in which it differs.
 type incident struct {
 	name    string
 	engines []string // nil: both
 	series  string   // of the server; empty: the default
 
-	managed state.SemiSyncMode // policy.semi_sync; empty: manual
+	managed state.SemiSyncMode // policy.semi_sync; empty: auto, or manual with semiSync or async
 	anyMode bool               // the case also holds for the other mode and for five nodes
 	nodes   int                // 0: three
-	arbiter bool               // two servers and an arbiter, with the settings of `resilver setup` instead of the lab's
+	arbiter bool               // two servers and an arbiter
 
-	semiSync bool              // hand-made, as in docs/semi-sync.md; otherwise the engine's own defaults
+	semiSync bool              // hand-made, as in docs/semi-sync.md
+	async    bool              // no semi-sync, and the engine's own durability defaults
 	mysqld   []string          // further lines of every option file, which override those
 	policy   map[string]string // further keys of the sidecars' configuration
 	ownDisks bool              // the power of each node can be cut
 	loopback bool              // no network namespaces: a browser reaches the page, but nothing can be partitioned
+	fastLab  bool              // the lab's settings instead of setup's; only for tests other than TestIncidents
 	binary   string            // the resilver that all nodes start with; empty: the one under test
 	clients  int               // 0: defaultClients
 
@@ -58,8 +62,9 @@ type outcome struct {
 	downtime time.Duration
 	command  string
 
-	mayLose    bool // acknowledged rows may be missing, if resilver reports the loss
-	twoWriters bool // the case cannot be prevented from having two writable servers
+	mayLose     bool // acknowledged rows may be missing, if resilver reports the loss
+	twoWriters  bool // the case cannot be prevented from having two writable servers
+	tableLocked bool // the clients wait for their own table, which is no fault of the primary
 }
 
 const (
@@ -78,7 +83,7 @@ func TestIncidents(t *testing.T) {
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
 		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
 		busyIncidents, partialIncidents, drainIncidents, restartIncidents, shutdownIncidents, virtualIPIncidents(), arbiterIncidents(),
-		restoreIncidents, guaranteeIncidents, readinessIncidents)
+		guaranteeIncidents, readinessIncidents, statusIncidents, externalSourceIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}
@@ -102,10 +107,15 @@ type incidentRun struct {
 	db1, db2, db3 *lab.Node       // db3 is nil in a cluster with an arbiter
 	clients       *lab.Clients
 	began         time.Time // of the event
+	claims        claimChecker
+	loopback      bool
 }
 
 func (c incident) run(t *testing.T, engine string) {
 	r := c.start(t, engine)
+	stopChecking := r.claims.start(r, c.want)
+	defer stopChecking()
+
 	if c.before != nil {
 		c.before(r)
 	}
@@ -127,17 +137,16 @@ func (c incident) run(t *testing.T, engine string) {
 		c.after(r)
 	}
 
-	must(t, r.RestoreNetwork(r.ctx))
-	r.restart()
-	r.awaitVerified()
-	primary := r.wholeWithin(recoveryLimit)
-	if c.managed != "" {
+	primary := r.restoreCluster()
+	if r.managed != "" {
 		r.awaitProtected()
 	}
 	if c.arbiter {
 		r.awaitFullProtection()
 	}
+	stopChecking()
 	r.clients.Stop()
+	r.claims.checkDowntime(r.ctx, primary)
 
 	missing := r.checkRows(primary, c.want)
 	if err := r.clients.Commits().OneWriter(); err != nil && !c.want.twoWriters {
@@ -152,16 +161,19 @@ func (c incident) labOptions(engine string) lab.Options {
 	o := lab.Options{
 		Engine: engine, Server: c.series, Nodes: c.nodes, Binary: cmp.Or(c.binary, *incidentBinary),
 		Hosts: !c.loopback, DataMB: 1, PoolMB: 32, Mysqld: c.serverOptions(engine),
+		LikeSetup: true, Set: map[string]string{},
 	}
 	if c.arbiter {
 		o.Nodes = 2
 		o.Arbiter = true
-		o.Defaults = true
-		o.Set = setupPolicy()
-	} else {
+	}
+	if c.fastLab {
+		o.LikeSetup = false
 		o.Set = unattendedPolicy()
 		o.Set["policy.failover"] = "auto"
 		o.Set["repair.max_rows"] = "1000"
+	} else if c.managed == "" {
+		o.Set["policy.semi_sync"] = string(state.SemiSyncManual)
 	}
 	maps.Copy(o.Set, c.policy)
 	return o
@@ -169,10 +181,13 @@ func (c incident) labOptions(engine string) lab.Options {
 
 // start returns a healthy cluster whose clients are writing.
 func (c incident) start(t *testing.T, engine string) *incidentRun {
+	if c.managed == "" && !c.semiSync && !c.async {
+		c.managed = state.SemiSyncAuto
+	}
 	options := c.labOptions(engine)
 	policy := options.Set
 
-	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context()}
+	r := &incidentRun{failoverLab: newFailing(t, c.semiSync), ctx: t.Context(), loopback: c.loopback}
 	r.managed = c.managed
 	r.Cluster = upWith(t, options)
 	r.db1, r.db2 = r.Node(1), r.Node(2)
@@ -192,23 +207,72 @@ func (c incident) start(t *testing.T, engine string) *incidentRun {
 	if c.semiSync {
 		must(t, r.db1.SQL(r.ctx, "SET GLOBAL "+semiSyncs[engine].source+"_enabled=ON"))
 	}
-	if policy["policy.failover"] == "auto" {
+	if policy["policy.failover"] != "never" {
 		r.awaitLease(r.db1)
 	}
 	if c.managed != "" {
-		if policy["policy.semi_sync"] != string(c.managed) {
+		if c.managed != state.SemiSyncAuto || c.fastLab {
 			r.command(r.db1, "config", "set", "policy.semi_sync="+string(c.managed))
+			r.awaitMode(c.managed)
 		}
 		r.awaitProtected()
 	}
 
-	clients, err := r.StartClients(r.ctx, cmp.Or(c.clients, defaultClients))
-	must(t, err)
-	r.clients = clients
-	t.Cleanup(clients.Stop)
+	r.startClients(cmp.Or(c.clients, defaultClients))
 	r.awaitCommits(false)
 	r.pause(3 * time.Second) // the lease takes up the semi-sync settings
 	return r
+}
+
+// startClients replaces the clients, which must have been stopped, and their commits.
+func (r *incidentRun) startClients(count int) {
+	r.t.Helper()
+	clients, err := r.StartClients(r.ctx, count)
+	must(r.t, err)
+	r.t.Cleanup(clients.Stop)
+
+	r.clients = clients
+	r.claims.clients.Store(clients)
+}
+
+// restoreCluster ends all faults, waits for a healthy cluster, and returns its primary. With managed semi-sync and
+// no data loss, that must need no operator.
+func (r *incidentRun) restoreCluster() *lab.Node {
+	r.t.Helper()
+	if !r.loopback {
+		must(r.t, r.RestoreNetwork(r.ctx))
+	}
+	r.restart()
+
+	ctx, cancel := context.WithCancel(r.ctx)
+	var operator sync.WaitGroup
+	defer operator.Wait()
+	defer cancel()
+	operator.Go(func() {
+		for lab.Pause(ctx, time.Second) == nil {
+			for _, n := range r.Nodes {
+				r.rejoinIfAdvised(ctx, n)
+			}
+		}
+	})
+
+	r.awaitVerified()
+	return r.wholeWithin(recoveryLimit)
+}
+
+// rejoinIfAdvised decides about errant transactions, which the default policy.errant leaves to an operator.
+func (r *incidentRun) rejoinIfAdvised(ctx context.Context, n *lab.Node) {
+	status, err := n.Status(ctx)
+	self := lab.NodeIn(&status, n.Name)
+	if err != nil || self == nil {
+		return
+	}
+
+	lostData := slices.ContainsFunc(status.RecentFailovers, func(f admin.RecentFailover) bool { return !f.Lossless })
+	blocked := slices.ContainsFunc(self.Outlook, func(c state.Condition) bool { return c.Object == "errant" })
+	if (r.managed == "" || lostData) && blocked && strings.Contains(self.Hint, "`resilver rejoin`") {
+		r.t.Logf("ran `resilver rejoin` on %s, as status advises: %v", n.Name, n.Run(ctx, "rejoin"))
+	}
 }
 
 // serverOptions are the lines that every option file ends with.
@@ -219,7 +283,7 @@ func (c incident) serverOptions(engine string) []string {
 		lines = []string{"plugin_load_add=semisync_source.so;semisync_replica.so", "loose_rpl_semi_sync_replica_enabled=ON", "loose_rpl_semi_sync_source_timeout=36000000"}
 	case c.semiSync:
 		lines = []string{"rpl_semi_sync_slave_enabled=ON", "rpl_semi_sync_master_wait_point=AFTER_SYNC", "rpl_semi_sync_master_timeout=36000000"}
-	case engine == lab.MariaDB && c.managed == "":
+	case engine == lab.MariaDB && c.async:
 		lines = []string{"sync_binlog=0"} // its default, which the lab otherwise overrides
 	}
 	return append(lines, c.mysqld...)

@@ -29,6 +29,7 @@ var acknowledgementIncidents = []incident{
 	},
 	{
 		name:     "W7-errant-tail-is-archived",
+		policy:   archivesErrant,
 		semiSync: true,
 		event:    func(r *incidentRun) { oldPrimaryReturnsAlone(r, errantInsert) },
 		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
@@ -36,7 +37,6 @@ var acknowledgementIncidents = []incident{
 	{
 		name:     "W7-errant-tail-needs-rejoin",
 		semiSync: true,
-		policy:   map[string]string{"policy.errant": "refuse"},
 		event: func(r *incidentRun) {
 			oldPrimaryReturnsAlone(r, errantInsert)
 			r.runBlockedAdvice(r.db3, "resilver rejoin")
@@ -45,6 +45,7 @@ var acknowledgementIncidents = []incident{
 	},
 	{
 		name:     "W7-errant-tail-is-ahead",
+		policy:   archivesErrant,
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		event: func(r *incidentRun) {
@@ -56,6 +57,8 @@ var acknowledgementIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 }
+
+var archivesErrant = map[string]string{"policy.errant": "archive", "policy.broken_for": "5s"}
 
 const (
 	errantInsert = "INSERT INTO tail.t VALUES (1)"
@@ -173,10 +176,8 @@ func oldPrimaryReturnsAlone(r *incidentRun, tail ...string) {
 		r.t.Fatalf("the tail has reached %s: %s rows, %v", other.Name, count, err)
 	}
 
-	clients, err := r.StartClients(r.ctx, defaultClients)
-	must(r.t, err)
-	r.t.Cleanup(clients.Stop)
-	r.clients, r.began = clients, time.Now()
+	r.startClients(defaultClients)
+	r.began = time.Now()
 	r.awaitCommits(true)
 	must(r.t, other.StopServer(r.ctx))
 	r.awaitBlocked(r.db3, other.Name+" is down")

@@ -31,16 +31,6 @@ func arbiterIncidents() []incident {
 	return all
 }
 
-// setupPolicy is what `resilver setup --failover auto` writes. All other keys keep their defaults.
-func setupPolicy() map[string]string {
-	return map[string]string{
-		"policy.former_primary": "close",
-		"policy.open_primary":   "auto",
-		"policy.failover":       "auto",
-		"policy.semi_sync":      "auto",
-	}
-}
-
 // arbiterLossIncidents are about machines and sidecars that stop.
 var arbiterLossIncidents = []incident{
 	{

@@ -58,7 +58,7 @@ var busyIncidents = []incident{
 		ownDisks: true,
 		before:   func(r *incidentRun) { r.sql(r.db1, insertManyRows) },
 		event:    keepsRole(alterLargeTable),
-		want:     survived,
+		want:     outcome{downtime: survived.downtime, tableLocked: true},
 	},
 	{
 		name:   "busy-global-read-lock",

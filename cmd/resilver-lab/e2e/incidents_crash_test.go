@@ -72,6 +72,7 @@ var crashIncidents = []incident{
 	},
 	{
 		name:   "L3-doubt-no-failover",
+		async:  true,
 		mysqld: append([]string{"innodb_flush_log_at_timeout=30"}, noFlushing...), // so that rows are surely lost
 		policy: noFailover,
 		event:  primaryIsKilled,
@@ -80,6 +81,7 @@ var crashIncidents = []incident{
 	},
 	{
 		name:   "L3-doubt-without-a-loss",
+		async:  true,
 		mysqld: noFlushing,
 		policy: noFailover,
 		event: func(r *incidentRun) {
@@ -102,12 +104,14 @@ var crashIncidents = []incident{
 	},
 	{
 		name:     "L3-all-power-cut-defaults",
+		async:    true,
 		ownDisks: true,
 		event:    func(r *incidentRun) { r.powerCut(r.Nodes...) },
 		want:     outcome{downtime: 2 * restartDowntime, mayLose: true},
 	},
 	{
 		name:   "L3-harmless-crash",
+		async:  true,
 		policy: slowFailover,
 		event:  primaryIsKilled,
 		want:   outcome{downtime: restartDowntime},
@@ -121,6 +125,7 @@ var crashIncidents = []incident{
 	},
 	{
 		name:   "L4-crashed-replica-switchover",
+		async:  true,
 		mysqld: noFlushing,
 		before: func(r *incidentRun) { r.crashAndRestart(r.db3) },
 		event: func(r *incidentRun) {

@@ -19,7 +19,6 @@ var errantIncidents = []incident{
 	{
 		name:     "W4-flush",
 		semiSync: true,
-		before:   disableStrictMode,
 		event: func(r *incidentRun) {
 			flushOnReplicas(r)
 			primaryDies(r)
@@ -30,7 +29,6 @@ var errantIncidents = []incident{
 		name:     "W4-flush-purged",
 		semiSync: true,
 		before: func(r *incidentRun) {
-			disableStrictMode(r)
 			pausePrimary(r)
 			flushOnReplicas(r)
 			r.pause(3 * time.Second)
@@ -59,6 +57,7 @@ var errantIncidents = []incident{
 	{
 		// The old primary has a transaction to roll back, and the GTID that it must skip is purged.
 		name:    "W4-debian-password-errant-tail",
+		async:   true,
 		engines: []string{lab.MySQL},
 		before: func(r *incidentRun) {
 			createDebianAccounts(r)
@@ -89,16 +88,6 @@ var errantIncidents = []incident{
 		want:  outcome{newPrimary: true, downtime: promptDowntime},
 		after: rejoinAndCheckDebianPasswords,
 	},
-}
-
-// disableStrictMode restores MariaDB's default. The lab enables gtid_strict_mode on the command line,
-// and with it a replica stops behind its own GTID.
-func disableStrictMode(r *incidentRun) {
-	for _, n := range r.Nodes {
-		if n.Engine() == lab.MariaDB {
-			r.sql(n, "SET GLOBAL gtid_strict_mode = OFF")
-		}
-	}
 }
 
 func flushOnReplicas(r *incidentRun) {
@@ -161,10 +150,7 @@ func awaitCovered(r *incidentRun) {
 
 // rejoinAndCheckDebianPasswords brings db1 back, and checks that no node has another node's password.
 func rejoinAndCheckDebianPasswords(r *incidentRun) {
-	must(r.t, r.RestoreNetwork(r.ctx))
-	r.restart()
-	r.awaitVerified()
-	primary := r.wholeWithin(recoveryLimit)
+	primary := r.restoreCluster()
 	awaitCovered(r)
 	for _, n := range r.Nodes {
 		if err := logInAsDebian(r.ctx, n); err != nil {

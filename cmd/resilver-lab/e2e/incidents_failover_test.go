@@ -19,11 +19,13 @@ var failoverIncidents = []incident{
 	},
 	{
 		name:  "primary-dies-defaults",
+		async: true,
 		event: primaryDies,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 	},
 	{
 		name:  "primary-isolated-defaults",
+		async: true,
 		event: primaryIsIsolated,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 	},
@@ -50,7 +52,8 @@ var failoverIncidents = []incident{
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name: "L6-stale-replicas",
+		name:  "L6-stale-replicas",
+		async: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, "STOP REPLICA IO_THREAD")
 			r.sql(r.db3, "STOP REPLICA IO_THREAD")
@@ -61,7 +64,8 @@ var failoverIncidents = []incident{
 		after: startStoppedReceivers,
 	},
 	{
-		name: "L6-one-stale-replica",
+		name:  "L6-one-stale-replica",
+		async: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, "STOP REPLICA IO_THREAD")
 			r.pause(15 * time.Second)

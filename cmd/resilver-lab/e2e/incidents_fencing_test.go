@@ -14,6 +14,8 @@ import (
 	"resilver/watchdog/state"
 )
 
+var noSwitchoverOnShutdown = map[string]string{"policy.switchover_on_shutdown": "false"}
+
 // fencingIncidents are about a primary that is fenced or shut down while commits wait for a replica.
 var fencingIncidents = []incident{
 	{
@@ -47,6 +49,7 @@ var fencingIncidents = []incident{
 	},
 	{
 		name:     "L2-service-stop-is-lossless",
+		policy:   noSwitchoverOnShutdown,
 		engines:  []string{lab.MySQL},
 		semiSync: true,
 		event:    func(r *incidentRun) { must(r.t, r.db1.Signal(lab.Supervisor, syscall.SIGTERM)) },
@@ -57,13 +60,14 @@ var fencingIncidents = []incident{
 		name:     "L2-restart-with-waiting-commits",
 		engines:  []string{lab.MySQL}, // MariaDB is killed
 		semiSync: true,
-		policy:   slowFailover,
+		policy:   map[string]string{"policy.failover_after": "1m", "policy.switchover_on_shutdown": "false"},
 		event:    restartWhileCommitsWait,
 		want:     outcome{downtime: restartDowntime},
 		after:    func(r *incidentRun) { r.requirePrimary(r.db1); r.requireSemiSyncSource(r.db1) },
 	},
 	{
 		name:     "L2-stop-with-waiting-commits",
+		policy:   noSwitchoverOnShutdown,
 		engines:  []string{lab.MySQL},
 		semiSync: true,
 		event:    stopWhileCommitsWait,

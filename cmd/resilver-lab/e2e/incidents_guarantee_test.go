@@ -21,7 +21,6 @@ var guaranteeIncidents = []incident{
 		name:    "query-timeout-in-a-partition",
 		engines: []string{lab.MariaDB},
 		managed: state.SemiSyncAuto,
-		policy:  refusesErrant,
 		event:   timeOutInAPartition,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   requireCorrectedReport,

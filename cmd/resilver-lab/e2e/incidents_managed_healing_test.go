@@ -16,9 +16,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// refusesErrant is the default, under which only unacknowledged transactions are archived without an operator.
-var refusesErrant = map[string]string{"policy.errant": "refuse"}
-
 // managedHealingIncidents test rebuilds, repairs and rejoins under policy.semi_sync.
 var managedHealingIncidents = []incident{
 	{
@@ -59,7 +56,6 @@ var managedHealingIncidents = []incident{
 		name:    "managed-unacknowledged-tail",
 		managed: state.SemiSyncAuto,
 		anyMode: true,
-		policy:  refusesErrant,
 		event:   isolateAmidGroupCommits,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   func(r *incidentRun) { r.requireUnattendedRejoin(true) },
@@ -67,7 +63,6 @@ var managedHealingIncidents = []incident{
 	{
 		name:    "managed-unacknowledged-ddl", // it cannot be rolled back, so the node is cloned
 		managed: state.SemiSyncStrict,
-		policy:  refusesErrant,
 		event:   primaryDiesWithWaitingDDL,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   func(r *incidentRun) { r.requireUnattendedRejoin(false) },
@@ -75,7 +70,6 @@ var managedHealingIncidents = []incident{
 	{
 		name:    "managed-later-write-on-the-old-primary",
 		managed: state.SemiSyncAuto,
-		policy:  refusesErrant,
 		event:   primaryDies,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   writeAfterTheRestart,
@@ -84,7 +78,6 @@ var managedHealingIncidents = []incident{
 		name:    "managed-old-primary-made-writable",
 		engines: []string{lab.MySQL}, // fencing kills MariaDB, which is the previous case
 		managed: state.SemiSyncAuto,
-		policy:  refusesErrant,
 		event:   isolateAmidGroupCommits,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 		after:   writeBetweenTwoFencings,

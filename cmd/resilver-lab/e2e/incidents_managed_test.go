@@ -140,6 +140,7 @@ var managedIncidents = []incident{
 	},
 	{
 		name:   "managed-change-over",
+		async:  true,
 		mysqld: []string{"sync_binlog=1"},
 		event:  changeOverUnderWrites,
 		want:   outcome{downtime: noStall},

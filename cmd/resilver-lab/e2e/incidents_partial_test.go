@@ -39,6 +39,7 @@ var partialIncidents = []incident{
 	},
 	{
 		name:     "G1-hung-disk-defaults",
+		async:    true,
 		ownDisks: true,
 		event:    primaryDiskHangs,
 		want:     outcome{newPrimary: true, downtime: stallDowntime + 45*time.Second, mayLose: true},
@@ -79,11 +80,13 @@ var partialIncidents = []incident{
 	},
 	{
 		name:  "G2-peer-port-blocked-sidecar-dead",
+		async: true,
 		event: func(r *incidentRun) { must(r.t, r.db1.Kill(r.ctx, lab.Sidecar)); peerPortIsBlocked(r) },
 		want:  outcome{newPrimary: true, downtime: selfFencedDowntime},
 	},
 	{
 		name:  "G2-peer-port-blocked-unfenced",
+		async: true,
 		event: peerPortIsBlockedWithoutHolders,
 		want:  outcome{downtime: restartDowntime},
 		after: func(r *incidentRun) { r.requirePrimary(r.db1) },
@@ -98,6 +101,7 @@ var partialIncidents = []incident{
 	},
 	{
 		name:   "G3-sql-port-blocked-defaults",
+		async:  true,
 		policy: shortStall,
 		event:  sqlPortIsBlocked,
 		want:   outcome{newPrimary: true, downtime: stallDowntime, mayLose: true},
@@ -112,6 +116,7 @@ var partialIncidents = []incident{
 	},
 	{
 		name:   "G3-only-replicas-blocked",
+		async:  true,
 		policy: shortStall,
 		event:  onlyReplicasAreBlocked,
 		want:   outcome{downtime: noStall},
@@ -135,11 +140,13 @@ var partialIncidents = []incident{
 	},
 	{
 		name:  "force-long-write",
+		async: true,
 		event: forceDespiteLongWrite,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
 		name:     "force-full-disk",
+		async:    true,
 		ownDisks: true,
 		policy:   neverFailOver,
 		event:    forceDespiteFullDisk,
@@ -148,6 +155,7 @@ var partialIncidents = []incident{
 	},
 	{
 		name:     "force-hung-disk",
+		async:    true,
 		ownDisks: true,
 		policy:   neverFailOver,
 		mysqld:   []string{"read_only=ON"}, // resilver cannot write its own start option to that disk
@@ -157,6 +165,7 @@ var partialIncidents = []incident{
 	},
 	{
 		name:   "force-needs-lose",
+		async:  true,
 		policy: neverFailOver,
 		event:  forceAheadOfReplicas,
 		want:   outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},

@@ -114,6 +114,7 @@ var promotionIncidents = []incident{
 	},
 	{
 		name:     "replica-ahead-with-a-local-gtid", // gtid_strict_mode rejects the correct position
+		mysqld:   []string{"gtid_strict_mode=ON"},
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		before:   func(r *incidentRun) { r.stopReceiving(r.db3) },
@@ -176,7 +177,6 @@ var promotionIncidents = []incident{
 	{
 		name:     "W4-errant-data-override",
 		semiSync: true,
-		policy:   map[string]string{"policy.errant": "refuse"},
 		before:   errantDataOnTheOnlyCandidate,
 		event:    primaryStallsAndDies,
 		want:     outcome{newPrimary: true, command: "resilver switch db2 --override own-transactions"},
@@ -354,9 +354,6 @@ func secondDeath(r *incidentRun) {
 
 func errantDataOnTheOnlyCandidate(r *incidentRun) {
 	r.configure(r.db3, "node.candidate", "never")
-	if r.Engine() == lab.MariaDB { // its default; in the lab's strict mode the applier would stop
-		r.sql(r.db2, "SET GLOBAL gtid_strict_mode=OFF")
-	}
 	must(r.t, r.db2.Alone(r.ctx, "SET SESSION sql_log_bin=1", "INSERT INTO lab.faults (id, note) VALUES (900000, 'errant')"))
 	r.awaitReadiness(func(f *state.Readiness) bool { return !f.Ready && strings.Contains(f.Reason, "errant") })
 }

@@ -23,6 +23,7 @@ import (
 var settingsIncidents = []incident{
 	{
 		name:    "L5-logs-reset-after-rebuild",
+		async:   true,
 		engines: []string{lab.MariaDB},
 		before:  rebuildWhileIdle,
 		event:   resetPrimaryLogs,
@@ -72,10 +73,7 @@ func resetPrimaryLogs(r *incidentRun) {
 	healed(r.t, r.db2, 1)
 	healed(r.t, r.db3, 2)
 
-	clients, err := r.StartClients(r.ctx, defaultClients)
-	must(r.t, err)
-	r.clients = clients
-	r.t.Cleanup(clients.Stop)
+	r.startClients(defaultClients)
 }
 
 // sourceVariable is the engine's name for a setting of semi-sync's source side.

@@ -8,21 +8,17 @@ import (
 	"resilver/watchdog/state"
 )
 
-var switchesOnShutdown = map[string]string{"policy.switchover_on_shutdown": "true"}
-
 // shutdownIncidents stop the primary's supervisor. The maintenance suites do the same under systemd and Docker.
 var shutdownIncidents = []incident{
 	{
 		name:     "O4-shutdown-own-semi-sync",
 		semiSync: true,
-		policy:   switchesOnShutdown,
 		event:    stopPrimary,
 		want:     outcome{newPrimary: true, downtime: noStall},
 	},
 	{
 		name:    "O4-shutdown-with-a-dead-replica",
 		managed: state.SemiSyncAuto,
-		policy:  switchesOnShutdown,
 		event: func(r *incidentRun) {
 			must(r.t, r.db2.StopServer(r.ctx))
 			stopPrimary(r)
@@ -41,8 +37,7 @@ var shutdownIncidents = []incident{
 			stopPrimary(r)
 			must(r.t, os.WriteFile(gate, nil, 0o644))
 		},
-		policy: switchesOnShutdown,
-		want:   outcome{newPrimary: true, downtime: noStall},
+		want: outcome{newPrimary: true, downtime: noStall},
 	},
 }
 

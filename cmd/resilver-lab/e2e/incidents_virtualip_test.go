@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/watchdog/state"
 )
 
 // virtualIPIncidents follow an application that knows only the virtual IP. Throughout each, no two nodes may have it.
@@ -43,7 +42,7 @@ func virtualIPIncidents() []incident {
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partitionWithoutSidecar, incident{name: "R1-partition-without-sidecar", engines: mariadb, want: failover}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "R1-sidecar-restart", engines: mysql, want: undisturbed}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutFailover, incident{
-			name: "R1-without-failover", engines: mariadb, want: outcome{downtime: time.Minute},
+			name: "R1-without-failover", async: true, engines: mariadb, want: outcome{downtime: time.Minute},
 			policy: map[string]string{"policy.failover": "never"},
 		}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutQuorum, incident{name: "R1-no-majority", engines: mariadb, want: outcome{downtime: time.Minute}}),
@@ -59,9 +58,6 @@ type virtualIPRun struct {
 
 // withVirtualIP completes an incident.
 func withVirtualIP(address string, event func(*virtualIPRun), c incident) incident {
-	if c.policy["policy.failover"] != "never" {
-		c.managed = state.SemiSyncAuto
-	}
 	c.clients = 4
 	c.mysqld = []string{"bind_address=*"}
 	if c.policy == nil {

@@ -17,6 +17,7 @@ import (
 var writableIncidents = []incident{
 	{
 		name:    "L8a-persisted-read-only-off",
+		async:   true,
 		engines: []string{lab.MySQL},
 		event:   persistWritableAndDie,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
@@ -24,18 +25,20 @@ var writableIncidents = []incident{
 	},
 	{
 		name:  "L8c-writable-replica",
+		async: true,
 		event: replicaIsMadeWritable,
 		want:  outcome{downtime: 10 * time.Second},
 	},
 	{
 		name:  "L8d-status-on-isolated-primary",
+		async: true,
 		event: isolateAndWatchStatus,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 	},
 	{
 		name:     "W6-primary-restarts-with-default-connect-retry",
 		semiSync: true,
-		policy:   map[string]string{"policy.failover_after": "40s"}, // no failover, even on a busy machine
+		policy:   map[string]string{"policy.failover_after": "40s", "policy.switchover_on_shutdown": "false"}, // no failover, even on a busy machine
 		before:   useDefaultConnectRetry,
 		event:    primaryRestarts,
 		want:     outcome{downtime: 30 * time.Second},
@@ -104,10 +107,8 @@ func replicaIsMadeWritable(r *incidentRun) {
 	must(r.t, lab.WaitFor(r.ctx, 5*time.Second, "db2 to be set read-only", isReadOnly))
 	r.t.Logf("db2 was writable for %.1f s", time.Since(opened).Seconds())
 
-	clients, err := r.StartClients(r.ctx, defaultClients)
-	must(r.t, err)
-	r.t.Cleanup(clients.Stop)
-	r.clients, r.began = clients, time.Now()
+	r.startClients(defaultClients)
+	r.began = time.Now()
 }
 
 // isolateAndWatchStatus reads status and plan on db1 from the partition until well after the failover,

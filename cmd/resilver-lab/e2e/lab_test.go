@@ -141,7 +141,7 @@ func upWith(t *testing.T, o lab.Options) *lab.Cluster {
 		t.Fatal(err)
 	}
 	set := map[string]string{}
-	if !o.Defaults { // most tests are about clones, and cause them with a missing row
+	if !o.LikeSetup { // most tests are about clones, and cause them with a missing row
 		set["policy.broken_for"] = brokenFor.String()
 		set["repair.max_rows"] = "0"
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // previousRelease is the release whose sidecars must work together with this one's.
-const previousRelease = "4dc4ce7d"
+const previousRelease = "d50a8769"
 
 // TestUpgradeWithFailover is a rolling upgrade of a semi-sync cluster with automatic failover, while
 // clients write. Switchover, failover and rebuild work between the two releases, the stored state
@@ -21,6 +21,7 @@ func TestUpgradeWithFailover(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		incident{
 			binary:   previous,
+			fastLab:  true,
 			semiSync: true,
 			policy:   map[string]string{"repair.max_rows": "0"}, // a missing row causes a rebuild
 			before:   upgradeOneReplica,

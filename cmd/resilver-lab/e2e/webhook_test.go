@@ -32,7 +32,7 @@ const (
 func TestWebhook(t *testing.T) {
 	t.Parallel()
 	policy := map[string]string{"policy.broken_for": "8s", "policy.systemic_window": "16s"}
-	r := incident{clients: 1, loopback: true, managed: "auto", policy: policy}.start(t, lab.MariaDB)
+	r := incident{fastLab: true, clients: 1, loopback: true, managed: "auto", policy: policy}.start(t, lab.MariaDB)
 	hook := startWebhookReceiver(r, r.db1, r.db2)
 
 	t.Log(r.command(r.db1, "webhook", "test"))
@@ -104,7 +104,7 @@ func TestWebhook(t *testing.T) {
 // node has a fault. Only a replica has a webhook, and must learn of the timeout by gossip.
 func TestWebhookReportsSemiSyncTimeout(t *testing.T) {
 	t.Parallel()
-	r := incident{clients: 1, loopback: true, semiSync: true}.start(t, lab.MySQL)
+	r := incident{fastLab: true, clients: 1, loopback: true, semiSync: true}.start(t, lab.MySQL)
 	hook := startWebhookReceiver(r, r.db2)
 	r.clients.Stop()
 

@@ -44,6 +44,7 @@ type Clients struct {
 	rows     atomic.Uint64
 	sessions atomic.Uint64
 	hurried  atomic.Bool
+	stopped  atomic.Bool
 	writing  sync.RWMutex // shared by the running inserts; see Suspend
 
 	mu      sync.Mutex
@@ -177,9 +178,13 @@ func (c *Clients) Suspend(do func()) {
 
 // Stop ends all clients and waits for them. It may be called twice.
 func (c *Clients) Stop() {
+	c.stopped.Store(true)
 	c.cancel()
 	c.running.Wait()
 }
+
+// Stopped reports whether Stop has been called.
+func (c *Clients) Stopped() bool { return c.stopped.Load() }
 
 // Commits returns what has been acknowledged so far.
 func (c *Clients) Commits() Commits {

@@ -48,21 +48,21 @@ const (
 
 // setup is what a lab must remember to be started again.
 type setup struct {
-	Engine   string            `json:"engine"`
-	Version  string            `json:"version"`
-	Mysqld   string            `json:"mysqld"`
-	Client   string            `json:"client"`
-	Root     string            `json:"root"`     // of an unpacked server, or empty
-	Resilver string            `json:"resilver"` // empty: bare mysqlds
-	Subnet   int               `json:"subnet"`
-	Nodes    int               `json:"nodes"`
-	Arbiter  bool              `json:"arbiter"`
-	Defaults bool              `json:"defaults"`
-	Layout   string            `json:"layout"`
-	Hosts    bool              `json:"hosts"`
-	PoolMB   int               `json:"pool_mb"`
-	Set      map[string]string `json:"set"`
-	Options  []string          `json:"options"` // of the servers
+	Engine    string            `json:"engine"`
+	Version   string            `json:"version"`
+	Mysqld    string            `json:"mysqld"`
+	Client    string            `json:"client"`
+	Root      string            `json:"root"`     // of an unpacked server, or empty
+	Resilver  string            `json:"resilver"` // empty: bare mysqlds
+	Subnet    int               `json:"subnet"`
+	Nodes     int               `json:"nodes"`
+	Arbiter   bool              `json:"arbiter"`
+	LikeSetup bool              `json:"defaults"`
+	Layout    string            `json:"layout"`
+	Hosts     bool              `json:"hosts"`
+	PoolMB    int               `json:"pool_mb"`
+	Set       map[string]string `json:"set"`
+	Options   []string          `json:"options"` // of the servers
 }
 
 // opensPrimary reports whether all servers start read-only, as they do after `resilver setup`.

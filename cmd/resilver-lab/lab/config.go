@@ -60,7 +60,7 @@ func (n *Node) ServerCommand() []string {
 		"table_definition_cache=400",
 	}
 	argv := []string{c.setup.Mysqld, "--defaults-file=" + n.OptionFile()}
-	for _, line := range append(lines, c.engine.commandOptions(c.setup.Root)...) {
+	for _, line := range slices.Concat(lines, c.engine.commandOptions(c.setup.Root), c.strictOptions()) {
 		if !slices.ContainsFunc(c.setup.Options, func(chosen string) bool { return optionName(chosen) == optionName(line) }) {
 			argv = append(argv, "--"+line)
 		}
@@ -95,7 +95,7 @@ func (c *Cluster) sidecarConfig(n *Node) yamlMap {
 		"log":       yamlMap{"level": "debug"},
 		"state_dir": n.StateDir(),
 	}
-	if !c.setup.Defaults {
+	if !c.setup.LikeSetup {
 		maps.Copy(conf, fastSettings())
 	}
 

@@ -173,7 +173,7 @@ func mysqlEngine() *engine {
 		accountTables: []string{"mysql.user", "mysql.db", "mysql.global_grants", "mysql.role_edges", "mysql.tables_priv"},
 
 		change: "CHANGE REPLICATION SOURCE TO ", prefix: "SOURCE_",
-		auto:          "SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1, SOURCE_CONNECT_RETRY=1",
+		auto:          "SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1",
 		beginUnlogged: []string{"SET GLOBAL super_read_only=OFF", "SET SESSION sql_log_bin=0"},
 		endUnlogged:   []string{"SET GLOBAL super_read_only=ON"},
 
@@ -226,9 +226,7 @@ func mariadbEngine() *engine {
 		pidAndLog: func(home string) (pidFile, errorLog string, err error) { // errors go to whoever started it
 			return filepath.Join(home, "run", "mysqld.pid"), filepath.Join(home, "sidecar", "supervise.log"), nil
 		},
-		// Strictness is no default, but without it the faults that write on a
-		// replica would leave two histories under the same numbers.
-		commandOptions: func(string) []string { return []string{"gtid_strict_mode=ON"} },
+		commandOptions: func(string) []string { return nil },
 		paths:          mariadbPaths,
 		nodeOptions: []string{
 			"log_bin=binlog",
@@ -254,7 +252,7 @@ func mariadbEngine() *engine {
 		accountTables: []string{"mysql.global_priv", "mysql.db", "mysql.tables_priv", "mysql.columns_priv", "mysql.roles_mapping"},
 
 		change: "CHANGE MASTER TO ", prefix: "MASTER_",
-		auto: "MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
+		auto: "MASTER_USE_GTID=slave_pos",
 		// What a former primary wrote itself is where it goes on from.
 		begin: []string{"SET GLOBAL gtid_slave_pos=@@global.gtid_current_pos"},
 		// read_only does not hold back the lab's account.

@@ -24,7 +24,7 @@ func (n *Node) Attach(ctx context.Context, source *Node) error {
 	}
 	return n.SQL(ctx, append(statements,
 		e.change+fmt.Sprintf("%[1]sHOST='%[2]s', %[1]sPORT=%[3]d, %[1]sUSER='%[4]s', %[1]sPASSWORD='%[5]s', %[6]s",
-			e.prefix, source.Address, source.Port, replUser, password, e.auto),
+			e.prefix, source.Address, source.Port, replUser, password, e.auto+", "+n.cluster.retryOptions()),
 		"START REPLICA")...)
 }
 

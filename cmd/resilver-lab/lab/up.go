@@ -25,8 +25,9 @@ type Options struct {
 	Dir    string // must not exist, or be empty
 	// Arbiter adds a sidecar without a mysqld, which does not count in Nodes.
 	Arbiter bool
-	// Defaults gives the sidecars resilver's default delays, budgets and scans instead of the lab's faster ones.
-	Defaults bool
+	// LikeSetup gives sidecars and servers the settings of `resilver setup --failover auto`, with the default delays,
+	// budgets and scans instead of the lab's faster ones. Set and Mysqld override them.
+	LikeSetup bool
 	// Set are keys of the sidecars' configuration by dotted path, such as
 	// "policy.broken_for": "10s", with values as YAML.
 	Set map[string]string
@@ -51,6 +52,10 @@ const maxPath = 60
 
 func (o *Options) check() error {
 	o.Nodes, o.Engine, o.Layout, o.PoolMB = cmp.Or(o.Nodes, 3), cmp.Or(o.Engine, MySQL), cmp.Or(o.Layout, LayoutFlat), cmp.Or(o.PoolMB, 128)
+	if o.LikeSetup {
+		o.Set = withSetupPolicy(o.Set)
+	}
+
 	var errs []error
 	if o.Nodes < 1 || o.Nodes > maxNodes {
 		errs = append(errs, fmt.Errorf("cannot start %d nodes: use 1 to %d", o.Nodes, maxNodes))
@@ -114,7 +119,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	c := &Cluster{Dir: o.Dir, id: id, out: o.Out, engine: server.engine, setup: setup{
 		Engine: server.Engine, Version: server.Version, Mysqld: server.Mysqld, Client: server.Client, Root: server.Root,
 		Resilver: o.Binary, Nodes: o.Nodes, Layout: o.Layout, Hosts: o.Hosts, PoolMB: o.PoolMB, Set: o.Set, Options: o.Mysqld,
-		Arbiter: o.Arbiter, Defaults: o.Defaults,
+		Arbiter: o.Arbiter, LikeSetup: o.LikeSetup,
 	}}
 	if err := c.makeDir(); err != nil {
 		return nil, err

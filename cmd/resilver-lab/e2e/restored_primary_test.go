@@ -16,9 +16,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// These cases are not rows of TestIncidents: its clients never stop writing, and a restore discards their rows.
-var restoreIncidents []incident
-
 // TestPrimaryOnOldData restarts a primary on a datadir that lacks only what another primary wrote.
 func TestPrimaryOnOldData(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {

@@ -1,0 +1,37 @@
+package lab
+
+import "maps"
+
+// This file has the differences between an ordinary lab and one with [Options.LikeSetup].
+
+// withSetupPolicy adds the keys that `resilver setup --failover auto` writes, unless set has them.
+func withSetupPolicy(set map[string]string) map[string]string {
+	all := map[string]string{
+		"policy.former_primary":         "close",
+		"policy.open_primary":           "auto",
+		"policy.failover":               "auto",
+		"policy.semi_sync":              "auto",
+		"policy.switchover_on_shutdown": "true",
+	}
+	maps.Copy(all, set)
+	return all
+}
+
+// retryOptions say how a replica reconnects to its source.
+func (c *Cluster) retryOptions() string {
+	switch {
+	case !c.setup.LikeSetup:
+		return c.engine.prefix + "CONNECT_RETRY=1"
+	case c.Engine() == MySQL:
+		return "SOURCE_CONNECT_RETRY=10, SOURCE_RETRY_COUNT=864000"
+	}
+	return "MASTER_CONNECT_RETRY=10"
+}
+
+// strictOptions keep the faults that write on a MariaDB replica from leaving two histories under the same GTIDs.
+func (c *Cluster) strictOptions() []string {
+	if c.setup.LikeSetup || c.Engine() != MariaDB {
+		return nil
+	}
+	return []string{"gtid_strict_mode=ON"}
+}
