@@ -3,6 +3,7 @@ package preflight
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"reflect"
 	"slices"
@@ -16,6 +17,9 @@ import (
 
 // maxAbortedLogins is how many logins in a row may break off. A server blocks the host after max_connect_errors.
 const maxAbortedLogins = 3
+
+// maxLateLogins is how many more are tried if the server did not respond, after 1, 2, 4... minutes.
+const maxLateLogins = 5
 
 // LoginLimiter makes test logins safe to repeat. Failed logins lock the account (FAILED_LOGIN_ATTEMPTS,
 // max_password_errors) or block the host. Time does not reset those counters, and nothing else logs in to a replica
@@ -92,7 +96,8 @@ type failedLogin struct {
 	source  mysql.SourceConfig
 	err     error
 	count   int
-	lagging bool // the server may not have applied a change of the account yet
+	at      time.Time // of the last one
+	lagging bool      // the server may not have applied a change of the account yet
 }
 
 func (t *limitedTester) setLagging(lagging bool) {
@@ -141,8 +146,14 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 
 // try calls login, or returns the last error if another failure could do harm.
 func (f *failedLogin) try(login func() error) error {
-	if mysql.LoginRejected(f.err) || f.count >= maxAbortedLogins {
+	switch late := f.count - maxAbortedLogins; {
+	case mysql.LoginRejected(f.err):
 		return f.err
+	case late < 0:
+	case errors.Is(f.err, mysql.ErrLoginUntested), time.Since(f.at) < time.Minute<<late:
+		return f.err
+	case late >= maxLateLogins: // the last error is too old to count against the server
+		return fmt.Errorf("%w: %d logins in a row broke off", mysql.ErrLoginUntested, f.count)
 	}
 
 	f.err = login()
@@ -150,6 +161,7 @@ func (f *failedLogin) try(login func() error) error {
 	neverConnected := isNetwork && op.Op == "dial"
 	if !neverConnected && !mysql.ServerResponded(f.err) {
 		f.count++
+		f.at = time.Now()
 	}
 	return f.err
 }

@@ -2,9 +2,11 @@ package preflight
 
 import (
 	"context"
+	"errors"
 	"net"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"resilver/config/secret"
@@ -66,5 +68,24 @@ func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
 		if server.logins != i+1 {
 			t.Fatalf("%d logins after change %d", server.logins, i)
 		}
+	}
+}
+
+func TestTimedOutLoginIsNotBlamedForEver(t *testing.T) {
+	for outage, want := range map[time.Duration]error{5 * time.Minute: nil, 24 * time.Hour: mysql.ErrLoginUntested} {
+		synctest.Test(t, func(t *testing.T) {
+			server := &countingTester{err: context.DeadlineExceeded}
+			tester := &limitedTester{by: server}
+			for range outage / time.Minute {
+				_ = tester.TryLogin(t.Context(), mysql.SourceConfig{})
+				time.Sleep(time.Minute)
+			}
+
+			server.err = nil
+			time.Sleep(outage)
+			if err := tester.TryLogin(t.Context(), mysql.SourceConfig{}); !errors.Is(err, want) || server.logins >= 10 {
+				t.Errorf("after %s and %d logins: %v", outage, server.logins, err)
+			}
+		})
 	}
 }
