@@ -237,7 +237,16 @@ func (h *Healer) LeftOfflineBy(dir string) string { return h.opts.LeftOfflineBy(
 
 // Cancel cancels the running rebuild, unless it is past its point of no return, or discards the
 // pending clone. It returns the rebuild's id, or "" and no error if there is nothing to cancel.
+// On a wiped node it still cancels, but returns an error.
 func (h *Healer) Cancel(operator string) (string, error) {
+	id, err := h.cancelRebuild(operator)
+	if err == nil && id != "" && h.Wiped() != nil {
+		err = rebuild.CancelledAfterWipe(h.opts.Node)
+	}
+	return id, err
+}
+
+func (h *Healer) cancelRebuild(operator string) (string, error) {
 	h.mu.Lock()
 	running := h.running
 	pendingID := h.pendingID

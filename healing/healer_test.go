@@ -4,17 +4,22 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/swap"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // TestBeginBesideAnother: a rebuild that runs is named as what it is; only one
@@ -96,5 +101,40 @@ func TestEndedRebuildIsOver(t *testing.T) {
 	}
 	if left, err := journal.Load(h.opts.StateDir); left != nil || err != nil {
 		t.Errorf("the journal is left: %+v, %v", left, err)
+	}
+}
+
+func (lost) State() model.ConsensusState { return model.ConsensusState{} }
+
+func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), pendingID: "r1", opts: rebuild.Options{
+		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: lost{},
+		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(model.Record) {},
+	}}
+
+	live := filepath.Join(t.TempDir(), "mysql")
+	check(os.MkdirAll(filepath.Join(live, "mysql"), 0o750))
+	check(os.WriteFile(filepath.Join(live, "ibdata1"), nil, 0o600))
+	staging, err := datadir.StagingAreaFor(live, "")
+	check(err)
+	check(staging.Prepare())
+	placeholder, err := swap.Placeholder(staging, nil, "wiped", nil)
+	check(err)
+	check(statedir.Store(mysqld.WipeMarkerPath(h.opts.StateDir), mysqld.WipeMarker{Placeholder: placeholder}))
+
+	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Outcome: model.Cancelled, CopyPending: true}}}
+	check(j.Save(h.opts.StateDir, time.Now()))
+	check(journal.Suspend(h.opts.StateDir))
+
+	_, err = h.Cancel("ann")
+	h.jobs.Wait()
+	if err == nil || !strings.Contains(err.Error(), "too late to keep the data") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -66,8 +66,13 @@ func (r *Rebuild) lateCancelError() error {
 	if !r.wipeBegun && !r.journal.Wiped && r.recovery != journal.AwaitCopy {
 		return nil
 	}
+	return CancelledAfterWipe(r.journal.Record.Node)
+}
+
+// CancelledAfterWipe tells the operator that a cancellation has left node without data.
+func CancelledAfterWipe(node string) error {
 	return fmt.Errorf("the clone is cancelled, but it is too late to keep the data: --wipe-first has deleted it, "+
-		"and %[1]s stays down until it is rebuilt; run `resilver rebuild` on %[1]s", r.journal.Record.Node)
+		"and %[1]s stays down until it is rebuilt; run `resilver rebuild` on %[1]s", node)
 }
 
 // prepareWipe runs every check that can refuse the wipe. It leaves the server offline and the placeholder ready.
