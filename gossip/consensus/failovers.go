@@ -64,7 +64,7 @@ func (s *clusterState) findFailover(startEpoch uint64) *state.RoleChange {
 // c.Epoch. If the loss is larger than was known, an operator must acknowledge it again.
 func (s *clusterState) countLoss(_ uint64, c command) commandResult {
 	change := s.findFailover(c.Epoch)
-	if change == nil || c.Missing == nil || change.From != c.Node || change.Failover.Missing.Compared {
+	if change == nil || c.Missing == nil || change.From != c.Node || !c.Missing.Supersedes(change.Failover.Missing) {
 		return commandResult{Code: codeStale}
 	}
 

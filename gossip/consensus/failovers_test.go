@@ -66,3 +66,14 @@ func TestLossOfAnUnfinishedFailover(t *testing.T) {
 		}
 	}
 }
+
+func TestCountThatAnOlderLeaderTruncatedIsCompleted(t *testing.T) {
+	failover := &state.Failover{Lossless: true, Missing: state.Missing{Transactions: 2, Compared: true}}
+	var s clusterState
+	s.addFailover(state.RoleChange{From: "db1", Failover: failover})
+
+	c := command{Node: "db1", Missing: &state.Missing{Transactions: 2, Compared: true, SemiSyncSkipped: true}}
+	if s.countLoss(0, c).Code != codeOK || !failover.NeedsAck() || s.countLoss(0, c).Code != codeStale {
+		t.Errorf("%+v", failover)
+	}
+}

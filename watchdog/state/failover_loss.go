@@ -26,6 +26,12 @@ type Missing struct {
 	RevisedAt Stamp `json:"revised,omitzero" tell:"-"`
 }
 
+// Supersedes reports whether this count replaces the recorded one. A failover is counted once, but a Raft leader of an
+// older release drops SemiSyncSkipped.
+func (m Missing) Supersedes(recorded Missing) bool {
+	return !recorded.Compared || m.SemiSyncSkipped && !recorded.SemiSyncSkipped
+}
+
 // RevisedBy reports whether the former primary's count changes the verdict.
 func (f *Failover) RevisedBy(missing Missing) bool {
 	revised := *f

@@ -32,7 +32,12 @@ func (s *Sidecar) noteDemoted(obs state.Observation) {
 
 // countLosses tells the cluster what each failover from this node left behind, until ctx ends.
 func (s *Sidecar) countLosses(ctx context.Context) error {
+	var resentAt time.Time
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
+		if time.Since(resentAt) >= correctionInterval {
+			resentAt = time.Now()
+			s.resendCorrections(ctx)
+		}
 		if err := s.countLoss(ctx); err != nil {
 			s.o.Logger.Debug("cannot count the transactions that a failover left behind", "error", err)
 		}
@@ -70,6 +75,9 @@ func (s *Sidecar) countLoss(ctx context.Context) error {
 
 	if failover.Failover.RevisedBy(missing) {
 		missing.RevisedAt = state.StampOf(time.Now())
+	}
+	if missing.SemiSyncSkipped {
+		s.saveCorrection(failover, missing)
 	}
 	return s.leases.RecordDataLoss(ctx, failover, missing)
 }

@@ -20,6 +20,8 @@ var (
 	hookFile      = stateFile{"on-role.json", "cannot access a state file; the node.on_role hook may miss a role change or run twice"}
 	// virtualIPFile holds node.virtual_ip, so that a changed or removed key leaves no address behind.
 	virtualIPFile = stateFile{"virtual-ip.json", "cannot access a state file; if node.virtual_ip changes, the former address may stay on this host"}
+	// correctionsFile holds the failovers from this node that turned out not to be lossless.
+	correctionsFile = stateFile{"corrections.json", "cannot access a state file; with an older Raft leader, a failover may be reported as lossless although it was not"}
 	// healGateFile says by which setting of the mode this node began to heal.
 	healGateFile = stateFile{"heals.json", "cannot access a state file; after a restart the sidecar repeats the doctor checks before it heals"}
 )
