@@ -37,6 +37,20 @@ type Divergence struct {
 	DataID string `json:"data,omitempty" tell:"-"`
 	// OwnGTIDs is all that had been written on the node itself.
 	OwnGTIDs string `json:"own,omitempty" tell:"-"`
+	// AllGTIDs is GTIDs in full.
+	AllGTIDs string `json:"all,omitempty" tell:"-"`
+	// Earlier are previous decisions, oldest first, that the node may not have applied yet.
+	Earlier []EarlierAcceptance `json:"earlier,omitempty" tell:"-"`
+
+	// These are known only to the sidecar that has compared the node.
+	OlderRelease bool `json:"-"` // its sidecar ignores this entry
+	ReportsLoss  bool `json:"-"` // it has detected the divergence itself, so every release rebuilds it
+}
+
+// EarlierAcceptance is what remains of an [Acceptance] that another has replaced.
+type EarlierAcceptance struct {
+	At       state.Stamp      `json:"at"`
+	Position AcceptedPosition `json:"position"`
 }
 
 // HistoryStatus is what a node knows about its own GTID history and the primary's.
@@ -46,6 +60,8 @@ type HistoryStatus struct {
 	Applied      state.Stamp  `json:"applied"`
 	Discarded    bool         `json:"discarded,omitempty"`
 	LastWritable LastWritable `json:"last_writable,omitzero"`
+	// CompareError is why the node has not applied the last [Acceptance] yet.
+	CompareError string `json:"compare_error,omitempty"`
 }
 
 // LastWritable is the state of the primary when a node last knew it to be writable.
@@ -66,11 +82,19 @@ func (a *Acceptance) AppliesTo(record *state.PrimaryRecord) bool {
 
 // StillRuns reports whether server is the accepted mysqld process, which cannot have lost anything since. a may be nil.
 func (a *Acceptance) StillRuns(server *state.Observation) bool {
-	return a != nil && a.Position.ServerUUID == server.ServerUUID && state.SameStart(a.Position.StartedAt.Time, server.StartedAt)
+	return a != nil && a.Position.StillRuns(server)
 }
 
-// DivergenceOf returns the entry of a node, or nil if nothing is discarded there.
+// StillRuns reports whether server is the mysqld process that had this position.
+func (p AcceptedPosition) StillRuns(server *state.Observation) bool {
+	return p.ServerUUID == server.ServerUUID && state.SameStart(p.StartedAt.Time, server.StartedAt)
+}
+
+// DivergenceOf returns the entry of a node, or nil if nothing is discarded there. a may be nil.
 func (a *Acceptance) DivergenceOf(node string) *Divergence {
+	if a == nil {
+		return nil
+	}
 	for i := range a.Divergences {
 		if a.Divergences[i].Node == node {
 			return &a.Divergences[i]
@@ -78,6 +102,9 @@ func (a *Acceptance) DivergenceOf(node string) *Divergence {
 	}
 	return nil
 }
+
+// Compared reports whether the entry says exactly which data is discarded. d may be nil.
+func (d *Divergence) Compared() bool { return d != nil && d.UnknownReason == "" && d.DataID != "" }
 
 // Covers reports whether the entry describes this data, and not what a rebuild has replaced since.
 func (d *Divergence) Covers(dataID string) bool {

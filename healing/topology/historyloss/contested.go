@@ -2,6 +2,7 @@ package historyloss
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -36,24 +37,24 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	}
 
 	if state.AllWrittenBy(d.state.Contested, primary.ServerUUID) && d.state.loss() == nil {
-		if err := d.compareContested(ctx, local, view.Nodes[d.opts.Node].Log); err != nil {
+		if err := d.compareContested(ctx, record.Node, local, view.Nodes[d.opts.Node].Log); err != nil {
 			return err
 		}
 	}
 	return d.update(func(s *persistentState) { s.Contested = "" })
 }
 
-func (d *Detector) compareContested(ctx context.Context, local mysqld.LastSeen, localBinlog string) error {
-	committedAt, err := d.committedAt(ctx, local, d.state.Contested)
-	if err != nil || committedAt == 0 {
+// compareContested records a loss unless the primary shows that it has regained the transaction.
+func (d *Detector) compareContested(ctx context.Context, name string, local mysqld.LastSeen, localBinlog string) error {
+	if err := d.requireApplied(ctx, d.state.Contested, local.Observation); err != nil {
 		return err
 	}
-	name, primary, err := d.observePrimary(ctx)
+	committedAt, err := d.committedAt(ctx, local, d.state.Contested)
 	if err != nil {
 		return err
 	}
-	lacks, err := d.primaryLacks(ctx, name, primary, model.TransactionOrigin{GTID: d.state.Contested, At: committedAt})
-	if err != nil || !lacks {
+	found, _, err := d.compareWithPrimary(ctx, model.TransactionOrigin{GTID: d.state.Contested, At: committedAt})
+	if err != nil || found == shared {
 		return err
 	}
 
@@ -79,13 +80,27 @@ func loggedCommitTime(ctx context.Context, local mysqld.LastSeen, gtid string) (
 	return origin.At, nil
 }
 
-// primaryLacks reports whether the primary lacks a GTID, or has given it to another transaction.
-func (d *Detector) primaryLacks(ctx context.Context, name string, primary state.Observation, ours model.TransactionOrigin) (bool, error) {
+// compareWithPrimary returns diverged if the primary lacks a GTID, or has given it to another transaction.
+func (d *Detector) compareWithPrimary(ctx context.Context, ours model.TransactionOrigin) (verdict, state.Observation, error) {
+	name, primary, err := d.observePrimary(ctx)
+	if err != nil {
+		return inconclusive, primary, fmt.Errorf("ask the primary about %s: %w", ours.GTID, err)
+	}
+
 	missing, err := d.opts.Server.ErrantGTIDs(ctx, ours.GTID, 0, primary)
-	if err != nil || missing != "" || ours.At == 0 {
-		return missing != "", err
+	if err == nil && missing != "" {
+		return diverged, primary, nil
+	}
+	if err != nil || ours.At == 0 {
+		return inconclusive, primary, err
 	}
 
 	theirs, err := d.opts.Origin(ctx, name, ours.GTID)
-	return theirs.GTID == ours.GTID && theirs.At != ours.At, err
+	switch {
+	case err != nil, theirs.GTID != ours.GTID: // its binary log may be purged
+		return inconclusive, primary, err
+	case theirs.At != ours.At:
+		return diverged, primary, nil
+	}
+	return shared, primary, nil
 }

@@ -70,9 +70,11 @@ type Detector struct {
 	state        persistentState
 	primary      string // name of the current primary
 	lastWritable model.LastWritable
+	compareError string // see noteCompareError
 
 	comparedAt     time.Time // last comparison of GTID sets
 	noHoldersSince time.Time // since when no other node has had what this primary lost
+	dataChangedAt  time.Time // when this process saw the data replaced
 	savedAt        time.Time // last write of witness.json
 	differsSince   time.Time // when a new primary was first seen to lack transactions
 	localStartedAt time.Time // start time of the mysqld from which state.LocalExecuted was read
@@ -182,7 +184,7 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 		if err := d.clearLossIfReset(ctx, recorded, localBinlog); err != nil {
 			return err
 		}
-		return d.applyAcceptance(ctx)
+		return d.applyAcceptance(ctx, local)
 	}
 
 	loss := d.detectReusedGTIDs(ctx, primary, local)
@@ -201,7 +203,7 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 			return err
 		}
 	}
-	return d.applyAcceptance(ctx)
+	return d.applyAcceptance(ctx, local)
 }
 
 // recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
@@ -300,6 +302,9 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 		return true
 	}
 
+	if d.state.DataID != "" {
+		d.dataChangedAt = time.Now()
+	}
 	err := d.update(func(s *persistentState) {
 		s.DataID = id
 		s.Contested = ""
@@ -311,15 +316,21 @@ func (d *Detector) trackDataID(local mysqld.LastSeen) bool {
 
 // applyAcceptance applies a new `resilver accept`. It clears the loss on the accepted node. Every other
 // node keeps its loss and adds the operator's decision to it.
-func (d *Detector) applyAcceptance(ctx context.Context) (err error) {
+func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (err error) {
 	accepted := d.opts.Leases.State().Accepted
 	if accepted == nil || accepted.At == d.state.Accepted {
 		return nil
 	}
 
 	covered := false
-	if loss := d.state.loss(); loss != nil {
+	loss := d.state.loss()
+	if loss != nil {
 		if covered, err = d.predates(ctx, loss, accepted); err != nil {
+			return err
+		}
+	}
+	if covered && accepted.Node != d.opts.Node && loss.Resolution == "" {
+		if err := d.resolve(ctx, loss, accepted, local); err != nil {
 			return err
 		}
 	}
@@ -335,9 +346,7 @@ func (d *Detector) applyAcceptance(ctx context.Context) (err error) {
 			delete(s.Losses, s.DataID)
 			return
 		}
-		loss := s.Losses[s.DataID]
-		loss.Resolution = accepted.String()
-		s.Losses[s.DataID] = loss
+		s.Losses[s.DataID] = *loss
 	})
 }
 

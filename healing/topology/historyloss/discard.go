@@ -3,7 +3,6 @@ package historyloss
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/gtidset"
@@ -23,6 +22,7 @@ func (d *Detector) Status() *model.HistoryStatus {
 		Applied:      d.state.DiscardsApplied,
 		Discarded:    loss != nil && loss.Resolution != "",
 		LastWritable: d.lastWritable,
+		CompareError: d.compareError,
 	}
 }
 
@@ -33,20 +33,14 @@ func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, loc
 		return nil
 	}
 
-	found, err := d.discardedHere(ctx, accepted, local)
+	loss, err := d.discardedHere(ctx, accepted, local)
+	d.noteCompareError(err)
 	if err != nil {
 		return err
 	}
-	if found != nil {
-		d.opts.Logger.Warn("an operator has discarded transactions of this node", "gtids", found.GTIDs, "by", accepted.By)
-		loss := &model.HistoryLoss{
-			Primary:     accepted.Node,
-			Description: accepted.Node + " has a different GTID history",
-			GTIDs:       found.GTIDs,
-			Since:       accepted.At,
-			Resolution:  accepted.String(),
-			OwnGTIDs:    new(found.OwnGTIDs),
-		}
+	if loss != nil {
+		d.opts.Logger.Warn("this node differs from the accepted source of truth", "what", loss.Description, "gtids", loss.GTIDs,
+			"discarded", loss.Resolution != "", "by", accepted.By)
 		if err := d.recordLoss(ctx, loss, localBinlog); err != nil {
 			return err
 		}
@@ -54,71 +48,79 @@ func (d *Detector) applyDiscards(ctx context.Context, local mysqld.LastSeen, loc
 
 	return d.update(func(s *persistentState) {
 		s.DiscardsApplied = accepted.At
-		if found != nil { // nothing is left for applyAcceptance
+		if loss != nil { // nothing is left for applyAcceptance
 			s.Accepted = accepted.At
 			s.Primary = primaryObservation{}
 		}
 	})
 }
 
-// discardedHere returns what the decision discards of this node's current data, or nil.
-func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (found *model.Divergence, err error) {
+// noteCompareError publishes why this node cannot be promoted yet, and logs each new cause.
+func (d *Detector) noteCompareError(err error) {
+	cause := ""
+	if err != nil {
+		cause = state.OneLine(err.Error())
+	}
+	if cause != "" && cause != d.compareError {
+		d.opts.Logger.Warn("cannot compare this node with the accepted source of truth; it cannot be promoted until that succeeds", "error", err)
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.compareError = cause
+}
+
+// discardedHere returns what the decision means for this node's current data, or nil. A loss without a resolution
+// needs another decision.
+func (d *Detector) discardedHere(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (none *model.HistoryLoss, err error) {
 	listed := accepted.DivergenceOf(d.opts.Node)
 	if listed == nil || !listed.Covers(d.state.DataID) {
-		return found, nil
+		return none, nil
 	}
-	if listed.UnknownReason == "" && listed.DataID != "" {
-		return listed, nil
+
+	loss := &model.HistoryLoss{Primary: accepted.Node, Description: accepted.Node + " has a different GTID history", Since: accepted.At}
+	if listed.Compared() {
+		loss.GTIDs = listed.GTIDs
+		loss.Resolution = accepted.String()
+		loss.OwnGTIDs = new(listed.OwnGTIDs)
+		return loss, nil
 	}
 
 	// This node was down, or ran an older release and may have been rebuilt since.
 	if local.Observation.Executed, err = d.opts.Server.Executed(ctx); err != nil {
 		return nil, err
 	}
-	earlier, err := d.divergedBefore(ctx, accepted, local)
-	if earlier != "" {
-		own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
-		found = &model.Divergence{GTIDs: gtids.Abbreviate(earlier), OwnGTIDs: own}
+	gtid, found, err := d.divergedBefore(ctx, accepted, local)
+	switch {
+	case err != nil, found == shared:
+		return none, err
+	case found == inconclusive && d.state.loss() != nil: // applyAcceptance decides about that loss
+		return none, nil
+	case found == inconclusive:
+		loss.Description = "the binary logs do not show whether " + gtid + " was discarded when " + accepted.String()
+		return loss, nil
 	}
-	return found, err
+
+	loss.GTIDs = gtid
+	return loss, d.resolve(ctx, loss, accepted, local)
 }
 
-// divergedBefore returns a transaction that this node had before the decision, and that the primary lacks; empty if
-// there is none. Writes on a replica are left to policy.errant, because the operator was not shown them.
-func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (string, error) {
-	beyond, err := d.firstBeyond(ctx, local.Observation, accepted.Position.Executed)
+// resolve adds the decision to a loss that it does not list, unless someone may have written on this node since.
+func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
+	own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
+	written, err := d.writtenSince(ctx, own, accepted.Position, local)
 	if err != nil {
-		return "", err
+		return err
+	}
+	if written {
+		loss.Description = "transactions may have been written on " + d.opts.Node + " after " + accepted.String()
+		loss.GTIDs = ""
+		return nil
 	}
 
-	wasPrimary := slices.Contains(d.opts.Leases.State().FormerPrimaries, local.Observation.ServerUUID)
-	for _, gtid := range beyond {
-		own := state.AllWrittenBy(gtid, local.Observation.ServerUUID)
-		committedAt, err := d.committedAt(ctx, local, gtid)
-		if err != nil {
-			return "", err
-		}
-		dated := committedAt != 0
-		if committedAt > accepted.Position.At.UnixMicro() || own && (!wasPrimary || !dated) {
-			continue
-		}
-
-		name, primary, err := d.observePrimary(ctx)
-		if err != nil {
-			return "", err
-		}
-		if !dated && !accepted.StillRuns(&primary) {
-			continue // the primary may have lost it later
-		}
-		lacks, err := d.primaryLacks(ctx, name, primary, model.TransactionOrigin{GTID: gtid, At: committedAt})
-		if err != nil {
-			return "", err
-		}
-		if lacks {
-			return gtid, nil
-		}
-	}
-	return "", nil
+	loss.Resolution = accepted.String()
+	loss.OwnGTIDs = &own
+	return nil
 }
 
 // firstBeyond returns the first GTID of each range that this node has received and that is not in position.

@@ -31,10 +31,62 @@ func (s *scene) accept(entries ...model.Divergence) {
 	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
 }
 
+// acceptAgain replaces the decision. askErr is nil if db2 responds.
+func (s *scene) acceptAgain(t *testing.T, askErr error) {
+	t.Helper()
+	s.state.Observation.At = time.Now()
+	db2 := model.PeerState{History: s.Status(), Observation: state.Observation{Reachable: true, Executed: s.own.executed}}
+	survey := Survey{
+		Sets:     words{},
+		Previous: s.leases.Accepted,
+		Observe:  func(context.Context) (model.PeerState, error) { return s.state, nil },
+		Ask: func(context.Context, string) (model.FailoverStatus, error) {
+			return model.FailoverStatus{PeerState: db2}, askErr
+		},
+	}
+
+	accepted, err := survey.Run(t.Context(), "db1", []string{"db2"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	accepted.At = accepted.Position.At
+	s.leases.Accepted = &accepted
+}
+
+func TestComparisonWaitsForTheRelayLog(t *testing.T) {
+	s := restoredScene(t, time.UnixMicro(0))
+	s.own.executed, s.relayed = "u1:1", "u1:2"
+	s.primary("db1", "u1", "u1:1 u1:2", "", "binlog.000007@aa")
+	s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
+	if err := s.check(t.Context()); err == nil || s.Status().CompareError == "" || s.DataCondition() != nil {
+		t.Fatalf("%+v, %v", s.Status(), err)
+	}
+
+	s.own.executed, s.relayed = "u1:1 u1:2", ""
+	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return time.Now().UnixMicro(), nil }
+	if s.looks(t) != nil || s.Status().CompareError != "" || s.Status().Applied.IsZero() {
+		t.Errorf("%+v", s.Status())
+	}
+}
+
 func TestWhatAnAcceptanceDiscards(t *testing.T) {
 	before, after := time.Now().Add(-time.Hour), time.Now()
 	down := model.Divergence{Node: "db2", UnknownReason: "down"}
 	reuse := func(s *scene) { s.primary("db1", "u1", "u1:1 u1:2", "", "binlog.000007@aa") }
+	undated := time.UnixMicro(0)
+	purge := func(s *scene) {
+		reuse(s)
+		s.made = func(string) (model.TransactionOrigin, error) { return model.TransactionOrigin{}, nil }
+	}
+	writeLater := func(s *scene) {
+		s.own.executed += " , u2:1"
+		s.committedAt = func(_ context.Context, _ mysqld.LastSeen, gtid string) (int64, error) {
+			if gtid == "u2:1" {
+				return after.UnixMicro(), nil
+			}
+			return before.UnixMicro(), nil
+		}
+	}
 
 	for name, c := range map[string]struct {
 		committed time.Time
@@ -47,12 +99,48 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 			s.accept(model.Divergence{Node: "db2", DataID: s.DataID()})
 			s.own.executed += " ,u2:1"
 		}, state.HistoryLost},
-		"only the role was accepted":    {before, func(s *scene) { s.leases.Primary.By = "ann" }, ""},
-		"diverged afterwards":           {after, func(s *scene) { s.accept() }, ""},
-		"down":                          {before, func(s *scene) { s.accept(down) }, state.DiscardedHistory},
-		"down, and the GTID is reused":  {before, func(s *scene) { s.accept(down); reuse(s) }, state.DiscardedHistory},
-		"down, and diverged afterwards": {after, func(s *scene) { s.accept(down) }, ""},
-		"down, with an errant write":    {before, func(s *scene) { s.accept(down); s.own.executed = "u1:1 u2:1" }, ""},
+		"only the role was accepted":       {before, func(s *scene) { s.leases.Primary.By = "ann" }, ""},
+		"diverged afterwards":              {after, func(s *scene) { s.accept() }, ""},
+		"down":                             {before, func(s *scene) { s.accept(down) }, state.DiscardedHistory},
+		"down, and the GTID is reused":     {before, func(s *scene) { s.accept(down); reuse(s) }, state.DiscardedHistory},
+		"down, and diverged afterwards":    {after, func(s *scene) { s.accept(down) }, ""},
+		"down, with an errant write":       {before, func(s *scene) { s.accept(down); s.own.executed = "u1:1 u2:1" }, ""},
+		"down, and the primary has purged": {before, func(s *scene) { s.accept(down); purge(s) }, state.DiscardedHistory},
+		"down, and undated":                {undated, func(s *scene) { s.accept(down); reuse(s) }, state.HistoryLost},
+		"down, and written to since":       {before, func(s *scene) { s.accept(down); writeLater(s) }, state.HistoryLost},
+		"down with a recorded loss, and written to since": {before, func(s *scene) {
+			s.Detector.state.Losses[s.DataID()] = model.HistoryLoss{Primary: "db1"}
+			s.Detector.state.LocalExecuted = ""
+			s.own.executed = "u1:1"
+			s.accept(down)
+			writeLater(s)
+		}, state.HistoryLost},
+		"down, and rebuilt since": {undated, func(s *scene) {
+			s.accept(down)
+			reuse(s)
+			s.leases.History = []model.Record{{Node: "db2", Trigger: state.TriggerAuto, Outcome: model.Healed, Started: state.StampOf(after)}}
+		}, ""},
+		"down, and replayed on the primary": {before, func(s *scene) {
+			s.accept(down)
+			reuse(s)
+			s.made = func(gtid string) (model.TransactionOrigin, error) {
+				return model.TransactionOrigin{GTID: gtid, At: before.UnixMicro()}, nil
+			}
+		}, ""},
+		"down during three decisions": {before, func(s *scene) {
+			s.accept(down)
+			reuse(s)
+			s.acceptAgain(t, errors.New("down"))
+			s.acceptAgain(t, errors.New("down"))
+		}, state.DiscardedHistory},
+		"back just before the second decision": {before, func(s *scene) { s.accept(down); reuse(s); s.acceptAgain(t, nil) }, state.DiscardedHistory},
+		"cleared between two decisions": {undated, func(s *scene) {
+			s.accept(down)
+			s.Detector.state.DiscardsApplied = s.leases.Accepted.At
+			reuse(s)
+			s.acceptAgain(t, errors.New("down"))
+		}, ""},
+		"reused and purged before any decision": {before, func(s *scene) { s.Detector.state.Contested = "u1:2"; purge(s) }, state.HistoryLost},
 		"a loss in a later restart": {after, func(s *scene) {
 			reuse(s)
 			s.looks(t)

@@ -7,6 +7,7 @@
 //	lastwritable.go  what the primary had when it last took writes
 //	survey.go        lists what `resilver accept` discards
 //	discard.go       applies that list to this node
+//	uncompared.go    compares a node that was down at that moment
 //	state.go         the saved state, witness.json
 //	newestbinlog.go  the binary log name by which other nodes detect a reset
 //

@@ -3,6 +3,7 @@ package historyloss
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,8 @@ type Survey struct {
 	Sets gtids.Arithmetic
 	// Observe probes the node that is accepted.
 	Observe func(ctx context.Context) (model.PeerState, error)
+	// Previous is the decision that this one replaces, or nil.
+	Previous *model.Acceptance
 }
 
 // Run compares the others with node.
@@ -52,13 +55,31 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 			}
 		}
 
-		reported := answers[i].Report.ReportedState()
-		if found.UnknownReason != "" || found.GTIDs != "" || reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory) {
-			found.Node = name
+		found.Node = name
+		if s.mustList(&found, &answers[i]) {
 			accepted.Divergences = append(accepted.Divergences, found)
 		}
 	}
 	return accepted, nil
+}
+
+// mustList completes a node's entry, and reports whether the decision needs it. The primary may have reused the GTIDs
+// that the previous decision discarded, so that decision is passed on until the node has applied it.
+func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bool {
+	reported := node.Report.ReportedState()
+	found.ReportsLoss = reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory)
+	found.OlderRelease = node.History == nil && (node.Observation.Reachable || node.Report.Node != "")
+
+	condition := s.Previous.ConditionOf(found.Node, node.History, node.Observation.StartedAt)
+	diverged := found.GTIDs != "" || found.ReportsLoss || condition == state.DiscardedHistory
+
+	if previous := s.Previous.DivergenceOf(found.Node); previous != nil && (node.History == nil || condition != "") {
+		found.Earlier = append(slices.Clone(previous.Earlier), model.EarlierAcceptance{At: s.Previous.At, Position: s.Previous.Position})
+		if !diverged && found.UnknownReason == "" {
+			found.UnknownReason = "it has not applied the previous decision yet"
+		}
+	}
+	return diverged || found.UnknownReason != ""
 }
 
 func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverStatus, []error) {
@@ -99,6 +120,7 @@ func (s Survey) compare(ctx context.Context, node *model.FailoverStatus, primary
 	extra, err := s.Sets.ErrantGTIDs(ctx, received, obs.ServerID, primary)
 	if extra != "" {
 		found.GTIDs = gtids.Abbreviate(extra)
+		found.AllGTIDs = extra
 		found.Transactions = state.CountBeyond(received, primary.Logged())
 	}
 	return found, err

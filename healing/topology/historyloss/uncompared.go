@@ -1,0 +1,156 @@
+package historyloss
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/healing/node/mysqld"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+)
+
+// This file compares a node that `resilver accept` could not compare. The primary may have reused the discarded GTIDs
+// by now, so commit times decide.
+
+// verdict says whether the primary has a transaction of this node.
+type verdict int
+
+const (
+	shared verdict = iota // or the transaction is not subject to the decision
+	inconclusive
+	diverged
+)
+
+// divergedBefore looks for a transaction that this node had before a decision that it has not applied yet, and that the
+// primary lacks. It returns the one with the worst verdict.
+func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptance, local mysqld.LastSeen) (gtid string, worst verdict, err error) {
+	if record := d.opts.Leases.State().Primary; record != nil && record.Node == d.opts.Node {
+		return "", shared, nil // an operator has promoted it since
+	}
+
+	latest := model.EarlierAcceptance{At: accepted.At, Position: accepted.Position}
+	for _, decision := range append(slices.Clone(accepted.DivergenceOf(d.opts.Node).Earlier), latest) {
+		applied := decision != latest && !decision.At.After(d.state.DiscardsApplied.Time)
+		if applied {
+			continue
+		}
+
+		beyond, err := d.originsBeyond(ctx, local, decision.Position.Executed)
+		if err != nil {
+			return "", inconclusive, err
+		}
+		for _, ours := range beyond {
+			found, err := d.judge(ctx, ours, decision, local.Observation)
+			if err != nil || found == diverged {
+				return ours.GTID, found, err
+			}
+			if found > worst {
+				gtid, worst = ours.GTID, found
+			}
+		}
+	}
+	return gtid, worst, nil
+}
+
+// originsBeyond is firstBeyond with commit times, which are 0 if unknown.
+func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position string) (origins []model.TransactionOrigin, err error) {
+	beyond, err := d.firstBeyond(ctx, local.Observation, position)
+	if err != nil {
+		return nil, err
+	}
+
+	// MariaDB servers share a domain's sequence, so firstBeyond names the same number for each server that wrote
+	// there. Usually only one of those GTIDs exists.
+	dated := map[string]bool{}
+	for _, gtid := range beyond {
+		at, err := d.committedAt(ctx, local, gtid)
+		if err != nil {
+			return nil, fmt.Errorf("find %s in the binary logs: %w", gtid, err)
+		}
+		if at != 0 && !state.AllWrittenBy(gtid, local.Observation.ServerUUID) {
+			dated[placeInSequence(gtid)] = true
+		}
+		origins = append(origins, model.TransactionOrigin{GTID: gtid, At: at})
+	}
+	return slices.DeleteFunc(origins, func(o model.TransactionOrigin) bool { return o.At == 0 && dated[placeInSequence(o.GTID)] }), nil
+}
+
+// placeInSequence removes the server id from a MariaDB GTID.
+func placeInSequence(gtid string) string {
+	if gtidset.IsMySQL(gtid) {
+		return gtid
+	}
+	source, number, _ := gtidset.Cut(gtid)
+	return fmt.Sprintf("%s-%d", source.Domain(), number)
+}
+
+// judge decides about a transaction beyond the accepted position. Writes on a replica are left to policy.errant,
+// because the operator was not shown them.
+func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
+	position := decision.Position
+	dated := ours.At != 0
+	wroteIt := func(server string) bool { return state.AllWrittenBy(ours.GTID, server) }
+	byPrimary := wroteIt(position.ServerUUID) || slices.ContainsFunc(d.opts.Leases.State().FormerPrimaries, wroteIt)
+
+	later := ours.At > position.At.UnixMicro() || !dated && d.clonedSince(decision.At)
+	if later || wroteIt(local.ServerUUID) && (!byPrimary || !dated) {
+		return shared, nil
+	}
+
+	// The primary is asked first, because a long or replayed statement is dated before its commit.
+	found, primary, err := d.compareWithPrimary(ctx, ours)
+	switch {
+	case dated && found == inconclusive && byPrimary && clearlyBefore(ours.At, position.StartedAt):
+		return diverged, nil
+	case dated || err != nil:
+		return found, err
+	case found == diverged && position.StillRuns(&primary): // otherwise it may have lost it later
+		return diverged, nil
+	}
+	return inconclusive, d.requireApplied(ctx, ours.GTID, local)
+}
+
+// requireApplied fails for a transaction that is only in the relay log. It can be dated once it is applied.
+func (d *Detector) requireApplied(ctx context.Context, gtid string, local state.Observation) error {
+	unapplied, err := d.opts.Server.GTIDSubtract(ctx, gtid, local.Executed)
+	if err == nil && unapplied != "" {
+		err = fmt.Errorf("%s has not applied %s yet", d.opts.Node, gtid)
+	}
+	return err
+}
+
+// clonedSince reports whether a rebuild has replaced this node's data with a later clone.
+func (d *Detector) clonedSince(at state.Stamp) bool {
+	return slices.ContainsFunc(d.opts.Leases.State().History, func(r model.Record) bool {
+		cloned := r.ReplacesData() && !r.IsRollback() && r.Method != model.MethodRepair && r.Method != model.MethodFlashback
+		replaced := r.Outcome == model.Healed || r.Outcome == "" && d.dataChangedAt.After(r.Started.Time)
+		return r.Node == d.opts.Node && cloned && replaced && r.Started.After(at.Time)
+	})
+}
+
+// writtenSince reports whether any of this node's own GTIDs may be newer than the accepted position.
+func (d *Detector) writtenSince(ctx context.Context, own string, position model.AcceptedPosition, local mysqld.LastSeen) (bool, error) {
+	if own == "" || position.At.IsZero() { // an older release records no position
+		return false, nil
+	}
+	beyond, err := d.opts.Server.GTIDSubtract(ctx, own, position.Executed)
+	if err != nil {
+		return false, err
+	}
+
+	for interval := range gtidset.Intervals(beyond) {
+		at, err := d.committedAt(ctx, local, interval.GTID(interval.Last))
+		if err != nil || !clearlyBefore(at, position.At) {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// clearlyBefore reports whether a commit time is known and earlier. MariaDB rounds it down to a second.
+func clearlyBefore(committedAt int64, t state.Stamp) bool {
+	return committedAt != 0 && time.UnixMicro(committedAt).Add(time.Second).Before(t.Time)
+}
