@@ -15,6 +15,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
 )
 
 // preflight evaluates every guard again, now that the lease is held and the donor reserved. It records the state
@@ -47,6 +48,9 @@ func (r *Rebuild) preflight(ctx context.Context) error {
 		j.Flavor = facts.Self.Flavor
 		j.Primary = r.localRole().Primary
 		j.NoSource = j.Provision || (j.Rejoin && len(facts.Self.Sources) == 0)
+		if r.discardsErrant() {
+			j.OwnGTIDs = new(state.WrittenOn(facts.Self.Executed, j.UUID))
+		}
 	})
 	if err != nil {
 		return err

@@ -25,6 +25,18 @@ func (r *Rebuild) discardsErrant() bool {
 	return r.journal.Record.Cause.State().Has(state.DiscardedHistory)
 }
 
+// withoutDiscarded returns the part of lost that was written on this node after the operator's decision.
+func (r *Rebuild) withoutDiscarded(ctx context.Context, sets gtids.Arithmetic, lost string) (string, error) {
+	discarded := r.journal.OwnGTIDs
+	if listed := r.opts.Leases.State().Accepted.DivergenceOf(r.opts.Node); listed.Compared() {
+		discarded = &listed.OwnGTIDs
+	}
+	if discarded == nil { // an older release has started this rebuild
+		return "", nil
+	}
+	return sets.GTIDSubtract(ctx, state.WrittenOn(lost, r.journal.UUID), *discarded)
+}
+
 // archivesErrant reports whether the policy or an operator allows archiving errant transactions.
 func (r *Rebuild) archivesErrant() bool {
 	return r.opts.Policy().ArchivesErrant() || r.journal.ArchiveErrant

@@ -209,8 +209,8 @@ func (r *Rebuild) lostGTIDs(
 		}
 	}
 
-	if r.discardsErrant() {
-		lost = ""
+	if err == nil && r.discardsErrant() {
+		return r.withoutDiscarded(ctx, sets, lost)
 	}
 	return lost, err
 }

@@ -107,6 +107,8 @@ type OldServer struct {
 	ArchivedBinlog string `json:"archived_at,omitempty"`
 	// Dataless are the errant transactions that contain no data.
 	Dataless DatalessGTIDs `json:"spared,omitzero"`
+	// OwnGTIDs is what had been written on the server at preflight. It is set only if an operator has discarded that.
+	OwnGTIDs *string `json:"own_gtids,omitempty"`
 }
 
 // DonorPosition is the donor's GTID set after cloning. A clone of a MariaDB replica reports only the
