@@ -117,10 +117,32 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	if len(blockers) == 0 || blockers[0].ID == "" {
 		return Finding{}
 	}
+	if blockers[0].ID == state.HistoryLost && c.Uncompared {
+		return p.uncompared(c)
+	}
 
 	finding := Finding{Value: string(blockers[0].ID), Reason: c.Name + ": " + s.MessageFor(blockers[0])}
 	if p.primaryAlive() {
 		finding.Fix = cmp.Or(blockers[0].HintOn(c.Name), "choose another node; see `resilver status` for details")
+	}
+	return finding
+}
+
+func (p *planner) uncompared(c *Candidate) Finding {
+	finding := Finding{
+		Value:  string(state.HistoryLost),
+		Reason: c.Name + " may have transactions that an operator has discarded, and its sidecar has not finished checking that",
+	}
+	if c.History.CompareError == "" {
+		finding.Fix = "wait until it has finished"
+		return finding
+	}
+
+	finding.Reason += ": " + c.History.CompareError
+	finding.Fix = "fix that cause, or run `resilver rebuild` on " + c.Name
+	if !p.primaryAlive() {
+		finding.Fix = "fix that cause; or, to keep whatever " + c.Name + " has, promote it manually (docs/failover.md) and run " +
+			"`resilver accept --role-only " + quote.Shell(c.Name) + "`"
 	}
 	return finding
 }

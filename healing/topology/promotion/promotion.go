@@ -73,6 +73,9 @@ type Node struct {
 	Stalled bool
 	// Abandoned is set if it stayed stalled and the operator's --lose gives up its unapplied transactions.
 	Abandoned bool
+
+	// Uncompared means that its sidecar has yet to find out what `resilver accept` has discarded there.
+	Uncompared bool
 }
 
 // Candidate is a replica with the results of its checks.

@@ -272,7 +272,7 @@ func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candi
 		if p.semiSyncWasActive() && !slices.Contains(p.acknowledgers(), replica.Name) {
 			continue // what only this replica has received was never acknowledged
 		}
-		if more := complete.Missing(gtids, replica.Received, complete.Expected); more != "" {
+		if more := complete.Missing(gtids, p.receivedAndKept(gtids, replica), complete.Expected); more != "" {
 			p.missingGTIDs = gtids.Union(p.missingGTIDs, more)
 			p.missingReason = unavailableReason(replica)
 		}

@@ -51,13 +51,13 @@ func (p *failoverPlan) startPosition() string {
 }
 
 // primaryHad returns transactions that the primary is known to have had, wherever they were written. None of them is
-// errant on a replica, or was discarded.
+// errant on a replica, or was discarded. What it has since taken writes without, as after a reset, does not count.
 func (p *failoverPlan) primaryHad() string {
 	last := p.lastWritable()
 	if accepted := p.consensus.Accepted; accepted.AppliesTo(p.record) && last.At.Before(accepted.Position.At.Time) {
 		return p.startPosition()
 	}
-	return joinGTIDs(p.startPosition(), last.Executed)
+	return cmp.Or(last.Executed, p.startPosition())
 }
 
 // joinGTIDs returns the union of two sets, without merging their intervals.

@@ -2,6 +2,7 @@ package role
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -147,5 +148,54 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 		if db2.Eligible() != tc.eligible || db2.Complete != tc.eligible {
 			t.Errorf("%s: refused for %q, cannot serve for %q", name, db2.FirstRefusal().Reason, db2.CannotServeReason)
 		}
+	}
+}
+
+func TestWhatThePrimaryServedWithoutIsNotMissedAgain(t *testing.T) {
+	check, replica := restoredCheck()
+	replica.Observation = state.Observation{}
+	replica.History.LastWritable = seenWritable(time.Minute, check.primary.Executed)
+	check.findAhead(modelGTIDs(t.Context()))
+	if _, blocker := check.decide(0); blocker.ID != "" {
+		t.Error(blocker.Detail())
+	}
+}
+
+func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
+	for name, tc := range map[string]struct {
+		received string
+		started  time.Time
+		lost     string
+	}{
+		"only those":            {"db1:1-12", time.Time{}, ""},
+		"later ones too":        {"db1:1-14", time.Time{}, "db1:13-14"},
+		"perhaps fetched again": {"db1:1-12", time.Now().Add(time.Hour), "db1:11-12"},
+	} {
+		check, replica := restoredCheck()
+		replica.Observation.Executed = "db1:1-10"
+		replica.Observation.StartedAt = tc.started
+		replica.Observation.Sources = []state.SourceStatus{{UUID: "db1", Retrieved: tc.received, Delay: 3600}}
+		check.attempt = newAttempt()
+		check.consensus.Accepted = &model.Acceptance{At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", AllGTIDs: "db1:11-12"}}}
+		check.ranking = promotion.Rank(check.cluster(), modelGTIDs(t.Context()))
+
+		check.findLoss(modelGTIDs(t.Context()), &promotion.Candidate{Expected: "db1:1-10"})
+		if check.missingGTIDs != tc.lost {
+			t.Errorf("%s: lost %q, want %q", name, check.missingGTIDs, tc.lost)
+		}
+	}
+}
+
+func TestUnfinishedComparisonIsExplained(t *testing.T) {
+	check, replica := restoredCheck()
+	replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
+	replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
+	replica.History.CompareError = "permission denied"
+	check.attempt = newAttempt()
+	check.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", UnknownReason: "down"}}}
+
+	refusal := promotion.Rank(check.cluster(), modelGTIDs(t.Context()))[0].FirstRefusal()
+	if !strings.Contains(refusal.Reason, "permission denied") || !strings.Contains(refusal.Fix, "--role-only db2") {
+		t.Errorf("%+v", refusal)
 	}
 }
