@@ -130,6 +130,10 @@ type AcceptResponse struct {
 	Discarded []model.Divergence `json:"discarded,omitempty"`
 	// OlderLeader names a Raft leader that has recorded the decision without that list.
 	OlderLeader string `json:"older_leader,omitempty"`
+	// Upgrade names the nodes whose older release ignores that list.
+	Upgrade []string `json:"upgrade,omitempty"`
+	// Incomplete means that a node is known to keep its discarded transactions for that reason.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // AcceptRequest says who is the primary, and that its data count.

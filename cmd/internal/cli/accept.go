@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -21,10 +22,18 @@ func (a *app) acceptCommand() *cobra.Command {
 		Long:  acceptHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			req.Node = args[0]
+			incomplete := false
 			accept := func(daemon *admin.Client, ctx context.Context) (admin.AcceptResponse, error) {
-				return daemon.Accept(ctx, req)
+				answer, err := daemon.Accept(ctx, req)
+				incomplete = answer.Incomplete
+				return answer, err
 			}
-			return told(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
+
+			err := told(a, c, accept, func(answer admin.AcceptResponse) string { return acceptText(req, answer) })
+			if err == nil && incomplete {
+				return errors.New("the decision is not in effect on every node: upgrade the sidecars and repeat this command before you run `resilver resume`")
+			}
+			return err
 		},
 	}
 	c.Flags().BoolVar(&req.RoleOnly, "role-only", false, "only record NODE as the primary, without declaring its data authoritative")
@@ -42,8 +51,10 @@ func acceptText(req admin.AcceptRequest, answer admin.AcceptResponse) string {
 	}
 
 	switch {
-	case answer.OlderLeader != "":
-		lines = append(lines, quote.Line("warning: only nodes that report history-lost are rebuilt, because "+answer.OlderLeader+" runs an older release: upgrade it, and repeat this command"))
+	case len(answer.Upgrade) > 0:
+		lines = append(lines,
+			"warning: an older release discards transactions only on nodes that report history-lost; from any other node, a failover can bring them back",
+			quote.Line("to prevent that, upgrade resilver on "+strings.Join(answer.Upgrade, ", ")+" and repeat this command; do not run `resilver resume` before that"))
 	case len(answer.Discarded) > 0:
 		lines = append(lines, "a node with discarded transactions cannot be promoted; after its rebuild they remain in its old datadir")
 	case answer.Compared:

@@ -35,6 +35,7 @@ type daemon struct {
 	statuses []admin.Status // one after the other; the last one stays
 	history  []model.Record
 	losses   []model.Record // the failovers that AckDataLoss acknowledges
+	accepted admin.AcceptResponse
 	doctor   admin.Doctor
 	config   admin.Config
 	scan     model.ScanStatus
@@ -161,7 +162,7 @@ func (d *daemon) Configure(_ context.Context, r admin.ConfigRequest, _ string) (
 }
 
 func (d *daemon) Accept(_ context.Context, r admin.AcceptRequest, _ string) (admin.AcceptResponse, error) {
-	return admin.AcceptResponse{}, d.note("accept %s, role only %v", r.Node, r.RoleOnly)
+	return d.accepted, d.note("accept %s, role only %v", r.Node, r.RoleOnly)
 }
 
 func (d *daemon) Switchover(_ context.Context, o model.SwitchoverRequest, _ string) (model.SwitchoverResult, error) {
@@ -446,6 +447,16 @@ func TestPlanTextWhereNothingIsToDo(t *testing.T) {
 		b.Reset()
 		if planText(&b, p, true); !strings.Contains(b.String(), "broken-long-enough") {
 			t.Errorf("--all shows\n%s", b.String())
+		}
+	}
+}
+
+func TestAcceptNamesOlderReleases(t *testing.T) {
+	for incomplete, want := range map[bool]int{false: 0, true: 1} {
+		d := &daemon{accepted: admin.AcceptResponse{Upgrade: []string{"db3"}, Incomplete: incomplete}}
+		stdout, stderr, code := run(t.Context(), "accept", "db1", "--socket", serve(t, d))
+		if code != want || !strings.Contains(stdout+stderr, "upgrade resilver on db3") {
+			t.Errorf("exit %d: %s%s", code, stdout, stderr)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package sidecar
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,9 @@ func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) (
 
 	before := s.leases.State()
 	others := slices.DeleteFunc(slices.Clone(before.DataNodes()), func(name string) bool { return name == r.Node })
-	decision, err := s.survey(r.Node).Run(ctx, r.Node, others)
+	survey := s.survey(r.Node)
+	survey.Previous = before.Accepted
+	decision, err := survey.Run(ctx, r.Node, others)
 	if err != nil {
 		return none, err
 	}
@@ -45,10 +48,30 @@ func (s *member) Accept(ctx context.Context, r admin.AcceptRequest, by string) (
 
 	after := s.leases.State()
 	arrived := after.Accepted != nil && (before.Accepted == nil || !after.Accepted.At.Equal(before.Accepted.At.Time))
-	if arrived && after.Accepted.Position.At.IsZero() && len(decision.Divergences) > 0 {
-		return admin.AcceptResponse{Discarded: decision.Divergences, OlderLeader: after.Leader}, nil
+	if !arrived {
+		return none, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
 	}
-	return admin.AcceptResponse{Discarded: decision.Divergences, Compared: true}, nil
+	return acceptResponse(decision.Divergences, after), nil
+}
+
+// acceptResponse lists what is discarded, and the older releases that keep the recorded decision from taking effect.
+func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
+	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
+	answer := admin.AcceptResponse{Discarded: discarded, Compared: !olderLeader}
+	if olderLeader {
+		answer.OlderLeader = cmp.Or(cluster.Leader, "the Raft leader")
+		answer.Upgrade = []string{answer.OlderLeader}
+	}
+
+	for _, d := range discarded {
+		if d.OlderRelease && d.Node != answer.OlderLeader {
+			answer.Upgrade = append(answer.Upgrade, d.Node)
+		}
+		if (olderLeader || d.OlderRelease) && d.UnknownReason == "" && !d.ReportsLoss {
+			answer.Incomplete = true
+		}
+	}
+	return answer
 }
 
 // survey returns the means to compare the other nodes with this one.
