@@ -16,6 +16,9 @@ import (
 const (
 	// dispatchTimeout limits the checks that decide where a request goes.
 	dispatchTimeout = 10 * time.Second
+	// forceDispatchTimeout replaces it for --force. If the primary's disk hangs and it is the Raft leader, it gives
+	// that up only when a write times out, and an election follows.
+	forceDispatchTimeout = 30 * time.Second
 	// dispatchPeerTimeout limits asking the primary's sidecar whether its mysqld responds.
 	dispatchPeerTimeout = 2 * time.Second
 )
@@ -78,7 +81,11 @@ func (d *Dispatcher) shouldRetry(result model.SwitchoverResult, err error) bool 
 
 // dispatch makes one attempt.
 func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
-	checkCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
+	timeout := dispatchTimeout
+	if req.Force {
+		timeout = forceDispatchTimeout
+	}
+	checkCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	if err := d.Consensus.ReadBarrier(checkCtx); err != nil {
