@@ -132,7 +132,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 
 func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	record := t.opts.Consensus.Primary()
-	if record == nil || !obs.Reachable {
+	if record == nil || !obs.Reachable || len(obs.Sources) > 1 { // several channels have their own condition
 		return nil
 	}
 

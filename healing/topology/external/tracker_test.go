@@ -155,3 +155,10 @@ func TestPositionIsShownUntilTheFileIsDeleted(t *testing.T) {
 	}
 	n.settlesOn(t, "")
 }
+
+func TestSecondChannelDoesNotEraseTheFirst(t *testing.T) {
+	n := newNode(t)
+	n.settlesOn(t, state.ExternalSource)
+	n.obs.Sources = append(n.obs.Sources, state.SourceStatus{Channel: "other"})
+	n.settlesOn(t, state.ExternalSource)
+}
