@@ -42,7 +42,6 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 	l.purgeDeadline = model.PurgedAt(inputs.View, l.opts.Node, inputs.MaxReportAge)
 	if primary != nil {
 		l.epoch = primary.Epoch
-		l.lastFailover = primary.LastFailover()
 	}
 
 	if obs.Reachable {

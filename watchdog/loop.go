@@ -23,7 +23,6 @@ type Loop struct {
 	state              state.State
 	memory             state.Memory
 	epoch              uint64            // of the primary record, as read before obs
-	lastFailover       *state.Failover   // of that record
 	lastReachable      state.Observation // the last successful probe
 	lastReachableState state.State
 	purgeDeadline      state.Stamp // when the primary purges binary logs that this node needs

@@ -43,7 +43,7 @@ func (l *Loop) nextActionLocked(now time.Time) state.Condition {
 	next := remedyOutlook(current, l.decision, p.BrokenFor, l.opts.Node)
 
 	backingOff := l.cancelReason != "" && now.Before(l.notBefore)
-	mayArchive := p.ArchivesErrant() || l.lastFailover.LeftOnlyUnacknowledged()
+	mayArchive := p.ArchivesErrant() || current.Get(state.ErrantTransactions).Unacknowledged
 	errantWillBlock := current.Has(state.ErrantTransactions) && !mayArchive
 	hadNoSource := l.lastReachable.Reachable && len(l.lastReachable.Sources) == 0
 

@@ -50,7 +50,7 @@ func (t ErrantTransactions) DataCondition(primary string, since state.Stamp) *st
 	if t.Err != "" {
 		detail = t.GTIDs + "; their contents are unknown: " + t.Err
 	}
-	return &state.Condition{ID: state.ErrantTransactions, Since: since, Node: primary, Quoted: detail}
+	return &state.Condition{ID: state.ErrantTransactions, Since: since, Node: primary, Quoted: detail, Unacknowledged: t.Unacknowledged}
 }
 
 // DatalessGTIDs are transactions that a server wrote as a replica and that change no data, such as FLUSH SLOW LOGS.

@@ -55,6 +55,8 @@ type Condition struct {
 	// without it they succeed but do nothing (tested on 10.11).
 	MariaDB bool   `json:"mariadb,omitempty"`
 	Channel string `json:"channel,omitempty" tell:"all"`
+	// Unacknowledged marks errant transactions for which no client received an OK. It is set only for the local node.
+	Unacknowledged bool `json:"-"`
 	// CustomHint is a case-specific fix supplied by a safety check or row scan.
 	CustomHint string `json:"way,omitempty" tell:"all"`
 	// Quoted holds server or tool output, or table names. It may contain row data, so only operators may see it.
