@@ -120,6 +120,9 @@ type LoopOptions struct {
 	RowsVerifiedAt  func() state.Stamp
 	Dataless        func() model.DatalessGTIDs
 	CannotConnectTo func() string
+
+	// PrimaryLinkDown is optional, and supplies [state.Inputs.PrimaryLinkDown].
+	PrimaryLinkDown func() bool
 }
 
 func (o *LoopOptions) validate() error {

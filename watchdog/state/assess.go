@@ -23,6 +23,8 @@ type Inputs struct {
 	Empty Condition
 	// FirstStart is [Starting] during a container's first start, and zero otherwise.
 	FirstStart Condition
+	// PrimaryLinkDown is true if neither the primary's sidecar nor its SQL port can be reached.
+	PrimaryLinkDown bool
 	// BootedAt is when the host or container started, or zero if unknown.
 	BootedAt time.Time
 	Limits
@@ -140,7 +142,10 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 		m.replication.faultSince = Stamp{}
 	}
 
-	s := m.replication.assess(&obs, primaryFacts(in.View, verdict, in.MaxReportAge), in.Limits, now)
+	primary := primaryFacts(in.View, verdict, in.MaxReportAge)
+	primary.LinkDown = in.PrimaryLinkDown
+
+	s := m.replication.assess(&obs, primary, in.Limits, now)
 	s.Role = verdict.Role
 	s.hasSource = len(obs.Sources) > 0
 	if leftover != nil {

@@ -104,8 +104,13 @@ func (m *faultMemory) trackProgress(obs *Observation, primary PrimaryFacts, now 
 
 	advanced := m.executed != "" && m.executed != obs.Executed
 	m.executed = obs.Executed
-	m.backlog = m.backlog.next(obs, primary, now)
 	m.activity = m.activity.next(obs, advanced, now)
+	if primary.LinkDown {
+		m.backlog.linkLostAt = m.backlog.lastContact(m.activity.received)
+	} else if m.activity.received.After(m.backlog.linkLostAt) {
+		m.backlog.linkLostAt = time.Time{}
+	}
+	m.backlog = m.backlog.next(obs, primary, now)
 	m.stalled = m.stalled && !advanced
 	return advanced
 }

@@ -10,14 +10,17 @@ import (
 // if there is no such report.
 type PrimaryFacts struct {
 	Node      string
-	Server    string // server_uuid
-	LastGTIDs string // see [LastGTIDsOf]
+	Server    string        // server_uuid
+	LastGTIDs string        // see [LastGTIDsOf]
+	Age       time.Duration // of the report
 	// Intermediate is this replica's direct source if that is not the primary.
 	Intermediate string
 	// SourceLag is the lag of that intermediate source.
 	SourceLag Lag
 	// OutsideChain is true if this server's replication chain is not known to lead to the primary.
 	OutsideChain bool
+	// LinkDown is [Inputs.PrimaryLinkDown]. It is set without a report.
+	LinkDown bool
 }
 
 // primaryFacts extracts the primary's position and any intermediate source from the reports. While the recorded
@@ -36,9 +39,13 @@ func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFact
 	facts := PrimaryFacts{
 		Node:      primary.Node,
 		Server:    primary.ServerUUID,
+		Age:       primary.Age,
 		LastGTIDs: cmp.Or(primary.LastGTIDs, LastGTIDsOf(primary.Executed, primary.ServerUUID)),
 
 		OutsideChain: verdict.Role != RoleReplica,
+	}
+	if primary.Executed != "" && primary.ReportedState().Has(ExternalSource) { // it may write nothing itself
+		facts.LastGTIDs = LastGTIDs(primary.Executed)
 	}
 	if source := SourceName(v, v.Self); source != primary.Node {
 		facts.Intermediate = source
@@ -67,6 +74,8 @@ type backlog struct {
 	lastSampled string           // the position last added to samples
 	samples     []positionSample // oldest first
 	initialLag  time.Duration    // the lag last seen by an earlier sidecar process
+	reportedAt  time.Time        // when the primary's last report arrived
+	linkLostAt  time.Time        // the last contact before the link to the primary failed; zero once sampled again
 }
 
 // positionSample is the primary's position at a point in time.
@@ -106,7 +115,9 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 // withSample adds the primary's position. It starts over if the primary has changed or its GTIDs went
 // backwards.
 func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Time) backlog {
-	sampledAt := now
+	sampledAt := cmp.Or(b.linkLostAt, now) // the primary may have been at this position ever since
+	b.linkLostAt = time.Time{}
+
 	switch {
 	case b.server == "":
 		// Transactions missing at the first probe were already missing before, so backdate the sample. Skip it for
@@ -118,14 +129,24 @@ func (b backlog) withSample(primary PrimaryFacts, autoPosition bool, now time.Ti
 		}
 	case primary.Server != b.server || !isAtOrAfter(primary.LastGTIDs, b.newest):
 		b = backlog{server: primary.Server}
+		sampledAt = now
 	}
 
 	b.newest = primary.LastGTIDs
+	b.reportedAt = now.Add(-primary.Age)
 	if primary.LastGTIDs != b.lastSampled && b.sampleDue(now) {
 		b.lastSampled = primary.LastGTIDs
 		b.samples = append(slices.Clip(b.samples), positionSample{newest: primary.LastGTIDs, at: sampledAt})
 	}
 	return b
+}
+
+// lastContact returns when the last report or, if that is later, the last event arrived from the primary.
+func (b backlog) lastContact(received time.Time) time.Time {
+	if b.reportedAt.After(received) {
+		return b.reportedAt
+	}
+	return received
 }
 
 // sampleDue reports whether to take another sample. The interval grows with the lag.
@@ -191,12 +212,18 @@ func (m *faultMemory) detectStall(obs *Observation, primary PrimaryFacts, now ti
 }
 
 // lag returns the largest of the server's own estimate, the backlog's age and the intermediate source's lag.
+// Without a link to the primary, the data is as old as the last contact.
 func (m *faultMemory) lag(obs *Observation, p PrimaryFacts, now time.Time) Lag {
 	src := obs.Source()
 	if src == nil || !src.Lag.Known {
 		return Lag{}
 	}
-	return Lag{Behind: max(src.Lag.Behind, m.backlog.lag(now), p.SourceLag.Behind), Known: true}
+
+	behind := max(src.Lag.Behind, m.backlog.lag(now), p.SourceLag.Behind)
+	if p.LinkDown && !m.backlog.linkLostAt.IsZero() {
+		behind = max(behind, now.Sub(m.backlog.linkLostAt))
+	}
+	return Lag{Behind: behind, Known: true}
 }
 
 // lagConditions returns the lag or stall condition, if any, of a replica whose threads are running.

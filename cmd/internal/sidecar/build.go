@@ -147,6 +147,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		RowsVerifiedAt:  s.scanner.VerifiedSince,
 		Dataless:        s.dataless,
 		CannotConnectTo: s.primaryProbe.Unreachable,
+		PrimaryLinkDown: s.primaryProbe.LinkDown,
 	})
 	enforcer.Loop = s.loop
 	return err

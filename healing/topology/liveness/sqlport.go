@@ -6,6 +6,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/model"
@@ -42,6 +43,8 @@ type PrimaryProbe struct {
 	testedAt  time.Time
 	reachedAt string // the address at which a primary last answered
 
+	linkDown atomic.Bool
+
 	mu          sync.Mutex
 	rejected    *mysql.SourceConfig // a login that is not repeated, because that could lock the account
 	unreachable string
@@ -53,6 +56,10 @@ func (p *PrimaryProbe) Unreachable() string {
 	defer p.mu.Unlock()
 	return p.unreachable
 }
+
+// LinkDown reports whether neither the primary's sidecar nor its SQL port can be reached, although the I/O thread
+// still appears connected. That thread needs a minute to notice.
+func (p *PrimaryProbe) LinkDown() bool { return p.linkDown.Load() }
 
 func (p *PrimaryProbe) setUnreachable(node string) {
 	p.mu.Lock()
@@ -74,6 +81,7 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	src := obs.Source()
 	if view.Primary == nil || view.Primary.Node == view.Self || src == nil {
 		p.setUnreachable("")
+		p.linkDown.Store(false)
 		return
 	}
 	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
@@ -85,6 +93,8 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	if !testable || p.Unreachable() != primary.Node {
 		p.setUnreachable("")
 	}
+
+	p.testLink(ctx, primary, src)
 
 	interval := quietInterval
 	if src.Retrieved != p.received && p.reachedAt == primary.SQLAddress && p.Unreachable() == "" {
@@ -112,6 +122,22 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 	case p.reachedAt == primary.SQLAddress || disconnected:
 		p.setUnreachable(primary.Node)
 	}
+}
+
+// testLink tells a lost connection from an idle primary whose sidecar is down.
+func (p *PrimaryProbe) testLink(ctx context.Context, primary state.NodeView, src *state.SourceStatus) {
+	quiet := p.connected && src.Retrieved == p.received
+	if primary.Alive || !quiet || p.reachedAt != primary.SQLAddress {
+		p.linkDown.Store(false)
+		return
+	}
+	if time.Since(p.testedAt) < quietInterval {
+		return
+	}
+
+	p.testedAt = time.Now()
+	_, err := p.login(ctx, primary.SQLAddress)
+	p.linkDown.Store(connectFailed(err))
 }
 
 // noteConnection allows a rejected login again once the I/O thread has logged in with the same account.

@@ -1,0 +1,56 @@
+package state
+
+import (
+	"testing"
+	"time"
+)
+
+// quietReplica assesses db2, whose threads run and which receives nothing.
+type quietReplica struct {
+	Inputs
+	memory Memory
+}
+
+func newQuietReplica() *quietReplica {
+	r := &quietReplica{Inputs: Inputs{Current: replicaObservation(), View: agreed()}}
+	r.Current.Sources[0].AutoPosition = true
+	r.Limits = Limits{MaxReportAge: 8 * time.Second, MaxLag: 10 * time.Second}
+	r.primaryReports("uuid-db1:1-100")
+	return r
+}
+
+func (r *quietReplica) primaryReports(executed string, conditions ...Condition) {
+	change(r.View, "db1", func(n *NodeView) { n.Alive, n.Executed, n.Conditions = true, executed, conditions })
+}
+
+func (r *quietReplica) requireLag(t *testing.T, at, want time.Duration) {
+	t.Helper()
+	var s State
+	s, r.memory = Assess(r.memory, r.Inputs, now.Add(at))
+	if s.Lag.Behind != want {
+		t.Errorf("after %s the lag is %s, want %s", at, s.Lag.Behind, want)
+	}
+}
+
+func TestLagOfAnIsolatedReplica(t *testing.T) {
+	r := newQuietReplica()
+	r.requireLag(t, 0, 0)
+	r.requireLag(t, time.Hour, 0)
+
+	lose(r.View, "db1") // this may be only its sidecar
+	r.requireLag(t, time.Hour+15*time.Second, 0)
+
+	r.PrimaryLinkDown = true
+	r.requireLag(t, time.Hour+20*time.Second, 20*time.Second)
+
+	r.PrimaryLinkDown = false
+	r.primaryReports("uuid-db1:1-500")
+	r.requireLag(t, time.Hour+25*time.Second, 25*time.Second)
+}
+
+func TestLagCountsTransactionsFromAnExternalSource(t *testing.T) {
+	r := newQuietReplica()
+	r.primaryReports("uuid-db1:1-100,uuid-old:1-5", Condition{ID: ExternalSource})
+	r.requireLag(t, 0, 0)
+	r.requireLag(t, 20*time.Second, 20*time.Second)
+}
