@@ -43,7 +43,7 @@ func virtualIPIncidents() []incident {
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "R1-sidecar-restart", engines: mysql, want: undisturbed}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutFailover, incident{
 			name: "R1-without-failover", async: true, engines: mariadb, want: outcome{downtime: time.Minute},
-			policy: map[string]string{"policy.failover": "never"},
+			policy: map[string]string{"policy.failover": "never", "policy.switchover_on_shutdown": "false"},
 		}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutQuorum, incident{name: "R1-no-majority", engines: mariadb, want: outcome{downtime: time.Minute}}),
 	}
