@@ -36,7 +36,7 @@ type serverFacts struct {
 	up          bool
 	writable    bool
 	semiSync    bool   // commits wait for a replica
-	applying    bool   // the SQL thread runs
+	notApplying bool   // it has a source, and the SQL thread is stopped
 	replicating bool   // both threads run
 	lastRow     uint64 // the highest id that it has of the clients' rows
 }
@@ -140,8 +140,8 @@ func readServerFacts(ctx context.Context, n *lab.Node) serverFacts {
 		return serverFacts{at: facts.at, down: errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)}
 	}
 
-	facts.applying = replica["Replica_SQL_Running"] == "Yes"
-	facts.replicating = facts.applying && replica["Replica_IO_Running"] == "Yes"
+	facts.notApplying = replica["Replica_SQL_Running"] == "No"
+	facts.replicating = !facts.notApplying && replica["Replica_IO_Running"] == "Yes"
 	return facts
 }
 

@@ -79,7 +79,7 @@ func (f falseClaims) checkProtection(said *claims, facts *clusterFacts) {
 	f.add(unprotected && said.Failover.Lossless, "a failover is called lossless, but semi-sync is off on "+facts.writer)
 	for _, name := range said.Failover.Candidates {
 		candidate := facts.servers[name]
-		f.add(candidate.down || candidate.up && !candidate.applying, name+" is called ready for promotion, but is down or does not apply")
+		f.add(candidate.down || candidate.notApplying, name+" is called ready for promotion, but is down or does not apply")
 	}
 }
 

@@ -343,6 +343,9 @@ func (p *planner) checkFetch(c *Candidate) Finding {
 			continue
 		}
 		reason := p.cannotReplicateReason(&c.Node, source)
+		if reason == "" && len(c.Observation.Sources) == 0 { // a former primary that has not rejoined
+			reason = state.WhyCannotCatchUp(c.Missing(p.sets, source.Expected, c.Observation.Executed), c.Observation)
+		}
 		if source == c || reason == "" {
 			return Finding{}
 		}

@@ -294,3 +294,18 @@ func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestFormerPrimaryCannotFetchItsOwnTransactions(t *testing.T) {
+	for executed, eligible := range map[string]bool{"0-2-50": true, "0-2-49": false} {
+		db2, db3 := healthy(2), healthy(3)
+		db2.Observation.Sources = nil
+		db2.Observation.Executed = executed
+		db3.Observation.Executed += ",0-2-50"
+
+		primary := Primary{Name: "db1", ServerUUID: "server-id:1", LastSeen: &db3.Observation}
+		ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
+		if former := ranking.ByName("db2"); former.Eligible() != eligible {
+			t.Errorf("at %s: eligible is %t: %s", executed, !eligible, former.FirstRefusal().Reason)
+		}
+	}
+}
