@@ -134,6 +134,8 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 		// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
 		extra := gtids.Missing(received, 0, *c.primary)
 		written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
+		// A reset of the binary logs restarts the sequence numbers below that position.
+		written = gtids.Union(written, state.WrittenSince(extra, c.record.ServerUUID, c.primaryHad()))
 		if lost := gtids.Union(written, state.CommonGTIDs(extra, c.forgotten)); lost != "" {
 			c.ahead = append(c.ahead, name)
 			c.lostGTIDs = gtids.Union(c.lostGTIDs, lost)
