@@ -30,7 +30,7 @@ var examplePaths = map[state.ID]string{
 	"half-repaired": "/var/lib/mysql/resilver.repair", "ownership": "/var/lib/mysql",
 	"own-account": "/run/mysqld/mysqld.sock", "server-down": "/run/mysqld/mysqld.sock",
 	"disk-full": "/var/lib/mysql", "no-inodes": "/var/lib/mysql", "disk-read-only": "/var/lib/mysql", "disk-silent": "/var/lib/mysql",
-	"disk-hung": "/var/lib/mysql",
+	"disk-hung": "/var/lib/mysql", "external-source-removed": "/var/lib/resilver/external-source.json",
 }
 
 // example is a condition of db2, with typical arguments.
@@ -38,6 +38,10 @@ func example(id state.ID) state.Condition {
 	c := state.Condition{ID: id, Node: "db1", Source: "db3", Object: exampleObjects[id], Step: "stop", Path: examplePaths[id]}
 	if id == "events-stopped" || id == "crash-possible-loss" { // these name the affected node
 		c.Node = "db2"
+	}
+
+	if strings.HasPrefix(string(id), "external-source") {
+		c.Source = "old.example.com:3306"
 	}
 
 	// Optional arguments stay out, because they would read as fixed values.
