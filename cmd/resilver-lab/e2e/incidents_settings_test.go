@@ -25,6 +25,7 @@ var settingsIncidents = []incident{
 		name:    "L5-logs-reset-after-rebuild",
 		async:   true,
 		engines: []string{lab.MariaDB},
+		policy:  map[string]string{"policy.cooldown": "0s", "policy.broken_for": "5s"}, // db3 is rebuilt twice
 		before:  rebuildWhileIdle,
 		event:   resetPrimaryLogs,
 		want:    outcome{downtime: failoverDowntime},
