@@ -67,7 +67,7 @@ func TestOutlook(t *testing.T) {
 		{"a dead former primary", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			dies(in, state.Observation{Reachable: true})
-		}, "…-> start mysqld on db2; if it does not start, initialise an empty datadir…"},
+		}, "…-> start mysqld on db2; if it cannot be started, move its datadir aside…"},
 		{"a former primary in crash recovery", func(in *policy.Input) {
 			Change(in.View, "db2", func(n *state.NodeView) { n.Channels, n.SourceAddress, n.SourceUUID = 0, "", "" })
 			starting := HealthyObservation(Down)
