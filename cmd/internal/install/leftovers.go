@@ -29,8 +29,8 @@ type KeptPath struct {
 const leftoversFile = bundle.ConfigDir + "uninstalled"
 
 // stateFiles are those of docs/files.md.
-var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json corrections.json copy.json crash.json cures.json dataless.json
-	ended-secrets.json events.json events.log events.log.1 fence.json fence.lease first-start.json follow.json
+var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json corrections.json crash.json cures.json dataless.json
+	ended-secrets.json events.json events.log events.log.1 external-source.json fence.json fence.lease first-start.json follow.json
 	gossip.key heals.json hold.json journal.json journal.reserve last.json lock mysql.password notify.json on-role.json own.json
 	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
 	virtual-ip.json wiped.json witness.json`)
