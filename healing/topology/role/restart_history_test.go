@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -82,6 +83,42 @@ func TestWhatARestartedPrimaryHasLost(t *testing.T) {
 		check, replica := restoredCheck()
 		tc.change(check, replica)
 		check.findAhead(modelGTIDs(t.Context()))
+		if check.lostGTIDs != tc.lost {
+			t.Errorf("%s: lost %q, want %q", name, check.lostGTIDs, tc.lost)
+		}
+	}
+}
+
+// mariadbGTIDs computes with MariaDB GTIDs, each of which stands for all earlier ones of its server.
+type mariadbGTIDs struct{}
+
+func (mariadbGTIDs) GTIDUnion(_ context.Context, a, b string) (string, error) {
+	return joinGTIDs(a, b), nil
+}
+
+func (mariadbGTIDs) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (rest string, _ error) {
+	for gtid := range gtidset.Elements(set) {
+		if state.CountBeyond(gtid, primary.Executed) > 0 {
+			rest = joinGTIDs(rest, gtid)
+		}
+	}
+	return rest, nil
+}
+
+// db1 was promoted at 0-2-900. The replica has received 0-1-7, after the last probe that found db1 writable.
+func TestWritesAfterABinaryLogResetCountAsLost(t *testing.T) {
+	for name, tc := range map[string]struct{ primary, lost string }{
+		"written after a reset":            {"0-1-5", "0-1-7"},
+		"discarded by an earlier failover": {"0-1-5,0-2-900", ""},
+	} {
+		check, replica := restoredCheck()
+		check.record.ServerUUID = "server-id:1"
+		check.record.PromotedGTIDs = "0-1-5,0-2-900"
+		check.primary = &state.Observation{ServerUUID: "server-id:1", Executed: tc.primary}
+		replica.Observation.Executed = "0-1-7"
+		replica.History.LastWritable = model.LastWritable{ServerUUID: "server-id:1", At: state.StampOf(time.Now()), Executed: tc.primary}
+
+		check.findAhead(&gtidCalculator{gtidArithmetic: mariadbGTIDs{}, ctx: t.Context()})
 		if check.lostGTIDs != tc.lost {
 			t.Errorf("%s: lost %q, want %q", name, check.lostGTIDs, tc.lost)
 		}
