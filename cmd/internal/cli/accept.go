@@ -66,7 +66,7 @@ func acceptText(req admin.AcceptRequest, answer admin.AcceptResponse) string {
 func divergenceText(d model.Divergence, primary string) string {
 	switch {
 	case d.UnknownReason != "":
-		return fmt.Sprintf("%s could not be compared (%s); its sidecar will discard what it has replicated so far and %s lacks", d.Node, d.UnknownReason, primary)
+		return fmt.Sprintf("%s could not be compared (%s); its sidecar will discard what it has replicated so far, or written as a primary, and %s lacks", d.Node, d.UnknownReason, primary)
 	case d.GTIDs == "":
 		return fmt.Sprintf("discarded on %s: its GTID history, which has diverged from that of %s; the transactions cannot be counted", d.Node, primary)
 	}

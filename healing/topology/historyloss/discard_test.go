@@ -169,6 +169,31 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 	}
 }
 
+// db2 was the primary, and was down at the decision. Only it has u2:2.
+func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
+	committed := time.Now().Add(-time.Hour)
+	for name, c := range map[string]struct {
+		promotedWith string
+		failedOver   time.Time
+		discarded    bool
+	}{
+		"left by the failover":          {"u1:1", committed.Add(time.Minute), false},
+		"lost by a restore since":       {"u1:1,u2:2", committed.Add(time.Minute), true},
+		"written after a new promotion": {"u1:1", committed.Add(-time.Minute), true},
+	} {
+		s := restoredScene(t, committed)
+		s.own.executed = "u1:1 u2:2"
+		s.leases.FormerPrimaries = []string{"u2"}
+		failover := &state.Failover{PromotedGTIDs: c.promotedWith, WritableAt: state.StampOf(c.failedOver)}
+		s.leases.Failovers = []state.RoleChange{{From: "db2", FromServer: "u2", Failover: failover}}
+		s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
+
+		if got := s.looks(t); s.Status().Discarded != c.discarded || (got != nil) != c.discarded {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
 func TestSurvey(t *testing.T) {
 	nodes := map[string]model.PeerState{
 		"equal":    {Observation: state.Observation{Reachable: true, Executed: "a1"}},

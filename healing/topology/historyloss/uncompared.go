@@ -87,8 +87,8 @@ func placeInSequence(gtid string) string {
 	return fmt.Sprintf("%s-%d", source.Domain(), number)
 }
 
-// judge decides about a transaction beyond the accepted position. Writes on a replica are left to policy.errant,
-// because the operator was not shown them.
+// judge decides about a transaction beyond the accepted position. Writes on a replica, and those that a failover left
+// on a former primary, are left to policy.errant, because the operator was not shown them.
 func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, decision model.EarlierAcceptance, local state.Observation) (verdict, error) {
 	position := decision.Position
 	dated := ours.At != 0
@@ -96,7 +96,7 @@ func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, deci
 	byPrimary := wroteIt(position.ServerUUID) || slices.ContainsFunc(d.opts.Leases.State().FormerPrimaries, wroteIt)
 
 	later := ours.At > position.At.UnixMicro() || !dated && d.clonedSince(decision.At)
-	if later || wroteIt(local.ServerUUID) && (!byPrimary || !dated) {
+	if later || wroteIt(local.ServerUUID) && (!byPrimary || !dated || d.leftByFailover(ours, local.ServerUUID)) {
 		return shared, nil
 	}
 
@@ -111,6 +111,14 @@ func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, deci
 		return diverged, nil
 	}
 	return inconclusive, d.requireApplied(ctx, ours.GTID, local)
+}
+
+// leftByFailover reports whether server wrote a transaction before a failover to a replica that lacked it.
+func (d *Detector) leftByFailover(ours model.TransactionOrigin, server string) bool {
+	return slices.ContainsFunc(d.opts.Leases.State().Failovers, func(change state.RoleChange) bool {
+		failover := change.Failover
+		return change.FromServer == server && ours.At < failover.WritableAt.UnixMicro() && state.CountBeyond(ours.GTID, failover.PromotedGTIDs) > 0
+	})
 }
 
 // requireApplied fails for a transaction that is only in the relay log. It can be dated once it is applied.
