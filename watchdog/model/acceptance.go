@@ -23,6 +23,9 @@ type AcceptedPosition struct {
 	ServerUUID string      `json:"server"`
 	StartedAt  state.Stamp `json:"started"`
 	Executed   string      `json:"executed"`
+	// ServerID and Replicated tell MariaDB's older history from divergence. An arbiter does not know them.
+	ServerID   uint32 `json:"server_id,omitempty"`
+	Replicated string `json:"replicated,omitempty"`
 }
 
 // Divergence is what an [Acceptance] discards on one node.

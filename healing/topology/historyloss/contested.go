@@ -26,7 +26,7 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	case !primary.Reachable:
 		return nil
 	case !primary.Writable && primary.Executed != "" && primary.ReportedState().Has(state.PrimaryBehind):
-		beyond, err := d.firstBeyond(ctx, local.Observation, primary.Executed)
+		beyond, err := d.firstBeyond(ctx, local.Observation, state.Observation{Executed: primary.Executed})
 		i := slices.IndexFunc(beyond, func(gtid string) bool { return state.AllWrittenBy(gtid, primary.ServerUUID) })
 		if i < 0 {
 			return err

@@ -123,17 +123,17 @@ func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepte
 	return nil
 }
 
-// firstBeyond returns the first GTID of each range that this node has received and that is not in position.
-func (d *Detector) firstBeyond(ctx context.Context, local state.Observation, position string) (first []string, err error) {
+// firstBeyond returns the first GTID of each range that this node has received and that the primary lacks.
+func (d *Detector) firstBeyond(ctx context.Context, local, primary state.Observation) (first []string, err error) {
 	received, err := gtids.ExecutedAndReceived(ctx, d.opts.Server, local)
 	if err != nil {
 		return nil, err
 	}
 
-	beyond, err := d.opts.Server.GTIDSubtract(ctx, received, position)
+	beyond, err := d.opts.Server.ErrantGTIDs(ctx, received, local.ServerID, primary)
 	for interval := range gtidset.Intervals(beyond) {
 		if interval.MariaDB {
-			interval.First = min(interval.Last, state.NextSequence(position, interval.Source.Domain()))
+			interval.First = min(interval.Last, state.NextSequence(primary.Executed, interval.Source.Domain()))
 		}
 		first = append(first, interval.GTID(interval.First))
 	}

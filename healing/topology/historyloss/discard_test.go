@@ -194,6 +194,29 @@ func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
 	}
 }
 
+// olderHistory is MariaDB's rule that a server which the primary does not know wrote before the primary was cloned.
+type olderHistory struct{ *words }
+
+func (s olderHistory) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
+	if primary.Replicated != "" {
+		primary.Executed += " 0-9-5"
+	}
+	return s.GTIDSubtract(ctx, set, primary.Executed)
+}
+
+func TestHistoryFromBeforeThePrimaryWasClonedIsNoDivergence(t *testing.T) {
+	s := restoredScene(t, time.UnixMicro(0))
+	s.opts.Server = olderHistory{s.own}
+	s.own.executed = "0-9-5 0-1-100"
+	s.primary("db1", "u1", "0-1-100", "", "binlog.000007@aa")
+	s.state.Observation.Replicated = "0-1-50"
+	s.acceptAgain(t, errors.New("down"))
+
+	if got := s.looks(t); got != nil {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestSurvey(t *testing.T) {
 	nodes := map[string]model.PeerState{
 		"equal":    {Observation: state.Observation{Reachable: true, Executed: "a1"}},

@@ -44,6 +44,8 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 		ServerUUID: primary.ServerUUID,
 		StartedAt:  state.StampOf(primary.StartedAt),
 		Executed:   primary.Executed,
+		ServerID:   primary.ServerID,
+		Replicated: primary.Replicated,
 	}}
 	for i, name := range others {
 		found := model.Divergence{UnknownReason: "mysqld is not responding"}

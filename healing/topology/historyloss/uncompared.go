@@ -38,7 +38,7 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 			continue
 		}
 
-		beyond, err := d.originsBeyond(ctx, local, decision.Position.Executed)
+		beyond, err := d.originsBeyond(ctx, local, decision.Position)
 		if err != nil {
 			return "", inconclusive, err
 		}
@@ -56,8 +56,9 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 }
 
 // originsBeyond is firstBeyond with commit times, which are 0 if unknown.
-func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position string) (origins []model.TransactionOrigin, err error) {
-	beyond, err := d.firstBeyond(ctx, local.Observation, position)
+func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position model.AcceptedPosition) (origins []model.TransactionOrigin, err error) {
+	primary := state.Observation{Executed: position.Executed, ServerID: position.ServerID, Replicated: position.Replicated}
+	beyond, err := d.firstBeyond(ctx, local.Observation, primary)
 	if err != nil {
 		return nil, err
 	}
