@@ -61,7 +61,8 @@ type GTIDArithmetic interface {
 // A loss goes undetected if the primary keeps its binary logs and writes as many transactions as it
 // lost before the next check.
 type Detector struct {
-	opts Options
+	opts      Options
+	startedAt time.Time
 	// committedAt is loggedCommitTime, except in tests.
 	committedAt func(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error)
 
@@ -101,7 +102,7 @@ func New(opts Options) (*Detector, error) {
 		opts.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
 	}
 
-	d := &Detector{opts: opts, state: saved, lastWritable: saved.LastWritable, committedAt: loggedCommitTime}
+	d := &Detector{opts: opts, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable, committedAt: loggedCommitTime}
 	if last, err := opts.LastSeen.LastSeen(); err == nil && last.Observation.Writable() && last.Observation.At.After(saved.LastWritable.At.Time) {
 		d.lastWritable = lastWritableOf(last.Observation)
 	}
@@ -324,7 +325,7 @@ func (d *Detector) applyAcceptance(ctx context.Context, local mysqld.LastSeen) (
 
 	covered := false
 	loss := d.state.loss()
-	if loss != nil {
+	if loss != nil && !d.mayHaveJoinedAfter(accepted) {
 		if covered, err = d.predates(ctx, loss, accepted); err != nil {
 			return err
 		}

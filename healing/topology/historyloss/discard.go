@@ -172,6 +172,14 @@ func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	return d.update(func(s *persistentState) { s.Losses[s.DataID] = *loss })
 }
 
+// mayHaveJoinedAfter reports whether the decision may have been made without this node. A member whose sidecar was not
+// running then is listed.
+func (d *Detector) mayHaveJoinedAfter(accepted *model.Acceptance) bool {
+	hasList := !accepted.Position.At.IsZero()
+	named := accepted.Node == d.opts.Node || accepted.DivergenceOf(d.opts.Node) != nil
+	return hasList && !named && d.startedAt.After(accepted.At.Time)
+}
+
 // predates reports whether a loss happened before the decision. It may have been detected only afterwards.
 func (d *Detector) predates(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
 	if accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time) {

@@ -217,6 +217,27 @@ func TestHistoryFromBeforeThePrimaryWasClonedIsNoDivergence(t *testing.T) {
 	}
 }
 
+func TestNodeThatJoinsLaterIsNotDiscarded(t *testing.T) {
+	for name, c := range map[string]struct {
+		acceptedIn time.Duration // from the start of this sidecar
+		want       state.ID
+	}{
+		"joined later":                   {-time.Hour, state.HistoryLost},
+		"compared, but GTIDs are reused": {time.Second, state.DiscardedHistory},
+	} {
+		s := restoredScene(t, time.Now())
+		s.accept()
+		s.leases.Accepted.At = state.StampOf(time.Now().Add(c.acceptedIn))
+		s.state.Observation.StartedAt = s.leases.Accepted.Position.StartedAt.Time
+		s.Detector.state.LocalExecuted = ""
+		s.Detector.state.Losses[s.DataID()] = model.HistoryLoss{Primary: "db1", Since: state.StampOf(time.Now().Add(time.Minute))}
+
+		if got := s.looks(t); got == nil || got.ID != c.want {
+			t.Errorf("%s: got %+v, want %q", name, got, c.want)
+		}
+	}
+}
+
 func TestSurvey(t *testing.T) {
 	nodes := map[string]model.PeerState{
 		"equal":    {Observation: state.Observation{Reachable: true, Executed: "a1"}},
