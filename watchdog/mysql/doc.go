@@ -10,8 +10,8 @@
 // server. It occupies one of the few sessions until it has really ended, so that a hung server is not flooded with
 // connections. Probing and fencing then use a second, equally small set of sessions.
 //
-// Sessions run with sql_log_bin=0. Only empty_transactions.go and passwords.go turn it on, for changes that must
-// replicate. The package makes no decisions (see watchdog/policy), starts and stops no process, and writes no file.
+// Sessions run with sql_log_bin=0. It is turned on only for accounts, empty transactions and the release of waiting
+// commits. The package makes no decisions (see watchdog/policy), starts and stops no process, and writes no file.
 // It may import only watchdog and config packages.
 //
 // Start with server.go, or with readonly.go and primary.go to follow a failover:

@@ -14,15 +14,17 @@ type BinlogFilters struct{ Do, Ignore []string }
 
 // BinlogFilters reads the filters. That takes the binary log's mutex, so callers should keep the result.
 func (s *Server) BinlogFilters(ctx context.Context) (BinlogFilters, error) {
-	return in(ctx, s, func(ss *session) (BinlogFilters, error) {
-		var filters BinlogFilters
-		rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.logStatus())
-		for _, r := range rows { // none without a binary log
-			filters.Do = schemasOf(r.text("Binlog_Do_DB"))
-			filters.Ignore = schemasOf(r.text("Binlog_Ignore_DB"))
-		}
-		return filters, errors.Join(err, rows.err())
-	})
+	return in(ctx, s, func(ss *session) (BinlogFilters, error) { return ss.binlogFilters(ctx) })
+}
+
+func (ss *session) binlogFilters(ctx context.Context) (BinlogFilters, error) {
+	var filters BinlogFilters
+	rows, err := ss.queryBinlog(ctx, "read the binary log filters", ss.version.logStatus())
+	for _, r := range rows { // none without a binary log
+		filters.Do = schemasOf(r.text("Binlog_Do_DB"))
+		filters.Ignore = schemasOf(r.text("Binlog_Ignore_DB"))
+	}
+	return filters, errors.Join(err, rows.err())
 }
 
 // datalessSchemas hold nothing that an application could lose. The mysql schema does: its accounts.
@@ -64,7 +66,7 @@ func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.E
 		var schemas, routines []string
 		var err error
 		if len(filters.Do) > 0 {
-			schemas, err = ss.listNames(ctx, "list schemas", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
+			schemas, err = ss.listSchemas(ctx)
 		}
 		if err == nil && ss.version.flavor == flavorMariaDB {
 			routines, err = ss.listNames(ctx, "list routines that bypass read_only", bypassingRoutines)
@@ -72,6 +74,10 @@ func (s *Server) Exceptions(ctx context.Context, filters BinlogFilters) (state.E
 
 		return state.Exceptions{Unlogged: filters.describeUnlogged(schemas), Routines: model.AbbreviateList(routines)}, err
 	})
+}
+
+func (ss *session) listSchemas(ctx context.Context) ([]string, error) {
+	return ss.listNames(ctx, "list schemas", "SELECT SCHEMA_NAME AS name FROM information_schema.SCHEMATA WHERE SCHEMA_NAME NOT LIKE '#mysql50#%'")
 }
 
 func (ss *session) listNames(ctx context.Context, what, query string) ([]string, error) {

@@ -121,7 +121,7 @@ func (s *Server) WriteReplicationAccount(ctx context.Context, user string, passw
 		return err
 	}
 	defer ss.disconnect() // nobody else gets a session that is logged
-	if err := ss.exec(ctx, changeTimeout, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
+	if err := ss.logAccountChanges(ctx); err != nil {
 		return err
 	}
 	for _, text := range CreateReplicationAccountSQL(ss.version.flavor, user, password) {

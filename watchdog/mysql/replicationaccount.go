@@ -3,6 +3,8 @@ package mysql
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"resilver/config/quote"
 	"resilver/config/secret"
@@ -41,7 +43,7 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 	}
 	defer func() { err = errors.Join(err, restore()) }()
 
-	if err := ss.exec(ctx, changeTimeout, "enable sql_log_bin", "SET SESSION sql_log_bin = 1"); err != nil {
+	if err := ss.logAccountChanges(ctx); err != nil {
 		return err
 	}
 
@@ -60,4 +62,29 @@ func (s *Server) CreateReplicationAccounts(ctx context.Context, user string, pas
 		}
 	}
 	return nil
+}
+
+// logAccountChanges makes the session's account statements reach the binary log. With binlog_do_db, MariaDB logs them
+// only if one of those schemas is the default schema. MySQL also logs them if there is none.
+func (ss *session) logAccountChanges(ctx context.Context) error {
+	err := ss.exec(ctx, changeTimeout, "enable sql_log_bin", "SET SESSION sql_log_bin = 1")
+	if err != nil || ss.version.flavor != flavorMariaDB {
+		return err
+	}
+
+	filters, err := ss.binlogFilters(ctx)
+	if err != nil || len(filters.Do) == 0 {
+		return err
+	}
+	schemas, err := ss.listSchemas(ctx)
+	if err != nil {
+		return err
+	}
+
+	i := slices.IndexFunc(filters.Do, func(schema string) bool { return slices.Contains(schemas, schema) })
+	if i < 0 {
+		return fmt.Errorf("cannot write an account to the binary log, because no schema of binlog_do_db exists: run CREATE DATABASE %s on the primary, then retry",
+			quote.Identifier(filters.Do[0]))
+	}
+	return ss.exec(ctx, changeTimeout, "select a logged schema", "USE "+quote.Identifier(filters.Do[i]))
 }

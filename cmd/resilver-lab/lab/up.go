@@ -297,6 +297,7 @@ func (c *Cluster) createAccounts(ctx context.Context) error {
 		return err
 	}
 	statements := []string{
+		"USE lab", // with binlog_do_db, MariaDB logs no statement without a default schema
 		fmt.Sprintf("CREATE USER '%s'@'%%' IDENTIFIED BY '%s'", replUser, password),
 		fmt.Sprintf("GRANT REPLICATION SLAVE ON *.* TO '%s'@'%%'", replUser),
 	}
