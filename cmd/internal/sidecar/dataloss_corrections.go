@@ -32,18 +32,31 @@ func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing)
 	s.saveState(correctionsFile, append(saved, correction{StartEpoch: change.StartEpoch, FailedAt: change.Failover.LastAliveAt, Missing: missing}))
 }
 
-func (s *Sidecar) resendCorrections(ctx context.Context) {
-	cluster := s.leases.State()
+// correctedFailovers returns the failovers whose record lacks a saved correction, with that correction as their count.
+func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
+	var corrected []state.RoleChange
 	for _, c := range loadState[[]correction](s, correctionsFile) {
-		i := slices.IndexFunc(cluster.Failovers, c.describes)
-		if i < 0 || !c.Missing.Supersedes(cluster.Failovers[i].Failover.Missing) {
+		i := slices.IndexFunc(recorded, c.describes)
+		if i < 0 || !c.Missing.Supersedes(recorded[i].Failover.Missing) {
 			continue
 		}
 
-		c.Missing.RevisedAt = state.StampOf(time.Now())
-		if err := s.leases.RecordDataLoss(ctx, cluster.Failovers[i], c.Missing); err != nil {
+		change, failover := recorded[i], *recorded[i].Failover
+		failover.Missing = c.Missing
+		failover.Missing.RevisedAt = state.StampOf(time.Now())
+		change.Failover = &failover
+		corrected = append(corrected, change)
+	}
+	return corrected
+}
+
+func (s *Sidecar) resendCorrections(ctx context.Context) {
+	cluster := s.leases.State()
+	for _, change := range s.correctedFailovers(cluster.Failovers) {
+		missing := change.Failover.Missing
+		if err := s.leases.RecordDataLoss(ctx, change, missing); err != nil {
 			s.o.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
-				"leader", cluster.Leader, "transactions", c.Missing.Transactions, "error", err)
+				"leader", cluster.Leader, "transactions", missing.Transactions, "error", err)
 		}
 	}
 }
