@@ -20,6 +20,7 @@ const (
 	msgLogsUnapplied = "the binary logs of the transactions that it has not applied yet"
 	hintNoAction     = "no action is needed"
 	hintStartReplica = "run `START REPLICA[ {channel}]` on {self}"
+	hintDiscards     = "; `accept` discards transactions that only other nodes have, so first run `resilver rejoin` on any node with errant transactions to archive them"
 	hintStartServer  = "start mysqld on {self}; if it does not start, run `resilver rebuild` on {self}"
 	hintFixAccount   = "fix the replication account on the source"
 	hintRebuild      = "run `resilver rebuild` on {self}"
@@ -427,7 +428,7 @@ var (
 		id:      "crash-possible-loss",
 		reason:  sameAsID,
 		message: "POSSIBLE DATA LOSS: mysqld crashed[ with {object}] and may have lost writes that it acknowledged shortly before",
-		hint:    "check the application's last writes, then run `resilver accept {node}` on any node to clear this warning; that discards any transactions that only other nodes have",
+		hint:    "check the application's last writes, then run `resilver accept {node}` on any node to clear this warning" + hintDiscards,
 	})
 
 	// A replication thread has stopped. Conditions that rule out a rebuild rank above those that need one.
@@ -862,7 +863,7 @@ var (
 		reason:  sameAsID,
 		traits:  blocksRemedies,
 		message: "its data differs from that of the primary {node}, which crashed and may have lost rows; resilver will not repair or rebuild this replica",
-		hint:    "to keep the data of {self}, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}` (both on any node)",
+		hint:    "to keep the data of {self}, run `resilver switch {object}` while it still replicates; to keep the primary's, run `resilver accept {node}` (both on any node)" + hintDiscards,
 	})
 
 	// These conditions override the remedies of the faults above.
@@ -1423,7 +1424,7 @@ var (
 	RepairAtPrimary = register(conditionSpec{
 		id:      "repair-at-primary",
 		message: "{node} was promoted during a row repair by an older release, and may lack rows",
-		hint:    "copy the missing rows to {node} from a node that has them, with `SET SESSION sql_log_bin=0`, then run `resilver accept {node}`",
+		hint:    "copy the missing rows to {node} from a node that has them, with `SET SESSION sql_log_bin=0`, then run `resilver accept {node}`" + hintDiscards,
 	})
 	SettingReadOnly = register(conditionSpec{
 		id:      "being-closed",
