@@ -54,7 +54,7 @@ var arbiterPartitionIncidents = []incident{
 	// leader. The hardest case is a leader that the primary cannot reach.
 	{
 		name:   "arbiter-partition-primary-replica-primary-leads",
-		before: func(r *incidentRun) { r.makeRaftLeader(r.db1) },
+		before: primaryLeads,
 		event:  serversAreSeparated,
 		want:   outcome{downtime: degradeDowntime},
 		after:  continuesUnprotected,
@@ -118,6 +118,8 @@ func allMachinesAreSeparatedAndRejoined(r *incidentRun) {
 
 func arbiterLeads(r *incidentRun) { r.makeRaftLeader(r.Arbiter) }
 
+func primaryLeads(r *incidentRun) { r.makeRaftLeader(r.db1) }
+
 func replicaLeads(r *incidentRun) { r.makeRaftLeader(r.db2) }
 
 // makeRaftLeader restarts the leader's sidecar until an election has this result. No command chooses the leader.
@@ -128,7 +130,10 @@ func (r *incidentRun) makeRaftLeader(want *lab.Node) {
 	for range maxElections {
 		leader := r.awaitRaftLeader(r.Members())
 		if leader == want {
-			r.awaitFullProtection()
+			r.whole()
+			if r.managed != "" {
+				r.awaitFullProtection()
+			}
 			r.awaitCommits(false)
 			return
 		}

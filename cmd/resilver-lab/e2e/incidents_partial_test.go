@@ -159,6 +159,7 @@ var partialIncidents = []incident{
 		ownDisks: true,
 		policy:   neverFailOver,
 		mysqld:   []string{"read_only=ON"}, // resilver cannot write its own start option to that disk
+		before:   primaryLeads,
 		event:    primaryDiskHangs,
 		want:     outcome{newPrimary: true, command: state.ForceCommand},
 		after:    func(r *incidentRun) { r.wantLossless(true); r.thaw() },
