@@ -146,6 +146,8 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 
 	var err error
 	switch {
+	case channel.matches(src) && t.belongsToCluster(src): // that may show only once the channel has connected
+		err = t.save(Channel{})
 	case replaced && channel.matches(src):
 		t.report(record, obs, nil) // stopping can take long, and the node must not serve reads meanwhile
 		err = t.detach(ctx)
@@ -162,16 +164,18 @@ func (t *Tracker) handle(ctx context.Context, obs *state.Observation) error {
 	return err
 }
 
-// isExternal judges the channel of a writable primary. A channel that was never seen connected is taken for a
-// leftover from the server's time as a replica.
+// isExternal judges the channel of a writable primary. A promotion stops both threads, so a channel that was never
+// seen started is taken for a leftover from the server's time as a replica. It need not have connected.
 func (t *Tracker) isExternal(src *state.SourceStatus) bool {
-	if src == nil || t.opts.View().IsClusterNode(src) {
+	if src == nil || t.belongsToCluster(src) {
 		return false
 	}
-	if t.current().matches(src) {
-		return true
-	}
-	return src.Receiver.Running == state.ThreadRunning && !slices.Contains(t.opts.Consensus.State().FormerPrimaries, src.UUID)
+	return t.current().matches(src) || !src.BothStopped()
+}
+
+// belongsToCluster reports whether a channel's source is a cluster node or a former primary.
+func (t *Tracker) belongsToCluster(src *state.SourceStatus) bool {
+	return t.opts.View().IsClusterNode(src) || slices.Contains(t.opts.Consensus.State().FormerPrimaries, src.UUID)
 }
 
 // follow saves the state of the primary's channel. After a restart it first restores the previous state,

@@ -100,6 +100,68 @@ func TestLeftoverChannelIsNotExternal(t *testing.T) {
 	}
 }
 
+func TestChannelThatNeverConnectedIsExternal(t *testing.T) {
+	for name, receiver := range map[string]state.ThreadStatus{
+		"the source is down":           {Running: state.ThreadConnecting, Errno: 2003, Message: "cannot connect"},
+		"the source rejects the GTIDs": {Running: state.ThreadStopped, Errno: 1236, Message: "purged"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			src := &n.obs.Sources[0]
+			src.UUID = ""
+			src.Receiver = receiver
+
+			shown := n.settlesOn(t, state.ExternalSourceStopped)
+			if shown.Quoted != receiver.Message || !n.FeedsPrimary(src) {
+				t.Errorf("the probe takes it for a replica's channel, or status omits the error: %+v", shown)
+			}
+
+			n.consensus.Primary.Node = "db2"
+			n.settlesOn(t, state.ExternalSourceRemoved)
+		})
+	}
+}
+
+func TestChannelIsForgottenIfItsSourceBelongsToTheCluster(t *testing.T) {
+	joins := func(n *node) {
+		n.view.Nodes["db2"] = state.NodeView{HasReport: true, Report: state.Report{Node: "db2", ServerUUID: "old"}}
+	}
+	for name, change := range map[string]func(*node){
+		"as a node":           joins,
+		"as a former primary": func(n *node) { n.consensus.FormerPrimaries = []string{"old"} },
+		"as the new primary":  func(n *node) { joins(n); n.consensus.Primary.Node = "db2" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNode(t)
+			n.settlesOn(t, state.ExternalSource)
+			change(n)
+
+			n.settlesOn(t, "")
+			if src := n.obs.Source(); src == nil || n.FeedsPrimary(src) {
+				t.Error("the channel was removed, or is hidden from the probe")
+			}
+		})
+	}
+}
+
+func TestRestartWhileTheSourceIsDown(t *testing.T) {
+	n := newNode(t)
+	n.settlesOn(t, state.ExternalSource)
+
+	n.obs.StartedAt = n.obs.StartedAt.Add(time.Minute)
+	src := &n.obs.Sources[0]
+	src.UUID = ""
+	src.Receiver.Running = state.ThreadConnecting
+	n.restartSidecar()
+	if !n.FeedsPrimary(src) {
+		t.Error("the channel would be stopped as a leftover")
+	}
+	n.settlesOn(t, state.ExternalSourceStopped)
+
+	src.Receiver.Running = state.ThreadRunning
+	n.settlesOn(t, state.ExternalSource)
+}
+
 func TestRestartKeepsTheChannelAsItWas(t *testing.T) {
 	n := newNode(t)
 	reboot := func(threads state.Thread) {
