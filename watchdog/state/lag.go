@@ -44,7 +44,9 @@ func primaryFacts(v View, verdict RoleVerdict, maxAge time.Duration) PrimaryFact
 
 		OutsideChain: verdict.Role != RoleReplica,
 	}
-	if primary.Executed != "" && primary.ReportedState().Has(ExternalSource) { // it may write nothing itself
+	reported := primary.ReportedState()
+	hasExternalSource := reported.Has(ExternalSource) || reported.Has(ExternalSourceStopped)
+	if primary.Executed != "" && hasExternalSource { // it may write nothing itself
 		facts.LastGTIDs = LastGTIDs(primary.Executed)
 	}
 	if source := SourceName(v, v.Self); source != primary.Node {

@@ -54,3 +54,12 @@ func TestLagCountsTransactionsFromAnExternalSource(t *testing.T) {
 	r.requireLag(t, 0, 0)
 	r.requireLag(t, 20*time.Second, 20*time.Second)
 }
+
+func TestLagOutlastsAStopOfTheExternalSource(t *testing.T) {
+	r := newQuietReplica()
+	r.primaryReports("uuid-db1:1-100,uuid-old:1-5", Condition{ID: ExternalSource})
+	r.requireLag(t, 0, 0)
+
+	r.primaryReports("uuid-db1:1-100,uuid-old:1-5", Condition{ID: ExternalSourceStopped})
+	r.requireLag(t, 20*time.Second, 20*time.Second)
+}
