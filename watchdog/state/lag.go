@@ -97,7 +97,7 @@ func (b backlog) next(obs *Observation, primary PrimaryFacts, now time.Time) bac
 		return backlog{}
 	}
 
-	if primary.LastGTIDs != "" {
+	if primary.Server != "" { // even if it has written nothing yet
 		b = b.withSample(primary, src.AutoPosition, now)
 	}
 	for len(b.samples) > 0 && primary.reachedBy(obs, b.samples[0].newest) {

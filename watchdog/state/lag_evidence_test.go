@@ -63,3 +63,28 @@ func TestLagOutlastsAStopOfTheExternalSource(t *testing.T) {
 	r.primaryReports("uuid-db1:1-100,uuid-old:1-5", Condition{ID: ExternalSourceStopped})
 	r.requireLag(t, 20*time.Second, 20*time.Second)
 }
+
+func TestIsolationFromAPrimaryThatHasWrittenNothing(t *testing.T) {
+	r := newQuietReplica()
+	r.Current.Executed = "uuid-db3:1-100"
+	r.primaryReports("uuid-db3:1-100")
+	r.requireLag(t, 0, 0)
+	r.requireLag(t, time.Hour, 0)
+
+	lose(r.View, "db1")
+	r.PrimaryLinkDown = true
+	r.requireLag(t, time.Hour+5*time.Second, 5*time.Second)
+}
+
+func TestTransactionsLostInAFailoverAreNotLag(t *testing.T) {
+	r := newQuietReplica()
+	r.primaryReports("uuid-db1:1-105")
+	r.requireLag(t, 0, 0)
+
+	lose(r.View, "db1")
+	r.View.Primary = &PrimaryRecord{Node: "db3", ServerUUID: "uuid-db3"}
+	change(r.View, "db3", func(n *NodeView) { n.Writable, n.Channels, n.Executed = true, 0, "uuid-db1:1-100" })
+	change(r.View, "db2", func(n *NodeView) { n.SourceUUID = "uuid-db3" })
+	r.Current.Sources[0].UUID = "uuid-db3"
+	r.requireLag(t, time.Minute, 0)
+}
