@@ -149,6 +149,9 @@ func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 
 	down := "wait for the automatic failover, which starts after " + FormatDuration(v.Primary.Lease.FailoverAfter) + " without a response"
 	running := "stop mysqld on " + name + " to cause a failover; there is none while it responds"
+	if managed := v.Primary.SemiSync; managed != nil && !managed.Protected() {
+		down = "run `resilver switch` on a replica; automatic failover is suspended, because semi-sync did not protect the last commits"
+	}
 	if cluster.Paused {
 		down = "run `resilver switch` on a replica, because a pause holds the automatic failover"
 		running = "stop mysqld on " + name + " and " + down

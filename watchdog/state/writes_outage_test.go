@@ -39,6 +39,14 @@ func TestWaitingIsAdvisedOnlyIfAFailoverWillStart(t *testing.T) {
 			happens: func(v View, c *ClusterRecord) { hostDies(v, c); c.Paused = true },
 			hint:    "`resilver switch`",
 		},
+		"semi-sync does not protect the last commits": {
+			happens: func(v View, c *ClusterRecord) { hostDies(v, c); v.Primary.SemiSync = &ManagedSemiSync{} },
+			hint:    "automatic failover is suspended",
+		},
+		"semi-sync protects them": {
+			happens: func(v View, c *ClusterRecord) { hostDies(v, c); v.Primary.SemiSync = &ManagedSemiSync{Guaranteed: 1} },
+			hint:    wait,
+		},
 		"only the sidecar is down": {
 			happens: func(v View, _ *ClusterRecord) { lose(v, "db1") },
 			unknown: true, hint: "its resilver service",
