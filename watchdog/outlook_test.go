@@ -59,7 +59,7 @@ func TestOutlook(t *testing.T) {
 		{"a half-repaired primary", func(in *policy.Input) {
 			in.View.Self, in.State = "db1", InState(state.RepairUnfinished)
 			in.State.Role = state.RolePrimary
-		}, "…then run `resilver accept db1`"},
+		}, "…then run `resilver accept db1`; `accept` discards transactions that only other nodes have, so first run `resilver rejoin` on any node with errant transactions to archive them"},
 		{"a former primary, by an older record", func(in *policy.Input) {
 			in.View.Self, in.State = "db1", InState(state.FormerPrimary)
 			in.State.Escalation = state.Escalation{Remedy: state.RemedyWait}
