@@ -188,6 +188,7 @@ func (h *LeaseHolder) combinedState() HolderState {
 	merged.SetWritableAt = max(merged.SetWritableAt, other.SetWritableAt)
 	merged.FencedAt = max(merged.FencedAt, other.FencedAt)
 	merged.UnprotectedAt = max(merged.UnprotectedAt, other.UnprotectedAt)
+	merged.BarrierAt = max(merged.BarrierAt, other.BarrierAt)
 	merged.WritablePending = merged.WritablePending || other.WritablePending
 	return merged
 }
@@ -228,15 +229,18 @@ func (h *LeaseHolder) FencedAt() time.Time {
 }
 
 // UnprotectedAt returns when a holder last found that clients could receive an OK without any replica's
-// acknowledgement. It is zero if none has since the host booted.
+// acknowledgement. It is zero if none has since the host booted, or since [LeaseHolder.NoteBarrier].
 func (h *LeaseHolder) UnprotectedAt() time.Time {
 	h.readOther()
-	at := h.combinedState().UnprotectedAt
-	if at == 0 {
+	s := h.combinedState()
+	if s.UnprotectedAt <= s.BarrierAt {
 		return time.Time{}
 	}
-	return time.Now().Add(at - h.opts.Clock())
+	return time.Now().Add(s.UnprotectedAt - h.opts.Clock())
 }
+
+// onClock converts a recent time to a reading of Options.Clock.
+func (h *LeaseHolder) onClock(t time.Time) time.Duration { return h.opts.Clock() - time.Since(t) }
 
 // Fencing reports whether the server may be being fenced right now, by a holder or for a shutdown. Unlike Fenced, it
 // does not stay true for a server that an operator has made writable again.

@@ -46,7 +46,7 @@ func (h *LeaseHolder) probeServer(ctx context.Context, lease *LeaseConfig) probe
 	cancel()
 
 	result := probeResult{
-		observation: observation{obs, h.opts.Clock() - time.Since(obs.At)},
+		observation: observation{obs, h.onClock(obs.At)},
 		alive:       obs.Failure != state.FailureDown,
 		notWritable: obs.Reachable && !obs.Writable(),
 	}

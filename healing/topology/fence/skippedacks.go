@@ -49,7 +49,16 @@ func (r ackRecord) next(counters state.SemiSync) ackRecord {
 	return r
 }
 
-// Outstanding reports whether a commit has skipped its acknowledgement, and none was acknowledged since.
+// afterBarrier settles the commits that the counters include. A probe may have counted more meanwhile.
+func (r ackRecord) afterBarrier(counters state.SemiSync) ackRecord {
+	covered := int64(counters.Unacknowledged)
+	if r.Unacknowledged > covered || r.Unacknowledged == covered && !r.Outstanding {
+		return r
+	}
+	return ackRecord{Acknowledged: int64(counters.Acknowledged), Unacknowledged: covered}
+}
+
+// Outstanding reports whether a commit has skipped its acknowledgement, and no replica is known to have received it.
 func (s *SkippedAcks) Outstanding() (bool, error) {
 	record, err := s.load()
 	return record.Outstanding, err
@@ -73,9 +82,9 @@ func (s *SkippedAcks) load() (record ackRecord, err error) {
 }
 
 // update writes to the disk only if the record changes.
-func (s *SkippedAcks) update(counters state.SemiSync) error {
+func (s *SkippedAcks) update(change func(ackRecord) ackRecord) error {
 	record, err := s.load()
-	next := record.next(counters)
+	next := change(record)
 	if err != nil || next == record {
 		return err
 	}
@@ -130,7 +139,11 @@ func (h *LeaseHolder) noteFinalCounters(ctx context.Context, lease *LeaseConfig)
 }
 
 func (h *LeaseHolder) saveCounters(counters state.SemiSync) {
-	if err := h.opts.SkippedAcks.update(counters); err != nil {
+	h.saveAckRecord(func(r ackRecord) ackRecord { return r.next(counters) })
+}
+
+func (h *LeaseHolder) saveAckRecord(change func(ackRecord) ackRecord) {
+	if err := h.opts.SkippedAcks.update(change); err != nil {
 		h.opts.Logger.Warn("cannot record whether commits have skipped their semi-sync acknowledgement", "error", err)
 	}
 }

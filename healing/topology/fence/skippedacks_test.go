@@ -23,7 +23,8 @@ func TestSkippedAcksAreOutstandingUntilALaterCommitIsAcknowledged(t *testing.T) 
 	} {
 		// Each step may run in another process.
 		writer, reader := SkippedAcks{Store: store}, SkippedAcks{Store: store}
-		if err := writer.update(state.SemiSync{Acknowledged: step.acknowledged, Unacknowledged: step.unacknowledged}); err != nil {
+		counters := state.SemiSync{Acknowledged: step.acknowledged, Unacknowledged: step.unacknowledged}
+		if err := writer.update(func(r ackRecord) ackRecord { return r.next(counters) }); err != nil {
 			t.Fatal(err)
 		}
 

@@ -27,6 +27,7 @@ type HolderState struct {
 	SetWritableAt    time.Duration // when the server was last made writable
 	FencedAt         time.Duration // when it was last fenced
 	UnprotectedAt    time.Duration // when it was last found able to complete commits without semi-sync
+	BarrierAt        time.Duration // the semi-sync replicas have received all that it had logged until then
 }
 
 // Store is the storage that the two holders of a node share.

@@ -92,6 +92,27 @@ func TestWithoutReplicas(t *testing.T) {
 	}
 }
 
+// Otherwise a failover just after protection has returned would be reported as a loss of data.
+func TestRestoredProtectionClearsThePrimarysEvidence(t *testing.T) {
+	inLeased(t, autoMode, func(w *world) {
+		holder := w.keeperOf("db1").opts.LeaseHolder
+		w.with(func() {
+			for _, n := range w.nodes[1:] {
+				n.killServer(time.Minute)
+			}
+		})
+		time.Sleep(2 * after)
+		if holder.UnprotectedAt().IsZero() {
+			t.Error("the primary has not noticed that its commits are unprotected")
+		}
+
+		w.expectRecord(time.Minute, "db2 db3", 2, 1)
+		if at := holder.UnprotectedAt(); !at.IsZero() {
+			t.Errorf("the commits of %s still count as unprotected", at)
+		}
+	})
+}
+
 func TestUnprotectedPrimaryNeedsLose(t *testing.T) {
 	inLeased(t, autoMode, func(w *world) {
 		w.with(func() {

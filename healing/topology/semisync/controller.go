@@ -72,6 +72,8 @@ type Options struct {
 	Fenced func() bool
 	// Fence fences the server if it holds the primary lease.
 	Fence func(ctx context.Context, reason string)
+	// OnBarrier is called when a barrier has passed, with an observation of the server from before it.
+	OnBarrier func(ctx context.Context, obs state.Observation)
 
 	// Record returns the local copy of the primary record.
 	Record func() *state.PrimaryRecord
@@ -327,6 +329,8 @@ func (c *Controller) barrier(ctx context.Context, record *state.PrimaryRecord, s
 	if count(nodes, after.ready) < replicas {
 		return errBarrier
 	}
+
+	c.opts.OnBarrier(ctx, s.server)
 	return nil
 }
 

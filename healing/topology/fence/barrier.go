@@ -1,0 +1,39 @@
+package fence
+
+import (
+	"context"
+
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
+)
+
+// NoteBarrier records that the semi-sync replicas have received everything that the server had logged when obs was
+// taken. Commits that were unprotected until then no longer count against a later failover.
+//
+// The probes would find that out too, but the server may fail before the next one. If the disk hangs, the evidence
+// stays, and the worst outcome is a needless report of data loss.
+func (h *LeaseHolder) NoteBarrier(ctx context.Context, obs state.Observation) {
+	if !obs.SemiSync.On || obs.SemiSync.FellBackToAsync {
+		return
+	}
+
+	observedAt := h.onClock(obs.At)
+	if err := h.publish(func(s *HolderState) { s.BarrierAt = observedAt }); err != nil {
+		h.opts.Logger.Debug("cannot save the time of a semi-sync barrier", "error", err)
+	}
+
+	skipped := h.opts.SkippedAcks
+	if skipped == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, statedir.SyncTimeout)
+	defer cancel()
+	h.tasks.Go(func() {
+		defer cancel()
+		skipped.updating.Lock()
+		defer skipped.updating.Unlock()
+		h.saveAckRecord(func(r ackRecord) ackRecord { return r.afterBarrier(obs.SemiSync) })
+	})
+	<-ctx.Done()
+}
