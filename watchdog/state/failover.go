@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"strconv"
 	"time"
 )
@@ -58,6 +59,8 @@ type Failover struct {
 	// Cause is the old primary's condition, and [Failover.LastAliveAt] its last sign of life.
 	Cause       ID    `json:"cause" tell:"all"`
 	LastAliveAt Stamp `json:"died"`
+	// StalledAt is when commits stopped, if that was before LastAliveAt; otherwise zero.
+	StalledAt Stamp `json:"stalled,omitzero" tell:"-"`
 	// Lossless is true if the new primary has every acknowledged write. Otherwise [Failover.MissingGTIDs] holds the
 	// GTIDs known to be missing. Any others are found when the old primary returns.
 	Lossless     bool   `json:"lossless"`
@@ -84,9 +87,11 @@ func (p *PrimaryRecord) LastFailover() *Failover {
 	return p.RoleChange.Failover
 }
 
-// WriteDowntime returns the write downtime, from the old primary's last sign of life until the new one became
+// WriteDowntime returns the write downtime, from the old primary's stall or last sign of life until the new one became
 // writable.
-func (f *Failover) WriteDowntime() time.Duration { return max(0, f.WritableAt.Sub(f.LastAliveAt.Time)) }
+func (f *Failover) WriteDowntime() time.Duration {
+	return max(0, f.WritableAt.Sub(cmp.Or(f.StalledAt, f.LastAliveAt).Time))
+}
 
 // CauseMessage describes how the old primary failed.
 func (f *Failover) CauseMessage(node string) string {

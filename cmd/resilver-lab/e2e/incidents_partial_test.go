@@ -55,6 +55,13 @@ var partialIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true); r.thaw() },
 	},
 	{
+		name:     "failover-after-a-stall",
+		ownDisks: true,
+		event:    diskHangsAndNetworkFails,
+		want:     outcome{newPrimary: true, downtime: stallDowntime},
+		after:    (*incidentRun).thaw,
+	},
+	{
 		name:     "G1-snapshot-freeze",
 		semiSync: true,
 		ownDisks: true,
@@ -192,6 +199,13 @@ func primaryDiskHangs(r *incidentRun) {
 	if response.StatusCode != http.StatusServiceUnavailable {
 		r.t.Errorf("/primary answers %s", response.Status)
 	}
+}
+
+// diskHangsAndNetworkFails cuts db1 off before it would step down. The recorded downtime must include the stall.
+func diskHangsAndNetworkFails(r *incidentRun) {
+	primaryDiskHangs(r)
+	r.pause(5 * time.Second)
+	must(r.t, r.CutOff(r.ctx, r.db1))
 }
 
 func (r *incidentRun) thaw() {

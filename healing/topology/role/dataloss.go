@@ -184,12 +184,21 @@ func (p *failoverPlan) summary() *state.Failover {
 	failover.ManagedSemiSync = p.record.SemiSync != nil
 	failover.Missing.Transactions = p.missingCount
 
+	lastReport := p.view.Nodes[p.record.Node]
+	impairment := lastReport.ReportedState().Impairment()
+	if _, stoppedAt := dateImpairment(impairment, p.lastCommitAt); impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
+		failover.StalledAt = stoppedAt
+	}
+
 	recorded := p.record.LastFailover()
 	switch {
 	case recorded != nil && p.record.Stage() == state.StageLeaseExpiring:
 		// Keep the original cause: fencing may have killed the server since.
 		failover.Cause = recorded.Cause
 		failover.LastAliveAt = recorded.LastAliveAt
+		failover.StalledAt = recorded.StalledAt
+	case p.oldPrimary != nil && impairment.ReplacesPrimary(): // it failed before it could step down
+		failover.Cause = impairment.ID
 	case p.probeShowed(model.ReplyReadOnly):
 		failover.Cause = state.Fenced
 	case p.oldPrimary != nil && p.oldPrimary.Observation.Failure == state.FailureHung:

@@ -394,6 +394,7 @@ func (r *Reconciler) planFailover(
 		view:               r.opts.View(),
 		maxLag:             r.opts.MaxLag(),
 		attempt:            attempt,
+		lastCommitAt:       r.history.changedAt(record.ServerUUID),
 		autoEnabled:        after > 0,
 		autoDisabledReason: disabledReason,
 		replicas:           map[string]*model.FailoverStatus{},

@@ -22,6 +22,7 @@ type failoverPlan struct {
 	autoEnabled        bool // this node may start an automatic failover
 	autoDisabledReason state.Condition
 	attempt            *failoverAttempt
+	lastCommitAt       time.Time // when this node last saw the primary's GTIDs change; zero if unknown
 
 	dataNodes  []string                         // of the lease or of the Raft cluster, sorted
 	replicas   map[string]*model.FailoverStatus // the answers of the replicas' sidecars that responded

@@ -53,7 +53,8 @@ func (r *Reconciler) prepareStepDown(
 
 	s := &stepDown{Reconciler: r, from: record, request: req, lease: record.Lease}
 	s.facts = state.StepDown{At: state.StampOf(time.Now()), Forced: req.Force}
-	s.dateFailure(cause, r.history.changedAt(record.ServerUUID))
+	s.failure.Cause = cause.ID
+	s.impairedAt, s.failure.LastAliveAt = dateImpairment(cause, r.history.changedAt(record.ServerUUID))
 
 	obs := r.opts.Server.Observe(ctx)
 	if obs.Reachable && obs.ServerUUID != record.ServerUUID {
@@ -138,19 +139,18 @@ func (r *Reconciler) unreachableReplicas(ctx context.Context) map[string]string 
 // detectionDelay is the longest that package liveness takes to see the first sign of an impairment.
 const detectionDelay = 15 * time.Second
 
-// dateFailure determines when writes stopped. The write downtime starts at the last commit, unless that is so old
-// that the server must have been idle.
-func (s *stepDown) dateFailure(cause state.Condition, lastCommit time.Time) {
-	s.impairedAt = cmp.Or(cause.Since.Time, time.Now())
-	if lastCommit.After(s.impairedAt) {
-		s.impairedAt = lastCommit
+// dateImpairment returns when an impairment was first seen, or the last commit if that is later, and when writes stopped.
+// The write downtime starts at the last commit, unless that is so old that the server must have been idle.
+func dateImpairment(cause state.Condition, lastCommit time.Time) (impairedAt time.Time, stoppedAt state.Stamp) {
+	impairedAt = cmp.Or(cause.Since.Time, time.Now())
+	if lastCommit.After(impairedAt) {
+		impairedAt = lastCommit
 	}
 
-	stoppedAt := s.impairedAt
-	if stoppedAt.Sub(lastCommit) < detectionDelay {
-		stoppedAt = lastCommit
+	if impairedAt.Sub(lastCommit) < detectionDelay {
+		return impairedAt, state.StampOf(lastCommit)
 	}
-	s.failure = state.Failover{Cause: cause.ID, LastAliveAt: state.StampOf(stoppedAt)}
+	return impairedAt, state.StampOf(impairedAt)
 }
 
 // readServer returns the server's state, or nil if it does not answer. Until the server is fenced, Final is a forecast.

@@ -148,6 +148,26 @@ func TestImpairedPrimaryStepsDown(t *testing.T) {
 	}
 }
 
+// The replicas also get there first if a step-down takes longer than the lease.
+func TestFailoverOfAnImpairedPrimaryCountsTheWholeOutage(t *testing.T) {
+	const hungFor = stallAfter - 10*time.Second
+	inLeased(t, setting{semiSync: true}, func(w *world) {
+		db1 := w.nodes[0]
+		w.with(func() { db1.hangDisk(time.Hour) })
+		time.Sleep(hungFor)
+		w.with(func() { db1.killServer(time.Hour) })
+
+		_, took := w.opened(db1, time.Minute)
+		time.Sleep(time.Second)
+		w.with(func() {
+			f := w.record.LastFailover()
+			if f == nil || f.Cause != state.DiskHung || (f.WriteDowntime()-hungFor-took).Abs() > 3*time.Second {
+				w.fail("clients waited for %s, but the record is %+v", hungFor+took, f)
+			}
+		})
+	})
+}
+
 // TestImpairedPrimaryKeepsItsRole checks that it is not even fenced, and that it reports why.
 func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 	const lasts = 3 * stallAfter
