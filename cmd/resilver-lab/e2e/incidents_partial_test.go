@@ -62,6 +62,12 @@ var partialIncidents = []incident{
 		after:    (*incidentRun).thaw,
 	},
 	{
+		name:     "failover-after-a-disk-failure",
+		ownDisks: true,
+		event:    idlePrimaryLosesItsDisk,
+		want:     outcome{newPrimary: true, downtime: failoverDowntime + 5*time.Second},
+	},
+	{
 		name:     "G1-snapshot-freeze",
 		semiSync: true,
 		ownDisks: true,
@@ -206,6 +212,16 @@ func diskHangsAndNetworkFails(r *incidentRun) {
 	primaryDiskHangs(r)
 	r.pause(5 * time.Second)
 	must(r.t, r.CutOff(r.ctx, r.db1))
+}
+
+// idlePrimaryLosesItsDisk lets the sidecar see I/O errors while mysqld still responds.
+func idlePrimaryLosesItsDisk(r *incidentRun) {
+	r.clients.Suspend(func() {
+		r.pause(2 * time.Second) // InnoDB aborts at its first failed write
+		must(r.t, r.db1.FailDisk())
+		r.pause(3 * time.Second)
+		must(r.t, r.db1.PowerCut(r.ctx))
+	})
 }
 
 func (r *incidentRun) thaw() {

@@ -190,28 +190,34 @@ func (n *Node) mountDisk(ctx context.Context) error {
 	return err
 }
 
-// PowerCut takes the power from a node with a disk of its own: what was not
-// synced is lost, and every process of it dies. The disk is there again when
-// it returns, as after a reboot; nothing has been started.
-func (n *Node) PowerCut(ctx context.Context) error {
+// FailDisk shuts the file system of a node's own disk down, as xfstests do. What was not synced is lost, and every
+// access fails with EIO until [Node.PowerCut].
+func (n *Node) FailDisk() error {
 	if err := n.ThawDisk(); err != nil {
 		return err
 	}
-	// As xfstests do it: ext4 drops what it has not
-	// committed and writes nothing any more.
+
 	const ext4Shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
 	dir, err := os.Open(n.dir)
-	if err != nil {
-		return fmt.Errorf("%s: cut the power: %w", n.Name, err)
+	if err == nil {
+		err = errors.Join(unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, noLogFlush), dir.Close())
 	}
-	err = unix.IoctlSetPointerInt(int(dir.Fd()), ext4Shutdown, noLogFlush)
-	if err := errors.Join(err, dir.Close()); err != nil {
-		return fmt.Errorf("%s: cut the power: %w", n.Name, err)
+	if err != nil {
+		return fmt.Errorf("%s: shut the file system down: %w", n.Name, err)
+	}
+	return nil
+}
+
+// PowerCut simulates a power loss on a node with its own disk: what was not synced is lost, and all its processes die.
+// The disk is then mounted again, as after a reboot, but nothing is started.
+func (n *Node) PowerCut(ctx context.Context) error {
+	if err := n.FailDisk(); err != nil {
+		return err
 	}
 	if err := n.cluster.killStrays(ctx, n); err != nil {
 		return err
 	}
-	err = WaitFor(ctx, time.Minute, n.Name+"'s disk to be free", func(context.Context) (bool, string) {
+	err := WaitFor(ctx, time.Minute, n.Name+"'s disk to be free", func(context.Context) (bool, string) {
 		err := unix.Unmount(n.dir, 0)
 		return err == nil, fmt.Sprint(err)
 	})

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"syscall"
 	"time"
 
 	"resilver/healing/topology/fence"
@@ -66,8 +67,8 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 		if blocker, err = r.armLease(ctx, record, want, obs); err != nil && record.Lease == nil {
 			return err
 		}
-		if blocker.ID != "" && !r.opts.Server.Observe(ctx).Reachable {
-			// The check failed because mysqld has just died. Keep the lease, so that it is failed over.
+		if blocker.ID != "" && r.serverHasFailed(ctx) {
+			// That may be why the check failed. Keep the lease, so that the server is failed over.
 			return nil
 		}
 		if blocker.ID != "" {
@@ -90,6 +91,16 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 		_ = r.opts.Consensus.YieldLeadership(ctx) // continues in the background, or is retried
 	}
 	return nil
+}
+
+// serverHasFailed reports whether mysqld has just died, or will at its next commit because the disk of its binary log
+// returns I/O errors. It cannot restart on that disk either.
+func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
+	if !r.opts.Server.Observe(ctx).Reachable {
+		return true
+	}
+	_, err := r.opts.ServiceManager.BinlogEnd()
+	return errors.Is(err, syscall.EIO)
 }
 
 // recordLease writes the lease to the record. A nil lease releases the current one and disarms the holders.
