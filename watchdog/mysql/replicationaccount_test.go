@@ -15,7 +15,9 @@ func TestReplicationAccountIsLoggedDespiteBinlogDoDB(t *testing.T) {
 	}
 	started(t, n)
 
-	create := func() error { return n.own.CreateReplicationAccounts(t.Context(), "first", pw("secret"), []string{"%"}) }
+	create := func() error {
+		return n.own.CreateReplicationAccounts(t.Context(), "first", pw("secret"), []string{"%"})
+	}
 	write := func() error { return n.own.WriteReplicationAccount(t.Context(), "second", pw("secret")) }
 
 	if err := create(); err == nil || !strings.Contains(err.Error(), "CREATE DATABASE `absent`") {
