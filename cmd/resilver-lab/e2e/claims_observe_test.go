@@ -73,6 +73,8 @@ type claimChecker struct {
 	want    outcome
 	clients atomic.Pointer[lab.Clients]
 	checked atomic.Int64 // statuses that were compared
+	// idleUntil is when a case resumed its clients. The time in which they sent nothing is not downtime.
+	idleUntil time.Time
 
 	mu         sync.Mutex
 	servers    map[string]serverFacts
@@ -246,6 +248,10 @@ func (c *claimChecker) outageAround(promoted time.Time, from, to string) (began,
 		if commit.Node == to {
 			writable = append(writable, commit.Acknowledged)
 		}
+	}
+
+	if began.Before(c.idleUntil) && c.idleUntil.Before(promoted) {
+		began = c.idleUntil
 	}
 
 	for _, at := range writable {

@@ -66,6 +66,7 @@ var partialIncidents = []incident{
 		ownDisks: true,
 		event:    idlePrimaryLosesItsDisk,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime + 5*time.Second},
+		after:    func(r *incidentRun) { must(r.t, r.db1.PowerCut(r.ctx)) }, // mounts the disk again
 	},
 	{
 		name:     "G1-snapshot-freeze",
@@ -214,14 +215,15 @@ func diskHangsAndNetworkFails(r *incidentRun) {
 	must(r.t, r.CutOff(r.ctx, r.db1))
 }
 
-// idlePrimaryLosesItsDisk lets the sidecar see I/O errors while mysqld still responds.
+// idlePrimaryLosesItsDisk lets the sidecar see I/O errors while mysqld still responds. The clients then
+// resume, and their commits must make mysqld exit.
 func idlePrimaryLosesItsDisk(r *incidentRun) {
 	r.clients.Suspend(func() {
 		r.pause(2 * time.Second) // InnoDB aborts at its first failed write
 		must(r.t, r.db1.FailDisk())
 		r.pause(3 * time.Second)
-		must(r.t, r.db1.PowerCut(r.ctx))
 	})
+	r.claims.idleUntil = time.Now()
 }
 
 func (r *incidentRun) thaw() {
