@@ -186,7 +186,8 @@ func (p *failoverPlan) summary() *state.Failover {
 
 	lastReport := p.view.Nodes[p.record.Node]
 	impairment := lastReport.ReportedState().Impairment()
-	if _, stoppedAt := dateImpairment(impairment, p.lastCommitAt); impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
+	_, stoppedAt := dateImpairment(impairment, p.lastCommitAt)
+	if impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
 		failover.StalledAt = stoppedAt
 	}
 
