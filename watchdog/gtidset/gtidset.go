@@ -1,10 +1,11 @@
-// Package gtidset owns the syntax of GTIDs and GTID sets, for both engines:
+// Package gtidset owns the syntax and the arithmetic of GTID sets, for both engines:
 //
 //	MySQL    uuid:1-5:9:tag:1-2,uuid:7    intervals per server, optionally per tag
 //	MariaDB  0-1-100,1-2-7                domain-server_id-sequence, the last of each source
 //
-// It only parses. Package mysql compares sets, and on MySQL leaves that to a server. This package
-// imports nothing from this module.
+// [Parse] returns a [Set], whose operations need no server and cannot fail. The empty text is the empty
+// set, so a caller must not pass it for a set that is unknown, such as that of an unreachable server.
+// This package imports nothing from this module.
 package gtidset
 
 import (
@@ -97,9 +98,9 @@ func Elements(set string) iter.Seq[string] {
 	}
 }
 
-// Parse returns the intervals of a set of either engine, in the order of the text. It does not check the
+// ParseIntervals returns the intervals of a set of either engine, in the order of the text. It does not check the
 // form of the sources; ValidMySQL and ParseMariaDB do.
-func Parse(set string) ([]Interval, error) {
+func ParseIntervals(set string) ([]Interval, error) {
 	var all []Interval
 	for element := range Elements(set) {
 		intervals, ok := parseElement(element)
@@ -111,7 +112,7 @@ func Parse(set string) ([]Interval, error) {
 	return all, nil
 }
 
-// Intervals is Parse for callers that cannot fail. It skips unreadable elements, and takes an unreadable
+// Intervals is ParseIntervals for callers that cannot fail. It skips unreadable elements, and takes an unreadable
 // MySQL field for a tag. An interval with an unreadable end has Last 0, which no MySQL set contains.
 func Intervals(set string) iter.Seq[Interval] {
 	return func(yield func(Interval) bool) {
@@ -181,12 +182,17 @@ var (
 // safe inside an SQL string.
 func ValidMySQL(text string) bool {
 	for element := range strings.SplitSeq(text, ",") {
-		intervals, ok := parseElement(element)
-		if !ok || intervals[0].MariaDB || !uuidPattern.MatchString(intervals[0].Source.UUID()) {
+		if _, ok := parseMySQLElement(element); !ok {
 			return false
 		}
 	}
 	return true
+}
+
+// parseMySQLElement is parseElement for an element that must begin with a valid UUID.
+func parseMySQLElement(element string) ([]Interval, bool) {
+	intervals, ok := parseElement(element)
+	return intervals, ok && !intervals[0].MariaDB && uuidPattern.MatchString(intervals[0].Source.UUID())
 }
 
 // IsSingleMySQL reports whether text is exactly one MySQL GTID.
@@ -194,7 +200,7 @@ func IsSingleMySQL(text string) bool {
 	if !ValidMySQL(text) {
 		return false
 	}
-	intervals, _ := Parse(text)
+	intervals, _ := ParseIntervals(text)
 	return intervals[0].GTID(intervals[0].First) == text
 }
 

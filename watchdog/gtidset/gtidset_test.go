@@ -26,8 +26,8 @@ func TestParse(t *testing.T) {
 			{Source: "1-2", Last: math.MaxUint64, MariaDB: true},
 		},
 	} {
-		if got, err := Parse(set); err != nil || !slices.Equal(got, want) {
-			t.Errorf("Parse(%q) = %v, %v; want %v", set, got, err, want)
+		if got, err := ParseIntervals(set); err != nil || !slices.Equal(got, want) {
+			t.Errorf("ParseIntervals(%q) = %v, %v; want %v", set, got, err, want)
 		}
 		if got := slices.Collect(Intervals(set)); !slices.Equal(got, want) {
 			t.Errorf("Intervals(%q) = %v; want %v", set, got, want)
@@ -41,7 +41,7 @@ func TestMalformedSetsAreRefused(t *testing.T) {
 		uuid, uuid + ":", uuid + ":1-", uuid + ":tag", uuid + ":1:tag", uuid + ":a:b:1", uuid + ":1-2-3",
 		uuid + ":1x:2", uuid + ":9223372036854775808", uuid + ":1'; DROP", "0-1-", "7", "0-1-x",
 	} {
-		_, err := Parse(set)
+		_, err := ParseIntervals(set)
 		_, validMariaDB := ParseMariaDB(set)
 		if err == nil || ValidMySQL(set) || validMariaDB {
 			t.Errorf("%q is accepted", set)

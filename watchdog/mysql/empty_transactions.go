@@ -84,7 +84,7 @@ func (ss *session) commitEmpty(ctx context.Context, gtid string) error {
 
 // eachGTID visits every GTID of a MySQL set until visit fails.
 func eachGTID(set string, visit func(gtid string) error) error {
-	intervals, err := gtidset.Parse(set)
+	intervals, err := gtidset.ParseIntervals(set)
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func SetMatcher(flavor, set, but string) (func(gtid string) bool, error) {
 		return withinMariaDB(set, but)
 	}
 
-	intervals, err := gtidset.Parse(strings.ToLower(set))
+	intervals, err := gtidset.ParseIntervals(strings.ToLower(set))
 	if err != nil {
 		return nil, err
 	}
