@@ -77,6 +77,7 @@ linters:
           allow:
             - resilver/config
             - resilver/gossip
+            - resilver/watchdog/gtidset
             - resilver/watchdog/model
             - resilver/watchdog/state
             - resilver/watchdog/sys

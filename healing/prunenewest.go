@@ -8,6 +8,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/gtidset"
 )
 
 const (
@@ -83,7 +84,7 @@ func (h *Healer) pruneNewest(ctx context.Context) error {
 
 	newest := quarantined[0]
 	if newest.ServerState != nil {
-		missing, err := h.opts.Server.GTIDSubtract(ctx, newest.ServerState.Executed, obs.Executed)
+		missing, err := gtidset.Subtract(newest.ServerState.Executed, obs.Executed)
 		if err != nil {
 			return err
 		}

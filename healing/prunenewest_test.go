@@ -30,14 +30,11 @@ type live struct {
 }
 
 func (l *live) Observe(context.Context) state.Observation {
-	return state.Observation{Reachable: !l.down.Load(), Datadir: l.dir, Executed: "a:1-9"}
-}
-
-func (l *live) GTIDSubtract(context.Context, string, string) (string, error) {
+	executed := "0-1-9"
 	if l.odd.Load() {
-		return "b:1", nil
+		executed = "0-1-6" // less than the old datadir has
 	}
-	return "", nil
+	return state.Observation{Reachable: !l.down.Load(), Datadir: l.dir, Executed: executed}
 }
 
 // aftermath is a node that was healed just now, with the old data beside it.
@@ -60,7 +57,7 @@ func healed(t *testing.T, only string) *aftermath {
 	half.Must(t, journal.Remove(half.StateDir))
 	a := &aftermath{t: t, server: &live{dir: place.Live.Path}, place: place}
 	a.well.Store(true)
-	a.old, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.Journal.Live.At(half.Journal.Staged.Path), ServerState: &datadir.ServerState{Executed: "a:1-7", UniqueDataChecked: true, UniqueData: only}})
+	a.old, err = place.Quarantine(datadir.QuarantineRequest{ID: "r1", Old: half.Journal.Live.At(half.Journal.Staged.Path), ServerState: &datadir.ServerState{Executed: "0-1-7", UniqueDataChecked: true, UniqueData: only}})
 	half.Must(t, err)
 	a.start(half.StateDir)
 	return a

@@ -116,14 +116,12 @@ func (c *cluster) port(node string) *Port {
 func refuse() Handlers {
 	no := errors.New("not here")
 	return Handlers{
-		State:        func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
-		Objects:      func(context.Context) ([]string, error) { return nil, no },
-		Structure:    func(context.Context) (model.SchemaSnapshot, error) { return model.SchemaSnapshot{}, no },
-		GTIDSubtract: func(context.Context, string, string) (string, error) { return "", no },
-		ErrantGTIDs:  func(context.Context, string, uint32, state.Observation) (string, error) { return "", no },
-		Lease:        func(context.Context, string, []byte) ([]byte, error) { return nil, no },
-		PeerCheck:    func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, no },
-		Tunnel:       func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
+		State:     func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
+		Objects:   func(context.Context) ([]string, error) { return nil, no },
+		Structure: func(context.Context) (model.SchemaSnapshot, error) { return model.SchemaSnapshot{}, no },
+		Lease:     func(context.Context, string, []byte) ([]byte, error) { return nil, no },
+		PeerCheck: func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, no },
+		Tunnel:    func(context.Context, TunnelRequest) (Serve, error) { return nil, no },
 	}
 }
 
@@ -169,10 +167,6 @@ func TestAPI(t *testing.T) {
 		return model.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
 	}
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
-	h.GTIDSubtract = func(_ context.Context, a, b string) (string, error) { return a + "-" + b, nil }
-	h.ErrantGTIDs = func(_ context.Context, set string, id uint32, primary state.Observation) (string, error) {
-		return fmt.Sprint(set, id, primary.Executed, primary.Replicated, primary.ServerID), nil
-	}
 	h.Lease = func(_ context.Context, caller string, body []byte) ([]byte, error) {
 		return append([]byte(caller+":"), body...), nil
 	}
@@ -185,7 +179,6 @@ func TestAPI(t *testing.T) {
 	if err != nil || s.Report.Reason != "asked by db1" {
 		t.Errorf("state %+v, %v", s.Report, err)
 	}
-	long := strings.Repeat("x", 1<<20)
 	if got, err := a.Client().Objects(ctx, "db2"); err != nil || len(got) != 1 || got[0] != "account root@%" {
 		t.Errorf("objects %v, %v", got, err)
 	}
@@ -197,13 +190,6 @@ func TestAPI(t *testing.T) {
 	if _, err := a.Client().do(ctx, a.Client().byNode, http.MethodGet, "db2", "/v1/of-a-later-release", nil); !errors.As(err, &no) || no.Status != http.StatusNotFound {
 		t.Errorf("an unknown question: %v", err)
 	}
-	if got, err := a.Client().GTIDSubtract(ctx, "db2", long, "b"); err != nil || got != long+"-b" {
-		t.Errorf("subtract: %d bytes, %v", len(got), err)
-	}
-	primary := state.Observation{Executed: "e", Replicated: "r", ServerID: 5}
-	if got, err := a.Client().ErrantGTIDs(ctx, "db2", "s", 7, primary); err != nil || got != "s7er5" {
-		t.Errorf("beyond: %q, %v", got, err)
-	}
 	if got, err := a.Client().Call(ctx, b.Address(), []byte("\x00raw")); err != nil || string(got) != "db1:\x00raw" {
 		t.Errorf("call: %q, %v", got, err)
 	}
@@ -213,8 +199,43 @@ func TestAPI(t *testing.T) {
 	if _, err := a.Client().State(ctx, "db8"); err == nil || !strings.Contains(err.Error(), "db8 has been unreachable by gossip since 2026-01-02T03:04:05.000Z") {
 		t.Errorf("a dead node: %v", err)
 	}
-	if _, err := a.Client().GTIDSubtract(ctx, "db2", strings.Repeat("x", maxRequest+1), ""); err == nil {
+	if _, err := a.Client().Call(ctx, b.Address(), make([]byte, maxRequest+1)); err == nil {
 		t.Error("a request beyond the limit was taken")
+	}
+}
+
+// The requests and responses have the form of release d50a8769, which needs them to rebuild a dead server.
+func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
+	const (
+		uuid     = "11111111-1111-1111-1111-111111111111"
+		subtract = "/v1/gtid-subtract"
+		beyond   = "/v1/gtid-beyond"
+		refused  = ""
+	)
+	c := newCluster(t, "orders")
+	client := c.port("db1").Client()
+	handle(t, c.port("db2"), refuse())
+
+	for name, tc := range map[string]struct{ path, request, response string }{
+		"difference":  {subtract, `{"a":"UUID:1-9:t:1","b":"UUID:3-4"}`, `{"result":"UUID:1-2:5-9:t:1"}`},
+		"union":       {subtract, `{"a":"UUID:1-3,UUID:4"}`, `{"result":"UUID:1-4"}`},
+		"empty":       {subtract, `{}`, `{"result":""}`},
+		"long":        {subtract, `{"a":"` + strings.Repeat("UUID:1,", 30000) + `UUID:2"}`, `{"result":"UUID:1-2"}`},
+		"truncated":   {subtract, `{"a":"UUID","b":"UUID:1"}`, refused},
+		"two engines": {beyond, `{"set":"0-1-5","executed":"UUID:1"}`, refused},
+		"errant": {
+			beyond,
+			`{"set":"0-1-50,0-3-8,7-4-1","server_id":3,"executed":"0-2-80,0-4-100","replicated":"0-2-80","primary_id":4}`,
+			`{"result":"0-3-8"}`,
+		},
+	} {
+		request := strings.ReplaceAll(tc.request, "UUID", uuid)
+		body, err := client.do(within(t), client.byNode, http.MethodPost, "db2", tc.path, []byte(request))
+
+		got := strings.ReplaceAll(strings.TrimSpace(string(body)), uuid, "UUID")
+		if got != tc.response || (err != nil) != (tc.response == refused) {
+			t.Errorf("%s: %s, %v", name, got, err)
+		}
 	}
 }
 

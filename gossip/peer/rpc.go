@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -48,12 +49,13 @@ var routes = map[string]rpcHandler{
 		}
 		return h.Lease(ctx, caller(r), body)
 	},
-	"POST /v1/gtid-subtract": reading(func(ctx context.Context, h *Handlers, caller string, q gtidSubtractRequest) (any, error) {
-		result, err := h.GTIDSubtract(ctx, q.A, q.B)
+	// Only older releases ask for GTID arithmetic, as when they rebuild a dead server.
+	"POST /v1/gtid-subtract": reading(func(_ context.Context, _ *Handlers, _ string, q gtidSubtractRequest) (any, error) {
+		result, err := gtidset.Subtract(q.A, q.B)
 		return gtidResponse{&result}, err
 	}),
-	"POST /v1/gtid-beyond": reading(func(ctx context.Context, h *Handlers, caller string, q errantGTIDsRequest) (any, error) {
-		result, err := h.ErrantGTIDs(ctx, q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
+	"POST /v1/gtid-beyond": reading(func(_ context.Context, _ *Handlers, _ string, q errantGTIDsRequest) (any, error) {
+		result, err := state.ErrantGTIDs(q.Set, q.ServerID, state.Observation{Executed: q.Executed, Replicated: q.Replicated, ServerID: q.PrimaryID})
 		return gtidResponse{&result}, err
 	}),
 	"POST /v1/checksums": reading(func(ctx context.Context, h *Handlers, caller string, q model.ChecksumRequest) (any, error) {
@@ -227,24 +229,4 @@ type errantGTIDsRequest struct {
 // gtidResponse is the GTID set that answers these.
 type gtidResponse struct {
 	Result *string `json:"result"`
-}
-
-// compute asks for a GTID set. An answer without one is never taken for no difference.
-func (c *Client) compute(ctx context.Context, node, path, what string, given any) (string, error) {
-	out, err := rpc[gtidResponse]{path, what, func(a gtidResponse) bool { return a.Result != nil }}.ask(ctx, c, node, given)
-	if err != nil {
-		return "", err
-	}
-	return *out.Result, nil
-}
-
-// GTIDSubtract asks the named node's server for a minus b (model.Peers).
-func (c *Client) GTIDSubtract(ctx context.Context, node, a, b string) (string, error) {
-	return c.compute(ctx, node, "/v1/gtid-subtract", "to subtract GTID sets", gtidSubtractRequest{a, b})
-}
-
-// ErrantGTIDs asks the named node's server for the errant rule (model.Peers).
-func (c *Client) ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error) {
-	return c.compute(ctx, node, "/v1/gtid-beyond", "to compare with the primary's GTID set",
-		errantGTIDsRequest{Set: set, ServerID: id, Executed: primary.Logged(), Replicated: primary.Replicated, PrimaryID: primary.ServerID})
 }

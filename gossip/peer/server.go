@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 // Limits of the peer API.
@@ -29,17 +28,13 @@ const (
 // model.ErrTokenAhead, ErrTokenStale or ErrNoQuorum keep their meaning on
 // the way to the caller.
 type Handlers struct {
-	State        func(ctx context.Context, caller string) (model.PeerState, error)
-	Objects      func(ctx context.Context) ([]string, error)
-	Structure    func(ctx context.Context) (model.SchemaSnapshot, error)
-	GTIDSubtract func(ctx context.Context, a, b string) (string, error)
+	State     func(ctx context.Context, caller string) (model.PeerState, error)
+	Objects   func(ctx context.Context) ([]string, error)
+	Structure func(ctx context.Context) (model.SchemaSnapshot, error)
 	// ReplicationState is State without Contents.
 	ReplicationState func(ctx context.Context, caller string) (model.PeerState, error)
-	// ErrantGTIDs is the errant rule, see model.Peers; of primary only the
-	// sets and the server_id are given.
-	ErrantGTIDs func(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	Lease       func(ctx context.Context, caller string, body []byte) ([]byte, error)
-	PeerCheck   func(ctx context.Context, caller string) (model.PeerCheck, error)
+	Lease            func(ctx context.Context, caller string, body []byte) ([]byte, error)
+	PeerCheck        func(ctx context.Context, caller string) (model.PeerCheck, error)
 	// Login tries the replication account at the caller's server; nil: there is no call for that.
 	Login func(ctx context.Context, caller string) (*model.LoginResult, error)
 	// Checksums reads this node's tables for a peer's scan or row repair.

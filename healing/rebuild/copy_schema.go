@@ -79,7 +79,6 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 	}
 
 	comparison := schemadiff.Comparison{
-		Sets:    r.gtidArithmetic(),
 		Timeout: policy.GuardRetryTimeout + r.opts.Policy().Donor.MaxLag,
 		Primary: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, primary) },
 		Replica: func(ctx context.Context) (model.SchemaSnapshot, error) { return r.fetchSchema(ctx, donor) },

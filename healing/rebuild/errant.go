@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
@@ -26,7 +27,7 @@ func (r *Rebuild) discardsErrant() bool {
 }
 
 // withoutDiscarded returns the part of lost that was written on this node after the operator's decision.
-func (r *Rebuild) withoutDiscarded(ctx context.Context, sets gtids.Arithmetic, lost string) (string, error) {
+func (r *Rebuild) withoutDiscarded(lost string) (string, error) {
 	discarded := r.journal.OwnGTIDs
 	if listed := r.opts.Leases.State().Accepted.DivergenceOf(r.opts.Node); listed.Compared() {
 		discarded = &listed.OwnGTIDs
@@ -34,7 +35,7 @@ func (r *Rebuild) withoutDiscarded(ctx context.Context, sets gtids.Arithmetic, l
 	if discarded == nil { // an older release has started this rebuild
 		return "", nil
 	}
-	return sets.GTIDSubtract(ctx, state.WrittenOn(lost, r.journal.UUID), *discarded)
+	return gtidset.Subtract(state.WrittenOn(lost, r.journal.UUID), *discarded)
 }
 
 // archivesErrant reports whether the policy or an operator allows archiving errant transactions.
@@ -48,22 +49,13 @@ func (r *Rebuild) replacesWithCopy() bool {
 	return !r.journal.Record.IsRollback() && !r.journal.Wiping() && !r.journal.Provision && r.journal.Flashback == nil
 }
 
-// gtidArithmetic returns the server that computes GTID sets: the local one, or the primary if that is dead.
-func (r *Rebuild) gtidArithmetic() gtids.Arithmetic {
-	if r.facts.Down != nil {
-		return gtids.ViaPeer(r.opts.Peers, r.localRole().Primary)
-	}
-	return r.opts.Server
-}
-
-func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerState, sets gtids.Arithmetic) archive.Finder {
+func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerState) archive.Finder {
 	return archive.Finder{
 		Datadir:            r.journal.Live.Path,
 		Paths:              r.journal.Paths,
 		Self:               self,
 		Primary:            primary.Observation,
 		PrimaryAtDetection: r.opts.PrimaryAtDetection(primary.Observation),
-		Sets:               sets,
 		Objects:            r.opts.Server.Objects,
 		PrimaryContents:    primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {
@@ -76,7 +68,7 @@ func (r *Rebuild) newErrantFinder(self state.Observation, primary model.PeerStat
 func (r *Rebuild) findErrant(
 	ctx context.Context, finder archive.Finder, set string,
 ) (*archive.ErrantTransactions, error) {
-	handled, err := finder.Sets.GTIDUnion(ctx, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs)
+	handled, err := gtidset.Union(r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs)
 	if err != nil {
 		return nil, err
 	}
@@ -91,10 +83,10 @@ func (r *Rebuild) archiveErrant(ctx context.Context) error {
 	}
 
 	if r.facts.Errant.Problem == "" {
-		return r.skipKnownDataless(ctx, r.facts, r.gtidArithmetic())
+		return r.skipKnownDataless(r.facts)
 	}
 
-	finder := r.newErrantFinder(r.facts.Self, *r.facts.Primary, r.gtidArithmetic())
+	finder := r.newErrantFinder(r.facts.Self, *r.facts.Primary)
 	if r.discardsErrant() {
 		r.log.Warn("discarding errant transactions on operator request; they remain in the old datadir",
 			"gtids", r.facts.Errant.Problem)
@@ -184,7 +176,7 @@ func (r *Rebuild) archiveTransactions(ctx context.Context, finder archive.Finder
 	if err := r.updateJournal(func(j *journal.Journal) { j.ArchivedBinlog = newest }); err != nil {
 		return err
 	}
-	manifest, err = found.Save(ctx, dir, manifest)
+	manifest, err = found.Save(dir, manifest)
 	if err != nil {
 		return err
 	}
@@ -245,12 +237,12 @@ func (r *Rebuild) dropArchive() error {
 }
 
 // skipKnownDataless records the errant transactions in facts as dataless, if the guards found them to be.
-func (r *Rebuild) skipKnownDataless(ctx context.Context, facts policy.Facts, sets gtids.Arithmetic) error {
+func (r *Rebuild) skipKnownDataless(facts policy.Facts) error {
 	errant := facts.ErrantTransactions
 	if !errant.Discardable() || errant.GTIDs == r.journal.Dataless.GTIDs {
 		return nil
 	}
-	return r.recordDataless(ctx, r.newErrantFinder(facts.Self, *facts.Primary, sets), errant.GTIDs, errant.Changes)
+	return r.recordDataless(r.newErrantFinder(facts.Self, *facts.Primary), errant.GTIDs, errant.Changes)
 }
 
 // skipIfDataless inspects errant transactions that appeared after preflight. If they are dataless, it records that
@@ -267,17 +259,17 @@ func (r *Rebuild) skipIfDataless(ctx context.Context, finder archive.Finder, set
 			"gtids", set, "what", model.AbbreviateList(effects.Descriptions), "error", err)
 		return false, nil
 	}
-	return true, r.recordDataless(ctx, finder, set, effects.Descriptions)
+	return true, r.recordDataless(finder, set, effects.Descriptions)
 }
 
 // recordDataless journals that the rebuilt server may lack the transactions of set, and prevents the reuse of
 // their GTIDs.
-func (r *Rebuild) recordDataless(ctx context.Context, finder archive.Finder, set string, descriptions []string) error {
+func (r *Rebuild) recordDataless(finder archive.Finder, set string, descriptions []string) error {
 	if err := r.preventGTIDReuse(set, finder); err != nil {
 		return err
 	}
 
-	all, err := finder.Sets.GTIDUnion(ctx, r.journal.Dataless.GTIDs, set)
+	all, err := gtidset.Union(r.journal.Dataless.GTIDs, set)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
@@ -45,7 +46,7 @@ func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 		return err
 	}
 
-	finder := r.newErrantFinder(r.facts.Self, *r.facts.Primary, r.opts.Server)
+	finder := r.newErrantFinder(r.facts.Self, *r.facts.Primary)
 	errant := r.facts.ErrantTransactions.GTIDs
 	undo, err := r.readUndo(ctx, finder, errant)
 	if err != nil {
@@ -53,7 +54,7 @@ func (r *Rebuild) archiveBeforeFlashback(ctx context.Context) error {
 	}
 
 	if r.facts.Errant.Problem == "" {
-		err = r.recordDataless(ctx, finder, errant, r.facts.ErrantTransactions.Changes)
+		err = r.recordDataless(finder, errant, r.facts.ErrantTransactions.Changes)
 	} else {
 		err = r.archiveTransactions(ctx, finder, errant)
 	}
@@ -198,7 +199,7 @@ func (r *Rebuild) currentErrantFinder(ctx context.Context) (archive.Finder, erro
 		return archive.Finder{}, err
 	}
 	primary, err := r.awaitPrimary(ctx)
-	finder := r.newErrantFinder(obs, primary, r.opts.Server)
+	finder := r.newErrantFinder(obs, primary)
 	finder.Paths = paths
 	return finder, err
 }
@@ -219,7 +220,7 @@ func (r *Rebuild) resetGTIDsAndUUID(ctx context.Context) error {
 		return errors.Join(r.opts.Server.SetReadOnly(ctx, false), errStartedWritable)
 	}
 
-	newGTIDs, err := r.opts.Server.GTIDSubtract(ctx, obs.Executed, r.journal.Flashback.OriginalGTIDs)
+	newGTIDs, err := gtidset.Subtract(obs.Executed, r.journal.Flashback.OriginalGTIDs)
 	if err != nil {
 		return err
 	}

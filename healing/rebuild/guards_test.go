@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"resilver/config/secret"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
@@ -51,32 +51,28 @@ func TestWhatAPersonSetMeanwhileCounts(t *testing.T) {
 	}
 }
 
-// runes compares sets of letters; it stands for a server's arithmetic.
-type runes struct{}
-
-func (runes) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	if a == "?" {
-		return "", errSilent
+// setOf returns a MariaDB set with one transaction for each letter. It leaves "?" unreadable.
+func setOf(letters string) string {
+	if letters == "?" {
+		return letters
 	}
-	return strings.Join(slices.DeleteFunc(strings.Split(a, ""), func(s string) bool { return strings.Contains(b, s) }), ""), nil
+
+	var list []gtidset.MariaDBGTID
+	for _, letter := range letters {
+		list = append(list, gtidset.MariaDBGTID{ServerID: uint32(letter), Sequence: 1})
+	}
+	return gtidset.FromMariaDB(list).String()
 }
-
-func (runes) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
-
-func (l runes) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return l.GTIDSubtract(ctx, set, primary.Executed)
-}
-
-var errSilent = errors.New("no answer")
 
 // TestTrapR6RulesOfStop: each rule refuses by itself, with what
 // it is about, and an answer that cannot be had is no yes.
 func TestTrapR6RulesOfStop(t *testing.T) {
 	const (
-		only   = "this node holds transactions that neither the copy nor the primary has: "
-		purged = "the primary has purged binary logs that the new server would need: "
-		beyond = "the clone has transactions that the primary lacks: "
-		donor  = "the clone may contain errant transactions from the donor: "
+		only       = "this node holds transactions that neither the copy nor the primary has: "
+		purged     = "the primary has purged binary logs that the new server would need: "
+		beyond     = "the clone has transactions that the primary lacks: "
+		unreadable = `"?" is not a GTID set`
+		donor      = "the clone may contain errant transactions from the donor: "
 	)
 	for name, c := range map[string]struct {
 		own, copied, archived, executed, purged string
@@ -87,34 +83,34 @@ func TestTrapR6RulesOfStop(t *testing.T) {
 	}{
 		"nothing is lost":                    {own: "ab", copied: "abc", executed: "abcd", purged: "ab"},
 		"the copy is behind this node":       {own: "abc", copied: "ab", executed: "abc", purged: "a"},
-		"only here":                          {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + "x"},
+		"only here":                          {own: "abx", copied: "ab", executed: "abc", purged: "a", want: only + setOf("x")},
 		"only here, and archived":            {own: "abx", copied: "ab", archived: "x", executed: "abc", purged: "a"},
-		"only here, one archived":            {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + "y"},
+		"only here, one archived":            {own: "abxy", copied: "ab", archived: "x", executed: "abc", purged: "a", want: only + setOf("y")},
 		"only here, and without data":        {own: "abx", copied: "ab", spared: "x", executed: "abc", purged: "a"},
-		"only here, one without data":        {own: "abxy", copied: "ab", spared: "x", executed: "abc", purged: "a", want: only + "y"},
-		"the copy has it, the primary not":   {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + "x"},
-		"purged since the copy":              {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + "c"},
-		"purged, and this node has it":       {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + "c"},
-		"the donor was errant":               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + "e"},
-		"the donor has it, the copy may":     {own: "ab", copied: "ab", donated: "abcs", executed: "abcd", purged: "a", want: donor + "s"},
+		"only here, one without data":        {own: "abxy", copied: "ab", spared: "x", executed: "abc", purged: "a", want: only + setOf("y")},
+		"the copy has it, the primary not":   {own: "abx", copied: "abx", executed: "abc", purged: "a", want: beyond + setOf("x")},
+		"purged since the copy":              {own: "ab", copied: "ab", executed: "abcd", purged: "abc", want: purged + setOf("c")},
+		"purged, and this node has it":       {own: "abc", copied: "ab", executed: "abcd", purged: "abc", want: purged + setOf("c")},
+		"the donor was errant":               {own: "ab", copied: "abe", executed: "abcd", purged: "a", want: beyond + setOf("e")},
+		"the donor has it, the copy may":     {own: "ab", copied: "ab", donated: "abcs", executed: "abcd", purged: "a", want: donor + setOf("s")},
 		"the donor is ahead of its copy":     {own: "ab", copied: "ab", donated: "abcd", executed: "abcd", purged: "a"},
-		"the donor's cannot be asked":        {own: "ab", copied: "ab", donated: "?", executed: "abcd", purged: "a", want: errSilent.Error()},
-		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + "c"},
+		"the donor's cannot be asked":        {own: "ab", copied: "ab", donated: "?", executed: "abcd", purged: "a", want: unreadable},
+		"another primary never had it":       {own: "ab", copied: "abc", executed: "abd", purged: "a", want: beyond + setOf("c")},
 		"the old server had it before":       {own: "ab", copied: "abe", executed: "abcd", purged: "a", old: "r0"},
-		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: b"},
-		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + "x"},
-		"this node cannot be asked":          {own: "?", copied: "ab", executed: "abc", purged: "a", want: errSilent.Error()},
-		"what is purged cannot be asked":     {own: "ab", copied: "ab", executed: "abc", purged: "?", want: errSilent.Error()},
-		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: errSilent.Error()},
+		"the old server lacks what is gone":  {own: "ab", copied: "a", executed: "abcd", purged: "ab", old: "r0", want: "the primary has purged binary logs that the old server would need: " + setOf("b")},
+		"the old server and what this wrote": {own: "abx", copied: "a", executed: "ab", purged: "a", old: "r0", want: only + setOf("x")},
+		"this node cannot be asked":          {own: "?", copied: "ab", executed: "abc", purged: "a", want: unreadable},
+		"what is purged cannot be asked":     {own: "ab", copied: "ab", executed: "abc", purged: "?", want: unreadable},
+		"the copy cannot be asked":           {own: "ab", copied: "?", executed: "abc", purged: "", want: unreadable},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: c.executed, Purged: c.purged}
-			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = c.copied, c.old, c.archived, c.spared, &journal.DonorPosition{Executed: c.donated}
-			got, err := r.lostGTIDs(t.Context(), runes{}, c.own, 2, primary)
+			r, primary := &Rebuild{opts: &Options{}}, state.Observation{Executed: setOf(c.executed), Purged: setOf(c.purged)}
+			r.journal.Executed, r.journal.RollbackID, r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs, r.journal.DonorPosition = setOf(c.copied), c.old, setOf(c.archived), setOf(c.spared), &journal.DonorPosition{Executed: setOf(c.donated)}
+			got, err := r.lostGTIDs(setOf(c.own), 2, primary)
 			if got != "" {
 				got = only + got
 			} else if err == nil {
-				got, err = r.incompatibility(t.Context(), runes{}, 2, primary, "")
+				got, err = r.incompatibility(2, primary, "")
 			}
 			if err != nil {
 				got = err.Error()
@@ -139,16 +135,16 @@ func TestInvariant9StopKnowsWhatNumbersHide(t *testing.T) {
 		t.Fatal(err)
 	}
 	last, _ := ran(dir).LastSeen()
-	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: "x", Executed: "a"}}); err != nil {
+	if err := statedir.Store(filepath.Join(stateDir, "own.json"), map[string]preflight.Errant{last.DataID(): {GTIDs: setOf("x"), Executed: setOf("a")}}); err != nil {
 		t.Fatal(err)
 	}
-	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: "abx"}}}
-	primary := state.Observation{Flavor: "mariadb", Executed: "abxy"}
-	if lost, err := r.lostGTIDs(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "x" {
+	r := &Rebuild{opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: stateDir, LastSeenReader: ran(dir)}}}, journal: journal.Journal{CopyInfo: journal.CopyInfo{Executed: setOf("abx")}}}
+	primary := state.Observation{Flavor: "mariadb", Executed: setOf("abxy")}
+	if lost, err := r.lostGTIDs(setOf("abx"), 2, primary); err != nil || lost != setOf("x") {
 		t.Errorf("before it is archived: %q, %v", lost, err)
 	}
-	r.journal.Archived.GTIDs = "x"
-	if lost, err := r.lostGTIDs(t.Context(), runes{}, "abx", 2, primary); err != nil || lost != "" {
+	r.journal.Archived.GTIDs = setOf("x")
+	if lost, err := r.lostGTIDs(setOf("abx"), 2, primary); err != nil || lost != "" {
 		t.Errorf("afterwards: %q, %v", lost, err)
 	}
 }

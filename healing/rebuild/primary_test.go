@@ -1,11 +1,11 @@
 package rebuild
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -14,6 +14,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -30,6 +31,7 @@ type trio struct {
 	phase     model.LeasePhase // of the lease in force
 	class     state.Class      // of db3
 	refuses   atomic.Pointer[model.Refusal]
+	written   int // transactions on the primary; 9 by default
 	grants    int
 	released  []model.Record
 	lease     context.CancelCauseFunc
@@ -58,11 +60,7 @@ func (p primary) State(_ context.Context, node string) (model.PeerState, error) 
 	if p.cut.Load() || p.parted.Load() || node == "db1" && p.moved.Load() && !p.back.Load() {
 		return model.PeerState{}, errors.New("i/o timeout")
 	}
-	return model.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: "a:1-9", Purged: "a:1-5"}}, nil
-}
-
-func (p primary) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
-	return strings.TrimPrefix(a, b), nil
+	return model.PeerState{Report: state.Report{Node: node}, Observation: state.Observation{Reachable: true, Executed: modeltest.Position(cmp.Or(p.written, 9)), Purged: modeltest.Position(5)}}, nil
 }
 
 func (n *trio) Acquire(context.Context, model.LeaseRequest) (model.Lease, error) {

@@ -11,8 +11,8 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
 	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -31,13 +31,11 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage) *policy.
 		result.Source = r.journal.OldSource.Address()
 	}
 
-	var sets gtids.Arithmetic = r.opts.Server
 	var localGTIDs string
 	if r.facts.Down != nil {
-		sets = gtids.ViaPeer(r.opts.Peers, r.journal.Primary)
-		result.Self, localGTIDs, result.ObserveErr = r.deadServerState(ctx, stage, sets)
+		result.Self, localGTIDs, result.ObserveErr = r.deadServerState(ctx, stage)
 	} else {
-		result.Self, localGTIDs, result.ObserveErr = r.liveServerState(ctx, stage, sets)
+		result.Self, localGTIDs, result.ObserveErr = r.liveServerState(ctx, stage)
 	}
 	if result.ObserveErr == nil {
 		result.Self = r.withoutDepartedReplicas(ctx, result.Self)
@@ -52,11 +50,11 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage) *policy.
 
 	self := result.Self
 	result.Incompatible = policy.CheckResultOf(
-		r.incompatibility(ctx, sets, self.ServerID, primary.Observation, primary.SkippableGTIDs()))
+		r.incompatibility(self.ServerID, primary.Observation, primary.SkippableGTIDs()))
 	if stage&policy.AfterOffline != 0 {
 		result.LostTransactions = policy.CheckResultOf(
-			r.lostGTIDs(ctx, sets, localGTIDs, self.ServerID, primary.Observation))
-		r.errantFinder = r.newErrantFinder(self, primary, sets)
+			r.lostGTIDs(localGTIDs, self.ServerID, primary.Observation))
+		r.errantFinder = r.newErrantFinder(self, primary)
 		r.finalState = datadir.ServerState{
 			Executed: self.Executed,
 			UUID:     self.ServerUUID,
@@ -69,27 +67,27 @@ func (r *Rebuild) recheck(ctx context.Context, stage policy.GuardStage) *policy.
 
 // liveServerState observes the live server. Once that is offline, it also returns its executed and received GTIDs.
 func (r *Rebuild) liveServerState(
-	ctx context.Context, stage policy.GuardStage, sets gtids.Arithmetic,
+	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
 	self = r.observe(ctx, observeTimeout)
 	if !self.Reachable {
 		return self, "", fmt.Errorf("mysqld on %s is unreachable: %s", r.opts.Node, self.Err)
 	}
 	if stage&policy.AfterOffline != 0 {
-		localGTIDs, err = gtids.ExecutedAndReceived(ctx, sets, self)
+		localGTIDs, err = self.ExecutedAndReceived()
 	}
 	return self, localGTIDs, err
 }
 
 // deadServerState returns the last observation of a dead server. Once that is prevented from starting, it also
-// reads the GTIDs from its log files. The primary does the set arithmetic.
+// reads the GTIDs from its log files.
 func (r *Rebuild) deadServerState(
-	ctx context.Context, stage policy.GuardStage, sets gtids.Arithmetic,
+	ctx context.Context, stage policy.GuardStage,
 ) (self state.Observation, localGTIDs string, err error) {
 	last, err := r.opts.LastSeen()
 	self = last.Observation
 	if err == nil && stage&policy.AfterOffline != 0 {
-		self.Executed, localGTIDs, err = r.opts.GTIDsFromLogs(ctx, &last, sets)
+		self.Executed, localGTIDs, err = r.opts.GTIDsFromLogs(ctx, &last)
 	}
 	return self, localGTIDs, err
 }
@@ -191,26 +189,26 @@ func (r *Rebuild) withoutDepartedReplicas(ctx context.Context, obs state.Observa
 // lostGTIDs returns the transactions of localGTIDs that replacing this node's data would lose: those that are not
 // on the primary, in the clone or in the archive, and are not known to be dataless.
 func (r *Rebuild) lostGTIDs(
-	ctx context.Context, sets gtids.Arithmetic, localGTIDs string, serverID uint32, primary state.Observation,
+	localGTIDs string, serverID uint32, primary state.Observation,
 ) (lost string, err error) {
 	if localGTIDs != "" { // empty for a wiped server
-		lost, err = sets.ErrantGTIDs(ctx, localGTIDs, serverID, primary)
+		lost, err = state.ErrantGTIDs(localGTIDs, serverID, primary)
 	}
 	if err == nil {
-		lost, err = sets.GTIDSubtract(ctx, lost, r.journal.Executed)
+		lost, err = gtidset.Subtract(lost, r.journal.Executed)
 	}
 	if err == nil { // the sequence numbers of the clone and the primary may hide errant transactions
-		lost, err = r.opts.AddHiddenErrant(ctx, sets, lost, primary)
+		lost, err = r.opts.AddHiddenErrant(lost, primary)
 	}
 
 	for _, handled := range []string{r.journal.Archived.GTIDs, r.journal.Dataless.GTIDs} {
 		if err == nil {
-			lost, err = sets.GTIDSubtract(ctx, lost, handled)
+			lost, err = gtidset.Subtract(lost, handled)
 		}
 	}
 
 	if err == nil && r.discardsErrant() {
-		return r.withoutDiscarded(ctx, sets, lost)
+		return r.withoutDiscarded(lost)
 	}
 	return lost, err
 }
@@ -218,11 +216,11 @@ func (r *Rebuild) lostGTIDs(
 // incompatibility describes why the incoming data could not replicate from the primary, or returns "". The GTIDs
 // in skippable may be purged, because the replica does not fetch them.
 func (r *Rebuild) incompatibility(
-	ctx context.Context, sets gtids.Arithmetic, serverID uint32, primary state.Observation, skippable string,
+	serverID uint32, primary state.Observation, skippable string,
 ) (string, error) {
-	purged, err := sets.GTIDSubtract(ctx, primary.Purged, r.journal.Executed)
+	purged, err := gtidset.Subtract(primary.Purged, r.journal.Executed)
 	if err == nil && purged != "" && skippable != "" {
-		purged, err = sets.GTIDSubtract(ctx, purged, skippable)
+		purged, err = gtidset.Subtract(purged, skippable)
 	}
 	if err != nil || purged != "" {
 		return "the primary has purged binary logs that " + r.journal.Incoming() + " would need: " + purged, err
@@ -231,13 +229,13 @@ func (r *Rebuild) incompatibility(
 	if r.journal.RollbackID != "" {
 		return "", nil // the operator wants the old datadir as it was, including any errant transactions
 	}
-	errant, err := sets.ErrantGTIDs(ctx, r.journal.Executed, serverID, primary)
+	errant, err := state.ErrantGTIDs(r.journal.Executed, serverID, primary)
 	if err != nil || errant != "" {
 		return "the clone has transactions that the primary lacks: " + errant, err
 	}
 
 	if donor := r.journal.DonorPosition; donor != nil && donor.Executed != "" {
-		errant, err := sets.ErrantGTIDs(ctx, donor.Executed, donor.ServerID, primary)
+		errant, err := state.ErrantGTIDs(donor.Executed, donor.ServerID, primary)
 		if err != nil || errant != "" {
 			return "the clone may contain errant transactions from the donor: " + errant, err
 		}

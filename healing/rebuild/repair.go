@@ -11,6 +11,7 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
@@ -116,8 +117,8 @@ func (r *Rebuild) awaitBacklog(ctx context.Context) error {
 			return errors.New("the SQL thread has stopped again")
 		}
 
-		missing, err := r.opts.Server.GTIDSubtract(ctx, primary.Observation.Executed, obs.Executed)
-		if err == nil && missing == "" {
+		missing, err := gtidset.Subtract(primary.Observation.Executed, obs.Executed)
+		if obs.Reachable && err == nil && missing == "" {
 			return nil
 		}
 		if retry.Wait(ctx, backlogPollInterval) != nil {

@@ -9,6 +9,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
@@ -38,7 +39,7 @@ func (r *Rebuild) preflightRollback(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.skipKnownDataless(ctx, facts, r.opts.Server); err != nil {
+	if err := r.skipKnownDataless(facts); err != nil {
 		return err
 	}
 	tablespaces, err := r.localTablespaces(ctx)
@@ -128,7 +129,7 @@ func (r *Rebuild) verifyRolledBack(ctx context.Context) error {
 	case obs.ServerUUID != r.journal.RollbackState.UUID:
 		return fmt.Errorf("server_uuid is %s, but the old server had %s", obs.ServerUUID, r.journal.RollbackState.UUID)
 	}
-	missing, err := r.opts.Server.GTIDSubtract(ctx, r.journal.RollbackState.Executed, obs.Executed)
+	missing, err := gtidset.Subtract(r.journal.RollbackState.Executed, obs.Executed)
 	if err == nil && missing != "" {
 		err = fmt.Errorf("the old server lacks transactions that it had executed: %s", missing)
 	}

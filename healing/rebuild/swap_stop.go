@@ -90,7 +90,7 @@ func (r *Rebuild) checkBeforeOffline(ctx context.Context, stage policy.GuardStag
 	alive := r.facts.Down == nil
 	if alive && r.replacesWithCopy() {
 		// Doing this now avoids reading binary logs while the server is offline.
-		if err := r.skipKnownDataless(ctx, r.facts, r.opts.Server); err != nil {
+		if err := r.skipKnownDataless(r.facts); err != nil {
 			return err
 		}
 	}

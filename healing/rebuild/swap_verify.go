@@ -8,6 +8,7 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/journal"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/gtids"
@@ -77,11 +78,11 @@ func (r *Rebuild) awaitReplication(ctx context.Context) error {
 
 		watchingIdle := false
 		if running {
-			missing, err := r.opts.Server.GTIDSubtract(ctx, target, obs.Executed)
+			missing, err := gtidset.Subtract(target, obs.Executed)
 			watchingRepair := repairing && time.Since(started) < repairWatchTime
 			advancing := progress.advances >= requiredAdvances && !watchingRepair
-			caughtUp := missing == "" && (time.Since(progress.runningSince) >= r.idleWatch() || r.hasApplied(ctx, obs))
-			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(ctx, obs)) {
+			caughtUp := missing == "" && (time.Since(progress.runningSince) >= r.idleWatch() || r.hasApplied(obs))
+			if err == nil && (caughtUp || advancing && r.pastFailedTransaction(obs)) {
 				return nil
 			}
 			// Threads that start just before the stall timeout still get their full watch time.
@@ -120,20 +121,20 @@ func (r *Rebuild) idleWatch() time.Duration {
 
 // hasApplied reports whether the server has replicated a transaction since it was cloned or rolled back. After a
 // row repair that is true once it has caught up, because it lacked the failed transaction.
-func (r *Rebuild) hasApplied(ctx context.Context, obs state.Observation) bool {
-	applied, err := r.opts.Server.GTIDSubtract(ctx, obs.Executed, r.journal.Executed)
+func (r *Rebuild) hasApplied(obs state.Observation) bool {
+	applied, err := gtidset.Subtract(obs.Executed, r.journal.Executed)
 	return err == nil && applied != ""
 }
 
 // pastFailedTransaction reports whether the server has the transaction at which replication had failed, or none is
 // known. Advancing does not prove that: a clone may be older than the fault, and parallel workers apply other
 // transactions meanwhile.
-func (r *Rebuild) pastFailedTransaction(ctx context.Context, obs state.Observation) bool {
+func (r *Rebuild) pastFailedTransaction(obs state.Observation) bool {
 	failed := r.journal.Record.Cause.GTID
 	if failed == "" {
 		return true
 	}
-	missing, err := r.opts.Server.GTIDSubtract(ctx, failed, obs.Executed)
+	missing, err := gtidset.Subtract(failed, obs.Executed)
 	return err == nil && missing == ""
 }
 
@@ -194,7 +195,7 @@ func (r *Rebuild) verifyIdentity(ctx context.Context) error {
 
 	confirmFor := max(r.opts.Policy().ErrantConfirm, time.Second)
 	check := &gtids.ErrantCheck{Set: obs.Executed, ServerID: obs.ServerID}
-	gtids.FindErrant(ctx, r.opts.Server, []*gtids.ErrantCheck{check}, primary.Observation,
+	gtids.FindErrant(ctx, []*gtids.ErrantCheck{check}, primary.Observation,
 		confirmFor, r.awaitPrimaryWithTimeout)
 	if check.Err == nil && check.Errant != "" {
 		return fmt.Errorf("the new server has errant transactions: %s", check.Errant)

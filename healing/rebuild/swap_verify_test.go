@@ -3,7 +3,6 @@ package rebuild
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -141,16 +140,14 @@ func (s *slow) Observe(context.Context) state.Observation {
 		executed = int(time.Since(s.since).Seconds())
 	}
 	runs := state.ThreadStatus{Running: state.ThreadRunning}
-	return state.Observation{Reachable: true, ReadOnly: true, Executed: fmt.Sprint("s:", executed), Sources: []state.SourceStatus{{Receiver: runs, Applier: runs}}}
+	return state.Observation{Reachable: true, ReadOnly: true, Executed: modeltest.Position(executed), Sources: []state.SourceStatus{{Receiver: runs, Applier: runs}}}
 }
-
-func (s *slow) GTIDSubtract(context.Context, string, string) (string, error) { return "s:9", nil }
 
 // TestConnectingAnewIsNoStall: a receiver that hangs for longer than verify.stall before
 // it connects anew leaves no good copy closed.
 func TestConnectingAnewIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := copied(t, &trio{})
+		r := copied(t, &trio{written: 1000})
 		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slow{hangs: 12 * time.Second}
 		r.lastPartition.Store(new(time.Now()))
 		if err := r.awaitReplication(t.Context()); err != nil {
@@ -159,11 +156,10 @@ func TestConnectingAnewIsNoStall(t *testing.T) {
 	})
 }
 
-// scripted is a replica whose GTID sets are plain counters. Its state depends on the time since it started.
+// scripted is a replica whose state depends on the time since it started.
 type scripted struct {
 	mysqld.Server
 	started time.Time
-	target  int // what the primary has
 	at      func(elapsed time.Duration) (executed, errno int)
 }
 
@@ -174,18 +170,7 @@ func (s *scripted) Observe(context.Context) state.Observation {
 	if errno != 0 {
 		src.Applier = state.ThreadStatus{Running: state.ThreadStopped, Errno: errno, Message: fmt.Sprint("error ", errno)}
 	}
-	return state.Observation{Reachable: true, ReadOnly: true, Executed: strconv.Itoa(executed), Sources: []state.SourceStatus{src}}
-}
-
-func (s *scripted) GTIDSubtract(_ context.Context, set, minus string) (string, error) {
-	a, err := strconv.Atoi(set)
-	if err != nil {
-		a = s.target // the set came from the fake primary
-	}
-	if b, _ := strconv.Atoi(minus); a > b {
-		return strconv.Itoa(a), nil
-	}
-	return "", nil
+	return state.Observation{Reachable: true, ReadOnly: true, Executed: modeltest.Position(executed), Sources: []state.SourceStatus{src}}
 }
 
 // Invariant 12: running threads are not enough. The clone has 10 transactions in every case.
@@ -216,20 +201,20 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 			at: func(time.Duration) (int, int) { return 11, 0 },
 		},
 		"advances, then stops at the same transaction": {
-			target: 1000, failedGTID: "20", wantErr: "error 1032",
+			target: 1000, failedGTID: "0-1-20", wantErr: "error 1032",
 			at: func(d time.Duration) (int, int) { return min(10+int(d/tick), 19), 1032 * min(int(d/time.Second), 1) },
 		},
 		"advances past that transaction": {
-			target: 1000, failedGTID: "20", within: 11 * tick,
+			target: 1000, failedGTID: "0-1-20", within: 11 * tick,
 			at: func(d time.Duration) (int, int) { return 10 + int(d/tick), 0 },
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := copied(t, &trio{})
-				server := &scripted{started: time.Now(), target: c.target, at: c.at}
+				r := copied(t, &trio{written: c.target})
+				server := &scripted{started: time.Now(), at: c.at}
 				r.opts.Server, r.opts.VerifyStall = server, 10*time.Second
-				r.journal.Executed, r.journal.Record.Cause = "10", state.Cause{Class: c.class, GTID: c.failedGTID}
+				r.journal.Executed, r.journal.Record.Cause = "0-1-10", state.Cause{Class: c.class, GTID: c.failedGTID}
 
 				err := r.awaitReplication(t.Context())
 
@@ -269,9 +254,9 @@ func (s *failingApplier) StartApplier(context.Context) error {
 func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 	for errno, wantStarts := range map[int]int{13121: 1, 1205: 1, 1032: 0, 1062: 0} {
 		synctest.Test(t, func(t *testing.T) {
-			r := copied(t, &trio{})
-			server := &failingApplier{scripted: scripted{target: 10, at: func(time.Duration) (int, int) { return 10, errno }}}
-			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "10"
+			r := copied(t, &trio{written: 10})
+			server := &failingApplier{scripted: scripted{at: func(time.Duration) (int, int) { return 10, errno }}}
+			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "0-1-10"
 
 			err := r.awaitReplication(t.Context())
 

@@ -22,11 +22,6 @@ type Peers interface {
 	// Structure returns the definitions of those objects, or [ErrOlderRelease] if the node's sidecar does not
 	// support the request.
 	Structure(ctx context.Context, node string) (SchemaSnapshot, error)
-	// GTIDSubtract makes the node's mysqld compute a minus b.
-	GTIDSubtract(ctx context.Context, node, a, b string) (string, error)
-	// ErrantGTIDs makes the node's mysqld compute which GTIDs of set the primary lacks. id is the server_id of the
-	// server that has set.
-	ErrantGTIDs(ctx context.Context, node, set string, id uint32, primary state.Observation) (string, error)
 }
 
 // ErrOlderRelease means that a node's sidecar is too old to support the request.

@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// dialect is all in which MySQL and MariaDB differ: statements, what their
-// answers mean, and how GTID sets are counted. Everything else, deadlines and
+// dialect is all in which MySQL and MariaDB differ: statements and what their
+// answers mean. Everything else, deadlines and
 // order of steps above all, is the same for both. A method gets the session
 // that it is to speak in; none keeps anything.
 type dialect interface {
@@ -27,22 +27,12 @@ type dialect interface {
 	executed(ctx context.Context, ss *session) (string, error)
 	// reached is a position that has all that a session sees.
 	reached(ctx context.Context, ss *session) (string, error)
-	subtract(ctx context.Context, ss *session, a, b string) (string, error)
-	unite(ctx context.Context, ss *session, a, b string) (string, error)
-	subset(ctx context.Context, ss *session, a, b string) (bool, error)
-	// gone is what a server with the set now has lost of what it had.
-	gone(ctx context.Context, ss *session, was, now string) (string, error)
-	// beyond is the errant rule: what of set, held by the server of that id,
-	// the primary does not have.
-	beyond(ctx context.Context, ss *session, set string, id uint32, primary state.Observation) (string, error)
-	// past is the part of history that ends at position.
-	past(ctx context.Context, ss *session, position, history string) (string, error)
 	// lost is what no binary log of the server holds any more, loggedBefore what
 	// came before one of them; reaches says that a replica with that set needs
 	// nothing of it.
 	lost(ctx context.Context, ss *session) (string, error)
 	loggedBefore(ctx context.Context, ss *session, log string) (string, error)
-	reaches(ctx context.Context, ss *session, set, past string) (bool, error)
+	reaches(set, past string) (bool, error)
 	// before is what a server that has executed a set had executed before its own
 	// transactions, the first of which its logs have at a place.
 	before(ctx context.Context, ss *session, executed, own string, at rowlog.Position) (string, error)

@@ -1,5 +1,5 @@
 // Package mysql controls one mysqld through its Unix socket, and is the only package of the sidecar that runs SQL.
-// [Server] has one method for each operation, such as probing the server, comparing GTID sets, controlling and
+// [Server] has one method for each operation, such as probing the server, reading GTID sets, controlling and
 // configuring replication, taking the server offline, or cloning a donor.
 //
 // Each session detects whether the server is MySQL or MariaDB, and the dialect interface hides the differences.

@@ -50,11 +50,10 @@ func (ss *session) notExecuted(ctx context.Context, set string) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	set, executed, err = ss.sets("cover GTIDs", set, executed)
-	if err != nil {
-		return "", err
+	if err := ss.version.wholeSet(oneLine(set)); err != nil {
+		return "", named("cover GTIDs", err)
 	}
-	return ss.version.subtract(ctx, ss, set, executed)
+	return gtidset.Subtract(set, executed)
 }
 
 // mustCommitPromptly refuses a semi-sync source with too few replicas. A commit that waits there

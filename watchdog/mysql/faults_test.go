@@ -304,7 +304,7 @@ func TestPurged(t *testing.T) {
 	if purged := lab.source.own.Observe(t.Context()).Purged; !lab.contains(t, after, purged) {
 		t.Errorf("purged %q", purged)
 	}
-	missing, err := lab.replica.own.GTIDSubtract(t.Context(), after, before)
+	missing, err := gtidset.Subtract(after, before)
 	if err != nil || !gtidset.IsSingleMySQL(missing) {
 		t.Fatal(missing, err)
 	}

@@ -2,10 +2,9 @@ package mysql
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -18,21 +17,33 @@ import (
 // its own that are larger than any that the copy has in their domain.
 func ReusableGTIDs(set, copied string, self state.Observation) (string, error) {
 	if self.Flavor == flavorMariaDB {
-		return two(set, copied, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
-			out := mariaDBGTIDSet{}
-			for w, n := range a {
-				if until, _ := b.until(w.domain); w.server == self.ServerID && n > until {
-					out[w] = n
-				}
-			}
-			return out
-		})
+		return reusableOnMariaDB(set, copied, self.ServerID)
 	}
 	set = oneLine(set)
 	if err := (mySQL{}).wholeSet(set); err != nil {
 		return "", err
 	}
 	return state.WrittenOn(set, self.ServerUUID), nil
+}
+
+func reusableOnMariaDB(set, copied string, serverID uint32) (string, error) {
+	lacking, err := parseGTIDs(set)
+	if err != nil {
+		return "", err
+	}
+	clone, err := parseGTIDs(copied)
+	if err != nil {
+		return "", err
+	}
+
+	var reusable []gtidset.MariaDBGTID
+	for _, gtid := range lacking.MariaDB() {
+		reached, _ := clone.LastInDomain(gtid.Domain)
+		if gtid.ServerID == serverID && gtid.Sequence > reached {
+			reusable = append(reusable, gtid)
+		}
+	}
+	return gtidset.FromMariaDB(reusable).String(), nil
 }
 
 // AdvanceSequenceHint says how a MariaDB primary comes to have numbered as far as a set that is
@@ -49,12 +60,12 @@ func AdvanceSequenceHint(set string, primary state.Observation) (string, error) 
 	}
 	var ways []string
 	waits := ""
-	for _, w := range slices.SortedFunc(maps.Keys(own), func(a, b domainServer) int { return int(a.domain) - int(b.domain) }) {
+	for _, gtid := range own.MariaDB() {
 		// An older sidecar does not tell the domain: any may be the primary's that it has transactions in.
-		if until, _ := has.until(w.domain); primary.Domain == fmt.Sprint(w.domain) || primary.Domain == "" && until > 0 {
-			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", own[w]-until, w.domain, loggedNothing)
+		if until, _ := has.LastInDomain(gtid.Domain); primary.Domain == fmt.Sprint(gtid.Domain) || primary.Domain == "" && until > 0 {
+			waits = fmt.Sprintf("once the primary has written %d more transaction(s) in domain %d; if it is idle, run `%s` on the primary that many times", gtid.Sequence-until, gtid.Domain, loggedNothing)
 		} else { // in one SET, gtid_strict_mode would hold the number against the domain before
-			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", w.domain, own[w], loggedNothing))
+			ways = append(ways, fmt.Sprintf("`SET gtid_domain_id=%d; SET gtid_seq_no=%d; %s`", gtid.Domain, gtid.Sequence, loggedNothing))
 		}
 	}
 	if len(ways) == 0 {

@@ -1,11 +1,16 @@
 package mysql
 
 import (
+	"fmt"
+	"math"
+	"math/rand/v2"
 	"strconv"
 	"strings"
 	"testing"
 
 	"resilver/config/secret"
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -20,49 +25,74 @@ func strangers() string {
 	return set
 }
 
-func TestGTIDFunctions(t *testing.T) {
+// randomGTIDs returns a set in any spelling. It has few sources and numbers, so that two sets overlap.
+func randomGTIDs(random *rand.Rand, tagged bool) string {
+	uuids := []string{
+		"11111111-1111-1111-1111-111111111111",
+		"abcdef00-0000-0000-0000-00000000000a",
+		"ABCDEF00-0000-0000-0000-00000000000A",
+		"9fffffff-0000-0000-0000-000000000000",
+	}
+	tags := []string{"a", "a1", "a_", "ab", "_z", strings.Repeat("t", 32)}
+
+	var elements []string
+	for range random.IntN(5) {
+		fields := []string{uuids[random.IntN(len(uuids))]}
+		for range 1 + random.IntN(5) {
+			if tagged && random.IntN(4) == 0 {
+				fields = append(fields, tags[random.IntN(len(tags))])
+			}
+
+			first := 1 + random.Int64N(20)
+			if random.IntN(20) == 0 {
+				first = math.MaxInt64 - 8 // its interval can reach the largest number
+			}
+			interval := strconv.FormatInt(first, 10)
+			if random.IntN(3) > 0 {
+				interval += "-" + strconv.FormatInt(first+random.Int64N(8), 10)
+			}
+			fields = append(fields, interval)
+		}
+		elements = append(elements, strings.Join(fields, ":"))
+	}
+	return strings.Join(elements, ",\n")
+}
+
+func TestGTIDArithmeticMatchesTheServer(t *testing.T) {
 	testtier.Integration(t)
-	const a, b = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"
-	s, ctx := lab.source.own, t.Context()
-	for _, c := range []struct{ name, left, right, minus, union string }{
-		{"plain", a + ":1-10", a + ":3-4", a + ":1-2:5-10", a + ":1-10"},
-		{"empty right", a + ":1-10", "", a + ":1-10", a + ":1-10"},
-		{"empty left", "", a + ":1", "", a + ":1"},
-		{"both empty", "", "", "", ""},
-		{"two sources with line breaks", a + ":1-3,\n" + b + ":1-5", b + ":5,\n " + a + ":2", a + ":1:3," + b + ":1-4", a + ":1-3," + b + ":1-5"},
-		{"tagged", a + ":1-8:mytag:1-2", a + ":1-8:mytag:1", a + ":mytag:2", a + ":1-8:mytag:1-2"},
-	} {
-		if c.name == "tagged" && !lab.source.tags() {
-			continue
-		}
-		t.Run(c.name, func(t *testing.T) {
-			if got, err := s.GTIDSubtract(ctx, c.left, c.right); err != nil || got != c.minus {
-				t.Errorf("subtract: %q, %v; want %q", got, err, c.minus)
-			}
-			if got, err := s.GTIDUnion(ctx, c.left, c.right); err != nil || got != c.union {
-				t.Errorf("union: %q, %v; want %q", got, err, c.union)
-			}
-			if got, err := s.GTIDSubset(ctx, c.left, c.right); err != nil || got != (c.minus == "") {
-				t.Errorf("subset: %v, %v", got, err)
-			}
-		})
+	random := rand.New(rand.NewPCG(1, 2))
+	tagged := lab.source.tags()
+	t.Logf("tagged GTIDs: %t", tagged)
+
+	ask := func(function, a, b string) string {
+		return oneLine(lab.source.value(t, fmt.Sprintf("SELECT %s('%s', '%s')", function, a, b)))
 	}
-	for _, bad := range []string{"nonsense", a, a + ":", a + ":x", a + ":1:x", a + ":x:y:1", a + ":1,", "'; DROP TABLE t.a; --"} {
-		if _, err := s.GTIDSubset(ctx, bad, a+":1"); err == nil {
-			t.Errorf("%q was taken for a set", bad)
+
+	for range 1000 {
+		left := randomGTIDs(random, tagged)
+		right := randomGTIDs(random, tagged)
+		if random.IntN(4) == 0 { // random sets rarely contain each other
+			right = strings.Trim(right+","+left, ",")
 		}
-		if _, err := s.GTIDUnion(ctx, bad, ""); err == nil {
-			t.Errorf("%q was taken for a set", bad)
+
+		a := modeltest.Set(left)
+		b := modeltest.Set(right)
+		rest := ask("GTID_SUBTRACT", left, right)
+		subset := ask("GTID_SUBSET", left, right) == "1"
+
+		for name, c := range map[string]struct{ got, want any }{
+			"String":   {a, ask("GTID_SUBTRACT", left, "")},
+			"Union":    {a.Union(b), ask("GTID_SUBTRACT", left+","+right, "")},
+			"Subtract": {a.Subtract(b), rest},
+			"Lost":     {a.Lost(b), rest},
+			"Errant":   {a.Errant(2, gtidset.History{Logged: b, ServerID: 1}), rest},
+			"Subset":   {a.Subset(b), subset},
+			"Equal":    {a.Equal(b), subset && ask("GTID_SUBSET", right, left) == "1"},
+		} {
+			if fmt.Sprint(c.got) != fmt.Sprint(c.want) {
+				t.Fatalf("%s of %q and %q: %v, but the server says %v", name, left, right, c.got, c.want)
+			}
 		}
-	}
-	long := a + ":1"
-	var parts strings.Builder
-	for i := 3; i < 60000; i += 2 {
-		parts.WriteString(":")
-		parts.WriteString(strconv.Itoa(i))
-	}
-	if ok, err := s.GTIDSubset(ctx, long+parts.String(), a+":1-60000"); err != nil || !ok {
-		t.Errorf("a long set: %v, %v", ok, err)
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testport"
@@ -428,7 +429,7 @@ func contains(t *testing.T, part, whole string) bool {
 
 func (p *pair) contains(t *testing.T, part, whole string) bool {
 	t.Helper()
-	ok, err := p.source.own.GTIDSubset(t.Context(), part, whole)
+	ok, err := gtidset.Subset(part, whole)
 	if err != nil {
 		t.Fatal(err)
 	}

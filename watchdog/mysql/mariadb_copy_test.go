@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -90,7 +91,7 @@ func mariaFollows(t *testing.T, p *pair, n *node, s *Server) {
 	if d := state.FromObservation(obs).Cause(); d.Class != state.ClassHealthy {
 		t.Errorf("%+v", d)
 	}
-	if rest, err := s.ErrantGTIDs(t.Context(), obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {
+	if rest, err := state.ErrantGTIDs(obs.Executed, obs.ServerID, primary); err != nil || rest != "" || obs.Executed != primary.Executed {
 		t.Errorf("the copy has %s, the source %s: beyond it %s, %v", obs.Executed, primary.Executed, rest, err)
 	}
 	if !strings.HasPrefix(obs.Sources[0].UUID, "server-id:1") {
@@ -113,7 +114,7 @@ func mariaFeeds(t *testing.T, n *node, at string) {
 		t.Fatal(err)
 	}
 	below.must(t, "RESET MASTER", "CREATE DATABASE t", "CREATE TABLE t.a (id BIGINT PRIMARY KEY, v VARCHAR(100))", "RESET MASTER",
-		"SET GLOBAL gtid_slave_pos="+quote.Literal(g.position().String()), mariaSource(n), "START SLAVE")
+		"SET GLOBAL gtid_slave_pos="+quote.Literal(g.Position().String()), mariaSource(n), "START SLAVE")
 	until(t, "the copy to feed a replica", func() bool {
 		src := sourceOf(t, below.own)
 		if src.Receiver.Errno != 0 {
@@ -140,7 +141,7 @@ func mariaRehearse(t *testing.T, n *node, position, history string) string {
 	if got, err := s.Executed(ctx); err != nil || got != position {
 		t.Errorf("booted with %s, wanted %s, %v", got, position, err)
 	}
-	want, err := s.GTIDSetAt(ctx, position, history)
+	want, err := gtidset.At(history, position)
 	if err != nil || want != history {
 		t.Errorf("past %s, wanted %s, %v", want, history, err)
 	}
@@ -253,11 +254,11 @@ func TestMariaDBSetsOfServers(t *testing.T) {
 	p.source.must(t, "INSERT INTO t.a VALUES (7001,'x'),(7002,'x')", "INSERT INTO t.a VALUES (7003,'x')")
 	obs := p.healthy(t)
 	primary := p.source.own.Observe(ctx)
-	rest, err := p.replica.own.ErrantGTIDs(ctx, obs.Executed, obs.ServerID, primary)
+	rest, err := state.ErrantGTIDs(obs.Executed, obs.ServerID, primary)
 	if err != nil || !strings.HasPrefix(rest, "0-2-") || strings.Contains(rest, ",") {
 		t.Errorf("beyond the primary: %q, %v", rest, err)
 	}
-	if minus, err := p.replica.own.GTIDSubtract(ctx, obs.Executed, primary.Executed); err != nil || minus != rest {
+	if minus, err := gtidset.Subtract(obs.Executed, primary.Executed); err != nil || minus != rest {
 		t.Errorf("subtracted: %q, %v", minus, err)
 	}
 	// Taken back as if it had never been.

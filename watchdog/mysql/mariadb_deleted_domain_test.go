@@ -27,7 +27,7 @@ func TestMariaDBTidiedDomains(t *testing.T) {
 		"the primary was reset":               {"0-1-55,7-1-9", "", 1, "0-1-55,7-1-9"},
 		"the server has the primary's number": {"0-3-55,7-3-9", "0-1-50", 3, "0-3-55,7-3-9"},
 	} {
-		got, err := mariaDB{}.beyond(t.Context(), nil, c.set, 3, state.Observation{Executed: c.primary, ServerID: c.writer})
+		got, err := state.ErrantGTIDs(c.set, 3, state.Observation{Executed: c.primary, ServerID: c.writer})
 		if err != nil || got != c.want {
 			t.Errorf("%s: %q, %v, want %q", name, got, err, c.want)
 		}
@@ -74,7 +74,7 @@ func TestMariaDBDomainTidiedAway(t *testing.T) {
 	}
 	errant := func(set string) string {
 		t.Helper()
-		rest, err := p.replica.own.ErrantGTIDs(ctx, set, replica.ServerID, source)
+		rest, err := state.ErrantGTIDs(set, replica.ServerID, source)
 		if err != nil {
 			t.Fatal(err)
 		}

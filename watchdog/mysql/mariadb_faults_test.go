@@ -143,7 +143,7 @@ func (p *pair) forget(t *testing.T, id, knew string) {
 		t.Fatal(err)
 	}
 	p.replica.must(t, "STOP SLAVE", "SET sql_log_bin=0", "DELETE FROM t.a WHERE id="+id, "SET sql_log_bin=1",
-		"SET @pos=@@GLOBAL.gtid_slave_pos", "RESET MASTER", "SET GLOBAL gtid_slave_pos=@pos", "SET GLOBAL gtid_binlog_state="+quote.Literal(g.state()), "START SLAVE")
+		"SET @pos=@@GLOBAL.gtid_slave_pos", "RESET MASTER", "SET GLOBAL gtid_slave_pos=@pos", "SET GLOBAL gtid_binlog_state="+quote.Literal(g.BinlogState()), "START SLAVE")
 	p.healthy(t)
 }
 

@@ -3,22 +3,16 @@ package mysql
 import (
 	"context"
 	"fmt"
-	"maps"
 
-	"resilver/watchdog/state"
+	"resilver/watchdog/gtidset"
 )
 
-// two reads two sets and gives them to count.
-func two(a, b string, count func(a, b mariaDBGTIDSet) mariaDBGTIDSet) (string, error) {
-	left, err := parseGTIDs(a)
-	if err != nil {
-		return "", err
+// parseGTIDs parses a set that must be MariaDB's.
+func parseGTIDs(text string) (gtidset.Set, error) {
+	if gtidset.IsMySQL(text) {
+		return gtidset.Set{}, fmt.Errorf("%q is not a MariaDB GTID set", text)
 	}
-	right, err := parseGTIDs(b)
-	if err != nil {
-		return "", err
-	}
-	return count(left, right).String(), nil
+	return gtidset.Parse(text)
 }
 
 func (mariaDB) wholeSet(set string) error {
@@ -26,46 +20,8 @@ func (mariaDB) wholeSet(set string) error {
 	return err
 }
 
-func (mariaDB) subtract(_ context.Context, _ *session, a, b string) (string, error) {
-	return two(a, b, mariaDBGTIDSet.minus)
-}
-
-func (mariaDB) unite(_ context.Context, _ *session, a, b string) (string, error) {
-	return two(a, b, mariaDBGTIDSet.plus)
-}
-
-func (mariaDB) subset(_ context.Context, _ *session, a, b string) (bool, error) {
-	rest, err := two(a, b, mariaDBGTIDSet.minus)
-	return rest == "", err
-}
-
-func (mariaDB) gone(_ context.Context, _ *session, was, now string) (string, error) {
-	return two(was, now, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
-		lost := a.minus(b)
-		maps.DeleteFunc(lost, func(w domainServer, _ uint64) bool {
-			_, there := b.until(w.domain)
-			return !there && len(b) > 0
-		})
-		return lost
-	})
-}
-
-func (mariaDB) past(_ context.Context, _ *session, position, history string) (string, error) {
-	return two(position, history, mariaDBGTIDSet.past)
-}
-
-func (mariaDB) beyond(_ context.Context, _ *session, set string, id uint32, primary state.Observation) (string, error) {
-	replicated, err := parseGTIDs(primary.Replicated)
-	if err != nil {
-		return "", err
-	}
-	return two(set, primary.Executed, func(a, b mariaDBGTIDSet) mariaDBGTIDSet {
-		return a.beyond(id, b, replicated).untidied(id, primary.ServerID, b)
-	})
-}
-
 // set is the column as a set of MariaDB's, empty where it is none.
-func (r *row) set(name string) mariaDBGTIDSet {
+func (r *row) set(name string) gtidset.Set {
 	g, err := parseGTIDs(r.text(name))
 	if err != nil {
 		r.fail(fmt.Errorf("column %s: %w", name, err))
@@ -73,32 +29,28 @@ func (r *row) set(name string) mariaDBGTIDSet {
 	return g
 }
 
-// executed: both variables hold a part of it.
+// executed combines gtid_binlog_state, which lists every server that wrote, with gtid_slave_pos, which also
+// counts what was replicated without being logged.
 func (mariaDB) executed(ctx context.Context, ss *session) (string, error) {
 	r, err := ss.one(ctx, "read gtid_binlog_state and gtid_slave_pos",
 		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
 	if err != nil {
 		return "", err
 	}
-	return r.set("state").plus(r.set("pos")).String(), r.err()
+	return r.set("state").Union(r.set("pos")).String(), r.err()
 }
 
 // purged is the position at the head of the oldest binary log, and what was
 // replicated and never logged here. The oldest log may still begin with domains
 // that were tidied away since (DELETE_DOMAIN_ID); no replica needs them (tried).
-func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated mariaDBGTIDSet, logs bool) (string, error) {
-	purged := replicated.minus(logged)
+func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated gtidset.Set, logs bool) (string, error) {
+	purged := replicated.Subtract(logged)
 	if logs {
 		head, err := d.head(ctx, ss)
 		if err != nil {
 			return "", err
 		}
-		maps.DeleteFunc(head, func(w domainServer, _ uint64) bool {
-			_, here := logged.until(w.domain)
-			_, came := replicated.until(w.domain)
-			return !here && !came
-		})
-		purged = head.plus(purged)
+		purged = head.InDomainsOf(logged.Union(replicated)).Union(purged)
 	}
 	return purged.String(), nil
 }
@@ -106,18 +58,18 @@ func (d mariaDB) purged(ctx context.Context, ss *session, logged, replicated mar
 // head is the position before the oldest binary log, which BINLOG_GTID_POS selects for an empty name.
 // SHOW BINARY LOGS would hang behind commits that wait for a semi-sync ACK. The query is repeated
 // because the log may be purged while the server opens it.
-func (mariaDB) head(ctx context.Context, ss *session) (mariaDBGTIDSet, error) {
+func (mariaDB) head(ctx context.Context, ss *session) (gtidset.Set, error) {
 	const what = "read the position before the first binary log"
 	for range 3 {
 		r, err := ss.one(ctx, what, "SELECT BINLOG_GTID_POS('', 4) AS pos")
 		if err != nil {
-			return nil, err
+			return gtidset.Set{}, err
 		}
 		if !r.null("pos") {
 			return r.set("pos"), r.err()
 		}
 	}
-	return nil, fmt.Errorf("%s: the server returned NULL", what)
+	return gtidset.Set{}, fmt.Errorf("%s: the server returned NULL", what)
 }
 
 // setExecuted sets both halves of the set. With gtid_slave_pos alone a replica
@@ -134,11 +86,11 @@ func (mariaDB) setExecuted(ctx context.Context, ss *session, set string) (string
 	}
 	if r.yes("log_bin") {
 		if err := ss.run(ctx, slowLimit, statement{what: "reset binary logs", text: "RESET MASTER"},
-			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{g.state()}}); err != nil {
+			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{g.BinlogState()}}); err != nil {
 			return "", err
 		}
 	} else {
-		g = g.position()
+		g = g.Position()
 	}
-	return g.String(), ss.run(ctx, slowLimit, statement{"set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", []any{g.position().String()}})
+	return g.String(), ss.run(ctx, slowLimit, statement{"set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", []any{g.Position().String()}})
 }

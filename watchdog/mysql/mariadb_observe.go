@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -94,7 +95,7 @@ func (d mariaDB) observeServer(ctx context.Context, ss *session, obs *state.Obse
 	obs.MadeWritable = byStatement && !obs.ReadOnly
 	obs.MadeReadOnly = byStatement && obs.ReadOnly
 
-	obs.Executed, obs.Replicated = logged.plus(replicated).String(), replicated.String()
+	obs.Executed, obs.Replicated = logged.Union(replicated).String(), replicated.String()
 	obs.Purged, err = d.purged(ctx, ss, logged, replicated, obs.LogBin)
 	return err
 }
@@ -159,17 +160,19 @@ func (p *verifiedSource) identity(source string, id int, connected bool) string 
 // next is the transaction that the applier stands at, which MariaDB does not
 // name: the one after what it has applied, where only one domain has more and
 // the same server wrote on. Empty where that is not so.
-func next(applied, received mariaDBGTIDSet) string {
-	ahead := received.minus(applied)
+func next(applied, received gtidset.Set) string {
+	ahead := received.Subtract(applied).MariaDB()
 	if len(ahead) != 1 {
 		return ""
 	}
-	for w := range ahead {
-		if n, ok := applied[w]; ok {
-			return mariaDBGTIDSet{w: n + 1}.String()
-		}
+
+	gtid := ahead[0]
+	last, found := applied.LastOf(gtid.Domain, gtid.ServerID)
+	if !found {
+		return ""
 	}
-	return ""
+	gtid.Sequence = last + 1
+	return gtid.String()
 }
 
 // mariadbFilterLine is all that keeps a part of the source's data out, in one

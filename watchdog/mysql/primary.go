@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 )
 
@@ -64,11 +65,7 @@ func (s *Server) WaitForPosition(ctx context.Context, position string, timeout t
 			if err != nil {
 				return err
 			}
-			want, have, err := ss.sets("wait for a position", position, executed)
-			if err != nil {
-				return err
-			}
-			missing, err := ss.version.subtract(ctx, ss, want, have)
+			missing, err := gtidset.Subtract(position, executed)
 			if err != nil || missing == "" {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -222,7 +223,7 @@ func (d mySQL) atPosition(ctx context.Context, ss *session, position string) (bo
 	if err != nil {
 		return false, err
 	}
-	there, err := ss.subset(ctx, position, executed)
+	there, err := gtidset.Subset(position, executed)
 	if err != nil || !there {
 		return false, err
 	}
@@ -240,7 +241,7 @@ func (d mySQL) escaped(ctx context.Context, ss *session, position string) (bool,
 		return false, err
 	}
 	sent := slices.DeleteFunc(strings.Split(executed, ","), func(of string) bool { return strings.HasPrefix(of, self.text("answer")+":") })
-	within, err := ss.subset(ctx, strings.Join(sent, ","), position)
+	within, err := gtidset.Subset(strings.Join(sent, ","), position)
 	return !within, errors.Join(err, self.err())
 }
 
@@ -265,7 +266,14 @@ func (mariaDB) atPosition(ctx context.Context, ss *session, position string) (bo
 	if err != nil {
 		return false, err
 	}
-	return r.set("answer").at(want), r.err()
+
+	have := r.set("answer")
+	for _, gtid := range want.MariaDB() {
+		if last, _ := have.LastOf(gtid.Domain, gtid.ServerID); last != gtid.Sequence {
+			return false, r.err()
+		}
+	}
+	return true, r.err()
 }
 
 func (mariaDB) escaped(ctx context.Context, ss *session, position string) (bool, error) {
@@ -278,9 +286,9 @@ func (mariaDB) escaped(ctx context.Context, ss *session, position string) (bool,
 		return false, err
 	}
 	have := r.set("answer")
-	for w := range want {
-		upto, _ := want.until(w.domain)
-		if n, _ := have.until(w.domain); n > upto {
+	for _, gtid := range want.MariaDB() {
+		upto, _ := want.LastInDomain(gtid.Domain)
+		if n, _ := have.LastInDomain(gtid.Domain); n > upto {
 			return true, r.err()
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
@@ -99,12 +100,15 @@ func (mariaDB) failed(ctx context.Context, ss *session, _ string, f *applierFail
 	}
 	position := r.set("answer")
 	f.done = func(g string) bool {
-		w, n, ok := parseGTID(g)
-		have, _ := position.until(w.domain)
-		return ok && n <= have
+		list, _ := gtidset.ParseMariaDB(g)
+		if len(list) != 1 {
+			return false
+		}
+		have, _ := position.LastInDomain(list[0].Domain)
+		return list[0].Sequence <= have
 	}
 	f.first = func(g string) bool { return !f.done(g) }
-	f.any = len(position) > 1 // domains are applied beside each other
+	f.any = len(position.MariaDB()) > 1 // domains are applied beside each other
 	return r.err()
 }
 

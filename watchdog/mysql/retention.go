@@ -8,6 +8,8 @@ import (
 	"sort"
 	"strconv"
 	"time"
+
+	"resilver/watchdog/gtidset"
 )
 
 // BinlogPurgeTime says when this server will purge the binary log in which a replica
@@ -37,7 +39,7 @@ func (ss *session) keepsUntil(ctx context.Context, executed string) (until time.
 	if err != nil {
 		return until, 0, err
 	}
-	if has, err := ss.version.reaches(ctx, ss, executed, gone); err != nil || !has {
+	if has, err := ss.version.reaches(executed, gone); err != nil || !has {
 		return time.Unix(0, 0), rule.age, err
 	}
 	if !rule.any() {
@@ -65,7 +67,7 @@ func (ss *session) firstNeeded(ctx context.Context, logs resultSet, executed str
 		before, err := ss.version.loggedBefore(ctx, ss, logs[i+1].text("Log_name"))
 		has := false
 		if err == nil {
-			has, err = ss.version.reaches(ctx, ss, executed, before)
+			has, err = ss.version.reaches(executed, before)
 		}
 		failed = err
 		return !has
@@ -192,17 +194,12 @@ func (mariaDB) loggedBefore(ctx context.Context, ss *session, log string) (strin
 		return "", fmt.Errorf("%s: the server returned NULL", what)
 	}
 	before, logged := r.set("pos"), r.set("state")
-	for w := range before {
-		if _, there := logged.until(w.domain); !there { // tidied away since: see purged
-			delete(before, w)
-		}
-	}
-	return before.String(), r.err()
+	return before.InDomainsOf(logged).String(), r.err() // a domain may have been deleted since: see purged
 }
 
 // reaches goes by domain, as the server does: who wrote its last transaction does
 // not matter to where a replica goes on.
-func (mariaDB) reaches(_ context.Context, _ *session, set, past string) (bool, error) {
+func (mariaDB) reaches(set, past string) (bool, error) {
 	has, err := parseGTIDs(set)
 	if err != nil {
 		return false, err
@@ -211,8 +208,8 @@ func (mariaDB) reaches(_ context.Context, _ *session, set, past string) (bool, e
 	if err != nil {
 		return false, err
 	}
-	for w, n := range wants {
-		if until, _ := has.until(w.domain); until < n {
+	for _, gtid := range wants.MariaDB() {
+		if until, _ := has.LastInDomain(gtid.Domain); until < gtid.Sequence {
 			return false, nil
 		}
 	}
@@ -238,6 +235,6 @@ func (mySQL) loggedBefore(ctx context.Context, ss *session, log string) (string,
 	return "", fmt.Errorf("%s: not found in %s", what, log)
 }
 
-func (d mySQL) reaches(ctx context.Context, ss *session, set, past string) (bool, error) {
-	return d.subset(ctx, ss, past, set)
+func (mySQL) reaches(set, past string) (bool, error) {
+	return gtidset.Subset(past, set)
 }

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 )
 
@@ -50,23 +51,24 @@ func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosi
 	if err != nil {
 		return none, err
 	}
-	position, err := parseGTIDs(slavePos)
+	claimed, err := parseGTIDs(slavePos)
 	if err != nil {
 		return none, err
 	}
 
-	skipped := false
-	for w, claimed := range position {
-		if last, inLog := logged[w]; inLog && last < claimed {
-			position[w], skipped = last, true
+	corrected := claimed.MariaDB()
+	for i, gtid := range corrected {
+		if last, inLog := logged.LastOf(gtid.Domain, gtid.ServerID); inLog {
+			corrected[i].Sequence = min(last, gtid.Sequence)
 		}
 	}
-	if !skipped {
+	position := gtidset.FromMariaDB(corrected)
+	if position.Equal(claimed) {
 		return none, nil
 	}
 
 	return model.SkippedPosition{
-		Applied:        logged.plus(position).String(),
+		Applied:        logged.Union(position).String(),
 		Correct:        position.String(),
 		StrictConflict: strict && logIsAhead(logged, position),
 	}, nil
@@ -74,9 +76,9 @@ func findSkip(binlogState, slavePos string, strict bool) (none model.SkippedPosi
 
 // logIsAhead says that the binary log has a GTID past the position, or in a domain that the position
 // lacks. With gtid_strict_mode, setting such a position can fail with error 1947 or 1948.
-func logIsAhead(logged, position mariaDBGTIDSet) bool {
-	for w, n := range logged {
-		if reached, _ := position.until(w.domain); reached < n {
+func logIsAhead(logged, position gtidset.Set) bool {
+	for _, gtid := range logged.MariaDB() {
+		if reached, _ := position.LastInDomain(gtid.Domain); reached < gtid.Sequence {
 			return true
 		}
 	}

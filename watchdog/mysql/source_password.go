@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -129,7 +130,7 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 			return true, err
 		}
 		if executed, err = ss.version.executed(ctx, ss); err == nil {
-			waiting, err = ss.version.subtract(ctx, ss, src.Retrieved, executed)
+			waiting, err = gtidset.Subtract(src.Retrieved, executed)
 		}
 		return err != nil || waiting == "", err
 	})
@@ -144,10 +145,10 @@ func (ss *session) mayDropRelayLogs(ctx context.Context, c SourceConfig, patienc
 	has, before, err := sourceLogs(ctx, c, ss.version.flavor, src.Log)
 	var there, reached bool
 	if err == nil {
-		there, err = ss.version.subset(ctx, ss, waiting, has)
+		there, err = gtidset.Subset(waiting, has)
 	}
 	if err == nil {
-		reached, err = ss.version.subset(ctx, ss, before, executed)
+		reached, err = gtidset.Subset(before, executed)
 	}
 	if err == nil && (!there || !reached) {
 		err = errors.New("the source's binary logs do not contain all of them")

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 )
@@ -210,8 +211,8 @@ func (s *Server) GTIDsBeforeErrant(ctx context.Context, executed, own string, at
 	return in(ctx, s, func(ss *session) (string, error) { return ss.version.before(ctx, ss, executed, own, at) })
 }
 
-func (d mySQL) before(ctx context.Context, ss *session, executed, own string, _ rowlog.Position) (string, error) {
-	return d.subtract(ctx, ss, executed, own)
+func (mySQL) before(_ context.Context, _ *session, executed, own string, _ rowlog.Position) (string, error) {
+	return gtidset.Subtract(executed, own)
 }
 
 // before: the server knows what comes before a place in each domain. Of who wrote its own
@@ -225,12 +226,21 @@ func (mariaDB) before(ctx context.Context, ss *session, executed, own string, at
 	if r.null("pos") || r.err() != nil {
 		return "", errors.Join(errors.New("the server cannot find that position in its binary logs"), r.err())
 	}
-	return two(executed, own, func(all, mine mariaDBGTIDSet) mariaDBGTIDSet {
-		for w := range mine {
-			delete(all, w)
-		}
-		return all.plus(position)
+
+	all, err := parseGTIDs(executed)
+	if err != nil {
+		return "", err
+	}
+	errant, err := parseGTIDs(own)
+	if err != nil {
+		return "", err
+	}
+
+	others := slices.DeleteFunc(all.MariaDB(), func(gtid gtidset.MariaDBGTID) bool {
+		_, found := errant.LastOf(gtid.Domain, gtid.ServerID)
+		return found
 	})
+	return gtidset.FromMariaDB(others).Union(position).String(), nil
 }
 
 // ResetGTIDExecuted makes a set all that this closed server has executed. Its binary logs go.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/sys/testtier"
@@ -135,7 +136,7 @@ func (n *node) undoes(t *testing.T) {
 			t.Fatalf("the rows are\n%s, they were\n%s", now, was)
 		}
 	}
-	own, err := n.own.GTIDSubtract(ctx, executed, set)
+	own, err := gtidset.Subtract(executed, set)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -79,6 +80,41 @@ func WrittenOn(set, server string) string {
 		}
 	}
 	return strings.Join(parts, ",")
+}
+
+// NotWrittenOn returns the part of set that did not originate on server.
+func NotWrittenOn(set gtidset.Set, server string) gtidset.Set {
+	return set.Without(func(source gtidset.Source) bool { return belongsTo(source, server) })
+}
+
+// ErrantGTIDs returns the part of set that an observed primary lacks; see [gtidset.Set.Errant]. holder is the
+// server_id of the server that has set, or 0.
+func ErrantGTIDs(set string, holder uint32, primary Observation) (string, error) {
+	var held gtidset.Set
+	history := gtidset.History{ServerID: primary.ServerID}
+	err := gtidset.ParseAll(gtidset.Texts{
+		&held:               set,
+		&history.Logged:     primary.Logged(),
+		&history.Replicated: primary.Replicated,
+	})
+	if err != nil {
+		return "", err
+	}
+	return held.Errant(holder, history).String(), nil
+}
+
+// ExecutedAndReceived returns the transactions that the server has executed or has in its relay logs.
+func (o *Observation) ExecutedAndReceived() (string, error) {
+	var retrieved []string
+	for _, src := range o.Sources {
+		retrieved = append(retrieved, src.Retrieved)
+	}
+
+	all, err := gtidset.Union(o.Executed, retrieved...)
+	if err != nil {
+		return "", fmt.Errorf("combine the executed and retrieved GTID sets: %w", err)
+	}
+	return all, nil
 }
 
 // belongsTo reports whether a GTID source denotes server, which is an [Observation.ServerUUID].

@@ -11,7 +11,6 @@ import (
 	"resilver/healing/topology/historyloss"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -82,7 +81,6 @@ func (s *member) survey(node string) historyloss.Survey {
 
 	client := s.port.Client()
 	return historyloss.Survey{
-		Sets:    gtids.ViaPeer(client, node),
 		Observe: func(ctx context.Context) (model.PeerState, error) { return client.State(ctx, node) },
 		Ask: func(ctx context.Context, name string) (model.FailoverStatus, error) {
 			return client.Peer(name).FailoverStatus(ctx)

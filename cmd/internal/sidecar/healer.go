@@ -53,10 +53,8 @@ func (s *Sidecar) buildHealer() error {
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
-		AddHiddenErrant: func(ctx context.Context, own string, primary state.Observation) (string, error) {
-			return facts.AddHiddenErrant(ctx, facts.Server, own, primary)
-		},
-		LeaveSemiSync: s.leaveSemiSync,
+		AddHiddenErrant: facts.AddHiddenErrant,
+		LeaveSemiSync:   s.leaveSemiSync,
 		Promoting: func(node string) bool {
 			r := s.leases.Primary()
 			return r.Stage() == state.StagePromoting && r.Node == node || r.Stage() == state.StageLeaseExpiring

@@ -21,7 +21,7 @@ import (
 // request but names, numbers, GTID sets, and values of keys.
 func (s *Sidecar) handlers() peer.Handlers {
 	return peer.Handlers{
-		State: s.peerState, ReplicationState: s.peerReplicationState, Objects: s.peerObjects, Structure: s.server.Structure, GTIDSubtract: s.server.GTIDSubtract, ErrantGTIDs: s.server.ErrantGTIDs,
+		State: s.peerState, ReplicationState: s.peerReplicationState, Objects: s.peerObjects, Structure: s.server.Structure,
 		Lease: s.leases.Handle, Checksums: s.peerChecksums, PeerCheck: s.peerCheck, Login: s.peerLogin, Origin: s.peerOrigin, Account: s.peerAccount, Config: s.peerConfig,
 		Secrets: s.secret.status, Peer: s.role, Voter: s.role, Restarter: s.restarts, Renew: s.handleLeaseRenewal, Notifications: s.notificationLedger,
 		Tunnel: func(ctx context.Context, r peer.TunnelRequest) (peer.Serve, error) {

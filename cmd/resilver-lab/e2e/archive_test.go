@@ -20,10 +20,10 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/datadir"
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
@@ -102,21 +102,21 @@ func newErrantCase(t *testing.T, engine string) *errantCase {
 }
 
 // trail is that of db2, with self as what it is.
-func (e *errantCase) trail(self state.Observation, sets gtids.Arithmetic) (*archive.Finder, string) {
+func (e *errantCase) trail(self state.Observation) (*archive.Finder, string) {
 	e.Helper()
 	primary := e.other.Observe(e.Context())
 	if !primary.Reachable {
 		e.Fatal(primary.Err)
 	}
-	held, err := sets.GTIDUnion(e.Context(), self.Executed, self.Source().Retrieved)
+	held, err := gtidset.Union(self.Executed, self.Source().Retrieved)
 	must(e.T, err)
-	set, err := sets.ErrantGTIDs(e.Context(), held, self.ServerID, primary)
+	set, err := state.ErrantGTIDs(held, self.ServerID, primary)
 	must(e.T, err)
-	set, err = sets.GTIDSubtract(e.Context(), set, e.kept)
+	set, err = gtidset.Subtract(set, e.kept)
 	must(e.T, err)
 	memory, err := e.other.MemoryTables(e.Context())
 	must(e.T, err)
-	return &archive.Finder{Datadir: e.db2.Datadir, Paths: e.paths, Self: self, Primary: primary, PrimaryAtDetection: primary, Sets: sets,
+	return &archive.Finder{Datadir: e.db2.Datadir, Paths: e.paths, Self: self, Primary: primary, PrimaryAtDetection: primary,
 		Objects: e.own.Objects, PrimaryContents: model.Contents{MemoryTables: memory}, PrimaryObjects: func(ctx context.Context) (keys []string, err error) {
 			there, err := e.other.Objects(ctx)
 			for _, o := range there {
@@ -132,7 +132,7 @@ func (e *errantCase) live() (*archive.Finder, string) {
 	if !self.Reachable {
 		e.Fatal(self.Err)
 	}
-	return e.trail(self, e.own)
+	return e.trail(self)
 }
 
 // archived archives set, and replays the archive into db3, each transaction
@@ -143,7 +143,7 @@ func (e *errantCase) archived(id string, t *archive.Finder, set string) archive.
 	must(e.T, err)
 	dir, err := e.place.Archive(id)
 	must(e.T, err)
-	m, err := found.Save(e.Context(), dir, archive.Manifest{Rebuild: id, Node: "db2"})
+	m, err := found.Save(dir, archive.Manifest{Rebuild: id, Node: "db2"})
 	must(e.T, err)
 	if m.Transactions != found.Count() || m.Bytes < found.Bytes() {
 		e.Errorf("%s: found %d transactions of %d bytes, archived %+v", id, found.Count(), found.Bytes(), m)
@@ -156,7 +156,7 @@ func (e *errantCase) archived(id string, t *archive.Finder, set string) archive.
 		}
 	}
 	replay(e.T, dir.Ref.Path, e.db3, len(m.Replay)-1)
-	e.kept, err = t.Sets.GTIDUnion(e.Context(), e.kept, m.GTIDs)
+	e.kept, err = gtidset.Union(e.kept, m.GTIDs)
 	must(e.T, err)
 	e.Logf("%s: %s, %d transactions in %d files", id, m.GTIDs, m.Transactions, len(m.Files))
 	return m
@@ -258,7 +258,7 @@ func (e *errantCase) dead() {
 	must(e.T, e.db2.SQL(e.Context(), e.stray(20)...))
 	self, want := e.own.Observe(e.Context()), e.rows(e.db2)
 	must(e.T, e.db2.Kill(e.Context(), lab.Mysqld))
-	t, set := e.trail(self, e.other)
+	t, set := e.trail(self)
 	e.archived("dead", t, set)
 	e.same(want, e.rows(e.db3))
 }

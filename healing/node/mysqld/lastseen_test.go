@@ -1,7 +1,6 @@
 package mysqld
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,8 +8,8 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
 
@@ -18,8 +17,8 @@ var looked = time.Date(2026, 3, 1, 3, 0, 0, 0, time.UTC)
 
 func replicaSeen(at time.Time) state.Observation {
 	return state.Observation{At: at, Reachable: true, Flavor: "mysql", ServerUUID: "u", Datadir: "/d/", StartedAt: looked.Add(-time.Hour),
-		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: "u:1",
-		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: "s:1"}}}
+		ReadOnly: true, LogBin: true, LogUpdates: true, Executed: modeltest.GTIDs("u:1"),
+		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, User: "repl", Retrieved: modeltest.GTIDs("s:1")}}}
 }
 
 func TestReadOnlyWithoutInterruption(t *testing.T) {
@@ -68,8 +67,8 @@ func TestWhatIsWrittenDown(t *testing.T) {
 		steady, sets bool // it is another
 	}{
 		"time":       {func(*state.Observation) {}, false, false},
-		"executed":   {func(o *state.Observation) { o.Executed = "u:1-2" }, false, true},
-		"received":   {func(o *state.Observation) { o.Sources[0].Retrieved = "s:1-2" }, false, true},
+		"executed":   {func(o *state.Observation) { o.Executed = modeltest.GTIDs("u:1-2") }, false, true},
+		"received":   {func(o *state.Observation) { o.Sources[0].Retrieved = modeltest.GTIDs("s:1-2") }, false, true},
 		"start read": {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Second) }, false, false},
 		"started":    {func(o *state.Observation) { o.StartedAt = o.StartedAt.Add(time.Minute) }, true, false},
 		"promoted":   {func(o *state.Observation) { o.Sources = nil }, true, true},
@@ -109,13 +108,6 @@ func TestInvariant13LastHoldsNoSecret(t *testing.T) {
 	if l, err := LoadLastSeen(dir); err == nil || l.Datadir != "" {
 		t.Errorf("a damaged file is %+v, %v", l, err)
 	}
-}
-
-// joined is arithmetic that only writes down what it was given.
-type joined struct{ gtids.Arithmetic }
-
-func (joined) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return strings.Trim(a+","+b, ","), nil
 }
 
 // TestAtRest: what is in no log was not written only where nobody could write.
@@ -162,8 +154,8 @@ func TestAtRest(t *testing.T) {
 			"relay_log_basename": filepath.Join(dir, "relay"), "relay_log_index": "./relay.index",
 		}}
 		c.spoil(t, &l)
-		executed, held, err := (&Instance{}).GTIDsFromLogs(t.Context(), &l, joined{})
-		if c.err == "" && (err != nil || !strings.Contains(executed, "u:1") || !strings.Contains(held, "s:1") || !strings.Contains(held, received)) {
+		executed, held, err := (&Instance{}).GTIDsFromLogs(t.Context(), &l)
+		if c.err == "" && (err != nil || !strings.Contains(executed, modeltest.GTIDs("u:1")) || !strings.Contains(held, modeltest.GTIDs("s:1")) || modeltest.Subtract(received, held) != "") {
 			t.Errorf("%s: executed %q, held %q, %v", name, executed, held, err)
 		}
 		if c.err != "" && (err == nil || !strings.Contains(err.Error(), c.err)) {

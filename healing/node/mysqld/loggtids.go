@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/mysql/gtids"
 )
 
 // LogsTimeout is how long reading the logs of a dead server may take: one file has at most
@@ -17,7 +17,7 @@ const LogsTimeout = 2 * time.Minute
 // GTIDsFromLogs is what a dead server has executed, and all that it holds: the sets
 // as they were last seen, completed from its logs. What its logs do not tell
 // was not written where it was read-only all the time.
-func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen, sets gtids.Arithmetic) (executed, held string, err error) {
+func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen) (executed, held string, err error) {
 	if last.Wiped {
 		return "", "", nil
 	}
@@ -28,7 +28,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen, sets gtids
 	if o.LogBin {
 		since, err := binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).GTIDs(ctx, o.Flavor)
 		if err == nil {
-			executed, err = sets.GTIDUnion(ctx, executed, since)
+			executed, err = gtidset.Union(executed, since)
 		}
 		if err != nil {
 			return "", "", fmt.Errorf("read the transactions executed since mysqld was last seen: %w", err)
@@ -38,7 +38,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen, sets gtids
 		return "", "", errors.New("cannot determine what mysqld executed since it was last seen: it does not write all transactions to a binary log, and was not observed to be continuously read-only")
 	}
 	seen.Executed = executed
-	if held, err = gtids.ExecutedAndReceived(ctx, sets, seen); err != nil {
+	if held, err = seen.ExecutedAndReceived(); err != nil {
 		return "", "", err
 	}
 	channels, err := binlog.Channels(binlog.LogsOf(last.Datadir, last.Paths, "relay_log", true))
@@ -51,7 +51,7 @@ func (m *Instance) GTIDsFromLogs(ctx context.Context, last *LastSeen, sets gtids
 	for _, channel := range channels {
 		received, err := channel.GTIDs(ctx, o.Flavor)
 		if err == nil {
-			held, err = sets.GTIDUnion(ctx, held, received)
+			held, err = gtidset.Union(held, received)
 		}
 		if err != nil {
 			return "", "", fmt.Errorf("read the received transactions: %w", err)

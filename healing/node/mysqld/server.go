@@ -6,14 +6,12 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
 
 // Server is what a rebuild asks of the live server.
 type Server interface {
-	gtids.Arithmetic
 	Observe(ctx context.Context) state.Observation
 	Paths(ctx context.Context) (map[string]string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)

@@ -1,15 +1,11 @@
 package sandbox
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
 	"resilver/watchdog/gtidset"
 )
-
-// SubsetFunc asks a server whether all of a is in b.
-type SubsetFunc func(ctx context.Context, a, b string) (bool, error)
 
 // GTIDSets are what the GTID rule weighs.
 type GTIDSets struct {
@@ -24,16 +20,16 @@ type GTIDSets struct {
 // GTIDRule says whether the copy's GTID state must be restored to the set
 // reported with the backup (true), or is right as it is (false). An error
 // means that the copy is not one of the donor's past.
-func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) {
+func GTIDRule(s GTIDSets) (bool, error) {
 	if s.Executed == "" && s.Reported == "" {
 		return false, errors.New("GTID check: the clone's GTID set is empty")
 	}
 	if s.Reported != "" {
-		below, err := subset(ctx, s.Executed, s.Reported)
+		below, err := gtidset.Subset(s.Executed, s.Reported)
 		if err != nil {
 			return false, fmt.Errorf("GTID check: %w", err)
 		}
-		above, err := subset(ctx, s.Reported, s.Executed)
+		above, err := gtidset.Subset(s.Reported, s.Executed)
 		if err != nil {
 			return false, fmt.Errorf("GTID check: %w", err)
 		}
@@ -49,7 +45,7 @@ func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) 
 	if s.Donor == "" {
 		return false, errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	return false, withinDonor(ctx, "the clone has executed", s.Executed, s.Donor, subset)
+	return false, withinDonor("the clone has executed", s.Executed, s.Donor)
 }
 
 // PositionRule is the position that a copy of MariaDB is at: the one reported
@@ -62,14 +58,14 @@ func GTIDRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (bool, error) 
 // that it waited for (seen on 10.11 under load: one transaction behind). There
 // the table counts where it is ahead, as far as the donor has it; a table that
 // is behind is that of a copy which lacks transactions.
-func PositionRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (string, error) {
+func PositionRule(s GTIDSets) (string, error) {
 	switch {
 	case s.Reported == "":
 		return "", errors.New("GTID check: the backup reported no position")
 	case s.Donor == "":
 		return "", errors.New("GTID check: the donor's GTID set is unknown")
 	}
-	if err := withinDonor(ctx, "the backup reported", s.Reported, s.Donor, subset); err != nil {
+	if err := withinDonor("the backup reported", s.Reported, s.Donor); err != nil {
 		return "", err
 	}
 	reported, err := lastOfDomains(s.Reported)
@@ -87,12 +83,12 @@ func PositionRule(ctx context.Context, s GTIDSets, subset SubsetFunc) (string, e
 	case !s.Replicated:
 		return "", fmt.Errorf("GTID check: the clone has executed %s, which is not within the reported %s", s.Executed, s.Reported)
 	}
-	return s.Executed, withinDonor(ctx, "the clone has executed", s.Executed, s.Donor, subset)
+	return s.Executed, withinDonor("the clone has executed", s.Executed, s.Donor)
 }
 
 // withinDonor wants a set to be part of what the donor has executed.
-func withinDonor(ctx context.Context, what, set, donor string, subset SubsetFunc) error {
-	known, err := subset(ctx, set, donor)
+func withinDonor(what, set, donor string) error {
+	known, err := gtidset.Subset(set, donor)
 	if err != nil {
 		return fmt.Errorf("GTID check: %w", err)
 	}

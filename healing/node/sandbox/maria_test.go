@@ -97,10 +97,10 @@ func TestPositionRule(t *testing.T) {
 		"ahead and behind":        {"0-1-41,1-2-2", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
 		"ahead, a domain less":    {"0-1-41", "0-1-40,1-2-3", "0-1-50,1-2-3", "not within", "behind the reported"},
 		"not a position":          {"nonsense", "0-1-40", "0-1-50", "not a position", "not a position"},
-		"not a position reported": {"", "0-1-40x", "0-1-50", "not a position", "not a position"},
+		"not a position reported": {"", "0-1-40x", "0-1-50", "not a GTID set", "not a GTID set"},
 	} {
 		for replicated, want := range map[bool]string{false: c.primary, true: c.replica} {
-			got, err := PositionRule(t.Context(), GTIDSets{Executed: c.executed, Reported: c.reported, Replicated: replicated, Donor: c.donor}, within)
+			got, err := PositionRule(GTIDSets{Executed: c.executed, Reported: c.reported, Replicated: replicated, Donor: c.donor})
 			if err != nil && !strings.Contains(err.Error(), want) || err == nil && got != want {
 				t.Errorf("%s, of a replica %v: %q, %v, want %q", name, replicated, got, err, want)
 			}

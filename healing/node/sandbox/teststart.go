@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql"
 )
 
@@ -154,7 +155,7 @@ func (o *TestStartOptions) compare(ctx context.Context, s *Server, db *mysql.Ser
 	if out.Executed, err = db.Executed(ctx); err != nil {
 		return err
 	}
-	lost, err := db.GTIDSubtract(ctx, before, out.Executed)
+	lost, err := gtidset.Subtract(before, out.Executed)
 	if err == nil && lost != "" {
 		err = fmt.Errorf("the clone lost GTIDs %s during the checksum comparison", lost)
 	}
@@ -185,11 +186,11 @@ func (o *TestStartOptions) tables(ctx context.Context, db *mysql.Server) (scatte
 // the copy has then.
 func (o *TestStartOptions) gtids(ctx context.Context, db *mysql.Server, executed string) (set string, restored bool, err error) {
 	if engineOf(o.Paths).restores {
-		set, err = o.position(ctx, db, executed)
+		set, err = o.position(executed)
 		restored = true
 	} else {
 		set = o.Reported
-		restored, err = GTIDRule(ctx, GTIDSets{Executed: executed, Reported: o.Reported, Donor: o.DonorExecuted}, db.GTIDSubset)
+		restored, err = GTIDRule(GTIDSets{Executed: executed, Reported: o.Reported, Donor: o.DonorExecuted})
 	}
 	if err != nil || !restored {
 		return executed, false, err
@@ -203,16 +204,16 @@ func (o *TestStartOptions) gtids(ctx context.Context, db *mysql.Server, executed
 
 // position is the set that a copy of MariaDB gets: its position, and what of
 // the donor's history lies before that.
-func (o *TestStartOptions) position(ctx context.Context, db *mysql.Server, executed string) (string, error) {
+func (o *TestStartOptions) position(executed string) (string, error) {
 	sets := GTIDSets{Executed: executed, Reported: o.Reported, Replicated: o.Replicated, Donor: o.DonorExecuted}
-	at, err := PositionRule(ctx, sets, db.GTIDSubset)
+	at, err := PositionRule(sets)
 	if err != nil {
 		return "", err
 	}
 	if at != o.Reported {
 		o.Logger.Info("the clone is ahead of the position that the backup reported", "position", at, "reported", o.Reported)
 	}
-	return db.GTIDSetAt(ctx, at, o.DonorExecuted)
+	return gtidset.At(o.DonorExecuted, at)
 }
 
 // startsClosed wants the option files, as they are now, to say that the copy
@@ -254,14 +255,12 @@ func unchanged(ctx context.Context, db *mysql.Server, want string) (string, erro
 	if err != nil {
 		return "", err
 	}
-	for _, pair := range [][2]string{{now, want}, {want, now}} {
-		ok, err := db.GTIDSubset(ctx, pair[0], pair[1])
-		if err != nil {
-			return "", err
-		}
-		if !ok {
-			return "", fmt.Errorf("the clone's gtid_executed changed during the test-start from %s to %s", want, now)
-		}
+	same, err := gtidset.Equal(now, want)
+	if err != nil {
+		return "", err
+	}
+	if !same {
+		return "", fmt.Errorf("the clone's gtid_executed changed during the test-start from %s to %s", want, now)
 	}
 	return now, nil
 }

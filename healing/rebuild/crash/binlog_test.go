@@ -9,10 +9,11 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
-	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/rowlog"
 )
 
@@ -103,10 +104,10 @@ func event(kind byte, body []byte) []byte {
 
 // previous is the event with the set of all before a log.
 func previous(set string) []byte {
-	runs := modeltest.Runs(set)
+	runs := slices.Collect(gtidset.Intervals(set))
 	body := binary.LittleEndian.AppendUint64(nil, uint64(len(runs)))
 	for _, r := range runs {
-		id, _ := hex.DecodeString(strings.ReplaceAll(r.Source, "-", ""))
+		id, _ := hex.DecodeString(strings.ReplaceAll(r.Source.UUID(), "-", ""))
 		body = binary.LittleEndian.AppendUint64(append(body, id...), 1)
 		body = binary.LittleEndian.AppendUint64(body, r.First)
 		body = binary.LittleEndian.AppendUint64(body, r.Last+1)

@@ -12,7 +12,6 @@ import (
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
 	"resilver/watchdog/model"
-	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -77,15 +76,6 @@ func (s server) Attach(_ context.Context, source mysql.SourceConfig) error {
 func (s server) InjectEmptyTransactions(context.Context, string) error { return nil }
 func (s server) StartReplica(context.Context) error                    { return does(s.rpcClient, "StartReplica") }
 func (s server) Reconnect(context.Context) error                       { return does(s.rpcClient, "StartReplica") }
-func (s server) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	return ask[string](s.rpcClient, "GTIDSubtract", a, b)
-}
-func (s server) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return ask[string](s.rpcClient, "GTIDUnion", a, b)
-}
-func (s server) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return ask[string](s.rpcClient, "GTIDSubtract", set, primary.Executed)
-}
 
 // Its manager, and its process.
 
@@ -174,12 +164,6 @@ func (p peers) State(_ context.Context, node string) (model.PeerState, error) {
 func (peers) Objects(context.Context, string) ([]string, error) { return nil, nil }
 func (peers) Structure(context.Context, string) (model.SchemaSnapshot, error) {
 	return model.SchemaSnapshot{}, model.ErrOlderRelease
-}
-func (peers) GTIDSubtract(_ context.Context, _, a, b string) (string, error) {
-	return modeltest.Subtract(a, b), nil
-}
-func (peers) ErrantGTIDs(_ context.Context, _, set string, _ uint32, primary state.Observation) (string, error) {
-	return modeltest.Subtract(set, primary.Executed), nil
 }
 
 type leases struct {

@@ -210,9 +210,7 @@ func (s server) Refetch(context.Context, string, func(context.Context) error) er
 func curerOf(p *rpcClient, o *preflight.Options) *replication.Remediator {
 	return &replication.Remediator{Server: server{p}, Peers: o.Peers, WithCredentials: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
 		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, RestoreClientAccess: o.RestoreClientAccess, Promoting: func(string) bool { return false },
-		AddHiddenErrant: func(ctx context.Context, own string, primary state.Observation) (string, error) {
-			return o.AddHiddenErrant(ctx, o.Server, own, primary)
-		},
+		AddHiddenErrant: o.AddHiddenErrant,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return o.NextSource(ctx, server{p}.Observe(ctx), primary, cluster{p}.View())
 		}}

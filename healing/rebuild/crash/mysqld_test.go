@@ -210,13 +210,11 @@ func (m *fakeMysqld) Observe() state.Observation {
 	return obs
 }
 
-func (m *fakeMysqld) Paths() (map[string]string, error)        { return m.w.paths(), nil }
-func (m *fakeMysqld) Scattered() ([]string, error)             { return m.w.tablespaces(), nil }
-func (m *fakeMysqld) Answer() error                            { return nil }
-func (m *fakeMysqld) Openness() (mysql.AccessState, error)     { return m.open, nil }
-func (m *fakeMysqld) TryLogin(mysql.SourceConfig) error        { return nil }
-func (m *fakeMysqld) GTIDSubtract(a, b string) (string, error) { return modeltest.Subtract(a, b), nil }
-func (m *fakeMysqld) GTIDUnion(a, b string) (string, error)    { return modeltest.Union(a, b), nil }
+func (m *fakeMysqld) Paths() (map[string]string, error)    { return m.w.paths(), nil }
+func (m *fakeMysqld) Scattered() ([]string, error)         { return m.w.tablespaces(), nil }
+func (m *fakeMysqld) Answer() error                        { return nil }
+func (m *fakeMysqld) Openness() (mysql.AccessState, error) { return m.open, nil }
+func (m *fakeMysqld) TryLogin(mysql.SourceConfig) error    { return nil }
 func (m *fakeMysqld) SourceConfig() (mysql.SourceConfig, error) {
 	if m.source == nil {
 		return mysql.SourceConfig{}, mysql.ErrNotReplica

@@ -10,7 +10,6 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -75,9 +74,8 @@ func (s *Checker) GatherFacts(ctx context.Context, v state.View, w policy.Rebuil
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
 	g := factCollector{s: s, ctx: ctx, view: v, role: policy.LocalRoleOf(v, w, s.Policy()), anew: w.Rollback, wiping: w.WipeFirst, provision: w.Provision, manual: w.Manual, rows: w.RowsOnly, rejoin: w.Rejoin, archives: s.Policy().ArchivesErrant() || w.Archive}
-	g.sets, g.listings = s.Server, w.Listings
+	g.listings = w.Listings
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
-		g.sets = gtids.ViaPeer(s.Peers, g.role.Primary)
 		g.down()
 	}
 	// Beside each other: what is confirmed for long must not leave this node's
@@ -160,8 +158,7 @@ type factCollector struct {
 	ctx   context.Context
 	view  state.View
 	role  state.RoleVerdict
-	root  string // the datadir, once it is known to be fit for an exchange
-	sets  gtids.Arithmetic
+	root  string           // the datadir, once it is known to be fit for an exchange
 	last  *mysqld.LastSeen // of a dead server; nil for one that answers
 	rooms []layout.SpaceRequirement
 	// Of this node: its place, the variables that name places, and the

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"resilver/healing/clone/method"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/state"
 )
 
 // askAll asks every other node for its state, and the primary once more after
@@ -91,7 +93,7 @@ func (g *factCollector) compare() (executed string) {
 	// A replica can run ahead of its source's own set for a moment, so a first
 	// difference counts only where it lasts.
 	for _, patience := range []time.Duration{0, g.s.Policy().ErrantConfirm} {
-		gtids.FindErrant(g.ctx, g.sets, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
+		gtids.FindErrant(g.ctx, claims, g.f.Primary.Observation, patience, func(ctx context.Context) (model.PeerState, error) {
 			return FetchPeerState(ctx, g.s.Peers, g.role.Primary)
 		})
 		if !slices.ContainsFunc(claims, func(c *gtids.ErrantCheck) bool { return c.Errant != "" && !g.confirmed(c) }) {
@@ -102,7 +104,7 @@ func (g *factCollector) compare() (executed string) {
 		*answers[i] = policy.CheckResultOf(c.Errant, c.Err)
 	}
 	if e := &g.f.Errant; e.UnknownReason() == "" && !g.bare() {
-		*e = policy.CheckResultOf(g.s.keepOwn(g.ctx, g.sets, e.Problem, g.f.Primary.Observation))
+		*e = policy.CheckResultOf(g.s.keepOwn(e.Problem, g.f.Primary.Observation))
 	}
 	return executed
 }
@@ -119,9 +121,9 @@ func (g *factCollector) confirmed(c *gtids.ErrantCheck) bool {
 // dead one both are found in its files.
 func (g *factCollector) held() (executed, held string, err error) {
 	if g.last != nil {
-		return g.s.GTIDsFromLogs(g.ctx, g.last, g.sets)
+		return g.s.GTIDsFromLogs(g.ctx, g.last)
 	}
-	held, err = gtids.ExecutedAndReceived(g.ctx, g.sets, g.f.Self)
+	held, err = g.f.Self.ExecutedAndReceived()
 	return g.f.Self.Executed, held, err
 }
 
@@ -130,7 +132,7 @@ func (g *factCollector) held() (executed, held string, err error) {
 // its end, which has to be confirmed.
 func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
 	donor := d.State.Observation.Executed
-	d.Purged = policy.CheckResultOf(g.sets.GTIDSubtract(g.ctx, g.f.Primary.Observation.Purged, donor))
+	d.Purged = policy.CheckResultOf(gtidset.Subtract(g.f.Primary.Observation.Purged, donor))
 	if g.bare() { // it needs nothing of what it had
 		d.Missing = policy.CheckResultOf("", nil)
 		return
@@ -138,19 +140,19 @@ func (g *factCollector) donorSets(d *policy.DonorFacts, executed string) {
 	d.Missing = policy.CheckResultOf(func() (string, error) {
 		strict := g.f.Primary.Observation
 		strict.ServerID = 0 // what the primary has tidied away is not errant, and nobody needs it
-		errant, err := g.sets.ErrantGTIDs(g.ctx, executed, g.f.Self.ServerID, strict)
+		errant, err := state.ErrantGTIDs(executed, g.f.Self.ServerID, strict)
 		if err != nil {
 			return "", err
 		}
-		shared, err := g.sets.GTIDSubtract(g.ctx, executed, errant)
+		shared, err := gtidset.Subtract(executed, errant)
 		if err != nil {
 			return "", err
 		}
-		needed, err := g.sets.GTIDUnion(g.ctx, shared, g.failing())
+		needed, err := gtidset.Union(shared, g.failing())
 		if err != nil {
 			return "", err
 		}
-		return g.sets.GTIDSubtract(g.ctx, needed, donor)
+		return gtidset.Subtract(needed, donor)
 	}())
 }
 

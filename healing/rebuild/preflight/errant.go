@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/archive"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
@@ -149,7 +150,7 @@ func (g *factCollector) trace(set string) cachedErrantTrace {
 	g.s.mu.Unlock()
 	kept := ""
 	if was.server == now.server && was.fresh() && (!g.rejoin || was.undo.Checked || was.err != nil) && (was.log == now.log || logs.ContinuesFrom(was.log)) {
-		gone, err := g.sets.GTIDSubtract(g.ctx, was.set, set)
+		gone, err := gtidset.Subtract(was.set, set)
 		switch {
 		case was.set == set, err == nil && gone == "" && was.err == nil && !was.effect.Dataless:
 			return was
@@ -179,13 +180,13 @@ func (g *factCollector) find(paths map[string]string, set, kept string, now *cac
 		err = errors.New("mysqld's command line and paths have not been read yet")
 	}
 	if err == nil && kept != "" {
-		set, err = g.sets.GTIDSubtract(ctx, set, kept)
+		set, err = gtidset.Subtract(set, kept)
 	}
 	if err != nil {
 		return err
 	}
 	t := archive.Finder{Datadir: g.f.Self.Datadir, Paths: paths,
-		Self: g.f.Self, Primary: g.f.Primary.Observation, PrimaryAtDetection: g.s.PrimaryAtDetection(g.f.Primary.Observation), Sets: g.sets,
+		Self: g.f.Self, Primary: g.f.Primary.Observation, PrimaryAtDetection: g.s.PrimaryAtDetection(g.f.Primary.Observation),
 		Objects: g.s.Server.Objects, PrimaryContents: g.f.Primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) { return g.s.Peers.Objects(ctx, g.role.Primary) }}
 	found, err := t.Find(ctx, set, kept)

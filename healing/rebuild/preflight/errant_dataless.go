@@ -1,5 +1,7 @@
 package preflight
 
+import "resilver/watchdog/gtidset"
+
 // knownDataless reports whether all of an errant set was found to change no data while its binary
 // logs could still be read.
 func (g *factCollector) knownDataless(set string) bool {
@@ -7,12 +9,12 @@ func (g *factCollector) knownDataless(set string) bool {
 		return false
 	}
 	known := g.s.Dataless()
-	unchecked, err := g.sets.GTIDSubtract(g.ctx, set, known.GTIDs)
+	unchecked, err := gtidset.Subtract(set, known.GTIDs)
 	if err != nil || unchecked != "" {
 		return false
 	}
 	// On MariaDB the verdict says nothing about the transactions up to Shared.
-	unchecked, err = g.sets.GTIDSubtract(g.ctx, known.Shared, g.s.PrimaryAtDetection(g.f.Primary.Observation).Executed)
+	unchecked, err = gtidset.Subtract(known.Shared, g.s.PrimaryAtDetection(g.f.Primary.Observation).Executed)
 	return err == nil && unchecked == ""
 }
 
@@ -20,9 +22,9 @@ func (g *factCollector) knownDataless(set string) bool {
 // GTIDs without data do not count, because this node covers them with empty transactions.
 func (g *factCollector) purgedWithData() (string, error) {
 	primary := g.f.Primary
-	lacks, err := g.sets.GTIDSubtract(g.ctx, primary.Observation.Purged, g.f.Self.Executed)
+	lacks, err := gtidset.Subtract(primary.Observation.Purged, g.f.Self.Executed)
 	if err != nil || lacks == "" || primary.SkippableGTIDs() == "" {
 		return lacks, err
 	}
-	return g.sets.GTIDSubtract(g.ctx, lacks, primary.SkippableGTIDs())
+	return gtidset.Subtract(lacks, primary.SkippableGTIDs())
 }

@@ -17,14 +17,14 @@ import (
 func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.ErrantTransactions) (now model.ErrantTransactions, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*PeerTimeout+s.Policy().ErrantConfirm+mysqld.LogsTimeout)
 	defer cancel()
-	g := factCollector{s: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().MaxReportAge), sets: s.Server}
+	g := factCollector{s: s, ctx: ctx, view: v, role: state.RoleOf(v, v.Self, s.Policy().MaxReportAge)}
 	if g.role.Primary == "" { // it is to follow one, and does not yet
 		g.role, g.rejoin = policy.LocalRoleOf(v, policy.RebuildRequest{Rejoin: true}, s.Policy()), true
 	}
 	if g.f.Self = s.Server.Observe(ctx); !g.f.Self.Reachable {
 		return known, errors.New(g.f.Self.Err)
 	}
-	held, err := gtids.ExecutedAndReceived(ctx, g.sets, g.f.Self)
+	held, err := g.f.Self.ExecutedAndReceived()
 	if err != nil {
 		return known, err
 	}
@@ -38,16 +38,16 @@ func (s *Checker) FindErrant(ctx context.Context, v state.View, known model.Erra
 	g.f.Primary = &primary
 	own := &gtids.ErrantCheck{Set: held, ServerID: g.f.Self.ServerID}
 	for _, patience := range []time.Duration{0, s.Policy().ErrantConfirm} {
-		gtids.FindErrant(ctx, g.sets, []*gtids.ErrantCheck{own}, primary.Observation, patience, again)
+		gtids.FindErrant(ctx, []*gtids.ErrantCheck{own}, primary.Observation, patience, again)
 		if own.Err != nil || own.Errant == "" || own.Errant == known.GTIDs {
 			break
 		}
 	}
 	if own.Err == nil {
-		if err := s.settle(ctx, g.sets, primary); err != nil { // it stays this node's own
+		if err := s.settle(ctx, primary); err != nil { // it stays this node's own
 			s.Logger.Debug("cannot determine whether the primary now has this node's errant transactions", "error", err)
 		}
-		own.Errant, own.Err = s.keepOwn(ctx, g.sets, own.Errant, primary.Observation)
+		own.Errant, own.Err = s.keepOwn(own.Errant, primary.Observation)
 	}
 	switch {
 	case own.Err != nil:

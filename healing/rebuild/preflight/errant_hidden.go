@@ -7,9 +7,9 @@ import (
 	"regexp"
 	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -54,7 +54,7 @@ func (o *Options) own() (own Errant, data string, all map[string]Errant, err err
 
 // AddHiddenErrant adds to what the numbers tell now, that only this node has, what they told before and
 // the primary has written past since.
-func (o *Options) AddHiddenErrant(ctx context.Context, sets gtids.Arithmetic, now string, primary state.Observation) (string, error) {
+func (o *Options) AddHiddenErrant(now string, primary state.Observation) (string, error) {
 	if primary.Flavor != "mariadb" {
 		return now, nil
 	}
@@ -62,24 +62,24 @@ func (o *Options) AddHiddenErrant(ctx context.Context, sets gtids.Arithmetic, no
 	if err != nil || own.GTIDs == "" {
 		return now, err
 	}
-	past, err := own.past(ctx, sets, primary)
+	past, err := own.past(primary)
 	if err != nil || past == "" {
 		return now, err
 	}
-	return sets.GTIDUnion(ctx, now, past)
+	return gtidset.Union(now, past)
 }
 
 // past is what of it a primary's numbers hide.
-func (own Errant) past(ctx context.Context, sets gtids.Arithmetic, primary state.Observation) (string, error) {
-	seen, err := sets.GTIDSubtract(ctx, own.GTIDs, primary.Executed)
+func (own Errant) past(primary state.Observation) (string, error) {
+	seen, err := gtidset.Subtract(own.GTIDs, primary.Executed)
 	if err != nil {
 		return "", err
 	}
-	return sets.GTIDSubtract(ctx, own.GTIDs, seen)
+	return gtidset.Subtract(own.GTIDs, seen)
 }
 
 // remember keeps what a look has found, beside that primary.
-func (o *Options) remember(ctx context.Context, sets gtids.Arithmetic, set string, primary state.Observation) error {
+func (o *Options) remember(set string, primary state.Observation) error {
 	if primary.Flavor != "mariadb" || set == "" {
 		return nil
 	}
@@ -91,7 +91,7 @@ func (o *Options) remember(ctx context.Context, sets gtids.Arithmetic, set strin
 		own.Executed, own.Replicated, own.ServerID = primary.Executed, primary.Replicated, primary.ServerID
 	}
 	next := own
-	if next.GTIDs, err = sets.GTIDUnion(ctx, own.GTIDs, set); err != nil || next.GTIDs == own.GTIDs {
+	if next.GTIDs, err = gtidset.Union(own.GTIDs, set); err != nil || next.GTIDs == own.GTIDs {
 		return err
 	}
 	last, err := o.LastSeenReader.LastSeen()
@@ -138,7 +138,7 @@ func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observatio
 // settle forgets what the primary turns out to have: it was replayed there, or the primary is
 // the server that wrote it, with all its data. Both servers then say that it was made at the
 // same time.
-func (o *Options) settle(ctx context.Context, sets gtids.Arithmetic, primary model.PeerState) error {
+func (o *Options) settle(ctx context.Context, primary model.PeerState) error {
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}
@@ -146,7 +146,7 @@ func (o *Options) settle(ctx context.Context, sets gtids.Arithmetic, primary mod
 	if err != nil || own.GTIDs == "" {
 		return err
 	}
-	past, err := own.past(ctx, sets, primary.Observation)
+	past, err := own.past(primary.Observation)
 	if err != nil || past != own.GTIDs { // the numbers tell of the rest
 		return err
 	}
@@ -173,10 +173,10 @@ func (o *Options) has(ctx context.Context, node, gtid string) (bool, error) {
 }
 
 // keepOwn completes what the numbers tell now by what they told before, and keeps all of it.
-func (o *Options) keepOwn(ctx context.Context, sets gtids.Arithmetic, now string, primary state.Observation) (string, error) {
-	set, err := o.AddHiddenErrant(ctx, sets, now, primary)
+func (o *Options) keepOwn(now string, primary state.Observation) (string, error) {
+	set, err := o.AddHiddenErrant(now, primary)
 	if err == nil {
-		err = o.remember(ctx, sets, set, primary)
+		err = o.remember(set, primary)
 	}
 	return set, err
 }

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -17,46 +15,6 @@ import (
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
-
-// counting is MariaDB's arithmetic: of each writer a set knows the largest number.
-type counting struct{ mysqld.Server }
-
-func numbers(set string) map[string]uint64 {
-	out := map[string]uint64{}
-	for one := range strings.SplitSeq(set, ",") {
-		var domain, server, n uint64
-		if _, err := fmt.Sscanf(one, "%d-%d-%d", &domain, &server, &n); err == nil {
-			out[fmt.Sprintf("%d-%d", domain, server)] = n
-		}
-	}
-	return out
-}
-
-func written(set map[string]uint64) string {
-	var out []string
-	for _, w := range slices.Sorted(maps.Keys(set)) {
-		out = append(out, fmt.Sprintf("%s-%d", w, set[w]))
-	}
-	return strings.Join(out, ",")
-}
-
-func (counting) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	left, but := numbers(a), numbers(b)
-	maps.DeleteFunc(left, func(w string, n uint64) bool { return n <= but[w] })
-	return written(left), nil
-}
-
-func (counting) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	all := numbers(a)
-	for w, n := range numbers(b) {
-		all[w] = max(all[w], n)
-	}
-	return written(all), nil
-}
-
-func (c counting) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return c.GTIDSubtract(ctx, set, primary.Executed)
-}
 
 // ran is a server whose data lie in a directory.
 type ran struct{ dir string }
@@ -80,14 +38,14 @@ func holding(t *testing.T) (*Checker, state.Observation, *others) {
 		t.Fatal(err)
 	}
 	db2 := &others{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
-	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Server: counting{}, LastSeenReader: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
+	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), LastSeenReader: ran{dir}, Logger: slog.New(slog.DiscardHandler)},
 		Node: "db3", Policy: func() policy.Policy { return policy.Policy{} }, Peers: db2}}
 	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
 // errant is what a look finds that only this node has.
 func errant(t *testing.T, s *Checker, self state.Observation, primary model.PeerState) string {
-	g := factCollector{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
+	g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Role: state.RoleReplica, Primary: "p"}}
 	g.f.Self, g.f.Primary = self, &primary
 	g.compare()
 	if g.f.Errant.UnknownReason() != "" {
@@ -166,7 +124,7 @@ func TestRefusedForWhatNobodyKnows(t *testing.T) {
 	db3.Sources = []state.SourceStatus{{UUID: "server-id:2", Receiver: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1236,
 		Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}
 	logs(t, db3.Datadir, 1)
-	g := factCollector{s: s, ctx: t.Context(), sets: s.Server, role: state.RoleVerdict{Primary: "db2"}}
+	g := factCollector{s: s, ctx: t.Context(), role: state.RoleVerdict{Primary: "db2"}}
 	g.f.Self, g.f.Primary, g.f.Errant = db3, &db2.state, policy.CheckResultOf("", nil)
 	g.rejoins()
 	if why := g.f.Rejoin.Purged.UnknownReason(); !strings.Contains(why, "db2 lacks 0-1-70") || !strings.Contains(why, "`resilver rebuild`") {

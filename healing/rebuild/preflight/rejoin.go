@@ -27,7 +27,7 @@ func (g *factCollector) rejoins() {
 		return
 	}
 
-	lacks, err := g.sets.ErrantGTIDs(g.ctx, g.f.Primary.Observation.Executed, 0, g.f.Self)
+	lacks, err := state.ErrantGTIDs(g.f.Primary.Observation.Executed, 0, g.f.Self)
 	if why := state.WhyCannotCatchUp(lacks, g.f.Self); why != "" || err != nil {
 		g.f.Rejoin.Crash = policy.CheckResultOf(why, err)
 	}

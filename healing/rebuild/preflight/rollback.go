@@ -8,6 +8,7 @@ import (
 	"resilver/healing/node/layout"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/swap"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
@@ -50,9 +51,9 @@ func (g *factCollector) aside() {
 	a.ID, a.Since = kept.ID, state.StampOf(kept.Since)
 	g.nextIDOn(kept.Ref, true)
 	primary := g.f.Primary.Observation
-	a.Purged = policy.CheckResultOf(g.sets.GTIDSubtract(g.ctx, primary.Purged, kept.ServerState.Executed))
-	if a.Behind, err = g.sets.GTIDSubtract(g.ctx, primary.Executed, kept.ServerState.Executed); err == nil {
-		a.Errant, err = g.sets.ErrantGTIDs(g.ctx, kept.ServerState.Executed, g.f.Self.ServerID, primary)
+	a.Purged = policy.CheckResultOf(gtidset.Subtract(primary.Purged, kept.ServerState.Executed))
+	if a.Behind, err = gtidset.Subtract(primary.Executed, kept.ServerState.Executed); err == nil {
+		a.Errant, err = state.ErrantGTIDs(kept.ServerState.Executed, g.f.Self.ServerID, primary)
 	}
 	a.Behind, a.Errant = gtids.Abbreviate(a.Behind), gtids.Abbreviate(a.Errant)
 	if err != nil {

@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/policy"
 )
 
@@ -13,7 +14,7 @@ func (g *factCollector) unlogged() {
 	}
 	lacks, err := g.purgedWithData()
 	if err == nil && lacks != "" {
-		lacks, err = g.sets.GTIDSubtract(g.ctx, lacks, source.Retrieved)
+		lacks, err = gtidset.Subtract(lacks, source.Retrieved)
 	}
 	g.f.Unlogged = policy.CheckResultOf(lacks, err)
 }

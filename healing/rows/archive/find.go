@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
 )
@@ -22,7 +22,6 @@ type Finder struct {
 	Self               state.Observation // with all that it has executed
 	Primary            state.Observation
 	PrimaryAtDetection state.Observation // the primary when they were found: it may have written past their numbers since
-	Sets               gtids.Arithmetic
 	// Objects lists what was made by SQL here, and PrimaryObjects by its names what the primary
 	// has. Of these PrimaryContents says which are in MEMORY.
 	Objects         func(ctx context.Context) ([]mysql.Object, error)
@@ -63,14 +62,14 @@ func (f *ErrantTransactions) Bytes() (n int64) {
 // file that begins before all of set, and what was only received from the
 // relay logs. An *NotArchivableError does not pass by asking again.
 func (t *Finder) Find(ctx context.Context, set, kept string) (*ErrantTransactions, error) {
-	known, err := t.Sets.GTIDUnion(ctx, t.PrimaryAtDetection.Executed, kept)
+	known, err := gtidset.Union(t.PrimaryAtDetection.Executed, kept)
 	if err != nil {
 		return nil, err
 	}
-	q := binlog.Query{NoneBefore: func(ctx context.Context, head string) (bool, error) {
-		before, err := t.Sets.ErrantGTIDs(ctx, head, t.Self.ServerID, t.PrimaryAtDetection)
+	q := binlog.Query{NoneBefore: func(head string) (bool, error) {
+		before, err := state.ErrantGTIDs(head, t.Self.ServerID, t.PrimaryAtDetection)
 		if err == nil {
-			before, err = t.Sets.GTIDSubtract(ctx, before, kept)
+			before, err = gtidset.Subtract(before, kept)
 		}
 		return before == "", err
 	}}
@@ -81,12 +80,12 @@ func (t *Finder) Find(ctx context.Context, set, kept string) (*ErrantTransaction
 	if err != nil {
 		return nil, definite(err)
 	}
-	left, err := t.without(ctx, set, list)
+	left, err := t.without(set, list)
 	if err == nil && left != "" {
 		list, err = t.received(ctx, q, list)
 	}
 	if err == nil {
-		err = t.noneMissing(ctx, set, known, list)
+		err = t.noneMissing(set, known, list)
 	}
 	if err != nil {
 		return nil, definite(err)
@@ -144,8 +143,8 @@ func (t *Finder) received(ctx context.Context, q binlog.Query, list []binlog.Tra
 // all before it of the same writer. What this server wrote itself is all in its
 // binary logs, from the file on that begins before it; what came from others
 // must be there number by number.
-func (t *Finder) noneMissing(ctx context.Context, set, known string, list []binlog.Transaction) error {
-	left, err := t.without(ctx, set, list)
+func (t *Finder) noneMissing(set, known string, list []binlog.Transaction) error {
+	left, err := t.without(set, list)
 	if err != nil {
 		return err
 	}
@@ -173,12 +172,12 @@ func (t *Finder) noneMissing(ctx context.Context, set, known string, list []binl
 }
 
 // without is what of set is not in a list.
-func (t *Finder) without(ctx context.Context, set string, list []binlog.Transaction) (string, error) {
+func (t *Finder) without(set string, list []binlog.Transaction) (string, error) {
 	have, err := binlog.SetOf(t.Self.Flavor, list)
 	if err != nil {
 		return "", err
 	}
-	return t.Sets.GTIDSubtract(ctx, set, have)
+	return gtidset.Subtract(set, have)
 }
 
 // CheckGTIDReuse refuses to archive a set whose numbers the rebuilt server, with a

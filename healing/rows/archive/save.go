@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -13,16 +12,16 @@ import (
 	"time"
 
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
 
 // Save writes them as logs that the engine's tool replays, and the manifest
 // anew: m with them added to what it had. It is proven by reading the files
 // back: they hold exactly the set that was looked for, or it is an error.
-func (f *ErrantTransactions) Save(ctx context.Context, dir datadir.Archive, m Manifest) (Manifest, error) {
-	self, sets := f.trail.Self, f.trail.Sets
+func (f *ErrantTransactions) Save(dir datadir.Archive, m Manifest) (Manifest, error) {
+	self := f.trail.Self
 	m.Files = append([]File{}, m.Files...)
 	have := ""
 	parts, err := f.parts()
@@ -30,20 +29,20 @@ func (f *ErrantTransactions) Save(ctx context.Context, dir datadir.Archive, m Ma
 		return m, err
 	}
 	for _, part := range parts {
-		file, err := f.keep(ctx, dir, fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(part.list[0].Events[0].File)), part)
+		file, err := f.keep(dir, fmt.Sprintf("%02d-%s", len(m.Files)+1, filepath.Base(part.list[0].Events[0].File)), part)
 		if err == nil {
-			have, err = sets.GTIDUnion(ctx, have, file.GTIDs)
+			have, err = gtidset.Union(have, file.GTIDs)
 		}
 		if err != nil {
 			return m, err
 		}
 		m.Files, m.Transactions, m.Bytes = append(m.Files, file), m.Transactions+file.Transactions, m.Bytes+file.Bytes
 	}
-	err = equal(ctx, sets, f.set, have)
+	err = equal(f.set, have)
 	if err != nil {
 		return m, fmt.Errorf("the archive does not match the errant transactions: %w", err)
 	}
-	if m.GTIDs, err = sets.GTIDUnion(ctx, m.GTIDs, have); err != nil {
+	if m.GTIDs, err = gtidset.Union(m.GTIDs, have); err != nil {
 		return m, err
 	}
 	return m.Save(dir, self)
@@ -104,7 +103,7 @@ func byFormat(list []binlog.Transaction) [][]binlog.Transaction {
 }
 
 // keep writes one log of an archive and reads it back.
-func (f *ErrantTransactions) keep(ctx context.Context, a datadir.Archive, name string, p logSegment) (File, error) {
+func (f *ErrantTransactions) keep(a datadir.Archive, name string, p logSegment) (File, error) {
 	out, list := File{Name: name, SkipReason: p.unplayed}, p.list
 	sum := sha256.New()
 	err := a.Create(name, func(w *os.File) error {
@@ -128,7 +127,7 @@ func (f *ErrantTransactions) keep(ctx context.Context, a datadir.Archive, name s
 		err = fmt.Errorf("it contains %d transactions, expected %d", out.Transactions, len(list))
 	}
 	if err == nil {
-		err = equal(ctx, f.trail.Sets, want, out.GTIDs)
+		err = equal(want, out.GTIDs)
 	}
 	if err != nil {
 		return out, fmt.Errorf("read %s back from the archive: %w", name, err)
@@ -146,12 +145,12 @@ func (f *ErrantTransactions) keep(ctx context.Context, a datadir.Archive, name s
 }
 
 // equal says that two sets are the same.
-func equal(ctx context.Context, sets gtids.Arithmetic, want, have string) error {
-	missing, err := sets.GTIDSubtract(ctx, want, have)
+func equal(want, have string) error {
+	missing, err := gtidset.Subtract(want, have)
 	if err != nil {
 		return err
 	}
-	more, err := sets.GTIDSubtract(ctx, have, want)
+	more, err := gtidset.Subtract(have, want)
 	if err == nil && (missing != "" || more != "") {
 		err = fmt.Errorf("missing %q, unexpected %q", missing, more)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -16,7 +17,6 @@ var ErrRebuilt = errors.New("the node is being rebuilt")
 type LiveReplica struct {
 	Server interface {
 		Executed(ctx context.Context) (string, error)
-		GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	}
 	Idle         func() bool // it is not being rebuilt
 	StallTimeout func() time.Duration
@@ -28,7 +28,7 @@ func (l LiveReplica) WaitForPosition(ctx context.Context, position string) error
 	stall := l.StallTimeout()
 	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, 10*time.Millisecond) {
 		if executed, err := l.Server.Executed(ctx); err == nil { // a server that does not respond is waited for
-			left, err := l.Server.GTIDSubtract(ctx, position, executed)
+			left, err := gtidset.Subtract(position, executed)
 			if err != nil || left == "" {
 				return err
 			}

@@ -50,15 +50,15 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 
 	known := t.Current()
 	onPrimary, _ := splitByWriter(primary.Observation.Executed, obs.ServerUUID)
-	shared, err := t.o.Server.GTIDUnion(ctx, onPrimary, known.Shared)
+	shared, err := gtidset.Union(onPrimary, known.Shared)
 	if err != nil {
 		return err
 	}
-	errant, err := t.o.Server.GTIDSubtract(ctx, own, shared)
+	errant, err := gtidset.Subtract(own, shared)
 	if err != nil {
 		return err
 	}
-	unchecked, err := t.o.Server.GTIDSubtract(ctx, errant, known.GTIDs)
+	unchecked, err := gtidset.Subtract(errant, known.GTIDs)
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (t *Tracker) classify(ctx context.Context, obs state.Observation, view stat
 
 	if obs.Flavor == "mariadb" {
 		next.GTIDs, next.Shared = errant, sameDomains(shared, errant)
-	} else if next.GTIDs, err = t.o.Server.GTIDUnion(ctx, known.GTIDs, unchecked); err != nil {
+	} else if next.GTIDs, err = gtidset.Union(known.GTIDs, unchecked); err != nil {
 		return err
 	}
 	if t.Current() != known { // the logs were reset meanwhile, so the earlier part is void
@@ -110,7 +110,7 @@ func (t *Tracker) primaryState(ctx context.Context, view state.View) (model.Peer
 		return answer, nil
 	}
 	var last model.PeerState
-	last.Observation.Executed, err = t.o.Server.GTIDUnion(ctx, t.o.LastPrimaryGTIDs(), view.Nodes[node].Executed)
+	last.Observation.Executed, err = gtidset.Union(t.o.LastPrimaryGTIDs(), view.Nodes[node].Executed)
 	if err == nil && last.Observation.Executed == "" {
 		err = errors.New("the GTID set of the primary " + node + " is not known")
 	}
@@ -145,10 +145,10 @@ func (t *Tracker) inspect(ctx context.Context, obs state.Observation, primary *m
 	// Other servers' GTIDs are not in question, even if the primary's last known set lacks them.
 	_, foreign := splitByWriter(obs.Executed, obs.ServerUUID)
 	reference := state.Observation{Flavor: obs.Flavor}
-	if reference.Executed, err = t.o.Server.GTIDUnion(ctx, foreign, d.shared); err != nil {
+	if reference.Executed, err = gtidset.Union(foreign, d.shared); err != nil {
 		return v, nil, err
 	}
-	trail := archive.Finder{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, PrimaryAtDetection: reference, Sets: t.o.Server,
+	trail := archive.Finder{Datadir: last.Datadir, Paths: last.Paths, Self: obs, Primary: reference, PrimaryAtDetection: reference,
 		Objects: t.o.Server.Objects, PrimaryContents: primary.Contents,
 		PrimaryObjects: func(ctx context.Context) ([]string, error) {
 			if !primary.Observation.Reachable {

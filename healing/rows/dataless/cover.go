@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/watchdog/mysql/gtids"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -53,14 +53,14 @@ func (t *Tracker) coverOnReplica(ctx context.Context, obs state.Observation, vie
 		if len(now.Sources) == 0 || now.Writable() || !primary.Writable() {
 			return false, nil
 		}
-		held, err := gtids.ExecutedAndReceived(ctx, t.o.Server, now)
+		held, err := now.ExecutedAndReceived()
 		if err != nil {
 			return false, err
 		}
 		_, foreign := splitByWriter(held, primary.ServerUUID) // the primary has written more since it answered
-		errant, err := t.o.Server.GTIDSubtract(ctx, foreign, primary.Executed)
+		errant, err := gtidset.Subtract(foreign, primary.Executed)
 		if err == nil {
-			errant, err = t.o.Server.GTIDSubtract(ctx, errant, t.Current().GTIDs)
+			errant, err = gtidset.Subtract(errant, t.Current().GTIDs)
 		}
 		return errant == "", err
 	})

@@ -3,11 +3,10 @@ package dataless
 import (
 	"context"
 	"log/slog"
-	"slices"
-	"strings"
 	"testing"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -23,16 +22,16 @@ type cluster struct {
 
 func newCluster() *cluster {
 	return &cluster{
-		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "a", Executed: "a:1-9"},
-		there: model.PeerState{Dataless: model.DatalessGTIDs{GTIDs: "b:1"},
-			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: "b", Executed: "a:1-9,b:1"}},
-		record:  state.PrimaryRecord{Node: "db1", ServerUUID: "a"},
+		here: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: modeltest.UUID("a"), Executed: modeltest.GTIDs("a:1-9")},
+		there: model.PeerState{Dataless: model.DatalessGTIDs{GTIDs: modeltest.GTIDs("b:1")},
+			Observation: state.Observation{Reachable: true, Flavor: "mysql", ServerUUID: modeltest.UUID("b"), Executed: modeltest.GTIDs("a:1-9,b:1")}},
+		record:  state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("a")},
 		waiting: func() {},
 	}
 }
 
 func (c *cluster) promoteDB2() {
-	c.record = state.PrimaryRecord{Node: "db2", ServerUUID: "b"}
+	c.record = state.PrimaryRecord{Node: "db2", ServerUUID: modeltest.UUID("b")}
 	c.here.ReadOnly, c.here.Sources = true, []state.SourceStatus{{}}
 }
 
@@ -48,15 +47,6 @@ func (s fakeServer) InjectEmptyTransactions(_ context.Context, set string) error
 	return nil
 }
 
-func (fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return strings.Trim(a+","+b, ","), nil
-}
-
-func (fakeServer) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	rest := slices.DeleteFunc(strings.Split(a, ","), func(part string) bool { return state.ContainsGTID(b, part) })
-	return strings.Join(rest, ","), nil
-}
-
 type fakePeers struct {
 	Peers
 	c *cluster
@@ -66,7 +56,7 @@ func (p fakePeers) State(context.Context, string) (model.PeerState, error) { ret
 
 func (c *cluster) view() state.View {
 	record := c.record
-	return state.View{Primary: &record, Nodes: map[string]state.NodeView{"db2": {Alive: true, Report: state.Report{Dataless: "b:1"}}}}
+	return state.View{Primary: &record, Nodes: map[string]state.NodeView{"db2": {Alive: true, Report: state.Report{Dataless: modeltest.GTIDs("b:1")}}}}
 }
 
 func TestWhenGTIDsAreCovered(t *testing.T) {
@@ -75,22 +65,22 @@ func TestWhenGTIDsAreCovered(t *testing.T) {
 		change func(*cluster)
 		want   string
 	}{
-		"on the primary": {func(*cluster) {}, "b:1"},
-		"on a replica":   {(*cluster).promoteDB2, "b:1"},
+		"on the primary": {func(*cluster) {}, modeltest.GTIDs("b:1")},
+		"on a replica":   {(*cluster).promoteDB2, modeltest.GTIDs("b:1")},
 
 		"gossip is outdated":             {func(c *cluster) { c.there.Dataless.GTIDs = "" }, ""},
-		"another server's GTID":          {func(c *cluster) { c.there.Dataless.GTIDs = "a:9" }, ""},
-		"a GTID that it has yet to give": {func(c *cluster) { c.there.Dataless.GTIDs = "b:1-2" }, ""},
-		"the same server_uuid":           {func(c *cluster) { c.here.ServerUUID, c.record.ServerUUID = "b", "b" }, ""},
+		"another server's GTID":          {func(c *cluster) { c.there.Dataless.GTIDs = modeltest.GTIDs("a:9") }, ""},
+		"a GTID that it has yet to give": {func(c *cluster) { c.there.Dataless.GTIDs = modeltest.GTIDs("b:1-2") }, ""},
+		"the same server_uuid":           {func(c *cluster) { c.here.ServerUUID, c.record.ServerUUID = modeltest.UUID("b"), modeltest.UUID("b") }, ""},
 		"MariaDB":                        {func(c *cluster) { c.here.Flavor = "mariadb" }, ""},
 		"the primary is paused":          {func(c *cluster) { c.paused = "db1" }, ""},
 		"the replica is paused":          {func(c *cluster) { c.paused = "db2" }, ""},
 		"commits are stuck":              {func(c *cluster) { c.here.SemiSync.Waiting = 3 }, ""},
-		"commits are acknowledged":       {func(c *cluster) { c.here.SemiSync = state.SemiSync{Waiting: 3, Acknowledged: 50} }, "b:1"},
+		"commits are acknowledged":       {func(c *cluster) { c.here.SemiSync = state.SemiSync{Waiting: 3, Acknowledged: 50} }, modeltest.GTIDs("b:1")},
 		"a switchover begins meanwhile":  {func(c *cluster) { c.waiting = func() { c.record.RoleChange = switching } }, ""},
 		"it is fenced meanwhile":         {func(c *cluster) { c.waiting = func() { c.here.ReadOnly = true } }, ""},
 		"a former primary":               {func(c *cluster) { c.promoteDB2(); c.here.Sources = nil }, ""},
-		"a replica with errant data":     {func(c *cluster) { c.promoteDB2(); c.here.Sources[0].Retrieved = "c:4" }, ""},
+		"a replica with errant data":     {func(c *cluster) { c.promoteDB2(); c.here.Sources[0].Retrieved = modeltest.GTIDs("c:4") }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster()

@@ -18,13 +18,11 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
 
 // Server is this node's mysqld.
 type Server interface {
-	gtids.Arithmetic
 	Observe(ctx context.Context) state.Observation
 	Objects(ctx context.Context) ([]mysql.Object, error)
 	InjectEmptyTransactions(ctx context.Context, set string) error

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
@@ -153,7 +154,7 @@ func (t *Tracker) everyMemberHas(ctx context.Context, set string, view state.Vie
 		if err != nil {
 			return false
 		}
-		if lacks, err := t.o.Server.GTIDSubtract(ctx, set, answer.Observation.Executed); err != nil || lacks != "" {
+		if lacks, err := gtidset.Subtract(set, answer.Observation.Executed); err != nil || lacks != "" {
 			return false
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/compare/comparetest"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
@@ -88,7 +89,7 @@ func (c change) on(t rows) error {
 }
 
 func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {
-	for until, _ := strconv.Atoi(position); m.applied < until; m.applied++ {
+	for _, until, _ := gtidset.Cut(position); m.applied < int(until); m.applied++ {
 		if err := m.log[m.applied].on(m.here); err != nil {
 			return &mysql.ApplierError{Reason: err.Error()}
 		}
@@ -105,7 +106,7 @@ func (m *fakeCluster) RestoreRows(_ context.Context, _ int, record func(mysql.Re
 		return done, mysql.ErrApplierRunning
 	}
 	c := m.log[m.applied]
-	done.GTID, done.Tables = strconv.Itoa(m.applied), []model.TableName{theTable}
+	done.GTID, done.Tables = modeltest.Position(m.applied), []model.TableName{theTable}
 	missing := c.fromKey != 0 && m.here[c.fromKey] != c.from
 	for key, value := range maps.Clone(m.here) {
 		switch {
@@ -165,12 +166,8 @@ func (m *fakeCluster) AccessState(context.Context) (mysql.AccessState, error) {
 // Observe is a look while the applier runs.
 func (m *fakeCluster) Observe(ctx context.Context) state.Observation {
 	m.write(m.r.IntN(3))
-	_ = m.ApplyUntil(ctx, "", strconv.Itoa(len(m.log)), 0)
-	return modeltest.Server("db2", "db1", strconv.Itoa(m.applied)).Observation
-}
-
-func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
+	_ = m.ApplyUntil(ctx, "", modeltest.Position(len(m.log)), 0)
+	return modeltest.Server("db2", "db1", modeltest.Position(m.applied)).Observation
 }
 
 func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
@@ -180,10 +177,10 @@ func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([
 // ask is answered by the primary, in chunks of a few rows, which writes on meanwhile.
 func (m *fakeCluster) ask(_ context.Context, order model.ChecksumRequest) (model.Checksums, error) {
 	m.write(m.r.IntN(6))
-	out := model.Checksums{Position: strconv.Itoa(len(m.log))}
+	out := model.Checksums{Position: modeltest.Position(len(m.log))}
 	if m.r.IntN(5) == 0 && m.late != len(m.log) { // as on MySQL: the last transaction is in the snapshot, and comes into the set a moment later
 		m.late = len(m.log)
-		out.Position = strconv.Itoa(max(m.applied, m.late-1))
+		out.Position = modeltest.Position(max(m.applied, m.late-1))
 	}
 	if m.answers != nil && !order.ListTables {
 		return m.answers(order, out), nil
@@ -206,7 +203,7 @@ func (m *fakeCluster) RepairRows(_ context.Context, _ string, want []model.Chunk
 		m.wrong = append(m.wrong, fmt.Sprintf("rows of %d are replaced at %d", len(m.log), m.applied))
 	}
 	if m.started && m.r.IntN(4) == 0 {
-		_ = m.ApplyUntil(context.Background(), "", strconv.Itoa(len(m.log)), 0)
+		_ = m.ApplyUntil(context.Background(), "", modeltest.Position(len(m.log)), 0)
 		return done, mysql.ErrPosition
 	}
 	before := maps.Clone(m.here)

@@ -17,6 +17,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -49,7 +50,7 @@ func broken(seed uint64) *fakeCluster {
 	m.write(30)
 	for range 1000 { // until it stops
 		trial := *m
-		if trial.here = maps.Clone(m.here); trial.ApplyUntil(context.Background(), "", strconv.Itoa(len(m.log)), 0) != nil {
+		if trial.here = maps.Clone(m.here); trial.ApplyUntil(context.Background(), "", modeltest.Position(len(m.log)), 0) != nil {
 			break
 		}
 		m.write(1)
@@ -72,7 +73,7 @@ func (m *fakeCluster) options(place datadir.StagingArea, most int) Options {
 		Rebuild: "r1", StagingArea: place, Server: m, Compare: m.compare, MaxRows: most, StallTimeout: time.Minute, Failpoint: func(string) {}, Logger: slog.New(slog.DiscardHandler),
 		ResumeReplication: func(ctx context.Context) error {
 			m.write(m.r.IntN(3))
-			return m.ApplyUntil(ctx, "", strconv.Itoa(len(m.log)), 0)
+			return m.ApplyUntil(ctx, "", modeltest.Position(len(m.log)), 0)
 		},
 	}
 }

@@ -133,7 +133,7 @@ func (m *fakeCluster) ask(_ context.Context, node string, order model.ChecksumRe
 	if m.silent {
 		out.Chunks = slices.DeleteFunc(out.Chunks, func(c model.Chunk) bool { return c.TableName == still })
 	}
-	out.Position, out.Seconds, out.Bytes = strconv.Itoa(m.position), 0.1, 1000
+	out.Position, out.Seconds, out.Bytes = modeltest.Position(m.position), 0.1, 1000
 	return out, nil
 }
 
@@ -152,7 +152,7 @@ func (m *fakeCluster) Publish(state.Report) {}
 func (m *fakeCluster) Observe(context.Context) state.Observation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	obs := modeltest.Server("db2", "db1", strconv.Itoa(m.position)).Observation
+	obs := modeltest.Server("db2", "db1", modeltest.Position(m.position)).Observation
 	if m.broken {
 		obs.Sources[0].Applier.Running = state.ThreadStopped
 	}
@@ -163,7 +163,7 @@ func (m *fakeCluster) Observe(context.Context) state.Observation {
 }
 
 func (m *fakeCluster) Executed(context.Context) (string, error) {
-	return strconv.Itoa(locked(m, &m.position)), nil
+	return modeltest.Position(locked(m, &m.position)), nil
 }
 
 // SampleChunks takes one sample, so that hot ranges sometimes match and sometimes do not.
@@ -173,10 +173,6 @@ func (m *fakeCluster) SampleChunks(ctx context.Context, chunks []model.Chunk, re
 		record(i, sample)
 	}
 	return err
-}
-
-func (m *fakeCluster) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	return modeltest.Subtract("log:0-"+a, "log:0-"+b), nil
 }
 
 func (m *fakeCluster) ChecksumChunks(_ context.Context, chunks []model.Chunk) ([]model.Chunk, error) {
@@ -255,7 +251,7 @@ func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.D
 		m.write()
 		return mysql.ErrPosition
 	}
-	if position != strconv.Itoa(m.position) {
+	if position != modeltest.Position(m.position) {
 		m.t.Errorf("it is sent to %s, the primary is at %d", position, m.position)
 	}
 	m.nodes["db2"][hot] = maps.Clone(m.nodes["db1"][hot])

@@ -38,7 +38,6 @@ type Server interface {
 	mysqld.Repairer
 	Executed(ctx context.Context) (string, error)
 	SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
-	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
 	StartApplier(ctx context.Context) error

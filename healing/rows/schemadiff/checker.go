@@ -102,7 +102,7 @@ func (c *Checker) look(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	l := Comparison{Sets: c.o.Server, Timeout: lookPatience, Primary: primary, Replica: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
+	l := Comparison{Timeout: lookPatience, Primary: primary, Replica: c.o.Server.Structure, Observe: func(ctx context.Context) (state.Observation, error) {
 		obs := c.o.Server.Observe(ctx)
 		if !obs.Reachable {
 			return obs, errors.New(obs.Err)

@@ -14,7 +14,6 @@ import (
 
 // Comparison holds a running replica against the primary.
 type Comparison struct {
-	Sets    gtids.Arithmetic
 	Timeout time.Duration // for the replica to have what the primary had
 	Primary func(context.Context) (model.SchemaSnapshot, error)
 	Replica func(context.Context) (model.SchemaSnapshot, error)
@@ -66,7 +65,7 @@ func (l *Comparison) caughtUp(ctx context.Context, first model.SchemaSnapshot) e
 		if err != nil {
 			return false, err
 		}
-		behind, err := l.Sets.ErrantGTIDs(ctx, first.Executed, first.ServerID, replica)
+		behind, err := state.ErrantGTIDs(first.Executed, first.ServerID, replica)
 		if err == nil && behind != "" {
 			err = fmt.Errorf("the replica is behind the primary and lacks %s", gtids.Abbreviate(behind))
 		}

@@ -8,16 +8,8 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
-
-// upToDate lacks nothing that anybody has executed.
-type upToDate struct{ gtids.Arithmetic }
-
-func (upToDate) ErrantGTIDs(context.Context, string, uint32, state.Observation) (string, error) {
-	return "", nil
-}
 
 // A replica is caught between a DROP and a CREATE in every look, each time of
 // another table: it lacks nothing. One table that is never there is missing.
@@ -27,7 +19,7 @@ func TestOnlyALackThatLastsCounts(t *testing.T) {
 	}
 	tables := []model.SchemaObject{table("a"), table("b"), table("c")}
 	is := func(without ...model.SchemaObject) model.SchemaSnapshot {
-		s := model.SchemaSnapshot{Executed: "x", Hashes: map[model.SchemaObject]string{}}
+		s := model.SchemaSnapshot{Executed: "0-1-9", Hashes: map[model.SchemaObject]string{}}
 		for _, d := range tables {
 			if !slices.Contains(without, d) {
 				s.Hashes[d] = "1"
@@ -47,13 +39,13 @@ func TestOnlyALackThatLastsCounts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			look := 0
-			l := Comparison{Sets: upToDate{}, Timeout: time.Second,
+			l := Comparison{Timeout: time.Second,
 				Primary: func(context.Context) (model.SchemaSnapshot, error) { return is(), nil },
 				Replica: func(context.Context) (model.SchemaSnapshot, error) {
 					look++
 					return is(c.lacks(look - 1)...), nil
 				},
-				Observe: func(context.Context) (state.Observation, error) { return state.Observation{Executed: "x"}, nil }}
+				Observe: func(context.Context) (state.Observation, error) { return state.Observation{Executed: "0-1-9"}, nil }}
 			got, err := l.Missing(t.Context(), is())
 			if err != nil || !slices.Equal(got, c.want) {
 				t.Errorf("%s: %q, %v, want %q", c.name, got, err, c.want)

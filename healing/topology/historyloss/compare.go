@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/gtids"
@@ -84,8 +85,12 @@ func (d *Detector) compare(
 	}
 	d.comparedAt = time.Now()
 
+	if err := d.requireServer(ctx); err != nil {
+		return nil, false, err
+	}
+
 	if c.current.Executed != "" && !c.binlogReset {
-		lost, err := d.opts.Server.LostGTIDs(ctx, c.previous.Executed, c.current.Executed)
+		lost, err := gtidset.Lost(c.previous.Executed, c.current.Executed)
 		if err != nil {
 			return nil, false, err
 		}
@@ -119,7 +124,7 @@ func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *
 	}
 	c.current.Executed = primary.Executed
 
-	lost, err := d.lostByPrimary(ctx, c, primary)
+	lost, err := d.lostByPrimary(c, primary)
 	if err != nil {
 		return nil, false, err
 	}
@@ -158,19 +163,19 @@ func (d *Detector) confirmWithPrimary(ctx context.Context, c comparison) (loss *
 }
 
 // lostByPrimary returns the saved GTIDs that the primary lacks or may have reused.
-func (d *Detector) lostByPrimary(ctx context.Context, c comparison, primary state.Observation) (string, error) {
-	lost, err := d.opts.Server.LostGTIDs(ctx, c.previous.Executed, primary.Executed)
+func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (string, error) {
+	lost, err := gtidset.Lost(c.previous.Executed, primary.Executed)
 	if err != nil {
 		return "", err
 	}
 
 	if !c.binlogReset {
 		// Ignore the GTIDs of a server that last wrote before the primary's own history began.
-		return d.opts.Server.ErrantGTIDs(ctx, lost, 0, primary)
+		return state.ErrantGTIDs(lost, 0, primary)
 	}
 	if lost == "" {
 		// A rebuild also restarts the binary log numbering, but leaves the old GTIDs in the purged set.
-		return d.opts.Server.GTIDSubtract(ctx, c.previous.Executed, primary.Purged)
+		return gtidset.Subtract(c.previous.Executed, primary.Purged)
 	}
 	return lost, nil
 }
@@ -201,7 +206,7 @@ func (d *Detector) holdsLostTransactions(
 	}
 
 	if c.binlogReset {
-		lostLocally, err := d.opts.Server.LostGTIDs(ctx, d.state.LocalExecuted, executed)
+		lostLocally, err := gtidset.Lost(d.state.LocalExecuted, executed)
 		if err != nil {
 			return false, err
 		}
@@ -213,23 +218,23 @@ func (d *Detector) holdsLostTransactions(
 	// A lagging replica may have the lost transactions only in its relay logs.
 	received := executed
 	for _, src := range c.local.Sources {
-		received, err = d.opts.Server.GTIDUnion(ctx, received, src.Retrieved)
+		received, err = gtidset.Union(received, src.Retrieved)
 		if err != nil {
 			return false, err
 		}
 	}
-	errant, err := d.opts.Server.ErrantGTIDs(ctx, received, c.local.ServerID, primary)
+	errant, err := state.ErrantGTIDs(received, c.local.ServerID, primary)
 	if err != nil || errant == "" {
 		return false, err
 	}
 
 	// Without an overlap, the errant transactions were all written on this node.
-	return d.gtidsOverlap(ctx, errant, lost)
+	return gtidsOverlap(errant, lost)
 }
 
 // gtidsOverlap reports whether subtracting either GTID set changes the other.
-func (d *Detector) gtidsOverlap(ctx context.Context, a, b string) (bool, error) {
-	onlyA, err := d.opts.Server.GTIDSubtract(ctx, a, b)
+func gtidsOverlap(a, b string) (bool, error) {
+	onlyA, err := gtidset.Subtract(a, b)
 	if err != nil {
 		return false, err
 	}
@@ -237,7 +242,7 @@ func (d *Detector) gtidsOverlap(ctx context.Context, a, b string) (bool, error) 
 		return true, nil
 	}
 
-	onlyB, err := d.opts.Server.GTIDSubtract(ctx, b, a)
+	onlyB, err := gtidset.Subtract(b, a)
 	if err != nil {
 		return false, err
 	}

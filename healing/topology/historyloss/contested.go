@@ -26,7 +26,10 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 	case !primary.Reachable:
 		return nil
 	case !primary.Writable && primary.Executed != "" && primary.ReportedState().Has(state.PrimaryBehind):
-		beyond, err := d.firstBeyond(ctx, local.Observation, state.Observation{Executed: primary.Executed})
+		if err := d.requireServer(ctx); err != nil {
+			return err
+		}
+		beyond, err := firstBeyond(local.Observation, state.Observation{Executed: primary.Executed})
 		i := slices.IndexFunc(beyond, func(gtid string) bool { return state.AllWrittenBy(gtid, primary.ServerUUID) })
 		if i < 0 {
 			return err
@@ -46,7 +49,10 @@ func (d *Detector) trackContested(ctx context.Context, view state.View, local my
 
 // compareContested records a loss unless the primary shows that it has regained the transaction.
 func (d *Detector) compareContested(ctx context.Context, name string, local mysqld.LastSeen, localBinlog string) error {
-	if err := d.requireApplied(ctx, d.state.Contested, local.Observation); err != nil {
+	if err := d.requireServer(ctx); err != nil {
+		return err
+	}
+	if err := d.requireApplied(d.state.Contested, local.Observation); err != nil {
 		return err
 	}
 	committedAt, err := d.committedAt(ctx, local, d.state.Contested)
@@ -87,7 +93,7 @@ func (d *Detector) compareWithPrimary(ctx context.Context, ours model.Transactio
 		return inconclusive, primary, fmt.Errorf("ask the primary about %s: %w", ours.GTID, err)
 	}
 
-	missing, err := d.opts.Server.ErrantGTIDs(ctx, ours.GTID, 0, primary)
+	missing, err := state.ErrantGTIDs(ours.GTID, 0, primary)
 	if err == nil && missing != "" {
 		return diverged, primary, nil
 	}

@@ -13,6 +13,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/policy"
@@ -34,7 +35,7 @@ type Options struct {
 	// whether a rebuild archives such transactions. If it does, no operator has to decide.
 	Policy   func() policy.Policy
 	LastSeen mysqld.LastSeenReader // of this node's server
-	Server   GTIDArithmetic
+	Server   Server
 	Cluster  model.Cluster
 	Leases   interface{ State() model.ConsensusState }
 	Peers    model.Peers
@@ -43,13 +44,8 @@ type Options struct {
 	Logger *slog.Logger
 }
 
-// GTIDArithmetic performs GTID set operations on this node's server.
-type GTIDArithmetic interface {
-	GTIDSubtract(ctx context.Context, a, b string) (string, error)
-	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	// LostGTIDs returns the part of a server's previous GTID set that its current one lacks.
-	LostGTIDs(ctx context.Context, previous, current string) (string, error)
+// Server is this node's mysqld.
+type Server interface {
 	Executed(ctx context.Context) (string, error)
 }
 
@@ -205,6 +201,13 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 		}
 	}
 	return d.applyAcceptance(ctx, local)
+}
+
+// requireServer fails while this node's mysqld is down. Its last observation may then lack transactions, so a
+// conclusion from it must not be saved.
+func (d *Detector) requireServer(ctx context.Context) error {
+	_, err := d.opts.Server.Executed(ctx)
+	return err
 }
 
 // recordLoss saves a loss together with this node's position, which clearLossIfReset needs.
@@ -368,7 +371,7 @@ func (d *Detector) clearLossIfReset(ctx context.Context, loss *model.HistoryLoss
 	if err != nil {
 		return err
 	}
-	lostLocally, err := d.opts.Server.LostGTIDs(ctx, d.state.LocalExecuted, executed)
+	lostLocally, err := gtidset.Lost(d.state.LocalExecuted, executed)
 	if err != nil {
 		return err
 	}

@@ -2,10 +2,10 @@ package historyloss
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,36 +13,23 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
-// words are sets of transactions, each a word.
-type words struct{ executed string }
-
-func (words) GTIDSubtract(_ context.Context, a, b string) (string, error) {
-	have := strings.Fields(b)
-	return strings.Join(slices.DeleteFunc(strings.Fields(a), func(w string) bool { return slices.Contains(have, w) }), " "), nil
+// fakeServer is db2's mysqld.
+type fakeServer struct {
+	executed string
+	err      error
 }
 
-func (words) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return strings.TrimSpace(a + " " + b), nil
-}
-
-func (s words) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return s.GTIDSubtract(ctx, set, primary.Executed)
-}
-
-func (s words) LostGTIDs(ctx context.Context, was, now string) (string, error) {
-	return s.GTIDSubtract(ctx, was, now)
-}
-
-func (s *words) Executed(context.Context) (string, error) { return s.executed, nil }
+func (s *fakeServer) Executed(context.Context) (string, error) { return s.executed, s.err }
 
 // scene is db2's witness, in a cluster of which the test says what db1 and db3 are.
 type scene struct {
 	*Detector
-	own     *words
+	own     *fakeServer
 	view    state.View
 	state   model.PeerState
 	leases  model.ConsensusState
@@ -59,7 +46,7 @@ func (s *scene) Publish(state.Report) {}
 func (s *scene) State() model.ConsensusState { return s.leases }
 
 func (s *scene) LastSeen() (mysqld.LastSeen, error) {
-	obs := state.Observation{ServerUUID: "u2", Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
+	obs := state.Observation{ServerUUID: modeltest.UUID("u2"), Executed: s.own.executed, Sources: []state.SourceStatus{{Retrieved: s.relayed}}}
 	return mysqld.LastSeen{Datadir: s.datadir, Paths: s.paths, Observation: obs}, nil
 }
 
@@ -72,17 +59,17 @@ func (p peerOf) State(context.Context, string) (model.PeerState, error) { return
 
 func newScene(t *testing.T) *scene {
 	t.Helper()
-	s := &scene{own: &words{"a1 a2 a3"}, datadir: t.TempDir()}
+	s := &scene{own: &fakeServer{executed: modeltest.GTIDs("a:1-3")}, datadir: t.TempDir()}
 	if err := os.WriteFile(filepath.Join(s.datadir, "ibdata1"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	s.view = state.View{Self: "db2", Nodes: map[string]state.NodeView{}}
 	for i, name := range []string{"db1", "db2", "db3"} {
 		n := state.NodeView{Alive: true, HasReport: true}
-		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: "u" + string(rune('1'+i)), Channels: 1, SourceUUID: "u1"}
+		n.Report = state.Report{Node: name, Reachable: true, ServerUUID: modeltest.UUID(fmt.Sprint("u", i+1)), Channels: 1, SourceUUID: modeltest.UUID("u1")}
 		s.view.Nodes[name] = n
 	}
-	s.primary("db1", "u1", "a1 a2 a3", "", "binlog.000007@aa")
+	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 	w, err := New(Options{StateDir: t.TempDir(), Node: "db2", Interval: time.Second, MaxReportAge: time.Minute, Policy: func() policy.Policy { return policy.Policy{} },
 		LastSeen: s, Server: s.own, Cluster: s, Leases: s, Peers: peerOf{s: s}, Origin: func(_ context.Context, _, gtid string) (model.TransactionOrigin, error) { return s.made(gtid) }, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -122,18 +109,37 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 		change func(*scene)
 		want   string // empty: nothing is lost
 	}{
-		{"more transactions", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab") }, ""},
-		{"logs reset", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1", "", "binlog.000001@bb") }, "logs were reset"},
-		{"logs reset, and all numbers given again", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }, "logs were reset"},
-		{"logs reset here as well", "a1", func(s *scene) { s.primary("db1", "u1", "a1", "", "binlog.000001@bb") }, ""},
-		{"rebuilt while it was a replica", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "a1 a2 a3", "binlog.000001@bb") }, ""},
-		{"its last second", "a1 a2 a3", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
-		{"its last second, which never came here", "a1 a2", func(s *scene) { s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, ""},
-		{"its last second, received and not executed yet", "a1 a2", func(s *scene) { s.relayed = "a3"; s.primary("db1", "u1", "a1 a2", "", "binlog.000008@ab") }, "lost transactions that it had executed"},
-		{"restored as another server", "a1 a2 a3", func(s *scene) { s.primary("db1", "u9", "a1", "", "binlog.000001@bb") }, "a different server instance"},
-		{"a failover", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
-		{"a failover to a replica that lagged", "a1 a2 a3", func(s *scene) { s.primary("db3", "u3", "a1 c1", "", "binlog.000002@cc") }, "db3 replaced db1 as primary"},
-		{"a stray write here", "a1 a2 a3 b1", func(s *scene) { s.primary("db3", "u3", "a1 a2 a3", "", "binlog.000002@cc") }, ""},
+		{"more transactions", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
+		}, ""},
+		{"logs reset", modeltest.GTIDs("a:1-3"), func(s *scene) { s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, "logs were reset"},
+		{"logs reset, and all numbers given again", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
+		}, "logs were reset"},
+		{"logs reset here as well", modeltest.GTIDs("a:1"), func(s *scene) { s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, ""},
+		{"rebuilt while it was a replica", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), modeltest.GTIDs("a:1-3"), "binlog.000001@bb")
+		}, ""},
+		{"its last second", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		}, "lost transactions that it had executed"},
+		{"its last second, which never came here", modeltest.GTIDs("a:1-2"), func(s *scene) {
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		}, ""},
+		{"its last second, received and not executed yet", modeltest.GTIDs("a:1-2"), func(s *scene) {
+			s.relayed = modeltest.GTIDs("a:3")
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-2"), "", "binlog.000008@ab")
+		}, "lost transactions that it had executed"},
+		{"restored as another server", modeltest.GTIDs("a:1-3"), func(s *scene) { s.primary("db1", modeltest.UUID("u9"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb") }, "a different server instance"},
+		{"a failover", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+		}, ""},
+		{"a failover to a replica that lagged", modeltest.GTIDs("a:1-3"), func(s *scene) {
+			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1,c:1"), "", "binlog.000002@cc")
+		}, "db3 replaced db1 as primary"},
+		{"a stray write here", modeltest.GTIDs("a:1-3,b:1"), func(s *scene) {
+			s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+		}, ""},
 	}
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
@@ -148,7 +154,7 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 				return
 			}
 			// Later the primary has more than ever: that mends nothing.
-			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000009@dd")
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000009@dd")
 			if s.looks(t) == nil {
 				t.Error("forgotten")
 			}
@@ -157,7 +163,9 @@ func TestWitnessNoticesLostHistory(t *testing.T) {
 }
 
 func TestOperatorAcceptsAHistory(t *testing.T) {
-	lose := func(s *scene) { s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000001@bb") }
+	lose := func(s *scene) {
+		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000001@bb")
+	}
 	s := newScene(t)
 	lose(s)
 	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: state.StampOf(time.Now())}
@@ -207,7 +215,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 			s.view.Nodes[name] = n
 		}
 	}
-	s.primary("db2", "u2", "a1 a2 a3", "", "binlog.000002@cc")
+	s.primary("db2", modeltest.UUID("u2"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
 	if d := s.looks(t); d != nil {
 		t.Fatalf("%+v", d)
 	}
@@ -226,7 +234,7 @@ func TestPrimaryIsToldWhatItLost(t *testing.T) {
 
 	says(state.HistoryLost)
 	s.looks(t)
-	s.primary("db3", "u3", "a1 a2 a3 a4", "", "binlog.000002@cc")
+	s.primary("db3", modeltest.UUID("u3"), modeltest.GTIDs("a:1-4"), "", "binlog.000002@cc")
 	if d := s.looks(t); d == nil || d.ID != state.HistoryLost || !strings.Contains(d.Hint(), "`resilver accept db3`") {
 		t.Errorf("another primary: %+v", d)
 	}
@@ -243,14 +251,14 @@ func TestResetHereToo(t *testing.T) {
 	self := s.view.Nodes["db2"]
 	self.Log = "binlog.000004@aa"
 	s.view.Nodes["db2"] = self
-	s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
+	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
 	s.looks(t)
-	s.primary("db1", "u1", "a1", "", "binlog.000001@bb")
+	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1"), "", "binlog.000001@bb")
 	if s.looks(t) == nil {
 		t.Fatal("not noticed")
 	}
 	self = s.view.Nodes["db2"]
-	self.Log, s.own.executed = "binlog.000001@bc", "a1 a2 a3 a4 a5"
+	self.Log, s.own.executed = "binlog.000001@bc", modeltest.GTIDs("a:1-5")
 	s.view.Nodes["db2"] = self
 	if s.looks(t); s.looks(t) != nil {
 		t.Error("still in doubt")
@@ -262,11 +270,11 @@ func TestResetHereToo(t *testing.T) {
 func TestPrimaryOnceMore(t *testing.T) {
 	for between, lost := range map[time.Duration]bool{0: true, time.Minute: false} {
 		s, since := newScene(t), time.Now()
-		s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "u1", Since: state.StampOf(since)}
-		s.primary("db1", "u1", "a1 a2 a3 a4", "", "binlog.000008@ab")
+		s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1"), Since: state.StampOf(since)}
+		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-4"), "", "binlog.000008@ab")
 		s.looks(t)
 		s.leases.Primary.Since = state.StampOf(since.Add(between))
-		s.primary("db1", "u1", "a1 a2 a3 a4 b1 a5", "b1", "binlog.000001@bb")
+		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5,b:1"), modeltest.GTIDs("b:1"), "binlog.000001@bb")
 		if doubt := s.looks(t); (doubt != nil) != lost {
 			t.Errorf("recorded again after %s: %+v", between, doubt)
 		}
@@ -285,7 +293,7 @@ func TestAcceptedInTheMiddleOfARepair(t *testing.T) {
 		primary, accepted string
 		ends              bool
 	}{{"db1", "db1", false}, {"db1", "db2", false}, {"db2", "db1", false}, {"db2", "db2", true}} {
-		s.primary(c.primary, "u"+c.primary[2:], "a1 a2 a3", "", "binlog.000007@aa")
+		s.primary(c.primary, modeltest.UUID("u"+c.primary[2:]), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 		s.leases.Accepted = &model.Acceptance{Node: c.accepted, By: "ann", At: later}
 		s.looks(t)
 		if note, err := datadir.ReadRepairMarker(s.datadir); err != nil || (note == nil) != c.ends {

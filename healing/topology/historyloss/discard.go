@@ -7,7 +7,6 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
 )
 
@@ -124,13 +123,13 @@ func (d *Detector) resolve(ctx context.Context, loss *model.HistoryLoss, accepte
 }
 
 // firstBeyond returns the first GTID of each range that this node has received and that the primary lacks.
-func (d *Detector) firstBeyond(ctx context.Context, local, primary state.Observation) (first []string, err error) {
-	received, err := gtids.ExecutedAndReceived(ctx, d.opts.Server, local)
+func firstBeyond(local, primary state.Observation) (first []string, err error) {
+	received, err := local.ExecutedAndReceived()
 	if err != nil {
 		return nil, err
 	}
 
-	beyond, err := d.opts.Server.ErrantGTIDs(ctx, received, local.ServerID, primary)
+	beyond, err := state.ErrantGTIDs(received, local.ServerID, primary)
 	for interval := range gtidset.Intervals(beyond) {
 		if interval.MariaDB {
 			interval.First = min(interval.Last, state.NextSequence(primary.Executed, interval.Source.Domain()))

@@ -8,16 +8,17 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
 // restoredScene is db2, which has u1:2 and never saw that on the primary. It was committed at the given time.
 func restoredScene(t *testing.T, committed time.Time) *scene {
 	s := newScene(t)
-	s.own.executed = "u1:1 u1:2"
-	s.primary("db1", "u1", "u1:1", "", "binlog.000007@aa")
+	s.own.executed = modeltest.GTIDs("u1:1-2")
+	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000007@aa")
 	s.Detector.state.Primary = primaryObservation{}
-	s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: "u1"}
+	s.leases.Primary = &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("u1")}
 	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return committed.UnixMicro(), nil }
 	s.made = func(gtid string) (model.TransactionOrigin, error) {
 		return model.TransactionOrigin{GTID: gtid, At: time.Now().UnixMicro()}, nil
@@ -27,7 +28,7 @@ func restoredScene(t *testing.T, committed time.Time) *scene {
 
 func (s *scene) accept(entries ...model.Divergence) {
 	at := state.StampOf(time.Now().Add(-time.Minute))
-	position := model.AcceptedPosition{At: at, ServerUUID: "u1", StartedAt: at, Executed: "u1:1"}
+	position := model.AcceptedPosition{At: at, ServerUUID: modeltest.UUID("u1"), StartedAt: at, Executed: modeltest.GTIDs("u1:1")}
 	s.leases.Accepted = &model.Acceptance{Node: "db1", By: "ann", At: at, Position: position, Divergences: entries}
 }
 
@@ -37,7 +38,6 @@ func (s *scene) acceptAgain(t *testing.T, askErr error) {
 	s.state.Observation.At = time.Now()
 	db2 := model.PeerState{History: s.Status(), Observation: state.Observation{Reachable: true, Executed: s.own.executed}}
 	survey := Survey{
-		Sets:     words{},
 		Previous: s.leases.Accepted,
 		Observe:  func(context.Context) (model.PeerState, error) { return s.state, nil },
 		Ask: func(context.Context, string) (model.FailoverStatus, error) {
@@ -55,14 +55,14 @@ func (s *scene) acceptAgain(t *testing.T, askErr error) {
 
 func TestComparisonWaitsForTheRelayLog(t *testing.T) {
 	s := restoredScene(t, time.UnixMicro(0))
-	s.own.executed, s.relayed = "u1:1", "u1:2"
-	s.primary("db1", "u1", "u1:1 u1:2", "", "binlog.000007@aa")
+	s.own.executed, s.relayed = modeltest.GTIDs("u1:1"), modeltest.GTIDs("u1:2")
+	s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
 	s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
 	if err := s.check(t.Context()); err == nil || s.Status().CompareError == "" || s.DataCondition() != nil {
 		t.Fatalf("%+v, %v", s.Status(), err)
 	}
 
-	s.own.executed, s.relayed = "u1:1 u1:2", ""
+	s.own.executed, s.relayed = modeltest.GTIDs("u1:1-2"), ""
 	s.committedAt = func(context.Context, mysqld.LastSeen, string) (int64, error) { return time.Now().UnixMicro(), nil }
 	if s.looks(t) != nil || s.Status().CompareError != "" || s.Status().Applied.IsZero() {
 		t.Errorf("%+v", s.Status())
@@ -72,16 +72,18 @@ func TestComparisonWaitsForTheRelayLog(t *testing.T) {
 func TestWhatAnAcceptanceDiscards(t *testing.T) {
 	before, after := time.Now().Add(-time.Hour), time.Now()
 	down := model.Divergence{Node: "db2", UnknownReason: "down"}
-	reuse := func(s *scene) { s.primary("db1", "u1", "u1:1 u1:2", "", "binlog.000007@aa") }
+	reuse := func(s *scene) {
+		s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1-2"), "", "binlog.000007@aa")
+	}
 	undated := time.UnixMicro(0)
 	purge := func(s *scene) {
 		reuse(s)
 		s.made = func(string) (model.TransactionOrigin, error) { return model.TransactionOrigin{}, nil }
 	}
 	writeLater := func(s *scene) {
-		s.own.executed += " , u2:1"
+		s.own.executed += "," + modeltest.GTIDs("u2:1")
 		s.committedAt = func(_ context.Context, _ mysqld.LastSeen, gtid string) (int64, error) {
-			if gtid == "u2:1" {
+			if gtid == modeltest.GTIDs("u2:1") {
 				return after.UnixMicro(), nil
 			}
 			return before.UnixMicro(), nil
@@ -97,21 +99,21 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 		"listed, but rebuilt since":       {before, func(s *scene) { s.accept(model.Divergence{Node: "db2", DataID: "old"}) }, ""},
 		"listed, and written to since": {before, func(s *scene) {
 			s.accept(model.Divergence{Node: "db2", DataID: s.DataID()})
-			s.own.executed += " ,u2:1"
+			s.own.executed += "," + modeltest.GTIDs("u2:1")
 		}, state.HistoryLost},
 		"only the role was accepted":       {before, func(s *scene) { s.leases.Primary.By = "ann" }, ""},
 		"diverged afterwards":              {after, func(s *scene) { s.accept() }, ""},
 		"down":                             {before, func(s *scene) { s.accept(down) }, state.DiscardedHistory},
 		"down, and the GTID is reused":     {before, func(s *scene) { s.accept(down); reuse(s) }, state.DiscardedHistory},
 		"down, and diverged afterwards":    {after, func(s *scene) { s.accept(down) }, ""},
-		"down, with an errant write":       {before, func(s *scene) { s.accept(down); s.own.executed = "u1:1 u2:1" }, ""},
+		"down, with an errant write":       {before, func(s *scene) { s.accept(down); s.own.executed = modeltest.GTIDs("u1:1,u2:1") }, ""},
 		"down, and the primary has purged": {before, func(s *scene) { s.accept(down); purge(s) }, state.DiscardedHistory},
 		"down, and undated":                {undated, func(s *scene) { s.accept(down); reuse(s) }, state.HistoryLost},
 		"down, and written to since":       {before, func(s *scene) { s.accept(down); writeLater(s) }, state.HistoryLost},
 		"down with a recorded loss, and written to since": {before, func(s *scene) {
 			s.Detector.state.Losses[s.DataID()] = model.HistoryLoss{Primary: "db1"}
 			s.Detector.state.LocalExecuted = ""
-			s.own.executed = "u1:1"
+			s.own.executed = modeltest.GTIDs("u1:1")
 			s.accept(down)
 			writeLater(s)
 		}, state.HistoryLost},
@@ -140,12 +142,12 @@ func TestWhatAnAcceptanceDiscards(t *testing.T) {
 			reuse(s)
 			s.acceptAgain(t, errors.New("down"))
 		}, ""},
-		"reused and purged before any decision": {before, func(s *scene) { s.Detector.state.Contested = "u1:2"; purge(s) }, state.HistoryLost},
+		"reused and purged before any decision": {before, func(s *scene) { s.Detector.state.Contested = modeltest.GTIDs("u1:2"); purge(s) }, state.HistoryLost},
 		"a loss in a later restart": {after, func(s *scene) {
 			reuse(s)
 			s.looks(t)
 			s.accept()
-			s.primary("db1", "u1", "u1:1", "", "binlog.000008@ab")
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("u1:1"), "", "binlog.000008@ab")
 		}, state.HistoryLost},
 		"reused before any decision": {before, func(s *scene) {
 			db1 := s.view.Nodes["db1"]
@@ -177,15 +179,15 @@ func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
 		failedOver   time.Time
 		discarded    bool
 	}{
-		"left by the failover":          {"u1:1", committed.Add(time.Minute), false},
-		"lost by a restore since":       {"u1:1,u2:2", committed.Add(time.Minute), true},
-		"written after a new promotion": {"u1:1", committed.Add(-time.Minute), true},
+		"left by the failover":          {modeltest.GTIDs("u1:1"), committed.Add(time.Minute), false},
+		"lost by a restore since":       {modeltest.GTIDs("u1:1,u2:2"), committed.Add(time.Minute), true},
+		"written after a new promotion": {modeltest.GTIDs("u1:1"), committed.Add(-time.Minute), true},
 	} {
 		s := restoredScene(t, committed)
-		s.own.executed = "u1:1 u2:2"
-		s.leases.FormerPrimaries = []string{"u2"}
+		s.own.executed = modeltest.GTIDs("u1:1,u2:2")
+		s.leases.FormerPrimaries = []string{modeltest.UUID("u2")}
 		failover := &state.Failover{PromotedGTIDs: c.promotedWith, WritableAt: state.StampOf(c.failedOver)}
-		s.leases.Failovers = []state.RoleChange{{From: "db2", FromServer: "u2", Failover: failover}}
+		s.leases.Failovers = []state.RoleChange{{From: "db2", FromServer: modeltest.UUID("u2"), Failover: failover}}
 		s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
 
 		if got := s.looks(t); s.Status().Discarded != c.discarded || (got != nil) != c.discarded {
@@ -194,21 +196,10 @@ func TestWhatAFailoverLeftOnTheFormerPrimaryIsNotDiscarded(t *testing.T) {
 	}
 }
 
-// olderHistory is MariaDB's rule that a server which the primary does not know wrote before the primary was cloned.
-type olderHistory struct{ *words }
-
-func (s olderHistory) ErrantGTIDs(ctx context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	if primary.Replicated != "" {
-		primary.Executed += " 0-9-5"
-	}
-	return s.GTIDSubtract(ctx, set, primary.Executed)
-}
-
 func TestHistoryFromBeforeThePrimaryWasClonedIsNoDivergence(t *testing.T) {
 	s := restoredScene(t, time.UnixMicro(0))
-	s.opts.Server = olderHistory{s.own}
-	s.own.executed = "0-9-5 0-1-100"
-	s.primary("db1", "u1", "0-1-100", "", "binlog.000007@aa")
+	s.own.executed = "0-9-5,0-1-100"
+	s.primary("db1", modeltest.UUID("u1"), "0-1-100", "", "binlog.000007@aa")
 	s.state.Observation.Replicated = "0-1-50"
 	s.acceptAgain(t, errors.New("down"))
 
@@ -240,12 +231,11 @@ func TestNodeThatJoinsLaterIsNotDiscarded(t *testing.T) {
 
 func TestSurvey(t *testing.T) {
 	nodes := map[string]model.PeerState{
-		"equal":    {Observation: state.Observation{Reachable: true, Executed: "a1"}},
-		"dataless": {Observation: state.Observation{Reachable: true, Executed: "a1 b1"}, Dataless: model.DatalessGTIDs{GTIDs: "b1"}},
-		"delayed":  {Observation: state.Observation{Reachable: true, Executed: "a1", Sources: []state.SourceStatus{{Retrieved: "a2"}}}},
+		"equal":    {Observation: state.Observation{Reachable: true, Executed: modeltest.GTIDs("a:1")}},
+		"dataless": {Observation: state.Observation{Reachable: true, Executed: modeltest.GTIDs("a:1,b:1")}, Dataless: model.DatalessGTIDs{GTIDs: modeltest.GTIDs("b:1")}},
+		"delayed":  {Observation: state.Observation{Reachable: true, Executed: modeltest.GTIDs("a:1"), Sources: []state.SourceStatus{{Retrieved: modeltest.GTIDs("a:2")}}}},
 	}
 	survey := Survey{
-		Sets:    words{},
 		Observe: func(context.Context) (model.PeerState, error) { return nodes["equal"], nil },
 		Ask: func(_ context.Context, name string) (model.FailoverStatus, error) {
 			if name == "down" {
@@ -256,7 +246,7 @@ func TestSurvey(t *testing.T) {
 	}
 
 	accepted, err := survey.Run(t.Context(), "db1", []string{"equal", "dataless", "delayed", "down"})
-	if got := accepted.Divergences; err != nil || len(got) != 2 || got[0].GTIDs != "a2" || got[1].UnknownReason == "" {
+	if got := accepted.Divergences; err != nil || len(got) != 2 || got[0].GTIDs != modeltest.GTIDs("a:2") || got[1].UnknownReason == "" {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
@@ -268,7 +258,26 @@ func TestLastWritableSurvivesARestart(t *testing.T) {
 	s.looks(t)
 
 	again, err := New(s.opts)
-	if err != nil || again.Status().LastWritable.Executed != "u1:1" {
+	if err != nil || again.Status().LastWritable.Executed != modeltest.GTIDs("u1:1") {
 		t.Errorf("%+v, %v", again.Status(), err)
+	}
+}
+
+// The last observation of a server that is down may lack transactions.
+func TestNothingIsConcludedWhileTheServerIsDown(t *testing.T) {
+	s := restoredScene(t, time.Now())
+	s.Detector.state.Contested = modeltest.GTIDs("u1:1")
+	s.made = func(gtid string) (model.TransactionOrigin, error) {
+		at, err := s.committedAt(t.Context(), mysqld.LastSeen{}, gtid)
+		return model.TransactionOrigin{GTID: gtid, At: at}, err
+	}
+	s.own.err = errors.New("mysqld is down")
+	s.comparedAt = time.Time{}
+
+	err := s.check(t.Context())
+
+	saved := s.Detector.state
+	if !errors.Is(err, s.own.err) || saved.Contested == "" || saved.Primary.Executed != "" {
+		t.Errorf("%+v, %v", saved, err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/state"
 )
@@ -51,7 +52,7 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 			}
 			return c.says, c.err
 		}
-		s.primary("db1", "server-id:1", "a1 a2 a3 a4", "", "binlog.000007@aa")
+		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-4"), "", "binlog.000007@aa")
 		d := s.looks(t)
 		if lost := d != nil && d.ID == state.HistoryLost; lost != c.lost || asked != 1 {
 			t.Errorf("%s: %+v after %d questions", name, d, asked)
@@ -64,11 +65,11 @@ func TestNumbersGivenAgainUnseen(t *testing.T) {
 			continue
 		}
 		s.originRetryAt = time.Time{}
-		s.primary("db1", "server-id:1", "a1 a2 a3 a4 a5", "", "binlog.000008@ab")
+		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000008@ab")
 		if s.looks(t); asked != 1 {
 			t.Errorf("%s: asked again for a new log", name)
 		}
-		s.primary("db1", "server-id:1", "a1 a2 a3 a4 a5", "", "binlog.000001@ac")
+		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-5"), "", "binlog.000001@ac")
 		if s.looks(t); asked != 2 {
 			t.Errorf("%s: not asked again for logs that were reset", name)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql/binlog"
 )
 
@@ -27,16 +28,16 @@ func (s *scene) rebuild(t *testing.T) {
 }
 
 func TestResetAfterRebuild(t *testing.T) {
-	for name, executed := range map[string]string{"idle primary": "a1 a2 a3", "before the next regular comparison": "a1 a2 a3 a4"} {
+	for name, executed := range map[string]string{"idle primary": modeltest.GTIDs("a:1-3"), "before the next regular comparison": modeltest.GTIDs("a:1-4")} {
 		t.Run(name, func(t *testing.T) {
 			s := newScene(t)
 			s.rebuild(t)
-			s.primary("db1", "u1", executed, "", "binlog.000007@aa")
+			s.primary("db1", modeltest.UUID("u1"), executed, "", "binlog.000007@aa")
 			s.comparedAt = time.Now()
 			if err := s.check(t.Context()); err != nil || s.DataCondition() != nil {
 				t.Fatal(err, s.DataCondition())
 			}
-			s.primary("db1", "u1", "a1 a2 a3 a4 a5", "", "binlog.000001@bb")
+			s.primary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000001@bb")
 			if s.looks(t) == nil {
 				t.Error("the reset was not noticed")
 			}
@@ -80,7 +81,7 @@ func TestEmptyLogProvesNothing(t *testing.T) {
 	s.made = func(gtid string) (model.TransactionOrigin, error) {
 		return model.TransactionOrigin{GTID: gtid, At: 1}, nil
 	}
-	s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000007@aa")
+	s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 	if d := s.looks(t); d != nil {
 		t.Fatalf("%+v", d)
 	}
@@ -102,7 +103,7 @@ func TestResetWithinOneSecond(t *testing.T) {
 			digest, err := primary.Digest(t.Context(), gtid)
 			return model.TransactionOrigin{GTID: gtid, At: loggedAt * 1e6, Digest: digest}, err
 		}
-		s.primary("db1", "server-id:1", "a1 a2 a3", "", "binlog.000001@bb")
+		s.primary("db1", "server-id:1", modeltest.GTIDs("a:1-3"), "", "binlog.000001@bb")
 		if d := s.looks(t); (d != nil) != lost {
 			t.Errorf("the primary inserted %q: %+v", row, d)
 		}

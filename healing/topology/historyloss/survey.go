@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/gtids"
 	"resilver/watchdog/state"
@@ -17,8 +18,7 @@ const surveyTimeout = 3 * time.Second
 
 // Survey determines what `resilver accept` discards.
 type Survey struct {
-	Ask  func(ctx context.Context, node string) (model.FailoverStatus, error)
-	Sets gtids.Arithmetic
+	Ask func(ctx context.Context, node string) (model.FailoverStatus, error)
 	// Observe probes the node that is accepted.
 	Observe func(ctx context.Context) (model.PeerState, error)
 	// Previous is the decision that this one replaces, or nil.
@@ -52,7 +52,7 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 		if errs[i] != nil {
 			found.UnknownReason = state.OneLine(errs[i].Error())
 		} else if answers[i].Observation.Reachable {
-			if found, err = s.compare(ctx, &answers[i], primary); err != nil {
+			if found, err = s.compare(&answers[i], primary); err != nil {
 				return model.Acceptance{}, fmt.Errorf("compare %s with %s: %w", name, node, err)
 			}
 		}
@@ -99,27 +99,27 @@ func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverSta
 }
 
 // compare finds the transactions with data that a node has, counting its relay log, and that the primary lacks.
-func (s Survey) compare(ctx context.Context, node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
+func (s Survey) compare(node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
 	obs := node.Observation
 	found := model.Divergence{OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}
 	if history := node.History; history != nil {
 		found.DataID = history.DataID
 	}
 
-	received, err := gtids.ExecutedAndReceived(ctx, s.Sets, obs)
+	received, err := obs.ExecutedAndReceived()
 	if err != nil {
 		return found, err
 	}
-	received, err = s.Sets.GTIDSubtract(ctx, received, node.Dataless.GTIDs)
+	received, err = gtidset.Subtract(received, node.Dataless.GTIDs)
 	if err != nil {
 		return found, err
 	}
-	received, err = s.Sets.GTIDUnion(ctx, received, node.Dataless.Shared)
+	received, err = gtidset.Union(received, node.Dataless.Shared)
 	if err != nil {
 		return found, err
 	}
 
-	extra, err := s.Sets.ErrantGTIDs(ctx, received, obs.ServerID, primary)
+	extra, err := state.ErrantGTIDs(received, obs.ServerID, primary)
 	if extra != "" {
 		found.GTIDs = gtids.Abbreviate(extra)
 		found.AllGTIDs = extra

@@ -58,7 +58,7 @@ func (d *Detector) divergedBefore(ctx context.Context, accepted *model.Acceptanc
 // originsBeyond is firstBeyond with commit times, which are 0 if unknown.
 func (d *Detector) originsBeyond(ctx context.Context, local mysqld.LastSeen, position model.AcceptedPosition) (origins []model.TransactionOrigin, err error) {
 	primary := state.Observation{Executed: position.Executed, ServerID: position.ServerID, Replicated: position.Replicated}
-	beyond, err := d.firstBeyond(ctx, local.Observation, primary)
+	beyond, err := firstBeyond(local.Observation, primary)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (d *Detector) judge(ctx context.Context, ours model.TransactionOrigin, deci
 	case found == diverged && position.StillRuns(&primary): // otherwise it may have lost it later
 		return diverged, nil
 	}
-	return inconclusive, d.requireApplied(ctx, ours.GTID, local)
+	return inconclusive, d.requireApplied(ours.GTID, local)
 }
 
 // leftByFailover reports whether server wrote a transaction before a failover to a replica that lacked it.
@@ -123,8 +123,8 @@ func (d *Detector) leftByFailover(ours model.TransactionOrigin, server string) b
 }
 
 // requireApplied fails for a transaction that is only in the relay log. It can be dated once it is applied.
-func (d *Detector) requireApplied(ctx context.Context, gtid string, local state.Observation) error {
-	unapplied, err := d.opts.Server.GTIDSubtract(ctx, gtid, local.Executed)
+func (d *Detector) requireApplied(gtid string, local state.Observation) error {
+	unapplied, err := gtidset.Subtract(gtid, local.Executed)
 	if err == nil && unapplied != "" {
 		err = fmt.Errorf("%s has not applied %s yet", d.opts.Node, gtid)
 	}
@@ -145,7 +145,10 @@ func (d *Detector) writtenSince(ctx context.Context, own string, position model.
 	if own == "" || position.At.IsZero() { // an older release records no position
 		return false, nil
 	}
-	beyond, err := d.opts.Server.GTIDSubtract(ctx, own, position.Executed)
+	if err := d.requireServer(ctx); err != nil {
+		return false, err
+	}
+	beyond, err := gtidset.Subtract(own, position.Executed)
 	if err != nil {
 		return false, err
 	}

@@ -71,7 +71,7 @@ func (p *planner) stoppedApplier(c *Candidate) Finding {
 	switch {
 	case src.BothStopped() && p.primaryAlive():
 		stopped.Fix = "run `" + startReplica(obs) + "` on " + c.Name
-	case obs.Flavor == "mariadb" && src.BothStopped() && c.Received != c.Executed:
+	case obs.Flavor == "mariadb" && src.BothStopped() && !c.Received.Equal(c.Executed):
 		stopped.Reason = "both replication threads of " + c.Name + " are stopped, and starting either discards its relay log"
 		stopped.Fix = "once the primary is up, run `START ALL SLAVES` on " + c.Name
 	default:
@@ -240,9 +240,9 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 	if !p.hasErrantData(c) {
 		return Finding{Value: "none"}
 	}
-	finding := Finding{Value: c.Errant, Reason: c.Name + " has errant transactions"}
-	if c.Errant != "" {
-		finding.Reason += ": " + state.OneLine(c.Errant)
+	finding := Finding{Value: c.Errant.String(), Reason: c.Name + " has errant transactions"}
+	if !c.Errant.IsEmpty() {
+		finding.Reason += ": " + state.OneLine(c.Errant.String())
 	}
 	if p.primaryAlive() {
 		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
@@ -317,7 +317,7 @@ func (p *planner) cannotReplicateReason(n *Node, c *Candidate) string {
 		return fmt.Sprintf("%s could not replicate from %s: %s", n.Name, c.Name, reason)
 	}
 	replica := Candidate{Node: *n}
-	if replica.Missing(p.sets, p.withoutDataless(c.Observation.Purged), n.Observation.Executed) != "" {
+	if !replica.Missing(p.withoutDataless(c.gtids.purged), n.gtids.executed).IsEmpty() {
 		return fmt.Sprintf("%s has purged binary logs that %s needs", c.Name, n.Name)
 	}
 	return ""
@@ -344,7 +344,7 @@ func (p *planner) checkFetch(c *Candidate) Finding {
 		}
 		reason := p.cannotReplicateReason(&c.Node, source)
 		if reason == "" && len(c.Observation.Sources) == 0 { // a former primary that has not rejoined
-			reason = state.WhyCannotCatchUp(c.Missing(p.sets, source.Expected, c.Observation.Executed), c.Observation)
+			reason = state.WhyCannotCatchUp(c.Missing(source.Expected, c.gtids.executed).String(), c.Observation)
 		}
 		if source == c || reason == "" {
 			return Finding{}

@@ -1,7 +1,7 @@
 // Package promotion ranks the replicas that could become the primary. Switchover, failover, the readiness forecast
-// and the /candidate route all call [Rank], so they apply the same rules. Rank changes nothing, and does no I/O
-// except through the caller's [GTIDArithmetic]. Package role gathers its input and acts on the result. This package
-// may import config and watchdog's model, state and series packages, and nothing from healing.
+// and the /candidate route all call [Rank], so they apply the same rules. Rank changes nothing, and does no I/O.
+// Package role gathers its input and acts on the result. This package may import config and watchdog's gtidset,
+// model, state and series packages, and nothing from healing.
 //
 // # How a candidate is chosen
 //

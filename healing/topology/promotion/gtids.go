@@ -4,37 +4,79 @@ import (
 	"cmp"
 	"slices"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// GTIDArithmetic computes with GTID sets in the servers' format.
-type GTIDArithmetic interface {
-	Union(a, b string) string
-	// Missing returns the part of a set that a server lacks. serverID is the server_id of the server
-	// that has the set, or 0; see mysql.Server.ErrantGTIDs.
-	Missing(set string, serverID uint32, server state.Observation) string
+// reportedGTIDs are the sets that a node has reported.
+type reportedGTIDs struct {
+	executed   gtidset.Set
+	applied    gtidset.Set // executed, without what gtid_slave_pos skips
+	replicated gtidset.Set
+	retrieved  gtidset.Set
+	purged     gtidset.Set
+	dataless   gtidset.Set
+	shared     gtidset.Set // see model.DatalessGTIDs.Shared
+}
+
+// primaryGTIDSets are the sets of [Primary.LastSeen].
+type primaryGTIDSets struct {
+	executed gtidset.Set
+	history  gtidset.History
+}
+
+// parseGTIDs parses every set in advance, so that no check can take an unreadable set for an empty one. It
+// copies the nodes, which belong to the caller.
+func (p *planner) parseGTIDs() error {
+	texts := gtidset.Texts{}
+
+	p.Replicas = slices.Clone(p.Replicas)
+	for i := range p.Replicas {
+		p.Replicas[i].addGTIDTexts(texts)
+	}
+	if p.Primary.Node != nil {
+		p.Primary.Node = new(*p.Primary.Node)
+		p.Primary.Node.addGTIDTexts(texts)
+	}
+
+	if last := p.Primary.LastSeen; last != nil {
+		p.lastSeen.history.ServerID = last.ServerID
+		texts[&p.lastSeen.executed] = last.Executed
+		texts[&p.lastSeen.history.Logged] = last.Logged()
+		texts[&p.lastSeen.history.Replicated] = last.Replicated
+	}
+	return gtidset.ParseAll(texts)
+}
+
+func (n *Node) addGTIDTexts(texts gtidset.Texts) {
+	obs := &n.Observation
+	texts[&n.gtids.executed] = obs.Executed
+	texts[&n.gtids.applied] = cmp.Or(n.Skipped.Applied, obs.Executed)
+	texts[&n.gtids.replicated] = obs.Replicated
+	texts[&n.gtids.purged] = obs.Purged
+	texts[&n.gtids.dataless] = n.Dataless.GTIDs
+	texts[&n.gtids.shared] = n.Dataless.Shared
+	if src := obs.Source(); src != nil {
+		texts[&n.gtids.retrieved] = src.Retrieved
+	}
 }
 
 // Missing returns the part of a set that is not in executed, which is one of this replica's sets.
-func (c *Candidate) Missing(sets GTIDArithmetic, set, executed string) string {
-	server := state.Observation{Executed: executed, Replicated: c.Observation.Replicated, ServerID: c.Observation.ServerID}
-	return sets.Missing(set, 0, server)
-}
-
-func (p *planner) subtract(a, b string) string {
-	return p.sets.Missing(a, 0, state.Observation{Executed: b})
+func (c *Candidate) Missing(set, executed gtidset.Set) gtidset.Set {
+	return set.Errant(0, gtidset.History{Logged: executed, Replicated: c.gtids.replicated, ServerID: c.Observation.ServerID})
 }
 
 // computeGTIDSets fills in the GTID sets of a replica, and whether it can apply and serve them.
 func (p *planner) computeGTIDSets(c *Candidate) {
 	obs := &c.Observation
-	c.Executed = p.withoutDataless(cmp.Or(c.Skipped.Applied, obs.Executed))
+	c.Executed = p.withoutDataless(c.gtids.applied)
 	c.Errant = p.errant(c)
-	if c.Errant != "" {
+	if !c.Errant.IsEmpty() {
 		// On MariaDB, removing a server's GTID also removes what it wrote as an earlier primary.
-		earlier := state.WrittenOn(p.Primary.LastSeen.Executed, obs.ServerUUID)
-		c.Executed = p.sets.Union(p.subtract(c.Executed, c.Errant), earlier)
+		byOthers := state.NotWrittenOn(p.lastSeen.executed, obs.ServerUUID)
+		earlier := p.lastSeen.executed.Subtract(byOthers)
+		c.Executed = c.Executed.Subtract(c.Errant).Union(earlier)
 	}
 
 	c.Received = c.Executed
@@ -42,8 +84,8 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 	if c.Skipped.Applied != "" {
 		// gtid_slave_pos skips transactions, so the receiver's position cannot be trusted either.
 		c.NotApplying = p.checkPosition(c)
-	} else if src := obs.Source(); src != nil {
-		c.Received = p.sets.Union(c.Executed, p.subtract(p.withoutDataless(src.Retrieved), c.Errant))
+	} else if obs.Source() != nil {
+		c.Received = c.Executed.Union(p.withoutDataless(c.gtids.retrieved).Subtract(c.Errant))
 		c.NotApplying = p.notApplying(c)
 		if c.NotApplying.Reason == "" {
 			c.Expected = c.Received
@@ -54,60 +96,58 @@ func (p *planner) computeGTIDSets(c *Candidate) {
 }
 
 // withoutDataless removes the errant GTIDs that change no data, whichever replica wrote them.
-func (p *planner) withoutDataless(set string) string {
+func (p *planner) withoutDataless(set gtidset.Set) gtidset.Set {
 	for _, n := range p.Replicas {
-		dataless := n.Dataless
-		if dataless.GTIDs == "" {
+		if n.gtids.dataless.IsEmpty() {
 			continue
 		}
-		rest := p.subtract(set, dataless.GTIDs)
+		rest := set.Subtract(n.gtids.dataless)
 
 		// See model.DatalessGTIDs.Shared: on MariaDB the subtraction removes too much.
-		removed := p.subtract(set, rest)
-		if p.subtract(removed, dataless.Shared) != "" {
-			removed = dataless.Shared
+		removed := set.Subtract(rest)
+		if !removed.Subset(n.gtids.shared) {
+			removed = n.gtids.shared
 		}
-		set = p.sets.Union(rest, removed)
+		set = rest.Union(removed)
 	}
 	return set
 }
 
 // errant returns the transactions with data that a replica has and the primary lacks.
-func (p *planner) errant(c *Candidate) string {
-	last := p.Primary.LastSeen
+func (p *planner) errant(c *Candidate) gtidset.Set {
 	switch {
-	case last == nil:
-		return ""
+	case p.Primary.LastSeen == nil:
+		return gtidset.Set{}
 	case p.Purpose == Switchover: // the primary was observed after the replica
-		return p.sets.Missing(c.Executed, c.Observation.ServerID, *last)
+		return c.Executed.Errant(c.Observation.ServerID, p.lastSeen.history)
 	}
 
 	// The failed primary may have committed more after it was last seen. Those transactions are not errant.
-	newer := p.sets.Missing(c.Executed, 0, *last)
+	newer := c.Executed.Errant(0, p.lastSeen.history)
 	if c.Diverged {
 		return newer
 	}
 
-	newer = p.subtract(newer, state.WrittenOn(newer, p.Primary.ServerUUID))
-	return p.subtract(newer, p.fromPrimary(c))
+	newer = state.NotWrittenOn(newer, p.Primary.ServerUUID)
+	return newer.Subtract(p.fromPrimary(c))
 }
 
 // fromPrimary returns GTIDs that a replica has received from the primary, directly or not. A primary can
 // commit under another server's GTID, as when a binary log is replayed on it.
-func (p *planner) fromPrimary(c *Candidate) string {
+func (p *planner) fromPrimary(c *Candidate) gtidset.Set {
 	obs := &c.Observation
 	src := obs.Source()
 	if src == nil {
-		return ""
+		return gtidset.Set{}
 	}
 
-	received := src.Retrieved
+	received := c.gtids.retrieved
 	if src.UUID != p.Primary.ServerUUID {
-		received = p.subtract(received, state.WrittenOn(received, src.UUID))
+		received = state.NotWrittenOn(received, src.UUID)
 	}
 	if obs.Flavor == "mariadb" {
 		// MariaDB may initialize the receiver's position with the server's own GTIDs.
-		received = p.subtract(received, state.WrittenOn(received, obs.ServerUUID))
+		received = state.NotWrittenOn(received, obs.ServerUUID)
 	}
 	return received
 }
@@ -115,7 +155,7 @@ func (p *planner) fromPrimary(c *Candidate) string {
 // hasErrantData reports whether a replica has errant transactions that change data. If the primary's GTIDs are
 // unknown, it relies on the replica's own report.
 func (p *planner) hasErrantData(c *Candidate) bool {
-	return c.Errant != "" || c.Diverged || p.Primary.LastSeen == nil && c.state.Has(state.ErrantTransactions)
+	return !c.Errant.IsEmpty() || c.Diverged || p.Primary.LastSeen == nil && c.state.Has(state.ErrantTransactions)
 }
 
 // cannotServeReason returns why other replicas must not or cannot fetch transactions from c; empty if they can.
@@ -145,7 +185,7 @@ func (p *planner) isComplete(c *Candidate) bool {
 		return false
 	}
 	return !slices.ContainsFunc(p.candidates.Reachable(), func(other *Candidate) bool {
-		return other.CannotServeReason == "" && c.Missing(p.sets, other.Expected, c.Expected) != ""
+		return other.CannotServeReason == "" && !c.Missing(other.Expected, c.Expected).IsEmpty()
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -76,6 +77,8 @@ type Node struct {
 
 	// Uncompared means that its sidecar has yet to find out what `resilver accept` has discarded there.
 	Uncompared bool
+
+	gtids reportedGTIDs // set by Rank
 }
 
 // Candidate is a replica with the results of its checks.
@@ -87,11 +90,11 @@ type Candidate struct {
 	Drawbacks []Finding
 
 	// These sets leave out errant GTIDs.
-	Executed string
-	Received string // executed, or waiting in the relay log
-	Expected string // executed once the applier has done all that it can
+	Executed gtidset.Set
+	Received gtidset.Set // executed, or waiting in the relay log
+	Expected gtidset.Set // executed once the applier has done all that it can
 	// Errant are its transactions with data that the primary lacks.
-	Errant string
+	Errant gtidset.Set
 	// CannotServeReason is why no other replica can fetch Expected from it; empty if one can.
 	CannotServeReason string
 	// NotApplying is why its applier will not bring Executed up to Received.
@@ -136,10 +139,14 @@ func (n *Node) Unverified() bool { return n.Report.ReportedState().Has(state.Cra
 // Ranking holds all replicas, the best first. The eligible ones come before all others.
 type Ranking []*Candidate
 
-// Rank checks every replica and sorts them, the best first.
-func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
-	p := &planner{Cluster: cluster, sets: sets}
-	for _, n := range cluster.Replicas {
+// Rank checks every replica and sorts them, the best first. It fails only if it cannot parse the GTID sets.
+func Rank(cluster Cluster) (Ranking, error) {
+	p := &planner{Cluster: cluster}
+	if err := p.parseGTIDs(); err != nil {
+		return nil, err
+	}
+
+	for _, n := range p.Replicas {
 		p.candidates = append(p.candidates, &Candidate{Node: n, state: n.State(n.Name, cluster.Primary.Name)})
 	}
 
@@ -167,13 +174,13 @@ func Rank(cluster Cluster, sets GTIDArithmetic) Ranking {
 			cmp.Compare(a.Name, b.Name),
 		)
 	})
-	return p.candidates
+	return p.candidates, nil
 }
 
 // planner holds the state of one call of [Rank].
 type planner struct {
 	Cluster
-	sets       GTIDArithmetic
+	lastSeen   primaryGTIDSets
 	candidates Ranking
 }
 

@@ -5,42 +5,21 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
-// mariadbSets is MariaDB's arithmetic, the harder one: a GTID stands for all earlier ones of its server.
-type mariadbSets struct{}
-
-func parse(set string) map[string]int {
-	last := map[string]int{}
-	for gtid := range strings.FieldsFuncSeq(set, func(r rune) bool { return r == ',' }) {
-		i := strings.LastIndex(gtid, "-")
-		n, _ := strconv.Atoi(gtid[i+1:])
-		last[gtid[:i]] = max(n, last[gtid[:i]])
+func mustRank(cluster Cluster) Ranking {
+	ranking, err := Rank(cluster)
+	if err != nil {
+		panic(err)
 	}
-	return last
-}
-
-func format(last map[string]int) string {
-	var gtids []string
-	for _, writer := range slices.Sorted(maps.Keys(last)) {
-		gtids = append(gtids, fmt.Sprint(writer, "-", last[writer]))
-	}
-	return strings.Join(gtids, ",")
-}
-
-func (mariadbSets) Union(a, b string) string { return format(parse(a + "," + b)) }
-
-func (mariadbSets) Missing(set string, _ uint32, server state.Observation) string {
-	rest, has := parse(set), parse(server.Executed)
-	maps.DeleteFunc(rest, func(writer string, n int) bool { return n <= has[writer] })
-	return format(rest)
+	return ranking
 }
 
 const primaryGTIDs = "0-1-100"
@@ -68,7 +47,7 @@ func rank(purpose Purpose, change func(db2, db3 *Node)) Ranking {
 	}
 	change(&db2, &db3)
 	cluster.Replicas = []Node{db2, db3}
-	return Rank(cluster, mariadbSets{})
+	return mustRank(cluster)
 }
 
 func source(n *Node) *state.SourceStatus { return n.Observation.Source() }
@@ -226,8 +205,8 @@ func TestDatalessGTIDHidesNoEarlierWrite(t *testing.T) {
 	db2.Observation.Executed, db2.Dataless = "0-2-51", model.DatalessGTIDs{GTIDs: "0-2-51", Shared: "0-2-50"}
 	db3.Observation.Executed = "0-2-40"
 	primary := Primary{Name: "db1", ServerUUID: "server-id:1", LastSeen: &state.Observation{Executed: "0-2-50"}}
-	ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
-	if a, b := ranking.ByName("db2"), ranking.ByName("db3"); !a.Eligible() || a.Executed != "0-2-50" || b.Executed != "0-2-40" || b.Complete {
+	ranking := mustRank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}})
+	if a, b := ranking.ByName("db2"), ranking.ByName("db3"); !a.Eligible() || a.Executed.String() != "0-2-50" || b.Executed.String() != "0-2-40" || b.Complete {
 		t.Errorf("db2 has %s, db3 has %s and is complete: %t", a.Executed, b.Executed, b.Complete)
 	}
 }
@@ -240,7 +219,7 @@ func TestSkippedPositionCountsOnlyWhatWasApplied(t *testing.T) {
 			db2.Observation.Executed, source(db2).Retrieved = "0-1-999999", "0-1-999999"
 			db2.Skipped.Applied = applied
 		})
-		if db2 := ranking.ByName("db2"); db2.Eligible() || db2.Complete || db2.Received != applied {
+		if db2 := ranking.ByName("db2"); db2.Eligible() || db2.Complete || db2.Received.String() != applied {
 			t.Errorf("db2 applied %s: eligible %t, complete %t, received %s", applied, db2.Eligible(), db2.Complete, db2.Received)
 		}
 		if db3 := ranking.ByName("db3"); !db3.Eligible() || !db3.Complete {
@@ -287,9 +266,9 @@ func TestRankDoesNotDependOnTheOrder(t *testing.T) {
 			replicas = append(replicas, n)
 		}
 		cluster := Cluster{Purpose: Purpose(random.IntN(3)), Replicas: replicas, Primary: Primary{Name: "db1", ServerUUID: "server-id:1"}}
-		want := Rank(cluster, mariadbSets{}).Names()
+		want := mustRank(cluster).Names()
 		random.Shuffle(len(replicas), func(i, j int) { replicas[i], replicas[j] = replicas[j], replicas[i] })
-		if got := Rank(cluster, mariadbSets{}).Names(); !slices.Equal(got, want) {
+		if got := mustRank(cluster).Names(); !slices.Equal(got, want) {
 			t.Fatalf("%v, then %v", want, got)
 		}
 	}
@@ -303,9 +282,27 @@ func TestFormerPrimaryCannotFetchItsOwnTransactions(t *testing.T) {
 		db3.Observation.Executed += ",0-2-50"
 
 		primary := Primary{Name: "db1", ServerUUID: "server-id:1", LastSeen: &db3.Observation}
-		ranking := Rank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}}, mariadbSets{})
+		ranking := mustRank(Cluster{Purpose: Failover, Primary: primary, Replicas: []Node{db2, db3}})
 		if former := ranking.ByName("db2"); former.Eligible() != eligible {
 			t.Errorf("at %s: eligible is %t: %s", executed, !eligible, former.FirstRefusal().Reason)
+		}
+	}
+}
+
+func TestUnreadableGTIDsPreventARanking(t *testing.T) {
+	for name, field := range map[string]func(*Node) *string{
+		"executed":  func(n *Node) *string { return &n.Observation.Executed },
+		"purged":    func(n *Node) *string { return &n.Observation.Purged },
+		"retrieved": func(n *Node) *string { return &source(n).Retrieved },
+		"dataless":  func(n *Node) *string { return &n.Dataless.GTIDs },
+	} {
+		for _, text := range []string{"0-1-", modeltest.GTIDs("db1:1-5")} {
+			db2 := healthy(2)
+			*field(&db2) = text
+
+			if _, err := Rank(Cluster{Purpose: Failover, Replicas: []Node{db2, healthy(3)}}); err == nil {
+				t.Errorf("%s %q was accepted", name, text)
+			}
 		}
 	}
 }

@@ -109,7 +109,7 @@ func (r *Reconnector) reconnectIfSafe(ctx context.Context, record *state.Primary
 	if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
 		return nil
 	}
-	if err := r.checkPrimaryHasAll(ctx, obs, primary); err != nil {
+	if err := r.checkPrimaryHasAll(obs, primary); err != nil {
 		return err
 	}
 	if current := r.Primary(); current == nil || current.Epoch != record.Epoch {
@@ -142,12 +142,12 @@ func isSource(src *state.SourceStatus, primary state.Observation) bool {
 
 // checkPrimaryHasAll returns an error if the replica has received transactions that the primary lost
 // in a crash. The replica may hold their only copy. Transactions written on the replica are ignored.
-func (r *Reconnector) checkPrimaryHasAll(ctx context.Context, obs, primary state.Observation) error {
-	received, err := r.Remediator.Server.GTIDUnion(ctx, obs.Executed, obs.Source().Retrieved)
+func (r *Reconnector) checkPrimaryHasAll(obs, primary state.Observation) error {
+	received, err := gtidset.Union(obs.Executed, obs.Source().Retrieved)
 	if err != nil {
 		return err
 	}
-	missing, err := r.Remediator.Server.GTIDSubtract(ctx, received, primary.Logged())
+	missing, err := gtidset.Subtract(received, primary.Logged())
 	if err != nil {
 		return err
 	}

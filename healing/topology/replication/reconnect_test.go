@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -23,8 +24,8 @@ func TestReconnect(t *testing.T) {
 	}{
 		"the primary is back, still read-only": {func(*world) {}, 3},
 		"the primary is down":                  {func(w *world) { w.primary.Reachable = false }, 0},
-		"the primary lost transactions":        {func(w *world) { w.lacks = "p:9" }, 0},
-		"errant transactions":                  {func(w *world) { w.lacks = "r:1" }, 3},
+		"the primary lost transactions":        {func(w *world) { w.primary.Executed = modeltest.GTIDs("p:1-8,r:1") }, 0},
+		"errant transactions":                  {func(w *world) { w.primary.Executed = modeltest.GTIDs("p:1-9") }, 3},
 		"another source":                       {func(w *world) { w.obs.Sources[0].UUID = "x" }, 0},
 		"the receiver was stopped":             {func(w *world) { w.obs.Sources[0].Receiver.Running = state.ThreadStopped }, 0},
 		"the login is refused":                 {func(w *world) { w.login = mysql.ErrLoginRefused }, 0},
@@ -39,11 +40,11 @@ func TestReconnect(t *testing.T) {
 		}, 0},
 	} {
 		w := &world{
-			fakeServer: &fakeServer{obs: state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", ServerUUID: "r", Executed: "r:1,",
-				Sources: []state.SourceStatus{{UUID: "p", AutoPosition: true, Retrieved: "p:9",
+			fakeServer: &fakeServer{obs: state.Observation{Reachable: true, ReadOnly: true, Flavor: "mysql", ServerUUID: modeltest.UUID("r"), Executed: modeltest.GTIDs("r:1"),
+				Sources: []state.SourceStatus{{UUID: modeltest.UUID("p"), AutoPosition: true, Retrieved: modeltest.GTIDs("p:9"),
 					Receiver: state.ThreadStatus{Running: state.ThreadConnecting}, Applier: state.ThreadStatus{Running: state.ThreadRunning}}}}},
-			primary: state.Observation{Reachable: true, ReadOnly: true, ServerUUID: "p"},
-			record:  &state.PrimaryRecord{Node: "db1", ServerUUID: "p"},
+			primary: state.Observation{Reachable: true, ReadOnly: true, ServerUUID: modeltest.UUID("p"), Executed: modeltest.GTIDs("p:1-9,r:1")},
+			record:  &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("p")},
 		}
 		c.change(w)
 		got := 0

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -18,12 +19,9 @@ type Server interface {
 	Observe(ctx context.Context) state.Observation
 	SourceConfig(ctx context.Context) (mysql.SourceConfig, error)
 	TryLogin(ctx context.Context, source mysql.SourceConfig) error
-	GTIDSubtract(ctx context.Context, a, b string) (string, error)
 	StartReplica(ctx context.Context) error
 	RestartReplica(ctx context.Context) error
 	Refetch(ctx context.Context, channel string, covered func(context.Context) error) error
-	GTIDUnion(ctx context.Context, a, b string) (string, error)
-	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
 	ReplicateFrom(ctx context.Context, source mysql.SourceConfig) error
 	Repoint(ctx context.Context, source mysql.SourceConfig, o mysql.RepointOptions) error
 	InjectEmptyTransactions(ctx context.Context, set string) error
@@ -39,7 +37,7 @@ type Remediator struct {
 	Source func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error)
 	// AddHiddenErrant adds the errant GTIDs that a comparison no longer finds, because the primary's
 	// sequence numbers have passed them.
-	AddHiddenErrant func(ctx context.Context, errant string, primary state.Observation) (string, error)
+	AddHiddenErrant func(errant string, primary state.Observation) (string, error)
 	// Primary returns the node in the primary record, or "" if that is this node or there is none.
 	Primary func() string
 	// Promoting reports whether node is a valid source although it is read-only: a switchover is about
@@ -191,7 +189,7 @@ func (r *Remediator) checkRefetchSafe(ctx context.Context, source string) error 
 		return fmt.Errorf("the replica's source is %s, not %s, so resilver cannot tell which binary logs it still has", src.UUID, source)
 	}
 
-	purged, err := r.Server.GTIDSubtract(ctx, peer.Observation.Purged, obs.Executed)
+	purged, err := gtidset.Subtract(peer.Observation.Purged, obs.Executed)
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
@@ -199,7 +197,7 @@ func (r *Remediator) checkRefetchSafe(ctx context.Context, source string) error 
 		return fmt.Errorf("%s has purged %s, which may now exist only in the relay logs", source, purged)
 	}
 
-	missingOnSource, err := r.Server.GTIDSubtract(ctx, src.Retrieved, peer.Observation.Logged())
+	missingOnSource, err := gtidset.Subtract(src.Retrieved, peer.Observation.Logged())
 	if err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"testing"
 
 	"resilver/watchdog/model"
@@ -18,7 +17,6 @@ type fakeServer struct {
 	obs    state.Observation
 	login  error
 	unread error  // why its source configuration cannot be read
-	lacks  string // what the second of two sets lacks of the first
 	hidden string // what the primary's numbers hide
 	did    string
 	fails  error // what comes of Follow
@@ -29,14 +27,8 @@ func (s *fakeServer) SourceConfig(context.Context) (mysql.SourceConfig, error) {
 	return mysql.SourceConfig{}, s.unread
 }
 func (s *fakeServer) TryLogin(context.Context, mysql.SourceConfig) error { return s.login }
-func (s *fakeServer) GTIDSubtract(_ context.Context, a, _ string) (string, error) {
-	if strings.Contains(a, s.lacks) {
-		return s.lacks, nil
-	}
-	return "", nil
-}
-func (s *fakeServer) StartReplica(context.Context) error   { s.did += "start"; return nil }
-func (s *fakeServer) RestartReplica(context.Context) error { s.did += "restart"; return nil }
+func (s *fakeServer) StartReplica(context.Context) error                 { s.did += "start"; return nil }
+func (s *fakeServer) RestartReplica(context.Context) error               { s.did += "restart"; return nil }
 func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context.Context) error) error {
 	if err := covered(ctx); err != nil {
 		return err
@@ -45,10 +37,6 @@ func (s *fakeServer) Refetch(ctx context.Context, _ string, covered func(context
 	return nil
 }
 
-func (s *fakeServer) GTIDUnion(_ context.Context, a, b string) (string, error) { return a + b, nil }
-func (s *fakeServer) ErrantGTIDs(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
-	return s.GTIDSubtract(context.Background(), set, "")
-}
 func (s *fakeServer) ReplicateFrom(context.Context, mysql.SourceConfig) error {
 	s.did += "follow"
 	return s.fails
@@ -102,23 +90,25 @@ func TestCure(t *testing.T) {
 		}, "", true},
 		{"an operator has stopped the applier meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].Applier = thread("no", 0) }, "", true},
 		{"promoted meanwhile", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, "", true},
-		{"MariaDB keeps its relay logs while a thread runs", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Flavor, s.lacks = "mariadb", "retrieved" }, "start", false},
+		{"MariaDB keeps its relay logs while a thread runs", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
+			s.obs.Flavor, s.obs.Sources[0].Retrieved = "mariadb", "0-1-99"
+		}, "start", false},
 		{"MariaDB's start throws away what the source lacks", away, state.RemedyRestart, 0, func(s *fakeServer, _ *model.PeerState) {
-			s.obs.Flavor, s.lacks, s.obs.Sources[0].Applier = "mariadb", "retrieved", thread("no", 1317)
+			s.obs.Flavor, s.obs.Sources[0].Retrieved, s.obs.Sources[0].Applier = "mariadb", "0-1-99", thread("no", 1317)
 		}, "", false},
 		{"relay logs", damaged, state.RemedyRefetch, 0, nil, "refetch", false},
-		{"the source has purged them", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, "", false},
-		{"the source lacks what they have", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.lacks = "retrieved" }, "", false},
+		{"the source has purged them", damaged, state.RemedyRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.Purged = p.Observation.Executed }, "", false},
+		{"the source lacks what they have", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].Retrieved = "0-1-99" }, "", false},
 		{"positions", damaged, state.RemedyRefetch, 0, func(s *fakeServer, _ *model.PeerState) { s.obs.Sources[0].AutoPosition = false }, "", false},
 		{"another source", damaged, state.RemedyRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.ServerUUID = "other" }, "", false},
 		{"the primary is down", damaged, state.RemedyRefetch, 0, func(_ *fakeServer, p *model.PeerState) { p.Observation.Reachable = false }, "", true},
 	} {
-		s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "e", Sources: []state.SourceStatus{{
-			UUID: "p", AutoPosition: true, Retrieved: "retrieved", Receiver: thread("no", 2003), Applier: thread("yes", 0)}}}}
+		s := &fakeServer{obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "0-1-50", Sources: []state.SourceStatus{{
+			UUID: "p", AutoPosition: true, Retrieved: "0-1-60", Receiver: thread("no", 2003), Applier: thread("yes", 0)}}}}
 		if c.reason == damaged {
 			s.obs.Sources[0].Receiver, s.obs.Sources[0].Applier = thread("yes", 0), thread("no", 13121)
 		}
-		answer := model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+		answer := model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "0-1-10", Executed: "0-1-90"}}
 		if c.change != nil {
 			c.change(s, &answer)
 		}

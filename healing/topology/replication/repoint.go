@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -98,7 +99,7 @@ func (r *Remediator) PrepareRepoint(ctx context.Context, candidate string) error
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable: " + obs.Err)
 	}
-	return r.checkNotPurged(ctx, candidate, &peer, obs)
+	return r.checkNotPurged(candidate, &peer, obs)
 }
 
 // changeSource checks that the change is safe, records it on disk and applies it. The caller holds r.mu.
@@ -131,7 +132,7 @@ func (r *Remediator) changeSource(ctx context.Context, change pendingRepoint) er
 	if err != nil {
 		return err
 	}
-	if err := r.checkCanCatchUp(ctx, peer.Observation, obs); err != nil {
+	if err := r.checkCanCatchUp(peer.Observation, obs); err != nil {
 		return err
 	}
 
@@ -194,12 +195,9 @@ func (r *Remediator) checkNoDataLoss(
 	ctx context.Context, primary string, obs state.Observation, keepErrant bool,
 ) (errant string, err error) {
 	// Include the relay logs, because changing the source discards them.
-	received := obs.Executed
-	for _, src := range obs.Sources {
-		received, err = r.Server.GTIDUnion(ctx, received, src.Retrieved)
-		if err != nil {
-			return "", err
-		}
+	received, err := obs.ExecutedAndReceived()
+	if err != nil {
+		return "", err
 	}
 
 	// Read this first: the promotion may complete while a read-only answer is on its way.
@@ -212,11 +210,11 @@ func (r *Remediator) checkNoDataLoss(
 		return "", fmt.Errorf("%w: %s has not confirmed that it is the primary: %w", model.ErrCausePersists, primary, cause)
 	}
 
-	errant, err = r.Server.ErrantGTIDs(ctx, received, obs.ServerID, source)
+	errant, err = state.ErrantGTIDs(received, obs.ServerID, source)
 	if err != nil {
 		return "", err
 	}
-	errant, err = r.AddHiddenErrant(ctx, errant, source)
+	errant, err = r.AddHiddenErrant(errant, source)
 	if err != nil {
 		return "", err
 	}
@@ -225,17 +223,17 @@ func (r *Remediator) checkNoDataLoss(
 		return "", fmt.Errorf("the node has errant transactions that %s lacks: %s", primary, errant)
 	}
 
-	return errant, r.checkNotPurged(ctx, primary, &peer, obs)
+	return errant, r.checkNotPurged(primary, &peer, obs)
 }
 
 // checkCanCatchUp refuses a former primary that has lost transactions which it wrote itself.
 // Replication would skip them, so only a rebuild restores them.
-func (r *Remediator) checkCanCatchUp(ctx context.Context, primary, obs state.Observation) error {
+func (r *Remediator) checkCanCatchUp(primary, obs state.Observation) error {
 	if len(obs.Sources) > 0 {
 		return nil
 	}
 
-	missing, err := r.Server.ErrantGTIDs(ctx, primary.Executed, 0, obs)
+	missing, err := state.ErrantGTIDs(primary.Executed, 0, obs)
 	if err != nil {
 		return err
 	}
@@ -246,15 +244,15 @@ func (r *Remediator) checkCanCatchUp(ctx context.Context, primary, obs state.Obs
 }
 
 // checkNotPurged returns an error if the primary has purged binary logs that this server needs.
-func (r *Remediator) checkNotPurged(ctx context.Context, primary string, peer *model.PeerState, obs state.Observation) error {
-	missing, err := r.Server.GTIDSubtract(ctx, peer.Observation.Purged, obs.Executed)
+func (r *Remediator) checkNotPurged(primary string, peer *model.PeerState, obs state.Observation) error {
+	missing, err := gtidset.Subtract(peer.Observation.Purged, obs.Executed)
 	if err != nil {
 		return err
 	}
 
 	// Skippable GTIDs are injected as empty transactions, not fetched.
 	if missing != "" && peer.SkippableGTIDs() != "" {
-		missing, err = r.Server.GTIDSubtract(ctx, missing, peer.SkippableGTIDs())
+		missing, err = gtidset.Subtract(missing, peer.SkippableGTIDs())
 		if err != nil {
 			return err
 		}

@@ -8,16 +8,17 @@ import (
 	"testing"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 // follower is a closed server that was the primary, and its curer.
 func follower(t *testing.T) (*Remediator, *fakeServer, *model.PeerState) {
-	s := &fakeServer{lacks: "nothing", obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: "executed"}}
-	answer := &model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: "purged", Executed: "all"}}
+	s := &fakeServer{obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: modeltest.GTIDs("old:1-5")}}
+	answer := &model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: modeltest.GTIDs("old:1-2"), Executed: modeltest.GTIDs("old:1-9")}}
 	return &Remediator{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), RestoreClientAccess: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
-		AddHiddenErrant: func(_ context.Context, own string, _ state.Observation) (string, error) {
+		AddHiddenErrant: func(own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
 		Promoting: func(string) bool { return false }, Logger: slog.New(slog.DiscardHandler),
@@ -42,12 +43,12 @@ func TestFollow(t *testing.T) {
 		"nothing is in the way":      {func(*fakeServer, *model.PeerState) {}, "follow"},
 		"it accepts writes":          {func(s *fakeServer, _ *model.PeerState) { s.obs.ReadOnly = false }, ""},
 		"it is down":                 {func(s *fakeServer, _ *model.PeerState) { s.obs.Reachable = false }, ""},
-		"transactions of its own":    {func(s *fakeServer, _ *model.PeerState) { s.lacks = "executed" }, ""},
+		"transactions of its own":    {func(s *fakeServer, _ *model.PeerState) { s.obs.Executed = modeltest.GTIDs("old:1-5,self:1") }, ""},
 		"some that the numbers hide": {func(s *fakeServer, _ *model.PeerState) { s.hidden = "0-1-70" }, ""},
 		"only in its relay logs": {func(s *fakeServer, _ *model.PeerState) {
-			s.lacks, s.obs.Sources = "retrieved", []state.SourceStatus{{Retrieved: "retrieved"}}
+			s.obs.Sources = []state.SourceStatus{{Retrieved: modeltest.GTIDs("old:10")}}
 		}, ""},
-		"the primary purged logs": {func(s *fakeServer, _ *model.PeerState) { s.lacks = "purged" }, ""},
+		"the primary purged logs": {func(_ *fakeServer, p *model.PeerState) { p.Observation.Purged = p.Observation.Executed }, ""},
 		"the primary is closed":   {func(_ *fakeServer, p *model.PeerState) { p.Observation.ReadOnly = true }, ""},
 		"it follows it already": {func(s *fakeServer, _ *model.PeerState) {
 			s.obs.Sources = []state.SourceStatus{{UUID: "p", Receiver: state.ThreadStatus{Running: state.ThreadRunning}}}
@@ -56,7 +57,7 @@ func TestFollow(t *testing.T) {
 		m, s, state := follower(t)
 		c.but(s, state)
 		err := m.ReplicateFrom(t.Context(), "db2")
-		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.lacks == "nothing") {
+		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.obs.Sources[0].Retrieved == "") {
 			t.Errorf("%s: did %q, %v", name, s.did, err)
 		}
 		if _, err := os.Stat(m.pendingPath()); err == nil {
@@ -74,15 +75,16 @@ func TestRepoint(t *testing.T) {
 		lacks, dataless string
 		did             string
 	}{
-		"a stopped applier":          {model.RepointOptions{LeaveApplierStopped: true}, "nothing", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
-		"more in the relay log":      {keep, "old:9", "", ""},
-		"its own errant GTID":        {keep, "self:1", "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
-		"the same, a former primary": {model.RepointOptions{}, "self:1", "", ""},
-		"the primary's dataless":     {keep, "nothing", "p:1", "cover p:1, repoint{LeaveApplierStopped:false HasErrant:false}"},
+		"a stopped applier":          {model.RepointOptions{LeaveApplierStopped: true}, "", "", "repoint{LeaveApplierStopped:true HasErrant:false}"},
+		"more in the relay log":      {keep, modeltest.GTIDs("old:9"), "", ""},
+		"its own errant GTID":        {keep, modeltest.GTIDs("self:1"), "", "repoint{LeaveApplierStopped:false HasErrant:true}"},
+		"the same, a former primary": {model.RepointOptions{}, modeltest.GTIDs("self:1"), "", ""},
+		"the primary's dataless":     {keep, "", modeltest.GTIDs("p:1"), "cover " + modeltest.GTIDs("p:1") + ", repoint{LeaveApplierStopped:false HasErrant:false}"},
 	} {
 		m, s, primary := follower(t)
-		s.obs.ServerUUID, s.obs.Executed, s.obs.Sources = "self", "self:1,", []state.SourceStatus{{Retrieved: "old:9"}}
-		s.lacks, primary.Dataless.GTIDs = c.lacks, c.dataless
+		s.obs.ServerUUID, s.obs.Executed, s.obs.Sources = modeltest.UUID("self"), modeltest.GTIDs("old:1-5,self:1"), []state.SourceStatus{{Retrieved: modeltest.GTIDs("old:9")}}
+		primary.Observation.Executed = modeltest.Subtract(modeltest.GTIDs("old:1-9,self:1"), c.lacks)
+		primary.Dataless.GTIDs = c.dataless
 		if err := m.Repoint(t.Context(), "db2", c.how); s.did != c.did || (err == nil) != (c.did != "") {
 			t.Errorf("%s: did %q, %v", name, s.did, err)
 		}
@@ -108,10 +110,11 @@ func TestInterruptedRepointIsFinished(t *testing.T) {
 func TestFollowInASwitch(t *testing.T) {
 	m, s, next := follower(t)
 	next.Observation.ReadOnly = true
-	if s.lacks = "purged"; m.PrepareRepoint(t.Context(), "db2") == nil {
+	next.Observation.Purged = next.Observation.Executed
+	if m.PrepareRepoint(t.Context(), "db2") == nil {
 		t.Error("it could follow one that has purged what it lacks")
 	}
-	s.lacks = "nothing"
+	next.Observation.Purged = ""
 	if err := m.PrepareRepoint(t.Context(), "db2"); err != nil || s.did != "" {
 		t.Fatalf("did %q, %v", s.did, err)
 	}
@@ -160,7 +163,9 @@ func TestFollowGoesOn(t *testing.T) {
 // TestFollowsOnceWhereItIsRefused: a primary that lacks what this server has, though the numbers
 // do not show it, is not asked for ever.
 func TestFollowsOnceWhereItIsRefused(t *testing.T) {
-	m, s, _ := follower(t)
+	m, s, primary := follower(t)
+	primary.Observation.Executed = "0-1-90"
+	primary.Observation.Purged = ""
 	s.obs.Flavor = "mariadb"
 	s.obs.Sources = []state.SourceStatus{{Host: "db2", Applier: state.ThreadStatus{Running: state.ThreadRunning}, Receiver: state.ThreadStatus{Running: state.ThreadStopped,
 		Errno: 1236, Message: "Error: connecting slave requested to start from GTID 0-1-70, which is not in the master's binlog"}}}

@@ -199,9 +199,9 @@ func (r *Reconciler) Advise(ctx context.Context) Advice {
 		}
 	}
 
-	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
-	self := promotion.Rank(cluster, gtids).ByName(r.opts.Node)
-	if self == nil || gtids.err != nil {
+	ranking, err := promotion.Rank(cluster)
+	self := ranking.ByName(r.opts.Node)
+	if err != nil || self == nil {
 		return Advice{reason: "the replicas cannot be compared now"}
 	}
 	return Advice{reason: self.FirstRefusal().Reason, betterLag: self.BetterLag}
@@ -212,40 +212,4 @@ func reasonsOf(findings []promotion.Finding) (reasons []string) {
 		reasons = append(reasons, f.Reason)
 	}
 	return reasons
-}
-
-// gtidArithmetic is a server's GTID arithmetic.
-type gtidArithmetic interface {
-	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	GTIDUnion(ctx context.Context, a, b string) (string, error)
-}
-
-// gtidCalculator implements [promotion.GTIDArithmetic] with the local server. It keeps the first error in err, which
-// the caller must check before using any result.
-type gtidCalculator struct {
-	gtidArithmetic
-	ctx context.Context //nolint:containedctx // it lives for one comparison
-	err error
-}
-
-func (c *gtidCalculator) Union(a, b string) (set string) {
-	if a == "" || b == "" || a == b {
-		return cmp.Or(a, b)
-	}
-	if c.err == nil {
-		set, c.err = c.GTIDUnion(c.ctx, a, b)
-	}
-	return set
-}
-
-func (c *gtidCalculator) Missing(set string, holder uint32, server state.Observation) (rest string) {
-	switch {
-	case set == "" || set == server.Executed:
-		return ""
-	case server.Executed == "" && server.Replicated == "":
-		return set
-	case c.err == nil:
-		rest, c.err = c.ErrantGTIDs(c.ctx, set, holder, server)
-	}
-	return rest
 }

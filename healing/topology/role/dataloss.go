@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -259,46 +260,85 @@ func (p *failoverPlan) shutdownReported(kind model.Shutdown) bool {
 }
 
 // findLoss determines the transactions that are known to exist, and that the candidate will not get.
-func (p *failoverPlan) findLoss(gtids *gtidCalculator, complete *promotion.Candidate) {
-	lacks := func(set string) string {
-		return complete.Missing(gtids, p.withoutEmptyTransactions(gtids, set), complete.Expected)
-	}
+func (p *failoverPlan) findLoss(complete *promotion.Candidate) error {
 	p.missingReason = promotion.Finding{Reason: "no reachable replica has received them"}
 
-	server := p.steppedDownServer()
-	switch last := p.lastSeen(); {
-	case server != nil && server.Final != nil && lacks(*server.Final) == "":
-		p.hasEverything = true
-		return
-	case server != nil && server.Final != nil && !p.semiSyncWasActive():
-		p.missingGTIDs = lacks(*server.Final)
-	case server != nil:
-		p.missingGTIDs = lacks(server.Committed)
-	case last != nil:
-		p.missingGTIDs = lacks(last.Executed)
+	if server := p.steppedDownServer(); server != nil && server.Final != nil {
+		missing, err := p.missingOn(complete, *server.Final)
+		if err != nil {
+			return err
+		}
+		if missing.IsEmpty() {
+			p.hasEverything = true
+			return nil
+		}
+	}
+
+	missing, err := p.missingOn(complete, p.knownCommits())
+	if err != nil {
+		return err
 	}
 
 	for _, replica := range p.ranking.Reachable() {
 		if p.semiSyncWasActive() && !slices.Contains(p.acknowledgers(), replica.Name) {
 			continue // what only this replica has received was never acknowledged
 		}
-		if more := complete.Missing(gtids, p.receivedAndKept(gtids, replica), complete.Expected); more != "" {
-			p.missingGTIDs = gtids.Union(p.missingGTIDs, more)
+		received, err := p.receivedAndKept(replica)
+		if err != nil {
+			return err
+		}
+		if more := complete.Missing(received, complete.Expected); !more.IsEmpty() {
+			missing = missing.Union(more)
 			p.missingReason = unavailableReason(replica)
 		}
 	}
-	if p.missingGTIDs != "" {
-		p.missingCount = state.CountBeyond(gtids.Union(p.missingGTIDs, complete.Expected), complete.Expected)
+
+	p.missingGTIDs = missing.String()
+	if !missing.IsEmpty() {
+		p.missingCount = state.CountBeyond(missing.Union(complete.Expected).String(), complete.Expected.String())
 	}
+	return nil
+}
+
+// knownCommits returns the transactions that the primary is known to have committed.
+func (p *failoverPlan) knownCommits() string {
+	server := p.steppedDownServer()
+	switch last := p.lastSeen(); {
+	case server != nil && server.Final != nil && !p.semiSyncWasActive():
+		return *server.Final
+	case server != nil:
+		return server.Committed
+	case last != nil:
+		return last.Executed
+	}
+	return ""
+}
+
+// missingOn returns the part of the primary's GTIDs that a replica will lack after applying its relay log.
+func (p *failoverPlan) missingOn(replica *promotion.Candidate, primaryGTIDs string) (gtidset.Set, error) {
+	needed, err := p.withoutEmptyTransactions(primaryGTIDs)
+	if err != nil {
+		return gtidset.Set{}, err
+	}
+	return replica.Missing(needed, replica.Expected), nil
 }
 
 // withoutEmptyTransactions removes from the primary's GTIDs the empty transactions that it has committed to match the replicas'
 // dataless errant GTIDs. Package promotion omits those from every replica, so they would appear lost.
-func (p *failoverPlan) withoutEmptyTransactions(gtids *gtidCalculator, set string) string {
-	for _, status := range p.replicas {
-		set = gtids.Missing(set, 0, state.Observation{Executed: status.Dataless.GTIDs})
+func (p *failoverPlan) withoutEmptyTransactions(primaryGTIDs string) (gtidset.Set, error) {
+	set, err := gtidset.Parse(primaryGTIDs)
+	if err != nil {
+		return gtidset.Set{}, err
 	}
-	return set
+
+	for _, status := range p.replicas {
+		dataless, err := gtidset.Parse(status.Dataless.GTIDs)
+		if err != nil {
+			return gtidset.Set{}, err
+		}
+		set = set.Subtract(dataless)
+	}
+	return set, nil
 }
 
 // unavailableReason explains why transactions that only this replica has cannot be fetched from it.
@@ -306,7 +346,7 @@ func unavailableReason(replica *promotion.Candidate) promotion.Finding {
 	finding := replica.NotApplying
 	if finding.Reason == "" {
 		finding.Reason = replica.CannotServeReason
-		if replica.Errant != "" {
+		if !replica.Errant.IsEmpty() {
 			finding.Fix = promotion.OverrideCommand(replica.Name, promotion.GuardErrant) + " promotes it with its errant transactions"
 		}
 	}

@@ -2,6 +2,7 @@ package role
 
 import (
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -19,12 +20,14 @@ func withAcceptance(node promotion.Node, accepted *model.Acceptance) promotion.N
 
 // receivedAndKept returns what a replica has received, except what `resilver accept` has listed as discarded. The
 // replica may have acknowledged other transactions since. After a restart, even those GTIDs may be new transactions.
-func (p *failoverPlan) receivedAndKept(gtids *gtidCalculator, replica *promotion.Candidate) string {
+func (p *failoverPlan) receivedAndKept(replica *promotion.Candidate) (gtidset.Set, error) {
 	accepted := p.consensus.Accepted
 	listed := accepted.DivergenceOf(replica.Name)
 	started := replica.Observation.StartedAt
 	if listed == nil || started.After(accepted.At.Time) || accepted.ConditionOf(replica.Name, replica.History, started) != state.DiscardedHistory {
-		return replica.Received
+		return replica.Received, nil
 	}
-	return gtids.Missing(replica.Received, 0, state.Observation{Executed: listed.AllGTIDs})
+
+	discarded, err := gtidset.Parse(listed.AllGTIDs)
+	return replica.Received.Subtract(discarded), err
 }

@@ -3,6 +3,7 @@ package role
 import (
 	"context"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -64,7 +65,5 @@ func (r *Reconciler) logIsConclusive(ctx context.Context, obs *state.Observation
 		return false, err
 	}
 
-	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
-	inRelayLog := gtids.Missing(src.Retrieved, 0, state.Observation{Executed: obs.Executed})
-	return inRelayLog == "", gtids.err
+	return gtidset.Subset(src.Retrieved, obs.Executed)
 }

@@ -19,11 +19,6 @@ func (s shortLogServer) SkippedPosition(context.Context) (model.SkippedPosition,
 	return model.SkippedPosition{Applied: "0-1-90"}, s.err
 }
 
-// ErrantGTIDs is only asked about a later position.
-func (shortLogServer) ErrantGTIDs(_ context.Context, set string, _ uint32, _ state.Observation) (string, error) {
-	return set, nil
-}
-
 // TestShortLogIsNotAlwaysASkip: a replica that really is ahead of a restarted primary is refused with the
 // same error, and all its transactions must count.
 func TestShortLogIsNotAlwaysASkip(t *testing.T) {

@@ -424,5 +424,5 @@ func (r *Reconciler) planFailover(
 			plan.arbiters[node] = &answer.value
 		}
 	}
-	return plan, plan.chooseCandidate(ctx, r.opts.Server)
+	return plan, plan.chooseCandidate()
 }

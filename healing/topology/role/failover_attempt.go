@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 )
 
 const (
@@ -28,7 +29,7 @@ type failoverAttempt struct {
 
 // catchUpProgress is how far a replica has come in catching up.
 type catchUpProgress struct {
-	executed string
+	executed gtidset.Set
 	since    time.Time
 	stalled  bool
 }
@@ -47,10 +48,10 @@ func (a *failoverAttempt) observe(plan *failoverPlan, now time.Time) {
 
 	for _, replica := range plan.ranking.Reachable() {
 		fetching := replica.Name == plan.candidate && !plan.caughtUp && len(plan.awaitedAppliers) == 0
-		busy := fetching || replica.Executed != replica.Received
+		busy := fetching || !replica.Executed.Equal(replica.Received)
 		progress, known := a.progress[replica.Name]
 		switch {
-		case !known || progress.executed != replica.Executed:
+		case !known || !progress.executed.Equal(replica.Executed):
 			progress = catchUpProgress{executed: replica.Executed, since: now}
 		case !busy && !progress.stalled:
 			progress.since = now

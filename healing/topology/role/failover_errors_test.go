@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -33,17 +34,23 @@ func TestFailingFailoverIsReportedAndRetried(t *testing.T) {
 	})
 }
 
-// failingArithmetic is a server that cannot compare GTIDs.
-type failingArithmetic struct{ Server }
+// truncatingPeers are sidecars whose GTID sets cannot be compared.
+type truncatingPeers struct{ Peers }
 
-func (failingArithmetic) ErrantGTIDs(context.Context, string, uint32, state.Observation) (string, error) {
-	return "", errLost
+func (p truncatingPeers) Peer(node string) model.Peer { return truncatingPeer{p.Peers.Peer(node)} }
+
+type truncatingPeer struct{ model.Peer }
+
+func (p truncatingPeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
+	status, err := p.Peer.FailoverStatus(ctx)
+	status.Observation.Executed = modeltest.UUID("db1")
+	return status, err
 }
 
 func TestFailedForecastIsNotReady(t *testing.T) {
 	inLeased(t, setting{semiSync: true}, func(w *world) {
 		opts := w.keeperOf("db1").opts
-		opts.Server = failingArithmetic{opts.Server}
+		opts.Peers = truncatingPeers{opts.Peers}
 
 		if r, err := New(opts).Readiness(w.life); err == nil || r == nil || r.Ready || r.Fix == "" {
 			t.Errorf("%+v, %v", r, err)

@@ -2,7 +2,6 @@ package role
 
 import (
 	"cmp"
-	"context"
 	"maps"
 	"slices"
 	"time"
@@ -208,36 +207,41 @@ func (p *failoverPlan) receiverLeftRunning() bool {
 //
 // The candidate is the best eligible replica, or the one that the operator has named. It has to reach the GTIDs of a
 // complete replica: one that has, counting its relay log, everything that any replica can serve.
-func (p *failoverPlan) chooseCandidate(ctx context.Context, server gtidArithmetic) error {
-	gtids := &gtidCalculator{gtidArithmetic: server, ctx: ctx}
-	p.ranking = promotion.Rank(p.cluster(), gtids)
+func (p *failoverPlan) chooseCandidate() error {
+	ranking, err := promotion.Rank(p.cluster())
+	if err != nil {
+		return err
+	}
+	p.ranking = ranking
+
 	candidate := p.ranking.First(func(replica *promotion.Candidate) bool {
 		return replica.Eligible() && (p.request.To == "" || replica.Name == p.request.To)
 	})
 	if candidate == nil {
-		return gtids.err
+		return nil
 	}
 
 	complete := p.ranking.Filter(func(replica *promotion.Candidate) bool { return replica.Complete })
 	if len(complete) == 0 {
 		// No replica can serve everything. Only an operator may choose one, and give up what the others have.
 		if p.request.To == "" || !p.request.AllowDataLoss {
-			return gtids.err
+			return nil
 		}
 		complete = promotion.Ranking{candidate}
 	}
 
 	p.candidate = candidate.Name
-	p.planCatchUp(gtids, candidate, complete)
-	p.findLoss(gtids, complete[0])
-	p.findStale(gtids, complete[0])
-	return gtids.err
+	p.planCatchUp(candidate, complete)
+	if err := p.findLoss(complete[0]); err != nil {
+		return err
+	}
+	return p.findStale(complete[0])
 }
 
 // planCatchUp determines what has to happen before the candidate has applied every available transaction.
-func (p *failoverPlan) planCatchUp(gtids *gtidCalculator, candidate *promotion.Candidate, complete promotion.Ranking) {
+func (p *failoverPlan) planCatchUp(candidate *promotion.Candidate, complete promotion.Ranking) {
 	appliedAll := func(replica *promotion.Candidate) bool {
-		return replica.Missing(gtids, complete[0].Expected, replica.Executed) == ""
+		return replica.Missing(complete[0].Expected, replica.Executed).IsEmpty()
 	}
 	p.caughtUp = appliedAll(candidate)
 	source := complete.First(appliedAll)
@@ -283,7 +287,7 @@ func (p *failoverPlan) backlog() int {
 	}
 
 	complete := p.ranking.First(func(replica *promotion.Candidate) bool { return replica.Complete })
-	return int(state.CountBeyond(cmp.Or(complete, candidate).Expected, candidate.Executed))
+	return int(state.CountBeyond(cmp.Or(complete, candidate).Expected.String(), candidate.Executed.String()))
 }
 
 // roleChange builds the record's description of this failover at the given stage.

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -12,8 +13,8 @@ func TestFailoverShowsTheCandidatesBacklog(t *testing.T) {
 		record:    &state.PrimaryRecord{Node: "db1"},
 		candidate: "db2",
 		ranking: promotion.Ranking{
-			{Node: promotion.Node{Name: "db2"}, Executed: "0-1-100", Expected: "0-1-300"},
-			{Node: promotion.Node{Name: "db3"}, Executed: "0-1-200", Expected: "0-1-350", Complete: true},
+			{Node: promotion.Node{Name: "db2"}, Executed: modeltest.Set("0-1-100"), Expected: modeltest.Set("0-1-300")},
+			{Node: promotion.Node{Name: "db3"}, Executed: modeltest.Set("0-1-200"), Expected: modeltest.Set("0-1-350"), Complete: true},
 		},
 	}
 	progress := plan.condition()

@@ -18,6 +18,7 @@ import (
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 )
@@ -130,7 +131,7 @@ type setting struct {
 func newWorld(t *testing.T, is setting) *world {
 	semiSync, opens := is.semiSync, is.opens
 	ctx, cancel := context.WithCancel(t.Context())
-	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", ServerUUID: "db1", Epoch: 1}}
+	w := &world{t: t, life: ctx, semiSync: semiSync, opens: opens, record: &state.PrimaryRecord{Node: "db1", ServerUUID: modeltest.UUID("db1"), Epoch: 1}}
 	w.failsOver, w.wants, w.born = is.failsOver, max(1, is.wants), time.Now()
 	for i := range max(3, is.nodes) {
 		w.nodes = append(w.nodes, &node{w: w, name: fmt.Sprint("db", i+1), started: time.Now(), known: w.record, version: 90704, scheduler: true})
@@ -383,7 +384,7 @@ func (n *node) view() state.View {
 	v := state.View{Self: n.name, Nodes: map[string]state.NodeView{}}
 	n.w.with(func() {
 		for _, other := range n.w.nodes {
-			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Zone: other.zone, Writable: other.open, Reachable: !other.down, SQLAddress: other.name, ServerUUID: other.name,
+			v.Nodes[other.name] = state.NodeView{Alive: other.sidecar != nil, Report: state.Report{TableChecksum: edition, Node: other.name, Zone: other.zone, Writable: other.open, Reachable: !other.down, SQLAddress: other.name, ServerUUID: modeltest.UUID(other.name),
 				Conditions: other.impairments(), Class: state.ClassHealthy, Epoch: cmp.Or(other.known, &state.PrimaryRecord{}).Epoch, Channels: map[bool]int{true: 1}[other.receives()]}}
 		}
 	})
@@ -397,9 +398,9 @@ func (n *node) look() state.Observation {
 	if !n.runs() {
 		return state.Observation{At: time.Now(), Err: "hung", Failure: state.FailureHung}
 	}
-	obs := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", VersionNumber: n.version, ServerUUID: n.name, StartedAt: n.started,
+	obs := state.Observation{At: time.Now(), Reachable: true, Flavor: "mysql", VersionNumber: n.version, ServerUUID: modeltest.UUID(n.name), StartedAt: n.started,
 		ReadOnly: !n.open, MadeWritable: n.open && n.shut, MadeReadOnly: !n.open && n.shut, LogBin: true, LogUpdates: true, Executed: n.rows.String(),
-		Attached: n.w.which(func(r *node) bool { return r.source == n && r.receives() })}
+		Attached: uuidsOf(n.w.which(func(r *node) bool { return r.source == n && r.receives() }))}
 	obs.SemiSync = state.SemiSync{On: n.awaits, RequiredAcks: n.w.wants, Replica: n.acknowledges && n.receives(),
 		Clients: len(n.w.which(func(r *node) bool { return r.source == n && r.acknowledges && r.receives() }))}
 	if n.w.mode != "" {
@@ -424,7 +425,7 @@ func (n *node) look() state.Observation {
 		if n.idle {
 			runs.Running = state.ThreadStopped
 		}
-		obs.Sources = []state.SourceStatus{{UUID: n.source.name, Retrieved: n.received.String(), Filters: n.filters, Receiver: receives, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
+		obs.Sources = []state.SourceStatus{{UUID: modeltest.UUID(n.source.name), Retrieved: n.received.String(), Filters: n.filters, Receiver: receives, Applier: runs, AutoPosition: true, Lag: state.Lag{Known: true}}}
 	}
 	return obs
 }
@@ -502,14 +503,6 @@ func (s *sidecar) PrimarySettings(context.Context) (d model.PrimarySettings, err
 		}
 	})
 	return d, err
-}
-
-func (s *sidecar) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (string, error) {
-	return rowsOf(set).without(rowsOf(primary.Logged())).String(), nil
-}
-
-func (s *sidecar) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return rowsOf(a).with(rowsOf(b)).String(), nil
 }
 
 func (s *sidecar) PromotionLock(context.Context) (lock model.Lock, err error) {
@@ -691,7 +684,7 @@ func (s *sidecar) Repoint(_ context.Context, primary string, how model.RepointOp
 		}
 		var kept rows
 		if how.KeepErrant && s.source != nil {
-			kept = rowsOf(state.WrittenOn(s.rows.String(), s.name))
+			kept = rowsOf(state.WrittenOn(s.rows.String(), modeltest.UUID(s.name)))
 		}
 		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received).without(kept)) {
 			return errors.New("it cannot")

@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"resilver/healing/topology/fence"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 )
@@ -28,22 +30,24 @@ type (
 	}
 )
 
-func rowsOf(set string) (out rows) {
-	for part := range strings.FieldsFuncSeq(set, func(r rune) bool { return r == ',' }) {
-		writer, span, _ := strings.Cut(part, ":")
-		from, to, _ := strings.Cut(span, "-")
-		r := run{writer: writer}
-		r.from, _ = strconv.Atoi(from)
-		r.to, _ = strconv.Atoi(to)
-		out = append(out, r)
+func uuidsOf(names []string) (uuids []string) {
+	for _, name := range names {
+		uuids = append(uuids, modeltest.UUID(name))
 	}
-	return out
+	return uuids
+}
+
+func rowsOf(set string) (out rows) {
+	for interval := range gtidset.Intervals(set) {
+		out = append(out, run{modeltest.NameOf(interval.Source.UUID()), int(interval.First), int(interval.Last)})
+	}
+	return out.with(nil) // a GTID set is sorted by UUID, and rows by number
 }
 
 func (a rows) String() string {
 	var parts []string
 	for _, r := range a {
-		parts = append(parts, r.writer+":"+strconv.Itoa(r.from)+"-"+strconv.Itoa(r.to))
+		parts = append(parts, modeltest.UUID(r.writer)+":"+strconv.Itoa(r.from)+"-"+strconv.Itoa(r.to))
 	}
 	return strings.Join(parts, ",")
 }

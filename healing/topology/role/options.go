@@ -24,8 +24,6 @@ type Server interface {
 	CommittedPosition(ctx context.Context) (string, error)
 	FinalPosition(ctx context.Context) (string, error)
 	BinlogWriteFailed(ctx context.Context) bool
-	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-	GTIDUnion(ctx context.Context, a, b string) (string, error)
 	PromotionLock(ctx context.Context) (model.Lock, error)
 	SkippedPosition(ctx context.Context) (model.SkippedPosition, error)
 	Position(ctx context.Context) (string, error)

@@ -144,7 +144,7 @@ func (r *Reconciler) resumeReplication(ctx context.Context, obs *state.Observati
 	case obs.Writable() && src.BothStopped(): // it is being promoted externally
 		return nil
 	case mustKeepReceiving(obs): // a start would discard the relay log
-		if unapplied, err := r.opts.Server.ErrantGTIDs(ctx, src.Retrieved, 0, *obs); err != nil || unapplied != "" {
+		if unapplied, err := state.ErrantGTIDs(src.Retrieved, 0, *obs); err != nil || unapplied != "" {
 			return err
 		}
 	}

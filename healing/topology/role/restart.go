@@ -11,6 +11,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -86,7 +87,6 @@ func (r *Reconciler) compareRestart(
 		return nil, errors.New("mysqld does not answer, or was restarted again")
 	}
 
-	gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
 	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
 	check.crashLoop = r.opts.CrashLoop().ID != "" && !obs.MadeReadOnly
 	check.coldStart = !r.lastWritableObs.Reachable && !obs.MadeReadOnly
@@ -97,16 +97,24 @@ func (r *Reconciler) compareRestart(
 		check.downFor = time.Since(seen.At)
 	}
 
-	check.findAhead(gtids)
-	check.findSuccessor(gtids)
-	return check, gtids.err
+	if err := check.findAhead(); err != nil {
+		return nil, err
+	}
+	return check, check.findSuccessor()
 }
 
 // findAhead finds the replicas that have received transactions which the primary no longer has.
-func (c *restartCheck) findAhead(gtids *gtidCalculator) {
-	accepted := c.consensus.Accepted
-	c.forgotten = gtids.Missing(c.withoutDataless(gtids, c.primaryHad()), 0, *c.primary)
+func (c *restartCheck) findAhead() error {
+	had, err := c.withoutDataless(c.primaryHad())
+	if err != nil {
+		return err
+	}
+	c.forgotten, err = state.ErrantGTIDs(had.String(), 0, *c.primary)
+	if err != nil {
+		return err
+	}
 
+	accepted := c.consensus.Accepted
 	for _, name := range c.dataNodes {
 		status := c.replicas[name]
 		if name == c.record.Node {
@@ -125,37 +133,63 @@ func (c *restartCheck) findAhead(gtids *gtidCalculator) {
 			continue // an operator has discarded them
 		}
 
-		received := status.Observation.Executed
-		for _, src := range status.Observation.Sources {
-			received = gtids.Union(received, src.Retrieved)
+		lost, err := c.lostButReceived(status)
+		if err != nil {
+			return err
 		}
-		received = cmp.Or(status.Candidacy.Skipped.Applied, received)
-
-		// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
-		extra := gtids.Missing(received, 0, *c.primary)
-		written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
-		// A reset of the binary logs restarts the sequence numbers below that position.
-		written = gtids.Union(written, state.WrittenSince(extra, c.record.ServerUUID, c.primaryHad()))
-		if lost := gtids.Union(written, state.CommonGTIDs(extra, c.forgotten)); lost != "" {
+		if lost != "" {
 			c.ahead = append(c.ahead, name)
-			c.lostGTIDs = gtids.Union(c.lostGTIDs, lost)
+			c.lostGTIDs = joinGTIDs(c.lostGTIDs, lost)
 		}
 	}
+
+	c.lostGTIDs, err = gtidset.Union(c.lostGTIDs) // merges the intervals
+	return err
+}
+
+// lostButReceived returns the transactions that the primary has lost and a replica has received.
+func (c *restartCheck) lostButReceived(replica *model.FailoverStatus) (string, error) {
+	received, err := replica.Observation.ExecutedAndReceived()
+	if err != nil {
+		return "", err
+	}
+	extra, err := state.ErrantGTIDs(cmp.Or(replica.Candidacy.Skipped.Applied, received), 0, *c.primary)
+	if err != nil {
+		return "", err
+	}
+
+	// Count only what the primary had or wrote. Anything else is errant, or was discarded by a failover.
+	written := state.WrittenSince(extra, c.record.ServerUUID, c.startPosition())
+	// A reset of the binary logs restarts the sequence numbers below that position.
+	writtenAfterReset := state.WrittenSince(extra, c.record.ServerUUID, c.primaryHad())
+	return gtidset.Union(written, writtenAfterReset, state.CommonGTIDs(extra, c.forgotten))
 }
 
 // withoutDataless is withoutEmptyTransactions, but keeps what a MariaDB replica wrote as an earlier primary.
-func (c *restartCheck) withoutDataless(gtids *gtidCalculator, set string) string {
-	rest := c.withoutEmptyTransactions(gtids, set)
-	for _, status := range c.replicas {
-		rest = gtids.Union(rest, state.CommonGTIDs(set, status.Dataless.Shared))
+func (c *restartCheck) withoutDataless(set string) (gtidset.Set, error) {
+	rest, err := c.withoutEmptyTransactions(set)
+	if err != nil {
+		return gtidset.Set{}, err
 	}
-	return rest
+
+	for _, status := range c.replicas {
+		shared, err := gtidset.Parse(state.CommonGTIDs(set, status.Dataless.Shared))
+		if err != nil {
+			return gtidset.Set{}, err
+		}
+		rest = rest.Union(shared)
+	}
+	return rest, nil
 }
 
 // findSuccessor chooses the best replica that has, or can still get, every transaction.
-func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
-	needed := c.withoutDataless(gtids, gtids.Union(c.lostGTIDs, c.primary.Executed))
-	hasAll := func(replica *promotion.Candidate) bool { return replica.Missing(gtids, needed, replica.Expected) == "" }
+func (c *restartCheck) findSuccessor() error {
+	needed, err := c.withoutDataless(joinGTIDs(c.lostGTIDs, c.primary.Executed))
+	if err != nil {
+		return err
+	}
+
+	hasAll := func(replica *promotion.Candidate) bool { return replica.Missing(needed, replica.Expected).IsEmpty() }
 	eligible := c.ranking.Filter(func(replica *promotion.Candidate) bool {
 		switch {
 		case !replica.Eligible(), c.request.To != "" && replica.Name != c.request.To:
@@ -169,7 +203,7 @@ func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
 		return !replica.Unverified() && c.replicas[replica.Name].ChecksCrashes && replica.Observation.Source() != nil
 	})
 	if len(eligible) == 0 {
-		return
+		return nil
 	}
 
 	next := eligible.First(hasAll)
@@ -177,7 +211,8 @@ func (c *restartCheck) findSuccessor(gtids *gtidCalculator) {
 		next = eligible[0]
 	}
 	c.successor = next
-	c.successorCaughtUp = next.Missing(gtids, gtids.Union(needed, next.Expected), next.Executed) == ""
+	c.successorCaughtUp = next.Missing(needed.Union(next.Expected), next.Executed).IsEmpty()
+	return nil
 }
 
 // intact reports whether nothing suggests that the primary has lost data that a replica may have.

@@ -1,28 +1,27 @@
 package role
 
 import (
-	"context"
 	"strings"
 	"testing"
 	"time"
 
 	"resilver/healing/topology/promotion"
-	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
 // restoredCheck is db1, promoted with db2:11-20 and restarted without them. db2 has them.
 func restoredCheck() (*restartCheck, *model.FailoverStatus) {
 	replica := &model.FailoverStatus{}
-	replica.Observation = state.Observation{Reachable: true, Flavor: "mysql", VersionNumber: 90704, ServerUUID: "db2", Executed: "db1:1-10,db2:11-20"}
+	replica.Observation = state.Observation{Reachable: true, Flavor: "mysql", VersionNumber: 90704, ServerUUID: modeltest.UUID("db2"), Executed: modeltest.GTIDs("db1:1-10,db2:11-20")}
 	replica.History = &model.HistoryStatus{}
 
 	return &restartCheck{
-		primary: &state.Observation{ServerUUID: "db1", Executed: "db1:1-10", StartedAt: time.Now()},
+		primary: &state.Observation{ServerUUID: modeltest.UUID("db1"), Executed: modeltest.GTIDs("db1:1-10"), StartedAt: time.Now()},
 		failoverPlan: &failoverPlan{
 			record: &state.PrimaryRecord{
-				Node: "db1", ServerUUID: "db1", PromotedGTIDs: "db1:1-10,db2:11-20",
+				Node: "db1", ServerUUID: modeltest.UUID("db1"), PromotedGTIDs: modeltest.GTIDs("db1:1-10,db2:11-20"),
 				Since: state.StampOf(time.Now().Add(-time.Hour)), Lease: &state.PrimaryLease{},
 			},
 			dataNodes: []string{"db1", "db2"},
@@ -31,12 +30,24 @@ func restoredCheck() (*restartCheck, *model.FailoverStatus) {
 	}, replica
 }
 
-func modelGTIDs(ctx context.Context) *gtidCalculator {
-	return &gtidCalculator{gtidArithmetic: &sidecar{}, ctx: ctx}
+func seenWritable(ago time.Duration, executed string) model.LastWritable {
+	return model.LastWritable{ServerUUID: modeltest.UUID("db1"), At: state.StampOf(time.Now().Add(-ago)), Executed: executed}
 }
 
-func seenWritable(ago time.Duration, executed string) model.LastWritable {
-	return model.LastWritable{ServerUUID: "db1", At: state.StampOf(time.Now().Add(-ago)), Executed: executed}
+func mustFindAhead(t *testing.T, check *restartCheck) {
+	t.Helper()
+	if err := check.findAhead(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func mustRank(t *testing.T, check *restartCheck) promotion.Ranking {
+	t.Helper()
+	ranking, err := promotion.Rank(check.cluster())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ranking
 }
 
 func TestWhatARestartedPrimaryHasLost(t *testing.T) {
@@ -45,30 +56,30 @@ func TestWhatARestartedPrimaryHasLost(t *testing.T) {
 		change func(*restartCheck, *status)
 		lost   string
 	}{
-		"what it had when promoted": {func(*restartCheck, *status) {}, "db2:11-20"},
-		"what it wrote since":       {func(_ *restartCheck, s *status) { s.Observation.Executed += ",db1:21-22" }, "db2:11-20,db1:21-22"},
-		"only what a replica has":   {func(_ *restartCheck, s *status) { s.Observation.Executed = "db1:1-10,db2:11-12" }, "db2:11-12"},
+		"what it had when promoted": {func(*restartCheck, *status) {}, modeltest.GTIDs("db2:11-20")},
+		"what it wrote since":       {func(_ *restartCheck, s *status) { s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22") }, modeltest.GTIDs("db1:21-22,db2:11-20")},
+		"only what a replica has":   {func(_ *restartCheck, s *status) { s.Observation.Executed = modeltest.GTIDs("db1:1-10,db2:11-12") }, modeltest.GTIDs("db2:11-12")},
 		"what it applied from outside": {func(_ *restartCheck, s *status) {
-			s.Observation.Executed = "db1:1-10,feed:21-30"
+			s.Observation.Executed = modeltest.GTIDs("db1:1-10,feed:21-30")
 			s.History.LastWritable = seenWritable(time.Minute, s.Observation.Executed)
-		}, "feed:21-30"},
+		}, modeltest.GTIDs("feed:21-30")},
 		"a record of the previous release": {func(c *restartCheck, s *status) {
 			c.record.PromotedGTIDs = ""
 			s.History.LastWritable = seenWritable(time.Minute, s.Observation.Executed)
-		}, "db2:11-20"},
+		}, modeltest.GTIDs("db2:11-20")},
 		"a failover by the previous release": {func(c *restartCheck, s *status) {
 			c.record.RoleChange = &state.RoleChange{Stage: state.StageDone, Failover: &state.Failover{PromotedGTIDs: c.record.PromotedGTIDs}}
 			c.record.PromotedGTIDs = ""
 			s.History = nil
-		}, "db2:11-20"},
+		}, modeltest.GTIDs("db2:11-20")},
 		"not errant ones": {func(c *restartCheck, s *status) {
 			c.primary.Executed = c.record.PromotedGTIDs
-			s.Observation.Executed = "db1:1-10,db2:11-21"
+			s.Observation.Executed = modeltest.GTIDs("db1:1-10,db2:11-21")
 		}, ""},
-		"not dataless ones": {func(_ *restartCheck, s *status) { s.Dataless.GTIDs = "db2:11-20" }, ""},
+		"not dataless ones": {func(_ *restartCheck, s *status) { s.Dataless.GTIDs = modeltest.GTIDs("db2:11-20") }, ""},
 		"not those that a failover discarded": {func(c *restartCheck, s *status) {
-			c.record.PromotedGTIDs = "db1:1-10"
-			s.Observation.Executed = "db1:1-10,db3:11-20"
+			c.record.PromotedGTIDs = modeltest.GTIDs("db1:1-10")
+			s.Observation.Executed = modeltest.GTIDs("db1:1-10,db3:11-20")
 			s.History.LastWritable = seenWritable(2*time.Hour, s.Observation.Executed)
 		}, ""},
 		"not those that an operator discarded": {func(c *restartCheck, _ *status) {
@@ -76,33 +87,17 @@ func TestWhatARestartedPrimaryHasLost(t *testing.T) {
 		}, ""},
 		"what it wrote after it was accepted": {func(c *restartCheck, s *status) {
 			at := state.StampOf(time.Now().Add(-time.Minute))
-			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Position: model.AcceptedPosition{At: at, ServerUUID: "db1", Executed: "db1:1-10"}}
-			s.Observation.Executed += ",db1:21-22"
-		}, "db1:21-22"},
+			c.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Position: model.AcceptedPosition{At: at, ServerUUID: modeltest.UUID("db1"), Executed: modeltest.GTIDs("db1:1-10")}}
+			s.Observation.Executed += "," + modeltest.GTIDs("db1:21-22")
+		}, modeltest.GTIDs("db1:21-22")},
 	} {
 		check, replica := restoredCheck()
 		tc.change(check, replica)
-		check.findAhead(modelGTIDs(t.Context()))
+		mustFindAhead(t, check)
 		if check.lostGTIDs != tc.lost {
 			t.Errorf("%s: lost %q, want %q", name, check.lostGTIDs, tc.lost)
 		}
 	}
-}
-
-// mariadbGTIDs computes with MariaDB GTIDs, each of which stands for all earlier ones of its server.
-type mariadbGTIDs struct{}
-
-func (mariadbGTIDs) GTIDUnion(_ context.Context, a, b string) (string, error) {
-	return joinGTIDs(a, b), nil
-}
-
-func (mariadbGTIDs) ErrantGTIDs(_ context.Context, set string, _ uint32, primary state.Observation) (rest string, _ error) {
-	for gtid := range gtidset.Elements(set) {
-		if state.CountBeyond(gtid, primary.Executed) > 0 {
-			rest = joinGTIDs(rest, gtid)
-		}
-	}
-	return rest, nil
 }
 
 // db1 was promoted at 0-2-900. The replica has received 0-1-7, after the last probe that found db1 writable.
@@ -118,7 +113,7 @@ func TestWritesAfterABinaryLogResetCountAsLost(t *testing.T) {
 		replica.Observation.Executed = "0-1-7"
 		replica.History.LastWritable = model.LastWritable{ServerUUID: "server-id:1", At: state.StampOf(time.Now()), Executed: tc.primary}
 
-		check.findAhead(&gtidCalculator{gtidArithmetic: mariadbGTIDs{}, ctx: t.Context()})
+		mustFindAhead(t, check)
 		if check.lostGTIDs != tc.lost {
 			t.Errorf("%s: lost %q, want %q", name, check.lostGTIDs, tc.lost)
 		}
@@ -128,7 +123,7 @@ func TestWritesAfterABinaryLogResetCountAsLost(t *testing.T) {
 func TestRestoredPrimaryWaitsForReplicasThatAreDown(t *testing.T) {
 	check, replica := restoredCheck()
 	replica.Observation = state.Observation{}
-	check.findAhead(modelGTIDs(t.Context()))
+	mustFindAhead(t, check)
 	if _, blocker := check.decide(time.Hour); blocker.ID == "" {
 		t.Error("it is made writable")
 	}
@@ -139,7 +134,7 @@ func TestPrimaryWaitsBrieflyForTheFirstReplica(t *testing.T) {
 	check.coldStart = true
 	check.record.PromotedGTIDs = ""
 	replica.Observation = state.Observation{}
-	check.findAhead(modelGTIDs(t.Context()))
+	mustFindAhead(t, check)
 
 	for waited, want := range map[time.Duration]state.ID{0: state.CrashCheck, restartWait: ""} {
 		if _, blocker := check.decide(waited); blocker.ID != want {
@@ -174,14 +169,14 @@ func TestDiscardedTransactionsAreNeitherPromotedNorFetched(t *testing.T) {
 	} {
 		check, replica := restoredCheck()
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		replica.Observation.Sources = []state.SourceStatus{{UUID: "db1", Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}}
+		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Receiver: running, Applier: running, AutoPosition: true, Lag: state.Lag{Known: true}}}
 		replica.Observation.LogBin, replica.Observation.LogUpdates, replica.Observation.ReadOnly = true, true, true
 		replica.Diagnosis.Class, replica.Report.Class = state.ClassHealthy, state.ClassHealthy
 		replica.History = tc.history
 		check.attempt = newAttempt()
 		check.consensus.Accepted = &model.Acceptance{Node: "db1", At: at, Divergences: []model.Divergence{tc.entry}}
 
-		db2 := promotion.Rank(check.cluster(), modelGTIDs(t.Context()))[0]
+		db2 := mustRank(t, check)[0]
 		if db2.Eligible() != tc.eligible || db2.Complete != tc.eligible {
 			t.Errorf("%s: refused for %q, cannot serve for %q", name, db2.FirstRefusal().Reason, db2.CannotServeReason)
 		}
@@ -192,7 +187,7 @@ func TestWhatThePrimaryServedWithoutIsNotMissedAgain(t *testing.T) {
 	check, replica := restoredCheck()
 	replica.Observation = state.Observation{}
 	replica.History.LastWritable = seenWritable(time.Minute, check.primary.Executed)
-	check.findAhead(modelGTIDs(t.Context()))
+	mustFindAhead(t, check)
 	if _, blocker := check.decide(0); blocker.ID != "" {
 		t.Error(blocker.Detail())
 	}
@@ -204,19 +199,21 @@ func TestDiscardedTransactionsAreNoLoss(t *testing.T) {
 		started  time.Time
 		lost     string
 	}{
-		"only those":            {"db1:1-12", time.Time{}, ""},
-		"later ones too":        {"db1:1-14", time.Time{}, "db1:13-14"},
-		"perhaps fetched again": {"db1:1-12", time.Now().Add(time.Hour), "db1:11-12"},
+		"only those":            {modeltest.GTIDs("db1:1-12"), time.Time{}, ""},
+		"later ones too":        {modeltest.GTIDs("db1:1-14"), time.Time{}, modeltest.GTIDs("db1:13-14")},
+		"perhaps fetched again": {modeltest.GTIDs("db1:1-12"), time.Now().Add(time.Hour), modeltest.GTIDs("db1:11-12")},
 	} {
 		check, replica := restoredCheck()
-		replica.Observation.Executed = "db1:1-10"
+		replica.Observation.Executed = modeltest.GTIDs("db1:1-10")
 		replica.Observation.StartedAt = tc.started
-		replica.Observation.Sources = []state.SourceStatus{{UUID: "db1", Retrieved: tc.received, Delay: 3600}}
+		replica.Observation.Sources = []state.SourceStatus{{UUID: modeltest.UUID("db1"), Retrieved: tc.received, Delay: 3600}}
 		check.attempt = newAttempt()
-		check.consensus.Accepted = &model.Acceptance{At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", AllGTIDs: "db1:11-12"}}}
-		check.ranking = promotion.Rank(check.cluster(), modelGTIDs(t.Context()))
+		check.consensus.Accepted = &model.Acceptance{At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", AllGTIDs: modeltest.GTIDs("db1:11-12")}}}
+		check.ranking = mustRank(t, check)
 
-		check.findLoss(modelGTIDs(t.Context()), &promotion.Candidate{Expected: "db1:1-10"})
+		if err := check.findLoss(&promotion.Candidate{Expected: modeltest.Set(modeltest.GTIDs("db1:1-10"))}); err != nil {
+			t.Fatal(err)
+		}
 		if check.missingGTIDs != tc.lost {
 			t.Errorf("%s: lost %q, want %q", name, check.missingGTIDs, tc.lost)
 		}
@@ -231,7 +228,7 @@ func TestUnfinishedComparisonIsExplained(t *testing.T) {
 	check.attempt = newAttempt()
 	check.consensus.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(time.Now()), Divergences: []model.Divergence{{Node: "db2", UnknownReason: "down"}}}
 
-	refusal := promotion.Rank(check.cluster(), modelGTIDs(t.Context()))[0].FirstRefusal()
+	refusal := mustRank(t, check)[0].FirstRefusal()
 	if !strings.Contains(refusal.Reason, "permission denied") || !strings.Contains(refusal.Fix, "--role-only db2") {
 		t.Errorf("%+v", refusal)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/healing/topology/semisync"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -302,10 +303,12 @@ func (r *Reconciler) awaitReceived(ctx context.Context, position string, obs sta
 	started := obs.StartedAt
 
 	for pause := serverPollInterval; obs.Source() != nil && state.SameStart(started, obs.StartedAt); pause *= 2 {
-		gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
-		received := state.Observation{Executed: gtids.Union(obs.Executed, obs.Source().Retrieved)}
-		if gtids.Missing(position, 0, received) == "" {
-			return gtids.err == nil
+		received, err := gtidset.Union(obs.Executed, obs.Source().Retrieved)
+		if err != nil {
+			return false
+		}
+		if reached, err := gtidset.Subset(position, received); err != nil || reached {
+			return reached
 		}
 
 		if !time.Now().Before(deadline) || retry.Wait(ctx, min(pause, time.Until(deadline))) != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"resilver/healing/topology/promotion"
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -93,23 +94,35 @@ func (h *primaryHistory) changedAt(server string) time.Time {
 }
 
 // findStale sets staleGTIDs to the old transactions that even the most advanced replica lacks.
-func (p *failoverPlan) findStale(gtids *gtidCalculator, complete *promotion.Candidate) {
-	add := func(earlier string) {
-		earlier = p.withoutEmptyTransactions(gtids, earlier)
-		p.staleGTIDs = gtids.Union(p.staleGTIDs, complete.Missing(gtids, earlier, complete.Expected))
+func (p *failoverPlan) findStale(complete *promotion.Candidate) error {
+	var stale gtidset.Set
+	for _, earlier := range p.earlierPositions() {
+		missing, err := p.missingOn(complete, earlier)
+		if err != nil {
+			return err
+		}
+		stale = stale.Union(missing)
 	}
 
+	p.staleGTIDs = stale.String()
+	return nil
+}
+
+// earlierPositions returns the reports of what the primary had committed staleAfter before it failed.
+func (p *failoverPlan) earlierPositions() (positions []string) {
 	// The replicas have seen a primary that steps down for long after its writes stopped.
 	if server := p.steppedDownServer(); server != nil {
-		if !p.semiSyncWasActive() { // otherwise the set may include commits that were never acknowledged
-			add(server.Earlier)
+		if p.semiSyncWasActive() { // the set may include commits that were never acknowledged
+			return nil
 		}
-		return
+		return []string{server.Earlier}
 	}
+
 	// If the only replica was partitioned from the primary, an arbiter alone knows how far that had got.
 	for _, status := range p.witnesses() {
-		add(status.EarlierExecuted)
+		positions = append(positions, status.EarlierExecuted)
 	}
+	return positions
 }
 
 // checkUpToDate fails if the candidate lacks transactions older than staleAfter, or may have lost acknowledged rows

@@ -57,10 +57,10 @@ func (r *Reconciler) planSwitchover(
 	tried := map[string]bool{}
 	for next := cmp.Or(req.To, replicas[0]); ; {
 		facts = r.gatherFacts(ctx, view, next, req.ForShutdown)
-		gtids := &gtidCalculator{gtidArithmetic: r.opts.Server, ctx: ctx}
-		ranking = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, repointErrors), gtids)
-		if gtids.err != nil {
-			return nil, model.SwitchoverResult{From: record.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", gtids.err)
+		var err error
+		ranking, err = promotion.Rank(facts.cluster(r.opts.MaxLag(), req, repointErrors))
+		if err != nil {
+			return nil, model.SwitchoverResult{From: record.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", err)
 		}
 
 		// Lag may change the order at each round, so no node is tried more than twice.

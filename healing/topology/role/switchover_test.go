@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
@@ -172,7 +173,7 @@ func TestOperatorsWordEndsASwitch(t *testing.T) {
 				w.trouble = func(*node) injectedFault {
 					if step++; step > at && w.record.ChangeInProgress() && len(w.which(func(n *node) bool { return n.open })) == 0 {
 						w.overruled, db3.open, db3.source = true, true, nil
-						w.record = &state.PrimaryRecord{Node: "db3", ServerUUID: "db3", Epoch: w.record.Epoch + 1}
+						w.record = &state.PrimaryRecord{Node: "db3", ServerUUID: modeltest.UUID("db3"), Epoch: w.record.Epoch + 1}
 					}
 					return injectedFault{}
 				}
@@ -297,9 +298,11 @@ func TestWhoOpensAPrimaryThatWasStartedClosed(t *testing.T) {
 			alone(w)
 			w.record, w.nodes[0].known, w.nodes[1].known, w.nodes[2].known = nil, nil, nil, nil
 		}, "", true, true},
-		"another on record": {func(w *world) { w.record = &state.PrimaryRecord{Node: "db2", ServerUUID: "db2", Epoch: 2} }, "", false, false},
-		"another server":    {func(w *world) { w.record = &state.PrimaryRecord{Node: "db1", ServerUUID: "old", Epoch: 2} }, "", false, true},
-		"closed by hand":    {func(w *world) { w.nodes[0].open, w.nodes[0].shut = false, true }, "", false, true},
+		"another on record": {func(w *world) {
+			w.record = &state.PrimaryRecord{Node: "db2", ServerUUID: modeltest.UUID("db2"), Epoch: 2}
+		}, "", false, false},
+		"another server": {func(w *world) { w.record = &state.PrimaryRecord{Node: "db1", ServerUUID: "old", Epoch: 2} }, "", false, true},
+		"closed by hand": {func(w *world) { w.nodes[0].open, w.nodes[0].shut = false, true }, "", false, true},
 		"another promoted": {func(w *world) {
 			w.after(4*time.Second, func() { n := w.nodes[1]; n.rows, n.source, n.open, n.shut = w.nodes[0].rows, nil, true, true })
 		}, state.KeptReadOnly, false, false},

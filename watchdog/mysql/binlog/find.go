@@ -12,7 +12,7 @@ type Query struct {
 	Match func(gtid string) bool
 	// NoneBefore says that none of them is before a file that begins with that
 	// set of all before it.
-	NoneBefore func(ctx context.Context, head string) (bool, error)
+	NoneBefore func(head string) (bool, error)
 }
 
 // Find looks for transactions in a log, and returns those that are whole in it,
@@ -32,7 +32,7 @@ func (l Logs) Find(ctx context.Context, q Query) (found []Transaction, settled b
 			err = ctx.Err()
 		}
 		if err == nil && s.head != nil {
-			settled, err = q.NoneBefore(ctx, *s.head)
+			settled, err = q.NoneBefore(*s.head)
 		}
 		if err != nil {
 			return nil, false, err

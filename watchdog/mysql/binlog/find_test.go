@@ -2,7 +2,6 @@ package binlog
 
 import (
 	"bytes"
-	"context"
 	"io"
 	"os"
 	"path/filepath"
@@ -12,7 +11,7 @@ import (
 // all looks for everything, back to the first file.
 var all = Query{
 	Match:      func(string) bool { return true },
-	NoneBefore: func(context.Context, string) (bool, error) { return false, nil },
+	NoneBefore: func(string) (bool, error) { return false, nil },
 }
 
 // TestExtractAndCheck: every transaction of real logs, taken out one by one and
@@ -69,11 +68,11 @@ func TestFindGoesBackOnlyAsFarAsNeeded(t *testing.T) {
 		write(t, filepath.Join(dir, "binlog.000001"), []byte("damaged"))
 		write(t, filepath.Join(dir, "binlog.index"), []byte("./binlog.000001\n./binlog.000002\n"))
 		q := all
-		q.NoneBefore = func(context.Context, string) (bool, error) { return true, nil }
+		q.NoneBefore = func(string) (bool, error) { return true, nil }
 		if _, settled, err := logsIn(dir, false).Find(t.Context(), q); err != nil || !settled {
 			t.Errorf("%s: settled %t, %v", c.flavor, settled, err)
 		}
-		q.NoneBefore = func(context.Context, string) (bool, error) { return false, nil }
+		q.NoneBefore = func(string) (bool, error) { return false, nil }
 		if list, _, err := logsIn(dir, false).Find(t.Context(), q); err == nil {
 			t.Errorf("%s: %d transactions of a damaged log", c.flavor, len(list))
 		}

@@ -1,4 +1,3 @@
-// Package gtids compares GTID sets with a server's own [Arithmetic], which watchdog/mysql implements, and never as
-// text. [FindErrant] distinguishes a lasting difference from a race between two reads. It may import only watchdog
-// and config packages.
+// Package gtids confirms and reports differences between GTID sets, which package gtidset computes. [FindErrant]
+// distinguishes a lasting difference from a race between two reads. It may import only watchdog and config packages.
 package gtids

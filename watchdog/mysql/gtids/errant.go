@@ -19,15 +19,10 @@ type ErrantCheck struct {
 	Err      error
 }
 
-// errantRule is GTIDBeyond of a server.
-type errantRule interface {
-	ErrantGTIDs(ctx context.Context, set string, id uint32, primary state.Observation) (string, error)
-}
-
 // FindErrant finds what of each claim the primary does not have, even after the
 // primary was read again for up to patience: a difference that passes was only
 // a race between two reads. All are confirmed at once, by the same reads.
-func FindErrant(ctx context.Context, rule errantRule, claims []*ErrantCheck, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
+func FindErrant(ctx context.Context, claims []*ErrantCheck, primary state.Observation, patience time.Duration, again func(context.Context) (model.PeerState, error)) {
 	deadline := time.Now().Add(patience)
 	for _, c := range claims {
 		c.Errant = c.Set
@@ -35,7 +30,7 @@ func FindErrant(ctx context.Context, rule errantRule, claims []*ErrantCheck, pri
 	for {
 		var open []*ErrantCheck
 		for _, c := range claims {
-			if c.Errant, c.Err = rule.ErrantGTIDs(ctx, c.Errant, c.ServerID, primary); c.Err == nil && c.Errant != "" {
+			if c.Errant, c.Err = state.ErrantGTIDs(c.Errant, c.ServerID, primary); c.Err == nil && c.Errant != "" {
 				open = append(open, c)
 			}
 		}

@@ -1,4 +1,4 @@
-package mysql
+package gtidset_test
 
 import (
 	"cmp"
@@ -9,6 +9,8 @@ import (
 
 	"resilver/watchdog/gtidset"
 )
+
+// This file is the MariaDB arithmetic of release d50a8769, frozen as a reference. Do not change it.
 
 // domainServer is one server in one replication domain of MariaDB.
 type domainServer struct{ domain, server uint32 }
@@ -28,7 +30,7 @@ type mariaDBGTIDSet map[domainServer]uint64
 // parseGTIDs reads a list of domain-server-number; of one writer the largest
 // number counts. Anything else than a whole list is refused.
 func parseGTIDs(text string) (mariaDBGTIDSet, error) {
-	text = oneLine(text)
+	text = strings.Join(strings.Fields(text), "")
 	list, ok := gtidset.ParseMariaDB(text)
 	if !ok {
 		return nil, fmt.Errorf("%q is not a gtid set", text)
@@ -40,15 +42,6 @@ func parseGTIDs(text string) (mariaDBGTIDSet, error) {
 		set[source] = max(set[source], gtid.Sequence)
 	}
 	return set, nil
-}
-
-// parseGTID parses exactly one GTID.
-func parseGTID(text string) (domainServer, uint64, bool) {
-	list, _ := gtidset.ParseMariaDB(text)
-	if len(list) != 1 {
-		return domainServer{}, 0, false
-	}
-	return domainServer{list[0].Domain, list[0].ServerID}, list[0].Sequence, true
 }
 
 func (g mariaDBGTIDSet) String() string {
@@ -87,16 +80,6 @@ func (g mariaDBGTIDSet) position() mariaDBGTIDSet {
 		out[w] = g[w]
 	}
 	return out
-}
-
-// at says that each transaction of a position is the last of its writer here.
-func (g mariaDBGTIDSet) at(position mariaDBGTIDSet) bool {
-	for w, n := range position {
-		if g[w] != n {
-			return false
-		}
-	}
-	return true
 }
 
 // until is the largest number of a domain.
@@ -185,4 +168,14 @@ func (g mariaDBGTIDSet) past(history mariaDBGTIDSet) mariaDBGTIDSet {
 		}
 	}
 	return out
+}
+
+// gone is what a server with the set now has lost of g.
+func (g mariaDBGTIDSet) gone(now mariaDBGTIDSet) mariaDBGTIDSet {
+	lost := g.minus(now)
+	maps.DeleteFunc(lost, func(w domainServer, _ uint64) bool {
+		_, there := now.until(w.domain)
+		return !there && len(now) > 0
+	})
+	return lost
 }

@@ -1,12 +1,16 @@
-package mysql
+package gtidset_test
 
 import (
+	"fmt"
 	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
+	"resilver/watchdog/gtidset"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -19,6 +23,58 @@ var anySet = rapid.Custom(func(t *rapid.T) mariaDBGTIDSet {
 	}
 	return g
 })
+
+func asSet(g mariaDBGTIDSet) gtidset.Set { return modeltest.Set(g.String()) }
+
+func asMap(set gtidset.Set) mariaDBGTIDSet {
+	g := mariaDBGTIDSet{}
+	for _, gtid := range set.MariaDB() {
+		g[domainServer{gtid.Domain, gtid.ServerID}] = gtid.Sequence
+	}
+	return g
+}
+
+func TestMariaDBMatchesTheReference(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	draw := func() (gtidset.Set, mariaDBGTIDSet) {
+		var elements []string
+		for range random.IntN(6) {
+			elements = append(elements, fmt.Sprintf("%d-%d-%d", random.IntN(3), random.IntN(4), random.IntN(6)))
+		}
+
+		text := strings.Join(elements, ",\n")
+		reference, err := parseGTIDs(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return modeltest.Set(text), reference
+	}
+
+	for range 5000 {
+		a, oldA := draw()
+		b, oldB := draw()
+		replicated, oldReplicated := draw()
+		holder := random.Uint32N(4)
+		primary := gtidset.History{Logged: b, Replicated: replicated, ServerID: random.Uint32N(4)}
+
+		for name, c := range map[string]struct{ got, want any }{
+			"String":      {a, oldA},
+			"BinlogState": {a.BinlogState(), oldA.state()},
+			"Position":    {a.Position(), oldA.position()},
+			"Subtract":    {a.Subtract(b), oldA.minus(oldB)},
+			"Union":       {a.Union(b), oldA.plus(oldB)},
+			"Subset":      {a.Subset(b), len(oldA.minus(oldB)) == 0},
+			"Equal":       {a.Equal(b), maps.Equal(oldA, oldB)},
+			"Lost":        {a.Lost(b), oldA.gone(oldB)},
+			"At":          {a.At(b), oldB.past(oldA)},
+			"Errant":      {a.Errant(holder, primary), oldA.beyond(holder, oldB, oldReplicated).untidied(holder, primary.ServerID, oldB)},
+		} {
+			if fmt.Sprint(c.got) != fmt.Sprint(c.want) {
+				t.Fatalf("%s of %s on server %d, with %+v: %v, want %v", name, oldA, holder, primary, c.got, c.want)
+			}
+		}
+	}
+}
 
 // has is the meaning of a set: is this one transaction in it?
 func (g mariaDBGTIDSet) has(w domainServer, n uint64) bool { return n <= g[w] }
@@ -36,7 +92,7 @@ func everyTransaction(do func(w domainServer, n uint64)) {
 func TestMariaDBSetsAreSets(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := anySet.Draw(t, "a"), anySet.Draw(t, "b")
-		union, rest := a.plus(b), a.minus(b)
+		union, rest := asMap(asSet(a).Union(asSet(b))), asMap(asSet(a).Subtract(asSet(b)))
 		subset := len(rest) == 0
 		everyTransaction(func(w domainServer, n uint64) {
 			if union.has(w, n) != (a.has(w, n) || b.has(w, n)) {
@@ -71,7 +127,7 @@ func TestMariaDBSetsAreSets(t *testing.T) {
 func TestMariaDBPositionAndPast(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		history := anySet.Draw(t, "history")
-		p := history.position()
+		p := asMap(asSet(history).Position())
 		for w, n := range history {
 			until, has := p.until(w.domain)
 			if top, _ := history.until(w.domain); !has || until != top || n > until {
@@ -85,11 +141,11 @@ func TestMariaDBPositionAndPast(t *testing.T) {
 				t.Fatalf("position %s", p)
 			}
 		}
-		if whole := p.past(history); len(whole.position().minus(p)) != 0 || len(p.minus(whole)) != 0 || len(whole.minus(history)) != 0 {
+		if whole := asMap(asSet(history).At(asSet(p))); len(whole.position().minus(p)) != 0 || len(p.minus(whole)) != 0 || len(whole.minus(history)) != 0 {
 			t.Fatalf("past of %s in %s is %s", p, history, whole)
 		}
 		any := anySet.Draw(t, "position")
-		part := any.past(history)
+		part := asMap(asSet(history).At(asSet(any)))
 		for w, n := range part.minus(any) {
 			if until, _ := any.until(w.domain); n > until || history[w] != n {
 				t.Fatalf("past of %s in %s is %s", any, history, part)
@@ -106,6 +162,10 @@ type cluster struct {
 	replicated           mariaDBGTIDSet
 	primaryID, nodeID    uint32
 	nodeApplied, rebuilt uint64
+}
+
+func (c cluster) errant(held mariaDBGTIDSet) mariaDBGTIDSet {
+	return asMap(asSet(held).Errant(c.nodeID, gtidset.History{Logged: asSet(c.primary), Replicated: asSet(c.replicated)}))
 }
 
 var anyCluster = rapid.Custom(func(t *rapid.T) cluster {
@@ -142,7 +202,7 @@ var anyCluster = rapid.Custom(func(t *rapid.T) cluster {
 func TestMariaDBErrantRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := anyCluster.Draw(t, "cluster")
-		beyond := c.node.beyond(c.nodeID, c.primary, c.replicated)
+		beyond := c.errant(c.node)
 		for w := range beyond {
 			if _, known := c.primary[w]; w.server != c.nodeID || known {
 				t.Fatalf("%s is errant in %s, primary %s from %s", beyond, c.node, c.primary, c.replicated)
@@ -157,7 +217,7 @@ func TestMariaDBErrantRule(t *testing.T) {
 		}
 		n := c.primary[stray] + 1 + rapid.Uint64Range(0, 3).Draw(t, "ahead")
 		dirty := c.node.plus(mariaDBGTIDSet{stray: n})
-		if got := dirty.beyond(c.nodeID, c.primary, c.replicated); got[stray] < n {
+		if got := c.errant(dirty); got[stray] < n {
 			t.Fatalf("%s is not errant in %s against %s from %s: %s", mariaDBGTIDSet{stray: n}, dirty, c.primary, c.replicated, got)
 		}
 	})
@@ -186,7 +246,7 @@ func TestMariaDBErrantCases(t *testing.T) {
 		{"primary without any history", "0-1-50", 3, "0-2-1", "", "0-1-50"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := mariaDB{}.beyond(t.Context(), nil, c.set, c.id, state.Observation{Executed: c.primary, Replicated: c.replicated})
+			got, err := state.ErrantGTIDs(c.set, c.id, state.Observation{Executed: c.primary, Replicated: c.replicated})
 			if err != nil || got != c.want {
 				t.Errorf("%q, %v, wanted %q", got, err, c.want)
 			}
@@ -207,28 +267,27 @@ func TestMariaDBGTIDTexts(t *testing.T) {
 		{"the largest", "4294967295-4294967295-18446744073709551615", "0-1-1", "4294967295-4294967295-18446744073709551615", "0-1-1,4294967295-4294967295-18446744073709551615"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d, ctx := mariaDB{}, t.Context()
-			if got, err := d.subtract(ctx, nil, c.left, c.right); err != nil || got != c.minus {
+			if got, err := gtidset.Subtract(c.left, c.right); err != nil || got != c.minus {
 				t.Errorf("subtract: %q, %v", got, err)
 			}
-			if got, err := d.unite(ctx, nil, c.left, c.right); err != nil || got != c.union {
+			if got, err := gtidset.Union(c.left, c.right); err != nil || got != c.union {
 				t.Errorf("union: %q, %v", got, err)
 			}
-			if got, err := d.subset(ctx, nil, c.left, c.right); err != nil || got != (c.minus == "") {
+			if got, err := gtidset.Subset(c.left, c.right); err != nil || got != (c.minus == "") {
 				t.Errorf("subset: %v, %v", got, err)
 			}
 		})
 	}
 	for _, bad := range []string{"nonsense", "0-1", "0-1-", "0-1-2,", ",", "0-1-2-3", "0--2", "-1-2-3", "0-1-x", "4294967296-1-1", "0-1-18446744073709551616",
 		"11111111-1111-1111-1111-111111111111:1-5", "0-1-2;0-1-3"} {
-		if err := (mariaDB{}).wholeSet(bad); err == nil {
+		if _, err := gtidset.Union(bad, "0-1-1"); err == nil {
 			t.Errorf("%q was taken for a set", bad)
 		}
 	}
-	if got := (mariaDBGTIDSet{{0, 1}: 90, {0, 2}: 80, {1, 1}: 3}).state(); got != "0-2-80,0-1-90,1-1-3" {
+	if got := modeltest.Set("0-1-90,0-2-80,1-1-3").BinlogState(); got != "0-2-80,0-1-90,1-1-3" {
 		t.Errorf("state: %s", got)
 	}
-	if got, err := (mariaDB{}).past(t.Context(), nil, "0-2-80", "0-1-50,0-2-95,0-4-99,3-1-1"); err != nil || got != "0-1-50,0-2-80" {
+	if got, err := gtidset.At("0-1-50,0-2-95,0-4-99,3-1-1", "0-2-80"); err != nil || got != "0-1-50,0-2-80" {
 		t.Errorf("past: %s, %v", got, err)
 	}
 }
