@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -14,17 +13,13 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-const (
-	// commitPause is between the commits of the client that times them.
-	commitPause = 2 * time.Millisecond
-	// commitsLength is how long it commits where nothing is copied: about as
-	// long as a copy takes.
-	commitsLength = 8 * time.Second
-)
+// commitsLength is how long commits are timed without a clone: about as long as a clone takes.
+const commitsLength = 8 * time.Second
 
 // commitsAlone times commits at the primary where nothing is copied.
 func (s *site) commitsAlone() measure {
@@ -58,29 +53,22 @@ func (s *site) commitsDuring() measure {
 	}}
 }
 
-// timedCommit is a commit that was acknowledged.
-type timedCommit struct {
-	began time.Time
-	took  time.Duration
-}
-
-func (s *site) noteLongest(figure Figure, commits []timedCommit) error {
+func (s *site) noteLongest(figure Figure, commits ledger.Commits) error {
 	if len(commits) == 0 {
 		return errors.New("no commit during the measured interval")
 	}
-	longest := slices.MaxFunc(commits, func(a, b timedCommit) int { return cmp.Compare(a.took, b.took) })
-	s.noteTime(figure, longest.took)
+	s.noteTime(figure, commits.LongestLatency())
 	return nil
 }
 
 // timeCommits commits one statement after the other while f runs.
-func (s *site) timeCommits(ctx context.Context, statement func(turn int) string, f action) (commits []timedCommit, err error) {
+func (s *site) timeCommits(ctx context.Context, statement func(turn int) string, f action) (commits ledger.Commits, err error) {
 	writing, stop := context.WithCancel(ctx)
 	defer stop()
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		commits, err = s.commit(writing, statement)
+		commits, err = s.primary.TimeCommits(writing, healDeadline, statement)
 		done <- err
 	}()
 	err = f(ctx)
@@ -89,30 +77,12 @@ func (s *site) timeCommits(ctx context.Context, statement func(turn int) string,
 }
 
 // within are the commits that were under way at some time between the two.
-func within(commits []timedCommit, from, to time.Time) []timedCommit {
-	return slices.DeleteFunc(commits, func(c timedCommit) bool { return c.began.After(to) || c.began.Add(c.took).Before(from) })
+func within(commits ledger.Commits, from, to time.Time) ledger.Commits {
+	return slices.DeleteFunc(commits, func(c ledger.Commit) bool { return c.Sent.After(to) || c.Acknowledged.Before(from) })
 }
 
 func addRow(int) string {
 	return "INSERT INTO lab.commits (at) VALUES ('" + time.Now().UTC().Format(time.RFC3339Nano) + "')"
-}
-
-// commit writes until ctx ends; each statement is a transaction of its own.
-func (s *site) commit(ctx context.Context, statement func(turn int) string) (commits []timedCommit, err error) {
-	session, end := context.WithTimeout(context.WithoutCancel(ctx), healDeadline) // the last commit is waited for
-	defer end()
-	err = s.primary.Session(session, func(session context.Context, conn *sql.Conn) error {
-		for turn := 0; ctx.Err() == nil; turn++ {
-			text, began := statement(turn), time.Now()
-			if _, err := conn.ExecContext(session, text); err != nil {
-				return fmt.Errorf("commit a row: %w", err)
-			}
-			commits = append(commits, timedCommit{began, time.Since(began)})
-			_ = lab.Pause(ctx, commitPause)
-		}
-		return nil
-	})
-	return commits, err
 }
 
 // clientWait is how long a client waits for an answer before it tries anew.

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // replicationMode is one way to replicate whose commits are measured.
@@ -121,14 +121,15 @@ func (s *site) commitRate(ctx context.Context, clients int) (float64, error) {
 	ctx, cancel := context.WithTimeout(ctx, duration+time.Minute)
 	defer cancel()
 
-	var commits atomic.Int64
+	var writes ledger.Ledger
 	began := time.Now()
 	insert := func(ctx context.Context, conn *sql.Conn) error {
 		for time.Since(began) < duration {
-			if _, err := conn.ExecContext(ctx, "INSERT INTO lab.commits (at) VALUES ('benchmark')"); err != nil {
+			write := writes.Begin()
+			_, err := conn.ExecContext(ctx, "INSERT INTO lab.commits (at) VALUES ('benchmark')")
+			if writes.Record(write, err) != ledger.Acknowledged {
 				return err
 			}
-			commits.Add(1)
 		}
 		return nil
 	}
@@ -139,7 +140,7 @@ func (s *site) commitRate(ctx context.Context, clients int) (float64, error) {
 		all.Go(func() { errs[i] = s.primary.Session(ctx, insert) })
 	}
 	all.Wait()
-	return float64(commits.Load()) / time.Since(began).Seconds(), errors.Join(errs...)
+	return float64(writes.Totals().Acknowledged) / time.Since(began).Seconds(), errors.Join(errs...)
 }
 
 // enterMode returns once both replicas replicate in this mode.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 )
 
@@ -325,10 +326,10 @@ func (s *site) addOrChange(turn int) string {
 }
 
 // slowest is the 99th percentile of how long commits took.
-func slowest(commits []timedCommit) time.Duration {
+func slowest(commits ledger.Commits) time.Duration {
 	var took []time.Duration
 	for _, c := range commits {
-		took = append(took, c.took)
+		took = append(took, c.Latency())
 	}
 	slices.Sort(took)
 	return took[(len(took)*99+99)/100-1]

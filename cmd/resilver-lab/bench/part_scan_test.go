@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // scanned is a result of comparisons that meets each goal at its limit, but for what is given.
@@ -82,9 +83,9 @@ func TestMayChecksum(t *testing.T) {
 
 func TestSlowest(t *testing.T) {
 	for n, want := range map[int]time.Duration{1: 1, 99: 99, 100: 99, 101: 100, 1000: 990} {
-		var commits []timedCommit
+		var commits ledger.Commits
 		for i := n; i > 0; i-- {
-			commits = append(commits, timedCommit{took: time.Duration(i)})
+			commits = append(commits, ledger.Commit{Sent: time.Unix(0, 0), Acknowledged: time.Unix(0, int64(i))})
 		}
 		if got := slowest(commits); got != want {
 			t.Errorf("the slowest hundredth of %d begins at %d, want %d", n, got, want)

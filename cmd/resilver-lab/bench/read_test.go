@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -32,7 +33,12 @@ func TestDiskOf(t *testing.T) {
 
 func TestWithin(t *testing.T) {
 	at := func(s float64) time.Time { return time.Unix(1000, 0).Add(time.Duration(s * float64(time.Second))) }
-	commits := []timedCommit{{at(0), 5 * time.Second}, {at(6), time.Second}, {at(9.9), 3 * time.Second}, {at(20), 9 * time.Second}}
+	commits := ledger.Commits{
+		{Sent: at(0), Acknowledged: at(5)},
+		{Sent: at(6), Acknowledged: at(7)},
+		{Sent: at(9.9), Acknowledged: at(12.9)},
+		{Sent: at(20), Acknowledged: at(29)},
+	}
 	if got := within(slices.Clone(commits), at(5.5), at(10)); len(got) != 2 || got[0] != commits[1] || got[1] != commits[2] {
 		t.Errorf("%v, want the two in the middle: the first ended before, the last began after", got)
 	}

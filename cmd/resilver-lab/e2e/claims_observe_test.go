@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/admin"
 )
 
@@ -44,7 +45,7 @@ type serverFacts struct {
 // clusterFacts is the truth against which claims are judged.
 type clusterFacts struct {
 	servers map[string]serverFacts
-	commits lab.Commits
+	commits ledger.Commits
 	writer  string // the node that is acknowledging the clients' commits, or ""
 	stalled bool   // the clients try to commit, and cannot
 }

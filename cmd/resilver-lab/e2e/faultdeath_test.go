@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // TestFaultAndDeath is `make deaths`: each replica fault of the lab on db2, and then the death of a
@@ -57,7 +58,7 @@ const (
 func (r *incidentRun) fixUntilCommitsResume() (primary *lab.Node, fixes []string) {
 	r.t.Helper()
 	for since := time.Now(); ; {
-		var last lab.Commit
+		var last ledger.Commit
 		err := lab.WaitFor(r.ctx, fixPatience, "commits to resume", func(context.Context) (bool, string) {
 			commits := r.clients.Commits()
 			last = commits[len(commits)-1]

@@ -67,7 +67,7 @@ func (c *proxiedCluster) awaitPromotion(former *lab.Node) (promoted *lab.Node) {
 func (c *proxiedCluster) checkAcknowledged(primary *lab.Node) {
 	c.t.Helper()
 	c.app.Stop()
-	missing, err := c.app.Commits().MissingOn(c.ctx, primary)
+	missing, err := primary.MissingRows(c.ctx, c.app.Commits())
 	must(c.t, err)
 	if len(missing) > 0 {
 		c.t.Errorf("%s lacks %d acknowledged rows, the first is %+v", primary.Name, len(missing), missing[0])
@@ -112,17 +112,17 @@ func measureHAProxyImpact(t *testing.T, engine, dir string) {
 // checkSwitchoverImpact requires that each connection was ended at most once, and never saw a read-only server.
 func checkSwitchoverImpact(t *testing.T, name string, impact lab.Impact) {
 	t.Helper()
-	failed := map[int]int{}
+	failed := map[uint64]int{}
 	for _, failure := range impact.Failures {
 		if errors.Is(failure.Err, errReadOnly) {
-			t.Errorf("%s: connection %d: %v", name, failure.Connection, failure.Err)
+			t.Errorf("%s: connection %d: %v", name, failure.Session, failure.Err)
 		}
 		if failure.Connecting {
 			continue
 		}
-		failed[failure.Connection]++
-		if failed[failure.Connection] == 2 {
-			t.Errorf("%s: a second transaction of connection %d failed: %v", name, failure.Connection, failure.Err)
+		failed[failure.Session]++
+		if failed[failure.Session] == 2 {
+			t.Errorf("%s: a second transaction of connection %d failed: %v", name, failure.Session, failure.Err)
 		}
 	}
 }
@@ -155,7 +155,7 @@ func TestHAProxyFrozenPrimary(t *testing.T) {
 					leaseExpired := failure.At.Sub(began) > primaryLease
 					newPrimaryKnown := failure.At.Sub(promoted) > time.Second
 					if newPrimaryKnown || leaseExpired && !failure.Connecting {
-						t.Errorf("connection %d failed %s after the fault: %v", failure.Connection, failure.At.Sub(began), failure.Err)
+						t.Errorf("connection %d failed %s after the fault: %v", failure.Session, failure.At.Sub(began), failure.Err)
 						break
 					}
 				}

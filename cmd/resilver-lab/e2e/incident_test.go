@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
@@ -339,7 +340,7 @@ func (r *incidentRun) awaitVerified() {
 // awaitCommits waits for a commit that is sent from now on, and returns the node that acknowledged it.
 func (r *incidentRun) awaitCommits(newPrimary bool) *lab.Node {
 	r.t.Helper()
-	var last lab.Commit
+	var last ledger.Commit
 	since := time.Now()
 	must(r.t, lab.WaitFor(r.ctx, 2*time.Minute, "commits to resume", func(ctx context.Context) (bool, string) {
 		if commits := r.clients.Commits(); len(commits) > 0 {
@@ -405,7 +406,7 @@ func (r *incidentRun) runAdvice(fix, command string) {
 // checkRows looks for every acknowledged row on the primary, and returns how many are missing.
 func (r *incidentRun) checkRows(primary *lab.Node, want outcome) int {
 	r.t.Helper()
-	missing, err := r.clients.Commits().MissingOn(r.ctx, primary)
+	missing, err := primary.MissingRows(r.ctx, r.clients.Commits())
 	must(r.t, err)
 	switch {
 	case len(missing) == 0:

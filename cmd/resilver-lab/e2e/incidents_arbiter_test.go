@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/state"
 )
@@ -192,7 +193,7 @@ func (r *incidentRun) requireDowntimeBelow(limit time.Duration) {
 // requireNoFailoverRecorded checks that only db1 has acknowledged commits, and that its history has no failover.
 func (r *incidentRun) requireNoFailoverRecorded() {
 	r.t.Helper()
-	if slices.ContainsFunc(r.clients.Commits(), func(c lab.Commit) bool { return c.Node != r.db1.Name }) {
+	if slices.ContainsFunc(r.clients.Commits(), func(c ledger.Commit) bool { return c.Node != r.db1.Name }) {
 		r.t.Fatal("db2 has acknowledged commits")
 	}
 

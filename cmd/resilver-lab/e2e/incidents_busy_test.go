@@ -14,6 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // shortStall lets a fault outlast policy.failover_after_stall without making the test slow.
@@ -162,7 +163,7 @@ func checkNoFailover(ctx context.Context, c *lab.Cluster) error {
 
 // stalledFor is the longest time without an acknowledged commit since the event began, up to now.
 func (r *incidentRun) stalledFor() time.Duration {
-	return append(r.clients.Commits(), lab.Commit{Acknowledged: time.Now()}).LongestGap(r.began)
+	return append(r.clients.Commits(), ledger.Commit{Acknowledged: time.Now()}).LongestGap(r.began)
 }
 
 func execAll(ctx context.Context, conn *sql.Conn, statements ...string) error {
@@ -212,7 +213,7 @@ func freezeDiskRepeatedly(ctx context.Context, r *incidentRun, _ *sql.Conn) (tim
 	}
 
 	var stalled time.Duration
-	commits := append(r.clients.Commits(), lab.Commit{Acknowledged: time.Now()})
+	commits := append(r.clients.Commits(), ledger.Commit{Acknowledged: time.Now()})
 	for i := 1; i < len(commits); i++ {
 		if gap := commits[i].Acknowledged.Sub(commits[i-1].Acknowledged); gap > frozen/2 && commits[i].Acknowledged.After(r.began) {
 			stalled += gap

@@ -81,7 +81,7 @@ func withVirtualIP(address string, event func(*virtualIPRun), c incident) incide
 		r.app.Stop()
 		primary := r.awaitCommits(c.want.newPrimary)
 		r.awaitHolders(primary)
-		missing, err := r.app.Commits().MissingOn(r.ctx, primary)
+		missing, err := primary.MissingRows(r.ctx, r.app.Commits())
 		must(r.t, err)
 		if len(missing) > 0 {
 			r.t.Errorf("%s lacks %d rows that were acknowledged at the virtual IP", primary.Name, len(missing))

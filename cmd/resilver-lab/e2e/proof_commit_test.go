@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"database/sql"
 	"fmt"
 	"os/exec"
 	"os/user"
@@ -13,59 +12,36 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
-
-// writeResults is what a client that commits one row after the other saw.
-type writeResults struct {
-	done    int
-	longest time.Duration // of a commit
-	err     error
-}
-
-// commits runs a statement again and again, each in a transaction of its own,
-// until ctx ends.
-func commits(ctx context.Context, n *lab.Node, statement string) (w writeResults) {
-	// The session outlives ctx, so that no commit is cut off.
-	w.err = n.Session(context.WithoutCancel(ctx), func(_ context.Context, conn *sql.Conn) error {
-		for ctx.Err() == nil {
-			one, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
-			began := time.Now()
-			_, err := conn.ExecContext(one, statement)
-			cancel()
-			if err != nil {
-				return err
-			}
-			w.done++
-			w.longest = max(w.longest, time.Since(began))
-			select {
-			case <-ctx.Done():
-			case <-time.After(2 * time.Millisecond):
-			}
-		}
-		return nil
-	})
-	return w
-}
 
 // longestCommit is the longest that a client at the node waited for a commit
 // while something was done.
 func longestCommit(t *testing.T, n *lab.Node, something func()) time.Duration {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	seen := make(chan writeResults, 1)
-	go func() { seen <- commits(ctx, n, "INSERT INTO lab.timed (body) VALUES (REPEAT('x', 200))") }()
+	insert := func(int) string { return "INSERT INTO lab.timed (body) VALUES (REPEAT('x', 200))" }
+
+	var commits ledger.Commits
+	var client errgroup.Group
+	client.Go(func() (err error) {
+		commits, err = n.TimeCommits(ctx, time.Minute, insert)
+		return err
+	})
 	func() {
 		defer cancel()
 		something()
 	}()
-	w := <-seen
-	must(t, w.err)
-	if w.done < 20 {
-		t.Fatalf("only %d commits were timed", w.done)
+	must(t, client.Wait())
+
+	if len(commits) < 20 {
+		t.Fatalf("only %d commits were timed", len(commits))
 	}
-	t.Logf("%d commits, the longest %s", w.done, w.longest.Round(time.Millisecond))
-	return w.longest
+	t.Logf("%d commits, the longest %s", len(commits), commits.LongestLatency().Round(time.Millisecond))
+	return commits.LongestLatency()
 }
 
 // TestTrapR24CommitsOfADonor: a rebuild copies from the primary while a client

@@ -116,10 +116,11 @@ func manyWriters(t *testing.T, primary *lab.Node, writers int) (stop func()) {
 	var running sync.WaitGroup
 	for i := range writers {
 		running.Go(func() {
-			w := commits(ctx, primary, fmt.Sprintf("INSERT INTO lab.many (writer, body) VALUES (%d, REPEAT('x', 200))", i))
-			t.Logf("writer %d: %d commits", i, w.done)
-			if w.err != nil {
-				t.Errorf("writer %d: %v", i, w.err)
+			insert := fmt.Sprintf("INSERT INTO lab.many (writer, body) VALUES (%d, REPEAT('x', 200))", i)
+			commits, err := primary.TimeCommits(ctx, time.Minute, func(int) string { return insert })
+			t.Logf("writer %d: %d commits", i, len(commits))
+			if err != nil {
+				t.Errorf("writer %d: %v", i, err)
 			}
 		})
 	}

@@ -16,9 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
-
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 )
 
@@ -137,20 +136,25 @@ func triesToWrite(t *testing.T, c *lab.Cluster, n *lab.Node) (stop func()) {
 	db.SetMaxIdleConns(0)
 	var done sync.WaitGroup
 	var over atomic.Bool
-	written, refused := 0, 0
+	var writes ledger.Ledger
 	done.Go(func() {
 		for ; !over.Load(); time.Sleep(10 * time.Millisecond) {
+			write := writes.Begin()
 			_, err := db.Exec("INSERT INTO lab.faults (note) VALUES ('by a client')")
-			if said, is := errors.AsType[*mysql.MySQLError](err); is && said.Number == 1290 { // read_only
-				refused++
-			} else if err == nil {
-				written++
-			}
+			writes.Record(write, err)
 		}
 	})
 	stop = sync.OnceFunc(func() {
 		over.Store(true)
 		done.Wait()
+
+		written := writes.Totals().Acknowledged
+		refused := 0
+		for _, failure := range writes.Failures(time.Time{}) {
+			if errors.Is(failure.Err, errReadOnly) {
+				refused++
+			}
+		}
 		if err := db.Close(); err != nil || written > 0 || refused < 10 {
 			t.Errorf("%s took %d writes, and refused %d, %v", n.Name, written, refused, err)
 		}

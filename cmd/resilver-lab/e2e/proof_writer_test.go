@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -14,15 +13,14 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // steadyWriter is a client that writes all the time, each time by a connection of its own.
 type steadyWriter struct {
-	t    *testing.T
-	gate sync.Mutex // held while it pauses
-
-	mu sync.Mutex
-	by map[string][]int64 // acknowledged rows by server_id
+	t      *testing.T
+	gate   sync.Mutex    // held while it pauses
+	writes ledger.Ledger // Node is the server_id
 }
 
 func writeThrough(t *testing.T, address string) *steadyWriter {
@@ -35,17 +33,13 @@ func writeThrough(t *testing.T, address string) *steadyWriter {
 	must(t, err)
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
-	w := &steadyWriter{t: t, by: map[string][]int64{}}
+	w := &steadyWriter{t: t}
 	ctx, cancel := context.WithCancel(t.Context())
 	var writing sync.WaitGroup
 	writing.Go(func() {
-		for id := int64(1); ctx.Err() == nil; id++ {
+		for ctx.Err() == nil {
 			w.gate.Lock()
-			if server, err := insert(context.WithoutCancel(ctx), db, id); err == nil {
-				w.mu.Lock()
-				w.by[server] = append(w.by[server], id)
-				w.mu.Unlock()
-			}
+			w.insert(context.WithoutCancel(ctx), db)
 			w.gate.Unlock()
 			time.Sleep(10 * time.Millisecond)
 		}
@@ -58,18 +52,21 @@ func writeThrough(t *testing.T, address string) *steadyWriter {
 	return w
 }
 
-// insert writes one row, and says which server has acknowledged it.
-func insert(ctx context.Context, db *sql.DB, id int64) (server string, err error) {
+// insert writes one row, and records which server received it.
+func (w *steadyWriter) insert(ctx context.Context, db *sql.DB) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
-		return "", err
+		w.writes.RecordLoginFailure(0, err)
+		return
 	}
-	defer conn.Close() //nolint:errcheck // it was used up
-	if err := conn.QueryRowContext(ctx, "SELECT @@server_id").Scan(&server); err != nil {
-		return "", err
+	defer conn.Close()
+
+	write := w.writes.Begin()
+	err = conn.QueryRowContext(ctx, "SELECT @@server_id").Scan(&write.Node)
+	if err == nil {
+		_, err = conn.ExecContext(ctx, "INSERT INTO through VALUES (?, @@server_id)", write.ID)
 	}
-	_, err = conn.ExecContext(ctx, "INSERT INTO through VALUES (?, @@server_id)", id)
-	return server, err
+	w.writes.Record(write, err)
 }
 
 // pause holds the writer between two rows, until goOn is called.
@@ -78,12 +75,10 @@ func (w *steadyWriter) pause() (goOn func()) {
 	return w.gate.Unlock
 }
 
-func (w *steadyWriter) acknowledged(n *lab.Node) []int64 {
+func (w *steadyWriter) acknowledged(n *lab.Node) ledger.Commits {
 	id, err := n.Value(w.t.Context(), "SELECT @@server_id")
 	must(w.t, err)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return slices.Clone(w.by[id])
+	return w.writes.Commits().By(id)
 }
 
 // reaches waits until a row that is written from now on is acknowledged by that node.
@@ -99,17 +94,12 @@ func (w *steadyWriter) reaches(n *lab.Node) {
 // arrived says that a node has every row that another one has acknowledged.
 func (w *steadyWriter) arrived(from, to *lab.Node) {
 	w.t.Helper()
-	rows, err := to.Rows(w.t.Context(), "SELECT id FROM lab.through")
+	rows, err := to.LedgerRows(w.t.Context(), "SELECT id FROM lab.through")
 	must(w.t, err)
-	has := map[string]bool{}
-	for _, r := range rows {
-		has[r["id"]] = true
-	}
+
 	all := w.acknowledged(from)
-	for _, id := range all {
-		if !has[fmt.Sprint(id)] {
-			w.t.Fatalf("row %d of %d that %s had acknowledged is not on %s", id, len(all), from.Name, to.Name)
-		}
+	if missing := all.Missing(rows); len(missing) > 0 {
+		w.t.Fatalf("row %d of %d that %s had acknowledged is not on %s", missing[0].ID, len(all), from.Name, to.Name)
 	}
 	w.t.Logf("%s has all %d rows that %s had acknowledged", to.Name, len(all), from.Name)
 }

@@ -54,7 +54,7 @@ func TestProxySQL(t *testing.T) {
 				t.Errorf("the operator's rows and columns changed from\n%s\nto\n%s", before, after)
 			}
 			l.app.Stop()
-			missing, err := l.app.Commits().MissingOn(t.Context(), l.primary(t))
+			missing, err := l.primary(t).MissingRows(t.Context(), l.app.Commits())
 			must(t, err)
 			if len(missing) > 0 {
 				t.Errorf("%d acknowledged rows are missing, the first is %+v", len(missing), missing[0])

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 const (
@@ -26,21 +27,10 @@ const (
 // Application writes short transactions through one address, such as a proxy or a virtual IP. It repeats nothing,
 // and records every error. All ways to connect are measured with it, so that their figures are comparable.
 type Application struct {
+	ledger.Ledger // Session is the index of the connection, and Node is unknown
+
 	cancel  context.CancelFunc
 	running sync.WaitGroup
-	rows    atomic.Uint64
-
-	mu       sync.Mutex
-	commits  Commits // Session is the index of the connection, and Node is unknown
-	failures []Failure
-}
-
-// Failure is an error that an [Application] has received.
-type Failure struct {
-	At         time.Time
-	Connection int
-	Connecting bool // a login failed, and not a transaction
-	Err        error
 }
 
 // applicationFirstRow keeps the application's rows apart from those of [Clients].
@@ -76,8 +66,8 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 
 	ctx, cancel := context.WithCancel(ctx)
 	app := &Application{cancel: cancel}
-	app.rows.Store(next + applicationFirstRow)
-	for index := range applicationConnections {
+	app.StartAt(next + applicationFirstRow)
+	for index := range uint64(applicationConnections) {
 		app.running.Go(func() {
 			for Pause(ctx, applicationRetryPause) == nil {
 				app.session(ctx, db, index)
@@ -88,39 +78,32 @@ func (c *Cluster) StartApplication(ctx context.Context, address string) (*Applic
 	return app, nil
 }
 
-// session writes over one connection until the first error.
-func (a *Application) session(ctx context.Context, db *sql.DB, index int) {
-	fail := func(connecting bool, err error) {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if ctx.Err() == nil {
-			a.failures = append(a.failures, Failure{At: time.Now(), Connection: index, Connecting: connecting, Err: err})
-		}
-	}
-
+// session writes over one connection until the first error. Errors that Stop causes are not recorded.
+func (a *Application) session(ctx context.Context, db *sql.DB, index uint64) {
 	conn, err := db.Conn(ctx)
 	if err != nil {
-		fail(true, err)
+		if ctx.Err() == nil {
+			a.RecordLoginFailure(index, err)
+		}
 		return
 	}
 	defer func() { _ = conn.Close() }() // it may be broken already
 
 	for Pause(ctx, applicationPause) == nil {
-		commit := Commit{ID: a.rows.Add(1), Session: uint64(index), Sent: time.Now()} //nolint:gosec // a small index
+		write := a.Begin()
+		write.Session = index
 		err := runAll(ctx, conn,
 			"BEGIN",
-			fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'new')", commit.ID),
-			fmt.Sprintf("UPDATE lab.writes SET body = 'row %d of the application' WHERE id = %[1]d", commit.ID),
+			fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, 0, 'new')", write.ID),
+			fmt.Sprintf("UPDATE lab.writes SET body = 'row %d of the application' WHERE id = %[1]d", write.ID),
 			"COMMIT")
-		if err != nil {
-			fail(false, err)
+		if err != nil && ctx.Err() != nil {
 			return
 		}
 
-		a.mu.Lock()
-		commit.Acknowledged = time.Now()
-		a.commits = append(a.commits, commit)
-		a.mu.Unlock()
+		if a.Record(write, err) != ledger.Acknowledged {
+			return
+		}
 	}
 }
 
@@ -130,16 +113,9 @@ func (a *Application) Stop() {
 	a.running.Wait()
 }
 
-// Commits returns what has been acknowledged so far.
-func (a *Application) Commits() Commits {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return slices.Clone(a.commits)
-}
-
 // Impact is what an event has cost an [Application].
 type Impact struct {
-	Failures []Failure
+	Failures []ledger.Failure
 	// Pause is the longest time that any one connection went without a commit.
 	Pause time.Duration
 }
@@ -164,7 +140,7 @@ func (a *Application) AwaitRecovery(ctx context.Context, since time.Time, within
 	err := WaitFor(ctx, within, "the application to commit on all connections", func(context.Context) (bool, string) {
 		impact = a.impactSince(since)
 		quietSince := called
-		var last Failure
+		var last ledger.Failure
 		if n := len(impact.Failures); n > 0 {
 			last = impact.Failures[n-1]
 			if last.At.After(called) {
@@ -183,23 +159,8 @@ func (a *Application) AwaitRecovery(ctx context.Context, since time.Time, within
 	return a.impactSince(since), err
 }
 
-func (a *Application) impactSince(since time.Time) (impact Impact) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-
-	for _, failure := range a.failures {
-		if failure.At.After(since) {
-			impact.Failures = append(impact.Failures, failure)
-		}
-	}
-	previous := map[uint64]time.Time{}
-	for _, commit := range a.commits {
-		if before, found := previous[commit.Session]; found && commit.Acknowledged.After(since) {
-			impact.Pause = max(impact.Pause, commit.Acknowledged.Sub(before))
-		}
-		previous[commit.Session] = commit.Acknowledged
-	}
-	return impact
+func (a *Application) impactSince(since time.Time) Impact {
+	return Impact{Failures: a.Failures(since), Pause: a.Commits().LongestSessionGap(since)}
 }
 
 // Impacts are those of several events of one kind.

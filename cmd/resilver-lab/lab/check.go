@@ -10,12 +10,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/config/quote"
 )
 
@@ -90,7 +92,7 @@ func (c *Cluster) compare(ctx context.Context, primary *Node, within time.Durati
 	if r.Differences, err = c.catchUp(ctx, primary, within); err != nil || !r.OK() {
 		return err
 	}
-	rows, err := c.acknowledged()
+	rows, err := ledger.ReadFile(c.ledgerFile())
 	if err != nil {
 		return err
 	}
@@ -103,7 +105,7 @@ func (c *Cluster) compare(ctx context.Context, primary *Node, within time.Durati
 			if prints[i], err = n.fingerprints(gctx); err != nil {
 				return err
 			}
-			missing[i], err = n.missing(gctx, rows)
+			missing[i], err = n.lostRows(gctx, rows)
 			return err
 		})
 	}
@@ -207,27 +209,10 @@ func (n *Node) fingerprints(ctx context.Context) (map[string]string, error) {
 	return prints, err
 }
 
-// acknowledged reads the load's record: the checksum of each row by its id.
-func (c *Cluster) acknowledged() (map[string]string, error) {
-	rows := map[string]string{}
-	text, err := os.ReadFile(filepath.Join(c.Dir, acknowledgedFile))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("read the record of acknowledged rows: %w", err)
-	}
-	for line := range strings.Lines(string(text)) {
-		id, sum, ok := strings.Cut(strings.TrimSpace(line), " ")
-		if !ok {
-			return nil, fmt.Errorf("read the record of acknowledged rows: line %q: expected an id and a checksum", line)
-		}
-		rows[id] = sum
-	}
-	return rows, nil
-}
-
 // ForgetArchived takes the acknowledged rows off the record that the primary lacks and one of these
 // archives has, and says how many they are. Check names those that are left.
 func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgotten int, err error) {
-	rows, err := c.acknowledged()
+	rows, err := ledger.ReadFile(c.ledgerFile())
 	if err != nil {
 		return 0, err
 	}
@@ -248,40 +233,37 @@ func (c *Cluster) ForgetArchived(ctx context.Context, archives []string) (forgot
 			return err
 		}))
 	}
-	there, failed := primary.Rows(ctx, "SELECT id FROM lab.writes")
-	for _, row := range there {
-		delete(archived, row["id"])
+
+	present, queryErr := primary.LedgerRows(ctx, writesQuery)
+	if queryErr != nil {
+		return 0, errors.Join(err, queryErr)
 	}
-	var kept strings.Builder
-	for id, sum := range rows {
-		if archived[id] {
-			forgotten++
-		} else {
-			kept.WriteString(id + " " + sum + "\n")
+
+	forget := map[uint64]bool{}
+	for _, row := range rows.Missing(present) {
+		if archived[strconv.FormatUint(row.ID, 10)] {
+			forget[row.ID] = true
 		}
 	}
-	return forgotten, errors.Join(err, failed, os.WriteFile(filepath.Join(c.Dir, acknowledgedFile), []byte(kept.String()), 0o644))
+	kept := slices.DeleteFunc(rows, func(row ledger.Commit) bool { return forget[row.ID] })
+	return len(forget), errors.Join(err, ledger.WriteFile(c.ledgerFile(), kept))
 }
 
 // loadRow is a row of the load, as a binary log has it.
 var loadRow = regexp.MustCompile(`row (\d+) of the load, written at`)
 
-// missing names the acknowledged rows that the node lacks or has otherwise.
-func (n *Node) missing(ctx context.Context, want map[string]string) (out []string, err error) {
-	found := 0
-	rows, err := n.Rows(ctx, "SELECT id, CRC32(body) AS sum FROM lab.writes")
-	for _, row := range rows {
-		sum, ok := want[row["id"]]
-		if !ok {
-			continue
-		}
-		found++
-		if row["sum"] != sum {
-			out = append(out, fmt.Sprintf("%s has different data in acknowledged row %s", n.Name, row["id"]))
-		}
+// lostRows describes the acknowledged rows that are missing or differ on the node.
+func (n *Node) lostRows(ctx context.Context, want ledger.Commits) (out []string, err error) {
+	present, err := n.LedgerRows(ctx, writesQuery)
+	if err != nil {
+		return nil, err
 	}
-	if found < len(want) {
-		out = append(out, fmt.Sprintf("%s lacks %d of %d acknowledged rows", n.Name, len(want)-found, len(want)))
+
+	for _, row := range want.Changed(present) {
+		out = append(out, fmt.Sprintf("%s has different data in acknowledged row %d", n.Name, row.ID))
 	}
-	return out, err
+	if missing := want.Missing(present); len(missing) > 0 {
+		out = append(out, fmt.Sprintf("%s lacks %d of %d acknowledged rows", n.Name, len(missing), len(want)))
+	}
+	return out, nil
 }

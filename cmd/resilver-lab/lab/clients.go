@@ -3,16 +3,16 @@ package lab
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 const (
@@ -27,28 +27,17 @@ const (
 	roamingCommits = 10
 )
 
-// Commit is one row whose INSERT a server acknowledged.
-type Commit struct {
-	ID           uint64
-	Node         string
-	Session      uint64 // one connection; a client reconnects after every error
-	Sent         time.Time
-	Acknowledged time.Time
-}
-
 // Clients are concurrent writers with an ordinary account. They know nothing of roles: each tries
 // the nodes in turn until one takes its writes.
 type Clients struct {
+	ledger.Ledger // a client starts a new session after every error
+
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
-	rows     atomic.Uint64
 	sessions atomic.Uint64
 	hurried  atomic.Bool
 	stopped  atomic.Bool
 	writing  sync.RWMutex // shared by the running inserts; see Suspend
-
-	mu      sync.Mutex
-	commits Commits
 }
 
 // StartClients creates the account and starts count clients, which insert into lab.writes.
@@ -77,7 +66,7 @@ func (c *Cluster) StartClients(ctx context.Context, count int) (*Clients, error)
 
 	ctx, cancel := context.WithCancel(ctx)
 	clients := &Clients{cancel: cancel}
-	clients.rows.Store(first)
+	clients.StartAt(first + 1)
 	for i := range count {
 		clients.running.Go(func() { clients.run(ctx, servers, i) })
 	}
@@ -143,16 +132,14 @@ func (c *Clients) session(ctx context.Context, server clientServer, roams bool) 
 	session := c.sessions.Add(1)
 	for n := 0; !roams || n < roamingCommits; n++ {
 		c.writing.RLock()
-		commit := Commit{ID: c.rows.Add(1), Node: server.node, Session: session, Sent: time.Now()}
-		err := insertRow(ctx, conn, commit.ID)
+		write := c.Begin()
+		write.Node = server.node
+		write.Session = session
+		outcome := c.Record(write, insertRow(ctx, conn, write.ID))
 		c.writing.RUnlock()
-		if err != nil {
+		if outcome != ledger.Acknowledged {
 			return
 		}
-		c.mu.Lock()
-		commit.Acknowledged = time.Now()
-		c.commits = append(c.commits, commit)
-		c.mu.Unlock()
 
 		if !c.hurried.Load() && Pause(ctx, clientPause) != nil {
 			return
@@ -185,62 +172,3 @@ func (c *Clients) Stop() {
 
 // Stopped reports whether Stop has been called.
 func (c *Clients) Stopped() bool { return c.stopped.Load() }
-
-// Commits returns what has been acknowledged so far.
-func (c *Clients) Commits() Commits {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Clone(c.commits)
-}
-
-// Commits are in the order of their acknowledgement.
-type Commits []Commit
-
-// LongestGap is the longest time without an acknowledgement that ended after since.
-func (all Commits) LongestGap(since time.Time) (longest time.Duration) {
-	for i := 1; i < len(all); i++ {
-		if all[i].Acknowledged.After(since) {
-			longest = max(longest, all[i].Acknowledged.Sub(all[i-1].Acknowledged))
-		}
-	}
-	return longest
-}
-
-// MissingOn returns the commits whose rows a node lacks.
-func (all Commits) MissingOn(ctx context.Context, n *Node) (Commits, error) {
-	rows, err := n.Rows(ctx, "SELECT id FROM lab.writes")
-	if err != nil {
-		return nil, err
-	}
-	present := make(map[string]bool, len(rows))
-	for _, row := range rows {
-		present[row["id"]] = true
-	}
-	return slices.DeleteFunc(slices.Clone(all), func(c Commit) bool { return present[strconv.FormatUint(c.ID, 10)] }), nil
-}
-
-// acknowledgementDelay is how late a client on a busy machine may notice an acknowledgement.
-const acknowledgementDelay = time.Second
-
-// OneWriter returns an error if two servers acknowledged writes at the same time: one server ran a
-// whole commit between two acknowledgements that another gave to one session.
-func (all Commits) OneWriter() error {
-	first, last := map[uint64]int{}, map[uint64]int{}
-	for i, c := range all {
-		if _, seen := first[c.Session]; !seen {
-			first[c.Session] = i
-		}
-		last[c.Session] = i
-	}
-
-	for session, i := range first {
-		begin, end := all[i], all[last[session]]
-		for _, other := range all[i:last[session]] {
-			before := other.Acknowledged.Before(end.Sent) || end.Acknowledged.Sub(other.Acknowledged) > acknowledgementDelay
-			if other.Node != begin.Node && other.Sent.After(begin.Acknowledged) && before {
-				return errors.New(begin.Node + " and " + other.Node + " both acknowledged writes at " + other.Acknowledged.UTC().Format(time.RFC3339Nano))
-			}
-		}
-	}
-	return nil
-}

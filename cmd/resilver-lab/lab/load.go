@@ -13,9 +13,12 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
-const acknowledgedFile = "acknowledged"
+// ledgerFile has the acknowledged rows of all loads of this lab.
+func (c *Cluster) ledgerFile() string { return filepath.Join(c.Dir, "acknowledged") }
 
 // writeDeadline bounds one transaction of the load.
 const writeDeadline = 10 * time.Second
@@ -34,15 +37,13 @@ type Load struct {
 	file    *os.File
 	cancel  context.CancelFunc
 	done    chan struct{}
-	next    uint64
+	writes  ledger.Ledger
 	connect func(context.Context) (*sql.Conn, error)
 	conn    *sql.Conn // nil: to be opened
+	failed  error     // set before done is closed
 
-	mu      sync.Mutex
-	result  LoadResult
-	last    time.Time     // of the last acknowledgement
-	longest time.Duration // without one
-	failed  error         // set before done is closed
+	mu            sync.Mutex
+	measuredUntil time.Time // the last acknowledgement that LongestGap has seen
 }
 
 // StartLoad begins to write rate rows a second. Only one load runs in a lab.
@@ -149,7 +150,7 @@ func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.
 	if rate < 1 || rate > 5000 {
 		return nil, fmt.Errorf("the rate must be 1 to 5000 writes per second, got %d", rate)
 	}
-	file, err := os.OpenFile(filepath.Join(c.Dir, acknowledgedFile), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
+	file, err := os.OpenFile(c.ledgerFile(), os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, fmt.Errorf("open the record of acknowledged rows: %w", err)
 	}
@@ -161,7 +162,8 @@ func (c *Cluster) startLoad(ctx context.Context, rate int, connect func(context.
 		return nil, errors.Join(err, file.Close())
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	l := &Load{file: file, cancel: cancel, done: make(chan struct{}), next: next, connect: connect}
+	l := &Load{file: file, cancel: cancel, done: make(chan struct{}), connect: connect}
+	l.writes.StartAt(next)
 	go func() {
 		defer close(l.done)
 		l.failed = l.run(ctx, time.Second/time.Duration(rate))
@@ -186,9 +188,12 @@ func (c *Cluster) nextWrite(ctx context.Context) (next uint64, err error) {
 
 // Progress is what the load has done so far.
 func (l *Load) Progress() LoadResult {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.result
+	totals := l.writes.Totals()
+	result := LoadResult{Acknowledged: int64(totals.Acknowledged), Refused: int64(totals.Errors)}
+	if totals.LastError != nil {
+		result.LastError = totals.LastError.Error()
+	}
+	return result
 }
 
 // LongestGap waits until new rows are acknowledged. It returns the longest time between two acknowledgements since the
@@ -199,10 +204,15 @@ func (l *Load) LongestGap(ctx context.Context, within time.Duration) (time.Durat
 		now := l.Progress()
 		return now.Acknowledged > before+1, now.LastError // one may have been on its way
 	})
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	longest := l.longest
-	l.longest = 0
+
+	commits := l.writes.Commits()
+	longest := commits.LongestGap(l.measuredUntil)
+	if len(commits) > 0 {
+		l.measuredUntil = commits[len(commits)-1].Acknowledged
+	}
 	return longest, err
 }
 
@@ -227,53 +237,47 @@ func (l *Load) run(ctx context.Context, every time.Duration) (err error) {
 			return nil
 		case <-tick.C:
 		}
-		sum, refused := l.write(ctx)
-		if ctx.Err() != nil && refused != nil {
+		if err := l.write(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// write inserts one row and updates an old one. It returns an error only if it cannot save an acknowledged row for
+// Check. Errors that Stop causes are not recorded.
+func (l *Load) write(ctx context.Context) error {
+	bounded, cancel := context.WithTimeout(ctx, writeDeadline)
+	defer cancel()
+
+	if l.conn == nil {
+		conn, err := l.connect(bounded)
+		if err != nil {
+			if ctx.Err() == nil {
+				l.writes.RecordLoginFailure(0, err)
+			}
 			return nil
 		}
-		if refused == nil {
-			if _, err := fmt.Fprintf(l.file, "%d %d\n", l.next-1, sum); err != nil {
-				return fmt.Errorf("record an acknowledged row: %w", err)
-			}
-		}
-		l.count(refused)
+		l.conn = conn
 	}
-}
 
-// count adds a row to the result. After one that was refused the next goes to
-// whoever is the primary then.
-func (l *Load) count(refused error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if refused == nil {
-		if l.result.Acknowledged++; !l.last.IsZero() {
-			l.longest = max(l.longest, time.Since(l.last))
-		}
-		l.last = time.Now()
-		return
-	}
-	l.result.Refused++
-	l.result.LastError = refused.Error()
-	l.disconnect()
-}
-
-// write commits one row, and touches one of the mass of old ones. Its id is
-// used up whether or not the answer came.
-func (l *Load) write(ctx context.Context) (sum uint32, err error) {
-	ctx, cancel := context.WithTimeout(ctx, writeDeadline)
-	defer cancel()
-	if l.conn == nil {
-		if l.conn, err = l.connect(ctx); err != nil {
-			return 0, err
-		}
-	}
-	id := l.next
-	l.next++
-	body := fmt.Sprintf("row %d of the load, written at %s", id, time.Now().UTC().Format(time.RFC3339Nano))
-	sum = crc32.ChecksumIEEE([]byte(body))
-	return sum, runAll(ctx, l.conn, "BEGIN", fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, %d, '%s')", id, sum, body),
+	write := l.writes.Begin()
+	body := fmt.Sprintf("row %d of the load, written at %s", write.ID, write.Sent.UTC().Format(time.RFC3339Nano))
+	write.Checksum = crc32.ChecksumIEEE([]byte(body))
+	err := runAll(bounded, l.conn,
+		"BEGIN",
+		fmt.Sprintf("INSERT INTO lab.writes (id, sum, body) VALUES (%d, %d, '%s')", write.ID, write.Checksum, body),
 		// A large prime's multiples visit the rows far apart from each other.
-		fmt.Sprintf("UPDATE lab.bulk SET touched = touched + 1 WHERE id = %d", id*7919%100_000), "COMMIT")
+		fmt.Sprintf("UPDATE lab.bulk SET touched = touched + 1 WHERE id = %d", write.ID*7919%100_000),
+		"COMMIT")
+	if err != nil && ctx.Err() != nil {
+		return nil
+	}
+
+	if l.writes.Record(write, err) != ledger.Acknowledged {
+		l.disconnect() // the primary may have changed
+		return nil
+	}
+	return ledger.Append(l.file, write)
 }
 
 // disconnect ends the load's session, and what it had not committed.

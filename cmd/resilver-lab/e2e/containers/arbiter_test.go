@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 const arbiter = "arbiter"
@@ -68,11 +70,12 @@ func primaryIsKilled(c *cluster) {
 	c.says("db2", "status", "the primary db2 is writable")
 	c.sql("db2", "INSERT INTO "+table+" (n) VALUES (0)")
 
-	rows := strings.Fields(c.sql("db2", "SELECT id FROM "+table+" WHERE n=1"))
-	for _, id := range acknowledged {
-		if !slices.Contains(rows, id) {
-			c.t.Fatalf("db2 lacks the acknowledged row %s", id)
-		}
+	rows, err := ledger.ParseRows(c.sql("db2", "SELECT id FROM "+table+" WHERE n=1"))
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	if missing := acknowledged.Missing(rows); len(missing) > 0 {
+		c.t.Fatalf("db2 lacks the acknowledged row %d", missing[0].ID)
 	}
 	c.t.Logf("db2 has all %d acknowledged rows", len(acknowledged))
 
@@ -177,8 +180,8 @@ func (c *cluster) protected(primary string) {
 	})
 }
 
-// writeUntilKilled kills a node's container while a client inserts rows, and returns the ids that were acknowledged.
-func (c *cluster) writeUntilKilled(node string) (acknowledged []string) {
+// writeUntilKilled kills a node's container while a client inserts rows, and returns those that were acknowledged.
+func (c *cluster) writeUntilKilled(node string) ledger.Commits {
 	c.t.Helper()
 	const rowsBeforeKill = 200
 	const insert = "INSERT INTO " + table + " (n) VALUES (1); SELECT LAST_INSERT_ID();"
@@ -194,12 +197,21 @@ func (c *cluster) writeUntilKilled(node string) (acknowledged []string) {
 		c.t.Fatal(err)
 	}
 
+	// The client prints a row's id after its commit, and exits at the first error.
+	var writes ledger.Ledger
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		acknowledged = append(acknowledged, lines.Text())
-		if len(acknowledged) == rowsBeforeKill {
+		row, err := strconv.ParseUint(lines.Text(), 10, 64)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+
+		writes.Record(ledger.Commit{ID: row}, nil)
+		if writes.Totals().Acknowledged == rowsBeforeKill {
 			c.docker("kill", id)
 		}
 	}
+
+	acknowledged := writes.Commits()
 	if err := client.Wait(); len(acknowledged) < rowsBeforeKill {
 		c.t.Fatalf("the client stopped after %d rows: %v", len(acknowledged), err)
 	}

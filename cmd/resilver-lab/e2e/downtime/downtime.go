@@ -9,13 +9,12 @@ import (
 	"fmt"
 	"net"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -34,12 +33,7 @@ const (
 type Clients struct {
 	t       *testing.T
 	servers map[string]*sql.DB
-	stop    func()
-	lastID  atomic.Int64
-
-	mu           sync.Mutex
-	acknowledged []int64
-	times        []time.Time
+	writer  *ledger.Writer
 
 	switchover time.Duration // see Calibrate
 }
@@ -52,17 +46,19 @@ func Start(t *testing.T, nodes []string, address func(node string) string, admin
 	administer("CREATE DATABASE downtime; CREATE TABLE downtime.writes (id BIGINT PRIMARY KEY); " +
 		"CREATE USER downtime@'%' IDENTIFIED BY '" + password + "'; GRANT SELECT, INSERT ON downtime.* TO downtime@'%'")
 
-	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	var running sync.WaitGroup
-	c := &Clients{t: t, servers: map[string]*sql.DB{}, stop: func() { cancel(); running.Wait() }}
+	c := &Clients{t: t, servers: map[string]*sql.DB{}}
+	var pools []*sql.DB
 	for _, node := range nodes {
 		db := open(t, password, func() string { return address(node) })
 		c.servers[node] = db
 		for range clientsPerServer {
-			running.Go(func() { c.write(ctx, db) })
+			pools = append(pools, db)
 		}
 	}
-	t.Cleanup(c.stop)
+
+	insert := func(id uint64) string { return fmt.Sprintf("INSERT INTO downtime.writes VALUES (%d)", id) }
+	c.writer = ledger.StartWriter(context.WithoutCancel(t.Context()), pace, insert, pools...)
+	t.Cleanup(c.writer.Stop)
 	return c
 }
 
@@ -71,7 +67,6 @@ func open(t *testing.T, password string, address func() string) *sql.DB {
 	cfg := mysql.NewConfig()
 	cfg.User, cfg.Passwd = "downtime", password
 	cfg.Timeout, cfg.ReadTimeout = time.Second, 30*time.Second
-	cfg.InterpolateParams = true
 	cfg.Logger = &mysql.NopLogger{}
 	cfg.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address(), "3306"))
@@ -87,24 +82,7 @@ func open(t *testing.T, password string, address func() string) *sql.DB {
 	return db
 }
 
-func (c *Clients) write(ctx context.Context, db *sql.DB) {
-	for retry.Wait(ctx, pace) == nil {
-		id := c.lastID.Add(1)
-		if _, err := db.ExecContext(ctx, "INSERT INTO downtime.writes VALUES (?)", id); err != nil {
-			continue
-		}
-		c.mu.Lock()
-		c.acknowledged = append(c.acknowledged, id)
-		c.times = append(c.times, time.Now())
-		c.mu.Unlock()
-	}
-}
-
-func (c *Clients) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.acknowledged)
-}
+func (c *Clients) count() int { return c.writer.Totals().Acknowledged }
 
 // AwaitWrites waits until further rows are acknowledged.
 func (c *Clients) AwaitWrites() {
@@ -122,19 +100,14 @@ func (c *Clients) AwaitWrites() {
 }
 
 // Measure returns the longest time without an acknowledged write, from before the action until writes run again.
-func (c *Clients) Measure(action func()) (longest time.Duration) {
+func (c *Clients) Measure(action func()) time.Duration {
 	c.t.Helper()
 	c.AwaitWrites()
-	first := c.count()
+	began := time.Now()
 	action()
 	c.AwaitWrites()
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i := first; i < len(c.times); i++ {
-		longest = max(longest, c.times[i].Sub(c.times[i-1]))
-	}
-	return longest
+	return c.writer.Commits().LongestGap(began)
 }
 
 // Calibrate measures three switchovers. Their median is the basis of [Clients.Expect].
@@ -163,7 +136,7 @@ func (c *Clients) Expect(name string, action func()) {
 // CheckNoLoss stops the clients, and requires every acknowledged row on every server.
 func (c *Clients) CheckNoLoss() {
 	c.t.Helper()
-	c.stop()
+	c.writer.Stop()
 	for node, db := range c.servers {
 		err := retry.Until(c.t.Context(), time.Minute, time.Second, func() (bool, error) {
 			err := c.checkRows(db)
@@ -173,31 +146,18 @@ func (c *Clients) CheckNoLoss() {
 			c.t.Errorf("%s: %v", node, err)
 		}
 	}
-	c.t.Logf("checked %d acknowledged rows on %d servers", len(c.acknowledged), len(c.servers))
+	c.t.Logf("checked %d acknowledged rows on %d servers", c.count(), len(c.servers))
 }
 
 func (c *Clients) checkRows(db *sql.DB) error {
-	rows, err := db.QueryContext(c.t.Context(), "SELECT id FROM downtime.writes")
+	rows, err := ledger.QueryRows(c.t.Context(), db, "SELECT id FROM downtime.writes")
 	if err != nil {
 		return err
 	}
-	defer func() { _ = rows.Close() }()
 
-	present := map[int64]bool{}
-	for rows.Next() {
-		var id int64
-		if err := rows.Scan(&id); err != nil {
-			return err
-		}
-		present[id] = true
-	}
-	if err := rows.Err(); err != nil {
-		return err
-	}
-
-	missing := slices.DeleteFunc(slices.Clone(c.acknowledged), func(id int64) bool { return present[id] })
+	missing := c.writer.Commits().Missing(rows)
 	if len(missing) > 0 {
-		return fmt.Errorf("%d acknowledged rows are missing, such as %d", len(missing), missing[0])
+		return fmt.Errorf("%d acknowledged rows are missing, such as %d", len(missing), missing[0].ID)
 	}
 	return nil
 }

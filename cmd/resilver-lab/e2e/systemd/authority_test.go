@@ -7,11 +7,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // newAuthority follows the manual: one node after the other gets other keys and another
 // password, and at every moment the cluster could heal.
-func newAuthority(f *fleet, l *load) {
+func newAuthority(f *fleet, l *ledger.Writer) {
 	page, err := os.ReadFile("../../../../docs/install.md")
 	f.must(err)
 	_, steps, _ := strings.Cut(string(page), "\n### Rotate the CA\n")

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/cmd/resilver-lab/testmachine"
 	"resilver/watchdog/state"
 )
@@ -18,7 +19,7 @@ var later = []string{"db4", "db5", "db6"}
 
 // comeAndGo: two stock machines, whose servers are as their package leaves them, become
 // replicas by one command each; one is lost for good, and another takes its place.
-func comeAndGo(f *fleet, l *load) {
+func comeAndGo(f *fleet, l *ledger.Writer) {
 	db4, db5 := f.stock("db4"), f.stock("db5")
 	f.refusesNamesake(db4)
 	f.lacksTool(db4)
@@ -39,7 +40,7 @@ func comeAndGo(f *fleet, l *load) {
 }
 
 // stockJoins: a server without GTIDs, with the server_id of its package.
-func stockJoins(f *fleet, _ *load) {
+func stockJoins(f *fleet, _ *ledger.Writer) {
 	m := f.stock("db4")
 	f.join(m, "--provision")
 	f.counts(4)

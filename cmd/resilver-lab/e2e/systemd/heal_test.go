@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -15,7 +16,7 @@ import (
 // part is one of those that a fleet goes through, each with the load on it.
 type part struct {
 	name string
-	test func(*fleet, *load)
+	test func(*fleet, *ledger.Writer)
 }
 
 // TestHeal goes the way of a user who installs by hand, on stock machines under a
@@ -43,7 +44,7 @@ func TestHeal(t *testing.T) {
 }
 
 // whole is what every heal must leave behind.
-func (f *fleet) whole(m *machine, r model.Record, old string, l *load) {
+func (f *fleet) whole(m *machine, r model.Record, old string, l *ledger.Writer) {
 	m.t.Helper()
 	m.settles()
 	for property, want := range map[string]string{"ActiveState": "active", "Result": "success", "NRestarts": "0"} {
@@ -86,7 +87,7 @@ func (m *machine) inode() string { m.t.Helper(); return m.sh("stat -c %i " + m.l
 
 // sleeps: a server that somebody has stopped stays down beside its sidecar,
 // although Debian 12 has its socket active.
-func sleeps(f *fleet, _ *load) {
+func sleeps(f *fleet, _ *ledger.Writer) {
 	m := f.nodes[1]
 	m.sh("systemctl stop " + m.engine.unit)
 	if got := m.show("mariadb.socket", "ActiveState"); got != "active" && f.suite == "bookworm" {
@@ -101,7 +102,7 @@ func sleeps(f *fleet, _ *load) {
 
 // deadServer: one whose system tablespace was overwritten does not come up, and
 // is rebuilt when an operator says so.
-func deadServer(f *fleet, l *load) {
+func deadServer(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(records(m))
 	m.sh("dd if=/dev/urandom of=" + m.live + "/ibdata1 bs=1M count=4 conv=notrunc 2>&1; kill -9 $(systemctl show --value --property MainPID " + m.engine.unit + ")")
@@ -125,7 +126,7 @@ func deadServer(f *fleet, l *load) {
 
 // takenOff: resilver is taken off a node as the manual says, and neither the
 // server nor its replication notices; the server can be restarted, too.
-func takenOff(f *fleet, l *load) {
+func takenOff(f *fleet, l *ledger.Writer) {
 	m := f.nodes[2]
 	pid := m.show(unit, "MainPID")
 	m.sh(readRecipe(f.t).block(f.t, "rm /usr/bin/resilver"))
@@ -140,7 +141,7 @@ func takenOff(f *fleet, l *load) {
 
 // healsAsShipped: every file is as deploy/systemd has it. Debian's start script
 // runs an upgrade beside a server whose datadir does not say that it had one.
-func healsAsShipped(f *fleet, l *load) {
+func healsAsShipped(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	m.sh("rm " + m.live + "/m*_upgrade_info && systemctl restart " + unit)
 	if !m.upgraded() {

@@ -6,12 +6,14 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // personThenSocket: nothing is done to a server that a person is at work on.
 // Left alone it heals, although its socket is active and clients knock all
 // the time.
-func personThenSocket(f *fleet, l *load) {
+func personThenSocket(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	began := len(records(m))
 	done := m.installs()
@@ -42,7 +44,7 @@ func personThenSocket(f *fleet, l *load) {
 
 // sidecarEnds: restarted by a person, killed, and the power cut, each in the
 // middle of a copy. The server does not notice the first two.
-func sidecarEnds(f *fleet, l *load) {
+func sidecarEnds(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began, pid := m.inode(), len(records(m)), m.show(unit, "MainPID")
 	// Nothing new may begin before all has been looked at.
@@ -129,7 +131,7 @@ func (m *machine) clock(unit, property string) int64 {
 
 // cutBeforeTheExchange: twice while the old server is not ended: it comes back
 // open; then when it was ended, and nothing exchanged.
-func cutBeforeTheExchange(f *fleet, l *load) {
+func cutBeforeTheExchange(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(records(m))
 	m.stopsAt("stop.begin")
@@ -158,7 +160,7 @@ func cutBeforeTheExchange(f *fleet, l *load) {
 
 // shutDown: the machine is shut down by the book while the replica is away.
 // systemd starts nothing any more; that is no fault of the copy.
-func shutDown(f *fleet, l *load) {
+func shutDown(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(records(m))
 	m.stopsAt("swap.exchanged")
@@ -181,7 +183,7 @@ func shutDown(f *fleet, l *load) {
 }
 
 // cutAfterTheExchange also heals without what keeps Debian's upgrade away.
-func cutAfterTheExchange(f *fleet, l *load) {
+func cutAfterTheExchange(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(records(m))
 	changed := map[string]any{"rebuild": map[string]any{"preserve": []string{"debian-*.flag"}}}

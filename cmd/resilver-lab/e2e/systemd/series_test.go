@@ -8,12 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/watchdog/model"
 )
 
 // mysql80: all servers are taken for MySQL 8.0. One without a sidecar gets it installed
 // anew, with the accounts and rights of that series, is drilled, and heals.
-func mysql80(f *fleet, l *load) {
+func mysql80(f *fleet, l *ledger.Writer) {
 	f.t.Helper()
 	dir := f.t.TempDir()
 	build := exec.CommandContext(f.t.Context(), "go", "build", "-tags", "mysql80", "-o", filepath.Join(dir, "old"), "resilver/cmd/resilver") //nolint:gosec // of this repository

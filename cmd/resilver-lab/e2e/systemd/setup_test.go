@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v4"
+
+	"resilver/cmd/resilver-lab/ledger"
 )
 
 // way is how resilver comes to three machines whose servers only replicate.
@@ -57,8 +59,8 @@ func fromNothing(t *testing.T, w way) {
 	f.setup(w.bring(f))
 	l := f.startLoad()
 	ends := []part{
-		{"UpgradeInMidCopy", func(f *fleet, l *load) { f.upgradeInMidCopy(l, w.upgrade) }},
-		{"Uninstall", func(f *fleet, l *load) { f.uninstall(l, w.remove) }},
+		{"UpgradeInMidCopy", func(f *fleet, l *ledger.Writer) { f.upgradeInMidCopy(l, w.upgrade) }},
+		{"Uninstall", func(f *fleet, l *ledger.Writer) { f.uninstall(l, w.remove) }},
 	}
 	for _, part := range slices.Concat(w.first, []part{{"RepairedRow", repairedRow}, {"LostRow", lostRow}, {"Reboot", reboot}}, w.more, ends, w.last) {
 		if !t.Run(part.name, func(t *testing.T) { part.test(f.in(t), l) }) {
@@ -228,7 +230,7 @@ func (f *fleet) alter(m *machine, more map[string]any) {
 	m.must(m.Write(f.t.Context(), path, "644", string(text)))
 }
 
-func lostRow(f *fleet, l *load) {
+func lostRow(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(records(m))
 	f.breaks(1)
@@ -236,7 +238,7 @@ func lostRow(f *fleet, l *load) {
 }
 
 // repairedRow: the account that install has made may replace single rows.
-func repairedRow(f *fleet, l *load) {
+func repairedRow(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	for _, most := range []int{100, 0} {
 		known := len(records(m))
@@ -257,7 +259,7 @@ func repairedRow(f *fleet, l *load) {
 }
 
 // reboot: server and sidecar come up by themselves.
-func reboot(f *fleet, l *load) {
+func reboot(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	known := len(records(m))
 	m.cut()
@@ -267,7 +269,7 @@ func reboot(f *fleet, l *load) {
 }
 
 // fence: within the limits of its unit it closes a primary that has neither its sidecar nor a majority.
-func fence(f *fleet, l *load) {
+func fence(f *fleet, l *ledger.Writer) {
 	primary := f.nodes[0]
 	says := func(leased bool) {
 		primary.wait("the primary's lease is as policy has it", func() bool {
@@ -298,7 +300,7 @@ func fence(f *fleet, l *load) {
 
 // upgradeInMidCopy: the copy under way goes on to its end, and then every sidecar
 // changes to the new program. A load balancer that asks for the primary notices nothing.
-func (f *fleet) upgradeInMidCopy(l *load, command string) {
+func (f *fleet) upgradeInMidCopy(l *ledger.Writer, command string) {
 	m, refusals := f.nodes[1], f.nodes[0].balanced()
 	old, began := m.inode(), len(records(m))
 	f.breaks(1)
@@ -341,7 +343,7 @@ rm -f /root/enough /root/refusals; nohup bash /root/balancer >/dev/null 2>&1 &`)
 
 // uninstall: neither the server nor its replication notices, and it can be
 // restarted; what stays is named.
-func (f *fleet) uninstall(l *load, command string) {
+func (f *fleet) uninstall(l *ledger.Writer, command string) {
 	m := f.nodes[1]
 	pid := m.show(m.engine.unit, "MainPID")
 	out := m.sh(command)

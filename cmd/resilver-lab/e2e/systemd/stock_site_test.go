@@ -11,21 +11,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"resilver/cmd/resilver-lab/ledger"
 	"resilver/cmd/resilver-lab/testmachine"
 	"resilver/config/quote"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/sys/retry"
 )
 
 // site is two database servers and a host for an arbiter, as their packages leave them. The operator reaches them
@@ -214,29 +208,8 @@ func (s *site) awaitProtection() (primary, replica *machine) {
 
 // writer inserts rows on whichever server accepts them, and remembers those that were acknowledged.
 type writer struct {
-	load
-	servers  map[string]*sql.DB
-	stop     func()
-	password string
-	lastID   atomic.Int64
-}
-
-// executor is a connection or a pool.
-type executor interface {
-	ExecContext(ctx context.Context, query string, args ...any) (sql.Result, error)
-}
-
-// insert writes a new row, and remembers it if it is acknowledged.
-func (w *writer) insert(ctx context.Context, db executor) error {
-	id := w.lastID.Add(1)
-	if _, err := db.ExecContext(ctx, "INSERT INTO app.writes VALUES (?)", id); err != nil {
-		return err
-	}
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.acked = append(w.acked, id)
-	return nil
+	*ledger.Writer
+	password string // for further connections
 }
 
 // open returns a connection pool of the application.
@@ -255,46 +228,33 @@ func (s *site) startWriter(primary *machine) *writer {
 	primary.sql("CREATE DATABASE app; CREATE TABLE app.writes (id BIGINT PRIMARY KEY); CREATE TABLE app.faults (id INT PRIMARY KEY, note TEXT);" +
 		"CREATE USER app@'%' IDENTIFIED BY '" + password + "'; GRANT SELECT, INSERT ON app.* TO app@'%'")
 
-	w := &writer{servers: map[string]*sql.DB{}, password: password}
-	for _, name := range []string{"db1", "db2"} {
-		w.servers[name] = s.open(password, s.net.Address(name))
-	}
+	db1 := s.open(password, s.net.Address("db1"))
+	db2 := s.open(password, s.net.Address("db2"))
+	insert := func(id uint64) string { return fmt.Sprintf("INSERT INTO app.writes VALUES (%d)", id) }
 
-	ctx, cancel := context.WithCancel(context.WithoutCancel(s.t.Context()))
-	var all errgroup.Group
-	for _, db := range w.servers {
-		all.Go(func() error {
-			for retry.Wait(ctx, 50*time.Millisecond) == nil {
-				_ = w.insert(ctx, db) // only the primary accepts it
-			}
-			return nil
-		})
-	}
-	w.stop = sync.OnceFunc(func() { cancel(); _ = all.Wait() })
-	s.t.Cleanup(w.stop)
-	return w
+	w := ledger.StartWriter(context.WithoutCancel(s.t.Context()), 50*time.Millisecond, insert, db1, db2)
+	s.t.Cleanup(w.Stop)
+	return &writer{Writer: w, password: password}
 }
 
 // awaitWrites waits until further rows are acknowledged.
 func (s *site) awaitWrites(w *writer) {
 	s.t.Helper()
-	want := len(w.acknowledged()) + 20
-	s.db1.wait("writes are acknowledged", func() bool { return len(w.acknowledged()) >= want })
+	want := w.Totals().Acknowledged + 20
+	s.db1.wait("writes are acknowledged", func() bool { return w.Totals().Acknowledged >= want })
 }
 
 // checkNoLoss stops the writer, and requires every acknowledged row on both servers.
 func (s *site) checkNoLoss(w *writer) {
 	s.t.Helper()
-	w.stop()
-	acknowledged := w.acknowledged()
+	w.Stop()
+	acknowledged := w.Commits()
 
 	for _, m := range []*machine{s.db1, s.db2} {
 		m.wait(m.name+" has every acknowledged row", func() bool {
-			present := map[string]bool{}
-			for _, id := range strings.Fields(m.sql("SELECT id FROM app.writes")) {
-				present[id] = true
-			}
-			return !slices.ContainsFunc(acknowledged, func(id int64) bool { return !present[strconv.FormatInt(id, 10)] })
+			rows, err := ledger.ParseRows(m.sql("SELECT id FROM app.writes"))
+			s.must(err)
+			return len(acknowledged.Missing(rows)) == 0
 		})
 	}
 	s.t.Logf("both servers have all %d acknowledged rows", len(acknowledged))

@@ -85,7 +85,7 @@ func (s *site) commitsAtVirtualIP(w *writer, primary *machine) *sql.Conn {
 	if host != primary.name {
 		s.t.Fatalf("the virtual IP leads to %s, but %s is the primary", host, primary.name)
 	}
-	s.must(w.insert(s.t.Context(), conn))
+	s.must(w.Insert(s.t.Context(), conn))
 	return conn
 }
 
@@ -96,7 +96,7 @@ func (s *site) keepsVirtualIPWithoutSidecar(w *writer, primary *machine) {
 
 	primary.sh("systemctl stop resilver")
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(200 * time.Millisecond) {
-		s.must(w.insert(s.t.Context(), conn))
+		s.must(w.Insert(s.t.Context(), conn))
 	}
 
 	if out, _ := primary.try("resilver uninstall --dry-run"); !strings.Contains(out, "warning: this node holds the virtual IP") {

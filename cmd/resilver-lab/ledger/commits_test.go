@@ -1,4 +1,4 @@
-package lab
+package ledger
 
 import (
 	"testing"
@@ -30,5 +30,19 @@ func TestLongestGap(t *testing.T) {
 	commits := Commits{commitAt("db1", 1, 0, 0), commitAt("db1", 1, 0, 900), commitAt("db1", 1, 0, 1000), commitAt("db2", 2, 0, 1500)}
 	if gap := commits.LongestGap(time.UnixMilli(950)); gap != 500*time.Millisecond {
 		t.Errorf("the longest gap is %s", gap)
+	}
+}
+
+func TestOneSessionStalls(t *testing.T) {
+	commits := Commits{commitAt("db1", 1, 0, 0), commitAt("db1", 2, 290, 300), commitAt("db1", 2, 590, 600), commitAt("db2", 1, 100, 900)}
+
+	if gap := commits.LongestSessionGap(time.UnixMilli(700)); gap != 900*time.Millisecond {
+		t.Errorf("the longest gap of a session is %s", gap)
+	}
+	if latency := commits.LongestLatency(); latency != 800*time.Millisecond {
+		t.Errorf("the longest latency is %s", latency)
+	}
+	if got := commits.By("db2"); len(got) != 1 || got[0] != commits[3] {
+		t.Errorf("db2 acknowledged %+v", got)
 	}
 }
