@@ -160,7 +160,7 @@ func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRe
 	return err != nil || !peer.Observation.Reachable
 }
 
-// failOver runs a manual failover. It needs a working local server, which does the GTID arithmetic.
+// failOver runs a manual failover. Only a working replica may coordinate it.
 func (d *Dispatcher) failOver(ctx context.Context, primary *state.PrimaryRecord, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
 	if primary.Node == d.Node || !d.LastObservation().Reachable {
 		reason := "the primary has failed, and mysqld on " + d.Node + " is not responding"

@@ -16,8 +16,7 @@ import (
 )
 
 // This file runs on a primary that cannot take part in a switchover. It fences its own server, and then records the
-// first stage of a failover. A replica's sidecar plans and completes that failover, because GTID arithmetic needs a
-// working server.
+// first stage of a failover. A replica's sidecar plans and completes that failover.
 
 const (
 	// receiveTimeout is how long the replicas get to receive the primary's last commits.

@@ -1,5 +1,5 @@
-// Package modeltest provides test fixtures: the responses of healthy nodes, and GTID set arithmetic without a
-// server. It may import only watchdog and config packages.
+// Package modeltest provides test fixtures: the responses of healthy nodes, and GTID sets.
+// It may import only watchdog and config packages.
 package modeltest
 
 import (
