@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
 )
 
 const (
 	// pruneInterval is how often the limits on quarantined datadirs are enforced.
 	pruneInterval = time.Hour
-	// writableCheckInterval is how often mysqld is probed while it is forced to start read-only.
+	// writableCheckInterval is how often mysqld is probed while a rebuild holds the read-only start.
 	writableCheckInterval = 2 * time.Second
 )
 
@@ -24,7 +25,7 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 
 	for {
 		var writableCheck <-chan time.Time
-		if h.opts.ReadOnlyStartEnabled() {
+		if h.opts.HoldsReadOnlyStart(mysqld.ForRebuild) {
 			writableCheck = time.After(writableCheckInterval)
 		}
 
@@ -41,20 +42,15 @@ func (h *Healer) Housekeep(ctx context.Context) error {
 	}
 }
 
-// clearReadOnlyStartIfWritable clears the forced read-only start that a failed rebuild left behind,
+// clearReadOnlyStartIfWritable releases the read-only start that a failed rebuild left behind,
 // once someone has made the server writable. The server may be the primary by its next start.
 func (h *Healer) clearReadOnlyStartIfWritable(ctx context.Context) {
-	record := h.opts.Leases.State().Primary
-	if record.ChangeInProgress() || record.CurrentLease() != nil || record.ManagedSemiSync().InUse() {
-		return // role changes, the primary lease and managed semi-sync rely on the read-only start
-	}
-
 	obs := h.opts.Server.Observe(ctx)
 	if !obs.Reachable || !obs.Writable() || h.Progress() != nil {
 		return
 	}
 
-	if err := h.opts.DisableReadOnlyStart(); err != nil {
+	if err := h.opts.ReleaseReadOnlyStart(mysqld.ForRebuild); err != nil {
 		h.opts.Logger.Warn("cannot clear the forced read-only start; mysqld would still start read-only", "error", err)
 	}
 }

@@ -2,6 +2,7 @@ package healing
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,7 +11,6 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/journal/journaltest"
-	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
@@ -32,37 +32,23 @@ type observed struct {
 
 func (o observed) Observe(context.Context) state.Observation { return o.obs }
 
-// recording is a group whose last switch is at a stage.
-type recording struct {
-	model.Leases
-	stage state.Stage
-}
-
-func (r *recording) State() model.ConsensusState {
-	return model.ConsensusState{Primary: &state.PrimaryRecord{RoleChange: &state.RoleChange{Stage: r.stage}}}
-}
-
-// TestOpenedServerStartsAsConfigured: a copy that a failed rebuild has left starts closed
-// until somebody opens it, who may have made it the primary.
-func TestOpenedServerStartsAsConfigured(t *testing.T) {
+// A clone that a failed rebuild has left starts read-only until someone makes it writable.
+func TestWritableServerEndsTheHoldOfARebuild(t *testing.T) {
 	h := &Healer{}
 	h.opts.StateDir = t.TempDir()
-	group := &recording{}
-	h.opts.Leases = group
-	if err := h.opts.EnableReadOnlyStart(); err != nil {
+	if err := errors.Join(h.opts.HoldReadOnlyStart(mysqld.ForRebuild), h.opts.HoldReadOnlyStart(mysqld.ForRole)); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct {
-		obs    state.Observation
-		stage  state.Stage
-		closed bool
-	}{
-		{state.Observation{}, "", true}, {state.Observation{Reachable: true, ReadOnly: true}, "", true},
-		{state.Observation{Reachable: true}, state.StageDemoting, true}, {state.Observation{Reachable: true}, state.StageDone, false},
-	} {
-		h.opts.Server, group.stage = observed{obs: c.obs}, c.stage
-		if h.clearReadOnlyStartIfWritable(t.Context()); h.opts.ReadOnlyStartEnabled() != c.closed {
-			t.Errorf("answers %t, read-only %t: starts closed %t", c.obs.Reachable, c.obs.ReadOnly, !c.closed)
+
+	for _, obs := range []state.Observation{{}, {Reachable: true, ReadOnly: true}, {Reachable: true}} {
+		h.opts.Server = observed{obs: obs}
+		h.clearReadOnlyStartIfWritable(t.Context())
+
+		if held := h.opts.HoldsReadOnlyStart(mysqld.ForRebuild); held == obs.Writable() {
+			t.Errorf("reachable %t, read-only %t: held %t", obs.Reachable, obs.ReadOnly, held)
+		}
+		if !h.opts.HoldsReadOnlyStart(mysqld.ForRole) {
+			t.Error("the hold for the role is gone")
 		}
 	}
 }

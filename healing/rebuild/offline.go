@@ -46,13 +46,13 @@ func (r *Rebuild) moveOfflineMarker(newInodes map[uint64]uint64) error {
 	return statedir.Store(mysqld.OfflineMarkerPath(r.opts.StateDir), marker)
 }
 
-// restoreNormalStart stops forcing mysqld to start read-only, unless a rebuild has left it on an unverified clone.
+// restoreNormalStart releases the read-only start, unless a rebuild has left mysqld on an unverified clone.
 // A rebuild that never located the datadir has nothing to undo.
 func (r *Rebuild) restoreNormalStart(context.Context) error {
 	if r.journal.Live.Path == "" || r.opts.LeftOfflineBy(r.journal.Live.Path) != "" {
 		return nil
 	}
-	return r.opts.DisableReadOnlyStart()
+	return r.opts.ReleaseReadOnlyStart(mysqld.ForRebuild)
 }
 
 // originalAccess returns the settings to bring the new server online with: the values in mysqld-auto.cnf, and

@@ -176,7 +176,7 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	}
 
 	// This applies to the new server, and to the old one if the swap is reverted.
-	if err := r.opts.EnableReadOnlyStart(); err != nil {
+	if err := r.opts.HoldReadOnlyStart(mysqld.ForRebuild); err != nil {
 		return err
 	}
 	r.writeBlock, err = r.opts.Server.TakeOffline(ctx, access)
@@ -224,7 +224,7 @@ func (r *Rebuild) stopDead(ctx context.Context) error {
 	if err := r.opts.Service.InhibitStart(ctx); err != nil {
 		return err
 	}
-	if err := r.opts.EnableReadOnlyStart(); err != nil {
+	if err := r.opts.HoldReadOnlyStart(mysqld.ForRebuild); err != nil {
 		return err
 	}
 	if err := datadir.MarkNoStart(r.journal.Live.Path, "rebuild "+r.journal.Record.ID); err != nil {

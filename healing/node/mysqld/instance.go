@@ -18,7 +18,7 @@ type Instance struct {
 	Service        service.Service // its manager
 	LastSeenReader LastSeenReader  // what is known of it once it is dead
 	Logger         *slog.Logger
-	// ReadOnlyStart orders the changes that all copies of this Instance make. It may be nil if there is only one caller.
+	// ReadOnlyStart is shared by all copies of this Instance. It may be nil if there is only one caller.
 	ReadOnlyStart *ReadOnlyStart
 }
 

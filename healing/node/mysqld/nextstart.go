@@ -18,7 +18,7 @@ func (m *Instance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) (
 	return m.startOptionOrigins(ctx, obs, sandbox.ReadOnly)
 }
 
-// CanStartReadOnly reports whether mysqld would start read-only after EnableReadOnlyStart, through
+// CanStartReadOnly reports whether mysqld would start read-only after HoldReadOnlyStart, through
 // either its service manager or its own options.
 func (m *Instance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
 	var added []string

@@ -65,7 +65,7 @@ func (m *Instance) RestoreClientAccess(ctx context.Context) error {
 	if err := m.Server.BringOnline(ctx, note.Persisted, note.OfflineMode); err != nil {
 		return err
 	}
-	if err := m.DisableReadOnlyStart(); err != nil {
+	if err := m.ReleaseReadOnlyStart(ForRebuild); err != nil {
 		return err
 	}
 	return statedir.Remove(OfflineMarkerPath(m.StateDir))

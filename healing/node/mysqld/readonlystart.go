@@ -2,140 +2,163 @@ package mysqld
 
 import (
 	"cmp"
-	"context"
-	"sync/atomic"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"resilver/healing/node/service"
-	"resilver/watchdog/mysql/binlog"
-	"resilver/watchdog/state"
-	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
 
-// ReadOnlyStart orders the changes to the file that makes mysqld start read-only. The zero value is ready to use.
+// ReadOnlyHold names a reason for which mysqld must start read-only. The values are stored.
+type ReadOnlyHold string
+
+const (
+	// ForRole is held by a primary with a lease or managed semi-sync, and by a former primary.
+	ForRole ReadOnlyHold = "role"
+	// ForRebuild is held from the moment a rebuild takes the server offline until clients are admitted again.
+	ForRebuild ReadOnlyHold = "rebuild"
+	// ForRestart is held until the mysqld that `resilver restart` starts has answered.
+	ForRestart ReadOnlyHold = "restart"
+)
+
+// holdPrefix begins the comment lines that list the holds. They are in the file that the service manager reads, so
+// that a crash cannot separate the holds from their effect.
+const holdPrefix = "# held for: "
+
+// ReadOnlyStart owns the file that makes mysqld start read-only. The file exists for as long as there is a hold, and
+// no hold displaces another. The zero value is ready to use.
 type ReadOnlyStart struct {
 	writes statedir.Queue
 
-	removals atomic.Uint64 // how many removals have been requested
-	undone   atomic.Uint64 // how many of them preceded the last successful write
+	mu sync.Mutex
+	// requested has the latest request of this process for each hold. Other holds stay as they are in the file.
+	requested map[ReadOnlyHold]bool
+	// saved has those of the requests that have reached the disk.
+	saved map[ReadOnlyHold]bool
 }
 
 // Wait returns once all changes have completed, including those that timed out.
 func (r *ReadOnlyStart) Wait() { r.writes.Wait() }
 
-// removed reports whether a removal was requested after the last successful write.
-func (r *ReadOnlyStart) removed() bool { return r.removals.Load() > r.undone.Load() }
-
-func (m *Instance) readOnlyStart() *ReadOnlyStart { return cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{}) }
-
-// EnableReadOnlyStart makes the service manager start mysqld read-only from now on, if it supports that.
-// The setting survives reboots and rebuilds.
-func (m *Instance) EnableReadOnlyStart() error { return m.enableReadOnlyStart(statedir.NoTimeout) }
-
-// DisableReadOnlyStart undoes EnableReadOnlyStart.
-func (m *Instance) DisableReadOnlyStart() error { return m.disableReadOnlyStart(statedir.NoTimeout) }
-
-// ReadOnlyStartEnabled reports whether EnableReadOnlyStart is in effect.
-func (m *Instance) ReadOnlyStartEnabled() bool {
-	return service.ReadOnlyStartEnabled(service.ReadOnlyEnvPath(m.StateDir))
+// HoldReadOnlyStart makes the service manager start mysqld read-only, if it supports that, until the hold is
+// released. The hold survives crashes, reboots and rebuilds.
+func (m *Instance) HoldReadOnlyStart(hold ReadOnlyHold) error {
+	return m.setReadOnlyHold(hold, true, statedir.NoTimeout)
 }
 
-func (m *Instance) enableReadOnlyStart(timeout time.Duration) error {
-	file := m.readOnlyStart()
-	removals := file.removals.Load()
-	return file.writes.Write(timeout, func() error {
-		err := statedir.Save(service.ReadOnlyEnvPath(m.StateDir), []byte(service.ReadOnlyEnv))
-		if err == nil {
-			file.undone.Store(removals)
-		}
-		return err
-	})
+// ReleaseReadOnlyStart ends a hold, if it exists. After the last one, mysqld starts as its option files say.
+func (m *Instance) ReleaseReadOnlyStart(hold ReadOnlyHold) error {
+	return m.setReadOnlyHold(hold, false, statedir.NoTimeout)
 }
 
-func (m *Instance) disableReadOnlyStart(timeout time.Duration) error {
-	file := m.readOnlyStart()
-	file.removals.Add(1)
-	return file.writes.Write(timeout, func() error { return statedir.Remove(service.ReadOnlyEnvPath(m.StateDir)) })
+// HoldsReadOnlyStart reports whether the hold is on disk.
+func (m *Instance) HoldsReadOnlyStart(hold ReadOnlyHold) bool {
+	holds, _ := readHolds(service.ReadOnlyEnvPath(m.StateDir))
+	return holds[hold]
 }
 
-// inspectTimeout is how long a BoundedInstance waits for a check that reads the datadir and runs programs.
-const inspectTimeout = 5 * time.Second
+func (m *Instance) setReadOnlyHold(hold ReadOnlyHold, held bool, timeout time.Duration) error {
+	owner := cmp.Or(m.ReadOnlyStart, &ReadOnlyStart{})
+	path := service.ReadOnlyEnvPath(m.StateDir)
 
-// BoundedInstance is an Instance for the role reconciler, which must not wait for a hung disk. A rebuild uses the
-// Instance itself, and waits. Instance.ReadOnlyStart must be set.
-type BoundedInstance struct {
-	*Instance
-
-	enabled        statedir.Reader[bool]
-	startsReadOnly statedir.Reader[outcome[bool]]
-	origins        statedir.Reader[outcome[[]string]]
-	binlogEnd      statedir.Reader[outcome[string]]
-	process        statedir.Reader[outcome[proc.Identity]]
-}
-
-// EnableReadOnlyStart may return [statedir.ErrTimeout]. The change is then made when the disk returns, unless a newer
-// one has replaced it.
-func (b *BoundedInstance) EnableReadOnlyStart() error {
-	return b.enableReadOnlyStart(statedir.SyncTimeout)
-}
-
-// DisableReadOnlyStart may time out like EnableReadOnlyStart.
-func (b *BoundedInstance) DisableReadOnlyStart() error {
-	return b.disableReadOnlyStart(statedir.SyncTimeout)
-}
-
-// ReadOnlyStartEnabled returns the last known value while the disk hangs. It returns false if a removal has been
-// queued since, because the file still exists but will not stay.
-func (b *BoundedInstance) ReadOnlyStartEnabled() bool {
-	file := b.ReadOnlyStart
-	removing := file.removed() && file.writes.Busy()
-	enabled, err := b.enabled.Read(statedir.ShortTimeout, b.Instance.ReadOnlyStartEnabled)
-	if removing || err != nil && file.removed() {
-		return false
+	owner.request(hold, held)
+	err := owner.writes.Write(timeout, func() error { return owner.save(path) })
+	if errors.Is(err, errListNotSaved) {
+		return nil // a full disk must not block the caller, and the next change corrects the list
 	}
-	return enabled
+	return err
 }
 
-// CanStartReadOnly is [Instance.CanStartReadOnly], but may return [statedir.ErrTimeout].
-func (b *BoundedInstance) CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error) {
-	return inspect(&b.startsReadOnly, func() (bool, error) { return b.Instance.CanStartReadOnly(ctx, obs) })
+func (r *ReadOnlyStart) request(hold ReadOnlyHold, held bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.requested == nil {
+		r.requested = map[ReadOnlyHold]bool{}
+	}
+	r.requested[hold] = held
+	delete(r.saved, hold)
 }
 
-// Process is [Instance.Process], but may return [statedir.ErrTimeout].
-func (b *BoundedInstance) Process(ctx context.Context, obs state.Observation) (proc.Identity, error) {
-	return inspect(&b.process, func() (proc.Identity, error) { return b.Instance.Process(ctx, obs) })
+// settled reports whether the last request for a hold had this value, and has reached the disk.
+func (r *ReadOnlyStart) settled(hold ReadOnlyHold, held bool) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	last, saved := r.saved[hold]
+	return saved && last == held
 }
 
-// ReadOnlyAtStart is [Instance.ReadOnlyAtStart], but may return [statedir.ErrTimeout].
-func (b *BoundedInstance) ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error) {
-	return inspect(&b.origins, func() ([]string, error) { return b.Instance.ReadOnlyAtStart(ctx, obs) })
-}
+// errListNotSaved means that mysqld starts read-only as required, but that the file lists the wrong holds.
+var errListNotSaved = errors.New("cannot update the list of holds")
 
-// BinlogEnd returns the name and size of the newest binary log on disk. It also works if mysqld is down.
-func (b *BoundedInstance) BinlogEnd() (string, error) {
-	return inspect(&b.binlogEnd, func() (string, error) {
-		last, err := b.LastSeenReader.LastSeen()
-		if err != nil {
-			return "", err
-		}
-		return binlog.LogsOf(last.Datadir, last.Paths, "log_bin", false).End()
-	})
-}
-
-type outcome[T any] struct {
-	value T
-	err   error
-}
-
-// inspect returns the result of check, and never an earlier one.
-func inspect[T any](reader *statedir.Reader[outcome[T]], check func() (T, error)) (T, error) {
-	result, err := reader.Read(inspectTimeout, func() outcome[T] {
-		value, err := check()
-		return outcome[T]{value, err}
-	})
+// save applies all requests to the file.
+func (r *ReadOnlyStart) save(path string) error {
+	before, err := readHolds(path)
 	if err != nil {
-		return *new(T), err
+		return err
 	}
-	return result.value, result.err
+
+	r.mu.Lock()
+	requested := maps.Clone(r.requested)
+	r.mu.Unlock()
+
+	after := maps.Clone(before)
+	maps.Copy(after, requested)
+	maps.DeleteFunc(after, func(_ ReadOnlyHold, held bool) bool { return !held })
+	if !maps.Equal(before, after) {
+		err = writeHolds(path, after)
+	}
+	if err != nil && len(before) > 0 && len(after) > 0 {
+		return errors.Join(errListNotSaved, err)
+	}
+	if err != nil {
+		return err
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(requested, func(hold ReadOnlyHold, held bool) bool { return r.requested[hold] != held })
+	r.saved = requested
+	return nil
+}
+
+func readHolds(path string) (map[ReadOnlyHold]bool, error) {
+	holds := map[ReadOnlyHold]bool{}
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return holds, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	for line := range strings.Lines(string(text)) {
+		if name, isHold := strings.CutPrefix(line, holdPrefix); isHold {
+			holds[ReadOnlyHold(strings.TrimSpace(name))] = true
+		}
+	}
+	if len(holds) == 0 {
+		// Earlier releases gave no reason. The server may be a former primary, which is the hold that lasts longest.
+		holds[ForRole] = true
+	}
+	return holds, nil
+}
+
+func writeHolds(path string, holds map[ReadOnlyHold]bool) error {
+	if len(holds) == 0 {
+		return statedir.Remove(path)
+	}
+
+	text := []byte(service.ReadOnlyEnv)
+	for _, hold := range slices.Sorted(maps.Keys(holds)) {
+		text = append(text, holdPrefix+hold+"\n"...)
+	}
+	return statedir.Save(path, text)
 }

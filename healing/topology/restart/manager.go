@@ -255,8 +255,10 @@ func (j *job) rememberReplication(f *facts) {
 func (m *Manager) Run(ctx context.Context) error {
 	for {
 		var probeAgain <-chan time.Time
-		if m.current().LeftDown {
+		if j := m.current(); j.LeftDown {
 			probeAgain = time.After(time.Second)
+		} else if !j.Running() {
+			m.releaseReadOnlyStart()
 		}
 
 		select {
@@ -269,6 +271,12 @@ func (m *Manager) Run(ctx context.Context) error {
 				m.note(func(j *job) { j.LeftDown = false })
 			}
 		}
+	}
+}
+
+func (m *Manager) releaseReadOnlyStart() {
+	if err := m.opts.Instance.ReleaseReadOnlyStart(mysqld.ForRestart); err != nil {
+		m.opts.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
@@ -167,7 +168,7 @@ func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	if err := cmp.Or(context.Cause(lease.Context()), m.checkNotCancelled()); err != nil {
 		return err
 	}
-	return m.opts.Instance.EnableReadOnlyStart()
+	return m.opts.Instance.HoldReadOnlyStart(mysqld.ForRestart)
 }
 
 // replaceProcess has the service manager shut process down and start the next one.

@@ -655,17 +655,19 @@ func (s *sidecar) MayHaveLostRows(time.Time) (may bool) {
 	return may
 }
 
-func (s *sidecar) EnableReadOnlyStart() error {
-	return s.step("is to start closed", func() error { s.startsClosed = true; return nil })
+func (s *sidecar) HoldForRole() error { return s.setReadOnlyStart("is to start closed", true) }
+
+func (s *sidecar) ReleaseForRole() error {
+	return s.setReadOnlyStart("is to start as configured", false)
 }
 
-func (s *sidecar) ReadOnlyStartEnabled() (closed bool) {
-	s.w.with(func() { closed = s.startsClosed })
-	return closed
-}
-
-func (s *sidecar) DisableReadOnlyStart() error {
-	return s.step("is to start as configured", func() error { s.startsClosed = false; return nil })
+func (s *sidecar) setReadOnlyStart(what string, held bool) error {
+	unchanged := false
+	s.w.with(func() { unchanged = s.startsClosed == held })
+	if unchanged {
+		return nil
+	}
+	return s.step(what, func() error { s.startsClosed = held; return nil })
 }
 
 func (s *sidecar) PrepareRepoint(context.Context, string) error {

@@ -274,10 +274,9 @@ func (r *Reconciler) armLease(
 		})
 	}
 
-	if !r.opts.ServiceManager.ReadOnlyStartEnabled() {
-		err = r.opts.ServiceManager.EnableReadOnlyStart()
-	}
-	if err == nil {
+	err = r.opts.ServiceManager.HoldForRole()
+	startsReadOnly := err == nil
+	if startsReadOnly {
 		err = r.opts.LeaseHolder.Arm(ctx, config)
 	}
 	if err == nil || errors.Is(err, model.ErrNoQuorum) {
@@ -285,7 +284,7 @@ func (r *Reconciler) armLease(
 	}
 
 	// Saving has failed. The lease that is already armed suffices if nothing essential has changed.
-	if active != nil && r.opts.ServiceManager.ReadOnlyStartEnabled() {
+	if active != nil && startsReadOnly {
 		sameMembers := slices.EqualFunc(active.Members, config.Members, func(a, b fence.Member) bool { return a.Name == b.Name })
 		if active.Process == config.Process && active.TTL == config.TTL && sameMembers {
 			return state.Condition{}, nil

@@ -49,9 +49,9 @@ type Server interface {
 type ServiceManager interface {
 	CanStartReadOnly(ctx context.Context, obs state.Observation) (bool, error)
 	ReadOnlyAtStart(ctx context.Context, obs state.Observation) ([]string, error)
-	EnableReadOnlyStart() error
-	ReadOnlyStartEnabled() bool
-	DisableReadOnlyStart() error
+	// HoldForRole makes mysqld start read-only until ReleaseForRole. Both are cheap if they change nothing.
+	HoldForRole() error
+	ReleaseForRole() error
 	BinlogEnd() (string, error)
 	Exited(ctx context.Context) bool
 	MayHaveLostRows(started time.Time) bool

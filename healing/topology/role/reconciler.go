@@ -216,13 +216,13 @@ func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observatio
 // confirmRecord.
 func (r *Reconciler) record() *state.PrimaryRecord { return r.opts.Consensus.Primary() }
 
-// startAsConfigured removes resilver's read-only start option from mysqld, unless an armed lease or managed
+// startAsConfigured releases the primary's hold on the read-only start, unless an armed lease or managed
 // semi-sync needs it.
 func (r *Reconciler) startAsConfigured() {
 	if r.opts.LeaseHolder.ActiveLease() != nil || r.record().ManagedSemiSync().InUse() {
 		return
 	}
-	if err := r.opts.ServiceManager.DisableReadOnlyStart(); err != nil {
+	if err := r.opts.ServiceManager.ReleaseForRole(); err != nil {
 		r.opts.Logger.Warn("cannot remove the temporary read-only start option of mysqld", "error", err)
 	}
 }

@@ -362,10 +362,8 @@ func (r *Reconciler) handOverRestarted(
 	if err != nil {
 		return nil, err
 	}
-	if !r.opts.ServiceManager.ReadOnlyStartEnabled() {
-		if err := r.opts.ServiceManager.EnableReadOnlyStart(); err != nil {
-			return nil, err
-		}
+	if err := r.opts.ServiceManager.HoldForRole(); err != nil {
+		return nil, err
 	}
 
 	r.opts.VirtualIP.Release()

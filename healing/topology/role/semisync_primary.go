@@ -150,8 +150,8 @@ func (r *Reconciler) configureSemiSyncSource(ctx context.Context, record *state.
 	}
 
 	// A restart turns semi-sync off, so the server must start read-only even while it has no lease.
-	if record.SemiSync.InUse() && !r.opts.ServiceManager.ReadOnlyStartEnabled() {
-		if err := r.opts.ServiceManager.EnableReadOnlyStart(); err != nil {
+	if record.SemiSync.InUse() {
+		if err := r.opts.ServiceManager.HoldForRole(); err != nil {
 			r.opts.Logger.Warn("cannot make mysqld start read-only; after a restart it may briefly commit without semi-sync", "error", err)
 		}
 	}

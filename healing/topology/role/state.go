@@ -81,7 +81,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 			saved.ReleasedLease = nil
 		}
 	case obs.Writable():
-		if (!saved.WasWritable || saved.ReleasedLease != nil) && record != nil {
+		if record != nil && record.Lease == nil {
 			r.startAsConfigured()
 		}
 		armedButUnrecorded := r.opts.LeaseHolder.ActiveLease() != nil && record.CurrentLease() == nil

@@ -323,10 +323,7 @@ func (s *stepDown) finalPosition(ctx context.Context) *string {
 // own start option, which is not needed if the option files already have that effect.
 func (r *Reconciler) requireReadOnlyStart(ctx context.Context) error {
 	manager := r.opts.ServiceManager
-	if manager.ReadOnlyStartEnabled() {
-		return nil
-	}
-	err := manager.EnableReadOnlyStart()
+	err := manager.HoldForRole()
 	if err == nil {
 		return nil
 	}
