@@ -93,6 +93,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 		inputs.Current.MadeWritable = false
 	}
 	inputs.RoleConditions = callOptional(l.opts.RoleConditions)
+	inputs.ThreadHolders = callOptional(l.opts.ThreadHolders)
 	inputs.PrimaryLinkDown = callOptional(l.opts.PrimaryLinkDown)
 	inputs.FirstStart = callOptional(l.opts.FirstStart)
 

@@ -100,6 +100,8 @@ type LoopOptions struct {
 	Busy func() bool
 	// DataConditions returns the problems that background checks have found in this node's data.
 	DataConditions func() []state.Condition
+	// ThreadHolders returns who holds the replication threads.
+	ThreadHolders func() state.ThreadHolders
 	// RoleConditions returns the conditions that concern this node's role.
 	RoleConditions func() []state.Condition
 	// FirstStart returns the current stage of a container's first start.

@@ -35,6 +35,7 @@ func (l *Loop) Report() state.Report {
 	report.NoData = noData && !report.Reachable
 	report.Dataless = state.LastGTIDsOf(dataless.GTIDs, report.ServerUUID)
 	report.CannotConnectTo = callOptional(l.opts.CannotConnectTo)
+	report.ThreadHolders = callOptional(l.opts.ThreadHolders)
 	report.Readiness = callOptional(l.opts.Readiness)
 
 	if rebuild == nil {

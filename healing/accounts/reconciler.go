@@ -11,6 +11,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/secret"
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -32,7 +33,8 @@ type Passwords struct{ Sidecar, Replication secret.Secret }
 
 // Options say which accounts are kept, and who is asked before.
 type Options struct {
-	Server *mysql.Server
+	Server  *mysql.Server
+	Threads *threads.Owner
 	// Source is the server's source, with the password that it has stored.
 	Source   func(context.Context) (mysql.SourceConfig, error)
 	StateDir string
@@ -153,9 +155,6 @@ func (k *Reconciler) keep(ctx context.Context, state *State) []error {
 	sources, err := k.ready(ctx)
 	if err != nil {
 		k.work.source = sourcePasswordState{} // it may come back with other data
-		return []error{err}
-	}
-	if err := k.startStopped(ctx); err != nil {
 		return []error{err}
 	}
 	own := k.keepOwn(ctx)

@@ -5,13 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/statedir"
 )
 
 const (
@@ -62,7 +61,7 @@ func (k *Reconciler) keepSource(ctx context.Context, sources []state.SourceStatu
 		case !s.pause.over():
 			err = s.pause.why
 		default:
-			err = k.store(ctx, c, src)
+			err = k.store(ctx, c)
 			s.pause.grow(busyPace, longestSourcePause, cmp.Or[error](err, pendingError("the correct password was set a moment ago")))
 		}
 	}
@@ -73,7 +72,7 @@ func (k *Reconciler) keepSource(ctx context.Context, sources []state.SourceStatu
 	return nil
 }
 
-func (k *Reconciler) store(ctx context.Context, c mysql.SourceConfig, src state.SourceStatus) error {
+func (k *Reconciler) store(ctx context.Context, c mysql.SourceConfig) error {
 	c.Password = k.work.want.Replication
 	if err := mysql.TryLogin(ctx, c); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
 		return err
@@ -81,37 +80,11 @@ func (k *Reconciler) store(ctx context.Context, c mysql.SourceConfig, src state.
 	if err := k.mayChange(ctx); err != nil {
 		return err
 	}
-	_ = statedir.Store(k.stoppedPath(), src.Applier.Running != state.ThreadStopped || src.Applier.Errno != 0) // a full disk holds nothing up
-	if err := errors.Join(k.o.Server.SetSourcePassword(ctx, c), statedir.Remove(k.stoppedPath())); err != nil {
+
+	setPassword := func(ctx context.Context) error { return k.o.Server.SetSourcePassword(ctx, c) }
+	if err := k.o.Threads.Cycle(ctx, threads.Password, setPassword); err != nil {
 		return err
 	}
 	k.o.Logger.Info("updated the replica's source password to match the current cluster secret")
 	return nil
-}
-
-// stoppedPath is there while threads stand for a new password, and says whether the applier is
-// among those to be started again.
-func (k *Reconciler) stoppedPath() string { return filepath.Join(k.o.StateDir, "threads-stopped.json") }
-
-// startStopped starts what an earlier process has stopped: that would count as an operator's stop.
-func (k *Reconciler) startStopped(ctx context.Context) error {
-	var applier bool
-	there, err := statedir.Load(k.stoppedPath(), &applier)
-	if err == nil && !there {
-		return nil
-	}
-
-	// The file is used only once, so the threads' state must be newer than the file.
-	sources, unread := k.o.Server.Sources(ctx)
-	if unread != nil {
-		return unread
-	}
-	if err == nil && len(sources) == 1 && sources[0].Receiver.Running == state.ThreadStopped {
-		start := k.o.Server.Reconnect
-		if applier {
-			start = k.o.Server.StartApplier
-		}
-		err = start(ctx)
-	}
-	return errors.Join(err, statedir.Remove(k.stoppedPath())) // once: later it may be an operator's
 }

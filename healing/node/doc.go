@@ -2,6 +2,7 @@
 //
 //	mysqld   the local instance: its last known state, crashes and disks
 //	service  starts and stops it through its service manager
+//	threads  owns its replication threads
 //	datadir  the datadir, the staging area and the quarantine
 //	layout   finds the server's files outside the datadir
 //	sandbox  runs a temporary mysqld that cannot touch live files

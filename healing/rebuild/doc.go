@@ -49,6 +49,7 @@
 //	primary.go      finds the primary and detects network partitions
 //	tablespaces.go  handles tablespaces outside the datadir
 //	offline.go      remembers that a failed rebuild left the server offline
+//	threads.go      holds the replication threads
 //	space.go        enforces rebuild.min_free
 //	wait.go         deadlines, retries and host shutdown
 //

@@ -107,6 +107,7 @@ func (r *Rebuild) Run() (ended bool) {
 	stopWatching := r.watchForPartition()
 	defer stopWatching()
 	defer r.returnToSemiSync()
+	defer r.releaseThreads()
 
 	if r.recovery != "" {
 		return r.resume()

@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
 	"resilver/watchdog/model"
@@ -47,6 +48,8 @@ type Options struct {
 	SaveExtraRows func(
 		ctx context.Context, rebuild, primary string, reachable bool, checkSpace func(int64) error,
 	) (*model.ExtraRows, error)
+	// Threads owns the replication threads of the live server.
+	Threads *threads.Owner
 	// LeaveSemiSync, if set, takes the node out of managed semi-sync.
 	LeaveSemiSync model.LeaveSemiSync
 

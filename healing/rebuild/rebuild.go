@@ -16,6 +16,7 @@ import (
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/archive"
@@ -40,7 +41,8 @@ type Rebuild struct {
 	deadline      pausableDeadline          // of the current step
 	lastPartition atomic.Pointer[time.Time] // when the cluster was last unreachable; nil if never
 
-	rejoinSemiSync func() // nil unless the node has left managed semi-sync
+	rejoinSemiSync func()        // nil unless the node has left managed semi-sync
+	threads        *threads.Hold // nil until the rebuild changes the live server
 
 	staging datadir.StagingArea
 	jobState

@@ -25,6 +25,10 @@ const backlogPollInterval = 100 * time.Millisecond
 
 // repair fixes single rows on the live server. If that fails or times out, cloning follows under the same lease.
 func (r *Rebuild) repair(ctx context.Context) error {
+	if err := r.holdThreadsForRepair(ctx); err != nil {
+		return err
+	}
+
 	repairer := repair.New(r.repairOptions())
 	started := time.Now()
 	timeout := cmp.Or(r.opts.Deadlines[state.StepRepair], repairTimeout)
@@ -43,7 +47,9 @@ func (r *Rebuild) repair(ctx context.Context) error {
 		err = r.repairFailureCause(context.Cause(repairCtx), err)
 	}
 
-	r.returnToSemiSync() // a clone may follow, and take hours
+	// A clone may follow, and take hours.
+	r.releaseThreads()
+	r.returnToSemiSync()
 
 	summary, repairedBytes := repairer.Progress()
 	summary.From = r.journal.Primary
@@ -81,6 +87,7 @@ func (r *Rebuild) repairOptions() repair.Options {
 		Compare:           r.newComparison,
 		MaxRows:           r.opts.MaxRows,
 		StallTimeout:      r.opts.VerifyStall,
+		ApplyUntil:        r.threads.ApplyUntil,
 		ResumeReplication: r.resumeAfterRepair,
 		Failpoint:         r.opts.Failpoint,
 		Logger:            r.log,
@@ -148,7 +155,7 @@ func (r *Rebuild) restartApplier(ctx context.Context) {
 	if r.writable(ctx) {
 		return
 	}
-	if err := r.opts.Server.StartApplier(ctx); err != nil {
+	if err := r.startThreads(ctx); err != nil {
 		r.log.Warn("cannot restart the SQL thread", "error", err)
 	}
 }
@@ -175,7 +182,7 @@ func (r *Rebuild) preflightAfterRepair(ctx context.Context, repairFailure string
 
 // resumeAfterRepair starts the SQL thread and confirms that replication works.
 func (r *Rebuild) resumeAfterRepair(ctx context.Context) error {
-	if err := r.opts.Server.StartApplier(ctx); err != nil {
+	if err := r.startThreads(ctx); err != nil {
 		return err
 	}
 	return r.awaitReplication(ctx)

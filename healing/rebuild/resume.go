@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog/state"
@@ -54,6 +55,12 @@ func (r *Rebuild) resume() (ended bool) {
 	if r.recovery == journal.Finalize {
 		return r.settle()
 	}
+
+	// Only another hold that cannot be pre-empted is in the way, and those are short.
+	changesServer := r.committed || r.journal.At(state.StepWipe)
+	if changesServer && !r.runUntilDone(r.holdThreads) {
+		return false
+	}
 	return r.finish(r.recoverJob())
 }
 
@@ -85,6 +92,7 @@ func (r *Rebuild) recoverJob() error {
 		return r.recoverWipe(interrupted)
 	case r.recovery == journal.DropCopy:
 		if r.journal.At(state.StepRepair) {
+			r.threads = r.opts.Threads.Adopt(threads.Repair, threads.Both)
 			r.restartApplier(r.processCtx)
 		}
 		return interrupted

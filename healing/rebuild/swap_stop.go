@@ -69,6 +69,10 @@ func (r *Rebuild) enterCritical(ctx context.Context) error {
 		return rootCause(err)
 	}
 
+	if err := r.holdThreads(ctx); err != nil {
+		return rootCause(err)
+	}
+
 	attemptCtx, cancelAttempt := context.WithTimeout(ctx, attemptTimeout)
 	defer cancelAttempt()
 	if err := r.lease.EnterCritical(attemptCtx); err != nil {

@@ -327,14 +327,14 @@ func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnecti
 	case conn.primaryUnavailable || restartDue && state.Disconnected(obs):
 		conn.recordRestart()
 		r.log.Info("restarting the I/O thread")
-		if err := r.opts.Server.Reconnect(ctx); err != nil {
+		if err := r.threads.Do(ctx, r.opts.Server.Reconnect); err != nil {
 			r.log.Warn("cannot restart the I/O thread", "error", err)
 		}
 	case restartDue && restartMayHelp(obs):
 		conn.recordRestart()
 		_, threads := threadStatus(obs)
 		r.log.Info("starting the stopped replication threads", "threads", threads)
-		if err := r.opts.Server.StartApplier(ctx); err != nil {
+		if err := r.startThreads(ctx); err != nil {
 			r.log.Warn("cannot start the replication threads", "error", err)
 		}
 	}

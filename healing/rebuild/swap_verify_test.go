@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
@@ -68,6 +70,15 @@ func TestVerifyEnds(t *testing.T) {
 	}
 }
 
+// holdThreadsOf gives the rebuild the hold that its stop step takes.
+func holdThreadsOf(t *testing.T, r *Rebuild, server threads.Server) {
+	t.Helper()
+	r.opts.Threads = threadstest.Owner(server, t.TempDir())
+	if err := r.holdThreads(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // receives is a new server whose receiver needs so long to log in at its source.
 type receives struct {
 	mysqld.Server
@@ -98,6 +109,7 @@ func TestReceiverGetsTimeToLogIn(t *testing.T) {
 		r := copied(t, n)
 		s := &receives{login: 25 * time.Second, began: time.Now()}
 		r.opts.Server = s
+		holdThreadsOf(t, r, threadstest.Unused{})
 		way := newSourceConnection(false)
 		for range 120 {
 			time.Sleep(time.Second)
@@ -149,6 +161,7 @@ func TestConnectingAnewIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := copied(t, &trio{written: 1000})
 		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slow{hangs: 12 * time.Second}
+		holdThreadsOf(t, r, threadstest.Unused{})
 		r.lastPartition.Store(new(time.Now()))
 		if err := r.awaitReplication(t.Context()); err != nil {
 			t.Error(err)
@@ -233,6 +246,7 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 // failingApplier is a new server whose SQL thread has stopped on an error, and runs once it is started again.
 type failingApplier struct {
 	scripted
+	threadstest.Unused
 	starts int
 }
 
@@ -244,6 +258,8 @@ func (s *failingApplier) Observe(ctx context.Context) state.Observation {
 	}
 	return healthy
 }
+
+func (s *failingApplier) Reconnect(context.Context) error { return nil }
 
 func (s *failingApplier) StartApplier(context.Context) error {
 	s.starts++
@@ -257,6 +273,7 @@ func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 			r := copied(t, &trio{written: 10})
 			server := &failingApplier{scripted: scripted{at: func(time.Duration) (int, int) { return 10, errno }}}
 			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "0-1-10"
+			holdThreadsOf(t, r, server)
 
 			err := r.awaitReplication(t.Context())
 

@@ -95,6 +95,9 @@ func (r *Rebuild) prepareWipe(ctx context.Context) error {
 	if err := r.probeDonor(ctx); err != nil {
 		return err
 	}
+	if err := r.holdThreads(ctx); err != nil {
+		return err
+	}
 	if err := r.requireSourceLogin(ctx); err != nil {
 		return err
 	}
@@ -141,7 +144,7 @@ func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	source.Password = r.password
 	err := r.opts.Server.TryLogin(ctx, source)
 	if errors.Is(err, mysql.ErrLoginUntested) && r.journal.SamePassword && !r.journal.Rejoin {
-		if err = r.opts.Server.Reconnect(ctx); err == nil {
+		if err = r.threads.Do(ctx, r.opts.Server.Reconnect); err == nil {
 			err = mysql.ReceiverLogin(ctx, r.opts.Server.Observe)
 		}
 	}

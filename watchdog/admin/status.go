@@ -91,6 +91,8 @@ type NodeStatus struct {
 	// tables that are left out; null: they are not.
 	RowsVerifiedAt state.Stamp `json:"rows_proven"`
 	Rows           *RowsStatus `json:"rows" tell:"all"` // of the node that answers, where its rows are compared
+	// ThreadHolders says for what resilver holds each replication thread.
+	ThreadHolders state.ThreadHolders `json:"threads_held_for" tell:"all"`
 }
 
 // ArbiterStatus is a node of a Status that has no mysqld.
@@ -155,7 +157,7 @@ func NodeOf(n state.NodeView, role state.Role, lease *model.LeaseInfo) NodeStatu
 	s := NodeStatus{
 		Name: n.Node, Address: n.SQLAddress, Role: role, Health: n.Health, Reason: n.Reason, Description: n.Describe(), Conditions: n.Conditions, Outlook: n.Outlook,
 		LagSeconds: n.LagSeconds, GTIDExecuted: n.Executed, Version: n.Version,
-		DonorState: DonorNone, Rebuild: n.Progress, RowsVerifiedAt: n.RowsVerifiedAt,
+		DonorState: DonorNone, Rebuild: n.Progress, RowsVerifiedAt: n.RowsVerifiedAt, ThreadHolders: n.ThreadHolders,
 	}
 	if lease != nil && lease.Donor == n.Node {
 		s.DonorState = DonorBackuping

@@ -24,15 +24,14 @@ func (s *Server) StartReplica(ctx context.Context) error {
 	})
 }
 
-// StartApplier starts the appliers of all channels of a replica, and then the receivers:
-// MariaDB throws relay logs away where it starts both.
+// StartApplier starts the SQL threads of all channels of a replica. MariaDB discards the relay log if the I/O thread is
+// stopped too.
 func (s *Server) StartApplier(ctx context.Context) error {
 	return s.with(ctx, func(ss *session) error {
 		if err := ss.mustBeReplica(ctx); err != nil {
 			return err
 		}
-		start := ss.version.syntax().startReplica
-		return ss.run(ctx, slowLimit, statement{what: "start the SQL thread", text: start + " SQL_THREAD"}, statement{what: "start the I/O thread", text: start + " IO_THREAD"})
+		return ss.exec(ctx, slowLimit, "start the SQL thread", ss.version.syntax().startReplica+" SQL_THREAD")
 	})
 }
 

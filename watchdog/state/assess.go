@@ -17,6 +17,8 @@ type Inputs struct {
 	DataConditions []Condition
 	// RoleConditions are the conditions that package role reports.
 	RoleConditions []Condition
+	// ThreadHolders explains stopped replication threads.
+	ThreadHolders ThreadHolders
 	// LeftOfflineBy is the id of a failed rebuild that left offline_mode on.
 	LeftOfflineBy string
 	// Empty is [NoData] or [WipedFirst] if an unreachable server has no data, and zero otherwise.
@@ -118,6 +120,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 		s = s.With(Condition{ID: CatchingUp})
 	}
 
+	in.ThreadHolders.attribute(s.Conditions)
 	for i, c := range s.Conditions {
 		if c.Since.IsZero() {
 			s.Conditions[i].Since = m.conditionSince(c, now)

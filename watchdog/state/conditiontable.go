@@ -438,7 +438,7 @@ var (
 		class:   ClassStopped,
 		forbids: forbiddenByFault,
 		traits:  threadTraits,
-		message: "the replication I/O thread is stopped without an error",
+		message: "the replication I/O thread is stopped without an error[; resilver holds it for a {by}]",
 		hint:    hintStartReplica,
 	})
 	ApplierStopped = register(conditionSpec{
@@ -447,7 +447,7 @@ var (
 		class:   ClassStopped,
 		forbids: forbiddenByFault,
 		traits:  threadTraits,
-		message: "the replication SQL thread is stopped without an error",
+		message: "the replication SQL thread is stopped without an error[; resilver holds it for a {by}]",
 		hint:    hintStartReplica,
 	})
 	ThreadsStopped = register(conditionSpec{
@@ -456,7 +456,7 @@ var (
 		class:   ClassStopped,
 		forbids: forbiddenByFault,
 		traits:  threadTraits,
-		message: "both replication threads are stopped without an error",
+		message: "both replication threads are stopped without an error[; resilver holds them for a {by}]",
 		hint:    hintStartReplica,
 	})
 	ApplierKilled = register(conditionSpec{

@@ -43,6 +43,9 @@ func (c Condition) HintOn(node string) string {
 		}
 		return c.quotedArgument(name)
 	}
+	if c.isHeldThread() {
+		return c.render(hintThreadHeld, argument, nil)
+	}
 	return c.render(c.ID.spec().hint, argument, nil)
 }
 

@@ -75,6 +75,8 @@ type Report struct {
 	CannotConnectTo string `json:"cannot_connect,omitempty"`
 	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
+	// ThreadHolders is absent unless resilver holds a replication thread.
+	ThreadHolders ThreadHolders `json:"held,omitzero"`
 	// Arbiter is true if the node has no mysqld; see [ArbiterReport].
 	Arbiter bool `json:"arbiter,omitempty"`
 	// ConnectsTo names the primary if this arbiter can connect to its SQL port although a replica cannot.

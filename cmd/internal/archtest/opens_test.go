@@ -18,8 +18,8 @@ var (
 )
 
 // ownFiles are the sources whose files lie in state_dir or /run, where only root writes.
-var ownFiles = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/restoreapplier.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
-	"healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
+var ownFiles = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
+	"healing/node/mysqld/readonlystart.go", "healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
 
 // TestServersFilesAreOpenedInOnePlace: the code that works in a server's directories opens
 // their files by watchdog/sys/safefile, which waits at no FIFO and knows hard links.

@@ -230,13 +230,19 @@ func nodeText(n admin.NodeStatus) string {
 	if is := (state.State{Conditions: n.Conditions}); is.Has(state.NoData) || is.Has(state.Starting) {
 		return "first start, see below"
 	}
-	if n.Detail != "" && n.Reason != "" {
-		return string(n.Reason) + ", see below"
+
+	var notes []string
+	if held := n.ThreadHolders.Describe(); held != "" && n.Reason != state.SidecarUnreachable {
+		notes = append(notes, held)
 	}
-	if n.Health == state.HealthHealthy {
-		return ""
+	switch {
+	case n.Reason == "":
+	case n.Detail != "":
+		notes = append(notes, string(n.Reason)+", see below")
+	case n.Health != state.HealthHealthy:
+		notes = append(notes, string(n.Reason))
 	}
-	return string(n.Reason)
+	return strings.Join(notes, "; ")
 }
 
 func pauseText(p model.Pause) string {

@@ -21,9 +21,10 @@ import (
 	"resilver/config/secret"
 	"resilver/healing/accounts"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/sys/statedir"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -47,6 +48,7 @@ type kept struct {
 }
 
 type keptNode struct {
+	threads *threads.Owner
 	*lab.Node
 	ownFile string
 	db      *mysql.Server
@@ -141,8 +143,10 @@ func (c *kept) equip(at *lab.Node) *keptNode {
 		Passwords: func() []secret.Secret { return n.keeper.CandidatePasswords() }})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
+	n.threads = threadstest.Owner(n.db, state)
 	n.keeper, err = accounts.New(accounts.Options{
-		Server: n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.ownFile, Logger: log,
+		Threads: n.threads,
+		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.ownFile, Logger: log,
 		Desired: c.wanted, Primary: func() bool { return primary },
 		SecretHasQuorum: func(context.Context) bool { c.asked.Add(1); return c.agreed.Load() },
 		Differing: func(context.Context) (names []string) {
@@ -364,7 +368,7 @@ func (c *kept) stored(n *keptNode) {
 
 func (c *kept) stoppedThreads() {
 	c.sql(c.nodes[1], "STOP REPLICA") // as by a sidecar that was killed in the middle of a change
-	must(c.t, statedir.Store(filepath.Join(filepath.Dir(c.nodes[1].ownFile), "threads-stopped.json"), true))
+	must(c.t, c.nodes[1].threads.Adopt(threads.Password, threads.Both).Release(c.t.Context()))
 	c.threads(c.nodes[1], "Yes Yes 0")
 
 	c.sql(c.nodes[1], "STOP REPLICA SQL_THREAD")

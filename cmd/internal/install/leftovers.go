@@ -33,7 +33,7 @@ var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed
 	ended-secrets.json events.json events.log events.log.1 external-source.json fence.json fence.lease first-start.json follow.json
 	gossip.key heals.json hold.json journal.json journal.reserve last.json lock mysql.password notify.json on-role.json own.json
 	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
-	virtual-ip.json wiped.json witness.json`)
+	threads.json virtual-ip.json wiped.json witness.json`)
 
 func ofState(dir string, e fs.DirEntry) bool {
 	if e.Name() == "raft" {

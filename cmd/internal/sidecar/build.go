@@ -133,8 +133,9 @@ func (s *Sidecar) buildLoop() (err error) {
 		SaveObservation:  s.recorder.Notify,
 		OnObservation:    s.onObservation,
 
-		Busy:                func() bool { return s.scanner.ApplierPaused() || s.role.Busy() },
+		Busy:                func() bool { return s.threads.Busy() || s.role.Busy() },
 		DataConditions:      s.dataConditions,
+		ThreadHolders:       s.threads.Holders,
 		RoleConditions:      s.roleConditions,
 		FirstStart:          s.firstStartCondition,
 		NoData:              latestOf(func() bool { return boot.AwaitsFirstStart(s.cfg.StateDir) }),

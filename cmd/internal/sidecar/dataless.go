@@ -20,11 +20,8 @@ func (s *Sidecar) buildDataless() error {
 			}
 			return ""
 		},
-		MayChange: func(node string) bool { return !s.policy().ObserveOnly() && !s.leases.State().PausedOn(node) },
-		Busy: func() bool {
-			progress := s.healer.Progress()
-			return s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()
-		},
+		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.leases.State().PausedOn(node) },
+		Busy:        s.healing,
 		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
 		Logger:      s.o.Logger,
 	})

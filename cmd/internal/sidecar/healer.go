@@ -49,7 +49,7 @@ func (s *Sidecar) buildHealer() error {
 		return s.healer.ManualLoginCheck()(ctx, self, v)
 	}
 	s.withCredentials, s.forgetErrant = facts.WithPassword, facts.ClearErrant
-	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, StateDir: cfg.StateDir, Logger: s.o.Logger,
+	s.remediator = &replication.Remediator{Server: mysqld.LiveServer{Server: s.server}, Peers: s.replicationPeers(), WithCredentials: facts.WithPassword, Threads: s.threads, Logger: s.o.Logger,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
 			return facts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
 		},
@@ -62,7 +62,7 @@ func (s *Sidecar) buildHealer() error {
 		Primary: func() string { return s.gossip.View().PrimaryElsewhere() }, RestoreClientAccess: facts.RestoreClientAccess}
 	s.healer, err = healing.New(rebuild.Options{
 		Options:     facts,
-		ClusterName: cfg.Cluster.Name, Leases: s.leases, Cluster: s.gossip,
+		ClusterName: cfg.Cluster.Name, Leases: s.leases, Cluster: s.gossip, Threads: s.threads,
 		Connect: func(socket string) (*mysql.Server, error) {
 			return mysql.Open(s.account(socket, own, max(s.cfg.Probe.Timeout, privateTimeout)))
 		},
@@ -108,7 +108,7 @@ func (s *Sidecar) buildDonor() (err error) {
 	s.mysqld = &donor.Mysqld{SQL: s.server, Service: s.service, Socket: cfg.MySQL.Socket, OSUser: func() string { return s.currentConfig().Donor.OSUser }, Tools: tools,
 		Bytes: func() int64 { return s.contents.latest().Bytes }}
 	o := donor.Options{
-		Disabled: !cfg.Node.Donor, CheckToken: s.leases.Check, Server: s.mysqld, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
+		Disabled: !cfg.Node.Donor, CheckToken: s.leases.Check, Server: s.mysqld, Threads: s.threads, OnBytesSent: s.metrics.addBytesSent, Tools: tools,
 		Backups: map[tool.Name]donor.Settings{
 			tool.Mariabackup: {Parallel: cfg.Rebuild.Mariabackup.Parallel, Args: cfg.Rebuild.Mariabackup.Args},
 			tool.Xtrabackup:  {Parallel: cfg.Rebuild.Xtrabackup.Parallel, Args: cfg.Rebuild.Xtrabackup.Args},

@@ -3,22 +3,34 @@ package sidecar
 import (
 	"context"
 
+	"resilver/healing/node/threads"
 	"resilver/healing/topology/replication"
 	"resilver/watchdog/state"
 )
 
 // reconnect restarts this replica's receiver as soon as a restarted primary answers.
 func (s *Sidecar) reconnect(ctx context.Context) error {
-	r := &replication.Reconnector{Remediator: s.remediator, LastObservation: s.lastObservation, Exclusively: s.role.Exclusively, Reconnect: s.role.Reconnect, Logger: s.o.Logger,
-		Primary: func() *state.PrimaryRecord {
-			group, progress := s.leases.State(), s.healer.Progress()
-			busy := s.scanner.ApplierPaused() || progress != nil && !progress.IsDrill()
-			// Managed semi-sync continues during a pause, and commits wait for this replica.
-			handsOff := (s.policy().ObserveOnly() || group.PausedOn(s.cfg.Node.Name)) && group.Primary.ManagedSemiSync() == nil
-			if busy || handsOff || group.Primary == nil || group.Primary.Node == s.cfg.Node.Name {
-				return nil
-			}
-			return group.Primary
-		}}
+	r := &replication.Reconnector{
+		Remediator:      s.remediator,
+		LastObservation: s.lastObservation,
+		Primary:         s.primaryToReconnectTo,
+		Reconnect: func(ctx context.Context) error {
+			defer s.loop.TriggerProbe()
+			return s.threads.RestartReceiver(ctx, threads.Reconnect, nil)
+		},
+		Logger: s.o.Logger,
+	}
 	return r.Run(ctx)
+}
+
+func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
+	cluster := s.leases.State()
+	record := cluster.Primary
+
+	// Managed semi-sync continues during a pause, and commits wait for this replica.
+	handsOff := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
+	if s.healing() || handsOff || record == nil || record.Node == s.cfg.Node.Name {
+		return nil
+	}
+	return record
 }

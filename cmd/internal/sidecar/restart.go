@@ -19,6 +19,7 @@ func (s *Sidecar) buildRestart() error {
 		Server:       s.server,
 		Instance:     &s.instance,
 		Leases:       s.leases,
+		Threads:      s.threads,
 		Role:         s.role,
 		Config:       s.currentConfig,
 		View:         s.gossip.View,

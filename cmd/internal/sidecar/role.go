@@ -12,6 +12,7 @@ import (
 	"resilver/config"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/external"
 	"resilver/healing/topology/role"
@@ -47,6 +48,7 @@ func (s *Sidecar) buildRole() error {
 		Priority:           s.cfg.Node.Priority,
 		Server:             s.server,
 		ServiceManager:     &mysqld.BoundedInstance{Instance: &s.instance},
+		Threads:            s.threads,
 		Repointer:          s.remediator,
 		Consensus:          s.leases,
 		Peers:              s.replicationPeers(),
@@ -99,13 +101,15 @@ func (s *Sidecar) buildRole() error {
 	}
 
 	s.externalSource.Init(external.Options{
-		Node:         s.cfg.Node.Name,
-		StateDir:     s.cfg.StateDir,
-		Server:       s.server,
-		Consensus:    s.leases,
-		View:         s.gossip.View,
-		ObserveOnly:  func() bool { return s.policy().ObserveOnly() },
-		Exclusively:  s.role.Exclusively,
+		Node:        s.cfg.Node.Name,
+		StateDir:    s.cfg.StateDir,
+		Server:      s.server,
+		Consensus:   s.leases,
+		View:        s.gossip.View,
+		ObserveOnly: func() bool { return s.policy().ObserveOnly() },
+		Exclusively: func(ctx context.Context, do func(context.Context) error) error {
+			return s.role.Exclusively(ctx, func(ctx context.Context) error { return s.threads.Force(ctx, threads.External, do) })
+		},
 		TriggerProbe: triggerProbe,
 		Logger:       s.o.Logger,
 	})

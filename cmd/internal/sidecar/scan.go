@@ -15,6 +15,7 @@ import (
 // buildScan builds what compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
+		Threads:       s.threads,
 		LeaveSemiSync: s.leaveSemiSync,
 		Node:          s.cfg.Node.Name, StateDir: s.cfg.StateDir, Settings: s.scanning, DataID: s.historyLoss.DataID, Idle: func() bool { return s.healer.Running() == nil },
 		Datadir: s.datadir, StagingDir: s.cfg.Rebuild.StagingDir,

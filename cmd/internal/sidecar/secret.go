@@ -43,7 +43,7 @@ func (s *Sidecar) buildSecret() (err error) {
 		k.ring.SetCustomPassword(s.replication)
 	}
 	k.accounts, err = accounts.New(accounts.Options{
-		Server: s.server, Source: mysqld.LiveServer{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
+		Server: s.server, Threads: s.threads, Source: mysqld.LiveServer{Server: s.server}.SourceConfig, StateDir: s.cfg.StateDir, Logger: s.o.Logger,
 		User: clustersecret.ReplicationUser, SidecarPasswordFile: s.cfg.MySQL.PasswordFile, Desired: k.passwords,
 		SecretHasQuorum: func(ctx context.Context) bool { return k.ring.QuorumAgrees(k.syncWithPeers(ctx)) },
 		Primary:         func() bool { return new(s.loop.Serving()).WhyNotPrimary() == "" },

@@ -5,8 +5,8 @@
 // Start with sidecar.go and build.go, which list the components and their order. Then:
 //   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go: wiring of the
-//     healing packages
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go, threads.go: wiring
+//     of the healing packages
 //   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - admin.go: the admin socket; status.go, history.go, nodes.go and doctor.go serve the commands of those names
@@ -36,6 +36,7 @@ import (
 	"resilver/healing/clone/donor"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
+	"resilver/healing/node/threads"
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
@@ -86,6 +87,7 @@ type Sidecar struct {
 
 	server             *mysql.Server
 	service            service.Service
+	threads            *threads.Owner
 	healGate           *healGate
 	secret             *sharedSecret // nil outside containers
 	replication        secret.Secret // in mysql.replication.password_file at the start
@@ -175,7 +177,7 @@ func newSidecar(cfg *config.Config, o Options) (*Sidecar, error) {
 	s.ownSettings = s.peerConfig
 
 	return s, s.build(
-		s.buildState, s.buildService, s.buildServer, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
+		s.buildState, s.buildService, s.buildServer, s.buildThreads, s.buildSecret, s.buildPeer, s.buildLease, s.buildSettings,
 		s.buildHealGate, s.buildGossip, s.buildDonor, s.buildRecorder, s.buildDataless, s.buildHealer, s.buildDataChecks,
 		s.buildScan, s.buildRetention, s.buildFence, s.buildVirtualIP, s.buildLiveness, s.buildRole, s.buildRestart, s.buildLoop, s.buildEvents, s.buildNotifier,
 	)
@@ -216,8 +218,8 @@ func (s *Sidecar) serve(ctx context.Context) error {
 	proof := watchdog.DrillScheduler{Schedule: config.NightlySchedule(s.cfg.Node.Name), By: "resilver", Needed: s.loop.NeedsDrill, RetryTimeout: time.Hour, Evaluate: s.loop.Evaluate, Begin: s.healer.Begin, Logger: s.o.Logger}
 	for _, run := range []func(context.Context) error{
 		sock.Serve, s.loop.Run, drills.Run, proof.Run, s.healGate.run, s.recorder.Run, s.remediator.Run, s.reconnect, s.role.Run, s.onRole.Run, s.externalSource.Run, s.leaseHolder.Run, s.runLeaseVoter, s.historyLoss.Run, s.schemaChecker.Run, s.errantDetector.Run, s.datalessTracker.Run,
-		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run,
-		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.RestoreApplier,
+		s.runVirtualIP, s.completeInstallation, s.forecastFailover, s.countLosses, s.exceptions.run, s.commitMonitor.Run, s.primaryProbe.Run, s.restarts.Run, s.threads.Run,
+		s.scanner.Run, s.retention.Run, s.events.Run, s.runNotifier, func(ctx context.Context) error { return s.contents.run(ctx, s.server) }, s.healer.Housekeep, s.healer.PruneNewest, s.donor.CleanUp,
 	} {
 		g.Go(func() error { return run(ctx) })
 	}

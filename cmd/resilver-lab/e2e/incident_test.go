@@ -84,7 +84,7 @@ func TestIncidents(t *testing.T) {
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
 		acknowledgementIncidents, errantIncidents, promotionIncidents, managedIncidents, managedHealingIncidents,
 		busyIncidents, partialIncidents, drainIncidents, restartIncidents, shutdownIncidents, virtualIPIncidents(), arbiterIncidents(),
-		guaranteeIncidents, readinessIncidents, statusIncidents, externalSourceIncidents)
+		guaranteeIncidents, readinessIncidents, statusIncidents, externalSourceIncidents, holdIncidents)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}

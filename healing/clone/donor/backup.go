@@ -12,6 +12,7 @@ import (
 
 	"resilver/healing/clone/tool"
 	"resilver/healing/clone/transfer"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 )
 
@@ -42,8 +43,7 @@ type backup struct {
 // that writes, with a proof of the end that is sent only where it ended with
 // status 0 and its word of success. It ends at once when the token is no longer
 // in force, when the recipient is gone or takes nothing, or when ctx ends. Then
-// the connection is closed, the tool is gone, and what it had changed at the
-// server is restored; where that failed, the record stays for RestoreApplier.
+// the connection is closed, the tool is gone, and its hold on the SQL thread is released.
 func (d *Donor) Backup(ctx context.Context, l Lease, name tool.Name, threads int) (func(context.Context, net.Conn) error, error) {
 	settings, may := d.o.Backups[name]
 	if !may {
@@ -114,11 +114,34 @@ func endStream(conn net.Conn, left <-chan struct{}) error {
 	return nil
 }
 
-// stream runs the tool between its record and the restoring. Whatever goes
-// wrong is said to the recipient too.
+// stream runs the tool, under a hold on the SQL thread if it may stop that. A failover then cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
-	rec := backupRecord{Tool: b.tool, StopsApplier: b.stops && b.live.Applying}
-	if err := b.d.begin(ctx, rec); err != nil {
+	if !b.stops || !b.live.Applying {
+		return b.runTool(ctx, conn)
+	}
+
+	var hold *threads.Hold
+	err := threads.WhileHeld(ctx, func() (err error) {
+		hold, err = b.d.o.Threads.Take(threads.Donor)
+		return err
+	})
+	if err != nil {
+		return b.refuse(ctx, conn, err)
+	}
+	defer hold.Close(ctx)
+	if err := hold.WillStop(threads.Set{Applier: true}); err != nil {
+		return b.refuse(ctx, conn, err)
+	}
+
+	held, cancel := hold.Bind(ctx)
+	defer cancel(nil)
+	return b.runTool(held, conn)
+}
+
+// runTool records the tool's process while it runs. Errors are also sent to the recipient.
+func (b *backup) runTool(ctx context.Context, conn net.Conn) error {
+	rec := backupRecord{Tool: b.tool}
+	if err := b.d.begin(rec); err != nil {
 		return b.refuse(ctx, conn, err)
 	}
 	target, err := b.targetDir()
@@ -129,7 +152,7 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 		r, p, err = b.start()
 	}
 	if err != nil {
-		return errors.Join(b.refuse(ctx, conn, err), b.d.giveBack(context.WithoutCancel(ctx), rec))
+		return errors.Join(b.refuse(ctx, conn, err), b.d.removeRecord())
 	}
 	defer func() { _ = r.Close() }()
 	stop := context.AfterFunc(ctx, p.Kill)
@@ -144,7 +167,7 @@ func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if gone := p.KillAndWait(); gone != nil {
 		return errors.Join(err, gone) // the record stays
 	}
-	return errors.Join(err, b.d.giveBack(context.WithoutCancel(ctx), rec))
+	return errors.Join(err, b.d.removeRecord())
 }
 
 // targetDir makes the directory for the tool's temporary files, where it wants
@@ -178,12 +201,12 @@ func (b *backup) start() (*os.File, *tool.Process, error) {
 	return r, p, err
 }
 
-// ofTheLease are the ends of a stream that say nothing against this node as a donor.
-var ofTheLease = []error{model.ErrTokenAhead, model.ErrTokenStale, model.ErrNoQuorum}
+// blameless are the ends of a stream that say nothing against this node as a donor.
+var blameless = []error{model.ErrTokenAhead, model.ErrTokenStale, model.ErrNoQuorum, threads.ErrHeld}
 
 func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool.Process) error {
 	return transfer.Send(ctx, conn, transfer.SendOptions{
-		From: from, Throttle: b.fence.pace, OnBytes: b.d.o.OnBytesSent, Total: b.live.Bytes, StallTimeout: b.d.o.StallTimeout, Blameless: ofTheLease,
+		From: from, Throttle: b.fence.pace, OnBytes: b.d.o.OnBytesSent, Total: b.live.Bytes, StallTimeout: b.d.o.StallTimeout, Blameless: blameless,
 		Finish: func() error {
 			ctx, cancel := context.WithTimeoutCause(ctx, tool.ExitTimeout, fmt.Errorf("%s did not exit within %s after the stream ended", b.tool, tool.ExitTimeout))
 			defer cancel()
@@ -194,5 +217,5 @@ func (b *backup) send(ctx context.Context, conn net.Conn, from *os.File, p *tool
 
 // refuse says why there is no backup, to the recipient too.
 func (b *backup) refuse(ctx context.Context, conn net.Conn, why error) error {
-	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, StallTimeout: b.d.o.StallTimeout, Blameless: ofTheLease})
+	return transfer.Send(ctx, conn, transfer.SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, StallTimeout: b.d.o.StallTimeout, Blameless: blameless})
 }

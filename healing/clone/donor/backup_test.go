@@ -22,6 +22,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/proc"
 )
@@ -218,6 +220,7 @@ func donateUntilKilled(state string, dirs []string) int {
 	d, err := New(Options{
 		CheckToken: func(string, uint64, string) error { return nil }, Server: &server{live: aLive()}, Tools: &tool.Finder{Dirs: dirs},
 		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
+		Threads:  threadstest.Owner(&server{}, state),
 		StateDir: state, StallTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err == nil {
@@ -263,14 +266,17 @@ func TestTrapP1DonorSidecarKilled(t *testing.T) {
 	})
 	d := scriptedDonor(t, endless, func(o *Options) { o.StateDir = state })
 	for range 2 {
-		if err := d.RestoreApplier(t.Context()); err != nil || d.server.restored != 1 {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		err := errors.Join(d.CleanUp(ctx), d.o.Threads.Run(ctx))
+		cancel()
+		if err != nil || d.server.restored != 1 {
 			t.Errorf("restored %d times, %v", d.server.restored, err)
 		}
 	}
 }
 
 // The record of a tool that lives on leads to its end, one whose number is
-// another process's does not; a restoring that fails is owed until it succeeds.
+// another process's does not. An earlier release's record also stands for a hold on the SQL thread.
 func TestRestoreAfterCrash(t *testing.T) {
 	sleeper := exec.Command("sleep", "1000")
 	if err := sleeper.Start(); err != nil {
@@ -281,7 +287,6 @@ func TestRestoreAfterCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	no := errors.New("not now")
 	d := scriptedDonor(t, endless, nil)
 	record := func(p proc.Record) {
 		text, err := json.Marshal(map[string]any{"tool": "mariabackup", "process": p, "restore": true})
@@ -293,30 +298,41 @@ func TestRestoreAfterCrash(t *testing.T) {
 	other := born
 	other.Start += "0"
 	record(other)
-	d.server.err = no
-	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) || !alive(born.PID) {
-		t.Errorf("another process: %v, lives %v", err, alive(born.PID))
+	cleanUp := func(what string) {
+		if err := d.CleanUp(t.Context()); err != nil || !d.o.Threads.Stopped().Applier {
+			t.Errorf("%s: the SQL thread will not be started: %v", what, err)
+		}
+		d.o.Threads.Forget(threads.Donor)
 	}
+	if cleanUp("another process"); !alive(born.PID) {
+		t.Error("another process was killed")
+	}
+
 	record(born)
-	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) {
-		t.Errorf("restored by a failure: %v", err)
-	}
-	if err := sleeper.Wait(); err == nil {
+	if cleanUp("the tool"); sleeper.Wait() == nil {
 		t.Error("the tool was not killed")
 	}
-	// The debt keeps the next backup from beginning.
-	d.server.err = nil
-	serve, err := d.Backup(t.Context(), Lease{}, tool.Mariabackup, 0)
+
+	write(t, d.o.StateDir+"/backup.json", "{half")
+	cleanUp("a damaged record")
+}
+
+func TestFailoverEndsABackupThatStopsTheSQLThread(t *testing.T) {
+	d := scriptedDonor(t, endless, func(o *Options) {
+		o.Backups[tool.Mariabackup] = Settings{Args: []string{"--safe-slave-backup"}}
+	})
+	conn, err := d.open(t.Context(), t)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.server.err = no
-	near, _ := tcpPair(t)
-	if err := serve(t.Context(), near); !errors.Is(err, no) {
-		t.Errorf("a backup on top of a debt: %v", err)
-	}
-	write(t, d.o.StateDir+"/backup.json", "{half")
-	if err := d.restoreOnce(t.Context()); !errors.Is(err, no) {
-		t.Errorf("a record cut by the crash: %v", err)
+	defer func() { _ = conn.Close() }()
+	go func() { _, _ = io.Copy(io.Discard, conn) }()
+	var pid int
+	eventually(t, func() (err error) { pid, err = recordedPID(d.o.StateDir); return err })
+
+	d.o.Threads.PrepareFailover(t.Context())
+
+	if err := <-d.result; !errors.Is(err, threads.ErrHeld) || alive(pid) || d.server.restored != 1 {
+		t.Errorf("the backup ended with %v; its tool runs: %t; %d starts of the SQL thread", err, alive(pid), d.server.restored)
 	}
 }

@@ -66,9 +66,9 @@ func TestDialAs(t *testing.T) {
 	}
 }
 
-// threads counts this process's threads by their real, effective, saved and file
+// osThreads counts this process's threads by their real, effective, saved and file
 // system uid.
-func threads(t *testing.T) map[string]int {
+func osThreads(t *testing.T) map[string]int {
 	t.Helper()
 	paths, err := filepath.Glob("/proc/self/task/*/status")
 	if err != nil {
@@ -116,7 +116,7 @@ func TestDialAsFullBacklog(t *testing.T) {
 	const asRoot, asDaemon = "0\t0\t0\t0", "0\t1\t0\t1"
 	if os.Geteuid() == 0 {
 		waitFor(t, "one thread to give up its ids", func() bool {
-			now := threads(t)
+			now := osThreads(t)
 			return len(now) == 2 && now[asRoot] > 1 && now[asDaemon] == 1
 		})
 	}
@@ -124,7 +124,7 @@ func TestDialAsFullBacklog(t *testing.T) {
 		t.Errorf("a full backlog: %v", err)
 	}
 	if os.Geteuid() == 0 {
-		waitFor(t, "that thread to end", func() bool { now := threads(t); return len(now) == 1 && now[asRoot] > 1 })
+		waitFor(t, "that thread to end", func() bool { now := osThreads(t); return len(now) == 1 && now[asRoot] > 1 })
 	}
 }
 
@@ -132,7 +132,7 @@ func waitFor(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	for end := time.Now().Add(10 * time.Second); !is(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited for %s: %v", what, threads(t))
+			t.Fatalf("waited for %s: %v", what, osThreads(t))
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 )
 
@@ -29,6 +30,7 @@ type Options struct {
 	// start model.ErrTokenAhead is waited out. It must not block.
 	CheckToken func(clusterID string, token uint64, caller string) error
 	Server     Server
+	Threads    *threads.Owner
 	// Limit is shared by all streams; nil: as fast as they go.
 	Limit *rate.Limiter
 	// OnBytesSent is told of the bytes sent to recipients; nil: they are not counted.
@@ -55,8 +57,6 @@ type Server interface {
 	Dial(ctx context.Context) (net.Conn, error)
 	// Info reads what a backup depends on. Its error refuses the backup.
 	Info(ctx context.Context) (ServerInfo, error)
-	// StartApplier starts an applier that stands still without an error.
-	StartApplier(ctx context.Context) error
 }
 
 // Lease is who asks for a copy, and under which lease.
@@ -76,8 +76,8 @@ type Donor struct {
 // New checks the options.
 func New(o Options) (*Donor, error) {
 	switch {
-	case o.CheckToken == nil || o.Server == nil || o.Tools == nil || o.Logger == nil:
-		return nil, errors.New("donor: Check, Server, Tools and a logger are required")
+	case o.CheckToken == nil || o.Server == nil || o.Threads == nil || o.Tools == nil || o.Logger == nil:
+		return nil, errors.New("donor: Check, Server, Threads, Tools and a logger are required")
 	case !filepath.IsAbs(o.StateDir):
 		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", o.StateDir)
 	case o.StallTimeout <= 0:

@@ -13,6 +13,9 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -26,6 +29,7 @@ func TestMain(m *testing.M) {
 
 // server stands for mysqld.
 type server struct {
+	threadstest.Unused
 	live     ServerInfo
 	dial     func(context.Context) (net.Conn, error)
 	err      error // of Live and StartApplier
@@ -36,6 +40,11 @@ func (s *server) Dial(ctx context.Context) (net.Conn, error) { return s.dial(ctx
 func (s *server) Info(context.Context) (ServerInfo, error)   { return s.live, s.err }
 func (s *server) StartApplier(context.Context) error         { s.restored++; return s.err }
 
+// Observe shows the SQL thread as a killed tool leaves it.
+func (s *server) Observe(context.Context) state.Observation {
+	return threadstest.Replica(threads.Set{Receiver: true})
+}
+
 // gives makes a donor of a server.
 func gives(t *testing.T, s *server, change func(*Options)) *Donor {
 	t.Helper()
@@ -44,6 +53,7 @@ func gives(t *testing.T, s *server, change func(*Options)) *Donor {
 	if change != nil {
 		change(&o)
 	}
+	o.Threads = threadstest.Owner(s, o.StateDir)
 	d, err := New(o)
 	if err != nil {
 		t.Fatal(err)

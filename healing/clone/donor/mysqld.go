@@ -104,19 +104,6 @@ func (m *Mysqld) live(ctx context.Context, obs state.Observation) (ServerInfo, e
 	}, nil
 }
 
-// StartApplier starts an applier that stands still without an error: a backup
-// tool stopped it and was killed.
-func (m *Mysqld) StartApplier(ctx context.Context) error {
-	obs := m.SQL.Observe(ctx)
-	if !obs.Reachable {
-		return errors.New(obs.Err)
-	}
-	if src := obs.Source(); src == nil || src.Applier.Running == state.ThreadRunning || src.Applier.Errno != 0 {
-		return nil
-	}
-	return m.SQL.StartReplica(ctx)
-}
-
 // MissingPrerequisites says why the server, as just observed, cannot be copied from: rights of
 // the account, or a tool, or option files that spoil a backup. Whether the tool's
 // version fits is asked when a backup is to be made.

@@ -24,6 +24,9 @@ import (
 	"resilver/healing/clone/method"
 	"resilver/healing/clone/tool"
 	"resilver/healing/node/sandbox"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/testport"
 	"resilver/watchdog/sys/testtier"
@@ -148,6 +151,7 @@ type (
 // donation is the donor's side of a test: what its server is, and what was
 // done to it.
 type donation struct {
+	threadstest.Unused
 	*donor.Donor
 	t       *testing.T
 	state   string
@@ -161,6 +165,11 @@ func (d *donation) Dial(context.Context) (net.Conn, error) { return nil, errors.
 func (d *donation) Info(context.Context) (donated, error)  { return d.server, nil }
 func (d *donation) StartApplier(context.Context) error     { return d.restore() }
 
+// Observe shows the SQL thread as a killed tool leaves it.
+func (d *donation) Observe(context.Context) state.Observation {
+	return threadstest.Replica(threads.Set{Receiver: true})
+}
+
 // donate makes a donor out of a server; change may alter its options.
 func donate(t *testing.T, live donated, change func(*options)) *donation {
 	t.Helper()
@@ -173,6 +182,7 @@ func donate(t *testing.T, live donated, change func(*options)) *donation {
 	if change != nil {
 		change(&o)
 	}
+	o.Threads = threadstest.Owner(d, o.StateDir)
 	var err error
 	if d.Donor, err = donor.New(o); err != nil {
 		t.Fatal(err)

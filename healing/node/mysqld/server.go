@@ -2,7 +2,6 @@ package mysqld
 
 import (
 	"context"
-	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -39,7 +38,6 @@ type Server interface {
 	InjectEmptyTransactions(ctx context.Context, set string) error
 	Attach(ctx context.Context, source mysql.SourceConfig) error
 	StartReplica(ctx context.Context) error
-	StartApplier(ctx context.Context) error
 	Reconnect(ctx context.Context) error
 
 	// RepairBlocker says in words why rows cannot be repaired here; empty: they can.
@@ -68,7 +66,6 @@ type Repairer interface {
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	RestoreRows(ctx context.Context, ahead int, record func(done mysql.RestoredRows, text string) error) (mysql.RestoredRows, error)
 	InsertMissingRows(ctx context.Context, want []model.Chunk, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
-	ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error
 	ChecksumChunks(ctx context.Context, chunks []model.Chunk) ([]model.Chunk, error)
 	RepairRows(ctx context.Context, position string, want []model.Chunk, surplus mysql.ExtraRowPolicy, record func(rows mysql.RepairCounts, text string) error) (mysql.RepairCounts, error)
 	RestoreSuperReadOnly(ctx context.Context) error

@@ -13,6 +13,7 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/archive"
 	"resilver/healing/topology/replication"
@@ -202,13 +203,15 @@ func (s server) Repoint(context.Context, mysql.SourceConfig, mysql.RepointOption
 	return errors.New("not modelled")
 }
 func (s server) SetReadOnly(context.Context, bool) error { return does(s.rpcClient, "CloseToWriters") }
+func (s server) StopReceiver(context.Context) error      { return errors.New("not modelled") }
+func (s server) StopReplica(context.Context) error       { return errors.New("not modelled") }
 func (s server) RestartReplica(context.Context) error    { return errors.New("not modelled") }
 func (s server) Refetch(context.Context, string, func(context.Context) error) error {
 	return errors.New("not modelled")
 }
 
-func curerOf(p *rpcClient, o *preflight.Options) *replication.Remediator {
-	return &replication.Remediator{Server: server{p}, Peers: o.Peers, WithCredentials: o.WithPassword, StateDir: o.StateDir, Logger: o.Logger,
+func curerOf(p *rpcClient, o *preflight.Options, owner *threads.Owner) *replication.Remediator {
+	return &replication.Remediator{Server: server{p}, Peers: o.Peers, WithCredentials: o.WithPassword, Threads: owner, Logger: o.Logger,
 		Primary: func() string { return cluster{p}.View().PrimaryElsewhere() }, RestoreClientAccess: o.RestoreClientAccess, Promoting: func(string) bool { return false },
 		AddHiddenErrant: o.AddHiddenErrant,
 		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
@@ -221,8 +224,8 @@ const finishFor = cutFor + time.Minute
 
 // follows says that something of that is left.
 func (p *rpcClient) follows() bool {
-	_, err := os.Stat(filepath.Join(p.curer.StateDir, "follow.json"))
-	return err == nil
+	_, pending := p.curer.Threads.Record(threads.Repoint)
+	return pending
 }
 
 // rejoin is one try of the watchdog's to have this node follow the primary.

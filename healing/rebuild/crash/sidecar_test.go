@@ -21,6 +21,7 @@ import (
 	"resilver/healing"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/topology/replication"
@@ -74,7 +75,9 @@ func sidecar(stateDir, order string) error {
 			return model.ReplicationAccount{}, nil
 		},
 	}
+	owner := threadstest.Owner(server{p}, stateDir)
 	h, err := healing.New(rebuild.Options{
+		Threads:     owner,
 		Options:     facts,
 		ClusterName: "c", Leases: leases{rpcClient: p}, Cluster: cluster{p},
 		Connect: func(string) (*mysql.Server, error) { return nil, errors.New("not modelled") },
@@ -91,13 +94,14 @@ func sidecar(stateDir, order string) error {
 	if err != nil {
 		return err
 	}
-	p.healer, p.known, p.curer = h, known, curerOf(p, &facts)
+	p.healer, p.known, p.curer = h, known, curerOf(p, &facts, owner)
 	go func() { _ = known.Run(context.Background()) }()
 	go func() { _ = p.curer.Run(context.Background()) }()
 	p.look()
 	if err := h.Resume(); err != nil {
 		return err
 	}
+	go func() { _ = owner.Run(context.Background()) }()
 	p.do(os.Getenv("CRASH_RESUMED"))
 	p.idle()
 	switch order {

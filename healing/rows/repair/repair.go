@@ -51,6 +51,8 @@ type Options struct {
 	// BeforePause, if set, is called before [Repair.Run] stops replication at a position. After an error, the rows
 	// that need this are left to the scan.
 	BeforePause func(context.Context) error
+	// ApplyUntil stops replication at a position; see threads.Hold.
+	ApplyUntil func(ctx context.Context, channel, position string, stall time.Duration) error
 	// ResumeReplication has replication go on, and sees that it does. An *mysql.ApplierError means
 	// that it has stopped again.
 	ResumeReplication func(context.Context) error

@@ -71,6 +71,7 @@ func (m *fakeCluster) repair(t *testing.T, dir string, most int) (*Repair, error
 func (m *fakeCluster) options(place datadir.StagingArea, most int) Options {
 	return Options{
 		Rebuild: "r1", StagingArea: place, Server: m, Compare: m.compare, MaxRows: most, StallTimeout: time.Minute, Failpoint: func(string) {}, Logger: slog.New(slog.DiscardHandler),
+		ApplyUntil: m.ApplyUntil,
 		ResumeReplication: func(ctx context.Context) error {
 			m.write(m.r.IntN(3))
 			return m.ApplyUntil(ctx, "", modeltest.Position(len(m.log)), 0)

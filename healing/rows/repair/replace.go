@@ -77,7 +77,7 @@ func (r *Repair) tooMuch() error {
 
 // follow has the replica stand at a position.
 func (r *Repair) follow(ctx context.Context, position string) error {
-	return r.o.Server.ApplyUntil(ctx, r.o.Channel, position, r.o.StallTimeout)
+	return r.o.ApplyUntil(ctx, r.o.Channel, position, r.o.StallTimeout)
 }
 
 // keep writes down what is about to be replaced, where that is not too much.

@@ -15,8 +15,8 @@ import (
 const maxEscapes = 5
 
 // Replace gives ranges of a replica that serves the primary's rows, as of one position, in one
-// transaction for each answer of the primary. Its applier stands for moments. Release is
-// called afterwards, whatever has come of it.
+// transaction for each answer of the primary. It stops the SQL thread briefly. Call [CleanUp] afterwards,
+// whatever the result.
 func Replace(ctx context.Context, o Options, ranges []model.TableRange) (model.RepairSummary, error) {
 	r, dir := New(o), o.StagingArea.Live.Path
 	for _, w := range ranges {
@@ -72,14 +72,9 @@ func (r *Repair) replaceAndHalt(ctx context.Context, ranges []model.TableRange) 
 	return err
 }
 
-// ResumeApplier has a replica go on that Replace had stopped, in an earlier process too.
-func ResumeApplier(ctx context.Context, server mysqld.Repairer, serve func(context.Context) error, dir string, log *slog.Logger) error {
-	ctx, cancel := context.WithTimeout(ctx, restoreLimit)
-	defer cancel()
+// CleanUp restores what [Replace] has changed besides rows and threads. An earlier process may have called it.
+func CleanUp(ctx context.Context, server mysqld.Repairer, dir string, log *slog.Logger) error {
 	RestoreSuperReadOnly(ctx, server, dir, log)
-	if err := serve(ctx); err != nil {
-		return err
-	}
 	if left, err := noted(dir); err != nil || left != nil && (len(left.Tables) > 0 || left.Version == notePassed) {
 		return err
 	}

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rows/compare/comparetest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
@@ -77,7 +79,9 @@ func newModel(t *testing.T, seed uint64) *fakeCluster {
 
 // start is that of a sidecar; one ends with its context.
 func (m *fakeCluster) start(ctx context.Context) *Scanner {
-	s, err := New(Options{Node: "db2", StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
+	owner := threadstest.Owner(replicaThreads{fakeCluster: m}, m.dir)
+	go func() { _ = owner.Run(ctx) }()
+	s, err := New(Options{Node: "db2", Threads: owner, StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir:         func() string { return filepath.Join(m.dir, "data") },
 		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.ask, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
 		AfterCrash: func() AfterCrash { return locked(m, &m.crash) }})
@@ -241,6 +245,16 @@ func (m *fakeCluster) AccessState(context.Context) (mysql.AccessState, error) {
 }
 
 func (m *fakeCluster) RestoreSuperReadOnly(context.Context) error { return nil }
+
+// replicaThreads is db2 as the owner of its threads sees it.
+type replicaThreads struct {
+	*fakeCluster
+	threadstest.Unused
+}
+
+func (r replicaThreads) Observe(context.Context) state.Observation {
+	return threadstest.Replica(threads.Set{Receiver: true, Applier: !locked(r.fakeCluster, &r.stopped)})
+}
 
 // ApplyUntil: at first the replica is ahead.
 func (m *fakeCluster) ApplyUntil(_ context.Context, _, position string, _ time.Duration) error {

@@ -10,6 +10,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
+	"resilver/healing/node/threads"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
 	"resilver/watchdog/model"
@@ -46,7 +47,8 @@ func (s *Scanner) decide(ctx context.Context, primary string, d *difference, e *
 			d.Reason, d.Hint, d.Transient = "cannot acquire the rebuild lease: "+no.Reason, "wait for resilver to retry", true
 		case errors.Is(err, model.ErrLastAcknowledger):
 			d.Reason, d.Hint, d.Transient = errAcknowledges.Error(), model.LastAcknowledgerFix, true
-		case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges):
+		case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrPosition), errors.Is(err, errAcknowledges),
+			errors.Is(err, threads.ErrHeld), errors.Is(err, threads.ErrRelayLog), errors.Is(err, threads.ErrStoppedByOperator):
 			d.Reason, d.Hint, d.Transient = err.Error(), "wait for resilver to retry", true
 		case errors.Is(err, mysql.ErrExtraRowConflict):
 			d.Reason, d.Tries = mysql.ErrExtraRowConflict.Error(), maxTries
@@ -133,15 +135,7 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *di
 	rejoin, err := s.leaveSemiSync(ctx)
 	if err == nil {
 		defer rejoin()
-		err = s.noteApplierStopped(true)
-	}
-	if err == nil {
 		done, err = s.replace(ctx, primary, id, place, lease, d, e)
-		released := repair.ResumeApplier(context.WithoutCancel(ctx), s.o.Server, s.o.Server.StartApplier, place.Live.Path, s.o.Logger)
-		if released == nil {
-			released = s.noteApplierStopped(false)
-		}
-		err = errors.Join(err, released)
 	}
 	rec := model.Record{Outcome: model.Passed, Method: model.MethodRepair, Repaired: &done, NotAttempted: true}
 	if err != nil && !(errors.Is(err, mysql.ErrExtraRowConflict) && done.Added > 0) { // what can be said of the rest, the list says
@@ -158,11 +152,20 @@ func (s *Scanner) mend(ctx context.Context, primary string, d *difference, e *di
 	return done, err
 }
 
-// replace has the applier stand, for moments, and rows written.
+// replace writes the primary's rows under a hold on the replication threads. A failover cancels it.
 func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir.StagingArea, lease model.Lease, d *difference, e *diffAnalysis) (model.RepairSummary, error) {
-	s.holds.Store(true)
-	defer s.holds.Store(false)
-	limited, end := context.WithTimeout(lease.Context(), mendLimit)
+	hold, err := s.o.Threads.Take(threads.Scan)
+	if err != nil {
+		return model.RepairSummary{}, err
+	}
+	defer hold.Close(ctx)
+	if err := s.saveRepairing(true); err != nil {
+		return model.RepairSummary{}, err
+	}
+
+	held, cancel := hold.Bind(lease.Context())
+	defer cancel(nil)
+	limited, end := context.WithTimeout(held, mendLimit)
 	defer end()
 	stop := context.AfterFunc(ctx, end)
 	defer stop()
@@ -177,10 +180,20 @@ func (s *Scanner) replace(ctx context.Context, primary, id string, place datadir
 			}
 			return compare.New(o)
 		},
-		ResumeReplication: s.o.Server.StartApplier, Logger: s.o.Logger, Failpoint: s.o.Failpoint,
+		ApplyUntil: hold.ApplyUntil, ResumeReplication: hold.Resume, Logger: s.o.Logger, Failpoint: s.o.Failpoint,
 	}, e.changed())
 	done.From = primary
-	return done, err
+	if err != nil {
+		err = cmp.Or(hold.Err(), err)
+	}
+	return done, errors.Join(err, s.cleanUp(context.WithoutCancel(ctx), place))
+}
+
+func (s *Scanner) cleanUp(ctx context.Context, place datadir.StagingArea) error {
+	if err := repair.CleanUp(ctx, s.o.Server, place.Live.Path, s.o.Logger); err != nil {
+		return fmt.Errorf("clean up after row repair: %w", err)
+	}
+	return s.saveRepairing(false)
 }
 
 // changed are the ranges that are given the primary's rows.
@@ -231,16 +244,13 @@ func (s *Scanner) leaveSemiSync(ctx context.Context) (rejoin func(), err error) 
 	return rejoin, nil
 }
 
-// noteApplierStopped notes that the applier is stopped, before it is.
-func (s *Scanner) noteApplierStopped(yes bool) error {
+func (s *Scanner) saveRepairing(repairing bool) error {
 	s.mu.Lock()
-	s.is.ApplierStopped = yes
+	s.is.Repairing = repairing
+	s.is.ApplierStopped = false
 	s.mu.Unlock()
 	return s.save()
 }
-
-// ApplierPaused says that the applier stands just now because rows are repaired here.
-func (s *Scanner) ApplierPaused() bool { return s.holds.Load() }
 
 // conclude ends a lease under which an earlier process of this sidecar has died.
 func (s *Scanner) conclude(ctx context.Context) error {
@@ -251,20 +261,25 @@ func (s *Scanner) conclude(ctx context.Context) error {
 	return s.o.Leases.ReleaseByToken(ctx, l.Token, model.Record{ID: l.ID, Outcome: model.Cancelled, NotAttempted: true, Error: "the sidecar exited during the row repair; the rows will be checked again"})
 }
 
-// goOn has the applier go on where an earlier process has left it standing.
-func (s *Scanner) goOn(ctx context.Context) error {
+// finishInterruptedRepair cleans up after a row repair during which an earlier process died.
+func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 	s.mu.Lock()
-	stopped := s.is.ApplierStopped
+	repairing, applierStopped := s.is.Repairing, s.is.ApplierStopped
 	s.mu.Unlock()
-	if !stopped || !s.o.Idle() {
+	if !repairing && !applierStopped || !s.o.Idle() {
 		return nil
 	}
+
 	place, err := s.place()
-	if err == nil {
-		err = repair.ResumeApplier(ctx, s.o.Server, s.o.Server.StartApplier, place.Live.Path, s.o.Logger)
-	}
 	if err != nil {
-		return fmt.Errorf("restart the SQL thread after row repair: %w", err)
+		return err
 	}
-	return s.noteApplierStopped(false)
+	if !s.o.LastObservation().Reachable {
+		return errors.New("mysqld on " + s.o.Node + " does not respond")
+	}
+
+	if applierStopped {
+		s.o.Threads.Import(threads.Scan, threads.Both)
+	}
+	return s.cleanUp(ctx, place)
 }

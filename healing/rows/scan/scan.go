@@ -9,12 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"resilver/config/quote"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
 	"resilver/healing/rows/repair"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -40,7 +40,6 @@ type Server interface {
 	SampleChunks(ctx context.Context, chunks []model.Chunk, record func(index int, sample model.Chunk) bool) error
 	DiffRows(ctx context.Context, want []model.Chunk) ([]model.RowDiff, string, error)
 	Variables(ctx context.Context, names ...string) (map[string]string, error)
-	StartApplier(ctx context.Context) error
 	LastKey(ctx context.Context, t model.TableName) (model.Key, error)
 	DumpExtraRows(ctx context.Context, there []model.Chunk, write func(rows int, text string) error) error
 }
@@ -59,6 +58,7 @@ type Options struct {
 	Cluster         model.Cluster
 	Leases          model.Leases
 	Server          Server
+	Threads         *threads.Owner
 	// FetchChecksums asks a node for sums of its rows, or for the rows.
 	FetchChecksums func(ctx context.Context, node string, order model.ChecksumRequest) (model.Checksums, error)
 	// State asks a node for its present state.
@@ -91,9 +91,8 @@ type Scanner struct {
 	why     string    // it does not go on
 	saved   time.Time // by the comparison alone
 	saving  sync.Mutex
-	listMu  sync.Mutex // keeps Begin and Run from listing the tables twice for one request
-	heard   time.Time  // when the primary's tables were last listed
-	holds   atomic.Bool
+	listMu  sync.Mutex    // keeps Begin and Run from listing the tables twice for one request
+	heard   time.Time     // when the primary's tables were last listed
 	wake    chan struct{} // an operator waits
 
 	crash      AfterCrash // as it was last taken up,
@@ -111,7 +110,7 @@ type progress struct {
 // New begins with what an earlier process kept.
 func New(o Options) (*Scanner, error) {
 	if o.Node == "" || o.StateDir == "" || o.Settings == nil || o.DataID == nil || o.Datadir == nil || o.Idle == nil || o.LastObservation == nil || o.Cluster == nil ||
-		o.Leases == nil || o.Server == nil || o.FetchChecksums == nil || o.State == nil || o.Logger == nil {
+		o.Leases == nil || o.Server == nil || o.Threads == nil || o.FetchChecksums == nil || o.State == nil || o.Logger == nil {
 		return nil, errors.New("scan: a required dependency is missing")
 	}
 	if o.Failpoint == nil {
@@ -199,7 +198,7 @@ func (s *Scanner) wakeUp() {
 
 // look does what is due: tables to be compared, or rows that differ.
 func (s *Scanner) look(ctx context.Context) error {
-	if err := s.goOn(ctx); err != nil {
+	if err := s.finishInterruptedRepair(ctx); err != nil {
 		return err
 	}
 	if err := s.repaired(ctx); err != nil {

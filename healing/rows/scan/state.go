@@ -33,7 +33,9 @@ type persistentState struct {
 	// Moved is since when.
 	Unverified []model.TableName `json:"unproven"`
 	Moved      state.Stamp       `json:"moved"`
-	// ApplierStopped says that the applier was stopped to repair rows, and not started again yet.
+	// Repairing is set while a row repair may have turned super_read_only off.
+	Repairing bool `json:"repairing,omitempty"`
+	// ApplierStopped was set by earlier releases in place of Repairing and a hold on the threads.
 	ApplierStopped bool `json:"stands"`
 
 	byName map[model.TableName]*tableState // index of Tables

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
@@ -31,9 +32,7 @@ type Reconnector struct {
 	// Primary returns the primary record. It returns nil if this node is the primary, or if the
 	// sidecar must not touch replication, for example during a pause.
 	Primary func() *state.PrimaryRecord
-	// Exclusively runs do while no failover step is running on this node.
-	Exclusively func(ctx context.Context, do func(context.Context) error) error
-	// Reconnect restarts the I/O thread. It is called inside Exclusively.
+	// Reconnect restarts the I/O thread, unless a failover has begun.
 	Reconnect func(ctx context.Context) error
 	Logger    *slog.Logger
 
@@ -99,11 +98,11 @@ func (r *Reconnector) step(ctx context.Context, now time.Time) error {
 	if err := r.Remediator.checkSourceLogin(ctx); err != nil {
 		return err
 	}
-	return r.Exclusively(ctx, func(ctx context.Context) error { return r.reconnectIfSafe(ctx, record, primary) })
+	return r.reconnectIfSafe(ctx, record, primary)
 }
 
 // reconnectIfSafe restarts the I/O thread after checking the replica and the primary record again,
-// because a failover may have changed either. It runs inside Exclusively.
+// because a failover may have changed either.
 func (r *Reconnector) reconnectIfSafe(ctx context.Context, record *state.PrimaryRecord, primary state.Observation) error {
 	obs := r.Remediator.Server.Observe(ctx)
 	if !waitsToRetry(obs) || !isSource(obs.Source(), primary) {
@@ -130,8 +129,7 @@ func waitsToRetry(obs state.Observation) bool {
 		return false
 	}
 
-	keepsRelayLogs := obs.Flavor != "mariadb" || src.Applier.Running == state.ThreadRunning
-	return src.Receiver.Running == state.ThreadConnecting && !state.AccountRefused(obs) && keepsRelayLogs
+	return src.Receiver.Running == state.ThreadConnecting && !state.AccountRefused(obs) && !threads.MustKeepReceiving(&obs)
 }
 
 // isSource reports whether src is the primary. It compares addresses if the replica has not connected

@@ -52,8 +52,7 @@ func TestReconnect(t *testing.T) {
 			Remediator: &Remediator{Server: w.fakeServer, Peers: peers{state: model.PeerState{Observation: w.primary}},
 				WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }},
 			LastObservation: func() state.Observation { return w.obs }, Primary: func() *state.PrimaryRecord { return w.record },
-			Exclusively: func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
-			Reconnect:   func(context.Context) error { got++; return nil }, Logger: slog.New(slog.DiscardHandler),
+			Reconnect: func(context.Context) error { got++; return nil }, Logger: slog.New(slog.DiscardHandler),
 		}
 		start := time.Now()
 		for since := time.Duration(0); since < 10*time.Second; since += reconnectInterval {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -29,8 +30,9 @@ type Server interface {
 
 // Remediator restarts and repoints replication on this node. It implements model.Remediator.
 type Remediator struct {
-	Server Server
-	Peers  model.Peers
+	Server  Server
+	Threads *threads.Owner
+	Peers   model.Peers
 	// WithCredentials adds the replication credentials from resilver's configuration.
 	WithCredentials func(mysql.SourceConfig) mysql.SourceConfig
 	// Source returns the settings with which this node replicates from the given primary.
@@ -47,7 +49,6 @@ type Remediator struct {
 	LeaveSemiSync model.LeaveSemiSync
 	// RestoreClientAccess admits clients again if a failed rebuild left the server offline.
 	RestoreClientAccess func(ctx context.Context) error
-	StateDir            string
 	Logger              *slog.Logger
 
 	mu        sync.Mutex    // held while the source is being changed
@@ -58,7 +59,7 @@ type Remediator struct {
 const (
 	// operationTimeout bounds a remedy or a source change, including the checks before it.
 	operationTimeout = time.Minute
-	// refetchCheckTimeout bounds checkRefetchSafe, during which replication may be stopped.
+	// refetchCheckTimeout bounds CheckRefetchSafe, during which replication may be stopped.
 	refetchCheckTimeout = 10 * time.Second
 )
 
@@ -89,7 +90,7 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 	startInsufficient := assessed.Escalation.Attempts.Restart > 0 || assessed.Has(state.Stalled)
 	restart := startInsufficient && !src.BothStopped()
 
-	checkSafe := func(ctx context.Context) error { return r.checkRefetchSafe(ctx, source) }
+	checkSafe := func(ctx context.Context) error { return r.CheckRefetchSafe(ctx, source) }
 	if refetch || startDiscardsRelayLogs(obs, restart) {
 		if err := checkSafe(ctx); err != nil {
 			return err
@@ -103,13 +104,24 @@ func (r *Remediator) ApplyRemedy(ctx context.Context, assessed state.State, sour
 		}
 	}
 
-	switch {
-	case refetch:
-		return r.Server.Refetch(ctx, src.Channel, checkSafe)
-	case restart:
-		return r.Server.RestartReplica(ctx)
+	err = r.Threads.Cycle(ctx, threads.Remedy, func(ctx context.Context) error {
+		switch {
+		case refetch:
+			return r.Server.Refetch(ctx, src.Channel, checkSafe)
+		case restart:
+			return r.Server.RestartReplica(ctx)
+		}
+		return r.Server.StartReplica(ctx)
+	})
+	return retryableIfHeld(err)
+}
+
+// retryableIfHeld keeps a refusal by the owner of the threads from counting as a failed attempt.
+func retryableIfHeld(err error) error {
+	if errors.Is(err, threads.ErrHeld) {
+		return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 	}
-	return r.Server.StartReplica(ctx)
+	return err
 }
 
 // confirmFault probes the server. It returns an error if the fault differs from the assessed one, or
@@ -159,15 +171,12 @@ func (r *Remediator) checkSourceLogin(ctx context.Context) error {
 // logs. MariaDB does so if the replica uses GTIDs and neither thread is running.
 func startDiscardsRelayLogs(obs state.Observation, restart bool) bool {
 	src := obs.Source()
-	if obs.Flavor != "mariadb" || !src.AutoPosition {
-		return false
-	}
-	return src.BothStopped() || (restart && src.Applier.Running == state.ThreadStopped)
+	return threads.MustKeepReceiving(&obs) && src.AutoPosition && (restart || src.BothStopped())
 }
 
-// checkRefetchSafe returns nil if the relay logs may be discarded, because the source's binary logs
+// CheckRefetchSafe returns nil if the relay logs may be discarded, because the source's binary logs
 // still have every transaction that this node has not applied.
-func (r *Remediator) checkRefetchSafe(ctx context.Context, source string) error {
+func (r *Remediator) CheckRefetchSafe(ctx context.Context, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, refetchCheckTimeout)
 	defer cancel()
 

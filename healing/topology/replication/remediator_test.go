@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -14,6 +15,7 @@ import (
 
 // fakeServer is a server that notes what is done with it.
 type fakeServer struct {
+	threadstest.Unused
 	obs    state.Observation
 	login  error
 	unread error  // why its source configuration cannot be read
@@ -112,7 +114,7 @@ func TestCure(t *testing.T) {
 		if c.change != nil {
 			c.change(s, &answer)
 		}
-		m := &Remediator{Server: s, Peers: peers{state: answer}, WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
+		m := &Remediator{Server: s, Threads: threadstest.Owner(s, t.TempDir()), Peers: peers{state: answer}, WithCredentials: func(c mysql.SourceConfig) mysql.SourceConfig { return c }}
 		err := m.ApplyRemedy(t.Context(), state.State{Escalation: state.Escalation{Remedy: c.rung, Attempts: state.Attempts{Restart: c.tries}}}.With(state.Condition{ID: c.reason}), "db1")
 		if s.did != c.did || errors.Is(err, model.ErrCausePersists) != c.notYet || (err == nil) != (c.did != "") {
 			t.Errorf("%s: did %q, %v", c.name, s.did, err)

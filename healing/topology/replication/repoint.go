@@ -1,49 +1,23 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
-	"resilver/config/quote"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
-	"resilver/watchdog/sys/statedir"
 )
 
 const (
 	// preparedSourceTTL is how long the result of PrepareRepoint stays valid.
 	preparedSourceTTL = time.Minute
-	// resumeInterval is the delay between attempts to finish an interrupted source change.
-	resumeInterval = 5 * time.Second
 )
-
-// pendingRepoint records a source change in state_dir, from before the change until replication has
-// been started. Without it, an interrupted change would look as if an operator had stopped replication.
-type pendingRepoint struct {
-	Primary string `json:"primary"`
-	// Repoint is set if a switchover or failover requested the change.
-	Repoint *model.RepointOptions `json:"repoint,omitempty"`
-}
-
-// isComplete reports whether replication is running again. For a Repoint only the I/O thread counts,
-// because MySQL's SQL thread keeps running throughout.
-func (p pendingRepoint) isComplete(src *state.SourceStatus) bool {
-	if p.Repoint != nil {
-		return src.Receiver.Running != state.ThreadStopped
-	}
-	return !src.BothStopped()
-}
-
-func (r *Remediator) pendingPath() string { return filepath.Join(r.StateDir, "follow.json") }
-
-func (r *Remediator) clearPending() error { return statedir.Remove(r.pendingPath()) }
 
 // preparedSource holds source settings that were chosen before a switchover. During the switchover,
 // the peers that know the replication account have no source settings to report.
@@ -67,7 +41,7 @@ type startPosition struct {
 func (r *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.changeSource(ctx, pendingRepoint{Primary: primary})
+	return r.changeSource(ctx, threads.SourceChange{Primary: primary}, r.Threads.Take)
 }
 
 // Repoint is [Remediator.ReplicateFrom] for a switchover or failover. It also repoints a replica whose
@@ -76,7 +50,9 @@ func (r *Remediator) ReplicateFrom(ctx context.Context, primary string) error {
 func (r *Remediator) Repoint(ctx context.Context, primary string, opts model.RepointOptions) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: &opts})
+
+	seize := func(holder threads.Holder) (*threads.Hold, error) { return r.Threads.Seize(ctx, holder) }
+	return r.changeSource(ctx, threads.SourceChange{Primary: primary, Repoint: &opts}, seize)
 }
 
 // PrepareRepoint chooses the source settings for a replica that is about to be promoted. It returns an
@@ -102,8 +78,10 @@ func (r *Remediator) PrepareRepoint(ctx context.Context, candidate string) error
 	return r.checkNotPurged(candidate, &peer, obs)
 }
 
-// changeSource checks that the change is safe, records it on disk and applies it. The caller holds r.mu.
-func (r *Remediator) changeSource(ctx context.Context, change pendingRepoint) error {
+// changeSource checks that the change is safe, and applies it under a hold from take. The caller holds r.mu.
+func (r *Remediator) changeSource(
+	ctx context.Context, change threads.SourceChange, take func(threads.Holder) (*threads.Hold, error),
+) error {
 	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
 	defer cancel()
 
@@ -124,7 +102,7 @@ func (r *Remediator) changeSource(ctx context.Context, change pendingRepoint) er
 	case obs.Writable():
 		return errors.New("mysqld is writable")
 	case src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == peer.Observation.ServerUUID:
-		return r.clearPending() // already replicating from the primary
+		return r.completePending(ctx, src) // already replicating from the primary
 	}
 
 	repoint := change.Repoint != nil && src != nil
@@ -145,27 +123,34 @@ func (r *Remediator) changeSource(ctx context.Context, change pendingRepoint) er
 	if r.alreadyRefused(start, obs) {
 		return fmt.Errorf("%s refuses replication because the replica has errant transactions, which resilver cannot identify: run `resilver rebuild` on the replica; they will remain in the old datadir", change.Primary)
 	}
-	r.lastStart = start
 
-	if err := statedir.Store(r.pendingPath(), change); err != nil {
+	hold, err := take(threads.Repoint)
+	if err != nil {
+		return retryableIfHeld(err)
+	}
+	defer hold.Close(ctx)
+
+	r.lastStart = start
+	change.Host, change.Port = source.Host, source.Port
+	if err := hold.WillChangeSource(change); err != nil {
 		return fmt.Errorf("%w: %w", model.ErrCausePersists, err) // retryable, so a pending change stays pending
 	}
 
-	// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
-	if err := r.Server.InjectEmptyTransactions(ctx, peer.SkippableGTIDs()); err != nil {
-		return err
-	}
-
-	if repoint {
+	err = hold.Do(ctx, func(ctx context.Context) error {
+		// The primary's errant GTIDs without data are never replicated: one may set a per-node password.
+		if err := r.Server.InjectEmptyTransactions(ctx, peer.SkippableGTIDs()); err != nil {
+			return err
+		}
+		if !repoint {
+			return r.Server.ReplicateFrom(ctx, source)
+		}
 		opts := mysql.RepointOptions{LeaveApplierStopped: change.Repoint.LeaveApplierStopped, HasErrant: errant != ""}
-		err = r.Server.Repoint(ctx, source, opts)
-	} else {
-		err = r.Server.ReplicateFrom(ctx, source)
-	}
+		return r.Server.Repoint(ctx, source, opts)
+	})
 	if err != nil {
-		return err
+		return retryableIfHeld(cmp.Or(hold.Err(), err))
 	}
-	return errors.Join(r.clearPending(), r.RestoreClientAccess(ctx))
+	return r.admitClients(ctx)
 }
 
 // takeSourceConfig returns the settings for replicating from primary. Settings from PrepareRepoint are
@@ -262,62 +247,4 @@ func (r *Remediator) checkNotPurged(primary string, peer *model.PeerState, obs s
 		return fmt.Errorf("%s has purged binary logs that the node needs: %s", primary, missing)
 	}
 	return nil
-}
-
-// Run finishes source changes that a sidecar restart or a mysqld crash interrupted, until ctx ends.
-func (r *Remediator) Run(ctx context.Context) error {
-	lastLogged := "" // an error repeats for as long as there is no primary, so log it once
-	for {
-		err := r.resumePending(ctx)
-		if err == nil {
-			lastLogged = ""
-		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
-			r.Logger.Warn("cannot repoint to the primary yet", "error", err)
-		}
-
-		if retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) != nil {
-			return nil
-		}
-	}
-}
-
-// resumePending retries the pending source change, if any. It abandons the change on a permanent error.
-func (r *Remediator) resumePending(ctx context.Context) error {
-	if _, err := os.Stat(r.pendingPath()); err != nil {
-		return nil //nolint:nilerr // no change is pending
-	}
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	var pending pendingRepoint
-	if found, err := statedir.Load(r.pendingPath(), &pending); err != nil || !found {
-		return err
-	}
-
-	obs := r.Server.Observe(ctx)
-	if !obs.Reachable { // the server's state is unknown, so the change stays pending
-		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
-	}
-	if obs.Writable() || (obs.Source() != nil && pending.isComplete(obs.Source())) {
-		return r.clearPending() // an operator has intervened, or replication started automatically
-	}
-
-	// Do not trust pending.Primary: it may have been replaced since, even if it is writable again.
-	primary := r.Primary()
-	if primary == "" {
-		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, pending.Primary)
-	}
-
-	err := r.changeSource(ctx, pendingRepoint{Primary: primary, Repoint: pending.Repoint})
-	if err == nil || isRetryable(err) {
-		return err
-	}
-	return errors.Join(err, r.clearPending())
-}
-
-func isRetryable(err error) bool {
-	return errors.Is(err, model.ErrCausePersists) ||
-		errors.Is(err, mysql.ErrDown) ||
-		errors.Is(err, mysql.ErrStatementTimeout)
 }

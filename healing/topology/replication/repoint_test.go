@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 
+	"resilver/healing/node/threads"
+	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
@@ -17,7 +19,7 @@ import (
 func follower(t *testing.T) (*Remediator, *fakeServer, *model.PeerState) {
 	s := &fakeServer{obs: state.Observation{Reachable: true, Flavor: "mysql", ReadOnly: true, Executed: modeltest.GTIDs("old:1-5")}}
 	answer := &model.PeerState{Observation: state.Observation{Reachable: true, ServerUUID: "p", Purged: modeltest.GTIDs("old:1-2"), Executed: modeltest.GTIDs("old:1-9")}}
-	return &Remediator{Server: s, Peers: told{state: answer}, StateDir: t.TempDir(), RestoreClientAccess: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
+	return &Remediator{Server: s, Peers: told{state: answer}, Threads: threadstest.Owner(s, t.TempDir()), RestoreClientAccess: func(context.Context) error { return nil }, Primary: func() string { return "db2" },
 		AddHiddenErrant: func(own string, _ state.Observation) (string, error) {
 			return own + s.hidden, nil
 		},
@@ -60,7 +62,7 @@ func TestFollow(t *testing.T) {
 		if s.did != c.did || (err == nil) != (c.did != "" || len(s.obs.Sources) > 0 && s.obs.Sources[0].Retrieved == "") {
 			t.Errorf("%s: did %q, %v", name, s.did, err)
 		}
-		if _, err := os.Stat(m.pendingPath()); err == nil {
+		if _, pending := m.Threads.Record(threads.Repoint); pending {
 			t.Errorf("%s: the intent is left", name)
 		}
 	}
@@ -173,6 +175,41 @@ func TestFollowsOnceWhereItIsRefused(t *testing.T) {
 		s.obs.Executed, s.did = c.executed, ""
 		if err := m.ReplicateFrom(t.Context(), "db2"); s.did != c.did || (err == nil) != (c.did != "") {
 			t.Errorf("at %s: did %q, %v", c.executed, s.did, err)
+		}
+	}
+}
+
+// A failed rebuild has left the server offline. Wherever its source change is interrupted, clients are admitted once it
+// replicates from the primary, and not before.
+func TestInterruptedSourceChangeAdmitsClients(t *testing.T) {
+	for name, c := range map[string]struct {
+		changeErr, admitErr error
+		source              string
+		wantOnline          bool
+	}{
+		"after replication has started": {changeErr: mysql.ErrDown, source: "db2", wantOnline: true},
+		"while admitting clients":       {admitErr: mysql.ErrDown, source: "db2", wantOnline: true},
+		"before anything has changed":   {changeErr: mysql.ErrDown, source: "db1"},
+	} {
+		m, s, _ := follower(t)
+		stateDir := t.TempDir()
+		m.Threads = threadstest.Owner(s, stateDir)
+		s.fails = c.changeErr
+		m.RestoreClientAccess = func(context.Context) error { return c.admitErr }
+		if err := m.ReplicateFrom(t.Context(), "db2"); !errors.Is(err, mysql.ErrDown) {
+			t.Fatalf("%s: %v", name, err)
+		}
+
+		// The next sidecar process finds both threads running.
+		online := false
+		m.Threads = threadstest.Owner(s, stateDir)
+		m.RestoreClientAccess = func(context.Context) error { online = true; return nil }
+		s.obs = threadstest.Replica(threads.Both)
+		s.obs.Sources[0].Host = c.source
+		err := m.resumePending(t.Context())
+
+		if _, pending := m.Threads.Record(threads.Repoint); err != nil || pending || online != c.wantOnline {
+			t.Errorf("%s: online %t, pending %t, %v", name, online, pending, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -137,25 +138,20 @@ func (m *Manager) startReplication(ctx context.Context) error {
 			return errors.New("it has no source")
 		}
 
-		reconnect := j.Receiving && source.Receiver.Running == state.ThreadStopped
 		if j.Acknowledges && m.opts.Leases.State().Primary.ManagedSemiSync() == nil {
 			wasOff, err := server.EnableSemiSyncReplica(ctx)
+			if err == nil && wasOff {
+				err = m.opts.Threads.RestartReceiver(ctx, threads.Reconnect, nil)
+			}
 			if err != nil {
 				return err
 			}
-			reconnect = reconnect || wasOff
 		}
 
-		if j.Receiving && j.Applying && source.Applier.Running == state.ThreadStopped {
-			if err := server.StartReplica(ctx); err != nil {
-				return err
-			}
-			reconnect = reconnect && source.Receiver.Running != state.ThreadStopped
+		if m.hold.Err() != nil { // a role change came and went, perhaps before mysqld stopped
+			m.hold = m.opts.Threads.Adopt(threads.Restart, j.threads())
 		}
-		if reconnect {
-			return m.opts.Role.Reconnect(ctx)
-		}
-		return nil
+		return m.hold.Release(ctx)
 	})
 }
 

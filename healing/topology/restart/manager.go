@@ -13,6 +13,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -33,8 +34,6 @@ const (
 type Role interface {
 	LeaveSemiSync(ctx context.Context) (rejoin func(), err error)
 	Exclusively(ctx context.Context, do func(context.Context) error) error
-	Reconnect(ctx context.Context) error
-	AdoptStoppedReceiver(ctx context.Context) error
 }
 
 // Options of a [Manager]. Only Failpoint may be nil.
@@ -44,6 +43,7 @@ type Options struct {
 	Instance     *mysqld.Instance
 	Leases       model.Leases
 	Role         Role
+	Threads      *threads.Owner
 	Config       func() *config.Config
 	View         func() state.View
 	MaxReportAge time.Duration
@@ -83,6 +83,7 @@ type Manager struct {
 	opts     Options
 	accepted chan model.Lease // hands a restart that has begun to Run
 	checking chan struct{}    // held during the safety checks, which run the mysqld binary
+	hold     *threads.Hold    // of the running or last restart; only Run uses it
 
 	mu          sync.Mutex
 	job         job
@@ -101,6 +102,10 @@ func New(opts Options) *Manager {
 		m.job = job{}
 	}
 	if m.job.Running() {
+		if m.job.Phase != model.RestartDraining {
+			// mysqld may be about to stop, so the owner must not start the I/O thread yet.
+			m.hold = opts.Threads.Adopt(threads.Restart, m.job.threads())
+		}
 		m.accepted <- nil
 	}
 	return m
@@ -239,14 +244,13 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 	return check, nil
 }
 
+// threads returns the threads that must run after the restart.
+func (j job) threads() threads.Set { return threads.Set{Receiver: j.Receiving, Applier: j.Applying} }
+
 func (j *job) rememberReplication(f *facts) {
-	wanted := func(thread state.ThreadStatus) bool {
-		return thread.Running != state.ThreadStopped || thread.Errno != 0
-	}
-	if source := f.self.Source(); source != nil {
-		j.Receiving = wanted(source.Receiver)
-		j.Applying = wanted(source.Applier)
-	}
+	started := threads.Started(&f.self)
+	j.Receiving = started.Receiver
+	j.Applying = started.Applier
 	j.Replicating = f.self.BothThreadsRunning()
 	j.Acknowledges = f.acknowledges()
 }
@@ -290,6 +294,10 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	}
 	if err != nil && ctx.Err() != nil {
 		return // the next process resumes the job
+	}
+
+	if m.hold != nil {
+		m.hold.Close(ctx)
 	}
 
 	leftDown := err != nil && m.current().Phase == model.RestartRestarting && !m.opts.Server.Observe(ctx).Reachable

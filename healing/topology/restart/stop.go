@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 )
@@ -44,15 +45,18 @@ func (m *Manager) restart(ctx context.Context, lease model.Lease) error {
 	}
 	defer rejoinSemiSync()
 
+	if err := m.holdThreads(ctx); err != nil {
+		return notStopped(err)
+	}
 	process, err := m.prepare(ctx, lease)
 	if err != nil {
-		return notStopped(errors.Join(err, m.undoPrepare(ctx)))
+		return notStopped(err)
 	}
 	defer process.Close()
 
 	if err := m.replaceProcess(ctx, process); err != nil {
 		if !process.Identity().Exited() && m.opts.Server.Observe(ctx).Reachable {
-			return notStopped(errors.Join(err, m.undoPrepare(ctx)))
+			return notStopped(err)
 		}
 		return m.notStarted(ctx, err)
 	}
@@ -124,7 +128,7 @@ func (m *Manager) applyRelayLog(ctx context.Context) error {
 		return nil
 	}
 
-	if err := m.opts.Server.StopReceiver(ctx); err != nil {
+	if err := m.hold.StopReceiver(ctx); err != nil {
 		return err
 	}
 	obs := m.opts.Server.Observe(ctx)
@@ -148,16 +152,16 @@ func (m *Manager) stopsReceiver() bool {
 	return j.Acknowledges && j.Replicating && m.opts.Leases.State().Primary.ManagedSemiSync() == nil
 }
 
-// undoPrepare starts the I/O thread if applyRelayLog has stopped it. During a role change it leaves that to package
-// role.
-func (m *Manager) undoPrepare(ctx context.Context) error {
-	switch {
-	case m.checkRoleUnchanged() == nil:
-		return m.startReplication(ctx)
-	case m.stopsReceiver():
-		return m.opts.Role.AdoptStoppedReceiver(ctx)
+// holdThreads has the threads started again, however the restart ends. A role change pre-empts the hold.
+func (m *Manager) holdThreads(ctx context.Context) error {
+	err := threads.WhileHeld(ctx, func() (err error) {
+		m.hold, err = m.opts.Threads.Take(threads.Restart)
+		return err
+	})
+	if err != nil {
+		return err
 	}
-	return nil
+	return m.hold.WillStop(m.current().threads())
 }
 
 // recheck is the last step before the stop. A promotion must be recorded in Raft first, so none can have begun.
@@ -165,7 +169,7 @@ func (m *Manager) recheck(ctx context.Context, lease model.Lease) error {
 	if err := m.gatherCluster(ctx).requireReplica(); err != nil {
 		return err
 	}
-	if err := cmp.Or(context.Cause(lease.Context()), m.checkNotCancelled()); err != nil {
+	if err := cmp.Or(context.Cause(lease.Context()), m.hold.Err(), m.checkNotCancelled()); err != nil {
 		return err
 	}
 	return m.opts.Instance.HoldReadOnlyStart(mysqld.ForRestart)
@@ -257,7 +261,7 @@ func (m *Manager) resume(ctx context.Context) error {
 		}
 	}
 	if survived {
-		return errors.Join(interrupted, m.undoPrepare(ctx))
+		return interrupted
 	}
 
 	if err := m.awaitServer(ctx, resumeGrace); err != nil {

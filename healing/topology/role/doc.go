@@ -1,7 +1,8 @@
 // Package role keeps the local mysqld in the role that the cluster has recorded for it. It performs switchovers and
 // failovers, makes the primary writable, repoints replicas, and runs the node.on_role hook. Package promotion ranks
-// the candidates, and package fence enforces the primary lease. This package may import those two, config and the
-// subpackages of watchdog. It reaches its mysqld, Raft and the other sidecars through the interfaces in [Options].
+// the candidates, and package fence enforces the primary lease. This package may import those two, config, package threads,
+// which owns the replication threads, and the subpackages of watchdog. It reaches its mysqld, Raft and the other
+// sidecars through the interfaces in [Options].
 //
 // # Terms
 //
@@ -48,7 +49,7 @@
 //  1. When no reachable sidecar has had a response from the primary for one TTL, a coordinator records
 //     [state.StageLeaseExpiring]. Sidecars now refuse to renew the lease. Replicas stop their receivers, so they
 //     acknowledge no more commits and their GTID sets are final. (A MariaDB replica with a stopped applier is an
-//     exception; see repoint.go.) A primary that returns now aborts the failover.
+//     exception; see package threads.) A primary that returns now aborts the failover.
 //  2. The candidate is the best eligible replica in the order of package promotion, unless an operator names one.
 //     It applies its relay log, and fetches what it lacks from a more advanced replica.
 //  3. Once it has caught up and the old primary is fenced, a coordinator records it as the primary, at

@@ -43,6 +43,7 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 			r.history.add(record.ServerUUID, liveness.Last, time.Now())
 		}
 
+		r.prepareForStepDown(ctx, record)
 		if !r.failoverDue(record, liveness) {
 			if record.CurrentLease() != nil && liveness.UnresponsiveFor > record.Lease.TTL()/2 {
 				interval = suspectInterval
@@ -67,6 +68,17 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 				"primary", record.Node, "reason", blocked.Object, "way_out", blocked.CustomHint, "error", err)
 			r.opts.TriggerProbe()
 		}
+	}
+}
+
+// prepareForStepDown frees the applier while the primary cannot commit. The primary steps down only if a replica is
+// eligible.
+func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.PrimaryRecord) {
+	if record.CurrentLease() == nil || !r.opts.Threads.Stopped().Applier {
+		return
+	}
+	if primary := r.opts.View().Nodes[record.Node]; primary.ReportedState().Impairment().ID != "" {
+		r.opts.Threads.PrepareFailover(ctx)
 	}
 }
 
@@ -172,6 +184,12 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 		result = plan.result()
 		failing := model.Failing(result.Guards)
 		notDeadYet := len(failing) > 0 && failing[0].ID == guardDead
+
+		// The other guards come first, and do not depend on a replica's applier.
+		upToReplicas := len(failing) == 0 || failing[0].ID == guardCandidate || failing[0].ID == guardAcknowledged
+		if !req.DryRun && upToReplicas && r.opts.Threads.PrepareFailover(ctx) {
+			continue
+		}
 
 		switch {
 		case req.DryRun:

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/drain"
 	"resilver/watchdog/model"
@@ -92,6 +93,7 @@ type node struct {
 
 	machine
 	impairable
+	heldThreads
 	semiSyncServer
 }
 
@@ -99,6 +101,7 @@ type node struct {
 type sidecar struct {
 	*node
 	keeper  *Reconciler // nil on an arbiter
+	threads *threads.Owner
 	voter   model.Voter
 	end     context.CancelFunc
 	witness *fence.LeaseVoter
@@ -225,6 +228,9 @@ func (w *world) check() {
 	if holders := w.which((*node).hasVirtualIP); len(holders) > 1 {
 		w.fail("%v have the virtual IP", holders)
 	}
+	if promoted := w.which(func(n *node) bool { return n.open && n.repairing() }); len(promoted) > 0 {
+		w.fail("%v is writable during a row repair", promoted)
+	}
 	w.checkManaged()
 	lossless := w.semiSync || w.protected || w.failsOver == 0
 	if lack := w.which(func(n *node) bool { return n.serves() && lossless && !n.rows.hold(w.acknowledged) }); len(lack) > 0 {
@@ -244,10 +250,10 @@ func (w *world) goOn() {
 
 	for _, n := range w.nodes {
 		if n.applies() {
-			n.rows = n.rows.with(n.received)
+			n.apply()
 		}
 		if n.receives() {
-			n.received = n.received.with(n.source.rows)
+			n.received = n.received.with(n.offered())
 		}
 	}
 	for _, n := range w.nodes {
@@ -290,7 +296,7 @@ func (n *node) killServer(back time.Duration) {
 		n.down, n.shut, n.halted, n.deaf, n.started = false, false, false, false, time.Now()
 		n.open = first && !n.w.opens && !n.startsClosed
 		n.awaits, n.acknowledges = n.w.semiSync && first, n.w.semiSync && !first // by its option file
-		n.negotiated = false
+		n.negotiated, n.stopAt = false, nil
 		clear(n.acks)
 	})
 }
@@ -314,7 +320,9 @@ func (n *node) startSidecar() {
 	holder := n.newHolder(ctx, false)
 	s.witness = fence.NewLeaseVoter(group{s}.Primary)
 	var lastProbe atomic.Pointer[state.Observation]
+	s.threads = s.newThreadOwner()
 	s.keeper = New(Options{
+		Threads:     s.threads,
 		VirtualIP:   n.startVirtualIP(ctx, holder, &lastProbe),
 		LeaseHolder: holder, LeaseVoter: s.witness, FailoverAfter: func(context.Context) (time.Duration, state.Condition) { return n.w.policy(), state.Condition{} },
 		CrashUnverified: func(context.Context, state.Observation) (c state.Condition, err error) {
@@ -341,6 +349,7 @@ func (n *node) startSidecar() {
 	})
 	n.sidecar, s.voter = s, s.keeper
 	n.w.running.Go(func() { _ = s.keeper.Run(ctx) })
+	n.w.running.Go(func() { _ = s.threads.Run(ctx) })
 	n.w.running.Go(func() { _ = holder.Run(ctx) })
 	n.w.running.Go(func() { _ = s.witness.Run(ctx, n.name, s.probeSQLPort) })
 	n.w.running.Go(func() {
@@ -433,6 +442,9 @@ func (n *node) look() state.Observation {
 func (n *node) peerState(obs state.Observation) (p model.PeerState) {
 	n.w.with(func() {
 		p = model.PeerState{Observation: obs, Diagnosis: state.Diagnosis{Class: state.ClassHealthy}, Report: state.Report{Reachable: true, Conditions: slices.Concat(n.conditions, n.impairments())}}
+		if n.repairing() {
+			p.Report.Progress = &state.Progress{Trigger: state.TriggerAuto, Step: state.StepRepair}
+		}
 	})
 	return p
 }
@@ -614,7 +626,7 @@ func (s *sidecar) EnableSemiSyncReplica(context.Context) (anew bool, err error) 
 }
 
 func (s *sidecar) StopReplica(context.Context) error {
-	return s.set("stops replication", func() { s.halted = true })
+	return s.set("stops replication", func() { s.halted, s.stopAt = true, nil })
 }
 
 func (s *sidecar) ResetSource(context.Context) error {
@@ -626,19 +638,21 @@ func (s *sidecar) StopReceiver(context.Context) error {
 }
 
 func (s *sidecar) Reconnect(context.Context) error {
-	return s.set("connects anew", func() { s.startsThread(); s.deaf = false })
+	return s.set("connects anew", func() { s.deaf = true; s.startsThread(); s.receiverStarts() })
 }
 
 // startsThread comes before any start of a replication thread.
 func (n *node) startsThread() {
-	n.negotiated = n.acknowledges
-	if n.mariadb && (n.halted || n.idle && n.deaf) {
+	if n.halted {
+		n.halted, n.idle, n.deaf = false, true, true
+	}
+	if n.mariadb && n.idle && n.deaf {
 		n.received = nil
 	}
 }
 
 func (s *sidecar) StartApplier(context.Context) error {
-	return s.set("starts both threads", func() { s.startsThread(); s.halted, s.deaf, s.idle = false, false, false })
+	return s.set("starts its applier", func() { s.startsThread(); s.idle = false })
 }
 
 func (s *sidecar) Process(context.Context, state.Observation) (p proc.Identity, err error) {
@@ -674,7 +688,7 @@ func (s *sidecar) PrepareRepoint(context.Context, string) error {
 	return s.sql("prepares", func() error { return s.stays })
 }
 
-func (s *sidecar) Repoint(_ context.Context, primary string, how model.RepointOptions) error {
+func (s *sidecar) changeSource(primary string, how model.RepointOptions) error {
 	return s.sql("follows "+primary, func() error {
 		p := s.w.named(primary)
 		if !p.runs() || !p.reaches() || !s.reaches() {
@@ -690,6 +704,9 @@ func (s *sidecar) Repoint(_ context.Context, primary string, how model.RepointOp
 		}
 		if s.open || s.locked || !p.rows.hold(s.rows.with(s.received).without(kept)) {
 			return errors.New("it cannot")
+		}
+		if s.repairing() {
+			s.w.fail("%s is repointed during a row repair", s.name)
 		}
 		s.source, s.halted, s.deaf, s.idle, s.received = p, false, false, how.LeaveApplierStopped, nil
 		s.negotiated = s.acknowledges

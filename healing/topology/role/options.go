@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/drain"
@@ -37,12 +38,9 @@ type Server interface {
 
 	SetSemiSyncReplica(ctx context.Context, on bool) error
 	LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error
-	StopReceiver(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	ResetSource(ctx context.Context) error
 	ResetPersistedWritable(ctx context.Context) ([]string, error)
-	Reconnect(ctx context.Context) error
-	StartApplier(ctx context.Context) error
 }
 
 // ServiceManager controls how the local mysqld starts; see mysqld.Instance.
@@ -96,6 +94,7 @@ type Options struct {
 	Priority       int // node.priority
 	Server         Server
 	ServiceManager ServiceManager
+	Threads        *threads.Owner
 	Repointer      Repointer
 	Consensus      Consensus
 	Peers          Peers

@@ -29,6 +29,7 @@ type Reconciler struct {
 	restartTimer     restartTimer
 	precheck         leasePrecheck
 	renegotiateAfter time.Time // before then, a receiver without semi-sync may still be negotiating it
+	reconnectDue     bool      // restoreSemiSyncReplica has changed the setting, which has not taken effect yet
 	pluginError      error     // of the last attempt to load the semi-sync plugins
 	pluginsFailedAt  time.Time
 
@@ -131,6 +132,10 @@ const (
 
 // Run reconciles after each observation and monitors the primary, until ctx is cancelled.
 func (r *Reconciler) Run(ctx context.Context) error {
+	r.actionLock <- struct{}{}
+	r.adoptLegacyHolds()
+	<-r.actionLock
+
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { r.monitorPrimary(ctx) })

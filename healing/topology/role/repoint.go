@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -34,7 +35,7 @@ func (r *Reconciler) wouldRepoint(obs *state.Observation) bool {
 		return false
 	}
 	change := &state.RoleChange{FromServer: record.ServerUUID, Failover: record.LastFailover()}
-	return r.savedSnapshot.Load().ReceiverStopped || needsRepoint(change, obs)
+	return r.opts.Threads.HeldForRoleChange() || needsRepoint(change, r.asIfResumed(obs))
 }
 
 // receivesFrom reports whether the receiver is connected or connecting to the server with this UUID. An unknown UUID
@@ -44,35 +45,26 @@ func receivesFrom(server string, obs *state.Observation) bool {
 	return src != nil && (src.UUID == server || src.UUID == "") && src.Receiver.Running != state.ThreadStopped
 }
 
-// mustKeepReceiving reports whether a failover must not stop a replica's receiver. Once both threads are
-// stopped, MariaDB discards the relay log at the next start, and with it acknowledged transactions.
-func mustKeepReceiving(obs *state.Observation) bool {
-	src := obs.Source()
-	return obs.Flavor == "mariadb" && src != nil && src.Applier.Running != state.ThreadRunning
-}
-
-// stoppedByOperator reports whether the applier has stopped without an error.
-func stoppedByOperator(applier state.ThreadStatus) bool {
-	return applier.Running != state.ThreadRunning && applier.Errno == 0
-}
-
-// markReceiverStopped persists that this sidecar controls the receiver until the server is repointed.
-func (r *Reconciler) markReceiverStopped(applierRunning bool) {
-	saved := r.saved
-	wasRunningBefore := saved.ReceiverStopped && saved.ApplierWasRunning
-	saved.ApplierWasRunning = applierRunning || wasRunningBefore
-	saved.ReceiverStopped = true
-	r.save(saved)
-}
-
-// stopReceiving stops the receiver, so that the replica acknowledges no more commits, unless that would endanger its
-// relay log.
-func (r *Reconciler) stopReceiving(ctx context.Context, obs *state.Observation) error {
-	r.markReceiverStopped(!stoppedByOperator(obs.Source().Applier))
-	if mustKeepReceiving(obs) {
-		return nil
+// mustTakeReceiver reports whether a failover has yet to stop the receiver, or to take it over from another hold.
+func (r *Reconciler) mustTakeReceiver(record *state.PrimaryRecord, obs *state.Observation) bool {
+	if r.opts.Threads.HeldForRoleChange() {
+		return receivesFrom(record.ServerUUID, obs) && !threads.MustKeepReceiving(obs)
 	}
-	return r.opts.Server.StopReceiver(ctx)
+	return receivesFrom(record.ServerUUID, r.asIfResumed(obs))
+}
+
+// asIfResumed returns obs with a receiver that resilver has stopped shown as connecting. A role change leaves only an
+// operator's stop alone.
+func (r *Reconciler) asIfResumed(obs *state.Observation) *state.Observation {
+	src := obs.Source()
+	if src == nil || src.Receiver.Running != state.ThreadStopped || !r.opts.Threads.Stopped().Receiver {
+		return obs
+	}
+
+	resumed := *obs
+	resumed.Sources = []state.SourceStatus{*src}
+	resumed.Sources[0].Receiver.Running = state.ThreadConnecting
+	return &resumed
 }
 
 // CatchUpFrom implements [model.Peer]. During the failover with this epoch, it repoints the candidate to a more
@@ -84,7 +76,7 @@ func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string)
 		}
 		defer r.markBusy()()
 		// If another node ends up as the primary, this one must be repointed again.
-		r.markReceiverStopped(true)
+		r.opts.Threads.HoldForCatchUp()
 		if err := r.opts.Repointer.Repoint(ctx, from, model.RepointOptions{KeepErrant: true}); err != nil {
 			return err
 		}
@@ -96,11 +88,9 @@ func (r *Reconciler) CatchUpFrom(ctx context.Context, epoch uint64, from string)
 // replication and releases the server to the watchdog loop, which can archive them. A returned error means that
 // repointing is retried.
 func (r *Reconciler) repointOrRelease(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	// An earlier try may have stopped the applier, or cleared its error.
-	applierWasRunning := r.saved.ReceiverStopped && r.saved.ApplierWasRunning
 	var options model.RepointOptions
-	if src := obs.Source(); src != nil {
-		options.LeaveApplierStopped = stoppedByOperator(src.Applier) && !applierWasRunning
+	if obs.Source() != nil {
+		options.LeaveApplierStopped = r.opts.Threads.ApplierStoppedByOperator(obs)
 		options.KeepErrant = record.RoleChange != nil && record.RoleChange.From != r.opts.Node
 	}
 
@@ -112,7 +102,7 @@ func (r *Reconciler) repointOrRelease(ctx context.Context, record *state.Primary
 		return nil
 	}
 
-	mayRelease := r.saved.ReceiverStopped || record.LastFailover() != nil
+	mayRelease := r.opts.Threads.HeldForRoleChange() || record.LastFailover() != nil
 	if !mayRelease || record.ChangeInProgress() || errors.Is(err, model.ErrCausePersists) {
 		return err
 	}
@@ -122,36 +112,15 @@ func (r *Reconciler) repointOrRelease(ctx context.Context, record *state.Primary
 		return err
 	}
 
-	if err := r.resumeReplication(ctx, &current, applierWasRunning); err != nil {
+	if err := r.opts.Threads.AbandonRoleChange(ctx); err != nil {
 		return err
 	}
 
 	r.opts.Logger.Warn("cannot repoint to the new primary yet", "primary", record.Node, "error", err)
 	saved := r.saved
-	saved.ReceiverStopped = false
 	saved.RepointedEpoch = cmp.Or(record.RoleChange, &state.RoleChange{}).StartEpoch
 	r.save(saved)
 	return nil
-}
-
-// resumeReplication starts the threads that this sidecar has stopped. They would otherwise appear stopped by an
-// operator.
-func (r *Reconciler) resumeReplication(ctx context.Context, obs *state.Observation, applierWasRunning bool) error {
-	src := obs.Source()
-	switch {
-	case !r.saved.ReceiverStopped || src == nil || src.Receiver.Running != state.ThreadStopped:
-		return nil
-	case obs.Writable() && src.BothStopped(): // it is being promoted externally
-		return nil
-	case mustKeepReceiving(obs): // a start would discard the relay log
-		if unapplied, err := state.ErrantGTIDs(src.Retrieved, 0, *obs); err != nil || unapplied != "" {
-			return err
-		}
-	}
-	if applierWasRunning && stoppedByOperator(src.Applier) {
-		return r.opts.Server.StartApplier(ctx)
-	}
-	return r.opts.Server.Reconnect(ctx)
 }
 
 // repoint makes the server replicate from the recorded primary, with semi-sync if the role change requires it.
@@ -172,9 +141,13 @@ func (r *Reconciler) repoint(
 		}
 	}
 	r.opts.Failpoint("switch-follows")
-	if err := r.opts.Repointer.Repoint(ctx, record.Node, options); err != nil {
+
+	// A row repair keeps its hold, but ends as soon as it notices the new primary.
+	err := threads.WhileHeld(ctx, func() error { return r.opts.Repointer.Repoint(ctx, record.Node, options) })
+	if err != nil {
 		return fmt.Errorf("repoint to %s: %w", record.Node, err)
 	}
+	r.opts.Threads.Forget(threads.RoleChange)
 	r.save(PersistentState{
 		RepointedEpoch:        change.StartEpoch,
 		EventsDisabledEpoch:   r.saved.EventsDisabledEpoch,
@@ -199,11 +172,13 @@ func (r *Reconciler) awaitConnected(ctx context.Context, node, server string) er
 // file says. The setting takes effect when the receiver reconnects.
 func (r *Reconciler) restoreSemiSyncReplica(ctx context.Context, obs *state.Observation) error {
 	changed, err := r.opts.Server.EnableSemiSyncReplica(ctx)
-	if err == nil && changed && obs.Source().Receiver.Running != state.ThreadStopped {
+	r.reconnectDue = r.reconnectDue || changed
+	if err == nil && r.reconnectDue {
 		defer r.markBusy()()
-		err = r.opts.Server.Reconnect(ctx)
+		err = r.opts.Threads.RestartReceiver(ctx, threads.Reconnect, nil)
 	}
 	if err == nil {
+		r.reconnectDue = false
 		saved := r.saved
 		saved.SemiSyncConfiguredFor = state.StampOf(obs.StartedAt)
 		r.save(saved)

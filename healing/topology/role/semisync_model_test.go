@@ -68,7 +68,7 @@ func (a rows) last() int {
 func (w *world) replicateManaged() {
 	for _, n := range w.nodes {
 		if n.applies() {
-			n.rows = n.rows.with(n.received)
+			n.apply()
 		}
 		if n.receives() && w.network.IntN(3) > 0 {
 			n.receive()
@@ -90,9 +90,9 @@ func (w *world) replicateManaged() {
 }
 
 func (n *node) receive() {
-	fresh := n.source.rows.without(n.rows.with(n.received))
-	n.received = n.received.with(n.source.rows)
-	n.lastReceived[n.source.name] = n.source.rows.last()
+	fresh := n.offered().without(n.rows.with(n.received))
+	n.received = n.received.with(n.offered())
+	n.lastReceived[n.source.name] = n.offered().last()
 
 	if len(fresh) > 0 && n.negotiated && !n.acksLost {
 		n.source.acks[n.name] = fresh.last()

@@ -3,13 +3,13 @@ package role
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/node/threads"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
@@ -43,7 +43,7 @@ func (c replicaSideChange) needed() bool { return c.set || c.reconnect }
 // keepsRelayLog reports whether restarting the receiver keeps the relay log, which may hold the only other copy of
 // acknowledged commits.
 func keepsRelayLog(obs *state.Observation) bool {
-	return obs.Source() != nil && !mustKeepReceiving(obs)
+	return obs.Source() != nil && !threads.MustKeepReceiving(obs)
 }
 
 // planReplicaSide compares the server with the record. The caller holds actionLock.
@@ -58,9 +58,7 @@ func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Obs
 	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
 
 	switch {
-	case !keepsRelayLog(obs):
-	case obs.Source().Receiver.Running == state.ThreadStopped:
-		change.reconnect = r.saved.Reconnecting && !r.saved.ReceiverStopped
+	case !keepsRelayLog(obs), obs.Source().Receiver.Running == state.ThreadStopped:
 	case !change.on:
 		change.reconnect = server.Replica
 	case !server.Replica && connectedTo(record.ServerUUID, obs):
@@ -88,42 +86,27 @@ func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.Pri
 		return r.opts.Server.SetSemiSyncReplica(ctx, change.on)
 	}
 
-	// A receiver that was left stopped would appear stopped by an operator.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reconcileTimeout)
-	defer cancel()
 	defer r.markBusy()()
 	defer func() { r.lastActionAt = time.Now() }()
 
 	if change.on {
 		r.renegotiateAfter = time.Now().Add(renegotiateBackoff)
 	}
-	r.saveReconnecting(true)
-	if err := r.opts.Server.StopReceiver(ctx); err != nil {
+	err := r.opts.Threads.RestartReceiver(ctx, threads.SemiSync, func(ctx context.Context) error {
+		r.opts.Failpoint("semi-sync-reconnect")
+		return r.opts.Server.SetSemiSyncReplica(ctx, change.on)
+	})
+	if err != nil {
 		return err
 	}
-	r.opts.Failpoint("semi-sync-reconnect")
-	setErr := r.opts.Server.SetSemiSyncReplica(ctx, change.on)
-
-	if stopped := r.opts.Server.Observe(ctx); !keepsRelayLog(&stopped) {
-		return errors.New("the I/O thread stays stopped until the SQL thread runs, to keep the relay log")
-	}
-	if err := r.opts.Server.Reconnect(ctx); err != nil {
-		return err
-	}
-	r.saveReconnecting(false)
 
 	// The receiver reports that it is running a moment before it has negotiated semi-sync.
+	ctx = context.WithoutCancel(ctx)
 	_ = retry.Until(ctx, quickQueryTimeout, serverPollInterval, func() (bool, error) {
 		current := r.opts.Server.Observe(ctx)
 		return !current.Reachable || connectedTo(record.ServerUUID, &current) && current.SemiSync.Replica == change.on, nil
 	})
-	return setErr
-}
-
-func (r *Reconciler) saveReconnecting(reconnecting bool) {
-	saved := r.saved
-	saved.Reconnecting = reconnecting
-	r.save(saved)
+	return nil
 }
 
 // SemiSyncStatus implements [model.Peer].
@@ -353,7 +336,7 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 		r.promptPrimary(ctx)
 		return err == nil, err
 	})
-	if err != nil || mustKeepReceiving(&obs) {
+	if err != nil || threads.MustKeepReceiving(&obs) {
 		return err
 	}
 

@@ -1,6 +1,7 @@
 package role
 
 import (
+	"resilver/healing/node/threads"
 	"resilver/watchdog/state"
 )
 
@@ -24,12 +25,6 @@ type PersistentState struct {
 	// RepointedEpoch identifies the last role change for which this replica was repointed. If it replicates from the
 	// old primary again later, that chain is deliberate and is left alone.
 	RepointedEpoch uint64 `json:"followed,omitempty"`
-	// ApplierWasRunning is set if no operator had stopped the applier when ReceiverStopped was set.
-	ApplierWasRunning bool `json:"applied,omitempty"`
-	// ReceiverStopped is set while a role change controls the receiver, so this sidecar has to restart it.
-	ReceiverStopped bool `json:"stopped,omitempty"`
-	// Reconnecting is set while the receiver is restarted to change semi-sync, so this sidecar has to start it.
-	Reconnecting bool `json:"reconnecting,omitempty"`
 	// EventsDisabledEpoch identifies the last failover after which this former primary's events were disabled.
 	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
 
@@ -43,6 +38,29 @@ type PersistentState struct {
 	// SemiSyncConfiguredFor is the start time of the mysqld that has the semi-sync replica setting which the last
 	// role change requires.
 	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
+
+	legacyHolds
+}
+
+// legacyHolds is how earlier releases recorded the threads that they had stopped.
+type legacyHolds struct {
+	ReceiverStopped   bool `json:"stopped,omitempty"`      // by a role change
+	ApplierWasRunning bool `json:"applied,omitempty"`      // at that time
+	Reconnecting      bool `json:"reconnecting,omitempty"` // to change semi-sync
+}
+
+// adoptLegacyHolds hands those threads to their owner. The caller holds actionLock.
+func (r *Reconciler) adoptLegacyHolds() {
+	saved := r.saved
+	switch {
+	case saved.ReceiverStopped:
+		r.opts.Threads.Import(threads.RoleChange, threads.Set{Receiver: true, Applier: saved.ApplierWasRunning})
+	case saved.Reconnecting:
+		r.opts.Threads.Import(threads.SemiSync, threads.Set{Receiver: true})
+	}
+
+	saved.legacyHolds = legacyHolds{}
+	r.save(saved)
 }
 
 // StateFile is the file in state_dir that holds the [PersistentState].
@@ -101,10 +119,13 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	}
 
 	saved.Promoting = saved.Promoting && obs.Writable() && record != nil && record.Node != r.opts.Node
-	saved.ReceiverStopped = saved.ReceiverStopped && obs.Source() != nil
 
 	src := obs.Source()
-	saved.Reconnecting = saved.Reconnecting && src != nil && src.Receiver.Running == state.ThreadStopped
+	promoted := record != nil && record.Node == r.opts.Node && obs.Writable()
+	if src == nil || promoted {
+		r.opts.Threads.Forget(threads.RoleChange)
+	}
+
 	sourceKnown := src != nil && src.UUID != ""
 	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
 		// The old primary is still to be repointed once package external has removed such a source.

@@ -47,8 +47,7 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 	case !obs.Reachable, r.opts.OutOfService():
 		return taskNone
 	case failingOver:
-		leftRunning := r.saved.ReceiverStopped && mustKeepReceiving(obs)
-		if otherIsPrimary && receivesFrom(record.ServerUUID, obs) && !leftRunning {
+		if otherIsPrimary && r.mustTakeReceiver(record, obs) {
 			return taskStopReceiver
 		}
 		return taskNone
@@ -88,7 +87,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskUndoPromotion
 	case record.Stage() == state.StageDemoting:
 		return taskNone
-	case r.saved.ReceiverStopped:
+	case r.opts.Threads.HeldForRoleChange():
 		return taskRepoint
 	case !record.PromotedByResilver(), obs.Writable():
 		return taskNone
@@ -97,7 +96,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
 		// A former primary that may have crashed is left to the watchdog loop, which checks for that.
 		return taskNone
-	case change.AbortReason == "" && r.saved.RepointedEpoch != change.StartEpoch && needsRepoint(change, obs):
+	case change.AbortReason == "" && r.saved.RepointedEpoch != change.StartEpoch && needsRepoint(change, r.asIfResumed(obs)):
 		return taskRepoint
 	}
 
@@ -203,7 +202,7 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 	case pending == taskManagedSemiSync:
 		err = r.configureReplicaSide(ctx, record, &obs)
 	case pending == taskStopReceiver:
-		err = r.stopReceiving(ctx, &obs)
+		err = r.opts.Threads.StopForFailover(ctx)
 	case pending == taskDisableEvents:
 		err = r.disableOldEvents(ctx, record, &obs)
 	}

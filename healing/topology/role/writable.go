@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -78,8 +79,8 @@ func (r *Reconciler) promote(
 		saved.HadSource = false
 		saved.Async = change.SemiSync == nil
 		saved.Promoting = false
-		saved.ReceiverStopped = false
 		r.save(saved)
+		r.opts.Threads.Forget(threads.RoleChange)
 	}
 
 	r.opts.TriggerProbe()
@@ -158,7 +159,7 @@ func (r *Reconciler) activatePrimary(
 	r.opts.Failpoint("switch-opened")
 
 	if len(obs.Sources) > 0 {
-		err = r.opts.Server.ResetSource(ctx)
+		err = r.opts.Threads.Force(ctx, threads.RoleChange, r.opts.Server.ResetSource)
 	}
 	return record, writableAt, err
 }
@@ -199,9 +200,7 @@ func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleCha
 		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", change.From, err, quote.Shell(change.From))
 	}
 	if len(obs.Sources) > 0 {
-		// Another node may still become the primary, and replication must then be restarted.
-		r.markReceiverStopped(obs.Sources[0].Applier.Running == state.ThreadRunning)
-		if err := r.opts.Server.StopReplica(ctx); err != nil {
+		if err := r.opts.Threads.StopForPromotion(ctx); err != nil {
 			return err
 		}
 	}
@@ -228,7 +227,7 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 	defer r.markBusy()()
 	if len(obs.Sources) > 0 {
 		// A leftover source is configured, and replication has started with the server.
-		if err := r.opts.Server.StopReplica(ctx); err != nil {
+		if err := r.opts.Threads.Force(ctx, threads.RoleChange, r.opts.Server.StopReplica); err != nil {
 			return err
 		}
 	}

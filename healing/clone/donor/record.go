@@ -13,26 +13,23 @@ import (
 	"github.com/google/renameio/v2"
 
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/threads"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
 
-const (
-	// restoreTimeout bounds one try to give the server back what was changed,
-	// restorePause lies between two.
-	restoreTimeout = time.Minute
-	restorePause   = 5 * time.Second
-)
+// cleanUpPause is the pause between attempts to clean up after an interrupted backup.
+const cleanUpPause = 5 * time.Second
 
 // backupRecord is what must be known of a backup under way if this process dies.
 type backupRecord struct {
 	Tool    tool.Name   `json:"tool"`
 	Process proc.Record `json:"process"`
-	// StopsApplier says that the tool may stop the server's applier, which ran.
-	StopsApplier bool `json:"restore"`
+	// StopsApplier was set by earlier releases in place of a hold on the SQL thread.
+	StopsApplier bool `json:"restore,omitempty"`
 }
 
-// RecordPath is where state_dir says that a backup is given, and what its tool may have changed.
+// RecordPath is the file in state_dir that identifies a running backup tool.
 func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup.json") }
 
 func (d *Donor) note(r backupRecord) error {
@@ -47,57 +44,47 @@ func (d *Donor) note(r backupRecord) error {
 }
 
 // begin settles what an earlier backup may have left, and records the next.
-func (d *Donor) begin(ctx context.Context, r backupRecord) error {
-	if err := d.restore(ctx); err != nil {
+func (d *Donor) begin(r backupRecord) error {
+	if err := d.cleanUp(); err != nil {
 		return err
 	}
 	return d.note(r)
 }
 
-// giveBack has the server be as it was before the tool, which is gone, changed it.
-func (d *Donor) giveBack(ctx context.Context, r backupRecord) error {
-	if r.StopsApplier {
-		ctx, cancel := context.WithTimeoutCause(ctx, restoreTimeout, fmt.Errorf("timed out after %s", restoreTimeout))
-		defer cancel()
-		if err := d.o.Server.StartApplier(ctx); err != nil {
-			return fmt.Errorf("restart the SQL thread after a backup: %w", err)
-		}
-		d.o.Logger.Info("started the SQL thread, which the backup may have stopped", "tool", r.Tool)
-	}
+func (d *Donor) removeRecord() error {
 	if err := os.Remove(RecordPath(d.o.StateDir)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the record of the backup: %w", err)
 	}
 	return nil
 }
 
-// RestoreApplier ends a tool that outlived the process that ran it, and gives the
-// server back what it may have changed. It tries until that succeeds or ctx ends.
-func (d *Donor) RestoreApplier(ctx context.Context) error {
+// CleanUp kills a backup tool that has outlived the previous sidecar process. It retries until that succeeds or ctx ends.
+func (d *Donor) CleanUp(ctx context.Context) error {
 	for {
-		err := d.restoreOnce(ctx)
+		err := d.cleanUpIfIdle()
 		if err == nil {
 			return nil
 		}
-		d.o.Logger.Warn("cannot restore the donor's state after a backup; will retry", "error", err)
-		if retry.Wait(ctx, restorePause) != nil {
+		d.o.Logger.Warn("cannot clean up after an interrupted backup; will retry", "error", err)
+		if retry.Wait(ctx, cleanUpPause) != nil {
 			return nil
 		}
 	}
 }
 
-func (d *Donor) restoreOnce(ctx context.Context) error {
+func (d *Donor) cleanUpIfIdle() error {
 	select {
 	case d.slot <- struct{}{}:
 	default:
 		return nil // a backup is under way, and has looked
 	}
 	defer func() { <-d.slot }()
-	return d.restore(ctx)
+	return d.cleanUp()
 }
 
-// restore does nothing without a record; one that cannot be read counts as one
+// cleanUp does nothing without a record; one that cannot be read counts as one
 // of a tool that changed something.
-func (d *Donor) restore(ctx context.Context) error {
+func (d *Donor) cleanUp() error {
 	text, err := os.ReadFile(RecordPath(d.o.StateDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -114,6 +101,10 @@ func (d *Donor) restore(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("kill an earlier backup: %w", err)
 	}
-	d.o.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed, "restore", r.StopsApplier)
-	return d.giveBack(ctx, r)
+	d.o.Logger.Warn("an earlier backup was interrupted", "tool", r.Tool, "killed", killed)
+
+	if r.StopsApplier {
+		d.o.Threads.Import(threads.Donor, threads.Set{Applier: true})
+	}
+	return d.removeRecord()
 }

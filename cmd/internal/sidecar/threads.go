@@ -1,0 +1,30 @@
+package sidecar
+
+import (
+	"context"
+
+	"resilver/healing/node/threads"
+	"resilver/watchdog/state"
+)
+
+// buildThreads builds the owner of the replication threads. Its functions use parts that are built later.
+func (s *Sidecar) buildThreads() error {
+	s.threads = threads.New(threads.Options{
+		Server:  s.server,
+		Store:   threads.StateDir(s.cfg.StateDir),
+		Primary: func() *state.PrimaryRecord { return s.leases.Primary() },
+		CheckRefetch: func(ctx context.Context) error {
+			return s.remediator.CheckRefetchSafe(ctx, state.SourceName(s.gossip.View(), s.cfg.Node.Name))
+		},
+		Logger: s.o.Logger,
+	})
+	s.onStop("writes of the thread holds", func() error { s.threads.Wait(); return nil })
+	return nil
+}
+
+// healing reports whether background tasks must leave the server alone, because a rebuild is running or its threads are
+// stopped for a moment.
+func (s *Sidecar) healing() bool {
+	rebuild := s.healer.Progress()
+	return s.threads.Busy() || rebuild != nil && !rebuild.IsDrill()
+}

@@ -1,0 +1,166 @@
+//go:build proof
+
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"resilver/cmd/resilver-lab/lab"
+	"resilver/healing/node/threads"
+	"resilver/watchdog/state"
+)
+
+// holdIncidents test the owners of the read-only start and of the replication threads.
+var holdIncidents = []incident{
+	{
+		name:   "hold-former-primary-starts-read-only",
+		async:  true,
+		policy: map[string]string{"policy.failover": "never"},
+		event:  maintainFormerPrimary,
+		want:   outcome{newPrimary: true, downtime: 10 * time.Second},
+	},
+	{
+		name:  "hold-of-a-scan-yields-to-failover",
+		event: primaryDiesDuringScan,
+		want:  outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+	{
+		name:   "hold-of-a-repair-outlasts-failover",
+		policy: map[string]string{"policy.broken_for": "2s"},
+		event:  primaryDiesDuringRowRepair,
+		want:   outcome{newPrimary: true, downtime: failoverDowntime + 10*time.Second}, // it waits for db2 to acknowledge
+	},
+	{
+		name:  "hold-with-full-state-dirs",
+		event: primaryDiesWithFullStateDirs,
+		want:  outcome{newPrimary: true, downtime: failoverDowntime},
+	},
+}
+
+// maintainFormerPrimary runs each operation that has its own hold on the read-only start.
+func maintainFormerPrimary(r *incidentRun) {
+	r.command(r.db1, "switch", "db2")
+	r.addOptions(r.db1, "loose-super_read_only=OFF", "read_only=OFF")
+
+	for _, operation := range [][]string{{"drill"}, {"rebuild", "--follow"}, {"restart", "db1"}} {
+		r.whole()
+		r.awaitRestartable(r.db1)
+		r.command(r.db1, operation...)
+		r.whole()
+
+		// The sidecar would hide a writable start.
+		must(r.t, r.db1.StopSidecar(r.ctx))
+		must(r.t, r.db1.StopServer(r.ctx))
+		must(r.t, r.db1.StartServer(r.ctx))
+		if isOpen(r.ctx, r.db1) {
+			r.t.Fatalf("db1 starts writable after a %s", operation[0])
+		}
+		must(r.t, r.db1.StartSidecar())
+	}
+}
+
+// replicateTestRow inserts row 900000, and waits until the replicas have it.
+func (r *incidentRun) replicateTestRow() {
+	r.sql(r.db1, "INSERT INTO lab.faults (id, note) VALUES (900000, 'right')")
+	executed, err := r.db1.Executed(r.ctx)
+	must(r.t, err)
+	for _, n := range r.Nodes[1:] {
+		must(r.t, n.WaitExecuted(r.ctx, executed, time.Minute))
+	}
+}
+
+// primaryDiesDuringScan lets the scan hang while it has the SQL thread stopped.
+func primaryDiesDuringScan(r *incidentRun) {
+	gate := r.gateAt(r.db2, "repair.mended")
+	r.replicateTestRow()
+	must(r.t, r.db2.Alone(r.ctx, "UPDATE lab.faults SET note = 'wrong' WHERE id = 900000"))
+	scanned := make(chan struct{})
+	go func() {
+		defer close(scanned)
+		_, _, _, _ = r.db2.Resilver(r.ctx, "scan", "lab.faults")
+	}()
+	reached(r.t, gate)
+	r.requireApplier(r.db2, "No")
+	statusSays(r.t, r.db3, "held for a scan")
+
+	primaryDies(r)
+	r.awaitCommits(true)
+	r.awaitReplicationBetweenSurvivors()
+
+	must(r.t, os.WriteFile(gate, nil, 0o644))
+	<-scanned
+	r.awaitNoHolds(r.db2)
+}
+
+// primaryDiesDuringRowRepair lets the repair hang until db3 has been promoted.
+func primaryDiesDuringRowRepair(r *incidentRun) {
+	gate := r.gateAt(r.db2, "repair.restored")
+	r.replicateTestRow()
+	must(r.t, r.db2.Alone(r.ctx, "DELETE FROM lab.faults WHERE id = 900000"))
+	r.sql(r.db1, "UPDATE lab.faults SET note = 'updated' WHERE id = 900000")
+	reached(r.t, gate)
+
+	// Otherwise db2's relay log could have the only copy of a commit, which rightly blocks the failover.
+	r.clients.Suspend(func() {
+		executed, err := r.db1.Executed(r.ctx)
+		must(r.t, err)
+		must(r.t, r.db3.WaitExecuted(r.ctx, executed, time.Minute))
+		primaryDies(r)
+	})
+	r.awaitCommits(true)
+	r.requirePrimary(r.db3)
+	r.requireApplier(r.db2, "No")
+	if self, err := r.db2.Self(r.ctx); err != nil || self.ThreadHolders.Applier != string(threads.Repair) {
+		r.t.Errorf("the repair has lost its hold: %+v, %v", self, err)
+	}
+
+	must(r.t, os.WriteFile(gate, nil, 0o644))
+	r.awaitReplicationBetweenSurvivors()
+	r.awaitNoHolds(r.db2)
+}
+
+func primaryDiesWithFullStateDirs(r *incidentRun) {
+	var disks []string
+	for _, n := range r.Nodes[1:] {
+		disk := smallDisk(r.t, "128m")
+		disks = append(disks, disk)
+		must(r.t, n.StopSidecar(r.ctx))
+		must(r.t, n.StopServer(r.ctx))
+		moveTo(r.t, n.StateDir(), disk)
+		must(r.t, n.Start(r.ctx))
+		r.whole()
+		r.awaitProtected()
+	}
+
+	r.began = time.Now()
+	for _, disk := range disks {
+		defer fill(r.t, disk, 0)()
+	}
+	primaryDies(r)
+	r.awaitCommits(true)
+	r.awaitReplicationBetweenSurvivors()
+}
+
+// awaitReplicationBetweenSurvivors waits until db2 replicates from db3, or the reverse, while db1 is down.
+func (r *incidentRun) awaitReplicationBetweenSurvivors() {
+	r.t.Helper()
+	replica := r.db2
+	if isOpen(r.ctx, r.db2) {
+		replica = r.db3
+	}
+	must(r.t, replica.WaitReplicating(r.ctx, 30*time.Second))
+}
+
+func (r *incidentRun) awaitNoHolds(n *lab.Node) {
+	r.t.Helper()
+	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the holds of "+n.Name+" to end", func(ctx context.Context) (bool, string) {
+		records, _ := os.ReadFile(filepath.Join(n.StateDir(), threads.StateFile))
+		self, err := n.Self(ctx)
+		ended := err == nil && self.ThreadHolders == state.ThreadHolders{} && len(records) == 0
+		return ended, fmt.Sprintf("%s %+v, %v", records, self, err)
+	}))
+}

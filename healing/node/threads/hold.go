@@ -1,0 +1,223 @@
+package threads
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// ErrStoppedByOperator means that a holder would have to start a thread that an operator has stopped.
+var ErrStoppedByOperator = errors.New("an operator has stopped replication")
+
+var errReleased = errors.New("the hold on the replication threads has ended")
+
+// Hold is the permission to stop and start the threads. Its holder must call [Hold.Release].
+type Hold struct {
+	owner   *Owner
+	holder  Holder
+	primary string // the recorded primary when the hold was taken
+	seized  bool
+
+	ctx    context.Context //nolint:containedctx // it is the lifetime of the hold
+	cancel context.CancelCauseFunc
+}
+
+func (h *Hold) preemptible() bool { return !h.seized && !rulesOf[h.holder].protected }
+
+// Err returns why the hold has ended, or nil. After a pre-emption that is [ErrHeld].
+func (h *Hold) Err() error { return context.Cause(h.ctx) }
+
+// Bind returns a child of ctx that is cancelled when the hold ends.
+func (h *Hold) Bind(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	unregister := context.AfterFunc(h.ctx, func() { cancel(h.Err()) })
+	return ctx, func(cause error) {
+		unregister()
+		cancel(cause)
+	}
+}
+
+// WillStop records threads that must be started when the hold ends. Call it before anything but the owner stops them.
+func (h *Hold) WillStop(threads Set) error { return h.record(Record{Stopped: threads}) }
+
+// WillChangeSource records a source change. The record stays until [Owner.Forget].
+func (h *Hold) WillChangeSource(change SourceChange) error {
+	return h.record(Record{SourceChange: change})
+}
+
+func (h *Hold) record(more Record) error {
+	if err := h.Err(); err != nil {
+		return err
+	}
+
+	more.Primary = h.primary
+	add := func(r Records) { r.add(h.holder, more) }
+	if h.seized || !rulesOf[h.holder].needsRecord {
+		h.owner.update(add)
+		return nil
+	}
+	if err := h.owner.updateWithin(requiredSaveTimeout, add); err != nil {
+		return fmt.Errorf("record the hold on the replication threads: %w", err)
+	}
+	return nil
+}
+
+// Do runs statements that may start the receiver. It fails with [ErrHeld] if a role change has reserved that thread, and
+// a failover that begins meanwhile cancels their context.
+func (h *Hold) Do(ctx context.Context, statements func(context.Context) error) error {
+	o := h.owner
+	ctx, cancel := h.Bind(ctx)
+	defer cancel(nil)
+
+	return o.exclusively(ctx, func() error {
+		if err := h.Err(); err != nil {
+			return err
+		}
+		if h.seized {
+			return statements(ctx)
+		}
+
+		// In this order, a failover either cancels the statements or is seen by the check.
+		o.mu.Lock()
+		o.interrupt = cancel
+		o.mu.Unlock()
+		if o.reserved(h.primary) {
+			return heldFor(RoleChange)
+		}
+		return statements(ctx)
+	})
+}
+
+// StopReceiver stops the receiver, and lets the applier run.
+func (h *Hold) StopReceiver(ctx context.Context) error {
+	return h.Do(ctx, func(ctx context.Context) error {
+		obs, err := h.owner.observe(ctx)
+		switch {
+		case err != nil:
+			return err
+		case !Started(obs).Receiver:
+			return nil
+		case MustKeepReceiving(obs):
+			return ErrRelayLog
+		}
+
+		h.owner.update(func(r Records) { r.add(h.holder, Record{Stopped: Set{Receiver: true}, Primary: h.primary}) })
+		return h.owner.opts.Server.StopReceiver(ctx)
+	})
+}
+
+// ApplyUntil replicates exactly to a position, and leaves the applier stopped there; see mysql.Server.
+func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stall time.Duration) error {
+	o := h.owner
+	obs, err := o.observe(ctx)
+	if err != nil {
+		return err
+	}
+	if Started(obs).union(o.Stopped()) != Both {
+		return ErrStoppedByOperator
+	}
+
+	// The record is saved outside Do, so that a failover does not wait for the disk.
+	stopsBoth := obs.Flavor == "mariadb"
+	if err := h.record(Record{Stopped: Set{Receiver: stopsBoth, Applier: true}}); err != nil {
+		return err
+	}
+
+	return h.Do(ctx, func(ctx context.Context) error {
+		if stopsBoth {
+			if err := o.prepareStopOfBoth(ctx, h.holder, stall); err != nil {
+				return err
+			}
+		}
+		o.update(func(r Records) { r.add(h.holder, Record{Until: true}) })
+		return o.opts.Server.ApplyUntil(ctx, channel, position, stall)
+	})
+}
+
+// Resume starts the threads that the hold has stopped, except a reserved receiver. Cancelling ctx does not interrupt it.
+func (h *Hold) Resume(ctx context.Context) error {
+	return h.owner.resume(context.WithoutCancel(ctx), h.holder, h)
+}
+
+// Release resumes the threads and ends the hold. After an error the owner keeps trying to start them. Release may be
+// called more than once.
+func (h *Hold) Release(ctx context.Context) error {
+	h.cancel(errReleased)
+	defer h.owner.deactivate(h)
+
+	if rulesOf[h.holder].finishesItself {
+		return nil
+	}
+	return h.Resume(ctx)
+}
+
+// Close is Release for a holder that leaves a failed start to the owner.
+func (h *Hold) Close(ctx context.Context) { _ = h.Release(ctx) }
+
+// Cycle runs statements that stop the threads and start them again, under a hold of their own. If they fail or the
+// sidecar dies, the owner starts the threads that an operator had not stopped.
+func (o *Owner) Cycle(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+	h, err := o.Take(holder)
+	if err != nil {
+		return err
+	}
+	defer h.Close(ctx)
+
+	obs, err := o.observe(ctx)
+	if err != nil {
+		return err
+	}
+	if err := h.WillStop(Started(obs)); err != nil {
+		return err
+	}
+	if err := h.Do(ctx, statements); err != nil {
+		return err
+	}
+
+	o.Forget(holder)
+	return nil
+}
+
+// RestartReceiver stops a running receiver, calls between if it is not nil, and starts the receiver again. It may run
+// beside the active hold, because commits may be waiting for this replica. Cancelling ctx does not interrupt it.
+func (o *Owner) RestartReceiver(ctx context.Context, holder Holder, between func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
+	defer cancel()
+	waiting, stopWaiting := context.WithTimeoutCause(ctx, yieldTimeout, ErrHeld)
+	defer stopWaiting()
+
+	return o.exclusively(waiting, func() error {
+		primary := o.primary()
+		if o.reserved(primary) {
+			return heldFor(RoleChange)
+		}
+		obs, err := o.observe(ctx)
+		if err != nil || obs.Source() == nil || !running(obs.Source()).Receiver {
+			return err
+		}
+		if MustKeepReceiving(obs) {
+			if err := o.checkMayDiscard(ctx, holder); err != nil {
+				return err
+			}
+		}
+
+		o.setReconnecting(true)
+		defer o.setReconnecting(false)
+		o.update(func(r Records) { r.add(holder, Record{Stopped: Set{Receiver: true}, Primary: primary}) })
+		if err := o.opts.Server.StopReceiver(ctx); err != nil {
+			return err
+		}
+
+		if between != nil {
+			err = between(ctx)
+		}
+		return errors.Join(err, o.startRecorded(ctx, holder))
+	})
+}
+
+func (o *Owner) setReconnecting(reconnecting bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.reconnecting = reconnecting
+}

@@ -1,0 +1,206 @@
+package threads
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+const (
+	resumeInterval = time.Second
+	// resumeTimeout bounds one attempt to start threads. It may include a STOP REPLICA, which can take a minute.
+	resumeTimeout = 2 * time.Minute
+	// relayLogTimeout bounds the waits for the applier and for the source within one attempt, which a failover may be
+	// waiting for.
+	relayLogTimeout = 2 * time.Second
+)
+
+// ErrRelayLog means that a change was refused to protect transactions in the relay log.
+var ErrRelayLog = errors.New("MariaDB would discard a relay log that the SQL thread has not applied")
+
+// Run starts the threads of holds that have ended, and saves records that could not be saved, until ctx is cancelled.
+func (o *Owner) Run(ctx context.Context) error {
+	lastLogged := ""
+	saved := true
+	for retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) == nil {
+		err := o.resumeEnded(ctx)
+		if err == nil {
+			lastLogged = ""
+		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+			o.opts.Logger.Warn("cannot start the replication threads that resilver has stopped; will retry", "error", err)
+		}
+
+		err = o.updateWithin(saveTimeout, func(Records) {})
+		if err != nil && saved {
+			o.opts.Logger.Warn("cannot save the holds on the replication threads; a restart of the sidecar may leave them stopped", "error", err)
+		}
+		saved = err == nil
+	}
+	return nil
+}
+
+func (o *Owner) resumeEnded(ctx context.Context) (err error) {
+	for _, holder := range slices.Sorted(maps.Keys(o.snapshot())) {
+		if !rulesOf[holder].finishesItself {
+			err = errors.Join(err, o.resume(ctx, holder, nil))
+		}
+	}
+	return err
+}
+
+// resume starts the threads in a holder's record, unless an active hold other than caller needs them left alone.
+func (o *Owner) resume(ctx context.Context, holder Holder, caller *Hold) error {
+	if !o.resumable(holder, caller) {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
+	defer cancel()
+	return o.exclusively(ctx, func() error {
+		if !o.resumable(holder, caller) {
+			return nil
+		}
+		return o.startRecorded(ctx, holder)
+	})
+}
+
+func (o *Owner) resumable(holder Holder, caller *Hold) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	record, exists := o.records[holder]
+	if o.active == nil || o.active == caller {
+		return exists
+	}
+	overlaps := record.Stopped.without(o.records[o.active.holder].Stopped) != record.Stopped
+	return exists && !overlaps && o.active.preemptible() && o.active.holder != holder
+}
+
+// startRecorded starts the threads in a holder's record, and removes the record. The caller runs exclusively.
+func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
+	obs, err := o.removeUntil(ctx, holder)
+	if err != nil {
+		return err
+	}
+	record, _ := o.Record(holder)
+	if record.Primary != "" && o.primary() == "" {
+		return errors.New("the primary is not known yet")
+	}
+
+	start := toStart(record, rulesOf[holder], obs)
+	active := o.activeHold()
+	seized := active != nil && active.seized && active.holder == holder
+	if start.Receiver && !seized && o.reserved(record.Primary) {
+		o.recordRoleChange(record.Primary, obs)
+		start.Receiver = false
+	}
+	if err := o.start(ctx, holder, start, obs); err != nil {
+		return err
+	}
+
+	o.Forget(holder)
+	return nil
+}
+
+// toStart returns the recorded threads that are still stopped, and may be started.
+func toStart(record Record, holder rules, obs *state.Observation) Set {
+	src := obs.Source()
+	if src == nil || obs.Writable() && src.BothStopped() { // it has been promoted
+		return Set{}
+	}
+
+	// Stopping an applier to remove its UNTIL condition can leave an error too.
+	failed := src.Applier.Errno != 0 && !holder.retriesApplier && !record.Until
+	return record.Stopped.without(running(src)).without(Set{Applier: failed || obs.Writable()})
+}
+
+// start starts the applier first, which keeps MariaDB's relay log if the receiver is running.
+func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *state.Observation) error {
+	if threads.empty() {
+		return nil
+	}
+	if MustKeepReceiving(obs) && obs.Source().BothStopped() && !relayLogApplied(obs) {
+		if err := o.checkMayDiscard(ctx, holder); err != nil {
+			return err
+		}
+	}
+
+	if threads.Applier {
+		if err := o.opts.Server.StartApplier(ctx); err != nil {
+			return err
+		}
+	}
+	if threads.Receiver {
+		return o.opts.Server.Reconnect(ctx)
+	}
+	return nil
+}
+
+// removeUntil stops replication if the applier may be running with an UNTIL condition. It returns the state afterwards.
+func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observation, error) {
+	record, _ := o.Record(holder)
+	obs, err := o.observe(ctx)
+	if err != nil || !record.Until || obs.Writable() || obs.Source() == nil || !running(obs.Source()).Applier {
+		return obs, err
+	}
+
+	o.update(func(r Records) { r.add(holder, Record{Stopped: running(obs.Source())}) })
+	if obs.Flavor == "mariadb" {
+		if err := o.prepareStopOfBoth(ctx, holder, relayLogTimeout); err != nil {
+			return nil, err
+		}
+	}
+	if err := o.opts.Server.StopReplica(ctx); err != nil {
+		return nil, err
+	}
+	return o.observe(ctx)
+}
+
+// prepareStopOfBoth returns nil once both of MariaDB's threads can be stopped without losing a transaction. If the
+// applier runs, it stops the receiver and waits up to timeout until the relay log is applied.
+func (o *Owner) prepareStopOfBoth(ctx context.Context, holder Holder, timeout time.Duration) error {
+	return retry.Until(ctx, timeout, pollInterval/10, func() (bool, error) {
+		obs, err := o.observe(ctx)
+		if err != nil || obs.Source() == nil {
+			return true, err
+		}
+
+		switch runs := running(obs.Source()); {
+		case runs == Both:
+			if err := o.opts.Server.StopReceiver(ctx); err != nil {
+				return true, err
+			}
+		case !runs.Receiver && relayLogApplied(obs):
+			return true, nil
+		case !runs.Applier:
+			return true, o.checkMayDiscard(ctx, holder)
+		}
+		return false, ErrRelayLog
+	})
+}
+
+func relayLogApplied(obs *state.Observation) bool {
+	unapplied, err := state.ErrantGTIDs(obs.Source().Retrieved, 0, *obs)
+	return err == nil && unapplied == ""
+}
+
+// checkMayDiscard returns nil if an unapplied relay log may be discarded for this holder.
+func (o *Owner) checkMayDiscard(ctx context.Context, holder Holder) error {
+	if rulesOf[holder].keepsRelayLog || o.reserved("") {
+		return ErrRelayLog
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, relayLogTimeout)
+	defer cancel()
+	if err := o.opts.CheckRefetch(ctx); err != nil {
+		return fmt.Errorf("%w: %w", ErrRelayLog, err)
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package threads
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"resilver/watchdog/state"
+)
+
+// reserved reports whether only a role change may start the receiver, because it would connect to a primary that is
+// being replaced or has been. since is the primary under which the caller took its hold, if any.
+func (o *Owner) reserved(since string) bool {
+	record := o.opts.Primary()
+	if record == nil {
+		return false
+	}
+
+	replaced := func(primary string) bool { return primary != "" && primary != record.Node }
+	if record.Stage() == state.StageLeaseExpiring || replaced(since) {
+		return true
+	}
+	roleChange, held := o.Record(RoleChange)
+	return held && (record.ChangeInProgress() || replaced(roleChange.Primary))
+}
+
+// HeldForRoleChange reports whether a role change controls the receiver. That lasts until [Owner.Forget] or
+// [Owner.AbandonRoleChange], and survives a crash.
+func (o *Owner) HeldForRoleChange() bool {
+	_, held := o.Record(RoleChange)
+	return held
+}
+
+// HoldForCatchUp records that a failover is about to repoint its candidate to another replica.
+func (o *Owner) HoldForCatchUp() { o.Import(RoleChange, Both) }
+
+// recordRoleChange includes the applier unless an operator has stopped it, because repointing may stop it too.
+func (o *Owner) recordRoleChange(primary string, obs *state.Observation) {
+	stopped := Set{Receiver: true, Applier: !o.ApplierStoppedByOperator(obs)}
+	o.update(func(r Records) { r.add(RoleChange, Record{Stopped: stopped, Primary: primary}) })
+}
+
+// ApplierStoppedByOperator reports whether the observed applier was stopped on purpose, and not by resilver.
+func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
+	return obs.Source() != nil && !Started(obs).Applier && !o.Stopped().Applier
+}
+
+// PrepareFailover pre-empts a scan's or a donor's hold, and reports whether there was one. No failover begins while every
+// replica's applier is stopped.
+func (o *Owner) PrepareFailover(ctx context.Context) (preempted bool) {
+	h := o.activeHold()
+	if h == nil || !rulesOf[h.holder].pausesApplier {
+		return false
+	}
+	o.preempt(ctx, h, RoleChange)
+	return true
+}
+
+// StopForFailover stops the receiver, so that the replica acknowledges no more commits, unless that would endanger its
+// relay log. It also does so beside a hold that cannot be pre-empted.
+func (o *Owner) StopForFailover(ctx context.Context) error {
+	o.mu.Lock()
+	o.interrupt(heldFor(RoleChange))
+	o.mu.Unlock()
+	o.preempt(ctx, o.activeHold(), RoleChange)
+
+	return o.exclusively(ctx, func() error {
+		obs, err := o.observe(ctx)
+		if err != nil {
+			return err
+		}
+
+		o.recordRoleChange(o.primary(), obs)
+		if MustKeepReceiving(obs) {
+			return nil
+		}
+		return o.opts.Server.StopReceiver(ctx)
+	})
+}
+
+// StopForPromotion stops both threads of a server that is about to become writable. The role change holds them, because
+// another node may still become the primary. It fails with [ErrHeld] during a row repair or a rebuild.
+func (o *Owner) StopForPromotion(ctx context.Context) error {
+	return o.Force(ctx, RoleChange, func(ctx context.Context) error {
+		obs, err := o.observe(ctx)
+		if err != nil {
+			return err
+		}
+
+		o.recordRoleChange(o.primary(), obs)
+		o.update(func(r Records) {
+			maps.DeleteFunc(r, func(holder Holder, _ Record) bool { return holder != RoleChange })
+		})
+		return o.opts.Server.StopReplica(ctx)
+	})
+}
+
+// Force runs statements under a hold from [Owner.Seize]. What they stop stays stopped.
+func (o *Owner) Force(ctx context.Context, holder Holder, statements func(context.Context) error) error {
+	h, err := o.Seize(ctx, holder)
+	if err != nil {
+		return err
+	}
+	defer h.Close(ctx)
+	return h.Do(ctx, statements)
+}
+
+// AbandonRoleChange starts the threads of a server that cannot be repointed, and ends the role change's hold. They stay
+// stopped if a start would discard the relay log.
+func (o *Owner) AbandonRoleChange(ctx context.Context) error {
+	if !o.HeldForRoleChange() {
+		return nil
+	}
+
+	err := o.Force(ctx, RoleChange, func(ctx context.Context) error { return o.startRecorded(ctx, RoleChange) })
+	if errors.Is(err, ErrRelayLog) {
+		o.Forget(RoleChange)
+		return nil
+	}
+	return err
+}

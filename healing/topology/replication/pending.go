@@ -1,0 +1,112 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"resilver/config/quote"
+	"resilver/healing/node/threads"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// resumeInterval is the delay between attempts to finish an interrupted source change.
+const resumeInterval = 5 * time.Second
+
+// Run finishes source changes that a sidecar restart or a mysqld crash interrupted, until ctx ends.
+func (r *Remediator) Run(ctx context.Context) error {
+	lastLogged := "" // an error repeats for as long as there is no primary, so log it once
+	for {
+		err := r.resumePending(ctx)
+		if err == nil {
+			lastLogged = ""
+		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
+			r.Logger.Warn("cannot repoint to the primary yet", "error", err)
+		}
+
+		if retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) != nil {
+			return nil
+		}
+	}
+}
+
+// resumePending retries the pending source change, if any. It abandons the change on a permanent error.
+func (r *Remediator) resumePending(ctx context.Context) error {
+	if !r.mu.TryLock() {
+		return nil // a change is running
+	}
+	defer r.mu.Unlock()
+
+	record, found := r.Threads.Record(threads.Repoint)
+	if !found {
+		return nil
+	}
+	pending := record.SourceChange
+
+	obs := r.Server.Observe(ctx)
+	if !obs.Reachable { // the server's state is unknown, so the change stays pending
+		return fmt.Errorf("%w: mysqld is unreachable: %s", model.ErrCausePersists, obs.Err)
+	}
+	if obs.Writable() { // it has been promoted
+		r.Threads.Forget(threads.Repoint)
+		return nil
+	}
+	if src := obs.Source(); src != nil && replicatesAgain(pending, src) {
+		return r.completePending(ctx, src)
+	}
+
+	// Do not trust pending.Primary: it may have been replaced since, even if it is writable again.
+	primary := r.Primary()
+	if primary == "" {
+		return fmt.Errorf("%w: no other node is known to be the primary (previously %s)", model.ErrCausePersists, pending.Primary)
+	}
+
+	pending.Primary = primary
+	err := r.changeSource(ctx, pending, r.Threads.Take)
+	if err != nil && !isRetryable(err) && ctx.Err() == nil {
+		r.Threads.Forget(threads.Repoint)
+	}
+	return err
+}
+
+func isRetryable(err error) bool {
+	return errors.Is(err, model.ErrCausePersists) ||
+		errors.Is(err, mysql.ErrDown) ||
+		errors.Is(err, mysql.ErrStatementTimeout)
+}
+
+// replicatesAgain reports whether replication has been started. After a switchover or failover only the I/O thread
+// counts, because MySQL's SQL thread keeps running throughout.
+func replicatesAgain(change threads.SourceChange, src *state.SourceStatus) bool {
+	if change.Repoint != nil {
+		return src.Receiver.Running != state.ThreadStopped
+	}
+	return !src.BothStopped()
+}
+
+// completePending ends the pending source change, if any, of a server that replicates from src.
+func (r *Remediator) completePending(ctx context.Context, src *state.SourceStatus) error {
+	record, pending := r.Threads.Record(threads.Repoint)
+	change := record.SourceChange
+
+	tookEffect := change.Host == "" || change.Host == src.Host && change.Port == src.Port
+	if pending && tookEffect {
+		return r.admitClients(ctx)
+	}
+	r.Threads.Forget(threads.Repoint)
+	return nil
+}
+
+// admitClients is the last step of a source change. The change stays pending until it succeeds, because nothing else
+// would bring a replicating server online.
+func (r *Remediator) admitClients(ctx context.Context) error {
+	if err := r.RestoreClientAccess(ctx); err != nil {
+		return fmt.Errorf("%w: restore client access: %w", model.ErrCausePersists, err)
+	}
+	r.Threads.Forget(threads.Repoint)
+	return nil
+}

@@ -1,0 +1,351 @@
+package role
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"resilver/healing/node/threads"
+	"resilver/watchdog/model"
+	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
+)
+
+// This file gives each simulated sidecar the real owner of the replication threads, and runs its other holders against
+// failovers. The holders make the same calls to the owner as the real ones, but change no rows.
+
+// heldThreads is the part of a node that concerns holds.
+type heldThreads struct {
+	records      threads.Records // in state_dir
+	stateDirFull bool
+	stopAt       rows     // the applier's UNTIL condition; nil if it has none
+	repairedBy   *sidecar // the process that has begun a row repair, and not ended it
+}
+
+func (n *node) repairing() bool { return n.repairedBy != nil && n.repairedBy == n.sidecar }
+
+// newThreadOwner is called under the world's lock.
+func (s *sidecar) newThreadOwner() *threads.Owner {
+	return threads.New(threads.Options{
+		Server:  s,
+		Store:   s,
+		Primary: group{s}.Primary,
+		CheckRefetch: func(context.Context) error {
+			return s.sql("asks its source", func() error {
+				if s.source == nil || !s.source.runs() || !s.source.reaches() || !s.source.rows.hold(s.received) {
+					return errLost
+				}
+				return nil
+			})
+		},
+		Logger: slog.New(slog.DiscardHandler),
+	})
+}
+
+func (s *sidecar) Load() (threads.Records, error) { return s.records, nil }
+
+func (s *sidecar) Save(records threads.Records) (err error) {
+	s.w.with(func() {
+		if s.stateDirFull || s.node.sidecar != s {
+			err = errLost
+			return
+		}
+		s.records = maps.Clone(records)
+	})
+	return err
+}
+
+// apply applies the relay log, up to the UNTIL condition. MariaDB then stops its receiver too.
+func (n *node) apply() {
+	if n.stopAt == nil {
+		n.rows = n.rows.with(n.received)
+		return
+	}
+
+	n.rows = n.rows.with(n.received.without(n.received.without(n.stopAt)))
+	if n.rows.hold(n.stopAt) {
+		n.stopAt, n.idle = nil, true
+		n.deaf = n.deaf || n.mariadb
+	}
+}
+
+// offered returns what the source sends. MariaDB's stops at the UNTIL condition.
+func (n *node) offered() rows {
+	if n.mariadb && n.stopAt != nil {
+		return n.source.rows.without(n.source.rows.without(n.stopAt))
+	}
+	return n.source.rows
+}
+
+// receiverStarts is called when a statement other than a source change starts the receiver.
+func (n *node) receiverStarts() {
+	_, stoppedForFailover := n.records[threads.RoleChange]
+	failingOver := n.known.Stage() == state.StageLeaseExpiring
+	if stoppedForFailover && failingOver && n.source != nil && n.source.name == n.known.Node {
+		n.w.fail("%s starts the receiver that the failover has stopped", n.name)
+	}
+	n.deaf, n.negotiated = false, n.acknowledges
+}
+
+func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time.Duration) error {
+	err := s.set("stops its applier", func() {
+		s.stopAt, s.idle = nil, true
+		s.deaf = s.deaf || s.mariadb
+	})
+	if err == nil && ctx.Err() == nil {
+		err = s.set("replicates until a position", func() {
+			if s.deaf {
+				s.startsThread()
+				s.receiverStarts()
+			}
+			s.stopAt, s.idle = rowsOf(position), false
+		})
+	}
+	if err != nil {
+		return err
+	}
+
+	return retry.Until(ctx, stall, time.Second, func() (stopped bool, err error) {
+		if err := s.set("waits for that position", func() { stopped = s.idle }); stopped || err != nil {
+			return true, err
+		}
+		return false, errors.New("no progress")
+	})
+}
+
+// replaceRows is what a scan and a row repair do under their hold.
+func (s *sidecar) replaceRows(ctx context.Context, hold *threads.Hold) error {
+	for range 2 {
+		var position string
+		err := s.sql("fetches rows", func() error {
+			if s.source == nil || !s.source.serves() {
+				return errLost
+			}
+			position = s.source.rows.String()
+			return nil
+		})
+		if err == nil {
+			err = hold.ApplyUntil(ctx, "", position, 30*time.Second)
+		}
+		if err == nil {
+			err = retry.Wait(ctx, 12*time.Second) // longer than a failover takes to begin
+		}
+		if err := errors.Join(err, hold.Resume(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// holderActions are what each holder does between taking its hold and releasing it.
+var holderActions = map[threads.Holder]func(*sidecar, context.Context, *threads.Hold) error{
+	threads.Scan: (*sidecar).replaceRows,
+
+	threads.Repair: func(s *sidecar, ctx context.Context, hold *threads.Hold) error {
+		s.w.with(func() { s.repairedBy = s })
+		defer s.w.with(func() { s.repairedBy = nil })
+
+		err := s.replaceRows(ctx, hold)
+		if hold.Err() != nil {
+			s.w.with(func() { s.w.fail("the repair on %s has lost its hold", s.name) })
+		}
+
+		// The repair ends by starting both threads and verifying replication.
+		return errors.Join(err, hold.WillStop(threads.Both), hold.Resume(ctx), retry.Wait(ctx, 5*time.Second))
+	},
+
+	threads.Restart: func(s *sidecar, ctx context.Context, hold *threads.Hold) error {
+		if err := errors.Join(hold.WillStop(threads.Both), hold.StopReceiver(ctx), retry.Wait(ctx, 8*time.Second)); err != nil {
+			return err
+		}
+		return s.set("restarts mysqld", func() {
+			if s.rows.hold(s.received) && s.w.record.Node != s.name && !s.w.record.ChangeInProgress() {
+				s.killServer(3 * time.Second)
+			}
+		})
+	},
+
+	threads.Donor: func(s *sidecar, ctx context.Context, hold *threads.Hold) error {
+		if err := hold.WillStop(threads.Set{Applier: true}); err != nil {
+			return err
+		}
+		stopApplier := func() { s.idle = s.idle || hold.Err() == nil } // a pre-empted tool is killed
+		return errors.Join(s.set("runs a backup tool", stopApplier), retry.Wait(ctx, time.Minute))
+	},
+}
+
+// runHolder runs one holder on a replica, and reports whether its hold was pre-empted.
+func (w *world) runHolder(n *node, holder threads.Holder) (preempted bool) {
+	var s *sidecar
+	w.with(func() { s = n.sidecar })
+	if s == nil {
+		return false
+	}
+
+	if holder == threads.Restart || n.mariadb && holder != threads.Donor {
+		rejoin, err := s.keeper.LeaveSemiSync(w.life)
+		if err != nil {
+			return false
+		}
+		defer rejoin()
+	}
+
+	if record := s.keeper.record(); record.Node == n.name {
+		return false
+	}
+	hold, err := s.threads.Take(holder)
+	if err != nil {
+		return false
+	}
+	defer hold.Close(w.life)
+
+	ctx, cancel := hold.Bind(w.life)
+	defer cancel(nil)
+	_ = holderActions[holder](s, ctx, hold)
+	return hold.Err() != nil
+}
+
+// settlesWithoutHolds also requires that every thread runs, and that no hold is left.
+func (w *world) settlesWithoutHolds() {
+	w.settles()
+	time.Sleep(time.Minute)
+	w.with(func() {
+		for _, n := range w.nodes {
+			if len(n.records) > 0 || n.source != nil && (!n.applies() || !n.receives() || n.stopAt != nil) {
+				w.fail("%s is left with %+v and %+v", n.name, n.records, n.look().Sources)
+			}
+		}
+	})
+}
+
+// simulateHolder runs one seed. The primary fails while a holder works on db2. Before one of the next steps of db2's
+// sidecar, that sidecar or its server crashes, or the step fails.
+func simulateHolder(w *world, holder threads.Holder, seed uint64) (preempted bool) {
+	random := rand.New(rand.NewPCG(seed, 6))
+	db1, db2 := w.nodes[0], w.nodes[1]
+	seconds := func(most int) time.Duration { return time.Duration(1+random.IntN(most)) * time.Second }
+	faults := []injectedFault{
+		{name: "db2 loses its sidecar", to: func(*world, *node) { db2.killSidecar(seconds(12)) }},
+		{name: "db2 loses its sidecar", to: func(*world, *node) { db2.killSidecar(time.Second) }},
+		{name: "db2 loses its server", to: func(*world, *node) { db2.killServer(seconds(5)) }},
+		{name: "is lost", lost: true},
+		{name: "is not answered", unanswered: true},
+	}
+
+	w.with(func() {
+		primaryFailsAt, steps := random.IntN(30), 0
+		faultsAt := []int{random.IntN(60), random.IntN(120)}
+		w.trouble = func(n *node) injectedFault {
+			if n != db2 || strings.HasPrefix(w.currentStep, "asks") || strings.HasPrefix(w.currentStep, "hears") {
+				return injectedFault{}
+			}
+
+			steps++
+			switch steps - 1 {
+			case primaryFailsAt:
+				return blows(w, db1, 5*time.Second+seconds(40))[random.IntN(3)]
+			case faultsAt[0], faultsAt[1]:
+				return faults[random.IntN(len(faults))]
+			}
+			return injectedFault{}
+		}
+		db2.slow = lasting(seconds(3)) // so that its relay log matters
+	})
+
+	time.Sleep(time.Second / 2)
+	preempted = w.runHolder(db2, holder)
+	time.Sleep(3 * after)
+	w.settlesWithoutHolds()
+	return preempted
+}
+
+// TestHoldsSimulation checks that no acknowledged write is lost, that no node is promoted or repointed during a repair,
+// and that no hold outlives its purpose. `make model` runs thousands of seeds.
+func TestHoldsSimulation(t *testing.T) {
+	first, _ := strconv.Atoi(os.Getenv("RESILVER_SEED"))
+	holders := []threads.Holder{threads.Repair, threads.Scan, threads.Restart, threads.Donor}
+	settings := []setting{{semiSync: true}, {mode: state.SemiSyncAuto}, {mode: state.SemiSyncAuto, arbiter: true}}
+	var failovers, preemptions int
+
+	for seed := first; seed < first+*seeds && !t.Failed(); seed++ {
+		holder := holders[seed%len(holders)]
+		is := settings[seed%len(settings)]
+		is.mariadb = seed/len(holders)%2 == 1
+		is.seed = uint64(seed)
+
+		inLeased(t, is, func(w *world) {
+			if simulateHolder(w, holder, is.seed) {
+				preemptions++
+			}
+			w.with(func() { failovers += w.failovers })
+			if w.t.Failed() {
+				w.t.Logf("RESILVER_SEED=%d: %s, %+v", seed, holder, is)
+			}
+		})
+	}
+
+	t.Logf("%d seeds: %d failovers, %d pre-emptions", *seeds, failovers, preemptions)
+	if failovers < *seeds/10 || preemptions < *seeds/20 {
+		t.Error("the simulation exercises too little")
+	}
+}
+
+// The only replica is promoted in the usual time, although a holder has stopped a thread and state_dir is full.
+func TestFailoverPreemptsHolds(t *testing.T) {
+	for _, holder := range []threads.Holder{threads.Scan, threads.Donor, threads.Restart} {
+		for _, mariadb := range []bool{false, true} {
+			t.Run(fmt.Sprint(holder, " ", mariadb), func(t *testing.T) {
+				inLeased(t, setting{arbiter: true, mariadb: mariadb}, func(w *world) {
+					db1, db2 := w.nodes[0], w.nodes[1]
+					preempted := make(chan bool, 1)
+					w.running.Go(func() { preempted <- w.runHolder(db2, holder) })
+					time.Sleep(time.Second)
+					w.with(func() { db2.stateDirFull = true; db1.dies(time.Minute) })
+
+					next, took := w.opened(db1, time.Minute)
+					if !<-preempted || next != "db2" || took > after+time.Second {
+						w.with(func() { w.fail("%q is writable after %s", next, took) })
+					}
+
+					w.with(func() { db2.stateDirFull = false })
+					w.settlesWithoutHolds()
+				})
+			})
+		}
+	}
+}
+
+// An earlier release recorded in role.json that it had stopped the threads.
+func TestHoldsOfAnEarlierRelease(t *testing.T) {
+	for text, halted := range map[string]bool{`{"stopped": true, "applied": true}`: true, `{"reconnecting": true}`: false} {
+		inLeased(t, setting{}, func(w *world) {
+			db2 := w.nodes[1]
+			w.with(func() {
+				db2.killSidecar(time.Second)
+				db2.deaf, db2.halted = true, halted
+				if err := json.Unmarshal([]byte(text), &db2.note); err != nil {
+					w.fail("%v", err)
+				}
+			})
+			w.settlesWithoutHolds()
+		})
+	}
+}
+
+// Repoint takes the hold that package replication takes.
+func (s *sidecar) Repoint(ctx context.Context, primary string, how model.RepointOptions) error {
+	err := s.threads.Force(ctx, threads.Repoint, func(context.Context) error { return s.changeSource(primary, how) })
+	if errors.Is(err, threads.ErrHeld) {
+		return errors.Join(model.ErrCausePersists, err)
+	}
+	return err
+}
