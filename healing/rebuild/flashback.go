@@ -144,6 +144,8 @@ func (r *Rebuild) beginFlashback(ctx context.Context) error {
 func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.opts.Failpoint("rewind.ready")
 
+	r.opts.Threads.ForgetReplacedData()
+
 	maybeApplied := r.recovery != ""
 	retryable := func(err error) bool {
 		permanent := errors.Is(err, errInUse) || errors.Is(err, mysql.ErrUndoStateUnknown)

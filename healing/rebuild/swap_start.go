@@ -40,6 +40,8 @@ func (r *Rebuild) journaledSwap() *swap.Swap {
 // start starts mysqld on the new data. If it crashes maxStartCrashes times or does not respond in time, the step
 // fails and the swap is reverted. An unreachable service manager is waited for, because a revert needs it too.
 func (r *Rebuild) start(ctx context.Context) error {
+	r.opts.Threads.ForgetReplacedData()
+
 	unmarkErr := datadir.UnmarkNoStart(r.journal.Live.Path)
 	unlockErr := r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())
 	if err := errors.Join(unmarkErr, unlockErr); err != nil {

@@ -19,9 +19,6 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 	if err != nil {
 		return outcomef(errCancelled, "%w", err)
 	}
-
-	// Completing an earlier source change afterwards could admit clients to a clone that was never verified.
-	r.opts.Threads.Forget(threads.Repoint)
 	return nil
 }
 

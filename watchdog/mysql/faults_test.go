@@ -223,6 +223,28 @@ func TestPromotedStaysStopped(t *testing.T) {
 	healthy(t)
 }
 
+// A failover that begins between the stop and the start needs the I/O thread stopped.
+func TestInterruptedRefetchStartsNothing(t *testing.T) {
+	healthy(t)
+	for _, checkErr := range []error{nil, ErrDown} {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := lab.replica.own.Refetch(ctx, "", func(context.Context) error {
+			if checkErr == nil {
+				cancel()
+			}
+			return checkErr
+		})
+		cancel()
+
+		source := lab.replica.own.Observe(t.Context()).Sources[0]
+		lab.replica.must(t, "START REPLICA")
+		if err == nil || !source.BothStopped() {
+			t.Errorf("%v, %+v", err, source)
+		}
+		healthy(t)
+	}
+}
+
 func TestWrongPassword(t *testing.T) {
 	testtier.Integration(t)
 	lab.wrongPassword(t, 13120, func() {

@@ -45,12 +45,13 @@ func (ss *session) source(ctx context.Context) (state.SourceStatus, error) {
 
 // SetSourcePassword gives a replica the password of c, which is its own source, and has it connect
 // anew. All else of its configuration stays, and so do its threads: but one that had stopped with
-// an error is started, as the change wipes the error out. It does not end half-way with ctx.
+// an error is started, as the change wipes the error out. Cancelling caller interrupts no statement, but
+// leaves the threads stopped, as a failover needs them.
 //
 // MariaDB takes a password only while both threads stand, and both engines throw their relay logs
 // away where they do. So it is refused unless those are applied, or the source has what they hold.
-func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
-	ctx = context.WithoutCancel(ctx)
+func (s *Server) SetSourcePassword(caller context.Context, c SourceConfig) error {
+	ctx := context.WithoutCancel(caller)
 	var was state.SourceStatus
 	var touched, closed bool
 	err := s.with(ctx, func(ss *session) (err error) {
@@ -79,6 +80,9 @@ func (s *Server) SetSourcePassword(ctx context.Context, c SourceConfig) error {
 			if err := ss.mustBeReplica(ctx); err != nil {
 				return err
 			}
+		}
+		if err := context.Cause(caller); err != nil {
+			return err
 		}
 		start := ss.version.syntax().startReplica
 		if stoppedByHand(was.Applier) {

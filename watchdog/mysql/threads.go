@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,13 @@ func (s *Server) StartApplier(ctx context.Context) error {
 	})
 }
 
+// StopApplier stops the SQL threads of all channels.
+func (s *Server) StopApplier(ctx context.Context) error {
+	return s.with(ctx, func(ss *session) error {
+		return ss.exec(ctx, stopLimit, "stop the SQL thread", ss.version.syntax().stopReplica+" SQL_THREAD")
+	})
+}
+
 // Reconnect has the receivers of all channels connect to their sources anew, and at
 // once: they may have given up, or wait for their next retry.
 func (s *Server) Reconnect(ctx context.Context) error {
@@ -55,7 +63,7 @@ func (s *Server) RestartReplica(ctx context.Context) error {
 
 // Refetch throws the relay logs of a channel away and has what is not applied sent
 // anew. What only they hold is lost: covered says, once nothing more arrives, that the
-// source has it, or why not. Replication goes on in either case.
+// source has it, or why not. After an error the threads may be stopped.
 func (s *Server) Refetch(ctx context.Context, channel string, covered func(context.Context) error) error {
 	return s.again(ctx, "", func(ctx context.Context, ss *session) error {
 		if err := covered(ctx); err != nil {
@@ -86,10 +94,10 @@ func (ss *session) discardRelayLogs(ctx context.Context, channel string) error {
 // errPromoted: a server that is promoted has its replication stopped on purpose.
 var errPromoted = errors.New("mysqld was made writable in the meantime, so resilver leaves replication stopped")
 
-// again stops threads that run, and starts both after what comes between. It does not
-// end half-way with ctx: the threads would look as if an operator had stopped them.
-func (s *Server) again(ctx context.Context, threads string, between func(context.Context, *session) error) error {
-	ctx = context.WithoutCancel(ctx)
+// again stops threads that run, calls between, and starts both. Cancelling caller interrupts no statement. But after that
+// or an error it starts nothing, because a failover may need the threads stopped, or MariaDB's relay log kept.
+func (s *Server) again(caller context.Context, threads string, between func(context.Context, *session) error) error {
+	ctx := context.WithoutCancel(caller)
 	return s.with(ctx, func(ss *session) error {
 		words := ss.version.syntax()
 		rows, err := ss.status(ctx)
@@ -102,11 +110,13 @@ func (s *Server) again(ctx context.Context, threads string, between func(context
 				return err
 			}
 		}
-		failed := between(ctx, ss)
-		if err := ss.mustBeReplica(ctx); err != nil {
-			return errors.Join(failed, err)
+		if err := between(ctx, ss); err != nil {
+			return err
 		}
-		return errors.Join(failed, ss.exec(ctx, slowLimit, "start replica", words.startReplica))
+		if err := cmp.Or(ss.mustBeReplica(ctx), context.Cause(caller)); err != nil {
+			return err
+		}
+		return ss.exec(ctx, slowLimit, "start replica", words.startReplica)
 	})
 }
 

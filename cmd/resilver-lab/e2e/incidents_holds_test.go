@@ -133,6 +133,7 @@ func primaryDiesWithFullStateDirs(r *incidentRun) {
 		moveTo(r.t, n.StateDir(), disk)
 		must(r.t, n.Start(r.ctx))
 		r.whole()
+		r.pause(5 * time.Second) // a replica that has just restarted cannot show what it had acknowledged
 		r.awaitProtected()
 	}
 

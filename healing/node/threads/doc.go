@@ -15,7 +15,7 @@
 // repointed, the receiver is reserved: only the role change starts it. A hold that ends meanwhile leaves its stopped
 // receiver to the role change.
 //
-// A failover waits at most a second for the disk, and goes on if its record cannot be saved. Fencing does not use this
+// A failover waits at most a second for a write, and goes on if its record cannot be saved. Fencing does not use this
 // package.
 //
 // # Traps

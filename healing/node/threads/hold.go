@@ -57,7 +57,12 @@ func (h *Hold) record(more Record) error {
 		h.owner.update(add)
 		return nil
 	}
+
+	_, existed := h.owner.Record(h.holder)
 	if err := h.owner.updateWithin(requiredSaveTimeout, add); err != nil {
+		if !existed {
+			h.owner.Forget(h.holder) // nothing has been changed, so there is nothing to complete
+		}
 		return fmt.Errorf("record the hold on the replication threads: %w", err)
 	}
 	return nil
@@ -96,7 +101,7 @@ func (h *Hold) StopReceiver(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case !Started(obs).Receiver:
+		case !started(obs).Receiver:
 			return nil
 		case MustKeepReceiving(obs):
 			return ErrRelayLog
@@ -114,7 +119,7 @@ func (h *Hold) ApplyUntil(ctx context.Context, channel, position string, stall t
 	if err != nil {
 		return err
 	}
-	if Started(obs).union(o.Stopped()) != Both {
+	if o.Wanted(obs) != Both {
 		return ErrStoppedByOperator
 	}
 
@@ -168,7 +173,7 @@ func (o *Owner) Cycle(ctx context.Context, holder Holder, statements func(contex
 	if err != nil {
 		return err
 	}
-	if err := h.WillStop(Started(obs)); err != nil {
+	if err := h.WillStop(started(obs)); err != nil {
 		return err
 	}
 	if err := h.Do(ctx, statements); err != nil {

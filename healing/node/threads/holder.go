@@ -68,8 +68,8 @@ func (s Set) without(other Set) Set {
 
 func (s Set) empty() bool { return s == Set{} }
 
-// Started returns the threads that run or have stopped with an error. Someone has stopped the others on purpose.
-func Started(obs *state.Observation) Set {
+// started returns the threads that run or have stopped with an error. Someone has stopped the others on purpose.
+func started(obs *state.Observation) Set {
 	src := obs.Source()
 	if src == nil {
 		return Set{}

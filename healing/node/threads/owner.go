@@ -32,6 +32,7 @@ func heldFor(holder Holder) error { return fmt.Errorf("%w for a %s", ErrHeld, ho
 type Server interface {
 	Observe(ctx context.Context) state.Observation
 	StopReceiver(ctx context.Context) error
+	StopApplier(ctx context.Context) error
 	StopReplica(ctx context.Context) error
 	Reconnect(ctx context.Context) error
 	StartApplier(ctx context.Context) error
@@ -214,6 +215,16 @@ func (o *Owner) Forget(holder Holder) {
 	}
 }
 
+// ForgetReplacedData removes the records that concern data which a rebuild has replaced or rewound. Completing a source
+// change, in particular, would admit clients to data that was never verified. A role change ends its own hold.
+func (o *Owner) ForgetReplacedData() { o.keepOnlyRoleChange() }
+
+func (o *Owner) keepOnlyRoleChange() {
+	o.update(func(r Records) {
+		maps.DeleteFunc(r, func(holder Holder, _ Record) bool { return holder != RoleChange })
+	})
+}
+
 // Stopped returns the threads that resilver may have stopped, and will start again.
 func (o *Owner) Stopped() (stopped Set) {
 	for _, record := range o.snapshot() {
@@ -221,6 +232,9 @@ func (o *Owner) Stopped() (stopped Set) {
 	}
 	return stopped
 }
+
+// Wanted returns the observed server's threads that no operator has stopped.
+func (o *Owner) Wanted(obs *state.Observation) Set { return started(obs).union(o.Stopped()) }
 
 // Busy reports whether threads are stopped for a moment, in which case probe results must be ignored.
 func (o *Owner) Busy() bool {

@@ -25,6 +25,8 @@ var (
 
 // replica is a MariaDB replica of db1, with its state_dir and its sidecar's owner.
 type replica struct {
+	threadstest.Unused
+
 	t     *testing.T
 	dir   string
 	owner *threads.Owner
@@ -47,7 +49,7 @@ func withReplica(t *testing.T, test func(*replica)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r := &replica{t: t, dir: t.TempDir(), running: threads.Both, received: 1, executed: 1, kill: func() {}}
-		r.record.Node = "db1"
+		r.record = state.PrimaryRecord{Node: "db1", ServerUUID: "server-id:1"}
 		r.restartSidecar()
 		test(r)
 		r.kill()
@@ -104,6 +106,7 @@ func (r *replica) Observe(context.Context) state.Observation {
 		r.executed = min(r.received, r.executed+1)
 	}
 	obs := threadstest.Replica(r.running)
+	obs.Sources[0].UUID = "server-id:1"
 	obs.Flavor, obs.ReadOnly = "mariadb", !r.writable
 	obs.Executed, obs.Sources[0].Retrieved = fmt.Sprint("0-1-", r.executed), fmt.Sprint("0-1-", r.received)
 	return obs
@@ -316,9 +319,11 @@ func TestRepairGoesOnAfterAnAbortedFailover(t *testing.T) {
 		r.beginFailover()
 		r.returns(r.owner.StopForFailover(r.t.Context()), nil)
 
-		r.set(func() { r.record.RoleChange = nil })
-		r.returns(hold.Do(r.t.Context(), r.Reconnect), nil)
+		r.set(func() { r.record.RoleChange = &state.RoleChange{Stage: state.StageDone, AbortReason: "db1 is back"} })
 		r.settlesWith(threads.Both)
+		r.returns(r.pause(hold), nil)
+		r.returns(hold.Release(r.t.Context()), nil)
+		r.holdsNothing()
 	})
 }
 

@@ -30,7 +30,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	lastLogged := ""
 	saved := true
 	for retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) == nil {
-		err := o.resumeEnded(ctx)
+		err := errors.Join(o.resumeEnded(ctx), o.resumeAfterAbort(ctx))
 		if err == nil {
 			lastLogged = ""
 		} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
@@ -85,14 +85,14 @@ func (o *Owner) resumable(holder Holder, caller *Hold) bool {
 
 // startRecorded starts the threads in a holder's record, and removes the record. The caller runs exclusively.
 func (o *Owner) startRecorded(ctx context.Context, holder Holder) error {
+	if record, _ := o.Record(holder); record.Primary != "" && o.primary() == "" {
+		return errors.New("the primary is not known yet")
+	}
 	obs, err := o.removeUntil(ctx, holder)
 	if err != nil {
 		return err
 	}
 	record, _ := o.Record(holder)
-	if record.Primary != "" && o.primary() == "" {
-		return errors.New("the primary is not known yet")
-	}
 
 	start := toStart(record, rulesOf[holder], obs)
 	active := o.activeHold()
@@ -143,24 +143,46 @@ func (o *Owner) start(ctx context.Context, holder Holder, threads Set, obs *stat
 	return nil
 }
 
-// removeUntil stops replication if the applier may be running with an UNTIL condition. It returns the state afterwards.
+// removeUntil stops the threads that may be running with an UNTIL condition. It returns the state afterwards.
 func (o *Owner) removeUntil(ctx context.Context, holder Holder) (*state.Observation, error) {
 	record, _ := o.Record(holder)
 	obs, err := o.observe(ctx)
-	if err != nil || !record.Until || obs.Writable() || obs.Source() == nil || !running(obs.Source()).Applier {
+	if err != nil || !record.Until || obs.Writable() || obs.Source() == nil {
 		return obs, err
 	}
 
-	o.update(func(r Records) { r.add(holder, Record{Stopped: running(obs.Source())}) })
-	if obs.Flavor == "mariadb" {
-		if err := o.prepareStopOfBoth(ctx, holder, relayLogTimeout); err != nil {
-			return nil, err
-		}
+	src := obs.Source()
+	runs := running(src)
+	mariadb := obs.Flavor == "mariadb"
+	switch {
+	case mariadb && runs == Set{Receiver: true} && relayLogApplied(obs): // its receiver has the condition too
+		err = o.opts.Server.StopReceiver(ctx)
+	case !runs.Applier:
+		return obs, nil
+	case !mariadb && src.Receiver.Running == state.ThreadRunning && !o.reserved(record.Primary):
+		err = o.opts.Server.StopApplier(ctx) // commits may be waiting for the receiver
+	default:
+		err = o.stopBoth(ctx, holder, obs)
 	}
-	if err := o.opts.Server.StopReplica(ctx); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return o.observe(ctx)
+}
+
+// stopBoth stops the receiver first, so that MySQL does not wait for the rest of a transaction from a dead source.
+func (o *Owner) stopBoth(ctx context.Context, holder Holder, obs *state.Observation) (err error) {
+	o.update(func(r Records) { r.add(holder, Record{Stopped: running(obs.Source())}) })
+
+	if obs.Flavor == "mariadb" {
+		err = o.prepareStopOfBoth(ctx, holder, relayLogTimeout)
+	} else {
+		err = o.opts.Server.StopReceiver(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return o.opts.Server.StopReplica(ctx)
 }
 
 // prepareStopOfBoth returns nil once both of MariaDB's threads can be stopped without losing a transaction. If the

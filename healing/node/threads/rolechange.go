@@ -3,7 +3,6 @@ package threads
 import (
 	"context"
 	"errors"
-	"maps"
 
 	"resilver/watchdog/state"
 )
@@ -42,7 +41,7 @@ func (o *Owner) recordRoleChange(primary string, obs *state.Observation) {
 
 // ApplierStoppedByOperator reports whether the observed applier was stopped on purpose, and not by resilver.
 func (o *Owner) ApplierStoppedByOperator(obs *state.Observation) bool {
-	return obs.Source() != nil && !Started(obs).Applier && !o.Stopped().Applier
+	return obs.Source() != nil && !o.Wanted(obs).Applier
 }
 
 // PrepareFailover pre-empts a scan's or a donor's hold, and reports whether there was one. No failover begins while every
@@ -88,9 +87,7 @@ func (o *Owner) StopForPromotion(ctx context.Context) error {
 		}
 
 		o.recordRoleChange(o.primary(), obs)
-		o.update(func(r Records) {
-			maps.DeleteFunc(r, func(holder Holder, _ Record) bool { return holder != RoleChange })
-		})
+		o.keepOnlyRoleChange()
 		return o.opts.Server.StopReplica(ctx)
 	})
 }
@@ -118,4 +115,41 @@ func (o *Owner) AbandonRoleChange(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// resumeAfterAbort ends the hold of a failover that the primary has survived, if the source is unchanged. Package role
+// cannot do that during a row repair or a clone, and commits may be waiting for this replica.
+func (o *Owner) resumeAfterAbort(ctx context.Context) error {
+	if o.survivingPrimary() == "" {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
+	defer cancel()
+	return o.exclusively(ctx, func() error {
+		obs, err := o.observe(ctx)
+		server := o.survivingPrimary()
+		if err != nil || server == "" || obs.Source() == nil || obs.Source().UUID != server {
+			return err
+		}
+		return o.startRecorded(ctx, RoleChange)
+	})
+}
+
+// survivingPrimary returns the primary's server UUID if a hold of its aborted failover is left, and no other holder has
+// stopped a thread. Otherwise it returns "".
+func (o *Owner) survivingPrimary() string {
+	records := o.snapshot()
+	if _, held := records[RoleChange]; !held || len(records) > 1 {
+		return ""
+	}
+	if h := o.activeHold(); h != nil && h.seized {
+		return ""
+	}
+
+	primary := o.opts.Primary()
+	if primary.Stage() != state.StageDone || primary.RoleChange.AbortReason == "" || o.reserved("") {
+		return ""
+	}
+	return primary.ServerUUID
 }

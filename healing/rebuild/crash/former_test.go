@@ -204,6 +204,7 @@ func (s server) Repoint(context.Context, mysql.SourceConfig, mysql.RepointOption
 }
 func (s server) SetReadOnly(context.Context, bool) error { return does(s.rpcClient, "CloseToWriters") }
 func (s server) StopReceiver(context.Context) error      { return errors.New("not modelled") }
+func (s server) StopApplier(context.Context) error       { return errors.New("not modelled") }
 func (s server) StopReplica(context.Context) error       { return errors.New("not modelled") }
 func (s server) RestartReplica(context.Context) error    { return errors.New("not modelled") }
 func (s server) Refetch(context.Context, string, func(context.Context) error) error {

@@ -79,6 +79,7 @@ func (m *fakeMysqld) RestoreRows() (mysql.RestoredRows, error) {
 	}
 	done := mysql.RestoredRows{GTID: changes1, Tables: []model.TableName{table}, Displaced: []model.TableRange{{TableName: table, SingleChunk: true}}}
 	done.Added = 1
+	m.applies = false // a failed applier does not start by itself
 	return done, os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(equal), 0o640)
 }
 

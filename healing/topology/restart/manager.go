@@ -248,9 +248,6 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 func (j job) threads() threads.Set { return threads.Set{Receiver: j.Receiving, Applier: j.Applying} }
 
 func (j *job) rememberReplication(f *facts) {
-	started := threads.Started(&f.self)
-	j.Receiving = started.Receiver
-	j.Applying = started.Applier
 	j.Replicating = f.self.BothThreadsRunning()
 	j.Acknowledges = f.acknowledges()
 }
@@ -301,6 +298,9 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 	}
 
 	leftDown := err != nil && m.current().Phase == model.RestartRestarting && !m.opts.Server.Observe(ctx).Reachable
+	if leftDown {
+		m.opts.Threads.Forget(threads.Restart) // the operator decides how mysqld starts
+	}
 	m.release(ctx, lease)
 	m.note(func(j *job) {
 		j.Phase, j.Ended, j.LeftDown = model.RestartDone, state.StampOf(time.Now()), leftDown

@@ -161,6 +161,17 @@ func (m *Manager) holdThreads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// An operator may have stopped a thread during the drain, or another holder may have started one.
+	obs := m.opts.Server.Observe(ctx)
+	if !obs.Reachable {
+		return errors.New("it does not respond: " + obs.Err)
+	}
+	wanted := m.opts.Threads.Wanted(&obs)
+	m.note(func(j *job) {
+		j.Receiving, j.Applying = wanted.Receiver, wanted.Applier
+		j.Replicating = j.Replicating && wanted == threads.Both
+	})
 	return m.hold.WillStop(m.current().threads())
 }
 

@@ -184,10 +184,7 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 		result = plan.result()
 		failing := model.Failing(result.Guards)
 		notDeadYet := len(failing) > 0 && failing[0].ID == guardDead
-
-		// The other guards come first, and do not depend on a replica's applier.
-		upToReplicas := len(failing) == 0 || failing[0].ID == guardCandidate || failing[0].ID == guardAcknowledged
-		if !req.DryRun && upToReplicas && r.opts.Threads.PrepareFailover(ctx) {
+		if !req.DryRun && !notDeadYet && r.opts.Threads.PrepareFailover(ctx) {
 			continue
 		}
 

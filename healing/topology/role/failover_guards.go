@@ -14,12 +14,10 @@ import (
 	"resilver/watchdog/state"
 )
 
-// These are the guard ids that other code refers to.
+// guardDead and guardFenced are the guard ids that other code refers to.
 const (
-	guardDead         = "dead"
-	guardFenced       = "fenced"
-	guardCandidate    = "candidate"
-	guardAcknowledged = "acknowledged"
+	guardDead   = "dead"
+	guardFenced = "fenced"
 )
 
 const noQuorumHint = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
@@ -38,9 +36,9 @@ func (p *failoverPlan) guards() []model.Guard {
 			overridden:  slices.Contains(p.request.Override, guardFenced),
 		},
 		{id: "rival", want: "no other server was promoted", check: p.checkSplitBrain},
-		{id: guardCandidate, want: "an eligible replica", check: p.checkCandidate},
+		{id: "candidate", want: "an eligible replica", check: p.checkCandidate},
 		{
-			id:         guardAcknowledged,
+			id:         "acknowledged",
 			want:       "every acknowledged write is available, or semi-sync was off",
 			check:      p.checkNothingLost,
 			overridden: p.request.AllowDataLoss,

@@ -96,6 +96,10 @@ func (n *node) receiverStarts() {
 	n.deaf, n.negotiated = false, n.acknowledges
 }
 
+func (s *sidecar) StopApplier(context.Context) error {
+	return s.set("stops its applier", func() { s.stopAt, s.idle = nil, true })
+}
+
 func (s *sidecar) ApplyUntil(ctx context.Context, _, position string, stall time.Duration) error {
 	err := s.set("stops its applier", func() {
 		s.stopAt, s.idle = nil, true
