@@ -109,7 +109,9 @@ func (r *incidentRun) requireReadOnlyRestart(n *lab.Node) {
 		r.t.Fatalf("the former primary %s restarted writable", n.Name)
 	}
 
+	// The primary's status may predate so short a restart. A failover needs it to have noticed the new mysqld.
 	must(r.t, n.StartSidecar())
+	r.pause(10 * time.Second)
 	r.requireProtectedPrimary(primary)
 }
 
