@@ -204,7 +204,7 @@ func (s server) Repoint(context.Context, mysql.SourceConfig, mysql.RepointOption
 }
 func (s server) SetReadOnly(context.Context, bool) error { return does(s.rpcClient, "CloseToWriters") }
 func (s server) StopReceiver(context.Context) error      { return errors.New("not modelled") }
-func (s server) StopApplier(context.Context) error       { return errors.New("not modelled") }
+func (s server) StopApplier(context.Context) error       { return does(s.rpcClient, "StopApplier") }
 func (s server) StopReplica(context.Context) error       { return errors.New("not modelled") }
 func (s server) RestartReplica(context.Context) error    { return errors.New("not modelled") }
 func (s server) Refetch(context.Context, string, func(context.Context) error) error {
@@ -220,14 +220,11 @@ func curerOf(p *rpcClient, o *preflight.Options, owner *threads.Owner) *replicat
 		}}
 }
 
-// finishFor is how long a sidecar is let finish what was begun of following a primary.
+// finishFor is how long a sidecar keeps running to end its holds on the replication threads.
 const finishFor = cutFor + time.Minute
 
-// follows says that something of that is left.
-func (p *rpcClient) follows() bool {
-	_, pending := p.curer.Threads.Record(threads.Repoint)
-	return pending
-}
+// holdsThreads reports whether a source change or a start of the threads is still to be completed.
+func (p *rpcClient) holdsThreads() bool { return p.curer.Threads.Holders() != state.ThreadHolders{} }
 
 // rejoin is one try of the watchdog's to have this node follow the primary.
 func (p *rpcClient) rejoin() error {

@@ -83,6 +83,11 @@ func (m *fakeMysqld) RestoreRows() (mysql.RestoredRows, error) {
 	return done, os.WriteFile(filepath.Join(m.w.live, rowsFile), []byte(equal), 0o640)
 }
 
+func (m *fakeMysqld) StopApplier() error {
+	m.applies = false
+	return nil
+}
+
 // ApplyTo has the applier stand at a position.
 func (m *fakeMysqld) ApplyTo(position string) error {
 	if !m.open.ReadOnly {

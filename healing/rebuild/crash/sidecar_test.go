@@ -181,7 +181,7 @@ func does(p *rpcClient, name string, args ...any) error {
 }
 
 func (p *rpcClient) idle() {
-	for end := time.Now().Add(finishFor); p.healer.Running() != nil || p.follows() && time.Now().Before(end); {
+	for end := time.Now().Add(finishFor); p.healer.Running() != nil || p.holdsThreads() && time.Now().Before(end); {
 		time.Sleep(retryEvery)
 		p.look()
 	}
