@@ -46,7 +46,7 @@ func maintainFormerPrimary(r *incidentRun) {
 	r.command(r.db1, "switch", "db2")
 	r.addOptions(r.db1, "loose-super_read_only=OFF", "read_only=OFF")
 
-	for _, operation := range [][]string{{"drill"}, {"rebuild", "--follow"}, {"restart", "db1"}} {
+	for _, operation := range [][]string{{"drill", "--follow"}, {"rebuild", "--follow"}, {"restart", "db1"}} {
 		r.whole()
 		r.awaitRestartable(r.db1)
 		r.command(r.db1, operation...)
@@ -123,6 +123,8 @@ func primaryDiesDuringRowRepair(r *incidentRun) {
 	r.awaitNoHolds(r.db2)
 }
 
+// primaryDiesWithFullStateDirs gives Raft its own disk. On the full one, Raft would free its reserve at some point, and
+// other files could then be written again.
 func primaryDiesWithFullStateDirs(r *incidentRun) {
 	var disks []string
 	for _, n := range r.Nodes[1:] {
@@ -131,6 +133,7 @@ func primaryDiesWithFullStateDirs(r *incidentRun) {
 		must(r.t, n.StopSidecar(r.ctx))
 		must(r.t, n.StopServer(r.ctx))
 		moveTo(r.t, n.StateDir(), disk)
+		moveTo(r.t, filepath.Join(n.StateDir(), "raft"), smallDisk(r.t, "128m"))
 		must(r.t, n.Start(r.ctx))
 		r.whole()
 		r.pause(5 * time.Second) // a replica that has just restarted cannot show what it had acknowledged
