@@ -247,7 +247,7 @@ soak: disks networks lab ## check that four long-lived clusters recover unattend
 
 CASES ?=
 .PHONY: incidents
-incidents: disks networks lab ## inject failures under 16 clients, and check the results that they received; accepts CASES='L1|L3', ENGINES=mariadb, COUNT=10, PARALLEL=2, and SEMI_SYNC=strict with NODES=5
+incidents: disks networks lab ## inject failures under 16 clients, and check the results that they received; accepts CASES='^fencing-|^crash-', ENGINES=mariadb, COUNT=10, PARALLEL=2, and SEMI_SYNC=strict with NODES=5
 	@SHOW='rows acknowledged|at the virtual IP, ' \
 		.ci/gotest incidents -tags proof -timeout 0 -parallel $(or $(PARALLEL),2) -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e) \
 		-incidents.semi_sync='$(SEMI_SYNC)' -incidents.nodes=$(or $(NODES),3)

@@ -8,6 +8,8 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -29,7 +31,7 @@ var (
 // incident is one row of `make incidents`: a cluster with the settings of `resilver setup --failover auto`, db1 as
 // its primary and clients that write throughout. A case names each setting in which it differs.
 type incident struct {
-	name    string
+	name    string   // begins with its group; .ci/proof assigns the groups to its parts
 	engines []string // nil: both
 	series  string   // of the server; empty: the default
 
@@ -78,7 +80,7 @@ const (
 	recoveryLimit = 3 * time.Minute
 )
 
-// TestIncidents is `make incidents`. Cases are selected as TestIncidents/NAME/ENGINE.
+// TestIncidents runs the cases of `make incidents`. They are selected as TestIncidents/NAME/ENGINE.
 func TestIncidents(t *testing.T) {
 	t.Parallel()
 	all := slices.Concat(failoverIncidents, fencingIncidents, crashIncidents, settingsIncidents, writableIncidents,
@@ -86,6 +88,7 @@ func TestIncidents(t *testing.T) {
 		busyIncidents, partialIncidents, drainIncidents, restartIncidents, shutdownIncidents, virtualIPIncidents(), arbiterIncidents(),
 		guaranteeIncidents, readinessIncidents, statusIncidents, externalSourceIncidents, holdIncidents,
 		limitIncidents, metadataIncidents, unmanagedIncidents, unfitReplicaIncidents, skipIncidents, housekeepingIncidents)
+	checkIncidentGroups(t, all)
 	if *incidentMode != "" {
 		all = inManagedMode(all, state.SemiSyncMode(*incidentMode), *incidentNodes)
 	}
@@ -99,6 +102,30 @@ func TestIncidents(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// checkIncidentGroups checks that `make proof` runs each incident exactly once.
+func checkIncidentGroups(t *testing.T, incidents []incident) {
+	t.Helper()
+	script, err := os.ReadFile("../../../.ci/proof")
+	must(t, err)
+
+	var groups []string
+	for _, match := range regexp.MustCompile(`(?m)^\w+_groups='\((.+)\)'$`).FindAllStringSubmatch(string(script), -1) {
+		groups = append(groups, strings.Split(match[1], "|")...)
+	}
+
+	for _, c := range incidents {
+		matches := 0
+		for _, group := range groups {
+			if strings.HasPrefix(c.name, group+"-") {
+				matches++
+			}
+		}
+		if matches != 1 {
+			t.Errorf("%s belongs to %d of the groups in .ci/proof, want 1", c.name, matches)
+		}
 	}
 }
 

@@ -16,26 +16,26 @@ import (
 // acknowledgementIncidents are primaries whose commits wait for a replica.
 var acknowledgementIncidents = []incident{
 	{
-		name:     "W3-replica-side-off",
+		name:     "semi-sync-replica-side-off",
 		semiSync: true,
 		event:    replicasStopAcknowledging,
 		want:     outcome{downtime: time.Minute},
 	},
 	{
-		name:     "W7-old-primary-is-the-only-replica",
+		name:     "semi-sync-old-primary-is-the-only-replica",
 		semiSync: true,
 		event:    func(r *incidentRun) { oldPrimaryReturnsAlone(r) },
 		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 	{
-		name:     "W7-errant-tail-is-archived",
+		name:     "semi-sync-errant-tail-is-archived",
 		policy:   archivesErrant,
 		semiSync: true,
 		event:    func(r *incidentRun) { oldPrimaryReturnsAlone(r, errantInsert) },
 		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 	{
-		name:     "W7-errant-tail-needs-rejoin",
+		name:     "semi-sync-errant-tail-needs-rejoin",
 		semiSync: true,
 		event: func(r *incidentRun) {
 			oldPrimaryReturnsAlone(r, errantInsert)
@@ -44,7 +44,7 @@ var acknowledgementIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 	{
-		name:     "W7-errant-tail-is-ahead",
+		name:     "semi-sync-errant-tail-is-ahead",
 		policy:   archivesErrant,
 		engines:  []string{lab.MariaDB},
 		semiSync: true,

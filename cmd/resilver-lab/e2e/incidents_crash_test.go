@@ -27,7 +27,7 @@ const restartDowntime = 40 * time.Second
 // crashIncidents are about servers that crash and come back.
 var crashIncidents = []incident{
 	{
-		name:     "L3-primary-killed-unflushed",
+		name:     "crash-primary-killed-unflushed",
 		semiSync: true,
 		mysqld:   noFlushing,
 		policy:   slowFailover,
@@ -35,7 +35,7 @@ var crashIncidents = []incident{
 		want:     outcome{newPrimary: true, downtime: restartDowntime},
 	},
 	{
-		name:     "L3-primary-power-cut",
+		name:     "crash-primary-power-cut",
 		semiSync: true,
 		mysqld:   []string{"sync_binlog=0"},
 		policy:   slowFailover,
@@ -44,7 +44,7 @@ var crashIncidents = []incident{
 		want:     outcome{newPrimary: true, downtime: restartDowntime},
 	},
 	{
-		name:     "L3-primary-power-cut-no-failover",
+		name:     "crash-primary-power-cut-no-failover",
 		semiSync: true,
 		// MySQL recovers GTIDs from InnoDB, so only unsynced tables surely leave it behind.
 		mysqld:   []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=2", "innodb_flush_log_at_timeout=30"},
@@ -62,7 +62,7 @@ var crashIncidents = []incident{
 		want: outcome{newPrimary: true, command: "resilver switch db2"},
 	},
 	{
-		name:     "L3-primary-truncates-its-log",
+		name:     "crash-primary-truncates-its-log",
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		mysqld:   []string{"init_rpl_role=SLAVE"},
@@ -71,7 +71,7 @@ var crashIncidents = []incident{
 		want:     outcome{downtime: restartDowntime},
 	},
 	{
-		name:   "L3-doubt-no-failover",
+		name:   "crash-possible-loss-without-failover",
 		async:  true,
 		mysqld: append([]string{"innodb_flush_log_at_timeout=30"}, noFlushing...), // so that rows are surely lost
 		policy: noFailover,
@@ -80,7 +80,7 @@ var crashIncidents = []incident{
 		after:  soundReplicaKeepsItsRows,
 	},
 	{
-		name:   "L3-doubt-without-a-loss",
+		name:   "crash-possible-loss-but-nothing-lost",
 		async:  true,
 		mysqld: noFlushing,
 		policy: noFailover,
@@ -103,14 +103,14 @@ var crashIncidents = []incident{
 		},
 	},
 	{
-		name:     "L3-all-power-cut-defaults",
+		name:     "crash-all-power-cut-defaults",
 		async:    true,
 		ownDisks: true,
 		event:    func(r *incidentRun) { r.powerCut(r.Nodes...) },
 		want:     outcome{downtime: 2 * restartDowntime, mayLose: true},
 	},
 	{
-		name:   "L3-harmless-crash",
+		name:   "crash-with-durable-settings",
 		async:  true,
 		policy: slowFailover,
 		event:  primaryIsKilled,
@@ -124,7 +124,7 @@ var crashIncidents = []incident{
 		},
 	},
 	{
-		name:   "L4-crashed-replica-switchover",
+		name:   "crash-of-a-replica-then-switchover",
 		async:  true,
 		mysqld: noFlushing,
 		before: func(r *incidentRun) { r.crashAndRestart(r.db3) },
@@ -137,7 +137,7 @@ var crashIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:     "L4-crashed-replica-failover",
+		name:     "crash-of-a-replica-then-failover",
 		engines:  []string{lab.MySQL}, // MariaDB's applier stops after such a crash, so it is no candidate anyway
 		semiSync: true,
 		mysqld:   noFlushing,

@@ -18,14 +18,14 @@ import (
 // drainIncidents are about what the clients of the old primary see in a switchover.
 var drainIncidents = []incident{
 	{
-		name:    "R3-running-transaction-finishes",
+		name:    "drain-running-transaction-finishes",
 		managed: state.SemiSyncAuto,
 		policy:  map[string]string{"policy.drain_timeout": "10s"},
 		event:   switchOverAmidTransaction,
 		want:    outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "R3-drain-is-bounded-and-withdrawn",
+		name:    "drain-is-bounded-and-withdrawn",
 		managed: state.SemiSyncAuto,
 		event:   switchOverAmidStuckClients,
 		want:    outcome{newPrimary: true, downtime: 2 * noStall},

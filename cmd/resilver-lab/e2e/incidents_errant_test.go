@@ -17,7 +17,7 @@ import (
 // errantIncidents are failures of a primary whose replicas have errant GTIDs.
 var errantIncidents = []incident{
 	{
-		name:     "W4-flush",
+		name:     "errant-flush",
 		semiSync: true,
 		event: func(r *incidentRun) {
 			flushOnReplicas(r)
@@ -26,7 +26,7 @@ var errantIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W4-flush-purged",
+		name:     "errant-flush-purged",
 		semiSync: true,
 		before: func(r *incidentRun) {
 			pausePrimary(r)
@@ -42,7 +42,7 @@ var errantIncidents = []incident{
 		want:  outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W4-debian-password",
+		name:     "errant-debian-password",
 		engines:  []string{lab.MySQL},
 		semiSync: true,
 		before: func(r *incidentRun) {
@@ -56,7 +56,7 @@ var errantIncidents = []incident{
 	},
 	{
 		// The old primary has a transaction to roll back, and the GTID that it must skip is purged.
-		name:    "W4-debian-password-errant-tail",
+		name:    "errant-debian-password-errant-tail",
 		async:   true,
 		engines: []string{lab.MySQL},
 		before: func(r *incidentRun) {
@@ -75,7 +75,7 @@ var errantIncidents = []incident{
 		after: rejoinAndCheckDebianPasswords,
 	},
 	{
-		name:     "W4-debian-switchover",
+		name:     "errant-debian-switchover",
 		engines:  []string{lab.MySQL},
 		semiSync: true,
 		before: func(r *incidentRun) {

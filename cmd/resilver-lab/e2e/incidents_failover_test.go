@@ -54,7 +54,7 @@ var failoverIncidents = []incident{
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:  "L6-stale-replicas",
+		name:  "promotion-stale-replicas",
 		async: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, "STOP REPLICA IO_THREAD")
@@ -66,7 +66,7 @@ var failoverIncidents = []incident{
 		after: startStoppedReceivers,
 	},
 	{
-		name:  "L6-one-stale-replica",
+		name:  "promotion-one-stale-replica",
 		async: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, "STOP REPLICA IO_THREAD")
@@ -77,7 +77,7 @@ var failoverIncidents = []incident{
 		after: startStoppedReceivers,
 	},
 	{
-		name:  "lossy-network-with-one-node-down",
+		name:  "network-lossy-with-one-node-down",
 		event: losePacketsWithBareQuorum,
 		want:  outcome{downtime: degradeDowntime},
 	},

@@ -19,7 +19,7 @@ var noSwitchoverOnShutdown = map[string]string{"policy.switchover_on_shutdown": 
 // fencingIncidents are about a primary that is fenced or shut down while commits wait for a replica.
 var fencingIncidents = []incident{
 	{
-		name:     "L1-isolated-with-waiting-commits",
+		name:     "fencing-isolated-with-waiting-commits",
 		semiSync: true,
 		clients:  32,
 		event:    isolateAmidGroupCommits,
@@ -27,28 +27,28 @@ var fencingIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
-		name:     "L2-isolated-then-sigterm",
+		name:     "fencing-isolated-then-sigterm",
 		semiSync: true,
 		event:    isolateThenTerminate(lab.Mysqld),
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
 		after:    startOldPrimary,
 	},
 	{
-		name:     "L2-isolated-then-service-stop",
+		name:     "fencing-isolated-then-service-stop",
 		semiSync: true,
 		event:    isolateThenTerminate(lab.Supervisor),
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
 		after:    startOldPrimary,
 	},
 	{
-		name:     "L2-sigterm-is-not-reported-lossless",
+		name:     "fencing-sigterm-is-not-reported-lossless",
 		semiSync: true,
 		event:    func(r *incidentRun) { must(r.t, r.db1.Signal(lab.Mysqld, syscall.SIGTERM)) },
 		want:     outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 		after:    func(r *incidentRun) { r.wantLossless(false); startOldPrimary(r) },
 	},
 	{
-		name:     "L2-service-stop-is-lossless",
+		name:     "fencing-service-stop-is-lossless",
 		policy:   noSwitchoverOnShutdown,
 		engines:  []string{lab.MySQL},
 		semiSync: true,
@@ -57,7 +57,7 @@ var fencingIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true); startOldPrimary(r) },
 	},
 	{
-		name:     "L2-restart-with-waiting-commits",
+		name:     "fencing-restart-with-waiting-commits",
 		engines:  []string{lab.MySQL}, // MariaDB is killed
 		semiSync: true,
 		policy:   map[string]string{"policy.failover_after": "1m", "policy.switchover_on_shutdown": "false"},
@@ -66,7 +66,7 @@ var fencingIncidents = []incident{
 		after:    func(r *incidentRun) { r.requirePrimary(r.db1); r.requireSemiSyncSource(r.db1) },
 	},
 	{
-		name:     "L2-stop-with-waiting-commits",
+		name:     "fencing-stop-with-waiting-commits",
 		policy:   noSwitchoverOnShutdown,
 		engines:  []string{lab.MySQL},
 		semiSync: true,
@@ -75,7 +75,7 @@ var fencingIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
-		name:     "W1-replica-attaches-while-commits-wait",
+		name:     "fencing-replica-attaches-while-commits-wait",
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		event:    replicasDetachAndReturn,

@@ -18,7 +18,7 @@ import (
 // guaranteeIncidents lose writes that semi-sync cannot protect. resilver must say so.
 var guaranteeIncidents = []incident{
 	{
-		name:    "query-timeout-in-a-partition",
+		name:    "guarantee-query-timeout-in-a-partition",
 		engines: []string{lab.MariaDB},
 		managed: state.SemiSyncAuto,
 		event:   timeOutInAPartition,
@@ -34,7 +34,7 @@ var guaranteeIncidents = []incident{
 		after:   requireUnloggedSchemaReported,
 	},
 	{
-		name:    "routine-bypasses-read-only",
+		name:    "guarantee-routine-bypasses-read-only",
 		engines: []string{lab.MariaDB},
 		managed: state.SemiSyncAuto,
 		event:   switchWithDefinerRoutines,

@@ -17,11 +17,23 @@ import (
 // repeatableWhenManaged are the incidents with hand-made semi-sync that `make incidents SEMI_SYNC=auto` repeats. The
 // others set semi-sync variables or unsafe durability settings, or expect commits to wait for an operator.
 var repeatableWhenManaged = []string{
-	"primary-dies-semi-sync", "priority",
-	"L1-isolated-with-waiting-commits", "L2-isolated-then-sigterm", "L2-isolated-then-service-stop", "L2-service-stop-is-lossless",
-	"L2-restart-with-waiting-commits", "L2-stop-with-waiting-commits",
-	"W1-replica-attaches-while-commits-wait", "W2-applier-broken", "W4-flush", "W4-debian-switchover",
-	"W5-read-lock", "W5-backup-lock", "W5-switchover", "W6-primary-restarts-with-default-connect-retry", "W9-events",
+	"primary-dies-semi-sync",
+	"priority-decides-promotion",
+	"fencing-isolated-with-waiting-commits",
+	"fencing-isolated-then-sigterm",
+	"fencing-isolated-then-service-stop",
+	"fencing-service-stop-is-lossless",
+	"fencing-restart-with-waiting-commits",
+	"fencing-stop-with-waiting-commits",
+	"fencing-replica-attaches-while-commits-wait",
+	"promotion-applier-broken",
+	"errant-flush",
+	"errant-debian-switchover",
+	"promotion-read-lock",
+	"promotion-backup-lock",
+	"promotion-read-lock-in-switchover",
+	"writable-primary-restarts-with-default-connect-retry",
+	"promotion-moves-scheduled-events",
 }
 
 // inManagedMode returns the incidents that apply to one mode and cluster size.
@@ -43,7 +55,7 @@ const noStall = 3 * time.Second
 // managedIncidents test policy.semi_sync.
 var managedIncidents = []incident{
 	{
-		name:    "managed-W8-replica-long-down",
+		name:    "managed-replica-long-down",
 		managed: state.SemiSyncAuto,
 		anyMode: true,
 		before: func(r *incidentRun) {
@@ -77,13 +89,13 @@ var managedIncidents = []incident{
 		want:    outcome{downtime: time.Minute},
 	},
 	{
-		name:    "managed-timeout-set-by-hand",
+		name:    "managed-timeout-set-manually",
 		managed: state.SemiSyncStrict,
 		event:   semiSyncTimesOut,
 		want:    outcome{downtime: time.Minute},
 	},
 	{
-		name:    "managed-W10-only-copy-in-relay-log",
+		name:    "managed-only-copy-in-relay-log",
 		managed: state.SemiSyncAuto,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, stopApplier)
@@ -139,14 +151,14 @@ var managedIncidents = []incident{
 		after: func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
-		name:   "managed-change-over",
+		name:   "managed-mode-change",
 		async:  true,
 		mysqld: []string{"sync_binlog=1"},
 		event:  changeOverUnderWrites,
 		want:   outcome{downtime: noStall},
 	},
 	{
-		name:     "managed-change-over-from-hand-made",
+		name:     "managed-mode-change-from-manual",
 		semiSync: true,
 		event:    changeOverFromHandMade,
 		want:     outcome{downtime: noStall},

@@ -29,7 +29,7 @@ var neverFailOver = map[string]string{"policy.failover": "never"}
 // partialIncidents are about a primary whose mysqld runs, or keeps restarting, while clients cannot commit.
 var partialIncidents = []incident{
 	{
-		name:     "G1-hung-disk",
+		name:     "impaired-hung-disk",
 		semiSync: true,
 		ownDisks: true,
 		policy:   shortStall,
@@ -38,7 +38,7 @@ var partialIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantCause(state.DiskHung); r.wantLossless(true); r.thaw() },
 	},
 	{
-		name:     "G1-hung-disk-defaults",
+		name:     "impaired-hung-disk-defaults",
 		async:    true,
 		ownDisks: true,
 		event:    primaryDiskHangs,
@@ -46,7 +46,7 @@ var partialIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantCause(state.DiskHung); r.thaw() },
 	},
 	{
-		name:     "G1-hung-disk-managed",
+		name:     "impaired-hung-disk-managed",
 		managed:  state.SemiSyncAuto,
 		ownDisks: true,
 		policy:   shortStall,
@@ -55,21 +55,21 @@ var partialIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantLossless(true); r.thaw() },
 	},
 	{
-		name:     "failover-after-a-stall",
+		name:     "impaired-failover-after-a-stall",
 		ownDisks: true,
 		event:    diskHangsAndNetworkFails,
 		want:     outcome{newPrimary: true, downtime: stallDowntime},
 		after:    (*incidentRun).thaw,
 	},
 	{
-		name:     "failover-after-a-disk-failure",
+		name:     "impaired-failover-after-a-disk-failure",
 		ownDisks: true,
 		event:    idlePrimaryLosesItsDisk,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime + 5*time.Second},
 		after:    func(r *incidentRun) { must(r.t, r.db1.PowerCut(r.ctx)) }, // mounts the disk again
 	},
 	{
-		name:     "G1-snapshot-freeze",
+		name:     "impaired-snapshot-freeze",
 		semiSync: true,
 		ownDisks: true,
 		event:    diskHangsBriefly,
@@ -77,7 +77,7 @@ var partialIncidents = []incident{
 		after:    (*incidentRun).requireNoRoleChange,
 	},
 	{
-		name:     "G1-all-disks-hang",
+		name:     "impaired-all-disks-hang",
 		semiSync: true,
 		ownDisks: true,
 		policy:   shortStall,
@@ -86,27 +86,27 @@ var partialIncidents = []incident{
 		after:    (*incidentRun).requireNoRoleChange,
 	},
 	{
-		name:     "G2-peer-port-blocked",
+		name:     "impaired-peer-port-blocked",
 		semiSync: true,
 		event:    peerPortIsBlocked,
 		want:     outcome{newPrimary: true, downtime: selfFencedDowntime},
 		after:    func(r *incidentRun) { r.wantCause(state.Fenced); r.wantLossless(true) },
 	},
 	{
-		name:  "G2-peer-port-blocked-sidecar-dead",
+		name:  "impaired-peer-port-blocked-sidecar-dead",
 		async: true,
 		event: func(r *incidentRun) { must(r.t, r.db1.Kill(r.ctx, lab.Sidecar)); peerPortIsBlocked(r) },
 		want:  outcome{newPrimary: true, downtime: selfFencedDowntime},
 	},
 	{
-		name:  "G2-peer-port-blocked-unfenced",
+		name:  "impaired-peer-port-blocked-unfenced",
 		async: true,
 		event: peerPortIsBlockedWithoutHolders,
 		want:  outcome{downtime: restartDowntime},
 		after: func(r *incidentRun) { r.requirePrimary(r.db1) },
 	},
 	{
-		name:     "G3-sql-port-blocked",
+		name:     "impaired-sql-port-blocked",
 		semiSync: true,
 		policy:   shortStall,
 		event:    sqlPortIsBlocked,
@@ -114,14 +114,14 @@ var partialIncidents = []incident{
 		after:    func(r *incidentRun) { r.wantCause(state.SQLPortUnreachable); r.wantLossless(true) },
 	},
 	{
-		name:   "G3-sql-port-blocked-defaults",
+		name:   "impaired-sql-port-blocked-defaults",
 		async:  true,
 		policy: shortStall,
 		event:  sqlPortIsBlocked,
 		want:   outcome{newPrimary: true, downtime: stallDowntime, mayLose: true},
 	},
 	{
-		name:    "G3-sql-port-blocked-managed",
+		name:    "impaired-sql-port-blocked-managed",
 		managed: state.SemiSyncAuto,
 		policy:  shortStall,
 		event:   sqlPortIsBlocked,
@@ -129,7 +129,7 @@ var partialIncidents = []incident{
 		after:   func(r *incidentRun) { r.wantLossless(true) },
 	},
 	{
-		name:   "G3-only-replicas-blocked",
+		name:   "impaired-only-replicas-blocked",
 		async:  true,
 		policy: shortStall,
 		event:  onlyReplicasAreBlocked,
@@ -137,7 +137,7 @@ var partialIncidents = []incident{
 		after:  (*incidentRun).requireNoRoleChange,
 	},
 	{
-		name:     "G3-all-sql-ports-blocked",
+		name:     "impaired-all-sql-ports-blocked",
 		semiSync: true,
 		policy:   shortStall,
 		event:    allSQLPortsAreBlocked,
@@ -145,7 +145,7 @@ var partialIncidents = []incident{
 		after:    (*incidentRun).requireNoRoleChange,
 	},
 	{
-		name:     "G4-crash-loop",
+		name:     "impaired-crash-loop",
 		semiSync: true,
 		policy:   slowFailover, // so that no single crash causes a failover
 		event:    primaryKeepsCrashing,

@@ -25,7 +25,7 @@ const (
 // unwell one, because it would be promoted otherwise.
 var promotionIncidents = []incident{
 	{
-		name:     "W2-applier-stopped",
+		name:     "promotion-applier-stopped",
 		semiSync: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, stopApplier)
@@ -41,7 +41,7 @@ var promotionIncidents = []incident{
 		},
 	},
 	{
-		name:     "W2-applier-broken",
+		name:     "promotion-applier-broken",
 		semiSync: true,
 		policy:   map[string]string{"policy.broken_for": "20s"},
 		before:   func(r *incidentRun) { must(r.t, r.Break(r.ctx, r.db2, "row-missing")) },
@@ -123,7 +123,7 @@ var promotionIncidents = []incident{
 		after:    startStoppedReceivers,
 	},
 	{
-		name:     "W10-only-copy-in-relay-log",
+		name:     "promotion-only-copy-in-relay-log",
 		semiSync: true,
 		before: func(r *incidentRun) {
 			r.sql(r.db2, stopApplier)
@@ -135,20 +135,20 @@ var promotionIncidents = []incident{
 		after: startStoppedReceivers,
 	},
 	{
-		name:     "W10-second-death",
+		name:     "promotion-candidate-dies",
 		semiSync: true,
 		before:   func(r *incidentRun) { r.sql(r.db2, stopApplier) },
 		event:    secondDeath,
 		want:     outcome{newPrimary: true, downtime: 2 * time.Minute},
 	},
 	{
-		name:     "W5-read-lock",
+		name:     "promotion-read-lock",
 		semiSync: true,
 		event:    lockedReplicaAndDeath(readLock),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W5-read-lock-parallel-applier",
+		name:     "promotion-read-lock-parallel-applier",
 		engines:  []string{lab.MariaDB}, // MySQL's is parallel by default
 		semiSync: true,
 		mysqld:   []string{"slave_parallel_threads=4"},
@@ -156,26 +156,26 @@ var promotionIncidents = []incident{
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W5-backup-lock",
+		name:     "promotion-backup-lock",
 		engines:  []string{lab.MySQL},
 		semiSync: true,
 		event:    lockedReplicaAndDeath("LOCK INSTANCE FOR BACKUP"),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W5-table-lock", // only the lack of progress shows it
+		name:     "promotion-table-lock", // only the lack of progress shows it
 		semiSync: true,
 		event:    lockedReplicaAndDeath("LOCK TABLES lab.writes READ"),
 		want:     outcome{newPrimary: true, downtime: promptDowntime},
 	},
 	{
-		name:     "W5-switchover",
+		name:     "promotion-read-lock-in-switchover",
 		semiSync: true,
 		event:    switchoverBesideABackup,
 		want:     outcome{newPrimary: true, downtime: 5 * time.Second},
 	},
 	{
-		name:     "W4-errant-data-override",
+		name:     "promotion-errant-data-override",
 		semiSync: true,
 		before:   errantDataOnTheOnlyCandidate,
 		event:    primaryStallsAndDies,
@@ -191,7 +191,7 @@ var promotionIncidents = []incident{
 		},
 	},
 	{
-		name:     "W9-events",
+		name:     "promotion-moves-scheduled-events",
 		semiSync: true,
 		mysqld:   []string{"event_scheduler=OFF"},
 		before: func(r *incidentRun) {
@@ -204,7 +204,7 @@ var promotionIncidents = []incident{
 		after: eventsRunOnTheNewPrimary,
 	},
 	{
-		name:     "priority",
+		name:     "priority-decides-promotion",
 		semiSync: true,
 		before: func(r *incidentRun) {
 			r.configure(r.db3, "node.priority", "10")
@@ -218,7 +218,7 @@ var promotionIncidents = []incident{
 }
 
 // primaryStallsAndDies lets the last commits reach both replicas first. If only a replica that does not
-// apply them had them, the failover would have to wait, as in W10-only-copy-in-relay-log.
+// apply them had them, the failover would have to wait, as in promotion-only-copy-in-relay-log.
 func primaryStallsAndDies(r *incidentRun) {
 	release := r.hold(r.db1, readLock)
 	r.pause(300 * time.Millisecond)

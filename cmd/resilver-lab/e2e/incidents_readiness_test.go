@@ -16,7 +16,7 @@ import (
 // readinessIncidents have replicas from which the other nodes could not replicate.
 var readinessIncidents = []incident{
 	{
-		name:     "candidate-reports-wrong-port",
+		name:     "readiness-candidate-reports-wrong-port",
 		semiSync: true,
 		before:   firstCandidateReportsWrongPort,
 		event:    primaryStallsAndDies,
@@ -29,14 +29,14 @@ var readinessIncidents = []incident{
 		},
 	},
 	{
-		name:     "replication-password-changed",
+		name:     "readiness-replication-password-changed",
 		semiSync: true,
 		before:   passwordIsChangedAndRestored,
 		event:    primaryDies,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:    "only-replica-refuses-login",
+		name:    "readiness-only-replica-refuses-login",
 		arbiter: true,
 		managed: state.SemiSyncAuto,
 		before:  passwordIsChangedAndRestored,

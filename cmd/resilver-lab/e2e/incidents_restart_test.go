@@ -22,14 +22,14 @@ import (
 // restartIncidents are about `resilver restart`.
 var restartIncidents = []incident{
 	{
-		name:    "O4-restart-all",
+		name:    "maintenance-restart-all",
 		managed: state.SemiSyncAuto,
 		before:  refusedRestarts,
 		event:   restartAll,
 		want:    outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:     "O4-restart-all-own-semi-sync",
+		name:     "maintenance-restart-all-own-semi-sync",
 		semiSync: true,
 		before: func(r *incidentRun) {
 			for _, n := range r.Nodes {
@@ -40,7 +40,7 @@ var restartIncidents = []incident{
 		want:  outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "O4-restart-all-arbiter",
+		name:    "maintenance-restart-all-arbiter",
 		managed: state.SemiSyncAuto,
 		arbiter: true,
 		before:  strictRefusesLastAcknowledger,
@@ -48,32 +48,32 @@ var restartIncidents = []incident{
 		want:    outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "O4-restart-halts",
+		name:    "maintenance-restart-halts",
 		managed: state.SemiSyncAuto,
 		event:   restartHalts,
 		want:    outcome{downtime: noStall},
 	},
 	{
-		name:    "O4-restart-interrupted",
+		name:    "maintenance-restart-interrupted",
 		managed: state.SemiSyncAuto,
 		event:   interruptRestarts,
 		want:    outcome{downtime: noStall},
 	},
 	{
-		name:     "O4-restart-interrupted-command",
+		name:     "maintenance-restart-interrupted-command",
 		semiSync: true,
 		event:    interruptCommandRestarts,
 		want:     outcome{downtime: noStall},
 	},
 	{
-		name:    "O4-restart-gives-way-to-failover",
+		name:    "maintenance-restart-gives-way-to-failover",
 		managed: state.SemiSyncAuto,
 		arbiter: true,
 		event:   failOverAmidRestart,
 		want:    outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:     "O4-restart-stopped-receiver-in-failover",
+		name:     "maintenance-restart-stopped-receiver-in-failover",
 		semiSync: true,
 		event:    failOverWithStoppedReceiver,
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},

@@ -22,7 +22,7 @@ import (
 // settingsIncidents are about server settings, accounts and commands that undermine a failover.
 var settingsIncidents = []incident{
 	{
-		name:    "L5-logs-reset-after-rebuild",
+		name:    "settings-logs-reset-after-rebuild",
 		async:   true,
 		engines: []string{lab.MariaDB},
 		policy:  map[string]string{"policy.cooldown": "0s", "policy.broken_for": "5s"}, // db3 is rebuilt twice
@@ -31,7 +31,7 @@ var settingsIncidents = []incident{
 		want:    outcome{downtime: failoverDowntime},
 	},
 	{
-		name:     "L7-switchover-keeps-safer-settings",
+		name:     "settings-switchover-keeps-safer-settings",
 		semiSync: true,
 		before:   weakenPrimarySemiSync,
 		event:    func(r *incidentRun) { r.command(r.db1, "switch", "db2") },
@@ -39,14 +39,14 @@ var settingsIncidents = []incident{
 		after:    checkSaferSettingsKept,
 	},
 	{
-		name:     "L7-doctor-checks-durability",
+		name:     "settings-doctor-checks-durability",
 		semiSync: true,
 		before:   checkDoctorDurability,
 		event:    func(r *incidentRun) { r.command(r.db3, "switch", "db3") },
 		want:     outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:     "L8b-account-bypasses-read-only",
+		name:     "settings-account-bypasses-read-only",
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
 		event:    switchWithPrivilegedClients,

@@ -11,13 +11,13 @@ import (
 // shutdownIncidents stop the primary's supervisor. The maintenance suites do the same under systemd and Docker.
 var shutdownIncidents = []incident{
 	{
-		name:     "O4-shutdown-own-semi-sync",
+		name:     "maintenance-shutdown-own-semi-sync",
 		semiSync: true,
 		event:    stopPrimary,
 		want:     outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "O4-shutdown-with-a-dead-replica",
+		name:    "maintenance-shutdown-with-a-dead-replica",
 		managed: state.SemiSyncAuto,
 		event: func(r *incidentRun) {
 			must(r.t, r.db2.StopServer(r.ctx))
@@ -26,7 +26,7 @@ var shutdownIncidents = []incident{
 		want: outcome{newPrimary: true, downtime: noStall},
 	},
 	{
-		name:    "O4-shutdown-during-a-drill",
+		name:    "maintenance-shutdown-during-a-drill",
 		managed: state.SemiSyncAuto,
 		arbiter: true,
 		event: func(r *incidentRun) {

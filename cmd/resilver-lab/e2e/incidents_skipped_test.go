@@ -87,7 +87,7 @@ var skipIncidents = []incident{
 		want: outcome{downtime: time.Minute},
 	},
 	{
-		name:    "long-transaction-in-a-parallel-worker",
+		name:    "lost-transaction-not-suspected-in-a-slow-worker",
 		engines: []string{lab.MySQL},
 		clients: 2,
 		mysqld:  []string{"replica_preserve_commit_order=OFF", "replica_checkpoint_group=100000"},

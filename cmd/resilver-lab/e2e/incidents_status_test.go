@@ -46,7 +46,7 @@ var statusIncidents = []incident{
 		want:  outcome{newPrimary: true, downtime: failoverDowntime},
 	},
 	{
-		name:  "status-replica-behind-a-dead-end",
+		name:  "status-replica-behind-a-stopped-source",
 		event: replicaFollowsADeadEnd,
 		want:  outcome{downtime: degradeDowntime},
 	},

@@ -30,22 +30,22 @@ func virtualIPIncidents() []incident {
 	mariadb, mysql := []string{lab.MariaDB}, []string{lab.MySQL}
 
 	return []incident{
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).switchovers, incident{name: "R1-switchover", want: outcome{newPrimary: true, downtime: noStall}}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).primaryDies, incident{name: "R1-death", want: failover}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partition, incident{name: "R1-partition", want: failover}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{name: "R1-frozen", want: frozen}),
-		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).switchovers, incident{name: "R1-ipv6-switchover", engines: mariadb, want: outcome{newPrimary: true, downtime: noStall}}),
-		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).freeze, incident{name: "R1-ipv6-frozen", engines: mysql, want: frozen}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).switchovers, incident{name: "virtual-ip-switchover", want: outcome{newPrimary: true, downtime: noStall}}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).primaryDies, incident{name: "virtual-ip-primary-dies", want: failover}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partition, incident{name: "virtual-ip-partition", want: failover}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{name: "virtual-ip-frozen", want: frozen}),
+		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).switchovers, incident{name: "virtual-ip-ipv6-switchover", engines: mariadb, want: outcome{newPrimary: true, downtime: noStall}}),
+		withVirtualIP(lab.VirtualIPv6, (*virtualIPRun).freeze, incident{name: "virtual-ip-ipv6-frozen", engines: mysql, want: frozen}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).freeze, incident{
-			name: "R1-frozen-shortest-lease", engines: mariadb, want: frozen, policy: map[string]string{"policy.failover_after": "5s"},
+			name: "virtual-ip-frozen-shortest-lease", engines: mariadb, want: frozen, policy: map[string]string{"policy.failover_after": "5s"},
 		}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partitionWithoutSidecar, incident{name: "R1-partition-without-sidecar", engines: mariadb, want: failover}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "R1-sidecar-restart", engines: mysql, want: undisturbed}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).partitionWithoutSidecar, incident{name: "virtual-ip-partition-without-sidecar", engines: mariadb, want: failover}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).sidecarRestartAndRemoval, incident{name: "virtual-ip-sidecar-restart", engines: mysql, want: undisturbed}),
 		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutFailover, incident{
-			name: "R1-without-failover", async: true, engines: mariadb, want: outcome{downtime: time.Minute},
+			name: "virtual-ip-without-failover", async: true, engines: mariadb, want: outcome{downtime: time.Minute},
 			policy: map[string]string{"policy.failover": "never", "policy.switchover_on_shutdown": "false"},
 		}),
-		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutQuorum, incident{name: "R1-no-majority", engines: mariadb, want: outcome{downtime: time.Minute}}),
+		withVirtualIP(lab.VirtualIPv4, (*virtualIPRun).withoutQuorum, incident{name: "virtual-ip-without-quorum", engines: mariadb, want: outcome{downtime: time.Minute}}),
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // writableIncidents are about a second writable server, and a primary that is restarted.
 var writableIncidents = []incident{
 	{
-		name:    "L8a-persisted-read-only-off",
+		name:    "writable-persisted-read-only-off",
 		async:   true,
 		engines: []string{lab.MySQL},
 		event:   persistWritableAndDie,
@@ -24,19 +24,19 @@ var writableIncidents = []incident{
 		after:   oldPrimaryStartsReadOnly,
 	},
 	{
-		name:  "L8c-writable-replica",
+		name:  "writable-replica",
 		async: true,
 		event: replicaIsMadeWritable,
 		want:  outcome{downtime: 10 * time.Second},
 	},
 	{
-		name:  "L8d-status-on-isolated-primary",
+		name:  "writable-status-on-isolated-primary",
 		async: true,
 		event: isolateAndWatchStatus,
 		want:  outcome{newPrimary: true, downtime: failoverDowntime, mayLose: true},
 	},
 	{
-		name:     "W6-primary-restarts-with-default-connect-retry",
+		name:     "writable-primary-restarts-with-default-connect-retry",
 		semiSync: true,
 		policy:   map[string]string{"policy.failover_after": "40s", "policy.switchover_on_shutdown": "false"}, // no failover, even on a busy machine
 		before:   useDefaultConnectRetry,
