@@ -1,75 +1,111 @@
-import { bytes, clock, el, seconds, show } from "./text.js";
+import { el, formatBytes, formatSeconds, localTime, update } from "./text.js";
 import { phases, steps } from "./steps.js";
 
-const shown = 25;
+const maxEntries = 25;
 
-// history lists what was done, newest first, each with the time of its steps.
-export function history(records) {
-  const area = document.getElementById("history");
-  const list = records.slice(0, shown);
-  const longest = Math.max(...list.map(total), 1);
-  const open = new Set([...area.querySelectorAll("details[open]")].map(d => d.dataset.id));
-  const focused = document.activeElement?.closest?.("#history details")?.dataset.id;
-  show(area, list, () => list.length ? list.map(r => entry(r, longest, open)) : el("p", {}, "No rebuilds or failovers yet."));
-  if (focused && !document.activeElement?.closest?.("#history")) {
-    [...area.querySelectorAll("details")].find(d => d.dataset.id === focused)?.querySelector("summary").focus();
+// renderHistory lists the records, newest first. Entries stay expanded and focused across refreshes.
+export function renderHistory(allRecords) {
+  const container = document.getElementById("history");
+  const records = allRecords.slice(0, maxEntries);
+  const longest = Math.max(...records.map(durationSeconds), 1);
+  const expandedIDs = new Set([...container.querySelectorAll("details[open]")].map(details => details.dataset.id));
+  const focusedID = document.activeElement?.closest?.("#history details")?.dataset.id;
+
+  update(container, records, () => {
+    if (!records.length) return el("p", {}, "No rebuilds or failovers yet.");
+    return records.map(record => entry(record, longest, expandedIDs.has(record.id)));
+  });
+
+  if (focusedID && !document.activeElement?.closest?.("#history")) {
+    const focused = [...container.querySelectorAll("details")].find(details => details.dataset.id === focusedID);
+    focused?.querySelector("summary").focus();
   }
-  const charted = list.some(r => r.steps?.length);
-  show(document.getElementById("legend"), charted, () => charted ? Object.entries(phases).map(([name, words]) =>
-    el("span", {}, el("i", { class: "phase " + name }), words)) : "");
+
+  const hasCharts = records.some(record => record.steps?.length);
+  update(document.getElementById("legend"), hasCharts, () => hasCharts ? legend() : "");
 }
 
-const total = r => r.ended && r.started ? (new Date(r.ended) - new Date(r.started)) / 1000 : 0;
-
-function entry(r, longest, open) {
-  const d = el("details", { "data-id": r.id },
-    el("summary", {},
-      outcome(r),
-      el("b", {}, r.node),
-      el("span", { class: "what" }, wording(r)),
-      clock(r.started),
-      el("span", { class: "took" }, r.ended ? seconds(total(r)) : ""),
-      chart(r, longest)),
-    facts(r));
-  d.open = open.has(r.id);
-  return d;
+function legend() {
+  return Object.entries(phases).map(([phase, label]) => el("span", {}, el("i", { class: "phase " + phase }), label));
 }
 
-// outcome judges a failover by its data loss: the record of every finished one says "healed".
-function outcome(r) {
-  if (!r.failover) return el("span", { class: "outcome " + (r.outcome ?? "") }, r.outcome ?? "running");
-  const loss = r.failover.data_loss;
-  return el("span", { class: "outcome loss-" + loss }, { none: "promoted", possible: "possible loss", confirmed: "DATA LOSS" }[loss]);
+function durationSeconds(record) {
+  return record.ended && record.started ? (new Date(record.ended) - new Date(record.started)) / 1000 : 0;
 }
 
-function wording(r) {
-  const cause = r.cause.reason ?? r.cause.class ?? "";
-  switch (r.trigger) {
-    case "drill": case "backup": return r.trigger + " from " + r.donor;
-    case "failover": return "failover from " + r.failover.from;
+function entry(record, longest, expanded) {
+  const summary = el("summary", {},
+    outcome(record),
+    el("b", {}, record.node),
+    el("span", { class: "what" }, describe(record)),
+    localTime(record.started),
+    el("span", { class: "took" }, record.ended ? formatSeconds(durationSeconds(record)) : ""),
+    chart(record, longest));
+
+  const details = el("details", { "data-id": record.id }, summary, detailList(record));
+  details.open = expanded;
+  return details;
+}
+
+// outcome labels a failover by its data loss, because the record of every finished failover says "healed".
+function outcome(record) {
+  if (!record.failover) return el("span", { class: "outcome " + (record.outcome ?? "") }, record.outcome ?? "running");
+
+  const loss = record.failover.data_loss;
+  const labels = { none: "promoted", possible: "possible loss", confirmed: "DATA LOSS" };
+  return el("span", { class: "outcome loss-" + loss }, labels[loss]);
+}
+
+function describe(record) {
+  switch (record.trigger) {
+    case "drill": case "backup": return record.trigger + " from " + record.donor;
+    case "failover": return "failover from " + record.failover.from;
     case "rollback": return "restored its old datadir";
-    case "scan": return "rows repaired from " + r.donor;
+    case "scan": return "rows repaired from " + record.donor;
   }
-  const how = r.method === "repair" ? "rows repaired in place" : r.method === "rewind" ? "errant transactions rolled back" : r.donor ? "cloned from " + r.donor : r.method;
-  return [cause, how].filter(Boolean).join(", ");
+
+  const cause = record.cause.reason ?? record.cause.class ?? "";
+  return [cause, describeMethod(record)].filter(Boolean).join(", ");
 }
 
-// chart is a bar as long as the rebuild, of the time of each step.
-function chart(r, longest) {
-  const bar = el("span", { class: "chart", role: "img", "aria-label": (r.steps ?? []).map(s => `${s.name} ${seconds(s.seconds)}`).join(", ") || "no steps" });
-  for (const s of r.steps ?? []) {
-    const part = el("i", { class: "phase " + (steps[s.name]?.[1] ?? "before"), title: `${s.name}: ${seconds(s.seconds)}` });
-    part.style.width = 100 * s.seconds / longest + "%";
-    bar.append(part);
+function describeMethod(record) {
+  if (record.method === "repair") return "rows repaired in place";
+  if (record.method === "rewind") return "errant transactions rolled back";
+  return record.donor ? "cloned from " + record.donor : record.method;
+}
+
+// chart returns a bar with one segment per step. The full width stands for `longest` seconds.
+function chart(record, longest) {
+  const timedSteps = record.steps ?? [];
+  const label = timedSteps.map(step => `${step.name} ${formatSeconds(step.seconds)}`).join(", ") || "no steps";
+  const bar = el("span", { class: "chart", role: "img", "aria-label": label });
+
+  for (const step of timedSteps) {
+    const phase = steps[step.name]?.[1] ?? "before";
+    const segment = el("i", { class: "phase " + phase, title: `${step.name}: ${formatSeconds(step.seconds)}` });
+    segment.style.width = 100 * step.seconds / longest + "%";
+    bar.append(segment);
   }
   return bar;
 }
 
-function facts(r) {
-  const rows = [["id", r.id], ["requested by", r.by ?? "resilver (automatic)"], ["method", r.method], ["copied", r.bytes ? bytes(r.bytes) : null],
-    ["cause", r.failover?.death], ["data", r.failover?.kept],
-    [r.failover ? "write downtime" : "downtime", r.outage_seconds === null ? null : seconds(r.outage_seconds)], ["error", r.error], ["backup directory", r.backup],
-    ["rows", r.repaired ? `${r.repaired.removed} removed, ${r.repaired.added} copied from ${r.repaired.from}` : null], ["old rows saved in", r.repaired?.file]];
-  for (const s of r.steps ?? []) rows.push([s.name, seconds(s.seconds)]);
-  return el("dl", {}, ...rows.filter(([, value]) => value).flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));
+function detailList(record) {
+  const { failover, repaired } = record;
+  const rows = [
+    ["id", record.id],
+    ["requested by", record.by ?? "resilver (automatic)"],
+    ["method", record.method],
+    ["copied", record.bytes ? formatBytes(record.bytes) : null],
+    ["cause", failover?.death],
+    ["data", failover?.kept],
+    [failover ? "write downtime" : "downtime", record.outage_seconds === null ? null : formatSeconds(record.outage_seconds)],
+    ["error", record.error],
+    ["backup directory", record.backup],
+    ["rows", repaired ? `${repaired.removed} removed, ${repaired.added} copied from ${repaired.from}` : null],
+    ["old rows saved in", repaired?.file],
+  ];
+  for (const step of record.steps ?? []) rows.push([step.name, formatSeconds(step.seconds)]);
+
+  const filled = rows.filter(([, value]) => value);
+  return el("dl", {}, ...filled.flatMap(([name, value]) => [el("dt", {}, name), el("dd", {}, value)]));
 }

@@ -1,137 +1,189 @@
-import { bytes, clock, cure, el, seconds, show } from "./text.js";
+import { el, fixAdvice, formatBytes, formatSeconds, localTime, update } from "./text.js";
 import { steps, stepsOf } from "./steps.js";
-import { lines, picture } from "./picture.js";
-import { history } from "./history.js";
+import { drawLines, renderTopology } from "./topology.js";
+import { renderHistory } from "./history.js";
 
 const $ = id => document.getElementById(id);
-const pace = 1000, slowly = 15000; // a page that nobody looks at asks less often
 
-let last = null; // the last status
-let work = null; // of what the history was last asked
-let asked = 0;
-let made = null; // which page this is
-let wake = () => {};
+const pollMillis = 1000;
+const slowPollMillis = 15000; // for a hidden tab, and for the history while nothing changes
+const requestTimeoutMillis = 8000;
 
-async function ask(path) {
-  const answer = await fetch(path, { signal: AbortSignal.timeout(8000) });
-  if (!answer.ok) throw new Error(`${answer.status} ${answer.statusText}`);
-  made ??= answer.headers.get("Page");
-  if (answer.headers.get("Page") !== made) location.reload(); // the sidecar was replaced
-  return answer.json();
+let lastStatus = null;
+let historyKey = null; // the parts of the status whose change means that the history has changed too
+let historyFetchedAt = 0;
+let pageVersion = null;
+let pollNow = () => {};
+
+// fetchJSON also reloads the page if the sidecar has been upgraded and serves another version of it.
+async function fetchJSON(path) {
+  const response = await fetch(path, { signal: AbortSignal.timeout(requestTimeoutMillis) });
+  if (!response.ok) throw new Error(`${response.status} ${response.statusText}`);
+
+  pageVersion ??= response.headers.get("Page");
+  if (response.headers.get("Page") !== pageVersion) location.reload();
+  return response.json();
 }
 
-async function look() {
+async function refresh() {
   try {
-    last = await ask("status.json");
-    render(last);
-    const now = JSON.stringify([last.lease?.id, last.writes?.node, last.recent_failovers, last.nodes.map(n => n.health)]);
-    if (now !== work || Date.now() - asked > slowly) {
-      history(await ask("history.json"));
-      [work, asked] = [now, Date.now()];
+    const status = await fetchJSON("status.json");
+    lastStatus = status;
+    renderStatus(status);
+
+    const key = JSON.stringify([status.lease?.id, status.writes?.node, status.recent_failovers, status.nodes.map(node => node.health)]);
+    if (key !== historyKey || Date.now() - historyFetchedAt > slowPollMillis) {
+      renderHistory(await fetchJSON("history.json"));
+      historyKey = key;
+      historyFetchedAt = Date.now();
     }
-  } catch (e) {
-    silent(e);
+  } catch (error) {
+    renderUnreachable(error);
   }
 }
 
-// silent keeps what was last said, and says how old that is.
-function silent(error) {
+// renderUnreachable keeps the last status on the page, greyed out.
+function renderUnreachable(error) {
   document.body.classList.add("old");
-  verdict("bad", `This sidecar is not responding (${error.message}).` + (last ? " The last known status is shown below." : ""));
+  const note = lastStatus ? " The last known status is shown below." : "";
+  renderVerdict("bad", `This sidecar is not responding (${error.message}).` + note);
 }
 
-function render(s) {
+function renderStatus(status) {
   document.body.classList.remove("old");
-  show($("cluster"), s.cluster, () => s.cluster);
-  show($("seen"), [s.node, s.time], () => ["seen by ", el("b", {}, s.node), ", ", clock(s.time)]);
-  verdict(level(s), s.verdict.summary);
-  show($("readiness"), [s.verdict.failover, s.failover], () => [s.verdict.failover, cure(s.failover?.fix) ?? ""]);
-  show($("semi-sync"), [s.semi_sync], () => [s.semi_sync?.summary ?? ""]);
-  show($("failovers"), s.recent_failovers, () => s.recent_failovers.map(failover));
-  show($("notices"), notices(s), () => notices(s).map(([who, text, way, since]) =>
-    el("li", {}, el("b", {}, who + ":"), " ", ...(since ? ["since ", clock(since), ": "] : []), text, cure(way))));
-  picture(s);
-  const running = s.nodes.filter(n => n.rebuild);
-  $("work").hidden = !running.length;
-  show($("rebuilds"), running.map(n => [n.name, n.rebuild]), () => running.map(rebuild));
+  update($("cluster"), status.cluster, () => status.cluster);
+  update($("seen"), [status.node, status.time], () => ["seen by ", el("b", {}, status.node), ", ", localTime(status.time)]);
+
+  renderVerdict(severity(status), status.verdict.summary);
+  update($("readiness"), [status.verdict.failover, status.failover], () => [status.verdict.failover, fixAdvice(status.failover?.fix) ?? ""]);
+  update($("semi-sync"), [status.semi_sync], () => [status.semi_sync?.summary ?? ""]);
+  update($("failovers"), status.recent_failovers, () => status.recent_failovers.map(failoverCard));
+
+  const notices = collectNotices(status);
+  update($("notices"), notices, () => notices.map(noticeItem));
+
+  renderTopology(status);
+
+  const rebuilding = status.nodes.filter(node => node.rebuild);
+  $("work").hidden = !rebuilding.length;
+  update($("rebuilds"), rebuilding.map(node => [node.name, node.rebuild]), () => rebuilding.map(rebuildCard));
 }
 
-function verdict(level, text) {
+// renderVerdict sets the headline, the title and the colour of the tab's icon.
+function renderVerdict(level, text) {
   $("verdict").className = level;
   if ($("verdict").textContent !== text) $("verdict").textContent = text;
-  document.title = `${text} – ${last?.cluster ?? "resilver"}`;
+  document.title = `${text} – ${lastStatus?.cluster ?? "resilver"}`;
+
   const colour = { good: "%23188048", busy: "%231f6feb", bad: "%23c62828" }[level];
   const icon = `data:image/svg+xml,<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 8 8"><circle cx="4" cy="4" r="4" fill="${colour}"/></svg>`;
   const link = document.querySelector("link[rel=icon]");
   if (link.getAttribute("href") !== icon) link.setAttribute("href", icon);
 }
 
-// level is the colour of the verdict. Work that resilver finishes unattended is not red.
-function level(s) {
-  if (s.verdict.state === "healthy") return "good";
-  if (s.writes?.starting) return "busy";
-  const broken = [...s.nodes, ...s.arbiters].some(n => !["healthy", "rebuilding", "catching-up"].includes(n.health));
-  const lostData = s.recent_failovers.some(f => f.needs_ack);
-  const urgent = s.verdict.state === "no-writes" || s.writes?.reason || s.breaker.open || !s.quorum || s.unheard.length
-    || s.certificates?.some(c => c.expired);
-  return broken || lostData || urgent ? "bad" : "busy";
+// severity returns the CSS class of the verdict. Work that resilver finishes unattended is "busy", not "bad".
+function severity(status) {
+  if (status.verdict.state === "healthy") return "good";
+  if (status.writes?.starting) return "busy";
+
+  const broken = [...status.nodes, ...status.arbiters].some(node => !["healthy", "rebuilding", "catching-up"].includes(node.health));
+  const lostData = status.recent_failovers.some(failover => failover.needs_ack);
+  const noWrites = status.verdict.state === "no-writes" || status.writes?.reason;
+  const cannotHeal = status.breaker.open || !status.quorum || status.unheard.length
+    || status.certificates?.some(certificate => certificate.expired);
+  return broken || lostData || noWrites || cannotHeal ? "bad" : "busy";
 }
 
-function failover(f) {
-  return el("article", { class: "failover" + (f.needs_ack ? " bad" : "") },
-    el("h3", {}, `Failover ${f.from} → ${f.to}`),
-    el("p", {}, clock(f.time), `, write downtime ${seconds(f.write_downtime_seconds)}. Cause: ${f.death}.`),
-    el("p", { class: "data" }, f.kept, f.acked_by && ` (acknowledged by ${f.acked_by})`),
-    cure(f.fix));
+function failoverCard(failover) {
+  return el("article", { class: "failover" + (failover.needs_ack ? " bad" : "") },
+    el("h3", {}, `Failover ${failover.from} → ${failover.to}`),
+    el("p", {}, localTime(failover.time), `, write downtime ${formatSeconds(failover.write_downtime_seconds)}. Cause: ${failover.death}.`),
+    el("p", { class: "data" }, failover.kept, failover.acked_by && ` (acknowledged by ${failover.acked_by})`),
+    fixAdvice(failover.fix));
 }
 
-// notices are the problems of the cluster and of each node, as [subject, statement, fix, since].
-function notices(s) {
-  const out = [];
-  for (const c of s.certificates ?? []) out.push(["Certificates", c.text, c.fix]);
-  if (s.writes?.reason) out.push(["Writes", s.writes.reason, s.writes.cure]);
-  if (s.breaker.open) out.push(["Circuit breaker open", s.breaker.reason, s.breaker.cure, s.breaker.since]);
-  if (s.cut_off_since) {
-    const text = `it cannot reach ${s.unreached.join(", ") || "the Raft leader"}. The other nodes are shown in their last known state.`;
-    out.push([`${s.node} is isolated`, text, "start the unreachable sidecars, or restore the network", s.cut_off_since]);
+// collectNotices returns the problems of the cluster and of each node.
+function collectNotices(status) {
+  const notices = [];
+  const add = (subject, text, fix, since) => notices.push({ subject, text, fix, since });
+
+  for (const certificate of status.certificates ?? []) add("Certificates", certificate.text, certificate.fix);
+  if (status.writes?.reason) add("Writes", status.writes.reason, status.writes.cure);
+  if (status.breaker.open) add("Circuit breaker open", status.breaker.reason, status.breaker.cure, status.breaker.since);
+  if (status.cut_off_since) {
+    const text = `it cannot reach ${status.unreached.join(", ") || "the Raft leader"}. The other nodes are shown in their last known state.`;
+    add(`${status.node} is isolated`, text, "start the unreachable sidecars, or restore the network", status.cut_off_since);
   }
-  for (const p of s.pauses) out.push(["Paused", `${p.node ?? "the cluster"}, by ${p.by}: ${p.reason}`, p.cure]);
-  for (const n of s.nodes) {
-    if (n.detail) out.push([n.name, n.detail, n.cure]);
-    if (n.drill?.outcome === "failed") out.push([n.name, `the last ${n.drill.trigger} failed: ${n.drill.error ?? ""}`, n.drill.cure]);
+  for (const pause of status.pauses) add("Paused", `${pause.node ?? "the cluster"}, by ${pause.by}: ${pause.reason}`, pause.cure);
+
+  for (const node of status.nodes) {
+    if (node.detail) add(node.name, node.detail, node.cure);
+    if (node.drill?.outcome === "failed") add(node.name, `the last ${node.drill.trigger} failed: ${node.drill.error ?? ""}`, node.drill.cure);
   }
-  for (const a of s.arbiters) {
-    if (a.detail) out.push([a.name, a.detail, a.cure]);
+  for (const arbiter of status.arbiters) {
+    if (arbiter.detail) add(arbiter.name, arbiter.detail, arbiter.cure);
   }
-  for (const address of s.unheard) {
-    out.push([address, "no sidecar has responded at this address", "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node"]);
+  for (const address of status.unheard) {
+    add(address, "no sidecar has responded at this address", "start resilver on that host; if the host is gone for good, run `resilver node remove NODE` on any node");
   }
-  return out;
+  return notices;
 }
 
-function rebuild(n) {
-  const r = n.rebuild, list = stepsOf(r.trigger, r.step), at = list.indexOf(r.step);
-  const share = r.bytes_total > 0 ? Math.min(1, r.bytes / r.bytes_total) : 0;
-  const bar = el("div", { class: "bar", role: "progressbar", "aria-valuemin": 0, "aria-valuemax": 100, "aria-valuenow": Math.round(100 * share), "aria-label": "copied" }, el("i"));
-  bar.firstChild.style.width = 100 * share + "%";
-  const facts = [`${bytes(r.bytes)} of ${bytes(r.bytes_total)}`];
-  if (r.rate) facts.push(bytes(r.rate) + "/s");
-  if (r.eta_seconds !== null) facts.push(seconds(r.eta_seconds) + " left");
-  const title = { drill: "is running a drill (test rebuild)", backup: "is taking a backup", rollback: "is restoring its old datadir" }[r.trigger] ?? "is being rebuilt";
+function noticeItem({ subject, text, fix, since }) {
+  const sinceParts = since ? ["since ", localTime(since), ": "] : [];
+  return el("li", {}, el("b", {}, subject + ":"), " ", ...sinceParts, text, fixAdvice(fix));
+}
+
+function rebuildCard({ name, rebuild }) {
+  const titles = { drill: "is running a drill (test rebuild)", backup: "is taking a backup", rollback: "is restoring its old datadir" };
+  const title = titles[rebuild.trigger] ?? "is being rebuilt";
+  const origin = rebuild.donor ? ` from ${rebuild.donor} with ${rebuild.method}` : "";
+
+  const currentStep = el("p", {}, el("b", {}, rebuild.step), ": ", steps[rebuild.step]?.[0] ?? "",
+    rebuild.activity ? `. Now: ${rebuild.activity}` : "",
+    rebuild.waits ? `. Waiting: ${rebuild.waits}` : "",
+    fixAdvice(rebuild.cure));
+
   return el("article", { class: "rebuild" },
-    el("h3", {}, `${n.name} ${title}` + (r.donor ? ` from ${r.donor} with ${r.method}` : "")),
-    r.bytes_total ? bar : null,
-    r.bytes_total ? el("p", {}, facts.join(", ")) : null,
-    el("ol", {}, ...list.map((name, i) => el("li", i === at ? { class: "now", "aria-current": "step" } : { class: i < at ? "done" : "next" }, name))),
-    el("p", {}, el("b", {}, r.step), ": ", steps[r.step]?.[0] ?? "", r.activity ? `. Now: ${r.activity}` : "", r.waits ? `. Waiting: ${r.waits}` : "", cure(r.cure)));
+    el("h3", {}, `${name} ${title}` + origin),
+    ...(rebuild.bytes_total ? [progressBar(rebuild), progressText(rebuild)] : []),
+    stepList(rebuild),
+    currentStep);
 }
 
-new ResizeObserver(() => last && lines(last)).observe($("picture"));
-document.addEventListener("visibilitychange", () => wake());
+function progressBar(rebuild) {
+  const percent = 100 * Math.min(1, rebuild.bytes / rebuild.bytes_total);
+  const fill = el("i");
+  fill.style.width = percent + "%";
+
+  const attributes = { class: "bar", role: "progressbar", "aria-valuemin": 0, "aria-valuemax": 100, "aria-valuenow": Math.round(percent), "aria-label": "copied" };
+  return el("div", attributes, fill);
+}
+
+function progressText(rebuild) {
+  const facts = [`${formatBytes(rebuild.bytes)} of ${formatBytes(rebuild.bytes_total)}`];
+  if (rebuild.rate) facts.push(formatBytes(rebuild.rate) + "/s");
+  if (rebuild.eta_seconds !== null) facts.push(formatSeconds(rebuild.eta_seconds) + " left");
+  return el("p", {}, facts.join(", "));
+}
+
+function stepList(rebuild) {
+  const names = stepsOf(rebuild.trigger, rebuild.step);
+  const current = names.indexOf(rebuild.step);
+
+  return el("ol", {}, ...names.map((name, i) => {
+    if (i === current) return el("li", { class: "now", "aria-current": "step" }, name);
+    return el("li", { class: i < current ? "done" : "next" }, name);
+  }));
+}
+
+new ResizeObserver(() => lastStatus && drawLines(lastStatus)).observe($("picture"));
+document.addEventListener("visibilitychange", () => pollNow());
+
 for (;;) {
-  await look();
-  await new Promise(done => {
-    wake = done;
-    setTimeout(done, document.hidden ? slowly : pace);
+  await refresh();
+  await new Promise(resolve => {
+    pollNow = resolve;
+    setTimeout(resolve, document.hidden ? slowPollMillis : pollMillis);
   });
 }

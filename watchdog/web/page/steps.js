@@ -1,4 +1,4 @@
-// The steps of a rebuild in plain words, in the order in which they come.
+// steps maps each step of a rebuild, in order, to its description and its phase.
 export const steps = {
   preflight: ["repeats the safety checks", "before"],
   repair: ["replaces the rows that differ", "rows"],
@@ -17,19 +17,19 @@ export const steps = {
   settle: ["cleans up", "proof"],
 };
 
-// phases of the chart.
+// phases maps the CSS class of each phase to its label in the legend of the history chart.
 export const phases = { before: "preparing", rows: "repairing rows", copy: "cloning", trial: "testing the clone", away: "swapping datadirs", proof: "catching up" };
 
-const of = {
+const stepsByTrigger = {
   drill: ["preflight", "quarantine", "stage", "prepare", "own", "rehearse"],
   backup: ["preflight", "quarantine", "stage", "prepare", "own", "rehearse", "keep"],
   rollback: ["preflight", "stop", "swap", "start", "settle"],
 };
 
-const some = ["wipe", "repair"];
+const optionalSteps = ["wipe", "repair"];
 
-// stepsOf are those that a rebuild goes through; one that only some have is shown once it
-// is there.
-export function stepsOf(trigger, now) {
-  return of[trigger] ?? Object.keys(steps).filter(s => s !== "keep" && (!some.includes(s) || now === s));
+// stepsOf returns the steps to list for a running job. An optional step is listed only while it runs.
+export function stepsOf(trigger, currentStep) {
+  const isListed = step => step !== "keep" && (!optionalSteps.includes(step) || step === currentStep);
+  return stepsByTrigger[trigger] ?? Object.keys(steps).filter(isListed);
 }

@@ -1,49 +1,59 @@
-// How values are worded, and elements made. What a server said stays text: nothing
-// here is ever read as HTML.
+// Formats values and creates elements. Text from a server is never parsed as HTML.
 
-// el makes an element with attributes and children; strings become text.
+// el creates an element. String children become text nodes, and null or undefined ones are left out.
 export function el(tag, attributes = {}, ...children) {
-  const e = document.createElement(tag);
-  for (const [name, value] of Object.entries(attributes)) e.setAttribute(name, value);
-  e.append(...children.filter(c => c !== null && c !== undefined));
-  return e;
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  element.append(...children.filter(child => child !== null && child !== undefined));
+  return element;
 }
 
-const stamp = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
+const timestampPattern = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z)/;
 
-// cure shows what ends something, as a cure field of the sidecar words it: what stands
-// between backquotes as code, to be copied, and times as clock does. No other text is
-// searched for either: it may quote anybody.
-export function cure(text) {
-  return text && el("span", { class: "way" }, ...text.split("`").flatMap((part, i) => i % 2 ? el("code", {}, part) : part.split(stamp).map((words, j) => j % 2 ? clock(words) : words)));
+// fixAdvice renders the sidecar's advice: text between backquotes as code, and timestamps in local time.
+// Use it only for advice. Other text may quote a server or a user, and must not be able to pose as a command.
+export function fixAdvice(text) {
+  if (!text) return text;
+
+  const withLocalTimes = prose => prose.split(timestampPattern).map((part, i) => i % 2 ? localTime(part) : part);
+  const parts = text.split("`").flatMap((part, i) => i % 2 ? el("code", {}, part) : withLocalTimes(part));
+  return el("span", { class: "way" }, ...parts);
 }
 
-export function seconds(s) {
-  if (s === null || s === undefined) return "–";
-  if (s < 10) return s.toFixed(1) + " s";
-  if (s < 60) return Math.round(s) + " s";
-  if (s < 3600) return Math.floor(s / 60) + " min " + Math.round(s % 60) + " s";
-  return Math.floor(s / 3600) + " h " + Math.floor(s % 3600 / 60) + " min";
+export function formatSeconds(seconds) {
+  if (seconds === null || seconds === undefined) return "–";
+  if (seconds < 10) return seconds.toFixed(1) + " s";
+  if (seconds < 60) return Math.round(seconds) + " s";
+  if (seconds < 3600) return Math.floor(seconds / 60) + " min " + Math.round(seconds % 60) + " s";
+  return Math.floor(seconds / 3600) + " h " + Math.floor(seconds % 3600 / 60) + " min";
 }
 
-export function bytes(n) {
+export function formatBytes(size) {
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let i = 0;
-  for (; n >= 1024 && i < units.length - 1; i++) n /= 1024;
-  return n.toFixed(i && n < 100 ? 1 : 0) + " " + units[i];
+  let unit = 0;
+  while (size >= 1024 && unit < units.length - 1) {
+    size /= 1024;
+    unit++;
+  }
+
+  const decimals = unit > 0 && size < 100 ? 1 : 0;
+  return size.toFixed(decimals) + " " + units[unit];
 }
 
-// clock is a time in the reader's own zone, with the one of the logs at hand.
-export function clock(stamp) {
-  if (!stamp) return el("span", {}, "–");
-  return el("time", { datetime: stamp, title: stamp }, new Date(stamp).toLocaleString([], { dateStyle: "medium", timeStyle: "medium" }));
+// localTime renders a timestamp in the browser's time zone. The tooltip shows it as the logs do.
+export function localTime(timestamp) {
+  if (!timestamp) return el("span", {}, "–");
+
+  const text = new Date(timestamp).toLocaleString([], { dateStyle: "medium", timeStyle: "medium" });
+  return el("time", { datetime: timestamp, title: timestamp }, text);
 }
 
-// show replaces what an element holds where that is to be something else: what was
-// selected or focused stays as long as it is true.
-export function show(parent, key, make) {
-  const now = JSON.stringify(key);
-  if (parent.shown === now) return;
-  parent.shown = now;
-  parent.replaceChildren(...[make()].flat());
+// update replaces the children of parent with the result of render, but only if data has changed since the last call.
+// The user's selection and focus therefore survive a refresh.
+export function update(parent, data, render) {
+  const serialized = JSON.stringify(data);
+  if (parent.renderedData === serialized) return;
+
+  parent.renderedData = serialized;
+  parent.replaceChildren(...[render()].flat());
 }
