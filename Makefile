@@ -1,4 +1,4 @@
-# make alone lists the targets.
+# Run make without a target to list the targets.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -12,11 +12,11 @@ NFPM    := go tool -modfile=.tools/nfpm.mod nfpm
 PREFIX  ?= /usr/local
 ARCHS   ?= amd64 arm64
 DIST    ?= dist
-# An ordinary user's PATH lacks these on Debian.
+# On Debian, these directories are only on root's PATH.
 export PATH := $(PATH):/usr/local/sbin:/usr/sbin:/sbin
 
-# $(call need,CHECK,PACKAGES,WHY): where CHECK fails, root gets the packages
-# installed, and anybody else is told to.
+# $(call need,CHECK,PACKAGES,WHY) installs PACKAGES if the command CHECK fails. For a user
+# other than root, it prints the command that installs them, and fails.
 define need
 @{ $(1); } >/dev/null 2>&1 || { \
 	[ "$$(id -u)" = 0 ] || { echo "$(3); run as root: apt-get install $(2)" >&2; exit 1; }; \
@@ -34,22 +34,22 @@ help: ## list the targets
 commit_time = $(shell git log -1 --format=%ct 2>/dev/null || date +%s)
 mangen = SOURCE_DATE_EPOCH=$(or $(SOURCE_DATE_EPOCH),$(commit_time)) CGO_ENABLED=0 GOOS= GOARCH= go run -trimpath ./cmd/internal/mangen
 
-# Without cgo: static programs, and 1.7 MB less of resident memory. Users and
-# groups are then those of /etc/passwd and /etc/group.
+# Building without cgo gives static binaries that use 1.7 MB less resident memory. They look
+# up users and groups only in /etc/passwd and /etc/group.
 .PHONY: build
 build: ## build resilver, resilver-lab, man pages and shell completions into bin/
 	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/resilver ./cmd/resilver-lab
 	@rm -f bin/generated/*.1 && $(mangen) bin/generated
 
-# Root may not ask git and Go about a clone of somebody else's: then what its owner
-# has built is installed. The program is exchanged in one step, as mysqld's start
-# guard runs it; one that runs changes to it by itself.
 bindir  = $(DESTDIR)$(PREFIX)/bin
 unitdir = $(DESTDIR)$(PREFIX)/lib/systemd/system
 share   = $(DESTDIR)$(PREFIX)/share
 units   = resilver.service resilver-finish.service resilver-fence.service resilver-proxysql.service
-here    = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
+on_live_system = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
 
+# git and Go refuse to work in another user's checkout, so there root installs what the owner
+# has built. The binary is replaced atomically, because mysqld's start guard may run it at any
+# time. A running sidecar switches to the new binary automatically.
 .PHONY: install
 install: ## install the binary, units, manual, man pages and completions; accepts PREFIX=/usr/local and DESTDIR=
 	@if [ -O Makefile ]; then $(MAKE) --no-print-directory build; \
@@ -59,24 +59,24 @@ install: ## install the binary, units, manual, man pages and completions; accept
 	install -d $(unitdir)
 	@for unit in $(units); do sed 's|/usr/bin/resilver|$(PREFIX)/bin/resilver|' deploy/systemd/$$unit | install -m644 /dev/stdin $(unitdir)/$$unit; done
 	sh deploy/packages/share.sh install "$(share)" bin/generated
-	@if $(here); then sh deploy/packages/installed.sh; fi
+	@if $(on_live_system); then sh deploy/packages/installed.sh; fi
 	@echo "next, on each node: $(PREFIX)/bin/resilver install NODE.bundle"
 
 .PHONY: uninstall
 uninstall: ## undo make install and resilver install
-	@if $(here); then PATH="$(PREFIX)/bin:$$PATH" sh deploy/packages/remove.sh remove; fi
+	@if $(on_live_system); then PATH="$(PREFIX)/bin:$$PATH" sh deploy/packages/remove.sh remove; fi
 	rm -f $(bindir)/resilver $(addprefix $(unitdir)/,$(units))
 	sh deploy/packages/share.sh remove "$(share)"
-	@if $(here); then sh deploy/packages/removed.sh; fi
+	@if $(on_live_system); then sh deploy/packages/removed.sh; fi
 
-# What `git describe` says, as dpkg and rpm both order it: 1.0.0~rc1 < 1.0.0 <
-# 1.0.0+12.gabc < 1.0.1, and before the first tag 0.0.0+COMMITS.gabc.
-commits = $(shell git rev-list --count HEAD 2>/dev/null || echo 0)
-ordered = sed -E 's/^([0-9a-f]{7,40})(-dirty)?$$/0.0.0-$(commits)-g&/; s/^v//; s/^[^0-9]/0.0.0-&/; \
+# Converts the output of `git describe` to a version that both dpkg and rpm sort correctly:
+# 1.0.0~rc1 < 1.0.0 < 1.0.0+12.gabc < 1.0.1. Before the first tag it is 0.0.0+COMMITS.gabc.
+commit_count = $(shell git rev-list --count HEAD 2>/dev/null || echo 0)
+sortable_version = sed -E 's/^([0-9a-f]{7,40})(-dirty)?$$/0.0.0-$(commit_count)-g&/; s/^v//; s/^[^0-9]/0.0.0-&/; \
 	s/-([0-9]+)-g([0-9a-f]+)/+\1.g\2/; s/(\+.*)-dirty$$/\1.dirty/; s/-dirty$$/+0.dirty/; s/-/~/g' <<< '$(VERSION)'
 
 .PHONY: packages
-packages: export PACKAGE_VERSION = $(shell $(ordered))
+packages: export PACKAGE_VERSION = $(shell $(sortable_version))
 packages: export SOURCE_DATE_EPOCH ?= $(commit_time)
 packages: ## build deb and rpm packages for amd64 and arm64 into dist/; ARCHS=amd64 selects one
 	@mkdir -p $(DIST) && rm -f $(DIST)/resilver[-_]*.{deb,rpm}
@@ -103,19 +103,18 @@ image: docker build ## build the image for deploy/compose.yaml from a database i
 lab: build ## download the database servers for the tests and the demo
 	bin/resilver-lab fetch
 
-# All that the integration tests run on, both series of MariaDB among it. What takes the
-# network and what takes the processor go side by side. The server that tests take
-# where they name no series is mostly one of the two.
+# Downloads everything that the integration tests need, including both MariaDB series, while
+# the race build compiles. The default MariaDB is usually one of those two series.
 .PHONY: series
 series: build cc
 	@go build -race ./... & race=$$!; \
 	$(MAKE) --no-print-directory promtool & promtool=$$!; \
 	bin/resilver-lab fetch mysql & mysql=$$!; \
-	{ bin/resilver-lab fetch mariadb && bin/resilver-lab fetch mariadb --server 10.11; } & old=$$!; \
-	bin/resilver-lab fetch mariadb --server 11.8 & new=$$!; \
-	wait $$race; wait $$mysql; wait $$old; wait $$new; wait $$promtool
+	{ bin/resilver-lab fetch mariadb && bin/resilver-lab fetch mariadb --server 10.11; } & mariadb10=$$!; \
+	bin/resilver-lab fetch mariadb --server 11.8 & mariadb11=$$!; \
+	wait $$race; wait $$mysql; wait $$mariadb10; wait $$mariadb11; wait $$promtool
 
-# Prometheus' program that checks the alerts. Debian's package would start a server.
+# promtool tests the alert rules. It is only unpacked, because Debian's package would start a server.
 .PHONY: promtool
 promtool:
 	@command -v promtool >/dev/null || .servers/promtool/bin/promtool --version >/dev/null 2>&1 || \
@@ -125,8 +124,10 @@ promtool:
 demo: build ## watch a real cluster heal itself, under 3 minutes; ENGINE=mariadb SERVER=11.8 selects the server
 	bin/resilver-lab demo --engine $(ENGINE) --server '$(SERVER)'
 
-PARTS   ?= copy scale warm repair rejoin scan tables switch commit
-results  = cmd/resilver-lab/bench/results
+bench_parts   = copy scale warm repair rejoin scan tables switch commit
+bench_results = cmd/resilver-lab/bench/results
+PARTS ?= $(bench_parts)
+
 sizes_copy   = --data 2GiB
 sizes_scale  = --small 1GiB --data 10GiB --rounds 2
 sizes_warm   = --data 200MB --rounds 3
@@ -145,11 +146,11 @@ percona:
 haproxy:
 	$(call need,command -v haproxy,haproxy,switchover is also measured through HAProxy)
 
-# The page has the last results of each part, of whatever day.
+# docs/performance.md shows the latest stored result of every part, including those that were not rerun.
 .PHONY: bench
 bench: build $(if $(filter scan tables,$(PARTS)),percona) $(if $(filter switch,$(PARTS)),haproxy) ## benchmark both engines and write docs/performance.md, about 90 minutes on an idle machine; PARTS=repair selects a part
-	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(results)/$(part).json &&) true
-	bin/resilver-lab bench $(foreach part,copy scale warm repair rejoin scan tables switch commit,--from $(results)/$(part).json) --markdown docs/performance.md
+	$(foreach part,$(PARTS),bin/resilver-lab bench --only $(part) $(sizes_$(part)) -o json > bin/$(part).json && go run ./cmd/resilver-lab/bench/record bin/$(part).json $(bench_results)/$(part).json &&) true
+	bin/resilver-lab bench $(foreach part,$(bench_parts),--from $(bench_results)/$(part).json) --markdown docs/performance.md
 
 .PHONY: cc
 cc:
@@ -165,19 +166,19 @@ test: build ## run the unit tests and heal one real replica, about 3 minutes
 
 # Many tests wait for a server or a timer, so there is room for more packages than cores.
 packages_at_once = $(shell echo $$(($$(nproc) + 2)))
-# Packages start in the order given, and the longest must not start last.
-longest = ./watchdog/mysql $(e2e) ./healing/clone/method
+# Packages start in the order given, and the slowest must not start last.
+slowest_packages = ./watchdog/mysql $(e2e) ./healing/clone/method
 # These simulations and the tests of healing/node/swap check sequential code, so the race
 # detector would only slow them down.
-sequential = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOfFive)$$
+sequential_tests = ^Test(NothingIsRebuiltForNothing|EveryFailoverEndsWhole|FailoversOfFive)$$
 
 .PHONY: integration
 integration: series crash ## run all tests without a build tag, on real servers and with the race detector
 	$(call need,test -x /lib/systemd/systemd,systemd,the tests validate unit files with systemd)
-	@.ci/gotest simulations -run '$(sequential)' ./watchdog
+	@.ci/gotest simulations -run '$(sequential_tests)' ./watchdog
 	@.ci/gotest swap ./healing/node/swap
 	@packages=$$(go list ./... | grep -vE '/healing/(rebuild/crash|node/swap)$$'); \
-		.ci/gotest integration -race -timeout 20m -p $(packages_at_once) -skip '$(sequential)' $(longest) $$packages
+		.ci/gotest integration -race -timeout 20m -p $(packages_at_once) -skip '$(sequential_tests)' $(slowest_packages) $$packages
 
 # Without the race detector, which would only slow down its hundreds of processes.
 .PHONY: crash
@@ -216,6 +217,9 @@ proof: ## run all tests with the build tag proof, as root, in parts of at most 1
 	@.ci/proof $(PART)
 
 # The following targets each run one group of make proof's tests, the random ones for longer.
+# Unlike make proof, which has fixed seeds, they try new cases at each commit.
+SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
+MINUTES ?= 10
 
 .PHONY: faults
 faults: build cc lab ## inject every lab fault on both engines, and check how the sidecars respond
@@ -252,12 +256,12 @@ incidents: disks networks lab ## inject failures under 16 clients, and check the
 		.ci/gotest incidents -tags proof -timeout 0 -parallel $(or $(PARALLEL),2) -count=$(or $(COUNT),1) -run '^TestIncidents$$/($(CASES))/$(ENGINES)' $(e2e) \
 		-incidents.semi_sync='$(SEMI_SYNC)' -incidents.nodes=$(or $(NODES),3)
 
-# Debian has no ProxySQL package, so this test has its own build tag and is not part of make proof.
 .PHONY: haproxy-impact
 haproxy-impact: disks networks haproxy lab ## measure errors and pauses through HAProxy in switchovers and a failover, as root; ENGINES=mariadb selects an engine
 	@SHOW='switchover, |killed primary, ' \
 		.ci/gotest haproxy-impact -tags proof -timeout 30m -parallel 1 -run '^TestHAProxyImpact$$/$(ENGINES)' $(e2e)
 
+# Debian has no ProxySQL package, so this test has its own build tag and is not part of make proof.
 .PHONY: proxysql
 proxysql: networks lab ## test resilver proxysql with switchovers and failures, as root; needs proxysql on the PATH; ENGINES=mariadb selects an engine
 	@SHOW='through ProxySQL' \
@@ -273,10 +277,7 @@ deaths: disks networks lab ## combine each replica fault with a primary failure;
 	@SHOW='commits resumed on' \
 		.ci/gotest deaths -tags proof -timeout 0 -parallel 3 -run '^TestFaultAndDeath$$/($(CASES))' $(e2e)
 
-# The long random runs try other cases at each commit; make proof has fixed seeds.
-SEED    ?= $(shell printf %d 0x$$(git rev-parse --short=7 HEAD 2>/dev/null || echo 0))
-CELLS   ?=
-MINUTES ?= 10
+CELLS ?=
 .PHONY: chaos
 chaos: disks build cc lab ## inject kills and power loss into real rebuilds for MINUTES=10, and write docs/reliability.md; accepts SEED=7 and CELLS='mysql swap' (full disks: make proof)
 	@grep -qsF '"$(VERSION)"' .lab/crash.json || $(MAKE) --no-print-directory crash RESILVER_SEED=$(SEED)
@@ -296,19 +297,19 @@ divergence: cc lab ## change rows directly on replicas for MINUTES=10, and check
 	@SHOW='RESILVER_SEED=| rounds: |again after|rows differ|never had' RESILVER_DIVERGENCE_MINUTES=$(MINUTES) RESILVER_SEED=$(SEED) \
 		.ci/gotest divergence -race -tags proof -timeout $$(($(MINUTES) + 20))m -run '^Test(Divergence|Scan)$$' $(e2e)
 
-# A suite is a part of make proof. These are the systems that its machines run.
-system_hand       = bookworm
-system_containers = (trixie|mysql)
-system_maintenance = (bookworm-ssh|trixie)
-system_maintenance-mysql = (mysql-ssh|mysql)
-system_secret     = trixie
-system_secret-mysql = mysql
-system         = $(or $(system_$(SUITE)),$(SUITE))
-SUITE         ?=
+# A suite is a part of make proof. Unless it is listed here, it uses the image of the same name.
+images_hand              = bookworm
+images_containers        = (trixie|mysql)
+images_maintenance       = (bookworm-ssh|trixie)
+images_maintenance-mysql = (mysql-ssh|mysql)
+images_secret            = trixie
+images_secret-mysql      = mysql
+suite_images = $(or $(images_$(SUITE)),$(SUITE))
+SUITE ?=
 
 .PHONY: images
 images: docker debootstrap ## prebuild the container images for make systemd
-	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(system)$$)' ./cmd/resilver-lab/e2e/systemd
+	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(suite_images)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
 systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance or maintenance-mysql, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql

@@ -1,6 +1,6 @@
 #!/bin/bash
-# What the images of vendors do at a first start, in short: users and data by variables, made
-# with a server that nobody reaches, and then the server itself.
+# Imitates the first start of the official mariadb image: a temporary server without networking
+# creates the accounts and a database from environment variables, and then the real server starts.
 set -euo pipefail
 data=/var/lib/mysql
 if [ "$(id -u)" = 0 ]; then
