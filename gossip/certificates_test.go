@@ -8,17 +8,17 @@ import (
 )
 
 // An older release takes an unknown condition to forbid everything, so the warning must not be one.
-func TestCertificateWarningIsNoCondition(t *testing.T) {
+func TestCertificateWarningIsNotACondition(t *testing.T) {
 	t.Parallel()
 	soon := state.StampOf(time.Now().Add(time.Hour).Truncate(time.Second))
-	receiver := start(t, options("db1"))
+	receiver := startNode(t, testOptions("db1"))
 
-	o := options("db2")
-	o.Join = []string{addressIn(receiver)}
+	o := testOptions("db2")
+	o.Join = []string{gossipAddress(receiver)}
 	o.Certificates = func() state.CertificateExpiry {
 		return state.CertificateExpiry{Node: soon, CA: state.StampOf(soon.AddDate(5, 0, 0))}
 	}
-	sender := start(t, o)
+	sender := startNode(t, o)
 
 	eventually(t, "a report of db2", func() bool {
 		sender.Publish(state.Report{Health: state.HealthHealthy})

@@ -32,11 +32,11 @@ func (d delegate) NotifyMsg(b []byte) {
 		d.g.metrics.reports.WithLabelValues("malformed").Inc()
 		return
 	}
-	if d.g.takeReport(s, time.Now()) != fresh {
+	if d.g.mergeReport(s, time.Now()) != reportAccepted {
 		return
 	}
-	if again, err := s.relay(); err == nil {
-		d.g.broadcast(s.Report.Node, again)
+	if again, err := s.encode(); err == nil {
+		d.g.queueBroadcast(s.Report.Node, again)
 	}
 }
 
@@ -47,7 +47,7 @@ func (d delegate) GetBroadcasts(overhead, limit int) [][]byte {
 
 // LocalState is every report known here.
 func (d delegate) LocalState(bool) []byte {
-	b, err := d.g.reports.all(time.Now())
+	b, err := d.g.reports.encodeAll(time.Now())
 	if err != nil {
 		d.g.log.Error("cannot encode health reports", "err", err)
 		return nil
@@ -67,34 +67,34 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 	}
 	now := time.Now()
 	for _, s := range all {
-		d.g.takeReport(s, now)
+		d.g.mergeReport(s, now)
 	}
 }
 
-func (d delegate) NotifyJoin(n *memberlist.Node)   { d.g.setMember(n, true) }
-func (d delegate) NotifyUpdate(n *memberlist.Node) { d.g.setMember(n, true) }
-func (d delegate) NotifyLeave(n *memberlist.Node)  { d.g.setMember(n, false) }
+func (d delegate) NotifyJoin(n *memberlist.Node)   { d.g.updateMember(n, true) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.g.updateMember(n, true) }
+func (d delegate) NotifyLeave(n *memberlist.Node)  { d.g.updateMember(n, false) }
 
 // NotifyConflict hears of two members of one name.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	if existing.Name == d.g.opts.Name {
-		d.g.meetTwin(other.Address())
+		d.g.recordNameConflict(other.Address())
 	}
 }
 
-// broadcast is a report in memberlist's queue: one of a node replaces the one
+// reportBroadcast is a report in memberlist's queue: one of a node replaces the one
 // before it.
-type broadcast struct {
+type reportBroadcast struct {
 	node string
 	msg  []byte
 }
 
-var _ memberlist.NamedBroadcast = (*broadcast)(nil)
+var _ memberlist.NamedBroadcast = (*reportBroadcast)(nil)
 
-func (b *broadcast) Name() string    { return b.node }
-func (b *broadcast) Message() []byte { return b.msg }
-func (b *broadcast) Finished()       {}
-func (b *broadcast) Invalidates(other memberlist.Broadcast) bool {
-	o, ok := other.(*broadcast)
+func (b *reportBroadcast) Name() string    { return b.node }
+func (b *reportBroadcast) Message() []byte { return b.msg }
+func (b *reportBroadcast) Finished()       {}
+func (b *reportBroadcast) Invalidates(other memberlist.Broadcast) bool {
+	o, ok := other.(*reportBroadcast)
 	return ok && o.node == b.node
 }

@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// twinMemory is how long another node of this node's own name is not
+	// nameConflictLogInterval is how long another node of this node's own name is not
 	// spoken of again.
-	twinMemory = time.Minute
-	// packet is memberlist's largest UDP payload; headroom is what it, the
+	nameConflictLogInterval = time.Minute
+	// maxPacketSize is memberlist's largest UDP payload; headroom is what it, the
 	// encryption and the compound header may add to a message.
-	packet   = 1400
-	headroom = 100
+	maxPacketSize  = 1400
+	packetOverhead = 100
 )
 
 // Options of a Gossip.
@@ -58,11 +58,11 @@ type Options struct {
 	Registerer prometheus.Registerer
 
 	// transport replaces the network in tests, tune memberlist's pace.
-	transport memberlist.NodeAwareTransport
-	tune      func(*memberlist.Config)
+	transport           memberlist.NodeAwareTransport
+	configureMemberlist func(*memberlist.Config)
 }
 
-func (o *Options) check() error {
+func (o *Options) validate() error {
 	var errs []error
 	if o.Name == "" || o.Cluster == "" {
 		errs = append(errs, errors.New("a node name and a cluster name are required"))
@@ -90,19 +90,19 @@ type Gossip struct {
 	opts    Options
 	log     *slog.Logger
 	meta    []byte
-	reports *reports
+	reports *reportStore
 	queue   *memberlist.TransmitLimitedQueue
 	metrics metrics
-	// keySince is from when each key that the cluster changed to counts here; Start's
-	// alone, then turnLoop's.
-	keySince map[string]time.Time
+	// keyAgreedAt is from when each key that the cluster changed to counts here; Start's
+	// alone, then keyRotationLoop's.
+	keyAgreedAt map[string]time.Time
 
-	mu       sync.Mutex
-	members  map[string]Member
-	seeds    map[string][]string // what each of Join was last resolved to
-	lastTwin time.Time
+	mu               sync.Mutex
+	members          map[string]Member
+	seedAddresses    map[string][]string // what each of Join was last resolved to
+	lastNameConflict time.Time
 
-	life struct {
+	lifecycle struct {
 		sync.Mutex
 		list    *memberlist.Memberlist
 		keys    *memberlist.Keyring
@@ -116,7 +116,7 @@ var _ model.Cluster = (*Gossip)(nil)
 
 // New makes a Gossip that does nothing until it is started.
 func New(o Options) (*Gossip, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	if o.Removed == nil {
@@ -125,13 +125,13 @@ func New(o Options) (*Gossip, error) {
 	if o.Primary == nil {
 		o.Primary = func() *state.PrimaryRecord { return nil }
 	}
-	m, err := meta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version, Arbiter: o.Arbiter}.encode()
+	m, err := memberMeta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version, Arbiter: o.Arbiter}.encode()
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	g := &Gossip{opts: o, log: o.Logger, meta: m, members: map[string]Member{}, seeds: map[string][]string{}, keySince: map[string]time.Time{},
-		reports: newReports(o.Name, packet-headroom-len(o.Cluster))}
-	g.queue = &memberlist.TransmitLimitedQueue{NumNodes: func() int { return max(1, g.alive()) }, RetransmitMult: 4}
+	g := &Gossip{opts: o, log: o.Logger, meta: m, members: map[string]Member{}, seedAddresses: map[string][]string{}, keyAgreedAt: map[string]time.Time{},
+		reports: newReportStore(o.Name, maxPacketSize-packetOverhead-len(o.Cluster))}
+	g.queue = &memberlist.TransmitLimitedQueue{NumNodes: func() int { return max(1, g.aliveCount()) }, RetransmitMult: 4}
 	if g.metrics, err = newMetrics(o.Registerer, g); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
@@ -158,8 +158,8 @@ func (g *Gossip) NeverSeen() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.DeleteFunc(expected, func(seed string) bool {
-		addresses, tried := g.seeds[seed]
-		return !tried || g.anyMember(addresses, func(Member) bool { return true })
+		addresses, tried := g.seedAddresses[seed]
+		return !tried || g.hasMemberAt(addresses, func(Member) bool { return true })
 	})
 }
 
@@ -169,9 +169,9 @@ func (g *Gossip) Expected() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(g.opts.Join), func(seed string) bool {
-		addresses := g.seeds[seed]
+		addresses := g.seedAddresses[seed]
 		return slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Address == seed || slices.Contains(addresses, r.Address) }) &&
-			!g.anyMember(addresses, func(m Member) bool {
+			!g.hasMemberAt(addresses, func(m Member) bool {
 				return m.Alive && !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name })
 			})
 	})
@@ -183,7 +183,7 @@ func (g *Gossip) Seed(address string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, seed := range g.opts.Join {
-		if slices.Contains(g.seeds[seed], address) {
+		if slices.Contains(g.seedAddresses[seed], address) {
 			return seed
 		}
 	}
@@ -209,7 +209,7 @@ func (g *Gossip) View() state.View {
 		}
 		v.Nodes[m.Name] = n
 	}
-	g.reports.each(time.Now(), func(rep state.Report, age time.Duration) {
+	g.reports.forEach(time.Now(), func(rep state.Report, age time.Duration) {
 		if removed(rep.Node) {
 			return
 		}
@@ -234,43 +234,43 @@ func (g *Gossip) Publish(rep state.Report) {
 		g.log.Error("cannot publish health report", "err", err)
 	case b == nil:
 		g.log.Warn("health report is too large for a UDP packet; it is sent only with full state exchanges")
-	case !g.reports.repeats(rep, time.Now()):
-		g.broadcast(g.opts.Name, b)
+	case !g.reports.suppressRepeat(rep, time.Now()):
+		g.queueBroadcast(g.opts.Name, b)
 	}
 }
 
-func (g *Gossip) broadcast(node string, msg []byte) {
-	g.queue.QueueBroadcast(&broadcast{node: node, msg: msg})
+func (g *Gossip) queueBroadcast(node string, msg []byte) {
+	g.queue.QueueBroadcast(&reportBroadcast{node: node, msg: msg})
 }
 
-func (g *Gossip) takeReport(s reportMessage, now time.Time) mergeResult {
-	v := g.reports.take(s, now)
+func (g *Gossip) mergeReport(s reportMessage, now time.Time) mergeResult {
+	v := g.reports.merge(s, now)
 	switch v {
-	case fresh:
+	case reportAccepted:
 		g.metrics.reports.WithLabelValues("fresh").Inc()
-	case known:
+	case reportIgnored:
 		g.metrics.reports.WithLabelValues("known").Inc()
-	case twin:
-		g.meetTwin("")
+	case reportNameConflict:
+		g.recordNameConflict("")
 	}
 	return v
 }
 
-// meetTwin notes another sidecar of this node's name; address may be unknown.
-func (g *Gossip) meetTwin(address string) {
+// recordNameConflict notes another sidecar of this node's name; address may be unknown.
+func (g *Gossip) recordNameConflict(address string) {
 	g.metrics.conflicts.Inc()
 	now := time.Now()
 	g.mu.Lock()
-	first := g.lastTwin.IsZero() || since(g.lastTwin, now) >= twinMemory
-	g.lastTwin = now
+	first := g.lastNameConflict.IsZero() || elapsed(g.lastNameConflict, now) >= nameConflictLogInterval
+	g.lastNameConflict = now
 	g.mu.Unlock()
 	if first {
 		g.log.Error("another node uses the same node.name", "name", g.opts.Name, "address", address)
 	}
 }
 
-// setMember is called under memberlist's lock.
-func (g *Gossip) setMember(n *memberlist.Node, alive bool) {
+// updateMember is called under memberlist's lock.
+func (g *Gossip) updateMember(n *memberlist.Node, alive bool) {
 	said := decodeMeta(n.Meta)
 	m := Member{Name: n.Name, GossipAddress: n.Address(), PeerAddress: said.PeerAddress,
 		RaftID: said.RaftID, Version: said.Version, Arbiter: said.Arbiter, Alive: alive, Since: time.Now()}
@@ -286,7 +286,7 @@ func (g *Gossip) setMember(n *memberlist.Node, alive bool) {
 	}
 }
 
-func (g *Gossip) alive() int {
+func (g *Gossip) aliveCount() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	n := 0

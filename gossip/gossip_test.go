@@ -57,13 +57,13 @@ func (s *syncBuffer) String() string {
 
 var testKey = bytes.Repeat([]byte{7}, 32)
 
-func options(name string) Options {
+func testOptions(name string) Options {
 	return Options{Name: name, Cluster: "orders", Bind: "127.0.0.1", Keys: [][]byte{testKey},
 		PeerAddress: name + ":7374", RaftID: name + "#1", Version: "1.0",
 		Logger: slog.New(slog.DiscardHandler), Registerer: prometheus.NewRegistry()}
 }
 
-func start(t *testing.T, o Options) *Gossip {
+func startNode(t *testing.T, o Options) *Gossip {
 	t.Helper()
 	g, err := New(o)
 	if err != nil {
@@ -87,14 +87,14 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// addressIn is where g itself is found, host:port.
-func addressIn(g *Gossip) string { return g.View().Nodes[g.opts.Name].Address }
+// gossipAddress is where g itself is found, host:port.
+func gossipAddress(g *Gossip) string { return g.View().Nodes[g.opts.Name].Address }
 
-// twinMet says that g has said of another node that it goes by its name.
-func twinMet(g *Gossip) bool {
+// sawNameConflict says that g has said of another node that it goes by its name.
+func sawNameConflict(g *Gossip) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return !g.lastTwin.IsZero()
+	return !g.lastNameConflict.IsZero()
 }
 
 func aliveNames(g *Gossip) string {
@@ -111,12 +111,12 @@ func aliveNames(g *Gossip) string {
 // and each hears of each report, a long one without its GTID set.
 func TestThreeNodesShareReports(t *testing.T) {
 	t.Parallel()
-	a := start(t, options("db1"))
+	a := startNode(t, testOptions("db1"))
 	nodes := []*Gossip{a}
 	for _, name := range []string{"db2", "db3"} {
-		o := options(name)
-		o.Join = []string{addressIn(a)}
-		nodes = append(nodes, start(t, o))
+		o := testOptions(name)
+		o.Join = []string{gossipAddress(a)}
+		nodes = append(nodes, startNode(t, o))
 	}
 	for _, g := range nodes {
 		eventually(t, "all alive", func() bool { return aliveNames(g) == "db1 db2 db3" })
@@ -141,7 +141,7 @@ func TestThreeNodesShareReports(t *testing.T) {
 	if got := a.View().Nodes["db3"].Executed; got != "" {
 		t.Errorf("a GTID set of %d bytes arrived in a packet", len(got))
 	}
-	if v := a.View(); v.Self != "db1" || !v.Nodes["db1"].Alive || v.Nodes["db1"].HasReport || v.Nodes["db1"].Address != addressIn(a) {
+	if v := a.View(); v.Self != "db1" || !v.Nodes["db1"].Alive || v.Nodes["db1"].HasReport || v.Nodes["db1"].Address != gossipAddress(a) {
 		t.Errorf("view of itself: %+v", v.Nodes["db1"])
 	}
 	nodes[1].Stop()
@@ -152,7 +152,7 @@ func TestThreeNodesShareReports(t *testing.T) {
 }
 
 // TrapR30: memberlist never rejoins after a longer cut by itself.
-func TestTrapR30PartitionThenRejoin(t *testing.T) {
+func TestNodesRejoinAfterPartition(t *testing.T) {
 	for _, cut := range []time.Duration{25 * time.Second, 2 * time.Minute} {
 		t.Run(cut.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { partitionThenRejoin(t, cut) })
@@ -161,11 +161,11 @@ func TestTrapR30PartitionThenRejoin(t *testing.T) {
 }
 
 func partitionThenRejoin(t *testing.T, cut time.Duration) {
-	n := newNetwork()
+	n := newMemNetwork()
 	var nodes []*Gossip
 	seeds := []string{"10.0.0.1:7373", "10.0.0.2:7373", "10.0.0.3:7373"}
 	for i := 1; i <= 3; i++ {
-		o := options(fmt.Sprintf("db%d", i))
+		o := testOptions(fmt.Sprintf("db%d", i))
 		o.Join = seeds
 		o.transport = n.add(fmt.Sprintf("10.0.0.%d", i))
 		g, err := New(o)
@@ -215,7 +215,7 @@ func partitionThenRejoin(t *testing.T, cut time.Duration) {
 		if aliveNames(g) != "db1 db2 db3" {
 			t.Errorf("after mending %s sees %q", g.opts.Name, aliveNames(g))
 		}
-		if twinMet(g) {
+		if sawNameConflict(g) {
 			t.Errorf("%s takes itself for a twin", g.opts.Name)
 		}
 	}
@@ -225,13 +225,13 @@ func partitionThenRejoin(t *testing.T, cut time.Duration) {
 	time.Sleep(time.Minute) // memberlist's last probes
 }
 
-// TestUnheard: a configured node that never came is known by its address, one that
+// TestNeverSeenListsOnlyNodesThatNeverJoined: a configured node that never came is known by its address, one that
 // is there or has died is not among those.
-func TestUnheard(t *testing.T) {
-	b := start(t, options("db2"))
-	o := options("db1")
-	o.Join = []string{addressIn(b), "127.0.0.1:1", "nowhere.invalid:7373"}
-	a := start(t, o)
+func TestNeverSeenListsOnlyNodesThatNeverJoined(t *testing.T) {
+	b := startNode(t, testOptions("db2"))
+	o := testOptions("db1")
+	o.Join = []string{gossipAddress(b), "127.0.0.1:1", "nowhere.invalid:7373"}
+	a := startNode(t, o)
 	never := o.Join[1:]
 	eventually(t, "db2 is heard, the others are not", func() bool { return slices.Equal(a.NeverSeen(), never) })
 	b.Stop()
@@ -242,33 +242,33 @@ func TestUnheard(t *testing.T) {
 }
 
 // A node that restarts with the clock set back still makes itself heard.
-func TestRestartWithClockSetBack(t *testing.T) {
-	r := newReports("db1", 1200)
-	other := newReports("db2", 1200)
-	before := reportMessage{Incarnation: r.life + int64(time.Hour), InstanceID: 1, Report: state.Report{Node: "db1", Seq: 900}}
-	other.take(before, time.Now())
-	if v := r.take(before, time.Now()); v != known {
+func TestReportsAreAcceptedAfterRestartWithClockSetBack(t *testing.T) {
+	r := newReportStore("db1", 1200)
+	other := newReportStore("db2", 1200)
+	before := reportMessage{Incarnation: r.incarnation + int64(time.Hour), InstanceID: 1, Report: state.Report{Node: "db1", Seq: 900}}
+	other.merge(before, time.Now())
+	if v := r.merge(before, time.Now()); v != reportIgnored {
 		t.Fatalf("its own earlier life is %v", v)
 	}
 	if _, err := r.publish(state.Report{Health: state.HealthHealthy}); err != nil {
 		t.Fatal(err)
 	}
-	if v := other.take(r.byNode["db1"].reportMessage, time.Now()); v != fresh {
+	if v := other.merge(r.byNode["db1"].reportMessage, time.Now()); v != reportAccepted {
 		t.Errorf("the report of the new life is %v", v)
 	}
 	// A second one that is ahead again is alive: it answered.
-	if v := r.take(reportMessage{Incarnation: r.life + 1, InstanceID: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != twin {
+	if v := r.merge(reportMessage{Incarnation: r.incarnation + 1, InstanceID: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != reportNameConflict {
 		t.Errorf("a living twin is %v", v)
 	}
 }
 
 // A report handed on by a full exchange is as old as it was there.
-func TestAgeTravels(t *testing.T) {
+func TestStateExchangePreservesReportAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := newReports("a", 1200), newReports("b", 1200)
-		a.take(reportMessage{Incarnation: 1, Report: state.Report{Node: "c", Seq: 1}}, time.Now())
+		a, b := newReportStore("a", 1200), newReportStore("b", 1200)
+		a.merge(reportMessage{Incarnation: 1, Report: state.Report{Node: "c", Seq: 1}}, time.Now())
 		time.Sleep(time.Minute)
-		all, err := a.all(time.Now())
+		all, err := a.encodeAll(time.Now())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -278,41 +278,41 @@ func TestAgeTravels(t *testing.T) {
 		}
 		delegate{g: g}.MergeRemoteState(all, false)
 		time.Sleep(time.Second)
-		b.each(time.Now(), func(rep state.Report, age time.Duration) {
+		b.forEach(time.Now(), func(rep state.Report, age time.Duration) {
 			if rep.Node != "c" || age != 61*time.Second {
 				t.Errorf("report of %s is %s old", rep.Node, age)
 			}
 		})
 		time.Sleep(forgetAfter)
-		if all, err = b.all(time.Now()); err != nil || string(all) != "[]" {
+		if all, err = b.encodeAll(time.Now()); err != nil || string(all) != "[]" {
 			t.Errorf("after a day: %s, %v", all, err)
 		}
 	})
 }
 
-func TestTwinName(t *testing.T) {
+func TestDuplicateNodeNameIsDetected(t *testing.T) {
 	t.Parallel()
-	a := start(t, options("db1"))
-	o := options("db2")
-	o.Join = []string{addressIn(a)}
-	first := start(t, o)
+	a := startNode(t, testOptions("db1"))
+	o := testOptions("db2")
+	o.Join = []string{gossipAddress(a)}
+	first := startNode(t, o)
 	eventually(t, "joined", func() bool { return aliveNames(a) == "db1 db2" })
 	o.Registerer = prometheus.NewRegistry()
-	second := start(t, o)
-	eventually(t, "the second sees its twin", func() bool { return twinMet(second) })
+	second := startNode(t, o)
+	eventually(t, "the second sees its twin", func() bool { return sawNameConflict(second) })
 	eventually(t, "the first sees its twin", func() bool {
 		first.Publish(state.Report{Health: state.HealthHealthy})
 		second.Publish(state.Report{Health: state.HealthHealthy})
-		return twinMet(first)
+		return sawNameConflict(first)
 	})
-	if twinMet(a) {
+	if sawNameConflict(a) {
 		t.Error("a bystander takes itself for a twin")
 	}
 }
 
 // TrapP36: alertmanager's second close panicked.
-func TestTrapP36StopTwice(t *testing.T) {
-	g, err := New(options("db1"))
+func TestStopIsIdempotent(t *testing.T) {
+	g, err := New(testOptions("db1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -324,7 +324,7 @@ func TestTrapP36StopTwice(t *testing.T) {
 	if err := g.Start(t.Context()); err == nil {
 		t.Error("started after the end")
 	}
-	never, err := New(options("db2"))
+	never, err := New(testOptions("db2"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,13 +332,13 @@ func TestTrapP36StopTwice(t *testing.T) {
 	never.Stop()
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidOptions(t *testing.T) {
 	for name, change := range map[string]func(*Options){
 		"no name":   func(o *Options) { o.Name = "" },
 		"long meta": func(o *Options) { o.RaftID = strings.Repeat("x", memberlist.MetaMaxSize) },
 		"no logger": func(o *Options) { o.Logger = nil },
 	} {
-		o := options("db1")
+		o := testOptions("db1")
 		change(&o)
 		if _, err := New(o); err == nil {
 			t.Errorf("%s: accepted", name)
@@ -346,10 +346,10 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-func TestPortTaken(t *testing.T) {
-	a := start(t, options("db1"))
-	o := options("db2")
-	_, port, _ := strings.Cut(addressIn(a), ":")
+func TestStartFailsIfPortIsInUse(t *testing.T) {
+	a := startNode(t, testOptions("db1"))
+	o := testOptions("db2")
+	_, port, _ := strings.Cut(gossipAddress(a), ":")
 	if _, err := fmt.Sscan(port, &o.Port); err != nil {
 		t.Fatal(err)
 	}
@@ -363,7 +363,7 @@ func TestPortTaken(t *testing.T) {
 	g.Stop()
 }
 
-func TestParseLine(t *testing.T) {
+func TestParseLogLine(t *testing.T) {
 	for line, want := range map[string]struct {
 		level slog.Level
 		text  string
@@ -377,7 +377,7 @@ func TestParseLine(t *testing.T) {
 		"[ERR] Failed to shutdown":     {slog.LevelError, "Failed to shutdown"},
 		"[db1] has [brackets] at ends": {slog.LevelWarn, "has [brackets] at ends"},
 	} {
-		if level, text := parseLine(line); level != want.level || text != want.text {
+		if level, text := parseLogLine(line); level != want.level || text != want.text {
 			t.Errorf("%q: %v %q", line, level, text)
 		}
 	}

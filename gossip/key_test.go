@@ -18,13 +18,13 @@ func TestForeignClusterAndKeyRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var lines syncBuffer
-			ours := options("db1")
+			ours := testOptions("db1")
 			ours.Logger = slog.New(slog.NewTextHandler(&lines, nil))
-			a := start(t, ours)
-			foreign := options("db9")
+			a := startNode(t, ours)
+			foreign := testOptions("db9")
 			c.change(&foreign)
-			foreign.Join = []string{addressIn(a)}
-			b := start(t, foreign)
+			foreign.Join = []string{gossipAddress(a)}
+			b := startNode(t, foreign)
 			eventually(t, "a hint in the log", func() bool { return strings.Contains(lines.String(), c.hint) })
 			if aliveNames(a) != "db1" || aliveNames(b) != "db9" {
 				t.Errorf("they joined: %q, %q", aliveNames(a), aliveNames(b))
@@ -37,14 +37,14 @@ func TestForeignClusterAndKeyRefused(t *testing.T) {
 }
 
 // The second key of a rotation is understood.
-func TestSecondKeyIsUnderstood(t *testing.T) {
+func TestSecondaryKeyIsAccepted(t *testing.T) {
 	next := bytes.Repeat([]byte{8}, 32)
-	o := options("db1")
+	o := testOptions("db1")
 	o.Keys = [][]byte{testKey, next}
-	a := start(t, o)
-	o = options("db2")
-	o.Keys, o.Join = [][]byte{next, testKey}, []string{addressIn(a)}
-	b := start(t, o)
+	a := startNode(t, o)
+	o = testOptions("db2")
+	o.Keys, o.Join = [][]byte{next, testKey}, []string{gossipAddress(a)}
+	b := startNode(t, o)
 	eventually(t, "both alive", func() bool { return aliveNames(a) == "db1 db2" && aliveNames(b) == "db1 db2" })
 }
 

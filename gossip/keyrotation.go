@@ -12,12 +12,12 @@ import (
 )
 
 const (
-	// turnEvery is how often it is looked whether the key has changed.
-	turnEvery = 2 * time.Second
+	// keyCheckInterval is how often it is looked whether the key has changed.
+	keyCheckInterval = 2 * time.Second
 	// A new key is used once every member must have heard of it, and the one before is
 	// understood until every member must have begun to use the new one.
-	keyKnown = 20 * time.Second
-	keyUsed  = 2 * keyKnown
+	useNewKeyAfter   = 20 * time.Second
+	dropOldKeysAfter = 2 * useNewKeyAfter
 )
 
 // KeyChange is a key that the cluster changes to.
@@ -26,17 +26,17 @@ type KeyChange struct {
 	From time.Time // when it was agreed on, by a clock of the cluster's
 }
 
-// ring is which keys are understood at a time, the first used: those of the key file,
+// acceptedKeys is which keys are understood at a time, the first used: those of the key file,
 // until the cluster has changed to a key of its own.
-func ring(file [][]byte, changes []KeyChange, now time.Time) [][]byte {
+func acceptedKeys(file [][]byte, changes []KeyChange, now time.Time) [][]byte {
 	keys := slices.Clone(file)
 	for _, c := range changes {
 		age := now.Sub(c.From)
 		keys = slices.DeleteFunc(keys, func(k []byte) bool { return bytes.Equal(k, c.Key) })
 		switch {
-		case age >= keyUsed:
+		case age >= dropOldKeysAfter:
 			keys = [][]byte{c.Key}
-		case age >= keyKnown:
+		case age >= useNewKeyAfter:
 			keys = slices.Insert(keys, 0, c.Key)
 		default:
 			keys = append(keys, c.Key)
@@ -45,37 +45,37 @@ func ring(file [][]byte, changes []KeyChange, now time.Time) [][]byte {
 	return keys
 }
 
-// changes are the keys that came after those of the file, each from when this node
+// localKeyChanges are the keys that came after those of the file, each from when this node
 // counts it: clocks differ, and who changes much later or earlier than the others is not
 // understood by them.
-func (g *Gossip) changes(now time.Time) []KeyChange {
+func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 	if g.opts.KeyChanges == nil {
 		return nil
 	}
 	out := g.opts.KeyChanges()
 	for i, c := range out {
-		if _, heard := g.keySince[string(c.Key)]; !heard {
+		if _, heard := g.keyAgreedAt[string(c.Key)]; !heard {
 			age := max(0, now.Sub(c.From))
-			if g.alive() > 1 { // by the key before, which the others use yet
-				age = min(age, keyKnown)
+			if g.aliveCount() > 1 { // by the key before, which the others use yet
+				age = min(age, useNewKeyAfter)
 			}
-			g.keySince[string(c.Key)] = now.Add(-age)
+			g.keyAgreedAt[string(c.Key)] = now.Add(-age)
 		}
-		out[i].From = g.keySince[string(c.Key)]
+		out[i].From = g.keyAgreedAt[string(c.Key)]
 	}
 	return out
 }
 
-// turnLoop keeps the keys in force those that the cluster has agreed on.
-func (g *Gossip) turnLoop(ctx context.Context, held *memberlist.Keyring) {
-	for retry.Wait(ctx, retry.UntilNextTick(turnEvery)) == nil {
+// keyRotationLoop keeps the keys in force those that the cluster has agreed on.
+func (g *Gossip) keyRotationLoop(ctx context.Context, held *memberlist.Keyring) {
+	for retry.Wait(ctx, retry.UntilNextTick(keyCheckInterval)) == nil {
 		now := time.Now()
-		want := ring(g.opts.Keys, g.changes(now), now)
+		want := acceptedKeys(g.opts.Keys, g.localKeyChanges(now), now)
 		sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
 		if bytes.Equal(held.GetPrimaryKey(), want[0]) && slices.EqualFunc(sorted(held.GetKeys()), sorted(want), bytes.Equal) {
 			continue
 		}
-		if err := turn(held, want); err != nil {
+		if err := updateKeyring(held, want); err != nil {
 			g.log.Error("cannot rotate the gossip keys", "err", err)
 			continue
 		}
@@ -83,8 +83,8 @@ func (g *Gossip) turnLoop(ctx context.Context, held *memberlist.Keyring) {
 	}
 }
 
-// turn makes held those keys, the first in use. There is one at any moment.
-func turn(held *memberlist.Keyring, want [][]byte) error {
+// updateKeyring makes held those keys, the first in use. There is one at any moment.
+func updateKeyring(held *memberlist.Keyring, want [][]byte) error {
 	for _, k := range want {
 		if err := held.AddKey(k); err != nil {
 			return err
@@ -106,10 +106,10 @@ func turn(held *memberlist.Keyring, want [][]byte) error {
 // KeyringStatus says how many keys this node takes gossip by, and which of them it uses; none
 // before Start, and in plain text.
 func (g *Gossip) KeyringStatus() (used []byte, all int) {
-	g.life.Lock()
-	defer g.life.Unlock()
-	if g.life.keys == nil {
+	g.lifecycle.Lock()
+	defer g.lifecycle.Unlock()
+	if g.lifecycle.keys == nil {
 		return nil, 0
 	}
-	return g.life.keys.GetPrimaryKey(), len(g.life.keys.GetKeys())
+	return g.lifecycle.keys.GetPrimaryKey(), len(g.lifecycle.keys.GetKeys())
 }

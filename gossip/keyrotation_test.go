@@ -13,15 +13,15 @@ import (
 
 var nextKey = bytes.Repeat([]byte{8}, 32)
 
-// TestKeyTurns: members change to a new key while they talk, and one that does not hear
+// TestKeyRotationExcludesRemovedNode: members change to a new key while they talk, and one that does not hear
 // of it is left out, by its packets and by a full exchange.
-func TestKeyTurns(t *testing.T) {
+func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, began := newNetwork(), time.Now()
+		n, began := newMemNetwork(), time.Now()
 		seeds := []string{"10.0.0.1:7373", "10.0.0.2:7373", "10.0.0.3:7373"}
 		var nodes []*Gossip
 		for i, seed := range seeds {
-			o := options(fmt.Sprintf("db%d", i+1))
+			o := testOptions(fmt.Sprintf("db%d", i+1))
 			o.Join, o.transport = seeds, n.add(seed[:len("10.0.0.1")])
 			o.KeyChanges = func() []KeyChange {
 				if i == 2 || time.Since(began) < time.Duration(10+5*i)*time.Second { // not at once
@@ -35,7 +35,7 @@ func TestKeyTurns(t *testing.T) {
 				}
 				return []model.Removal{{Node: "db3", Address: seeds[2]}}
 			}
-			nodes = append(nodes, start(t, o))
+			nodes = append(nodes, startNode(t, o))
 		}
 		defer func() {
 			for _, g := range nodes {
@@ -66,49 +66,49 @@ func TestKeyTurns(t *testing.T) {
 	})
 }
 
-// TestRing: a key is understood before it is used, and for a while after.
-func TestRing(t *testing.T) {
+// TestKeyIsAcceptedBeforeAndAfterItsUse: a key is understood before it is used, and for a while after.
+func TestKeyIsAcceptedBeforeAndAfterItsUse(t *testing.T) {
 	a, b, c := []byte("a"), []byte("b"), []byte("c")
 	at := time.Unix(0, 0)
 	changes := []KeyChange{{b, at}, {c, at.Add(time.Hour)}}
 	for age, want := range map[time.Duration]string{
-		-time.Second: "a b c", 0: "a b c", keyKnown: "b a c", keyUsed: "b c", time.Hour: "b c", time.Hour + keyKnown: "c b", time.Hour + keyUsed: "c",
+		-time.Second: "a b c", 0: "a b c", useNewKeyAfter: "b a c", dropOldKeysAfter: "b c", time.Hour: "b c", time.Hour + useNewKeyAfter: "c b", time.Hour + dropOldKeysAfter: "c",
 	} {
-		if got := string(bytes.Join(ring([][]byte{a}, changes, at.Add(age)), []byte(" "))); got != want {
+		if got := string(bytes.Join(acceptedKeys([][]byte{a}, changes, at.Add(age)), []byte(" "))); got != want {
 			t.Errorf("after %s: %s, want %s", age, got, want)
 		}
 	}
 }
 
-// TestKeyTurnsByClocksThatAreWrong: a node whose clock is behind, or ahead, understands
+// TestKeyRotationToleratesClockSkew: a node whose clock is behind, or ahead, understands
 // the others all the time, and one that comes back late uses the new key alone.
-func TestKeyTurnsByClocksThatAreWrong(t *testing.T) {
+func TestKeyRotationToleratesClockSkew(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		from        time.Duration
 		alone       bool
-		first, last int // how many keys are understood at first, and after keyKnown
+		first, last int // how many keys are understood at first, and after useNewKeyAfter
 	}{{time.Hour, false, 2, 2}, {-time.Hour, false, 2, 1}, {-time.Hour, true, 1, 1}} {
-		g := &Gossip{keySince: map[string]time.Time{}, members: map[string]Member{"db1": {Alive: true}, "db2": {Alive: !c.alone}}}
+		g := &Gossip{keyAgreedAt: map[string]time.Time{}, members: map[string]Member{"db1": {Alive: true}, "db2": {Alive: !c.alone}}}
 		g.opts.KeyChanges = func() []KeyChange { return []KeyChange{{nextKey, now.Add(c.from)}} }
-		first := ring([][]byte{testKey}, g.changes(now), now)
-		later := now.Add(keyKnown)
-		last := ring([][]byte{testKey}, g.changes(later), later)
+		first := acceptedKeys([][]byte{testKey}, g.localKeyChanges(now), now)
+		later := now.Add(useNewKeyAfter)
+		last := acceptedKeys([][]byte{testKey}, g.localKeyChanges(later), later)
 		if len(first) != c.first || len(last) != c.last || !bytes.Equal(last[0], nextKey) {
 			t.Errorf("%+v: %v, then %v", c, first, last)
 		}
 	}
 }
 
-// TestRemovedByName: a node that cluster.join has by a name is not missed once the name
+// TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone: a node that cluster.join has by a name is not missed once the name
 // is gone, too.
-func TestRemovedByName(t *testing.T) {
+func TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone(t *testing.T) {
 	const seed, address = "db4.example:7373", "10.0.0.4:7373"
-	g := &Gossip{seeds: map[string][]string{seed: {address}}}
+	g := &Gossip{seedAddresses: map[string][]string{seed: {address}}}
 	g.opts.Join = []string{seed}
 	gone := []model.Removal{{Node: "db4", Address: g.Seed(address)}}
 	g.opts.Removed = func() []model.Removal { return gone }
-	g.seeds[seed] = nil
+	g.seedAddresses[seed] = nil
 	if missed := g.NeverSeen(); len(missed) != 0 {
 		t.Errorf("%v are missed", missed)
 	}
@@ -116,7 +116,7 @@ func TestRemovedByName(t *testing.T) {
 
 // TestRemovedNodeSeesItself: it is told why nobody answers, and how its own server is.
 func TestRemovedNodeSeesItself(t *testing.T) {
-	o := options("db4")
+	o := testOptions("db4")
 	o.Removed = func() []model.Removal { return []model.Removal{{Node: "db4"}} }
 	g, err := New(o)
 	if err != nil {

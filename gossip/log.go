@@ -12,11 +12,11 @@ import (
 	"resilver/watchdog/sys/connlimit"
 )
 
-// quiet is how long a line that repeats is kept at debug.
-const quiet = 30 * time.Second
+// repeatedLineInterval is how long a line that repeats is kept at debug.
+const repeatedLineInterval = 30 * time.Second
 
-// hints say what lines of memberlist's mean that do not explain themselves.
-var hints = []struct{ part, hint string }{
+// logHints say what lines of memberlist's mean that do not explain themselves.
+var logHints = []struct{ part, hint string }{
 	{"unacceptable label", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"label header", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"installed keys could decrypt", "the other node uses a different gossip key: compare cluster.gossip_key_file"},
@@ -27,38 +27,38 @@ var hints = []struct{ part, hint string }{
 	{"UDP probes failed", "TCP works and UDP does not: open the gossip port for UDP too"},
 }
 
-// listLogger takes memberlist's lines: "[LEVEL] memberlist: text".
-type listLogger struct {
+// memberlistLogWriter takes memberlist's lines: "[LEVEL] memberlist: text".
+type memberlistLogWriter struct {
 	log *slog.Logger
 
-	mu   sync.Mutex
-	last map[string]time.Time
+	mu         sync.Mutex
+	lastLogged map[string]time.Time
 }
 
-func newListLogger(l *slog.Logger) *log.Logger {
-	return log.New(&listLogger{log: connlimit.Logger(l), last: map[string]time.Time{}}, "", 0)
+func newMemberlistLogger(l *slog.Logger) *log.Logger {
+	return log.New(&memberlistLogWriter{log: connlimit.Logger(l), lastLogged: map[string]time.Time{}}, "", 0)
 }
 
 // Write logs one line.
-func (l *listLogger) Write(b []byte) (int, error) {
-	level, text := parseLine(string(b))
+func (l *memberlistLogWriter) Write(b []byte) (int, error) {
+	level, text := parseLogLine(string(b))
 	attrs := []slog.Attr{slog.String("line", text)}
-	for _, h := range hints {
+	for _, h := range logHints {
 		if strings.Contains(text, h.part) {
 			attrs = append(attrs, slog.String("hint", h.hint))
 			level = max(level, slog.LevelWarn)
 			break
 		}
 	}
-	if level > slog.LevelDebug && l.repeats(text) {
+	if level > slog.LevelDebug && l.suppressRepeat(text) {
 		level = slog.LevelDebug
 	}
 	l.log.LogAttrs(context.Background(), level, "memberlist", attrs...)
 	return len(b), nil
 }
 
-// parseLine reads the level in brackets; a line without one is a warning.
-func parseLine(line string) (slog.Level, string) {
+// parseLogLine reads the level in brackets; a line without one is a warning.
+func parseLogLine(line string) (slog.Level, string) {
 	line = strings.TrimSpace(line)
 	level, text := slog.LevelWarn, line
 	if rest, ok := strings.CutPrefix(line, "["); ok {
@@ -80,18 +80,18 @@ func parseLine(line string) (slog.Level, string) {
 // portNumber is what differs between two lines about the same.
 var portNumber = regexp.MustCompile(`:[0-9]+`)
 
-// repeats says that the same line, port numbers aside, was logged a moment ago.
-func (l *listLogger) repeats(text string) bool {
+// suppressRepeat says that the same line, port numbers aside, was logged a moment ago.
+func (l *memberlistLogWriter) suppressRepeat(text string) bool {
 	key := portNumber.ReplaceAllString(text, "")
 	now := time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if t, ok := l.last[key]; ok && now.Sub(t) < quiet {
+	if t, ok := l.lastLogged[key]; ok && now.Sub(t) < repeatedLineInterval {
 		return true
 	}
-	if len(l.last) > 256 {
-		clear(l.last)
+	if len(l.lastLogged) > 256 {
+		clear(l.lastLogged)
 	}
-	l.last[key] = now
+	l.lastLogged[key] = now
 	return false
 }

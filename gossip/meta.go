@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// meta is what a member says of itself once and for all; memberlist carries it
+// memberMeta is what a member says of itself once and for all; memberlist carries it
 // with the member. Its keys are short because 512 bytes must hold it.
-type meta struct {
+type memberMeta struct {
 	PeerAddress string `json:"p,omitempty"`
 	RaftID      string `json:"r,omitempty"`
 	Version     string `json:"v,omitempty"`
@@ -17,7 +17,7 @@ type meta struct {
 }
 
 // encode refuses what memberlist would panic over.
-func (m meta) encode() ([]byte, error) {
+func (m memberMeta) encode() ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode gossip metadata: %w", err)
@@ -30,10 +30,10 @@ func (m meta) encode() ([]byte, error) {
 }
 
 // decodeMeta reads another member's; what cannot be read is empty.
-func decodeMeta(b []byte) meta {
-	var m meta
+func decodeMeta(b []byte) memberMeta {
+	var m memberMeta
 	if err := json.Unmarshal(b, &m); err != nil {
-		return meta{}
+		return memberMeta{}
 	}
 	return m
 }

@@ -28,7 +28,7 @@ func newMetrics(reg prometheus.Registerer, g *Gossip) (metrics, error) {
 		m.rejoins.WithLabelValues(result)
 	}
 	members := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "resilver_gossip_members",
-		Help: "Number of live sidecars, including this one."}, func() float64 { return float64(g.alive()) })
+		Help: "Number of live sidecars, including this one."}, func() float64 { return float64(g.aliveCount()) })
 	var errs []error
 	for _, c := range []prometheus.Collector{m.reports, m.conflicts, m.rejoins, members} {
 		errs = append(errs, reg.Register(c))

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// reachTimeout is how long another sidecar may take to answer over TCP.
-	reachTimeout = 5 * time.Second
-	// reachPings are sent one after the other: a packet may get lost.
-	reachPings = 3
+	// portCheckTimeout is how long another sidecar may take to answer over TCP.
+	portCheckTimeout = 5 * time.Second
+	// portCheckPings are sent one after the other: a packet may get lost.
+	portCheckPings = 3
 )
 
 // CheckPorts tries the ways to the gossip port at address, host:port, as gossip uses
@@ -26,27 +26,27 @@ func (g *Gossip) CheckPorts(ctx context.Context, node, address string) []model.P
 	tcp := model.PortCheck{Port: model.PortGossip, Net: "tcp", Address: address}
 	udp := model.PortCheck{Port: model.PortGossip, Net: "udp", Address: address}
 	exchanged, pinged := make(chan error, 1), make(chan error, 1)
-	if err := g.beside(func(list *memberlist.Memberlist) { exchanged <- exchange(ctx, list, address) },
-		func(list *memberlist.Memberlist) { pinged <- ping(ctx, list, node, address) }); err != nil {
+	if err := g.runInBackground(func(list *memberlist.Memberlist) { exchanged <- checkTCP(ctx, list, address) },
+		func(list *memberlist.Memberlist) { pinged <- checkUDP(ctx, list, node, address) }); err != nil {
 		tcp.Err, udp.Err = err.Error(), err.Error()
 		return []model.PortCheck{tcp, udp}
 	}
-	err := within(ctx, exchanged)
+	err := awaitPortCheck(ctx, exchanged)
 	if tcp.Connected = err == nil || errors.As(err, new(postConnectError)); err != nil {
 		tcp.Err = err.Error()
 	}
-	if err := within(ctx, pinged); err != nil {
+	if err := awaitPortCheck(ctx, pinged); err != nil {
 		udp.Err = err.Error()
 	}
 	return []model.PortCheck{tcp, udp}
 }
 
-// beside runs what asks memberlist, which knows no context; Stop waits for it.
-func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
-	g.life.Lock()
-	defer g.life.Unlock()
-	list := g.life.list
-	if g.life.stopped || list == nil {
+// runInBackground runs what asks memberlist, which knows no context; Stop waits for it.
+func (g *Gossip) runInBackground(asks ...func(*memberlist.Memberlist)) error {
+	g.lifecycle.Lock()
+	defer g.lifecycle.Unlock()
+	list := g.lifecycle.list
+	if g.lifecycle.stopped || list == nil {
 		return errors.New("gossip is not running")
 	}
 	for _, ask := range asks {
@@ -55,26 +55,26 @@ func (g *Gossip) beside(asks ...func(*memberlist.Memberlist)) error {
 	return nil
 }
 
-var errNoAnswer = errors.New("no response")
+var errNoResponse = errors.New("no response")
 
 // postConnectError is what went wrong after a connection had come about.
 type postConnectError struct{ error }
 
-// within waits for the outcome of a try.
-func within(ctx context.Context, done <-chan error) error {
+// awaitPortCheck waits for the outcome of a try.
+func awaitPortCheck(ctx context.Context, done <-chan error) error {
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-	case <-time.After(reachTimeout):
+	case <-time.After(portCheckTimeout):
 	}
-	return errNoAnswer
+	return errNoResponse
 }
 
-// exchange is what a sidecar does that looks for another. Memberlist wraps its
+// checkTCP is what a sidecar does that looks for another. Memberlist wraps its
 // errors in several lines.
-func exchange(ctx context.Context, list *memberlist.Memberlist, address string) error {
-	addresses, err := resolve(ctx, address)
+func checkTCP(ctx context.Context, list *memberlist.Memberlist, address string) error {
+	addresses, err := resolveHostPort(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -91,8 +91,8 @@ func exchange(ctx context.Context, list *memberlist.Memberlist, address string) 
 	return nil
 }
 
-func ping(ctx context.Context, list *memberlist.Memberlist, node, address string) error {
-	addresses, err := resolve(ctx, address)
+func checkUDP(ctx context.Context, list *memberlist.Memberlist, node, address string) error {
+	addresses, err := resolveHostPort(ctx, address)
 	if err != nil {
 		return err
 	}
@@ -100,13 +100,13 @@ func ping(ctx context.Context, list *memberlist.Memberlist, node, address string
 	if err != nil {
 		return err
 	}
-	for range reachPings {
+	for range portCheckPings {
 		if _, err = list.Ping(node, to); err == nil || ctx.Err() != nil {
 			break
 		}
 	}
 	if _, is := errors.AsType[memberlist.NoPingResponseError](err); is {
-		return errNoAnswer
+		return errNoResponse
 	}
 	return err
 }

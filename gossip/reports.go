@@ -27,7 +27,7 @@ type reportMessage struct {
 	Report      state.Report `json:"r"`
 }
 
-func (s *reportMessage) newer(than *reportMessage) bool {
+func (s *reportMessage) isNewerThan(than *reportMessage) bool {
 	if s.Incarnation != than.Incarnation {
 		return s.Incarnation > than.Incarnation
 	}
@@ -37,37 +37,37 @@ func (s *reportMessage) newer(than *reportMessage) bool {
 // receivedReport is a report that has arrived, and when it was made by the clock here.
 type receivedReport struct {
 	reportMessage
-	made time.Time
+	createdAt time.Time
 }
 
-// reports are the newest report of each node.
-type reports struct {
-	self   string
-	origin uint64
-	limit  int // largest broadcast, in bytes
+// reportStore are the newest report of each node.
+type reportStore struct {
+	self             string
+	instanceID       uint64
+	maxBroadcastSize int // largest broadcast, in bytes
 
-	mu     sync.Mutex
-	life   int64
-	seq    uint64
-	raised bool // the life has been raised over one of ours from before
-	byNode map[string]receivedReport
-	own    state.Report // this node's last report, nothing left out
-	told   state.Report // the last one that was broadcast, without number and time
-	toldAt time.Time
+	mu                sync.Mutex
+	incarnation       int64
+	seq               uint64
+	incarnationRaised bool // the life has been raised over one of ours from before
+	byNode            map[string]receivedReport
+	ownReport         state.Report // this node's last report, nothing left out
+	lastBroadcast     state.Report // the last one that was broadcast, without number and time
+	lastBroadcastAt   time.Time
 }
 
-// repeatEvery is how often a report is broadcast that says nothing new. It has
+// rebroadcastInterval is how often a report is broadcast that says nothing new. It has
 // to be well within the time for which a report is fresh.
-const repeatEvery = 2500 * time.Millisecond
+const rebroadcastInterval = 2500 * time.Millisecond
 
-func newReports(self string, limit int) *reports {
-	return &reports{self: self, origin: rand.Uint64(), limit: limit, life: time.Now().UnixNano(),
+func newReportStore(self string, limit int) *reportStore {
+	return &reportStore{self: self, instanceID: rand.Uint64(), maxBroadcastSize: limit, incarnation: time.Now().UnixNano(),
 		byNode: map[string]receivedReport{}}
 }
 
 // publish takes this node's report and returns what to broadcast; nil where
 // it does not fit into a packet and only full exchanges can carry it.
-func (r *reports) publish(rep state.Report) ([]byte, error) {
+func (r *reportStore) publish(rep state.Report) ([]byte, error) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,8 +76,8 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 	if rep.Time.IsZero() {
 		rep.Time = state.StampOf(now)
 	}
-	r.own = rep
-	s, others := reportMessage{Incarnation: r.life, InstanceID: r.origin}, false
+	r.ownReport = rep
+	s, others := reportMessage{Incarnation: r.incarnation, InstanceID: r.instanceID}, false
 	for node, h := range r.byNode { // whose sidecars may have no words for its conditions
 		others = others || node != r.self && !h.Report.SameConditionTable()
 	}
@@ -87,27 +87,27 @@ func (r *reports) publish(rep state.Report) ([]byte, error) {
 		if b, err = json.Marshal(s); err != nil {
 			return nil, fmt.Errorf("encode a report: %w", err)
 		}
-		if len(b) <= r.limit {
+		if len(b) <= r.maxBroadcastSize {
 			break
 		}
 	}
-	r.byNode[r.self] = receivedReport{reportMessage: s, made: now}
-	if len(b) > r.limit {
+	r.byNode[r.self] = receivedReport{reportMessage: s, createdAt: now}
+	if len(b) > r.maxBroadcastSize {
 		return nil, nil
 	}
 	return b, nil
 }
 
-// repeats says that a report of this node tells nothing new so soon after the
+// suppressRepeat says that a report of this node tells nothing new so soon after the
 // last broadcast that it may be left out.
-func (r *reports) repeats(rep state.Report, now time.Time) bool {
+func (r *reportStore) suppressRepeat(rep state.Report, now time.Time) bool {
 	rep.Node, rep.Seq, rep.Time, rep.UptimeSeconds, rep.WritableSeconds = "", 0, state.Stamp{}, 0, 0 // which only go on
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if now.Sub(r.toldAt) < repeatEvery && reflect.DeepEqual(rep, r.told) {
+	if now.Sub(r.lastBroadcastAt) < rebroadcastInterval && reflect.DeepEqual(rep, r.lastBroadcast) {
 		return true
 	}
-	r.told, r.toldAt = rep, now
+	r.lastBroadcast, r.lastBroadcastAt = rep, now
 	return false
 }
 
@@ -115,55 +115,55 @@ func (r *reports) repeats(rep state.Report, now time.Time) bool {
 type mergeResult int
 
 const (
-	known mergeResult = iota // nothing new
-	fresh                    // newer than what was known: to be passed on
-	twin                     // another living sidecar speaks in this node's name
+	reportIgnored      mergeResult = iota // nothing new
+	reportAccepted                        // newer than what was known: to be passed on
+	reportNameConflict                    // another living sidecar speaks in this node's name
 )
 
-// take judges a report that arrived.
-func (r *reports) take(s reportMessage, now time.Time) mergeResult {
+// merge judges a report that arrived.
+func (r *reportStore) merge(s reportMessage, now time.Time) mergeResult {
 	if s.Report.Node == "" {
-		return known
+		return reportIgnored
 	}
 	age := time.Duration(min(max(s.AgeMS, 0), forgetAfter.Milliseconds())) * time.Millisecond
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if s.Report.Node == r.self {
-		return r.takeOwn(s)
+		return r.mergeOwn(s)
 	}
 	have, ok := r.byNode[s.Report.Node]
-	if ok && !s.newer(&have.reportMessage) || !ok && (len(r.byNode) >= maxReports || age >= forgetAfter) {
-		return known
+	if ok && !s.isNewerThan(&have.reportMessage) || !ok && (len(r.byNode) >= maxReports || age >= forgetAfter) {
+		return reportIgnored
 	}
-	r.byNode[s.Report.Node] = receivedReport{reportMessage: s, made: now.Add(-age)}
-	return fresh
+	r.byNode[s.Report.Node] = receivedReport{reportMessage: s, createdAt: now.Add(-age)}
+	return reportAccepted
 }
 
-// takeOwn meets a report in this node's own name. One of an earlier life,
+// mergeOwn meets a report in this node's own name. One of an earlier life,
 // started when the clock stood later, would outlive ours: the life is raised
 // above it, once. That silences the dead; who is still ahead after that lives.
-func (r *reports) takeOwn(s reportMessage) mergeResult {
-	if s.InstanceID == r.origin || s.Incarnation < r.life {
-		return known
+func (r *reportStore) mergeOwn(s reportMessage) mergeResult {
+	if s.InstanceID == r.instanceID || s.Incarnation < r.incarnation {
+		return reportIgnored
 	}
-	r.life = s.Incarnation + 1
-	if r.raised {
-		return twin
+	r.incarnation = s.Incarnation + 1
+	if r.incarnationRaised {
+		return reportNameConflict
 	}
-	r.raised = true
-	return known
+	r.incarnationRaised = true
+	return reportIgnored
 }
 
-// relay is a report that arrived in a form to be passed on.
-func (s *reportMessage) relay() ([]byte, error) { return json.Marshal(s) }
+// encode is a report that arrived in a form to be passed on.
+func (s *reportMessage) encode() ([]byte, error) { return json.Marshal(s) }
 
-// all are the reports known, with their present ages, for a full exchange.
-func (r *reports) all(now time.Time) ([]byte, error) {
+// encodeAll are the reports known, with their present ages, for a full exchange.
+func (r *reportStore) encodeAll(now time.Time) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	out := make([]reportMessage, 0, len(r.byNode))
 	for node, h := range r.byNode {
-		age := since(h.made, now)
+		age := elapsed(h.createdAt, now)
 		if age >= forgetAfter {
 			delete(r.byNode, node)
 			continue
@@ -174,20 +174,20 @@ func (r *reports) all(now time.Time) ([]byte, error) {
 	return json.Marshal(out)
 }
 
-// each calls f with every report known and its age, this node's whole.
-func (r *reports) each(now time.Time, f func(rep state.Report, age time.Duration)) {
+// forEach calls f with every report known and its age, this node's whole.
+func (r *reportStore) forEach(now time.Time, f func(rep state.Report, age time.Duration)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for node, h := range r.byNode {
 		if node == r.self {
-			h.Report = r.own
+			h.Report = r.ownReport
 		}
-		f(h.Report, max(0, since(h.made, now)))
+		f(h.Report, max(0, elapsed(h.createdAt, now)))
 	}
 }
 
-// since is the time from t to now by whichever of the two clocks says more:
+// elapsed is the time from t to now by whichever of the two clocks says more:
 // the monotonic clock stands still while a machine is suspended.
-func since(t, now time.Time) time.Duration {
+func elapsed(t, now time.Time) time.Duration {
 	return max(now.Sub(t), now.Round(0).Sub(t.Round(0)))
 }

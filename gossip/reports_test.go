@@ -11,8 +11,8 @@ import (
 
 // What is new is broadcast at once, and what is not only now and then: an idle
 // cluster is quiet, and its reports stay fresh.
-func TestRepeats(t *testing.T) {
-	r := newReports("db1", 1000)
+func TestUnchangedReportsAreBroadcastLessOften(t *testing.T) {
+	r := newReportStore("db1", 1000)
 	lag := func(s float64) *float64 { return &s }
 	say := func(after time.Duration, lag *float64) state.Report {
 		return state.Report{Seq: uint64(after), Time: state.StampOf(time.Unix(0, 0).Add(after)),
@@ -27,19 +27,19 @@ func TestRepeats(t *testing.T) {
 		{0, lag(0), false},
 		{time.Second, lag(0), true},
 		{2 * time.Second, lag(0), true},
-		{repeatEvery, lag(0), false},
-		{repeatEvery + time.Second, lag(1), false},
-		{repeatEvery + 2*time.Second, lag(1), true},
-		{repeatEvery + 3*time.Second, nil, false},
+		{rebroadcastInterval, lag(0), false},
+		{rebroadcastInterval + time.Second, lag(1), false},
+		{rebroadcastInterval + 2*time.Second, lag(1), true},
+		{rebroadcastInterval + 3*time.Second, nil, false},
 	} {
-		if got := r.repeats(say(c.after, c.lag), began.Add(c.after)); got != c.want {
+		if got := r.suppressRepeat(say(c.after, c.lag), began.Add(c.after)); got != c.want {
 			t.Errorf("after %s: repeats %v, want %v", c.after, got, c.want)
 		}
 	}
 }
 
-// broken is the report of a replica whose server quotes that, and which a guard keeps from its cure.
-func broken(message, executed string) state.Report {
+// brokenReplicaReport is the report of a replica whose server quotes that, and which a guard keeps from its cure.
+func brokenReplicaReport(message, executed string) state.Report {
 	obs := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, ServerUUID: "3e11fa47-71ca-11e1-9e33-c80aa9429562", Address: "10.0.0.2:3306", Executed: executed,
 		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, UUID: "3e11fa47-71ca-11e1-9e33-c80aa9429561", Receiver: state.ThreadStatus{Running: state.ThreadRunning},
 			Applier: state.ThreadStatus{Running: state.ThreadStopped, Errno: 1062, Message: message, GTID: "3e11fa47-71ca-11e1-9e33-c80aa9429561:1234"}}}}
@@ -49,8 +49,8 @@ func broken(message, executed string) state.Report {
 	return r
 }
 
-// sent is a report as it arrives.
-func sent(t *testing.T, r *reports, rep state.Report) state.Report {
+// publishAndDecode is a report as it arrives.
+func publishAndDecode(t *testing.T, r *reportStore, rep state.Report) state.Report {
 	t.Helper()
 	b, err := r.publish(rep)
 	var s reportMessage
@@ -63,43 +63,43 @@ func sent(t *testing.T, r *reports, rep state.Report) state.Report {
 // TestAnyMessageFitsAPacket: a node whose server quotes a long statement is heard all the
 // same, whatever JSON makes of its signs; beside an earlier release, too.
 func TestAnyMessageFitsAPacket(t *testing.T) {
-	r := newReports("db2", packet-headroom)
-	rep := broken(strings.Repeat("<&>", 130), strings.Repeat("v:1-5,", 500)+"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-7")
+	r := newReportStore("db2", maxPacketSize-packetOverhead)
+	rep := brokenReplicaReport(strings.Repeat("<&>", 130), strings.Repeat("v:1-5,", 500)+"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-7")
 	for range 2 {
-		got := sent(t, r, rep)
+		got := publishAndDecode(t, r, rep)
 		if said := got.Describe(); said.Plain != rep.Describe().Plain || said.Hint != "`resilver resume`" || !strings.HasSuffix(got.LastGTIDs, ":7") || !got.ReportedState().Has(state.DuplicateKey) {
 			t.Errorf("%+v", got)
 		}
-		if r.own.Describe() != rep.Describe() {
-			t.Errorf("its own node lacks it: %+v", r.own.Describe())
+		if r.ownReport.Describe() != rep.Describe() {
+			t.Errorf("its own node lacks it: %+v", r.ownReport.Describe())
 		}
-		r.take(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
+		r.merge(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
 	}
 }
 
-// TestSentencesOnlyForWhoHasNoWords: conditions travel; a sidecar with another table, or none, gets
+// TestDescriptionsAreSentOnlyIfConditionTablesDiffer: conditions travel; a sidecar with another table, or none, gets
 // them in words too, and its own words are printed as they come.
-func TestSentencesOnlyForWhoHasNoWords(t *testing.T) {
-	r := newReports("db2", packet-headroom)
-	rep := broken("Worker 1 failed executing transaction '3e11fa47-71ca-11e1-9e33-c80aa9429561:1234' at source log binlog.000012, end_log_pos 8664; Could not execute Write_rows event on table shop.orders; "+
+func TestDescriptionsAreSentOnlyIfConditionTablesDiffer(t *testing.T) {
+	r := newReportStore("db2", maxPacketSize-packetOverhead)
+	rep := brokenReplicaReport("Worker 1 failed executing transaction '3e11fa47-71ca-11e1-9e33-c80aa9429561:1234' at source log binlog.000012, end_log_pos 8664; Could not execute Write_rows event on table shop.orders; "+
 		"Duplicate entry '7' for key 'orders.PRIMARY', Error_code: 1062; handler error HA_ERR_FOUND_DUPP_KEY; the event's source log binlog.000012, end_log_pos 8664", "3e11fa47-71ca-11e1-9e33-c80aa9429561:1-1233")
 	same := rep
 	same.Node = "db3"
-	r.take(reportMessage{Report: same}, time.Now())
-	if got := sent(t, r, rep); got.Description != (state.Description{}) || !strings.Contains(got.Describe().Detail, "Duplicate entry '7'") || got.Executed != rep.Executed {
+	r.merge(reportMessage{Report: same}, time.Now())
+	if got := publishAndDecode(t, r, rep); got.Description != (state.Description{}) || !strings.Contains(got.Describe().Detail, "Duplicate entry '7'") || got.Executed != rep.Executed {
 		t.Errorf("among its like: %+v", got)
 	}
 	earlier := state.Report{Node: "db1", Class: state.ClassStopped, Description: state.Description{Detail: "its words", Plain: "its", Hint: "its cure"}}
-	r.take(reportMessage{Report: earlier}, time.Now())
-	if got := sent(t, r, rep); !strings.Contains(got.Detail, "Duplicate entry '7'") || got.Plain != rep.Describe().Plain || got.Hint != "`resilver resume`" || earlier.Describe() != earlier.Description {
+	r.merge(reportMessage{Report: earlier}, time.Now())
+	if got := publishAndDecode(t, r, rep); !strings.Contains(got.Detail, "Duplicate entry '7'") || got.Plain != rep.Describe().Plain || got.Hint != "`resilver resume`" || earlier.Describe() != earlier.Description {
 		t.Errorf("beside an earlier release: %+v", got)
 	}
 }
 
 // TestManyConditionsFitAPacket: else the node would count as silent just when it needs a donor.
 func TestManyConditionsFitAPacket(t *testing.T) {
-	r := newReports("db2", packet-headroom)
-	rep, long, since := broken(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())
+	r := newReportStore("db2", maxPacketSize-packetOverhead)
+	rep, long, since := brokenReplicaReport(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())
 	rep.SQLAddress, rep.SourceAddress = long+":3306", long+":3306"
 	rep.Outlook[0].CustomHint = strings.Repeat("a long way ", 30)
 	rep.Outlook = append(rep.Outlook, state.Condition{ID: state.UnappliedExpiring, At: since, Span: 600})
@@ -107,9 +107,9 @@ func TestManyConditionsFitAPacket(t *testing.T) {
 		rep.Conditions = append(rep.Conditions, state.Condition{ID: id, Since: since, Node: long, Quoted: long})
 	}
 	for range 2 {
-		if got := sent(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Describe().Detail, "replication stopped at a duplicate key") {
+		if got := publishAndDecode(t, r, rep); len(got.Conditions) != len(rep.Conditions) || !strings.HasPrefix(got.Describe().Detail, "replication stopped at a duplicate key") {
 			t.Errorf("%+v", got)
 		}
-		r.take(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
+		r.merge(reportMessage{Report: state.Report{Node: "db1"}}, time.Now())
 	}
 }

@@ -11,24 +11,24 @@ import (
 )
 
 const (
-	// rejoinEvery is how often configured nodes that are not live members are
+	// rejoinInterval is how often configured nodes that are not live members are
 	// joined again: memberlist itself never does after a cut of half a minute.
-	rejoinEvery = 30 * time.Second
+	rejoinInterval = 30 * time.Second
 	// While this node is alone it looks for the others at a growing pace.
-	aloneFirst     = 500 * time.Millisecond
-	aloneMax       = 5 * time.Second
+	minJoinBackoff = 500 * time.Millisecond
+	maxJoinBackoff = 5 * time.Second
 	resolveTimeout = 3 * time.Second
 )
 
 func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
-	alone := aloneFirst
+	alone := minJoinBackoff
 	for {
-		g.rejoin(ctx, list)
-		wait := rejoinEvery
-		if len(g.opts.Join) > 0 && g.alive() < 2 {
-			wait, alone = alone, min(2*alone, aloneMax)
+		g.joinSeeds(ctx, list)
+		wait := rejoinInterval
+		if len(g.opts.Join) > 0 && g.aliveCount() < 2 {
+			wait, alone = alone, min(2*alone, maxJoinBackoff)
 		} else {
-			alone = aloneFirst
+			alone = minJoinBackoff
 		}
 		select {
 		case <-ctx.Done():
@@ -38,9 +38,9 @@ func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// rejoin joins every configured node that is not a live member, all at once:
+// joinSeeds joins every configured node that is not a live member, all at once:
 // one that swallows packets does not hold up the others.
-func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist) {
+func (g *Gossip) joinSeeds(ctx context.Context, list *memberlist.Memberlist) {
 	var wg sync.WaitGroup
 	for _, seed := range g.opts.Join {
 		wg.Go(func() { g.joinSeed(ctx, list, seed) })
@@ -50,8 +50,8 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist) {
 
 // joinSeed resolves a name anew: the address behind it may have changed.
 func (g *Gossip) joinSeed(ctx context.Context, list *memberlist.Memberlist, seed string) {
-	addresses, err := resolve(ctx, seed)
-	if g.found(seed, addresses) {
+	addresses, err := resolveHostPort(ctx, seed)
+	if g.rememberSeed(seed, addresses) {
 		return
 	}
 	if err == nil {
@@ -68,8 +68,8 @@ func (g *Gossip) joinSeed(ctx context.Context, list *memberlist.Memberlist, seed
 	g.log.Debug("joined a configured node", "seed", seed)
 }
 
-// resolve turns a seed host:port into addresses ip:port.
-func resolve(ctx context.Context, seed string) ([]string, error) {
+// resolveHostPort turns a seed host:port into addresses ip:port.
+func resolveHostPort(ctx context.Context, seed string) ([]string, error) {
 	host, port, err := net.SplitHostPort(seed)
 	if err != nil {
 		return nil, err
@@ -90,19 +90,19 @@ func resolve(ctx context.Context, seed string) ([]string, error) {
 	return out, nil
 }
 
-// found says that a live member, this one included, has one of a seed's
+// rememberSeed says that a live member, this one included, has one of a seed's
 // addresses. They are remembered: a name may be lost with its node.
-func (g *Gossip) found(seed string, addresses []string) bool {
+func (g *Gossip) rememberSeed(seed string, addresses []string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if len(addresses) > 0 || g.seeds[seed] == nil {
-		g.seeds[seed] = addresses
+	if len(addresses) > 0 || g.seedAddresses[seed] == nil {
+		g.seedAddresses[seed] = addresses
 	}
-	return g.anyMember(addresses, func(m Member) bool { return m.Alive })
+	return g.hasMemberAt(addresses, func(m Member) bool { return m.Alive })
 }
 
-// anyMember is called with mu held.
-func (g *Gossip) anyMember(addresses []string, fits func(Member) bool) bool {
+// hasMemberAt is called with mu held.
+func (g *Gossip) hasMemberAt(addresses []string, fits func(Member) bool) bool {
 	for _, m := range g.members {
 		if slices.Contains(addresses, m.GossipAddress) && fits(m) {
 			return true

@@ -23,48 +23,48 @@ const (
 // gossip does.
 type transport struct {
 	memberlist.NodeAwareTransport
-	run   context.Context
-	dials bool // dial TCP here instead of asking the transport beneath
-	keyed bool
-	label int // bytes that the cluster's name takes in front of what comes in
+	runCtx        context.Context
+	dialsDirectly bool // dial TCP here instead of asking the transport beneath
+	encrypted     bool
+	labelSize     int // bytes that the cluster's name takes in front of what comes in
 
-	accepted, dialled *connlimit.Limit
-	streams           chan net.Conn
-	packets           chan *memberlist.Packet
-	closed            context.Context
-	close             context.CancelFunc
-	passing           sync.WaitGroup
+	inboundLimit, outboundLimit *connlimit.Limit
+	streams                     chan net.Conn
+	packets                     chan *memberlist.Packet
+	shutdownCtx                 context.Context
+	signalShutdown              context.CancelFunc
+	forwarder                   sync.WaitGroup
 }
 
 func (g *Gossip) newTransport(run context.Context, under memberlist.NodeAwareTransport) *transport {
 	limit := func() *connlimit.Limit {
 		return connlimit.New(connlimit.Options{Port: "gossip", Conns: maxStreams, Bytes: maxStreamBytes, Logger: g.log})
 	}
-	t := &transport{NodeAwareTransport: under, run: run, dials: g.opts.transport == nil, keyed: len(g.opts.Keys) > 0,
-		label: 2 + len(g.opts.Cluster), accepted: limit(), dialled: limit(),
+	t := &transport{NodeAwareTransport: under, runCtx: run, dialsDirectly: g.opts.transport == nil, encrypted: len(g.opts.Keys) > 0,
+		labelSize: 2 + len(g.opts.Cluster), inboundLimit: limit(), outboundLimit: limit(),
 		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
-	t.closed, t.close = context.WithCancel(context.WithoutCancel(run))
-	t.passing.Go(t.pass)
+	t.shutdownCtx, t.signalShutdown = context.WithCancel(context.WithoutCancel(run))
+	t.forwarder.Go(t.forwardIncoming)
 	return t
 }
 
-// pass hands on what comes in, until the transport beneath is shut down.
-func (t *transport) pass() {
+// forwardIncoming hands on what comes in, until the transport beneath is shut down.
+func (t *transport) forwardIncoming() {
 	for {
 		select {
 		case conn := <-t.NodeAwareTransport.StreamCh():
 			select {
-			case t.streams <- t.stream(t.accepted.Add(conn), t.label):
-			case <-t.closed.Done():
+			case t.streams <- t.wrapStream(t.inboundLimit.Add(conn), t.labelSize):
+			case <-t.shutdownCtx.Done():
 				_ = conn.Close()
 			}
 		case p := <-t.NodeAwareTransport.PacketCh():
-			t.refusePadding(p.Buf, t.label)
+			t.invalidateVersionZero(p.Buf, t.labelSize)
 			select {
 			case t.packets <- p:
-			case <-t.closed.Done():
+			case <-t.shutdownCtx.Done():
 			}
-		case <-t.closed.Done():
+		case <-t.shutdownCtx.Done():
 			return
 		}
 	}
@@ -75,45 +75,45 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
 func (t *transport) Shutdown() error {
 	err := t.NodeAwareTransport.Shutdown()
-	t.close()
-	t.passing.Wait()
+	t.signalShutdown()
+	t.forwarder.Wait()
 	return err
 }
 
-// refusePadding has memberlist refuse a message whose encryption, at that place of b, says
+// invalidateVersionZero has memberlist refuse a message whose encryption, at that place of b, says
 // that it is of version 0, which no sidecar ever sent. The key does not vouch for that
 // byte, and with it memberlist takes the last byte for the length of a padding: one of its
 // own answers, sent back so by anybody, makes it panic.
-func (t *transport) refusePadding(b []byte, at int) {
-	if t.keyed && at >= 0 && at < len(b) && b[at] == 0 {
+func (t *transport) invalidateVersionZero(b []byte, at int) {
+	if t.encrypted && at >= 0 && at < len(b) && b[at] == 0 {
 		b[at] = 0xff
 	}
 }
 
-// stream is a connection whose message begins after a label of that many bytes.
-func (t *transport) stream(conn net.Conn, label int) *stream {
+// wrapStream is a connection whose message begins after a label of that many bytes.
+func (t *transport) wrapStream(conn net.Conn, label int) *streamConn {
 	const typeAndLength = 5
-	return &stream{Conn: conn, t: t, version: label + typeAndLength, stop: context.AfterFunc(t.run, func() { _ = conn.Close() })}
+	return &streamConn{Conn: conn, transport: t, versionOffset: label + typeAndLength, cancelAutoClose: context.AfterFunc(t.runCtx, func() { _ = conn.Close() })}
 }
 
-// stream is a connection that dies with gossip, so that a silent peer does not hold up
+// streamConn is a connection that dies with gossip, so that a silent peer does not hold up
 // its end.
-type stream struct {
+type streamConn struct {
 	net.Conn
-	t       *transport
-	version int // where that of the encryption stands in what is still to be read
-	stop    func() bool
+	transport       *transport
+	versionOffset   int // where that of the encryption stands in what is still to be read
+	cancelAutoClose func() bool
 }
 
-func (s *stream) Read(b []byte) (int, error) {
+func (s *streamConn) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
-	s.t.refusePadding(b[:n], s.version)
-	s.version -= n
+	s.transport.invalidateVersionZero(b[:n], s.versionOffset)
+	s.versionOffset -= n
 	return n, err
 }
 
-func (s *stream) Close() error {
-	s.stop()
+func (s *streamConn) Close() error {
+	s.cancelAutoClose()
 	return s.Conn.Close()
 }
 
@@ -123,20 +123,20 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 
 // DialAddressTimeout dials a member. Who answers there may be a stranger, too.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if t.run.Err() != nil {
+	if t.runCtx.Err() != nil {
 		return nil, errStopped
 	}
 	conn, err := t.dial(a, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return t.stream(t.dialled.Add(conn), 0), nil
+	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil
 }
 
 func (t *transport) dial(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if !t.dials {
+	if !t.dialsDirectly {
 		return t.NodeAwareTransport.DialAddressTimeout(a, timeout)
 	}
 	d := net.Dialer{Timeout: timeout}
-	return d.DialContext(t.run, "tcp", a.Addr)
+	return d.DialContext(t.runCtx, "tcp", a.Addr)
 }

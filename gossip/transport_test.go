@@ -19,12 +19,12 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// label is what all begins with that is sent to the tests' cluster.
-var label = []byte("\xf4\x06orders")
+// clusterLabel is what all begins with that is sent to the tests' cluster.
+var clusterLabel = []byte("\xf4\x06orders")
 
-func dial(t *testing.T, network string, g *Gossip) net.Conn {
+func dialNode(t *testing.T, network string, g *Gossip) net.Conn {
 	t.Helper()
-	conn, err := net.Dial(network, addressIn(g))
+	conn, err := net.Dial(network, gossipAddress(g))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,59 +33,59 @@ func dial(t *testing.T, network string, g *Gossip) net.Conn {
 	return conn
 }
 
-func reached(t *testing.T, from, to *Gossip) {
+func waitUntilReachable(t *testing.T, from, to *Gossip) {
 	t.Helper()
 	eventually(t, "a member gets through", func() bool {
-		return !slices.ContainsFunc(from.CheckPorts(t.Context(), to.opts.Name, addressIn(to)), func(w model.PortCheck) bool { return w.Err != "" })
+		return !slices.ContainsFunc(from.CheckPorts(t.Context(), to.opts.Name, gossipAddress(to)), func(w model.PortCheck) bool { return w.Err != "" })
 	})
 }
 
-// TestStrangersAreBounded: one who announces 18 MB is cut off long before, and of more
+// TestUnauthenticatedStreamsAreLimited: one who announces 18 MB is cut off long before, and of more
 // silent ones than there are places the first goes, without waiting for its deadline.
-func TestStrangersAreBounded(t *testing.T) {
-	o := options("db1")
-	o.tune = func(c *memberlist.Config) { c.TCPTimeout = time.Hour }
-	a, b := start(t, o), start(t, options("db2"))
+func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
+	o := testOptions("db1")
+	o.configureMemberlist = func(c *memberlist.Config) { c.TCPTimeout = time.Hour }
+	a, b := startNode(t, o), startNode(t, testOptions("db2"))
 	const size = 18 << 20
-	message := append(binary.BigEndian.AppendUint32(append(slices.Clone(label), 10), size), make([]byte, size-1)...)
-	if n, err := dial(t, "tcp", a).Write(message); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	message := append(binary.BigEndian.AppendUint32(append(slices.Clone(clusterLabel), 10), size), make([]byte, size-1)...)
+	if n, err := dialNode(t, "tcp", a).Write(message); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("%d bytes of a stranger's were taken: %v", n, err)
 	}
-	first := dial(t, "tcp", a)
+	first := dialNode(t, "tcp", a)
 	for range maxStreams {
-		dial(t, "tcp", a)
+		dialNode(t, "tcp", a)
 	}
 	if _, err := io.ReadAll(first); err != nil {
 		t.Errorf("the first of too many: %v", err)
 	}
-	reached(t, b, a)
+	waitUntilReachable(t, b, a)
 }
 
-// TestLargestExchangeFits: as many reports as are kept, each as long as a packet.
-func TestLargestExchangeFits(t *testing.T) {
-	a, b := start(t, options("db1")), start(t, options("db2"))
+// TestLargestStateExchangeFitsStreamLimit: as many reports as are kept, each as long as a packet.
+func TestLargestStateExchangeFitsStreamLimit(t *testing.T) {
+	a, b := startNode(t, testOptions("db1")), startNode(t, testOptions("db2"))
 	for i := range maxReports - 1 {
-		a.reports.take(reportMessage{Report: state.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", packet-headroom)}}, time.Now())
+		a.reports.merge(reportMessage{Report: state.Report{Node: fmt.Sprint("far", i), Executed: strings.Repeat("a", maxPacketSize-packetOverhead)}}, time.Now())
 	}
 	eventually(t, "the reports", func() bool {
-		a.CheckPorts(t.Context(), "db2", addressIn(b))
+		a.CheckPorts(t.Context(), "db2", gossipAddress(b))
 		return len(b.View().Nodes) >= maxReports
 	})
 }
 
-// TestOwnWordsSentBack: what a sidecar has encrypted, with another version in front of it,
+// TestReplayWithEncryptionVersionZeroDoesNotPanic: what a sidecar has encrypted, with another version in front of it,
 // does not end the process: in a stream, as the answer to one, or in a packet.
-func TestOwnWordsSentBack(t *testing.T) {
-	a, b := start(t, options("db1")), start(t, options("db2"))
-	conn := dial(t, "tcp", a)
-	_, _ = conn.Write(append(slices.Clone(label), 0))
+func TestReplayWithEncryptionVersionZeroDoesNotPanic(t *testing.T) {
+	a, b := startNode(t, testOptions("db1")), startNode(t, testOptions("db2"))
+	conn := dialNode(t, "tcp", a)
+	_, _ = conn.Write(append(slices.Clone(clusterLabel), 0))
 	answer, err := io.ReadAll(conn)
 	if err != nil || len(answer) < 6 || answer[5] != 1 {
 		t.Fatalf("the answer to a stranger: %x, %v", answer, err)
 	}
 	answer[5] = 0
-	conn = dial(t, "tcp", a)
-	_, _ = conn.Write(slices.Concat(label, answer))
+	conn = dialNode(t, "tcp", a)
+	_, _ = conn.Write(slices.Concat(clusterLabel, answer))
 	_, _ = io.ReadAll(conn)
 
 	impostor, err := net.Listen("tcp", testport.Address(t))
@@ -108,16 +108,16 @@ func TestOwnWordsSentBack(t *testing.T) {
 	if ways := a.CheckPorts(t.Context(), "db9", impostor.Addr().String()); ways[0].Err == "" {
 		t.Errorf("an impostor is taken for a member: %+v", ways)
 	}
-	_ = a.life.list.SendBestEffort(&memberlist.Node{Addr: net.IPv4(127, 0, 0, 1), Port: ear.LocalAddr().(*net.UDPAddr).AddrPort().Port()}, []byte("z"))
-	for range reachPings + 1 {
-		heard := make([]byte, packet)
+	_ = a.lifecycle.list.SendBestEffort(&memberlist.Node{Addr: net.IPv4(127, 0, 0, 1), Port: ear.LocalAddr().(*net.UDPAddr).AddrPort().Port()}, []byte("z"))
+	for range portCheckPings + 1 {
+		heard := make([]byte, maxPacketSize)
 		_ = ear.SetDeadline(time.Now().Add(time.Minute))
 		n, _, err := ear.ReadFrom(heard)
 		if err != nil {
 			t.Fatal(err)
 		}
-		heard[len(label)] = 0
-		_, _ = dial(t, "udp", a).Write(heard[:n])
+		heard[len(clusterLabel)] = 0
+		_, _ = dialNode(t, "udp", a).Write(heard[:n])
 	}
-	reached(t, b, a)
+	waitUntilReachable(t, b, a)
 }

@@ -16,19 +16,19 @@ import (
 )
 
 // everyPath are the routes of the port, and one that there is not.
-var everyPath = []string{statePath, "/v1/objects", structurePath, checkupPath, tunnelPath, backupPath, joinPath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
+var everyPath = []string{statePath, "/v1/objects", schemaPath, peerCheckPath, tunnelPath, backupPath, leasePath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
 
-// TestOnlyMembersAreAnswered: who has a certificate may ask to join, and who is the
+// TestOnlyMembersAreServed: who has a certificate may ask to join, and who is the
 // primary, and gets nothing else; who was removed does not even get that, by connections that are open neither.
-func TestOnlyMembersAreAnswered(t *testing.T) {
+func TestOnlyMembersAreServed(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, guest := c.port("db1"), c.port("guest")
-	h := refuse()
+	a, guest := c.openPort("db1"), c.openPort("guest")
+	h := refusingHandlers()
 	h.Lease = func(context.Context, string, []byte) ([]byte, error) { return []byte("join"), nil }
 	h.Objects = func(context.Context) ([]string, error) { return []string{"account root@%"}, nil }
 	h.State = func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }
-	handle(t, a, h)
-	ctx := within(t)
+	setHandlers(t, a, h)
+	ctx := testContext(t)
 	if _, err := guest.Client().State(ctx, "db1"); err != nil {
 		t.Errorf("a node that is being installed does not learn who is the primary: %v", err)
 	}
@@ -42,7 +42,7 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 		t.Errorf("a node that joins is refused: %v", err)
 	}
 
-	old := c.port("db4")
+	old := c.openPort("db4")
 	layer := a.Raft()
 	conn, err := old.Raft().Dial(raft.ServerAddress(a.Address()), time.Second)
 	if err != nil {
@@ -83,24 +83,24 @@ func TestOnlyMembersAreAnswered(t *testing.T) {
 	}
 }
 
-func TestCertificateEnd(t *testing.T) {
+func TestCertificateExpiryIsKnownForReachableNodes(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, _ := c.port("db1"), c.port("db2")
+	a, _ := c.openPort("db1"), c.openPort("db2")
 	for node, known := range map[string]bool{"db1": true, "db2": true, "db9": false} {
-		if end := a.CertificateExpiry(within(t), node); end.IsZero() == known || known && time.Until(end) > time.Hour {
+		if end := a.CertificateExpiry(testContext(t), node); end.IsZero() == known || known && time.Until(end) > time.Hour {
 			t.Errorf("%s: %v", node, end)
 		}
 	}
 }
 
-// TestEnding: a certificate that was renewed is seen so, though nothing else would meet its node again.
-func TestEnding(t *testing.T) {
+// TestExpiringBeforeNoticesRenewal: a certificate that was renewed is seen so, though nothing else would meet its node again.
+func TestExpiringBeforeNoticesRenewal(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, _ := c.port("db1"), c.port("db2")
-	a.CertificateExpiry(within(t), "db2")
+	a, _ := c.openPort("db1"), c.openPort("db2")
+	a.CertificateExpiry(testContext(t), "db2")
 	ending := func(in time.Duration, want ...string) {
 		t.Helper()
-		if got := a.ExpiringBefore(within(t), []string{"db1", "db2", "db9"}, time.Now().Add(in)); !slices.Equal(got, want) {
+		if got := a.ExpiringBefore(testContext(t), []string{"db1", "db2", "db9"}, time.Now().Add(in)); !slices.Equal(got, want) {
 			t.Errorf("within %s end %v, want %v", in, got, want)
 		}
 	}

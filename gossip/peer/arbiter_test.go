@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-func (c *cluster) arbiterPort(node string) *Port {
+func (c *cluster) openArbiterPort(node string) *Port {
 	c.t.Helper()
 	if err := IssueArbiter(c.ca, c.dir, c.name, node, nil, time.Hour); err != nil {
 		c.t.Fatal(err)
@@ -25,13 +25,13 @@ func (c *cluster) arbiterPort(node string) *Port {
 	}
 	c.t.Cleanup(func() { _ = p.Close() })
 	p.SetMembership(c)
-	c.call(node, p.Address())
+	c.setAddress(node, p.Address())
 	return p
 }
 
-// refusedRoutes sends an empty request to each route except the open ones, and expects it to be refused before it reaches
+// wantRoutesRefused sends an empty request to each route except the open ones, and expects it to be refused before it reaches
 // a handler. The handlers are nil, so one that is reached fails the request in another way.
-func refusedRoutes(t *testing.T, from *Port, to string, open []string) {
+func wantRoutesRefused(t *testing.T, from *Port, to string, open []string) {
 	t.Helper()
 	for route := range routes {
 		method, path, _ := strings.Cut(route, " ")
@@ -42,7 +42,7 @@ func refusedRoutes(t *testing.T, from *Port, to string, open []string) {
 		if method == http.MethodPost {
 			body = []byte("{}")
 		}
-		if _, err := from.client.do(within(t), from.client.byNode, method, to, path, body); !errors.Is(err, errArbiter) {
+		if _, err := from.client.do(testContext(t), from.client.byNode, method, to, path, body); !errors.Is(err, errArbiter) {
 			t.Errorf("%s: %v", route, err)
 		}
 	}
@@ -50,38 +50,38 @@ func refusedRoutes(t *testing.T, from *Port, to string, open []string) {
 
 func TestArbiterGetsNoData(t *testing.T) {
 	c := newCluster(t, "orders")
-	db1, arbiter := c.port("db1"), c.arbiterPort("arb")
+	db1, arbiter := c.openPort("db1"), c.openArbiterPort("arb")
 	db1.Handle(Handlers{Lease: func(context.Context, string, []byte) ([]byte, error) { return []byte("voted"), nil }})
 
-	refusedRoutes(t, arbiter, "db1", []string{joinPath, secretsPath, checkupPath, configPath, notificationsPath})
-	if _, err := arbiter.Client().Tunnel(within(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
+	wantRoutesRefused(t, arbiter, "db1", []string{leasePath, secretsPath, peerCheckPath, configPath, notificationsPath})
+	if _, err := arbiter.Client().Tunnel(testContext(t), "db1", "id", 1); !errors.Is(err, errArbiter) {
 		t.Errorf("a clone: %v", err)
 	}
-	if _, err := arbiter.Client().Backup(within(t), "db1", "id", 1, "mariabackup", 1); !errors.Is(err, errArbiter) {
+	if _, err := arbiter.Client().Backup(testContext(t), "db1", "id", 1, "mariabackup", 1); !errors.Is(err, errArbiter) {
 		t.Errorf("a backup: %v", err)
 	}
-	if answer, err := arbiter.Client().Call(within(t), db1.Address(), []byte("{}")); err != nil || string(answer) != "voted" {
+	if answer, err := arbiter.Client().Call(testContext(t), db1.Address(), []byte("{}")); err != nil || string(answer) != "voted" {
 		t.Errorf("Raft: %q, %v", answer, err)
 	}
 }
 
 func TestArbiterOnlyVotes(t *testing.T) {
 	c := newCluster(t, "orders")
-	db1, arbiter := c.port("db1"), c.arbiterPort("arb")
+	db1, arbiter := c.openPort("db1"), c.openArbiterPort("arb")
 	arbiter.Handle(Handlers{Renew: func(string, model.LeaseRenewal) (string, error) { return "arb", nil }})
 
-	refusedRoutes(t, db1, "arb", slices.Concat(arbiterPaths, votingPaths))
-	if _, err := db1.Client().Tunnel(within(t), "arb", "id", 1); !errors.Is(err, model.ErrNoDonor) {
+	wantRoutesRefused(t, db1, "arb", slices.Concat(arbiterPaths, votingPaths))
+	if _, err := db1.Client().Tunnel(testContext(t), "arb", "id", 1); !errors.Is(err, model.ErrNoDonor) {
 		t.Errorf("a clone from it: %v", err)
 	}
-	if err := db1.Client().Renew(within(t), "arb", arbiter.Address(), model.LeaseRenewal{}); err != nil {
+	if err := db1.Client().Renew(testContext(t), "arb", arbiter.Address(), model.LeaseRenewal{}); err != nil {
 		t.Errorf("a renewal: %v", err)
 	}
 }
 
 func TestArbiterCannotReportAServer(t *testing.T) {
 	c := newCluster(t, "orders")
-	db1, db2, arbiter := c.port("db1"), c.port("db2"), c.arbiterPort("arb")
+	db1, db2, arbiter := c.openPort("db1"), c.openPort("db2"), c.openArbiterPort("arb")
 
 	var primary model.PeerState
 	primary.Report.Epoch = 7
@@ -93,7 +93,7 @@ func TestArbiterCannotReportAServer(t *testing.T) {
 	arbiter.Handle(Handlers{State: report, ReplicationState: report})
 
 	for _, peers := range []model.Peers{db1.Client(), ReplicationClient{db1.Client()}} {
-		got, err := peers.State(within(t), "arb")
+		got, err := peers.State(testContext(t), "arb")
 		if err != nil || got.Report.Epoch != 7 {
 			t.Errorf("the arbiter's epoch: %d, %v", got.Report.Epoch, err)
 		}
@@ -101,7 +101,7 @@ func TestArbiterCannotReportAServer(t *testing.T) {
 			t.Errorf("the arbiter's server was accepted: %+v", got)
 		}
 
-		got, err = peers.State(within(t), "db2")
+		got, err = peers.State(testContext(t), "db2")
 		if err != nil || got.Observation.Address != primary.Observation.Address {
 			t.Errorf("a data node's address: %q, %v", got.Observation.Address, err)
 		}
@@ -112,10 +112,10 @@ func TestArbiterCannotReportAServer(t *testing.T) {
 	}
 }
 
-func TestCertificateAndConfigurationAgreeOnTheKind(t *testing.T) {
+func TestArbiterSettingMustMatchCertificate(t *testing.T) {
 	c := newCluster(t, "orders")
 	c.issue("db1")
-	c.arbiterPort("arb")
+	c.openArbiterPort("arb")
 
 	dataNodeAsArbiter := c.options("db1")
 	dataNodeAsArbiter.Arbiter = true

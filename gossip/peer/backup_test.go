@@ -15,10 +15,10 @@ import (
 
 // A backup's stream is asked for by the tool's name and a number, under the
 // lease, and refused like a tunnel.
-func TestBackupStream(t *testing.T) {
+func TestBackupStreamCarriesRequestAndChecksToken(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	h := refusingHandlers()
 	h.Backup = func(_ context.Context, req BackupRequest) (Serve, error) {
 		switch req.Token {
 		case 41:
@@ -33,8 +33,8 @@ func TestBackupStream(t *testing.T) {
 			return err
 		}, nil
 	}
-	handle(t, b, h)
-	conn, err := a.Client().Backup(within(t), "db2", "c1", 42, "mariabackup", 2)
+	setHandlers(t, b, h)
+	conn, err := a.Client().Backup(testContext(t), "db2", "c1", 42, "mariabackup", 2)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestBackupStream(t *testing.T) {
 		t.Errorf("%q, %v", got, err)
 	}
 	for token, want := range map[uint64]error{41: model.ErrTokenStale, 43: model.ErrTokenAhead} {
-		if _, err := a.Client().Backup(within(t), "db2", "c1", token, "mariabackup", 0); !errors.Is(err, want) {
+		if _, err := a.Client().Backup(testContext(t), "db2", "c1", token, "mariabackup", 0); !errors.Is(err, want) {
 			t.Errorf("token %d: %v", token, err)
 		}
 	}
@@ -53,18 +53,18 @@ func TestBackupStream(t *testing.T) {
 // What a request could smuggle into a command line is refused at the port.
 func TestBackupRequestCarriesNamesAndNumbersOnly(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	h := refusingHandlers()
 	h.Backup = func(context.Context, BackupRequest) (Serve, error) {
 		t.Error("a bad request was handed on")
 		return nil, errors.New("no")
 	}
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	for _, bad := range []struct {
 		tool     string
 		parallel int
 	}{{"", 1}, {"--x", 1}, {"/bin/sh", 1}, {"a b", 1}, {"..", 1}, {"mariabackup", -1}, {"mariabackup", maxParallel + 1}} {
-		_, err := a.Client().Backup(within(t), "db2", "c1", 1, bad.tool, bad.parallel)
+		_, err := a.Client().Backup(testContext(t), "db2", "c1", 1, bad.tool, bad.parallel)
 		var remote *RemoteError
 		if !errors.As(err, &remote) || remote.Status != http.StatusBadRequest {
 			t.Errorf("%+v: %v", bad, err)

@@ -17,7 +17,7 @@ func loadCA(dir, cluster string) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the CA in %s: %w", dir, err)
 	}
-	c, node, err := names(ca.Leaf)
+	c, node, err := certNames(ca.Leaf)
 	switch {
 	case err == nil && (!ca.Leaf.IsCA || node != ""):
 		err = errors.New("found a node certificate instead of a CA certificate")

@@ -31,13 +31,13 @@ const (
 
 const (
 	caValidity = 10 * 365 * 24 * time.Hour
-	// backdate allows for a clock that is ahead where a certificate is made, or behind
+	// clockSkewAllowance allows for a clock that is ahead where a certificate is made, or behind
 	// where it is shown.
-	backdate = 4 * time.Hour
-	// issuedUnit is the unit in a node's subject that says when its certificate was made.
-	// One without it is of an earlier release, which began them oldBackdate before.
-	issuedUnit  = "issued " + time.RFC3339
-	oldBackdate = 5 * time.Minute
+	clockSkewAllowance = 4 * time.Hour
+	// issuedUnitLayout is the unit in a node's subject that says when its certificate was made.
+	// One without it is of an earlier release, which began them legacyClockSkewAllowance before.
+	issuedUnitLayout         = "issued " + time.RFC3339
+	legacyClockSkewAllowance = 5 * time.Minute
 
 	// arbiterUnit is the unit in the subject of an arbiter's certificate. The CA signs it, so an arbiter cannot
 	// claim to be a data node.
@@ -62,14 +62,14 @@ type CertInfo struct {
 	Fingerprint string // SHA-256 of the certificate, hex
 }
 
-// issued is when a node's certificate was made, by the clock of the machine that made it.
-func issued(cert *x509.Certificate) time.Time {
+// issuedAt is when a node's certificate was made, by the clock of the machine that made it.
+func issuedAt(cert *x509.Certificate) time.Time {
 	for _, unit := range cert.Subject.OrganizationalUnit {
-		if at, err := time.Parse(issuedUnit, unit); err == nil {
+		if at, err := time.Parse(issuedUnitLayout, unit); err == nil {
 			return at
 		}
 	}
-	return cert.NotBefore.Add(oldBackdate)
+	return cert.NotBefore.Add(legacyClockSkewAllowance)
 }
 
 func isArbiter(cert *x509.Certificate) bool {
@@ -85,7 +85,7 @@ func InitCA(dir, cluster string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("create the CA directory: %w", err)
 	}
-	template, err := newTemplate("resilver CA of "+cluster, caValidity)
+	template, err := newCertTemplate("resilver CA of "+cluster, caValidity)
 	if err != nil {
 		return err
 	}
@@ -98,7 +98,7 @@ func InitCAFromSeed(dir, cluster string, seed []byte) error {
 	if err := CheckName("cluster", cluster); err != nil {
 		return err
 	}
-	template, err := newTemplate("resilver CA of "+cluster, caValidity)
+	template, err := newCertTemplate("resilver CA of "+cluster, caValidity)
 	if err != nil {
 		return err
 	}
@@ -108,8 +108,8 @@ func InitCAFromSeed(dir, cluster string, seed []byte) error {
 	return writeCA(dir, cluster, template, ed25519.NewKeyFromSeed(seed))
 }
 
-// fingerprint names an authority by its public key, which stays where its certificate is made anew.
-func fingerprint(publicKey []byte) string {
+// keyFingerprint names an authority by its public key, which stays where its certificate is made anew.
+func keyFingerprint(publicKey []byte) string {
 	sum := sha256.Sum256(publicKey)
 	return hex.EncodeToString(sum[:8])
 }
@@ -117,7 +117,7 @@ func fingerprint(publicKey []byte) string {
 // CAFingerprint is the fingerprint of the authority that InitCAFromSeed makes of a seed.
 func CAFingerprint(seed []byte) string {
 	key, _ := x509.MarshalPKIXPublicKey(ed25519.NewKeyFromSeed(seed).Public()) // which knows this kind
-	return fingerprint(key)
+	return keyFingerprint(key)
 }
 
 func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer) error {
@@ -126,7 +126,7 @@ func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer)
 	template.MaxPathLenZero = true
 	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	template.URIs = append(template.URIs, nameURI(cluster, ""))
-	pair, err := sign(template, nil, key)
+	pair, err := signCertificate(template, nil, key)
 	if err != nil {
 		return err
 	}
@@ -138,15 +138,15 @@ func writeCA(dir, cluster string, template *x509.Certificate, key crypto.Signer)
 // addresses, for other tools; resilver itself goes by the node's
 // name. It refuses to replace a key or certificate.
 func Issue(dir, outDir, cluster, node string, hosts []string, validity time.Duration) error {
-	return issue(dir, outDir, cluster, node, hosts, validity)
+	return issueNodeCert(dir, outDir, cluster, node, hosts, validity)
 }
 
 // IssueArbiter is [Issue] for an arbiter. Peers send the holder of that certificate no data and no passwords.
 func IssueArbiter(dir, outDir, cluster, node string, hosts []string, validity time.Duration) error {
-	return issue(dir, outDir, cluster, node, hosts, validity, arbiterUnit)
+	return issueNodeCert(dir, outDir, cluster, node, hosts, validity, arbiterUnit)
 }
 
-func issue(dir, outDir, cluster, node string, hosts []string, validity time.Duration, units ...string) error {
+func issueNodeCert(dir, outDir, cluster, node string, hosts []string, validity time.Duration, units ...string) error {
 	if err := errors.Join(CheckName("cluster", cluster), CheckName("node", node)); err != nil {
 		return err
 	}
@@ -161,14 +161,14 @@ func issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 		return fmt.Errorf("the CA in %s expired at %s: replace it (docs/operate.md, Certificate expiry)", dir, ca.Leaf.NotAfter.UTC().Format(time.RFC3339))
 	}
 
-	template, err := newTemplate(node, validity)
+	template, err := newCertTemplate(node, validity)
 	if err != nil {
 		return err
 	}
 	if template.NotAfter.After(ca.Leaf.NotAfter) {
 		template.NotAfter = ca.Leaf.NotAfter
 	}
-	template.Subject.OrganizationalUnit = append([]string{template.NotBefore.Add(backdate).UTC().Format(issuedUnit)}, units...)
+	template.Subject.OrganizationalUnit = append([]string{template.NotBefore.Add(clockSkewAllowance).UTC().Format(issuedUnitLayout)}, units...)
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	template.URIs = append(template.URIs, nameURI(cluster, node))
@@ -179,7 +179,7 @@ func issue(dir, outDir, cluster, node string, hosts []string, validity time.Dura
 			template.DNSNames = append(template.DNSNames, h)
 		}
 	}
-	pair, err := sign(template, ca, nil)
+	pair, err := signCertificate(template, ca, nil)
 	if err != nil {
 		return err
 	}
@@ -198,13 +198,13 @@ func ReadCertInfo(file string) (CertInfo, error) {
 	if err != nil {
 		return CertInfo{}, err
 	}
-	cluster, node, err := names(cert)
+	cluster, node, err := certNames(cert)
 	if err != nil {
 		return CertInfo{}, fmt.Errorf("read %s: %w", file, err)
 	}
 	sum := sha256.Sum256(cert.Raw)
 	info := CertInfo{Cluster: cluster, Node: node, CA: cert.IsCA, Arbiter: isArbiter(cert), Hosts: append([]string{}, cert.DNSNames...),
-		Issued: issued(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
+		Issued: issuedAt(cert), NotBefore: cert.NotBefore, NotAfter: cert.NotAfter, Issuer: cert.Issuer.CommonName,
 		Serial: cert.SerialNumber.Text(16), Fingerprint: hex.EncodeToString(sum[:])}
 	for _, ip := range cert.IPAddresses {
 		info.Hosts = append(info.Hosts, ip.String())
@@ -212,7 +212,7 @@ func ReadCertInfo(file string) (CertInfo, error) {
 	return info, nil
 }
 
-func newTemplate(common string, validity time.Duration) (*x509.Certificate, error) {
+func newCertTemplate(common string, validity time.Duration) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, fmt.Errorf("generate a serial number: %w", err)
@@ -221,7 +221,7 @@ func newTemplate(common string, validity time.Duration) (*x509.Certificate, erro
 	return &x509.Certificate{
 		SerialNumber: serial,
 		Subject:      pkix.Name{CommonName: common, Organization: []string{"resilver"}},
-		NotBefore:    now.Add(-backdate),
+		NotBefore:    now.Add(-clockSkewAllowance),
 		NotAfter:     now.Add(validity),
 		URIs:         []*url.URL{},
 	}, nil
@@ -230,9 +230,9 @@ func newTemplate(common string, validity time.Duration) (*x509.Certificate, erro
 // keyPair is a new certificate and its key, both in PEM.
 type keyPair struct{ cert, key []byte }
 
-// sign makes a certificate for a key, which is a new one where none is given, self-signed
+// signCertificate makes a certificate for a key, which is a new one where none is given, self-signed
 // without a CA, and reads it once more as a peer would.
-func sign(template *x509.Certificate, ca *tls.Certificate, key crypto.Signer) (keyPair, error) {
+func signCertificate(template *x509.Certificate, ca *tls.Certificate, key crypto.Signer) (keyPair, error) {
 	if key == nil {
 		made, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {
@@ -251,7 +251,7 @@ func sign(template *x509.Certificate, ca *tls.Certificate, key crypto.Signer) (k
 	if err != nil {
 		return keyPair{}, fmt.Errorf("read the new certificate: %w", err)
 	}
-	if _, _, err := names(cert); err != nil {
+	if _, _, err := certNames(cert); err != nil {
 		return keyPair{}, fmt.Errorf("read the new certificate: %w", err)
 	}
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)

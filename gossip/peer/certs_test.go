@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestCertificates(t *testing.T) {
+func TestIssuedCertificatesHaveExpectedContentsAndModes(t *testing.T) {
 	ca, out := filepath.Join(t.TempDir(), "ca"), filepath.Join(t.TempDir(), "certs")
 	if err := InitCA(ca, "orders"); err != nil {
 		t.Fatal(err)
@@ -44,7 +44,7 @@ func TestCertificates(t *testing.T) {
 	}
 }
 
-func TestCertificatesRefuse(t *testing.T) {
+func TestIssueRejectsBadInputAndExistingFiles(t *testing.T) {
 	ca, out := t.TempDir(), t.TempDir()
 	if err := Issue(ca, out, "orders", "db1", nil, time.Hour); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("without a CA: %v", err)
@@ -88,9 +88,9 @@ func TestCertificatesRefuse(t *testing.T) {
 	}
 }
 
-// TestCertificatesOfAClockThatIsAhead: they count at once, and still say when they were made,
+// TestCertificateIssuedByFastClockIsValidImmediately: they count at once, and still say when they were made,
 // by which those of a removed node are told from its new ones.
-func TestCertificatesOfAClockThatIsAhead(t *testing.T) {
+func TestCertificateIssuedByFastClockIsValidImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, right := t.TempDir(), time.Now()
 		time.Sleep(3 * time.Hour)
@@ -107,12 +107,12 @@ func TestCertificatesOfAClockThatIsAhead(t *testing.T) {
 		if _, err := cert.Verify(x509.VerifyOptions{Roots: roots, CurrentTime: right}); err != nil {
 			t.Error(err)
 		}
-		if at := issued(cert); !at.Equal(time.Now()) {
+		if at := issuedAt(cert); !at.Equal(time.Now()) {
 			t.Errorf("made at %s, counts as of %s", time.Now(), at)
 		}
 		// As earlier releases made it.
 		cert.Subject.OrganizationalUnit, cert.NotBefore = nil, right.Add(-5*time.Minute)
-		if at := issued(cert); !at.Equal(right) {
+		if at := issuedAt(cert); !at.Equal(right) {
 			t.Errorf("made at %s, counts as of %s", right, at)
 		}
 	})

@@ -10,16 +10,16 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestChecksums: the order and the answer come over as they are, under the
+// TestChecksumsRoundTrip: the order and the answer come over as they are, under the
 // caller's own name, and a stale token keeps its meaning.
-func TestChecksums(t *testing.T) {
+func TestChecksumsRoundTrip(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("a"), c.port("b")
-	ctx := within(t)
+	a, b := c.openPort("a"), c.openPort("b")
+	ctx := testContext(t)
 	order := model.ChecksumRequest{ClusterID: "id", Token: 7, MaxRows: 5, Ranges: []model.TableRange{
 		{TableName: model.TableName{Schema: "s", Table: "t"}, After: model.Key{"1", "0x00"}, SingleChunk: true}}}
 	want := model.Checksums{Position: "u:1-7", RangesDone: 1, Chunks: []model.Chunk{{TableName: order.Ranges[0].TableName, After: model.Key{"1", "0x00"}, Rows: 3, Sum: "12345678901234567890123", ColumnSignature: "x"}}}
-	h := refuse()
+	h := refusingHandlers()
 	h.Checksums = func(_ context.Context, caller string, got model.ChecksumRequest) (model.Checksums, error) {
 		switch {
 		case got.Token != 7:
@@ -31,7 +31,7 @@ func TestChecksums(t *testing.T) {
 		}
 		return want, nil
 	}
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	if got, err := a.Client().Checksums(ctx, "b", order); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}

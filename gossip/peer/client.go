@@ -27,30 +27,30 @@ type Client struct {
 
 func newClient(p *Port) *Client {
 	c := &Client{port: p}
-	c.byNode = httpClient(func(ctx context.Context, host string) (net.Conn, error) {
+	c.byNode = newHTTPClient(func(ctx context.Context, host string) (net.Conn, error) {
 		node := strings.TrimSuffix(host, ":80")
 		address, err := c.addressOf(node)
 		if err != nil {
 			return nil, err
 		}
-		return plain(p.dial(ctx, protoPeer, address, node))
+		return asRequestConn(p.dial(ctx, protoPeer, address, node))
 	})
-	c.byAddr = httpClient(func(ctx context.Context, host string) (net.Conn, error) {
-		return plain(p.dial(ctx, protoPeer, host, ""))
+	c.byAddr = newHTTPClient(func(ctx context.Context, host string) (net.Conn, error) {
+		return asRequestConn(p.dial(ctx, protoPeer, host, ""))
 	})
 	return c
 }
 
-// plain turns a nil *tls.Conn into a nil net.Conn.
-func plain(c *tls.Conn, err error) (net.Conn, error) {
+// asRequestConn turns a nil *tls.Conn into a nil net.Conn.
+func asRequestConn(c *tls.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	setMaxSilence(wireOf(c).Conn, requestSilence)
+	setAckTimeout(underlyingConn(c).Conn, requestAckTimeout)
 	return c, nil
 }
 
-func httpClient(dial func(ctx context.Context, host string) (net.Conn, error)) *http.Client {
+func newHTTPClient(dial func(ctx context.Context, host string) (net.Conn, error)) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
 			DialContext:            func(ctx context.Context, _, host string) (net.Conn, error) { return dial(ctx, host) },
@@ -88,7 +88,7 @@ func (c *Client) Call(ctx context.Context, peerAddress string, body []byte) ([]b
 }
 
 func (c *Client) do(ctx context.Context, client *http.Client, method, host, path string, body []byte) ([]byte, error) {
-	limit, most := allowed(path)
+	limit, most := responseLimits(path)
 	ctx, cancel := context.WithTimeout(ctx, limit+5*time.Second)
 	defer cancel()
 	defer context.AfterFunc(c.port.ctx, cancel)()
@@ -96,7 +96,7 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 	// The connection's certificate says who responds. The response itself could claim anything.
 	var responder certHolder
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
-		responder = wireOf(info.Conn.(*tls.Conn)).other // the port dials no other kind
+		responder = underlyingConn(info.Conn.(*tls.Conn)).remote // the port dials no other kind
 	}})
 
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+host+path, bytes.NewReader(body))
@@ -111,7 +111,7 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, readProblem(host, resp)
+		return nil, readRemoteError(host, resp)
 	}
 	out, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
 	if err != nil {
@@ -126,7 +126,7 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 	return out, nil
 }
 
-func (c *Client) close() {
+func (c *Client) closeIdleConnections() {
 	c.byNode.CloseIdleConnections()
 	c.byAddr.CloseIdleConnections()
 }

@@ -12,61 +12,61 @@ import (
 // *tls.Conn to net/http, which would look for a handler of the ALPN protocol.
 type apiConn struct {
 	*tls.Conn
-	who certHolder
+	caller certHolder
 }
 
-// abort closes the socket beneath TLS at once.
-func abort(c *tls.Conn) error { return c.NetConn().Close() }
+// closeSocket closes the socket beneath TLS at once.
+func closeSocket(c *tls.Conn) error { return c.NetConn().Close() }
 
 // tunnelConn is one end of a tunnel: what was read ahead with the HTTP header
 // comes first. Its half-close is TLS': CloseWrite is read as the end of the
 // stream at the other end, which may go on writing.
 type tunnelConn struct {
 	*tls.Conn
-	wire    *batchingConn
-	head    *bufio.Reader
-	headMu  sync.Mutex
-	writeMu sync.Mutex
-	onClose func()
-	once    sync.Once
+	batching    *batchingConn
+	readAhead   *bufio.Reader
+	readAheadMu sync.Mutex
+	writeMu     sync.Mutex
+	onClose     func()
+	closeOnce   sync.Once
 }
 
 // newTunnelConn takes conn over, of which head has read.
 func newTunnelConn(conn *tls.Conn, head *bufio.Reader, kind streamKind) *tunnelConn {
-	t := &tunnelConn{Conn: conn, wire: wireOf(conn), head: head}
-	t.wire.widen()
-	kind.prepareForPartitions(t.wire.Conn)
+	t := &tunnelConn{Conn: conn, batching: underlyingConn(conn), readAhead: head}
+	t.batching.enableReadBuffer()
+	kind.prepareForPartitions(t.batching.Conn)
 	return t
 }
 
 func (c *tunnelConn) Read(b []byte) (int, error) {
-	c.headMu.Lock()
-	if c.head != nil {
-		if n := c.head.Buffered(); n > 0 {
-			n, err := c.head.Read(b[:min(len(b), n)])
-			c.headMu.Unlock()
+	c.readAheadMu.Lock()
+	if c.readAhead != nil {
+		if n := c.readAhead.Buffered(); n > 0 {
+			n, err := c.readAhead.Read(b[:min(len(b), n)])
+			c.readAheadMu.Unlock()
 			return n, err
 		}
-		c.head = nil
+		c.readAhead = nil
 	}
-	c.headMu.Unlock()
+	c.readAheadMu.Unlock()
 	return c.Conn.Read(b)
 }
 
 // Ready says that Read has something without waiting for it.
-func (c *tunnelConn) Ready() bool { return c.wire.ready() }
+func (c *tunnelConn) Ready() bool { return c.batching.hasBufferedRecord() }
 
 func (c *tunnelConn) Write(b []byte) (int, error) {
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
-	return c.wire.gather(func() (int, error) { return c.Conn.Write(b) })
+	return c.batching.batchWrites(func() (int, error) { return c.Conn.Write(b) })
 }
 
 // Close ends both directions at once.
 func (c *tunnelConn) Close() error {
 	err := net.ErrClosed
-	c.once.Do(func() {
-		err = abort(c.Conn)
+	c.closeOnce.Do(func() {
+		err = closeSocket(c.Conn)
 		if c.onClose != nil {
 			c.onClose()
 		}

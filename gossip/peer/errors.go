@@ -14,8 +14,8 @@ type errorBody struct {
 	Error string `json:"error"`
 }
 
-// meanings maps the errors that callers branch on to their place on the wire.
-var meanings = []struct {
+// wireErrors maps the errors that callers branch on to their place on the wire.
+var wireErrors = []struct {
 	err    error
 	code   string
 	status int
@@ -43,9 +43,9 @@ var (
 	errBadRequest = errors.New("bad request")
 )
 
-// problemOf finds an error's status and wire form.
-func problemOf(err error) (int, errorBody) {
-	for _, m := range meanings {
+// encodeError finds an error's status and wire form.
+func encodeError(err error) (int, errorBody) {
+	for _, m := range wireErrors {
 		if errors.Is(err, m.err) {
 			return m.status, errorBody{Code: m.code, Error: err.Error()}
 		}
@@ -68,12 +68,12 @@ func (e *RemoteError) Error() string { return e.Node + " answered: " + e.Message
 func (e *RemoteError) Answer() string { return e.Message }
 func (e *RemoteError) Unwrap() error  { return e.err }
 
-func remoteError(node string, status int, p errorBody) *RemoteError {
+func newRemoteError(node string, status int, p errorBody) *RemoteError {
 	out := &RemoteError{Node: node, Status: status, Message: p.Error}
 	if out.Message == "" {
 		out.Message = http.StatusText(status)
 	}
-	for _, m := range meanings {
+	for _, m := range wireErrors {
 		if p.Code == m.code {
 			out.err = m.err
 		}

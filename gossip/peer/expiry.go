@@ -39,7 +39,7 @@ func expiryOf(cert *x509.Certificate, cas []*x509.Certificate) state.Certificate
 }
 
 // Expiry returns the expiry of the certificates that this port uses. It does not wait for the disk.
-func (p *Port) Expiry() state.CertificateExpiry { return *p.id.expiry.Load() }
+func (p *Port) Expiry() state.CertificateExpiry { return *p.identity.expiry.Load() }
 
 // watchCertificates picks up renewed certificates while no connection is being opened, so that warnings end.
 func (p *Port) watchCertificates() {

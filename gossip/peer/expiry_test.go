@@ -11,22 +11,22 @@ import (
 
 const day = 24 * time.Hour
 
-func check(t *testing.T, err error) {
+func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// caUntil returns a cluster whose CA is valid from a year ago until left from now.
-func caUntil(t *testing.T, left time.Duration) *cluster {
+// clusterWithCAExpiringIn returns a cluster whose CA is valid from a year ago until left from now.
+func clusterWithCAExpiringIn(t *testing.T, left time.Duration) *cluster {
 	t.Helper()
 	c := newCluster(t, "orders")
 	c.ca = t.TempDir()
-	template, err := newTemplate("resilver CA of orders", left)
-	check(t, err)
+	template, err := newCertTemplate("resilver CA of orders", left)
+	must(t, err)
 	template.NotBefore = time.Now().Add(-365 * day)
-	check(t, errors.Join(writeCA(c.ca, c.name, template, nil), copyCA(c.ca, c.dir)))
+	must(t, errors.Join(writeCA(c.ca, c.name, template, nil), copyCA(c.ca, c.dir)))
 	return c
 }
 
@@ -34,24 +34,24 @@ func caUntil(t *testing.T, left time.Duration) *cluster {
 func (c *cluster) issueBetween(node string, from, until time.Duration) Options {
 	c.t.Helper()
 	ca, err := loadCA(c.ca, c.name)
-	check(c.t, err)
-	template, err := newTemplate(node, until)
-	check(c.t, err)
+	must(c.t, err)
+	template, err := newCertTemplate(node, until)
+	must(c.t, err)
 	template.NotBefore = time.Now().Add(from)
 	template.URIs = append(template.URIs, nameURI(c.name, node))
-	pair, err := sign(template, ca, nil)
-	check(c.t, err)
+	pair, err := signCertificate(template, ca, nil)
+	must(c.t, err)
 
 	o := c.options(node)
-	check(c.t, errors.Join(os.RemoveAll(o.CertFile), os.RemoveAll(o.KeyFile), pair.write(o.CertFile, o.KeyFile)))
+	must(c.t, errors.Join(os.RemoveAll(o.CertFile), os.RemoveAll(o.KeyFile), pair.write(o.CertFile, o.KeyFile)))
 	return o
 }
 
 func listen(t *testing.T, o Options) *Port {
 	t.Helper()
 	p, err := Listen(o)
-	check(t, err)
-	t.Cleanup(func() { check(t, p.Close()) })
+	must(t, err)
+	t.Cleanup(func() { must(t, p.Close()) })
 	return p
 }
 
@@ -69,9 +69,9 @@ func TestOwnCertificateMayHaveExpired(t *testing.T) {
 		"expired, of another CA": {ca: day, from: -2 * day, until: -day, otherCA: true, refusal: "not signed by"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := caUntil(t, c.ca).issueBetween("db1", c.from, c.until)
+			o := clusterWithCAExpiringIn(t, c.ca).issueBetween("db1", c.from, c.until)
 			if c.otherCA {
-				o.CAFile = caUntil(t, day).options("db1").CAFile
+				o.CAFile = clusterWithCAExpiringIn(t, day).options("db1").CAFile
 			}
 
 			err := CheckFiles(o)
@@ -83,21 +83,21 @@ func TestOwnCertificateMayHaveExpired(t *testing.T) {
 }
 
 func TestPeersRejectAnExpiredCertificateUntilItIsRenewed(t *testing.T) {
-	c := caUntil(t, 100*day)
-	valid := c.port("db2")
-	handle(t, valid, refuse())
+	c := clusterWithCAExpiringIn(t, 100*day)
+	valid := c.openPort("db2")
+	setHandlers(t, valid, refusingHandlers())
 	expired := listen(t, c.issueBetween("db1", -2*day, -day))
 	expired.Handle(Handlers{})
 
 	for _, way := range []struct{ from, to *Port }{{valid, expired}, {expired, valid}} {
-		got := way.from.Client().CheckPort(within(t), way.to.opts.Node, way.to.Address())
+		got := way.from.Client().CheckPort(testContext(t), way.to.opts.Node, way.to.Address())
 		if !strings.Contains(got.Err, "expired") {
 			t.Errorf("from %s: %+v", way.from.opts.Node, got)
 		}
 	}
 
 	c.issueBetween("db1", -day, day)
-	if got := expired.Client().CheckPort(within(t), "db2", valid.Address()); got.Err != "" {
+	if got := expired.Client().CheckPort(testContext(t), "db2", valid.Address()); got.Err != "" {
 		t.Errorf("after the renewal: %+v", got)
 	}
 
@@ -108,21 +108,21 @@ func TestPeersRejectAnExpiredCertificateUntilItIsRenewed(t *testing.T) {
 	}
 }
 
-func TestExpiryDuringARotation(t *testing.T) {
-	old, next := caUntil(t, 100*day), caUntil(t, 3000*day)
+func TestExpiryDuringRotationIsThatOfSigningCA(t *testing.T) {
+	old, next := clusterWithCAExpiringIn(t, 100*day), clusterWithCAExpiringIn(t, 3000*day)
 	for _, order := range [][]*cluster{{old, next}, {next, old}} {
 		var both []byte
 		for _, c := range order {
 			text, err := os.ReadFile(filepath.Join(c.ca, CACertFile))
-			check(t, err)
+			must(t, err)
 			both = append(both, text...)
 		}
 		caFile := filepath.Join(t.TempDir(), CACertFile)
-		check(t, os.WriteFile(caFile, both, 0o600))
+		must(t, os.WriteFile(caFile, both, 0o600))
 
 		for signer, want := range map[*cluster]time.Duration{old: 100 * day, next: 3000 * day} {
 			expiry, err := ReadExpiry(signer.issueBetween("db1", -day, day).CertFile, caFile)
-			check(t, err)
+			must(t, err)
 			if got := time.Until(expiry.CA.Time).Round(day); got != want {
 				t.Errorf("the CA expires in %s, want %s", got, want)
 			}
@@ -132,18 +132,18 @@ func TestExpiryDuringARotation(t *testing.T) {
 
 // The files change as in the three steps of `resilver setup --replace-ca`, while the port runs.
 func TestExpiredCAIsReplacedWithoutARestart(t *testing.T) {
-	old, next := caUntil(t, -day), caUntil(t, 100*day)
+	old, next := clusterWithCAExpiringIn(t, -day), clusterWithCAExpiringIn(t, 100*day)
 	own := old.issueBetween("db1", -2*day, -day)
-	p, renewed := listen(t, own), next.port("db2")
-	handle(t, renewed, refuse())
+	p, renewed := listen(t, own), next.openPort("db2")
+	setHandlers(t, renewed, refusingHandlers())
 
 	read := func(file string) []byte {
 		text, err := os.ReadFile(file)
-		check(t, err)
+		must(t, err)
 		return text
 	}
 	install := func(file string, text []byte) {
-		check(t, errors.Join(os.Remove(file), os.WriteFile(file, text, 0o600)))
+		must(t, errors.Join(os.Remove(file), os.WriteFile(file, text, 0o600)))
 		p.ReloadCertificates()
 	}
 
@@ -156,20 +156,20 @@ func TestExpiredCAIsReplacedWithoutARestart(t *testing.T) {
 	}
 
 	install(own.CAFile, read(issued.CAFile))
-	if got := p.Client().CheckPort(within(t), "db2", renewed.Address()); got.Err != "" {
+	if got := p.Client().CheckPort(testContext(t), "db2", renewed.Address()); got.Err != "" {
 		t.Errorf("with the new CA: %+v", got)
 	}
 }
 
-func TestCertificateEndsWithItsCA(t *testing.T) {
-	c := caUntil(t, 100*day)
-	check(t, Issue(c.ca, c.dir, c.name, "db1", nil, 1000*day))
+func TestCertificateDoesNotOutliveItsCA(t *testing.T) {
+	c := clusterWithCAExpiringIn(t, 100*day)
+	must(t, Issue(c.ca, c.dir, c.name, "db1", nil, 1000*day))
 	expiry, err := ReadExpiry(c.options("db1").CertFile, c.options("db1").CAFile)
 	if err != nil || !expiry.Node.Equal(expiry.CA.Time) {
 		t.Errorf("%+v, %v", expiry, err)
 	}
 
-	c = caUntil(t, -day)
+	c = clusterWithCAExpiringIn(t, -day)
 	if err := Issue(c.ca, c.dir, c.name, "db1", nil, day); err == nil || !strings.Contains(err.Error(), "expired at") {
 		t.Errorf("an expired CA: %v", err)
 	}

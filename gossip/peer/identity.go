@@ -23,20 +23,20 @@ import (
 // files change. A change that cannot be read, such as a new key beside the old
 // certificate, leaves the former identity in force until it can.
 type identity struct {
-	cluster, node   string
-	arbiter         bool
-	ca, cert, key   string // files
-	log             *slog.Logger
-	mu              sync.Mutex
-	stamps          [3]fileStamp
-	failed          [3]fileStamp // the change that was complained of last
-	pair            *tls.Certificate
-	roots           *x509.CertPool
-	lastExpiryAlarm time.Time
-	// authorities are the fingerprints of the roots, for each read and write of a connection.
-	authorities atomic.Pointer[[]string]
-	expiry      atomic.Pointer[state.CertificateExpiry]
-	inForce     statedir.Reader[credentials]
+	cluster, node             string
+	arbiter                   bool
+	caFile, certFile, keyFile string // files
+	log                       *slog.Logger
+	mu                        sync.Mutex
+	loadedStamps              [3]fileStamp
+	failedStamps              [3]fileStamp // the change that was complained of last
+	pair                      *tls.Certificate
+	roots                     *x509.CertPool
+	expiryLoggedAt            time.Time
+	// caFingerprints are the fingerprints of the roots, for each read and write of a connection.
+	caFingerprints atomic.Pointer[[]string]
+	expiry         atomic.Pointer[state.CertificateExpiry]
+	reloader       statedir.Reader[credentials]
 }
 
 // fileStamp is what changes when a file is replaced or rewritten.
@@ -59,17 +59,17 @@ func stampFile(file string) (fileStamp, error) {
 }
 
 func loadIdentity(o Options) (*identity, error) {
-	id := &identity{cluster: o.Cluster, node: o.Node, arbiter: o.Arbiter, ca: o.CAFile, cert: o.CertFile, key: o.KeyFile, log: o.Logger}
-	stamps, err := id.stampAll()
+	id := &identity{cluster: o.Cluster, node: o.Node, arbiter: o.Arbiter, caFile: o.CAFile, certFile: o.CertFile, keyFile: o.KeyFile, log: o.Logger}
+	stamps, err := id.stampFiles()
 	if err != nil {
 		return nil, err
 	}
-	if err := id.read(); err != nil {
+	if err := id.loadFiles(); err != nil {
 		return nil, err
 	}
-	id.stamps = stamps
+	id.loadedStamps = stamps
 	// Give current a result to fall back on. This cannot time out.
-	_, _ = id.inForce.Read(statedir.NoTimeout, func() credentials { return credentials{id.pair, id.roots} })
+	_, _ = id.reloader.Read(statedir.NoTimeout, func() credentials { return credentials{id.pair, id.roots} })
 	return id, nil
 }
 
@@ -80,9 +80,9 @@ func CheckFiles(o Options) error {
 	return err
 }
 
-func (id *identity) stampAll() ([3]fileStamp, error) {
+func (id *identity) stampFiles() ([3]fileStamp, error) {
 	var out [3]fileStamp
-	for i, f := range []string{id.ca, id.cert, id.key} {
+	for i, f := range []string{id.caFile, id.certFile, id.keyFile} {
 		s, err := stampFile(f)
 		if err != nil {
 			return out, fmt.Errorf("check the certificate files: %w", err)
@@ -92,37 +92,37 @@ func (id *identity) stampAll() ([3]fileStamp, error) {
 	return out, nil
 }
 
-// read loads the files and puts them in force if they are good.
-func (id *identity) read() error {
-	if err := secret.CheckFile(id.key); err != nil {
+// loadFiles loads the files and puts them in force if they are good.
+func (id *identity) loadFiles() error {
+	if err := secret.CheckFile(id.keyFile); err != nil {
 		return err
 	}
-	text, err := os.ReadFile(id.ca)
+	text, err := os.ReadFile(id.caFile)
 	if err != nil {
 		return fmt.Errorf("read the CA: %w", err)
 	}
 	cas := parseCertificates(text)
-	roots, authorities := rootsOf(cas)
+	roots, authorities := newRootPool(cas)
 	if len(authorities) == 0 {
-		return fmt.Errorf("read %s: no PEM certificate in it", id.ca)
+		return fmt.Errorf("read %s: no PEM certificate in it", id.caFile)
 	}
-	pair, err := tls.LoadX509KeyPair(id.cert, id.key)
+	pair, err := tls.LoadX509KeyPair(id.certFile, id.keyFile)
 	if err != nil {
-		return fmt.Errorf("read %s and its key: %w", id.cert, err)
+		return fmt.Errorf("read %s and its key: %w", id.certFile, err)
 	}
-	if err := checkPeer(pair.Leaf, id.cluster, id.node); err != nil {
-		return fmt.Errorf("read %s: %w", id.cert, err)
+	if err := checkCertNames(pair.Leaf, id.cluster, id.node); err != nil {
+		return fmt.Errorf("read %s: %w", id.certFile, err)
 	}
-	if err := id.checkKind(pair.Leaf); err != nil {
-		return fmt.Errorf("read %s: %w", id.cert, err)
+	if err := id.checkArbiterFlag(pair.Leaf); err != nil {
+		return fmt.Errorf("read %s: %w", id.certFile, err)
 	}
 	expiry := expiryOf(pair.Leaf, cas)
 	if err := id.checkChain(pair.Leaf, roots, expiry); err != nil {
-		return fmt.Errorf("read %s: %w", id.cert, err)
+		return fmt.Errorf("read %s: %w", id.certFile, err)
 	}
 
 	id.pair, id.roots = &pair, roots
-	id.authorities.Store(&authorities)
+	id.caFingerprints.Store(&authorities)
 	id.expiry.Store(&expiry)
 	return nil
 }
@@ -135,7 +135,7 @@ func (id *identity) checkChain(cert *x509.Certificate, roots *x509.CertPool, exp
 		return nil
 	}
 	if expiry.CA.IsZero() {
-		return fmt.Errorf("not signed by %s: %w", id.ca, err)
+		return fmt.Errorf("not signed by %s: %w", id.caFile, err)
 	}
 
 	now := time.Now()
@@ -148,8 +148,8 @@ func (id *identity) checkChain(cert *x509.Certificate, roots *x509.CertPool, exp
 	return nil
 }
 
-// checkKind verifies that the certificate and the configuration agree on whether this node is an arbiter.
-func (id *identity) checkKind(cert *x509.Certificate) error {
+// checkArbiterFlag verifies that the certificate and the configuration agree on whether this node is an arbiter.
+func (id *identity) checkArbiterFlag(cert *x509.Certificate) error {
 	switch {
 	case id.arbiter && !isArbiter(cert):
 		return errors.New("node.arbiter is true, but this is a data node's certificate, which gives access to all data: " +
@@ -170,22 +170,22 @@ func parseCertificates(text []byte) (certs []*x509.Certificate) {
 	return certs
 }
 
-// rootsOf returns CA certificates as a pool, and their fingerprints.
-func rootsOf(cas []*x509.Certificate) (roots *x509.CertPool, authorities []string) {
+// newRootPool returns CA certificates as a pool, and their fingerprints.
+func newRootPool(cas []*x509.Certificate) (roots *x509.CertPool, authorities []string) {
 	roots = x509.NewCertPool()
 	for _, ca := range cas {
 		roots.AddCert(ca)
-		authorities = append(authorities, fingerprint(ca.RawSubjectPublicKeyInfo))
+		authorities = append(authorities, keyFingerprint(ca.RawSubjectPublicKeyInfo))
 	}
 	return roots, authorities
 }
 
-var errGivenUp = errors.New("the CA of the peer's certificate is no longer trusted")
+var errCANotTrusted = errors.New("the CA of the peer's certificate is no longer trusted")
 
-// trusts says why an authority that was trusted is not now.
-func (id *identity) trusts(authority string) error {
-	if !slices.Contains(*id.authorities.Load(), authority) {
-		return errGivenUp
+// checkTrusted says why an authority that was trusted is not now.
+func (id *identity) checkTrusted(authority string) error {
+	if !slices.Contains(*id.caFingerprints.Load(), authority) {
+		return errCANotTrusted
 	}
 	return nil
 }
@@ -199,7 +199,7 @@ type credentials struct {
 // current returns the identity in force, after a look at the files. It returns the last one if their disk hangs,
 // because renewals of the primary lease need new connections.
 func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
-	c := id.inForce.Latest(id.reload)
+	c := id.reloader.Latest(id.reload)
 	return c.pair, c.roots
 }
 
@@ -207,17 +207,17 @@ func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
 func (id *identity) reload() credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
-	stamps, err := id.stampAll()
+	stamps, err := id.stampFiles()
 	switch {
-	case err == nil && stamps == id.stamps:
+	case err == nil && stamps == id.loadedStamps:
 	case err == nil:
-		if err = id.read(); err == nil {
-			id.stamps = stamps
+		if err = id.loadFiles(); err == nil {
+			id.loadedStamps = stamps
 			id.log.Info("certificates reloaded", "not_after", id.pair.Leaf.NotAfter.UTC())
 		}
 	}
-	if err != nil && stamps != id.failed {
-		id.failed = stamps
+	if err != nil && stamps != id.failedStamps {
+		id.failedStamps = stamps
 		id.log.Warn("certificates changed but cannot be used; keeping the previous ones", "err", err)
 	}
 	id.logExpiry()
@@ -227,10 +227,10 @@ func (id *identity) reload() credentials {
 // logExpiry logs a certificate or CA that has expired or soon will, a few times a day.
 func (id *identity) logExpiry() {
 	now, expiry := time.Now(), id.expiry.Load()
-	if expiry.Due(now) == (state.CertificateExpiry{}) || now.Sub(id.lastExpiryAlarm) < 6*time.Hour {
+	if expiry.Due(now) == (state.CertificateExpiry{}) || now.Sub(id.expiryLoggedAt) < 6*time.Hour {
 		return
 	}
-	id.lastExpiryAlarm = now
+	id.expiryLoggedAt = now
 
 	times := []any{"not_after", expiry.Node.UTC(), "ca_not_after", expiry.CA.UTC()}
 	if now.After(expiry.Earliest()) {
@@ -245,7 +245,7 @@ func (id *identity) serverConfig() *tls.Config {
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		NextProtos:             []string{protoRaft, protoEarlierRaft, protoPeer},
+		NextProtos:             []string{protoRaft, protoLegacyRaft, protoPeer},
 		Certificates:           []tls.Certificate{*pair},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              roots,
@@ -254,7 +254,7 @@ func (id *identity) serverConfig() *tls.Config {
 			if cs.NegotiatedProtocol == "" {
 				return errNoProtocol
 			}
-			return checkPeer(cs.PeerCertificates[0], id.cluster, "")
+			return checkCertNames(cs.PeerCertificates[0], id.cluster, "")
 		},
 	}
 }
@@ -265,7 +265,7 @@ func (id *identity) serverConfig() *tls.Config {
 func (id *identity) clientConfig(proto, node string) *tls.Config {
 	offered := []string{proto}
 	if proto == protoRaft {
-		offered = append(offered, protoEarlierRaft)
+		offered = append(offered, protoLegacyRaft)
 	}
 	pair, roots := id.current()
 	return &tls.Config{
@@ -280,7 +280,7 @@ func (id *identity) clientConfig(proto, node string) *tls.Config {
 			if _, err := verifyChain(cs.PeerCertificates, roots, x509.ExtKeyUsageServerAuth); err != nil {
 				return err
 			}
-			return checkPeer(cs.PeerCertificates[0], id.cluster, node)
+			return checkCertNames(cs.PeerCertificates[0], id.cluster, node)
 		},
 	}
 }
@@ -299,5 +299,5 @@ func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.Ext
 	if err != nil {
 		return "", err
 	}
-	return fingerprint(chains[0][len(chains[0])-1].RawSubjectPublicKeyInfo), nil
+	return keyFingerprint(chains[0][len(chains[0])-1].RawSubjectPublicKeyInfo), nil
 }

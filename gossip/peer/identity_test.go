@@ -16,9 +16,9 @@ import (
 	"resilver/watchdog/model"
 )
 
-// refusedTLS is a client that the port must refuse; it returns what the client
+// tryTLSRequest is a client that the port must refuse; it returns what the client
 // saw. In TLS 1.3 a refusal shows at the first read, not at the handshake.
-func refusedTLS(t *testing.T, address string, cfg *tls.Config) error {
+func tryTLSRequest(t *testing.T, address string, cfg *tls.Config) error {
 	t.Helper()
 	raw, err := net.DialTimeout("tcp", address, 5*time.Second)
 	if err != nil {
@@ -37,15 +37,15 @@ func refusedTLS(t *testing.T, address string, cfg *tls.Config) error {
 	return err
 }
 
-func TestStrangersRefused(t *testing.T) {
+func TestUnauthenticatedClientsAreRefused(t *testing.T) {
 	c := newCluster(t, "orders")
-	p := c.port("db1")
-	h := refuse()
+	p := c.openPort("db1")
+	h := refusingHandlers()
 	h.State = func(context.Context, string) (model.PeerState, error) {
 		t.Error("a stranger reached the API")
 		return model.PeerState{}, nil
 	}
-	handle(t, p, h)
+	setHandlers(t, p, h)
 	layer := p.Raft()
 	c.issue("db2")
 	own, err := loadIdentity(c.options("db2"))
@@ -59,7 +59,7 @@ func TestStrangersRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The same CA's certificate for another cluster: signed as a mistake would.
-	foreignCert := foreignCluster(t, c, "payments", "db2")
+	foreignCert := certOfOtherCluster(t, c, "payments", "db2")
 	good := func(id *identity) *tls.Config {
 		cfg := id.clientConfig(protoPeer, "")
 		cfg.VerifyConnection = nil
@@ -77,7 +77,7 @@ func TestStrangersRefused(t *testing.T) {
 			return cfg
 		},
 	} {
-		err := refusedTLS(t, p.Address(), change())
+		err := tryTLSRequest(t, p.Address(), change())
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -88,26 +88,26 @@ func TestStrangersRefused(t *testing.T) {
 	default:
 	}
 	// The other way: the client refuses a server of another CA or cluster.
-	q := otherCA.port("db3")
-	c.call("db3", q.Address())
-	if _, err := p.Client().State(within(t), "db3"); err == nil {
+	q := otherCA.openPort("db3")
+	c.setAddress("db3", q.Address())
+	if _, err := p.Client().State(testContext(t), "db3"); err == nil {
 		t.Error("the client took a server of another CA")
 	}
 }
 
-// foreignCluster makes a certificate of another cluster with c's CA.
-func foreignCluster(t *testing.T, c *cluster, name, node string) []tls.Certificate {
+// certOfOtherCluster makes a certificate of another cluster with c's CA.
+func certOfOtherCluster(t *testing.T, c *cluster, name, node string) []tls.Certificate {
 	t.Helper()
 	ca, err := loadCA(c.ca, c.name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	template, err := newTemplate(node, time.Hour)
+	template, err := newCertTemplate(node, time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	template.URIs = append(template.URIs, nameURI(name, node))
-	pair, err := sign(template, ca, nil)
+	pair, err := signCertificate(template, ca, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,18 +121,18 @@ func foreignCluster(t *testing.T, c *cluster, name, node string) []tls.Certifica
 // A node that answers at another's address is not taken for it.
 func TestNameMismatchRefused(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	handle(t, b, refuse())
-	c.call("db3", b.Address())
-	c.call("db2", "127.0.0.1:1")
+	a, b := c.openPort("db1"), c.openPort("db2")
+	setHandlers(t, b, refusingHandlers())
+	c.setAddress("db3", b.Address())
+	c.setAddress("db2", "127.0.0.1:1")
 	var wrong *NameError
-	if _, err := a.Client().State(within(t), "db3"); !errors.As(err, &wrong) || wrong.Got != "db2" {
+	if _, err := a.Client().State(testContext(t), "db3"); !errors.As(err, &wrong) || wrong.Got != "db2" {
 		t.Errorf("state: %v", err)
 	}
-	if _, err := a.Client().Tunnel(within(t), "db3", "c", 1); !errors.As(err, &wrong) {
+	if _, err := a.Client().Tunnel(testContext(t), "db3", "c", 1); !errors.As(err, &wrong) {
 		t.Errorf("tunnel: %v", err)
 	}
-	if _, err := a.Client().Call(within(t), b.Address(), nil); !errors.As(err, &wrong) {
+	if _, err := a.Client().Call(testContext(t), b.Address(), nil); !errors.As(err, &wrong) {
 		t.Errorf("call: %v", err)
 	}
 	if _, err := a.Raft().Dial(raft.ServerAddress(b.Address()), time.Second); !errors.As(err, &wrong) {
@@ -140,7 +140,7 @@ func TestNameMismatchRefused(t *testing.T) {
 	}
 }
 
-func TestListenRefuses(t *testing.T) {
+func TestListenRejectsInvalidOptions(t *testing.T) {
 	c := newCluster(t, "orders")
 	c.issue("db1")
 	for name, change := range map[string]func(*Options){
@@ -179,10 +179,10 @@ func TestListenRefuses(t *testing.T) {
 // Certificates are read again when they change; a half-made change is not.
 func TestCertificateReload(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	handle(t, b, refuse())
+	a, b := c.openPort("db1"), c.openPort("db2")
+	setHandlers(t, b, refusingHandlers())
 	shown := func() string {
-		conn, err := a.dial(within(t), protoPeer, b.Address(), "db2")
+		conn, err := a.dial(testContext(t), protoPeer, b.Address(), "db2")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -213,11 +213,11 @@ func TestCertificateReload(t *testing.T) {
 	}
 }
 
-// TestAuthorityGivenUp: connections that were made under it carry nothing any more, whoever has
+// TestRemovingCABreaksItsConnections: connections that were made under it carry nothing any more, whoever has
 // dialled, and those of the authority that stays go on.
-func TestAuthorityGivenUp(t *testing.T) {
+func TestRemovingCABreaksItsConnections(t *testing.T) {
 	kept, old := newCluster(t, "orders"), newCluster(t, "orders")
-	own, member, thief := kept.port("db1"), kept.port("db2"), old.port("db3")
+	own, member, thief := kept.openPort("db1"), kept.openPort("db2"), old.openPort("db3")
 	trust := func(by *cluster, in ...*cluster) {
 		var all []byte
 		for _, c := range in {
@@ -253,7 +253,7 @@ func TestAuthorityGivenUp(t *testing.T) {
 		if err == nil {
 			_, err = way[1].Read(make([]byte, 1))
 		}
-		if errors.Is(err, errGivenUp) != (i >= 2) || i < 2 && err != nil {
+		if errors.Is(err, errCANotTrusted) != (i >= 2) || i < 2 && err != nil {
 			t.Errorf("way %d: %v", i, err)
 		}
 	}

@@ -7,20 +7,20 @@ import (
 	"resilver/watchdog/model"
 )
 
-// TestOrigin: a question about one transaction, and the answer as it is.
-func TestOrigin(t *testing.T) {
+// TestOriginRoundTrip: a question about one transaction, and the answer as it is.
+func TestOriginRoundTrip(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("a"), c.port("b")
+	a, b := c.openPort("a"), c.openPort("b")
 	want := model.TransactionOrigin{GTID: "u:9", At: 1790000000123456}
-	h := refuse()
+	h := refusingHandlers()
 	h.Origin = func(_ context.Context, gtid string) (model.TransactionOrigin, error) {
 		if gtid != "u:7" {
 			t.Errorf("asked for %s", gtid)
 		}
 		return want, nil
 	}
-	handle(t, b, h)
-	if got, err := a.Client().Origin(within(t), "b", "u:7"); err != nil || got != want {
+	setHandlers(t, b, h)
+	if got, err := a.Client().Origin(testContext(t), "b", "u:7"); err != nil || got != want {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -55,18 +55,18 @@ func (c *cluster) issue(node string) {
 func (c *cluster) options(node string) Options {
 	return Options{Address: "127.0.0.1:0", Cluster: c.name, Node: node, Logger: slog.New(slog.DiscardHandler),
 		CAFile: filepath.Join(c.dir, CACertFile), CertFile: filepath.Join(c.dir, node+".crt"),
-		KeyFile: filepath.Join(c.dir, node+".key"), Nodes: c.known, DownSince: died}
+		KeyFile: filepath.Join(c.dir, node+".key"), Nodes: c.addresses, DownSince: fakeDownSince}
 }
 
-// died is of db8 alone.
-func died(node string) state.Stamp {
+// fakeDownSince is of db8 alone.
+func fakeDownSince(node string) state.Stamp {
 	if node != "db8" {
 		return state.Stamp{}
 	}
 	return state.StampOf(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 }
 
-func (c *cluster) known() map[string]string {
+func (c *cluster) addresses() map[string]string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := map[string]string{}
@@ -76,7 +76,7 @@ func (c *cluster) known() map[string]string {
 	return out
 }
 
-func (c *cluster) call(node, address string) {
+func (c *cluster) setAddress(node, address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes[node] = address
@@ -94,8 +94,8 @@ func (c *cluster) CheckRevoked(node string, issued time.Time) error {
 
 func (c *cluster) IsMember(node string) bool { return node != "guest" }
 
-// port issues a certificate and opens the node's port.
-func (c *cluster) port(node string) *Port {
+// openPort issues a certificate and opens the node's port.
+func (c *cluster) openPort(node string) *Port {
 	c.t.Helper()
 	c.issue(node)
 	p, err := Listen(c.options(node))
@@ -108,12 +108,12 @@ func (c *cluster) port(node string) *Port {
 		}
 	})
 	p.SetMembership(c)
-	c.call(node, p.Address())
+	c.setAddress(node, p.Address())
 	return p
 }
 
-// refuse is a set of handlers that refuse all but what a test replaces.
-func refuse() Handlers {
+// refusingHandlers is a set of handlers that refuse all but what a test replaces.
+func refusingHandlers() Handlers {
 	no := errors.New("not here")
 	return Handlers{
 		State:     func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, no },
@@ -125,12 +125,12 @@ func refuse() Handlers {
 	}
 }
 
-func handle(t *testing.T, p *Port, h Handlers) {
+func setHandlers(t *testing.T, p *Port, h Handlers) {
 	t.Helper()
 	p.Handle(h)
 }
 
-func within(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	t.Cleanup(cancel)
@@ -138,31 +138,31 @@ func within(t *testing.T) context.Context {
 }
 
 // Role changes do not use the handler that waits for a list of all tables.
-func TestReplicationState(t *testing.T) {
+func TestReplicationClientUsesReplicationStateHandler(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	h := refusingHandlers()
 	h.ReplicationState = func(_ context.Context, caller string) (model.PeerState, error) {
 		return model.PeerState{Report: state.Report{Node: caller}}, nil
 	}
 	b.Handle(h)
 
-	if got, err := (ReplicationClient{a.Client()}).State(within(t), "db2"); err != nil || got.Report.Node != "db1" {
+	if got, err := (ReplicationClient{a.Client()}).State(testContext(t), "db2"); err != nil || got.Report.Node != "db1" {
 		t.Errorf("got %+v, %v", got.Report, err)
 	}
-	if _, err := a.Client().State(within(t), "db2"); err == nil {
+	if _, err := a.Client().State(testContext(t), "db2"); err == nil {
 		t.Error("the whole state came from ReplicationState")
 	}
 }
 
-func TestAPI(t *testing.T) {
+func TestRequestsReachTheirHandlers(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	ctx := within(t)
+	a, b := c.openPort("db1"), c.openPort("db2")
+	ctx := testContext(t)
 	if _, err := a.Client().State(ctx, "db2"); !errors.Is(err, errNotReady) {
 		t.Errorf("before Handle: %v", err)
 	}
-	h := refuse()
+	h := refusingHandlers()
 	h.State = func(_ context.Context, caller string) (model.PeerState, error) {
 		return model.PeerState{Report: state.Report{Node: "db2", Reason: state.ID("asked by " + caller)}}, nil
 	}
@@ -174,7 +174,7 @@ func TestAPI(t *testing.T) {
 	h.Structure = func(context.Context) (model.SchemaSnapshot, error) {
 		return model.SchemaSnapshot{Flavor: "mysql", ServerID: 7, Executed: "e", Hashes: map[model.SchemaObject]string{table: "1"}}, nil
 	}
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	s, err := a.Client().State(ctx, "db2")
 	if err != nil || s.Report.Reason != "asked by db1" {
 		t.Errorf("state %+v, %v", s.Report, err)
@@ -199,7 +199,7 @@ func TestAPI(t *testing.T) {
 	if _, err := a.Client().State(ctx, "db8"); err == nil || !strings.Contains(err.Error(), "db8 has been unreachable by gossip since 2026-01-02T03:04:05.000Z") {
 		t.Errorf("a dead node: %v", err)
 	}
-	if _, err := a.Client().Call(ctx, b.Address(), make([]byte, maxRequest+1)); err == nil {
+	if _, err := a.Client().Call(ctx, b.Address(), make([]byte, maxRequestBytes+1)); err == nil {
 		t.Error("a request beyond the limit was taken")
 	}
 }
@@ -213,8 +213,8 @@ func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
 		refused  = ""
 	)
 	c := newCluster(t, "orders")
-	client := c.port("db1").Client()
-	handle(t, c.port("db2"), refuse())
+	client := c.openPort("db1").Client()
+	setHandlers(t, c.openPort("db2"), refusingHandlers())
 
 	for name, tc := range map[string]struct{ path, request, response string }{
 		"difference":  {subtract, `{"a":"UUID:1-9:t:1","b":"UUID:3-4"}`, `{"result":"UUID:1-2:5-9:t:1"}`},
@@ -230,7 +230,7 @@ func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
 		},
 	} {
 		request := strings.ReplaceAll(tc.request, "UUID", uuid)
-		body, err := client.do(within(t), client.byNode, http.MethodPost, "db2", tc.path, []byte(request))
+		body, err := client.do(testContext(t), client.byNode, http.MethodPost, "db2", tc.path, []byte(request))
 
 		got := strings.ReplaceAll(strings.TrimSpace(string(body)), uuid, "UUID")
 		if got != tc.response || (err != nil) != (tc.response == refused) {
@@ -242,35 +242,35 @@ func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
 // The errors that callers branch on survive the wire.
 func TestErrorsKeepTheirMeaning(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	h := refusingHandlers()
 	var now error
 	h.State = func(context.Context, string) (model.PeerState, error) {
 		return model.PeerState{}, fmt.Errorf("look: %w", now)
 	}
 	h.Tunnel = func(context.Context, TunnelRequest) (Serve, error) { return nil, now }
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	for want, status := range map[error]int{model.ErrTokenAhead: http.StatusTooEarly,
 		model.ErrTokenStale: http.StatusForbidden, model.ErrNoQuorum: http.StatusServiceUnavailable,
 		context.DeadlineExceeded: http.StatusGatewayTimeout} {
 		now = want
 		var remote *RemoteError
-		_, err := a.Client().State(within(t), "db2")
+		_, err := a.Client().State(testContext(t), "db2")
 		if !errors.Is(err, want) || !errors.As(err, &remote) || remote.Status != status {
 			t.Errorf("state: %v", err)
 		}
-		if _, err = a.Client().Tunnel(within(t), "db2", "c", 1); !errors.Is(err, want) {
+		if _, err = a.Client().Tunnel(testContext(t), "db2", "c", 1); !errors.Is(err, want) {
 			t.Errorf("tunnel: %v", err)
 		}
 	}
 	now = errors.New("disk on fire")
-	if _, err := a.Client().State(within(t), "db2"); err == nil || !strings.Contains(err.Error(), "disk on fire") {
+	if _, err := a.Client().State(testContext(t), "db2"); err == nil || !strings.Contains(err.Error(), "disk on fire") {
 		t.Errorf("any other: %v", err)
 	}
 }
 
 // Trap P36: the accept loop of a closed port ends, and a second close is none.
-func TestTrapP36CloseTwice(t *testing.T) {
+func TestCloseIsPromptAndIdempotent(t *testing.T) {
 	c := newCluster(t, "orders")
 	c.issue("db1")
 	p, err := Listen(c.options("db1"))

@@ -18,20 +18,20 @@ import (
 
 // The protocols of the port, as ALPN names them.
 const (
-	protoRaft        = "resilver-raft/2"
-	protoEarlierRaft = "resilver-raft/1" // the same, with a log of commands and no document
-	protoPeer        = "resilver-peer/1"
+	protoRaft       = "resilver-raft/2"
+	protoLegacyRaft = "resilver-raft/1" // the same, with a log of commands and no document
+	protoPeer       = "resilver-peer/1"
 )
 
 const (
 	handshakeTimeout = 5 * time.Second
 	// Of connections that have not shown a certificate that counts. A handshake takes some
 	// 5 KiB, and what TLS makes of a hello may be twelve times its size.
-	maxStrangers     = 128
-	maxStrangerBytes = 512 << 10
-	// acceptPause is the longest wait after an accept that went wrong, such as
+	maxUnauthenticatedConns = 128
+	maxUnauthenticatedBytes = 512 << 10
+	// maxAcceptBackoff is the longest wait after an accept that went wrong, such as
 	// one out of descriptors.
-	acceptPause = time.Second
+	maxAcceptBackoff = time.Second
 )
 
 var (
@@ -62,7 +62,7 @@ type Options struct {
 	Logger    *slog.Logger
 }
 
-func (o *Options) check() error {
+func (o *Options) validate() error {
 	var errs []error
 	need := func(ok bool, what string) {
 		if !ok {
@@ -84,7 +84,7 @@ func (o *Options) check() error {
 // Port is the one TLS port of a sidecar.
 type Port struct {
 	opts      Options
-	id        *identity
+	identity  *identity
 	listener  net.Listener
 	advertise string
 	api       *apiServer
@@ -98,13 +98,13 @@ type Port struct {
 
 	membership atomic.Pointer[Membership]
 
-	mu   sync.Mutex
-	ends map[string]time.Time // of the certificates that nodes have shown
+	mu           sync.Mutex
+	certExpiries map[string]time.Time // of the certificates that nodes have shown
 }
 
 // Listen opens the port. The peer API answers 503 until Handle is called.
 func Listen(o Options) (*Port, error) {
-	if err := o.check(); err != nil {
+	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("peer port: %w", err)
 	}
 	if o.Streaming == nil {
@@ -118,7 +118,7 @@ func Listen(o Options) (*Port, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on the peer port: %w", err)
 	}
-	p := &Port{opts: o, id: id, listener: l, advertise: o.Advertise, ends: map[string]time.Time{}}
+	p := &Port{opts: o, identity: id, listener: l, advertise: o.Advertise, certExpiries: map[string]time.Time{}}
 	if p.advertise == "" {
 		p.advertise = l.Addr().String()
 	}
@@ -127,7 +127,7 @@ func Listen(o Options) (*Port, error) {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.api = newAPIServer(p.ctx, o.Logger, o.Streaming)
-	p.api.http.Handler = p.members(p.api.http.Handler)
+	p.api.http.Handler = p.requireMembership(p.api.http.Handler)
 	p.client, p.raft = newClient(p), &RaftLayer{newChanListener(), p}
 	p.wg.Go(p.acceptLoop)
 	p.wg.Go(p.api.serve)
@@ -143,8 +143,8 @@ func Dial(ctx context.Context, o Options) (*Client, error) {
 		return nil, err
 	}
 	o.Nodes = func() map[string]string { return nil }
-	c := newClient(&Port{opts: o, id: id, ctx: ctx, ends: map[string]time.Time{}})
-	context.AfterFunc(ctx, c.close)
+	c := newClient(&Port{opts: o, identity: id, ctx: ctx, certExpiries: map[string]time.Time{}})
+	context.AfterFunc(ctx, c.closeIdleConnections)
 	return c, nil
 }
 
@@ -164,14 +164,14 @@ func (p *Port) Close() error {
 		p.cancel()
 		p.closeErr = errors.Join(p.listener.Close(), p.raft.Close())
 		p.api.close()
-		p.client.close()
+		p.client.closeIdleConnections()
 		p.wg.Wait()
 	})
 	return p.closeErr
 }
 
 func (p *Port) acceptLoop() {
-	strangers := connlimit.New(connlimit.Options{Port: "peer", Conns: maxStrangers, Bytes: maxStrangerBytes, Logger: p.opts.Logger})
+	strangers := connlimit.New(connlimit.Options{Port: "peer", Conns: maxUnauthenticatedConns, Bytes: maxUnauthenticatedBytes, Logger: p.opts.Logger})
 	log := connlimit.Logger(p.opts.Logger)
 	pause := 5 * time.Millisecond
 	for {
@@ -188,21 +188,21 @@ func (p *Port) acceptLoop() {
 			case <-time.After(pause):
 			case <-p.ctx.Done():
 			}
-			pause = min(2*pause, acceptPause)
+			pause = min(2*pause, maxAcceptBackoff)
 			continue
 		}
 		pause = 5 * time.Millisecond
-		keepAlive(conn)
+		enableKeepAlive(conn)
 		counted := strangers.Add(conn)
-		p.wg.Go(func() { p.welcome(counted, log) })
+		p.wg.Go(func() { p.handleConn(counted, log) })
 	}
 }
 
-// welcome shakes hands and hands the connection to whom it is for.
-func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
+// handleConn shakes hands and hands the connection to whom it is for.
+func (p *Port) handleConn(raw *connlimit.Conn, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
 	defer cancel()
-	conn := tls.Server(&batchingConn{Conn: raw}, p.id.serverConfig())
+	conn := tls.Server(&batchingConn{Conn: raw}, p.identity.serverConfig())
 	if err := conn.HandshakeContext(ctx); err != nil {
 		level := slog.LevelWarn
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil { // a port scan, a health check, one too many
@@ -213,12 +213,12 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 		return
 	}
 	state := conn.ConnectionState()
-	who, err := p.met(conn)
+	who, err := p.identifyPeer(conn)
 	if err == nil { // a removed node stays a stranger
 		raw.Release()
 	}
 	if err == nil && state.NegotiatedProtocol != protoPeer {
-		err = p.admit(who, false)
+		err = p.checkAdmission(who, false)
 	}
 	if err != nil && state.NegotiatedProtocol != protoPeer { // that one is told why
 		log.Debug("rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
@@ -227,10 +227,10 @@ func (p *Port) welcome(raw *connlimit.Conn, log *slog.Logger) {
 	}
 	taken := false
 	switch state.NegotiatedProtocol {
-	case protoRaft, protoEarlierRaft:
+	case protoRaft, protoLegacyRaft:
 		taken = p.raft.deliver(ctx, newRaftConn(conn, p))
 	case protoPeer:
-		taken = p.api.listener.deliver(ctx, &apiConn{Conn: conn, who: who})
+		taken = p.api.listener.deliver(ctx, &apiConn{Conn: conn, caller: who})
 	}
 	if !taken {
 		_ = raw.Close()
@@ -251,16 +251,16 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 	if err != nil {
 		return nil, err
 	}
-	keepAlive(raw)
+	enableKeepAlive(raw)
 	if node == "" {
 		node = p.nodeAt(address)
 	}
-	conn := tls.Client(&batchingConn{Conn: raw}, p.id.clientConfig(proto, node))
+	conn := tls.Client(&batchingConn{Conn: raw}, p.identity.clientConfig(proto, node))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
-	if _, err := p.met(conn); err != nil {
+	if _, err := p.identifyPeer(conn); err != nil {
 		_ = raw.Close()
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 	"resilver/watchdog/model"
 )
 
-const checkupPath = "/v1/checkup"
+const peerCheckPath = "/v1/checkup"
 
 // ClockOffset is how far the clock of the named node is ahead of this one's, to about a second.
 // A node that is no member yet learns it, too: any answer has it.
@@ -45,7 +45,7 @@ func (c *Client) CheckPort(ctx context.Context, node, address string) model.Port
 	}
 	defer func() { _ = conn.Close() }()
 	way.Connected = true
-	resp, err := askOnce(ctx, conn, http.MethodHead, node+"/")
+	resp, err := sendSingleRequest(ctx, conn, http.MethodHead, node+"/")
 	if err != nil {
 		way.Err = err.Error()
 		return way
@@ -54,9 +54,9 @@ func (c *Client) CheckPort(ctx context.Context, node, address string) model.Port
 	return way
 }
 
-// askOnce sends the one request of a new connection. Whether the other end takes this node's
+// sendSingleRequest sends the one request of a new connection. Whether the other end takes this node's
 // certificate shows only with its answer.
-func askOnce(ctx context.Context, conn net.Conn, method, target string) (*http.Response, error) {
+func sendSingleRequest(ctx context.Context, conn net.Conn, method, target string) (*http.Response, error) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+target, nil)

@@ -12,22 +12,22 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestCheckup: a node answers another that checks the way to it, and one of an
+// TestPeerCheckDistinguishesOlderReleaseFromFailure: a node answers another that checks the way to it, and one of an
 // older release is told from one that is in trouble.
-func TestCheckup(t *testing.T) {
+func TestPeerCheckDistinguishesOlderReleaseFromFailure(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	ctx := within(t)
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	ctx := testContext(t)
+	h := refusingHandlers()
 	h.PeerCheck = func(_ context.Context, caller string) (model.PeerCheck, error) {
 		return model.PeerCheck{Time: state.StampOf(time.Now()), Release: "asked by " + caller}, nil
 	}
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	if got, err := a.Client().PeerCheck(ctx, "db2"); err != nil || got.Release != "asked by db1" {
 		t.Errorf("checkup %+v, %v", got, err)
 	}
 	h.PeerCheck = func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, errors.New("no") }
-	handle(t, b, h)
+	setHandlers(t, b, h)
 	if _, err := a.Client().PeerCheck(ctx, "db2"); err == nil || errors.Is(err, model.ErrOlderRelease) {
 		t.Errorf("one that fails: %v", err)
 	}
@@ -38,11 +38,11 @@ func TestCheckup(t *testing.T) {
 	}
 }
 
-// TestReach tells a port that is closed from one where another answers.
-func TestReach(t *testing.T) {
+// TestCheckPortDistinguishesClosedPortFromWrongNode tells a port that is closed from one where another answers.
+func TestCheckPortDistinguishesClosedPortFromWrongNode(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	ctx := within(t)
+	a, b := c.openPort("db1"), c.openPort("db2")
+	ctx := testContext(t)
 	if way := a.Client().CheckPort(ctx, "db2", b.Address()); way.Err != "" || !way.Connected || way.Address != b.Address() {
 		t.Errorf("there: %+v", way)
 	}

@@ -41,23 +41,23 @@ func (l *RaftLayer) Addr() net.Addr { return advertisedAddr(l.port.advertise) }
 // raftConn is a connection of raft's.
 type raftConn struct {
 	*tls.Conn
-	port    *Port      // where the other end has dialled
-	who     certHolder // that is
-	earlier bool
+	acceptedBy *Port      // where the other end has dialled
+	remote     certHolder // that is
+	legacy     bool
 }
 
 func newRaftConn(conn *tls.Conn, dialled *Port) *raftConn {
-	return &raftConn{conn, dialled, wireOf(conn).other, conn.ConnectionState().NegotiatedProtocol == protoEarlierRaft}
+	return &raftConn{conn, dialled, underlyingConn(conn).remote, conn.ConnectionState().NegotiatedProtocol == protoLegacyRaft}
 }
 
 // Earlier names the other end, and says whether it is of a release that keeps no document.
-func (c *raftConn) Earlier() (node string, is bool) { return c.who.node, c.earlier }
+func (c *raftConn) Earlier() (node string, is bool) { return c.remote.node, c.legacy }
 
 // Read ends with the standing of the node at the other end.
 func (c *raftConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.port != nil {
-		if no := c.port.admit(c.who, true); no != nil {
+	if c.acceptedBy != nil {
+		if no := c.acceptedBy.checkAdmission(c.remote, true); no != nil {
 			return 0, no
 		}
 	}
@@ -66,7 +66,7 @@ func (c *raftConn) Read(b []byte) (int, error) {
 
 // Close closes without the courtesy of a last TLS record, which could wait for
 // a peer that reads no more.
-func (c *raftConn) Close() error { return abort(c.Conn) }
+func (c *raftConn) Close() error { return closeSocket(c.Conn) }
 
 // advertisedAddr is a host:port that may hold a name.
 type advertisedAddr string

@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestRaftLayer(t *testing.T) {
+func TestRaftLayerCarriesDataUntilClosed(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
+	a, b := c.openPort("db1"), c.openPort("db2")
 	from, to := a.Raft(), b.Raft()
 	if to.Addr().String() != b.Address() {
 		t.Errorf("address %s, want %s", to.Addr(), b.Address())
@@ -59,11 +59,11 @@ func TestRaftLayer(t *testing.T) {
 	}
 }
 
-// TestRaftWithAnEarlierRelease: both ways it is spoken to as before, and the connection says who
+// TestRaftConnectsToLegacyRelease: both ways it is spoken to as before, and the connection says who
 // is of one.
-func TestRaftWithAnEarlierRelease(t *testing.T) {
+func TestRaftConnectsToLegacyRelease(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
+	a, b := c.openPort("db1"), c.openPort("db2")
 	says := func(conn net.Conn, err error) string {
 		t.Helper()
 		if err != nil {
@@ -74,15 +74,15 @@ func TestRaftWithAnEarlierRelease(t *testing.T) {
 	}
 	got := []string{says(a.Raft().Dial(raft.ServerAddress(b.Address()), 5*time.Second)), says(b.Raft().Accept())}
 
-	from, err := a.dial(t.Context(), protoEarlierRaft, b.Address(), "db2")
+	from, err := a.dial(t.Context(), protoLegacyRaft, b.Address(), "db2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer from.Close()
 	got = append(got, says(b.Raft().Accept()))
 
-	earlier := b.id.serverConfig()
-	earlier.NextProtos = []string{protoEarlierRaft, protoPeer}
+	earlier := b.identity.serverConfig()
+	earlier.NextProtos = []string{protoLegacyRaft, protoPeer}
 	l, err := tls.Listen("tcp", "127.0.0.1:0", earlier)
 	if err != nil {
 		t.Fatal(err)

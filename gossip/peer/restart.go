@@ -20,17 +20,17 @@ func (c *Client) Restarter(node string) model.Restarter { return remotePeer{c, n
 func hasGuards(check model.RestartCheck) bool { return len(check.Guards) > 0 }
 
 func (p remotePeer) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
-	return rpc[model.RestartCheck]{restartCheckPath, "whether mysqld can be restarted", hasGuards}.ask(ctx, p.c, p.node, req)
+	return rpc[model.RestartCheck]{restartCheckPath, "whether mysqld can be restarted", hasGuards}.call(ctx, p.client, p.node, req)
 }
 
 func (p remotePeer) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
-	return rpc[model.RestartCheck]{restartPath, "to restart mysqld", hasGuards}.ask(ctx, p.c, p.node, req)
+	return rpc[model.RestartCheck]{restartPath, "to restart mysqld", hasGuards}.call(ctx, p.client, p.node, req)
 }
 
 func (p remotePeer) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
-	return rpc[model.RestartStatus]{path: restartPath, what: "for the status of its restart"}.ask(ctx, p.c, p.node, nil)
+	return rpc[model.RestartStatus]{path: restartPath, purpose: "for the status of its restart"}.call(ctx, p.client, p.node, nil)
 }
 
 func (p remotePeer) Position(ctx context.Context) (string, error) {
-	return rpc[string]{path: positionPath, what: "for its GTID position"}.ask(ctx, p.c, p.node, nil)
+	return rpc[string]{path: positionPath, purpose: "for its GTID position"}.call(ctx, p.client, p.node, nil)
 }

@@ -12,14 +12,14 @@ import (
 
 // The questions of a switch.
 const (
-	switchPath   = "/v1/switch"
-	standingPath = "/v1/switch/standing"
-	awaitPath    = "/v1/switch/await"
-	movePath     = "/v1/switch/move"
-	testifyPath  = "/v1/switch/testimony"
-	fetchPath    = "/v1/switch/fetch"
-	semiSyncPath = "/v1/semi-sync"
-	renewPath    = "/v1/renew"
+	switchoverPath       = "/v1/switch"
+	switchoverStatusPath = "/v1/switch/standing"
+	waitForPositionPath  = "/v1/switch/await"
+	reconcilePath        = "/v1/switch/move"
+	failoverStatusPath   = "/v1/switch/testimony"
+	catchUpPath          = "/v1/switch/fetch"
+	semiSyncPath         = "/v1/semi-sync"
+	renewPath            = "/v1/renew"
 )
 
 // roleChangeArgs is what goes with all but the first.
@@ -33,41 +33,41 @@ type roleChangeArgs struct {
 
 // remotePeer is a node's sidecar over its port.
 type remotePeer struct {
-	c    *Client
-	node string
+	client *Client
+	node   string
 }
 
 // Peer is the named node's sidecar, for a switch.
 func (c *Client) Peer(node string) model.Peer { return remotePeer{c, node} }
 
 func (p remotePeer) Switchover(ctx context.Context, o model.SwitchoverRequest) (model.SwitchoverResult, error) {
-	return rpc[model.SwitchoverResult]{path: switchPath, what: "to perform the switchover"}.ask(ctx, p.c, p.node, o)
+	return rpc[model.SwitchoverResult]{path: switchoverPath, purpose: "to perform the switchover"}.call(ctx, p.client, p.node, o)
 }
 
 func (p remotePeer) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {
-	return rpc[model.SwitchoverStatus]{path: standingPath, what: "whether it is ready for a switchover"}.ask(ctx, p.c, p.node, roleChangeArgs{Next: next})
+	return rpc[model.SwitchoverStatus]{path: switchoverStatusPath, purpose: "whether it is ready for a switchover"}.call(ctx, p.client, p.node, roleChangeArgs{Next: next})
 }
 
 func (p remotePeer) WaitForPosition(ctx context.Context, position string, within time.Duration) error {
-	_, err := rpc[bool]{path: awaitPath, what: "to catch up", whole: func(has bool) bool { return has }}.ask(ctx, p.c, p.node, roleChangeArgs{Position: position, Within: within})
+	_, err := rpc[bool]{path: waitForPositionPath, purpose: "to catch up", isComplete: func(has bool) bool { return has }}.call(ctx, p.client, p.node, roleChangeArgs{Position: position, Within: within})
 	return err
 }
 
 func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
-	return rpc[time.Duration]{path: movePath, what: "to apply the change of primary"}.ask(ctx, p.c, p.node, roleChangeArgs{})
+	return rpc[time.Duration]{path: reconcilePath, purpose: "to apply the change of primary"}.call(ctx, p.client, p.node, roleChangeArgs{})
 }
 
 func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
-	return rpc[model.FailoverStatus]{path: testifyPath, what: "for its view of the primary"}.ask(ctx, p.c, p.node, nil)
+	return rpc[model.FailoverStatus]{path: failoverStatusPath, purpose: "for its view of the primary"}.call(ctx, p.client, p.node, nil)
 }
 
 func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, from string) error {
-	_, err := rpc[bool]{path: fetchPath, what: "to fetch transactions from " + from}.ask(ctx, p.c, p.node, roleChangeArgs{Epoch: epoch, From: from})
+	_, err := rpc[bool]{path: catchUpPath, purpose: "to fetch transactions from " + from}.call(ctx, p.client, p.node, roleChangeArgs{Epoch: epoch, From: from})
 	return err
 }
 
 func (p remotePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
-	return rpc[model.SemiSyncStatus]{path: semiSyncPath, what: "for its semi-sync status"}.ask(ctx, p.c, p.node, req)
+	return rpc[model.SemiSyncStatus]{path: semiSyncPath, purpose: "for its semi-sync status"}.call(ctx, p.client, p.node, req)
 }
 
 // Renew asks a node for the primary's lease. It goes by the address, as not every asker has gossip:

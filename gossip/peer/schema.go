@@ -7,18 +7,18 @@ import (
 	"resilver/watchdog/model"
 )
 
-const structurePath = "/v1/structure"
+const schemaPath = "/v1/structure"
 
-// allowed is how long an answer may take, and how many bytes it may have. A
+// responseLimits is how long an answer may take, and how many bytes it may have. A
 // structure of 100,000 tables takes half a minute and 40 MB.
-func allowed(path string) (time.Duration, int64) {
+func responseLimits(path string) (time.Duration, int64) {
 	switch path {
-	case structurePath:
+	case schemaPath:
 		return 2 * time.Minute, 256 << 20
-	case switchPath, restartPath, restartCheckPath:
-		return 2 * time.Minute, maxAnswer
+	case switchoverPath, restartPath, restartCheckPath:
+		return 2 * time.Minute, maxResponseBytes
 	}
-	return answerTimeout, maxAnswer
+	return responseTimeout, maxResponseBytes
 }
 
 // schemaResponse is a model.SchemaSnapshot on the wire.
@@ -37,7 +37,7 @@ type objectHash struct {
 	Hash string `json:"h"`
 }
 
-func structureOf(is model.SchemaSnapshot) schemaResponse {
+func newSchemaResponse(is model.SchemaSnapshot) schemaResponse {
 	out := schemaResponse{is.Flavor, is.VersionNumber, is.ServerID, is.Executed, is.BinlogDoDB, is.BinlogIgnoreDB, make([]objectHash, 0, len(is.Hashes))}
 	for d, hash := range is.Hashes {
 		out.Defined = append(out.Defined, objectHash{d, hash})
@@ -48,7 +48,7 @@ func structureOf(is model.SchemaSnapshot) schemaResponse {
 // Structure asks the named node how all that was made by SQL there is defined
 // (model.Peers).
 func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
-	is, err := rpc[schemaResponse]{structurePath, "for its schema", func(a schemaResponse) bool { return a.Flavor != "" }}.ask(ctx, c, node, nil)
+	is, err := rpc[schemaResponse]{schemaPath, "for its schema", func(a schemaResponse) bool { return a.Flavor != "" }}.call(ctx, c, node, nil)
 	if err != nil {
 		return model.SchemaSnapshot{}, err
 	}

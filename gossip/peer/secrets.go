@@ -41,7 +41,7 @@ type SecretsResult struct {
 func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
 	if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
-		if cluster, node, _ := names(unknown.Cert); cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
+		if cluster, node, _ := certNames(unknown.Cert); cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
 			return SecretsResult{Node: node, Arbiter: isArbiter(unknown.Cert)}
 		}
 	}
@@ -49,15 +49,15 @@ func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 		return SecretsResult{}
 	}
 	defer func() { _ = conn.Close() }()
-	other := wireOf(conn).other
-	shown := SecretsResult{Node: other.node, Arbiter: other.arbiter, CAFingerprint: other.authority}
-	resp, err := askOnce(ctx, conn, http.MethodGet, other.node+secretsPath)
+	other := underlyingConn(conn).remote
+	shown := SecretsResult{Node: other.node, Arbiter: other.arbiter, CAFingerprint: other.caFingerprint}
+	resp, err := sendSingleRequest(ctx, conn, http.MethodGet, other.node+secretsPath)
 	if err != nil {
 		return shown
 	}
 	defer func() { _ = resp.Body.Close() }()
 	var says model.Secrets
-	if resp.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(&says) == nil && len(says.Valid) > 0 {
+	if resp.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&says) == nil && len(says.Valid) > 0 {
 		shown.Reported = &says
 	}
 	return shown

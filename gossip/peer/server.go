@@ -17,10 +17,10 @@ import (
 
 // Limits of the peer API.
 const (
-	maxRequest    = 4 << 20 // a GTID set can be long
-	maxAnswer     = 16 << 20
-	maxAtOnce     = 64
-	answerTimeout = 20 * time.Second // for everything but a tunnel
+	maxRequestBytes       = 4 << 20 // a GTID set can be long
+	maxResponseBytes      = 16 << 20
+	maxConcurrentRequests = 64
+	responseTimeout       = 20 * time.Second // for everything but a tunnel
 )
 
 // Handlers answer the peer API. The caller is the node's name from its
@@ -77,36 +77,36 @@ type apiServer struct {
 	handlers atomic.Pointer[Handlers]
 	slots    chan struct{}
 	running  sync.WaitGroup // handlers, tunnels included
-	// streaming is the port's Options.Streaming.
-	streaming func() (end func())
+	// onStreamStart is the port's Options.Streaming.
+	onStreamStart func() (end func())
 
 	mu     sync.Mutex
 	closed bool
 }
 
 func newAPIServer(ctx context.Context, log *slog.Logger, streaming func() (end func())) *apiServer {
-	s := &apiServer{ctx: ctx, log: log, streaming: streaming, listener: newChanListener(), slots: make(chan struct{}, maxAtOnce)}
+	s := &apiServer{ctx: ctx, log: log, onStreamStart: streaming, listener: newChanListener(), slots: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
 	for route, answer := range routes {
-		mux.HandleFunc(route, s.bounded(answer))
+		mux.HandleFunc(route, s.serveRPC(answer))
 	}
-	for _, u := range []streamKind{tunnelling, backingUp, bufferPoolDump} {
-		mux.HandleFunc("GET "+u.path, func(w http.ResponseWriter, r *http.Request) { s.upgrade(w, r, u) })
+	for _, u := range []streamKind{tunnelStream, backupStream, bufferPoolStream} {
+		mux.HandleFunc("GET "+u.path, func(w http.ResponseWriter, r *http.Request) { s.serveStream(w, r, u) })
 	}
 	s.http = &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
 		// Both count from the request's header and outlast the handlers: the end
 		// of ReadTimeout would cancel the context of one that still works.
-		ReadTimeout:    answerTimeout + 10*time.Second,
-		WriteTimeout:   answerTimeout + 10*time.Second,
+		ReadTimeout:    responseTimeout + 10*time.Second,
+		WriteTimeout:   responseTimeout + 10*time.Second,
 		IdleTimeout:    90 * time.Second,
 		MaxHeaderBytes: 16 << 10,
 		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		BaseContext:    func(net.Listener) context.Context { return ctx },
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if a, ok := c.(*apiConn); ok {
-				return context.WithValue(ctx, callerKey{}, a.who)
+				return context.WithValue(ctx, callerKey{}, a.caller)
 			}
 			return ctx
 		},
@@ -116,8 +116,8 @@ func newAPIServer(ctx context.Context, log *slog.Logger, streaming func() (end f
 
 type callerKey struct{}
 
-// caller is the name in the certificate behind a request.
-func caller(r *http.Request) string {
+// callerName is the name in the certificate behind a request.
+func callerName(r *http.Request) string {
 	who, _ := r.Context().Value(callerKey{}).(certHolder)
 	return who.node
 }
@@ -137,8 +137,8 @@ func (s *apiServer) close() {
 	s.running.Wait()
 }
 
-// enter counts a handler in, false where the server is closed or full.
-func (s *apiServer) enter() bool {
+// acquireSlot counts a handler in, false where the server is closed or full.
+func (s *apiServer) acquireSlot() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -153,25 +153,25 @@ func (s *apiServer) enter() bool {
 	}
 }
 
-func (s *apiServer) leave() {
+func (s *apiServer) releaseSlot() {
 	<-s.slots
 	s.running.Done()
 }
 
-// bounded runs a handler with a deadline and turns its answer, or its error,
+// serveRPC runs a handler with a deadline and turns its answer, or its error,
 // into HTTP.
-func (s *apiServer) bounded(question rpcHandler) http.HandlerFunc {
+func (s *apiServer) serveRPC(question rpcHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !s.enter() {
-			s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
+		if !s.acquireSlot() {
+			s.writeError(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 			return
 		}
-		defer s.leave()
-		limit, _ := allowed(r.URL.Path)
-		if limit > answerTimeout { // past the server's own deadlines
+		defer s.releaseSlot()
+		limit, _ := responseLimits(r.URL.Path)
+		if limit > responseTimeout { // past the server's own deadlines
 			end, control := time.Now().Add(limit+10*time.Second), http.NewResponseController(w)
 			if err := errors.Join(control.SetReadDeadline(end), control.SetWriteDeadline(end)); err != nil {
-				s.refuse(w, r, err)
+				s.writeError(w, r, err)
 				return
 			}
 		}
@@ -179,27 +179,27 @@ func (s *apiServer) bounded(question rpcHandler) http.HandlerFunc {
 		defer cancel()
 		handlers := s.handlers.Load()
 		if handlers == nil {
-			s.refuse(w, r, errNotReady)
+			s.writeError(w, r, errNotReady)
 			return
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, maxRequest)
+		r.Body = http.MaxBytesReader(w, r.Body, maxRequestBytes)
 		answer, err := question(ctx, handlers, r)
 		if err != nil {
-			s.refuse(w, r, err)
+			s.writeError(w, r, err)
 			return
 		}
-		s.answer(w, http.StatusOK, answer)
+		s.writeResponse(w, http.StatusOK, answer)
 	}
 }
 
-func (s *apiServer) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	status, p := problemOf(err)
-	s.log.Debug("peer request refused", "caller", caller(r), "path", r.URL.Path, "status", status, "err", err)
-	s.answer(w, status, p)
+func (s *apiServer) writeError(w http.ResponseWriter, r *http.Request, err error) {
+	status, p := encodeError(err)
+	s.log.Debug("peer request refused", "caller", callerName(r), "path", r.URL.Path, "status", status, "err", err)
+	s.writeResponse(w, status, p)
 }
 
-// answer writes v as JSON, or as it is where it is bytes.
-func (s *apiServer) answer(w http.ResponseWriter, status int, v any) {
+// writeResponse writes v as JSON, or as it is where it is bytes.
+func (s *apiServer) writeResponse(w http.ResponseWriter, status int, v any) {
 	body, raw := v.([]byte)
 	kind := "application/octet-stream"
 	if !raw {

@@ -10,7 +10,7 @@ import (
 )
 
 // Both ends are told when a stream begins and, once each, when it ends.
-func TestStreamingIsTold(t *testing.T) {
+func TestBothEndsAreNotifiedOfStreamStartAndEnd(t *testing.T) {
 	c := newCluster(t, "orders")
 	var begun, ended atomic.Int32
 	ports := map[string]*Port{}
@@ -27,15 +27,15 @@ func TestStreamingIsTold(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = p.Close() })
 		p.SetMembership(c)
-		c.call(node, p.Address())
+		c.setAddress(node, p.Address())
 		ports[node] = p
 	}
-	h := refuse()
+	h := refusingHandlers()
 	h.Tunnel = func(context.Context, TunnelRequest) (Serve, error) {
 		return func(_ context.Context, conn net.Conn) error { _, err := io.Copy(io.Discard, conn); return err }, nil
 	}
-	handle(t, ports["db2"], h)
-	conn, err := ports["db1"].Client().Tunnel(within(t), "db2", "c1", 42)
+	setHandlers(t, ports["db2"], h)
+	conn, err := ports["db1"].Client().Tunnel(testContext(t), "db2", "c1", 42)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,30 +11,30 @@ import (
 
 // How long a connection survives without an acknowledgement from the other host.
 const (
-	// requestSilence applies to API requests. Without it, the kernel retransmits for a quarter of an hour, and
+	// requestAckTimeout applies to API requests. Without it, the kernel retransmits for a quarter of an hour, and
 	// every request on the connection waits for its full timeout.
-	requestSilence = 25 * time.Second
-	// tunnelSilence applies to CLONE, which reconnects after 30 s without data. The donor's mysqld resumes the
+	requestAckTimeout = 25 * time.Second
+	// tunnelAckTimeout applies to CLONE, which reconnects after 30 s without data. The donor's mysqld resumes the
 	// clone only if it sees the old connection fail within another 30 s.
-	tunnelSilence = 40 * time.Second
-	// backupSilence applies to a backup tool's stream, which cannot reconnect. The rebuild lease and the stall
+	tunnelAckTimeout = 40 * time.Second
+	// backupAckTimeout applies to a backup tool's stream, which cannot reconnect. The rebuild lease and the stall
 	// timeout end it long before this.
-	backupSilence = time.Hour
+	backupAckTimeout = time.Hour
 )
 
 // maxRetransmitInterval caps TCP's exponential backoff, so that a stream continues soon after a network partition
 // has ended. Kernels before 6.15 ignore it, and back off for up to two minutes.
 const maxRetransmitInterval = 3 * time.Second
 
-// keepAlive detects a vanished host within half a minute, unless setMaxSilence overrides that time.
-func keepAlive(conn net.Conn) {
+// enableKeepAlive detects a vanished host within half a minute, unless setAckTimeout overrides that time.
+func enableKeepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3})
 	}
 }
 
-// setMaxSilence sets how long data and keep-alive probes may go unacknowledged before the connection fails.
-func setMaxSilence(conn net.Conn, limit time.Duration) {
+// setAckTimeout sets how long data and keep-alive probes may go unacknowledged before the connection fails.
+func setAckTimeout(conn net.Conn, limit time.Duration) {
 	setTCPDuration(conn, unix.TCP_USER_TIMEOUT, limit)
 }
 
@@ -58,6 +58,6 @@ func setTCPDuration(conn net.Conn, option int, d time.Duration) {
 
 // prepareForPartitions sets the TCP options of a connection that carries a stream of this kind.
 func (k streamKind) prepareForPartitions(conn net.Conn) {
-	setMaxSilence(conn, k.maxSilence)
+	setAckTimeout(conn, k.ackTimeout)
 	setTCPDuration(conn, unix.TCP_RTO_MAX_MS, maxRetransmitInterval)
 }

@@ -15,13 +15,13 @@ import (
 	"resilver/gossip/peer/peertest"
 )
 
-// manual is where the procedure stands that this test follows.
-var manual = filepath.Join("..", "..", "..", "docs", "install.md")
+// installManual is where the procedure stands that this test follows.
+var installManual = filepath.Join("..", "..", "..", "docs", "install.md")
 
-// TestNewAuthority follows the manual: whatever its steps have reached, node by node,
+// TestDocumentedCARotationKeepsNodesConnected follows the manual: whatever its steps have reached, node by node,
 // every node talks to every other, and in the end nobody takes the old certificates.
-func TestNewAuthority(t *testing.T) {
-	page, err := os.ReadFile(manual)
+func TestDocumentedCARotationKeepsNodesConnected(t *testing.T) {
+	page, err := os.ReadFile(installManual)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,12 +32,12 @@ func TestNewAuthority(t *testing.T) {
 		t.Fatalf("the manual has no such steps: %s", steps)
 	}
 	dir := t.TempDir()
-	if _, err := Create(t.Context(), filepath.Join(dir, "orders.ca"), "orders", three...); err != nil {
+	if _, err := Create(t.Context(), filepath.Join(dir, "orders.ca"), "orders", threeNodes...); err != nil {
 		t.Fatal(err)
 	}
 	ports, addresses := map[string]*peer.Port{}, map[string]string{}
-	install := func(n Node) { putBundle(t, dir, n) }
-	for _, n := range three {
+	install := func(n Node) { installBundle(t, dir, n) }
+	for _, n := range threeNodes {
 		install(n)
 		at := filepath.Join(dir, n.Name)
 		p, err := peer.Listen(peer.Options{Address: "127.0.0.1:0", Cluster: "orders", Node: n.Name, Logger: slog.New(slog.DiscardHandler),
@@ -65,9 +65,9 @@ func TestNewAuthority(t *testing.T) {
 		case strings.Contains(line, "certs init"):
 			err = peer.InitCA(filepath.Join(dir, "new.ca"), "orders")
 		case strings.Contains(line, "--renew"):
-			for _, n := range three {
+			for _, n := range threeNodes {
 				install(n)
-				everybodyTalks(t, ports, line)
+				wantAllConnected(t, ports, line)
 			}
 		default:
 			var out []byte
@@ -93,8 +93,8 @@ func TestNewAuthority(t *testing.T) {
 	}
 }
 
-// putBundle does what install does with the files of a new bundle.
-func putBundle(t *testing.T, dir string, n Node) {
+// installBundle does what install does with the files of a new bundle.
+func installBundle(t *testing.T, dir string, n Node) {
 	t.Helper()
 	c, err := Open(filepath.Join(dir, "orders.ca"))
 	if err != nil {
@@ -114,8 +114,8 @@ func putBundle(t *testing.T, dir string, n Node) {
 	}
 }
 
-// everybodyTalks has each node open a new connection to each other.
-func everybodyTalks(t *testing.T, ports map[string]*peer.Port, when string) {
+// wantAllConnected has each node open a new connection to each other.
+func wantAllConnected(t *testing.T, ports map[string]*peer.Port, when string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

@@ -40,7 +40,7 @@ func (c *Cluster) ChangeReplicationPassword() error {
 func ReplicationHosts(ctx context.Context, nodes []Node) ([]string, error) {
 	var hosts []string
 	for _, n := range DataNodes(nodes) {
-		address, err := advertised(ctx, n.Address)
+		address, err := advertisedIP(ctx, n.Address)
 		if err != nil {
 			return nil, err
 		}

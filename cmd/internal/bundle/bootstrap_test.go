@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestReplicationHosts: only private networks are admitted as a whole, and an arbiter's address is not admitted.
-func TestReplicationHosts(t *testing.T) {
+// TestReplicationHostsWidenOnlyPrivateAddresses: only private networks are admitted as a whole, and an arbiter's address is not admitted.
+func TestReplicationHostsWidenOnlyPrivateAddresses(t *testing.T) {
 	nodes := []Node{
 		{Address: "10.3.0.11"}, {Address: "10.3.7.12"}, {Address: "192.0.2.1"}, {Address: "fd00::4"},
 		{Address: "10.9.0.1", Arbiter: true},

@@ -38,8 +38,8 @@ const ConfigFile = "resilver.yaml"
 // Suffix ends the name of a bundle.
 const Suffix = ".bundle"
 
-// maxFile bounds a bundle, in bytes.
-const maxFile = 1 << 20
+// maxBundleSize bounds a bundle, in bytes.
+const maxBundleSize = 1 << 20
 
 // Bundle is all that one node needs of its cluster.
 type Bundle struct {
@@ -80,7 +80,7 @@ func (b Bundle) IsArbiter() bool {
 	return slices.ContainsFunc(b.Nodes, func(n Node) bool { return n.Name == b.Node && n.Arbiter })
 }
 
-const head = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
+const headerFormat = "# Bundle for `resilver install` on node %s of cluster %s. It contains keys: delete it after the installation.\n"
 
 // Encode returns the contents of the bundle's file.
 func (b Bundle) Encode() ([]byte, error) {
@@ -89,7 +89,7 @@ func (b Bundle) Encode() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the bundle of %s: %w", b.Node, err)
 	}
-	return append(fmt.Appendf(nil, head, b.Node, b.Cluster), text...), nil
+	return append(fmt.Appendf(nil, headerFormat, b.Node, b.Cluster), text...), nil
 }
 
 // Write writes the bundle to a file that only its owner can read, replacing any earlier one.
@@ -109,7 +109,7 @@ func Read(path string) (Bundle, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return b, fmt.Errorf("read the bundle: %w; run `resilver setup` to create one for each node", err)
 	}
-	if err == nil && (info.Size() > maxFile || !info.Mode().IsRegular()) {
+	if err == nil && (info.Size() > maxBundleSize || !info.Mode().IsRegular()) {
 		return b, fmt.Errorf("%s is not a bundle", path)
 	}
 	if err != nil {
@@ -126,11 +126,11 @@ func Read(path string) (Bundle, error) {
 	if err != nil || !b.Complete {
 		return b, fmt.Errorf("%s is truncated or is not a bundle from `resilver setup`: copy it again", path)
 	}
-	return b, b.check(path)
+	return b, b.validate(path)
 }
 
-// check refuses a bundle that lacks a file, or has one whose name would lead out of [ConfigDir].
-func (b Bundle) check(path string) error {
+// validate refuses a bundle that lacks a file, or has one whose name would lead out of [ConfigDir].
+func (b Bundle) validate(path string) error {
 	required := []string{ConfigFile, "ca.crt", b.Node + ".crt", b.Node + ".key", GossipKeyFile}
 	if b.Bootstrap != nil {
 		required = append(required, ReplicationFile)

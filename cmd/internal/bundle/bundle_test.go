@@ -10,21 +10,21 @@ import (
 	"resilver/gossip/peer"
 )
 
-var three = []Node{{Name: "db1", Address: "10.0.0.11"}, {Name: "db2", Address: "10.0.0.12"}, {Name: "db3", Address: "10.0.0.13"}}
+var threeNodes = []Node{{Name: "db1", Address: "10.0.0.11"}, {Name: "db2", Address: "10.0.0.12"}, {Name: "db3", Address: "10.0.0.13"}}
 
-func cluster(t *testing.T) *Cluster {
+func newTestCluster(t *testing.T) *Cluster {
 	t.Helper()
-	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
+	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", threeNodes...)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// TestBundle: what one node gets is a configuration that the sidecar takes, with
+// TestBundleHasValidConfigAndCertificates: what one node gets is a configuration that the sidecar takes, with
 // certificates that fit; only its owner can read the file.
-func TestBundle(t *testing.T) {
-	made, err := cluster(t).Bundle(t.Context(), "db2")
+func TestBundleHasValidConfigAndCertificates(t *testing.T) {
+	made, err := newTestCluster(t).Bundle(t.Context(), "db2")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,9 +63,9 @@ func TestBundle(t *testing.T) {
 	}
 }
 
-// TestReadRefuses: whatever is no whole bundle, each with what to do.
-func TestReadRefuses(t *testing.T) {
-	b, err := cluster(t).Bundle(t.Context(), "db1")
+// TestReadRejectsInvalidBundles: whatever is no whole bundle, each with what to do.
+func TestReadRejectsInvalidBundles(t *testing.T) {
+	b, err := newTestCluster(t).Bundle(t.Context(), "db1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,9 +102,9 @@ func TestReadRefuses(t *testing.T) {
 	}
 }
 
-// TestClusterGrows: what was made stays, and another node joins it.
-func TestClusterGrows(t *testing.T) {
-	first := cluster(t)
+// TestAddedNodeSharesExistingSecrets: what was made stays, and another node joins it.
+func TestAddedNodeSharesExistingSecrets(t *testing.T) {
+	first := newTestCluster(t)
 	before, err := first.Bundle(t.Context(), "db1")
 	if err != nil {
 		t.Fatal(err)
@@ -138,9 +138,9 @@ func TestClusterGrows(t *testing.T) {
 	}
 }
 
-// TestMove: a node that is elsewhere now is so for all, and nothing else changes.
-func TestMove(t *testing.T) {
-	c := cluster(t)
+// TestUpdateAddressesSavesOnlyValidChanges: a node that is elsewhere now is so for all, and nothing else changes.
+func TestUpdateAddressesSavesOnlyValidChanges(t *testing.T) {
+	c := newTestCluster(t)
 	for _, c2 := range []struct {
 		nodes []Node
 		moved bool
@@ -166,10 +166,10 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// TestBackInTheCluster: a node that is still listed, or was taken off, gets a new bundle
+// TestNodeCanBeAddedAgainOnlyAfterRemoval: a node that is still listed, or was taken off, gets a new bundle
 // by what the message says.
-func TestBackInTheCluster(t *testing.T) {
-	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", three...)
+func TestNodeCanBeAddedAgainOnlyAfterRemoval(t *testing.T) {
+	c, err := Create(t.Context(), filepath.Join(t.TempDir(), "orders.ca"), "orders", threeNodes...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,8 +29,8 @@ const (
 	nodesFile     = "nodes.yaml"
 )
 
-// validity is that of a node's certificate.
-const validity = 5 * 365 * 24 * time.Hour
+// certValidity is that of a node's certificate.
+const certValidity = 5 * 365 * 24 * time.Hour
 
 // Cluster is the directory in which a cluster was made. It stays there: its key
 // makes certificates for any node.
@@ -78,7 +78,7 @@ func Create(ctx context.Context, dir, name string, nodes ...Node) (*Cluster, err
 // Validate checks the nodes and roles of a cluster that is about to be created.
 func (c *Cluster) Validate(ctx context.Context) error {
 	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
-	if _, err := empty.with(ctx, c.Nodes); err != nil {
+	if _, err := empty.checkedNodesWith(ctx, c.Nodes); err != nil {
 		return err
 	}
 	return c.checkRoles()
@@ -106,7 +106,7 @@ func (c *Cluster) Create(ctx context.Context) error {
 			return err
 		}
 	}
-	return c.write(c.Nodes)
+	return c.saveWithNodes(c.Nodes)
 }
 
 // Recreate is [Cluster.Create] for a running cluster whose directory is lost. It takes the gossip key and the passwords
@@ -130,7 +130,7 @@ func (c *Cluster) Recreate(ctx context.Context, installed map[string]string) err
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
-	if err := c.begin(CAReplacement); err != nil {
+	if err := c.markPending(CAReplacement); err != nil {
 		return err
 	}
 	for _, name := range secrets {
@@ -167,7 +167,7 @@ func (c *Cluster) Commit() error {
 		if err := c.writeSecret(ReplicationFile, c.newReplicationPassword); err != nil {
 			return err
 		}
-		if err := c.begin(PasswordChange); err != nil { // second, so that the old password is never taken for the new one
+		if err := c.markPending(PasswordChange); err != nil { // second, so that the old password is never taken for the new one
 			return err
 		}
 	}
@@ -176,7 +176,7 @@ func (c *Cluster) Commit() error {
 		return nil
 	}
 	c.Draft, c.unsaved = false, false
-	return c.write(c.Nodes)
+	return c.saveWithNodes(c.Nodes)
 }
 
 // Open reads a cluster that was made.
@@ -197,14 +197,14 @@ func Open(dir string) (*Cluster, error) {
 
 // Add adds nodes, and refuses a name or an address that another has.
 func (c *Cluster) Add(ctx context.Context, nodes ...Node) error {
-	all, err := c.with(ctx, nodes)
+	all, err := c.checkedNodesWith(ctx, nodes)
 	if err != nil {
 		return err
 	}
-	return c.write(all)
+	return c.saveWithNodes(all)
 }
 
-func (c *Cluster) write(nodes []Node) error {
+func (c *Cluster) saveWithNodes(nodes []Node) error {
 	c.Nodes = nodes
 	text, err := yaml.Marshal(c)
 	if err != nil {
@@ -216,7 +216,7 @@ func (c *Cluster) write(nodes []Node) error {
 // SetFailover has later bundles name that as policy.failover.
 func (c *Cluster) SetFailover(failover string) error {
 	c.Failover = failover
-	return c.write(c.Nodes)
+	return c.saveWithNodes(c.Nodes)
 }
 
 // Remove omits a node from later bundles.
@@ -225,7 +225,7 @@ func (c *Cluster) Remove(name string) error {
 		c.Bootstrap.Primary = "" // a later node of this name is an ordinary replica
 	}
 	all := slices.DeleteFunc(slices.Clone(c.Nodes), func(n Node) bool { return n.Name == name })
-	return c.write(all)
+	return c.saveWithNodes(all)
 }
 
 // UpdateAddresses sets the addresses of the given nodes, and skips those without one. It reports whether a node has
@@ -249,7 +249,7 @@ func (c *Cluster) UpdateAddresses(ctx context.Context, nodes []Node) (moved bool
 		return false, nil
 	}
 	empty := Cluster{Name: c.Name, VirtualIP: c.VirtualIP}
-	if _, err := empty.with(ctx, all); err != nil {
+	if _, err := empty.checkedNodesWith(ctx, all); err != nil {
 		return false, err
 	}
 	c.Nodes, c.unsaved = all, true
@@ -263,20 +263,20 @@ func (c *Cluster) FinishMove() error {
 		return nil
 	}
 	c.Moving = nil
-	return c.write(c.Nodes)
+	return c.saveWithNodes(c.Nodes)
 }
 
 // Moved returns the nodes to which [Cluster.UpdateAddresses] has given a new address.
 func (c *Cluster) Moved() []string { return c.moved }
 
-// with are the cluster's nodes and some more.
-func (c *Cluster) with(ctx context.Context, nodes []Node) ([]Node, error) {
+// checkedNodesWith are the cluster's nodes and some more.
+func (c *Cluster) checkedNodesWith(ctx context.Context, nodes []Node) ([]Node, error) {
 	all := slices.Clone(c.Nodes)
 	for _, n := range nodes {
 		if err := peer.CheckName("node", n.Name); err != nil {
 			return nil, err
 		}
-		if _, err := advertised(ctx, n.Address); err != nil {
+		if _, err := advertisedIP(ctx, n.Address); err != nil {
 			return nil, err
 		}
 		for _, known := range all {
@@ -295,7 +295,7 @@ func (c *Cluster) with(ctx context.Context, nodes []Node) ([]Node, error) {
 
 // Bundle creates a node's bundle, with a new certificate.
 func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
-	b := Bundle{Format: c.format(), Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
+	b := Bundle{Format: c.bundleFormat(), Cluster: c.Name, Node: name, Nodes: c.Nodes, Files: map[string]string{}}
 	node, found := c.Node(name)
 	if !found {
 		return b, fmt.Errorf("cluster %s has no node %q", c.Name, name)
@@ -318,7 +318,7 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 			sources[ReplicationFile] = c.Dir
 		}
 	}
-	if err := issue(c.Dir, dir, c.Name, name, []string{node.Address}, validity); err != nil {
+	if err := issue(c.Dir, dir, c.Name, name, []string{node.Address}, certValidity); err != nil {
 		return b, err
 	}
 
@@ -335,13 +335,13 @@ func (c *Cluster) Bundle(ctx context.Context, name string) (Bundle, error) {
 	if err := c.addWebhook(&b); err != nil {
 		return b, err
 	}
-	b.Files[ConfigFile], err = c.config(ctx, node)
+	b.Files[ConfigFile], err = c.renderConfig(ctx, node)
 	return b, err
 }
 
-// format returns the format of the cluster's bundles. With an arbiter, the data nodes also need a binary that knows
+// bundleFormat returns the format of the cluster's bundles. With an arbiter, the data nodes also need a binary that knows
 // arbiters.
-func (c *Cluster) format() int {
+func (c *Cluster) bundleFormat() int {
 	if c.hasVirtualIP() {
 		return formatVirtualIP
 	}
@@ -360,9 +360,9 @@ const policyComment = `# The generated policy lines are initial values, NOT nece
 # any generated comment. Other keys that you add always override cluster-wide values.
 `
 
-// config returns a node's configuration without the mysql section, which depends on its server.
-func (c *Cluster) config(ctx context.Context, n Node) (string, error) {
-	address, err := advertised(ctx, n.Address)
+// renderConfig returns a node's configuration without the mysql section, which depends on its server.
+func (c *Cluster) renderConfig(ctx context.Context, n Node) (string, error) {
+	address, err := advertisedIP(ctx, n.Address)
 	if err != nil {
 		return "", err
 	}
@@ -419,9 +419,9 @@ func Resolve(ctx context.Context, address string) []net.IP {
 	return ips
 }
 
-// advertised is the address by which the others reach a node: of a name, the first
+// advertisedIP is the address by which the others reach a node: of a name, the first
 // that is not this machine's own loopback.
-func advertised(ctx context.Context, address string) (string, error) {
+func advertisedIP(ctx context.Context, address string) (string, error) {
 	for _, ip := range Resolve(ctx, address) {
 		if !ip.IsLoopback() || address == ip.String() {
 			return ip.String(), nil

@@ -23,7 +23,7 @@ func (c *Cluster) Pending(p Procedure) bool {
 	return err == nil
 }
 
-func (c *Cluster) begin(p Procedure) error { return c.writeSecret(string(p), "") }
+func (c *Cluster) markPending(p Procedure) error { return c.writeSecret(string(p), "") }
 
 // Finish records that setup has nothing left to do for the procedure.
 func (c *Cluster) Finish(p Procedure) error {

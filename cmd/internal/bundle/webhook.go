@@ -46,7 +46,7 @@ func (c *Cluster) saveWebhook() error {
 	return c.writeSecret(savedWebhookFile, string(text))
 }
 
-func (c *Cluster) webhook() (Webhook, error) {
+func (c *Cluster) loadWebhook() (Webhook, error) {
 	if c.newWebhook != nil {
 		return *c.newWebhook, nil
 	}
@@ -71,7 +71,7 @@ func (c *Cluster) webhook() (Webhook, error) {
 // addWebhook also applies to an arbiter. The URL gives no access to data, and an arbiter may be the only node that is
 // left to report an outage.
 func (c *Cluster) addWebhook(b *Bundle) error {
-	w, err := c.webhook()
+	w, err := c.loadWebhook()
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"resilver/gossip/peer"
 )
 
-// credentialMark begins an arbiter's credential, and distinguishes it from a cluster secret.
-const credentialMark = "resilver-arbiter-credential:" //nolint:gosec // only a prefix
+// credentialPrefix begins an arbiter's credential, and distinguishes it from a cluster secret.
+const credentialPrefix = "resilver-arbiter-credential:" //nolint:gosec // only a prefix
 
 // credential is what an arbiter gets instead of the cluster secret. Neither a database password nor the CA key can be
 // computed from it. It has keys for each valid secret, so that the arbiter can take part in a rotation.
@@ -39,11 +39,11 @@ func IssueCredential(o Options, arbiter string) (text string, err error) {
 		return "", fmt.Errorf("%s is this data node: specify the host name of the arbiter", arbiter)
 	}
 
-	r, err := load(o)
+	r, err := loadKeyring(o)
 	if err != nil {
 		return "", err
 	}
-	if r.outcast != "" {
+	if r.placeholderID != "" {
 		return "", fmt.Errorf("the secret in %s was revoked: run this on a data node that has the current secret", o.Source)
 	}
 
@@ -57,17 +57,17 @@ func IssueCredential(o Options, arbiter string) (text string, err error) {
 	}
 
 	encoded, err := json.Marshal(issued)
-	return credentialMark + base64.StdEncoding.EncodeToString(encoded), err
+	return credentialPrefix + base64.StdEncoding.EncodeToString(encoded), err
 }
 
-// materials interprets the text of a node's secret file. It refuses a file that is meant for the other kind of node.
-func (o Options) materials(text string) ([]material, error) {
-	hasCredential := strings.Contains(text, credentialMark)
+// parseSecretFile interprets the text of a node's secret file. It refuses a file that is meant for the other kind of node.
+func (o Options) parseSecretFile(text string) ([]keyMaterial, error) {
+	hasCredential := strings.Contains(text, credentialPrefix)
 	switch {
 	case !o.Arbiter && hasCredential:
 		return nil, fmt.Errorf("%s contains an arbiter's credential, but %s is a data node: give it the cluster secret, or set RESILVER_NODE_ARBITER=true", o.Source, o.Node)
 	case !o.Arbiter:
-		return parse(text), nil
+		return parseSecrets(text), nil
 	case text == "":
 		return nil, fmt.Errorf("%s is empty: %s", o.Source, CredentialHint(o.Node))
 	case !hasCredential:
@@ -83,16 +83,16 @@ func (o Options) materials(text string) ([]material, error) {
 			o.Source, c.Node, c.Cluster, o.Node, o.Cluster, CredentialHint(o.Node))
 	}
 
-	var out []material
+	var out []keyMaterial
 	for _, keys := range c.Keys {
-		out = append(out, material{id: keys.Secret, issued: keys})
+		out = append(out, keyMaterial{id: keys.Secret, issued: keys})
 	}
 	return out, nil
 }
 
 func parseCredential(text string) (credential, error) {
 	var c credential
-	encoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(text, credentialMark))
+	encoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(text, credentialPrefix))
 	if err != nil {
 		return c, err
 	}

@@ -12,9 +12,9 @@ import (
 	"resilver/gossip/peer"
 )
 
-func (n *node) issue(t *testing.T, arbiter string) string {
+func (n *node) issueCredential(t *testing.T, arbiter string) string {
 	t.Helper()
-	text, err := IssueCredential(n.o, arbiter)
+	text, err := IssueCredential(n.options, arbiter)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,13 +30,13 @@ func (n *node) keyFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-// twoAndArbiter starts db1, db2 and the arbiter arb.
-func twoAndArbiter(t *testing.T, file string) (c cluster, db1, db2, arb *node) {
+// startTwoNodesAndArbiter starts db1, db2 and the arbiter arb.
+func startTwoNodesAndArbiter(t *testing.T, file string) (c cluster, db1, db2, arb *node) {
 	t.Helper()
-	db1, db2 = started(t, "db1", file), started(t, "db2", file)
+	db1, db2 = startNode(t, "db1", file), startNode(t, "db2", file)
 
-	arb = &node{file: db1.issue(t, "arb")}
-	arb.o = Options{Cluster: "orders", Node: "arb", Arbiter: true, Source: "the file", Dir: t.TempDir(), StateDir: t.TempDir(),
+	arb = &node{file: db1.issueCredential(t, "arb")}
+	arb.options = Options{Cluster: "orders", Node: "arb", Arbiter: true, Source: "the file", Dir: t.TempDir(), StateDir: t.TempDir(),
 		Read: func() (string, error) { return arb.file, nil }}
 	arb.start(t)
 	return cluster{db1, db2, arb}, db1, db2, arb
@@ -44,28 +44,28 @@ func twoAndArbiter(t *testing.T, file string) (c cluster, db1, db2, arb *node) {
 
 func (c cluster) wantFinding(t *testing.T, n *node, text string) {
 	t.Helper()
-	if says := c.says(n); !strings.Contains(says, text) || text == "" && says != "" {
-		t.Errorf("%s reports %q, want %q", n.o.Node, says, text)
+	if says := c.findingsText(n); !strings.Contains(says, text) || text == "" && says != "" {
+		t.Errorf("%s reports %q, want %q", n.options.Node, says, text)
 	}
 }
 
 func TestCredentialHasOnlyTheArbitersKeys(t *testing.T) {
-	c, db1, _, arb := twoAndArbiter(t, old)
+	c, db1, _, arb := startTwoNodesAndArbiter(t, oldSecret)
 	for _, n := range c {
 		c.wantFinding(t, n, "")
 	}
 
-	decoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(arb.file, credentialMark))
+	decoded, err := base64.StdEncoding.DecodeString(strings.TrimPrefix(arb.file, credentialPrefix))
 	if err != nil {
 		t.Fatal(err)
 	}
 	own, replication := db1.Passwords()
-	for _, hidden := range []string{old, own.Reveal(), replication.Reveal()} {
+	for _, hidden := range []string{oldSecret, own.Reveal(), replication.Reveal()} {
 		if strings.Contains(string(decoded), hidden) {
 			t.Errorf("the credential contains %s", hidden)
 		}
 	}
-	if files, _ := os.ReadDir(arb.o.Dir); len(files) != 3 || strings.Count(string(decoded), "BEGIN PRIVATE KEY") != 1 {
+	if files, _ := os.ReadDir(arb.options.Dir); len(files) != 3 || strings.Count(string(decoded), "BEGIN PRIVATE KEY") != 1 {
 		t.Errorf("the arbiter has more than its certificate, the CA certificate and the gossip key: %v", files)
 	}
 
@@ -85,44 +85,44 @@ func TestCredentialHasOnlyTheArbitersKeys(t *testing.T) {
 }
 
 func TestWrongFileIsRefused(t *testing.T) {
-	_, db1, _, arb := twoAndArbiter(t, old)
+	_, db1, _, arb := startTwoNodesAndArbiter(t, oldSecret)
 	credential := arb.file
 
 	for _, c := range []struct {
 		node       *node
 		file, want string
 	}{
-		{arb, old, "an arbiter must not have the cluster secret"},
+		{arb, oldSecret, "an arbiter must not have the cluster secret"},
 		{arb, "", "the file is empty: run `resilver secret arbiter arb`"},
 		{arb, credential[:len(credential)-40], "one complete credential"},
-		{arb, credential + "\nnew: " + next, "one complete credential"},
-		{arb, credentialMark + "e30=", "one complete credential"},
-		{arb, db1.issue(t, "arb2"), "is for node arb2 of cluster orders"},
+		{arb, credential + "\nnew: " + newSecret, "one complete credential"},
+		{arb, credentialPrefix + "e30=", "one complete credential"},
+		{arb, db1.issueCredential(t, "arb2"), "is for node arb2 of cluster orders"},
 		{db1, credential, "db1 is a data node"},
 	} {
 		c.node.file = c.file
-		if _, err := Open(c.node.o); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), old) {
-			t.Errorf("%s: got %v, want %q", c.node.o.Node, err, c.want)
+		if _, err := Open(c.node.options); err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), oldSecret) {
+			t.Errorf("%s: got %v, want %q", c.node.options.Node, err, c.want)
 		}
-		c.node.has(t, old, old) // a running node keeps its keys
+		c.node.wantSecrets(t, oldSecret, oldSecret) // a running node keeps its keys
 	}
 }
 
 func TestRotationWithArbiter(t *testing.T) {
-	c, db1, db2, arb := twoAndArbiter(t, old)
+	c, db1, db2, arb := startTwoNodesAndArbiter(t, oldSecret)
 	stale := arb.file
-	db1.file, db2.file = both, both
+	db1.file, db2.file = bothSecrets, bothSecrets
 	c.settle()
-	db1.has(t, old, old, next)
+	db1.wantSecrets(t, oldSecret, oldSecret, newSecret)
 	c.wantFinding(t, db1, "the arbiter arb has no credential for the new secret yet -> run `resilver secret arbiter arb`")
 
-	arb.file = db1.issue(t, "arb")
+	arb.file = db1.issueCredential(t, "arb")
 	c.settle()
-	arb.has(t, next, old, next)
+	arb.wantSecrets(t, newSecret, oldSecret, newSecret)
 
 	db2.Keyring = nil
-	id := materialOf(next).id
-	if !c.seenBy(db1).QuorumAccepts(id) {
+	id := newKeyMaterial(newSecret).id
+	if !c.peersOf(db1).QuorumAccepts(id) {
 		t.Error("the arbiter does not count for the quorum")
 	}
 	if err := db1.RevokeBefore(id); err != nil {
@@ -130,8 +130,8 @@ func TestRotationWithArbiter(t *testing.T) {
 	}
 	c.settle()
 	arb.start(t)
-	arb.has(t, next, next)
-	if !db1.QuorumAgrees(c.seenBy(db1)) {
+	arb.wantSecrets(t, newSecret, newSecret)
+	if !db1.QuorumAgrees(c.peersOf(db1)) {
 		t.Error("db1 cannot change passwords while db2 is down")
 	}
 
@@ -140,7 +140,7 @@ func TestRotationWithArbiter(t *testing.T) {
 	for _, n := range c {
 		c.wantFinding(t, n, "")
 	}
-	if renewed, err := parseCredential(db1.issue(t, "arb")); err != nil || len(renewed.Keys) != 1 {
+	if renewed, err := parseCredential(db1.issueCredential(t, "arb")); err != nil || len(renewed.Keys) != 1 {
 		t.Errorf("a new credential has keys for %d secrets: %v", len(renewed.Keys), err)
 	}
 
@@ -149,17 +149,17 @@ func TestRotationWithArbiter(t *testing.T) {
 	c.wantFinding(t, arb, "fail: the credential of arb")
 	c.wantFinding(t, db1, "the arbiter arb has a credential for a different secret")
 
-	arb.file = db1.issue(t, "arb")
+	arb.file = db1.issueCredential(t, "arb")
 	c.settle()
-	arb.has(t, next, next)
+	arb.wantSecrets(t, newSecret, newSecret)
 }
 
 // A removed arbiter can only return with a certificate that was issued after its removal.
 func TestRenewedCredentialIsUsedWithoutRestart(t *testing.T) {
-	_, db1, _, arb := twoAndArbiter(t, old)
+	_, db1, _, arb := startTwoNodesAndArbiter(t, oldSecret)
 	before := arb.keyFile(t, CertFile)
 
-	arb.file = db1.issue(t, "arb")
+	arb.file = db1.issueCredential(t, "arb")
 	arb.Reload()
 	if arb.keyFile(t, CertFile) == before {
 		t.Error("the arbiter still uses its old certificate")
@@ -167,8 +167,8 @@ func TestRenewedCredentialIsUsedWithoutRestart(t *testing.T) {
 }
 
 func TestRemovedArbiterIsToldWhy(t *testing.T) {
-	c, _, _, arb := twoAndArbiter(t, old)
-	refusing := c.seenBy(arb)
+	c, _, _, arb := startTwoNodesAndArbiter(t, oldSecret)
+	refusing := c.peersOf(arb)
 	for i := range refusing {
 		refusing[i].Reported = nil
 	}
@@ -179,9 +179,9 @@ func TestRemovedArbiterIsToldWhy(t *testing.T) {
 }
 
 func TestArbiterDoesNotDecideBetweenPasswords(t *testing.T) {
-	c, db1, db2, arb := twoAndArbiter(t, old)
+	c, db1, db2, arb := startTwoNodesAndArbiter(t, oldSecret)
 	db1.SetCustomPassword(secret.New("of an operator"))
-	if db1.QuorumAgrees(c.seenBy(db1)) || db2.QuorumAgrees(c.seenBy(db2)) {
+	if db1.QuorumAgrees(c.peersOf(db1)) || db2.QuorumAgrees(c.peersOf(db2)) {
 		t.Error("a data node may change the account although the other has a different password")
 	}
 
@@ -190,7 +190,7 @@ func TestArbiterDoesNotDecideBetweenPasswords(t *testing.T) {
 	c.wantFinding(t, arb, "")
 
 	db2.Keyring = nil
-	if !db1.QuorumAgrees(c.seenBy(db1)) {
+	if !db1.QuorumAgrees(c.peersOf(db1)) {
 		t.Error("db1 cannot change the account while db2 is down")
 	}
 }

@@ -14,7 +14,7 @@ import (
 const FindingID = "secret"
 
 // RotationHint says how to replace a cluster's secret.
-const RotationHint = "generate a new secret with `" + GenerateCommand + "`, add it as a line `" + newMark + " SECRET` to every data node's secret, then run `resilver secret end`"
+const RotationHint = "generate a new secret with `" + GenerateCommand + "`, add it as a line `" + newSecretPrefix + " SECRET` to every data node's secret, then run `resilver secret end`"
 
 // findings collects problems with secrets.
 type findings []admin.Finding
@@ -37,28 +37,28 @@ func (r *Keyring) Findings(others Peers) []admin.Finding {
 // hasOtherSecret reports whether p runs with a different secret. A peer that has yet to learn of a revocation does not.
 func (r *Keyring) hasOtherSecret(p Peer) bool {
 	valid := p.ValidSecrets()
-	return p.Reachable && (valid == nil || valid[0] != r.valid[0].id && !slices.Contains(r.ended, valid[0]))
+	return p.Reachable && (valid == nil || valid[0] != r.valid[0].id && !slices.Contains(r.revoked, valid[0]))
 }
 
 // exclusionFindings says why this node is excluded from the cluster, if it is.
 func (r *Keyring) exclusionFindings(others Peers) (out findings) {
-	node, source := r.o.Node, r.o.Source
+	node, source := r.opts.Node, r.opts.Source
 	apart := strings.Join(others.NamesWhere(r.hasOtherSecret), ", ")
 	hasSameSecret := func(p Peer) bool { return p.Reachable && !r.hasOtherSecret(p) }
 
-	isRevoked := r.valid[0].id == r.outcast
-	isOutvoted := others.most(false, r.hasOtherSecret)
-	isTied := apart != "" && !others.most(true, hasSameSecret)
+	isRevoked := r.valid[0].id == r.placeholderID
+	isOutvoted := others.isMajority(false, r.hasOtherSecret)
+	isTied := apart != "" && !others.isMajority(true, hasSameSecret)
 
 	// A removed arbiter still trusts the data nodes' certificates, but gets no answer from them.
 	refuses := func(p Peer) bool { return p.Active != "" && p.Reported == nil }
 
 	hint := "put the cluster's secret into " + source + ", and restart the container of " + node + " if it does not pick up the change"
 	switch {
-	case r.o.Arbiter && others.most(false, refuses):
+	case r.opts.Arbiter && others.isMajority(false, refuses):
 		out.add(model.Fail, "", CredentialHint(node), "the credential of %s is refused by %s: unless they are just starting, `resilver node remove` has revoked it",
 			node, strings.Join(others.NamesWhere(refuses), ", "))
-	case r.o.Arbiter && (isRevoked || isOutvoted || isTied):
+	case r.opts.Arbiter && (isRevoked || isOutvoted || isTied):
 		out.add(model.Fail, "", CredentialHint(node), "the credential of %s, in %s, was not issued from the data nodes' secret: the arbiter is excluded from the cluster", node, source)
 	case isRevoked:
 		out.add(model.Fail, "", hint, "the secret of %s, in %s, was revoked: the node is excluded from the cluster and changes no accounts", node, source)
@@ -73,9 +73,9 @@ func (r *Keyring) exclusionFindings(others Peers) (out findings) {
 
 // peerFindings names the nodes that have a different secret or replication password.
 func (r *Keyring) peerFindings(others Peers) (out findings) {
-	if differ := others.NamesWhere(r.otherPassword); len(differ) > 0 {
+	if differ := others.NamesWhere(r.hasOtherPassword); len(differ) > 0 {
 		out.add(admin.Warn, "", "give all data nodes the same RESILVER_MYSQL_REPLICATION_PASSWORD_FILE, or none",
-			"%s has a different replication password than %s: the account gets the password shared by a majority that includes the primary", r.o.Node, strings.Join(differ, ", "))
+			"%s has a different replication password than %s: the account gets the password shared by a majority that includes the primary", r.opts.Node, strings.Join(differ, ", "))
 	}
 
 	for _, p := range others {
@@ -92,33 +92,33 @@ func (r *Keyring) peerFindings(others Peers) (out findings) {
 
 // fileFindings reports problems with this node's secret file and with the files of its keys.
 func (r *Keyring) fileFindings() (out findings) {
-	oldest, source := r.valid[0], r.o.Source
+	oldest, source := r.valid[0], r.opts.Source
 	replaceHint := "replace it with the output of `" + GenerateCommand + "`"
-	restoreHint := "restore it above the line `" + newMark + " SECRET`, or run `resilver secret end`"
-	if r.o.Arbiter {
-		replaceHint, restoreHint = CredentialHint(r.o.Node), CredentialHint(r.o.Node)
+	restoreHint := "restore it above the line `" + newSecretPrefix + " SECRET`, or run `resilver secret end`"
+	if r.opts.Arbiter {
+		replaceHint, restoreHint = CredentialHint(r.opts.Node), CredentialHint(r.opts.Node)
 	}
 
 	if why := oldest.weakness(); why != "" {
 		out.add(admin.Warn, "", RotationHint, "the cluster's secret %s: anyone who can connect to a node could guess it", why)
 	}
-	for _, m := range r.after(oldest) {
+	for _, m := range r.successorsOf(oldest) {
 		if why := m.weakness(); why != "" {
 			out.add(admin.Warn, "", replaceHint, "the new secret in %s is rejected: it %s", source, why)
 		}
 	}
-	if last := len(r.file) - 1; last >= 0 && slices.Contains(r.ended, r.file[last].id) {
+	if last := len(r.inFile) - 1; last >= 0 && slices.Contains(r.revoked, r.inFile[last].id) {
 		out.add(admin.Warn, "", replaceHint, "the last secret in %s is rejected: it was revoked", source)
 	}
 
 	switch {
-	case r.unread != nil:
-		out.add(admin.Warn, "", "correct "+source+"; the previous secrets stay in use until a restart", "%v", r.unread)
-	case index(r.file, oldest.id) < 0:
-		out.add(admin.Warn, "", restoreHint, "%s lacks the cluster's secret: a restart would exclude %s from the cluster", source, r.o.Node)
+	case r.readErr != nil:
+		out.add(admin.Warn, "", "correct "+source+"; the previous secrets stay in use until a restart", "%v", r.readErr)
+	case indexByID(r.inFile, oldest.id) < 0:
+		out.add(admin.Warn, "", restoreHint, "%s lacks the cluster's secret: a restart would exclude %s from the cluster", source, r.opts.Node)
 	}
-	if r.unsaved != nil {
-		out.add(admin.Warn, "", "free disk space on "+r.o.Node+"; resilver retries automatically", "%v", r.unsaved)
+	if r.saveErr != nil {
+		out.add(admin.Warn, "", "free disk space on "+r.opts.Node+"; resilver retries automatically", "%v", r.saveErr)
 	}
 	return out
 }
@@ -132,7 +132,7 @@ func (r *Keyring) rotationFindings(others Peers) (out findings) {
 	lacksNewest := func(p Peer) bool { return p.Lacks(newest.id) && !r.hasOtherSecret(p) }
 
 	if lack := others.NamesWhere(func(p Peer) bool { return lacksNewest(p) && !p.Arbiter }); len(lack) > 0 {
-		out.add(admin.Warn, "", "add the new secret on those nodes too, then run `resilver secret end`", "a new secret is valid on %s, but not yet on %s", r.o.Node, strings.Join(lack, ", "))
+		out.add(admin.Warn, "", "add the new secret on those nodes too, then run `resilver secret end`", "a new secret is valid on %s, but not yet on %s", r.opts.Node, strings.Join(lack, ", "))
 	}
 	for _, arbiter := range others.NamesWhere(func(p Peer) bool { return lacksNewest(p) && p.Arbiter }) {
 		out.add(admin.Warn, arbiter, CredentialHint(arbiter)+", then run `resilver secret end`", "the arbiter %s has no credential for the new secret yet", arbiter)

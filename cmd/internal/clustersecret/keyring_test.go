@@ -16,23 +16,23 @@ import (
 )
 
 const (
-	old   = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
-	next  = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
-	other = "c28d5f7a03e961b4d7f02a8c5e39b6141f8a0d72c5b94e63a7d1f0285c6e93b0"
-	both  = old + "\nnew: " + next
+	oldSecret   = "9f1c64e07b2a85d3c6e49a10f7b83d52e8a6c1947d05b3fe2c89a47160dbe35f"
+	newSecret   = "47be0a91d5c38f62e17a9c04b6d2f8355a1e7c90d43b68f2a0c57e19b8d46f23"
+	otherSecret = "c28d5f7a03e961b4d7f02a8c5e39b6141f8a0d72c5b94e63a7d1f0285c6e93b0"
+	bothSecrets = oldSecret + "\nnew: " + newSecret
 )
 
 // node is a container: its file, and the ring of its sidecar while that runs.
 type node struct {
 	*Keyring
-	o    Options
-	file string
+	options Options
+	file    string
 }
 
-func started(t *testing.T, name, file string) *node {
+func startNode(t *testing.T, name, file string) *node {
 	t.Helper()
 	n := &node{file: file}
-	n.o = Options{Cluster: "orders", Node: name, Source: "the file", Dir: t.TempDir(), StateDir: t.TempDir(), Read: func() (string, error) { return n.file, nil }}
+	n.options = Options{Cluster: "orders", Node: name, Source: "the file", Dir: t.TempDir(), StateDir: t.TempDir(), Read: func() (string, error) { return n.file, nil }}
 	n.start(t)
 	return n
 }
@@ -40,23 +40,23 @@ func started(t *testing.T, name, file string) *node {
 func (n *node) start(t *testing.T) {
 	t.Helper()
 	var err error
-	if n.Keyring, err = Open(n.o); err != nil {
+	if n.Keyring, err = Open(n.options); err != nil {
 		t.Fatal(err)
 	}
 }
 
 type cluster []*node
 
-func three(t *testing.T, file string) cluster {
+func startThreeNodes(t *testing.T, file string) cluster {
 	t.Helper()
-	return cluster{started(t, "db1", file), started(t, "db2", file), started(t, "db3", file)}
+	return cluster{startNode(t, "db1", file), startNode(t, "db2", file), startNode(t, "db3", file)}
 }
 
-// seenBy is what a node finds of the others, as TLS lets it.
-func (c cluster) seenBy(n *node) (out Peers) {
+// peersOf is what a node finds of the others, as TLS lets it.
+func (c cluster) peersOf(n *node) (out Peers) {
 	own := n.Reload()
 	for _, m := range c {
-		p := Peer{Node: m.o.Node, Voter: true, Arbiter: m.o.Arbiter, Reachable: m.Keyring != nil}
+		p := Peer{Node: m.options.Node, Voter: true, Arbiter: m.options.Arbiter, Reachable: m.Keyring != nil}
 		if p.Reachable {
 			if says := m.Reload(); slices.Contains(own.Valid, says.Active) {
 				if p.Active = says.Active; slices.Contains(says.Valid, own.Active) {
@@ -75,34 +75,34 @@ func (c cluster) settle() {
 	for range 3 {
 		for _, n := range c {
 			if n.Keyring != nil {
-				n.SyncWithPeers(c.seenBy(n))
+				n.SyncWithPeers(c.peersOf(n))
 			}
 		}
 	}
 }
 
-func (c cluster) says(n *node) string {
+func (c cluster) findingsText(n *node) string {
 	var out []string
-	for _, f := range n.Findings(c.seenBy(n)) {
+	for _, f := range n.Findings(c.peersOf(n)) {
 		out = append(out, fmt.Sprintf("%s: %s -> %s", f.Verdict, f.Text, f.Hint))
 	}
 	return strings.Join(out, "\n")
 }
 
-func (n *node) has(t *testing.T, uses string, valid ...string) {
+func (n *node) wantSecrets(t *testing.T, uses string, valid ...string) {
 	t.Helper()
 	var ids []string
 	for _, text := range valid {
-		ids = append(ids, materialOf(text).id)
+		ids = append(ids, newKeyMaterial(text).id)
 	}
-	if is := n.Reload(); !slices.Equal(is.Valid, ids) || is.Active != materialOf(uses).id {
-		t.Errorf("%s has %+v, want %v, and to use %s", n.o.Node, is, ids, materialOf(uses).id)
+	if is := n.Reload(); !slices.Equal(is.Valid, ids) || is.Active != newKeyMaterial(uses).id {
+		t.Errorf("%s has %+v, want %v, and to use %s", n.options.Node, is, ids, newKeyMaterial(uses).id)
 	}
 }
 
-// TestKeysAsReleased: a cluster keeps its keys over an upgrade, also where its secret has two lines.
-func TestKeysAsReleased(t *testing.T) {
-	n := started(t, "db1", "one secret\nof two lines")
+// TestDerivedKeysMatchEarlierReleases: a cluster keeps its keys over an upgrade, also where its secret has two lines.
+func TestDerivedKeysMatchEarlierReleases(t *testing.T) {
+	n := startNode(t, "db1", "one secret\nof two lines")
 	for name, want := range map[string]string{bundle.GossipKeyFile: "cI56ODpcB7zVAyLIPwdtVlWBay54q6o4VJ7Zv/GECqE=\n", ReplicationFile: "y6hG3hFnd2frrDXWDQiD/FzB3CXqJz7B\n"} {
 		if got, err := os.ReadFile(n.File(name)); string(got) != want {
 			t.Errorf("%s has %q, %v", name, got, err)
@@ -114,24 +114,24 @@ func TestKeysAsReleased(t *testing.T) {
 	if err := peer.CheckFiles(peer.Options{Cluster: "orders", Node: "db1", CAFile: n.File(peer.CACertFile), CertFile: n.File(CertFile), KeyFile: n.File(CertFile)}); err != nil {
 		t.Error(err)
 	}
-	if all, _ := os.ReadDir(n.o.Dir); len(all) != 4 {
+	if all, _ := os.ReadDir(n.options.Dir); len(all) != 4 {
 		t.Errorf("the authority's key stays on the node: %v", all)
 	}
-	for _, line := range []string{"\r\nnew: " + next + "\r", "new: " + next} { // also where the file had no end of line
+	for _, line := range []string{"\r\nnew: " + newSecret + "\r", "new: " + newSecret} { // also where the file had no end of line
 		n.file = "one secret\nof two lines" + line
-		n.has(t, "one secret\nof two lines", "one secret\nof two lines", next)
+		n.wantSecrets(t, "one secret\nof two lines", "one secret\nof two lines", newSecret)
 	}
 	const words = "this is my new: secret of all nodes"
-	started(t, "db1", words).has(t, words, words)
-	started(t, "db1", "new: "+next).has(t, next, next)
+	startNode(t, "db1", words).wantSecrets(t, words, words)
+	startNode(t, "db1", "new: "+newSecret).wantSecrets(t, newSecret, newSecret)
 }
 
-// TestChangeInAnyOrder: however files are changed and nodes look, any two that run accept each
+// TestRotationInAnyOrderKeepsNodesConnected: however files are changed and nodes look, any two that run accept each
 // other at every moment, passwords change only at the end, and who was away comes back.
-func TestChangeInAnyOrder(t *testing.T) {
+func TestRotationInAnyOrderKeepsNodesConnected(t *testing.T) {
 	for seed := range uint64(12) {
-		random, c := rand.New(rand.NewPCG(seed, 0)), three(t, old)
-		runs, id := c, materialOf(next).id
+		random, c := rand.New(rand.NewPCG(seed, 0)), startThreeNodes(t, oldSecret)
+		runs, id := c, newKeyMaterial(newSecret).id
 		if seed%2 == 0 {
 			runs, c[2].Keyring = c[:2], nil
 		}
@@ -139,70 +139,70 @@ func TestChangeInAnyOrder(t *testing.T) {
 			for steps := 0; slices.ContainsFunc(runs, func(n *node) bool { return !done(n) }); steps++ {
 				n := runs[random.IntN(len(runs))]
 				step(n)
-				n.SyncWithPeers(c.seenBy(n))
-				for _, p := range c.seenBy(n) {
+				n.SyncWithPeers(c.peersOf(n))
+				for _, p := range c.peersOf(n) {
 					if p.Reachable && p.Reported == nil || steps > 200 {
-						t.Fatalf("seed %d, step %d: %s has %+v, and finds %+v", seed, steps, n.o.Node, n.Status(), p)
+						t.Fatalf("seed %d, step %d: %s has %+v, and finds %+v", seed, steps, n.options.Node, n.Status(), p)
 					}
 				}
 			}
 		}
-		until(func(n *node) bool { return len(n.Status().Valid) == 2 }, func(n *node) { n.file = []string{n.file, both, next}[random.IntN(3)] })
+		until(func(n *node) bool { return len(n.Status().Valid) == 2 }, func(n *node) { n.file = []string{n.file, bothSecrets, newSecret}[random.IntN(3)] })
 		over := c[0].Announce(id)
 		until(func(n *node) bool { return n.Status().Active == id }, func(*node) {})
-		if _, password := c[1].Passwords(); password != materialOf(old).replicationPassword() {
+		if _, password := c[1].Passwords(); password != newKeyMaterial(oldSecret).replicationPassword() {
 			t.Error("a password is changed while the old secret would fetch it")
 		}
 		if err := c[0].RevokeBefore(id); err != nil {
 			t.Fatal(err)
 		}
-		if over(); strings.Contains(c.says(c[0]), "secret") {
-			t.Errorf("until the others have heard of it: %s", c.says(c[0]))
+		if over(); strings.Contains(c.findingsText(c[0]), "secret") {
+			t.Errorf("until the others have heard of it: %s", c.findingsText(c[0]))
 		}
 		until(func(n *node) bool { return len(n.Status().Valid) == 1 }, func(*node) {})
-		c[2].file = []string{both, next}[seed/2%2]
+		c[2].file = []string{bothSecrets, newSecret}[seed/2%2]
 		c[2].start(t)
 		c.settle()
 		for _, n := range c {
-			if n.has(t, next, next); !n.QuorumAgrees(c.seenBy(n)) || c.says(n) != "" {
-				t.Errorf("seed %d: %s says %s", seed, n.o.Node, c.says(n))
+			if n.wantSecrets(t, newSecret, newSecret); !n.QuorumAgrees(c.peersOf(n)) || c.findingsText(n) != "" {
+				t.Errorf("seed %d: %s says %s", seed, n.options.Node, c.findingsText(n))
 			}
 		}
 	}
 }
 
-// TestUsedOnceAllHaveIt: and not while a node is away, which may be the primary for a moment.
-func TestUsedOnceAllHaveIt(t *testing.T) {
-	c := three(t, old)
-	c[0].file, c[1].file = both, both
+// TestNewSecretIsUsedOnceAllNodesHaveIt: and not while a node is away, which may be the primary for a moment.
+func TestNewSecretIsUsedOnceAllNodesHaveIt(t *testing.T) {
+	c := startThreeNodes(t, oldSecret)
+	c[0].file, c[1].file = bothSecrets, bothSecrets
 	c.settle()
-	if says := c.says(c[0]); !strings.Contains(says, "not yet on db3") {
+	if says := c.findingsText(c[0]); !strings.Contains(says, "not yet on db3") {
 		t.Error(says)
 	}
 	c[2].Keyring = nil
 	c.settle()
-	c[0].has(t, old, old, next)
-	c[2].file = both
+	c[0].wantSecrets(t, oldSecret, oldSecret, newSecret)
+	c[2].file = bothSecrets
 	c[2].start(t)
 	c.settle()
 	for _, n := range c {
-		n.has(t, next, old, next)
-		if says := c.says(n); !strings.HasSuffix(says, "-> run `resilver secret end`") {
+		n.wantSecrets(t, newSecret, oldSecret, newSecret)
+		if says := c.findingsText(n); !strings.HasSuffix(says, "-> run `resilver secret end`") {
 			t.Error(says)
 		}
 	}
-	c = append(c, started(t, "db4", both), started(t, "db5", both))
+	c = append(c, startNode(t, "db4", bothSecrets), startNode(t, "db5", bothSecrets))
 	c.settle()
-	c[0].file = old // it is taken back, on one node so far
+	c[0].file = oldSecret // it is taken back, on one node so far
 	c.settle()
 	for _, n := range c[1:] {
-		n.has(t, old, old, next)
+		n.wantSecrets(t, oldSecret, oldSecret, newSecret)
 	}
 }
 
-// TestOldSecretEndsNothing: a thief says what he likes under it.
-func TestOldSecretEndsNothing(t *testing.T) {
-	n, ids := started(t, "db1", both), []string{materialOf(old).id, materialOf(next).id}
+// TestHolderOfOldSecretCannotRevoke: a thief says what he likes under it.
+func TestHolderOfOldSecretCannotRevoke(t *testing.T) {
+	n, ids := startNode(t, "db1", bothSecrets), []string{newKeyMaterial(oldSecret).id, newKeyMaterial(newSecret).id}
 	thief := Peer{Node: "db2", Voter: true, Reachable: true, Active: ids[0], Reported: &model.Secrets{Valid: ids[1:], Active: ids[1], Revoked: ids, Revoking: true}}
 	n.SyncWithPeers(Peers{thief, thief})
 	if is := n.Status(); !slices.Equal(is.Valid, ids) || len(is.Revoked) > 0 {
@@ -210,12 +210,12 @@ func TestOldSecretEndsNothing(t *testing.T) {
 	}
 }
 
-// TestEndedForGood: also after a restart by a file that has it still, or has no other.
-func TestEndedForGood(t *testing.T) {
-	c := three(t, both)
+// TestRevocationIsPermanent: also after a restart by a file that has it still, or has no other.
+func TestRevocationIsPermanent(t *testing.T) {
+	c := startThreeNodes(t, bothSecrets)
 	c.settle()
 	key := c[0].Seal("key\n")
-	if err := c[0].RevokeBefore(materialOf(next).id); err != nil {
+	if err := c[0].RevokeBefore(newKeyMaterial(newSecret).id); err != nil {
 		t.Fatal(err)
 	}
 	if c[0].Sealed(key) || c[0].Sealed("key\n") || !c[1].Sealed(key) || !c[1].Sealed(c[0].Seal("key\n")) {
@@ -223,84 +223,84 @@ func TestEndedForGood(t *testing.T) {
 	}
 	c.settle()
 	c[1].start(t)
-	c[1].has(t, next, next)
-	if c[1].file = next + "\nnew: " + old; !strings.Contains(c.says(c[1]), "is rejected: it was revoked") {
-		t.Error(c.says(c[1]))
+	c[1].wantSecrets(t, newSecret, newSecret)
+	if c[1].file = newSecret + "\nnew: " + oldSecret; !strings.Contains(c.findingsText(c[1]), "is rejected: it was revoked") {
+		t.Error(c.findingsText(c[1]))
 	}
-	c[2].file = old
+	c[2].file = oldSecret
 	c[2].start(t)
-	if says := c.says(c[2]); slices.Contains(c[2].Status().Valid, materialOf(old).id) || c[2].QuorumAgrees(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was revoked") {
+	if says := c.findingsText(c[2]); slices.Contains(c[2].Status().Valid, newKeyMaterial(oldSecret).id) || c[2].QuorumAgrees(nil) || !strings.HasPrefix(says, "fail: the secret of db3, in the file, was revoked") {
 		t.Errorf("with the ended one alone it has %+v: %s", c[2].Status(), says)
 	}
-	c[2].file = next
+	c[2].file = newSecret
 	c.settle()
-	c[2].has(t, next, next)
+	c[2].wantSecrets(t, newSecret, newSecret)
 }
 
-// TestAnotherSecretIsNamed: at both ends, and its file can be mended while it runs.
-func TestAnotherSecretIsNamed(t *testing.T) {
-	c := three(t, old)
-	c[0].file = other
+// TestDifferentSecretIsReportedOnBothSides: at both ends, and its file can be mended while it runs.
+func TestDifferentSecretIsReportedOnBothSides(t *testing.T) {
+	c := startThreeNodes(t, oldSecret)
+	c[0].file = otherSecret
 	c[0].start(t)
 	c.settle()
-	if says := c.says(c[0]); c[0].QuorumAgrees(c.seenBy(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, differs from that of db2, db3") {
+	if says := c.findingsText(c[0]); c[0].QuorumAgrees(c.peersOf(c[0])) || !strings.HasPrefix(says, "fail: the secret of db1, in the file, differs from that of db2, db3") {
 		t.Error(says)
 	}
-	if says := c.says(c[1]); !c[1].QuorumAgrees(c.seenBy(c[1])) || !strings.HasPrefix(says, "warn: db1 has a different secret") {
+	if says := c.findingsText(c[1]); !c[1].QuorumAgrees(c.peersOf(c[1])) || !strings.HasPrefix(says, "warn: db1 has a different secret") {
 		t.Error(says)
 	}
-	c[0].file = old
+	c[0].file = oldSecret
 	c.settle()
-	c[0].has(t, old, old)
+	c[0].wantSecrets(t, oldSecret, oldSecret)
 
-	two := cluster{c[0], started(t, "db2", other)}
-	if says := two.says(two[0]); !strings.Contains(says, "differs from that of db2, and neither has a majority") {
+	two := cluster{c[0], startNode(t, "db2", otherSecret)}
+	if says := two.findingsText(two[0]); !strings.Contains(says, "differs from that of db2, and neither has a majority") {
 		t.Error(says)
 	}
-	two[1].file = old
+	two[1].file = oldSecret
 	two.settle()
-	two[1].has(t, old, old)
+	two[1].wantSecrets(t, oldSecret, oldSecret)
 }
 
-// TestOwnPasswordNeedsAMajority: a primary that comes with another one locks nobody out.
-func TestOwnPasswordNeedsAMajority(t *testing.T) {
-	c := three(t, old)
+// TestCustomPasswordNeedsQuorum: a primary that comes with another one locks nobody out.
+func TestCustomPasswordNeedsQuorum(t *testing.T) {
+	c := startThreeNodes(t, oldSecret)
 	for i, agreed := range []bool{false, true} {
-		if c[i].SetCustomPassword(secret.New("of an operator")); c[0].QuorumAgrees(c.seenBy(c[0])) != agreed || !strings.Contains(c.says(c[0]), "db1 has a different replication password") {
-			t.Errorf("with %d nodes: %s", i+1, c.says(c[0]))
+		if c[i].SetCustomPassword(secret.New("of an operator")); c[0].QuorumAgrees(c.peersOf(c[0])) != agreed || !strings.Contains(c.findingsText(c[0]), "db1 has a different replication password") {
+			t.Errorf("with %d nodes: %s", i+1, c.findingsText(c[0]))
 		}
 	}
 }
 
-// TestLinesInAnotherOrder: all follow the node that ends the old secret.
-func TestLinesInAnotherOrder(t *testing.T) {
-	c := three(t, both+"\nnew: "+other)
-	c[0].file = old + "\nnew: " + other + "\nnew: " + next
+// TestAnnouncedSecretWinsOverLineOrder: all follow the node that ends the old secret.
+func TestAnnouncedSecretWinsOverLineOrder(t *testing.T) {
+	c := startThreeNodes(t, bothSecrets+"\nnew: "+otherSecret)
+	c[0].file = oldSecret + "\nnew: " + otherSecret + "\nnew: " + newSecret
 	c.settle()
-	defer c[0].Announce(materialOf(next).id)()
+	defer c[0].Announce(newKeyMaterial(newSecret).id)()
 	c.settle()
-	c[1].has(t, next, old, next, other)
+	c[1].wantSecrets(t, newSecret, oldSecret, newSecret, otherSecret)
 }
 
-// TestFilesThatAreAmiss: a node that runs keeps the group's secret, and says what it has not taken.
-func TestFilesThatAreAmiss(t *testing.T) {
+// TestBadSecretFileIsReportedAndIgnored: a node that runs keeps the group's secret, and says what it has not taken.
+func TestBadSecretFileIsReportedAndIgnored(t *testing.T) {
 	for file, want := range map[string]string{
-		old + "\nnew: passwordpassword": "the new secret in the file is rejected",
-		old + "\nnew: x":                "the new secret in the file is rejected",
-		"":                              "the file lacks the cluster's secret",
+		oldSecret + "\nnew: passwordpassword": "the new secret in the file is rejected",
+		oldSecret + "\nnew: x":                "the new secret in the file is rejected",
+		"":                                    "the file lacks the cluster's secret",
 	} {
-		c := three(t, old)
+		c := startThreeNodes(t, oldSecret)
 		c[0].file = file
-		if c[0].has(t, old, old); !strings.Contains(c.says(c[0]), want) {
-			t.Errorf("%q: %s", file, c.says(c[0]))
+		if c[0].wantSecrets(t, oldSecret, oldSecret); !strings.Contains(c.findingsText(c[0]), want) {
+			t.Errorf("%q: %s", file, c.findingsText(c[0]))
 		}
 	}
-	c := three(t, "a secret of all three nodes")
-	if says := c.says(c[0]); !strings.HasPrefix(says, "warn: the cluster's secret") || !strings.Contains(says, GenerateCommand) {
+	c := startThreeNodes(t, "a secret of all three nodes")
+	if says := c.findingsText(c[0]); !strings.HasPrefix(says, "warn: the cluster's secret") || !strings.Contains(says, GenerateCommand) {
 		t.Error(says)
 	}
-	c[0].Keyring.o.Read = func() (string, error) { return "", errors.New("it is gone") }
-	if says := c.says(c[0]); !strings.Contains(says, "it is gone") || !c[0].QuorumAgrees(c.seenBy(c[0])) {
+	c[0].Keyring.opts.Read = func() (string, error) { return "", errors.New("it is gone") }
+	if says := c.findingsText(c[0]); !strings.Contains(says, "it is gone") || !c[0].QuorumAgrees(c.peersOf(c[0])) {
 		t.Error(says)
 	}
 }

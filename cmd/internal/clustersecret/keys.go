@@ -42,50 +42,50 @@ const ReplicationUser = "resilver_replica"
 const (
 	// GenerateCommand is the command that makes a good secret.
 	GenerateCommand = "openssl rand -hex 32"
-	// newMark begins the line of a further secret: a secret itself may have several lines.
-	newMark = "new:"
-	least   = 16 // characters, as all releases had it
-	// validity is the lifetime of a data node's certificate, which is issued again at every start.
-	validity = 10 * 365 * 24 * time.Hour
-	// arbiterValidity makes an arbiter's certificate last as long as the CA, because an arbiter cannot renew it.
+	// newSecretPrefix begins the line of a further secret: a secret itself may have several lines.
+	newSecretPrefix = "new:"
+	minSecretLength = 16 // characters, as all releases had it
+	// certValidity is the lifetime of a data node's certificate, which is issued again at every start.
+	certValidity = 10 * 365 * 24 * time.Hour
+	// arbiterCertValidity makes an arbiter's certificate last as long as the CA, because an arbiter cannot renew it.
 	// `node remove` and a rotation of the secret revoke it.
-	arbiterValidity = 100 * 365 * 24 * time.Hour
+	arbiterCertValidity = 100 * 365 * 24 * time.Hour
 )
 
-// material is one secret or, on an arbiter, the keys that were issued from it.
-type material struct {
+// keyMaterial is one secret or, on an arbiter, the keys that were issued from it.
+type keyMaterial struct {
 	id     string // the fingerprint of its CA
 	text   secret.Secret
 	issued nodeKeys
 }
 
-func (m material) isIssued() bool { return m.issued != nodeKeys{} }
+func (m keyMaterial) isIssued() bool { return m.issued != nodeKeys{} }
 
 // weakness says why the secret could be guessed, or returns "". Only data nodes can tell.
-func (m material) weakness() string {
+func (m keyMaterial) weakness() string {
 	if m.isIssued() {
 		return ""
 	}
 	return m.text.Simple()
 }
 
-func materialOf(text string) material {
-	m := material{text: secret.New(text)}
+func newKeyMaterial(text string) keyMaterial {
+	m := keyMaterial{text: secret.New(text)}
 	m.id = peer.CAFingerprint(m.derive("authority"))
 	return m
 }
 
-// parse reads the secrets of a file, the oldest first. A single one is taken as it is.
-// A release from before newMark takes all lines for one other secret: all nodes must be updated first.
-func parse(text string) (out []material) {
+// parseSecrets reads the secrets of a file, the oldest first. A single one is taken as it is.
+// A release from before newSecretPrefix takes all lines for one other secret: all nodes must be updated first.
+func parseSecrets(text string) (out []keyMaterial) {
 	var all []string
-	for i, part := range strings.Split(text, newMark) {
+	for i, part := range strings.Split(text, newSecretPrefix) {
 		last := len(all) - 1
 		// A line that was appended to a file without a final newline has no beginning of its own.
 		if i == 0 || all[last] == "" || strings.HasSuffix(all[last], "\n") || secret.New(strings.TrimSpace(part)).Simple() == "" {
 			all = append(all, part)
 		} else {
-			all[last] += newMark + part
+			all[last] += newSecretPrefix + part
 		}
 	}
 	for _, one := range all {
@@ -93,26 +93,26 @@ func parse(text string) (out []material) {
 			one = strings.TrimSpace(one)
 		}
 		if one != "" {
-			out = append(out, materialOf(one))
+			out = append(out, newKeyMaterial(one))
 		}
 	}
 	return out
 }
 
 // derive makes 32 bytes for one use of the secret.
-func (m material) derive(what string) []byte {
+func (m keyMaterial) derive(what string) []byte {
 	key, _ := hkdf.Key(sha256.New, []byte(m.text.Reveal()), nil, "resilver "+what, 32) // fails only for a longer one
 	return key
 }
 
-func (m material) word(what string, bytes int) secret.Secret {
+func (m keyMaterial) deriveBase64(what string, bytes int) secret.Secret {
 	return secret.New(base64.StdEncoding.EncodeToString(m.derive(what)[:bytes]))
 }
 
-func (m material) ownPassword() secret.Secret { return m.word("account", 32) }
+func (m keyMaterial) sidecarPassword() secret.Secret { return m.deriveBase64("account", 32) }
 
 // replicationPassword has the 32 characters that MySQL takes at most for a source.
-func (m material) replicationPassword() secret.Secret { return m.word("replication", 24) }
+func (m keyMaterial) replicationPassword() secret.Secret { return m.deriveBase64("replication", 24) }
 
 // nodeKeys are what one node needs from one secret to take part in the cluster.
 type nodeKeys struct {
@@ -123,7 +123,7 @@ type nodeKeys struct {
 }
 
 // keysFor returns the keys for o.Node. If m is a secret, it issues a new certificate, using o.Dir for temporary files.
-func (m material) keysFor(o Options) (keys nodeKeys, err error) {
+func (m keyMaterial) keysFor(o Options) (keys nodeKeys, err error) {
 	if m.isIssued() {
 		return m.issued, nil
 	}
@@ -137,9 +137,9 @@ func (m material) keysFor(o Options) (keys nodeKeys, err error) {
 	if err := peer.InitCAFromSeed(dir, o.Cluster, m.derive("authority")); err != nil {
 		return keys, err
 	}
-	issue, lifetime := peer.Issue, validity
+	issue, lifetime := peer.Issue, certValidity
 	if o.Arbiter {
-		issue, lifetime = peer.IssueArbiter, arbiterValidity
+		issue, lifetime = peer.IssueArbiter, arbiterCertValidity
 	}
 	out := filepath.Join(dir, "issued")
 	if err := issue(dir, out, o.Cluster, o.Node, []string{o.Node}, lifetime); err != nil {
@@ -149,13 +149,13 @@ func (m material) keysFor(o Options) (keys nodeKeys, err error) {
 	ca, caErr := os.ReadFile(filepath.Join(dir, peer.CACertFile))
 	cert, certErr := os.ReadFile(filepath.Join(out, o.Node+".crt"))
 	key, keyErr := os.ReadFile(filepath.Join(out, o.Node+".key"))
-	keys = nodeKeys{Secret: m.id, CA: string(ca), CertAndKey: string(cert) + string(key), GossipKey: m.word("gossip", 32).Reveal()}
+	keys = nodeKeys{Secret: m.id, CA: string(ca), CertAndKey: string(cert) + string(key), GossipKey: m.deriveBase64("gossip", 32).Reveal()}
 	return keys, errors.Join(caErr, certErr, keyErr)
 }
 
-// write creates the files in o.Dir that a bundle of `resilver setup` would provide. It writes the certificate before
+// writeKeyFiles creates the files in o.Dir that a bundle of `resilver setup` would provide. It writes the certificate before
 // the CAs: a revoked CA must outlast the certificate that it signed, and a new CA is not in use yet.
-func write(o Options, valid []material, uses string) error {
+func writeKeyFiles(o Options, valid []keyMaterial, uses string) error {
 	var all []nodeKeys
 	var authorities string
 	for _, m := range valid {
@@ -169,7 +169,7 @@ func write(o Options, valid []material, uses string) error {
 
 	save := func(name, text string) error { return statedir.Save(filepath.Join(o.Dir, name), []byte(text)) }
 	err := errors.Join(
-		save(CertFile, all[index(valid, uses)].CertAndKey),
+		save(CertFile, all[indexByID(valid, uses)].CertAndKey),
 		save(peer.CACertFile, authorities),
 		save(bundle.GossipKeyFile, all[0].GossipKey+"\n"),
 	)

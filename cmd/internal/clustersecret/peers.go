@@ -46,8 +46,8 @@ func (o Peers) NamesWhere(holds func(Peer) bool) (names []string) {
 	return names
 }
 
-// most says that something holds of most voters, with this node, of which it holds or not.
-func (o Peers) most(self bool, holds func(Peer) bool) bool {
+// isMajority says that something holds of most voters, with this node, of which it holds or not.
+func (o Peers) isMajority(self bool, holds func(Peer) bool) bool {
 	yes := len(o.NamesWhere(func(p Peer) bool { return p.Voter && holds(p) }))
 	if self {
 		yes++
@@ -57,12 +57,12 @@ func (o Peers) most(self bool, holds func(Peer) bool) bool {
 
 // QuorumAccepts says that most voters accept a secret, this node among them.
 func (o Peers) QuorumAccepts(id string) bool {
-	return o.most(true, func(p Peer) bool { return slices.Contains(p.ValidSecrets(), id) })
+	return o.isMajority(true, func(p Peer) bool { return slices.Contains(p.ValidSecrets(), id) })
 }
 
-// ended is how many of the oldest valid secrets are ended by now. A node is believed only about
+// countRevoked is how many of the oldest valid secrets are ended by now. A node is believed only about
 // those before the one that it has proven to have: who has just the old one cannot end the new one.
-func (o Peers) ended(valid []string) (n int) {
+func (o Peers) countRevoked(valid []string) (n int) {
 	for _, p := range o {
 		for i, id := range valid[:max(0, slices.Index(valid, p.Active))] {
 			if p.Reported != nil && slices.Contains(p.Reported.Revoked, id) {
@@ -73,34 +73,34 @@ func (o Peers) ended(valid []string) (n int) {
 	return n
 }
 
-// oldest is the place of the secret that is the oldest for most voters. Those before it were never
+// majorityOldestIndex is the place of the secret that is the oldest for most voters. Those before it were never
 // the group's, or are ended, and nobody has told. This node counts among these where its file has
 // given up its oldest, and that shuts nobody out.
-func (o Peers) oldest(valid []string, givenUp bool) int {
+func (o Peers) majorityOldestIndex(valid []string, givenUp bool) int {
 	return max(0, slices.IndexFunc(valid, func(id string) bool {
 		has := func(p Peer) bool { return p.Reported != nil && p.Active == id && p.ValidSecrets()[0] == id }
-		return slices.ContainsFunc(o, has) && o.most(givenUp && id != valid[0] && !o.lack(id), has)
+		return slices.ContainsFunc(o, has) && o.isMajority(givenUp && id != valid[0] && !o.anyLacks(id), has)
 	}))
 }
 
-func (o Peers) lack(id string) bool {
+func (o Peers) anyLacks(id string) bool {
 	return slices.ContainsFunc(o, func(p Peer) bool { return p.Lacks(id) })
 }
 
-// toUse is the secret that an operator has chosen, or the only one that most voters let in; else
+// chooseActive is the secret that an operator has chosen, or the only one that most voters let in; else
 // the newest that shuts nobody out. Nobody begins with that while a node is away: it may be the
 // primary, for a moment.
-func (o Peers) toUse(own model.Secrets) string {
+func (o Peers) chooseActive(own model.Secrets) string {
 	for _, id := range own.Valid[1:] {
 		announces := func(p Peer) bool { return p.Active == id && p.Reported != nil && p.Reported.Revoking }
 		insists := func(p Peer) bool { return p.Active == id && p.Reported == nil }
-		if own.Active == id && own.Revoking || slices.ContainsFunc(o, announces) || o.most(false, insists) {
+		if own.Active == id && own.Revoking || slices.ContainsFunc(o, announces) || o.isMajority(false, insists) {
 			return id
 		}
 	}
 	all := !slices.ContainsFunc(o, func(p Peer) bool { return p.ValidSecrets() == nil })
 	for _, id := range slices.Backward(own.Valid[1:]) {
-		if !o.lack(id) && (all || own.Active == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Active == id })) {
+		if !o.anyLacks(id) && (all || own.Active == id || slices.ContainsFunc(o, func(p Peer) bool { return p.Active == id })) {
 			return id
 		}
 	}

@@ -10,20 +10,20 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// network is a network in memory whose links can be cut: packets over a cut
+// memNetwork is a network in memory whose links can be cut: packets over a cut
 // link vanish, and dials hang until they time out.
-type network struct {
+type memNetwork struct {
 	mu    sync.Mutex
 	nodes map[string]*memTransport
 	cut   map[[2]string]bool
 }
 
-func newNetwork() *network {
-	return &network{nodes: map[string]*memTransport{}, cut: map[[2]string]bool{}}
+func newMemNetwork() *memNetwork {
+	return &memNetwork{nodes: map[string]*memTransport{}, cut: map[[2]string]bool{}}
 }
 
 // isolate cuts or mends every link of one address.
-func (n *network) isolate(addr string, cut bool) {
+func (n *memNetwork) isolate(addr string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for other := range n.nodes {
@@ -32,7 +32,7 @@ func (n *network) isolate(addr string, cut bool) {
 	}
 }
 
-func (n *network) reach(from, to string) *memTransport {
+func (n *memNetwork) lookup(from, to string) *memTransport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cut[[2]string{from, to}] {
@@ -41,7 +41,7 @@ func (n *network) reach(from, to string) *memTransport {
 	return n.nodes[to]
 }
 
-func (n *network) add(ip string) *memTransport {
+func (n *memNetwork) add(ip string) *memTransport {
 	t := &memTransport{net: n, addr: net.JoinHostPort(ip, "7373"), packets: make(chan *memberlist.Packet, 1024),
 		streams: make(chan net.Conn, 64), done: make(chan struct{})}
 	n.mu.Lock()
@@ -51,7 +51,7 @@ func (n *network) add(ip string) *memTransport {
 }
 
 type memTransport struct {
-	net     *network
+	net     *memNetwork
 	addr    string
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -75,7 +75,7 @@ func (t *memTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 
 func (t *memTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	now := time.Now()
-	if to := t.net.reach(t.addr, addr); to != nil {
+	if to := t.net.lookup(t.addr, addr); to != nil {
 		select {
 		case to.packets <- &memberlist.Packet{Buf: append([]byte{}, b...), From: memAddr(t.addr), Timestamp: now}:
 		default:
@@ -89,7 +89,7 @@ func (t *memTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time
 }
 
 func (t *memTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	to := t.net.reach(t.addr, addr)
+	to := t.net.lookup(t.addr, addr)
 	if to == nil {
 		select {
 		case <-time.After(timeout):

@@ -7,9 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestQuestionsThatDoNotArriveEnd: the system tries for a quarter of an hour where the
+// TestAckTimeoutIsSetOnSocket: the system tries for a quarter of an hour where the
 // network is cut in the middle of a question. For copies it may.
-func TestQuestionsThatDoNotArriveEnd(t *testing.T) {
+func TestAckTimeoutIsSetOnSocket(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -20,13 +20,13 @@ func TestQuestionsThatDoNotArriveEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	setMaxSilence(conn, requestSilence)
+	setAckTimeout(conn, requestAckTimeout)
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = raw.Control(func(fd uintptr) {
-		if ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(requestSilence.Milliseconds()) {
+		if ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil || ms != int(requestAckTimeout.Milliseconds()) {
 			t.Errorf("it ends after %d ms, %v", ms, err)
 		}
 	})

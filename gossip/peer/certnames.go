@@ -32,9 +32,9 @@ func nameURI(cluster, node string) *url.URL {
 	return u
 }
 
-// names reads the cluster and the node that a certificate is bound to. The
+// certNames reads the cluster and the node that a certificate is bound to. The
 // node is empty in the certificate of a CA.
-func names(cert *x509.Certificate) (cluster, node string, err error) {
+func certNames(cert *x509.Certificate) (cluster, node string, err error) {
 	var found *url.URL
 	for _, u := range cert.URIs {
 		if u.Scheme != uriScheme {
@@ -61,10 +61,10 @@ func (e *NameError) Error() string {
 	return fmt.Sprintf("certificate is for %s %q, expected %q", e.What, e.Got, e.Want)
 }
 
-// checkPeer verifies that a certificate belongs to the cluster and, where
+// checkCertNames verifies that a certificate belongs to the cluster and, where
 // node is not empty, to that node.
-func checkPeer(cert *x509.Certificate, cluster, node string) error {
-	c, n, err := names(cert)
+func checkCertNames(cert *x509.Certificate, cluster, node string) error {
+	c, n, err := certNames(cert)
 	switch {
 	case err != nil:
 		return err

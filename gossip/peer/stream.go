@@ -26,7 +26,7 @@ const (
 	headerParallel = "Resilver-Parallel"
 	// admitTimeout bounds how long a donor may take to open a tunnel: it waits
 	// for its raft to apply the token, and for its mysqld to answer.
-	admitTimeout = answerTimeout
+	admitTimeout = responseTimeout
 )
 
 // TunnelRequest is who asks for a tunnel to this node's mysqld, and under
@@ -51,16 +51,16 @@ const maxParallel = 1024
 // streamKind is one kind of byte stream beside the API.
 type streamKind struct {
 	path, protocol string
-	maxSilence     time.Duration // see setMaxSilence
+	ackTimeout     time.Duration // see setAckTimeout
 	admit          func(ctx context.Context, h *Handlers, r *http.Request, lease TunnelRequest) (Serve, error)
 }
 
-var tunnelling = streamKind{tunnelPath, tunnelProtocol, tunnelSilence,
+var tunnelStream = streamKind{tunnelPath, tunnelProtocol, tunnelAckTimeout,
 	func(ctx context.Context, h *Handlers, _ *http.Request, lease TunnelRequest) (Serve, error) {
 		return h.Tunnel(ctx, lease)
 	}}
 
-var backingUp = streamKind{backupPath, backupProtocol, backupSilence,
+var backupStream = streamKind{backupPath, backupProtocol, backupAckTimeout,
 	func(ctx context.Context, h *Handlers, r *http.Request, lease TunnelRequest) (Serve, error) {
 		parallel, err := strconv.Atoi(r.Header.Get(headerParallel))
 		tool := r.Header.Get(headerTool)
@@ -70,35 +70,35 @@ var backingUp = streamKind{backupPath, backupProtocol, backupSilence,
 		return h.Backup(ctx, BackupRequest{TunnelRequest: lease, Tool: tool, Parallel: parallel})
 	}}
 
-// upgrade answers a request to upgrade: admitted first, then opened.
-func (s *apiServer) upgrade(w http.ResponseWriter, r *http.Request, u streamKind) {
-	if !s.enter() {
-		s.refuse(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
+// serveStream answers a request to upgrade: admitted first, then opened.
+func (s *apiServer) serveStream(w http.ResponseWriter, r *http.Request, u streamKind) {
+	if !s.acquireSlot() {
+		s.writeError(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 		return
 	}
-	defer s.leave()
-	serve, err := s.admit(r, u)
+	defer s.releaseSlot()
+	serve, err := s.admitStream(r, u)
 	if err != nil {
-		s.refuse(w, r, err)
+		s.writeError(w, r, err)
 		return
 	}
 	// From here on serve has to be called, with a dead connection if need be:
 	// it holds what was opened for the stream.
-	conn, err := hijack(w, u)
+	conn, err := acceptUpgrade(w, u)
 	if err != nil {
-		s.log.Warn("cannot open a stream", "caller", caller(r), "path", u.path, "err", err)
-		conn = deadConn()
+		s.log.Warn("cannot open a stream", "caller", callerName(r), "path", u.path, "err", err)
+		conn = newClosedConn()
 	}
 	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
 	defer stop()
 	defer func() { _ = conn.Close() }()
-	defer s.streaming()()
-	log := s.log.With("recipient", caller(r), "path", u.path, "token", r.Header.Get(headerToken))
+	defer s.onStreamStart()()
+	log := s.log.With("recipient", callerName(r), "path", u.path, "token", r.Header.Get(headerToken))
 	log.Info("stream opened")
 	log.Info("stream closed", "error", serve(s.ctx, conn))
 }
 
-func (s *apiServer) admit(r *http.Request, u streamKind) (Serve, error) {
+func (s *apiServer) admitStream(r *http.Request, u streamKind) (Serve, error) {
 	handlers := s.handlers.Load()
 	if handlers == nil {
 		return nil, errNotReady
@@ -111,11 +111,11 @@ func (s *apiServer) admit(r *http.Request, u streamKind) (Serve, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), admitTimeout)
 	defer cancel()
-	return u.admit(ctx, handlers, r, TunnelRequest{Caller: caller(r), ClusterID: cluster, Token: token})
+	return u.admit(ctx, handlers, r, TunnelRequest{Caller: callerName(r), ClusterID: cluster, Token: token})
 }
 
-// hijack takes the connection from net/http and answers the upgrade.
-func hijack(w http.ResponseWriter, u streamKind) (net.Conn, error) {
+// acceptUpgrade takes the connection from net/http and answers the upgrade.
+func acceptUpgrade(w http.ResponseWriter, u streamKind) (net.Conn, error) {
 	conn, buf, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		return nil, fmt.Errorf("take over the connection: %w", err)
@@ -127,14 +127,14 @@ func hijack(w http.ResponseWriter, u streamKind) (net.Conn, error) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	_, err = fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", u.protocol)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("answer the upgrade: %w", err), abort(api.Conn))
+		return nil, errors.Join(fmt.Errorf("answer the upgrade: %w", err), closeSocket(api.Conn))
 	}
 	_ = conn.SetDeadline(time.Time{})
 	return newTunnelConn(api.Conn, buf.Reader, u), nil
 }
 
-// deadConn is a connection that ended already.
-func deadConn() net.Conn {
+// newClosedConn is a connection that ended already.
+func newClosedConn() net.Conn {
 	a, b := net.Pipe()
 	_ = b.Close()
 	_ = a.Close()
@@ -146,7 +146,7 @@ func deadConn() net.Conn {
 // one that knows another lease model.ErrTokenStale. The connection knows
 // CloseWrite.
 func (c *Client) Tunnel(ctx context.Context, node, clusterID string, token uint64) (net.Conn, error) {
-	conn, err := c.open(ctx, node, tunnelling, leaseHeaders(clusterID, token))
+	conn, err := c.openStream(ctx, node, tunnelStream, leaseHeaders(clusterID, token))
 	if err != nil {
 		return nil, fmt.Errorf("open a tunnel to %s: %w", node, err)
 	}
@@ -159,7 +159,7 @@ func (c *Client) Tunnel(ctx context.Context, node, clusterID string, token uint6
 func (c *Client) Backup(ctx context.Context, node, clusterID string, token uint64, tool string, parallel int) (net.Conn, error) {
 	headers := leaseHeaders(clusterID, token)
 	headers[headerTool], headers[headerParallel] = tool, strconv.Itoa(parallel)
-	conn, err := c.open(ctx, node, backingUp, headers)
+	conn, err := c.openStream(ctx, node, backupStream, headers)
 	if err != nil {
 		return nil, fmt.Errorf("open a backup stream from %s: %w", node, err)
 	}
@@ -170,7 +170,7 @@ func leaseHeaders(clusterID string, token uint64) map[string]string {
 	return map[string]string{headerCluster: clusterID, headerToken: strconv.FormatUint(token, 10)}
 }
 
-func (c *Client) open(ctx context.Context, node string, u streamKind, headers map[string]string) (net.Conn, error) {
+func (c *Client) openStream(ctx context.Context, node string, u streamKind, headers map[string]string) (net.Conn, error) {
 	address, err := c.addressOf(node)
 	if err != nil {
 		return nil, err
@@ -179,20 +179,20 @@ func (c *Client) open(ctx context.Context, node string, u streamKind, headers ma
 	if err != nil {
 		return nil, err
 	}
-	if wireOf(conn).other.arbiter {
-		_ = abort(conn)
+	if underlyingConn(conn).remote.arbiter {
+		_ = closeSocket(conn)
 		return nil, fmt.Errorf("%s is an arbiter: %w", node, model.ErrNoDonor)
 	}
 	ctx, cancel := context.WithTimeout(ctx, admitTimeout+5*time.Second)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = abort(conn) })
+	stop := context.AfterFunc(ctx, func() { _ = closeSocket(conn) })
 	head := bufio.NewReaderSize(conn, 4096)
-	err = ask(conn, head, node, u, headers)
+	err = requestUpgrade(conn, head, node, u, headers)
 	if !stop() {
 		err = errors.Join(ctx.Err(), err)
 	}
 	if err != nil {
-		_ = abort(conn)
+		_ = closeSocket(conn)
 		return nil, err
 	}
 	t := newTunnelConn(conn, head, u)
@@ -203,8 +203,8 @@ func (c *Client) open(ctx context.Context, node string, u streamKind, headers ma
 	return t, nil
 }
 
-// ask asks for a stream and reads the answer; the connection has the deadline.
-func ask(conn net.Conn, head *bufio.Reader, node string, u streamKind, headers map[string]string) error {
+// requestUpgrade asks for a stream and reads the answer; the connection has the deadline.
+func requestUpgrade(conn net.Conn, head *bufio.Reader, node string, u streamKind, headers map[string]string) error {
 	req, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+node+u.path, nil)
 	if err != nil {
 		return err
@@ -225,14 +225,14 @@ func ask(conn net.Conn, head *bufio.Reader, node string, u streamKind, headers m
 		return nil
 	}
 	defer func() { _ = resp.Body.Close() }()
-	return readProblem(node, resp)
+	return readRemoteError(node, resp)
 }
 
-// readProblem turns an answer that is an error into a *RemoteError.
-func readProblem(node string, resp *http.Response) error {
+// readRemoteError turns an answer that is an error into a *RemoteError.
+func readRemoteError(node string, resp *http.Response) error {
 	var p errorBody
 	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&p); err != nil {
 		p = errorBody{}
 	}
-	return remoteError(node, resp.StatusCode, p)
+	return newRemoteError(node, resp.StatusCode, p)
 }

@@ -14,10 +14,10 @@ import (
 
 // A tunnel carries both directions, the server speaking first, and each end
 // can end its own direction.
-func TestTunnel(t *testing.T) {
+func TestTunnelIsBidirectionalAndSupportsHalfClose(t *testing.T) {
 	c := newCluster(t, "orders")
-	a, b := c.port("db1"), c.port("db2")
-	h := refuse()
+	a, b := c.openPort("db1"), c.openPort("db2")
+	h := refusingHandlers()
 	h.Tunnel = func(_ context.Context, req TunnelRequest) (Serve, error) {
 		return func(_ context.Context, conn net.Conn) error {
 			fmt.Fprintf(conn, "hello %s %s %d\n", req.Caller, req.ClusterID, req.Token)
@@ -28,8 +28,8 @@ func TestTunnel(t *testing.T) {
 			return err
 		}, nil
 	}
-	handle(t, b, h)
-	conn, err := a.Client().Tunnel(within(t), "db2", "c1", 42)
+	setHandlers(t, b, h)
+	conn, err := a.Client().Tunnel(testContext(t), "db2", "c1", 42)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,13 +57,13 @@ func TestTunnel(t *testing.T) {
 }
 
 // Closing a port ends its tunnels at both ends, whatever they are doing.
-func TestCloseEndsTunnels(t *testing.T) {
+func TestClosingPortClosesTunnels(t *testing.T) {
 	for _, end := range []string{"donor", "recipient"} {
 		t.Run(end, func(t *testing.T) {
 			c := newCluster(t, "orders")
-			a, b := c.port("db1"), c.port("db2")
+			a, b := c.openPort("db1"), c.openPort("db2")
 			over := make(chan error, 1)
-			h := refuse()
+			h := refusingHandlers()
 			h.Tunnel = func(context.Context, TunnelRequest) (Serve, error) {
 				return func(_ context.Context, conn net.Conn) error {
 					_, err := io.Copy(io.Discard, conn)
@@ -71,8 +71,8 @@ func TestCloseEndsTunnels(t *testing.T) {
 					return err
 				}, nil
 			}
-			handle(t, b, h)
-			conn, err := a.Client().Tunnel(within(t), "db2", "c1", 1)
+			setHandlers(t, b, h)
+			conn, err := a.Client().Tunnel(testContext(t), "db2", "c1", 1)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,7 +89,7 @@ func TestCloseEndsTunnels(t *testing.T) {
 			case <-time.After(5 * time.Second):
 				t.Error("the donor's end goes on")
 			}
-			if _, err := closing.Client().Tunnel(within(t), "db1", "c1", 1); err == nil {
+			if _, err := closing.Client().Tunnel(testContext(t), "db1", "c1", 1); err == nil {
 				t.Error("a closed port opens tunnels")
 			}
 		})

@@ -15,57 +15,57 @@ var errStopped = errors.New("gossip was stopped")
 // Start opens the port and begins to look for the configured nodes; it does
 // not wait for them. The context bounds the start alone; Stop ends it.
 func (g *Gossip) Start(ctx context.Context) error {
-	g.life.Lock()
-	defer g.life.Unlock()
+	g.lifecycle.Lock()
+	defer g.lifecycle.Unlock()
 	switch {
-	case g.life.stopped:
+	case g.lifecycle.stopped:
 		return errStopped
-	case g.life.list != nil:
+	case g.lifecycle.list != nil:
 		return errors.New("gossip was started already")
 	}
 	run, stop := context.WithCancel(context.WithoutCancel(ctx))
-	list, keys, err := g.create(ctx, run)
+	list, keys, err := g.createMemberlist(ctx, run)
 	if err != nil {
 		stop()
 		return err
 	}
-	g.life.list, g.life.keys, g.life.stop = list, keys, stop
+	g.lifecycle.list, g.lifecycle.keys, g.lifecycle.stop = list, keys, stop
 	g.wg.Go(func() { g.rejoinLoop(run, list) })
 	if keys != nil && g.opts.KeyChanges != nil {
-		g.wg.Go(func() { g.turnLoop(run, keys) })
+		g.wg.Go(func() { g.keyRotationLoop(run, keys) })
 	}
 	return nil
 }
 
-// fewNodes can all be told of each other's reports by a few packets a second.
-const fewNodes = 7
+// smallClusterSize can all be told of each other's reports by a few packets a second.
+const smallClusterSize = 7
 
-func (g *Gossip) create(ctx, run context.Context) (*memberlist.Memberlist, *memberlist.Keyring, error) {
+func (g *Gossip) createMemberlist(ctx, run context.Context) (*memberlist.Memberlist, *memberlist.Keyring, error) {
 	c := memberlist.DefaultLANConfig()
 	c.Name, c.Label = g.opts.Name, g.opts.Cluster
 	// Reports come once a second: what is more frequent, and a compressor made
 	// for each packet of a few hundred bytes, only costs the idle machine.
 	c.GossipInterval, c.EnableCompression = 500*time.Millisecond, false
-	if len(g.opts.Join) > fewNodes {
+	if len(g.opts.Join) > smallClusterSize {
 		c.GossipInterval = 200 * time.Millisecond // as many reports have to get through
 	}
 	c.ProbeTimeout = 200 * time.Millisecond
 	c.DeadNodeReclaimTime = 10 * time.Second
 	d := delegate{g: g}
 	c.Delegate, c.Events, c.Conflict = d, d, d
-	c.Logger = newListLogger(g.log)
+	c.Logger = newMemberlistLogger(g.log)
 	if len(g.opts.Keys) > 0 {
 		now := time.Now()
-		keys := ring(g.opts.Keys, g.changes(now), now)
+		keys := acceptedKeys(g.opts.Keys, g.localKeyChanges(now), now)
 		var err error
 		if c.Keyring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
 			return nil, nil, fmt.Errorf("gossip keys: %w", err)
 		}
 	}
-	if g.opts.tune != nil {
-		g.opts.tune(c)
+	if g.opts.configureMemberlist != nil {
+		g.opts.configureMemberlist(c)
 	}
-	if err := g.listen(ctx, run, c); err != nil {
+	if err := g.openTransport(ctx, run, c); err != nil {
 		return nil, nil, err
 	}
 	list, err := memberlist.Create(c)
@@ -75,14 +75,14 @@ func (g *Gossip) create(ctx, run context.Context) (*memberlist.Memberlist, *memb
 	return list, c.Keyring, nil
 }
 
-// listen opens the network that c is to use.
-func (g *Gossip) listen(ctx, run context.Context, c *memberlist.Config) error {
+// openTransport opens the network that c is to use.
+func (g *Gossip) openTransport(ctx, run context.Context, c *memberlist.Config) error {
 	if g.opts.transport != nil {
 		c.Transport = g.newTransport(run, g.opts.transport)
 		return nil
 	}
 	var err error
-	if c.AdvertiseAddr, err = addressOf(ctx, g.opts.Advertise); err != nil {
+	if c.AdvertiseAddr, err = resolveHost(ctx, g.opts.Advertise); err != nil {
 		return fmt.Errorf("gossip address to advertise: %w", err)
 	}
 	// A free UDP port need not be free for TCP: with port 0 it is tried again.
@@ -103,8 +103,8 @@ func (g *Gossip) listen(ctx, run context.Context, c *memberlist.Config) error {
 	return nil
 }
 
-// addressOf resolves a name to its first address; empty stays empty.
-func addressOf(ctx context.Context, host string) (string, error) {
+// resolveHost resolves a name to its first address; empty stays empty.
+func resolveHost(ctx context.Context, host string) (string, error) {
 	if host == "" || net.ParseIP(host) != nil {
 		return host, nil
 	}
@@ -118,18 +118,18 @@ func addressOf(ctx context.Context, host string) (string, error) {
 // Stop ends gossip without a farewell. It may be called more than once, and
 // before Start.
 func (g *Gossip) Stop() {
-	g.life.Lock()
-	defer g.life.Unlock()
-	if g.life.stopped {
+	g.lifecycle.Lock()
+	defer g.lifecycle.Unlock()
+	if g.lifecycle.stopped {
 		return
 	}
-	g.life.stopped = true
-	if g.life.list == nil {
+	g.lifecycle.stopped = true
+	if g.lifecycle.list == nil {
 		return
 	}
-	g.life.stop()
+	g.lifecycle.stop()
 	g.wg.Wait()
-	if err := g.life.list.Shutdown(); err != nil {
+	if err := g.lifecycle.list.Shutdown(); err != nil {
 		g.log.Warn("cannot stop gossip", "err", err)
 	}
 }
