@@ -11,47 +11,47 @@ import (
 )
 
 const (
-	// longestOwnPause is between tries to write an account that differs at the primary itself.
-	longestOwnPause = 30 * time.Second
-	// askPace is how often the primary asks for the others. It writes for the same ones ever more
+	// maxLocalBackoff is between tries to write an account that differs at the primary itself.
+	maxLocalBackoff = 30 * time.Second
+	// peerCheckInterval is how often the primary asks for the others. It writes for the same ones ever more
 	// rarely: one that lags differs for long, and one with another secret for ever.
-	askPace            = 15 * time.Second
-	longestOthersPause = time.Hour
+	peerCheckInterval = 15 * time.Second
+	maxPeersBackoff   = time.Hour
 )
 
-// account is what is known of the replication account.
-type account struct {
-	seen        mysql.ReplicationAccount
-	hasPassword bool // as seen
-	own         backoff
+// accountState is what is known of the replication account.
+type accountState struct {
+	observed     mysql.ReplicationAccount
+	hasPassword  bool // as seen
+	localBackoff backoff
 
-	asked     time.Time
-	differing []string
-	others    backoff
+	peersCheckedAt time.Time
+	differingNodes []string
+	peersBackoff   backoff
 }
 
-// look says whether the account in this server is as it is wanted.
-func (k *Reconciler) look(ctx context.Context) (bool, error) {
-	a := &k.work.account
-	now, err := k.o.Server.ReplicationAccount(ctx, k.o.User)
+// checkLocalAccount says whether the account in this server is as it is wanted.
+func (k *Reconciler) checkLocalAccount(ctx context.Context) (bool, error) {
+	a := &k.progress.account
+	now, err := k.opts.Server.ReplicationAccount(ctx, k.opts.User)
 	if err != nil {
 		return false, err
 	}
-	if now != a.seen { // the question may take a login
-		has, err := k.o.Server.HasPassword(ctx, now, k.work.want.Replication)
+	if now != a.observed { // the question may take a login
+		has, err := k.opts.Server.HasPassword(ctx, now, k.progress.want.Replication)
 		if err != nil {
 			return false, err
 		}
-		a.seen, a.hasPassword = now, has
-		k.work.source = sourcePasswordState{} // the source may answer otherwise now
+		a.observed, a.hasPassword = now, has
+		k.progress.source = sourcePasswordState{} // the source may answer otherwise now
 	}
 	return a.hasPassword && now.Replicates, nil
 }
 
-// fault is what is wrong with an account that is not right.
-func (a *account) fault() string {
+// describeProblem is what is wrong with an account that is not right.
+func (a *accountState) describeProblem() string {
 	switch {
-	case !a.seen.Exists:
+	case !a.observed.Exists:
 		return "is missing"
 	case !a.hasPassword:
 		return "has a different password"
@@ -59,101 +59,101 @@ func (a *account) fault() string {
 	return "lacks REPLICATION SLAVE"
 }
 
-// keepAccount has the primary write the account where any node needs that, and says whether it
+// reconcileAccount has the primary write the account where any node needs that, and says whether it
 // is right here afterwards.
-func (k *Reconciler) keepAccount(ctx context.Context, right bool) (bool, error) {
+func (k *Reconciler) reconcileAccount(ctx context.Context, right bool) (bool, error) {
 	var err error = pendingError("waiting for the primary to update it")
-	if !right && k.o.Primary() {
+	if !right && k.opts.Primary() {
 		right, err = k.restoreOnPrimary(ctx)
 	}
 	if !right {
-		return false, fmt.Errorf("the account %s %s: %w", k.o.User, k.work.account.fault(), err)
+		return false, fmt.Errorf("the account %s %s: %w", k.opts.User, k.progress.account.describeProblem(), err)
 	}
-	k.work.account.own = backoff{}
-	if !k.o.Primary() {
+	k.progress.account.localBackoff = backoff{}
+	if !k.opts.Primary() {
 		return true, nil
 	}
 	return true, k.restoreOnReplicas(ctx)
 }
 
 func (k *Reconciler) restoreOnPrimary(ctx context.Context) (right bool, err error) {
-	a := &k.work.account
-	if !a.own.over() {
-		return false, a.own.why
+	a := &k.progress.account
+	if !a.localBackoff.hasElapsed() {
+		return false, a.localBackoff.lastErr
 	}
-	if err := k.mayWrite(ctx); err != nil {
+	if err := k.checkMayWrite(ctx); err != nil {
 		return false, err
 	}
-	fault := a.fault()
-	if err = k.write(ctx); errors.Is(err, errNoAcknowledger) {
+	fault := a.describeProblem()
+	if err = k.writeAccount(ctx); errors.Is(err, errNoSemiSyncReplica) {
 		// The replicas may be locked out by this very account. restoreOnReplicas logs it once they are connected.
-		err = k.o.Server.WriteReplicationAccountLocally(ctx, k.o.User, k.work.want.Replication)
+		err = k.opts.Server.WriteReplicationAccountLocally(ctx, k.opts.User, k.progress.want.Replication)
 	}
 	if err == nil {
-		right, err = k.look(ctx)
+		right, err = k.checkLocalAccount(ctx)
 	}
 	switch {
 	case !right:
 		if err == nil {
 			err = errors.New("the account was updated but still rejects its password")
 		}
-		a.own.grow(busyPace, longestOwnPause, err)
-	case k.work.ending.done:
-		k.o.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account", "account", k.o.User, "found", fault)
+		a.localBackoff.recordAttempt(busyInterval, maxLocalBackoff, err)
+	case k.progress.sessions.done:
+		k.opts.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account", "account", k.opts.User, "found", fault)
 	default:
-		k.o.Logger.Info("updated the replication account's password to match the current cluster secret", "account", k.o.User)
+		k.opts.Logger.Info("updated the replication account's password to match the current cluster secret", "account", k.opts.User)
 	}
 	return right, err
 }
 
 func (k *Reconciler) restoreOnReplicas(ctx context.Context) error {
-	a := &k.work.account
-	if time.Since(a.asked) < askPace {
-		return a.others.why
+	a := &k.progress.account
+	if time.Since(a.peersCheckedAt) < peerCheckInterval {
+		return a.peersBackoff.lastErr
 	}
-	a.asked = time.Now()
-	differing := k.o.Differing(ctx)
-	if len(differing) == 0 || slices.ContainsFunc(differing, func(node string) bool { return !slices.Contains(a.differing, node) }) {
-		a.others = backoff{}
+	a.peersCheckedAt = time.Now()
+	differing := k.opts.Differing(ctx)
+	if len(differing) == 0 || slices.ContainsFunc(differing, func(node string) bool { return !slices.Contains(a.differingNodes, node) }) {
+		a.peersBackoff = backoff{}
 	}
-	if a.differing = differing; len(differing) == 0 || !a.others.over() {
-		return a.others.why
+	if a.differingNodes = differing; len(differing) == 0 || !a.peersBackoff.hasElapsed() {
+		return a.peersBackoff.lastErr
 	}
-	err := k.mayWrite(ctx)
+	err := k.checkMayWrite(ctx)
 	if err == nil {
-		err = k.write(ctx)
+		err = k.writeAccount(ctx)
 	}
 	if err != nil {
-		a.others.why = fmt.Errorf("the account %s differs on %v: %w", k.o.User, differing, err)
-		return a.others.why
+		a.peersBackoff.lastErr = fmt.Errorf("the account %s differs on %v: %w", k.opts.User, differing, err)
+		return a.peersBackoff.lastErr
 	}
-	a.others.grow(2*askPace, longestOthersPause, nil)
-	k.o.Logger.Info("rewrote the replication account because it differs on other nodes", "account", k.o.User, "nodes", differing)
+	a.peersBackoff.recordAttempt(2*peerCheckInterval, maxPeersBackoff, nil)
+	k.opts.Logger.Info("rewrote the replication account because it differs on other nodes", "account", k.opts.User, "nodes", differing)
 	return nil
 }
 
-func (k *Reconciler) mayWrite(ctx context.Context) error {
-	err := k.mayChange(ctx)
-	if err == nil && !k.o.Primary() { // that took a while
+func (k *Reconciler) checkMayWrite(ctx context.Context) error {
+	err := k.checkMayChange(ctx)
+	if err == nil && !k.opts.Primary() { // that took a while
 		err = pendingError("the server is no longer the primary")
 	}
 	return err
 }
 
-// errNoAcknowledger prevents a deadlock. While a statement on accounts waits for semi-sync, MariaDB lets nobody log
+// errNoSemiSyncReplica prevents a deadlock. While a statement on accounts waits for semi-sync, MariaDB lets nobody log
 // in: neither the replica that would acknowledge it, nor the sidecar that would turn semi-sync off.
-const errNoAcknowledger = pendingError("waiting for a semi-sync replica to connect")
+const errNoSemiSyncReplica = pendingError("waiting for a semi-sync replica to connect")
 
-// write writes the account through the binary log.
-func (k *Reconciler) write(ctx context.Context) error {
-	obs := k.o.Server.Observe(ctx)
+// writeAccount writes the account through the binary log.
+func (k *Reconciler) writeAccount(ctx context.Context) error {
+	obs := k.opts.Server.Observe(ctx)
 	if !obs.Reachable {
 		return pendingError("mysqld is unreachable: " + obs.Err)
 	}
 	if semiSync := obs.SemiSync; semiSync.On && !semiSync.FellBackToAsync && semiSync.Clients < max(1, semiSync.RequiredAcks) {
-		return errNoAcknowledger
+		return errNoSemiSyncReplica
 	}
 
-	k.work.account.asked = time.Now() // the others need a moment for it
-	return k.o.Server.WriteReplicationAccount(ctx, k.o.User, k.work.want.Replication)
+	k.progress.account.peersCheckedAt = time.Now() // the others need a moment for it
+	return k.opts.Server.WriteReplicationAccount(ctx, k.opts.User, k.progress.want.Replication)
 }

@@ -21,11 +21,11 @@ import (
 
 // Between two passes: while something is to be done, and while nothing is.
 const (
-	busyPace = time.Second
-	restPace = 2 * time.Second
-	// afterLook keeps passes off the beat of the probe, which would find the threads stopped in
+	busyInterval = time.Second
+	idleInterval = 2 * time.Second
+	// probeOffset keeps passes off the beat of the probe, which would find the threads stopped in
 	// that moment, and have balancers do without all replicas at once.
-	afterLook = 300 * time.Millisecond
+	probeOffset = 300 * time.Millisecond
 )
 
 // Passwords are those that are made of the cluster's secret; a zero one is not kept.
@@ -65,23 +65,23 @@ type State struct {
 
 // Reconciler keeps the accounts of one server.
 type Reconciler struct {
-	o Options
+	opts Options
 
 	// Of Run's loop alone.
-	work rotationState
-	said string // the error that was logged last
+	progress   rotationState
+	lastLogged string // the error that was logged last
 
-	mu    sync.Mutex
-	state State
-	of    *Passwords // those that state is about; nil before the first pass
+	mu             sync.Mutex
+	state          State
+	statePasswords *Passwords // those that state is about; nil before the first pass
 }
 
 // rotationState is what passes remember, for as long as the same passwords are wanted.
 type rotationState struct {
-	want    Passwords
-	account account
-	source  sourcePasswordState
-	ending  sessionCleanup
+	want     Passwords
+	account  accountState
+	source   sourcePasswordState
+	sessions sessionCleanup
 }
 
 // New checks the options; it asks nobody.
@@ -94,17 +94,17 @@ func New(o Options) (*Reconciler, error) {
 	case o.Source == nil || o.Desired == nil || o.SecretHasQuorum == nil || o.Primary == nil || o.Differing == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
-	return &Reconciler{o: o}, nil
+	return &Reconciler{opts: o}, nil
 }
 
 // Run keeps them until ctx ends, and then returns nil.
 func (k *Reconciler) Run(ctx context.Context) error {
 	for {
-		pace := restPace
-		if k.pass(ctx).Pending != "" {
-			pace = busyPace
+		pace := idleInterval
+		if k.runPass(ctx).Pending != "" {
+			pace = busyInterval
 		}
-		if retry.Wait(ctx, retry.UntilNextTick(pace)+afterLook) != nil {
+		if retry.Wait(ctx, retry.UntilNextTick(pace)+probeOffset) != nil {
 			return nil
 		}
 	}
@@ -115,14 +115,14 @@ type pendingError string
 
 func (w pendingError) Error() string { return string(w) }
 
-func (k *Reconciler) pass(ctx context.Context) State {
-	want := k.o.Desired()
-	if want != k.work.want {
-		k.work = rotationState{want: want}
+func (k *Reconciler) runPass(ctx context.Context) State {
+	want := k.opts.Desired()
+	if want != k.progress.want {
+		k.progress = rotationState{want: want}
 	}
 	var state State
 	var pending, failed []string
-	for _, err := range k.keep(ctx, &state) {
+	for _, err := range k.reconcileAll(ctx, &state) {
 		if err == nil {
 			continue
 		}
@@ -135,99 +135,99 @@ func (k *Reconciler) pass(ctx context.Context) State {
 		}
 	}
 	state.Pending = strings.Join(pending, "; ")
-	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.Changed(&k.said, said) && said != "" {
-		k.o.Logger.Warn("accounts do not match the cluster secret yet", "error", said)
+	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.Changed(&k.lastLogged, said) && said != "" {
+		k.opts.Logger.Warn("accounts do not match the cluster secret yet", "error", said)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.state, k.of = state, &want
+	k.state, k.statePasswords = state, &want
 	return state
 }
 
-// keep does what can be done now, and returns why each of the rest is not.
-func (k *Reconciler) keep(ctx context.Context, state *State) []error {
-	if k.work.want == (Passwords{}) {
+// reconcileAll does what can be done now, and returns why each of the rest is not.
+func (k *Reconciler) reconcileAll(ctx context.Context, state *State) []error {
+	if k.progress.want == (Passwords{}) {
 		return nil
 	}
-	if err := k.work.ending.load(k.endedPath(), k.work.want.Replication); err != nil {
+	if err := k.progress.sessions.load(k.cleanupMarkerPath(), k.progress.want.Replication); err != nil {
 		return []error{err}
 	}
-	sources, err := k.ready(ctx)
+	sources, err := k.sourcesIfReady(ctx)
 	if err != nil {
-		k.work.source = sourcePasswordState{} // it may come back with other data
+		k.progress.source = sourcePasswordState{} // it may come back with other data
 		return []error{err}
 	}
-	own := k.keepOwn(ctx)
-	if k.work.want.Replication.IsZero() {
+	own := k.reconcileSidecarPassword(ctx)
+	if k.progress.want.Replication.IsZero() {
 		return []error{own}
 	}
-	right, err := k.look(ctx)
+	right, err := k.checkLocalAccount(ctx)
 	if err != nil {
 		return []error{own, err}
 	}
-	right, err = k.keepAccount(ctx, right)
+	right, err = k.reconcileAccount(ctx, right)
 	state.Differs = !right
-	return []error{own, err, k.keepSource(ctx, sources, right), k.endSessions(ctx, right)}
+	return []error{own, err, k.reconcileSourcePassword(ctx, sources, right), k.reconcileSessions(ctx, right)}
 }
 
-// ready returns the server's sources, or why it is waited for.
-func (k *Reconciler) ready(ctx context.Context) ([]state.SourceStatus, error) {
-	if err := k.noRebuild(); err != nil {
+// sourcesIfReady returns the server's sources, or why it is waited for.
+func (k *Reconciler) sourcesIfReady(ctx context.Context) ([]state.SourceStatus, error) {
+	if err := k.checkNoRebuild(); err != nil {
 		return nil, err
 	}
-	sources, err := k.o.Server.Sources(ctx)
+	sources, err := k.opts.Server.Sources(ctx)
 	if err != nil {
 		return nil, pendingError("mysqld is unreachable: " + err.Error()) // which the probe logs
 	}
-	if len(sources) > 0 || k.o.Primary() {
+	if len(sources) > 0 || k.opts.Primary() {
 		return sources, nil
 	}
-	executed, err := k.o.Server.Executed(ctx)
+	executed, err := k.opts.Server.Executed(ctx)
 	if err == nil && executed == "" {
 		err = pendingError("the server is empty and will get its accounts when it is cloned")
 	}
 	return nil, err
 }
 
-func (k *Reconciler) noRebuild() error {
-	rebuild, err := journal.Load(k.o.StateDir)
+func (k *Reconciler) checkNoRebuild() error {
+	rebuild, err := journal.Load(k.opts.StateDir)
 	if err == nil && rebuild != nil {
 		err = pendingError("the node is being rebuilt")
 	}
 	return err
 }
 
-// mayChange is asked right before every change.
-func (k *Reconciler) mayChange(ctx context.Context) error {
+// checkMayChange is asked right before every change.
+func (k *Reconciler) checkMayChange(ctx context.Context) error {
 	switch {
-	case !k.o.SecretHasQuorum(ctx):
+	case !k.opts.SecretHasQuorum(ctx):
 		return pendingError("waiting for a quorum of nodes to confirm that they have the same cluster secret")
-	case k.o.Desired() != k.work.want: // the majority's word was of another
+	case k.opts.Desired() != k.progress.want: // the majority's word was of another
 		return pendingError("the cluster secret has just changed")
 	}
-	return k.noRebuild()
+	return k.checkNoRebuild()
 }
 
-// keepOwn changes the server first: until the file follows, Logins has both passwords.
-func (k *Reconciler) keepOwn(ctx context.Context) error {
-	want := k.work.want.Sidecar
+// reconcileSidecarPassword changes the server first: until the file follows, Logins has both passwords.
+func (k *Reconciler) reconcileSidecarPassword(ctx context.Context) error {
+	want := k.progress.want.Sidecar
 	if want.IsZero() {
 		return nil
 	}
-	if has, err := secret.FromFile(k.o.SidecarPasswordFile); err == nil && has == want {
+	if has, err := secret.FromFile(k.opts.SidecarPasswordFile); err == nil && has == want {
 		return nil
 	}
-	err := k.mayChange(ctx)
+	err := k.checkMayChange(ctx)
 	if err == nil {
-		err = k.o.Server.SetOwnPassword(ctx, want)
+		err = k.opts.Server.SetOwnPassword(ctx, want)
 	}
 	if err == nil {
-		err = statedir.Save(k.o.SidecarPasswordFile, []byte(want.Reveal()+"\n"))
+		err = statedir.Save(k.opts.SidecarPasswordFile, []byte(want.Reveal()+"\n"))
 	}
 	if err != nil {
 		return fmt.Errorf("the password of the sidecar's account does not match the cluster secret: %w", err)
 	}
-	k.o.Logger.Info("updated the password of the sidecar's account to match the current cluster secret")
+	k.opts.Logger.Info("updated the password of the sidecar's account to match the current cluster secret")
 	return nil
 }
 
@@ -235,11 +235,11 @@ func (k *Reconciler) keepOwn(ctx context.Context) error {
 // and the wanted one where it is another. The server has that one first.
 func (k *Reconciler) CandidatePasswords() []secret.Secret {
 	var logins []secret.Secret
-	has, err := secret.FromFile(k.o.SidecarPasswordFile)
+	has, err := secret.FromFile(k.opts.SidecarPasswordFile)
 	if err == nil {
 		logins = append(logins, has)
 	}
-	if want := k.o.Desired().Sidecar; !want.IsZero() && want != has {
+	if want := k.opts.Desired().Sidecar; !want.IsZero() && want != has {
 		logins = append(logins, want)
 	}
 	return logins
@@ -247,10 +247,10 @@ func (k *Reconciler) CandidatePasswords() []secret.Secret {
 
 // State may be asked at any time, and asks nobody.
 func (k *Reconciler) State() State {
-	want := k.o.Desired()
+	want := k.opts.Desired()
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.of == nil || *k.of != want {
+	if k.statePasswords == nil || *k.statePasswords != want {
 		return State{Pending: "the accounts have not been checked yet"}
 	}
 	return k.state
