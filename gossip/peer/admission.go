@@ -2,7 +2,6 @@ package peer
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -15,24 +14,18 @@ import (
 	"resilver/watchdog/model"
 )
 
-// Membership judges nodes whose certificates are good: a good one alone says only that
-// its node was once meant to be let in.
+// Membership decides whether a node with a valid certificate is admitted. The certificate alone proves only that the
+// node was meant to be admitted at some time.
 type Membership interface {
-	// CheckRevoked says why a certificate that was issued at that time counts no more; nil
-	// where it does.
+	// CheckRevoked returns an error if the node's certificate that was issued at the given time has been revoked.
 	CheckRevoked(node string, issued time.Time) error
-	// IsMember says whether the node belongs to the cluster.
+	// IsMember reports whether the node belongs to the cluster.
 	IsMember(node string) bool
 }
 
-// The paths for nodes that are no members yet, beside secretsPath: to join, and to learn before
-// that whether this node is the primary. State has to tell them no more.
-const (
-	leasePath = "/v1/lease"
-	statePath = "/v1/state"
-)
-
-const configPath = "/v1/config"
+// nonMemberPaths are all that a node may request before it is a member. It needs them to join, and to learn beforehand
+// whether this node is the primary. [Handlers.State] must reveal no more than that to a non-member.
+var nonMemberPaths = []string{leasePath, statePath, secretsPath}
 
 // arbiterPaths are all that an arbiter may request. None of them returns rows, schemas or passwords, and a new route
 // is closed to arbiters until it is listed here.
@@ -65,105 +58,91 @@ func filterArbiterResponse(node, path string, body []byte) ([]byte, error) {
 	return json.Marshal(kept)
 }
 
-// SetMembership lets others in, as far as s does; before it nobody is.
-func (p *Port) SetMembership(s Membership) { p.membership.Store(&s) }
+// SetMembership sets the source of admission decisions. Until it is called, the port admits no node.
+func (p *Port) SetMembership(membership Membership) { p.membership.Store(&membership) }
 
-// certHolder is who has shown a certificate.
+// certHolder is the node at the other end of a connection, as its certificate identifies it.
 type certHolder struct {
 	node          string
 	arbiter       bool
 	issuedAt      time.Time
-	caFingerprint string // the fingerprint of the one that vouches for it
+	caFingerprint string // of the CA that signed the certificate
 }
 
-// checkAdmission says why a node may not come in, or may only ask to join.
-func (p *Port) checkAdmission(who certHolder, joins bool) error {
+// checkAdmission returns an error if the remote node's certificate is revoked, or if the node is not a member and
+// allowNonMember is false.
+func (p *Port) checkAdmission(remote certHolder, allowNonMember bool) error {
 	membership := p.membership.Load()
 	if membership == nil {
 		return errNotReady
 	}
-	if err := (*membership).CheckRevoked(who.node, who.issuedAt); err != nil {
+
+	if err := (*membership).CheckRevoked(remote.node, remote.issuedAt); err != nil {
 		return err
 	}
-	if !joins && !(*membership).IsMember(who.node) {
-		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", who.node, model.ErrNotMember)
+	if !allowNonMember && !(*membership).IsMember(remote.node) {
+		return fmt.Errorf("%s %w: start its sidecar, which joins automatically", remote.node, model.ErrNotMember)
 	}
 	return nil
 }
 
-// requireMembership lets only members through to h, and others to their few questions.
-func (p *Port) requireMembership(h http.Handler) http.Handler {
+// requireMembership is the API's access control. It refuses revoked certificates, restricts non-members and arbiters
+// to their paths, and on an arbiter refuses the requests that need a mysqld.
+func (p *Port) requireMembership(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		who, _ := r.Context().Value(callerKey{}).(certHolder)
-		if err := p.checkAdmission(who, r.URL.Path == leasePath || r.URL.Path == statePath || r.URL.Path == secretsPath); err != nil {
-			w.Header().Set("Connection", "close") // the next may show a new certificate
+		caller := callerOf(r)
+		path := r.URL.Path
+
+		allowNonMember := slices.Contains(nonMemberPaths, path)
+		if err := p.checkAdmission(caller, allowNonMember); err != nil {
+			w.Header().Set("Connection", "close") // the caller's next connection may present a new certificate
 			p.api.writeError(w, r, err)
 			return
 		}
-		if who.arbiter && !slices.Contains(arbiterPaths, r.URL.Path) {
-			p.api.writeError(w, r, fmt.Errorf("%s %w", who.node, errArbiter))
+
+		if caller.arbiter && !slices.Contains(arbiterPaths, path) {
+			p.api.writeError(w, r, fmt.Errorf("%s %w", caller.node, errArbiter))
 			return
 		}
-		if p.opts.Arbiter && !isServedByArbiters(r.URL.Path) {
+		if p.opts.Arbiter && !isServedByArbiters(path) {
 			p.api.writeError(w, r, fmt.Errorf("%s %w", p.opts.Node, errArbiter))
 			return
 		}
-		h.ServeHTTP(w, r)
+		next.ServeHTTP(w, r)
 	})
 }
 
-// identifyPeer notes the certificate of a node, and refuses one that counts no more. The connection lasts
-// no longer than the trust in its authority.
+// identifyPeer reads the remote node's certificate after the handshake, and records when it expires. If the certificate
+// is untrusted or revoked, it returns the holder together with an error. From now on, reads and writes on conn fail
+// once the certificate's CA is no longer trusted.
 func (p *Port) identifyPeer(conn *tls.Conn) (certHolder, error) {
 	chain := conn.ConnectionState().PeerCertificates
 	cert := chain[0]
 	_, roots := p.identity.current()
-	authority, untrusted := verifyChain(chain, roots, x509.ExtKeyUsageAny)
-	_, node, err := certNames(cert)
-	who := certHolder{node: node, arbiter: isArbiter(cert), issuedAt: issuedAt(cert), caFingerprint: authority}
-	underlyingConn(conn).remote, underlyingConn(conn).local = who, p.identity
-	if err := cmp.Or(untrusted, err); err != nil {
-		return who, err
+	caFingerprint, chainErr := verifyChain(chain, roots, x509.ExtKeyUsageAny)
+	_, node, nameErr := certNames(cert)
+
+	remote := certHolder{
+		node:          node,
+		arbiter:       isArbiter(cert),
+		issuedAt:      issuedAt(cert),
+		caFingerprint: caFingerprint,
+	}
+	underlying := underlyingConn(conn)
+	underlying.remote = remote
+	underlying.local = p.identity
+
+	if err := cmp.Or(chainErr, nameErr); err != nil {
+		return remote, err
 	}
 	if membership := p.membership.Load(); membership != nil {
-		if err := (*membership).CheckRevoked(who.node, who.issuedAt); err != nil {
-			return who, err
+		if err := (*membership).CheckRevoked(remote.node, remote.issuedAt); err != nil {
+			return remote, err
 		}
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.certExpiries[who.node] = cert.NotAfter
-	return who, nil
-}
-
-// ReloadCertificates puts changed certificates in force now, and not with the next connection.
-func (p *Port) ReloadCertificates() { p.identity.current() }
-
-// CertificateExpiry is until when the certificate of a node is good: of one that answers
-// as it is now, else as it was last seen; zero where it was not since this one started.
-func (p *Port) CertificateExpiry(ctx context.Context, node string) time.Time {
-	if node == p.opts.Node {
-		p.ReloadCertificates()
-		return p.Expiry().Earliest()
-	}
-	if address := p.opts.Nodes()[node]; address != "" {
-		if conn, err := p.dial(ctx, protoPeer, address, node); err == nil {
-			_ = closeSocket(conn)
-		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.certExpiries[node]
-}
-
-// ExpiringBefore are those of these nodes whose certificates are known to end before a time. One that
-// seems to is looked at again: a connection outlasts the certificate with which it began.
-func (p *Port) ExpiringBefore(ctx context.Context, nodes []string, before time.Time) []string {
-	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
-		p.mu.Lock()
-		seen := p.certExpiries[node]
-		p.mu.Unlock()
-		lasts := node != p.opts.Node && (seen.IsZero() || seen.After(before))
-		return lasts || p.CertificateExpiry(ctx, node).After(before)
-	})
+	p.certExpiries[remote.node] = cert.NotAfter
+	return remote, nil
 }

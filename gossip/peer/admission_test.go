@@ -3,6 +3,7 @@ package peer
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
 	"os"
 	"slices"
@@ -15,11 +16,11 @@ import (
 	"resilver/watchdog/model"
 )
 
-// everyPath are the routes of the port, and one that there is not.
+// everyPath lists routes of the peer API, and one path that has no route.
 var everyPath = []string{statePath, "/v1/objects", schemaPath, peerCheckPath, tunnelPath, backupPath, leasePath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
 
-// TestOnlyMembersAreServed: who has a certificate may ask to join, and who is the
-// primary, and gets nothing else; who was removed does not even get that, by connections that are open neither.
+// A non-member with a certificate may only ask to join and ask for the primary. A removed node may not even do that,
+// including on connections that are already open.
 func TestOnlyMembersAreServed(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, guest := c.openPort("db1"), c.openPort("guest")
@@ -58,7 +59,7 @@ func TestOnlyMembersAreServed(t *testing.T) {
 	c.mu.Lock()
 	c.removed["db4"] = time.Now().Add(time.Minute)
 	c.mu.Unlock()
-	old.SetMembership(peertest.Everybody{}) // it does not believe it
+	old.SetMembership(peertest.Everybody{}) // db4 ignores its own removal
 	for _, path := range everyPath {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
 			if answer, err := old.Client().do(ctx, old.Client().byNode, method, "db1", path, nil); !errors.Is(err, model.ErrRemoved) {
@@ -93,7 +94,7 @@ func TestCertificateExpiryIsKnownForReachableNodes(t *testing.T) {
 	}
 }
 
-// TestExpiringBeforeNoticesRenewal: a certificate that was renewed is seen so, though nothing else would meet its node again.
+// A renewed certificate is noticed although nothing else opens a new connection to its node.
 func TestExpiringBeforeNoticesRenewal(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, _ := c.openPort("db1"), c.openPort("db2")
@@ -111,4 +112,35 @@ func TestExpiringBeforeNoticesRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	ending(2*time.Hour, "db1")
+}
+
+// A member can connect however many unauthenticated connections are open. Once it is authenticated, neither a later
+// flood nor a large request closes its connection.
+func TestUnauthenticatedConnectionsDoNotBlockMembers(t *testing.T) {
+	c := newCluster(t, "orders")
+	a, b := c.openPort("db1"), c.openPort("db2")
+	crowd := func() {
+		for range 2 * maxUnauthenticatedConns {
+			conn, err := net.Dial("tcp", b.Address())
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			t.Cleanup(func() { _ = conn.Close() })
+		}
+	}
+	h := refusingHandlers()
+	h.Lease = func(ctx context.Context, _ string, body []byte) ([]byte, error) {
+		crowd()
+		conn, err := a.dial(ctx, protoPeer, b.Address(), "db2") // accepted only after the flood
+		if err == nil {
+			err = closeSocket(conn)
+		}
+		return body, err
+	}
+	b.Handle(h)
+	crowd()
+	if answer, err := a.Client().Call(testContext(t), b.Address(), make([]byte, 2*maxUnauthenticatedBytes)); err != nil || len(answer) != 2*maxUnauthenticatedBytes {
+		t.Errorf("%d bytes, %v", len(answer), err)
+	}
 }

@@ -29,8 +29,8 @@ func (c *cluster) openArbiterPort(node string) *Port {
 	return p
 }
 
-// wantRoutesRefused sends an empty request to each route except the open ones, and expects it to be refused before it reaches
-// a handler. The handlers are nil, so one that is reached fails the request in another way.
+// wantRoutesRefused sends an empty request to each route except the open ones, and expects it to be refused before it
+// reaches a handler. The handlers are nil, so reaching one fails the request in a different way.
 func wantRoutesRefused(t *testing.T, from *Port, to string, open []string) {
 	t.Helper()
 	for route := range routes {

@@ -8,100 +8,109 @@ import (
 )
 
 const (
-	// streamReadBufferSize is what a widened wire takes and gives in one system call.
+	// streamReadBufferSize is the most that a stream reads from its socket in one system call.
 	streamReadBufferSize = 256 << 10
-	// maxTLSRecordSize is the longest record of TLS 1.3 (RFC 8446, 5.2), its header
-	// included.
+	// maxTLSRecordSize is the size of the longest TLS 1.3 record, including its header (RFC 8446, section 5.2).
 	maxTLSRecordSize = 5 + 16<<10 + 256
 )
 
-// batchingConn is the connection beneath TLS, whose records hold 16 KiB at most. One
-// that carries a copy is widened: it reads many records at once, and the
-// records of one write leave together. Most of what the encryption of a copy
-// costs is system calls.
+// batchingConn is the connection underneath TLS. A TLS record holds at most 16 KiB, and most of the cost of encrypting
+// a clone is in system calls. So for streams, batchingConn reads and writes many records in one call.
+//
+// It also fails all reads and writes once the CA of the remote node's certificate is no longer trusted.
 type batchingConn struct {
 	net.Conn
-	reader *bufio.Reader // nil until widened
-	// Once the handshake is over: who is at the other end, and who trusts it.
+	reader *bufio.Reader // nil until enableReadBuffer is called
+
+	// Port.identifyPeer sets these after the handshake.
 	remote certHolder
 	local  *identity
 
 	mu      sync.Mutex
-	pending []byte // records that wait for the end of their write
+	pending []byte // the records of the current batch
 	inBatch bool
 }
 
-// underlyingConn is the wire beneath a connection of this package.
-func underlyingConn(c *tls.Conn) *batchingConn {
-	w, _ := c.NetConn().(*batchingConn) // every connection of a Port has one
-	return w
+// underlyingConn returns the batchingConn underneath a TLS connection that a Port has accepted or dialled.
+func underlyingConn(conn *tls.Conn) *batchingConn {
+	underlying, _ := conn.NetConn().(*batchingConn) // every connection of a Port has one
+	return underlying
 }
 
-// enableReadBuffer is called before the connection carries a stream, by its only user.
-func (w *batchingConn) enableReadBuffer() {
-	w.reader = bufio.NewReaderSize(w.Conn, streamReadBufferSize)
+// enableReadBuffer prepares the connection for a stream. No other goroutine may be using the connection.
+func (c *batchingConn) enableReadBuffer() {
+	c.reader = bufio.NewReaderSize(c.Conn, streamReadBufferSize)
 }
 
-// Read ends with the trust in the other end, also where it has waited since before that.
-func (w *batchingConn) Read(b []byte) (n int, err error) {
-	if w.reader != nil {
-		n, err = w.reader.Read(b)
+// Read fails if the remote node's CA is no longer trusted. It checks that after reading, because the CA may be removed
+// while the read is blocked.
+func (c *batchingConn) Read(buf []byte) (n int, err error) {
+	if c.reader != nil {
+		n, err = c.reader.Read(buf)
 	} else {
-		n, err = w.Conn.Read(b)
+		n, err = c.Conn.Read(buf)
 	}
-	if no := w.checkTrusted(); no != nil {
-		return 0, no
+
+	if trustErr := c.checkTrusted(); trustErr != nil {
+		return 0, trustErr
 	}
 	return n, err
 }
 
-func (w *batchingConn) checkTrusted() error {
-	if w.local == nil {
-		return nil
+// checkTrusted returns an error if the CA of the remote node's certificate is no longer trusted.
+func (c *batchingConn) checkTrusted() error {
+	if c.local == nil {
+		return nil // the handshake is still in progress
 	}
-	return w.local.checkTrusted(w.remote.caFingerprint)
+	return c.local.checkTrusted(c.remote.caFingerprint)
 }
 
-// hasBufferedRecord says that the next record is here as a whole. It belongs to the reader.
-func (w *batchingConn) hasBufferedRecord() bool {
-	return w.reader != nil && w.reader.Buffered() >= maxTLSRecordSize
+// hasBufferedRecord reports whether the read buffer is certain to hold a complete TLS record. Only the goroutine that
+// reads may call it.
+func (c *batchingConn) hasBufferedRecord() bool {
+	return c.reader != nil && c.reader.Buffered() >= maxTLSRecordSize
 }
 
-// Write keeps the records of a gather for its end.
-func (w *batchingConn) Write(b []byte) (int, error) {
-	if no := w.checkTrusted(); no != nil {
-		return 0, no
+// Write sends data, or buffers it while batchWrites is running.
+func (c *batchingConn) Write(data []byte) (int, error) {
+	if err := c.checkTrusted(); err != nil {
+		return 0, err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.inBatch {
-		return w.Conn.Write(b)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.inBatch {
+		return c.Conn.Write(data)
 	}
-	w.pending = append(w.pending, b...)
-	return len(b), nil
+	c.pending = append(c.pending, data...)
+	return len(data), nil
 }
 
-// batchWrites sends what write writes in one piece. TLS numbers its records as it
-// writes them, and here they stay in that order.
-func (w *batchingConn) batchWrites(write func() (int, error)) (int, error) {
-	w.mu.Lock()
-	w.inBatch = true
-	w.mu.Unlock()
+// batchWrites calls write, buffers everything that is written to c meanwhile, and then sends it in one piece. The data
+// keeps its order, which matters because TLS numbers its records as it writes them.
+func (c *batchingConn) batchWrites(write func() (int, error)) (int, error) {
+	c.mu.Lock()
+	c.inBatch = true
+	c.mu.Unlock()
+
 	n, err := write()
-	if flushed := w.flush(); err == nil && flushed != nil {
-		return 0, flushed
+	flushErr := c.flush()
+	if err == nil && flushErr != nil {
+		return 0, flushErr
 	}
 	return n, err
 }
 
-func (w *batchingConn) flush() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.inBatch = false
-	if len(w.pending) == 0 {
+// flush ends the current batch and sends its data.
+func (c *batchingConn) flush() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.inBatch = false
+	if len(c.pending) == 0 {
 		return nil
 	}
-	_, err := w.Conn.Write(w.pending)
-	w.pending = w.pending[:0]
+	_, err := c.Conn.Write(c.pending)
+	c.pending = c.pending[:0]
 	return err
 }

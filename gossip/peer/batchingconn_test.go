@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// countingConn counts the calls that reach the connection.
+// countingConn counts the reads and writes that reach the connection.
 type countingConn struct {
 	net.Conn
 	reads, writes int
@@ -17,8 +17,7 @@ type countingConn struct {
 func (c *countingConn) Read(b []byte) (int, error)  { c.reads++; return c.Conn.Read(b) }
 func (c *countingConn) Write(b []byte) (int, error) { c.writes++; return c.Conn.Write(b) }
 
-// A widened wire writes the records of one write in one call, and reads many
-// in one; what comes out is what went in.
+// The records of one batch are written in one call and read in one call, and arrive unchanged.
 func TestBatchingConnBatchesReadsAndWrites(t *testing.T) {
 	a, b := net.Pipe()
 	from, to := &countingConn{Conn: a}, &countingConn{Conn: b}

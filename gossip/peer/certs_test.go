@@ -35,7 +35,7 @@ func TestIssuedCertificatesHaveExpectedContentsAndModes(t *testing.T) {
 	if _, err := ReadCertInfo(filepath.Join(ca, CAKeyFile)); err == nil {
 		t.Error("a key is shown as a certificate")
 	}
-	// A second node's certificate goes beside the first.
+	// A second node's certificate can be written to the same directory.
 	if err := Issue(ca, out, "orders", "db2", nil, time.Hour); err != nil {
 		t.Error(err)
 	}
@@ -88,8 +88,8 @@ func TestIssueRejectsBadInputAndExistingFiles(t *testing.T) {
 	}
 }
 
-// TestCertificateIssuedByFastClockIsValidImmediately: they count at once, and still say when they were made,
-// by which those of a removed node are told from its new ones.
+// The certificate also records when it was issued, which distinguishes a removed node's old certificates from its new
+// ones.
 func TestCertificateIssuedByFastClockIsValidImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, right := t.TempDir(), time.Now()
@@ -110,7 +110,7 @@ func TestCertificateIssuedByFastClockIsValidImmediately(t *testing.T) {
 		if at := issuedAt(cert); !at.Equal(time.Now()) {
 			t.Errorf("made at %s, counts as of %s", time.Now(), at)
 		}
-		// As earlier releases made it.
+		// Earlier releases did not record the issue time.
 		cert.Subject.OrganizationalUnit, cert.NotBefore = nil, right.Add(-5*time.Minute)
 		if at := issuedAt(cert); !at.Equal(right) {
 			t.Errorf("made at %s, counts as of %s", right, at)

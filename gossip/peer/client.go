@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -17,39 +19,41 @@ import (
 
 var _ model.Peers = (*Client)(nil)
 
-// Client asks other sidecars over their ports. Every request without a
-// deadline of its own gets one.
+// Client sends requests to the peer ports of other sidecars. It applies a timeout to them, even if the caller's context
+// has no deadline.
 type Client struct {
 	port   *Port
-	byNode *http.Client // the host of a URL is a node's name
-	byAddr *http.Client // the host of a URL is a peer address
+	byNode *http.Client // for URLs whose host is a node's name
+	byAddr *http.Client // for URLs whose host is a peer address
 }
 
 func newClient(p *Port) *Client {
 	c := &Client{port: p}
 	c.byNode = newHTTPClient(func(ctx context.Context, host string) (net.Conn, error) {
-		node := strings.TrimSuffix(host, ":80")
+		node := strings.TrimSuffix(host, ":80") // net/http appends the default port
 		address, err := c.addressOf(node)
 		if err != nil {
 			return nil, err
 		}
-		return asRequestConn(p.dial(ctx, protoPeer, address, node))
+		return p.dialForRequests(ctx, address, node)
 	})
-	c.byAddr = newHTTPClient(func(ctx context.Context, host string) (net.Conn, error) {
-		return asRequestConn(p.dial(ctx, protoPeer, host, ""))
+	c.byAddr = newHTTPClient(func(ctx context.Context, address string) (net.Conn, error) {
+		return p.dialForRequests(ctx, address, "")
 	})
 	return c
 }
 
-// asRequestConn turns a nil *tls.Conn into a nil net.Conn.
-func asRequestConn(c *tls.Conn, err error) (net.Conn, error) {
+// dialForRequests opens a connection to the peer API for net/http, and applies requestAckTimeout to it.
+func (p *Port) dialForRequests(ctx context.Context, address, node string) (net.Conn, error) {
+	conn, err := p.dial(ctx, protoPeer, address, node)
 	if err != nil {
 		return nil, err
 	}
-	setAckTimeout(underlyingConn(c).Conn, requestAckTimeout)
-	return c, nil
+	setAckTimeout(underlyingConn(conn).Conn, requestAckTimeout)
+	return conn, nil
 }
 
+// newHTTPClient returns an HTTP client that gets its connections from dial, and follows no redirects.
 func newHTTPClient(dial func(ctx context.Context, host string) (net.Conn, error)) *http.Client {
 	return &http.Client{
 		Transport: &http.Transport{
@@ -63,48 +67,52 @@ func newHTTPClient(dial func(ctx context.Context, host string) (net.Conn, error)
 	}
 }
 
-// addressOf is the peer address of a node.
+// addressOf returns a node's peer address. If there is none, the error says whether the node is down or unknown.
 func (c *Client) addressOf(node string) (string, error) {
 	if address := c.port.opts.Nodes()[node]; address != "" {
 		return address, nil
 	}
-	if gone := c.port.opts.DownSince; gone != nil {
-		if since := gone(node); !since.IsZero() {
+
+	if downSince := c.port.opts.DownSince; downSince != nil {
+		if since := downSince(node); !since.IsZero() {
 			return "", fmt.Errorf("%s has been unreachable by gossip since %s", node, since)
 		}
 	}
 	return "", fmt.Errorf("node %q is not a known gossip member", node)
 }
 
-// Call sends a request of the lease's own protocol to the node at a peer
-// address. It may arrive twice, so its body must carry a request id; after an
-// error its outcome is unknown.
+// Call sends an opaque request of package consensus to the node at a peer address. The request may arrive twice, so its
+// body must carry a request id. After an error, it is unknown whether the request took effect.
 func (c *Client) Call(ctx context.Context, peerAddress string, body []byte) ([]byte, error) {
-	out, err := c.do(ctx, c.byAddr, http.MethodPost, peerAddress, "/v1/lease", body)
+	response, err := c.do(ctx, c.byAddr, http.MethodPost, peerAddress, leasePath, body)
 	if err != nil {
 		return nil, fmt.Errorf("call %s: %w", peerAddress, err)
 	}
-	return out, nil
+	return response, nil
 }
 
+// do sends one request to the peer API, and returns the body of the response. Any status other than 200 is returned as
+// a [*RemoteError].
 func (c *Client) do(ctx context.Context, client *http.Client, method, host, path string, body []byte) ([]byte, error) {
-	limit, most := responseLimits(path)
-	ctx, cancel := context.WithTimeout(ctx, limit+5*time.Second)
+	timeout, maxBytes := responseLimits(path)
+	ctx, cancel := context.WithTimeout(ctx, timeout+5*time.Second)
 	defer cancel()
-	defer context.AfterFunc(c.port.ctx, cancel)()
+	stopWatchingPort := context.AfterFunc(c.port.ctx, cancel)
+	defer stopWatchingPort()
 
-	// The connection's certificate says who responds. The response itself could claim anything.
+	// The connection's certificate identifies the responder. The response itself could claim anything.
 	var responder certHolder
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
-		responder = underlyingConn(info.Conn.(*tls.Conn)).remote // the port dials no other kind
+		responder = underlyingConn(info.Conn.(*tls.Conn)).remote // the port dials only TLS connections
 	}})
 
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+host+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	// Lets net/http send it again where a kept connection turns out dead.
+	// With this header, net/http retries the request if a reused connection turns out to be dead.
 	req.Header.Set("Idempotency-Key", "-")
+
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err
@@ -113,20 +121,74 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 	if resp.StatusCode != http.StatusOK {
 		return nil, readRemoteError(host, resp)
 	}
-	out, err := io.ReadAll(io.LimitReader(resp.Body, most+1))
+
+	response, err := io.ReadAll(io.LimitReader(resp.Body, maxBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the response: %w", err)
 	}
-	if int64(len(out)) > most {
-		return nil, fmt.Errorf("response is longer than %d bytes", most)
+	if int64(len(response)) > maxBytes {
+		return nil, fmt.Errorf("response is longer than %d bytes", maxBytes)
 	}
+
 	if responder.arbiter {
-		return filterArbiterResponse(responder.node, req.URL.Path, out)
+		return filterArbiterResponse(responder.node, req.URL.Path, response)
 	}
-	return out, nil
+	return response, nil
 }
 
 func (c *Client) closeIdleConnections() {
 	c.byNode.CloseIdleConnections()
 	c.byAddr.CloseIdleConnections()
+}
+
+// rpc describes a request of the peer API that has a JSON response.
+type rpc[Response any] struct {
+	path string
+	// purpose completes the prefix of errors, "ask NODE ...".
+	purpose string
+	// isComplete reports whether a response has the fields that every valid one has. It may be nil.
+	isComplete func(Response) bool
+}
+
+// call sends the request to the named node: as a GET if args is nil, and otherwise as a POST with args in JSON. The
+// error wraps [model.ErrOlderRelease] if the node's sidecar does not have the route.
+func (r rpc[Response]) call(ctx context.Context, client *Client, node string, args any) (Response, error) {
+	response, err := r.roundTrip(ctx, client, node, args)
+	if remote, ok := errors.AsType[*RemoteError](err); ok && remote.Status == http.StatusNotFound {
+		err = model.ErrOlderRelease
+	}
+	if err != nil {
+		var zero Response
+		return zero, fmt.Errorf("ask %s %s: %w", node, r.purpose, err)
+	}
+	return response, nil
+}
+
+// roundTrip encodes args, sends the request, and decodes and checks the response.
+func (r rpc[Response]) roundTrip(ctx context.Context, client *Client, node string, args any) (Response, error) {
+	var response Response
+
+	method := http.MethodGet
+	var requestBody []byte
+	if args != nil {
+		encoded, err := json.Marshal(args)
+		if err != nil {
+			return response, err
+		}
+		method = http.MethodPost
+		requestBody = encoded
+	}
+
+	responseBody, err := client.do(ctx, client.byNode, method, node, r.path, requestBody)
+	if err != nil {
+		return response, err
+	}
+
+	if err := json.Unmarshal(responseBody, &response); err != nil {
+		return response, err
+	}
+	if r.isComplete != nil && !r.isComplete(response) {
+		return response, errors.New("the response is incomplete")
+	}
+	return response, nil
 }

@@ -8,61 +8,65 @@ import (
 	"sync"
 )
 
-// apiConn is a connection of the peer API with the node behind it. It is not a
-// *tls.Conn to net/http, which would look for a handler of the ALPN protocol.
+// apiConn is an accepted connection of the peer API. It also hides the *tls.Conn from net/http, which would otherwise
+// look for a handler of the negotiated ALPN protocol.
 type apiConn struct {
 	*tls.Conn
 	caller certHolder
 }
 
-// closeSocket closes the socket beneath TLS at once.
-func closeSocket(c *tls.Conn) error { return c.NetConn().Close() }
+// closeSocket closes the TCP connection immediately, without sending TLS's close_notify alert.
+func closeSocket(conn *tls.Conn) error { return conn.NetConn().Close() }
 
-// tunnelConn is one end of a tunnel: what was read ahead with the HTTP header
-// comes first. Its half-close is TLS': CloseWrite is read as the end of the
-// stream at the other end, which may go on writing.
+// tunnelConn is one end of a stream, after the HTTP upgrade. It supports TLS's half-close: after CloseWrite, the other
+// end reads EOF but can continue to write.
 type tunnelConn struct {
 	*tls.Conn
-	batching    *batchingConn
-	readAhead   *bufio.Reader
+	batching *batchingConn
+
 	readAheadMu sync.Mutex
-	writeMu     sync.Mutex
-	onClose     func()
-	closeOnce   sync.Once
+	readAhead   *bufio.Reader // holds stream data that was read together with the HTTP header; nil once drained
+
+	writeMu   sync.Mutex
+	onClose   func()
+	closeOnce sync.Once
 }
 
-// newTunnelConn takes conn over, of which head has read.
-func newTunnelConn(conn *tls.Conn, head *bufio.Reader, kind streamKind) *tunnelConn {
-	t := &tunnelConn{Conn: conn, batching: underlyingConn(conn), readAhead: head}
-	t.batching.enableReadBuffer()
-	kind.prepareForPartitions(t.batching.Conn)
-	return t
+// newTunnelConn takes over conn after an HTTP upgrade. readAhead is the reader from which the HTTP header was parsed.
+func newTunnelConn(conn *tls.Conn, readAhead *bufio.Reader, kind streamKind) *tunnelConn {
+	tunnel := &tunnelConn{Conn: conn, batching: underlyingConn(conn), readAhead: readAhead}
+	tunnel.batching.enableReadBuffer()
+	kind.prepareForPartitions(tunnel.batching.Conn)
+	return tunnel
 }
 
-func (c *tunnelConn) Read(b []byte) (int, error) {
+// Read first returns the data that was buffered together with the HTTP header, and then reads from the connection.
+func (c *tunnelConn) Read(buf []byte) (int, error) {
 	c.readAheadMu.Lock()
 	if c.readAhead != nil {
-		if n := c.readAhead.Buffered(); n > 0 {
-			n, err := c.readAhead.Read(b[:min(len(b), n)])
+		if buffered := c.readAhead.Buffered(); buffered > 0 {
+			n, err := c.readAhead.Read(buf[:min(len(buf), buffered)])
 			c.readAheadMu.Unlock()
 			return n, err
 		}
 		c.readAhead = nil
 	}
 	c.readAheadMu.Unlock()
-	return c.Conn.Read(b)
+
+	return c.Conn.Read(buf)
 }
 
-// Ready says that Read has something without waiting for it.
+// Ready reports whether Read is certain to return data without blocking.
 func (c *tunnelConn) Ready() bool { return c.batching.hasBufferedRecord() }
 
-func (c *tunnelConn) Write(b []byte) (int, error) {
+// Write sends all TLS records that data needs with a single write to the socket.
+func (c *tunnelConn) Write(data []byte) (int, error) {
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
-	return c.batching.batchWrites(func() (int, error) { return c.Conn.Write(b) })
+	return c.batching.batchWrites(func() (int, error) { return c.Conn.Write(data) })
 }
 
-// Close ends both directions at once.
+// Close closes both directions immediately. Later calls return [net.ErrClosed].
 func (c *tunnelConn) Close() error {
 	err := net.ErrClosed
 	c.closeOnce.Do(func() {
@@ -74,39 +78,40 @@ func (c *tunnelConn) Close() error {
 	return err
 }
 
-// chanListener is a net.Listener of connections accepted elsewhere.
+// chanListener is a net.Listener for connections that the port has already accepted.
 type chanListener struct {
-	conns chan net.Conn
-	done  chan struct{}
-	once  sync.Once
+	conns     chan net.Conn
+	done      chan struct{}
+	closeOnce sync.Once
 }
 
 func newChanListener() *chanListener {
 	return &chanListener{conns: make(chan net.Conn), done: make(chan struct{})}
 }
 
-// deliver waits until somebody accepts the connection; false: nobody does.
-func (l *chanListener) deliver(ctx context.Context, c net.Conn) bool {
+// deliver waits until Accept takes conn. It returns false if the listener is closed or ctx is cancelled first.
+func (l *chanListener) deliver(ctx context.Context, conn net.Conn) bool {
 	select {
-	case l.conns <- c:
+	case l.conns <- conn:
 		return true
 	case <-l.done:
+		return false
 	case <-ctx.Done():
+		return false
 	}
-	return false
 }
 
 func (l *chanListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-l.conns:
-		return c, nil
+	case conn := <-l.conns:
+		return conn, nil
 	case <-l.done:
 		return nil, errPortClosed
 	}
 }
 
 func (l *chanListener) Close() error {
-	l.once.Do(func() { close(l.done) })
+	l.closeOnce.Do(func() { close(l.done) })
 	return nil
 }
 

@@ -2,19 +2,26 @@ package peer
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"io"
 	"net/http"
 
 	"resilver/watchdog/model"
 )
 
-// errorBody is the body of an answer that is an error.
+var (
+	errNotReady   = errors.New("sidecar is starting")
+	errBadRequest = errors.New("bad request")
+)
+
+// errorBody is the JSON body of an error response.
 type errorBody struct {
 	Code  string `json:"code"`
 	Error string `json:"error"`
 }
 
-// wireErrors maps the errors that callers branch on to their place on the wire.
+// wireErrors gives a code and an HTTP status to each error that callers test for, so that errors.Is works across nodes.
 var wireErrors = []struct {
 	err    error
 	code   string
@@ -38,45 +45,52 @@ var wireErrors = []struct {
 	{context.DeadlineExceeded, "deadline", http.StatusGatewayTimeout},
 }
 
-var (
-	errNotReady   = errors.New("sidecar is starting")
-	errBadRequest = errors.New("bad request")
-)
-
-// encodeError finds an error's status and wire form.
+// encodeError returns the HTTP status and the response body for a handler's error.
 func encodeError(err error) (int, errorBody) {
-	for _, m := range wireErrors {
-		if errors.Is(err, m.err) {
-			return m.status, errorBody{Code: m.code, Error: err.Error()}
+	for _, known := range wireErrors {
+		if errors.Is(err, known.err) {
+			return known.status, errorBody{Code: known.code, Error: err.Error()}
 		}
 	}
 	return http.StatusInternalServerError, errorBody{Code: "failed", Error: err.Error()}
 }
 
-// RemoteError is another node's answer that something went wrong there. It
-// unwraps to the watchdog error it stands for, where it stands for one.
+// RemoteError is an error response from another node. If the response has a known code, it unwraps to the matching
+// error, such as [model.ErrNoQuorum].
 type RemoteError struct {
-	Node    string // name or address that was asked
-	Status  int    // HTTP status
+	Node    string // the name or address that the request was sent to
+	Status  int    // the HTTP status
 	Message string
 	err     error
 }
 
 func (e *RemoteError) Error() string { return e.Node + " answered: " + e.Message }
 
-// Answer is what the other node said.
+// Answer returns the other node's error message, without the node's name.
 func (e *RemoteError) Answer() string { return e.Message }
-func (e *RemoteError) Unwrap() error  { return e.err }
 
-func newRemoteError(node string, status int, p errorBody) *RemoteError {
-	out := &RemoteError{Node: node, Status: status, Message: p.Error}
-	if out.Message == "" {
-		out.Message = http.StatusText(status)
+func (e *RemoteError) Unwrap() error { return e.err }
+
+// newRemoteError reverses encodeError.
+func newRemoteError(node string, status int, body errorBody) *RemoteError {
+	remote := &RemoteError{Node: node, Status: status, Message: body.Error}
+	if remote.Message == "" {
+		remote.Message = http.StatusText(status)
 	}
-	for _, m := range wireErrors {
-		if p.Code == m.code {
-			out.err = m.err
+
+	for _, known := range wireErrors {
+		if body.Code == known.code {
+			remote.err = known.err
 		}
 	}
-	return out
+	return remote
+}
+
+// readRemoteError converts an error response to a [*RemoteError]. If the body is malformed, only the status is used.
+func readRemoteError(node string, resp *http.Response) error {
+	var body errorBody
+	if err := json.NewDecoder(io.LimitReader(resp.Body, 64<<10)).Decode(&body); err != nil {
+		body = errorBody{}
+	}
+	return newRemoteError(node, resp.StatusCode, body)
 }

@@ -1,9 +1,11 @@
 package peer
 
 import (
+	"context"
 	"crypto/x509"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"resilver/watchdog/state"
@@ -41,9 +43,47 @@ func expiryOf(cert *x509.Certificate, cas []*x509.Certificate) state.Certificate
 // Expiry returns the expiry of the certificates that this port uses. It does not wait for the disk.
 func (p *Port) Expiry() state.CertificateExpiry { return *p.identity.expiry.Load() }
 
-// watchCertificates picks up renewed certificates while no connection is being opened, so that warnings end.
+// watchCertificates picks up renewed certificates while no connection is being opened, so that expiry warnings stop.
 func (p *Port) watchCertificates() {
 	for retry.Wait(p.ctx, retry.UntilNextTick(reloadInterval)) == nil {
 		p.ReloadCertificates()
 	}
+}
+
+// ReloadCertificates loads changed certificate files now, instead of at the next connection.
+func (p *Port) ReloadCertificates() { p.identity.current() }
+
+// CertificateExpiry returns when a node's certificate expires. It connects to the node to see its current certificate,
+// and falls back to the last one seen. It returns the zero time if none was seen since this sidecar started.
+func (p *Port) CertificateExpiry(ctx context.Context, node string) time.Time {
+	if node == p.opts.Node {
+		p.ReloadCertificates()
+		return p.Expiry().Earliest()
+	}
+
+	if address := p.opts.Nodes()[node]; address != "" {
+		if conn, err := p.dial(ctx, protoPeer, address, node); err == nil { // dial records the expiry
+			_ = closeSocket(conn)
+		}
+	}
+	return p.lastSeenExpiry(node)
+}
+
+// lastSeenExpiry returns the expiry of the last certificate that the node has presented, or the zero time.
+func (p *Port) lastSeenExpiry(node string) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.certExpiries[node]
+}
+
+// ExpiringBefore returns those of the nodes whose certificates are known to expire before the deadline. It checks each
+// of them again with a new connection, because a node may have renewed its certificate since the last one was opened.
+func (p *Port) ExpiringBefore(ctx context.Context, nodes []string, deadline time.Time) []string {
+	return slices.DeleteFunc(slices.Clone(nodes), func(node string) bool {
+		lastSeen := p.lastSeenExpiry(node)
+		if node != p.opts.Node && (lastSeen.IsZero() || lastSeen.After(deadline)) {
+			return true
+		}
+		return p.CertificateExpiry(ctx, node).After(deadline)
+	})
 }

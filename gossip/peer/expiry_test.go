@@ -18,7 +18,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// clusterWithCAExpiringIn returns a cluster whose CA is valid from a year ago until left from now.
+// clusterWithCAExpiringIn returns a cluster whose CA became valid a year ago, and expires after the duration left.
 func clusterWithCAExpiringIn(t *testing.T, left time.Duration) *cluster {
 	t.Helper()
 	c := newCluster(t, "orders")
@@ -61,12 +61,12 @@ func TestOwnCertificateMayHaveExpired(t *testing.T) {
 		otherCA         bool
 		refusal         string
 	}{
-		"certificate":            {ca: day, from: -2 * day, until: -day},
-		"CA":                     {ca: -day, from: -2 * day, until: day},
-		"both":                   {ca: -day, from: -2 * day, until: -day},
-		"issued by an ended CA":  {ca: -day, from: -time.Hour, until: -day},
-		"not yet valid":          {ca: 3 * day, from: day, until: 2 * day, refusal: "clock"},
-		"expired, of another CA": {ca: day, from: -2 * day, until: -day, otherCA: true, refusal: "not signed by"},
+		"certificate":             {ca: day, from: -2 * day, until: -day},
+		"CA":                      {ca: -day, from: -2 * day, until: day},
+		"both":                    {ca: -day, from: -2 * day, until: -day},
+		"issued by an expired CA": {ca: -day, from: -time.Hour, until: -day},
+		"not yet valid":           {ca: 3 * day, from: day, until: 2 * day, refusal: "clock"},
+		"expired, of another CA":  {ca: day, from: -2 * day, until: -day, otherCA: true, refusal: "not signed by"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := clusterWithCAExpiringIn(t, c.ca).issueBetween("db1", c.from, c.until)

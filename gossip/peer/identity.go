@@ -19,47 +19,70 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// identity is this node's certificate and the CA it trusts, re-read when the
-// files change. A change that cannot be read, such as a new key beside the old
-// certificate, leaves the former identity in force until it can.
+// identity holds this node's certificate and the CAs that it trusts, and reloads them when their files change. If the
+// changed files are unusable, such as a new key with the old certificate, the previous identity stays in use.
 type identity struct {
-	cluster, node             string
-	arbiter                   bool
-	caFile, certFile, keyFile string // files
-	log                       *slog.Logger
-	mu                        sync.Mutex
-	loadedStamps              [3]fileStamp
-	failedStamps              [3]fileStamp // the change that was complained of last
-	pair                      *tls.Certificate
-	roots                     *x509.CertPool
-	expiryLoggedAt            time.Time
-	// caFingerprints are the fingerprints of the roots, for each read and write of a connection.
+	cluster  string
+	node     string
+	arbiter  bool
+	caFile   string
+	certFile string
+	keyFile  string
+	log      *slog.Logger
+
+	mu             sync.Mutex
+	loadedStamps   [3]fileStamp // of the files in use
+	failedStamps   [3]fileStamp // of the unusable files that were last logged
+	pair           *tls.Certificate
+	roots          *x509.CertPool
+	expiryLoggedAt time.Time
+
+	// caFingerprints are the fingerprints of roots. Every read and write on a connection checks them.
 	caFingerprints atomic.Pointer[[]string]
 	expiry         atomic.Pointer[state.CertificateExpiry]
-	reloader       statedir.Reader[credentials]
+	// reloader runs reload with a timeout, and remembers its last result.
+	reloader statedir.Reader[credentials]
 }
 
-// fileStamp is what changes when a file is replaced or rewritten.
+// credentials are the parts of an identity that a TLS handshake needs.
+type credentials struct {
+	pair  *tls.Certificate
+	roots *x509.CertPool
+}
+
+// fileStamp is the metadata that changes when a file is replaced or rewritten.
 type fileStamp struct {
 	mtime time.Time
 	size  int64
 	inode uint64
 }
 
+// stampFile returns the metadata by which a later change of the file is detected.
 func stampFile(file string) (fileStamp, error) {
-	fi, err := os.Stat(file)
+	info, err := os.Stat(file)
 	if err != nil {
 		return fileStamp{}, err
 	}
-	s := fileStamp{mtime: fi.ModTime(), size: fi.Size()}
-	if st, ok := fi.Sys().(*syscall.Stat_t); ok {
-		s.inode = st.Ino
+
+	stamp := fileStamp{mtime: info.ModTime(), size: info.Size()}
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		stamp.inode = stat.Ino
 	}
-	return s, nil
+	return stamp, nil
 }
 
-func loadIdentity(o Options) (*identity, error) {
-	id := &identity{cluster: o.Cluster, node: o.Node, arbiter: o.Arbiter, caFile: o.CAFile, certFile: o.CertFile, keyFile: o.KeyFile, log: o.Logger}
+// loadIdentity reads and validates the certificate files that opts names.
+func loadIdentity(opts Options) (*identity, error) {
+	id := &identity{
+		cluster:  opts.Cluster,
+		node:     opts.Node,
+		arbiter:  opts.Arbiter,
+		caFile:   opts.CAFile,
+		certFile: opts.CertFile,
+		keyFile:  opts.KeyFile,
+		log:      opts.Logger,
+	}
+
 	stamps, err := id.stampFiles()
 	if err != nil {
 		return nil, err
@@ -68,44 +91,47 @@ func loadIdentity(o Options) (*identity, error) {
 		return nil, err
 	}
 	id.loadedStamps = stamps
-	// Give current a result to fall back on. This cannot time out.
+
+	// Give identity.current a result to fall back on if the disk hangs later. This call cannot time out.
 	_, _ = id.reloader.Read(statedir.NoTimeout, func() credentials { return credentials{id.pair, id.roots} })
 	return id, nil
 }
 
-// CheckFiles says why Listen would refuse the certificates that o names; it opens
-// nothing.
-func CheckFiles(o Options) error {
-	_, err := loadIdentity(o)
+// CheckFiles returns the error with which [Listen] would reject the certificate files in opts. It opens no port.
+func CheckFiles(opts Options) error {
+	_, err := loadIdentity(opts)
 	return err
 }
 
+// stampFiles returns the current metadata of the CA, certificate and key files, for detecting changes.
 func (id *identity) stampFiles() ([3]fileStamp, error) {
-	var out [3]fileStamp
-	for i, f := range []string{id.caFile, id.certFile, id.keyFile} {
-		s, err := stampFile(f)
+	var stamps [3]fileStamp
+	for i, file := range []string{id.caFile, id.certFile, id.keyFile} {
+		stamp, err := stampFile(file)
 		if err != nil {
-			return out, fmt.Errorf("check the certificate files: %w", err)
+			return stamps, fmt.Errorf("check the certificate files: %w", err)
 		}
-		out[i] = s
+		stamps[i] = stamp
 	}
-	return out, nil
+	return stamps, nil
 }
 
-// loadFiles loads the files and puts them in force if they are good.
+// loadFiles reads the CAs, the certificate and the key, and starts using them if they are valid.
 func (id *identity) loadFiles() error {
 	if err := secret.CheckFile(id.keyFile); err != nil {
 		return err
 	}
-	text, err := os.ReadFile(id.caFile)
+
+	caPEM, err := os.ReadFile(id.caFile)
 	if err != nil {
 		return fmt.Errorf("read the CA: %w", err)
 	}
-	cas := parseCertificates(text)
-	roots, authorities := newRootPool(cas)
-	if len(authorities) == 0 {
+	cas := parseCertificates(caPEM)
+	roots, fingerprints := newRootPool(cas)
+	if len(fingerprints) == 0 {
 		return fmt.Errorf("read %s: no PEM certificate in it", id.caFile)
 	}
+
 	pair, err := tls.LoadX509KeyPair(id.certFile, id.keyFile)
 	if err != nil {
 		return fmt.Errorf("read %s and its key: %w", id.certFile, err)
@@ -121,8 +147,9 @@ func (id *identity) loadFiles() error {
 		return fmt.Errorf("read %s: %w", id.certFile, err)
 	}
 
-	id.pair, id.roots = &pair, roots
-	id.caFingerprints.Store(&authorities)
+	id.pair = &pair
+	id.roots = roots
+	id.caFingerprints.Store(&fingerprints)
 	id.expiry.Store(&expiry)
 	return nil
 }
@@ -160,7 +187,7 @@ func (id *identity) checkArbiterFlag(cert *x509.Certificate) error {
 	return nil
 }
 
-// parseCertificates returns the certificates that can be read in a PEM file.
+// parseCertificates returns the certificates in PEM text. It skips other blocks and malformed certificates.
 func parseCertificates(text []byte) (certs []*x509.Certificate) {
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if cert, err := x509.ParseCertificate(block.Bytes); err == nil && block.Type == pemCert {
@@ -170,48 +197,43 @@ func parseCertificates(text []byte) (certs []*x509.Certificate) {
 	return certs
 }
 
-// newRootPool returns CA certificates as a pool, and their fingerprints.
-func newRootPool(cas []*x509.Certificate) (roots *x509.CertPool, authorities []string) {
+// newRootPool returns the CA certificates as a pool, and their fingerprints.
+func newRootPool(cas []*x509.Certificate) (roots *x509.CertPool, fingerprints []string) {
 	roots = x509.NewCertPool()
 	for _, ca := range cas {
 		roots.AddCert(ca)
-		authorities = append(authorities, keyFingerprint(ca.RawSubjectPublicKeyInfo))
+		fingerprints = append(fingerprints, keyFingerprint(ca.RawSubjectPublicKeyInfo))
 	}
-	return roots, authorities
+	return roots, fingerprints
 }
 
 var errCANotTrusted = errors.New("the CA of the peer's certificate is no longer trusted")
 
-// checkTrusted says why an authority that was trusted is not now.
-func (id *identity) checkTrusted(authority string) error {
-	if !slices.Contains(*id.caFingerprints.Load(), authority) {
+// checkTrusted returns an error if the CA with this fingerprint is no longer in the CA file.
+func (id *identity) checkTrusted(caFingerprint string) error {
+	if !slices.Contains(*id.caFingerprints.Load(), caFingerprint) {
 		return errCANotTrusted
 	}
 	return nil
 }
 
-// credentials are what a TLS handshake needs of an identity.
-type credentials struct {
-	pair  *tls.Certificate
-	roots *x509.CertPool
-}
-
-// current returns the identity in force, after a look at the files. It returns the last one if their disk hangs,
-// because renewals of the primary lease need new connections.
+// current returns this node's certificate and the trusted CAs, after reloading them if their files have changed. It
+// returns the previous ones if the disk hangs, because renewals of the primary lease need new connections.
 func (id *identity) current() (*tls.Certificate, *x509.CertPool) {
-	c := id.reloader.Latest(id.reload)
-	return c.pair, c.roots
+	latest := id.reloader.Latest(id.reload)
+	return latest.pair, latest.roots
 }
 
-// reload reads the files again if they have changed.
+// reload reads the files again if they have changed, and returns the credentials in use. It logs each unusable change
+// once.
 func (id *identity) reload() credentials {
 	id.mu.Lock()
 	defer id.mu.Unlock()
+
 	stamps, err := id.stampFiles()
-	switch {
-	case err == nil && stamps == id.loadedStamps:
-	case err == nil:
-		if err = id.loadFiles(); err == nil {
+	if err == nil && stamps != id.loadedStamps {
+		err = id.loadFiles()
+		if err == nil {
 			id.loadedStamps = stamps
 			id.log.Info("certificates reloaded", "not_after", id.pair.Leaf.NotAfter.UTC())
 		}
@@ -220,27 +242,30 @@ func (id *identity) reload() credentials {
 		id.failedStamps = stamps
 		id.log.Warn("certificates changed but cannot be used; keeping the previous ones", "err", err)
 	}
+
 	id.logExpiry()
 	return credentials{id.pair, id.roots}
 }
 
 // logExpiry logs a certificate or CA that has expired or soon will, a few times a day.
 func (id *identity) logExpiry() {
-	now, expiry := time.Now(), id.expiry.Load()
-	if expiry.Due(now) == (state.CertificateExpiry{}) || now.Sub(id.expiryLoggedAt) < 6*time.Hour {
+	now := time.Now()
+	expiry := id.expiry.Load()
+	isDue := expiry.Due(now) != state.CertificateExpiry{}
+	if !isDue || now.Sub(id.expiryLoggedAt) < 6*time.Hour {
 		return
 	}
 	id.expiryLoggedAt = now
 
-	times := []any{"not_after", expiry.Node.UTC(), "ca_not_after", expiry.CA.UTC()}
+	attrs := []any{"not_after", expiry.Node.UTC(), "ca_not_after", expiry.CA.UTC()}
 	if now.After(expiry.Earliest()) {
-		id.log.Error("certificate has expired; the other sidecars reject it", times...)
+		id.log.Error("certificate has expired; the other sidecars reject it", attrs...)
 		return
 	}
-	id.log.Warn("certificate expires soon", times...)
+	id.log.Warn("certificate expires soon", attrs...)
 }
 
-// serverConfig is the TLS configuration of one accepted connection.
+// serverConfig returns the TLS configuration for one accepted connection. The client must be a node of this cluster.
 func (id *identity) serverConfig() *tls.Config {
 	pair, roots := id.current()
 	return &tls.Config{
@@ -259,14 +284,15 @@ func (id *identity) serverConfig() *tls.Config {
 	}
 }
 
-// clientConfig is the TLS configuration of one dialled connection. The
-// other end is known by its node's name, not by its host's, so the chain is
-// verified here and crypto/tls' check of host names is off.
+// clientConfig returns the TLS configuration for one connection to node, or to any node of the cluster if node is
+// empty. A server is identified by its node name rather than its host name. So the standard verification is turned off,
+// and VerifyConnection checks the chain instead.
 func (id *identity) clientConfig(proto, node string) *tls.Config {
 	offered := []string{proto}
 	if proto == protoRaft {
 		offered = append(offered, protoLegacyRaft)
 	}
+
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -285,19 +311,27 @@ func (id *identity) clientConfig(proto, node string) *tls.Config {
 	}
 }
 
-// verifyChain returns the fingerprint of the root that vouches for the first certificate.
-func verifyChain(certs []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage) (authority string, err error) {
+// verifyChain verifies the first of certs against roots, and returns the fingerprint of the root CA of its chain.
+func verifyChain(
+	certs []*x509.Certificate, roots *x509.CertPool, usage x509.ExtKeyUsage,
+) (caFingerprint string, err error) {
 	if len(certs) == 0 {
 		return "", errors.New("the peer presented no certificate")
 	}
-	between := x509.NewCertPool()
-	for _, c := range certs[1:] {
-		between.AddCert(c)
+
+	intermediates := x509.NewCertPool()
+	for _, cert := range certs[1:] {
+		intermediates.AddCert(cert)
 	}
-	chains, err := certs[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between,
-		KeyUsages: []x509.ExtKeyUsage{usage}})
+	chains, err := certs[0].Verify(x509.VerifyOptions{
+		Roots:         roots,
+		Intermediates: intermediates,
+		KeyUsages:     []x509.ExtKeyUsage{usage},
+	})
 	if err != nil {
 		return "", err
 	}
-	return keyFingerprint(chains[0][len(chains[0])-1].RawSubjectPublicKeyInfo), nil
+
+	root := chains[0][len(chains[0])-1]
+	return keyFingerprint(root.RawSubjectPublicKeyInfo), nil
 }

@@ -16,8 +16,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-// tryTLSRequest is a client that the port must refuse; it returns what the client
-// saw. In TLS 1.3 a refusal shows at the first read, not at the handshake.
+// tryTLSRequest connects with cfg, sends a request, and returns the first error. In TLS 1.3, the client sees a
+// rejection only at its first read, not during the handshake.
 func tryTLSRequest(t *testing.T, address string, cfg *tls.Config) error {
 	t.Helper()
 	raw, err := net.DialTimeout("tcp", address, 5*time.Second)
@@ -58,7 +58,7 @@ func TestUnauthenticatedClientsAreRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The same CA's certificate for another cluster: signed as a mistake would.
+	// The right CA has signed this certificate for another cluster, as could happen by mistake.
 	foreignCert := certOfOtherCluster(t, c, "payments", "db2")
 	good := func(id *identity) *tls.Config {
 		cfg := id.clientConfig(protoPeer, "")
@@ -87,7 +87,7 @@ func TestUnauthenticatedClientsAreRefused(t *testing.T) {
 		t.Error("a stranger reached raft")
 	default:
 	}
-	// The other way: the client refuses a server of another CA or cluster.
+	// Conversely, the client refuses a server of another CA or cluster.
 	q := otherCA.openPort("db3")
 	c.setAddress("db3", q.Address())
 	if _, err := p.Client().State(testContext(t), "db3"); err == nil {
@@ -95,7 +95,7 @@ func TestUnauthenticatedClientsAreRefused(t *testing.T) {
 	}
 }
 
-// certOfOtherCluster makes a certificate of another cluster with c's CA.
+// certOfOtherCluster returns a certificate that is signed by c's CA, but names another cluster.
 func certOfOtherCluster(t *testing.T, c *cluster, name, node string) []tls.Certificate {
 	t.Helper()
 	ca, err := loadCA(c.ca, c.name)
@@ -118,7 +118,7 @@ func certOfOtherCluster(t *testing.T, c *cluster, name, node string) []tls.Certi
 	return []tls.Certificate{cert}
 }
 
-// A node that answers at another's address is not taken for it.
+// A node that responds at another node's address is not mistaken for that node.
 func TestNameMismatchRefused(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")
@@ -144,9 +144,9 @@ func TestListenRejectsInvalidOptions(t *testing.T) {
 	c := newCluster(t, "orders")
 	c.issue("db1")
 	for name, change := range map[string]func(*Options){
-		"another node's certificate": func(o *Options) { o.Node = "db2" },
-		"another cluster's":          func(o *Options) { o.Cluster = "payments" },
-		"missing file":               func(o *Options) { o.KeyFile += ".gone" },
+		"another node's certificate":    func(o *Options) { o.Node = "db2" },
+		"another cluster's certificate": func(o *Options) { o.Cluster = "payments" },
+		"missing file":                  func(o *Options) { o.KeyFile += ".gone" },
 		"readable key": func(o *Options) {
 			text, err := os.ReadFile(o.KeyFile)
 			if err != nil {
@@ -176,7 +176,7 @@ func TestListenRejectsInvalidOptions(t *testing.T) {
 	}
 }
 
-// Certificates are read again when they change; a half-made change is not.
+// Changed certificates are reloaded, but only once the key and the certificate match.
 func TestCertificateReload(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")
@@ -213,8 +213,8 @@ func TestCertificateReload(t *testing.T) {
 	}
 }
 
-// TestRemovingCABreaksItsConnections: connections that were made under it carry nothing any more, whoever has
-// dialled, and those of the authority that stays go on.
+// Connections with a certificate of the removed CA fail, whichever side has dialled. Those of the remaining CA keep
+// working.
 func TestRemovingCABreaksItsConnections(t *testing.T) {
 	kept, old := newCluster(t, "orders"), newCluster(t, "orders")
 	own, member, thief := kept.openPort("db1"), kept.openPort("db2"), old.openPort("db3")

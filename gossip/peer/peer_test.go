@@ -19,7 +19,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// net/http lingers half a second over a connection that it ends by itself.
+// net/http keeps a goroutine for half a second after it closes a connection itself.
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
 }
@@ -58,7 +58,7 @@ func (c *cluster) options(node string) Options {
 		KeyFile: filepath.Join(c.dir, node+".key"), Nodes: c.addresses, DownSince: fakeDownSince}
 }
 
-// fakeDownSince is of db8 alone.
+// fakeDownSince reports db8 as down, and knows no other node.
 func fakeDownSince(node string) state.Stamp {
 	if node != "db8" {
 		return state.Stamp{}
@@ -82,7 +82,7 @@ func (c *cluster) setAddress(node, address string) {
 	c.nodes[node] = address
 }
 
-// CheckRevoked and Member let everybody in who was not removed or is no guest.
+// CheckRevoked refuses a certificate that was issued before its node was removed.
 func (c *cluster) CheckRevoked(node string, issued time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,6 +92,7 @@ func (c *cluster) CheckRevoked(node string, issued time.Time) error {
 	return nil
 }
 
+// IsMember treats every node except "guest" as a member.
 func (c *cluster) IsMember(node string) bool { return node != "guest" }
 
 // openPort issues a certificate and opens the node's port.
@@ -112,7 +113,7 @@ func (c *cluster) openPort(node string) *Port {
 	return p
 }
 
-// refusingHandlers is a set of handlers that refuse all but what a test replaces.
+// refusingHandlers returns handlers that all fail. A test replaces those that it needs.
 func refusingHandlers() Handlers {
 	no := errors.New("not here")
 	return Handlers{
@@ -130,6 +131,7 @@ func setHandlers(t *testing.T, p *Port, h Handlers) {
 	p.Handle(h)
 }
 
+// testContext returns a context that ends after 10 s, or with the test.
 func testContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -185,7 +187,7 @@ func TestRequestsReachTheirHandlers(t *testing.T) {
 	if got, err := a.Client().Structure(ctx, "db2"); err != nil || got.ServerID != 7 || got.Hashes[table] != "1" {
 		t.Errorf("structure %+v, %v", got, err)
 	}
-	// By this answer it is known that a node is of an older release.
+	// Status 404 is how the client recognises an older release.
 	var no *RemoteError
 	if _, err := a.Client().do(ctx, a.Client().byNode, http.MethodGet, "db2", "/v1/of-a-later-release", nil); !errors.As(err, &no) || no.Status != http.StatusNotFound {
 		t.Errorf("an unknown question: %v", err)
@@ -239,7 +241,7 @@ func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
 	}
 }
 
-// The errors that callers branch on survive the wire.
+// The client can test for a handler's error with errors.Is.
 func TestErrorsKeepTheirMeaning(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")
@@ -269,7 +271,7 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 	}
 }
 
-// Trap P36: the accept loop of a closed port ends, and a second close is none.
+// Close stops the accept loop without waiting for an idle connection, and a second Close does nothing.
 func TestCloseIsPromptAndIdempotent(t *testing.T) {
 	c := newCluster(t, "orders")
 	c.issue("db1")
@@ -277,7 +279,7 @@ func TestCloseIsPromptAndIdempotent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	idle, err := net.Dial("tcp", p.Address()) // never shakes hands
+	idle, err := net.Dial("tcp", p.Address()) // never starts the handshake
 	if err != nil {
 		t.Fatal(err)
 	}

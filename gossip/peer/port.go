@@ -16,21 +16,23 @@ import (
 	"resilver/watchdog/sys/connlimit"
 )
 
-// The protocols of the port, as ALPN names them.
+// The ALPN names of the protocols on the port.
 const (
 	protoRaft       = "resilver-raft/2"
-	protoLegacyRaft = "resilver-raft/1" // the same, with a log of commands and no document
+	protoLegacyRaft = "resilver-raft/1" // Raft of earlier releases, which replicate commands instead of a document
 	protoPeer       = "resilver-peer/1"
 )
 
 const (
 	handshakeTimeout = 5 * time.Second
-	// Of connections that have not shown a certificate that counts. A handshake takes some
-	// 5 KiB, and what TLS makes of a hello may be twelve times its size.
+
+	// These limits apply to the connections that have not yet presented an acceptable certificate. A handshake takes
+	// about 5 KiB, and a parsed ClientHello can occupy twelve times its size.
 	maxUnauthenticatedConns = 128
 	maxUnauthenticatedBytes = 512 << 10
-	// maxAcceptBackoff is the longest wait after an accept that went wrong, such as
-	// one out of descriptors.
+
+	// The port backs off within these limits if Accept fails, for example for lack of file descriptors.
+	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
 )
 
@@ -39,126 +41,148 @@ var (
 	errPortClosed = fmt.Errorf("peer port closed: %w", net.ErrClosed)
 )
 
-// Options of a Port.
+// Options configure a [Port].
 type Options struct {
-	Address   string // host:port to listen on
-	Advertise string // host:port under which the others find it; empty: the address listened on
-	Cluster   string // name of the cluster, as in the certificates
-	Node      string // name of this node, as in its certificate
+	Address   string // the host:port to listen on
+	Advertise string // the host:port at which other nodes reach the port; the listening address if empty
+	Cluster   string // the cluster's name, as in the certificates
+	Node      string // this node's name, as in its certificate
 	Arbiter   bool   // whether this node is an arbiter, as in its certificate
 	CAFile    string
 	CertFile  string
 	KeyFile   string
-	// Nodes maps the names of the nodes known now to their peer addresses.
-	// The client finds nodes by it, and every dialled address that it knows
-	// must show that node's certificate. It must not block.
+
+	// Nodes returns the peer addresses of the currently known nodes, by name. The client uses it to find nodes, and to
+	// verify that the server at a known address presents that node's certificate. It must not block.
 	Nodes func() map[string]string
-	// DownSince is since when a node that was known is not alive, absent for one that
-	// never was; for errors alone, and may be nil.
+	// DownSince returns when a known node went down, or the zero Stamp for a node that was never known. It is used only
+	// in error messages, and may be nil.
 	DownSince func(node string) state.Stamp
-	// Streaming is called when a tunnel or a backup's stream begins, at either
-	// end, and what it returns when that ends; may be nil.
-	Streaming func() (end func())
+	// Streaming is called at both ends when a stream, such as a tunnel or a backup, starts. The function that it
+	// returns is called when the stream ends. It may be nil.
+	Streaming func() (onEnd func())
 	Logger    *slog.Logger
 }
 
 func (o *Options) validate() error {
 	var errs []error
-	need := func(ok bool, what string) {
+	require := func(ok bool, message string) {
 		if !ok {
-			errs = append(errs, errors.New(what))
+			errs = append(errs, errors.New(message))
 		}
 	}
-	need(o.Address != "", "no address to listen on")
-	need(o.CAFile != "" && o.CertFile != "" && o.KeyFile != "", "certificate files missing: create them with resilver certs")
-	need(o.Nodes != nil, "no Nodes function")
-	need(o.Logger != nil, "no logger")
+
+	require(o.Address != "", "no address to listen on")
+	require(o.CAFile != "" && o.CertFile != "" && o.KeyFile != "",
+		"certificate files missing: create them with resilver certs")
+	require(o.Nodes != nil, "no Nodes function")
+	require(o.Logger != nil, "no logger")
 	errs = append(errs, CheckName("cluster", o.Cluster), CheckName("node", o.Node))
 	if o.Advertise != "" {
 		host, _, err := net.SplitHostPort(o.Advertise)
-		need(err == nil && host != "", "advertised address is not host:port")
+		require(err == nil && host != "", "advertised address is not host:port")
 	}
 	return errors.Join(errs...)
 }
 
-// Port is the one TLS port of a sidecar.
+// Port is a sidecar's TLS port, which carries both Raft and the peer API.
 type Port struct {
-	opts      Options
-	identity  *identity
-	listener  net.Listener
-	advertise string
-	api       *apiServer
-	client    *Client
-	raft      *RaftLayer
-	ctx       context.Context // ends with the port
+	opts       Options
+	identity   *identity
+	listener   net.Listener
+	advertise  string
+	api        *apiServer
+	client     *Client
+	raft       *RaftLayer
+	membership atomic.Pointer[Membership]
+
+	ctx       context.Context // cancelled by Close
 	cancel    context.CancelFunc
 	wg        sync.WaitGroup
 	closeOnce sync.Once
 	closeErr  error
 
-	membership atomic.Pointer[Membership]
-
 	mu           sync.Mutex
-	certExpiries map[string]time.Time // of the certificates that nodes have shown
+	certExpiries map[string]time.Time // by node: the expiry of the last certificate that it has presented
 }
 
-// Listen opens the port. The peer API answers 503 until Handle is called.
-func Listen(o Options) (*Port, error) {
-	if err := o.validate(); err != nil {
+// Listen opens the port. The peer API responds with status 503 until [Port.Handle] is called.
+func Listen(opts Options) (*Port, error) {
+	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("peer port: %w", err)
 	}
-	if o.Streaming == nil {
-		o.Streaming = func() func() { return func() {} }
+	if opts.Streaming == nil {
+		opts.Streaming = func() func() { return func() {} }
 	}
-	id, err := loadIdentity(o)
+
+	id, err := loadIdentity(opts)
 	if err != nil {
 		return nil, fmt.Errorf("peer port: %w", err)
 	}
-	l, err := net.Listen("tcp", o.Address)
+	listener, err := net.Listen("tcp", opts.Address)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the peer port: %w", err)
 	}
-	p := &Port{opts: o, identity: id, listener: l, advertise: o.Advertise, certExpiries: map[string]time.Time{}}
-	if p.advertise == "" {
-		p.advertise = l.Addr().String()
+
+	advertise := opts.Advertise
+	if advertise == "" {
+		advertise = listener.Addr().String()
 	}
-	if host, _, err := net.SplitHostPort(p.advertise); err != nil || net.ParseIP(host).IsUnspecified() {
-		return nil, errors.Join(fmt.Errorf("peer port: %s cannot be advertised: set cluster.advertise", p.advertise), l.Close())
+	host, _, err := net.SplitHostPort(advertise)
+	if err != nil || net.ParseIP(host).IsUnspecified() {
+		err = fmt.Errorf("peer port: %s cannot be advertised: set cluster.advertise", advertise)
+		return nil, errors.Join(err, listener.Close())
+	}
+
+	p := &Port{
+		opts:         opts,
+		identity:     id,
+		listener:     listener,
+		advertise:    advertise,
+		certExpiries: map[string]time.Time{},
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.api = newAPIServer(p.ctx, o.Logger, o.Streaming)
+	p.api = newAPIServer(p.ctx, opts.Logger, opts.Streaming)
 	p.api.http.Handler = p.requireMembership(p.api.http.Handler)
-	p.client, p.raft = newClient(p), &RaftLayer{newChanListener(), p}
+	p.client = newClient(p)
+	p.raft = &RaftLayer{chanListener: newChanListener(), port: p}
+
 	p.wg.Go(p.acceptLoop)
 	p.wg.Go(p.api.serve)
 	p.wg.Go(p.watchCertificates)
 	return p, nil
 }
 
-// Dial makes a client that ends with ctx, for a process of the node that has no port. Of the options
-// it takes names, certificates and logger.
-func Dial(ctx context.Context, o Options) (*Client, error) {
-	id, err := loadIdentity(o)
+// Dial returns a client for a process that has the node's certificate but does not listen on the peer port. The client
+// works until ctx is cancelled. Only the names, the certificate files and the logger in opts are needed.
+func Dial(ctx context.Context, opts Options) (*Client, error) {
+	id, err := loadIdentity(opts)
 	if err != nil {
 		return nil, err
 	}
-	o.Nodes = func() map[string]string { return nil }
-	c := newClient(&Port{opts: o, identity: id, ctx: ctx, certExpiries: map[string]time.Time{}})
-	context.AfterFunc(ctx, c.closeIdleConnections)
-	return c, nil
+
+	opts.Nodes = func() map[string]string { return nil }
+	client := newClient(&Port{
+		opts:         opts,
+		identity:     id,
+		ctx:          ctx,
+		certExpiries: map[string]time.Time{},
+	})
+	context.AfterFunc(ctx, client.closeIdleConnections)
+	return client, nil
 }
 
-// Address is the address that this port advertises, host:port.
+// Address returns the host:port that this port advertises.
 func (p *Port) Address() string { return p.advertise }
 
-// Handle puts the functions that answer the peer API in place.
-func (p *Port) Handle(h Handlers) { p.api.handlers.Store(&h) }
+// Handle sets the functions that serve the peer API.
+func (p *Port) Handle(handlers Handlers) { p.api.handlers.Store(&handlers) }
 
-// Client asks other nodes. It ends with the port.
+// Client returns the client for requests to other nodes. It works until the port is closed.
 func (p *Port) Client() *Client { return p.client }
 
-// Close closes the port and every connection over it but those of raft, and waits
-// for them. It may be called more than once.
+// Close closes the port and all its connections except Raft's, and waits for their handlers. It may be called more than
+// once.
 func (p *Port) Close() error {
 	p.closeOnce.Do(func() {
 		p.cancel()
@@ -170,10 +194,17 @@ func (p *Port) Close() error {
 	return p.closeErr
 }
 
+// acceptLoop accepts connections until the port is closed, and handles each in its own goroutine.
 func (p *Port) acceptLoop() {
-	strangers := connlimit.New(connlimit.Options{Port: "peer", Conns: maxUnauthenticatedConns, Bytes: maxUnauthenticatedBytes, Logger: p.opts.Logger})
+	unauthenticated := connlimit.New(connlimit.Options{
+		Port:   "peer",
+		Conns:  maxUnauthenticatedConns,
+		Bytes:  maxUnauthenticatedBytes,
+		Logger: p.opts.Logger,
+	})
 	log := connlimit.Logger(p.opts.Logger)
-	pause := 5 * time.Millisecond
+
+	backoff := minAcceptBackoff
 	for {
 		conn, err := p.listener.Accept()
 		if p.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
@@ -185,73 +216,85 @@ func (p *Port) acceptLoop() {
 		if err != nil {
 			log.Warn("cannot accept a connection on the peer port", "err", err)
 			select {
-			case <-time.After(pause):
+			case <-time.After(backoff):
 			case <-p.ctx.Done():
 			}
-			pause = min(2*pause, maxAcceptBackoff)
+			backoff = min(2*backoff, maxAcceptBackoff)
 			continue
 		}
-		pause = 5 * time.Millisecond
+		backoff = minAcceptBackoff
+
 		enableKeepAlive(conn)
-		counted := strangers.Add(conn)
-		p.wg.Go(func() { p.handleConn(counted, log) })
+		limited := unauthenticated.Add(conn)
+		p.wg.Go(func() { p.handleConn(limited, log) })
 	}
 }
 
-// handleConn shakes hands and hands the connection to whom it is for.
+// handleConn performs the TLS handshake on an accepted connection, and passes the connection to Raft or to the peer
+// API, depending on the negotiated protocol.
 func (p *Port) handleConn(raw *connlimit.Conn, log *slog.Logger) {
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
 	defer cancel()
+
 	conn := tls.Server(&batchingConn{Conn: raw}, p.identity.serverConfig())
 	if err := conn.HandshakeContext(ctx); err != nil {
 		level := slog.LevelWarn
-		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil { // a port scan, a health check, one too many
-			level = slog.LevelDebug
+		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || p.ctx.Err() != nil {
+			level = slog.LevelDebug // a port scan, a health check, or a connection that exceeded the limit
 		}
 		log.Log(p.ctx, level, "rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
 		_ = raw.Close()
 		return
 	}
-	state := conn.ConnectionState()
-	who, err := p.identifyPeer(conn)
-	if err == nil { // a removed node stays a stranger
-		raw.Release()
+
+	protocol := conn.ConnectionState().NegotiatedProtocol
+	caller, err := p.identifyPeer(conn)
+	if err == nil {
+		raw.Release() // lifts the limits for unauthenticated clients, which still apply to a removed node
 	}
-	if err == nil && state.NegotiatedProtocol != protoPeer {
-		err = p.checkAdmission(who, false)
+
+	// Raft connections are refused here. The peer API checks each request instead, so that it can tell the caller why.
+	if protocol != protoPeer {
+		if err == nil {
+			err = p.checkAdmission(caller, false)
+		}
+		if err != nil {
+			log.Debug("rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
+			_ = raw.Close()
+			return
+		}
 	}
-	if err != nil && state.NegotiatedProtocol != protoPeer { // that one is told why
-		log.Debug("rejected a peer connection", "from", raw.RemoteAddr().String(), "err", err)
-		_ = raw.Close()
-		return
-	}
-	taken := false
-	switch state.NegotiatedProtocol {
+
+	delivered := false
+	switch protocol {
 	case protoRaft, protoLegacyRaft:
-		taken = p.raft.deliver(ctx, newRaftConn(conn, p))
+		delivered = p.raft.deliver(ctx, newRaftConn(conn, p))
 	case protoPeer:
-		taken = p.api.listener.deliver(ctx, &apiConn{Conn: conn, caller: who})
+		delivered = p.api.listener.deliver(ctx, &apiConn{Conn: conn, caller: caller})
 	}
-	if !taken {
+	if !delivered {
 		_ = raw.Close()
 	}
 }
 
-// dial connects to address and shakes hands; where node is empty, any node of
-// the cluster is accepted unless the address is known to be another's.
+// dial connects to address and verifies that the server is the given node. If node is empty, the server must be the
+// node that advertises address, or any node of the cluster if that is unknown.
 func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn, error) {
 	if p.ctx.Err() != nil {
 		return nil, errPortClosed
 	}
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	defer context.AfterFunc(p.ctx, cancel)()
-	var d net.Dialer
-	raw, err := d.DialContext(ctx, "tcp", address)
+	stopWatchingPort := context.AfterFunc(p.ctx, cancel)
+	defer stopWatchingPort()
+
+	var dialer net.Dialer
+	raw, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	enableKeepAlive(raw)
+
 	if node == "" {
 		node = p.nodeAt(address)
 	}
@@ -260,6 +303,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 		_ = raw.Close()
 		return nil, fmt.Errorf("TLS handshake with %s: %w", address, err)
 	}
+
 	if _, err := p.identifyPeer(conn); err != nil {
 		_ = raw.Close()
 		return nil, err
@@ -267,12 +311,11 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 	return conn, nil
 }
 
-// nodeAt is the name of the node that advertises address, empty where none or
-// more than one does.
+// nodeAt returns the name of the node that advertises address. It returns "" if no node or several nodes do.
 func (p *Port) nodeAt(address string) string {
 	found := ""
-	for name, a := range p.opts.Nodes() {
-		if a != address {
+	for name, advertised := range p.opts.Nodes() {
+		if advertised != address {
 			continue
 		}
 		if found != "" {

@@ -12,10 +12,8 @@ import (
 	"resilver/watchdog/model"
 )
 
-const peerCheckPath = "/v1/checkup"
-
-// ClockOffset is how far the clock of the named node is ahead of this one's, to about a second.
-// A node that is no member yet learns it, too: any answer has it.
+// ClockOffset returns how far the named node's clock is ahead of the local one, to about a second. It also works before
+// this node is a member, because it uses the Date header, which even a refusal has.
 func (c *Client) ClockOffset(ctx context.Context, node string) (ahead time.Duration, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+node+"/", nil)
 	if err != nil {
@@ -26,44 +24,51 @@ func (c *Client) ClockOffset(ctx context.Context, node string) (ahead time.Durat
 		return 0, fmt.Errorf("ask %s for its time: %w", node, err)
 	}
 	_ = resp.Body.Close()
-	at, err := http.ParseTime(resp.Header.Get("Date"))
+
+	remoteTime, err := http.ParseTime(resp.Header.Get("Date"))
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its time: %w", node, err)
 	}
-	return time.Until(at), nil
+	return time.Until(remoteTime), nil
 }
 
-// CheckPort tries the way to the peer port of the named node at address, by a new
-// connection: those that are kept say nothing of a firewall. Any answer will do.
+// CheckPort tests whether the named node's peer port is reachable at address. Any HTTP response counts as success. It
+// opens a new connection, because an established one may still work although a firewall blocks new ones.
 func (c *Client) CheckPort(ctx context.Context, node, address string) model.PortCheck {
-	way := model.PortCheck{Port: model.PortPeer, Net: "tcp", Address: address}
+	result := model.PortCheck{Port: model.PortPeer, Net: "tcp", Address: address}
+
 	conn, err := c.port.dial(ctx, protoPeer, address, node)
 	if err != nil {
-		var dialled *net.OpError
-		way.Connected, way.Err = !errors.As(err, &dialled) || dialled.Op != "dial", err.Error()
-		return way
+		var opErr *net.OpError
+		tcpDialFailed := errors.As(err, &opErr) && opErr.Op == "dial"
+		result.Connected = !tcpDialFailed
+		result.Err = err.Error()
+		return result
 	}
 	defer func() { _ = conn.Close() }()
-	way.Connected = true
+	result.Connected = true
+
 	resp, err := sendSingleRequest(ctx, conn, http.MethodHead, node+"/")
 	if err != nil {
-		way.Err = err.Error()
-		return way
+		result.Err = err.Error()
+		return result
 	}
 	_ = resp.Body.Close()
-	return way
+	return result
 }
 
-// sendSingleRequest sends the one request of a new connection. Whether the other end takes this node's
-// certificate shows only with its answer.
-func sendSingleRequest(ctx context.Context, conn net.Conn, method, target string) (*http.Response, error) {
+// sendSingleRequest sends one HTTP request without a body on a new connection. Only the response shows whether the
+// server has accepted this node's certificate.
+func sendSingleRequest(ctx context.Context, conn net.Conn, method, hostAndPath string) (*http.Response, error) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+target, nil)
-	if err == nil {
-		err = req.Write(conn)
-	}
+	stopWatchingCtx := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	defer stopWatchingCtx()
+
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+hostAndPath, nil)
 	if err != nil {
+		return nil, err
+	}
+	if err := req.Write(conn); err != nil {
 		return nil, err
 	}
 	return http.ReadResponse(bufio.NewReader(conn), req)

@@ -12,8 +12,6 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestPeerCheckDistinguishesOlderReleaseFromFailure: a node answers another that checks the way to it, and one of an
-// older release is told from one that is in trouble.
 func TestPeerCheckDistinguishesOlderReleaseFromFailure(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")
@@ -38,7 +36,6 @@ func TestPeerCheckDistinguishesOlderReleaseFromFailure(t *testing.T) {
 	}
 }
 
-// TestCheckPortDistinguishesClosedPortFromWrongNode tells a port that is closed from one where another answers.
 func TestCheckPortDistinguishesClosedPortFromWrongNode(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")

@@ -12,21 +12,20 @@ import (
 
 var _ raft.StreamLayer = (*RaftLayer)(nil)
 
-// RaftLayer is raft's share of the port. Whoever dials or accepts by it closes the
-// connections.
+// RaftLayer carries Raft's connections over the peer port. The caller of Dial or Accept must close the connection.
 type RaftLayer struct {
 	*chanListener
 	port *Port
 }
 
-// Raft returns the stream layer for raft; it ends with the port.
+// Raft returns the stream layer for Raft. It is closed together with the port.
 func (p *Port) Raft() *RaftLayer { return p.raft }
 
-// Dial connects to another node's raft (raft.StreamLayer). A name in address
-// is resolved anew each time.
+// Dial implements [raft.StreamLayer]. A host name in address is resolved again on each call.
 func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.port.ctx, timeout)
 	defer cancel()
+
 	conn, err := l.port.dial(ctx, protoRaft, string(address), "")
 	if err != nil {
 		return nil, fmt.Errorf("dial raft: %w", err)
@@ -34,41 +33,46 @@ func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 	return newRaftConn(conn, nil), nil
 }
 
-// Addr is the address that the port advertises, as it stands in raft's
-// configuration: a name is kept as a name.
+// Addr returns the port's advertised address as it appears in Raft's configuration. A host name is not resolved.
 func (l *RaftLayer) Addr() net.Addr { return advertisedAddr(l.port.advertise) }
 
-// raftConn is a connection of raft's.
+// raftConn is a connection that carries Raft traffic.
 type raftConn struct {
 	*tls.Conn
-	acceptedBy *Port      // where the other end has dialled
-	remote     certHolder // that is
-	legacy     bool
+	acceptedBy *Port // nil if this node has dialled
+	remote     certHolder
+	legacy     bool // the remote node speaks protoLegacyRaft
 }
 
-func newRaftConn(conn *tls.Conn, dialled *Port) *raftConn {
-	return &raftConn{conn, dialled, underlyingConn(conn).remote, conn.ConnectionState().NegotiatedProtocol == protoLegacyRaft}
+// newRaftConn wraps a connection after its handshake. acceptedBy is nil for an outbound connection.
+func newRaftConn(conn *tls.Conn, acceptedBy *Port) *raftConn {
+	return &raftConn{
+		Conn:       conn,
+		acceptedBy: acceptedBy,
+		remote:     underlyingConn(conn).remote,
+		legacy:     conn.ConnectionState().NegotiatedProtocol == protoLegacyRaft,
+	}
 }
 
-// Earlier names the other end, and says whether it is of a release that keeps no document.
-func (c *raftConn) Earlier() (node string, is bool) { return c.remote.node, c.legacy }
+// Earlier returns the remote node's name, and whether it runs an earlier release, which replicates a log of commands
+// instead of the Raft document. Package consensus finds this method by a type assertion.
+func (c *raftConn) Earlier() (node string, isEarlierRelease bool) { return c.remote.node, c.legacy }
 
-// Read ends with the standing of the node at the other end.
-func (c *raftConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+// Read reads from the connection. On an accepted connection, it fails once the remote node's certificate is revoked.
+func (c *raftConn) Read(buf []byte) (int, error) {
+	n, err := c.Conn.Read(buf)
 	if c.acceptedBy != nil {
-		if no := c.acceptedBy.checkAdmission(c.remote, true); no != nil {
-			return 0, no
+		if refusal := c.acceptedBy.checkAdmission(c.remote, true); refusal != nil {
+			return 0, refusal
 		}
 	}
 	return n, err
 }
 
-// Close closes without the courtesy of a last TLS record, which could wait for
-// a peer that reads no more.
+// Close closes the socket without sending TLS's close_notify alert, which could block if the peer has stopped reading.
 func (c *raftConn) Close() error { return closeSocket(c.Conn) }
 
-// advertisedAddr is a host:port that may hold a name.
+// advertisedAddr is a net.Addr of the form host:port, in which the host may be a name.
 type advertisedAddr string
 
 func (advertisedAddr) Network() string  { return "tcp" }

@@ -59,8 +59,7 @@ func TestRaftLayerCarriesDataUntilClosed(t *testing.T) {
 	}
 }
 
-// TestRaftConnectsToLegacyRelease: both ways it is spoken to as before, and the connection says who
-// is of one.
+// The legacy protocol works in both directions, and the connection reports whether the remote node uses it.
 func TestRaftConnectsToLegacyRelease(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")

@@ -11,54 +11,60 @@ import (
 	"resilver/watchdog/model"
 )
 
-const secretsPath = "/v1/secrets"
-
-// secretsFor answers a query for this node's secrets. An arbiter does not get the fingerprint of a custom replication
-// password, from which it could guess a weak one.
+// secretsFor returns the status of this node's cluster secrets for the caller of r. An arbiter does not get the
+// fingerprint of a custom replication password, from which it could guess a weak one.
 func secretsFor(h *Handlers, r *http.Request) model.Secrets {
 	secrets := h.Secrets()
-	if who, _ := r.Context().Value(callerKey{}).(certHolder); who.arbiter {
+	if callerOf(r).arbiter {
 		secrets.Password = ""
 	}
 	return secrets
 }
 
-// SecretsResult is what the sidecar at an address has shown of its secrets.
+// SecretsResult is what another sidecar has revealed about its cluster secrets, by its certificate and its response.
 type SecretsResult struct {
-	// Node is whom its certificate names; empty where none of this cluster's name was shown.
+	// Node is the name in the certificate. It is empty if no certificate with this cluster's name was presented.
 	Node string
 	// Arbiter is true if that certificate is an arbiter's.
 	Arbiter bool
-	// CAFingerprint is the fingerprint of the one that vouches for it. Empty: none that is trusted
-	// here does, and the name is a mere claim.
+	// CAFingerprint identifies the CA that signed the certificate. It is empty if this node does not trust that CA, in
+	// which case Node is unverified.
 	CAFingerprint string
-	// Reported is nil where it refuses this node's certificate, or does not know the question.
+	// Reported is nil if the sidecar refuses this node's certificate, or does not have the route.
 	Reported *model.Secrets
 }
 
-// Secrets asks whoever is at a peer address. That takes a new connection: its certificate says
-// which secret it uses now, also where it lets this node in no further.
+// Secrets asks the sidecar at a peer address which cluster secrets it has. It opens a new connection, because the
+// certificate shows which secret the sidecar uses now, even if the sidecar then refuses this node.
 func (c *Client) Secrets(ctx context.Context, address string) SecretsResult {
 	conn, err := c.port.dial(ctx, protoPeer, address, "")
-	if unknown, is := errors.AsType[x509.UnknownAuthorityError](err); is {
-		if cluster, node, _ := certNames(unknown.Cert); cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
-			return SecretsResult{Node: node, Arbiter: isArbiter(unknown.Cert)}
+	if untrusted, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
+		cluster, node, _ := certNames(untrusted.Cert)
+		if cluster == c.port.opts.Cluster && CheckName("node", node) == nil {
+			return SecretsResult{Node: node, Arbiter: isArbiter(untrusted.Cert)}
 		}
 	}
 	if err != nil {
 		return SecretsResult{}
 	}
 	defer func() { _ = conn.Close() }()
-	other := underlyingConn(conn).remote
-	shown := SecretsResult{Node: other.node, Arbiter: other.arbiter, CAFingerprint: other.caFingerprint}
-	resp, err := sendSingleRequest(ctx, conn, http.MethodGet, other.node+secretsPath)
+
+	remote := underlyingConn(conn).remote
+	result := SecretsResult{Node: remote.node, Arbiter: remote.arbiter, CAFingerprint: remote.caFingerprint}
+
+	resp, err := sendSingleRequest(ctx, conn, http.MethodGet, remote.node+secretsPath)
 	if err != nil {
-		return shown
+		return result
 	}
 	defer func() { _ = resp.Body.Close() }()
-	var says model.Secrets
-	if resp.StatusCode == http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&says) == nil && len(says.Valid) > 0 {
-		shown.Reported = &says
+	if resp.StatusCode != http.StatusOK {
+		return result
 	}
-	return shown
+
+	var reported model.Secrets
+	err = json.NewDecoder(io.LimitReader(resp.Body, maxResponseBytes)).Decode(&reported)
+	if err == nil && len(reported.Valid) > 0 {
+		result.Reported = &reported
+	}
+	return result
 }

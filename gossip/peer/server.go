@@ -20,93 +20,108 @@ const (
 	maxRequestBytes       = 4 << 20 // a GTID set can be long
 	maxResponseBytes      = 16 << 20
 	maxConcurrentRequests = 64
-	responseTimeout       = 20 * time.Second // for everything but a tunnel
+	responseTimeout       = 20 * time.Second // does not apply to streams; see also responseLimits
 )
 
-// Handlers answer the peer API. The caller is the node's name from its
-// certificate; the context ends with the request. Errors that wrap
-// model.ErrTokenAhead, ErrTokenStale or ErrNoQuorum keep their meaning on
-// the way to the caller.
+// Handlers serve the peer API. A caller parameter is the node name from the client's certificate, and the context is
+// cancelled when the request ends. If an error wraps one of wireErrors, such as [model.ErrTokenAhead],
+// [model.ErrTokenStale] or [model.ErrNoQuorum], so does the error that the client gets.
 type Handlers struct {
-	State     func(ctx context.Context, caller string) (model.PeerState, error)
-	Objects   func(ctx context.Context) ([]string, error)
+	// State probes this node's mysqld.
+	State func(ctx context.Context, caller string) (model.PeerState, error)
+	// Objects lists this node's schema objects and accounts.
+	Objects func(ctx context.Context) ([]string, error)
+	// Structure returns hashes of the definitions of this node's schema objects.
 	Structure func(ctx context.Context) (model.SchemaSnapshot, error)
 	// ReplicationState is State without Contents.
 	ReplicationState func(ctx context.Context, caller string) (model.PeerState, error)
-	Lease            func(ctx context.Context, caller string, body []byte) ([]byte, error)
-	PeerCheck        func(ctx context.Context, caller string) (model.PeerCheck, error)
-	// Login tries the replication account at the caller's server; nil: there is no call for that.
+	// Lease serves the requests of package consensus, which are opaque to this package.
+	Lease func(ctx context.Context, caller string, body []byte) ([]byte, error)
+	// PeerCheck tests the connectivity back to the caller, and reports the settings of this node's mysqld.
+	PeerCheck func(ctx context.Context, caller string) (model.PeerCheck, error)
+	// Login tests the replication account on the caller's mysqld. It returns nil if there is no reason to try.
 	Login func(ctx context.Context, caller string) (*model.LoginResult, error)
 	// Checksums reads this node's tables for a peer's scan or row repair.
-	Checksums func(ctx context.Context, caller string, order model.ChecksumRequest) (model.Checksums, error)
-	// Account is by which account this node's server replicates.
+	Checksums func(ctx context.Context, caller string, req model.ChecksumRequest) (model.Checksums, error)
+	// Account returns the user and password with which this node's mysqld replicates.
 	Account func(ctx context.Context) (model.ReplicationAccount, error)
-	// Config are this node's keys that can be set for all.
+	// Config returns this node's values of the configuration keys that can be set cluster-wide.
 	Config func(ctx context.Context) (model.Settings, error)
-	// Secrets are those that this node's keys are made of; none outside containers.
+	// Secrets identifies the cluster secrets from which this node's keys are derived. Only containers have any.
 	Secrets func() model.Secrets
-	// Notifications says which webhook messages this node has delivered or is sending.
+	// Notifications returns which webhook messages this node has delivered or is sending.
 	Notifications func() model.NotificationLedger
 	// Origin finds a transaction in this node's binary logs.
 	Origin func(ctx context.Context, gtid string) (model.TransactionOrigin, error)
-	// Peer does a data node's part in a switchover or failover, and Voter the part that an arbiter has too.
-	Peer  model.Peer
+
+	// Peer performs a data node's part in a switchover or failover.
+	Peer model.Peer
+	// Voter performs the part that data nodes and arbiters have in common.
 	Voter model.Voter
 	// Restarter restarts this node's mysqld.
 	Restarter model.Restarter
-	// Renew gives the primary more time, and this node's name.
-	Renew func(caller string, r model.LeaseRenewal) (node string, err error)
-	// Tunnel admits a tunnel or refuses it with an error. The function it
-	// returns is given the opened tunnel, and closes it; its context ends with
-	// the port, and its error is logged.
+	// Renew grants a renewal of the primary lease, and returns this node's name.
+	Renew func(caller string, renewal model.LeaseRenewal) (node string, err error)
+
+	// Tunnel accepts a request for a tunnel to this node's mysqld, or refuses it with an error. The returned function
+	// is called with the open tunnel, and closes it. Its context is cancelled when the port closes, and its error is
+	// logged.
 	Tunnel func(ctx context.Context, req TunnelRequest) (serve Serve, err error)
-	// Backup does the same for the stream of a backup.
+	// Backup does the same for a backup stream.
 	Backup func(ctx context.Context, req BackupRequest) (serve Serve, err error)
 	// BufferPoolDump does the same for the stream of the buffer pool dump.
 	BufferPoolDump func(ctx context.Context, req TunnelRequest) (serve Serve, err error)
 }
 
-// Serve answers over a stream until that ends, and says why it did.
+// Serve is a function that handles an open stream until it ends, and returns the reason why it ended.
 type Serve = func(context.Context, net.Conn) error
 
+// apiServer is the HTTP server of the peer API.
 type apiServer struct {
-	ctx      context.Context
-	log      *slog.Logger
-	listener *chanListener
-	http     *http.Server
-	handlers atomic.Pointer[Handlers]
-	slots    chan struct{}
-	running  sync.WaitGroup // handlers, tunnels included
-	// onStreamStart is the port's Options.Streaming.
-	onStreamStart func() (end func())
+	ctx           context.Context // cancelled when the port closes
+	log           *slog.Logger
+	listener      *chanListener
+	http          *http.Server
+	handlers      atomic.Pointer[Handlers]
+	slots         chan struct{}         // a semaphore for maxConcurrentRequests
+	running       sync.WaitGroup        // counts the running handlers, including those of streams
+	onStreamStart func() (onEnd func()) // from the port's Options
 
 	mu     sync.Mutex
 	closed bool
 }
 
-func newAPIServer(ctx context.Context, log *slog.Logger, streaming func() (end func())) *apiServer {
-	s := &apiServer{ctx: ctx, log: log, onStreamStart: streaming, listener: newChanListener(), slots: make(chan struct{}, maxConcurrentRequests)}
+func newAPIServer(ctx context.Context, log *slog.Logger, onStreamStart func() (onEnd func())) *apiServer {
+	s := &apiServer{
+		ctx:           ctx,
+		log:           log,
+		onStreamStart: onStreamStart,
+		listener:      newChanListener(),
+		slots:         make(chan struct{}, maxConcurrentRequests),
+	}
+
 	mux := http.NewServeMux()
-	for route, answer := range routes {
-		mux.HandleFunc(route, s.serveRPC(answer))
+	for route, handler := range routes {
+		mux.HandleFunc(route, s.serveRPC(handler))
 	}
-	for _, u := range []streamKind{tunnelStream, backupStream, bufferPoolStream} {
-		mux.HandleFunc("GET "+u.path, func(w http.ResponseWriter, r *http.Request) { s.serveStream(w, r, u) })
+	for _, kind := range []streamKind{tunnelStream, backupStream, bufferPoolStream} {
+		mux.HandleFunc("GET "+kind.path, func(w http.ResponseWriter, r *http.Request) { s.serveStream(w, r, kind) })
 	}
+
 	s.http = &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 5 * time.Second,
-		// Both count from the request's header and outlast the handlers: the end
-		// of ReadTimeout would cancel the context of one that still works.
+		// These two count from the request's header, and must be longer than the handlers' timeout. An expired
+		// ReadTimeout would cancel the context of a handler that is still working.
 		ReadTimeout:    responseTimeout + 10*time.Second,
 		WriteTimeout:   responseTimeout + 10*time.Second,
 		IdleTimeout:    90 * time.Second,
 		MaxHeaderBytes: 16 << 10,
 		ErrorLog:       slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		BaseContext:    func(net.Listener) context.Context { return ctx },
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			if a, ok := c.(*apiConn); ok {
-				return context.WithValue(ctx, callerKey{}, a.caller)
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
+			if accepted, ok := conn.(*apiConn); ok {
+				return context.WithValue(ctx, callerKey{}, accepted.caller)
 			}
 			return ctx
 		},
@@ -114,36 +129,45 @@ func newAPIServer(ctx context.Context, log *slog.Logger, streaming func() (end f
 	return s
 }
 
+// callerKey is the context key for the certHolder that has sent a request.
 type callerKey struct{}
 
-// callerName is the name in the certificate behind a request.
-func callerName(r *http.Request) string {
-	who, _ := r.Context().Value(callerKey{}).(certHolder)
-	return who.node
+// callerOf returns the sender of a request, as its client certificate identifies it.
+func callerOf(r *http.Request) certHolder {
+	caller, _ := r.Context().Value(callerKey{}).(certHolder)
+	return caller
 }
 
+// callerName returns the node name in the client certificate of a request.
+func callerName(r *http.Request) string { return callerOf(r).node }
+
+// serve runs the HTTP server until the port is closed.
 func (s *apiServer) serve() {
 	if err := s.http.Serve(s.listener); err != nil && s.ctx.Err() == nil {
 		s.log.Error("peer API stopped", "err", err)
 	}
 }
 
+// close stops the HTTP server, and waits for the running handlers.
 func (s *apiServer) close() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
+
 	_ = s.listener.Close()
 	_ = s.http.Close()
 	s.running.Wait()
 }
 
-// acquireSlot counts a handler in, false where the server is closed or full.
+// acquireSlot registers a running handler, which must call releaseSlot when it is done. It returns false if the server
+// is closed, or already has maxConcurrentRequests handlers.
 func (s *apiServer) acquireSlot() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return false
 	}
+
 	select {
 	case s.slots <- struct{}{}:
 		s.running.Add(1)
@@ -158,59 +182,70 @@ func (s *apiServer) releaseSlot() {
 	s.running.Done()
 }
 
-// serveRPC runs a handler with a deadline and turns its answer, or its error,
-// into HTTP.
-func (s *apiServer) serveRPC(question rpcHandler) http.HandlerFunc {
+// serveRPC adapts handler to net/http. It limits concurrency, duration and request size, and writes the handler's
+// result or error as the response.
+func (s *apiServer) serveRPC(handler rpcHandler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !s.acquireSlot() {
 			s.writeError(w, r, fmt.Errorf("too many concurrent requests: %w", errNotReady))
 			return
 		}
 		defer s.releaseSlot()
-		limit, _ := responseLimits(r.URL.Path)
-		if limit > responseTimeout { // past the server's own deadlines
-			end, control := time.Now().Add(limit+10*time.Second), http.NewResponseController(w)
-			if err := errors.Join(control.SetReadDeadline(end), control.SetWriteDeadline(end)); err != nil {
+
+		timeout, _ := responseLimits(r.URL.Path)
+		if timeout > responseTimeout {
+			// Extend the connection's deadlines, which the HTTP server has set for the default timeout.
+			deadline := time.Now().Add(timeout + 10*time.Second)
+			controller := http.NewResponseController(w)
+			err := errors.Join(controller.SetReadDeadline(deadline), controller.SetWriteDeadline(deadline))
+			if err != nil {
 				s.writeError(w, r, err)
 				return
 			}
 		}
-		ctx, cancel := context.WithTimeout(r.Context(), limit)
+		ctx, cancel := context.WithTimeout(r.Context(), timeout)
 		defer cancel()
+
 		handlers := s.handlers.Load()
 		if handlers == nil {
 			s.writeError(w, r, errNotReady)
 			return
 		}
+
 		r.Body = http.MaxBytesReader(w, r.Body, maxRequestBytes)
-		answer, err := question(ctx, handlers, r)
+		response, err := handler(ctx, handlers, r)
 		if err != nil {
 			s.writeError(w, r, err)
 			return
 		}
-		s.writeResponse(w, http.StatusOK, answer)
+		s.writeResponse(w, http.StatusOK, response)
 	}
 }
 
+// writeError sends err as an error response, and logs it at debug level.
 func (s *apiServer) writeError(w http.ResponseWriter, r *http.Request, err error) {
-	status, p := encodeError(err)
+	status, body := encodeError(err)
 	s.log.Debug("peer request refused", "caller", callerName(r), "path", r.URL.Path, "status", status, "err", err)
-	s.writeResponse(w, status, p)
+	s.writeResponse(w, status, body)
 }
 
-// writeResponse writes v as JSON, or as it is where it is bytes.
-func (s *apiServer) writeResponse(w http.ResponseWriter, status int, v any) {
-	body, raw := v.([]byte)
-	kind := "application/octet-stream"
-	if !raw {
-		kind = "application/json"
+// writeResponse sends a []byte unchanged, and any other response as JSON.
+func (s *apiServer) writeResponse(w http.ResponseWriter, status int, response any) {
+	contentType := "application/octet-stream"
+	body, isBytes := response.([]byte)
+	if !isBytes {
+		contentType = "application/json"
+
 		var err error
-		if body, err = json.Marshal(v); err != nil {
+		body, err = json.Marshal(response)
+		if err != nil {
 			s.log.Error("cannot encode a response", "err", err)
-			status, body = http.StatusInternalServerError, []byte(`{"code":"failed","error":"encode the answer"}`)
+			status = http.StatusInternalServerError
+			body = []byte(`{"code":"failed","error":"encode the answer"}`)
 		}
 	}
-	w.Header().Set("Content-Type", kind)
+
+	w.Header().Set("Content-Type", contentType)
 	w.WriteHeader(status)
-	_, _ = w.Write(body) // a caller that is gone is no news
+	_, _ = w.Write(body) // an error means that the caller has disconnected, which is not worth logging
 }

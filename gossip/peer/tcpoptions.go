@@ -29,7 +29,12 @@ const maxRetransmitInterval = 3 * time.Second
 // enableKeepAlive detects a vanished host within half a minute, unless setAckTimeout overrides that time.
 func enableKeepAlive(conn net.Conn) {
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 3})
+		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
+			Enable:   true,
+			Idle:     10 * time.Second,
+			Interval: 5 * time.Second,
+			Count:    3,
+		})
 	}
 }
 
@@ -47,6 +52,7 @@ func setTCPDuration(conn net.Conn, option int, d time.Duration) {
 	if !ok {
 		return
 	}
+
 	raw, err := tcp.SyscallConn()
 	if err != nil {
 		return

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestAckTimeoutIsSetOnSocket: the system tries for a quarter of an hour where the
-// network is cut in the middle of a question. For copies it may.
+// Without the timeout, the kernel retransmits for a quarter of an hour if the network is partitioned during a request.
+// That is acceptable only for clones.
 func TestAckTimeoutIsSetOnSocket(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

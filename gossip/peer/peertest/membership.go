@@ -4,11 +4,11 @@ package peertest
 
 import "time"
 
-// Everybody is a peer.Membership that lets in whose certificate is good.
+// Everybody is a peer.Membership that admits every node with a valid certificate.
 type Everybody struct{}
 
-// CheckRevoked refuses nobody.
+// CheckRevoked treats no certificate as revoked.
 func (Everybody) CheckRevoked(string, time.Time) error { return nil }
 
-// IsMember is anybody.
+// IsMember treats every node as a member.
 func (Everybody) IsMember(string) bool { return true }

@@ -1,0 +1,203 @@
+package peer
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"time"
+
+	"resilver/watchdog/model"
+)
+
+// State implements [model.Peers]. It asks the named node to probe its mysqld now.
+func (c *Client) State(ctx context.Context, node string) (model.PeerState, error) {
+	request := rpc[model.PeerState]{path: statePath, purpose: "for its state"}
+	return request.call(ctx, c, node, nil)
+}
+
+// ReplicationClient is a Client for role changes and repointing, which must not wait until a node has listed its
+// tables.
+type ReplicationClient struct{ *Client }
+
+// State is [Client.State], but the response may lack Contents.
+func (c ReplicationClient) State(ctx context.Context, node string) (model.PeerState, error) {
+	request := rpc[model.PeerState]{path: statePath + "?" + withoutContents, purpose: "for its state"}
+	return request.call(ctx, c.Client, node, nil)
+}
+
+// Account asks the named node for the user and password with which its server replicates. Neither the result nor the
+// error may be logged.
+func (c *Client) Account(ctx context.Context, node string) (model.ReplicationAccount, error) {
+	request := rpc[model.ReplicationAccount]{path: accountPath, purpose: "for its replication account"}
+	return request.call(ctx, c, node, nil)
+}
+
+// Config asks the named node for its values of the configuration keys that can be set cluster-wide.
+func (c *Client) Config(ctx context.Context, node string) (model.Settings, error) {
+	request := rpc[model.Settings]{path: configPath, purpose: "for its configuration"}
+	return request.call(ctx, c, node, nil)
+}
+
+// Notifications asks the named node which webhook messages it has delivered or is sending.
+func (c *Client) Notifications(ctx context.Context, node string) (model.NotificationLedger, error) {
+	request := rpc[model.NotificationLedger]{path: notificationsPath, purpose: "for its notifications"}
+	return request.call(ctx, c, node, nil)
+}
+
+// PeerCheck asks the named node to test its connectivity back to this node, and to report its server's settings.
+func (c *Client) PeerCheck(ctx context.Context, node string) (model.PeerCheck, error) {
+	request := rpc[model.PeerCheck]{
+		path:       peerCheckPath,
+		purpose:    "for its doctor checks",
+		isComplete: func(check model.PeerCheck) bool { return !check.Time.IsZero() },
+	}
+	return request.call(ctx, c, node, nil)
+}
+
+// Login asks the named node to log in to this node's mysqld as a replica would. The result is nil if that node sees no
+// reason to try, for example because this node would never be promoted.
+func (c *Client) Login(ctx context.Context, node string) (*model.LoginResult, error) {
+	request := rpc[*model.LoginResult]{path: loginPath, purpose: "to test its replication login"}
+	return request.call(ctx, c, node, nil)
+}
+
+// Objects implements [model.Peers]. It asks the named node to list its schema objects and accounts.
+func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
+	request := rpc[objectsResponse]{
+		path:       objectsPath,
+		purpose:    "for its objects",
+		isComplete: func(r objectsResponse) bool { return len(r.Objects) > 0 }, // every server has at least one
+	}
+	response, err := request.call(ctx, c, node, nil)
+	return response.Objects, err
+}
+
+// Structure implements [model.Peers]. It asks the named node for hashes of the definitions of its schema objects.
+func (c *Client) Structure(ctx context.Context, node string) (model.SchemaSnapshot, error) {
+	request := rpc[schemaResponse]{
+		path:       schemaPath,
+		purpose:    "for its schema",
+		isComplete: func(r schemaResponse) bool { return r.Flavor != "" },
+	}
+	response, err := request.call(ctx, c, node, nil)
+	if err != nil {
+		return model.SchemaSnapshot{}, err
+	}
+	return response.toSnapshot(), nil
+}
+
+// Origin asks the named node when the transaction with this GTID was committed. If the node's binary logs do not
+// contain it, the result describes their first transaction from the same originating server.
+func (c *Client) Origin(ctx context.Context, node, gtid string) (model.TransactionOrigin, error) {
+	request := rpc[model.TransactionOrigin]{path: originPath, purpose: "when " + gtid + " was committed"}
+	return request.call(ctx, c, node, model.TransactionOrigin{GTID: gtid})
+}
+
+// Checksums asks the named node for checksums of its tables. req carries the token of the rebuild lease.
+func (c *Client) Checksums(ctx context.Context, node string, req model.ChecksumRequest) (model.Checksums, error) {
+	request := rpc[model.Checksums]{
+		path:       checksumsPath,
+		purpose:    "for checksums",
+		isComplete: func(sums model.Checksums) bool { return req.ListTables || sums.Position != "" },
+	}
+	return request.call(ctx, c, node, req)
+}
+
+// Renew asks a node to renew the primary lease. It takes the node's address, because some callers do not run gossip. A
+// node that grants the renewal responds with its name, which must be the expected one.
+func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) error {
+	body, err := json.Marshal(renewal)
+	if err != nil {
+		return err
+	}
+
+	grantedBy, err := c.do(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
+	if err != nil {
+		return err
+	}
+	if string(grantedBy) != node {
+		return fmt.Errorf("a different node responds at %s", address)
+	}
+	return nil
+}
+
+// remotePeer implements [model.Peer] and [model.Restarter] by sending each call to another node's sidecar.
+type remotePeer struct {
+	client *Client
+	node   string
+}
+
+// Peer returns the named node's sidecar, for switchovers and failovers.
+func (c *Client) Peer(node string) model.Peer { return remotePeer{c, node} }
+
+func (p remotePeer) Switchover(ctx context.Context, req model.SwitchoverRequest) (model.SwitchoverResult, error) {
+	request := rpc[model.SwitchoverResult]{path: switchoverPath, purpose: "to perform the switchover"}
+	return request.call(ctx, p.client, p.node, req)
+}
+
+func (p remotePeer) SwitchoverStatus(ctx context.Context, next string) (model.SwitchoverStatus, error) {
+	request := rpc[model.SwitchoverStatus]{path: switchoverStatusPath, purpose: "whether it is ready for a switchover"}
+	return request.call(ctx, p.client, p.node, roleChangeArgs{Next: next})
+}
+
+func (p remotePeer) WaitForPosition(ctx context.Context, position string, timeout time.Duration) error {
+	request := rpc[bool]{
+		path:       waitForPositionPath,
+		purpose:    "to catch up",
+		isComplete: func(reached bool) bool { return reached },
+	}
+	_, err := request.call(ctx, p.client, p.node, roleChangeArgs{Position: position, Within: timeout})
+	return err
+}
+
+func (p remotePeer) Reconcile(ctx context.Context) (time.Duration, error) {
+	request := rpc[time.Duration]{path: reconcilePath, purpose: "to apply the change of primary"}
+	return request.call(ctx, p.client, p.node, roleChangeArgs{})
+}
+
+func (p remotePeer) FailoverStatus(ctx context.Context) (model.FailoverStatus, error) {
+	request := rpc[model.FailoverStatus]{path: failoverStatusPath, purpose: "for its view of the primary"}
+	return request.call(ctx, p.client, p.node, nil)
+}
+
+func (p remotePeer) CatchUpFrom(ctx context.Context, epoch uint64, source string) error {
+	request := rpc[bool]{path: catchUpPath, purpose: "to fetch transactions from " + source}
+	_, err := request.call(ctx, p.client, p.node, roleChangeArgs{Epoch: epoch, From: source})
+	return err
+}
+
+func (p remotePeer) SemiSyncStatus(ctx context.Context, req model.SemiSyncRequest) (model.SemiSyncStatus, error) {
+	request := rpc[model.SemiSyncStatus]{path: semiSyncPath, purpose: "for its semi-sync status"}
+	return request.call(ctx, p.client, p.node, req)
+}
+
+// Restarter returns the named node's sidecar, for restarts of its mysqld.
+func (c *Client) Restarter(node string) model.Restarter { return remotePeer{c, node} }
+
+// hasGuards reports whether the response lists any safety check. An empty response must not count as "all passed".
+func hasGuards(check model.RestartCheck) bool { return len(check.Guards) > 0 }
+
+func (p remotePeer) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
+	request := rpc[model.RestartCheck]{
+		path:       restartCheckPath,
+		purpose:    "whether mysqld can be restarted",
+		isComplete: hasGuards,
+	}
+	return request.call(ctx, p.client, p.node, req)
+}
+
+func (p remotePeer) BeginRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
+	request := rpc[model.RestartCheck]{path: restartPath, purpose: "to restart mysqld", isComplete: hasGuards}
+	return request.call(ctx, p.client, p.node, req)
+}
+
+func (p remotePeer) RestartStatus(ctx context.Context) (model.RestartStatus, error) {
+	request := rpc[model.RestartStatus]{path: restartPath, purpose: "for the status of its restart"}
+	return request.call(ctx, p.client, p.node, nil)
+}
+
+func (p remotePeer) Position(ctx context.Context) (string, error) {
+	request := rpc[string]{path: positionPath, purpose: "for its GTID position"}
+	return request.call(ctx, p.client, p.node, nil)
+}
