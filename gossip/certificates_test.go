@@ -7,7 +7,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// An older release takes an unknown condition to forbid everything, so the warning must not be one.
+// An older release assumes that an unknown condition forbids everything, so the warning must not be a condition.
 func TestCertificateWarningIsNotACondition(t *testing.T) {
 	t.Parallel()
 	soon := state.StampOf(time.Now().Add(time.Hour).Truncate(time.Second))

@@ -5,7 +5,7 @@
 // Gossip is only a hint: members share one key and are not authenticated individually, and a report can be stale on
 // arrival. No destructive action relies on it.
 //
-// # The gossip group
+// # The gossip packages
 //
 // The packages in this directory handle the communication between sidecars:
 //   - gossip: membership and status reports, eventually consistent
@@ -19,9 +19,9 @@
 //
 //   - gossip.go: the members, and the view of the cluster
 //   - reports.go: publishing, ordering and forwarding reports
-//   - start.go, seeds.go: opening the port and joining the configured nodes
+//   - lifecycle.go, seeds.go: opening the port and joining the configured nodes
 //   - key.go, keyrotation.go: the shared key and its rotation
 //   - portcheck.go: testing connectivity to another node's port
-//   - delegate.go, meta.go: memberlist's callbacks, and member metadata
+//   - delegate.go: memberlist's callbacks, and member metadata
 //   - transport.go, log.go: memberlist's network transport and logging
 package gossip

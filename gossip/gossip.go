@@ -18,37 +18,38 @@ import (
 )
 
 const (
-	// nameConflictLogInterval is how long another node of this node's own name is not
-	// spoken of again.
+	// nameConflictLogInterval is how long no name conflict must have occurred before one is logged again.
 	nameConflictLogInterval = time.Minute
-	// maxPacketSize is memberlist's largest UDP payload; headroom is what it, the
-	// encryption and the compound header may add to a message.
-	maxPacketSize  = 1400
+	// maxPacketSize is memberlist's largest UDP payload.
+	maxPacketSize = 1400
+	// packetOverhead is the most that memberlist, the encryption and the compound header add to a message.
 	packetOverhead = 100
 )
 
-// Options of a Gossip.
+// Options configure a [Gossip].
 type Options struct {
 	Name      string // this node's name
-	Cluster   string // name of the cluster: members of another are refused
-	Bind      string // IP address to listen on
-	Advertise string // address the others find it at; empty: found from Bind
-	Port      int    // TCP and UDP; 0: any free one
-	// Keys encrypt gossip: the first is used, all are understood (ParseKeys).
-	// None: plain text.
+	Cluster   string // the cluster's name; members of other clusters are refused
+	Bind      string // the IP address to listen on
+	Advertise string // the address at which other nodes reach this one; derived from Bind if empty
+	Port      int    // the TCP and UDP port; 0 selects a free one
+
+	// Keys encrypt gossip (see [ParseKeys]). The first one is used for sending, and all are accepted. Without keys,
+	// gossip is sent in plain text.
 	Keys [][]byte
-	// KeyChanges are the keys that came after those, the oldest first; may be nil.
+	// KeyChanges returns the keys that the cluster has agreed on to replace Keys, oldest first. It may be nil.
 	KeyChanges func() []KeyChange
-	// Removed are the nodes that are no members any more: they are in no view, and not
-	// missed. May be nil.
+	// Removed returns the nodes that were removed from the cluster. They are left out of the view, and are not
+	// reported as missing. It may be nil.
 	Removed func() []model.Removal
-	// Primary is the server that the group holds for the primary; may be nil.
+	// Primary returns the cluster's record of its primary. It may be nil.
 	Primary func() *state.PrimaryRecord
-	Join    []string // gossip addresses host:port of the configured nodes, this one may be among them
+	// Join lists the seeds: the gossip addresses (host:port) of the configured nodes. It may include this node.
+	Join []string
 	// Certificates returns the expiry of this node's certificates, for its reports. It must not block, and may be nil.
 	Certificates func() state.CertificateExpiry
 
-	// What the others are told of this node once.
+	// The other nodes receive these four fields once, as this member's metadata.
 	PeerAddress string
 	RaftID      string
 	Version     string
@@ -57,7 +58,7 @@ type Options struct {
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 
-	// transport replaces the network in tests, tune memberlist's pace.
+	// Tests set these to replace the network and to change memberlist's timing.
 	transport           memberlist.NodeAwareTransport
 	configureMemberlist func(*memberlist.Config)
 }
@@ -73,7 +74,7 @@ func (o *Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// Member is a sidecar that is or was there.
+// Member is a sidecar that this node has seen, whether it is still alive or not.
 type Member struct {
 	Name          string
 	GossipAddress string // host:port
@@ -82,24 +83,24 @@ type Member struct {
 	Version       string
 	Arbiter       bool
 	Alive         bool
-	Since         time.Time // when it came to be alive, or ceased to be
+	Since         time.Time // when Alive last changed
 }
 
-// Gossip is this node's membership of the cluster.
+// Gossip tracks the members of the cluster and exchanges health reports with them.
 type Gossip struct {
 	opts    Options
 	log     *slog.Logger
-	meta    []byte
+	meta    []byte // this node's encoded memberMeta
 	reports *reportStore
 	queue   *memberlist.TransmitLimitedQueue
 	metrics metrics
-	// keyAgreedAt is from when each key that the cluster changed to counts here; Start's
-	// alone, then keyRotationLoop's.
+	// keyAgreedAt holds, for each rotated key, when the cluster agreed on it according to the local clock. It needs no
+	// lock, because only Start and later keyRotationLoop use it.
 	keyAgreedAt map[string]time.Time
 
 	mu               sync.Mutex
 	members          map[string]Member
-	seedAddresses    map[string][]string // what each of Join was last resolved to
+	seedAddresses    map[string][]string // the addresses that each entry of Join last resolved to
 	lastNameConflict time.Time
 
 	lifecycle struct {
@@ -114,138 +115,130 @@ type Gossip struct {
 
 var _ model.Cluster = (*Gossip)(nil)
 
-// New makes a Gossip that does nothing until it is started.
-func New(o Options) (*Gossip, error) {
-	if err := o.validate(); err != nil {
+// New returns a Gossip that does nothing until [Gossip.Start] is called.
+func New(opts Options) (*Gossip, error) {
+	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	if o.Removed == nil {
-		o.Removed = func() []model.Removal { return nil }
+	if opts.Removed == nil {
+		opts.Removed = func() []model.Removal { return nil }
 	}
-	if o.Primary == nil {
-		o.Primary = func() *state.PrimaryRecord { return nil }
+	if opts.Primary == nil {
+		opts.Primary = func() *state.PrimaryRecord { return nil }
 	}
-	m, err := memberMeta{PeerAddress: o.PeerAddress, RaftID: o.RaftID, Version: o.Version, Arbiter: o.Arbiter}.encode()
+
+	meta, err := memberMeta{
+		PeerAddress: opts.PeerAddress,
+		RaftID:      opts.RaftID,
+		Version:     opts.Version,
+		Arbiter:     opts.Arbiter,
+	}.encode()
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
-	g := &Gossip{opts: o, log: o.Logger, meta: m, members: map[string]Member{}, seedAddresses: map[string][]string{}, keyAgreedAt: map[string]time.Time{},
-		reports: newReportStore(o.Name, maxPacketSize-packetOverhead-len(o.Cluster))}
-	g.queue = &memberlist.TransmitLimitedQueue{NumNodes: func() int { return max(1, g.aliveCount()) }, RetransmitMult: 4}
-	if g.metrics, err = newMetrics(o.Registerer, g); err != nil {
+
+	g := &Gossip{
+		opts:          opts,
+		log:           opts.Logger,
+		meta:          meta,
+		members:       map[string]Member{},
+		seedAddresses: map[string][]string{},
+		keyAgreedAt:   map[string]time.Time{},
+		reports:       newReportStore(opts.Name, maxPacketSize-packetOverhead-len(opts.Cluster)),
+	}
+	g.queue = &memberlist.TransmitLimitedQueue{
+		NumNodes:       func() int { return max(1, g.aliveCount()) },
+		RetransmitMult: 4,
+	}
+
+	g.metrics, err = newMetrics(opts.Registerer, g)
+	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
 	}
 	return g, nil
 }
 
-// Members are all sidecars heard of, the dead and this one included, by name.
+// Members returns all sidecars seen so far, including dead ones and this one, sorted by name.
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	out := make([]Member, 0, len(g.members))
-	for _, m := range g.members {
-		out = append(out, m)
+
+	members := make([]Member, 0, len(g.members))
+	for _, member := range g.members {
+		members = append(members, member)
 	}
-	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
-	return out
+	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	return members
 }
 
-// NeverSeen are the configured nodes, as Join has them, that were never heard
-// since this one started. It waits for nothing: a name counts from when it was
-// looked up.
-func (g *Gossip) NeverSeen() []string {
-	expected := g.Expected()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.DeleteFunc(expected, func(seed string) bool {
-		addresses, tried := g.seedAddresses[seed]
-		return !tried || g.hasMemberAt(addresses, func(Member) bool { return true })
-	})
-}
-
-// Expected are the configured nodes but for those that were removed.
-func (g *Gossip) Expected() []string {
-	gone := g.opts.Removed()
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(g.opts.Join), func(seed string) bool {
-		addresses := g.seedAddresses[seed]
-		return slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Address == seed || slices.Contains(addresses, r.Address) }) &&
-			!g.hasMemberAt(addresses, func(m Member) bool {
-				return m.Alive && !slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == m.Name })
-			})
-	})
-}
-
-// Seed is the entry of Join that means an address, else the address: a name in the list
-// may not be found any more once its node is gone.
-func (g *Gossip) Seed(address string) string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, seed := range g.opts.Join {
-		if slices.Contains(g.seedAddresses[seed], address) {
-			return seed
-		}
-	}
-	return address
-}
-
-// View is the cluster as known here now (model.Cluster).
+// View implements [model.Cluster]. It returns the members and their latest reports, without removed nodes. This node
+// is always included, even if it was removed.
 func (g *Gossip) View() state.View {
-	v := state.View{Self: g.opts.Name, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
-	gone := g.opts.Removed()
-	removed := func(node string) bool {
-		return node != g.opts.Name && slices.ContainsFunc(gone, func(r model.Removal) bool { return r.Node == node })
-	}
-	v.Nodes[g.opts.Name] = state.NodeView{Report: state.Report{Node: g.opts.Name, Arbiter: g.opts.Arbiter}, Alive: true}
-	for _, m := range g.Members() {
-		if removed(m.Name) {
+	self := g.opts.Name
+	view := state.View{Self: self, Nodes: map[string]state.NodeView{}, Primary: g.opts.Primary()}
+	removals := g.opts.Removed()
+	isHidden := func(node string) bool { return node != self && isRemoved(removals, node) }
+
+	view.Nodes[self] = state.NodeView{Report: state.Report{Node: self, Arbiter: g.opts.Arbiter}, Alive: true}
+	for _, member := range g.Members() {
+		if isHidden(member.Name) {
 			continue
 		}
-		n := state.NodeView{Report: state.Report{Node: m.Name, Arbiter: m.Arbiter}, Address: m.GossipAddress,
-			Alive: m.Alive || m.Name == g.opts.Name}
-		if !n.Alive {
-			n.GoneSince = state.StampOf(m.Since)
+		node := state.NodeView{
+			Report:  state.Report{Node: member.Name, Arbiter: member.Arbiter},
+			Address: member.GossipAddress,
+			Alive:   member.Alive || member.Name == self,
 		}
-		v.Nodes[m.Name] = n
+		if !node.Alive {
+			node.GoneSince = state.StampOf(member.Since)
+		}
+		view.Nodes[member.Name] = node
 	}
-	g.reports.forEach(time.Now(), func(rep state.Report, age time.Duration) {
-		if removed(rep.Node) {
+
+	g.reports.forEach(time.Now(), func(report state.Report, age time.Duration) {
+		if isHidden(report.Node) {
 			return
 		}
-		n := v.Nodes[rep.Node]
-		n.Report, n.Age, n.HasReport = rep, age, true
-		v.Nodes[rep.Node] = n
+		node := view.Nodes[report.Node]
+		node.Report = report
+		node.Age = age
+		node.HasReport = true
+		view.Nodes[report.Node] = node
 	})
-	return v.SeparateArbiters().AfterRoleChange()
+	return view.SeparateArbiters().AfterRoleChange()
 }
 
-// Publish tells the others of this node (model.Cluster). Node and Seq are
-// filled in. GTID sets that do not fit into a packet are left out on the way.
-// A report that says nothing new is broadcast every 2.5 s.
-func (g *Gossip) Publish(rep state.Report) {
+func isRemoved(removals []model.Removal, node string) bool {
+	return slices.ContainsFunc(removals, func(r model.Removal) bool { return r.Node == node })
+}
+
+// Publish implements [model.Cluster]. It fills in Node and Seq, and broadcasts this node's report. The broadcast omits
+// GTID sets that do not fit into a packet. An unchanged report is broadcast only every 2.5 s.
+func (g *Gossip) Publish(report state.Report) {
 	if g.opts.Certificates != nil {
-		rep.Certificates = g.opts.Certificates().Due(time.Now())
+		report.Certificates = g.opts.Certificates().Due(time.Now())
 	}
 
-	b, err := g.reports.publish(rep)
+	encoded, err := g.reports.publish(report)
 	switch {
 	case err != nil:
 		g.log.Error("cannot publish health report", "err", err)
-	case b == nil:
+	case encoded == nil:
 		g.log.Warn("health report is too large for a UDP packet; it is sent only with full state exchanges")
-	case !g.reports.suppressRepeat(rep, time.Now()):
-		g.queueBroadcast(g.opts.Name, b)
+	case !g.reports.suppressRepeat(report, time.Now()):
+		g.queueBroadcast(g.opts.Name, encoded)
 	}
 }
 
+// queueBroadcast queues an encoded report about node, replacing any earlier one that is still queued.
 func (g *Gossip) queueBroadcast(node string, msg []byte) {
 	g.queue.QueueBroadcast(&reportBroadcast{node: node, msg: msg})
 }
 
-func (g *Gossip) mergeReport(s reportMessage, now time.Time) mergeResult {
-	v := g.reports.merge(s, now)
-	switch v {
+// mergeReport stores a received report if it is new, and counts the outcome in the metrics.
+func (g *Gossip) mergeReport(msg reportMessage, now time.Time) mergeResult {
+	result := g.reports.merge(msg, now)
+	switch result {
 	case reportAccepted:
 		g.metrics.reports.WithLabelValues("fresh").Inc()
 	case reportIgnored:
@@ -253,47 +246,63 @@ func (g *Gossip) mergeReport(s reportMessage, now time.Time) mergeResult {
 	case reportNameConflict:
 		g.recordNameConflict("")
 	}
-	return v
+	return result
 }
 
-// recordNameConflict notes another sidecar of this node's name; address may be unknown.
+// recordNameConflict counts that another sidecar uses this node's name, and logs it once for each series of conflicts.
+// The other sidecar's address is empty if it is unknown.
 func (g *Gossip) recordNameConflict(address string) {
 	g.metrics.conflicts.Inc()
 	now := time.Now()
+
 	g.mu.Lock()
-	first := g.lastNameConflict.IsZero() || elapsed(g.lastNameConflict, now) >= nameConflictLogInterval
+	shouldLog := g.lastNameConflict.IsZero() || elapsed(g.lastNameConflict, now) >= nameConflictLogInterval
 	g.lastNameConflict = now
 	g.mu.Unlock()
-	if first {
+
+	if shouldLog {
 		g.log.Error("another node uses the same node.name", "name", g.opts.Name, "address", address)
 	}
 }
 
-// updateMember is called under memberlist's lock.
-func (g *Gossip) updateMember(n *memberlist.Node, alive bool) {
-	said := decodeMeta(n.Meta)
-	m := Member{Name: n.Name, GossipAddress: n.Address(), PeerAddress: said.PeerAddress,
-		RaftID: said.RaftID, Version: said.Version, Arbiter: said.Arbiter, Alive: alive, Since: time.Now()}
-	g.mu.Lock()
-	former, ok := g.members[n.Name]
-	if ok && former.Alive == alive {
-		m.Since = former.Since
+// updateMember records that a member has joined, changed or left. It runs under memberlist's lock.
+func (g *Gossip) updateMember(node *memberlist.Node, alive bool) {
+	meta := decodeMeta(node.Meta)
+	member := Member{
+		Name:          node.Name,
+		GossipAddress: node.Address(),
+		PeerAddress:   meta.PeerAddress,
+		RaftID:        meta.RaftID,
+		Version:       meta.Version,
+		Arbiter:       meta.Arbiter,
+		Alive:         alive,
+		Since:         time.Now(),
 	}
-	g.members[n.Name] = m
+
+	g.mu.Lock()
+	previous, known := g.members[node.Name]
+	livenessChanged := !known || previous.Alive != alive
+	if !livenessChanged {
+		member.Since = previous.Since
+	}
+	g.members[node.Name] = member
 	g.mu.Unlock()
-	if !ok || former.Alive != alive {
-		g.log.Info("member changed", "name", m.Name, "address", m.GossipAddress, "alive", alive)
+
+	if livenessChanged {
+		g.log.Info("member changed", "name", member.Name, "address", member.GossipAddress, "alive", alive)
 	}
 }
 
+// aliveCount returns the number of live members, including this one.
 func (g *Gossip) aliveCount() int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	n := 0
-	for _, m := range g.members {
-		if m.Alive {
-			n++
+
+	count := 0
+	for _, member := range g.members {
+		if member.Alive {
+			count++
 		}
 	}
-	return n
+	return count
 }

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
 		err := goleak.Find()
-		for range 5 { // a last probe of memberlist's ends by itself
+		for range 5 { // memberlist's last probe may still be running
 			if err != nil {
 				err = goleak.Find()
 			}
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// syncBuffer takes log lines from many goroutines.
+// syncBuffer collects log lines from several goroutines.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -76,6 +76,7 @@ func startNode(t *testing.T, o Options) *Gossip {
 	return g
 }
 
+// eventually fails the test unless ok returns true within 15 s.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(15 * time.Second)
@@ -87,16 +88,17 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// gossipAddress is where g itself is found, host:port.
+// gossipAddress returns the host:port at which other nodes reach g.
 func gossipAddress(g *Gossip) string { return g.View().Nodes[g.opts.Name].Address }
 
-// sawNameConflict says that g has said of another node that it goes by its name.
+// sawNameConflict reports whether g has seen another node use its name.
 func sawNameConflict(g *Gossip) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return !g.lastNameConflict.IsZero()
 }
 
+// aliveNames returns the names of the members that g considers alive, sorted and separated by spaces.
 func aliveNames(g *Gossip) string {
 	var names []string
 	for _, m := range g.Members() {
@@ -107,8 +109,8 @@ func aliveNames(g *Gossip) string {
 	return strings.Join(names, " ")
 }
 
-// Three nodes on real sockets find each other, though two know only the first,
-// and each hears of each report, a long one without its GTID set.
+// Three nodes on real sockets find each other, although two of them know only the first. Every node receives every
+// report, but a long report arrives without its GTID set.
 func TestThreeNodesShareReports(t *testing.T) {
 	t.Parallel()
 	a := startNode(t, testOptions("db1"))
@@ -151,7 +153,7 @@ func TestThreeNodesShareReports(t *testing.T) {
 	}
 }
 
-// TrapR30: memberlist never rejoins after a longer cut by itself.
+// memberlist itself never reconnects after a long network partition.
 func TestNodesRejoinAfterPartition(t *testing.T) {
 	for _, cut := range []time.Duration{25 * time.Second, 2 * time.Minute} {
 		t.Run(cut.String(), func(t *testing.T) {
@@ -222,11 +224,10 @@ func partitionThenRejoin(t *testing.T, cut time.Duration) {
 	for _, g := range nodes {
 		g.Stop()
 	}
-	time.Sleep(time.Minute) // memberlist's last probes
+	time.Sleep(time.Minute) // let memberlist's last probes finish
 }
 
-// TestNeverSeenListsOnlyNodesThatNeverJoined: a configured node that never came is known by its address, one that
-// is there or has died is not among those.
+// A configured node that has never joined is listed by its address. A node that is alive or has died is not listed.
 func TestNeverSeenListsOnlyNodesThatNeverJoined(t *testing.T) {
 	b := startNode(t, testOptions("db2"))
 	o := testOptions("db1")
@@ -241,7 +242,6 @@ func TestNeverSeenListsOnlyNodesThatNeverJoined(t *testing.T) {
 	}
 }
 
-// A node that restarts with the clock set back still makes itself heard.
 func TestReportsAreAcceptedAfterRestartWithClockSetBack(t *testing.T) {
 	r := newReportStore("db1", 1200)
 	other := newReportStore("db2", 1200)
@@ -256,13 +256,12 @@ func TestReportsAreAcceptedAfterRestartWithClockSetBack(t *testing.T) {
 	if v := other.merge(r.byNode["db1"].reportMessage, time.Now()); v != reportAccepted {
 		t.Errorf("the report of the new life is %v", v)
 	}
-	// A second one that is ahead again is alive: it answered.
+	// A sidecar that overtakes this one again must be running, because it has reacted to the raised incarnation.
 	if v := r.merge(reportMessage{Incarnation: r.incarnation + 1, InstanceID: 1, Report: state.Report{Node: "db1", Seq: 1}}, time.Now()); v != reportNameConflict {
 		t.Errorf("a living twin is %v", v)
 	}
 }
 
-// A report handed on by a full exchange is as old as it was there.
 func TestStateExchangePreservesReportAge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newReportStore("a", 1200), newReportStore("b", 1200)
@@ -310,7 +309,7 @@ func TestDuplicateNodeNameIsDetected(t *testing.T) {
 	}
 }
 
-// TrapP36: alertmanager's second close panicked.
+// A second close made Alertmanager panic.
 func TestStopIsIdempotent(t *testing.T) {
 	g, err := New(testOptions("db1"))
 	if err != nil {
@@ -334,9 +333,9 @@ func TestStopIsIdempotent(t *testing.T) {
 
 func TestNewRejectsInvalidOptions(t *testing.T) {
 	for name, change := range map[string]func(*Options){
-		"no name":   func(o *Options) { o.Name = "" },
-		"long meta": func(o *Options) { o.RaftID = strings.Repeat("x", memberlist.MetaMaxSize) },
-		"no logger": func(o *Options) { o.Logger = nil },
+		"no name":           func(o *Options) { o.Name = "" },
+		"metadata too long": func(o *Options) { o.RaftID = strings.Repeat("x", memberlist.MetaMaxSize) },
+		"no logger":         func(o *Options) { o.Logger = nil },
 	} {
 		o := testOptions("db1")
 		change(&o)

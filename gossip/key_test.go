@@ -36,7 +36,7 @@ func TestForeignClusterAndKeyRefused(t *testing.T) {
 	}
 }
 
-// The second key of a rotation is understood.
+// During a rotation, two nodes may encrypt with different keys as long as each has both.
 func TestSecondaryKeyIsAccepted(t *testing.T) {
 	next := bytes.Repeat([]byte{8}, 32)
 	o := testOptions("db1")

@@ -12,70 +12,74 @@ import (
 )
 
 const (
-	// keyCheckInterval is how often it is looked whether the key has changed.
+	// keyCheckInterval is how often a node checks whether the cluster has agreed on a new key.
 	keyCheckInterval = 2 * time.Second
-	// A new key is used once every member must have heard of it, and the one before is
-	// understood until every member must have begun to use the new one.
-	useNewKeyAfter   = 20 * time.Second
+	// useNewKeyAfter is the age at which a new key is used for sending. Every member must know it by then.
+	useNewKeyAfter = 20 * time.Second
+	// dropOldKeysAfter is the age of a new key at which older keys are no longer accepted. Every member must be using
+	// the new one by then.
 	dropOldKeysAfter = 2 * useNewKeyAfter
 )
 
-// KeyChange is a key that the cluster changes to.
+// KeyChange is a gossip key that the cluster has agreed to switch to.
 type KeyChange struct {
 	Key  []byte
-	From time.Time // when it was agreed on, by a clock of the cluster's
+	From time.Time // when it was agreed on, according to the clock of one of the nodes
 }
 
-// acceptedKeys is which keys are understood at a time, the first used: those of the key file,
-// until the cluster has changed to a key of its own.
-func acceptedKeys(file [][]byte, changes []KeyChange, now time.Time) [][]byte {
-	keys := slices.Clone(file)
-	for _, c := range changes {
-		age := now.Sub(c.From)
-		keys = slices.DeleteFunc(keys, func(k []byte) bool { return bytes.Equal(k, c.Key) })
+// acceptedKeys returns the keys that decrypt gossip at the given time. The first one also encrypts. The keys from the
+// key file apply until a key change replaces them.
+func acceptedKeys(fileKeys [][]byte, changes []KeyChange, now time.Time) [][]byte {
+	keys := slices.Clone(fileKeys)
+	for _, change := range changes {
+		age := now.Sub(change.From)
+		keys = slices.DeleteFunc(keys, func(key []byte) bool { return bytes.Equal(key, change.Key) })
+
 		switch {
 		case age >= dropOldKeysAfter:
-			keys = [][]byte{c.Key}
+			keys = [][]byte{change.Key}
 		case age >= useNewKeyAfter:
-			keys = slices.Insert(keys, 0, c.Key)
+			keys = slices.Insert(keys, 0, change.Key)
 		default:
-			keys = append(keys, c.Key)
+			keys = append(keys, change.Key)
 		}
 	}
 	return keys
 }
 
-// localKeyChanges are the keys that came after those of the file, each from when this node
-// counts it: clocks differ, and who changes much later or earlier than the others is not
-// understood by them.
+// localKeyChanges returns the cluster's key changes with their times corrected for the local clock. Clocks differ, and
+// the other nodes cannot decrypt the gossip of a node that switches keys much earlier or later than they do.
 func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 	if g.opts.KeyChanges == nil {
 		return nil
 	}
-	out := g.opts.KeyChanges()
-	for i, c := range out {
-		if _, heard := g.keyAgreedAt[string(c.Key)]; !heard {
-			age := max(0, now.Sub(c.From))
-			if g.aliveCount() > 1 { // by the key before, which the others use yet
+
+	changes := g.opts.KeyChanges()
+	for i, change := range changes {
+		key := string(change.Key)
+		if _, seen := g.keyAgreedAt[key]; !seen {
+			age := max(0, now.Sub(change.From))
+			if g.aliveCount() > 1 {
+				// Other members are reachable with the previous key, so they still use it. Do not drop it yet.
 				age = min(age, useNewKeyAfter)
 			}
-			g.keyAgreedAt[string(c.Key)] = now.Add(-age)
+			g.keyAgreedAt[key] = now.Add(-age)
 		}
-		out[i].From = g.keyAgreedAt[string(c.Key)]
+		changes[i].From = g.keyAgreedAt[key]
 	}
-	return out
+	return changes
 }
 
-// keyRotationLoop keeps the keys in force those that the cluster has agreed on.
-func (g *Gossip) keyRotationLoop(ctx context.Context, held *memberlist.Keyring) {
+// keyRotationLoop applies the cluster's key changes to memberlist's keyring until ctx is cancelled.
+func (g *Gossip) keyRotationLoop(ctx context.Context, keyring *memberlist.Keyring) {
 	for retry.Wait(ctx, retry.UntilNextTick(keyCheckInterval)) == nil {
 		now := time.Now()
 		want := acceptedKeys(g.opts.Keys, g.localKeyChanges(now), now)
-		sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
-		if bytes.Equal(held.GetPrimaryKey(), want[0]) && slices.EqualFunc(sorted(held.GetKeys()), sorted(want), bytes.Equal) {
+		if keyringMatches(keyring, want) {
 			continue
 		}
-		if err := updateKeyring(held, want); err != nil {
+
+		if err := updateKeyring(keyring, want); err != nil {
 			g.log.Error("cannot rotate the gossip keys", "err", err)
 			continue
 		}
@@ -83,31 +87,43 @@ func (g *Gossip) keyRotationLoop(ctx context.Context, held *memberlist.Keyring) 
 	}
 }
 
-// updateKeyring makes held those keys, the first in use. There is one at any moment.
-func updateKeyring(held *memberlist.Keyring, want [][]byte) error {
-	for _, k := range want {
-		if err := held.AddKey(k); err != nil {
+// keyringMatches reports whether the keyring holds exactly the wanted keys, and encrypts with the first of them.
+func keyringMatches(keyring *memberlist.Keyring, want [][]byte) bool {
+	sorted := func(keys [][]byte) [][]byte { return slices.SortedFunc(slices.Values(keys), bytes.Compare) }
+	return bytes.Equal(keyring.GetPrimaryKey(), want[0]) &&
+		slices.EqualFunc(sorted(keyring.GetKeys()), sorted(want), bytes.Equal)
+}
+
+// updateKeyring makes the keyring hold exactly the wanted keys, and encrypt with the first of them. It adds keys before
+// it removes any, so the keyring is never empty.
+func updateKeyring(keyring *memberlist.Keyring, want [][]byte) error {
+	for _, key := range want {
+		if err := keyring.AddKey(key); err != nil {
 			return err
 		}
 	}
-	if err := held.UseKey(want[0]); err != nil {
+	if err := keyring.UseKey(want[0]); err != nil {
 		return err
 	}
-	for _, k := range slices.Backward(held.GetKeys()) { // memberlist moves what stands behind, under its readers
-		if !slices.ContainsFunc(want, func(w []byte) bool { return bytes.Equal(w, k) }) {
-			if err := held.RemoveKey(k); err != nil {
-				return err
-			}
+
+	// Remove from the end, because RemoveKey shifts the later keys within the slice that its readers are using.
+	for _, key := range slices.Backward(keyring.GetKeys()) {
+		if slices.ContainsFunc(want, func(wanted []byte) bool { return bytes.Equal(wanted, key) }) {
+			continue
+		}
+		if err := keyring.RemoveKey(key); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// KeyringStatus says how many keys this node takes gossip by, and which of them it uses; none
-// before Start, and in plain text.
-func (g *Gossip) KeyringStatus() (used []byte, all int) {
+// KeyringStatus returns the key that this node encrypts gossip with, and the number of keys that it accepts. It returns
+// nil and 0 before [Gossip.Start], and if gossip is not encrypted.
+func (g *Gossip) KeyringStatus() (activeKey []byte, keyCount int) {
 	g.lifecycle.Lock()
 	defer g.lifecycle.Unlock()
+
 	if g.lifecycle.keys == nil {
 		return nil, 0
 	}

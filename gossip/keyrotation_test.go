@@ -13,8 +13,8 @@ import (
 
 var nextKey = bytes.Repeat([]byte{8}, 32)
 
-// TestKeyRotationExcludesRemovedNode: members change to a new key while they talk, and one that does not hear
-// of it is left out, by its packets and by a full exchange.
+// Members switch to a new key without losing contact. A node that does not learn the key is excluded, both from UDP
+// gossip and from full state exchanges.
 func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, began := newMemNetwork(), time.Now()
@@ -24,7 +24,7 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 			o := testOptions(fmt.Sprintf("db%d", i+1))
 			o.Join, o.transport = seeds, n.add(seed[:len("10.0.0.1")])
 			o.KeyChanges = func() []KeyChange {
-				if i == 2 || time.Since(began) < time.Duration(10+5*i)*time.Second { // not at once
+				if i == 2 || time.Since(began) < time.Duration(10+5*i)*time.Second { // the nodes learn of the key at different times
 					return nil
 				}
 				return []KeyChange{{nextKey, began.Add(10 * time.Second)}}
@@ -41,7 +41,7 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 			for _, g := range nodes {
 				g.Stop()
 			}
-			time.Sleep(time.Minute) // until memberlist's last probes have ended
+			time.Sleep(time.Minute) // let memberlist's last probes finish
 		}()
 		for second := range 150 {
 			for _, g := range nodes {
@@ -66,7 +66,6 @@ func TestKeyRotationExcludesRemovedNode(t *testing.T) {
 	})
 }
 
-// TestKeyIsAcceptedBeforeAndAfterItsUse: a key is understood before it is used, and for a while after.
 func TestKeyIsAcceptedBeforeAndAfterItsUse(t *testing.T) {
 	a, b, c := []byte("a"), []byte("b"), []byte("c")
 	at := time.Unix(0, 0)
@@ -80,14 +79,14 @@ func TestKeyIsAcceptedBeforeAndAfterItsUse(t *testing.T) {
 	}
 }
 
-// TestKeyRotationToleratesClockSkew: a node whose clock is behind, or ahead, understands
-// the others all the time, and one that comes back late uses the new key alone.
+// A node whose clock is behind or ahead can always decrypt the others' gossip. A node that returns long after the
+// rotation accepts only the new key.
 func TestKeyRotationToleratesClockSkew(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		from        time.Duration
 		alone       bool
-		first, last int // how many keys are understood at first, and after useNewKeyAfter
+		first, last int // how many keys are accepted at first, and after useNewKeyAfter
 	}{{time.Hour, false, 2, 2}, {-time.Hour, false, 2, 1}, {-time.Hour, true, 1, 1}} {
 		g := &Gossip{keyAgreedAt: map[string]time.Time{}, members: map[string]Member{"db1": {Alive: true}, "db2": {Alive: !c.alone}}}
 		g.opts.KeyChanges = func() []KeyChange { return []KeyChange{{nextKey, now.Add(c.from)}} }
@@ -100,8 +99,7 @@ func TestKeyRotationToleratesClockSkew(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone: a node that cluster.join has by a name is not missed once the name
-// is gone, too.
+// cluster.join lists the removed node by a host name that no longer resolves.
 func TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone(t *testing.T) {
 	const seed, address = "db4.example:7373", "10.0.0.4:7373"
 	g := &Gossip{seedAddresses: map[string][]string{seed: {address}}}
@@ -114,7 +112,7 @@ func TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeSeesItself: it is told why nobody answers, and how its own server is.
+// A removed node stays in its own view, so that it can show the state of its server and why no other node responds.
 func TestRemovedNodeSeesItself(t *testing.T) {
 	o := testOptions("db4")
 	o.Removed = func() []model.Removal { return []model.Removal{{Node: "db4"}} }

@@ -10,10 +10,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
+// smallClusterSize is the largest cluster in which a few packets a second are enough to spread all reports.
+const smallClusterSize = 7
+
 var errStopped = errors.New("gossip was stopped")
 
-// Start opens the port and begins to look for the configured nodes; it does
-// not wait for them. The context bounds the start alone; Stop ends it.
+// Start opens the gossip port, and begins to join the configured nodes in the background. ctx limits only the startup.
+// Gossip then runs until [Gossip.Stop] is called.
 func (g *Gossip) Start(ctx context.Context) error {
 	g.lifecycle.Lock()
 	defer g.lifecycle.Unlock()
@@ -23,73 +26,101 @@ func (g *Gossip) Start(ctx context.Context) error {
 	case g.lifecycle.list != nil:
 		return errors.New("gossip was started already")
 	}
-	run, stop := context.WithCancel(context.WithoutCancel(ctx))
-	list, keys, err := g.createMemberlist(ctx, run)
+
+	runCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	list, keyring, err := g.createMemberlist(ctx, runCtx)
 	if err != nil {
 		stop()
 		return err
 	}
-	g.lifecycle.list, g.lifecycle.keys, g.lifecycle.stop = list, keys, stop
-	g.wg.Go(func() { g.rejoinLoop(run, list) })
-	if keys != nil && g.opts.KeyChanges != nil {
-		g.wg.Go(func() { g.keyRotationLoop(run, keys) })
+	g.lifecycle.list = list
+	g.lifecycle.keys = keyring
+	g.lifecycle.stop = stop
+
+	g.wg.Go(func() { g.rejoinLoop(runCtx, list) })
+	if keyring != nil && g.opts.KeyChanges != nil {
+		g.wg.Go(func() { g.keyRotationLoop(runCtx, keyring) })
 	}
 	return nil
 }
 
-// smallClusterSize can all be told of each other's reports by a few packets a second.
-const smallClusterSize = 7
-
-func (g *Gossip) createMemberlist(ctx, run context.Context) (*memberlist.Memberlist, *memberlist.Keyring, error) {
-	c := memberlist.DefaultLANConfig()
-	c.Name, c.Label = g.opts.Name, g.opts.Cluster
-	// Reports come once a second: what is more frequent, and a compressor made
-	// for each packet of a few hundred bytes, only costs the idle machine.
-	c.GossipInterval, c.EnableCompression = 500*time.Millisecond, false
-	if len(g.opts.Join) > smallClusterSize {
-		c.GossipInterval = 200 * time.Millisecond // as many reports have to get through
+// createMemberlist opens the port and starts memberlist. ctx limits the startup, and runCtx the lifetime of the
+// connections. The keyring is nil if gossip is not encrypted.
+func (g *Gossip) createMemberlist(ctx, runCtx context.Context) (*memberlist.Memberlist, *memberlist.Keyring, error) {
+	config, err := g.memberlistConfig()
+	if err != nil {
+		return nil, nil, err
 	}
-	c.ProbeTimeout = 200 * time.Millisecond
-	c.DeadNodeReclaimTime = 10 * time.Second
-	d := delegate{g: g}
-	c.Delegate, c.Events, c.Conflict = d, d, d
-	c.Logger = newMemberlistLogger(g.log)
+	if err := g.openTransport(ctx, runCtx, config); err != nil {
+		return nil, nil, err
+	}
+
+	list, err := memberlist.Create(config)
+	if err != nil {
+		return nil, nil, errors.Join(fmt.Errorf("start gossip: %w", err), config.Transport.Shutdown())
+	}
+	return list, config.Keyring, nil
+}
+
+// memberlistConfig returns memberlist's configuration, except for the transport and its addresses.
+func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
+	config := memberlist.DefaultLANConfig()
+	config.Name = g.opts.Name
+	config.Label = g.opts.Cluster
+
+	// A node publishes one report a second. Gossiping more often, or creating a compressor for each packet of a few
+	// hundred bytes, would only put load on an idle machine.
+	config.GossipInterval = 500 * time.Millisecond
+	config.EnableCompression = false
+	if len(g.opts.Join) > smallClusterSize {
+		config.GossipInterval = 200 * time.Millisecond // more nodes have more reports to spread
+	}
+	config.ProbeTimeout = 200 * time.Millisecond
+	config.DeadNodeReclaimTime = 10 * time.Second
+
+	callbacks := delegate{g: g}
+	config.Delegate = callbacks
+	config.Events = callbacks
+	config.Conflict = callbacks
+	config.Logger = newMemberlistLogger(g.log)
+
 	if len(g.opts.Keys) > 0 {
 		now := time.Now()
 		keys := acceptedKeys(g.opts.Keys, g.localKeyChanges(now), now)
-		var err error
-		if c.Keyring, err = memberlist.NewKeyring(keys, keys[0]); err != nil {
-			return nil, nil, fmt.Errorf("gossip keys: %w", err)
+		keyring, err := memberlist.NewKeyring(keys, keys[0])
+		if err != nil {
+			return nil, fmt.Errorf("gossip keys: %w", err)
 		}
+		config.Keyring = keyring
 	}
+
 	if g.opts.configureMemberlist != nil {
-		g.opts.configureMemberlist(c)
+		g.opts.configureMemberlist(config)
 	}
-	if err := g.openTransport(ctx, run, c); err != nil {
-		return nil, nil, err
-	}
-	list, err := memberlist.Create(c)
-	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("start gossip: %w", err), c.Transport.Shutdown())
-	}
-	return list, c.Keyring, nil
+	return config, nil
 }
 
-// openTransport opens the network that c is to use.
-func (g *Gossip) openTransport(ctx, run context.Context, c *memberlist.Config) error {
+// openTransport opens the TCP and UDP port, and stores the transport and its addresses in config.
+func (g *Gossip) openTransport(ctx, runCtx context.Context, config *memberlist.Config) error {
 	if g.opts.transport != nil {
-		c.Transport = g.newTransport(run, g.opts.transport)
+		config.Transport = g.newTransport(runCtx, g.opts.transport)
 		return nil
 	}
+
 	var err error
-	if c.AdvertiseAddr, err = resolveHost(ctx, g.opts.Advertise); err != nil {
+	config.AdvertiseAddr, err = resolveHost(ctx, g.opts.Advertise)
+	if err != nil {
 		return fmt.Errorf("gossip address to advertise: %w", err)
 	}
-	// A free UDP port need not be free for TCP: with port 0 it is tried again.
-	var nt *memberlist.NetTransport
+
+	// An automatically chosen port may be free for only one of TCP and UDP, so port 0 is retried.
+	var netTransport *memberlist.NetTransport
 	for range 10 {
-		nt, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{g.opts.Bind},
-			BindPort: g.opts.Port, Logger: c.Logger})
+		netTransport, err = memberlist.NewNetTransport(&memberlist.NetTransportConfig{
+			BindAddrs: []string{g.opts.Bind},
+			BindPort:  g.opts.Port,
+			Logger:    config.Logger,
+		})
 		if err == nil || g.opts.Port != 0 {
 			break
 		}
@@ -97,26 +128,30 @@ func (g *Gossip) openTransport(ctx, run context.Context, c *memberlist.Config) e
 	if err != nil {
 		return fmt.Errorf("open the gossip port: %w", err)
 	}
-	port := nt.GetAutoBindPort()
-	c.BindAddr, c.BindPort, c.AdvertisePort = g.opts.Bind, port, port
-	c.Transport = g.newTransport(run, nt)
+
+	port := netTransport.GetAutoBindPort()
+	config.BindAddr = g.opts.Bind
+	config.BindPort = port
+	config.AdvertisePort = port
+	config.Transport = g.newTransport(runCtx, netTransport)
 	return nil
 }
 
-// resolveHost resolves a name to its first address; empty stays empty.
+// resolveHost returns the first IP address of a host name. An IP address or an empty string is returned unchanged.
 func resolveHost(ctx context.Context, host string) (string, error) {
 	if host == "" || net.ParseIP(host) != nil {
 		return host, nil
 	}
-	found, err := net.DefaultResolver.LookupHost(ctx, host)
+
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return "", err
 	}
-	return found[0], nil
+	return ips[0], nil
 }
 
-// Stop ends gossip without a farewell. It may be called more than once, and
-// before Start.
+// Stop shuts gossip down without announcing to the other members that this node leaves. It may be called more than
+// once, and before [Gossip.Start].
 func (g *Gossip) Stop() {
 	g.lifecycle.Lock()
 	defer g.lifecycle.Unlock()
@@ -127,6 +162,7 @@ func (g *Gossip) Stop() {
 	if g.lifecycle.list == nil {
 		return
 	}
+
 	g.lifecycle.stop()
 	g.wg.Wait()
 	if err := g.lifecycle.list.Shutdown(); err != nil {

@@ -12,11 +12,11 @@ import (
 	"resilver/watchdog/sys/connlimit"
 )
 
-// repeatedLineInterval is how long a line that repeats is kept at debug.
+// repeatedLineInterval is how long repeats of a line are logged only at debug level.
 const repeatedLineInterval = 30 * time.Second
 
-// logHints say what lines of memberlist's mean that do not explain themselves.
-var logHints = []struct{ part, hint string }{
+// logHints explain the memberlist log lines that an operator would not understand. The first match applies.
+var logHints = []struct{ substring, hint string }{
 	{"unacceptable label", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"label header", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"installed keys could decrypt", "the other node uses a different gossip key: compare cluster.gossip_key_file"},
@@ -27,44 +27,48 @@ var logHints = []struct{ part, hint string }{
 	{"UDP probes failed", "TCP works and UDP does not: open the gossip port for UDP too"},
 }
 
-// memberlistLogWriter takes memberlist's lines: "[LEVEL] memberlist: text".
+// memberlistLogWriter passes memberlist's log lines to slog. They have the form "[LEVEL] memberlist: text".
 type memberlistLogWriter struct {
 	log *slog.Logger
 
 	mu         sync.Mutex
-	lastLogged map[string]time.Time
+	lastLogged map[string]time.Time // by text, without port numbers
 }
 
-func newMemberlistLogger(l *slog.Logger) *log.Logger {
-	return log.New(&memberlistLogWriter{log: connlimit.Logger(l), lastLogged: map[string]time.Time{}}, "", 0)
+func newMemberlistLogger(logger *slog.Logger) *log.Logger {
+	writer := &memberlistLogWriter{log: connlimit.Logger(logger), lastLogged: map[string]time.Time{}}
+	return log.New(writer, "", 0)
 }
 
-// Write logs one line.
-func (l *memberlistLogWriter) Write(b []byte) (int, error) {
-	level, text := parseLogLine(string(b))
+// Write logs one line. A line with a hint is at least a warning, and a repeated line is demoted to debug level.
+func (w *memberlistLogWriter) Write(line []byte) (int, error) {
+	level, text := parseLogLine(string(line))
+
 	attrs := []slog.Attr{slog.String("line", text)}
-	for _, h := range logHints {
-		if strings.Contains(text, h.part) {
-			attrs = append(attrs, slog.String("hint", h.hint))
+	for _, known := range logHints {
+		if strings.Contains(text, known.substring) {
+			attrs = append(attrs, slog.String("hint", known.hint))
 			level = max(level, slog.LevelWarn)
 			break
 		}
 	}
-	if level > slog.LevelDebug && l.suppressRepeat(text) {
+	if level > slog.LevelDebug && w.suppressRepeat(text) {
 		level = slog.LevelDebug
 	}
-	l.log.LogAttrs(context.Background(), level, "memberlist", attrs...)
-	return len(b), nil
+
+	w.log.LogAttrs(context.Background(), level, "memberlist", attrs...)
+	return len(line), nil
 }
 
-// parseLogLine reads the level in brackets; a line without one is a warning.
+// parseLogLine splits a memberlist log line into its level and its text. A line without a known level is a warning.
 func parseLogLine(line string) (slog.Level, string) {
-	line = strings.TrimSpace(line)
-	level, text := slog.LevelWarn, line
-	if rest, ok := strings.CutPrefix(line, "["); ok {
-		if word, after, ok := strings.Cut(rest, "]"); ok {
-			text = strings.TrimSpace(after)
-			switch word {
+	level := slog.LevelWarn
+	text := strings.TrimSpace(line)
+
+	if rest, ok := strings.CutPrefix(text, "["); ok {
+		if levelName, message, ok := strings.Cut(rest, "]"); ok {
+			text = strings.TrimSpace(message)
+			switch levelName {
 			case "DEBUG":
 				level = slog.LevelDebug
 			case "INFO":
@@ -77,21 +81,24 @@ func parseLogLine(line string) (slog.Level, string) {
 	return level, strings.TrimPrefix(text, "memberlist: ")
 }
 
-// portNumber is what differs between two lines about the same.
+// portNumber matches the part that differs between two lines about the same problem.
 var portNumber = regexp.MustCompile(`:[0-9]+`)
 
-// suppressRepeat says that the same line, port numbers aside, was logged a moment ago.
-func (l *memberlistLogWriter) suppressRepeat(text string) bool {
+// suppressRepeat reports whether the same text, ignoring port numbers, was logged within repeatedLineInterval. If not,
+// it records that the text is logged now.
+func (w *memberlistLogWriter) suppressRepeat(text string) bool {
 	key := portNumber.ReplaceAllString(text, "")
 	now := time.Now()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if t, ok := l.lastLogged[key]; ok && now.Sub(t) < repeatedLineInterval {
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if loggedAt, ok := w.lastLogged[key]; ok && now.Sub(loggedAt) < repeatedLineInterval {
 		return true
 	}
-	if len(l.lastLogged) > 256 {
-		clear(l.lastLogged)
+
+	if len(w.lastLogged) > 256 {
+		clear(w.lastLogged)
 	}
-	l.lastLogged[key] = now
+	w.lastLogged[key] = now
 	return false
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memNetwork is a network in memory whose links can be cut: packets over a cut
-// link vanish, and dials hang until they time out.
+// memNetwork is an in-memory network whose links can be cut. A cut link drops packets, and dials over it time out.
 type memNetwork struct {
 	mu    sync.Mutex
 	nodes map[string]*memTransport
@@ -22,7 +21,7 @@ func newMemNetwork() *memNetwork {
 	return &memNetwork{nodes: map[string]*memTransport{}, cut: map[[2]string]bool{}}
 }
 
-// isolate cuts or mends every link of one address.
+// isolate cuts all links of one address, or restores them if cut is false.
 func (n *memNetwork) isolate(addr string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -32,6 +31,7 @@ func (n *memNetwork) isolate(addr string, cut bool) {
 	}
 }
 
+// lookup returns the transport at the address to, or nil if there is none or the link is cut.
 func (n *memNetwork) lookup(from, to string) *memTransport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -41,6 +41,7 @@ func (n *memNetwork) lookup(from, to string) *memTransport {
 	return n.nodes[to]
 }
 
+// add attaches a node at ip:7373, and returns its transport.
 func (n *memNetwork) add(ip string) *memTransport {
 	t := &memTransport{net: n, addr: net.JoinHostPort(ip, "7373"), packets: make(chan *memberlist.Packet, 1024),
 		streams: make(chan net.Conn, 64), done: make(chan struct{})}
@@ -50,6 +51,7 @@ func (n *memNetwork) add(ip string) *memTransport {
 	return t
 }
 
+// memTransport is the memberlist transport of one node on a memNetwork.
 type memTransport struct {
 	net     *memNetwork
 	addr    string

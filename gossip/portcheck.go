@@ -13,99 +13,117 @@ import (
 )
 
 const (
-	// portCheckTimeout is how long another sidecar may take to answer over TCP.
+	// portCheckTimeout is how long CheckPorts waits for the result of each check.
 	portCheckTimeout = 5 * time.Second
-	// portCheckPings are sent one after the other: a packet may get lost.
+	// portCheckPings is how many UDP pings are tried in turn, because a packet may get lost.
 	portCheckPings = 3
 )
 
-// CheckPorts tries the ways to the gossip port at address, host:port, as gossip uses
-// them: a full exchange over TCP, and a packet that must be answered. Node is the
-// name of who is expected there, empty where that is not known.
+var errNoResponse = errors.New("no response")
+
+// postConnectError is an error that occurred after the TCP connection was established.
+type postConnectError struct{ error }
+
+// CheckPorts tests the gossip port at address (host:port) in the two ways that gossip uses it: with a full state
+// exchange over TCP, and with a ping over UDP. node is the name of the expected member, or empty if it is unknown.
 func (g *Gossip) CheckPorts(ctx context.Context, node, address string) []model.PortCheck {
 	tcp := model.PortCheck{Port: model.PortGossip, Net: "tcp", Address: address}
 	udp := model.PortCheck{Port: model.PortGossip, Net: "udp", Address: address}
-	exchanged, pinged := make(chan error, 1), make(chan error, 1)
-	if err := g.runInBackground(func(list *memberlist.Memberlist) { exchanged <- checkTCP(ctx, list, address) },
-		func(list *memberlist.Memberlist) { pinged <- checkUDP(ctx, list, node, address) }); err != nil {
-		tcp.Err, udp.Err = err.Error(), err.Error()
+
+	tcpResult := make(chan error, 1)
+	udpResult := make(chan error, 1)
+	err := g.runInBackground(
+		func(list *memberlist.Memberlist) { tcpResult <- checkTCP(ctx, list, address) },
+		func(list *memberlist.Memberlist) { udpResult <- checkUDP(ctx, list, node, address) },
+	)
+	if err != nil {
+		tcp.Err = err.Error()
+		udp.Err = err.Error()
 		return []model.PortCheck{tcp, udp}
 	}
-	err := awaitPortCheck(ctx, exchanged)
-	if tcp.Connected = err == nil || errors.As(err, new(postConnectError)); err != nil {
+
+	err = awaitPortCheck(ctx, tcpResult)
+	tcp.Connected = err == nil || errors.As(err, new(postConnectError))
+	if err != nil {
 		tcp.Err = err.Error()
 	}
-	if err := awaitPortCheck(ctx, pinged); err != nil {
+
+	if err := awaitPortCheck(ctx, udpResult); err != nil {
 		udp.Err = err.Error()
 	}
 	return []model.PortCheck{tcp, udp}
 }
 
-// runInBackground runs what asks memberlist, which knows no context; Stop waits for it.
-func (g *Gossip) runInBackground(asks ...func(*memberlist.Memberlist)) error {
+// runInBackground runs each call in its own goroutine, because memberlist's methods take no context and cannot be
+// cancelled. [Gossip.Stop] waits for the goroutines.
+func (g *Gossip) runInBackground(calls ...func(*memberlist.Memberlist)) error {
 	g.lifecycle.Lock()
 	defer g.lifecycle.Unlock()
+
 	list := g.lifecycle.list
 	if g.lifecycle.stopped || list == nil {
 		return errors.New("gossip is not running")
 	}
-	for _, ask := range asks {
-		g.wg.Go(func() { ask(list) })
+	for _, call := range calls {
+		g.wg.Go(func() { call(list) })
 	}
 	return nil
 }
 
-var errNoResponse = errors.New("no response")
-
-// postConnectError is what went wrong after a connection had come about.
-type postConnectError struct{ error }
-
-// awaitPortCheck waits for the outcome of a try.
-func awaitPortCheck(ctx context.Context, done <-chan error) error {
+// awaitPortCheck waits for the result of a check. It returns errNoResponse on timeout or cancellation.
+func awaitPortCheck(ctx context.Context, result <-chan error) error {
 	select {
-	case err := <-done:
+	case err := <-result:
 		return err
 	case <-ctx.Done():
+		return errNoResponse
 	case <-time.After(portCheckTimeout):
+		return errNoResponse
 	}
-	return errNoResponse
 }
 
-// checkTCP is what a sidecar does that looks for another. Memberlist wraps its
-// errors in several lines.
+// checkTCP joins the member at address, which performs a full state exchange over TCP. It returns a postConnectError
+// if the connection was established but the exchange failed.
 func checkTCP(ctx context.Context, list *memberlist.Memberlist, address string) error {
 	addresses, err := resolveHostPort(ctx, address)
 	if err != nil {
 		return err
 	}
-	if _, err = list.Join(addresses); err != nil {
-		text := strings.Join(strings.Fields(err.Error()), " ")
-		if _, why, found := strings.Cut(text, "failed to join "); found {
-			_, text, _ = strings.Cut(why, ": ")
-		}
-		if strings.Contains(text, "dial ") {
-			return errors.New(text)
-		}
-		return postConnectError{errors.New(text)}
+	_, err = list.Join(addresses)
+	if err == nil {
+		return nil
 	}
-	return nil
+
+	// memberlist wraps the cause in several lines of text. Keep only what follows "failed to join ADDRESS: ".
+	cause := strings.Join(strings.Fields(err.Error()), " ")
+	if _, addressAndCause, found := strings.Cut(cause, "failed to join "); found {
+		_, cause, _ = strings.Cut(addressAndCause, ": ")
+	}
+
+	if strings.Contains(cause, "dial ") {
+		return errors.New(cause)
+	}
+	return postConnectError{errors.New(cause)}
 }
 
+// checkUDP pings the member at address until it responds, at most portCheckPings times.
 func checkUDP(ctx context.Context, list *memberlist.Memberlist, node, address string) error {
 	addresses, err := resolveHostPort(ctx, address)
 	if err != nil {
 		return err
 	}
-	to, err := net.ResolveUDPAddr("udp", addresses[0])
+	target, err := net.ResolveUDPAddr("udp", addresses[0])
 	if err != nil {
 		return err
 	}
+
 	for range portCheckPings {
-		if _, err = list.Ping(node, to); err == nil || ctx.Err() != nil {
+		_, err = list.Ping(node, target)
+		if err == nil || ctx.Err() != nil {
 			break
 		}
 	}
-	if _, is := errors.AsType[memberlist.NoPingResponseError](err); is {
+	if _, timedOut := errors.AsType[memberlist.NoPingResponseError](err); timedOut {
 		return errNoResponse
 	}
 	return err

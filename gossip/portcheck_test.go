@@ -6,8 +6,7 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// TestCheckPortsSucceedsOnlyWithinTheCluster: both ways to a sidecar that answers, and none to where nobody does
-// or to another cluster.
+// The TCP and UDP checks pass for a running member. Both fail for a closed port and for a member of another cluster.
 func TestCheckPortsSucceedsOnlyWithinTheCluster(t *testing.T) {
 	a, b := startNode(t, testOptions("db1")), startNode(t, testOptions("db2"))
 	for _, name := range []string{"db2", ""} {

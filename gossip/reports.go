@@ -12,182 +12,219 @@ import (
 )
 
 const (
-	// maxReports bounds the map against senders gone mad.
+	// maxReports limits the number of stored reports, in case a faulty sender invents node names.
 	maxReports = 512
-	// forgetAfter is when a node that is not heard of any more is dropped.
+	// forgetAfter is the age at which a node's last report is dropped.
 	forgetAfter = 24 * time.Hour
+	// rebroadcastInterval is how often an unchanged report is broadcast. It must be well below the age up to which a
+	// report counts as fresh.
+	rebroadcastInterval = 2500 * time.Millisecond
 )
 
-// reportMessage is one node's report on its way, with what orders it among others of
-// the node: first the life of the sidecar, then the report's number in it.
+// reportMessage is the wire form of a node's report. The reports of one node are ordered by Incarnation, and then by
+// Report.Seq.
 type reportMessage struct {
-	Incarnation int64        `json:"l"` // grows with each start of the node's sidecar
-	InstanceID  uint64       `json:"o"` // drawn at each start: tells two sidecars of one name apart
-	AgeMS       int64        `json:"a"` // how old the report was when it was sent, in milliseconds
+	Incarnation int64        `json:"l"` // increases with each start of the node's sidecar
+	InstanceID  uint64       `json:"o"` // random for each start; distinguishes two sidecars with the same name
+	AgeMS       int64        `json:"a"` // the report's age when it was sent, in milliseconds
 	Report      state.Report `json:"r"`
 }
 
-func (s *reportMessage) isNewerThan(than *reportMessage) bool {
-	if s.Incarnation != than.Incarnation {
-		return s.Incarnation > than.Incarnation
+func (m *reportMessage) isNewerThan(other *reportMessage) bool {
+	if m.Incarnation != other.Incarnation {
+		return m.Incarnation > other.Incarnation
 	}
-	return s.Report.Seq > than.Report.Seq
+	return m.Report.Seq > other.Report.Seq
 }
 
-// receivedReport is a report that has arrived, and when it was made by the clock here.
+func (m *reportMessage) encode() ([]byte, error) { return json.Marshal(m) }
+
+// receivedReport is an entry of the reportStore.
 type receivedReport struct {
 	reportMessage
-	createdAt time.Time
+	createdAt time.Time // when the node created the report, according to the local clock
 }
 
-// reportStore are the newest report of each node.
+// reportStore holds the newest report of each node.
 type reportStore struct {
-	self             string
+	self             string // this node's name
 	instanceID       uint64
-	maxBroadcastSize int // largest broadcast, in bytes
+	maxBroadcastSize int // in bytes
 
 	mu                sync.Mutex
 	incarnation       int64
 	seq               uint64
-	incarnationRaised bool // the life has been raised over one of ours from before
+	incarnationRaised bool // see mergeOwn
 	byNode            map[string]receivedReport
-	ownReport         state.Report // this node's last report, nothing left out
-	lastBroadcast     state.Report // the last one that was broadcast, without number and time
+	ownReport         state.Report // this node's last report in full; the one in byNode may be shortened
+	lastBroadcast     state.Report // without the fields that change in every report
 	lastBroadcastAt   time.Time
 }
 
-// rebroadcastInterval is how often a report is broadcast that says nothing new. It has
-// to be well within the time for which a report is fresh.
-const rebroadcastInterval = 2500 * time.Millisecond
-
-func newReportStore(self string, limit int) *reportStore {
-	return &reportStore{self: self, instanceID: rand.Uint64(), maxBroadcastSize: limit, incarnation: time.Now().UnixNano(),
-		byNode: map[string]receivedReport{}}
+func newReportStore(self string, maxBroadcastSize int) *reportStore {
+	return &reportStore{
+		self:             self,
+		instanceID:       rand.Uint64(),
+		maxBroadcastSize: maxBroadcastSize,
+		incarnation:      time.Now().UnixNano(),
+		byNode:           map[string]receivedReport{},
+	}
 }
 
-// publish takes this node's report and returns what to broadcast; nil where
-// it does not fit into a packet and only full exchanges can carry it.
-func (r *reportStore) publish(rep state.Report) ([]byte, error) {
+// publish stores this node's report, and returns the encoding of its most detailed variant that fits into a broadcast.
+// It returns nil if none fits. Only full state exchanges carry the report then.
+func (s *reportStore) publish(report state.Report) ([]byte, error) {
 	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.seq++
-	rep.Node, rep.Seq = r.self, r.seq
-	if rep.Time.IsZero() {
-		rep.Time = state.StampOf(now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.seq++
+	report.Node = s.self
+	report.Seq = s.seq
+	if report.Time.IsZero() {
+		report.Time = state.StampOf(now)
 	}
-	r.ownReport = rep
-	s, others := reportMessage{Incarnation: r.incarnation, InstanceID: r.instanceID}, false
-	for node, h := range r.byNode { // whose sidecars may have no words for its conditions
-		others = others || node != r.self && !h.Report.SameConditionTable()
-	}
-	var b []byte
-	for s.Report = range rep.Variants(others) {
+	s.ownReport = report
+
+	msg := reportMessage{Incarnation: s.incarnation, InstanceID: s.instanceID}
+	var encoded []byte
+	for variant := range report.Variants(s.anyConditionTableDiffers()) {
+		msg.Report = variant
+
 		var err error
-		if b, err = json.Marshal(s); err != nil {
+		encoded, err = json.Marshal(msg)
+		if err != nil {
 			return nil, fmt.Errorf("encode a report: %w", err)
 		}
-		if len(b) <= r.maxBroadcastSize {
+		if len(encoded) <= s.maxBroadcastSize {
 			break
 		}
 	}
-	r.byNode[r.self] = receivedReport{reportMessage: s, createdAt: now}
-	if len(b) > r.maxBroadcastSize {
+
+	s.byNode[s.self] = receivedReport{reportMessage: msg, createdAt: now}
+	if len(encoded) > s.maxBroadcastSize {
 		return nil, nil
 	}
-	return b, nil
+	return encoded, nil
 }
 
-// suppressRepeat says that a report of this node tells nothing new so soon after the
-// last broadcast that it may be left out.
-func (r *reportStore) suppressRepeat(rep state.Report, now time.Time) bool {
-	rep.Node, rep.Seq, rep.Time, rep.UptimeSeconds, rep.WritableSeconds = "", 0, state.Stamp{}, 0, 0 // which only go on
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now.Sub(r.lastBroadcastAt) < rebroadcastInterval && reflect.DeepEqual(rep, r.lastBroadcast) {
-		return true
+// anyConditionTableDiffers reports whether another sidecar has a different table of conditions. That sidecar may lack
+// the messages for this node's conditions, so reports must include them as text. The caller holds s.mu.
+func (s *reportStore) anyConditionTableDiffers() bool {
+	for node, stored := range s.byNode {
+		if node != s.self && !stored.Report.SameConditionTable() {
+			return true
+		}
 	}
-	r.lastBroadcast, r.lastBroadcastAt = rep, now
 	return false
 }
 
-// mergeResult on a report that arrived.
+// suppressRepeat reports whether this node has broadcast the same report within rebroadcastInterval. If not, it records
+// that the report is broadcast now.
+func (s *reportStore) suppressRepeat(report state.Report, now time.Time) bool {
+	// Ignore the node's name, and the counters and times that advance with every report.
+	report.Node = ""
+	report.Seq = 0
+	report.Time = state.Stamp{}
+	report.UptimeSeconds = 0
+	report.WritableSeconds = 0
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.lastBroadcastAt) < rebroadcastInterval && reflect.DeepEqual(report, s.lastBroadcast) {
+		return true
+	}
+	s.lastBroadcast = report
+	s.lastBroadcastAt = now
+	return false
+}
+
+// mergeResult is the outcome of merging a received report.
 type mergeResult int
 
 const (
-	reportIgnored      mergeResult = iota // nothing new
-	reportAccepted                        // newer than what was known: to be passed on
-	reportNameConflict                    // another living sidecar speaks in this node's name
+	reportIgnored      mergeResult = iota // the report has nothing new
+	reportAccepted                        // the report is newer than the stored one, and should be forwarded
+	reportNameConflict                    // another running sidecar uses this node's name
 )
 
-// merge judges a report that arrived.
-func (r *reportStore) merge(s reportMessage, now time.Time) mergeResult {
-	if s.Report.Node == "" {
+// merge stores a received report if it is newer than the stored report of the same node.
+func (s *reportStore) merge(msg reportMessage, now time.Time) mergeResult {
+	node := msg.Report.Node
+	if node == "" {
 		return reportIgnored
 	}
-	age := time.Duration(min(max(s.AgeMS, 0), forgetAfter.Milliseconds())) * time.Millisecond
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if s.Report.Node == r.self {
-		return r.mergeOwn(s)
+	age := time.Duration(min(max(msg.AgeMS, 0), forgetAfter.Milliseconds())) * time.Millisecond
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if node == s.self {
+		return s.mergeOwn(msg)
 	}
-	have, ok := r.byNode[s.Report.Node]
-	if ok && !s.isNewerThan(&have.reportMessage) || !ok && (len(r.byNode) >= maxReports || age >= forgetAfter) {
+
+	stored, known := s.byNode[node]
+	if known && !msg.isNewerThan(&stored.reportMessage) {
 		return reportIgnored
 	}
-	r.byNode[s.Report.Node] = receivedReport{reportMessage: s, createdAt: now.Add(-age)}
+	if !known && (len(s.byNode) >= maxReports || age >= forgetAfter) {
+		return reportIgnored
+	}
+	s.byNode[node] = receivedReport{reportMessage: msg, createdAt: now.Add(-age)}
 	return reportAccepted
 }
 
-// mergeOwn meets a report in this node's own name. One of an earlier life,
-// started when the clock stood later, would outlive ours: the life is raised
-// above it, once. That silences the dead; who is still ahead after that lives.
-func (r *reportStore) mergeOwn(s reportMessage) mergeResult {
-	if s.InstanceID == r.instanceID || s.Incarnation < r.incarnation {
+// mergeOwn handles a received report that bears this node's name. The caller holds s.mu.
+//
+// If the clock was set back before a restart, the previous process has a higher incarnation, and its last report would
+// override all new ones. So this process raises its incarnation above that. A dead process cannot respond in kind, so
+// being overtaken a second time means that another running sidecar has the same name.
+func (s *reportStore) mergeOwn(msg reportMessage) mergeResult {
+	if msg.InstanceID == s.instanceID || msg.Incarnation < s.incarnation {
 		return reportIgnored
 	}
-	r.incarnation = s.Incarnation + 1
-	if r.incarnationRaised {
+
+	s.incarnation = msg.Incarnation + 1
+	if s.incarnationRaised {
 		return reportNameConflict
 	}
-	r.incarnationRaised = true
+	s.incarnationRaised = true
 	return reportIgnored
 }
 
-// encode is a report that arrived in a form to be passed on.
-func (s *reportMessage) encode() ([]byte, error) { return json.Marshal(s) }
+// encodeAll encodes all reports with their current ages, for a full state exchange. It also deletes the reports that
+// are older than forgetAfter.
+func (s *reportStore) encodeAll(now time.Time) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-// encodeAll are the reports known, with their present ages, for a full exchange.
-func (r *reportStore) encodeAll(now time.Time) ([]byte, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	out := make([]reportMessage, 0, len(r.byNode))
-	for node, h := range r.byNode {
-		age := elapsed(h.createdAt, now)
+	messages := make([]reportMessage, 0, len(s.byNode))
+	for node, stored := range s.byNode {
+		age := elapsed(stored.createdAt, now)
 		if age >= forgetAfter {
-			delete(r.byNode, node)
+			delete(s.byNode, node)
 			continue
 		}
-		h.AgeMS = age.Milliseconds()
-		out = append(out, h.reportMessage)
+		stored.AgeMS = age.Milliseconds()
+		messages = append(messages, stored.reportMessage)
 	}
-	return json.Marshal(out)
+	return json.Marshal(messages)
 }
 
-// forEach calls f with every report known and its age, this node's whole.
-func (r *reportStore) forEach(now time.Time, f func(rep state.Report, age time.Duration)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for node, h := range r.byNode {
-		if node == r.self {
-			h.Report = r.ownReport
+// forEach calls visit with each report and its age. This node's report is passed in full, not as it was broadcast.
+func (s *reportStore) forEach(now time.Time, visit func(report state.Report, age time.Duration)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for node, stored := range s.byNode {
+		if node == s.self {
+			stored.Report = s.ownReport
 		}
-		f(h.Report, max(0, elapsed(h.createdAt, now)))
+		visit(stored.Report, max(0, elapsed(stored.createdAt, now)))
 	}
 }
 
-// elapsed is the time from t to now by whichever of the two clocks says more:
-// the monotonic clock stands still while a machine is suspended.
-func elapsed(t, now time.Time) time.Duration {
-	return max(now.Sub(t), now.Round(0).Sub(t.Round(0)))
+// elapsed returns the time from start to now by the monotonic clock or the wall clock, whichever gives more. The
+// monotonic clock stops while the machine is suspended.
+func elapsed(start, now time.Time) time.Duration {
+	return max(now.Sub(start), now.Round(0).Sub(start.Round(0)))
 }

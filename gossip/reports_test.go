@@ -9,8 +9,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// What is new is broadcast at once, and what is not only now and then: an idle
-// cluster is quiet, and its reports stay fresh.
+// A changed report is broadcast immediately, and an unchanged one periodically. So an idle cluster sends little, but
+// its reports stay fresh.
 func TestUnchangedReportsAreBroadcastLessOften(t *testing.T) {
 	r := newReportStore("db1", 1000)
 	lag := func(s float64) *float64 { return &s }
@@ -38,7 +38,8 @@ func TestUnchangedReportsAreBroadcastLessOften(t *testing.T) {
 	}
 }
 
-// brokenReplicaReport is the report of a replica whose server quotes that, and which a guard keeps from its cure.
+// brokenReplicaReport returns the report of a replica whose applier has stopped with the given error message, and whose
+// rebuild is blocked by a guard.
 func brokenReplicaReport(message, executed string) state.Report {
 	obs := state.Observation{Reachable: true, Flavor: "mysql", Version: "9.7.4", ReadOnly: true, ServerUUID: "3e11fa47-71ca-11e1-9e33-c80aa9429562", Address: "10.0.0.2:3306", Executed: executed,
 		Sources: []state.SourceStatus{{Host: "10.0.0.1", Port: 3306, UUID: "3e11fa47-71ca-11e1-9e33-c80aa9429561", Receiver: state.ThreadStatus{Running: state.ThreadRunning},
@@ -49,7 +50,7 @@ func brokenReplicaReport(message, executed string) state.Report {
 	return r
 }
 
-// publishAndDecode is a report as it arrives.
+// publishAndDecode publishes a report, and returns it as the other nodes would receive it.
 func publishAndDecode(t *testing.T, r *reportStore, rep state.Report) state.Report {
 	t.Helper()
 	b, err := r.publish(rep)
@@ -60,8 +61,8 @@ func publishAndDecode(t *testing.T, r *reportStore, rep state.Report) state.Repo
 	return s.Report
 }
 
-// TestAnyMessageFitsAPacket: a node whose server quotes a long statement is heard all the
-// same, whatever JSON makes of its signs; beside an earlier release, too.
+// A report fits even if the server's error quotes a long statement that JSON must escape, and even if an earlier
+// release in the cluster needs descriptions as text.
 func TestAnyMessageFitsAPacket(t *testing.T) {
 	r := newReportStore("db2", maxPacketSize-packetOverhead)
 	rep := brokenReplicaReport(strings.Repeat("<&>", 130), strings.Repeat("v:1-5,", 500)+"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-7")
@@ -77,8 +78,8 @@ func TestAnyMessageFitsAPacket(t *testing.T) {
 	}
 }
 
-// TestDescriptionsAreSentOnlyIfConditionTablesDiffer: conditions travel; a sidecar with another table, or none, gets
-// them in words too, and its own words are printed as they come.
+// Reports normally carry only conditions. A sidecar with a different condition table, or none, also gets them as text,
+// and the text in its own reports is shown unchanged.
 func TestDescriptionsAreSentOnlyIfConditionTablesDiffer(t *testing.T) {
 	r := newReportStore("db2", maxPacketSize-packetOverhead)
 	rep := brokenReplicaReport("Worker 1 failed executing transaction '3e11fa47-71ca-11e1-9e33-c80aa9429561:1234' at source log binlog.000012, end_log_pos 8664; Could not execute Write_rows event on table shop.orders; "+
@@ -96,7 +97,7 @@ func TestDescriptionsAreSentOnlyIfConditionTablesDiffer(t *testing.T) {
 	}
 }
 
-// TestManyConditionsFitAPacket: else the node would count as silent just when it needs a donor.
+// If the report did not fit, the node would appear unreachable just when it needs a donor.
 func TestManyConditionsFitAPacket(t *testing.T) {
 	r := newReportStore("db2", maxPacketSize-packetOverhead)
 	rep, long, since := brokenReplicaReport(strings.Repeat("a long row ", 40), ""), strings.Repeat("long.", 12), state.StampOf(time.Now())

@@ -8,28 +8,80 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"resilver/watchdog/model"
 )
 
 const (
-	// rejoinInterval is how often configured nodes that are not live members are
-	// joined again: memberlist itself never does after a cut of half a minute.
+	// rejoinInterval is how often this node joins the seeds that are not live members. memberlist itself never
+	// reconnects after a network partition of half a minute.
 	rejoinInterval = 30 * time.Second
-	// While this node is alone it looks for the others at a growing pace.
+	// While this node is the only live member, it retries sooner, with exponential backoff between these limits.
 	minJoinBackoff = 500 * time.Millisecond
 	maxJoinBackoff = 5 * time.Second
+
 	resolveTimeout = 3 * time.Second
 )
 
+// Expected returns the entries of [Options.Join], except those of removed nodes. An entry counts again once a live
+// member that was not removed has taken over its address.
+func (g *Gossip) Expected() []string {
+	removals := g.opts.Removed()
+	isCurrentMember := func(m Member) bool { return m.Alive && !isRemoved(removals, m.Name) }
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(g.opts.Join), func(seed string) bool {
+		addresses := g.seedAddresses[seed]
+		wasRemoved := slices.ContainsFunc(removals, func(r model.Removal) bool {
+			return r.Address == seed || slices.Contains(addresses, r.Address)
+		})
+		return wasRemoved && !g.hasMemberAt(addresses, isCurrentMember)
+	})
+}
+
+// NeverSeen returns the entries of [Options.Join] at which no member has been seen since this sidecar started, except
+// those of removed nodes. It does not block, so it omits an entry until the first attempt to resolve it has finished.
+func (g *Gossip) NeverSeen() []string {
+	expected := g.Expected()
+
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(expected, func(seed string) bool {
+		addresses, lookedUp := g.seedAddresses[seed]
+		return !lookedUp || g.hasMemberAt(addresses, func(Member) bool { return true })
+	})
+}
+
+// Seed returns the entry of [Options.Join] that resolved to address, or address itself if there is none. A removal
+// must record that entry, because its host name may stop resolving once the node is gone.
+func (g *Gossip) Seed(address string) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	for _, seed := range g.opts.Join {
+		if slices.Contains(g.seedAddresses[seed], address) {
+			return seed
+		}
+	}
+	return address
+}
+
+// rejoinLoop periodically joins the configured nodes that are not live members, until ctx is cancelled.
 func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
-	alone := minJoinBackoff
+	backoff := minJoinBackoff
 	for {
 		g.joinSeeds(ctx, list)
+
 		wait := rejoinInterval
-		if len(g.opts.Join) > 0 && g.aliveCount() < 2 {
-			wait, alone = alone, min(2*alone, maxJoinBackoff)
+		isAlone := len(g.opts.Join) > 0 && g.aliveCount() < 2
+		if isAlone {
+			wait = backoff
+			backoff = min(2*backoff, maxJoinBackoff)
 		} else {
-			alone = minJoinBackoff
+			backoff = minJoinBackoff
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -38,8 +90,8 @@ func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 	}
 }
 
-// joinSeeds joins every configured node that is not a live member, all at once:
-// one that swallows packets does not hold up the others.
+// joinSeeds joins every configured node that is not a live member. It joins them concurrently, so that an address that
+// drops packets does not delay the others.
 func (g *Gossip) joinSeeds(ctx context.Context, list *memberlist.Memberlist) {
 	var wg sync.WaitGroup
 	for _, seed := range g.opts.Join {
@@ -48,12 +100,15 @@ func (g *Gossip) joinSeeds(ctx context.Context, list *memberlist.Memberlist) {
 	wg.Wait()
 }
 
-// joinSeed resolves a name anew: the address behind it may have changed.
+// joinSeed joins one configured node, unless it is already a live member. It resolves the seed each time, because the
+// address of a host name may have changed.
 func (g *Gossip) joinSeed(ctx context.Context, list *memberlist.Memberlist, seed string) {
 	addresses, err := resolveHostPort(ctx, seed)
-	if g.rememberSeed(seed, addresses) {
+	isLive := g.rememberSeed(seed, addresses)
+	if isLive {
 		return
 	}
+
 	if err == nil {
 		_, err = list.Join(addresses)
 	}
@@ -64,47 +119,51 @@ func (g *Gossip) joinSeed(ctx context.Context, list *memberlist.Memberlist, seed
 		}
 		return
 	}
+
 	g.metrics.rejoins.WithLabelValues("joined").Inc()
 	g.log.Debug("joined a configured node", "seed", seed)
 }
 
-// resolveHostPort turns a seed host:port into addresses ip:port.
-func resolveHostPort(ctx context.Context, seed string) ([]string, error) {
-	host, port, err := net.SplitHostPort(seed)
+// resolveHostPort resolves host:port to a list of ip:port.
+func resolveHostPort(ctx context.Context, hostPort string) ([]string, error) {
+	host, port, err := net.SplitHostPort(hostPort)
 	if err != nil {
 		return nil, err
 	}
 	if net.ParseIP(host) != nil {
-		return []string{seed}, nil
+		return []string{hostPort}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
-	hosts, err := net.DefaultResolver.LookupHost(ctx, host)
+	ips, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return nil, err
 	}
-	out := make([]string, 0, len(hosts))
-	for _, h := range hosts {
-		out = append(out, net.JoinHostPort(h, port))
+
+	addresses := make([]string, 0, len(ips))
+	for _, ip := range ips {
+		addresses = append(addresses, net.JoinHostPort(ip, port))
 	}
-	return out, nil
+	return addresses, nil
 }
 
-// rememberSeed says that a live member, this one included, has one of a seed's
-// addresses. They are remembered: a name may be lost with its node.
-func (g *Gossip) rememberSeed(seed string, addresses []string) bool {
+// rememberSeed stores the addresses that a seed has resolved to, and reports whether a live member, possibly this one,
+// has one of them. A failed lookup keeps the previous addresses, because a host name may disappear with its node.
+func (g *Gossip) rememberSeed(seed string, addresses []string) (isLive bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if len(addresses) > 0 || g.seedAddresses[seed] == nil {
 		g.seedAddresses[seed] = addresses
 	}
 	return g.hasMemberAt(addresses, func(m Member) bool { return m.Alive })
 }
 
-// hasMemberAt is called with mu held.
-func (g *Gossip) hasMemberAt(addresses []string, fits func(Member) bool) bool {
-	for _, m := range g.members {
-		if slices.Contains(addresses, m.GossipAddress) && fits(m) {
+// hasMemberAt reports whether a member at one of the gossip addresses satisfies matches. The caller holds g.mu.
+func (g *Gossip) hasMemberAt(addresses []string, matches func(Member) bool) bool {
+	for _, member := range g.members {
+		if slices.Contains(addresses, member.GossipAddress) && matches(member) {
 			return true
 		}
 	}

@@ -11,59 +11,75 @@ import (
 	"resilver/watchdog/sys/connlimit"
 )
 
-// Memberlist reads a stream to its end before it tries a key on it. All streams together,
-// which last for its TCPTimeout at most, may have brought as much as one exchange of
-// maxReports would. Without a gossip key anybody is a member, and this bounds no memory.
+// memberlist reads a whole TCP message before it tries to decrypt it, so an unauthenticated client could make it buffer
+// a lot of data. These limits apply to all open streams together, each of which lasts at most memberlist's TCPTimeout.
+// maxStreamBytes is enough for one state exchange of maxReports reports. Without a gossip key any client can become a
+// member, and the limits do not bound the memory use.
 const (
 	maxStreams     = 128
 	maxStreamBytes = 1 << 20
 )
 
-// transport is memberlist's network, bounded against strangers, with dials that end when
-// gossip does.
+// transport wraps memberlist's network transport. It limits what unauthenticated clients can send, and aborts dials and
+// connections when gossip stops.
 type transport struct {
 	memberlist.NodeAwareTransport
-	runCtx        context.Context
-	dialsDirectly bool // dial TCP here instead of asking the transport beneath
-	encrypted     bool
-	labelSize     int // bytes that the cluster's name takes in front of what comes in
+	runCtx        context.Context // cancelled when gossip stops
+	dialsDirectly bool            // dial TCP with runCtx, instead of through the wrapped transport
+	encrypted     bool            // gossip has a key
+	labelSize     int             // the length of the header with the cluster's name that precedes incoming messages
 
-	inboundLimit, outboundLimit *connlimit.Limit
-	streams                     chan net.Conn
-	packets                     chan *memberlist.Packet
-	shutdownCtx                 context.Context
-	signalShutdown              context.CancelFunc
-	forwarder                   sync.WaitGroup
+	inboundLimit  *connlimit.Limit
+	outboundLimit *connlimit.Limit
+
+	streams        chan net.Conn
+	packets        chan *memberlist.Packet
+	shutdownCtx    context.Context // cancelled once the wrapped transport has shut down
+	signalShutdown context.CancelFunc
+	forwarder      sync.WaitGroup // waits for forwardIncoming
 }
 
-func (g *Gossip) newTransport(run context.Context, under memberlist.NodeAwareTransport) *transport {
-	limit := func() *connlimit.Limit {
+// newTransport wraps inner, and starts forwarding its incoming connections and packets.
+func (g *Gossip) newTransport(runCtx context.Context, inner memberlist.NodeAwareTransport) *transport {
+	newLimit := func() *connlimit.Limit {
 		return connlimit.New(connlimit.Options{Port: "gossip", Conns: maxStreams, Bytes: maxStreamBytes, Logger: g.log})
 	}
-	t := &transport{NodeAwareTransport: under, runCtx: run, dialsDirectly: g.opts.transport == nil, encrypted: len(g.opts.Keys) > 0,
-		labelSize: 2 + len(g.opts.Cluster), inboundLimit: limit(), outboundLimit: limit(),
-		streams: make(chan net.Conn), packets: make(chan *memberlist.Packet)}
-	t.shutdownCtx, t.signalShutdown = context.WithCancel(context.WithoutCancel(run))
+	t := &transport{
+		NodeAwareTransport: inner,
+		runCtx:             runCtx,
+		dialsDirectly:      g.opts.transport == nil,
+		encrypted:          len(g.opts.Keys) > 0,
+		labelSize:          2 + len(g.opts.Cluster), // a type byte, a length byte and the name
+		inboundLimit:       newLimit(),
+		outboundLimit:      newLimit(),
+		streams:            make(chan net.Conn),
+		packets:            make(chan *memberlist.Packet),
+	}
+	t.shutdownCtx, t.signalShutdown = context.WithCancel(context.WithoutCancel(runCtx))
+
 	t.forwarder.Go(t.forwardIncoming)
 	return t
 }
 
-// forwardIncoming hands on what comes in, until the transport beneath is shut down.
+// forwardIncoming passes connections and packets from the wrapped transport to memberlist, until Shutdown is called.
 func (t *transport) forwardIncoming() {
 	for {
 		select {
 		case conn := <-t.NodeAwareTransport.StreamCh():
+			stream := t.wrapStream(t.inboundLimit.Add(conn), t.labelSize)
 			select {
-			case t.streams <- t.wrapStream(t.inboundLimit.Add(conn), t.labelSize):
+			case t.streams <- stream:
 			case <-t.shutdownCtx.Done():
 				_ = conn.Close()
 			}
-		case p := <-t.NodeAwareTransport.PacketCh():
-			t.invalidateVersionZero(p.Buf, t.labelSize)
+
+		case packet := <-t.NodeAwareTransport.PacketCh():
+			t.invalidateVersionZero(packet.Buf, t.labelSize)
 			select {
-			case t.packets <- p:
+			case t.packets <- packet:
 			case <-t.shutdownCtx.Done():
 			}
+
 		case <-t.shutdownCtx.Done():
 			return
 		}
@@ -80,63 +96,72 @@ func (t *transport) Shutdown() error {
 	return err
 }
 
-// invalidateVersionZero has memberlist refuse a message whose encryption, at that place of b, says
-// that it is of version 0, which no sidecar ever sent. The key does not vouch for that
-// byte, and with it memberlist takes the last byte for the length of a padding: one of its
-// own answers, sent back so by anybody, makes it panic.
-func (t *transport) invalidateVersionZero(b []byte, at int) {
-	if t.encrypted && at >= 0 && at < len(b) && b[at] == 0 {
-		b[at] = 0xff
+// invalidateVersionZero makes memberlist reject a message with encryption version 0, which no sidecar has ever sent.
+// It overwrites the version byte with an unsupported value, if versionOffset is within data.
+//
+// The version byte is not authenticated, and with version 0 memberlist interprets the last byte of the plaintext as the
+// length of a padding. Anyone could therefore make it panic by replaying one of its own responses with that version.
+func (t *transport) invalidateVersionZero(data []byte, versionOffset int) {
+	if t.encrypted && versionOffset >= 0 && versionOffset < len(data) && data[versionOffset] == 0 {
+		data[versionOffset] = 0xff
 	}
 }
 
-// wrapStream is a connection whose message begins after a label of that many bytes.
-func (t *transport) wrapStream(conn net.Conn, label int) *streamConn {
-	const typeAndLength = 5
-	return &streamConn{Conn: conn, transport: t, versionOffset: label + typeAndLength, cancelAutoClose: context.AfterFunc(t.runCtx, func() { _ = conn.Close() })}
+// wrapStream wraps a connection on which the incoming message follows a label header of labelSize bytes.
+func (t *transport) wrapStream(conn net.Conn, labelSize int) *streamConn {
+	const typeAndLengthSize = 5 // these precede the encryption version
+	return &streamConn{
+		Conn:            conn,
+		transport:       t,
+		versionOffset:   labelSize + typeAndLengthSize,
+		cancelAutoClose: context.AfterFunc(t.runCtx, func() { _ = conn.Close() }),
+	}
 }
 
-// streamConn is a connection that dies with gossip, so that a silent peer does not hold up
-// its end.
+// streamConn is a gossip TCP connection. It is closed when gossip stops, so that an unresponsive peer cannot delay the
+// shutdown.
 type streamConn struct {
 	net.Conn
 	transport       *transport
-	versionOffset   int // where that of the encryption stands in what is still to be read
+	versionOffset   int // of the encryption version within the unread data; negative once it has been read
 	cancelAutoClose func() bool
 }
 
-func (s *streamConn) Read(b []byte) (int, error) {
-	n, err := s.Conn.Read(b)
-	s.transport.invalidateVersionZero(b[:n], s.versionOffset)
-	s.versionOffset -= n
+// Read reads from the connection, and invalidates an encryption version of 0 when that byte arrives.
+func (c *streamConn) Read(buf []byte) (int, error) {
+	n, err := c.Conn.Read(buf)
+	c.transport.invalidateVersionZero(buf[:n], c.versionOffset)
+	c.versionOffset -= n
 	return n, err
 }
 
-func (s *streamConn) Close() error {
-	s.cancelAutoClose()
-	return s.Conn.Close()
+func (c *streamConn) Close() error {
+	c.cancelAutoClose()
+	return c.Conn.Close()
 }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout dials a member. Who answers there may be a stranger, too.
-func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+// DialAddressTimeout dials a member. Outbound connections are limited too, because the server at that address is not
+// authenticated either.
+func (t *transport) DialAddressTimeout(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if t.runCtx.Err() != nil {
 		return nil, errStopped
 	}
-	conn, err := t.dial(a, timeout)
+
+	conn, err := t.dial(address, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil
+	return t.wrapStream(t.outboundLimit.Add(conn), 0), nil // a response has no label header
 }
 
-func (t *transport) dial(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (t *transport) dial(address memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if !t.dialsDirectly {
-		return t.NodeAwareTransport.DialAddressTimeout(a, timeout)
+		return t.NodeAwareTransport.DialAddressTimeout(address, timeout)
 	}
-	d := net.Dialer{Timeout: timeout}
-	return d.DialContext(t.runCtx, "tcp", a.Addr)
+	dialer := net.Dialer{Timeout: timeout}
+	return dialer.DialContext(t.runCtx, "tcp", address.Addr)
 }

@@ -19,7 +19,7 @@ import (
 	"resilver/watchdog/sys/testport"
 )
 
-// clusterLabel is what all begins with that is sent to the tests' cluster.
+// clusterLabel is the header that begins every message to the tests' cluster.
 var clusterLabel = []byte("\xf4\x06orders")
 
 func dialNode(t *testing.T, network string, g *Gossip) net.Conn {
@@ -40,8 +40,8 @@ func waitUntilReachable(t *testing.T, from, to *Gossip) {
 	})
 }
 
-// TestUnauthenticatedStreamsAreLimited: one who announces 18 MB is cut off long before, and of more
-// silent ones than there are places the first goes, without waiting for its deadline.
+// A client that announces 18 MB is disconnected long before it has sent them. If there are too many idle connections,
+// the oldest is closed before its deadline.
 func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 	o := testOptions("db1")
 	o.configureMemberlist = func(c *memberlist.Config) { c.TCPTimeout = time.Hour }
@@ -61,7 +61,7 @@ func TestUnauthenticatedStreamsAreLimited(t *testing.T) {
 	waitUntilReachable(t, b, a)
 }
 
-// TestLargestStateExchangeFitsStreamLimit: as many reports as are kept, each as long as a packet.
+// The exchange has maxReports reports, each as large as a packet.
 func TestLargestStateExchangeFitsStreamLimit(t *testing.T) {
 	a, b := startNode(t, testOptions("db1")), startNode(t, testOptions("db2"))
 	for i := range maxReports - 1 {
@@ -73,8 +73,8 @@ func TestLargestStateExchangeFitsStreamLimit(t *testing.T) {
 	})
 }
 
-// TestReplayWithEncryptionVersionZeroDoesNotPanic: what a sidecar has encrypted, with another version in front of it,
-// does not end the process: in a stream, as the answer to one, or in a packet.
+// A sidecar's own encrypted message is sent back to it with the version changed to 0: on an inbound stream, as the
+// response on an outbound stream, and in a packet.
 func TestReplayWithEncryptionVersionZeroDoesNotPanic(t *testing.T) {
 	a, b := startNode(t, testOptions("db1")), startNode(t, testOptions("db2"))
 	conn := dialNode(t, "tcp", a)
