@@ -11,44 +11,51 @@ import (
 )
 
 const (
-	// maxLocalBackoff is between tries to write an account that differs at the primary itself.
+	// maxLocalBackoff is the longest delay between attempts to fix the account on the primary itself.
 	maxLocalBackoff = 30 * time.Second
-	// peerCheckInterval is how often the primary asks for the others. It writes for the same ones ever more
-	// rarely: one that lags differs for long, and one with another secret for ever.
+	// peerCheckInterval is how often the primary asks whether the account differs on other nodes.
 	peerCheckInterval = 15 * time.Second
-	maxPeersBackoff   = time.Hour
+	// maxPeersBackoff is the longest delay between rewrites of the account for the same nodes. The account differs for
+	// a long time on a lagging replica, and forever on a node with a different secret.
+	maxPeersBackoff = time.Hour
 )
 
-// accountState is what is known of the replication account.
+// accountState is what the reconciler knows about the replication account.
 type accountState struct {
+	// On the local server:
 	observed     mysql.ReplicationAccount
-	hasPassword  bool // as seen
+	hasPassword  bool // the observed account has the desired password
 	localBackoff backoff
 
+	// On the other nodes, if this one is the primary:
 	peersCheckedAt time.Time
 	differingNodes []string
 	peersBackoff   backoff
 }
 
-// checkLocalAccount says whether the account in this server is as it is wanted.
-func (k *Reconciler) checkLocalAccount(ctx context.Context) (bool, error) {
-	a := &k.progress.account
-	now, err := k.opts.Server.ReplicationAccount(ctx, k.opts.User)
+// checkLocalAccount reports whether the replication account on the local server has the desired password and the
+// privilege to replicate.
+func (r *Reconciler) checkLocalAccount(ctx context.Context) (bool, error) {
+	account := &r.progress.account
+	current, err := r.opts.Server.ReplicationAccount(ctx, r.opts.User)
 	if err != nil {
 		return false, err
 	}
-	if now != a.observed { // the question may take a login
-		has, err := k.opts.Server.HasPassword(ctx, now, k.progress.want.Replication)
+
+	// Checking the password may require a login, so it is repeated only if the account has changed.
+	if current != account.observed {
+		hasPassword, err := r.opts.Server.HasPassword(ctx, current, r.progress.want.Replication)
 		if err != nil {
 			return false, err
 		}
-		a.observed, a.hasPassword = now, has
-		k.progress.source = sourcePasswordState{} // the source may answer otherwise now
+		account.observed = current
+		account.hasPassword = hasPassword
+		r.progress.source = sourcePasswordState{} // the source may now accept a different password
 	}
-	return a.hasPassword && now.Replicates, nil
+	return account.hasPassword && current.Replicates, nil
 }
 
-// describeProblem is what is wrong with an account that is not right.
+// describeProblem returns what is wrong with an account that has failed checkLocalAccount.
 func (a *accountState) describeProblem() string {
 	switch {
 	case !a.observed.Exists:
@@ -59,101 +66,138 @@ func (a *accountState) describeProblem() string {
 	return "lacks REPLICATION SLAVE"
 }
 
-// reconcileAccount has the primary write the account where any node needs that, and says whether it
-// is right here afterwards.
-func (k *Reconciler) reconcileAccount(ctx context.Context, right bool) (bool, error) {
+// reconcileAccount makes a primary rewrite the replication account if it is wrong on any node. A replica only waits for
+// that. isCorrect says whether the account is correct on the local server, and the result says the same afterwards.
+func (r *Reconciler) reconcileAccount(ctx context.Context, isCorrect bool) (bool, error) {
+	account := &r.progress.account
+
 	var err error = pendingError("waiting for the primary to update it")
-	if !right && k.opts.Primary() {
-		right, err = k.restoreOnPrimary(ctx)
+	if !isCorrect && r.opts.Primary() {
+		isCorrect, err = r.restoreOnPrimary(ctx)
 	}
-	if !right {
-		return false, fmt.Errorf("the account %s %s: %w", k.opts.User, k.progress.account.describeProblem(), err)
+	if !isCorrect {
+		return false, fmt.Errorf("the account %s %s: %w", r.opts.User, account.describeProblem(), err)
 	}
-	k.progress.account.localBackoff = backoff{}
-	if !k.opts.Primary() {
+	account.localBackoff = backoff{}
+
+	if !r.opts.Primary() {
 		return true, nil
 	}
-	return true, k.restoreOnReplicas(ctx)
+	return true, r.restoreOnReplicas(ctx)
 }
 
-func (k *Reconciler) restoreOnPrimary(ctx context.Context) (right bool, err error) {
-	a := &k.progress.account
-	if !a.localBackoff.hasElapsed() {
-		return false, a.localBackoff.lastErr
+// restoreOnPrimary rewrites the replication account, which is wrong on this primary, and checks it again. After a
+// failure it backs off, and returns the same error meanwhile.
+func (r *Reconciler) restoreOnPrimary(ctx context.Context) (isCorrect bool, err error) {
+	account := &r.progress.account
+	if !account.localBackoff.hasElapsed() {
+		return false, account.localBackoff.lastErr
 	}
-	if err := k.checkMayWrite(ctx); err != nil {
+	if err := r.checkMayWrite(ctx); err != nil {
 		return false, err
 	}
-	fault := a.describeProblem()
-	if err = k.writeAccount(ctx); errors.Is(err, errNoSemiSyncReplica) {
-		// The replicas may be locked out by this very account. restoreOnReplicas logs it once they are connected.
-		err = k.opts.Server.WriteReplicationAccountLocally(ctx, k.opts.User, k.progress.want.Replication)
+
+	problem := account.describeProblem()
+	if err := r.rewriteAndVerifyAccount(ctx); err != nil {
+		account.localBackoff.recordAttempt(busyInterval, maxLocalBackoff, err)
+		return false, err
 	}
-	if err == nil {
-		right, err = k.checkLocalAccount(ctx)
+
+	// If the cleanup for this password is complete, the secret has not just changed: someone has altered the account.
+	if r.progress.sessions.done {
+		r.opts.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account",
+			"account", r.opts.User, "found", problem)
+	} else {
+		r.opts.Logger.Info("updated the replication account's password to match the current cluster secret",
+			"account", r.opts.User)
 	}
-	switch {
-	case !right:
-		if err == nil {
-			err = errors.New("the account was updated but still rejects its password")
-		}
-		a.localBackoff.recordAttempt(busyInterval, maxLocalBackoff, err)
-	case k.progress.sessions.done:
-		k.opts.Logger.Warn("reverted a change to the replication account, which resilver manages; set RESILVER_MYSQL_REPLICATION_USER to use your own account", "account", k.opts.User, "found", fault)
-	default:
-		k.opts.Logger.Info("updated the replication account's password to match the current cluster secret", "account", k.opts.User)
-	}
-	return right, err
+	return true, nil
 }
 
-func (k *Reconciler) restoreOnReplicas(ctx context.Context) error {
-	a := &k.progress.account
-	if time.Since(a.peersCheckedAt) < peerCheckInterval {
-		return a.peersBackoff.lastErr
-	}
-	a.peersCheckedAt = time.Now()
-	differing := k.opts.Differing(ctx)
-	if len(differing) == 0 || slices.ContainsFunc(differing, func(node string) bool { return !slices.Contains(a.differingNodes, node) }) {
-		a.peersBackoff = backoff{}
-	}
-	if a.differingNodes = differing; len(differing) == 0 || !a.peersBackoff.hasElapsed() {
-		return a.peersBackoff.lastErr
-	}
-	err := k.checkMayWrite(ctx)
-	if err == nil {
-		err = k.writeAccount(ctx)
+// rewriteAndVerifyAccount writes the replication account on the primary, and returns nil only if it is then correct.
+func (r *Reconciler) rewriteAndVerifyAccount(ctx context.Context) error {
+	err := r.writeAccount(ctx)
+	if errors.Is(err, errNoSemiSyncReplica) {
+		// This very account may be what locks the replicas out. So write it without the binary log for now.
+		// restoreOnReplicas writes it to the binary log once they are connected.
+		err = r.opts.Server.WriteReplicationAccountLocally(ctx, r.opts.User, r.progress.want.Replication)
 	}
 	if err != nil {
-		a.peersBackoff.lastErr = fmt.Errorf("the account %s differs on %v: %w", k.opts.User, differing, err)
-		return a.peersBackoff.lastErr
+		return err
 	}
-	a.peersBackoff.recordAttempt(2*peerCheckInterval, maxPeersBackoff, nil)
-	k.opts.Logger.Info("rewrote the replication account because it differs on other nodes", "account", k.opts.User, "nodes", differing)
+
+	isCorrect, err := r.checkLocalAccount(ctx)
+	if err != nil {
+		return err
+	}
+	if !isCorrect {
+		return errors.New("the account was updated but still rejects its password")
+	}
 	return nil
 }
 
-func (k *Reconciler) checkMayWrite(ctx context.Context) error {
-	err := k.checkMayChange(ctx)
-	if err == nil && !k.opts.Primary() { // that took a while
-		err = pendingError("the server is no longer the primary")
+// restoreOnReplicas rewrites the replication account on this primary if it differs on other nodes, so that they get it
+// through replication. It backs off while the same nodes keep differing.
+func (r *Reconciler) restoreOnReplicas(ctx context.Context) error {
+	account := &r.progress.account
+	if time.Since(account.peersCheckedAt) < peerCheckInterval {
+		return account.peersBackoff.lastErr
 	}
-	return err
+	account.peersCheckedAt = time.Now()
+
+	differing := r.opts.Differing(ctx)
+	isNew := func(node string) bool { return !slices.Contains(account.differingNodes, node) }
+	if len(differing) == 0 || slices.ContainsFunc(differing, isNew) {
+		account.peersBackoff = backoff{}
+	}
+	account.differingNodes = differing
+	if len(differing) == 0 || !account.peersBackoff.hasElapsed() {
+		return account.peersBackoff.lastErr
+	}
+
+	err := r.checkMayWrite(ctx)
+	if err == nil {
+		err = r.writeAccount(ctx)
+	}
+	if err != nil {
+		account.peersBackoff.lastErr = fmt.Errorf("the account %s differs on %v: %w", r.opts.User, differing, err)
+		return account.peersBackoff.lastErr
+	}
+
+	account.peersBackoff.recordAttempt(2*peerCheckInterval, maxPeersBackoff, nil)
+	r.opts.Logger.Info("rewrote the replication account because it differs on other nodes",
+		"account", r.opts.User, "nodes", differing)
+	return nil
 }
 
-// errNoSemiSyncReplica prevents a deadlock. While a statement on accounts waits for semi-sync, MariaDB lets nobody log
-// in: neither the replica that would acknowledge it, nor the sidecar that would turn semi-sync off.
+// checkMayWrite is checkMayChange for changes that only the primary may make.
+func (r *Reconciler) checkMayWrite(ctx context.Context) error {
+	if err := r.checkMayChange(ctx); err != nil {
+		return err
+	}
+	if !r.opts.Primary() { // asking the quorum takes time, in which the role may have changed
+		return pendingError("the server is no longer the primary")
+	}
+	return nil
+}
+
+// errNoSemiSyncReplica prevents a deadlock. While a statement on accounts waits for semi-sync, MariaDB blocks all
+// logins, including those of the replica that would acknowledge it and of the sidecar that would turn semi-sync off.
 const errNoSemiSyncReplica = pendingError("waiting for a semi-sync replica to connect")
 
-// writeAccount writes the account through the binary log.
-func (k *Reconciler) writeAccount(ctx context.Context) error {
-	obs := k.opts.Server.Observe(ctx)
+// writeAccount writes the replication account through the binary log. It returns errNoSemiSyncReplica instead if the
+// statement would have to wait for a replica to connect.
+func (r *Reconciler) writeAccount(ctx context.Context) error {
+	obs := r.opts.Server.Observe(ctx)
 	if !obs.Reachable {
 		return pendingError("mysqld is unreachable: " + obs.Err)
 	}
-	if semiSync := obs.SemiSync; semiSync.On && !semiSync.FellBackToAsync && semiSync.Clients < max(1, semiSync.RequiredAcks) {
+	semiSync := obs.SemiSync
+	commitWouldBlock := semiSync.On && !semiSync.FellBackToAsync && semiSync.Clients < max(1, semiSync.RequiredAcks)
+	if commitWouldBlock {
 		return errNoSemiSyncReplica
 	}
 
-	k.progress.account.peersCheckedAt = time.Now() // the others need a moment for it
-	return k.opts.Server.WriteReplicationAccount(ctx, k.opts.User, k.progress.want.Replication)
+	r.progress.account.peersCheckedAt = time.Now() // give the replicas time to apply the change before checking them
+	return r.opts.Server.WriteReplicationAccount(ctx, r.opts.User, r.progress.want.Replication)
 }

@@ -2,16 +2,19 @@ package accounts
 
 import "time"
 
-// backoff is the time between tries, which doubles with each. The zero one is over.
+// backoff is an exponential backoff between attempts. The zero value allows an attempt immediately.
 type backoff struct {
 	delay   time.Duration
 	until   time.Time
-	lastErr error // what came of the last try
+	lastErr error // the result of the last attempt
 }
 
-func (p *backoff) hasElapsed() bool { return !time.Now().Before(p.until) }
+// hasElapsed reports whether the next attempt is allowed.
+func (b *backoff) hasElapsed() bool { return !time.Now().Before(b.until) }
 
-func (p *backoff) recordAttempt(least, most time.Duration, why error) {
-	p.delay = min(max(2*p.delay, least), most)
-	p.until, p.lastErr = time.Now().Add(p.delay), why
+// recordAttempt stores the result of an attempt, and doubles the delay within the given limits.
+func (b *backoff) recordAttempt(minDelay, maxDelay time.Duration, err error) {
+	b.delay = min(max(2*b.delay, minDelay), maxDelay)
+	b.until = time.Now().Add(b.delay)
+	b.lastErr = err
 }

@@ -19,64 +19,69 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// Between two passes: while something is to be done, and while nothing is.
 const (
+	// busyInterval is the time between passes while work is pending, and idleInterval the time otherwise.
 	busyInterval = time.Second
 	idleInterval = 2 * time.Second
-	// probeOffset keeps passes off the beat of the probe, which would find the threads stopped in
-	// that moment, and have balancers do without all replicas at once.
+	// probeOffset keeps passes from coinciding with the health probe. A probe during a password change would find the
+	// replication threads stopped, and load balancers would drop all replicas at once.
 	probeOffset = 300 * time.Millisecond
 )
 
-// Passwords are those that are made of the cluster's secret; a zero one is not kept.
-type Passwords struct{ Sidecar, Replication secret.Secret }
+// Passwords are the passwords derived from the cluster secret. The reconciler does not manage one that is zero.
+type Passwords struct {
+	Sidecar     secret.Secret
+	Replication secret.Secret
+}
 
-// Options say which accounts are kept, and who is asked before.
+// Options configure a [Reconciler].
 type Options struct {
 	Server  *mysql.Server
 	Threads *threads.Owner
-	// Source is the server's source, with the password that it has stored.
+	// Source returns the server's replication source, including the stored password.
 	Source   func(context.Context) (mysql.SourceConfig, error)
 	StateDir string
 	User     string // the replication account, at host '%'
-	// SidecarPasswordFile has the password which the sidecar's account has in the server now, and is given
-	// at each start of it. It is empty where that account has none.
+	// SidecarPasswordFile holds the current password of the sidecar's account, which is also set at each start of the
+	// server. It is empty if that account has no password.
 	SidecarPasswordFile string
-	// Desired is cheap; what it returns changes when a secret is ended.
+	// Desired returns the passwords that the accounts should have. They change when a secret is revoked. It must be
+	// cheap to call.
 	Desired func() Passwords
-	// SecretHasQuorum says that a majority has this node's secret. It is asked right before every change.
+	// SecretHasQuorum reports whether a quorum has this node's secret. It is called immediately before every change.
 	SecretHasQuorum func(context.Context) bool
-	// Primary says that this server is the primary, confirmed by a majority.
+	// Primary reports whether this server is the primary, as confirmed by a quorum.
 	Primary func() bool
-	// Differing are the other nodes whose State has Differs. Only the primary asks.
+	// Differing returns the other nodes on which the replication account is wrong, according to their [State]. Only the
+	// primary calls it.
 	Differing func(context.Context) []string
 	Logger    *slog.Logger
 }
 
-// State is what the last pass has found.
+// State is the result of the reconciler's last pass.
 type State struct {
-	// Differs says that the replication account in this server is missing, lacks its right, or
-	// has not the wanted password.
+	// Differs is true if the replication account on this server is missing, lacks its privilege, or does not have the
+	// desired password.
 	Differs bool
-	// Pending is what is still to be done here for the passwords that are wanted now, with the
-	// error if a try failed. It is empty only if a pass has seen all done for exactly these.
+	// Pending describes what remains to be done on this node, including the errors of failed attempts. It is empty only
+	// if a pass has found nothing left to do for the passwords that are desired now.
 	Pending string
 }
 
-// Reconciler keeps the accounts of one server.
+// Reconciler keeps the accounts of one server in sync with the desired passwords.
 type Reconciler struct {
 	opts Options
 
-	// Of Run's loop alone.
+	// Only the goroutine of Run uses these.
 	progress   rotationState
-	lastLogged string // the error that was logged last
+	lastLogged string // the last error text that was logged
 
 	mu             sync.Mutex
 	state          State
-	statePasswords *Passwords // those that state is about; nil before the first pass
+	statePasswords *Passwords // the passwords that state refers to; nil before the first pass
 }
 
-// rotationState is what passes remember, for as long as the same passwords are wanted.
+// rotationState is what the reconciler remembers between passes. It is reset when the desired passwords change.
 type rotationState struct {
 	want     Passwords
 	account  accountState
@@ -84,174 +89,217 @@ type rotationState struct {
 	sessions sessionCleanup
 }
 
-// New checks the options; it asks nobody.
-func New(o Options) (*Reconciler, error) {
+// New validates the options and returns a Reconciler. It contacts neither the server nor other nodes.
+func New(opts Options) (*Reconciler, error) {
 	switch {
-	case o.Server == nil || o.Logger == nil:
+	case opts.Server == nil || opts.Logger == nil:
 		return nil, errors.New("manage accounts: a server and a logger are required")
-	case o.StateDir == "":
+	case opts.StateDir == "":
 		return nil, errors.New("manage accounts: state_dir is required")
-	case o.Source == nil || o.Desired == nil || o.SecretHasQuorum == nil || o.Primary == nil || o.Differing == nil:
+	case opts.Source == nil, opts.Desired == nil, opts.SecretHasQuorum == nil, opts.Primary == nil, opts.Differing == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
-	return &Reconciler{opts: o}, nil
+	return &Reconciler{opts: opts}, nil
 }
 
-// Run keeps them until ctx ends, and then returns nil.
-func (k *Reconciler) Run(ctx context.Context) error {
+// Run reconciles the accounts periodically until ctx is cancelled, and then returns nil.
+func (r *Reconciler) Run(ctx context.Context) error {
 	for {
-		pace := idleInterval
-		if k.runPass(ctx).Pending != "" {
-			pace = busyInterval
+		result := r.runPass(ctx)
+
+		interval := idleInterval
+		if result.Pending != "" {
+			interval = busyInterval
 		}
-		if retry.Wait(ctx, retry.UntilNextTick(pace)+probeOffset) != nil {
+		if retry.Wait(ctx, retry.UntilNextTick(interval)+probeOffset) != nil {
 			return nil
 		}
 	}
 }
 
-// pendingError is why something is not done yet, where that is nothing to be logged.
+// pendingError is an ordinary reason why a change has to wait. It appears in [State.Pending], but is not logged.
 type pendingError string
 
-func (w pendingError) Error() string { return string(w) }
+func (e pendingError) Error() string { return string(e) }
 
-func (k *Reconciler) runPass(ctx context.Context) State {
-	want := k.opts.Desired()
-	if want != k.progress.want {
-		k.progress = rotationState{want: want}
+// runPass reconciles all accounts once, logs new failures, and stores the result for [Reconciler.State].
+func (r *Reconciler) runPass(ctx context.Context) State {
+	want := r.opts.Desired()
+	if want != r.progress.want {
+		r.progress = rotationState{want: want}
 	}
-	var state State
-	var pending, failed []string
-	for _, err := range k.reconcileAll(ctx, &state) {
+
+	var result State
+	errs := r.reconcileAll(ctx, &result)
+	pending, failures := summarizeErrors(errs)
+	result.Pending = pending
+	if ctx.Err() == nil && quote.Changed(&r.lastLogged, failures) && failures != "" {
+		r.opts.Logger.Warn("accounts do not match the cluster secret yet", "error", failures)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.state = result
+	r.statePasswords = &want
+	return result
+}
+
+// summarizeErrors joins the messages of a pass's errors, skipping nil ones. pending has all of them. failures has only
+// those worth logging, which excludes ordinary waits and a mysqld that is down.
+func summarizeErrors(errs []error) (pending, failures string) {
+	var all, failed []string
+	for _, err := range errs {
 		if err == nil {
 			continue
 		}
-		if mysql.IsPrivilegeError(err) { // as a copy from a donor of an earlier release does
+		if mysql.IsPrivilegeError(err) { // occurs after cloning a donor that runs an earlier release
 			err = fmt.Errorf("%w; restart the container, because the sidecar's account is granted its privileges when mysqld starts", err)
 		}
-		pending = append(pending, err.Error())
-		if _, waits := errors.AsType[pendingError](err); !waits && !errors.Is(err, mysql.ErrDown) {
+
+		all = append(all, err.Error())
+		_, isWaiting := errors.AsType[pendingError](err)
+		if !isWaiting && !errors.Is(err, mysql.ErrDown) {
 			failed = append(failed, err.Error())
 		}
 	}
-	state.Pending = strings.Join(pending, "; ")
-	if said := strings.Join(failed, "; "); ctx.Err() == nil && quote.Changed(&k.lastLogged, said) && said != "" {
-		k.opts.Logger.Warn("accounts do not match the cluster secret yet", "error", said)
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.state, k.statePasswords = state, &want
-	return state
+	return strings.Join(all, "; "), strings.Join(failed, "; ")
 }
 
-// reconcileAll does what can be done now, and returns why each of the rest is not.
-func (k *Reconciler) reconcileAll(ctx context.Context, state *State) []error {
-	if k.progress.want == (Passwords{}) {
+// reconcileAll makes every change that is possible now, and records in result whether the replication account is still
+// wrong. It returns one entry for each step that it has tried: nil, or the reason why the step is incomplete.
+func (r *Reconciler) reconcileAll(ctx context.Context, result *State) []error {
+	want := r.progress.want
+	if want == (Passwords{}) {
 		return nil
 	}
-	if err := k.progress.sessions.load(k.cleanupMarkerPath(), k.progress.want.Replication); err != nil {
+	if err := r.progress.sessions.load(r.cleanupMarkerPath(), want.Replication); err != nil {
 		return []error{err}
 	}
-	sources, err := k.sourcesIfReady(ctx)
+
+	sources, err := r.sourcesIfReady(ctx)
 	if err != nil {
-		k.progress.source = sourcePasswordState{} // it may come back with other data
+		r.progress.source = sourcePasswordState{} // the server may come back with different data
 		return []error{err}
 	}
-	own := k.reconcileSidecarPassword(ctx)
-	if k.progress.want.Replication.IsZero() {
-		return []error{own}
+
+	sidecarErr := r.reconcileSidecarPassword(ctx)
+	if want.Replication.IsZero() {
+		return []error{sidecarErr}
 	}
-	right, err := k.checkLocalAccount(ctx)
+
+	accountIsCorrect, err := r.checkLocalAccount(ctx)
 	if err != nil {
-		return []error{own, err}
+		return []error{sidecarErr, err}
 	}
-	right, err = k.reconcileAccount(ctx, right)
-	state.Differs = !right
-	return []error{own, err, k.reconcileSourcePassword(ctx, sources, right), k.reconcileSessions(ctx, right)}
+	accountIsCorrect, accountErr := r.reconcileAccount(ctx, accountIsCorrect)
+	result.Differs = !accountIsCorrect
+
+	sourceErr := r.reconcileSourcePassword(ctx, sources, accountIsCorrect)
+	sessionsErr := r.reconcileSessions(ctx, accountIsCorrect)
+	return []error{sidecarErr, accountErr, sourceErr, sessionsErr}
 }
 
-// sourcesIfReady returns the server's sources, or why it is waited for.
-func (k *Reconciler) sourcesIfReady(ctx context.Context) ([]state.SourceStatus, error) {
-	if err := k.checkNoRebuild(); err != nil {
+// sourcesIfReady returns the server's replication sources. It returns an error if the accounts must be left alone for
+// now, because the server is being rebuilt, is unreachable, or is empty and waits to be cloned.
+func (r *Reconciler) sourcesIfReady(ctx context.Context) ([]state.SourceStatus, error) {
+	if err := r.checkNoRebuild(); err != nil {
 		return nil, err
 	}
-	sources, err := k.opts.Server.Sources(ctx)
+
+	sources, err := r.opts.Server.Sources(ctx)
 	if err != nil {
-		return nil, pendingError("mysqld is unreachable: " + err.Error()) // which the probe logs
+		return nil, pendingError("mysqld is unreachable: " + err.Error()) // the probe already logs this
 	}
-	if len(sources) > 0 || k.opts.Primary() {
+	if len(sources) > 0 || r.opts.Primary() {
 		return sources, nil
 	}
-	executed, err := k.opts.Server.Executed(ctx)
-	if err == nil && executed == "" {
-		err = pendingError("the server is empty and will get its accounts when it is cloned")
-	}
-	return nil, err
-}
 
-func (k *Reconciler) checkNoRebuild() error {
-	rebuild, err := journal.Load(k.opts.StateDir)
-	if err == nil && rebuild != nil {
-		err = pendingError("the node is being rebuilt")
-	}
-	return err
-}
-
-// checkMayChange is asked right before every change.
-func (k *Reconciler) checkMayChange(ctx context.Context) error {
-	switch {
-	case !k.opts.SecretHasQuorum(ctx):
-		return pendingError("waiting for a quorum of nodes to confirm that they have the same cluster secret")
-	case k.opts.Desired() != k.progress.want: // the majority's word was of another
-		return pendingError("the cluster secret has just changed")
-	}
-	return k.checkNoRebuild()
-}
-
-// reconcileSidecarPassword changes the server first: until the file follows, Logins has both passwords.
-func (k *Reconciler) reconcileSidecarPassword(ctx context.Context) error {
-	want := k.progress.want.Sidecar
-	if want.IsZero() {
-		return nil
-	}
-	if has, err := secret.FromFile(k.opts.SidecarPasswordFile); err == nil && has == want {
-		return nil
-	}
-	err := k.checkMayChange(ctx)
-	if err == nil {
-		err = k.opts.Server.SetOwnPassword(ctx, want)
-	}
-	if err == nil {
-		err = statedir.Save(k.opts.SidecarPasswordFile, []byte(want.Reveal()+"\n"))
-	}
+	executed, err := r.opts.Server.Executed(ctx)
 	if err != nil {
-		return fmt.Errorf("the password of the sidecar's account does not match the cluster secret: %w", err)
+		return nil, err
 	}
-	k.opts.Logger.Info("updated the password of the sidecar's account to match the current cluster secret")
+	if executed == "" {
+		return nil, pendingError("the server is empty and will get its accounts when it is cloned")
+	}
+	return nil, nil
+}
+
+// checkNoRebuild returns an error if a rebuild of this node is in progress, or if its journal cannot be read.
+func (r *Reconciler) checkNoRebuild() error {
+	rebuild, err := journal.Load(r.opts.StateDir)
+	if err != nil {
+		return err
+	}
+	if rebuild != nil {
+		return pendingError("the node is being rebuilt")
+	}
 	return nil
 }
 
-// CandidatePasswords are the passwords of the sidecar's own account, to be tried in order: that of SidecarPasswordFile,
-// and the wanted one where it is another. The server has that one first.
-func (k *Reconciler) CandidatePasswords() []secret.Secret {
-	var logins []secret.Secret
-	has, err := secret.FromFile(k.opts.SidecarPasswordFile)
-	if err == nil {
-		logins = append(logins, has)
+// checkMayChange returns an error unless a quorum has this node's secret and no rebuild is in progress. It must be
+// called immediately before every change.
+func (r *Reconciler) checkMayChange(ctx context.Context) error {
+	if !r.opts.SecretHasQuorum(ctx) {
+		return pendingError("waiting for a quorum of nodes to confirm that they have the same cluster secret")
 	}
-	if want := k.opts.Desired().Sidecar; !want.IsZero() && want != has {
-		logins = append(logins, want)
+	if r.opts.Desired() != r.progress.want { // the quorum has confirmed a different secret than this pass uses
+		return pendingError("the cluster secret has just changed")
 	}
-	return logins
+	return r.checkNoRebuild()
 }
 
-// State may be asked at any time, and asks nobody.
-func (k *Reconciler) State() State {
-	want := k.opts.Desired()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.statePasswords == nil || *k.statePasswords != want {
+// reconcileSidecarPassword gives the sidecar's own account the desired password, if SidecarPasswordFile has another.
+func (r *Reconciler) reconcileSidecarPassword(ctx context.Context) error {
+	want := r.progress.want.Sidecar
+	if want.IsZero() {
+		return nil
+	}
+	if current, err := secret.FromFile(r.opts.SidecarPasswordFile); err == nil && current == want {
+		return nil
+	}
+
+	if err := r.setSidecarPassword(ctx, want); err != nil {
+		return fmt.Errorf("the password of the sidecar's account does not match the cluster secret: %w", err)
+	}
+	r.opts.Logger.Info("updated the password of the sidecar's account to match the current cluster secret")
+	return nil
+}
+
+// setSidecarPassword changes the password on the server first, and then in the file. The sidecar can still log in
+// between the two steps, because [Reconciler.CandidatePasswords] returns both passwords.
+func (r *Reconciler) setSidecarPassword(ctx context.Context, password secret.Secret) error {
+	if err := r.checkMayChange(ctx); err != nil {
+		return err
+	}
+	if err := r.opts.Server.SetOwnPassword(ctx, password); err != nil {
+		return err
+	}
+	return statedir.Save(r.opts.SidecarPasswordFile, []byte(password.Reveal()+"\n"))
+}
+
+// CandidatePasswords returns the passwords to try for the sidecar's own account, in order: the one in
+// SidecarPasswordFile, and the desired one if it differs. The server gets a new password before the file does.
+func (r *Reconciler) CandidatePasswords() []secret.Secret {
+	var candidates []secret.Secret
+	stored, err := secret.FromFile(r.opts.SidecarPasswordFile)
+	if err == nil {
+		candidates = append(candidates, stored)
+	}
+	if want := r.opts.Desired().Sidecar; !want.IsZero() && want != stored {
+		candidates = append(candidates, want)
+	}
+	return candidates
+}
+
+// State returns the result of the last pass, if that was for the passwords that are desired now. It may be called at
+// any time, and contacts neither the server nor other nodes.
+func (r *Reconciler) State() State {
+	want := r.opts.Desired()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.statePasswords == nil || *r.statePasswords != want {
 		return State{Pending: "the accounts have not been checked yet"}
 	}
-	return k.state
+	return r.state
 }

@@ -12,85 +12,104 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// reconnectGracePeriod is how long replicas have to come back with a new password by themselves.
+// reconnectGracePeriod is how long replicas have to reconnect with a new password before their sessions are killed.
 const reconnectGracePeriod = 10 * time.Second
 
-// sessionCleanup is how far the sessions are ended that may have logged in with an earlier password: a
-// node that was removed must not go on replicating over one.
+// sessionCleanup tracks the killing of replication sessions that may have logged in with an earlier password. A removed
+// node must not be able to keep replicating over such a session.
 type sessionCleanup struct {
-	loaded      bool
-	done        bool
-	startedAt   time.Time // when the account was first seen with the wanted password
-	oldSessions []uint64  // the sessions that were there then
+	loaded      bool      // the marker file has been read
+	done        bool      // the cleanup is complete for the desired password
+	startedAt   time.Time // when the account was first seen with the desired password
+	oldSessions []uint64  // the sessions that existed at startedAt, and still do
 }
 
-// cleanupMarkerPath has the digest of the password for which that was done last; an empty one while it is
-// under way, as the password before may be wanted again.
-func (k *Reconciler) cleanupMarkerPath() string {
-	return filepath.Join(k.opts.StateDir, "sessions-ended.json")
+// cleanupMarkerPath returns the file with the digest of the password for which the session cleanup last completed. The
+// digest is cleared while a cleanup is in progress, because the previous password may become the desired one again.
+func (r *Reconciler) cleanupMarkerPath() string {
+	return filepath.Join(r.opts.StateDir, "sessions-ended.json")
 }
 
-// passwordDigest gives nothing away: the password is as random as a key.
+// passwordDigest returns a hash of the password that is safe to store, because the password is as random as a key.
 func passwordDigest(password secret.Secret) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte("resilver sessions "+password.Reveal())))
 }
 
-// load takes the password of the very first run for one that had none before it. A file that
-// cannot be read counts as that of another: a replica whose session is ended just logs in anew.
-func (e *sessionCleanup) load(path string, want secret.Secret) error {
-	if e.loaded || want.IsZero() {
+// load reads the marker file once, to find out whether the cleanup is already complete for the desired password.
+//
+// A missing file means that this is the first run, so there was no earlier password. An unreadable file counts as an
+// incomplete cleanup. That is harmless, because a replica whose session is killed just logs in again.
+func (c *sessionCleanup) load(markerPath string, want secret.Secret) error {
+	if c.loaded || want.IsZero() {
 		return nil
 	}
-	var last string
-	if there, err := statedir.Load(path, &last); err == nil && !there {
-		last = passwordDigest(want)
-		if err := statedir.Store(path, last); err != nil {
+
+	var cleanedDigest string
+	exists, err := statedir.Load(markerPath, &cleanedDigest)
+	if err == nil && !exists {
+		cleanedDigest = passwordDigest(want)
+		if err := statedir.Store(markerPath, cleanedDigest); err != nil {
 			return err
 		}
 	}
-	e.loaded, e.done = true, last == passwordDigest(want)
+
+	c.loaded = true
+	c.done = cleanedDigest == passwordDigest(want)
 	return nil
 }
 
-func (k *Reconciler) reconcileSessions(ctx context.Context, accountRight bool) error {
-	e := &k.progress.sessions
-	if e.done {
+// reconcileSessions gets rid of the replication sessions from before a password change, once the local account has the
+// new password.
+func (r *Reconciler) reconcileSessions(ctx context.Context, accountIsCorrect bool) error {
+	cleanup := &r.progress.sessions
+	if cleanup.done {
 		return nil
 	}
-	if !accountRight { // which is pending itself, and may let more of them in
-		e.startedAt = time.Time{}
+	if !accountIsCorrect {
+		// More sessions may still log in with the old password, so start over later. The wrong account is already
+		// reported as pending.
+		cleanup.startedAt = time.Time{}
 		return nil
 	}
-	if err := k.killOldSessions(ctx, e); err != nil {
-		return fmt.Errorf("sessions that %s opened before its password changed have not been killed yet: %w", k.opts.User, err)
+
+	if err := r.killOldSessions(ctx, cleanup); err != nil {
+		return fmt.Errorf("sessions that %s opened before its password changed have not been killed yet: %w",
+			r.opts.User, err)
 	}
-	e.done = true
+	cleanup.done = true
 	return nil
 }
 
-func (k *Reconciler) killOldSessions(ctx context.Context, e *sessionCleanup) error {
-	now, err := k.opts.Server.SessionsOf(ctx, k.opts.User)
+// killOldSessions lists the replication account's sessions on its first call. Later calls kill those that outlast
+// reconnectGracePeriod. It returns nil once all are gone and the marker file says so.
+func (r *Reconciler) killOldSessions(ctx context.Context, cleanup *sessionCleanup) error {
+	open, err := r.opts.Server.SessionsOf(ctx, r.opts.User)
 	if err != nil {
 		return err
 	}
-	if e.startedAt.IsZero() {
-		if err := statedir.Store(k.cleanupMarkerPath(), ""); err != nil {
+	if cleanup.startedAt.IsZero() {
+		if err := statedir.Store(r.cleanupMarkerPath(), ""); err != nil {
 			return err
 		}
-		e.startedAt, e.oldSessions = time.Now(), slices.Clone(now)
+		cleanup.startedAt = time.Now()
+		cleanup.oldSessions = slices.Clone(open)
 	}
-	e.oldSessions = slices.DeleteFunc(e.oldSessions, func(id uint64) bool { return !slices.Contains(now, id) })
-	if len(e.oldSessions) > 0 {
-		if time.Since(e.startedAt) < reconnectGracePeriod {
+
+	hasClosed := func(id uint64) bool { return !slices.Contains(open, id) }
+	cleanup.oldSessions = slices.DeleteFunc(cleanup.oldSessions, hasClosed)
+	if len(cleanup.oldSessions) > 0 {
+		if time.Since(cleanup.startedAt) < reconnectGracePeriod {
 			return pendingError("waiting for replicas to reconnect with the new password")
 		}
-		if err := k.checkMayChange(ctx); err != nil {
+		if err := r.checkMayChange(ctx); err != nil {
 			return err
 		}
-		if err := k.opts.Server.KillSessions(ctx, e.oldSessions); err != nil {
+		if err := r.opts.Server.KillSessions(ctx, cleanup.oldSessions); err != nil {
 			return err
 		}
-		k.opts.Logger.Info("killed replication sessions that were opened before the password changed", "account", k.opts.User, "sessions", len(e.oldSessions))
+		r.opts.Logger.Info("killed replication sessions that were opened before the password changed",
+			"account", r.opts.User, "sessions", len(cleanup.oldSessions))
 	}
-	return statedir.Store(k.cleanupMarkerPath(), passwordDigest(k.progress.want.Replication))
+
+	return statedir.Store(r.cleanupMarkerPath(), passwordDigest(r.progress.want.Replication))
 }

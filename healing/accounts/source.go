@@ -14,77 +14,97 @@ import (
 )
 
 const (
-	// errnoAccessDenied is the error of a receiver whose password is refused.
+	// errnoAccessDenied is the error number of a receiver (I/O thread) whose password the source rejects.
 	errnoAccessDenied = 1045
-	// maxSourceBackoff is between tries to give a replica its password.
+	// maxSourceBackoff is the longest delay between attempts to set a replica's source password.
 	maxSourceBackoff = 30 * time.Second
 )
 
-// sourcePasswordState is what is known of the password that this replica has stored.
+// sourcePasswordState is what the reconciler knows about the password that this replica has stored for its source.
 type sourcePasswordState struct {
-	// verifiedSource is the source for which the wanted one was seen stored. To read it takes several
-	// statements, and one that is changed to another shows by being refused.
+	// verifiedSource is the address of the source for which the desired password was found to be stored. Reading the
+	// password takes several statements, so it is not read on every pass. If it is changed, the source rejects it.
 	verifiedSource string
-	failingSince   time.Time // since when the receiver has an error
+	failingSince   time.Time // when the receiver's current error began
 	backoff        backoff
 }
 
-// reconcileSourcePassword gives a replica the wanted password. Its connection outlasts a change of the account,
-// so it goes on until the source is known to take the new one.
-func (k *Reconciler) reconcileSourcePassword(ctx context.Context, sources []state.SourceStatus, accountRight bool) error {
-	s := &k.progress.source
-	i := slices.IndexFunc(sources, func(src state.SourceStatus) bool { return src.User == k.opts.User })
-	if i < 0 || k.opts.Primary() && sources[i].BothStopped() { // what a primary has left of its time as a replica
-		*s = sourcePasswordState{}
+// reconcileSourcePassword makes a replica log in to its source with the desired password. An established connection
+// survives a change of the account, so replication continues until the source is known to accept the new password.
+func (r *Reconciler) reconcileSourcePassword(
+	ctx context.Context, sources []state.SourceStatus, accountIsCorrect bool,
+) error {
+	progress := &r.progress.source
+
+	// On a primary, a stopped source is only a leftover from its time as a replica.
+	i := slices.IndexFunc(sources, func(source state.SourceStatus) bool { return source.User == r.opts.User })
+	if i < 0 || (r.opts.Primary() && sources[i].BothStopped()) {
+		*progress = sourcePasswordState{}
 		return nil
 	}
-	src := sources[i]
-	if src.Receiver.Errno == 0 || s.failingSince.IsZero() {
-		s.failingSince = time.Now()
+	source := sources[i]
+
+	if source.Receiver.Errno == 0 || progress.failingSince.IsZero() {
+		progress.failingSince = time.Now()
 	}
-	refused := src.Receiver.Errno == errnoAccessDenied
-	if s.verifiedSource == src.Address() && !refused {
+	accessDenied := source.Receiver.Errno == errnoAccessDenied
+	if progress.verifiedSource == source.Address() && !accessDenied {
 		return nil
 	}
-	s.verifiedSource = ""
-	c, err := k.opts.Source(ctx)
+
+	progress.verifiedSource = ""
+	config, err := r.opts.Source(ctx)
 	if err != nil {
 		return fmt.Errorf("read the replica's stored source credentials: %w", err)
 	}
-	if c.Password != k.progress.want.Replication {
-		receiver := state.SourceStatus{Receiver: src.Receiver}
-		switch {
-		case receiver.StoppedByOperator(time.Since(s.failingSince)):
-			err = pendingError("an operator stopped the I/O thread")
-		case !accountRight && !refused:
-			err = pendingError("the password change has not replicated to it yet")
-		case !s.backoff.hasElapsed():
-			err = s.backoff.lastErr
-		default:
-			err = k.storeSourcePassword(ctx, c)
-			s.backoff.recordAttempt(busyInterval, maxSourceBackoff, cmp.Or[error](err, pendingError("the correct password was set a moment ago")))
+	if config.Password != r.progress.want.Replication {
+		if err := r.updateSourcePasswordIfDue(ctx, source, config, accountIsCorrect); err != nil {
+			return fmt.Errorf("the replica's source password does not match the cluster secret: %w", err)
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("the replica's source password does not match the cluster secret: %w", err)
-	}
-	s.verifiedSource = src.Address()
+	progress.verifiedSource = source.Address()
 	return nil
 }
 
-func (k *Reconciler) storeSourcePassword(ctx context.Context, c mysql.SourceConfig) error {
-	c.Password = k.progress.want.Replication
-	if err := mysql.TryLogin(ctx, c); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
+// updateSourcePasswordIfDue replaces the replica's outdated source password, or returns why that has to wait. It waits
+// until the account's new password has replicated to this server, unless the source already rejects the old one.
+func (r *Reconciler) updateSourcePasswordIfDue(
+	ctx context.Context, source state.SourceStatus, config mysql.SourceConfig, accountIsCorrect bool,
+) error {
+	progress := &r.progress.source
+	receiverOnly := state.SourceStatus{Receiver: source.Receiver}
+	accessDenied := source.Receiver.Errno == errnoAccessDenied
+	switch {
+	case receiverOnly.StoppedByOperator(time.Since(progress.failingSince)):
+		return pendingError("an operator stopped the I/O thread")
+	case !accountIsCorrect && !accessDenied:
+		return pendingError("the password change has not replicated to it yet")
+	case !progress.backoff.hasElapsed():
+		return progress.backoff.lastErr
+	}
+
+	// Back off after a success too, in case the password is found to be wrong again.
+	err := r.storeSourcePassword(ctx, config)
+	reason := cmp.Or[error](err, pendingError("the correct password was set a moment ago"))
+	progress.backoff.recordAttempt(busyInterval, maxSourceBackoff, reason)
+	return err
+}
+
+// storeSourcePassword tests the desired password at the source if possible, and then stores it on this replica. The
+// replication threads are stopped for the change.
+func (r *Reconciler) storeSourcePassword(ctx context.Context, config mysql.SourceConfig) error {
+	config.Password = r.progress.want.Replication
+	if err := mysql.TryLogin(ctx, config); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
 		return err
 	}
-	if err := k.checkMayChange(ctx); err != nil {
+	if err := r.checkMayChange(ctx); err != nil {
 		return err
 	}
 
-	setPassword := func(ctx context.Context) error { return k.opts.Server.SetSourcePassword(ctx, c) }
-	if err := k.opts.Threads.Cycle(ctx, threads.Password, setPassword); err != nil {
+	setPassword := func(ctx context.Context) error { return r.opts.Server.SetSourcePassword(ctx, config) }
+	if err := r.opts.Threads.Cycle(ctx, threads.Password, setPassword); err != nil {
 		return err
 	}
-	k.opts.Logger.Info("updated the replica's source password to match the current cluster secret")
+	r.opts.Logger.Info("updated the replica's source password to match the current cluster secret")
 	return nil
 }
